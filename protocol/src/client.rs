@@ -107,7 +107,7 @@ impl Client {
             over: AtomicBool::new(false),
         });
         let refreshed = Arc::downgrade(&shared);
-        #[expect(clippy::disallowed_methods, reason = "the client is a shell: its map is kept up to date by a task")]
+        #[expect(clippy::disallowed_methods, reason = "the client does I/O: a task keeps its map up to date")]
         tokio::spawn(async move {
             while let Some(shared) = refreshed.upgrade().filter(|shared| !shared.over.load(Ordering::Relaxed)) {
                 shared.refresh().await;
@@ -131,7 +131,7 @@ impl Client {
     pub async fn get_features(&self, request: GetFeaturesRequest) -> Result<GetFeaturesResponse, Status> {
         let routes = Arc::clone(&self.0.routes.read().unwrap_or_else(PoisonError::into_inner));
         let in_time = self.0.ask(routes.order(&request), request);
-        #[expect(clippy::disallowed_methods, reason = "the client is a shell: it waits for replies")]
+        #[expect(clippy::disallowed_methods, reason = "the client does I/O: it waits for replies")]
         let answered = tokio::time::timeout(self.0.patience.deadline, in_time).await;
         answered.unwrap_or_else(|_| Err(Status::deadline_exceeded("no node answered within the deadline")))
     }
@@ -145,7 +145,7 @@ fn is_of_node(status: &Status) -> bool {
 fn endpoint(address: &str) -> Result<Endpoint, Status> {
     let uri = if address.contains("://") { address.to_owned() } else { format!("http://{address}") };
     let endpoint = Endpoint::from_shared(uri)
-        .map_err(|_| Status::invalid_argument(format!("`{address}` is no address; write host:port")))?;
+        .map_err(|_| Status::invalid_argument(format!("`{address}` is not an address; write HOST:PORT")))?;
     Ok(endpoint
         .connect_timeout(CONNECT_MAX)
         .http2_keep_alive_interval(ALIVE_EVERY)
@@ -173,7 +173,7 @@ impl Shared {
         self.budget.lock().unwrap_or_else(PoisonError::into_inner).earn();
         self.hearing().order(&mut order);
         let (mut asking, mut left) = (JoinSet::new(), order.into_iter());
-        let mut refused = Status::unavailable("no node of the grid is known to answer; see `featuregrid members`");
+        let mut refused = Status::unavailable("no node of the cluster answers; run `featuregrid members`");
         let (mut next, mut latest) = (left.next(), (String::new(), 0));
         loop {
             if let Some(address) = next.take() {
@@ -187,7 +187,7 @@ impl Shared {
             }
             let is_first = asking.len() == 1 && left.len() > 0;
             let wait = if is_first { self.patience.hedge_after } else { self.patience.deadline };
-            #[expect(clippy::disallowed_methods, reason = "the client is a shell: it waits for replies")]
+            #[expect(clippy::disallowed_methods, reason = "the client does I/O: it waits for replies")]
             match tokio::time::timeout(wait, asking.join_next()).await {
                 Ok(Some(Ok((address, Ok(reply))))) => {
                     self.hearing().answered(&address);
@@ -233,7 +233,7 @@ impl Shared {
                 let ranges = admin.get_ranges(GetRangesRequest::default()).await?.into_inner().ranges;
                 Ok::<_, Status>((members, ranges))
             };
-            #[expect(clippy::disallowed_methods, reason = "the client is a shell: it waits for replies")]
+            #[expect(clippy::disallowed_methods, reason = "the client does I/O: it waits for replies")]
             let Ok(Ok((members, ranges))) = tokio::time::timeout(CONNECT_MAX, asking).await else { continue };
             let routes = Routes::of(&known, &members, &ranges);
             *self.routes.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(routes);

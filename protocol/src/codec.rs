@@ -57,7 +57,7 @@ pub enum CodecError {
     #[error("{0}: not a featuregrid object")]
     Foreign(&'static str),
     /// Another kind than asked for.
-    #[error("{name}: the object is of kind {found}")]
+    #[error("{name}: the object has another type ({found})")]
     Kind {
         /// What was asked for.
         name: &'static str,
@@ -65,7 +65,7 @@ pub enum CodecError {
         found: u16,
     },
     /// Written by a newer release.
-    #[error("{name}: version {found} is newer than this release reads; upgrade first")]
+    #[error("{name}: version {found} was written by a newer release; upgrade first")]
     Version {
         /// What was asked for.
         name: &'static str,
@@ -73,10 +73,10 @@ pub enum CodecError {
         found: u16,
     },
     /// The checksum does not match: damaged at rest or on the way.
-    #[error("{0}: checksum mismatch; the object is damaged")]
+    #[error("{0}: the object is damaged (wrong checksum)")]
     Damaged(&'static str),
     /// The body does not decode, or is larger than allowed.
-    #[error("{0}: the body does not decode; the object is damaged")]
+    #[error("{0}: the object is damaged and cannot be decoded")]
     Body(&'static str),
 }
 

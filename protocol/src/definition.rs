@@ -36,7 +36,7 @@ pub fn compile(text: &str, file: &str, previous: Option<&Plan>, index: ControlIn
     let mut notes = Notes::default();
     let source = Source::new(text);
     if text.len() > limits::DEFINITIONS_BYTES_MAX {
-        let message = format!("{} bytes; definitions have at most {}", text.len(), limits::DEFINITIONS_BYTES_MAX);
+        let message = format!("the file has {} bytes; the limit is {}", text.len(), limits::DEFINITIONS_BYTES_MAX);
         notes.add(Mark::START, message);
         return Err(notes.finish(file, &source));
     }

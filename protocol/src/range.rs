@@ -25,7 +25,7 @@ impl RangeId {
     /// The whole hash space as `count` equal ranges, a power of two up to 2^16.
     #[must_use]
     pub fn split_evenly(count: u32) -> Vec<Self> {
-        debug_assert!(count.is_power_of_two() && count <= 1 << 16, "the number of ranges is a power of two");
+        debug_assert!(count.is_power_of_two() && count <= 1 << 16, "the number of ranges must be a power of two");
         let bits = count.trailing_zeros() as u8;
         (0..u64::from(count)).map(|index| Self { prefix: Self::align(index, bits), bits }).collect()
     }
@@ -65,7 +65,7 @@ impl fmt::Display for RangeId {
 
 /// A text names no range.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[error("`{0}` is no range; write it as `featuregrid ranges` does, for example 2a/8")]
+#[error("`{0}` is not a range; write it as printed by `featuregrid ranges`, for example 2a/8")]
 pub struct RangeError(String);
 
 impl FromStr for RangeId {

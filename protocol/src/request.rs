@@ -117,7 +117,7 @@ impl<'r> SentRow<'r> {
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum Refused {
     /// No view of the read has the name.
-    #[error("`{name}` is no request value of the views that are read; {}", listed(.known))]
+    #[error("the requested views have no request value `{name}`; {}", listed(.known))]
     Undeclared {
         /// What was sent.
         name: String,
@@ -133,12 +133,10 @@ pub enum Refused {
         why: &'static str,
     },
     /// Two columns of one name.
-    #[error("request value `{0}` is sent twice; send each once")]
+    #[error("request value `{0}` is sent twice; send it once")]
     Twice(String),
     /// A column of another length.
-    #[error(
-        "request value `{name}` has {count} values and the read {entities} entities; send one for each, null for none"
-    )]
+    #[error("request value `{name}` has {count} values for {entities} entities; send one for each entity, or null")]
     Ragged {
         /// Of the column.
         name: String,
@@ -148,7 +146,7 @@ pub enum Refused {
         entities: usize,
     },
     /// A value that is none of the declared type.
-    #[error("request value `{name}` of row {row} is {found}; feature view `{view}` declares it as {expected}")]
+    #[error("request value `{name}` of row {row} is {found}, but feature view `{view}` declares {expected}")]
     Unfit {
         /// Of the column.
         name: String,
@@ -162,7 +160,7 @@ pub enum Refused {
         expected: Type,
     },
     /// A text that is too long.
-    #[error("request value `{name}` of row {row} is longer than {REQUEST_TEXT_BYTES_MAX} bytes")]
+    #[error("request value `{name}` of row {row} is longer than {REQUEST_TEXT_BYTES_MAX} bytes, the limit")]
     TooLong {
         /// Of the column.
         name: String,
@@ -170,7 +168,9 @@ pub enum Refused {
         row: usize,
     },
     /// Too many values.
-    #[error("{columns} request values for {entities} entities; one read takes {REQUEST_VALUES_MAX} in all: split it")]
+    #[error(
+        "{columns} request values for {entities} entities are too many; the limit is {REQUEST_VALUES_MAX} in all: split the read"
+    )]
     TooMany {
         /// Columns sent.
         columns: usize,
@@ -178,12 +178,12 @@ pub enum Refused {
         entities: usize,
     },
     /// Too many bytes of text.
-    #[error("the texts of the request values are {0} bytes; one read takes {REQUEST_BYTES_MAX}: split it")]
+    #[error("the texts of the request values have {0} bytes; the limit is {REQUEST_BYTES_MAX}: split the read")]
     TooLarge(usize),
 }
 
 fn listed(names: &[String]) -> String {
-    if names.is_empty() { "they declare none".to_owned() } else { format!("they declare: {}", names.join(", ")) }
+    if names.is_empty() { "they have none".to_owned() } else { format!("available: {}", names.join(", ")) }
 }
 
 /// The values of a read of `entities` entities, for each of `views` (indices into the plan) in their order.
@@ -324,7 +324,7 @@ impl fmt::Display for Written<'_> {
             Self::Bool(value) => write!(f, "{value}"),
             Self::Number(text) => f.write_str(&cut(text)),
             Self::Text(text) => write!(f, "\"{}\"", cut(text)),
-            Self::Timestamp(at) => write!(f, "the instant {at}"),
+            Self::Timestamp(at) => write!(f, "the timestamp {at}"),
             Self::Composite => f.write_str("a list or an object"),
         }
     }

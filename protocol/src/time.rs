@@ -22,10 +22,10 @@ pub struct Span(pub i64);
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum TimeError {
     /// Not RFC 3339 with an offset, or outside the years 1 to 9999.
-    #[error("`{0}` is no instant; write RFC 3339 with an offset, for example 2026-01-01T12:00:00Z")]
+    #[error("`{0}` is not a time; write RFC 3339 with an offset, for example 2026-01-01T12:00:00Z")]
     Instant(String),
     /// Not a whole number followed by a unit.
-    #[error("`{0}` is no duration; write a whole number and one of us, ms, s, m, h, d, for example 5m")]
+    #[error("`{0}` is not a duration; write a whole number and one of us, ms, s, m, h, d, for example 5m")]
     Duration(String),
 }
 

@@ -4,7 +4,7 @@ use thiserror::Error;
 
 /// Why bytes are no state of the plan. Nothing was changed; restore from another copy or from the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-#[error("the stored state is damaged: {0}; restore it from another snapshot or from the log")]
+#[error("the stored state is damaged: {0}; restore the range from another snapshot or from the log")]
 pub struct Damaged(pub &'static str);
 
 /// Appends an unsigned integer.
@@ -31,7 +31,7 @@ impl<'a> Bytes<'a> {
     /// # Errors
     /// [`Damaged`], like everything below, where the bytes are no such thing.
     pub fn take(&mut self, count: usize) -> Result<&'a [u8], Damaged> {
-        let (taken, rest) = self.0.split_at_checked(count).ok_or(Damaged("it ends too early"))?;
+        let (taken, rest) = self.0.split_at_checked(count).ok_or(Damaged("it is truncated"))?;
         self.0 = rest;
         Ok(taken)
     }
@@ -41,7 +41,7 @@ impl<'a> Bytes<'a> {
     /// # Errors
     /// [`Damaged`].
     pub fn array<const N: usize>(&mut self) -> Result<[u8; N], Damaged> {
-        let (taken, rest) = self.0.split_first_chunk().ok_or(Damaged("it ends too early"))?;
+        let (taken, rest) = self.0.split_first_chunk().ok_or(Damaged("it is truncated"))?;
         self.0 = rest;
         Ok(*taken)
     }
@@ -56,7 +56,7 @@ impl<'a> Bytes<'a> {
             let byte = self.take(1)?[0];
             let bits = u128::from(byte & 0x7f);
             if shift > 126 || shift == 126 && bits > 3 || byte == 0 && shift > 0 {
-                return Err(Damaged("an integer is not in its shortest form"));
+                return Err(Damaged("an integer is not encoded in its shortest form"));
             }
             value |= bits << shift;
             if byte < 0x80 {
@@ -97,7 +97,7 @@ impl<'a> Bytes<'a> {
     /// [`Damaged`].
     pub fn count(&mut self) -> Result<usize, Damaged> {
         let count: usize = self.small()?;
-        if count > self.0.len() { Err(Damaged("it ends too early")) } else { Ok(count) }
+        if count > self.0.len() { Err(Damaged("it is truncated")) } else { Ok(count) }
     }
 }
 

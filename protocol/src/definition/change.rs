@@ -70,10 +70,10 @@ impl Effect {
 impl fmt::Display for Effect {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::AtOnce => "at once, with its whole history",
-            Self::FromActivation => "kept from its activation on",
-            Self::FromEarliest => "from the earliest records of its topic",
-            Self::Forgotten => "what it kept is forgotten",
+            Self::AtOnce => "immediately, with full history",
+            Self::FromActivation => "starts empty when the change is applied",
+            Self::FromEarliest => "starts at the earliest records of its topic",
+            Self::Forgotten => "its state is deleted",
         })
     }
 }

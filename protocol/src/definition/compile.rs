@@ -56,7 +56,10 @@ fn in_order<'d>(draft: &'d Draft, previous: Option<&Plan>, notes: &mut Notes) ->
     let mut sources: Vec<Option<&SourceDraft>> = known.iter().map(|source| find(&source.name)).collect();
     for (source, _) in known.iter().zip(&sources).filter(|(_, found)| found.is_none()) {
         // Its offsets are part of every token and page; a source that nobody uses costs next to nothing.
-        let message = format!("source {} is gone; keep it, without views if nobody needs it", quoted(&source.name));
+        let message = format!(
+            "source {} is missing; a running cluster cannot remove a source, so keep it, without views if it is not needed",
+            quoted(&source.name)
+        );
         notes.add(drafts.first().map_or(Mark::START, |source| source.name.at), message);
     }
     let mut new: Vec<&SourceDraft> =
@@ -64,7 +67,7 @@ fn in_order<'d>(draft: &'d Draft, previous: Option<&Plan>, notes: &mut Notes) ->
     new.sort_by(|left, right| left.name.value.cmp(&right.name.value));
     sources.extend(new.into_iter().map(Some));
     if let Some(extra) = sources.get(limits::SOURCES_MAX).copied().flatten() {
-        notes.add(extra.name.at, format!("a project has at most {} sources", limits::SOURCES_MAX));
+        notes.add(extra.name.at, format!("a project can have at most {} sources", limits::SOURCES_MAX));
         sources.truncate(limits::SOURCES_MAX);
     }
     check_topics(&sources, notes);
@@ -78,7 +81,7 @@ fn check_topics(sources: &[Option<&SourceDraft>], notes: &mut Notes) {
         let Some(topic) = &source.topic else { continue };
         if let Some(other) = seen.insert(&topic.value, &source.name.value) {
             let message = format!(
-                "topic {} is read by source {} already; put the views there, or write another topic",
+                "topic {} is already read by source {}; define the views on that source, or use another topic",
                 quoted(&topic.value),
                 quoted(other)
             );
@@ -94,7 +97,7 @@ fn find_source(view: &View, sources: &[Option<&SourceDraft>], notes: &mut Notes)
     let found = sources.iter().position(|source| source.is_some_and(|source| source.name.value == word.value));
     if found.is_none() && !sources.is_empty() {
         let message =
-            format!("feature view {}, `source`: {} is no source", quoted(&view.name.value), quoted(&word.value));
+            format!("feature view {}, `source`: there is no source {}", quoted(&view.name.value), quoted(&word.value));
         notes.unknown(word.at, message, &word.value, names());
     }
     found

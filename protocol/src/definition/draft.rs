@@ -216,7 +216,7 @@ fn section<T>(
 ) -> Option<Vec<T>> {
     let section = Section::open(node, node.at, format!("`{key}`"), notes)?;
     if let Some((extra, _)) = section.entries.get(limits::VIEWS_MAX) {
-        return refuse(notes, extra.at, format!("`{key}` has at most {} names; remove some", limits::VIEWS_MAX));
+        return refuse(notes, extra.at, format!("`{key}` can have at most {} names; remove some", limits::VIEWS_MAX));
     }
     let mut parts = Vec::new();
     for (name, node) in section.entries {
@@ -248,11 +248,11 @@ fn words(node: &Node, what: &str, example: &str, most: usize, notes: &mut Notes)
     let mut words: Vec<Word> = Vec::new();
     for node in node.list(what, example, notes)? {
         if words.len() == most {
-            return refuse(notes, node.at, format!("{what}: more than {most} names; remove some"));
+            return refuse(notes, node.at, format!("{what}: the limit is {most} names; remove some"));
         }
         let Some(word) = node.word(what, notes) else { continue };
         if words.iter().any(|other| other.value == word.value) {
-            return refuse(notes, word.at, format!("{what}: {} stands twice; remove one", quoted(&word.value)));
+            return refuse(notes, word.at, format!("{what}: {} is listed twice; remove one", quoted(&word.value)));
         }
         words.push(word);
     }

@@ -33,7 +33,7 @@ pub(super) const RESERVED: [&str; 21] = [
 ];
 
 /// Of what is designed and not yet built.
-pub(super) const LATER: &str = "comes with a later release; remove it for now";
+pub(super) const LATER: &str = "is not supported yet; remove it";
 
 /// The keys of one kind of section.
 pub(super) struct Keys {
@@ -138,12 +138,12 @@ pub(super) fn check_name(word: &Word, what: &str, notes: &mut Notes) -> bool {
     let first = name.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_');
     let rest = name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
     if !(first && rest) {
-        let advice = "letters, digits and `_`, not beginning with a digit";
-        notes.add(word.at, format!("{} cannot be the name of {what}; use {advice}", quoted(name)));
+        let advice = "letters, digits and `_`, and do not start with a digit";
+        notes.add(word.at, format!("{} is not a valid name for {what}; use {advice}", quoted(name)));
     } else if name.len() > limits::NAME_CHARS_MAX {
-        notes.add(word.at, format!("a name of {what} has at most {} characters", limits::NAME_CHARS_MAX));
+        notes.add(word.at, format!("the name of {what} can have at most {} characters", limits::NAME_CHARS_MAX));
     } else if RESERVED.contains(&name) {
-        notes.add(word.at, format!("`{name}` means something in expressions; choose another name for {what}"));
+        notes.add(word.at, format!("`{name}` is reserved in expressions; choose another name for {what}"));
     } else {
         return true;
     }
@@ -154,12 +154,16 @@ pub(super) fn check_name(word: &Word, what: &str, notes: &mut Notes) -> bool {
 pub(super) fn duration(word: &Word, what: &str, notes: &mut Notes) -> Option<Span> {
     match Span::parse(&word.value) {
         Ok(span) if span <= limits::DURATION_MAX => Some(span),
-        Ok(_) => refuse(notes, word.at, format!("{what}: {} is longer than {}", word.value, limits::DURATION_MAX)),
+        Ok(_) => refuse(
+            notes,
+            word.at,
+            format!("{what}: {} is longer than the limit of {}", word.value, limits::DURATION_MAX),
+        ),
         Err(_) => refuse(
             notes,
             word.at,
             format!(
-                "{what}: {} is no duration; write a whole number and one of us, ms, s, m, h, d, for example 5m",
+                "{what}: {} is not a duration; write a whole number and one of us, ms, s, m, h, d, for example 5m",
                 quoted(&word.value)
             ),
         ),
@@ -170,7 +174,7 @@ pub(super) fn duration(word: &Word, what: &str, notes: &mut Notes) -> Option<Spa
 pub(super) fn some_duration(word: &Word, noun: &str, example: &str, what: &str, notes: &mut Notes) -> Option<Span> {
     match duration(word, what, notes)? {
         Span(0) => {
-            refuse(notes, word.at, format!("{what}: {noun} is longer than nothing; write, for example, {example}"))
+            refuse(notes, word.at, format!("{what}: {noun} must be longer than 0; write, for example, {example}"))
         }
         span => Some(span),
     }
@@ -183,11 +187,11 @@ pub(super) fn path(word: &Word, what: &str, notes: &mut Notes) -> Option<Vec<Str
         return refuse(
             notes,
             word.at,
-            format!("{what}: {} is no path; write names with one `.` between them", quoted(&word.value)),
+            format!("{what}: {} is not a path; write names separated by `.`", quoted(&word.value)),
         );
     }
     if steps.len() > limits::PATH_STEPS_MAX {
-        return refuse(notes, word.at, format!("{what}: a path has at most {} steps", limits::PATH_STEPS_MAX));
+        return refuse(notes, word.at, format!("{what}: a path can have at most {} names", limits::PATH_STEPS_MAX));
     }
     Some(steps)
 }

@@ -18,9 +18,9 @@ pub(super) fn advice<'k>(given: &str, known: impl IntoIterator<Item = &'k str>) 
         None if !known.is_empty() => {
             let listed: Vec<String> = known.iter().take(LISTED_MAX).map(|name| quoted(name)).collect();
             let more = if known.len() > LISTED_MAX { ", ..." } else { "" };
-            format!("there is {}{more}", listed.join(", "))
+            format!("available: {}{more}", listed.join(", "))
         }
-        None => "there is none yet".to_owned(),
+        None => "none is defined".to_owned(),
     }
 }
 
@@ -28,7 +28,7 @@ pub(super) fn advice<'k>(given: &str, known: impl IntoIterator<Item = &'k str>) 
 pub(crate) fn zone(given: &str) -> String {
     match near(given, zone::names().iter().map(String::as_str)) {
         Some(name) => format!("did you mean {}?", quoted(name)),
-        None => "write its name in the IANA database, for example Europe/Berlin".to_owned(),
+        None => "write a name of the IANA database, for example Europe/Berlin".to_owned(),
     }
 }
 
@@ -71,9 +71,9 @@ mod tests {
         assert_eq!(advice("jsonn", ["json"]), "did you mean `json`?");
         assert_eq!(advice("usr", ["card", "user"]), "did you mean `user`?");
         assert_eq!(advice("amuont", ["count", "amount"]), "did you mean `amount`?");
-        assert_eq!(advice("xyz", ["card", "user"]), "there is `card`, `user`");
-        assert_eq!(advice("xyz", []), "there is none yet");
+        assert_eq!(advice("xyz", ["card", "user"]), "available: `card`, `user`");
+        assert_eq!(advice("xyz", []), "none is defined");
         assert_eq!(zone("Europe/Berlni"), "did you mean `Europe/Berlin`?");
-        assert_eq!(zone("Mars"), "write its name in the IANA database, for example Europe/Berlin");
+        assert_eq!(zone("Mars"), "write a name of the IANA database, for example Europe/Berlin");
     }
 }

@@ -64,7 +64,10 @@ pub(super) fn parse(text: &str, notes: &mut Notes) -> Result<Node, Unreadable> {
             Event::DocumentStart(_) => {
                 documents += 1;
                 if documents > 1 {
-                    notes.add(at, "a second document begins here; a definitions file is one document: remove `---`");
+                    notes.add(
+                        at,
+                        "a second YAML document begins here, but a definitions file has only one; remove `---`",
+                    );
                     return Err(Unreadable);
                 }
                 None
@@ -89,7 +92,7 @@ pub(super) fn parse(text: &str, notes: &mut Notes) -> Result<Node, Unreadable> {
             Event::Nothing | Event::StreamStart | Event::StreamEnd | Event::DocumentEnd => None,
         };
         if open.len() > limits::DEFINITIONS_DEPTH_MAX {
-            notes.add(at, format!("nested more than {} deep; no definition is", limits::DEFINITIONS_DEPTH_MAX));
+            notes.add(at, format!("this is nested more than {} levels deep, the limit", limits::DEFINITIONS_DEPTH_MAX));
             return Err(Unreadable);
         }
         if let Some(node) = done {
@@ -118,7 +121,7 @@ fn take(
         match seen.get(&key.value) {
             Some(first) => {
                 let message =
-                    format!("{} stands twice; the first is in line {}: remove one", quoted(&key.value), first.line);
+                    format!("{} is defined twice, first in line {}; remove one", quoted(&key.value), first.line);
                 notes.add(key.at, message);
             }
             None => {
@@ -129,7 +132,7 @@ fn take(
         return Ok(());
     }
     let Value::Scalar(scalar) = node.value else {
-        notes.add(node.at, "a key is one name; put lists and maps on the right of a `:`");
+        notes.add(node.at, "a key must be a name; lists and maps belong after the `:`");
         return Err(Unreadable);
     };
     *key = Some(Word { at: node.at, value: scalar.text });
@@ -172,7 +175,8 @@ fn refused(at: Mark, what: &str, notes: &mut Notes) -> Unreadable {
 }
 
 fn syntax(error: &ScanError, notes: &mut Notes) -> Unreadable {
-    let message = format!("this is not YAML: {}; look at indentation, quotes and brackets up to here", error.info());
+    let message =
+        format!("this is not valid YAML: {}; check indentation, quotes and brackets up to here", error.info());
     notes.add(mark(*error.marker()), message);
     Unreadable
 }

@@ -95,7 +95,7 @@ impl Names for Listed<'_> {
         let found = self.inputs.iter().position(|(known, _)| *known == word.value);
         if found.is_none() {
             let known = self.inputs.iter().map(|(name, _)| *name);
-            notes.unknown(word.at, format!("{} is no input", quoted(&word.value)), &word.value, known);
+            notes.unknown(word.at, format!("there is no input {}", quoted(&word.value)), &word.value, known);
         }
         found.map(|at| Expression::input(at, self.inputs[at].1))
     }
@@ -125,7 +125,7 @@ impl Checker<'_> {
             }
             Shape::Null => match wanted {
                 Some(wanted) => null(wanted),
-                None => return self.refuse(tree.at, "null has no type here"),
+                None => return self.refuse(tree.at, "the type of null is unknown here"),
             },
             Shape::Bool(value) => Expression::literal(Literal::Bool(*value), Type::Bool),
             Shape::Text(text) => Expression::literal(Literal::Text(text.clone()), Type::Text),
@@ -133,12 +133,12 @@ impl Checker<'_> {
                 Ok(number) => number,
                 Err(wrong) => return self.refuse(tree.at, format!("{} {wrong}", quoted(text))),
             },
-            Shape::List(_) => return self.refuse(tree.at, "a list stands only behind `in` and in bucketize"),
+            Shape::List(_) => return self.refuse(tree.at, "a list is possible only after `in` and in bucketize"),
             Shape::Call(name, arguments) => self.call(tree.at, name, arguments, wanted)?,
         };
         match wanted {
             Some(wanted) if checked.of.as_wanted() != wanted => {
-                let message = format!("this is {}; {} is needed here", checked.of, wanted.name());
+                let message = format!("this is {}; expected {}", checked.of, wanted.name());
                 self.refuse(tree.at, message)
             }
             _ => Some(checked),
@@ -171,7 +171,7 @@ impl Checker<'_> {
                 Some(entry) => self.function(at, entry, arguments, wanted),
                 None => {
                     let known = functions::ALL.iter().map(|entry| entry.name);
-                    self.notes.unknown(at, format!("{} is no function", quoted(name)), name, known);
+                    self.notes.unknown(at, format!("there is no function {}", quoted(name)), name, known);
                     None
                 }
             },
@@ -217,13 +217,13 @@ impl Checker<'_> {
 
     fn is_in(&mut self, at: Mark, value: &Tree, list: &Tree) -> Option<Expression> {
         let Shape::List(list) = &list.shape else {
-            return self.refuse(list.at, "behind `in` stands a list, for example [\"web\", \"app\"]");
+            return self.refuse(list.at, "expected a list after `in`, for example [\"web\", \"app\"]");
         };
         if list.is_empty() {
-            return self.refuse(at, "an empty list holds nothing");
+            return self.refuse(at, "the list is empty; add a value");
         }
         if let Some(other) = list.iter().find(|one| !is_written_down(one)) {
-            return self.refuse(other.at, "a list holds texts, numbers, true and false alone");
+            return self.refuse(other.at, "a list can contain only texts, numbers, true and false");
         }
         let values: Vec<&Tree> = [value].into_iter().chain(list).collect();
         Some(Expression::call(Function::In, self.same(&values, None)?, Type::Bool))
@@ -259,13 +259,13 @@ impl Checker<'_> {
             "%" if (left.of, right.of) == (Type::Int, Type::Int) => {
                 Some(Expression::call(Function::Remainder, vec![left, right], Type::Int))
             }
-            "%" => self.refuse(at, "`%` is of whole numbers; write int(...)"),
+            "%" => self.refuse(at, "`%` needs whole numbers; write int(...)"),
             "*" if !is_float => {
                 let of = match left.of.scale()? + right.of.scale()? {
                     0 => Type::Int,
                     scale if scale <= crate::number::SCALE_MAX => Type::Decimal(scale),
                     scale => {
-                        let message = format!("this product has {scale} digits after the point, more than 18");
+                        let message = format!("this product has {scale} digits after the point; the limit is 18");
                         return self.refuse(at, format!("{message}; round a factor, for example decimal(x, 2)"));
                     }
                 };

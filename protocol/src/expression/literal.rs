@@ -13,7 +13,7 @@ pub(super) fn number(text: &str) -> Result<Expression, &'static str> {
     let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
     let all = format!("{whole}{fraction}");
     if all.is_empty() || !all.bytes().all(|byte| byte.is_ascii_digit()) {
-        return Err("is no decimal number; write digits and at most one `.`, for example -12.50");
+        return Err("is not a decimal number; write digits and at most one `.`, for example -12.50");
     }
     let exponent: i64 = exponent.parse().map_err(|_| "has an exponent out of range")?;
     let kept = all.trim_end_matches('0');

@@ -13,7 +13,7 @@ use crate::limits;
 /// What is wrong with it, in one line.
 pub fn pattern(text: &str) -> Result<Regex, String> {
     if turns_unicode_on(text) {
-        return Err("the flag `u` is not possible, because Unicode's tables change".to_owned());
+        return Err("the flag `u` is not supported, because Unicode tables change between versions".to_owned());
     }
     let mut builder = RegexBuilder::new(text);
     builder.unicode(false).size_limit(limits::PATTERN_BYTES_MAX).nest_limit(limits::EXPRESSION_DEPTH_MAX as u32);
@@ -61,7 +61,10 @@ mod tests {
             ["(?u)\\w", "(?u:.)", "(?Uu:.)", "(?iu)a", "(?i-s:(?su).)", "(?x)( ?u:.)", "(?x)( # a\n?u).", "a|(?u)"]
         {
             let said = pattern(wrong).unwrap_err();
-            assert!(said.starts_with("the flag `u` is not possible"), "{wrong}: {said}");
+            assert!(
+                said.starts_with("the flag `u` is not supported, because Unicode tables change between versions"),
+                "{wrong}: {said}"
+            );
         }
         for fine in ["(?i)u", "(?-u)u", "(?i-u:u)", r"\(?us\)?", "[(?u)]", "(?P<u>u)", "(?<u>u)", "(?:u)"] {
             assert!(pattern(fine).is_ok_and(|found| found.is_match(b"us")), "{fine}");

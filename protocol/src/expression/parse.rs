@@ -67,7 +67,7 @@ pub(crate) struct Text<'t> {
 pub(crate) fn parse(text: Text<'_>, notes: &mut Notes) -> Option<Tree> {
     let most = limits::EXPRESSION_BYTES_MAX;
     if text.text.len() > most {
-        let message = format!("{}: {} bytes; an expression has at most {most}", text.owner, text.text.len());
+        let message = format!("{}: the expression has {} bytes; the limit is {most}", text.owner, text.text.len());
         notes.add(text.mark(0), message);
         return None;
     }
@@ -122,8 +122,8 @@ impl Translation<'_> {
         self.parts += 1;
         if depth > limits::EXPRESSION_DEPTH_MAX || self.parts > limits::EXPRESSION_PARTS_MAX {
             let (parts, depth) = (limits::EXPRESSION_PARTS_MAX, limits::EXPRESSION_DEPTH_MAX);
-            let message = format!("an expression has at most {parts} parts, {depth} of them inside each other");
-            return Err((at, format!("{message}; split it into fields or features of their own")));
+            let message = format!("an expression can have at most {parts} parts, nested at most {depth} deep");
+            return Err((at, format!("{message}; split it into several fields or features")));
         }
         let shape = match &expression.expr {
             Expr::Ident(name) => Shape::Name(name.clone()),
@@ -146,16 +146,13 @@ impl Translation<'_> {
                 return Ok(Tree { at: self.at(&select.operand), shape });
             }
             Expr::Select(select) => {
-                return Err((at, format!("{} of something means nothing here; {NO_PATHS}", quoted(&select.field))));
+                return Err((at, format!("{} cannot be selected here; {NO_PATHS}", quoted(&select.field))));
             }
             Expr::Comprehension(_) => {
-                return Err((
-                    at,
-                    "all, exists, map and filter are not known; there are no lists to go through".to_owned(),
-                ));
+                return Err((at, "all, exists, map and filter are not supported".to_owned()));
             }
-            Expr::Map(_) | Expr::Struct(_) => return Err((at, "maps and messages are not known".to_owned())),
-            Expr::Unspecified => return Err((at, "something is missing here".to_owned())),
+            Expr::Map(_) | Expr::Struct(_) => return Err((at, "maps and messages are not supported".to_owned())),
+            Expr::Unspecified => return Err((at, "a value is missing here".to_owned())),
         };
         Ok(Tree { at, shape })
     }
@@ -189,7 +186,7 @@ impl Translation<'_> {
             "-_" => "0-",
             "!_" => "!",
             "@in" => "in",
-            "_[_]" => return Err((at, "there are no lists to take parts of".to_owned())),
+            "_[_]" => return Err((at, "indexing is not supported".to_owned())),
             _ => match name.strip_prefix('_').and_then(|name| name.strip_suffix('_')) {
                 Some(sign) => sign,
                 None => return Ok((name.to_owned(), self.before_parenthesis(expression))),

@@ -99,38 +99,44 @@ fn a_refusal_names_the_value_the_row_and_what_was_expected() {
     for (got, want) in [
         (
             refused(2, &[texts("amount", &["1", "much"])]),
-            "request value `amount` of row 1 is \"much\"; feature view `one` declares it as decimal(2)",
+            "request value `amount` of row 1 is \"much\", but feature view `one` declares decimal(2)",
         ),
         (
             refused(1, &[numbers("country", &["49"])]),
-            "request value `country` of row 0 is 49; feature view `one` declares it as text",
+            "request value `country` of row 0 is 49, but feature view `one` declares text",
         ),
         (
             refused(1, &[numbers("at", &["0.5"])]),
-            "request value `at` of row 0 is 0.5; feature view `one` declares it as a timestamp",
+            "request value `at` of row 0 is 0.5, but feature view `one` declares a timestamp",
         ),
         (
             refused(1, &[texts("amout", &["1"])]),
-            "`amout` is no request value of the views that are read; they declare: amount, at, country, items, vip",
+            "the requested views have no request value `amout`; available: amount, at, country, items, vip",
+        ),
+        (refused(1, &[texts("device", &["1"])]), "the requested views have no request value `device`; available: "),
+        (
+            refused(1, &[texts("country", &["a"]), texts("country", &["a"])]),
+            "request value `country` is sent twice; send it once",
         ),
         (
-            refused(1, &[texts("device", &["1"])]),
-            "`device` is no request value of the views that are read; they declare: ",
+            refused(2, &[texts("country", &["a"])]),
+            "request value `country` has 1 values for 2 entities; send one for each entity, or null",
         ),
-        (refused(1, &[texts("country", &["a"]), texts("country", &["a"])]), "request value `country` is sent twice"),
-        (refused(2, &[texts("country", &["a"])]), "request value `country` has 1 values and the read 2 entities"),
-        (refused(1, &[texts("country", &[&long])]), "request value `country` of row 0 is longer than 4096 bytes"),
+        (
+            refused(1, &[texts("country", &[&long])]),
+            "request value `country` of row 0 is longer than 4096 bytes, the limit",
+        ),
         (
             refused(many.len(), &[texts("country", &many)]),
-            "1 request values for 262145 entities; one read takes 262144",
+            "1 request values for 262145 entities are too many; the limit is 262144 in all: split the read",
         ),
         (
             refused(1025, &[texts("country", &vec![large.as_str(); 1025])]),
-            "the texts of the request values are 4198400 bytes",
+            "the texts of the request values have 4198400 bytes; the limit is",
         ),
     ] {
         assert!(got.starts_with(want), "{got}\n{want}");
     }
     let none = values(&plan, &[], 1, &[texts("amount", &["1"])]).unwrap_err().to_string();
-    assert!(none.ends_with("; they declare none"), "{none}");
+    assert!(none.ends_with("; they have none"), "{none}");
 }

@@ -89,7 +89,7 @@ impl RangeHead {
     pub(super) fn take(input: &mut Bytes<'_>) -> Result<Self, Damaged> {
         let range = RangeId { prefix: input.small()?, bits: input.small()? };
         if range.bits > 63 || !range.contains(KeyHash(range.prefix)) {
-            return Err(Damaged("its range does not exist"));
+            return Err(Damaged("it has an invalid range"));
         }
         let index = ControlIndex(input.small()?);
         let mut positions = Positions::new();
@@ -105,7 +105,7 @@ impl RangeHead {
                 let offsets = (0..count).map(|_| Ok((PartitionId(input.small()?), input.small()?)));
                 Some(OffsetVector(offsets.collect::<Result<_, Damaged>>()?))
             }
-            _ => return Err(Damaged("it is neither base nor delta")),
+            _ => return Err(Damaged("it is not a base or a delta")),
         };
         let mut rows = BTreeMap::new();
         for _ in 0..input.count()? {

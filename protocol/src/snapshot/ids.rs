@@ -53,7 +53,7 @@ pub(super) fn take_lists(input: &mut Bytes<'_>) -> Result<Vec<IdList>, Damaged> 
     for _ in 0..input.count()? {
         let (partition, view) = (PartitionId(input.small()?), ViewId(input.small()?));
         if lists.last().is_some_and(|last| (last.partition, last.view) >= (partition, view)) {
-            return Err(Damaged("lists of event ids are out of order"));
+            return Err(Damaged("lists of event ids are not sorted"));
         }
         let mut last: Option<Offset> = None;
         let known = (0..input.count()?).map(|_| {
@@ -63,7 +63,7 @@ pub(super) fn take_lists(input: &mut Bytes<'_>) -> Result<Vec<IdList>, Damaged> 
                 Some(last) => last.checked_add(distance).filter(|_| distance > 0),
             };
             last = offset;
-            let offset = offset.ok_or(Damaged("event ids are out of order"))?;
+            let offset = offset.ok_or(Damaged("event ids are not sorted"))?;
             let key = KeyHash(u64::from_le_bytes(input.array()?));
             Ok(KnownId { key, ts: Timestamp(input.word()?), offset, hash: u128::from_le_bytes(input.array()?) })
         });

@@ -28,10 +28,10 @@ const LEVEL: i32 = 1;
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum PartError {
     /// Not one of ours, or cut short.
-    #[error("it is no part of a snapshot, or was cut short")]
+    #[error("it is not part of a snapshot, or is truncated")]
     Foreign,
     /// Written by a newer release.
-    #[error("it is of version {0}, which is newer than this release reads; upgrade first")]
+    #[error("its version {0} was written by a newer release; upgrade first")]
     Version(u32),
     /// Damaged at rest or on the way.
     #[error("the checksum of {0} does not match")]
@@ -55,9 +55,9 @@ pub enum Place {
 impl std::fmt::Display for Place {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Head => write!(f, "its head"),
-            Self::Index => write!(f, "its index"),
-            Self::Block(number) => write!(f, "its block {number}"),
+            Self::Head => write!(f, "the head"),
+            Self::Index => write!(f, "the index"),
+            Self::Block(number) => write!(f, "block {number}"),
         }
     }
 }
@@ -312,7 +312,7 @@ pub fn read_part(bytes: &[u8]) -> Result<(RangeHead, Vec<SnapshotPage>), PartErr
     Ok((index.head, pages))
 }
 
-const OUT_OF_ORDER: Damaged = Damaged("pages are out of order");
+const OUT_OF_ORDER: Damaged = Damaged("pages are not sorted");
 
 fn take_blocks(index: &[u8], end: u64) -> Result<Vec<Block>, Damaged> {
     let mut input = Bytes(index);
@@ -320,16 +320,16 @@ fn take_blocks(index: &[u8], end: u64) -> Result<Vec<Block>, Damaged> {
     for _ in 0..input.count()? {
         let first = KeyHash(u64::from_le_bytes(input.array()?));
         let (length, raw, pages): (u64, u64, u64) = (input.small()?, input.small()?, input.small()?);
-        let next = at.checked_add(length).ok_or(Damaged("a block ends outside the part"))?;
+        let next = at.checked_add(length).ok_or(Damaged("a block ends after the end of the part"))?;
         let is_ordered = blocks.last().is_none_or(|last| last.first < first);
         if !is_ordered || raw > PAGE_RECORD_BYTES_MAX || pages == 0 {
-            return Err(Damaged("its blocks are out of order, empty or too large"));
+            return Err(Damaged("its blocks are not sorted, empty or too large"));
         }
         let crc32c = u32::from_le_bytes(input.array()?);
         blocks.push(Block { first, stored: std::mem::replace(&mut at, next)..next, raw, pages, crc32c });
     }
     ended(&input)?;
-    if at == end { Ok(blocks) } else { Err(Damaged("its blocks do not fill it")) }
+    if at == end { Ok(blocks) } else { Err(Damaged("the size of its blocks does not match")) }
 }
 
 fn take_pages(range: RangeId, block: &Block, stored: &[u8]) -> Result<Vec<SnapshotPage>, Damaged> {
@@ -340,7 +340,7 @@ fn take_pages(range: RangeId, block: &Block, stored: &[u8]) -> Result<Vec<Snapsh
         let page = SnapshotPage::take(&mut input)?;
         let hash = KeyHash::of(&page.key);
         if !range.contains(hash) || pages.is_empty() && hash != block.first {
-            return Err(Damaged("a page is of another place"));
+            return Err(Damaged("a page belongs to another block"));
         }
         if pages.last().is_some_and(|last| last.order() >= page.order()) {
             return Err(OUT_OF_ORDER);
@@ -351,12 +351,12 @@ fn take_pages(range: RangeId, block: &Block, stored: &[u8]) -> Result<Vec<Snapsh
 }
 
 fn ended(input: &Bytes<'_>) -> Result<(), Damaged> {
-    if input.0.is_empty() { Ok(()) } else { Err(Damaged("it is followed by something else")) }
+    if input.0.is_empty() { Ok(()) } else { Err(Damaged("it has trailing bytes")) }
 }
 
 /// Decompresses to exactly so many bytes; allocates no more than a little beyond what it finds.
 fn decompress(stored: &[u8], raw: u64) -> Result<Vec<u8>, Damaged> {
-    const REFUSED: Damaged = Damaged("it does not decompress to the length it has");
+    const REFUSED: Damaged = Damaged("its decompressed length is wrong");
     let mut out = Vec::new();
     let decoder = Decoder::with_buffer(stored).map_err(|_| REFUSED)?;
     decoder.take(raw + 1).read_to_end(&mut out).map_err(|_| REFUSED)?;

@@ -70,7 +70,7 @@ mod tests {
         assert_eq!(shown(Values::Floats(Floats { values: vec![0.1, f64::NAN] })), ["0.1", "NaN"]);
         assert_eq!(shown(Values::Bools(Bools { values: vec![true, false] })), ["true", "false"]);
         let instants = shown(Values::TimestampsMicros(Ints { values: vec![0, 1] }));
-        assert_eq!(instants, ["the instant 1970-01-01T00:00:00Z", "the instant 1970-01-01T00:00:00.000001Z"]);
+        assert_eq!(instants, ["the timestamp 1970-01-01T00:00:00Z", "the timestamp 1970-01-01T00:00:00.000001Z"]);
         assert_eq!(RequestColumn::texts("x", ["a".to_owned()]).written(1).unwrap().values, [Written::Text("a".into())]);
     }
 

@@ -32,7 +32,7 @@ pub(super) fn as_written(text: &str) -> Result<(i64, Domain), Misfit> {
 /// What a domain keeps, for messages.
 pub(super) fn keeps(domain: Domain) -> String {
     match domain {
-        Domain::Int => "whole numbers".to_owned(),
+        Domain::Int => "no digits after the point".to_owned(),
         Domain::Decimal(scale) => format!("{scale} digits after the point"),
     }
 }

@@ -85,7 +85,7 @@ impl<'d> Resolver<'d> {
         let formula = formula.as_ref()?;
         let names = formula.names();
         if names.is_empty() {
-            let message = "it uses no result and no request value; a number alone is no feature";
+            let message = "the expression must use a result or a request value";
             return refuse(notes, name.at, format!("derived {}: {message}", quoted(&name.value)));
         }
         // All of them, so that every wrong one is named.
@@ -114,7 +114,7 @@ impl<'d> Resolver<'d> {
             return self.visit(at, path, notes);
         }
         if self.view.are_results_known {
-            let message = format!("{} is no result of this view", quoted(name));
+            let message = format!("this view has no result {}", quoted(name));
             let known = self.places.keys().chain(self.drafts.keys());
             let known: std::collections::BTreeSet<&str> = known.copied().collect();
             notes.unknown(used.at, message, name, known);
@@ -127,7 +127,7 @@ impl<'d> Resolver<'d> {
             return of.map(|_| ());
         }
         let list = self.view.request.as_ref()?;
-        let message = format!("{} is no request value of this view", quoted(name));
+        let message = format!("this view has no request value {}", quoted(name));
         if list.is_empty() {
             let advice = format!("declare it, for example `request: {{ {name}: decimal(2) }}`");
             return refuse(notes, used.at, format!("{message}; {advice}"));
@@ -151,7 +151,7 @@ impl<'d> Resolver<'d> {
         let names = cycle.iter().chain(cycle.first()).filter_map(|at| self.view.derived.get(*at));
         let names: Vec<String> = names.map(|derived| quoted(&derived.name.value)).collect();
         if let Some(first) = cycle.first().and_then(|at| self.view.derived.get(*at)) {
-            let message = format!("derived {} uses itself: {}; break the circle", names[0], names.join(" -> "));
+            let message = format!("derived {} depends on itself: {}; remove the cycle", names[0], names.join(" -> "));
             notes.add(first.name.at, message);
         }
     }
@@ -169,7 +169,7 @@ impl Names for Resolver<'_> {
         match self.find(&word.value)? {
             (at, Answers::One(of)) => Some(Expression::input(at, of)),
             (_, Answers::List(_) | Answers::Counts(_)) => {
-                let message = format!("{} is several values; an expression takes one", quoted(&word.value));
+                let message = format!("{} has several values; an expression needs a single value", quoted(&word.value));
                 refuse(notes, word.at, message)
             }
         }

@@ -45,8 +45,8 @@ impl<'d> Fields<'d> {
     fn computed_field(&mut self, tree: &Tree, computed: &[&str], notes: &mut Notes) -> Option<Expression> {
         for name in tree.names() {
             if computed.contains(&name.value.as_str()) {
-                let advice = "write out what it is computed from";
-                return refuse(notes, name.at, format!("{} is computed itself; {advice}", quoted(&name.value)));
+                let advice = "write its expression here instead";
+                return refuse(notes, name.at, format!("{} is a computed field; {advice}", quoted(&name.value)));
             }
         }
         expression::check(tree, None, self, notes)
@@ -54,11 +54,14 @@ impl<'d> Fields<'d> {
 
     fn unknown(&self, word: &Word, notes: &mut Notes) {
         if expression::request_name(&word.value).is_some() {
-            let advice = "only `derived` is computed at the read";
-            notes.add(word.at, format!("{} is sent with a read, not with an event; {advice}", quoted(&word.value)));
+            let advice = "it can be used in `derived` only";
+            notes.add(
+                word.at,
+                format!("{} is a request value, which events do not have; {advice}", quoted(&word.value)),
+            );
         } else if self.list.is_some() {
             let known = self.by_name.keys().chain(self.computed.keys()).copied();
-            notes.unknown(word.at, format!("{} is no field of the source", quoted(&word.value)), &word.value, known);
+            notes.unknown(word.at, format!("the source has no field {}", quoted(&word.value)), &word.value, known);
         }
     }
 
@@ -81,7 +84,7 @@ impl<'d> Fields<'d> {
                 of => refuse(
                     notes,
                     word.at,
-                    format!("{name} is {of}; a join key is text or a whole number: write text(...)"),
+                    format!("{name} is {of}, but a join key must be text or a whole number; write text(...)"),
                 ),
             };
         }
@@ -90,7 +93,7 @@ impl<'d> Fields<'d> {
             return None;
         };
         if self.declared(slot) == Declared::Kind(FieldKind::Bool) {
-            return refuse(notes, word.at, format!("{name} is true or false and cannot be a join key"));
+            return refuse(notes, word.at, format!("{name} is a boolean and cannot be a join key"));
         }
         Some(Key::Field(slot))
     }
@@ -137,14 +140,14 @@ impl Names for Fields<'_> {
                     return refuse(
                         notes,
                         word.at,
-                        format!("what {name} is cannot be told here; give the field a `type`"),
+                        format!("the type of {name} is unknown here; declare the field with a `type`"),
                     );
                 };
                 let (first, at) = *self.used.entry(slot).or_insert((class, word.at));
                 if first != class {
                     let (first, class, line) = (first.name(), class.name(), at.line);
                     let message = format!(
-                        "{name} is used as {class} here and as {first} in line {line}; give the field a `type`"
+                        "{name} is used as {class} here and as {first} in line {line}; declare the field with a `type`"
                     );
                     return refuse(notes, word.at, message);
                 }
@@ -155,7 +158,7 @@ impl Names for Fields<'_> {
             Some(wanted) if of.as_wanted() != wanted => {
                 let (is, wanted) = (of.as_wanted().name(), wanted.name());
                 let advice = "change its `type` or its use";
-                refuse(notes, word.at, format!("{name} is declared as {is} and cannot be used as {wanted}; {advice}"))
+                refuse(notes, word.at, format!("{name} is {is} and cannot be used as {wanted}; {advice}"))
             }
             _ => Some(Expression::input(slot, of)),
         }

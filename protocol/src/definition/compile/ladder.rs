@@ -37,7 +37,7 @@ pub(super) fn levels(wanted: &[Wanted], notes: &mut Notes) -> Option<Vec<Level>>
         Some(finest) if step.0 % finest.hop.0 == 0 => {}
         Some(finest) if finest.hop.0 % step.0 != 0 => {
             let message = format!(
-                "the {} {} neither divides {step} nor is a multiple of it; write, for example, 1s, {step} or 1m",
+                "the {} {} must divide {step} or be a multiple of it; write, for example, 1s, {step} or 1m",
                 finest.noun, finest.hop
             );
             notes.add(finest.hop_at.unwrap_or(finest.at), message);
@@ -60,12 +60,12 @@ pub(super) fn levels(wanted: &[Wanted], notes: &mut Notes) -> Option<Vec<Level>>
                 let at = window.hop_at.or(maker.and_then(|maker| maker.hop_at)).unwrap_or(window.at);
                 let message = if window.noun == HOP {
                     format!(
-                        "the hop {} of window {} is no multiple of the hop {} of a shorter window of this view; write hops that divide each other, for example 5s, 1m, 30m",
+                        "the hop {} of window {} is not a multiple of the hop {} of a shorter window of this view; use hops that divide each other, for example 5s, 1m, 30m",
                         window.hop, window.span, last.hop
                     )
                 } else {
                     format!(
-                        "the {} {} is no multiple of {}, by which another window of this view moves; write a multiple, or give it a view of its own",
+                        "the {} {} is not a multiple of {}, the hop of another window of this view; write a multiple, or define it in another view",
                         window.noun, window.hop, last.hop
                     )
                 };

@@ -206,10 +206,10 @@ fn additional(homeless: &[&Outcome], exact: bool, notes: &mut Notes) -> Option<C
         let noun = match *window {
             Window::Complete { span, every, .. } if span != every => "step",
             Window::Tumbling { .. } | Window::Complete { .. } => "tumbling window",
-            Window::Calendar { .. } => "calendar's tile",
+            Window::Calendar { .. } => "calendar tile",
             Window::Decay(_) => "half-life",
-            Window::Session { .. } => "session's tile",
-            Window::LastN { .. } => "last events' tile",
+            Window::Session { .. } => "session tile",
+            Window::LastN { .. } => "tile of the last events",
             Window::Rolling { .. } | Window::Exact { .. } | Window::Lifetime => ladder::HOP,
         };
         let hop_at = result.named.hop_at.filter(|_| *window == result.named.window);
@@ -230,8 +230,7 @@ fn check_ttl(view: &Resolved, slack: Span, notes: &mut Notes) {
     let least = Span(reach.0.saturating_add(slack.0));
     if ttl.value < least {
         let message = format!(
-            "feature view {}, `ttl`: {} is less than what {} looks back, {reach}, and the slack of its source, {slack}, together; \
-             write at least {least}",
+            "feature view {}, `ttl`: {} is too short: {} needs events of the last {reach}, and `slack` of the source adds {slack}; write at least {least}",
             quoted(&view.name.value),
             ttl.value,
             quoted(&longest.name.value)
@@ -243,8 +242,7 @@ fn check_ttl(view: &Resolved, slack: Span, notes: &mut Notes) {
 fn check_bounds(view: &Resolved, ladders: &[LadderPlan], slack: Span, notes: &mut Notes) {
     if ladders.len() > limits::LADDERS_PER_VIEW_MAX {
         let message = format!(
-            "this view would keep {} ladders, because windows were added again and again; at most {} are possible: \
-             give the new windows a view of their own",
+            "this view would need {} groups of windows, because windows were added in many changes; the limit is {}: define the new windows in another view",
             ladders.len(),
             limits::LADDERS_PER_VIEW_MAX
         );
@@ -252,7 +250,8 @@ fn check_bounds(view: &Resolved, ladders: &[LadderPlan], slack: Span, notes: &mu
     }
     for ladder in ladders {
         if ladder.levels.len() > limits::LEVELS_MAX {
-            let message = format!("{} different hops; a view has at most {}", ladder.levels.len(), limits::LEVELS_MAX);
+            let message =
+                format!("this view has {} different hops; the limit is {}", ladder.levels.len(), limits::LEVELS_MAX);
             notes.add(view.name.at, message);
         }
         let tiles: Vec<i64> = ladder.tiles_max(slack).collect();
@@ -261,8 +260,7 @@ fn check_bounds(view: &Resolved, ladders: &[LadderPlan], slack: Span, notes: &mu
             let each = ladder.levels.iter().zip(&tiles).map(|(level, tiles)| format!("{tiles} of {}", level.hop));
             let each: Vec<String> = each.collect();
             let message = format!(
-                "an entity of this view could have {sum} tiles ({}; the slack of {slack} is part of the finest), more than {}: \
-                 write coarser hops, shorter windows or less slack",
+                "an entity of this view could have {sum} tiles ({}; `slack` adds {slack} to the smallest ones); the limit is {}: use larger hops, shorter windows or a smaller `slack`",
                 each.join(" + "),
                 limits::TILES_MAX
             );
@@ -275,14 +273,15 @@ fn check_bounds(view: &Resolved, ladders: &[LadderPlan], slack: Span, notes: &mu
         let of_page = |page: &LargestPage| {
             let rows = match page.tile_rows {
                 0 => String::new(),
-                most => format!(", {most} rows of {} in each, because windows are exact", page.row_bytes),
+                most => {
+                    format!(" with up to {most} events of {} bytes each, because windows are exact", page.row_bytes)
+                }
             };
             format!("{} tiles of {} bytes{rows}", page.tiles(), page.tile_bytes)
         };
         let pages: Vec<String> = largest.pages.iter().map(of_page).collect();
         let message = format!(
-            "an entity of this view could take {} bytes ({}, and its newest rows), more than {}: write coarser hops, \
-             shorter windows or less slack, or give some features a view of their own",
+            "an entity of this view could have {} bytes ({}, and its latest events); the limit is {}: use larger hops, shorter windows or a smaller `slack`, or move some features to another view",
             largest.bytes(),
             pages.join(" + "),
             limits::ENTITY_BYTES_MAX

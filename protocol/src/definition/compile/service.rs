@@ -14,7 +14,7 @@ pub(super) fn check_views(draft: &Draft, notes: &mut Notes) {
     for entry in draft.services.iter().flat_map(|service| &service.entries) {
         let (view, _) = split(entry);
         if !names.contains(&view) {
-            notes.unknown(entry.at, format!("{} is no feature view", quoted(view)), view, names.iter().copied());
+            notes.unknown(entry.at, format!("there is no feature view {}", quoted(view)), view, names.iter().copied());
         }
     }
 }
@@ -30,7 +30,7 @@ pub(super) fn resolve(service: &Service, views: &[ViewPlan], notes: &mut Notes) 
         let mut all = view.results().enumerate().filter(|(_, result)| wanted.is_none_or(|wanted| wanted == *result));
         let first = all.next();
         if let (None, Some(wanted)) = (first, wanted) {
-            let message = format!("{} is no result of feature view {}", quoted(wanted), quoted(name));
+            let message = format!("there is no result {} in feature view {}", quoted(wanted), quoted(name));
             notes.unknown(entry.at, message, wanted, view.results());
         }
         for (result, name) in first.into_iter().chain(all) {
@@ -58,11 +58,10 @@ fn split(entry: &Word) -> (&str, Option<&str>) {
 fn note_double(service: &Service, entry: &Word, name: &str, before: &str, view: &str, notes: &mut Notes) {
     let (owner, shown) = (quoted(&service.name.value), quoted(name));
     let message = if before == view {
-        format!("feature service {owner}: {shown} of {} is there already; remove one of the entries", quoted(view))
+        format!("feature service {owner}: {shown} of {} is listed twice; remove one of the entries", quoted(view))
     } else {
         format!(
-            "feature service {owner}: {shown} comes from {} and from {}; rename its feature in one of them, for example to \
-             `{view}_{name}`, or list single results, for example `{view}:NAME`",
+            "feature service {owner}: both {} and {} have a result {shown}; rename the feature in one of them, for example to `{view}_{name}`, or list single results, for example `{view}:NAME`",
             quoted(before),
             quoted(view)
         )

@@ -42,8 +42,9 @@ fn check_source(draft: &SourceDraft, before: &SourcePlan, notes: &mut Notes) {
 
 fn same(at: Mark, key: &str, was: &dyn Display, is_same: bool, notes: &mut Notes) {
     if !is_same {
-        let message =
-            format!("`{key}` was {was}, and state was built on that; keep it, or start a new grid for the change");
+        let message = format!(
+            "`{key}` is {was} in the running cluster and cannot change, because its state depends on it; keep it, or start a new cluster"
+        );
         notes.add(at, message);
     }
 }

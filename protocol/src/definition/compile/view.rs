@@ -84,7 +84,7 @@ pub(super) fn resolve(
         let measure = measures.index(Measure { id, filter, value, rank });
         if measure == limits::MEASURES_PER_VIEW_MAX {
             let message = format!(
-                "a view has at most {} different pairs of number and `where`, its rows included; move features to another view",
+                "a view can have at most {} different pairs of field and `where`, the view itself included; move features to another view",
                 limits::MEASURES_PER_VIEW_MAX
             );
             return refuse(notes, feature.name.at, message);
@@ -120,7 +120,8 @@ fn request(draft: &Draft, view: &View, notes: &mut Notes) -> Option<Vec<RequestV
     let values = view.request.as_ref()?.iter().map(|sent| {
         let name = sent.name.value.clone();
         if join_keys.contains(&name.as_str()) {
-            let message = format!("{} is a join key of the view; give the request value another name", quoted(&name));
+            let message =
+                format!("{} is a join key of the view; choose another name for the request value", quoted(&name));
             return refuse(notes, sent.name.at, message);
         }
         Some(RequestValue { name, kind: sent.kind? })
@@ -157,8 +158,11 @@ fn keys(
 ) -> Option<Vec<(String, Key)>> {
     let entities = draft.entities.as_ref()?;
     let Some(found) = entities.iter().find(|known| known.name.value == entity.value) else {
-        let message =
-            format!("feature view {}, `entity`: {} is no entity", quoted(&view.name.value), quoted(&entity.value));
+        let message = format!(
+            "feature view {}, `entity`: there is no entity {}",
+            quoted(&view.name.value),
+            quoted(&entity.value)
+        );
         notes.unknown(entity.at, message, &entity.value, entities.iter().map(|known| known.name.value.as_str()));
         return None;
     };
@@ -176,14 +180,13 @@ fn check_names(view: &View, notes: &mut Notes) {
         if count == limits::FEATURES_PER_VIEW_MAX {
             notes.add(
                 name.at,
-                format!("a view has at most {} results; move some to another view", limits::FEATURES_PER_VIEW_MAX),
+                format!("a view can have at most {} results; move some to another view", limits::FEATURES_PER_VIEW_MAX),
             );
         }
         let first = *seen.entry(name.value.as_str()).or_insert(name.at);
         if first != name.at {
             let (shown, line) = (quoted(&name.value), first.line);
-            notes
-                .add(name.at, format!("the result {shown} is already made in line {line}; rename one of the features"));
+            notes.add(name.at, format!("the result {shown} already exists in line {line}; rename one of the features"));
         }
     }
 }
@@ -224,17 +227,19 @@ fn measured(feature: &Feature, fields: &mut Fields<'_>, notes: &mut Notes) -> Op
 /// Something that the feature itself could have answered.
 pub(super) fn default(word: &Word, answers: Answers, notes: &mut Notes) -> Option<Constant> {
     let Answers::One(of) = answers else {
-        return refuse(notes, word.at, "`default`: this feature is never null; remove it");
+        return refuse(notes, word.at, "`default`: this feature is never null; remove `default`");
     };
     match (of, word.value.as_str()) {
         (Type::Bool, "true") => Some(Constant::Truth(true)),
         (Type::Bool, "false") => Some(Constant::Truth(false)),
-        (Type::Bool, other) => {
-            refuse(notes, word.at, format!("`default`: {} is neither `true` nor `false`", quoted(other)))
-        }
+        (Type::Bool, other) => refuse(notes, word.at, format!("`default`: {} is not `true` or `false`", quoted(other))),
         (Type::Text | Type::Timestamp, text) if text.len() > limits::TEXT_BYTES_MAX => {
             let most = limits::TEXT_BYTES_MAX;
-            refuse(notes, word.at, format!("`default`: a text has at most {most} bytes, as those of events do"))
+            refuse(
+                notes,
+                word.at,
+                format!("`default`: the text is longer than {most} bytes, the limit for texts of events"),
+            )
         }
         (Type::Text | Type::Timestamp, text) => Some(Constant::Text(text.to_owned())),
         (Type::Int, _) => number(word, Some(Domain::Int), notes),
@@ -253,15 +258,15 @@ fn number(word: &Word, domain: Option<Domain>, notes: &mut Notes) -> Option<Cons
     let message = match read {
         Ok((unscaled, domain)) => return Some(Constant::Number { unscaled, domain }),
         Err(Misfit::NoNumber) => {
-            format!("`default`: {text} is no number; write digits and at most one `.`, for example -12.50")
+            format!("`default`: {text} is not a number; write digits and at most one `.`, for example -12.50")
         }
         Err(Misfit::Finer) => {
             format!(
-                "`default`: {text} is finer than the values of this feature, which keep {}",
+                "`default`: {text} has too many digits: values of this feature have {}",
                 constant::keeps(domain.unwrap_or(Domain::Int))
             )
         }
-        Err(Misfit::OutOfRange) => format!("`default`: {text} is out of the range of the values of this feature"),
+        Err(Misfit::OutOfRange) => format!("`default`: {text} is out of range for this feature"),
     };
     refuse(notes, word.at, message)
 }
@@ -294,18 +299,18 @@ fn value(operator: Operator, tree: &Tree, fields: &mut Fields<'_>, notes: &mut N
         // Of 64 bits so many digits leave few before the point; a field says itself what it holds.
         Type::Decimal(scale) if scale > COMPUTED_SCALE_MAX && !matches!(value.kind, Kind::Input(_)) => {
             let message = format!(
-                "this number has {scale} digits after the point, which leaves {} before it; write, for example, decimal(..., 4)",
+                "this number has {scale} digits after the point, which leaves {} before it; round it, for example decimal(..., 4)",
                 18 - scale
             );
             return refuse(notes, tree.at, message);
         }
         Type::Decimal(scale) => Items::Numbers(Domain::Decimal(scale)),
         Type::Float => {
-            let message = "this is a float, and sums are exact; say how many digits count, for example decimal(..., 4)";
+            let message = "this is a float, but aggregates are exact; round it, for example decimal(..., 4)";
             return refuse(notes, tree.at, message);
         }
         Type::Timestamp => {
-            let message = "this is a timestamp; take a number or a text of it, for example epoch_seconds(...)";
+            let message = "this is a timestamp; convert it to a number or text, for example epoch_seconds(...)";
             return refuse(notes, tree.at, message);
         }
     };

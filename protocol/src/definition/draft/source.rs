@@ -63,7 +63,7 @@ pub(super) fn read(name: Word, node: &Node, text: &Source<'_>, notes: &mut Notes
     let slack = span("slack", least);
     if slack.value < least {
         let message = format!(
-            "{}: {} is less than allowed_lateness or max_skew; write at least {least}",
+            "{}: {} is less than `allowed_lateness` or `max_skew`; write at least {least}",
             section.of("slack"),
             slack.value
         );
@@ -91,7 +91,7 @@ pub(super) fn read(name: Word, node: &Node, text: &Source<'_>, notes: &mut Notes
 fn clock(word: &Word, what: &str, notes: &mut Notes) -> Option<Placed<LatenessClock>> {
     let found = LatenessClock::ALL.into_iter().find(|clock| clock.name() == word.value);
     if found.is_none() {
-        let message = format!("{what}: {} is unknown", quoted(&word.value));
+        let message = format!("{what}: {} is not valid", quoted(&word.value));
         notes.unknown(word.at, message, &word.value, LatenessClock::ALL.map(LatenessClock::name));
     }
     Some(Placed { at: word.at, value: found? })
@@ -100,7 +100,7 @@ fn clock(word: &Word, what: &str, notes: &mut Notes) -> Option<Placed<LatenessCl
 fn policy(word: &Word, what: &str, notes: &mut Notes) -> Option<LatePolicy> {
     let found = LatePolicy::ALL.into_iter().find(|policy| policy.name() == word.value);
     if found.is_none() {
-        let message = format!("{what}: {} is unknown", quoted(&word.value));
+        let message = format!("{what}: {} is not valid", quoted(&word.value));
         notes.unknown(word.at, message, &word.value, LatePolicy::ALL.map(LatePolicy::name));
     }
     found
@@ -109,9 +109,9 @@ fn policy(word: &Word, what: &str, notes: &mut Notes) -> Option<LatePolicy> {
 fn check_format(word: &Word, notes: &mut Notes) {
     let format = word.value.as_str();
     if FORMATS_LATER.contains(&format) {
-        notes.add(word.at, format!("`format`: {format} comes with a later release; json is there"));
+        notes.add(word.at, format!("`format`: {format} is not supported yet; use json"));
     } else if format != "json" {
-        notes.unknown(word.at, format!("`format`: {} is unknown", quoted(format)), format, ["json"]);
+        notes.unknown(word.at, format!("`format`: {} is not valid", quoted(format)), format, ["json"]);
     }
 }
 
@@ -123,7 +123,7 @@ fn path_of(node: &Node, what: &str, notes: &mut Notes) -> Option<Placed<Vec<Stri
 fn fields_of(node: &Node, what: &str, text: &Source<'_>, notes: &mut Notes) -> Option<Vec<Field>> {
     let section = Section::open(node, node.at, what, notes)?;
     if let Some((extra, _)) = section.entries.get(limits::FIELDS_MAX) {
-        return refuse(notes, extra.at, format!("a source has at most {} fields", limits::FIELDS_MAX));
+        return refuse(notes, extra.at, format!("a source can have at most {} fields", limits::FIELDS_MAX));
     }
     let fields = section.entries.iter().map(|(name, node)| {
         check_name(name, "a field", notes);
@@ -146,7 +146,7 @@ fn field(name: Word, node: &Node, text: &Source<'_>, notes: &mut Notes) -> Field
         if let Some((key, _)) = section.entries.iter().find(|(key, _)| key.value != "expr") {
             notes.add(
                 key.at,
-                format!("{owner} is computed: its type is that of `expr`, and it has no path; remove this"),
+                format!("{owner} has `expr`, which gives its type and replaces its path; remove this key"),
             );
         }
         let tree = expression(node, &section.of("expr"), text, notes);
@@ -177,21 +177,22 @@ pub(super) fn kind(word: &Word, what: &str, notes: &mut Notes) -> Option<FieldKi
         ("decimal", Some(digits)) => match digits.parse::<u8>() {
             Ok(scale) if scale <= SCALE_MAX => Some(FieldKind::Number(Domain::Decimal(scale))),
             _ => {
-                let advice =
-                    format!("digits after the point are a number from 0 to {SCALE_MAX}, for example decimal(2)");
-                refuse(notes, word.at, format!("{what}: {} is not possible; {advice}", quoted(text)))
+                let advice = format!("write 0 to {SCALE_MAX} digits after the point, for example decimal(2)");
+                refuse(notes, word.at, format!("{what}: {} is not valid; {advice}", quoted(text)))
             }
         },
-        ("decimal", None) => {
-            refuse(notes, word.at, format!("{what}: say how many digits stand after the point, for example decimal(2)"))
-        }
+        ("decimal", None) => refuse(
+            notes,
+            word.at,
+            format!("{what}: the number of digits after the point is missing; write, for example, decimal(2)"),
+        ),
         (later, _) if TYPES_LATER.contains(&later) => refuse(
             notes,
             word.at,
-            format!("{what}: {later} comes with a later release; for now text, bool, int, decimal(s) or timestamp"),
+            format!("{what}: {later} is not supported yet; use text, bool, int, decimal(s) or timestamp"),
         ),
         _ => {
-            notes.unknown(word.at, format!("{what}: {} is unknown", quoted(text)), text, TYPES);
+            notes.unknown(word.at, format!("{what}: {} is not valid", quoted(text)), text, TYPES);
             None
         }
     }

@@ -74,10 +74,10 @@ pub(super) const FEATURE: Keys = Keys {
     ],
     absent: &[
         ("order_by", LATER),
-        ("ewma", "is `decayed_mean` with a `half_life`"),
-        ("z_score", "is derived from features; write, under `derived`, `z: (request.amount - mean_1h) / stddev_1h`"),
-        ("ratio", "is derived from features; write, under `derived`, `share: foreign_24h / purchases_24h`"),
-        ("delta", "is derived from features; write, under `derived`, `change: spend_1h - spend_24h / 24`"),
+        ("ewma", "is not an operator; use `decayed_mean` with a `half_life`"),
+        ("z_score", "is not an operator; write, under `derived`, `z: (request.amount - mean_1h) / stddev_1h`"),
+        ("ratio", "is not an operator; write, under `derived`, `share: foreign_24h / purchases_24h`"),
+        ("delta", "is not an operator; write, under `derived`, `change: spend_1h - spend_24h / 24`"),
     ],
 };
 
@@ -100,7 +100,7 @@ pub(super) fn read(name: Word, node: &Node, text: &Source<'_>, notes: &mut Notes
         None => true,
         Some((extra, _)) => {
             let most = limits::FEATURES_PER_VIEW_MAX;
-            notes.add(extra.at, format!("a view has at most {most} features; move some to another view"));
+            notes.add(extra.at, format!("a view can have at most {most} features; move some to another view"));
             false
         }
     });
@@ -122,7 +122,7 @@ fn request(node: &Node, what: &str, notes: &mut Notes) -> Option<Vec<Sent>> {
     let section = Section::open(node, node.at, what, notes)?;
     if let Some((extra, _)) = section.entries.get(limits::REQUEST_VALUES_PER_VIEW_MAX) {
         let most = limits::REQUEST_VALUES_PER_VIEW_MAX;
-        return refuse(notes, extra.at, format!("{what}: a read sends at most {most} values for a view"));
+        return refuse(notes, extra.at, format!("{what}: a view can have at most {most} request values; remove some"));
     }
     let values = section.entries.iter().map(|(name, node)| {
         check_name(name, "a request value", notes);
@@ -164,12 +164,12 @@ fn with_default(
 
 fn max_age(section: &Section<'_>, notes: &mut Notes) -> Option<Span> {
     let word = section.text("max_age", notes)?;
-    some_duration(&word, "an age", "1h", &section.of("max_age"), notes)
+    some_duration(&word, "a maximum age", "1h", &section.of("max_age"), notes)
 }
 
 fn ttl(section: &Section<'_>, notes: &mut Notes) -> Option<Placed<Span>> {
     let word = section.text("ttl", notes)?;
-    let value = some_duration(&word, "how long state is kept", "90d", &section.of("ttl"), notes)?;
+    let value = some_duration(&word, "a time to live", "90d", &section.of("ttl"), notes)?;
     Some(Placed { at: word.at, value })
 }
 
@@ -191,14 +191,14 @@ fn feature(name: &Word, node: &Node, ttl: Option<Span>, text: &Source<'_>, notes
     let is_decayed = operator.as_ref().is_some_and(|(operator, _)| operator.is_decayed());
     if let (false, Some((operator, _)), Some(stray)) = (is_decayed, &operator, section.get("half_life")) {
         let (what, name) = (section.of("half_life"), operator.name());
-        notes.add(stray.at, format!("{what}: `{name}` looks at a window, in which events do not decay; remove it"));
+        notes.add(stray.at, format!("{what}: `{name}` has a window and no half-life; remove `half_life`"));
     }
     let results = match (section.get("windows"), section.get("window")) {
         _ if is_decayed => window::decayed(name, &section, edges.shift, notes),
         (Some(windows), None) => window::several(name, windows, edges, &section.of("windows"), notes),
         (None, Some(window)) => window::single(name, window, edges, &section.of("window"), notes),
         (Some(_), Some(second)) => {
-            notes.add(second.at, format!("{owner}: `windows` and `window` exclude each other; remove one"));
+            notes.add(second.at, format!("{owner}: `windows` and `window` cannot be combined; remove one"));
             Vec::new()
         }
         (None, None) => {
@@ -212,7 +212,7 @@ fn feature(name: &Word, node: &Node, ttl: Option<Span>, text: &Source<'_>, notes
         notes.add(
             endless.name.at,
             format!(
-                "{owner}: `rate` is rows a second of a window's length; lifetime, sessions, so many events and units of the calendar have none"
+                "{owner}: `rate` needs a window with a fixed length; lifetime, session, last events and calendar windows have none"
             ),
         );
     }
@@ -221,7 +221,10 @@ fn feature(name: &Word, node: &Node, ttl: Option<Span>, text: &Source<'_>, notes
         results.iter().find(|of| of.window.last_n().is_some()),
     ) {
         let name = ranked.name();
-        notes.add(last.name.at, format!("{owner}: `{name}` looks at a piece of time, not at so many events; write 5m"));
+        notes.add(
+            last.name.at,
+            format!("{owner}: `{name}` does not support windows of the last events; use a duration, for example 5m"),
+        );
     }
     window::check_offset(&results, &section, notes);
     let baseline = operator.as_ref().and_then(|(operator, _)| operator.baseline());
@@ -244,14 +247,18 @@ fn operator_of(
         // A later release's operator, or a misspelt one, has already been named.
         if section.entries.iter().all(|(key, _)| FEATURE.known.contains(&key.value.as_str())) {
             let advice = "add one of `count: true`, `sum: FIELD`, `mean: FIELD`, `min: FIELD`, `max: FIELD`";
-            notes.add(name.at, format!("{owner} computes nothing; {advice}"));
+            notes.add(name.at, format!("{owner} has no operator; {advice}"));
         }
         return None;
     };
     let key = operator.name();
     if let Some((second, node)) = found.next() {
         let second = second.name();
-        return refuse(notes, node.at, format!("{owner}: `{key}` and `{second}` are two operators; make two features"));
+        return refuse(
+            notes,
+            node.at,
+            format!("{owner}: a feature has one operator, not `{key}` and `{second}`; define two features"),
+        );
     }
     let operator = compared(parameter(operator, section, notes)?, (section, ttl), notes)?;
     if operator.argument() != Argument::Rows {
@@ -260,11 +267,7 @@ fn operator_of(
     let word = node.word(&section.of(key), notes)?;
     if word.value != "true" {
         let advice = format!("write `{key}: true`, and a condition as `where`");
-        return refuse(
-            notes,
-            word.at,
-            format!("{owner}: `{key}` looks at rows, not {}; {advice}", quoted(&word.value)),
-        );
+        return refuse(notes, word.at, format!("{owner}: `{key}` does not take {}; {advice}", quoted(&word.value)));
     }
     Some((operator, None))
 }
@@ -277,7 +280,7 @@ fn rank_of(section: &Section<'_>, operator: Option<Operator>, text: &Source<'_>,
         return expression(node, &section.of("by"), text, notes);
     }
     let node = section.get("by")?;
-    refuse(notes, node.at, format!("{}: `{}` takes no `by`; remove it", section.of("by"), operator.name()))
+    refuse(notes, node.at, format!("{}: `{}` does not take `by`; remove it", section.of("by"), operator.name()))
 }
 
 /// The operator with what it compares its rows with; no other may have a `baseline`.
@@ -287,7 +290,7 @@ fn compared(operator: Operator, (section, ttl): (&Section<'_>, Option<Span>), no
         (None, None) => Some(operator),
         (None, Some(node)) => {
             let (what, name) = (section.of("baseline"), operator.name());
-            refuse(notes, node.at, format!("{what}: `{name}` takes no `baseline`; remove it"))
+            refuse(notes, node.at, format!("{what}: `{name}` does not take `baseline`; remove it"))
         }
     }
 }
@@ -297,7 +300,7 @@ fn parameter(operator: Operator, section: &Section<'_>, notes: &mut Notes) -> Op
     let (name, own) = (operator.name(), operator.parameter());
     for key in PARAMETERS.into_iter().filter(|key| own.as_ref().is_none_or(|(own, _)| own != key)) {
         if let Some(node) = section.get(key) {
-            return refuse(notes, node.at, format!("{}: `{name}` takes no `{key}`; remove it", section.of(key)));
+            return refuse(notes, node.at, format!("{}: `{name}` does not take `{key}`; remove it", section.of(key)));
         }
     }
     let Some((key, example)) = own else { return Some(operator) };

@@ -56,7 +56,7 @@ pub(super) fn shift(section: &Section<'_>, notes: &mut Notes) -> Shift {
         "true" => true,
         "false" => false,
         other => {
-            let message = format!("{}: {} is neither true nor false", section.of("exclude_current"), quoted(other));
+            let message = format!("{}: {} is not true or false", section.of("exclude_current"), quoted(other));
             notes.add(word.at, message);
             false
         }
@@ -64,7 +64,10 @@ pub(super) fn shift(section: &Section<'_>, notes: &mut Notes) -> Shift {
     let Some(word) = offset else { return if is_without { Shift::Current } else { Shift::Nothing } };
     let what = section.of("offset");
     if is_without {
-        notes.add(word.at, format!("{what}: a window that lies back has no current event; remove `exclude_current`"));
+        notes.add(
+            word.at,
+            format!("{what}: a window in the past does not contain the current event; remove `exclude_current`"),
+        );
     }
     some_duration(&word, "an offset", "1d", &what, notes).map_or(Shift::Nothing, Shift::Back)
 }
@@ -74,16 +77,18 @@ pub(super) fn shift(section: &Section<'_>, notes: &mut Notes) -> Shift {
 fn no_offset(window: Window) -> Option<&'static str> {
     match window {
         Window::Lifetime => {
-            Some("is lifetime, which has no offset; make a feature of its own for it, without `offset`")
+            Some("is a lifetime window, which cannot have an offset; define another feature for it, without `offset`")
         }
         Window::Tumbling { .. } => {
-            Some("is not complete, and so has no offset; write, for example, `tumbling 5m last`")
+            Some("is a current tumbling window, which cannot have an offset; write, for example, `tumbling 5m last`")
         }
-        Window::Calendar { .. } => Some("is of the calendar, which has no offset; remove `offset`"),
-        Window::Exact { .. } => Some("is exact, and what lies back ends on a hop; remove `offset`, or `hop: exact`"),
-        Window::Session { .. } => Some("is a session, which has no offset; remove `offset`"),
-        Window::LastN { .. } => Some("is of the last events, which has no offset; remove `offset`"),
-        Window::Decay(_) => Some("is decayed, which has no offset; remove `offset`"),
+        Window::Calendar { .. } => Some("is a calendar window, which cannot have an offset; remove `offset`"),
+        Window::Exact { .. } => {
+            Some("is an exact window, which cannot have an offset; remove `offset` or `hop: exact`")
+        }
+        Window::Session { .. } => Some("is a session window, which cannot have an offset; remove `offset`"),
+        Window::LastN { .. } => Some("is a window of the last events, which cannot have an offset; remove `offset`"),
+        Window::Decay(_) => Some("has a half-life, which cannot have an offset; remove `offset`"),
         Window::Rolling { .. } | Window::Complete { .. } => None,
     }
 }
@@ -105,7 +110,7 @@ pub(super) fn several(feature: &Word, node: &Node, edges: Edges, what: &str, not
         let typed = written.word.clone();
         let own = named(&format!("{}_{}", feature.value, typed.value), written, edges.shift);
         if results.len() + own.len() > limits::FEATURES_PER_VIEW_MAX {
-            notes.add(node.at, format!("{what}: more than {} windows; remove some", limits::FEATURES_PER_VIEW_MAX));
+            notes.add(node.at, format!("{what}: the limit is {} windows; remove some", limits::FEATURES_PER_VIEW_MAX));
             break;
         }
         let alike =
@@ -113,11 +118,11 @@ pub(super) fn several(feature: &Word, node: &Node, edges: Edges, what: &str, not
         if let Some(other) = results.iter().find(alike) {
             let (typed_text, other_text) = (quoted(&typed.value), quoted(&other.name.value));
             let message = if own.iter().any(|own| is_same(own, other)) {
-                let advice = "remove one; another hop of the same window is another feature";
-                format!("{what}: {typed_text} is the same window as that of {other_text}; {advice}")
+                let advice = "remove one; for another hop define another feature";
+                format!("{what}: {typed_text} is the same window as {other_text}; {advice}")
             } else {
-                let advice = "make it a feature of its own";
-                format!("{what}: {typed_text} is another window than that of {other_text} with the same name; {advice}")
+                let advice = "define another feature for it";
+                format!("{what}: {typed_text} would have the same name as {other_text}, a different window; {advice}")
             };
             notes.add(typed.at, message);
             continue;
@@ -143,7 +148,7 @@ pub(super) fn decayed(feature: &Word, section: &Section<'_>, shift: Shift, notes
             let what = section.of(key);
             notes.add(
                 stray.at,
-                format!("{what}: what decays has a half-life instead; write, for example, `half_life: 1h`"),
+                format!("{what}: decayed operators have a half-life instead; write, for example, `half_life: 1h`"),
             );
         }
     }
@@ -171,7 +176,7 @@ pub(super) fn baseline(section: &Section<'_>, ttl: Option<Span>, notes: &mut Not
     match written.windows {
         Windows::One(window) => Some(window),
         Windows::Series(_) => {
-            let message = format!("{what}: a series is several windows; write one, for example 24h");
+            let message = format!("{what}: a series consists of several windows; write one, for example 24h");
             refuse(notes, written.word.at, message)
         }
     }
@@ -188,11 +193,11 @@ pub(super) fn check_baseline(
     let is_exact = window.is_exact() || results.iter().any(|result| result.window.is_exact());
     if let (true, Some(node)) = (is_exact, section.get("baseline")) {
         let what = section.of("baseline");
-        notes.add(node.at, format!("{what}: what is compared with a baseline is not exact; remove `hop: exact`"));
+        notes.add(node.at, format!("{what}: features with a baseline cannot have exact windows; remove `hop: exact`"));
     }
     let is_back = matches!(shift, Shift::Back(_));
     if let (true, Some(advice), Some(node)) = (is_back, no_offset(window), section.get("baseline")) {
-        notes.add(node.at, format!("{}: the feature lies back, and its baseline {advice}", section.of("baseline")));
+        notes.add(node.at, format!("{}: the feature has an offset, and its baseline {advice}", section.of("baseline")));
     }
 }
 
@@ -227,7 +232,7 @@ fn check_hop_is_used(results: &[NamedWindow], hop: Hop, what: &str, notes: &mut 
         return;
     }
     let message = if results.iter().all(|result| result.window == Window::Lifetime) {
-        "lifetime has no hop; remove `hop`"
+        "lifetime windows have no hop; remove `hop`"
     } else {
         "only rolling windows have a hop; remove `hop`"
     };

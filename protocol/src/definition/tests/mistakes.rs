@@ -32,16 +32,12 @@ fn five_mistakes_are_named_at_once_and_no_more() {
 #[test]
 fn a_mistake_shows_its_line() {
     let shown = compile(WRONG, "dir/wrong.yaml", None, ControlIndex(0)).unwrap_err().to_string();
-    let want = "dir/wrong.yaml:7:13: `format`: `jsonn` is unknown; did you mean `json`?
-  7 |     format: jsonn
-    |             ^
-dir/wrong.yaml:8:63: field `amount`, `type`: `decimal(99)` is not possible; digits after the point are a number from 0 to 18, for example decimal(2)
-  8 |     fields: { user_id: user_id, amount: { path: amount, type: decimal(99) } }
-    |                                                               ^
-";
+    let want = "dir/wrong.yaml:7:13: `format`: `jsonn` is not valid; did you mean `json`?\n  7 |     format: jsonn\n    |             ^\ndir/wrong.yaml:8:63: field `amount`, `type`: `decimal(99)` is not valid; write 0 to 18 digits after the point, for example decimal(2)\n  8 |     fields: { user_id: user_id, amount: { path: amount, type: decimal(99) } }\n    |                                                               ^\n";
     assert!(shown.starts_with(want), "{shown}");
     assert!(
-        shown.contains("dir/wrong.yaml:16:41: `where`: `>>` is not possible here; use one of == != < <= > >= && || ! + - * / % ? :\n  16 |"),
+        shown.contains(
+            "dir/wrong.yaml:16:41: `where`: unexpected `>>`; use one of == != < <= > >= && || ! + - * / % ? :\n  16 |"
+        ),
         "{shown}"
     );
 }
@@ -67,36 +63,48 @@ fn mistakes_in_features() {
             "a: { summ: amount, sum: amount, windows: [5m] }",
             "15:12 feature `a`: unknown key `summ`; did you mean `sum`?",
         ),
-        ("a: { windows: [5m] }", "15:7 feature `a` computes nothing"),
-        ("a: { sum: amount, count: true, windows: [5m] }", "15:17 feature `a`: `count` and `sum` are two operators"),
-        ("a: { count: amount, windows: [5m] }", "15:19 feature `a`: `count` looks at rows, not `amount`"),
+        ("a: { windows: [5m] }", "15:7 feature `a` has no operator"),
+        (
+            "a: { sum: amount, count: true, windows: [5m] }",
+            "15:17 feature `a`: a feature has one operator, not `count` and `sum`; define two features",
+        ),
+        ("a: { count: amount, windows: [5m] }", "15:19 feature `a`: `count` does not take `amount`"),
         (
             "a: { rate: true, windows: [5m, lifetime] }",
-            "15:38 feature `a`: `rate` is rows a second of a window's length",
+            "15:38 feature `a`: `rate` needs a window with a fixed length; lifetime, session, last events and calendar windows have none",
         ),
         (
             "a: { stddev: amount, variance: amount, windows: [5m] }",
-            "15:20 feature `a`: `variance` and `stddev` are two operators",
+            "15:20 feature `a`: a feature has one operator, not `variance` and `stddev`; define two features",
         ),
         ("a: { count: true }", "15:7 feature `a`: `windows` is missing; add, for example, `windows: [5m, 1h]`"),
-        ("a: { count: true, windows: [5m], window: 1h }", "15:48 feature `a`: `windows` and `window` exclude"),
+        (
+            "a: { count: true, windows: [5m], window: 1h }",
+            "15:48 feature `a`: `windows` and `window` cannot be combined; remove one",
+        ),
         (
             "a: { count: true, windows: [5m], default: 0.5 }",
-            "15:49 `default`: `0.5` is finer than the values of this feature, which keep whole numbers",
+            "15:49 `default`: `0.5` has too many digits: values of this feature have no digits after the point",
         ),
         (
             "a: { min: amount, windows: [5m], default: 1.005 }",
-            "15:49 `default`: `1.005` is finer than the values of this feature, which keep 2 digits",
+            "15:49 `default`: `1.005` has too many digits: values of this feature have 2 digits",
         ),
-        ("a: { max: amount, windows: [5m], default: none }", "15:49 `default`: `none` is no number; write digits"),
-        ("a: { max: amount, windows: [5m], default: 1e3 }", "15:49 `default`: `1e3` is no number"),
+        (
+            "a: { max: amount, windows: [5m], default: none }",
+            "15:49 `default`: `none` is not a number; write digits and at most one `.`, for example -12.50",
+        ),
+        (
+            "a: { max: amount, windows: [5m], default: 1e3 }",
+            "15:49 `default`: `1e3` is not a number; write digits and at most one `.`, for example -12.50",
+        ),
         (
             "a: { max: amount, windows: [5m], default: 99999999999999999.99 }",
-            "15:49 `default`: `99999999999999999.99` is out of the range of the values",
+            "15:49 `default`: `99999999999999999.99` is out of range for this feature",
         ),
         (
             "a: { mean: amount, windows: [5m], default: 0.0000000000000000001 }",
-            "15:50 `default`: `0.0000000000000000001` is finer",
+            "15:50 `default`: `0.0000000000000000001` has too many digits: values of this feature have",
         ),
         ("a: { max: amount, windows: [5m], default: [1] }", "15:49 feature `a`, `default`: expected one value"),
         ("a: { max: amount, windows: [5m], default: }", "15:47 feature `a`, `default` is empty"),
@@ -105,41 +113,47 @@ fn mistakes_in_features() {
             "a: { last_n: amount, n: 65, windows: [5m] }",
             "15:31 feature `a`, `n`: `65` is not a whole number from 1 to 64",
         ),
-        ("a: { max: amount, n: 5, windows: [5m] }", "15:28 feature `a`, `n`: `max` takes no `n`; remove it"),
+        ("a: { max: amount, n: 5, windows: [5m] }", "15:28 feature `a`, `n`: `max` does not take `n`; remove it"),
         ("a: { max_by: amount, windows: [5m] }", "15:7 feature `a`: `by` is missing; add, for example, `by: amount`"),
-        ("a: { min_by: amount, by: lower(kind), windows: [5m] }", "15:32 this is text; a number is needed here"),
-        ("a: { max: amount, by: amount, windows: [5m] }", "15:29 feature `a`, `by`: `max` takes no `by`; remove it"),
+        ("a: { min_by: amount, by: lower(kind), windows: [5m] }", "15:32 this is text; expected a number"),
+        (
+            "a: { max: amount, by: amount, windows: [5m] }",
+            "15:29 feature `a`, `by`: `max` does not take `by`; remove it",
+        ),
         (
             "a: { percentile: amount, p: 100, windows: [5m] }",
             "15:35 feature `a`, `p`: `100` is not a number above 0 and below 100",
         ),
+        ("a: { any: amount, windows: [5m] }", "15:17 `amount` is a number and cannot be used as true or false"),
         (
-            "a: { any: amount, windows: [5m] }",
-            "15:17 `amount` is declared as a number and cannot be used as true or false",
+            "a: { last: free, windows: [5m] }",
+            "15:18 the type of `free` is unknown here; declare the field with a `type`",
         ),
-        ("a: { last: free, windows: [5m] }", "15:18 what `free` is cannot be told here; give the field a `type`"),
-        ("a: { mode: timestamp(user_id), windows: [5m] }", "15:18 this is a timestamp; take a number or a text of it"),
+        (
+            "a: { mode: timestamp(user_id), windows: [5m] }",
+            "15:18 this is a timestamp; convert it to a number or text, for example epoch_seconds(...)",
+        ),
         (
             "a: { top_k: lower(kind), k: 3, windows: [5m], default: x }",
-            "15:62 `default`: this feature is never null; remove it",
+            "15:62 `default`: this feature is never null; remove `default`",
         ),
-        ("a: { any: 'amount > 1', windows: [5m], default: 1 }", "15:55 `default`: `1` is neither `true` nor `false`"),
+        ("a: { any: 'amount > 1', windows: [5m], default: 1 }", "15:55 `default`: `1` is not `true` or `false`"),
         ("a: { decayed_count: true }", "15:7 feature `a`: `half_life` is missing; add, for example, `half_life: 1h`"),
         (
             "a: { decayed_count: true, half_life: 0s }",
-            "15:44 feature `a`, `half_life`: a half-life is longer than nothing",
+            "15:44 feature `a`, `half_life`: a half-life must be longer than 0",
         ),
         (
             "a: { decayed_count: true, half_life: 7s }",
-            "15:44 the half-life 7s neither divides 5s nor is a multiple of it",
+            "15:44 the half-life 7s must divide 5s or be a multiple of it; write, for example, 1s, 5s or 1m",
         ),
         (
             "a: { decayed_count: true, half_life: 1h, hop: 5s }",
-            "15:53 feature `a`, `hop`: what decays has a half-life instead",
+            "15:53 feature `a`, `hop`: decayed operators have a half-life instead; write, for example, `half_life: 1h`",
         ),
         (
             "a: { sum: amount, windows: [1h], half_life: 1h }",
-            "15:51 feature `a`, `half_life`: `sum` looks at a window, in which events do not decay; remove it",
+            "15:51 feature `a`, `half_life`: `sum` has a window and no half-life; remove `half_life`",
         ),
         (
             "a: { anomaly_count: amount, windows: [5m], sigmas: 3 }",
@@ -155,107 +169,113 @@ fn mistakes_in_features() {
         ),
         (
             "a: { anomaly_count: amount, windows: [5m], sigmas: 3, baseline: series 1h count 3 }",
-            "15:71 feature `a`, `baseline`: a series is several windows; write one, for example 24h",
+            "15:71 feature `a`, `baseline`: a series consists of several windows; write one, for example 24h",
         ),
         (
             "a: { anomaly_count: amount, windows: [5m], sigmas: 3, baseline: 24h, hop: exact }",
-            "15:71 feature `a`, `baseline`: what is compared with a baseline is not exact; remove `hop: exact`",
+            "15:71 feature `a`, `baseline`: features with a baseline cannot have exact windows; remove `hop: exact`",
         ),
         (
             "a: { anomaly_count: amount, windows: [5m], sigmas: 3, baseline: decay 0s }",
-            "15:71 feature `a`, `baseline`: a half-life is longer than nothing; write, for example, decay 1h",
+            "15:71 feature `a`, `baseline`: a half-life must be longer than 0; write, for example, decay 1h",
         ),
         (
             "a: { anomaly_count: amount, windows: [5m], sigmas: 3, baseline: lifetime, offset: 1h }",
-            "15:71 feature `a`, `baseline`: the feature lies back, and its baseline is lifetime, which has no offset; make a feature of its own for it, without `offset`",
+            "15:71 feature `a`, `baseline`: the feature has an offset, and its baseline is a lifetime window, which cannot have an offset; define another feature for it, without `offset`",
         ),
         (
             "a: { sum: amount, windows: [5m], baseline: 24h }",
-            "15:50 feature `a`, `baseline`: `sum` takes no `baseline`; remove it",
+            "15:50 feature `a`, `baseline`: `sum` does not take `baseline`; remove it",
         ),
         (
             "a: { sum: amount, windows: [5m], sigmas: 3 }",
-            "15:48 feature `a`, `sigmas`: `sum` takes no `sigmas`; remove it",
+            "15:48 feature `a`, `sigmas`: `sum` does not take `sigmas`; remove it",
         ),
         (
             "a: { z_score: amount, windows: [5m] }",
-            "15:12 feature `a`: `z_score` is derived from features; write, under `derived`",
+            "15:12 feature `a`: `z_score` is not an operator; write, under `derived`, `z: (request.amount - mean_1h) / stddev_1h`",
         ),
         (
             "a: { count: true, windows: [5m], exclude_current: yes }",
-            "15:57 feature `a`, `exclude_current`: `yes` is neither true nor false",
+            "15:57 feature `a`, `exclude_current`: `yes` is not true or false",
         ),
         (
             "a: { count: true, windows: [5m], offset: 0s }",
-            "15:48 feature `a`, `offset`: an offset is longer than nothing",
+            "15:48 feature `a`, `offset`: an offset must be longer than 0",
         ),
-        ("a: { count: true, windows: [5m], offset: 1w }", "15:48 feature `a`, `offset`: `1w` is no duration"),
+        ("a: { count: true, windows: [5m], offset: 1w }", "15:48 feature `a`, `offset`: `1w` is not a duration"),
         (
             "a: { count: true, windows: [5m], offset: 1h, exclude_current: true }",
-            "15:48 feature `a`, `offset`: a window that lies back has no current event; remove `exclude_current`",
+            "15:48 feature `a`, `offset`: a window in the past does not contain the current event; remove `exclude_current`",
         ),
         (
             "a: { count: true, windows: [5m, lifetime], offset: 1h }",
-            "15:58 feature `a`, `offset`: `a_lifetime` is lifetime, which has no offset",
+            "15:58 feature `a`, `offset`: `a_lifetime` is a lifetime window, which cannot have an offset; define another feature for it, without `offset`",
         ),
         ("a: { count: true, windows: [5m], offset: 1d }", "11:3 an entity of this view could have 17403 tiles"),
-        ("a: { sum: amuont, windows: [5m] }", "15:17 `amuont` is no field of the source; did you mean `amount`?"),
-        ("a: { sum: ok, windows: [5m] }", "15:17 `ok` is declared as true or false and cannot be used as a number"),
+        ("a: { sum: amuont, windows: [5m] }", "15:17 the source has no field `amuont`; did you mean `amount`?"),
+        ("a: { sum: ok, windows: [5m] }", "15:17 `ok` is true or false and cannot be used as a number"),
         (
             "a: { sum: free, windows: [5m] }\nb: { count: true, where: free == \"x\", windows: [5m] }",
-            "16:32 `free` is used as text here and as a number in line 15",
+            "16:32 `free` is used as text here and as a number in line 15; declare the field with a `type`",
         ),
         (
             "a: { count: true, where: kin == \"x\", windows: [5m] }",
-            "15:32 `kin` is no field of the source; did you mean `kind`?",
+            "15:32 the source has no field `kin`; did you mean `kind`?",
         ),
         ("a: { count: true, where: ok > true, windows: [5m] }", "15:35 true and false have no order"),
         (
             "a: { count: true, where: amount > 99999999999999999999, windows: [5m] }",
-            "15:41 `where`: `99999999999999999999` is out of the range",
+            "15:41 `where`: the number `99999999999999999999` is out of range",
+        ),
+        ("a: { count: true, where: amount, windows: [5m] }", "15:32 `amount` is a number and cannot be used as true"),
+        ("a: { count: true, where: is_null(free), windows: [5m] }", "15:40 the type of `free` is unknown here"),
+        (
+            "a: { sum: amount / count, windows: [5m] }",
+            "15:24 this is a float, but aggregates are exact; round it, for example decimal(..., 4)",
         ),
         (
-            "a: { count: true, where: amount, windows: [5m] }",
-            "15:32 `amount` is declared as a number and cannot be used as true",
+            "a: { sum: free * free, windows: [5m] }",
+            "15:22 this number has 12 digits after the point, which leaves 6 before it; round it, for example decimal(..., 4)",
         ),
-        ("a: { count: true, where: is_null(free), windows: [5m] }", "15:40 what `free` is cannot be told here"),
-        ("a: { sum: amount / count, windows: [5m] }", "15:24 this is a float, and sums are exact"),
-        ("a: { sum: free * free, windows: [5m] }", "15:22 this number has 12 digits after the point, which leaves 6"),
-        ("a: { sum: kind + \"x\", windows: [5m] }", "15:22 this is text; a number is needed here"),
+        ("a: { sum: kind + \"x\", windows: [5m] }", "15:22 this is text; expected a number"),
         (
             "a: { count: true, where: amount == \"x\", windows: [5m] }",
-            "15:32 `amount` is declared as a number and cannot be used as text",
+            "15:32 `amount` is a number and cannot be used as text",
         ),
         ("a: { count: true, where: , windows: [5m] }", "15:30 feature `a`, `where` is empty"),
         (
             "a_b: { count: true, windows: [5m] }\na: { count: true, windows: [1h] }\na_1h: { count: true, window: 1h }",
-            "17:36 the result `a_1h` is already made in line 16",
+            "17:36 the result `a_1h` already exists in line 16; rename one of the features",
         ),
         (
             "a: { count: true, windows: [5m] }\na: { count: true, windows: [1h] }",
-            "16:7 `a` stands twice; the first is in line 15",
+            "16:7 `a` is defined twice, first in line 15; remove one",
         ),
-        ("1a: { count: true, windows: [5m] }", "15:7 `1a` cannot be the name of a feature"),
-        ("in: { count: true, windows: [5m] }", "15:7 `in` means something in expressions"),
+        ("1a: { count: true, windows: [5m] }", "15:7 `1a` is not a valid name for a feature"),
+        ("in: { count: true, windows: [5m] }", "15:7 `in` is reserved in expressions"),
         ("a: 5m", "15:10 feature `a`: expected `key: value` lines"),
         ("a:", "15:7 feature `a` is empty"),
         // Hops beside each other, at the one that is written.
-        ("a: { count: true, windows: [5m], hop: 7s }", "15:45 the hop 7s neither divides 5s nor is a multiple"),
+        (
+            "a: { count: true, windows: [5m], hop: 7s }",
+            "15:45 the hop 7s must divide 5s or be a multiple of it; write, for example, 1s, 5s or 1m",
+        ),
         (
             "a: { count: true, windows: [5m], hop: 15s }\nb: { count: true, windows: [1h], hop: 40s }",
-            "16:45 the hop 40s of window 1h is no multiple of the hop 15s",
+            "16:45 the hop 40s of window 1h is not a multiple of the hop 15s of a shorter window of this view; use hops that divide each other, for example 5s, 1m, 30m",
         ),
         (
             "a: { count: true, windows: [5m], hop: 25s }\nb: { count: true, windows: [1h] }",
-            "15:45 the hop 1m of window 1h is no multiple of the hop 25s",
+            "15:45 the hop 1m of window 1h is not a multiple of the hop 25s of a shorter window of this view; use hops that divide each other, for example 5s, 1m, 30m",
         ),
         (
             "a: { count: true, windows: [{ rolling: 10m, hop: 25s }]}\nb: { count: true, windows: [1h] }",
-            "15:56 the hop 1m of window 1h",
+            "15:56 the hop 1m of window 1h is not a multiple of the hop",
         ),
         (
             "a: { count: true, windows: [10h], hop: 5s }",
-            "11:3 an entity of this view could have 7263 tiles (7263 of 5s; the slack of 5m is part of the finest), more than 4096",
+            "11:3 an entity of this view could have 7263 tiles (7263 of 5s; `slack` adds 5m to the smallest ones); the limit is 4096: use larger hops, shorter windows or a smaller `slack`",
         ),
     ] {
         feature(features, want);
@@ -267,24 +287,24 @@ fn mistakes_around_features() {
     let base = with_features("a: { count: true, windows: [5m] }");
     for (from, to, want) in [
         ("project: p\n", "", "1:1 the file: `project` is missing; add, for example, `project: payments`"),
-        ("project: p", "project: \"p 1\"", "1:10 `p 1` cannot be the name of a project"),
+        ("project: p", "project: \"p 1\"", "1:10 `p 1` is not a valid name for a project"),
         ("project: p", "project: [p]", "1:10 `project`: expected one value"),
         ("entities:", "entitys: {}\nentities:", "2:1 the file: unknown key `entitys`; did you mean `entities`?"),
-        ("entities:", "outputs: {}\nentities:", "2:1 the file: `outputs` comes with a later release"),
-        ("[user_id]", "[user]", "3:23 `user` is no field of the source"),
+        ("entities:", "outputs: {}\nentities:", "2:1 the file: `outputs` is not supported yet; remove it"),
+        ("[user_id]", "[user]", "3:23 the source has no field `user`"),
         (
             "free: free }",
             "free: { expr: lower(kind), type: text } }",
-            "8:174 field `free` is computed: its type is that of `expr`",
+            "8:174 field `free` has `expr`, which gives its type and replaces its path; remove this key",
         ),
-        ("free: free }", "free: { expr: lower(kin) } }", "8:167 `kin` is no field of the source; did you mean"),
+        ("free: free }", "free: { expr: lower(kin) } }", "8:167 the source has no field `kin`; did you mean"),
         (
             "free: free }",
             "free: { expr: lower(kind) }, more: { expr: free + kind } }",
-            "8:190 `free` is computed itself; write out",
+            "8:190 `free` is a computed field; write out",
         ),
-        ("[user_id]", "[ok]", "3:23 `ok` is true or false and cannot be a join key"),
-        ("[user_id]", "[user_id, user_id]", "3:32 entity `user`, `join_keys`: `user_id` stands twice"),
+        ("[user_id]", "[ok]", "3:23 `ok` is a boolean and cannot be a join key"),
+        ("[user_id]", "[user_id, user_id]", "3:32 entity `user`, `join_keys`: `user_id` is listed twice"),
         (
             "{ join_keys: [user_id] }",
             "{ keys: [user_id], join_keys: [user_id] }",
@@ -296,60 +316,72 @@ fn mistakes_around_features() {
             "6:14 source `s`, `kafka`: unknown key `topics`; did you mean `topic`?",
         ),
         ("    kafka: { topic: t }\n", "", "5:3 source `s`: `kafka` is missing"),
-        ("format: json", "format: avro", "7:13 `format`: avro comes with a later release"),
-        ("type: int", "type: integer", "8:110 field `count`, `type`: `integer` is unknown; there is `text`"),
-        ("type: int", "type: float", "8:110 field `count`, `type`: float comes with a later release"),
-        ("type: int", "type: decimal", "8:110 field `count`, `type`: say how many digits"),
-        ("path: a.b", "path: a..b", "8:61 field `amount`, `path`: `a..b` is no path"),
+        ("format: json", "format: avro", "7:13 `format`: avro is not supported yet; use json"),
+        ("type: int", "type: integer", "8:110 field `count`, `type`: `integer` is not valid; available: `text`"),
+        ("type: int", "type: float", "8:110 field `count`, `type`: float is not supported yet; use"),
+        (
+            "type: int",
+            "type: decimal",
+            "8:110 field `count`, `type`: the number of digits after the point is missing; write, for example, decimal(2)",
+        ),
+        ("path: a.b", "path: a..b", "8:61 field `amount`, `path`: `a..b` is not a path"),
         ("    event_timestamp: ts\n", "", "5:3 source `s`: `event_timestamp` is missing"),
-        ("ts\n", "ts\n    allowed_lateness: soon\n", "10:23 source `s`, `allowed_lateness`: `soon` is no duration"),
+        ("ts\n", "ts\n    allowed_lateness: soon\n", "10:23 source `s`, `allowed_lateness`: `soon` is not a duration"),
         (
             "ts\n",
             "ts\n    slack: 4m\n",
-            "10:12 source `s`, `slack`: 4m is less than allowed_lateness or max_skew; write at least 5m",
+            "10:12 source `s`, `slack`: 4m is less than `allowed_lateness` or `max_skew`; write at least 5m",
         ),
         (
             "ts\n",
             "ts\n    late_policy: dropp\n",
-            "10:18 source `s`, `late_policy`: `dropp` is unknown; did you mean `drop`?",
+            "10:18 source `s`, `late_policy`: `dropp` is not valid; did you mean `drop`?",
         ),
         (
             "ts\n",
             "ts\n    lateness_clock: apend_time\n",
-            "10:21 source `s`, `lateness_clock`: `apend_time` is unknown; did you mean `append_time`?",
+            "10:21 source `s`, `lateness_clock`: `apend_time` is not valid; did you mean `append_time`?",
         ),
-        ("entity: user", "entity: card", "12:13 feature view `v`, `entity`: `card` is no entity; there is `user`"),
-        ("source: s", "source: t", "13:13 feature view `v`, `source`: `t` is no source"),
+        (
+            "entity: user",
+            "entity: card",
+            "12:13 feature view `v`, `entity`: there is no entity `card`; available: `user`",
+        ),
+        ("source: s", "source: t", "13:13 feature view `v`, `source`: there is no source `t`"),
         (
             "    source: s\n",
             "    source: s\n    order_by: x\n",
-            "14:5 feature view `v`: `order_by` comes with a later release",
+            "14:5 feature view `v`: `order_by` is not supported yet; remove it",
         ),
         (
             "    source: s\n",
             "    source: s\n    ttl: 0s\n",
-            "14:10 feature view `v`, `ttl`: how long state is kept is longer than nothing",
+            "14:10 feature view `v`, `ttl`: a time to live must be longer than 0",
         ),
-        ("    source: s\n", "    source: s\n    ttl: long\n", "14:10 feature view `v`, `ttl`: `long` is no duration"),
+        (
+            "    source: s\n",
+            "    source: s\n    ttl: long\n",
+            "14:10 feature view `v`, `ttl`: `long` is not a duration",
+        ),
         (
             "    source: s\n",
             "    source: s\n    ttl: 9m\n",
-            "14:10 feature view `v`, `ttl`: 9m is less than what `a_5m` looks back, 5m, and the slack of its source, 5m, together; write at least 10m",
+            "14:10 feature view `v`, `ttl`: 9m is too short: `a_5m` needs events of the last 5m, and `slack` of the source adds 5m; write at least 10m",
         ),
         (
             "    source: s\n    features:\n",
             "    source: s\n    ttl: 1h\n    features:\n      z: { anomaly_count: amount, windows: [5m], sigmas: 3, baseline: 24h }\n",
-            "14:10 feature view `v`, `ttl`: 1h is less than what `z_5m` looks back, 1d, and the slack of its source, 5m, together",
+            "14:10 feature view `v`, `ttl`: 1h is too short: `z_5m` needs events of the last 1d, and `slack` of the source adds 5m",
         ),
         (
             "    source: s\n",
             "    source: s\n    max_age: 0s\n",
-            "14:14 feature view `v`, `max_age`: an age is longer than nothing",
+            "14:14 feature view `v`, `max_age`: a maximum age must be longer than 0",
         ),
         (
             "    source: s\n",
             "    source: s\n    max_age: old\n",
-            "14:14 feature view `v`, `max_age`: `old` is no duration",
+            "14:14 feature view `v`, `max_age`: `old` is not a duration",
         ),
         (
             "    source: s\n",
@@ -359,24 +391,32 @@ fn mistakes_around_features() {
         (
             "    source: s\n",
             "    source: s\n    derived: { x: a_5n / 2 }\n",
-            "14:19 `a_5n` is no result of this view; did you mean `a_5m`?",
+            "14:19 this view has no result `a_5n`; did you mean `a_5m`?",
         ),
-        ("    source: s\n", "    source: s\n    derived: { x: a_5m / 2 % 2 }\n", "14:28 `%` is of whole numbers"),
-        ("    source: s\n", "    source: s\n    derived: { x: 1 + 2 }\n", "14:16 derived `x`: it uses no result"),
+        (
+            "    source: s\n",
+            "    source: s\n    derived: { x: a_5m / 2 % 2 }\n",
+            "14:28 `%` needs whole numbers; write int(...)",
+        ),
+        (
+            "    source: s\n",
+            "    source: s\n    derived: { x: 1 + 2 }\n",
+            "14:16 derived `x`: the expression must use a result or a request value",
+        ),
         (
             "    source: s\n",
             "    source: s\n    derived: { x: x + a_5m }\n",
-            "14:16 derived `x` uses itself: `x` -> `x`; break the circle",
+            "14:16 derived `x` depends on itself: `x` -> `x`; remove the cycle",
         ),
         (
             "    source: s\n",
             "    source: s\n    derived: { x: y + a_5m, y: 2 * z, z: a_5m / y }\n",
-            "14:29 derived `y` uses itself: `y` -> `z` -> `y`; break",
+            "14:29 derived `y` depends on itself: `y` -> `z` -> `y`; remove the cycle",
         ),
         (
             "    source: s\n",
             "    source: s\n    derived: { a_5m: 2 * a_5m }\n",
-            "14:16 the result `a_5m` is already made in line 16",
+            "14:16 the result `a_5m` already exists in line 16; rename one of the features",
         ),
         (
             "    source: s\n",
@@ -386,7 +426,7 @@ fn mistakes_around_features() {
         (
             "    source: s\n",
             "    source: s\n    derived: { x: a_5m / 99999999999999999999 }\n",
-            "14:26 derived `x`: `99999999999999999999` is out of the range",
+            "14:26 derived `x`: the number `99999999999999999999` is out of range",
         ),
         ("    source: s\n", "    source: s\n    derived: { x: [a_5m] }\n", "14:19 derived `x`: expected one value"),
         ("    source: s\n", "    source: s\n    derived: {}\n", "14:14 feature view `v`, `derived` is empty"),
@@ -398,7 +438,7 @@ fn mistakes_around_features() {
         (
             "    source: s\n",
             "    source: s\n    derived: { x: { expr: a_5m * 2, default: 0.5 } }\n",
-            "14:46 `default`: `0.5` is finer than the values of this feature, which keep whole numbers",
+            "14:46 `default`: `0.5` has too many digits: values of this feature have no digits after the point",
         ),
         (
             "    source: s\n",
@@ -408,22 +448,22 @@ fn mistakes_around_features() {
         (
             "    source: s\n",
             "    source: s\n    derived: { x: a_5m / request.amount }\n",
-            "14:26 `amount` is no request value of this view; declare it, for example `request: { amount: decimal(2) }`",
+            "14:26 this view has no request value `amount`; declare it, for example `request: { amount: decimal(2) }`",
         ),
         (
             "    source: s\n",
             "    source: s\n    request: { amount: int }\n    derived: { x: a_5m / request.amout }\n",
-            "15:26 `amout` is no request value of this view; did you mean `amount`?",
+            "15:26 this view has no request value `amout`; did you mean `amount`?",
         ),
         (
             "    source: s\n",
             "    source: s\n    request: { amount: text }\n    derived: { x: a_5m / request.amount }\n",
-            "15:26 this is text; a number is needed here",
+            "15:26 this is text; expected a number",
         ),
         (
             "    source: s\n",
             "    source: s\n    request: { amount: float }\n    derived: { x: a_5m / request.amount }\n",
-            "14:24 request value `amount`: float comes with a later release",
+            "14:24 request value `amount`: float is not supported yet; use",
         ),
         (
             "    source: s\n",
@@ -433,39 +473,39 @@ fn mistakes_around_features() {
         (
             "    source: s\n",
             "    source: s\n    request: { a b: int }\n",
-            "14:16 `a b` cannot be the name of a request value",
+            "14:16 `a b` is not a valid name for a request value",
         ),
         (
             "    source: s\n",
             "    source: s\n    request: { user_id: text }\n",
-            "14:16 `user_id` is a join key of the view; give the request value another name",
+            "14:16 `user_id` is a join key of the view; choose another name for the request value",
         ),
         (
             "    source: s\n",
             "    source: s\n    request: { x: int }\n    where: request.x > 1\n",
-            "15:12 `request.x` is sent with a read, not with an event; only `derived` is computed at the read",
+            "15:12 `request.x` is a request value, which events do not have; it can be used in `derived` only",
         ),
         (
             "    source: s\n",
             "    source: s\n    derived: { x: a_5m / event.amount }\n",
-            "14:31 derived `x`: `amount` of something means nothing here",
+            "14:31 derived `x`: `amount` cannot be selected here",
         ),
-        ("[5m]", "[5q]", "15:35 feature `a`, `windows`: `5q` is no duration"),
-        ("    source: s\n", "    source: s\n    where: nope == 1\n", "14:12 `nope` is no field"),
+        ("[5m]", "[5q]", "15:35 feature `a`, `windows`: `5q` is not a duration"),
+        ("    source: s\n", "    source: s\n    where: nope == 1\n", "14:12 the source has no field `nope`"),
         (
             "feature_views:",
             "feature_services: { one: [w] }\nfeature_views:",
-            "10:27 `w` is no feature view; did you mean `v`?",
+            "10:27 there is no feature view `w`; did you mean `v`?",
         ),
         (
             "feature_views:",
             "feature_services: { one: [v, v] }\nfeature_views:",
-            "10:30 feature service `one`: `v` stands twice",
+            "10:30 feature service `one`: `v` is listed twice",
         ),
         (
             "feature_views:",
             "  s2: { kafka: { topic: t }, format: json, fields: { a: a }, event_timestamp: ts }\nfeature_views:",
-            "10:25 topic `t` is read by source `s` already",
+            "10:25 topic `t` is already read by source `s`; define the views on that source, or use another topic",
         ),
     ] {
         assert!(base.contains(from), "{from}");
@@ -489,12 +529,12 @@ fn a_service_has_every_name_once() {
     for (entries, want) in [
         (
             "[v, w]",
-            "21:12 feature service `one`: `a_5m` comes from `v` and from `w`; rename its feature in one of them, for example to `w_a_5m`",
+            "21:12 feature service `one`: both `v` and `w` have a result `a_5m`; rename the feature in one of them, for example to `w_a_5m`, or list single results, for example `w:NAME`",
         ),
-        ("[w:a_1h, v, w:a_1h]", "21:20 feature service `one`: `w:a_1h` stands twice"),
-        ("[w, w:a_1h]", "21:12 feature service `one`: `a_1h` of `w` is there already; remove one"),
-        ("[w:a_1k]", "21:9 `a_1k` is no result of feature view `w`; did you mean `a_1h`?"),
-        ("[x:a_1h]", "21:9 `x` is no feature view; did you mean"),
+        ("[w:a_1h, v, w:a_1h]", "21:20 feature service `one`: `w:a_1h` is listed twice"),
+        ("[w, w:a_1h]", "21:12 feature service `one`: `a_1h` of `w` is listed twice; remove one of the entries"),
+        ("[w:a_1k]", "21:9 there is no result `a_1k` in feature view `w`; did you mean `a_1h`?"),
+        ("[x:a_1h]", "21:9 there is no feature view `x`; did you mean"),
     ] {
         let text = with_features("a: { count: true, windows: [5m] }") + other;
         only(&format!("{text}feature_services:\n  one: {entries}\n"), want);
@@ -509,16 +549,19 @@ fn mistakes_in_yaml() {
         ("", "1:1 the file is empty"),
         ("# nothing\n", "1:1 the file is empty"),
         ("hello", "1:1 the file: expected `key: value` lines"),
-        ("project: p\n  entities: x\n", "2:11 this is not YAML: "),
-        ("project: \"p\n", "1:10 this is not YAML: "),
+        ("project: p\n  entities: x\n", "2:11 this is not valid YAML"),
+        ("project: \"p\n", "1:10 this is not valid YAML"),
         ("project: &a p\nentities: *a\n", "1:"),
-        ("project: *a\n", "1:10 this is not YAML: "),
+        ("project: *a\n", "1:10 this is not valid YAML"),
         ("project: !!str p\n", "1:10 a tag is not allowed"),
-        ("? [a]\n: b\n", "1:3 a key is one name"),
-        ("a: b\n---\nc: d\n", "2:1 a second document"),
+        ("? [a]\n: b\n", "1:3 a key must be a name; lists and maps belong after the `:`"),
+        (
+            "a: b\n---\nc: d\n",
+            "2:1 a second YAML document begins here, but a definitions file has only one; remove `---`",
+        ),
         (
             "a: {a: {a: {a: {a: {a: {a: {a: {a: {a: {a: {a: {a: {a: {a: {a: {a: b}}}}}}}}}}}}}}}}\n",
-            "1:64 nested more than 16 deep",
+            "1:64 this is nested more than 16 levels deep, the limit",
         ),
     ] {
         let got = mistakes(text, None);
@@ -561,18 +604,21 @@ fn everything_is_bounded() {
     let many = |count: usize, line: &dyn Fn(usize) -> String| (0..count).map(line).collect::<Vec<_>>().join("\n");
     let measures = |count| many(count, &|at| format!("f{at}: {{ count: true, where: amount > {at}, windows: [5m] }}"));
     assert_eq!(plan(&with_features(&measures(63))).views[0].measures.len(), 64);
-    feature(&measures(64), "78:7 a view has at most 64 different pairs of number and `where`");
+    feature(
+        &measures(64),
+        "78:7 a view can have at most 64 different pairs of field and `where`, the view itself included; move features to another view",
+    );
     let features = many(1025, &|at| format!("f{at}: {{ count: true, window: 5m }}"));
-    feature(&features, "1039:7 a view has at most 1024 features");
+    feature(&features, "1039:7 a view can have at most 1024 features; move some to another view");
     let results =
         many(1024, &|at| format!("f{at}: {{ count: true, windows: [{}] }}", ["5m", "5m, 1h"][usize::from(at == 9)]));
-    feature(&results, "1038:39 a view has at most 1024 results");
+    feature(&results, "1038:39 a view can have at most 1024 results; move some to another view");
     let long = format!("{}: {{ count: true, window: 5m }}", "x".repeat(129));
-    feature(&long, "15:7 a name of a feature has at most 128 characters");
+    feature(&long, "15:7 the name of a feature can have at most 128 characters");
     let hops = many(17, &|at| format!("f{at}: {{ count: true, window: {}s, hop: {}s }}", 5 << (at + 1), 5 << at));
-    feature(&hops, "11:3 17 different hops; a view has at most 16");
+    feature(&hops, "11:3 this view has 17 different hops; the limit is 16");
     let big = format!("# {}\n", "x".repeat(limits::DEFINITIONS_BYTES_MAX));
-    only(&big, "1:1 1048579 bytes; definitions have at most 1048576");
+    only(&big, "1:1 the file has 1048579 bytes; the limit is 1048576");
     let wrong = many(300, &|at| format!("f{at}: {{ sum: nope, windows: [5m] }}"));
     let found = compile(&with_features(&wrong), "d.yaml", None, ControlIndex(0)).unwrap_err();
     assert_eq!((found.list.len(), found.more), (100, 200));
@@ -580,7 +626,7 @@ fn everything_is_bounded() {
     let views = many(1025, &|at| format!("  w{at}: {{}}"));
     only(
         &with_features("").replace("  v:\n    entity: user\n    source: s\n    features:\n", &views),
-        "1035:3 `feature_views` has at most 1024 names",
+        "1035:3 `feature_views` can have at most 1024 names; remove some",
     );
     let keys: Vec<String> = (0..9).map(|at| format!("k{at}")).collect();
     let fields: String = keys.iter().map(|key| format!("{key}: {key}, ")).collect();
@@ -588,15 +634,14 @@ fn everything_is_bounded() {
     let text = text
         .replace("[user_id]", &format!("[{}]", keys.join(", ")))
         .replace("fields: { ", &format!("fields: {{ {fields}"));
-    only(&text, "3:55 entity `user`, `join_keys`: more than 8 names");
+    only(&text, "3:55 entity `user`, `join_keys`: the limit is 8 names; remove some");
 }
 
 /// Few enough tiles, each of which may hold so much that all of them are too many bytes.
 #[test]
 fn a_view_whose_entities_could_be_too_large_is_refused() {
     let often = |hop: &str| format!("often: {{ top_k: lower(kind), k: 3, windows: [5h], hop: {hop} }}");
-    let want = "11:3 an entity of this view could take 39748592 bytes (3663 tiles of 10848 bytes, and its newest rows), more than \
-                33554432: write coarser hops";
+    let want = "11:3 an entity of this view could have 39748592 bytes (3663 tiles of 10848 bytes, and its latest events); the limit is 33554432: use larger hops, shorter windows or a smaller `slack`, or move some features to another view";
     feature(&often("5s"), want);
     let plan = plan(&with_features(&often("10s")));
     assert!(plan.largest_entity(&plan.views[0]).bytes() <= crate::limits::ENTITY_BYTES_MAX);
@@ -610,8 +655,7 @@ fn what_exact_windows_keep_is_bounded_before_an_event_is_there() {
             "a: {{ mode: lower(kind), windows: [1m], hop: {hop} }}\nb: {{ mode: upper(kind), windows: [1m], hop: {hop} }}"
         )
     };
-    let want = "11:3 an entity of this view could take 40309888 bytes (367 tiles of 109776 bytes, 256 rows of 344 in each, \
-                because windows are exact, and its newest rows), more than 33554432";
+    let want = "11:3 an entity of this view could have 40309888 bytes (367 tiles of 109776 bytes, 256 rows of 344 in each, because windows are exact, and its latest events); the limit is 33554432: use larger hops, shorter windows or a smaller `slack`, or move some features to another view";
     feature(&texts("exact"), want);
     let plan = plan(&with_features(&texts("1s")));
     assert!(plan.largest_entity(&plan.views[0]).bytes() <= crate::limits::ENTITY_BYTES_MAX);

@@ -197,5 +197,10 @@ fn ladders_are_bounded() {
     assert_eq!(plan.views[0].ladders.len(), 8);
     text += "\nw8: { count: true, window: 30d }";
     let got = mistakes(&with_features(&text), Some(&plan));
-    assert!(got[0].starts_with("11:3 this view would keep 9 ladders"), "{got:#?}");
+    assert!(
+        got[0].starts_with(
+            "11:3 this view would need 9 groups of windows, because windows were added in many changes; the limit is"
+        ),
+        "{got:#?}"
+    );
 }

@@ -21,11 +21,11 @@ impl Checker<'_> {
     ) -> Option<Expression> {
         let (least, most) = (entry.takes.len() - entry.optional, entry.takes.len());
         if trees.len() < least || (trees.len() > most && !entry.repeats) {
-            let message = format!("{} takes other arguments: {}", quoted(entry.name), entry.signature());
+            let message = format!("wrong arguments for {}: {}", quoted(entry.name), entry.signature());
             return self.refuse(at, message);
         }
         if entry.builds == Builds::EventTime && !self.names.has_event() {
-            return self.refuse(at, "there is no event here: a derived feature is computed at the read");
+            return self.refuse(at, "there is no event here, because derived features are computed at read time");
         }
         let arguments = self.arguments(entry, trees, wanted)?;
         self.build(at, entry, arguments, trees)
@@ -128,28 +128,30 @@ impl Checker<'_> {
         };
         match bounds.windows(2).zip(&trees[1..]).find(|(pair, _)| unscaled(&pair[0]) >= unscaled(&pair[1])) {
             None => Some(bounds),
-            Some((_, tree)) => self.refuse(tree.at, "bounds rise; this one is not larger than the one before"),
+            Some((_, tree)) => {
+                self.refuse(tree.at, "bounds must increase; this one is not larger than the previous one")
+            }
         }
     }
 
     fn zone(&mut self, trees: &[Tree]) -> Option<String> {
         let Some(tree) = trees.get(1) else { return Some(UTC.to_owned()) };
         let Shape::Text(name) = &tree.shape else {
-            return self.refuse(tree.at, "write the zone's name, for example \"Europe/Berlin\"");
+            return self.refuse(tree.at, "write the name of a time zone, for example \"Europe/Berlin\"");
         };
         if zone::find(name).is_some() {
             return Some(name.clone());
         }
-        self.refuse(tree.at, format!("{} is no time zone; {}", quoted(name), suggest::zone(name)))
+        self.refuse(tree.at, format!("{} is not a time zone; {}", quoted(name), suggest::zone(name)))
     }
 
     fn pattern(&mut self, tree: &Tree) -> Option<Expression> {
         let Shape::Text(text) = &tree.shape else {
-            return self.refuse(tree.at, "a regular expression is written down, for example \"^[a-z]+$\"");
+            return self.refuse(tree.at, "write the regular expression as a text, for example \"^[a-z]+$\"");
         };
         match pattern(text) {
             Ok(_) => Some(Expression::literal(Literal::Text(text.clone()), Type::Text)),
-            Err(wrong) => self.refuse(tree.at, format!("{} is no regular expression: {wrong}", quoted(text))),
+            Err(wrong) => self.refuse(tree.at, format!("{} is not a valid regular expression: {wrong}", quoted(text))),
         }
     }
 }

@@ -18,7 +18,7 @@ impl Checker<'_> {
         match values.iter().zip(trees).find(|(value, _)| value.of != values[0].of) {
             None => Some(values),
             Some((value, tree)) => {
-                let message = format!("this is {}, and {} stands beside it", value.of, values[0].of);
+                let message = format!("the types do not match: this is {}, the other is {}", value.of, values[0].of);
                 self.refuse(tree.at, message)
             }
         }

@@ -4,9 +4,9 @@ use crate::definition::quoted;
 use crate::limits;
 
 /// What is said of CEL's `has`, which the parser and we find at different places.
-pub(super) const NO_HAS: &str = "`has` is not known; write !is_null(NAME)";
+pub(super) const NO_HAS: &str = "`has` is not supported; write !is_null(NAME)";
 /// What to do instead of a path.
-pub(super) const NO_PATHS: &str = "a path belongs to the source's `fields`; use the name given there";
+pub(super) const NO_PATHS: &str = "define the path under `fields` of the source, and use its name here";
 
 /// Characters that signs are made of.
 const SIGNS: &str = "=!<>&|~+-*/%^?:;@#$\\`";
@@ -14,16 +14,16 @@ const SIGNS: &str = "=!<>&|~+-*/%^?:;@#$\\`";
 /// The character to point at, and what to do; `at` and `said` are the parser's.
 pub(super) fn explain(text: &[char], at: usize, said: &str) -> (usize, String) {
     if said.contains("ecursion limit") {
-        return (at, format!("parentheses nest at most {} deep", limits::EXPRESSION_DEPTH_MAX));
+        return (at, format!("parentheses can be nested at most {} deep", limits::EXPRESSION_DEPTH_MAX));
     }
     if said.contains("has() macro") {
         return (at, NO_HAS.to_owned());
     }
     if let Some(name) = said.strip_prefix("reserved identifier: ") {
-        return (at, format!("{} is reserved; give the field another name", quoted(name)));
+        return (at, format!("{} is reserved; choose another name for the field", quoted(name)));
     }
     if said.contains("invalid int literal") || said.contains("invalid double literal") {
-        return (at, format!("{} is out of the range of numbers", quoted(&number(text, at))));
+        return (at, format!("the number {} is out of range", quoted(&number(text, at))));
     }
     let Some(found) = text.get(at) else {
         return (text.len(), end(text));
@@ -37,28 +37,30 @@ pub(super) fn explain(text: &[char], at: usize, said: &str) -> (usize, String) {
             "not" => "write !",
             _ => continue,
         };
-        return (start, format!("{} is not known; {advice}", quoted(&word)));
+        return (start, format!("{} is not supported; {advice}", quoted(&word)));
     }
     match found {
-        '"' | '\'' => (at, format!("this text has no end; close it with {found}")),
-        ')' | ']' | '}' => (at, format!("this `{found}` closes nothing; remove it")),
+        '"' | '\'' => (at, format!("this text is not closed; end it with {found}")),
+        ')' | ']' | '}' => (at, format!("unexpected `{found}`; remove it")),
         c if SIGNS.contains(*c) => sign(text, at),
         c if is_of_token(*c) => {
             let (start, whole) = run(text, at, is_of_token);
             if whole.starts_with(|c: char| c.is_ascii_digit()) && start < at {
                 let advice = "write digits and at most one `.`, for example -12.50";
-                return (start, format!("{} is no number; {advice}", quoted(&whole)));
+                return (start, format!("{} is not a number; {advice}", quoted(&whole)));
             }
             if start < at && whole.contains('.') {
-                return (start, format!("{} means nothing here; {NO_PATHS}", quoted(&whole)));
+                return (start, format!("unexpected {}; {NO_PATHS}", quoted(&whole)));
             }
             match before {
                 // Behind a sign that is none, the value is not what is wrong.
                 Some(last) if SIGNS.contains(text[last]) => sign(text, last),
-                _ => (at, format!("unexpected {}; join values with a sign, for example && or +", quoted(&whole))),
+                _ => {
+                    (at, format!("unexpected {}; combine values with an operator, for example && or +", quoted(&whole)))
+                }
             }
         }
-        _ => (at, format!("{} means nothing here", quoted(&found.to_string()))),
+        _ => (at, format!("unexpected {}", quoted(&found.to_string()))),
     }
 }
 
@@ -66,11 +68,11 @@ pub(super) fn explain(text: &[char], at: usize, said: &str) -> (usize, String) {
 fn end(text: &[char]) -> String {
     let count = |sign: char| text.iter().filter(|c| **c == sign).count();
     match text.iter().rev().find(|c| !c.is_whitespace()) {
-        None => "an expression is missing here, for example amount > 3".to_owned(),
-        Some(last) if SIGNS.contains(*last) => "the expression ends early; a name or a value is missing".to_owned(),
-        _ if count('(') > count(')') => "expected `)`, found the end".to_owned(),
-        _ if count('[') > count(']') => "expected `]`, found the end".to_owned(),
-        _ => "the expression ends early".to_owned(),
+        None => "the expression is empty; write, for example, amount > 3".to_owned(),
+        Some(last) if SIGNS.contains(*last) => "the expression is incomplete; a name or a value is missing".to_owned(),
+        _ if count('(') > count(')') => "expected `)` at the end".to_owned(),
+        _ if count('[') > count(']') => "expected `]` at the end".to_owned(),
+        _ => "the expression is incomplete".to_owned(),
     }
 }
 
@@ -86,7 +88,7 @@ fn sign(text: &[char], at: usize) -> (usize, String) {
         "|" => "write ||",
         _ => "use one of == != < <= > >= && || ! + - * / % ? :",
     };
-    (start, format!("{} is not possible here; {advice}", quoted(&run)))
+    (start, format!("unexpected {}; {advice}", quoted(&run)))
 }
 
 /// The number at a place, with its sign.

@@ -48,34 +48,34 @@ fn signs_bind_as_in_cel() {
 #[test]
 fn mistakes_are_named_at_their_column() {
     for (text, want) in [
-        ("amount >> 3", "1:8 x: `>>` is not possible here; use one of"),
-        ("amount = 3", "1:8 x: `=` is not possible here; write =="),
-        ("amount === 3", "1:8 x: `===` is not possible here; write =="),
-        ("amount <> 3", "1:8 x: `<>` is not possible here; write !="),
-        ("a == 1 & b == 2", "1:8 x: `&` is not possible here; write &&"),
-        ("a == 1 and b == 2", "1:8 x: `and` is not known; write &&"),
-        ("a == 1 or b == 2", "1:8 x: `or` is not known; write ||"),
-        ("not a", "1:1 x: `not` is not known; write !"),
-        ("a == 1 b == 2", "1:8 x: unexpected `b`; join values"),
-        ("a == 1 &&", "1:10 x: the expression ends early; a name or a value is missing"),
-        ("(a == 1", "1:8 x: expected `)`, found the end"),
-        ("a == 1)", "1:7 x: this `)` closes nothing"),
-        ("a == 'buy", "1:6 x: this text has no end; close it with '"),
-        ("a == 1.2.3", "1:6 x: `1.2.3` is no number"),
-        ("a == 5m", "1:6 x: `5m` is no number"),
-        ("a == 99999999999999999999", "1:6 x: `99999999999999999999` is out of the range"),
-        ("payload.a == 1", "1:8 x: `a` of something means nothing here; a path belongs"),
-        ("has(a)", "1:5 x: `has` is not known; write !is_null"),
-        ("has(a.b)", "1:4 x: `has` is not known; write !is_null"),
-        ("a[0] > 1", "1:2 x: there are no lists to take parts of"),
-        ("[1].exists(x, x > 1)", "1:11 x: all, exists, map and filter are not known"),
-        ("{'a': 1}", "1:1 x: maps and messages are not known"),
+        ("amount >> 3", "1:8 x: unexpected `>>`; use one of"),
+        ("amount = 3", "1:8 x: unexpected `=`; write =="),
+        ("amount === 3", "1:8 x: unexpected `===`; write =="),
+        ("amount <> 3", "1:8 x: unexpected `<>`; write !="),
+        ("a == 1 & b == 2", "1:8 x: unexpected `&`; write &&"),
+        ("a == 1 and b == 2", "1:8 x: `and` is not supported; write &&"),
+        ("a == 1 or b == 2", "1:8 x: `or` is not supported; write ||"),
+        ("not a", "1:1 x: `not` is not supported; write !"),
+        ("a == 1 b == 2", "1:8 x: unexpected `b`; combine values with an operator, for example && or +"),
+        ("a == 1 &&", "1:10 x: the expression is incomplete; a name or a value is missing"),
+        ("(a == 1", "1:8 x: expected `)` at the end"),
+        ("a == 1)", "1:7 x: unexpected `)`; remove it"),
+        ("a == 'buy", "1:6 x: this text is not closed; end it with '"),
+        ("a == 1.2.3", "1:6 x: `1.2.3` is not a number"),
+        ("a == 5m", "1:6 x: `5m` is not a number"),
+        ("a == 99999999999999999999", "1:6 x: the number `99999999999999999999` is out of range"),
+        ("payload.a == 1", "1:8 x: `a` cannot be selected here; define the path"),
+        ("has(a)", "1:5 x: `has` is not supported; write !is_null(NAME)"),
+        ("has(a.b)", "1:4 x: `has` is not supported; write !is_null(NAME)"),
+        ("a[0] > 1", "1:2 x: indexing is not supported"),
+        ("[1].exists(x, x > 1)", "1:11 x: all, exists, map and filter are not supported"),
+        ("{'a': 1}", "1:1 x: maps and messages are not supported"),
         ("a == 1u", "1:6 x: write whole numbers without `u`"),
         ("b'x' == a", "1:1 x: write texts without `b`"),
-        ("for == 1", "1:1 x: `for` is reserved"),
-        ("a == 1 &&\n  b = 2", "2:5 x: `=` is not possible here"),
-        ("", "1:1 x: an expression is missing here"),
-        ("a == ü", "1:6 x: `ü` means nothing here"),
+        ("for == 1", "1:1 x: `for` is reserved; choose another name for the field"),
+        ("a == 1 &&\n  b = 2", "2:5 x: unexpected `=`"),
+        ("", "1:1 x: the expression is empty; write, for example, amount > 3"),
+        ("a == ü", "1:6 x: unexpected `ü`"),
     ] {
         let got = read(text).unwrap_err();
         assert!(got.starts_with(want), "{text}: {got}");
@@ -84,8 +84,12 @@ fn mistakes_are_named_at_their_column() {
 
 #[test]
 fn length_and_nesting_are_bounded() {
-    assert!(read(&"a".repeat(2049)).unwrap_err().contains("2049 bytes; an expression has at most 2048"));
-    assert!(read(&vec!["a"; 70].join("+")).unwrap_err().contains("at most 256 parts, 64 of them inside each other"));
+    assert!(
+        read(&"a".repeat(2049))
+            .unwrap_err()
+            .contains("2049 bytes; an expression can have at most 2048 parts, nested at most")
+    );
+    assert!(read(&vec!["a"; 70].join("+")).unwrap_err().contains("at most 256 parts, nested at most 64 deep"));
     assert!(read(&vec!["f(a, 1, 2, 3, 4)"; 50].join(" && ")).unwrap_err().contains("at most 256 parts"));
     let units = ["(", "[", "!(", "a+", "a&&", "a.", "[0]", "a?b:", "f(", ".f()", "a<", "a in ", "a[", "f(a,", "{1:"];
     // An even number of signs is none.

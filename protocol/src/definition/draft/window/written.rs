@@ -91,7 +91,7 @@ pub(super) fn read(node: &Node, Edges { hop, ttl, .. }: Edges, what: &str, notes
         (["last", _, "within", _], [_, n, _, within]) => last(n, (Some(within), ttl), what, notes),
         (["tumbling" | "hopping" | "series" | "calendar" | "session" | "last" | "last_n", ..], _) => {
             let advice = "write, for example, `tumbling 5m`, `tumbling 5m last`, `hopping 1h every 5m`, `series 1h count 24`, `calendar day Europe/Berlin`, `session 30m` or `last 10`";
-            refuse(notes, word.at, format!("{what}: {} is no window; {advice}", quoted(&word.value)))
+            refuse(notes, word.at, format!("{what}: {} is not a valid window; {advice}", quoted(&word.value)))
         }
         _ => rolling(word, hop, what, notes),
     }
@@ -107,7 +107,7 @@ fn map(node: &Node, (hop, ttl): (Hop, Option<Span>), what: &str, notes: &mut Not
         return refuse(
             notes,
             at,
-            format!("{what}: `{shape}` and `{second}` are two windows; write one entry for each"),
+            format!("{what}: one entry is one window, not `{shape}` and `{second}`; write one entry for each"),
         );
     }
     let section = Section::with_keys(node, node.at, what, keys, notes)?;
@@ -169,7 +169,7 @@ fn rolling_by(word: Word, span: Span, hop: Hop, what: &str, notes: &mut Notes) -
     };
     let at = hop_at.unwrap_or(word.at);
     if hop == Span(0) {
-        return refuse(notes, at, format!("{what}: a hop is longer than nothing; write, for example, 5s"));
+        return refuse(notes, at, format!("{what}: a hop must be longer than 0; write, for example, 5s"));
     }
     if span < hop {
         let advice = format!("write a hop of at most {span}");
@@ -182,7 +182,11 @@ fn rolling_by(word: Word, span: Span, hop: Hop, what: &str, notes: &mut Notes) -
 fn exact(word: Word, span: Span, what: &str, notes: &mut Notes) -> Option<Written> {
     let hop = default_hop(span);
     if span < hop {
-        return refuse(notes, word.at, format!("{what}: {span} is too short to be exact; write at least {hop}"));
+        return refuse(
+            notes,
+            word.at,
+            format!("{what}: {span} is too short for an exact window; write at least {hop}"),
+        );
     }
     Some(Written { word, windows: Windows::One(Window::Exact { span, hop }), hop_at: None, is_lifetime: false })
 }
@@ -210,7 +214,7 @@ fn is_complete(which: Option<&Word>, what: &str, notes: &mut Notes) -> Option<bo
         "last" => Some(true),
         other => {
             let text = quoted(other);
-            refuse(notes, which.at, format!("{what}: {text} is neither `current` nor `last`; write one of them"))
+            refuse(notes, which.at, format!("{what}: {text} is not valid here; write `current` or `last`"))
         }
     }
 }
@@ -218,12 +222,12 @@ fn is_complete(which: Option<&Word>, what: &str, notes: &mut Notes) -> Option<bo
 fn calendar(word: &Word, place: Option<&Word>, which: Option<&Word>, what: &str, notes: &mut Notes) -> Option<Written> {
     let unit = Unit::ALL.into_iter().find(|unit| unit.name() == word.value);
     if unit.is_none() {
-        let message = format!("{what}: {} is no unit of the calendar", quoted(&word.value));
+        let message = format!("{what}: {} is not a calendar unit", quoted(&word.value));
         notes.unknown(word.at, message, &word.value, Unit::ALL.map(Unit::name));
     }
     if let Some(place) = place.filter(|place| zone::find(&place.value).is_none()) {
         let name = &place.value;
-        notes.add(place.at, format!("{what}: {} is no time zone; {}", quoted(name), suggest::zone(name)));
+        notes.add(place.at, format!("{what}: {} is not a time zone; {}", quoted(name), suggest::zone(name)));
     }
     let is_complete = is_complete(which, what, notes)?;
     let unit = unit?;
@@ -238,18 +242,20 @@ fn session(word: &Word, within: Option<&Word>, which: Option<&Word>, what: &str,
     let is_last = is_complete(which, what, notes)?;
     let (gap, reach) = (gap?, reach.map_or(Some(None), |reach| reach.map(Some))?);
     if gap < Session::GAP_MIN {
-        let message = format!("{what}: a session's gap is at least {}; write, for example, 30m", Session::GAP_MIN);
+        let message =
+            format!("{what}: the gap of a session must be at least {}; write, for example, 30m", Session::GAP_MIN);
         return refuse(notes, word.at, message);
     }
     let Some(session) = Session::new(gap, reach).filter(|session| session.within <= limits::DURATION_MAX) else {
         let at = within.unwrap_or(word).at;
         let message = match reach {
             Some(reach) if reach < gap => {
-                format!(
-                    "{what}: sessions are looked for within {reach}, which is less than their gap {gap}; write more"
-                )
+                format!("{what}: `within` is {reach}, which is less than the gap {gap}; write a longer time")
             }
-            _ => format!("{what}: sessions would be looked for within more than {}", limits::DURATION_MAX),
+            _ => format!(
+                "{what}: `within` would be longer than {}; write a shorter gap or `within`",
+                limits::DURATION_MAX
+            ),
         };
         return refuse(notes, at, message);
     };
@@ -263,12 +269,12 @@ fn last(n: &Word, (within, ttl): (Option<&Word>, Option<Span>), what: &str, note
     let span = within.map(|within| length(within, what, notes));
     let Some(count) = n.value.parse().ok().filter(|count| (1..=most).contains(count)) else {
         let text = quoted(&n.value);
-        return refuse(notes, n.at, format!("{what}: {text} is no whole number from 1 to {most}, so many last events"));
+        return refuse(notes, n.at, format!("{what}: {text} is not a number of events from 1 to {most}"));
     };
     let reach = span.map_or(Some(ttl), |span| span.map(Some))?;
     let reach = reach.map(|span| Level { hop: default_hop(span), span });
     if let Some(Level { hop, span }) = reach.filter(|level| level.span < level.hop) {
-        return refuse(notes, n.at, format!("{what}: {span} is too short to be looked back; write at least {hop}"));
+        return refuse(notes, n.at, format!("{what}: {span} is too short for `within`; write at least {hop}"));
     }
     let written = Written::one(n.at, format!("last_{count}"), Window::LastN { n: count, within: reach });
     Some(Written { is_lifetime: within.is_none(), ..written })
@@ -279,7 +285,7 @@ fn hopping(word: &Word, every: &Word, what: &str, notes: &mut Notes) -> Option<W
     let (span, step) = (span?, step?);
     if span.0 % step.0 != 0 {
         let message =
-            format!("{what}: {step} does not divide {span}; write an `every` that does, for example 5m of 1h");
+            format!("{what}: {step} does not divide {span}; write an `every` that does, for example 5m for 1h");
         return refuse(notes, every.at, message);
     }
     let window = Window::Complete { span, every: step, ago: Span(0) };
@@ -291,11 +297,11 @@ fn series(word: &Word, count: &Word, what: &str, notes: &mut Notes) -> Option<Wr
     let most = limits::SERIES_WINDOWS_MAX;
     let Some(count) = count.value.parse::<i64>().ok().filter(|count| (1..=most).contains(count)) else {
         let text = quoted(&count.value);
-        return refuse(notes, count.at, format!("{what}: {text} is no whole number from 1 to {most}"));
+        return refuse(notes, count.at, format!("{what}: {text} is not a whole number from 1 to {most}"));
     };
     let span = span?;
     if span.0.saturating_mul(count) > limits::DURATION_MAX.0 {
-        let message = format!("{what}: {count} times {span} is longer than {}", limits::DURATION_MAX);
+        let message = format!("{what}: {count} windows of {span} are longer than {}, the limit", limits::DURATION_MAX);
         return refuse(notes, word.at, message);
     }
     let window = |nth: i64| Window::Complete { span, every: span, ago: Span(span.0 * nth) };

@@ -46,7 +46,7 @@ pub enum ProposeError {
     #[error("this node is not running; propose again when it is, or at another node")]
     NotRunning,
     /// One at a time.
-    #[error("this node is still working on another proposal; wait for its end, or withdraw it")]
+    #[error("this node is still working on another proposal; wait until it is done, or withdraw it")]
     Busy,
 }
 

@@ -231,7 +231,7 @@ fn take_value(input: &mut Bytes<'_>) -> Result<(i64, Option<Box<str>>), Damaged>
     match input.take(1)? {
         [0] => Ok((input.word()?, None)),
         [1] => take_text(input).map(|text| (text_word(text), Some(text.into()))),
-        _ => Err(Damaged("a flag is neither 0 nor 1")),
+        _ => Err(Damaged("a flag is not 0 or 1")),
     }
 }
 
@@ -244,8 +244,8 @@ pub(crate) fn put_text(text: &str, out: &mut Vec<u8>) {
 /// Reads what [`put_text`] writes.
 pub(crate) fn take_text<'a>(input: &mut Bytes<'a>) -> Result<&'a str, Damaged> {
     let length = input.count()?;
-    let text = std::str::from_utf8(input.take(length)?).map_err(|_| Damaged("a text is no UTF-8"))?;
-    if text.len() <= TEXT_BYTES_MAX { Ok(text) } else { Err(Damaged("a text is too long")) }
+    let text = std::str::from_utf8(input.take(length)?).map_err(|_| Damaged("text is not UTF-8"))?;
+    if text.len() <= TEXT_BYTES_MAX { Ok(text) } else { Err(Damaged("text is too long")) }
 }
 
 #[cfg(test)]

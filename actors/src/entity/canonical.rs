@@ -129,20 +129,20 @@ pub(crate) fn decode(shape: &Shape, key: &[u8], bytes: &[u8]) -> Result<LoosePag
     let newest = match input.take(1)? {
         [0] => Timestamp::MIN,
         [1] => Timestamp(input.word()?),
-        _ => return Err(Damaged("a flag is neither 0 nor 1")),
+        _ => return Err(Damaged("a flag is not 0 or 1")),
     };
     page.set_newest_tiled(newest);
     let mut before = None;
     for _ in 0..input.count()? {
         let partition: u32 = input.small()?;
         if before.is_some_and(|before| before >= partition) {
-            return Err(Damaged("positions are out of order"));
+            return Err(Damaged("positions are not sorted"));
         }
         before = Some(partition);
         page.note(partition, input.small()?, Timestamp(input.word()?));
     }
     if input.unsigned()? != 0 {
-        return Err(Damaged("a page holds what only a newer release knows"));
+        return Err(Damaged("a page has data of a newer release; upgrade first"));
     }
     let mut total = Total::default();
     if shape.lifetime {
@@ -151,7 +151,7 @@ pub(crate) fn decode(shape: &Shape, key: &[u8], bytes: &[u8]) -> Result<LoosePag
     take_levels(&mut input, &mut page, &mut total)?;
     take_raw(&mut input, &mut page, &mut total)?;
     if !input.0.is_empty() {
-        return Err(Damaged("a page is followed by something else"));
+        return Err(Damaged("a page has trailing bytes"));
     }
     if page.is_empty() {
         return Err(Damaged("a page is empty"));
@@ -193,9 +193,9 @@ fn take_levels(input: &mut Bytes<'_>, page: &mut Page<'_, LoosePage>, total: &mu
             };
             last = start;
             let start = start.and_then(|start| start.checked_mul(hop));
-            let start = start.ok_or(Damaged("a tile lies outside time"))?;
+            let start = start.ok_or(Damaged("the time of a tile is out of range"))?;
             if newest.is_some_and(|newest| newest >= start) {
-                return Err(Damaged("tiles are out of order"));
+                return Err(Damaged("tiles are not sorted"));
             }
             newest = Some(start);
             let index = page.tiles_len();
@@ -228,7 +228,7 @@ fn take_cells(
             rows = cell.n;
         }
         if cell.n.checked_add(cell.bad).is_none_or(|n| n > rows) || (tile.is_some() && rows == 0) {
-            return Err(Damaged("a cell counts more rows than there are"));
+            return Err(Damaged("the counts of a cell do not match"));
         }
         total.magnitude |= cell::magnitude(kept.keeps, &cell);
         total.weight = total.weight.saturating_add(if column == 0 { rows } else { 0 });
@@ -259,7 +259,11 @@ fn take_cells(
 fn take_collections(shape: &Shape, input: &mut Bytes<'_>, counts: &[u64]) -> Result<Collections, Damaged> {
     let take = |Gather { column, collects }: &Gather| {
         let collection = Collection::take(*collects, input)?;
-        if collection.is_of(counts[*column]) { Ok(collection) } else { Err(Damaged("a collection is of other rows")) }
+        if collection.is_of(counts[*column]) {
+            Ok(collection)
+        } else {
+            Err(Damaged("a collection does not match the counts of its cell"))
+        }
     };
     shape.gathers.iter().map(take).collect::<Result<_, _>>().map(Collections::of)
 }
@@ -279,7 +283,7 @@ fn take_tile_rows(
         let texts = take_row(shape, input, &mut last, &mut words, total)?;
         let row = RawRow::new(shape, &words);
         if row.ts() < start {
-            return Err(Damaged("a row lies before its tile"));
+            return Err(Damaged("a row is older than its tile"));
         }
         rows.add(shape, row, &texts);
     }
@@ -316,7 +320,7 @@ fn take_row(
     let ts = match *last {
         None => input.word()?,
         Some((Timestamp(last), _)) => {
-            i64::checked_add_unsigned(last, input.small()?).ok_or(Damaged("a row lies outside time"))?
+            i64::checked_add_unsigned(last, input.small()?).ok_or(Damaged("the time of a row is out of range"))?
         }
     };
     let position = Position { partition: PartitionId(input.small()?), offset: input.small()? };
@@ -325,10 +329,10 @@ fn take_row(
     let has_value = |(column, input): (usize, &Input)| u64::from(input.value.is_some()) << column;
     let with_value = shape.inputs.iter().enumerate().map(has_value).fold(0, |bits, bit| bits | bit);
     if last.is_some_and(|last| last >= head.order) {
-        return Err(Damaged("rows are out of order"));
+        return Err(Damaged("rows are not sorted"));
     }
     if head.present & !columns != 0 || head.bad & !(head.present & with_value) != 0 || head.present & 1 == 0 {
-        return Err(Damaged("a row is in a column that does not take it"));
+        return Err(Damaged("a row has a value in a column that does not accept it"));
     }
     *last = Some(head.order);
     head.write(shape, words);

@@ -138,20 +138,20 @@ fn take_weights(keeps: Keeps, input: &mut Bytes<'_>, cell: &mut Accumulator) -> 
     if keeps.has(Keeps::WEIGHTS) {
         let weights = input.unsigned()?;
         if !(u128::from(cell.n) << 24..u128::from(cell.n) << 25).contains(&weights) {
-            return Err(Damaged("a sum of weights does not fit how many there are"));
+            return Err(Damaged("a sum of weights does not match the count"));
         }
         cell.weights = I256::from(weights);
     }
     if keeps.has(Keeps::WEIGHTED) {
         cell.weighted = I256::from_words(input.signed()?, input.unsigned()? as i128);
         if cell.weighted.unsigned_abs() > U256::from(cell.n) << (25 + 63) {
-            return Err(Damaged("a weighted sum does not fit how many there are"));
+            return Err(Damaged("a weighted sum does not match the count"));
         }
     }
     if keeps.has(Keeps::WEIGHTED_SQUARES) {
         cell.weighted_squares = U256::from_words(input.unsigned()?, input.unsigned()?);
         if cell.weighted_squares > U256::from(cell.n) << (25 + 126) {
-            return Err(Damaged("a weighted sum of squares does not fit how many there are"));
+            return Err(Damaged("a weighted sum of squares does not match the count"));
         }
     }
     Ok(())
@@ -234,16 +234,16 @@ fn check(keeps: Keeps, cell: &Accumulator) -> Result<(), Damaged> {
     let high = if keeps.has(Keeps::MAX) { cell.max } else { i64::MAX };
     let are_rows_swapped = keeps.has(ROWS) && cell.first_row >= cell.last_row;
     if low > high || are_rows_swapped || (keeps.has(Keeps::TIMES) && cell.first > cell.last) {
-        return Err(Damaged("a smallest is larger than its largest"));
+        return Err(Damaged("a minimum is larger than the maximum"));
     }
     if keeps.has(Keeps::SUM) && !(i128::from(low) * n..=i128::from(high) * n).contains(&cell.sum) {
-        return Err(Damaged("a sum does not lie between its extremes"));
+        return Err(Damaged("a sum does not match minimum and maximum"));
     }
     if keeps.has(Keeps::SQUARES) {
         let most = Squares::of(i64::MIN).times(cell.n);
         let least = if keeps.has(Keeps::SUM) { Squares::least(cell.sum, cell.n) } else { Squares::default() };
         if cell.squares > most || cell.squares < least {
-            return Err(Damaged("a sum of squares does not fit its sum"));
+            return Err(Damaged("a sum of squares does not match the sum"));
         }
     }
     Ok(())

@@ -173,5 +173,5 @@ pub(super) fn bucket<T: Plain + PartialOrd>(value: Operand<T>, bounds: Vec<Opera
 
 /// A checked expression is of the type it is compiled as, and calls functions of that type with as many arguments as they have.
 pub(super) fn unchecked(expression: &Expression) -> ! {
-    unreachable!("only checked expressions are compiled, and this is none: {expression:?}")
+    unreachable!("only checked expressions can be compiled, not {expression:?}")
 }

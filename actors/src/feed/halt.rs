@@ -19,7 +19,7 @@ pub enum HaltReason {
         found: TopicId,
     },
     /// Two readers agree that the prefix differs from ours.
-    #[error("{partition}: before offset {next} our prefix max is {expected}, two readers find {found}; {}", self.advice())]
+    #[error("{partition}: the maximum event time before offset {next} is {expected} in this state, but {found} for two readers; {}", self.advice())]
     PrefixDiffers {
         /// Which partition.
         partition: PartitionId,
@@ -31,7 +31,7 @@ pub enum HaltReason {
         found: Timestamp,
     },
     /// Two of our own ranges stand at one offset and disagree about what lies before it.
-    #[error("{partition}: ranges {one} and {other} stand at offset {next} with different prefixes; {}", self.advice())]
+    #[error("{partition}: ranges {one} and {other} are at offset {next} with different maximum event times; {}", self.advice())]
     PositionsDiffer {
         /// Which partition.
         partition: PartitionId,
@@ -43,7 +43,7 @@ pub enum HaltReason {
         other: RangeId,
     },
     /// A new leader's log ends before what was applied.
-    #[error("{partition}: leader {leader} has the log only up to {end}, offsets up to {next} were applied; {}", self.advice())]
+    #[error("{partition}: the log of leader {leader} ends at {end}, but offsets up to {next} were applied; {}", self.advice())]
     Truncated {
         /// Which partition.
         partition: PartitionId,
@@ -55,7 +55,7 @@ pub enum HaltReason {
         next: Offset,
     },
     /// The log no longer has what comes next.
-    #[error("{partition}: the next offset is {next}, but the log begins at {earliest}; {}", self.advice())]
+    #[error("{partition}: offset {next} is needed, but the log begins at {earliest}; {}", self.advice())]
     RetentionPassed {
         /// Which partition.
         partition: PartitionId,
@@ -71,16 +71,16 @@ impl HaltReason {
     #[must_use]
     pub fn advice(&self) -> &'static str {
         match self {
-            Self::TopicRecreated { .. } => "restore the old topic, or start a new grid on the new one",
+            Self::TopicRecreated { .. } => "restore the old topic, or start a new cluster with the new one",
             Self::PrefixDiffers { .. } => {
-                "compare the partition with its replicas, then rebuild the ranges from a manifest before this offset"
+                "compare the replicas of the partition, then restore the ranges from a snapshot before this offset"
             }
-            Self::PositionsDiffer { .. } => "rebuild the ranges of this node from their manifests",
+            Self::PositionsDiffer { .. } => "restore the ranges of this node from their snapshots",
             Self::Truncated { .. } => {
-                "records were lost by an unclean leader election: rebuild from manifests at or before the end, or restore the log"
+                "an unclean leader election lost records: restore snapshots from before the end of the log, or restore the log"
             }
             Self::RetentionPassed { .. } => {
-                "restore the range from a newer manifest, or start a new grid from the log's begin"
+                "restore the range from a newer snapshot, or start a new cluster from the beginning of the log"
             }
         }
     }
@@ -100,7 +100,7 @@ mod tests {
         let halt = HaltReason::RetentionPassed { partition: PartitionId(3), next: 7, earliest: 9 };
         assert_eq!(
             halt.to_string(),
-            "p3: the next offset is 7, but the log begins at 9; restore the range from a newer manifest, or start a new grid from the log's begin"
+            "p3: offset 7 is needed, but the log begins at 9; restore the range from a newer snapshot, or start a new cluster from the beginning of the log"
         );
     }
 }

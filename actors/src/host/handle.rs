@@ -20,7 +20,7 @@ use crate::snapshot::RebuildError;
 
 /// The shard ended; its supervisor starts a successor, whose handle is another one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-#[error("the shard ended and is being restarted; try again")]
+#[error("the shard is restarting; try again")]
 pub struct Gone;
 
 /// One life of a shard actor.

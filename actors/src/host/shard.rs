@@ -110,7 +110,10 @@ impl Actor for ShardActor {
                 let past = state.shard.switch(&plan, &at)?;
                 if let Some(range) = past.first() {
                     // Built again from the log, the shard meets the activation where it is.
-                    return Err(format!("range {range} was folded past an activation it did not know").into());
+                    return Err(format!(
+                        "range {range} was read past an activation of definitions that it did not know"
+                    )
+                    .into());
                 }
             }
             ShardMessage::Pages(view, range, permit, reply) => {

@@ -81,8 +81,8 @@ impl Actor for Supervisor {
         let (child, restarts) = &mut state.children[at];
         *restarts += 1;
         if *restarts > CHILD_RESTARTS_MAX {
-            let why = format!("{} ended {restarts} times, last because: {why}", child.name);
-            tracing::error!(child = child.name, "giving up");
+            let why = format!("{} failed {restarts} times; last error: {why}", child.name);
+            tracing::error!(child = child.name, "an actor failed too often: the node stops");
             if let Some(gave_up) = state.gave_up.take() {
                 let _ = gave_up.send(why); // nobody listens any more: the node is ending
             }

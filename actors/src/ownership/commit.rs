@@ -70,16 +70,18 @@ pub enum Change {
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum CommitError {
     /// The range is not ours, or being released.
-    #[error("range {0} is not owned by this node; commit nothing until it is promoted")]
+    #[error("range {0} is not owned by this node; commit when it is")]
     NotOwner(RangeId),
     /// The outcome of an earlier write is not certain yet.
-    #[error("range {0}: an earlier write is undecided; commit again when it is")]
+    #[error("range {0}: the result of an earlier write is unknown; commit again when it is known")]
     Undecided(RangeId),
     /// No effect without a valid lease.
-    #[error("range {0}: this node's lease is not valid now; commit again when it is renewed")]
+    #[error("range {0}: the lease of this node is not valid; commit again when it is renewed")]
     NotLeased(RangeId),
     /// The state is older than what is durable.
-    #[error("range {range}: v[{partition}] = {have} is behind the manifest's {want}; restore or catch up, then commit")]
+    #[error(
+        "range {range}: the state is at offset {have} of {partition}, the manifest at {want}; restore or catch up, then commit"
+    )]
     Behind {
         /// Which range.
         range: RangeId,
@@ -91,7 +93,7 @@ pub enum CommitError {
         want: u64,
     },
     /// The state was made under an index older than the manifest's.
-    #[error("range {range}: the state is of index {have}, the manifest of {want}; switch, then commit")]
+    #[error("range {range}: the state has control index {have}, the manifest {want}; switch definitions, then commit")]
     OldIndex {
         /// Which range.
         range: RangeId,
@@ -101,7 +103,7 @@ pub enum CommitError {
         want: ControlIndex,
     },
     /// A delta that does not begin where the manifest stands.
-    #[error("range {0}: the delta leaves out what changed before it and after the manifest; commit a base")]
+    #[error("range {0}: changes between the manifest and the start of the delta would be lost; commit a base")]
     Detached(RangeId),
     /// The manifest does not encode.
     #[error("range {range}: {error}")]

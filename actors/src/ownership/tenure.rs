@@ -51,13 +51,13 @@ pub struct Circumstances<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum MoveError {
     /// Only an owner can give.
-    #[error("range {0} is not owned by this node; ask its owner to move it")]
+    #[error("range {0} is not owned by this node; send the request to its owner")]
     NotOwner(RangeId),
     /// One move at a time.
-    #[error("range {0} is being moved already; wait for that move to end")]
+    #[error("range {0} is already being moved; wait until it has moved")]
     Moving(RangeId),
     /// To itself.
-    #[error("range {0} is where it should move to")]
+    #[error("range {0} is already owned by that node")]
     Here(RangeId),
 }
 

@@ -243,7 +243,7 @@ impl Interpreter {
     /// The rules of time of the partition's source.
     fn source(&self) -> Rules {
         let Some(source) = self.plan.source(self.partition.source()) else {
-            unreachable!("{} is read under {}, which has no such source", self.partition, self.plan.index)
+            unreachable!("{} is read under {}, which does not have its source", self.partition, self.plan.index)
         };
         let SourcePlan { allowed_lateness, lateness_clock, max_skew, .. } = *source;
         Rules { fields: source.fields.len(), allowed_lateness, lateness_clock, max_skew }

@@ -97,7 +97,7 @@ impl Shard {
                 rows += usize::from(apply_older(plan, state, &mut self.slab, &mut self.scratch, frame, &row));
             } else {
                 // Going on would lose these rows for ever; a shard that ends is built again from the log.
-                unreachable!("rows of {}, whose plan this shard was never told", frame.index);
+                unreachable!("rows of {}, for which this shard has no plan", frame.index);
             }
         }
         rows

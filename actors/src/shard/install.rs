@@ -24,7 +24,7 @@ use crate::entity::{LoosePage, decode, tail_words};
 pub enum InstallError {
     /// Its pages follow a plan that is not known.
     #[error(
-        "range {range}: a part is of control index {found}, whose plan is not known here; read the control log first"
+        "range {range}: a part has control index {found}, which this node does not know yet; read the control log first"
     )]
     Index {
         /// Which range.
@@ -34,7 +34,7 @@ pub enum InstallError {
     },
     /// The plan has no such view or ladder, although the index is the same.
     #[error(
-        "range {range}: a part holds {view} ladder {ladder}, which its plan does not have; restore it from another snapshot or from the log"
+        "range {range}: a part contains {view} ladder {ladder}, which the definitions do not have; restore the range from another snapshot or from the log"
     )]
     Unknown {
         /// Which range.
@@ -45,14 +45,16 @@ pub enum InstallError {
         ladder: u16,
     },
     /// A key of another range.
-    #[error("range {range}: a part holds a key of another range; restore it from another snapshot or from the log")]
+    #[error(
+        "range {range}: a part contains a key of another range; restore the range from another snapshot or from the log"
+    )]
     ForeignKey {
         /// Which range.
         range: RangeId,
     },
     /// The first part is a delta, or another one does not follow the part before it.
     #[error(
-        "range {range}: part {number} does not follow the one before it; restore it from another snapshot or from the log"
+        "range {range}: part {number} does not continue the part before it; restore the range from another snapshot or from the log"
     )]
     Order {
         /// Which range.
@@ -136,7 +138,7 @@ impl Shard {
                 return Err(InstallError::ForeignKey { range });
             }
             if list.known.iter().any(|known| !horizon.holds(known)) {
-                let damaged = Damaged("an event id is kept longer than it is known");
+                let damaged = Damaged("the expiry of an event id is out of range");
                 return Err(InstallError::Damaged { range, damaged });
             }
         }

@@ -14,7 +14,7 @@ use crate::shard::{InstallError, RangeSnapshot, Shard};
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum RebuildError {
     /// A part is damaged.
-    #[error("part {name}: {error}; see `featuregrid snapshot verify` and the page on disaster recovery")]
+    #[error("part {name}: {error}; run `featuregrid snapshot verify`, and see node/RECOVERY.md")]
     Part {
         /// The part's name.
         name: String,

@@ -14,13 +14,13 @@ use crate::ports::Monotonic;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum StandError {
     /// No effect without a valid lease.
-    #[error("this node's lease is not valid now; try again when it is renewed")]
+    #[error("the lease of this node is not valid; try again when it is renewed")]
     NotLeased,
     /// One record is on its way at a time.
-    #[error("the node's last record is undecided; try again when it is written")]
+    #[error("the previous write of the lease is not finished; try again when it is")]
     Undecided,
     /// The grid has so many partitions and views that a renewal would be too large.
-    #[error("the node's record is too large for its lease; commit its ranges one by one")]
+    #[error("the offsets of all ranges are too large for the lease; commit the ranges one by one")]
     TooLarge,
 }
 

@@ -21,10 +21,10 @@ use crate::reader::{Fields, Interpreter, Outcome, Record};
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum HistoryError {
     /// A partition of a source that the definitions do not have.
-    #[error("{0} is a partition of no source of the definitions; leave it out")]
+    #[error("{0} does not belong to a source of the definitions; leave it out")]
     UnknownSource(PartitionId),
     /// Records of a partition must come in the order of the log.
-    #[error("{partition}: offset {offset} comes after {next_less_one}; sort the records of a partition by offset, each once", next_less_one = next.saturating_sub(1))]
+    #[error("{partition}: offset {offset} follows {next_less_one}; sort the records of each partition by offset, without duplicates", next_less_one = next.saturating_sub(1))]
     OutOfOrder {
         /// The partition.
         partition: PartitionId,
@@ -35,7 +35,7 @@ pub enum HistoryError {
     },
     /// Somebody asks what was known at an instant, and the record does not say when it became visible.
     #[error(
-        "{partition} offset {offset}: it does not say when it was applied, which `as known` asks for; add applied_at to the events or a token to every row, or ask as happened"
+        "{partition} offset {offset}: `applied_at` is missing, and `--known as-known` needs it; add it to the events or a `token` to every row of the spine, or use `--known as-happened`"
     )]
     NoAppliedAt {
         /// The partition.
@@ -45,7 +45,7 @@ pub enum HistoryError {
     },
     /// A partition is applied in order of offset, so later records are visible later.
     #[error(
-        "{partition} offset {offset}: applied at {applied_at}, before the record in front of it ({before}); a partition is applied in order of offset"
+        "{partition} offset {offset}: `applied_at` is {applied_at}, before that of the previous record ({before}); records of a partition are applied in order of offset"
     )]
     AppliedOutOfOrder {
         /// The partition.
@@ -58,7 +58,7 @@ pub enum HistoryError {
         before: Timestamp,
     },
     /// A token names offsets of a partition without any event.
-    #[error("a token knows {partition} up to offset {offset}, and the events have none of it; add its events")]
+    #[error("a token contains {partition} up to offset {offset}, but there are no events of that partition; add them")]
     UnknownPartition {
         /// The partition.
         partition: PartitionId,
@@ -66,7 +66,7 @@ pub enum HistoryError {
         offset: Offset,
     },
     /// More than may be held.
-    #[error("the events of the keys asked for take more than {budget} bytes; ask for fewer keys at a time")]
+    #[error("the events of the requested keys need more than {budget} bytes; request fewer keys at a time")]
     TooLarge {
         /// How much may be held.
         budget: usize,

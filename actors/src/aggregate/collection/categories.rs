@@ -109,12 +109,12 @@ impl Categories {
             let (word, text) = take_value(input)?;
             let hash = hash_of(word, text.as_deref());
             if n == 0 || counted.last().is_some_and(|last| last.hash >= hash) {
-                return Err(Damaged("categories are out of order"));
+                return Err(Damaged("categories are not sorted"));
             }
             counted.push(Category { hash, word, text, n });
         }
         if counted.len() > CATEGORIES_MAX || (other > 0 && counted.len() < CATEGORIES_MAX) {
-            return Err(Damaged("too many categories are told apart, or too few"));
+            return Err(Damaged("the number of categories is out of range"));
         }
         Ok(Self { counted, other })
     }

@@ -105,12 +105,12 @@ impl Distinct {
             [0] => {
                 let count = input.count()?;
                 if count > DISTINCT_EXACT_MAX {
-                    return Err(Damaged("too many values are told apart"));
+                    return Err(Damaged("there are too many distinct values"));
                 }
                 let hashes =
                     (0..count).map(|_| input.array().map(u64::from_le_bytes)).collect::<Result<Vec<_>, _>>()?;
                 if !hashes.is_sorted_by(|left, right| left < right) {
-                    return Err(Damaged("hashes are out of order"));
+                    return Err(Damaged("hashes are not sorted"));
                 }
                 Ok(Self::Exact(hashes))
             }
@@ -120,7 +120,7 @@ impl Distinct {
                 let is_rank = registers.iter().all(|rank| *rank <= most);
                 if is_rank { Ok(Self::Registers(registers)) } else { Err(Damaged("a register is out of range")) }
             }
-            _ => Err(Damaged("a flag is neither 0 nor 1")),
+            _ => Err(Damaged("a flag is not 0 or 1")),
         }
     }
 }

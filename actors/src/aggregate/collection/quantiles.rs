@@ -147,7 +147,7 @@ impl Quantiles {
         if !buckets.is_sorted_by(|left, right| left.0 < right.0)
             || buckets.iter().any(|(low, n)| *n == 0 || bucket(*low, precision) != *low)
         {
-            return Err(Damaged("buckets are out of order"));
+            return Err(Damaged("buckets are not sorted"));
         }
         Ok(Self { precision, buckets })
     }

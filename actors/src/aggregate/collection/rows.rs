@@ -167,11 +167,11 @@ impl Rows {
             let (word, text) = if rows.is_ranked() { take_ranked(input)? } else { take_value(input)? };
             let row = Row { ts, position, word, text };
             if rows.rows.last().is_some_and(|last| rows.order_of(last) >= rows.order_of(&row)) {
-                return Err(Damaged("rows of a list are out of order"));
+                return Err(Damaged("rows of a list are not sorted"));
             }
             let is_known = |other: &Row| other.is_same(row.word, row.text.as_deref());
             if matches!(collects, Collects::LastDistinct(_)) && rows.rows.iter().any(is_known) {
-                return Err(Damaged("a value stands twice"));
+                return Err(Damaged("a value occurs twice"));
             }
             rows.rows.push(row);
         }
@@ -194,6 +194,6 @@ fn take_ranked(input: &mut Bytes<'_>) -> Result<(i64, Option<Box<str>>), Damaged
     match input.take(1)? {
         [0] => Ok((word, None)),
         [1] => Ok((word, Some(take_text(input)?.into()))),
-        _ => Err(Damaged("a flag is neither 0 nor 1")),
+        _ => Err(Damaged("a flag is not 0 or 1")),
     }
 }

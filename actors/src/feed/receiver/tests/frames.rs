@@ -118,7 +118,7 @@ fn a_log_that_lost_what_was_applied_halts() {
     takes(&mut receiver, 1, &frame(1, 10, 20));
     let mut out = Vec::new();
     receiver.on_leader_checked(at(2), LeaderEpoch(2), 19, &mut out);
-    assert!(short(out)[0].starts_with("halt p0: leader l2 has the log only up to 19"));
+    assert!(short(out)[0].starts_with("halt p0: the log of leader l2 ends at 19, but offsets up to"));
     assert_eq!(takes(&mut receiver, 3, &frame(1, 20, 30)), (Verdict::Dropped(Dropped::Halted), vec![]));
     assert_eq!(ticks(&mut receiver, 10_000), [""; 0]);
 }

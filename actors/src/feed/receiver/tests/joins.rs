@@ -70,5 +70,8 @@ fn ranges_that_disagree_about_one_prefix_halt() {
     let mut out = Vec::new();
     receiver.add_ranges(at(1), &quarters([1]), triple(100, 99), &mut out);
     let text = short(out);
-    assert!(text[0].starts_with("halt p0: ranges 0/2 and 1/2 stand at offset 100 with different prefixes"), "{text:?}");
+    assert!(
+        text[0].starts_with("halt p0: ranges 0/2 and 1/2 are at offset 100 with different maximum event times"),
+        "{text:?}"
+    );
 }

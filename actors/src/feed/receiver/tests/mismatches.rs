@@ -31,7 +31,7 @@ fn a_second_reader_that_sides_with_us_sends_the_first_back() {
 fn two_readers_against_us_halt_the_partition() {
     let mut receiver = asked();
     let halted = hears(&mut receiver, TOPIC, triple(10, 7));
-    assert!(halted[0].starts_with("halt p0: before offset 10 our prefix max is"), "{halted:?}");
+    assert!(halted[0].starts_with("halt p0: the maximum event time before offset 10 is"), "{halted:?}");
 }
 
 #[test]

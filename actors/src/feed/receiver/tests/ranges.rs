@@ -100,5 +100,5 @@ fn retention_past_a_group_halts_and_a_late_refusal_does_not() {
     assert_eq!(refuse(Refusal::TooMany), [""; 0]);
     assert_eq!(refuse(Refusal::RetentionPassed { earliest: 10 }), [""; 0]);
     let halted = refuse(Refusal::RetentionPassed { earliest: 11 });
-    assert!(halted[0].starts_with("halt p0: the next offset is 10, but the log begins at 11"), "{halted:?}");
+    assert!(halted[0].starts_with("halt p0: offset 10 is needed, but the log begins at 11"), "{halted:?}");
 }

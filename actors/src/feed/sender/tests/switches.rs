@@ -98,7 +98,7 @@ fn a_new_leader_is_named_in_frames_and_a_shorter_log_halts() {
     sender.on_leader_change(LeaderEpoch(1), 0, &mut out);
     assert_eq!(out.len(), 0, "an older leader says nothing");
     sender.on_leader_change(LeaderEpoch(3), 19, &mut out);
-    assert!(short(out)[0].starts_with("halt p0: leader l3 has the log only up to 19, offsets up to 20 were applied"));
+    assert!(short(out)[0].starts_with("halt p0: the log of leader l3 ends at 19, but offsets up to 20 were applied"));
     assert!(sender.halted().is_some());
     assert_eq!(released(&mut sender), [""; 0]);
     assert_eq!(reads(&mut sender, tenth(2)), [""; 0]);

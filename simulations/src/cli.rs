@@ -20,7 +20,7 @@ use crate::scenarios::{self, Scenario};
 use crate::windows::golden::{self, GoldenError};
 use crate::world;
 
-/// Beats the grid's own decisions in a deterministic world of nodes, log, store and network.
+/// Run the deterministic cluster simulator.
 #[derive(Debug, Parser)]
 #[command(name = "sim")]
 pub struct Command {
@@ -31,49 +31,49 @@ pub struct Command {
 /// What can be asked of the simulation.
 #[derive(Debug, Subcommand)]
 pub enum Subcommands {
-    /// Names every scenario and the planted bugs it catches.
+    /// List the scenarios and the known bugs that each detects.
     List,
-    /// Runs a scenario, or all of them in turn, over a range of seeds.
+    /// Run a scenario, or all of them in turn, over a range of seeds.
     Run {
-        /// A name of `sim list`, or `all`.
+        /// Name of a scenario as in `sim list`, or `all`.
         scenario: String,
         /// Over which seeds.
         #[command(flatten)]
         how: How,
-        /// Switches a rule off; needs a build with the feature `plants`.
+        /// Enable a known bug; needs a build with `--features plants`.
         #[arg(long)]
         plant: Option<String>,
-        /// Writes the plan of each failing seed here.
+        /// Folder to which the plan of each failing seed is written.
         #[arg(long)]
         save: Option<PathBuf>,
     },
-    /// Runs one plan again: a saved file, or a scenario and its seed.
+    /// Run one plan again: a saved file, or a scenario and a seed.
     Replay {
-        /// A plan saved by `run --save`, or a name of `sim list`.
+        /// File saved by `run --save`, or name of a scenario.
         what: String,
-        /// The seed of a named scenario.
+        /// Seed of the scenario.
         #[arg(long, value_parser = parse_number, default_value = "0")]
         seed: u64,
-        /// Writes a line for everything that happens.
+        /// File to which every event of the simulation is written.
         #[arg(long)]
         trace: Option<PathBuf>,
-        /// Switches a rule off.
+        /// Enable a known bug; needs a build with `--features plants`.
         #[arg(long)]
         plant: Option<String>,
     },
-    /// Random definitions over random events in random orders against the oracle, until enough values were compared.
+    /// Compare random definitions over random events with the reference implementation.
     Windows(windows::Arguments),
-    /// Every course that ownership of one range can take between two nodes, within a size.
+    /// Explore all sequences of ownership changes of one range between two nodes, within a size.
     Model(model::Arguments),
-    /// Pages and values of some records, written down once and for ever: a new golden file, or whether one still holds.
+    /// Print a golden file of stored state and values, or check one.
     Golden {
-        /// A golden file of this or an earlier release; without it a new one is printed.
+        /// Golden file of this or an earlier release to check; without it, a new one is printed.
         #[arg(long)]
         check: Option<PathBuf>,
     },
-    /// Every planted bug against its own scenario, or one against random seeds.
+    /// Check that every known bug is detected by its scenario, or one bug by random seeds.
     Plants {
-        /// One planted bug.
+        /// Name of one known bug.
         name: Option<String>,
         /// Over which seeds.
         #[command(flatten)]
@@ -84,40 +84,43 @@ pub enum Subcommands {
 /// Over which seeds, and how it is printed.
 #[derive(Debug, clap::Args)]
 pub struct How {
-    /// `A..B`, B excluded.
+    /// Range of seeds A..B, without B.
     #[arg(long, value_parser = parse_seeds)]
     seeds: Option<(u64, u64)>,
-    /// Threads; each world stays on one.
+    /// Number of threads [default: number of CPUs].
     #[arg(long)]
     jobs: Option<usize>,
-    /// How to print the result.
-    #[arg(long, value_enum, default_value = "text")]
+    /// Output format.
+    #[arg(short = 'o', long, visible_alias = "output", value_enum, default_value = "text")]
     report: Format,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Format {
+    /// Plain text, then one JSON object.
+    #[value(alias = "table")]
     Text,
+    /// One JSON object, as the last line.
     Json,
 }
 
 /// Why a command could not be carried out; nothing was run.
 #[derive(Debug, Error)]
 enum CliError {
-    #[error("no scenario `{0}`; `sim list` names them")]
+    #[error("there is no scenario `{0}`; `sim list` lists them")]
     Scenario(String),
-    #[error("no planted bug `{0}`; `sim list` names them")]
+    #[error("there is no known bug `{0}`; `sim list` lists them")]
     Plant(String),
     #[cfg(not(feature = "plants"))]
-    #[error("this build has no planted bugs; build with `--features plants`")]
+    #[error("this build cannot enable known bugs; build with `--features plants`")]
     NoPlants,
     #[error("{path}: {error}")]
     File { path: PathBuf, error: std::io::Error },
-    #[error("{path}: not a plan: {error}")]
+    #[error("{path}: this is not a plan: {error}")]
     Plan { path: PathBuf, error: serde_json::Error },
     #[error(transparent)]
     Golden(#[from] GoldenError),
-    #[error("the result does not print as JSON: {0}")]
+    #[error("cannot print the result as JSON: {0}")]
     Json(#[from] serde_json::Error),
 }
 
@@ -126,11 +129,11 @@ fn parse_number(text: &str) -> Result<u64, String> {
         Some(hex) => u64::from_str_radix(hex, 16),
         None => text.parse(),
     };
-    parsed.map_err(|_| format!("`{text}` is no number; write 17 or 0x11"))
+    parsed.map_err(|_| format!("`{text}` is not a number; write, for example, 17 or 0x11"))
 }
 
 fn parse_seeds(text: &str) -> Result<(u64, u64), String> {
-    let wrong = || format!("`{text}` is no range of seeds; write 0..2000");
+    let wrong = || format!("`{text}` is not a range of seeds; write, for example, 0..2000");
     let (from, to) = text.split_once("..").ok_or_else(wrong)?;
     let (from, to) = (parse_number(from)?, parse_number(to)?);
     if from < to { Ok((from, to)) } else { Err(wrong()) }
@@ -188,7 +191,7 @@ fn run_plan(plan: &RunPlan, trace: Option<&mut String>) -> RunReport {
 fn list() -> Result<bool, CliError> {
     for scenario in scenarios::all() {
         let plants: Vec<&str> = scenario.plants.iter().map(|plant| plant.name()).collect();
-        let catches = if plants.is_empty() { String::new() } else { format!(" [catches {}]", plants.join(", ")) };
+        let catches = if plants.is_empty() { String::new() } else { format!(" [detects {}]", plants.join(", ")) };
         println!("{:<28} {}{catches}", scenario.name, scenario.about);
     }
     Ok(true)
@@ -289,8 +292,8 @@ fn plants(how: &How) -> Result<bool, CliError> {
         };
         if how.report == Format::Text || caught.is_none() {
             match &caught {
-                Some(by) => println!("{:<26} caught by {by}", plant.name()),
-                None => println!("{:<26} NOT CAUGHT", plant.name()),
+                Some(by) => println!("{:<26} detected by {by}", plant.name()),
+                None => println!("{:<26} NOT DETECTED", plant.name()),
             }
         }
         if caught.is_none() {
@@ -299,7 +302,7 @@ fn plants(how: &How) -> Result<bool, CliError> {
     }
     choose(None)?;
     if how.report == Format::Text {
-        println!("{} planted bugs, uncaught {}", wrong.len(), uncaught.len());
+        println!("{} known bugs, {} not detected", wrong.len(), uncaught.len());
     }
     println!("{}", json!({ "plants": wrong.len(), "uncaught": uncaught.len(), "names": uncaught }));
     Ok(uncaught.is_empty())

@@ -9,29 +9,29 @@ use crate::model::{Size, explore};
 /// How much may happen in one course.
 #[derive(Debug, clap::Args)]
 pub struct Arguments {
-    /// Things that go wrong: lost or late requests, answers and messages, pauses, cuts, false alarms.
+    /// Number of faults: lost or late requests, replies and messages, pauses, disconnections, false alarms.
     #[arg(long, default_value_t = 1)]
     troubles: u8,
-    /// Planned moves.
+    /// Number of planned moves.
     #[arg(long, default_value_t = 1)]
     moves: u8,
-    /// Times that something becomes durable.
+    /// Number of commits of new state.
     #[arg(long, default_value_t = 0)]
     news: u8,
-    /// Processes, two at least; each beyond these follows one that ended on its node.
+    /// Number of processes; each after the second one replaces a process that ended on its node.
     #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u8).range(2..=8))]
     processes: u8,
-    /// A step of time, in milliseconds.
+    /// Time step, in milliseconds.
     #[arg(long, default_value_t = 700, value_parser = clap::value_parser!(u16).range(1..))]
     tick_ms: u16,
-    /// Gives up after so many states, each of which takes about 2 KB while it waits to be visited.
+    /// Stop after this many states; each takes about 2 KB while it waits to be visited.
     #[arg(long, default_value_t = 10_000_000)]
     states_max: usize,
-    /// Switches a rule off; needs a build with the feature `plants`.
+    /// Enable a known bug; needs a build with `--features plants`.
     #[arg(long)]
     plant: Option<String>,
-    /// How to print the result.
-    #[arg(long, value_enum, default_value = "text")]
+    /// Output format.
+    #[arg(short = 'o', long, visible_alias = "output", value_enum, default_value = "text")]
     report: Format,
 }
 

@@ -13,20 +13,22 @@ const PLANTED_VALUES: u64 = 300_000;
 
 #[derive(Debug, clap::Args)]
 pub struct Arguments {
-    /// How many values, at least; those of keys without rows, and those that are too far back, are compared but not counted.
+    /// Minimum number of values to compare.
+    ///
+    /// Values of keys without events, and those out of range, are compared but not counted.
     #[arg(long, default_value_t = 1_000_000, value_parser = RangedU64ValueParser::<u64>::new().range(1..))]
     compare: u64,
-    /// Equal seeds draw and read the same, in every build: the trace hash says so.
+    /// Seed; equal seeds give the same run and trace hash in every build.
     #[arg(long, value_parser = parse_number, default_value = "0")]
     seed: u64,
-    /// One case of the seed alone, as a difference names it.
+    /// Run only this case of the seed, as printed with a difference.
     #[arg(long, conflicts_with = "compare")]
     case: Option<u64>,
-    /// Switches a rule off; needs a build with the feature `plants`.
+    /// Enable a known bug; needs a build with `--features plants`.
     #[arg(long)]
     plant: Option<String>,
-    /// How to print the result.
-    #[arg(long, value_enum, default_value = "text")]
+    /// Output format.
+    #[arg(short = 'o', long, visible_alias = "output", value_enum, default_value = "text")]
     report: Format,
 }
 

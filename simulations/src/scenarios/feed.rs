@@ -10,25 +10,25 @@ use crate::world::net::{MessageClass, NetTreat, NetWeather};
 pub(super) const ALL: &[Scenario] = &[
     Scenario {
         name: "a1_old_frame_after_restart",
-        about: "a frame sent before a restart arrives after it, when its generation's number stands for another set",
+        about: "a frame from before a restart arrives after it, when its generation number belongs to other ranges",
         plants: &[Plant::A1GenerationRestarts],
         expand: a1,
     },
     Scenario {
         name: "a2_decoded_before_included",
-        about: "a successor stands before everything that the reader's ring holds",
+        about: "a new owner is behind all frames that the reader still has",
         plants: &[Plant::A2IncludedFrom],
         expand: a2,
     },
     Scenario {
         name: "a3_frame_of_an_old_set",
-        about: "frames of a smaller set arrive after another range joined it",
+        about: "frames for fewer ranges arrive after another range was added",
         plants: &[Plant::A3OldGeneration],
         expand: a3,
     },
     Scenario {
         name: "a4_replay_beside_the_frontier",
-        about: "one range is replayed while the others go on",
+        about: "one range is replayed while the others continue",
         plants: &[Plant::A4ReplayShared],
         expand: a4,
     },
@@ -46,7 +46,7 @@ pub(super) const ALL: &[Scenario] = &[
     },
     Scenario {
         name: "gaps_and_duplicates",
-        about: "frames are lost, doubled and overtaken",
+        about: "frames are lost, duplicated and reordered",
         plants: &[Plant::MaxOffsetDedup],
         expand: gaps,
     },

@@ -7,40 +7,45 @@ use crate::world::store::{StoreRule, StoreTreat, WriteClass};
 
 /// From the gentlest to the roughest.
 pub(super) const ALL: &[Scenario] = &[
-    Scenario { name: "hot_key", about: "nearly every event and read is of three users", plants: &[], expand: hot_key },
+    Scenario {
+        name: "hot_key",
+        about: "nearly all events and reads belong to three users",
+        plants: &[],
+        expand: hot_key,
+    },
     Scenario {
         name: "live_reshard",
-        about: "a node joins, and every range moves on, again and again",
+        about: "a node joins and all ranges move, repeatedly",
         plants: &[],
         expand: live_reshard,
     },
     Scenario {
         name: "drain_storm",
-        about: "nodes give everything away in turn, before the last one was done",
+        about: "nodes are drained one after the other, before the previous one has finished",
         plants: &[],
         expand: drain_storm,
     },
     Scenario {
         name: "rolling_upgrade",
-        about: "each node in turn gives everything away, restarts and gets it back",
+        about: "each node in turn hands over its ranges, restarts and gets them back",
         plants: &[],
         expand: rolling_upgrade,
     },
     Scenario {
         name: "crash_during_handoff",
-        about: "whoever gives or takes a range dies while its release or claim is under way",
+        about: "the old or new owner dies while a range moves",
         plants: &[],
         expand: crash_during_handoff,
     },
     Scenario {
         name: "asymmetric_partition",
-        about: "a node is heard by nobody, or hears nobody; then a link that comes and goes",
+        about: "a node can only send or only receive messages; then a link fails intermittently",
         plants: &[],
         expand: asymmetric_partition,
     },
     Scenario {
         name: "split_brain",
-        about: "two halves hold each other to be dead while ranges move and definitions change",
+        about: "a network partition while ranges move and definitions change",
         plants: &[],
         expand: split_brain,
     },

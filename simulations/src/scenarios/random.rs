@@ -10,21 +10,31 @@ use crate::world::store::{StoreRule, StoreTreat, StoreWeather, WriteClass};
 
 /// Every random scenario, gentlest first.
 pub const ALL: &[Scenario] = &[
-    Scenario { name: "steady", about: "no fault at all", plants: &[], expand: steady },
-    Scenario { name: "crash_loop", about: "nodes die, forget and return", plants: &[], expand: crash_loop },
+    Scenario { name: "steady", about: "no faults", plants: &[], expand: steady },
+    Scenario {
+        name: "crash_loop",
+        about: "nodes crash, lose their memory and restart",
+        plants: &[],
+        expand: crash_loop,
+    },
     Scenario {
         name: "zombies",
-        about: "nodes stand still and wake after their ranges moved",
+        about: "nodes freeze and resume after their ranges have moved",
         plants: &[],
         expand: zombies,
     },
     Scenario {
         name: "store_brownout",
-        about: "unknown outcomes, 409, delays, outages",
+        about: "object store: unknown results, 409, delays, outages",
         plants: &[],
         expand: store_brownout,
     },
-    Scenario { name: "lossy_net", about: "loss, duplicates, reordering, one-way cuts", plants: &[], expand: lossy_net },
+    Scenario {
+        name: "lossy_net",
+        about: "network: loss, duplicates, reordering, one-way disconnections",
+        plants: &[],
+        expand: lossy_net,
+    },
     Scenario {
         name: "moves_and_joins",
         about: "ranges move under load, nodes join",
@@ -39,11 +49,11 @@ pub const ALL: &[Scenario] = &[
     },
     Scenario {
         name: "durable",
-        about: "crashes, also while recovering, a store in trouble, and a log that forgets what is durable",
+        about: "crashes, also during recovery, object store faults, and a log that deletes old records",
         plants: &[],
         expand: durable,
     },
-    Scenario { name: "everything", about: "all of it at once", plants: &[], expand: everything },
+    Scenario { name: "everything", about: "all faults at once", plants: &[], expand: everything },
 ];
 
 /// Writes that are singled out; releases twice, because a lost one costs most.

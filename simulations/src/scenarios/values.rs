@@ -9,43 +9,48 @@ use crate::plan::{FaultKind, RunPlan};
 pub(super) const ALL: &[Scenario] = &[
     Scenario {
         name: "tail_edges",
-        about: "reads on the tail edges of windows",
+        about: "reads at the start of windows",
         plants: &[Plant::TailOffByOne, Plant::ExactNotCut],
         expand: tails,
     },
     Scenario {
         name: "head_edges",
-        about: "reads at the very instants of events",
+        about: "reads at the times of events",
         plants: &[Plant::HeadInclusive, Plant::CurrentIncluded],
         expand: heads,
     },
     Scenario {
         name: "slow_and_fast_clocks",
-        about: "nodes whose clocks differ answer alike",
+        about: "nodes with different clocks return equal values",
         plants: &[Plant::TFromWallClock],
         expand: clocks,
     },
     Scenario { name: "late_records", about: "many records are late", plants: &[Plant::LateMovesPrefix], expand: late },
     Scenario {
         name: "frequent_snapshots",
-        about: "states are made durable often, and restored",
+        about: "frequent snapshots and restores",
         plants: &[Plant::TornSnapshot],
         expand: snapshots,
     },
     Scenario {
         name: "coarse_tiles",
-        about: "old tiles are folded into coarser ones",
+        about: "old tiles are merged into larger ones",
         plants: &[Plant::FoldWrongHop],
         expand: tiles,
     },
-    Scenario { name: "ties", about: "one hot key, much disorder", plants: &[Plant::RawByArrival], expand: ties },
+    Scenario {
+        name: "ties",
+        about: "one hot key, many out-of-order events",
+        plants: &[Plant::RawByArrival],
+        expand: ties,
+    },
     Scenario {
         name: "retries",
-        about: "producers send records again, and use event ids again",
+        about: "producers send duplicate records and reuse event ids",
         plants: &[Plant::IdKeptTooShort, Plant::IdKeptByArrival],
         expand: retries,
     },
-    Scenario { name: "half_cents", about: "amounts that round", plants: &[Plant::RoundHalfUp], expand: halves },
+    Scenario { name: "half_cents", about: "amounts that are rounded", plants: &[Plant::RoundHalfUp], expand: halves },
 ];
 
 fn calm(name: &'static str, seed: u64) -> Draft {

@@ -48,7 +48,7 @@ const BACK: [i64; 3] = [-1, 7_000_000, 590_000_000];
 #[derive(Debug, Error)]
 pub enum GoldenError {
     /// It is not what this release writes or reads.
-    #[error("line {line}: {text} is no line of a golden file of version {VERSION}: {error}")]
+    #[error("line {line}: {text} is not a line of a golden file of version {VERSION}: {error}")]
     Line {
         /// Which line, from 1.
         line: usize,
@@ -59,7 +59,7 @@ pub enum GoldenError {
     },
     /// The same records come to something else.
     #[error(
-        "line {line} says\n  {want}\nand this release\n  {got}\na stored page or a value changed: mend it, or bring a new version of the format"
+        "line {line} has\n  {want}\nbut this release writes\n  {got}\na stored page or a value has changed: fix it, or add a new version of the format"
     )]
     Differs {
         /// Which line, from 1.
@@ -70,7 +70,7 @@ pub enum GoldenError {
         got: String,
     },
     /// What was stored then cannot be taken over now.
-    #[error("the stored snapshot cannot be restored: {0}; a release must read what releases before it wrote")]
+    #[error("the stored snapshot cannot be restored: {0}; a release must read the snapshots of previous releases")]
     Restore(String),
 }
 

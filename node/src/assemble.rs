@@ -153,7 +153,7 @@ pub enum StartError {
 
 /// A node did not get as far as it was waited for: the reason.
 #[derive(Debug, Error)]
-#[error("the node did not read its log: {0}")]
+#[error("the node did not read its log to the end: {0}")]
 pub struct BehindError(String);
 
 /// A running node.
@@ -464,7 +464,7 @@ impl Node {
         if self.reaches(v, deadline).await {
             return Ok(());
         }
-        Err(BehindError(self.progress.any_halted().unwrap_or_else(|| "too slow".to_owned())))
+        Err(BehindError(self.progress.any_halted().unwrap_or_else(|| "timeout".to_owned())))
     }
 
     /// Waits until the state holds all of `v` that it ever will: a halted partition is not waited for.
@@ -523,8 +523,10 @@ impl Node {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         match self.ledger.owned().count() {
-            0 => tracing::info!("every range is another node's now"),
-            left => tracing::warn!(left, "some ranges were not handed over: others take them once the lease has ended"),
+            0 => tracing::info!("all ranges were handed over"),
+            left => {
+                tracing::warn!(left, "some ranges were not handed over; other nodes take them over when the lease ends")
+            }
         }
     }
 
@@ -546,11 +548,11 @@ impl Node {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
         if self.supervisor.stop_and_wait(Some("shutdown".to_owned()), patience).await.is_err() {
-            tracing::warn!("actors did not end in time");
+            tracing::warn!("actors did not stop in time");
         }
         let keeper = self.keeper.take();
         if tokio::task::spawn_blocking(move || drop(keeper)).await.is_err() {
-            tracing::warn!("the lease was not given up");
+            tracing::warn!("the lease was not released");
         }
         // A thread or a task that ends last may hold the file still: the next life in this folder is to find it closed.
         // The historian asks the store, and cannot once the runtime ends.

@@ -1,12 +1,13 @@
-//! The command line: what people type, and what it prints. Knows how to say things, not how to do them.
+//! The command line: arguments, output and exit codes of every command. The work itself is done by the other modules of this crate.
 //!
-//! Results go to stdout, everything else to stderr. `--report json` prints one JSON object, last, on stdout. The exit
-//! code is 0 only if what was asked held.
+//! Results go to stdout, everything else to stderr. With `-o json`, the last line on stdout is a JSON object. The exit code is 0
+//! only if the command succeeded and its checks passed.
 
 mod actor;
 mod apply;
 mod bench;
 mod client;
+mod commands;
 mod completions;
 mod config;
 mod definitions;
@@ -50,11 +51,13 @@ pub(crate) const RANGES: u32 = 256;
 /// Where a node answers and clients ask, unless another address is given.
 pub(crate) const ADDRESS: &str = "127.0.0.1:7450";
 
-/// A real-time feature store that computes what it serves.
+/// Real-time feature store: windowed features of Kafka events, served over gRPC and HTTP.
 #[derive(Debug, Parser)]
 #[command(name = "featuregrid", version)]
 struct Arguments {
-    /// How log lines on stderr look; FEATUREGRID_LOG chooses which, for example `featuregrid=debug`.
+    /// Format of log lines on stderr.
+    ///
+    /// FEATUREGRID_LOG selects the lines, for example `featuregrid=debug`.
     #[arg(long, global = true, value_enum, default_value = "auto")]
     log_format: LogFormat,
     #[command(subcommand)]
@@ -63,89 +66,123 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Looks at one entity: where it lives, and what is kept of it.
-    #[command(subcommand)]
-    Actor(actor::Command),
-    /// Brings new definitions into force on a running grid, while events and reads go on.
+    /// Check a definitions file.
     ///
-    /// Every node stops reading for a moment and says how far it is; from the offsets that are printed on, events feed the new features.
-    /// The definitions before them, applied again, are the way back: they are another change, and what they add begins empty.
-    Apply(apply::Arguments),
-    /// Prints the definitions that a running grid answers with, or every version that it ever had.
-    Definitions(apply::Definitions),
-    /// Measures, beside a limit or a peer in the same run.
-    #[command(subcommand)]
-    Bench(bench::Command),
-    /// Prints what makes a shell complete these commands.
-    Completions(completions::Arguments),
-    /// Plays payments, sensors or a shop through a node and shows features, live or compared with the oracle.
-    Demo(demo::Arguments),
-    /// Tries definitions on a file of events: the values that each row of a spine would have been served.
-    ///
-    /// Prints a JSON object for each row of the spine, in its order: its keys and `as_of`, then by name of the results
-    /// `features` (value or null), `status`, and `flags` (a list of rounded, inexact_input, partial_coverage; mostly empty).
-    Eval(eval::Arguments),
-    /// Names every mistake of definitions, or what they mean and how large an entity can get.
-    ///
-    /// The largest entity of a view is proven from its windows alone: the most tiles of each level and their bytes, the newest rows
-    /// that are kept as they are, the key, and what is known of a partition. A view whose sum is above the limit is refused.
+    /// Prints all errors, or the views with their features and the largest size that the state of one entity can reach. That size
+    /// follows from the windows alone: at most so many tiles of each level, raw events, the key, and the position in each partition.
+    /// A view whose entities could exceed the limit is refused.
     Validate(definitions::Validate),
-    /// Says what a change of definitions does: at once, kept from its activation on, or refused; and what it costs.
+    /// Show what a change of definitions does and how much memory it takes.
+    ///
+    /// Each changed feature either has its whole history at once, starts empty when the change is applied, or is refused.
     Plan(definitions::Change),
-    /// Prints the JSON schema of definitions, for editors.
+    /// Evaluate definitions on files of events, without a node.
+    ///
+    /// Prints one JSON object for each row of the spine, in the same order: its keys and `as_of`, then three objects with an entry
+    /// for each feature: `features` (value or null), `status`, and `flags` (a list of rounded, inexact_input, partial_coverage;
+    /// usually empty).
+    Eval(eval::Arguments),
+    /// Print the JSON schema of definitions files, for editors.
     Schema,
-    /// Reads a topic and answers reads, until it is told to stop.
+    /// Print the reference of operators and windows, or test them all on a node.
+    Ops(ops::Arguments),
+    /// Run a node.
+    ///
+    /// The node reads the topics of its definitions and answers reads until it gets SIGTERM or Ctrl-C. Without --brokers, a file in
+    /// --data replaces the topics; `featuregrid push` appends to it.
     Serve(serve::Arguments),
-    /// Tries whether a node with these settings would find what it needs: definitions, topics, the bucket and its clock, other nodes.
+    /// Check what a node needs before it is started.
+    ///
+    /// Takes the flags of `featuregrid serve` and checks definitions, topics, certificates, the object store, the clock and the
+    /// addresses of other nodes. Exit code 0 if nothing is bad.
     Doctor(doctor::Doctor),
-    /// Shows what may be set, and what is in force.
+    /// Show settings, their defaults and their origin.
     #[command(subcommand)]
     Config(config::Command),
-    /// Asks a running node for the features of one entity.
-    Get(get::Arguments),
-    /// Prints the reference of operators and windows, or proves each of them on a running node.
-    Ops(ops::Arguments),
-    /// Appends simulated payments, sensor readings or clicks to a topic.
+    /// Run a node with simulated events and show its features.
+    ///
+    /// With --verify, every value is compared with the reference implementation.
+    Demo(demo::Arguments),
+    /// Append simulated payments, sensor readings or clicks to a topic.
+    ///
+    /// Without --rate and --duration, records are appended as fast as the brokers accept them, and their event times are spread over
+    /// the last two days. With one of them, records are appended at that rate with the current time.
     Produce(produce::Arguments),
-    /// Appends one event, waits until it is visible, and shows its entity's features before and after it.
+    /// Append one event and show the features of its entity before and after it.
     Push(push::Arguments),
-    /// Appends records and reads features at fixed rates, and says what became of every read.
-    Load(load::Arguments),
-    /// Lists the nodes of a grid, as one of them has heard of the others.
-    Members(members::Members),
-    /// Lists who owns each range of keys, and who should.
-    Ranges(members::Ranges),
-    /// Hands a range of keys to another node, while events and reads go on.
-    Move(members::Move),
-    /// Hands over everything that a node owns, and its place: for one that is not to come back. SIGTERM keeps the place free.
-    Drain(members::Drain),
-    /// Shows what a running node has read and holds, and whether its accounting holds.
+    /// Read the features of one entity.
+    Get(get::Arguments),
+    /// Add point-in-time features to the rows of a spine, for training.
+    ///
+    /// `-o` names the file that is written. For a result in JSON on stdout use `--report json`.
+    TrainingSet(training_set::Arguments),
+    /// Show how far a node has read, its state and its accounting.
+    ///
+    /// Exit code 0 only if the accounting holds and no partition is halted.
     Status(status::Arguments),
-    /// Lists, shows and replays records that were not taken.
+    /// List the nodes of a cluster.
+    Members(members::Members),
+    /// List the key ranges and their owners.
+    Ranges(members::Ranges),
+    /// Move a key range to another node.
+    ///
+    /// Reads and ingest continue.
+    Move(members::Move),
+    /// Move everything off a node that is to be removed.
+    ///
+    /// The node also gives up its place in the cluster. SIGTERM hands over the ranges too, but keeps the place free for a restart.
+    Drain(members::Drain),
+    /// Apply new definitions to a running cluster.
+    ///
+    /// All nodes pause their log readers until each has reported its offsets; reads continue. New features count the events from the
+    /// printed offsets on. To go back, apply the previous file: that is another change, and what it adds begins empty.
+    Apply(apply::Arguments),
+    /// Print the definitions of a running cluster.
+    Definitions(apply::Definitions),
+    /// List, show and replay dead-letter records.
     #[command(subcommand)]
     Dlq(dlq::Command),
-    /// Beats the grid's own decisions in a deterministic world of nodes, log, store and network.
-    #[command(subcommand)]
-    Sim(sim::Command),
-    /// Tries whether what a node stands on keeps its promises.
-    #[command(subcommand)]
-    Selftest(selftest::Command),
-    /// Shows what of the state is durable, whether it is whole, and waits until it is.
+    /// List and verify snapshots, or wait for them.
     #[command(subcommand)]
     Snapshot(snapshot::Command),
-    /// Looks at the state as a whole.
+    /// Compare the state of nodes by a digest.
     #[command(subcommand)]
     State(state::Command),
-    /// Adds to rows of a spine the features they would have been served, or that truly held, at their instants.
-    TrainingSet(training_set::Arguments),
+    /// Inspect the state of one entity.
+    #[command(subcommand)]
+    Actor(actor::Command),
+    /// Run a load test: append records and read features at fixed rates.
+    ///
+    /// Each request is sent at its scheduled time, and its latency counts from then. Exit code 0 only if no read failed and no value
+    /// differed.
+    Load(load::Arguments),
+    /// Check the object store, TLS and the cluster.
+    #[command(subcommand)]
+    Selftest(selftest::Command),
+    /// Run benchmarks.
+    ///
+    /// Each measures a limit or another system in the same run, for comparison.
+    #[command(subcommand)]
+    Bench(bench::Command),
+    /// Run the deterministic cluster simulator.
+    #[command(subcommand)]
+    Sim(sim::Command),
+    /// Print a completion script for a shell.
+    ///
+    /// bash: `source <(featuregrid completions bash)`. For zsh and fish, write it to the folder from which the shell loads completions.
+    Completions(completions::Arguments),
+    /// Print the reference of all commands.
+    #[command(hide = true)]
+    Commands(commands::Arguments),
 }
 
 /// How results are printed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Report {
-    /// Lines for people.
+    /// Plain text.
+    #[value(alias = "table")]
     Text,
-    /// One JSON object, last.
+    /// One JSON object, as the last line.
     Json,
 }
 
@@ -171,18 +208,20 @@ fn run(command: Command) -> anyhow::Result<ExitCode> {
         Command::Validate(arguments) => return definitions::validate(arguments),
         Command::Plan(arguments) => return definitions::plan(arguments),
         Command::Completions(arguments) => return completions::run(arguments),
+        Command::Commands(arguments) => return Ok(commands::run(arguments)),
         Command::Schema => return Ok(definitions::schema()),
         Command::Config(command) => return config::run(command),
         Command::Sim(command) => return sim::run(command),
         Command::TrainingSet(arguments) => return training_set::run(arguments),
         _ => {}
     }
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().context("starting threads")?;
+    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().context("cannot start threads")?;
     let done = runtime.block_on(async {
         match command {
             Command::Actor(command) => actor::run(command).await,
             Command::Bench(command) => bench::run(command).await,
             Command::Completions(arguments) => completions::run(&arguments),
+            Command::Commands(arguments) => Ok(commands::run(&arguments)),
             Command::Demo(arguments) => demo::run(arguments).await,
             Command::Eval(arguments) => eval::run(&arguments),
             Command::Validate(arguments) => definitions::validate(&arguments),
@@ -254,7 +293,7 @@ fn plant(name: Option<&str>) -> anyhow::Result<()> {
     let Some(name) = name else { return Ok(()) };
     let Some(plant) = Plant::ALL.iter().copied().find(|plant| plant.name() == name) else {
         let names: Vec<&str> = Plant::ALL.iter().map(|plant| plant.name()).collect();
-        bail!("no plant `{name}`; there are: {}", names.join(", "));
+        bail!("there is no fault `{name}`; available: {}", names.join(", "));
     };
     choose(plant)
 }
@@ -267,7 +306,7 @@ fn choose(plant: Plant) -> anyhow::Result<()> {
 
 #[cfg(not(feature = "plants"))]
 fn choose(plant: Plant) -> anyhow::Result<()> {
-    bail!("this build follows every rule: build with --features plants to switch `{}` off", plant.name())
+    bail!("this build cannot enable the fault `{}`; build with --features plants", plant.name())
 }
 
 #[cfg(test)]

@@ -113,7 +113,7 @@ impl Config {
             let address = text(name).filter(|address| address != "off")?;
             Some(Listen { address, is_asked: effective.origin(name) != Origin::Default })
         };
-        let missing = |name: &str| ConfigError(vec![format!("{name} is not set: give it a value")]);
+        let missing = |name: &str| ConfigError(vec![format!("{name} is not set; set it")]);
         let ranges = effective.get("node.ranges").and_then(|text| text.parse().ok());
         let interval = effective.get("store.snapshot_interval");
         let interval = interval.ok_or_else(|| missing("store.snapshot_interval"))?;
@@ -153,7 +153,7 @@ impl Config {
         let letters = || ("kafka.dead_letters", effective.origin("kafka.dead_letters"));
         let needs_brokers = needs_brokers.or_else(|| config.dead_letters.as_ref().map(|_| letters()));
         if let (None, Some((name, origin))) = (&config.brokers, needs_brokers) {
-            let why = format!("{origin}: {name} is of Kafka, and no brokers are set: set kafka.brokers (--brokers)");
+            let why = format!("{origin}: {name} needs Kafka; set kafka.brokers (--brokers)");
             return Err(ConfigError(vec![why]));
         }
         Ok(config)
@@ -180,10 +180,10 @@ fn grid(effective: &Effective) -> Result<Option<GridSettings>, ConfigError> {
     let refused =
         |why: &str| Err(ConfigError(vec![format!("{}: gossip.listen: {why}", effective.origin("gossip.listen"))]));
     if text("store.url").is_none() {
-        return refused("nodes of one grid meet in an object store: set store.url (--store)");
+        return refused("a cluster needs an object store; set store.url (--store)");
     }
     if text("kafka.brokers").is_none() {
-        return refused("nodes of one grid read the same topics: set kafka.brokers (--brokers)");
+        return refused("a cluster needs Kafka; set kafka.brokers (--brokers)");
     }
     let keys = text("gossip.keys");
     if let Some(Err(error)) = keys.as_deref().map(Keyring::parse) {
@@ -191,7 +191,7 @@ fn grid(effective: &Effective) -> Result<Option<GridSettings>, ConfigError> {
     }
     if keys.is_none() && effective.get("gossip.insecure") != Some("true") {
         return refused(
-            "whoever reaches the port would be believed: set gossip.keys (FEATUREGRID_GOSSIP__KEYS), or say --insecure",
+            "anybody who reaches the gossip port could take part; set gossip.keys (FEATUREGRID_GOSSIP__KEYS), or use --insecure",
         );
     }
     let seeds = text("gossip.seeds").unwrap_or_default();
@@ -225,7 +225,7 @@ pub fn tls(effective: &Effective) -> Result<Option<TlsSettings>, ConfigError> {
     };
     let Some(ca) = file("tls.ca") else {
         let origin = || effective.origin("tls.certificate");
-        let why = || format!("{}: tls.certificate needs tls.ca: nobody would be believed", origin());
+        let why = || format!("{}: tls.certificate needs tls.ca to verify other certificates", origin());
         return if own.is_some() { Err(ConfigError(vec![why()])) } else { Ok(None) };
     };
     Ok(Some(TlsSettings { ca, own, name: effective.get("tls.name").unwrap_or_default().to_owned() }))
@@ -240,7 +240,7 @@ fn bucketed(effective: &Effective) -> Result<Bucketed, ConfigError> {
         other if key.is_some() => {
             let (origin, other) = (effective.origin("store.kms_key"), other.unwrap_or_default());
             let why = format!(
-                "{origin}: store.kms_key is for store.sse aws:kms, which is {other}; set it too, or leave the key out"
+                "{origin}: store.kms_key needs store.sse aws:kms, but that is {other}; change it, or remove the key"
             );
             return Err(ConfigError(vec![why]));
         }

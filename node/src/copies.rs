@@ -43,9 +43,9 @@ pub type Shown = Arc<dyn Fn() -> OffsetVector + Send + Sync>;
 enum BringError {
     #[error(transparent)]
     Restore(#[from] RestoreError),
-    #[error("their log: {0}")]
+    #[error("the log of the ranges: {0}")]
     Log(String),
-    #[error("their shard was restarted")]
+    #[error("a shard of the ranges was restarted")]
     Gone,
 }
 
@@ -103,7 +103,7 @@ async fn run(needs: Needs, ends: OffsetVector) {
         match coming.try_join_next() {
             Some(Ok(Ok(joined))) => joining.push(joined),
             Some(Ok(Err(error))) => {
-                tracing::warn!(%error, "copies of some ranges did not come; trying again");
+                tracing::warn!(%error, "cannot restore some replicas; trying again");
                 again = Instant::now() + AGAIN_AFTER;
             }
             Some(Err(_)) | None => {}
@@ -162,7 +162,11 @@ impl Needs {
                 let from = (self.shown)();
                 self.grid.holdings().enter(&ranges, Phase::Joining);
                 self.listeners.tell_all(|| Command::Joined(stands.clone()));
-                tracing::info!(ranges = ranges.len(), took_ms = began.elapsed().as_millis() as u64, "copies came");
+                tracing::info!(
+                    ranges = ranges.len(),
+                    took_ms = began.elapsed().as_millis() as u64,
+                    "replicas restored"
+                );
                 Ok(Joining { ranges, from })
             }
             Err(error) => {
@@ -231,7 +235,7 @@ impl Needs {
             holdings.enter(&ranges, Phase::Coming);
             self.feed_no_more(&ranges).await;
             self.forget(&ranges);
-            tracing::info!(ranges = ranges.len(), "copies went: others hold them");
+            tracing::info!(ranges = ranges.len(), "replicas dropped; other nodes hold these ranges");
         }
     }
 

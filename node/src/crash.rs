@@ -45,7 +45,7 @@ impl Point {
     /// The line on standard error by which whoever asked can tell this death from any other.
     #[must_use]
     pub fn last_words(self) -> String {
-        format!("killed itself at {}, as it was asked to", self.name())
+        format!("killed at {}, as requested", self.name())
     }
 }
 
@@ -95,7 +95,7 @@ pub fn die(point: Point) {
     if asked().is_some_and(|it| it.freezes) {
         // Of two who are here at once, one stands for both.
         let _ = STOPPED.set(Instant::now());
-        eprintln!("stands still at {}, as it was asked to", point.name());
+        eprintln!("stopped at {}, as requested", point.name());
         // Whoever cannot stop goes on, and the test notices.
         let _ = rustix::process::kill_process(rustix::process::getpid(), rustix::process::Signal::STOP);
         return;

@@ -26,7 +26,7 @@ pub struct NodeDigest {
 
 /// Why there is none. It may be asked for again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-#[error("the state kept moving while its pages were read; ask while nothing is produced, or with a later deadline")]
+#[error("the state changed while it was read; try again without new events, or with a longer timeout")]
 pub struct Moving;
 
 /// The digest of everything the grid holds, at one v for all ranges.

@@ -19,7 +19,7 @@ use serde_json::Value as Json;
 pub fn definitions(path: &Path) -> anyhow::Result<String> {
     let length = std::fs::metadata(path).with_context(|| format!("{}", path.display()))?.len();
     if length > DEFINITIONS_BYTES_MAX as u64 {
-        bail!("{}: {length} bytes; definitions have at most {DEFINITIONS_BYTES_MAX}", path.display());
+        bail!("{}: the file has {length} bytes; the limit is {DEFINITIONS_BYTES_MAX}", path.display());
     }
     std::fs::read_to_string(path).with_context(|| format!("{}", path.display()))
 }
@@ -51,7 +51,7 @@ pub fn instant(given: &Json) -> anyhow::Result<Timestamp> {
         Json::String(text) => Ok(Timestamp::parse(text)?),
         other => {
             let millis = other.as_i64().and_then(Timestamp::from_millis);
-            millis.with_context(|| format!("{other} is no time in milliseconds"))
+            millis.with_context(|| format!("{other} is not a time in milliseconds"))
         }
     }
 }
@@ -78,9 +78,9 @@ fn line(file: &mut impl BufRead) -> anyhow::Result<Option<String>> {
         return Ok(None);
     }
     if line.len() > FILE_LINE_BYTES_MAX {
-        bail!("more than {FILE_LINE_BYTES_MAX} bytes; write one JSON object a line");
+        bail!("the line has more than {FILE_LINE_BYTES_MAX} bytes; write one JSON object per line");
     }
-    let mut line = String::from_utf8(line).context("it is no text in UTF-8")?;
+    let mut line = String::from_utf8(line).context("it is not UTF-8 text")?;
     line.truncate(line.trim_end_matches(['\r', '\n']).len());
     Ok(Some(line))
 }
@@ -99,7 +99,7 @@ mod tests {
         assert_eq!(read, [(1, "a".to_owned()), (4, "b".to_owned())]);
         std::fs::write(&path, b"a\n\xff\n").unwrap();
         let error = lines(&path).unwrap().nth(1).unwrap().unwrap_err();
-        assert!(format!("{error:#}").contains("lines:2: it is no text"), "{error:#}");
+        assert!(format!("{error:#}").contains("lines:2: it is not UTF-8 text"), "{error:#}");
         std::fs::write(&path, vec![b'x'; FILE_LINE_BYTES_MAX + 1]).unwrap();
         let error = lines(&path).unwrap().next().unwrap().unwrap_err();
         assert!(format!("{error:#}").contains("lines:1: more than"), "{error:#}");

@@ -90,7 +90,7 @@ async fn look_up(names: Vec<String>, own: SocketAddr, found: Seeds) {
             match tokio::net::lookup_host(name).await {
                 Ok(all) => addresses.extend(all.filter(|address| *address != own)),
                 // A headless service has no name before its first pod.
-                Err(error) => tracing::debug!(name, %error, "a seed is not to be found"),
+                Err(error) => tracing::debug!(name, %error, "cannot resolve a seed"),
             }
         }
         let is_alone = addresses.is_empty();

@@ -47,21 +47,23 @@ const LOOK_AGAIN: Duration = Duration::from_millis(200);
 #[derive(Clone, Debug, PartialEq, Eq, Error, Serialize, Deserialize)]
 pub enum ReadError {
     /// The offsets demanded were not reached in time.
-    #[error("the state did not reach the offsets asked for within the deadline; ask later, or with a smaller at_least")]
+    #[error(
+        "the state did not reach the offsets of `at_least` within the deadline; try again later, or with lower offsets"
+    )]
     Behind,
     /// It is older than the asker takes.
     #[error(
-        "the state is older than the max_staleness asked for, and got no fresher within the deadline; ask later, or for more"
+        "the state is older than `max_staleness` and did not catch up within the deadline; try again later, or with a higher limit"
     )]
     Stale,
     /// The node still reads what the log held when it started, or restarts a shard.
-    #[error("the node is still rebuilding its state from the log; ask again")]
+    #[error("the node is still rebuilding its state from the log; try again")]
     Rebuilding,
     /// Nobody who answers holds the key.
-    #[error("no node that answers holds the key now; ask again")]
+    #[error("no node that holds the key answers; try again")]
     Elsewhere,
     /// Views and results have other numbers now.
-    #[error("the definitions changed while they were read; ask again")]
+    #[error("the definitions changed during the read; try again")]
     Redefined,
 }
 

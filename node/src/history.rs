@@ -31,13 +31,13 @@ use crate::ingest::LogError;
 #[derive(Debug, Error)]
 pub enum HistoryError {
     /// The definitions do not have its source.
-    #[error("{0} is a partition of no source of the definitions in force")]
+    #[error("{0} does not belong to a source of the active definitions")]
     NoSource(PartitionId),
     /// The log.
     #[error(transparent)]
     Log(#[from] LogError),
     /// The log goes on without handing on what it holds.
-    #[error("{partition} of `{topic}`: nothing came for {seconds} s after offset {next}, and there is more")]
+    #[error("{partition} of `{topic}`: no records for {seconds} s after offset {next}, although the log has more")]
     Silent {
         /// The log's name.
         topic: String,
@@ -50,7 +50,7 @@ pub enum HistoryError {
     },
     /// The log begins later than the history ends, and no snapshot says yet what was late there.
     #[error(
-        "{partition}: the log begins at offset {earliest}, the event history needs {wanted}; it goes on from the next snapshot"
+        "{partition}: the event history needs offset {wanted}, but the log begins at {earliest}; it continues from the next snapshot"
     )]
     Forgotten {
         /// Which partition.
@@ -61,10 +61,10 @@ pub enum HistoryError {
         earliest: Offset,
     },
     /// Nothing is known of a request; asking again finds out.
-    #[error("{0} does not answer; trying on")]
+    #[error("{0} does not answer; trying again")]
     Undecided(String),
     /// An object that is none of the history, or not whole.
-    #[error("{0} in {1} is damaged: {2}; restore it from a copy of the store")]
+    #[error("{0} in {1} is damaged: {2}; restore it from a copy of the object store")]
     Damaged(String, String, String),
     /// What is to be remembered does not encode.
     #[error(transparent)]

@@ -50,9 +50,7 @@ pub struct Bounds {
 pub enum LogError {
     /// What stood at the position was deleted. The partition halts; its state is intact up to there.
     #[error(
-        "{partition} of `{topic}` was cut by retention: offset {wanted} is needed, the earliest kept is {earliest}; \
-         state cannot be rebuilt from this log, so begin a new grid (another --store; another --data where there is none) or \
-         restore the records"
+        "{partition} of `{topic}`: offset {wanted} is needed, but retention has deleted the records before {earliest}; the state cannot be rebuilt from this log, so restore the records, or start a new cluster with another --store (without one, another --data)"
     )]
     Retention {
         /// The log's name.
@@ -66,8 +64,7 @@ pub enum LogError {
     },
     /// The log ends before the position: it lost records, or is another topic of the same name. The partition halts.
     #[error(
-        "{partition} of `{topic}` was truncated: offset {wanted} was read before, the log now ends at {end}; \
-         the topic lost data, so begin a new grid (another --store; another --data where there is none)"
+        "{partition} of `{topic}` was truncated: offset {wanted} was already read, but the log ends at {end}; the topic has lost records, so start a new cluster with another --store (without one, another --data)"
     )]
     Truncated {
         /// The log's name.
@@ -81,9 +78,7 @@ pub enum LogError {
     },
     /// The topic was deleted and created again: its offsets mean other records now. The partition halts.
     #[error(
-        "{partition} of `{topic}` is of another topic now: `{topic}` was deleted and created again (its id was {was}, and \
-         is {is}), so its offsets do not mean the records that were read before; begin a new grid (another --store; \
-         another --data where there is none), or give the new topic another name and the old one back"
+        "{partition} of `{topic}`: the topic was deleted and created again (its id was {was} and is {is}), so its offsets belong to other records; start a new cluster with another --store (without one, another --data), or rename the new topic and restore the old one"
     )]
     Recreated {
         /// The log's name.
@@ -96,7 +91,7 @@ pub enum LogError {
         is: String,
     },
     /// A record is larger than its topic takes. None of the records after it was appended, some before it may have been.
-    #[error("a record is larger than `{topic}` takes; raise its max.message.bytes")]
+    #[error("a record is too large for `{topic}`; increase `max.message.bytes` of the topic")]
     TooLarge {
         /// The topic's name.
         topic: String,

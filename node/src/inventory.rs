@@ -28,10 +28,10 @@ pub enum InventoryError {
     #[error(transparent)]
     Silent(#[from] SilentError),
     /// A manifest does not decode.
-    #[error("{0} in {1}: {2}; see the page on disaster recovery")]
+    #[error("{0} in {1}: {2}; see node/RECOVERY.md")]
     Damaged(Key, String, CodecError),
     /// There is no grid.
-    #[error("{0} holds no range: no node has kept its state there; look at the bucket and the prefix")]
+    #[error("{0} contains no snapshots; check the bucket and the prefix")]
     Empty(String),
 }
 

@@ -53,21 +53,23 @@ pub enum KeeperError {
     #[error(transparent)]
     Log(#[from] LogError),
     /// Something stored does not decode.
-    #[error("stored object {0}: {1}; restore it from a copy of the store, or start over with a new one")]
+    #[error("stored object {0}: {1}; restore it from a copy of the object store, or start with a new one")]
     Damaged(String, String),
     /// The life ended before it began.
-    #[error("another process took this node's lease ({0:?}); stop it, then start again")]
+    #[error(
+        "another process has taken over the lease of this node ({0:?}); stop that process, then start this one again"
+    )]
     Ended(Lapse),
     /// The steward did not take the proposal.
     #[error("changed definitions: {0}")]
     Propose(#[from] ProposeError),
     /// Too slow, or stuck.
     #[error(
-        "the node did not begin within a minute; it stood at: {0}; look at the object store, or for a slow or full disk"
+        "the node did not start within a minute; last step: {0}; check the object store, and the disk for space and speed"
     )]
     Late(String),
     /// No thread left.
-    #[error("the lease's thread: {0}")]
+    #[error("lease thread: {0}")]
     Thread(#[from] std::io::Error),
 }
 
@@ -118,10 +120,10 @@ pub type Vital = Box<dyn Fn() -> (bool, bool) + Send + Sync>;
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum StoredError {
     /// It does not decode.
-    #[error("stored object {0}: {1}; restore it from a copy of the store, or start over with a new one")]
+    #[error("stored object {0}: {1}; restore it from a copy of the object store, or start with a new one")]
     Damaged(String, String),
     /// The keeper has ended, and with it the lease.
-    #[error("the node's lease has ended")]
+    #[error("the lease of this node has ended")]
     Ended,
 }
 
@@ -218,10 +220,10 @@ pub enum DurableError {
     #[error(transparent)]
     NotRecorded(#[from] StandError),
     /// Somebody else's manifest stands: the range is not owned here any more.
-    #[error("range {0} is owned by another node now")]
+    #[error("range {0} is now owned by another node")]
     Lost(RangeId),
     /// The keeper has ended, and with it the lease.
-    #[error("the node's lease has ended")]
+    #[error("the lease of this node has ended")]
     Ended,
 }
 
@@ -416,7 +418,7 @@ pub async fn begin(store: Arc<dyn ObjectStore>, beginning: Beginning) -> Result<
     let keeper = Keeper { ledger, vital, thread: Some(thread) };
     match begun.await {
         Ok(begun) => Ok((begun?, keeper)),
-        Err(_) => Err(KeeperError::Late("its own thread ended".to_owned())),
+        Err(_) => Err(KeeperError::Late("the lease thread ended".to_owned())),
     }
 }
 
@@ -424,7 +426,7 @@ impl Keeper {
     /// From now on the lease is renewed only while this says that there is progress.
     pub fn attend(&self, vital: Vital) {
         if self.vital.set(vital).is_err() {
-            tracing::error!("the lease is attended already");
+            tracing::error!("the lease already has a health check");
         }
     }
 
@@ -448,7 +450,7 @@ impl Drop for Keeper {
         if let Some(thread) = self.thread.take()
             && thread.join().is_err()
         {
-            tracing::error!("the lease's thread ended by a panic");
+            tracing::error!("the lease thread panicked");
         }
     }
 }

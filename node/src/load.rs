@@ -105,7 +105,7 @@ pub async fn run(settings: Settings, log: Arc<dyn Log>, verify: bool) -> anyhow:
     let machine = Machine::now();
     let heard = readers.read(settings.reads, settings.lasts, Arc::clone(counts)).await?;
     let stolen_percent = machine.stolen_percent();
-    let played = tokio::task::spawn_blocking(move || player.stop()).await.context("the records")?;
+    let played = tokio::task::spawn_blocking(move || player.stop()).await.context("the record generator")?;
     played.done.context("appending records")?;
 
     let ends_of = Arc::clone(&log);

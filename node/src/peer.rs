@@ -57,7 +57,7 @@ pub enum PeerError {
     #[error("listening for other nodes on {0}: {1}; choose another --gossip")]
     Listen(String, std::io::Error),
     /// Nobody knows under which address the others reach it.
-    #[error("{0} is every address of this machine; say with --advertise under which one other nodes reach it")]
+    #[error("{0} means all addresses of this machine; set --advertise to the one at which other nodes reach it")]
     NoAddress(SocketAddr),
 }
 
@@ -182,14 +182,14 @@ impl Neighbours {
     /// What others ask is answered from here.
     pub fn answer_from(&self, grid: &Arc<Grid>) {
         if self.grid.set(Arc::downgrade(grid)).is_err() {
-            tracing::error!("two nodes share one port");
+            tracing::error!("two nodes use the same port");
         }
     }
 
     /// What others say about partitions of the log is told here.
     pub fn feed(&self, feeding: Feeding) {
         if self.feeding.set(feeding).is_err() {
-            tracing::error!("two nodes share one port");
+            tracing::error!("two nodes use the same port");
         }
     }
 
@@ -266,7 +266,7 @@ impl Neighbours {
     pub async fn part(&self) {
         let gossip = self.gossip.lock().unwrap_or_else(PoisonError::into_inner).take();
         if tokio::task::spawn_blocking(move || drop(gossip)).await.is_err() {
-            tracing::warn!("nobody was told that this node goes");
+            tracing::warn!("cannot announce the departure of this node");
         }
     }
 
@@ -318,13 +318,13 @@ impl Neighbours {
 impl Company for Neighbours {
     fn tell(&self, ledger: Ledger) {
         if self.ledger.set(ledger).is_err() {
-            tracing::error!("two lives share one port");
+            tracing::error!("two node processes use the same port");
         }
     }
 
     fn join(&self, me: Incarnation, grid: Nonce) -> std::io::Result<()> {
         let Some(socket) = self.socket.lock().unwrap_or_else(PoisonError::into_inner).take() else {
-            return Err(std::io::Error::other("this port has taken part in a grid already"));
+            return Err(std::io::Error::other("this port is already part of a cluster"));
         };
         let seat = Seat { life: me, address: self.address, denials: 0 };
         self.hearsay.join(seat.clone(), grid);

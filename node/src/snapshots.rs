@@ -45,12 +45,12 @@ pub type Applied = Box<dyn Fn() -> u64 + Send + Sync>;
 /// Why a range was not made durable this time.
 #[derive(Debug, Error)]
 enum FailedError {
-    #[error("its shard is being restarted")]
+    #[error("the shard is restarting")]
     Gone,
-    #[error("memory for compression ran out: {0}")]
+    #[error("not enough memory for compression: {0}")]
     Encode(std::io::Error),
     #[error(
-        "its state takes {0} bytes, and an object has at most {PART_BYTES_MAX}; begin a new grid with more ranges (node.ranges)"
+        "its state has {0} bytes, but an object can have at most {PART_BYTES_MAX}; start a new cluster with more ranges (node.ranges)"
     )]
     TooLarge(usize),
     #[error(transparent)]
@@ -191,7 +191,7 @@ async fn run(shared: Shared, cadence: Arc<Mutex<Cadence>>, applied: Applied) {
                     shared.durability.failed.fetch_add(1, Ordering::Relaxed);
                     if now - complained >= COMPLAIN_EVERY {
                         complained = now;
-                        tracing::warn!(%range, %error, "a range was not made durable; trying again");
+                        tracing::warn!(%range, %error, "cannot write the snapshot of a range; trying again");
                     }
                 }
                 let mut cadence = cadence.lock().unwrap_or_else(PoisonError::into_inner);
@@ -230,11 +230,9 @@ async fn run(shared: Shared, cadence: Arc<Mutex<Cadence>>, applied: Applied) {
         shared.durability.oldest.store(cadence.oldest(now).0, Ordering::Relaxed);
         if shared.durability.alarm.swap(alarm, Ordering::Relaxed) != alarm {
             if alarm {
-                tracing::error!(
-                    "state has not become durable for three intervals: look at the object store; reads and folding go on"
-                );
+                tracing::error!("no snapshots for three intervals; check the object store; reads and ingest continue");
             } else {
-                tracing::info!("state is durable again");
+                tracing::info!("snapshots are written again");
             }
         }
     }

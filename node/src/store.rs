@@ -95,7 +95,7 @@ impl Drop for Folder {
         if self.passes
             && let Err(error) = std::fs::remove_dir_all(&self.path)
         {
-            tracing::warn!(path = %self.path.display(), %error, "a temporary folder was left behind");
+            tracing::warn!(path = %self.path.display(), %error, "cannot delete a temporary folder");
         }
     }
 }
@@ -104,10 +104,10 @@ impl Drop for Folder {
 #[derive(Debug, Error)]
 pub enum DataDirError {
     /// Another process works in it.
-    #[error("{0}: another featuregrid process uses this folder; stop it, or choose another --data")]
+    #[error("{0}: this folder is in use by another featuregrid process; stop it, or choose another --data")]
     InUse(String),
     /// The disk says no.
-    #[error("{path}: {error}; choose a folder that this user may write to")]
+    #[error("{path}: {error}; choose a folder with write permission")]
     Disk {
         /// The folder.
         path: String,

@@ -64,11 +64,11 @@ impl Tls {
             match self.news(&known.files) {
                 Ok(None) => {}
                 Ok(Some((files, sides))) => {
-                    tracing::info!("certificates have changed: new connections go by them");
+                    tracing::info!("certificates were reloaded; new connections use them");
                     (known.files, known.sides) = (files, sides);
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "certificates have changed and cannot be used: those of before stay")
+                    tracing::warn!(%error, "cannot load the changed certificates; the previous ones stay in use")
                 }
             }
         }

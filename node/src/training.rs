@@ -72,7 +72,7 @@ pub fn build(plan: &Arc<Plan>, spine: Spine, events: &[Events], asked: Asked) ->
     let held = spine.bytes().saturating_add(Answers::bytes(plan, &spine));
     let Some(left) = asked.memory.checked_sub(held).filter(|left| *left > 0) else {
         bail!(
-            "{}: its {} rows and their values take {held} of {} bytes; split it, or give more with --memory",
+            "{}: its {} rows and their values need {held} of {} bytes; split it, or increase --memory",
             spine.path().display(),
             spine.rows.len(),
             asked.memory
@@ -93,7 +93,7 @@ pub fn build(plan: &Arc<Plan>, spine: Spine, events: &[Events], asked: Asked) ->
             }
             Err(error) if is_too_large(&error) => {
                 let parts = format!("one of {parts} parts of the keys is too large");
-                return Err(error.context(parts + "; split the spine, or give more with --memory"));
+                return Err(error.context(parts + "; split the spine, or increase --memory"));
             }
             Err(error) => return Err(error),
         }
@@ -172,7 +172,10 @@ fn ask(
                 };
                 if part.len() > KEY_PART_BYTES_MAX {
                     let name = &spine.columns[*column].name;
-                    bail!("{}, column `{name}`: a key has at most {KEY_PART_BYTES_MAX} bytes", spine.place(number));
+                    bail!(
+                        "{}, column `{name}`: the key has more than {KEY_PART_BYTES_MAX} bytes, the limit",
+                        spine.place(number)
+                    );
                 }
                 key::encode([part.as_ref()], &mut bytes);
             }
@@ -184,7 +187,7 @@ fn ask(
             }
         }
         if !is_asked {
-            bail!("{}: it has the join keys of no view", spine.place(number));
+            bail!("{}: its columns do not contain the join keys of a view", spine.place(number));
         }
     }
     Ok((questions, places))

@@ -25,7 +25,7 @@ cleanup_chart() {
 }
 trap cleanup_chart EXIT
 # ask_grid WHAT: every node answers, and all say the same.
-ask_grid() { helm test grid --logs | tee "$work/helm-test.txt"; grep -q 'selftest: the grid answers' "$work/helm-test.txt" || fail "$1"; }
+ask_grid() { helm test grid --logs | tee "$work/helm-test.txt"; grep -q 'selftest: the cluster answers' "$work/helm-test.txt" || fail "$1"; }
 first_node() { kubectl get pod grid-featuregrid-0 -o jsonpath='{.status.podIP}:7450'; }
 
 for program in helm kubectl buildah podman openssl promtool prometheus; do command -v "$program" >/dev/null || fail "$program is not installed"; done
@@ -122,7 +122,7 @@ helm install grid "${install[@]}" --set secrets.tls=certificates
 ask_grid "helm test with TLS"
 address=$(first_node)
 "$fg" get user_spend user_id=u1 --address "$address" 2> "$work/plain.txt" && fail "a plain client was answered"
-grep 'it speaks TLS' "$work/plain.txt" || fail "a plain client was not told why"
+grep 'it requires TLS' "$work/plain.txt" || fail "a plain client was not told why"
 FEATUREGRID_TLS__CA=$work/ca.crt FEATUREGRID_TLS__CERTIFICATE=$work/tls.crt FEATUREGRID_TLS__KEY=$work/tls.key \
   "$fg" get user_spend user_id=u1 --address "$address"
 

@@ -31,6 +31,21 @@ fn a_port_that_is_named_must_be_free_and_a_default_one_need_not() {
 }
 
 #[test]
+fn serve_reports_a_taken_port_without_a_panic() {
+    let taken = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let address = taken.local_addr().expect("it is bound").to_string();
+    let scratch = Scratch::new();
+    let definitions = concat!(env!("CARGO_MANIFEST_DIR"), "/accept/prefix.yaml");
+    let serve = ["serve", "--definitions", definitions, "--data", &scratch.at("data"), "--metrics", "off"];
+    for flags in [["--listen", &address, "--feast", "off"], ["--listen", "127.0.0.1:0", "--feast", &address]] {
+        let refused = Run::of(&[&serve[..], &flags].concat());
+        assert_eq!(refused.code, Some(1), "{}", refused.stderr);
+        assert!(refused.stderr.contains("; choose another --"), "{}", refused.stderr);
+        assert!(!refused.stderr.contains("panicked"), "{}", refused.stderr);
+    }
+}
+
+#[test]
 fn a_doctor_names_what_a_node_would_lack() {
     let scratch = Scratch::new();
     let definitions = scratch.write("definitions.yaml", &IOT_TEXT.replace("topic: ", "topic: nobody-made-"));
@@ -39,7 +54,7 @@ fn a_doctor_names_what_a_node_would_lack() {
     assert_eq!(well.code, Some(0), "{}", well.stdout);
     let waits = of(&[&definitions, "--brokers", brokers()]);
     assert_eq!(waits.code, Some(0), "{}", waits.stdout);
-    assert!(waits.stdout.contains("not there yet: a node waits"), "{}", waits.stdout);
+    assert!(waits.stdout.contains("the node waits until they are created"), "{}", waits.stdout);
     let ill = of(&["nowhere.yaml"]);
     assert_eq!(ill.code, Some(1), "{}", ill.stdout);
     assert!(ill.stdout.contains("nowhere.yaml: No such file"), "{}", ill.stdout);
@@ -70,7 +85,7 @@ fn a_wrong_setting_is_named_with_its_place() {
     let run = Run::of(&["serve", "--config", &file]);
     assert_eq!(run.code, Some(1), "{}", run.stdout);
     assert!(
-        run.stderr.contains("grid.yaml:2:3: `node.rangs` is no setting; did you mean `node.ranges`?"),
+        run.stderr.contains("grid.yaml:2:3: there is no setting `node.rangs`; did you mean `node.ranges`?"),
         "{}",
         run.stderr
     );

@@ -182,7 +182,7 @@ fn a_reply_says_how_old_its_state_may_be() {
     assert!(second >= first + 1000, "{first} {second}");
     let refused = grid.get(&["--max-staleness", "500ms"]);
     assert_eq!(refused.code, Some(1), "{}", refused.stdout);
-    assert!(refused.stderr.contains("older than the max_staleness") && refused.stderr.contains("created again"));
+    assert!(refused.stderr.contains("older than `max_staleness`") && refused.stderr.contains("created again"));
     assert_eq!(grid.of_node(&["snapshot", "wait"]).code, Some(1), "what is halted never becomes durable");
 
     // The next life goes on counting, from what the bucket knows.

@@ -149,7 +149,7 @@ fn no_read_fails_while_nodes_come_and_go() {
         let stopped = nodes[0].take().map(Program::terminate);
         let log = std::fs::read_to_string(grid.log(0)).expect("it wrote lines");
         assert_eq!(stopped, Some(Some(0)), "{log}");
-        assert!(log.contains("every range is another node's now"), "{log}");
+        assert!(log.contains("all ranges were handed over"), "{log}");
         grid.until_owned(1, |owned| owned[0] == 0);
     });
     assert!(reads.load(Ordering::Relaxed) > 10);
@@ -159,7 +159,7 @@ fn no_read_fails_while_nodes_come_and_go() {
     let _one = Program::within(&[], &[&read[..], &listen].concat());
     let whole = digest(&address);
     assert!((1..3).all(|node| grid.digest(node) == whole));
-    assert!(Run::of(&["members", "--address", &address]).stdout.contains("this node is alone"));
+    assert!(Run::of(&["members", "--address", &address]).stdout.contains("this is a single node"));
 }
 
 #[test]
@@ -220,13 +220,13 @@ fn drains_end_and_are_forgotten_with_the_life_that_was_drained() {
     std::thread::scope(|scope| {
         let both = ["n1", "n2"].map(|node| scope.spawn(move || drain(node, &["--wait", "60s"])));
         for run in both.map(|drain| drain.join().expect("it ends")) {
-            assert_eq!((run.code, run.stdout.contains("owns nothing any more")), (Some(0), true), "{}", run.stderr);
+            assert_eq!((run.code, run.stdout.contains("owns no ranges")), (Some(0), true), "{}", run.stderr);
         }
     });
     grid.until_owned(0, |owned| owned == [256, 0, 0]);
     assert_eq!(drain("n1", &["--wait", "60s"]).code, Some(0), "a second time changes nothing");
     let refused = drain("n0", &[]);
-    assert!(refused.code == Some(1) && refused.stderr.contains("no other node could take"), "{}", refused.stderr);
+    assert!(refused.code == Some(1) && refused.stderr.contains("there is no other node"), "{}", refused.stderr);
 
     assert_eq!(nodes.remove(1).terminate(), Some(0));
     nodes.insert(1, grid.start(1, KEY));

@@ -137,7 +137,7 @@ fn settings_of_librdkafka_are_taken_or_refused_before_anything_starts() {
         run.stderr
     };
     assert!(serve("security.protocal=SSL").contains("did you mean `security.protocol`?"));
-    assert!(serve("auto.offset.reset=earliest").contains("halts a partition rather than reset it"));
+    assert!(serve("auto.offset.reset=earliest").contains("halts a partition instead of resetting it"));
     assert!(serve("fetch.wait.max.ms=soon").contains("fetch.wait.max.ms"));
 
     let topic = Topic::create("settings", 1, &[("message.timestamp.after.max.ms", "9223372036854775807")]);
@@ -186,7 +186,7 @@ fn new_partitions_are_found_and_read_from_their_beginning() {
     let status = served.has(160);
     assert_eq!(status["partitions"].as_array().map(Vec::len), Some(4));
     assert_eq!(status["accounting"], "holds");
-    assert!(served.log().contains("new partition"), "{}", served.log());
+    assert!(served.log().contains("found a new partition"), "{}", served.log());
     served.stop();
     served.start_again(&[]);
     served.has(160);
@@ -213,7 +213,7 @@ fn a_new_partition_begins_where_its_log_does_when_it_is_found() {
 
     topic.cut(1, 8);
     served.start_again(&[]);
-    let by = "offset 5 is needed, the earliest kept is 8";
+    let by = "offset 5 is needed, but retention has deleted the records before 8";
     served.status(by, |status| {
         status["partitions"][1]["halted"].as_str().is_some_and(|halted| halted.contains(by))
             && sum(status, "records") == 30
@@ -285,7 +285,7 @@ fn a_topic_may_be_created_after_the_start() {
     let topic = Topic::create("comes-later", 1, &[]);
     fill(&topic, 30, 0..1, &[]);
     served.has(30);
-    assert!(served.log().contains("waiting for topics"), "{}", served.log());
+    assert!(served.log().contains("waiting for missing topics"), "{}", served.log());
     served.stop();
 }
 
@@ -303,7 +303,7 @@ fn a_re_created_topic_halts_its_partitions_and_stays_halted() {
     assert_eq!(sum(&status, "records"), 20, "nothing of the new topic is read: {status}");
     let digest = Run::of(&["state", "digest", "--address", &served.address, "--wait", "5s"]);
     assert_eq!(digest.code, Some(1));
-    assert!(digest.stderr.contains("begin a new grid"), "{}", digest.stderr);
+    assert!(digest.stderr.contains("start a new cluster"), "{}", digest.stderr);
     served.stop();
 
     served.start_again(&[]);
@@ -336,7 +336,7 @@ fn records_that_retention_took_are_missed_by_name() {
     served.stop();
     topic.cut(0, 5);
     served.start_again(&[]);
-    let status = served.halted("offset 0 is needed, the earliest kept is 5");
+    let status = served.halted("offset 0 is needed, but retention has deleted the records before 5");
     let other = status["partitions"][1]["halted"].as_str();
     assert_eq!(other, Some(""), "the other partition goes on: {status}");
     served.stop();
@@ -390,7 +390,7 @@ fn full_memory_pauses_consumption_and_says_for_how_long() {
     assert_eq!(telemetry::sum(&telemetry::scrape(&metrics), "featuregrid_events_ingested_total"), read, "it pauses");
     let run = Run::of(&["get", "spend", "user_id=u1", "--address", &served.address]);
     assert_eq!(run.code, Some(0), "reads go on: {}", run.stderr);
-    assert!(served.log().contains("entity state reached the memory budget"), "{}", served.log());
+    assert!(served.log().contains("entity state has reached the memory budget"), "{}", served.log());
     served.stop();
 
     served.start_again(&[]);

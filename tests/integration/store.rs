@@ -24,7 +24,7 @@ fn a_node_begins_and_begins_again_in_a_bucket() {
     let doctor = ["doctor", "--definitions", DEFINITIONS, "--store", "s3://grid/prod", "-o", "json"];
     let run = Run::within(&s3.environment(), &doctor);
     assert_eq!(run.code, Some(0), "{}", run.stdout);
-    let told = ["s3://grid/prod keeps its conditions", "within a second or two of the object store's"];
+    let told = ["s3://grid/prod supports conditional writes", "at most 2 s apart from the object store"];
     assert!(told.iter().all(|told| run.stdout.contains(told)), "{}", run.stdout);
     let data = scratch.at("data");
     let serve = [
@@ -74,9 +74,9 @@ fn a_store_that_is_not_there_is_said_at_once() {
     let serve = ["serve", "--definitions", DEFINITIONS, "--data", &data, "--store", "s3://elsewhere/x"];
     let run = Run::within(&s3.environment(), &serve);
     assert_eq!(run.code, Some(1), "{}", run.stderr);
-    assert!(run.stderr.contains("s3://elsewhere/x: there is no such bucket at http://127.0.0.1:"), "{}", run.stderr);
+    assert!(run.stderr.contains("s3://elsewhere/x: the bucket does not exist at http://127.0.0.1:"), "{}", run.stderr);
     let wrong = Run::of(&["selftest", "store", "--store", "gs://grid"]);
     assert!(
-        wrong.code == Some(1) && wrong.stderr.contains("flag --store: store.url: `gs://grid` names no object store")
+        wrong.code == Some(1) && wrong.stderr.contains("flag --store: store.url: `gs://grid` is not an object store")
     );
 }

@@ -138,7 +138,7 @@ fn metrics_agree_with_the_status_and_spans_are_lines() {
     assert_eq!(sum(&scrape(metrics), "featuregrid_control_index"), 1);
     let selftest = Run::of(&["selftest", "grid", "--push", "payments", "--address", address]);
     assert_eq!(selftest.code, Some(0), "{}", selftest.stderr);
-    assert!(selftest.stdout.contains("selftest: the grid answers, nodes: 1, ranges: 256"), "{}", selftest.stdout);
+    assert!(selftest.stdout.contains("selftest: the cluster answers, nodes: 1, ranges: 256"), "{}", selftest.stdout);
     assert_eq!(second.terminate(), Some(0));
     let spans_of_second = spans(&scratch.at("second.jsonl"));
     assert_eq!(spans_of_second.get("activation").map(|span| span["index"].clone()), Some("k1".into()));

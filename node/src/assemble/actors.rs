@@ -91,7 +91,7 @@ impl Needs {
             children.push(Child { name: format!("reader {reader}"), start: Box::new(start) });
         }
         let (supervisor, gave_up) = Supervisor::start(children).await?;
-        let no_partition = || StartError::System("readers", std::io::Error::other("no partition"));
+        let no_partition = || StartError::System("readers", std::io::Error::other("the log has no partition"));
         let grid = firsts.grid.get().map(Arc::clone).ok_or_else(no_partition)?;
         Ok(Started { grid, readers, supervisor, gave_up })
     }
@@ -107,8 +107,8 @@ impl Needs {
         let shards = self.shards();
         let folder = PassiveFolder { path, bytes: bytes / shards as u64 };
         let opened = folder.open(Arc::clone(&self.around.metrics)).inspect_err(|error| {
-            let advice = "look at the disk of node.data; every entity of this shard stays in memory";
-            tracing::warn!(%error, advice, "no file for passivated entities can be made");
+            let advice = "check the disk of node.data; all entities of this shard stay in memory";
+            tracing::warn!(%error, advice, "cannot create the file for evicted entities");
         });
         let bytes = self.around.memory_budget / 100 * PASSIVATED_PERCENT / shards;
         opened.ok().map(|store| Bound { bytes, store })

@@ -25,7 +25,7 @@ pub(super) fn stall_a_shard(grid: &Arc<Grid>, observed: &Arc<Observed>) {
         }
         let Some(first) = grid.handles().into_iter().next() else { return };
         if let Ok(permits) = first.stall().await {
-            tracing::info!(seconds = STALL.as_secs(), "planted: the first shard takes no rows");
+            tracing::info!(seconds = STALL.as_secs(), "fault injected: the first shard accepts no rows");
             tokio::time::sleep(STALL).await;
             drop(permits);
         }

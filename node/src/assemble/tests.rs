@@ -305,7 +305,7 @@ async fn a_log_that_lost_its_beginning_halts_its_partitions_by_name() {
     let node = Node::start(settings).await.unwrap();
     for partition in node.partitions() {
         let halted = halts(&node, partition).await;
-        assert!(halted.contains("offset 0 is needed, the earliest kept is 5"), "{halted}");
+        assert!(halted.contains("offset 0 is needed, but retention has deleted the records before 5"), "{halted}");
     }
     assert!(!node.reaches(&world.log.ends(), Instant::now() + PATIENCE).await);
     assert_eq!(status(&node).await.totals.records, 0, "nothing resets");
@@ -400,7 +400,7 @@ async fn a_partition_begins_where_its_log_did_when_it_was_found() {
     let node = Node::start(growing()).await.unwrap();
     let halted = halts(&node, PartitionId(3)).await;
     assert_eq!(node.progress.halted(PartitionId(2)), None);
-    assert!(halted.contains("offset 600 is needed, the earliest kept is 650"), "{halted}");
+    assert!(halted.contains("offset 600 is needed, but retention has deleted the records before 650"), "{halted}");
     node.stop().await;
 }
 

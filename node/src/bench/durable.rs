@@ -104,7 +104,8 @@ async fn start_within(
     let place = plan.store.place.below(name);
     let data = Arc::new(DataDir::open(folder.path())?);
     let objects = Some(open(&StoreSettings { place, ..plan.store.clone() }).await?);
-    let settings = Settings::new(definitions(), "the bench's definitions", log.clone().for_plans(), data, plan.ranges);
+    let settings =
+        Settings::new(definitions(), "definitions of the benchmark", log.clone().for_plans(), data, plan.ranges);
     let settings = Settings { objects, snapshot_interval: interval, memory_budget, passivated: u64::MAX, ..settings };
     Ok((Node::start(settings).await?, folder))
 }
@@ -209,7 +210,7 @@ impl Large {
         });
         catch_up(&node).await?;
         node.make_durable(&node.log_ends()?).await;
-        let Some(node) = Arc::into_inner(node) else { bail!("somebody still holds the node") };
+        let Some(node) = Arc::into_inner(node) else { bail!("the node is still in use") };
         Ok((report, Self { node, log, entities, folders }))
     }
 

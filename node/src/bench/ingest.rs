@@ -107,8 +107,10 @@ pub fn limit(brokers: &str, topic: &str) -> anyhow::Result<Used> {
                 events += 1;
             }
             Some(Err(KafkaError::PartitionEOF(_))) => open -= 1,
-            Some(Err(error)) => return Err(error).context("the plain loop"),
-            None => bail!("the brokers deliver nothing: {} partitions are not at their end of {ends:?}", open),
+            Some(Err(error)) => return Err(error).context("the read loop panicked"),
+            None => {
+                bail!("the brokers send no records: {} partitions have not reached their end offsets {ends:?}", open)
+            }
         }
     }
     std::hint::black_box(sum);

@@ -70,7 +70,7 @@ pub async fn read(plan: Plan) -> anyhow::Result<Value> {
         Some(peer) => Some(Redis::start(peer, &folder).await?),
         None => None,
     };
-    let settings = Settings::new(definitions(), "the bench's definitions", log, data, ranges);
+    let settings = Settings::new(definitions(), "definitions of the benchmark", log, data, ranges);
     let settings = Settings { memory_budget, ..settings };
     let node = Arc::new(Node::start(settings).await?);
     let server = Server::start(Arc::clone(&node), "127.0.0.1:0").await?;

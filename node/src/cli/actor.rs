@@ -16,20 +16,20 @@ use super::output::{Output, say, table};
 /// `featuregrid actor`
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {
-    /// Shows one entity: its node and range, its memory, its tiles, and the last records applied to it.
+    /// Show the node, range, memory, tiles and last records of one entity.
     Show(Show),
 }
 
 /// `featuregrid actor show`
 #[derive(Debug, clap::Args)]
 pub(super) struct Show {
-    /// A feature view (every view of the entity, if absent), and the entity as key=value.
+    /// The entity as KEY=VALUE, and optionally one of its feature views [default: all].
     #[arg(required = true, value_name = "VIEW? KEY=VALUE")]
     what: Vec<String>,
-    /// The node.
+    /// Address of the node.
     #[arg(long, default_value = super::ADDRESS)]
     address: String,
-    /// How the result is printed.
+    /// Output format.
     #[arg(short, long, value_enum, default_value = "table")]
     output: Output,
 }
@@ -41,15 +41,15 @@ fn wanted(what: &[String]) -> anyhow::Result<(String, HashMap<String, String>)> 
         match word.split_once('=') {
             Some((name, value)) => {
                 if keys.insert(name.to_owned(), value.to_owned()).is_some() {
-                    bail!("`{name}` is given twice");
+                    bail!("`{name}` is set twice");
                 }
             }
             None if view.is_none() => view = Some(word.clone()),
-            None => bail!("`{word}` is no KEY=VALUE; write the entity as for example user_id=u1"),
+            None => bail!("`{word}` is not KEY=VALUE; write the entity, for example, as user_id=u1"),
         }
     }
     if keys.is_empty() {
-        bail!("which entity? Write it as key=value, for example user_id=u1");
+        bail!("the entity is missing; write it as KEY=VALUE, for example user_id=u1");
     }
     Ok((view.unwrap_or_default(), keys))
 }
@@ -111,7 +111,7 @@ fn as_json(reply: &GetActorResponse) -> serde_json::Value {
 
 fn show(what: &[String], reply: &GetActorResponse) {
     say!(
-        "{}: node {} (life {}), range {}, epoch {}, control index {}",
+        "{}: node {} (incarnation {}), range {}, epoch {}, control index {}",
         what.join(" "),
         reply.node,
         reply.boot,
@@ -123,10 +123,11 @@ fn show(what: &[String], reply: &GetActorResponse) {
         say!("");
         let newest =
             view.newest_event_micros.map_or_else(String::new, |at| format!(", newest event {}", Timestamp(at)));
-        say!("{} ({}): {}, {} bytes{newest}", view.view, view.entity, life(reply, view), view.bytes);
+        let life = life(reply, view).replace("passivated", "evicted to disk");
+        say!("{} ({}): {life}, {} bytes{newest}", view.view, view.entity, view.bytes);
         for ladder in &view.ladders {
-            let forever = if ladder.lifetime { "; what leaves the finest tiles is kept for ever in one" } else { "" };
-            say!("  {} events not in tiles yet{forever}", ladder.raw_rows);
+            let forever = if ladder.lifetime { "; older events are in one lifetime tile" } else { "" };
+            say!("  {} events are not in tiles yet{forever}", ladder.raw_rows);
             let level = |level: &featuregrid_protocol::wire::v1::ActorLevel| {
                 let hop = Span(level.hop_micros).to_string();
                 // The finest level of a view without short windows: only what late events may still change.
@@ -134,7 +135,7 @@ fn show(what: &[String], reply: &GetActorResponse) {
                     if level.span_micros == 0 { "slack".to_owned() } else { Span(level.span_micros).to_string() };
                 vec![format!("  {hop}"), span, level.tiles.to_string()]
             };
-            table(&["  tiles of", "kept for", "there"], &ladder.levels.iter().map(level).collect::<Vec<_>>());
+            table(&["  tile size", "retention", "tiles"], &ladder.levels.iter().map(level).collect::<Vec<_>>());
             let position = |at: &featuregrid_protocol::wire::v1::ActorPosition| {
                 let newest = Timestamp(at.newest_event_micros).to_string();
                 vec![format!("  {} {}", at.source, at.partition), at.offset.to_string(), newest]

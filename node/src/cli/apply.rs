@@ -15,15 +15,15 @@ use crate::files;
 /// `featuregrid apply`
 #[derive(Debug, clap::Args)]
 pub(super) struct Arguments {
-    /// The definitions (YAML); `featuregrid plan` says before what they change.
+    /// Definitions file (YAML); `featuregrid plan` shows beforehand what it changes.
     definitions: PathBuf,
-    /// Any node of the grid.
+    /// Address of any node of the cluster.
     #[arg(long, default_value = super::ADDRESS)]
     address: String,
-    /// How long to wait until they are in force.
+    /// How long to wait until the definitions are active.
     #[arg(long, value_parser = duration, default_value = "30s")]
     wait: Duration,
-    /// How the result is printed.
+    /// Output format.
     #[arg(short, long, value_enum, default_value = "table")]
     output: Output,
 }
@@ -31,10 +31,12 @@ pub(super) struct Arguments {
 /// `featuregrid definitions`
 #[derive(Debug, clap::Args)]
 pub(super) struct Definitions {
-    /// Any node of the grid.
+    /// Address of any node of the cluster.
     #[arg(long, default_value = super::ADDRESS)]
     address: String,
-    /// The text of the newest version, or a JSON object for each version, with the offsets it holds from.
+    /// Output format.
+    ///
+    /// `table` prints the text of the latest version, `json` an object for each version with the offsets from which it applies.
     #[arg(short, long, value_enum, default_value = "table")]
     output: Output,
 }
@@ -55,7 +57,7 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         say!("{}", json!({ "control_index": control_index, "paused_ms": paused_ms, "at": places(&at) }));
         return Ok(ExitCode::SUCCESS);
     }
-    say!("definitions {control_index} are in force; events waited {paused_ms} ms for it, reads did not");
+    say!("definitions {control_index} are active; ingest was paused for {paused_ms} ms");
     let row = |at: &ActivationOffset| vec![at.source.clone(), at.partition.to_string(), at.offset.to_string()];
     table(&["source", "partition", "from offset"], &at.iter().map(row).collect::<Vec<_>>());
     Ok(ExitCode::SUCCESS)

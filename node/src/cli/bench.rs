@@ -34,73 +34,92 @@ use crate::{bench, entropy};
 /// `featuregrid bench`
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {
-    /// Bytes of an entity: bounded by windows, not by events. With W1's features, or with `--zipf` over six windows.
+    /// Measure the memory of an entity.
+    ///
+    /// Uses the features of the payments workload, or with --zipf two sets of features over six windows.
     Memory(memory::Arguments),
-    /// CPU time of a read, of many measures and of expressions, each beside a loop that does only what must be done.
+    /// Measure the CPU time of window reads, aggregates and expressions.
+    ///
+    /// Each is compared with a loop that does only the necessary work.
     Windows {
-        /// How the result is printed.
-        #[arg(long, value_enum, default_value = "text")]
+        /// Output format.
+        #[arg(short = 'o', long, visible_alias = "output", value_enum, default_value = "text")]
         report: Report,
     },
-    /// Time to fold an event into W1's features, beside what memory allows.
+    /// Measure the time to apply one event to an entity.
+    ///
+    /// The limit is what access to memory takes alone.
     Fold {
-        /// How many entities, one case for each number.
+        /// Number of entities; one case for each number.
         #[arg(long, value_delimiter = ',', default_value = "10000,1000000", value_parser = clap::value_parser!(u64).range(1..))]
         keys: Vec<u64>,
-        /// How many events.
+        /// Number of events.
         #[arg(long, default_value_t = 2_000_000, value_parser = clap::value_parser!(u64).range(1..))]
         events: u64,
-        /// How the result is printed.
-        #[arg(long, value_enum, default_value = "text")]
+        /// Output format.
+        #[arg(short = 'o', long, visible_alias = "output", value_enum, default_value = "text")]
         report: Report,
     },
-    /// CPU time per event from a Kafka topic to features, beside a loop that only reads it.
+    /// Measure the CPU time per event from a Kafka topic to features.
+    ///
+    /// The limit is a loop that only reads the topic.
     Ingest(IngestArguments),
-    /// A training set from Parquet to Parquet on one core, beside only decoding the events.
+    /// Measure how fast a training set is built on one core.
+    ///
+    /// Reads and writes Parquet. The limit is decoding the events alone.
     Training {
-        /// How many events of W1's view, over 100,000 users and two days.
+        /// Number of events, of 100,000 users over two days.
         #[arg(long, default_value_t = 4_000_000, value_parser = clap::value_parser!(u64).range(1..))]
         events: u64,
-        /// How many rows are asked for, with thirty features each.
+        /// Number of spine rows, with thirty features each.
         #[arg(long, default_value_t = 400_000, value_parser = clap::value_parser!(u64).range(1..))]
         rows: u64,
-        /// How the result is printed.
-        #[arg(long, value_enum, default_value = "text")]
+        /// Output format.
+        #[arg(short = 'o', long, visible_alias = "output", value_enum, default_value = "text")]
         report: Report,
     },
-    /// CPU time and bytes of an event in the event history, beside the reader that serves.
+    /// Measure the CPU time and size of an event in the event history.
+    ///
+    /// The limit is decoding the event for serving.
     History {
-        /// How many events of W1.
+        /// Number of events.
         #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u64).range(1..))]
         events: u64,
-        /// How the result is printed.
-        #[arg(long, value_enum, default_value = "text")]
+        /// Output format.
+        #[arg(short = 'o', long, visible_alias = "output", value_enum, default_value = "text")]
         report: Report,
     },
-    /// Latency of reads over gRPC, alone and while ingesting at half of the maximum, beside Redis MGET.
+    /// Measure the latency of gRPC reads.
+    ///
+    /// Reads alone and while the node ingests at half of its maximum rate, compared with MGET of Redis.
     Read(read::Arguments),
-    /// What snapshots cost ingest and reads, in requests and bytes, and how soon a node with an empty folder is back.
+    /// Measure the cost of snapshots and the time of a recovery.
+    ///
+    /// Measures ingest and reads with and without snapshots, requests and bytes of the object store, and how soon a node with an empty
+    /// --data folder serves again.
     Durable(durable::Arguments),
-    /// What one, two and three nodes need for an event and a read, and how soon they notice and replace a lost one.
+    /// Measure clusters of one, two and three nodes.
+    ///
+    /// Measures CPU time per event and read, latency, the moves when a node joins, and how soon a lost node is detected and replaced.
     Grid(grid::Arguments),
 }
 
 #[derive(Debug, clap::Args)]
 pub(super) struct IngestArguments {
-    /// Kafka's bootstrap servers.
+    /// Kafka bootstrap servers.
     #[arg(long)]
     brokers: String,
-    /// How many events of W1 to fill a new topic with.
+    /// Number of events written to a new topic.
     #[arg(long, default_value_t = 5_000_000)]
     events: u64,
-    /// A topic that was filled before, instead.
+    /// Use this topic of an earlier run instead of a new one.
     #[arg(long)]
     topic: Option<String>,
     /// Run one stage in this process.
     #[arg(long, value_enum, requires = "topic", hide = true)]
     stage: Option<Stage>,
-    /// How the result is printed.
-    #[arg(long, value_enum, default_value = "text")]
+    /// Output format.
+    #[arg(short = 'o', long, visible_alias = "output", value_enum, default_value = "text")]
     report: Report,
 }
 
@@ -193,7 +212,7 @@ async fn ingest(arguments: IngestArguments) -> anyhow::Result<ExitCode> {
     for stage in [Stage::Limit, Stage::Poll, Stage::Decode, Stage::Feed, Stage::Node] {
         used.push(child(brokers, &topic, stage).await?);
     }
-    let [limit, poll, decode, feed, node] = used[..] else { bail!("five stages were run") };
+    let [limit, poll, decode, feed, node] = used[..] else { bail!("a stage has no result") };
     let (value, least) = (node.cpu_us_per_event, limit.cpu_us_per_event);
     let share = |upper: Used, lower: f64| round((upper.cpu_us_per_event - lower).max(0.0) / value * 100.0, 1);
     let result = json!({
@@ -234,7 +253,7 @@ pub(in crate::cli) async fn fill(brokers: &str, events: u64) -> anyhow::Result<S
 
 /// Runs one stage in a process of its own.
 async fn child(brokers: &str, topic: &str, stage: Stage) -> anyhow::Result<Used> {
-    let program: PathBuf = std::env::current_exe().context("finding this program")?;
+    let program: PathBuf = std::env::current_exe().context("cannot find the path of this program")?;
     let name = format!("{stage:?}").to_lowercase();
     let output = tokio::process::Command::new(program)
         .args(["bench", "ingest", "--brokers", brokers, "--topic", topic, "--stage", &name])
@@ -264,7 +283,7 @@ async fn stage_of(brokers: &str, topic: &str, stage: Stage) -> anyhow::Result<Us
             let node = Node::start(settings).await?;
             let ends = node.log_ends()?;
             if !node.reaches(&ends, Instant::now() + Duration::from_secs(600)).await {
-                bail!("the topic was not read to its end");
+                bail!("the topic was not read to its end within 10 minutes");
             }
             let events = crate::status::status(&node).await.totals.records;
             let used = meter.used(events);

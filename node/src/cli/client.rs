@@ -41,13 +41,14 @@ pub(super) fn request_values(pairs: &[String]) -> anyhow::Result<Vec<RequestColu
 pub(super) fn dial() -> anyhow::Result<Dial> {
     // The rest may be that of a node.
     let tls = config::tls(&effective(None, &[])?)?.map(Tls::load).transpose();
-    Ok(Dial::new(tls.context("the certificates under `tls`")?))
+    Ok(Dial::new(tls.context("cannot load the certificates of `tls`")?))
 }
 
 async fn channel(address: &str, patience: Duration) -> anyhow::Result<Channel> {
     let dial = dial()?;
     let uri = if address.contains("://") { address.to_owned() } else { format!("http://{address}") };
-    let endpoint = Endpoint::from_shared(uri).with_context(|| format!("`{address}` is no address; write host:port"))?;
+    let endpoint =
+        Endpoint::from_shared(uri).with_context(|| format!("`{address}` is not an address; write HOST:PORT"))?;
     let endpoint = endpoint.connect_timeout(Duration::from_secs(2)).tcp_nodelay(true);
     let begin = Instant::now();
     loop {
@@ -62,7 +63,7 @@ async fn channel(address: &str, patience: Duration) -> anyhow::Result<Channel> {
             bail!("{address}: {why}");
         }
         if begin.elapsed() >= patience {
-            let way_out = "start one with `featuregrid serve` or `featuregrid demo`, or name another with --address";
+            let way_out = "start one with `featuregrid serve` or `featuregrid demo`, or set --address";
             return Err(error).with_context(|| format!("no node answers at {address}: {way_out}"));
         }
         tokio::time::sleep(Duration::from_millis(100)).await;

@@ -13,7 +13,7 @@ use super::output::say;
 /// bash: source <(featuregrid completions bash); zsh and fish alike, or into the folder your shell reads.
 #[derive(Debug, clap::Args)]
 pub(super) struct Arguments {
-    /// The shell.
+    /// Shell.
     #[arg(value_enum)]
     shell: Shell,
 }

@@ -12,19 +12,22 @@ use crate::config::{Effective, REFERENCE, schema};
 /// `featuregrid config`
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {
-    /// Prints the reference file, every setting with its meaning, range and default; or what is in force.
+    /// Print the reference configuration, or the effective settings.
+    ///
+    /// The reference is a configuration file with every setting, its meaning, range and default. With --effective, takes the flags of
+    /// `featuregrid serve`; exit code 0 only if they are valid.
     Show(Box<Show>),
-    /// Prints the JSON schema of a configuration file, for editors.
+    /// Print the JSON schema of configuration files, for editors.
     Schema,
 }
 
 /// `featuregrid config show`
 #[derive(Debug, clap::Args)]
 pub(super) struct Show {
-    /// What is in force: every value, and whether it is a default or comes from a file, the environment or a flag.
+    /// Print the effective value of each setting and its origin: default, file, environment or flag.
     #[arg(long)]
     effective: bool,
-    /// How it is printed, with --effective.
+    /// Output format, with --effective.
     #[arg(short, long, value_enum, default_value = "table")]
     output: Output,
     /// As of `featuregrid serve`.

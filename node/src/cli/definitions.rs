@@ -17,9 +17,9 @@ use crate::files;
 /// `featuregrid validate`
 #[derive(Debug, clap::Args)]
 pub(super) struct Validate {
-    /// The definitions (YAML).
+    /// Definitions file (YAML).
     definitions: PathBuf,
-    /// How the result is printed.
+    /// Output format.
     #[arg(short, long, visible_alias = "report", value_enum, default_value = "table")]
     output: Output,
 }
@@ -27,11 +27,11 @@ pub(super) struct Validate {
 /// `featuregrid plan`
 #[derive(Debug, clap::Args)]
 pub(super) struct Change {
-    /// The definitions that run (YAML).
+    /// Definitions file in use (YAML).
     old: PathBuf,
-    /// Those that would replace them.
+    /// New definitions file.
     new: PathBuf,
-    /// How the result is printed.
+    /// Output format.
     #[arg(short, long, visible_alias = "report", value_enum, default_value = "table")]
     output: Output,
 }
@@ -80,7 +80,7 @@ pub(super) fn plan(arguments: &Change) -> anyhow::Result<ExitCode> {
                 .map(|change| vec![change.kind.name().to_owned(), change.subject.clone(), change.effect.to_string()]);
             let rows: Vec<Vec<String>> = rows.collect();
             match rows.is_empty() {
-                true => say!("nothing changes"),
+                true => say!("no changes"),
                 false => table(&["change", "what", "effect"], &rows),
             }
             let rows = memory.iter().map(|(view, before, after)| {
@@ -88,7 +88,7 @@ pub(super) fn plan(arguments: &Change) -> anyhow::Result<ExitCode> {
                 vec![(*view).to_owned(), bytes(before), bytes(after)]
             });
             say!("");
-            table(&["view", "largest entity before, bytes", "after"], &rows.collect::<Vec<_>>());
+            table(&["view", "largest entity before (bytes)", "after"], &rows.collect::<Vec<_>>());
             say!("");
             largest::show(&new);
         }

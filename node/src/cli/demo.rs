@@ -36,14 +36,14 @@ use crate::store::{DataDir, Folder};
 /// How long a node may take to read the workload.
 const READ_MAX: Duration = Duration::from_secs(600);
 
-/// What is played.
+/// Simulated workload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Played {
-    /// Payments by user (workload W1).
+    /// Payments of users.
     Fraud,
     /// Readings of sensors.
     Iot,
-    /// What users do in a shop.
+    /// Clicks of users in a shop.
     Reco,
 }
 
@@ -60,48 +60,50 @@ impl Played {
 /// `featuregrid demo`
 #[derive(Debug, clap::Args)]
 pub(super) struct Arguments {
-    /// What is played.
+    /// Simulated workload.
     #[arg(value_enum, default_value = "fraud")]
     workload: Played,
-    /// How many records: of history, or of a verification [default: 20000, or 100000 to verify].
+    /// Number of records at the start [default: 20000, or 100000 with --verify].
     #[arg(long)]
     events: Option<u64>,
-    /// Equal seeds play equal records.
+    /// Seed of the records.
     #[arg(long, default_value_t = 7)]
     seed: u64,
-    /// Compare every key and feature with the oracle, and end.
+    /// Compare the features of all entities with the reference implementation, then exit.
     #[arg(long)]
     verify: bool,
-    /// Kill the node at least so often meanwhile, as kill -9 does: in an upload, between a part and its manifest, before the manifest
-    /// is heard of, in recovery, and anywhere, in turn. Clients read all the time. Needs a build with the feature `plants`,
-    /// and a Kafka: a log in a file would die with its process.
+    /// Kill the node at least this many times during --verify.
+    ///
+    /// As by kill -9, in turn: during an upload, between a part and its manifest, before the manifest is confirmed, during recovery, and at
+    /// random. Clients read all the time. Needs Kafka and a build with `--features plants`.
     #[arg(long, value_name = "N", requires_all = ["verify", "brokers", "data"], value_parser = clap::value_parser!(u32).range(1..=10_000))]
     kills: Option<u32>,
-    /// Play to a grid of so many nodes, each a process of its own, with events and reads for as long as --for says. Needs a Kafka,
-    /// which all of them read.
+    /// Run a cluster of this many processes, with events and reads until --for ends.
+    ///
+    /// Needs Kafka.
     #[arg(long, value_name = "N", requires = "brokers", conflicts_with_all = ["kills", "events"], value_parser = clap::value_parser!(u16).range(2..=9))]
     nodes: Option<u16>,
-    /// Meanwhile a node joins, one leaves, one is restarted, one is killed, one stands still and wakes up again; and so on.
+    /// Add, drain, restart, kill and freeze nodes during the run.
     #[arg(long, requires = "nodes")]
     chaos: bool,
-    /// Play through this Kafka instead of a file.
+    /// Kafka bootstrap servers; without them, the log is a local file.
     #[arg(long)]
     brokers: Option<String>,
-    /// The topic, which is created [default: payments, raw_readings or user_events].
+    /// Topic, created if it is missing [default: payments, raw_readings or user_events].
     #[arg(long, requires = "brokers")]
     topic: Option<String>,
-    /// Where to keep everything; without it, nothing is kept.
+    /// Data folder; without it, a temporary folder is used.
     #[arg(long)]
     data: Option<PathBuf>,
     #[command(flatten)]
     store: StoreArguments,
-    /// End by itself after so long, for example 20s.
+    /// Exit after this time, for example 20s.
     #[arg(long = "for", value_parser = duration)]
     lasts: Option<Duration>,
-    /// Switch a rule off, to see that it is noticed; needs a build with the feature `plants`.
+    /// Enable a known bug, to test that it is detected; needs a build with `--features plants`.
     #[arg(long)]
     plant: Option<String>,
-    /// How it is shown [default: a picture on a terminal, else JSON lines; of a verification a table].
+    /// Output format [default: table on a terminal and with --verify, else json].
     #[arg(short, long, visible_alias = "report", value_enum)]
     output: Option<Output>,
 }
@@ -151,7 +153,7 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         return live::run(&arguments, stage).await;
     }
     if !is_empty(&*stage.log)? {
-        bail!("`{}` holds records already: choose another --topic or --data", stage.log.name(PartitionId(0)));
+        bail!("`{}` already has records; choose another --topic or --data", stage.log.name(PartitionId(0)));
     }
     let verifying = async {
         match arguments.kills {
@@ -172,7 +174,7 @@ async fn killed(arguments: &Arguments, stage: Stage, kills: u32) -> anyhow::Resu
 
 #[cfg(not(feature = "plants"))]
 async fn killed(_: &Arguments, _: Stage, _: u32) -> anyhow::Result<ExitCode> {
-    bail!("this build does not kill itself where it is asked to: build with --features plants for --kills")
+    bail!("--kills needs a build with --features plants")
 }
 
 /// The log, new or as it was left.
@@ -187,7 +189,7 @@ async fn open(arguments: &Arguments, data: &DataDir) -> anyhow::Result<Arc<dyn L
     }
     let log = KafkaLog::new(brokers, Topics::one(topic))?;
     if log.partitions()?.len() != PARTITIONS as usize {
-        bail!("topic `{topic}` does not have {PARTITIONS} partitions: choose another --topic, it will be created");
+        bail!("topic `{topic}` does not have {PARTITIONS} partitions; choose another --topic, which will be created");
     }
     Ok(Arc::new(log))
 }

@@ -21,15 +21,17 @@ const EXCERPT: usize = 60;
 /// `featuregrid dlq`
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {
-    /// Lists them.
+    /// List dead-letter records.
     Ls(Arguments),
-    /// Prints one whole: --partition and --offset.
+    /// Show one dead-letter record, selected by --partition and --offset.
     Show(Arguments),
-    /// Appends them to their topics again, past the check for lateness; each once.
+    /// Append dead-letter records to their topics again.
+    ///
+    /// Replayed records are not checked for lateness. Each record is replayed once.
     Replay {
         #[command(flatten)]
         arguments: Arguments,
-        /// Only count.
+        /// Only count the records.
         #[arg(long)]
         dry_run: bool,
     },
@@ -37,22 +39,22 @@ pub(super) enum Command {
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Arguments {
-    /// Only of this source.
+    /// Only records of this source.
     #[arg(long)]
     source: Option<String>,
-    /// Only with this reason: late, future, undecodable, no_timestamp, rejected, too_large.
+    /// Only records with this reason: late, future, undecodable, no_timestamp, rejected or too_large.
     #[arg(long)]
     reason: Option<String>,
-    /// Only of this partition.
+    /// Only records of this partition.
     #[arg(long)]
     partition: Option<u32>,
     /// Only the record at this offset.
     #[arg(long)]
     offset: Option<u64>,
-    /// The node.
+    /// Address of the node.
     #[arg(long, default_value = super::ADDRESS)]
     address: String,
-    /// How the result is printed.
+    /// Output format.
     #[arg(short, long, value_enum, default_value = "table")]
     output: Output,
 }
@@ -90,7 +92,7 @@ async fn list(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     if arguments.output == Output::Table {
         table(&["partition", "offset", "reason", "appended", "replayed", "payload"], &rows);
         if rows.len() as u64 == limit {
-            say!("... the first {limit}; narrow it down, or print all with -o json");
+            say!("... only the first {limit} are shown; add filters, or print all with -o json");
         }
     }
     Ok(ExitCode::SUCCESS)
@@ -98,7 +100,7 @@ async fn list(arguments: &Arguments) -> anyhow::Result<ExitCode> {
 
 async fn show(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     if arguments.partition.is_none() || arguments.offset.is_none() {
-        bail!("name the record: --partition N --offset N, as `featuregrid dlq ls` prints them");
+        bail!("select the record with --partition N and --offset N, as printed by `featuregrid dlq ls`");
     }
     let mut found = false;
     each(arguments, 1, |letter| {
@@ -111,13 +113,13 @@ async fn show(arguments: &Arguments) -> anyhow::Result<ExitCode> {
                 say!("{} ({stage}): {why}", letter.reason);
                 say!("appended {}", Timestamp(letter.timestamp_micros));
                 say!("key {}", letter.key.as_deref().map_or("-".into(), String::from_utf8_lossy));
-                say!("{}", letter.payload.as_deref().map_or("(left in the topic)".into(), String::from_utf8_lossy));
+                say!("{}", letter.payload.as_deref().map_or("(only in the topic)".into(), String::from_utf8_lossy));
             }
         }
     })
     .await?;
     if !found {
-        bail!("no dead letter there; `featuregrid dlq ls` lists them");
+        bail!("there is no such dead-letter record; `featuregrid dlq ls` lists them");
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -132,8 +134,8 @@ async fn replay(arguments: &Arguments, dry_run: bool) -> anyhow::Result<ExitCode
     match (arguments.output, dry_run) {
         (Output::Json, true) => say!("{}", json!({ "would_replay": reply.matched })),
         (Output::Json, false) => say!("{}", json!({ "matched": reply.matched, "replayed": reply.replayed })),
-        (Output::Table, true) => say!("{} records would be appended again", reply.matched),
-        (Output::Table, false) => say!("{} records were appended again", reply.replayed),
+        (Output::Table, true) => say!("{} records would be replayed", reply.matched),
+        (Output::Table, false) => say!("{} records were replayed", reply.replayed),
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -162,7 +164,7 @@ fn as_json(letter: &DeadLetter) -> serde_json::Value {
 
 /// The beginning of the payload, on one line.
 fn excerpt(letter: &DeadLetter) -> String {
-    let Some(payload) = &letter.payload else { return "(left in the topic)".to_owned() };
+    let Some(payload) = &letter.payload else { return "(only in the topic)".to_owned() };
     let text = String::from_utf8_lossy(&payload[..payload.len().min(EXCERPT)]);
     let text: String = text.chars().map(|c| if c.is_control() { ' ' } else { c }).collect();
     if payload.len() > EXCERPT { format!("{text}... {} bytes", payload.len()) } else { text }

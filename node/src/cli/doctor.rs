@@ -33,7 +33,7 @@ pub(super) struct Doctor {
     /// As of `featuregrid serve`.
     #[command(flatten)]
     serve: serve::Arguments,
-    /// How the result is printed.
+    /// Output format.
     #[arg(short, long, value_enum, default_value = "table")]
     output: Output,
 }
@@ -96,11 +96,11 @@ pub(super) async fn run(arguments: Doctor) -> anyhow::Result<ExitCode> {
 fn definitions(config: &Config) -> (Finding, Option<Plan>) {
     const WHAT: &str = "definitions";
     let Some(path) = &config.definitions else {
-        return (finding(WHAT, Verdict::Bad, "none are named: --definitions FILE"), None);
+        return (finding(WHAT, Verdict::Bad, "missing; set --definitions FILE"), None);
     };
     match files::text_and_plan(path) {
         Ok((_, plan)) => {
-            let found = format!("{} views of {}", plan.views.len(), plan.source_names());
+            let found = format!("{} views, sources: {}", plan.views.len(), plan.source_names());
             (finding(WHAT, Verdict::Good, found), Some(plan))
         }
         Err(error) => (finding(WHAT, Verdict::Bad, format!("{error:#}")), None),
@@ -110,9 +110,9 @@ fn definitions(config: &Config) -> (Finding, Option<Plan>) {
 fn open_files() -> Finding {
     let most = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
     if most >= FILES_MIN {
-        return finding("open files", Verdict::Good, format!("{most} may be open"));
+        return finding("open files", Verdict::Good, format!("the limit is {most}"));
     }
-    let found = format!("only {most} may be open: raise the limit to {FILES_MIN} or more (ulimit -n, LimitNOFILE=)");
+    let found = format!("the limit is {most}; raise it to {FILES_MIN} or more (ulimit -n, LimitNOFILE=)");
     finding("open files", Verdict::Doubtful, found)
 }
 
@@ -120,7 +120,7 @@ fn open_files() -> Finding {
 fn certificates(config: &Config) -> Option<Finding> {
     const WHAT: &str = "certificates";
     Some(match Tls::of_node(config.tls.clone()?) {
-        Ok(_) => finding(WHAT, Verdict::Good, "they are whole, and the key fits"),
+        Ok(_) => finding(WHAT, Verdict::Good, "valid, and the key matches"),
         Err(error) => finding(WHAT, Verdict::Bad, error.to_string()),
     })
 }
@@ -130,7 +130,7 @@ async fn kafka(config: &Config, plan: Option<&Plan>) -> Option<Finding> {
     const WHAT: &str = "Kafka";
     let brokers = config.brokers.as_ref()?;
     let Some(plan) = plan else {
-        return Some(finding(WHAT, Verdict::Doubtful, "not asked: definitions say which topics there should be"));
+        return Some(finding(WHAT, Verdict::Doubtful, "not checked, because the definitions name the topics"));
     };
     let cluster = match Cluster::new(brokers, config.kafka_settings.clone()) {
         Ok(cluster) => cluster,
@@ -144,7 +144,7 @@ async fn kafka(config: &Config, plan: Option<&Plan>) -> Option<Finding> {
         Err(error) => return Some(finding(WHAT, Verdict::Bad, format!("{error:#}"))),
     };
     if !missing.is_empty() {
-        let found = format!("{} not there yet: a node waits until somebody creates them", missing.join(", "));
+        let found = format!("missing topics: {}; the node waits until they are created", missing.join(", "));
         return Some(finding(WHAT, Verdict::Doubtful, found));
     }
     // What is unwise about their settings is logged, as at a start.
@@ -170,7 +170,11 @@ async fn bucket(config: &Config) -> Vec<Finding> {
     };
     let tried = match selftest::check(&store).await {
         Ok(()) => {
-            let found = format!("{} keeps its conditions, tried in {} ms", store.place(), begin.elapsed().as_millis());
+            let found = format!(
+                "{} supports conditional writes (checked in {} ms)",
+                store.place(),
+                begin.elapsed().as_millis()
+            );
             finding(WHAT, Verdict::Good, found)
         }
         Err(error) => finding(WHAT, Verdict::Bad, error.to_string()),
@@ -178,11 +182,11 @@ async fn bucket(config: &Config) -> Vec<Finding> {
     let clock = store.used().clock_ahead.map(|ahead| {
         let seconds = ahead.0.unsigned_abs() as f64 / 1e6;
         if ahead.0.abs() <= CLOCK_APART_MAX.0 {
-            return finding("clock", Verdict::Good, "within a second or two of the object store's");
+            return finding("clock", Verdict::Good, "at most 2 s apart from the object store");
         }
         let side = if ahead.0 > 0 { "behind" } else { "ahead of" };
         let found =
-            format!("{seconds:.0} s {side} the object store's: reads as of now are of another time; let NTP set it");
+            format!("{seconds:.0} s {side} the object store, so the evaluation time of reads is wrong; synchronize the clock with NTP");
         finding("clock", Verdict::Doubtful, found)
     });
     [tried].into_iter().chain(clock).collect()
@@ -194,7 +198,7 @@ async fn nodes(grid: &GridSettings) -> Vec<Finding> {
     let mut findings = Vec::new();
     for seed in &grid.seeds {
         let found = match tokio::net::lookup_host(seed).await {
-            Err(error) => finding(WHAT, Verdict::Doubtful, format!("{seed} has no address yet: {error}")),
+            Err(error) => finding(WHAT, Verdict::Doubtful, format!("cannot resolve {seed}: {error}")),
             Ok(addresses) => {
                 let addresses: Vec<_> = addresses.collect();
                 let mut there = 0;
@@ -209,11 +213,7 @@ async fn nodes(grid: &GridSettings) -> Vec<Finding> {
         findings.push(found);
     }
     if grid.seeds.is_empty() {
-        findings.push(finding(
-            WHAT,
-            Verdict::Doubtful,
-            "no seeds: only nodes that are told of this one find it (--seeds)",
-        ));
+        findings.push(finding(WHAT, Verdict::Doubtful, "no seeds; only nodes with this one in their --seeds find it"));
     }
     findings
 }

@@ -15,27 +15,29 @@ use crate::telemetry::traceparent::HEADER;
 /// `featuregrid get`
 #[derive(Debug, clap::Args)]
 pub(super) struct Arguments {
-    /// The feature view.
+    /// Feature view.
     view: String,
-    /// The entity, as key=value in the order of its join keys.
+    /// Entity: KEY=VALUE for each join key, in the order of the definitions.
     #[arg(required = true)]
     keys: Vec<String>,
-    /// A value for on-demand features, as NAME=VALUE; once for each.
+    /// Request value for on-demand features; may be repeated.
     #[arg(long = "request", value_name = "NAME=VALUE")]
     request: Vec<String>,
-    /// At which instant (RFC 3339); now, if absent.
+    /// Evaluation time (RFC 3339) [default: now].
     #[arg(long)]
     as_of: Option<String>,
-    /// Only from state that is at most so old, for example 1s; then also while the node still rebuilds its state.
+    /// Refuse to read state that is older than this, for example 1s.
+    ///
+    /// With this flag, a node that still rebuilds its state answers too, if the state is recent enough.
     #[arg(long, value_name = "AGE", value_parser = duration)]
     max_staleness: Option<Duration>,
-    /// The trace that the read is to be part of, as W3C Trace Context writes it: 00-TRACE-PARENT-01.
+    /// W3C `traceparent` header of the trace to which the read belongs: 00-TRACE-PARENT-01.
     #[arg(long, value_name = "HEADER")]
     traceparent: Option<String>,
-    /// The node.
+    /// Address of the node.
     #[arg(long, default_value = super::ADDRESS)]
     address: String,
-    /// How the result is printed.
+    /// Output format.
     #[arg(short, long, visible_alias = "report", value_enum, default_value = "table")]
     output: Output,
 }
@@ -43,7 +45,7 @@ pub(super) struct Arguments {
 pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     let part = |pair: &String| pair.split_once('=').map(|(_, value)| value.to_owned());
     let parts: Option<Vec<String>> = arguments.keys.iter().map(part).collect();
-    let Some(parts) = parts else { bail!("write the entity as key=value, for example user_id=u1") };
+    let Some(parts) = parts else { bail!("write the entity as KEY=VALUE, for example user_id=u1") };
     let request = client::request_values(&arguments.request)?;
     let as_of = arguments.as_of.as_deref().map(Timestamp::parse).transpose()?;
     let mut client = client::connect(&arguments.address, Duration::ZERO).await?;
@@ -64,8 +66,8 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         Ok(response) => response.into_inner(),
         Err(status) => bail!("{}: {}", arguments.address, status.message()),
     };
-    let view = response.views.first().context("an empty reply")?;
-    let instant = Timestamp(*view.effective_instants_micros.first().context("a reply without an instant")?);
+    let view = response.views.first().context("the reply is empty")?;
+    let instant = Timestamp(*view.effective_instants_micros.first().context("the reply has no evaluation time")?);
     // The largest number says that nobody knows.
     let staleness_ms = view.staleness_micros.first().filter(|micros| **micros < i64::MAX).map(|micros| micros / 1000);
     let features = first_entity(&response);

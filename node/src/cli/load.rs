@@ -22,47 +22,49 @@ use crate::load::{self, Settings, definitions};
 /// no read failed and no value differed.
 #[derive(Debug, clap::Args)]
 pub(super) struct Arguments {
-    /// Which records are appended, and whose features are read.
+    /// Simulated workload.
     #[arg(value_enum, default_value = "payments")]
     what: Produced,
-    /// Some nodes of the grid, separated by commas; the others are found.
+    /// Addresses of some nodes; the client finds the others.
     #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',', default_value = ADDRESS)]
     addresses: Vec<String>,
-    /// Kafka's bootstrap servers.
+    /// Kafka bootstrap servers.
     #[arg(long)]
     brokers: String,
-    /// A setting of librdkafka under its own name; may be repeated.
+    /// Setting of librdkafka; may be repeated.
     #[arg(long = "kafka-setting", value_name = "NAME=VALUE")]
     kafka_settings: Vec<String>,
-    /// Records each second.
+    /// Records per second.
     #[arg(long, value_name = "R/s", value_parser = rate, default_value = "1000/s")]
     events: u64,
-    /// Reads each second.
+    /// Reads per second.
     #[arg(long, value_name = "R/s", value_parser = rate, default_value = "200/s")]
     reads: u64,
-    /// Entities that each of them asks for.
+    /// Entities per read.
     #[arg(long, value_name = "N", default_value_t = ENTITIES as u64, value_parser = clap::value_parser!(u64).range(1..=READ_ENTITIES_MAX as u64))]
     entities: u64,
-    /// How long.
+    /// Length of the test.
     #[arg(long = "for", value_name = "TIME", value_parser = duration, default_value = "60s")]
     lasts: Duration,
-    /// A read that is not answered until then has failed.
+    /// Deadline of a read.
     #[arg(long, value_name = "TIME", value_parser = millis, default_value = "250ms")]
     deadline: Duration,
-    /// A second node is asked after so long.
+    /// Send a hedged request to a second node after this time.
     #[arg(long, value_name = "TIME", value_parser = millis, default_value = "50ms")]
     hedge_after: Duration,
-    /// Let each client hand its last token back: no reply may be older than what it has seen, whichever node answers.
+    /// Monotonic reads: each client sends the token of its last reply as `at_least`.
     #[arg(long)]
     monotonic: bool,
-    /// Compare replies with a second implementation, each at its own offsets, and everybody's features in the end. The topic must
-    /// hold everything that the grid has read.
+    /// Compare replies with the reference implementation.
+    ///
+    /// Samples during the run at their own offsets, then the features of all entities. The topic must still hold all records that the
+    /// cluster has read.
     #[arg(long)]
     verify: bool,
-    /// Equal seeds ask for equal things.
+    /// Seed of records and reads.
     #[arg(long, default_value_t = 7)]
     seed: u64,
-    /// How the result is printed.
+    /// Output format.
     #[arg(short, long, visible_alias = "report", value_enum, default_value = "table")]
     output: Output,
 }
@@ -81,7 +83,7 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     let plan = Arc::clone(&definitions::of_grid(&dial, &arguments.addresses).await?.latest().plan);
     if plan.view(workload.shown().view).is_none() {
         bail!(
-            "the grid has no view `{}`, which is read here: begin with the definitions that `featuregrid demo` plays",
+            "the cluster has no feature view `{}`; start it with the definitions of `featuregrid demo`",
             workload.shown().view
         );
     }

@@ -23,10 +23,10 @@ const ASK_AGAIN: Duration = Duration::from_secs(1);
 /// Which node is asked, and how it is printed.
 #[derive(Debug, clap::Args)]
 struct Asked {
-    /// Any node of the grid.
+    /// Address of any node of the cluster.
     #[arg(long, default_value = super::ADDRESS)]
     address: String,
-    /// How the result is printed.
+    /// Output format.
     #[arg(short, long, value_enum, default_value = "table")]
     output: Output,
 }
@@ -36,10 +36,10 @@ struct Asked {
 pub(super) struct Members {
     #[command(flatten)]
     asked: Asked,
-    /// Wait until so many nodes answer reads and every range has an owner.
+    /// Wait until this many nodes answer reads and every range has an owner.
     #[arg(long, value_name = "NODES")]
     wait_for: Option<usize>,
-    /// How long to wait.
+    /// Timeout of --wait-for.
     #[arg(long, value_parser = duration, default_value = "60s")]
     wait: Duration,
 }
@@ -49,10 +49,10 @@ pub(super) struct Members {
 pub(super) struct Ranges {
     #[command(flatten)]
     asked: Asked,
-    /// Only ranges that are on their way: owned by another node than they should be.
+    /// Only ranges that are still to move to another owner.
     #[arg(long)]
     misplaced: bool,
-    /// Show also whose events most are, where a few keys stand out.
+    /// Also show hot keys and their share of the events.
     #[arg(long)]
     busy: bool,
 }
@@ -60,14 +60,14 @@ pub(super) struct Ranges {
 /// `featuregrid move`
 #[derive(Debug, clap::Args)]
 pub(super) struct Move {
-    /// The range, as `featuregrid ranges` lists it.
+    /// Range as printed by `featuregrid ranges`, for example 2a/8.
     range: String,
-    /// Name of the node that is to have it.
+    /// Name of the new owner.
     node: String,
-    /// Any node of the grid.
+    /// Address of any node of the cluster.
     #[arg(long, default_value = super::ADDRESS)]
     address: String,
-    /// Return once it is there.
+    /// Wait at most this long until the range has moved.
     #[arg(long, value_parser = duration)]
     wait: Option<Duration>,
 }
@@ -75,15 +75,15 @@ pub(super) struct Move {
 /// `featuregrid drain`
 #[derive(Debug, clap::Args)]
 pub(super) struct Drain {
-    /// Name of the node; the one that is asked, if absent.
+    /// Name of the node [default: the node at --address].
     node: Option<String>,
-    /// Any node of the grid.
+    /// Address of any node of the cluster.
     #[arg(long, default_value = super::ADDRESS)]
     address: String,
-    /// Return once it owns nothing.
+    /// Wait at most this long until the node owns no ranges.
     #[arg(long, value_parser = duration)]
     wait: Option<Duration>,
-    /// Let it take part again.
+    /// Let the node own ranges again.
     #[arg(long)]
     undo: bool,
 }
@@ -124,8 +124,8 @@ pub(super) async fn members(arguments: Members) -> anyhow::Result<ExitCode> {
         }
         if Instant::now() >= late {
             bail!(
-                "{serving} of {wanted} nodes answer, and {} every range has an owner",
-                if is_owned { "" } else { "not" }
+                "{serving} of {wanted} nodes answer reads; {}",
+                if is_owned { "every range has an owner" } else { "some ranges have no owner" }
             );
         }
         tokio::time::sleep(LOOK_EVERY).await;
@@ -143,7 +143,7 @@ pub(super) async fn members(arguments: Members) -> anyhow::Result<ExitCode> {
         return Ok(ExitCode::SUCCESS);
     }
     if members.is_empty() {
-        say!("this node is alone: with --gossip and --seeds it would join others");
+        say!("this is a single node, without --gossip");
         return Ok(ExitCode::SUCCESS);
     }
     let row = |it: &Member| {
@@ -160,7 +160,7 @@ pub(super) async fn members(arguments: Members) -> anyhow::Result<ExitCode> {
             it.boot.to_string(),
         ]
     };
-    let heading = ["node", "state", "owns", "holds", "zone", "weight", "answers at", "starts"];
+    let heading = ["node", "state", "owns", "holds", "zone", "weight", "address", "incarnation"];
     table(&heading, &members.iter().map(row).collect::<Vec<_>>());
     Ok(ExitCode::SUCCESS)
 }
@@ -186,7 +186,7 @@ pub(super) async fn ranges(arguments: Ranges) -> anyhow::Result<ExitCode> {
         row.extend(arguments.busy.then(|| it.busy.iter().map(busy).collect::<Vec<_>>().join(", ")));
         row
     };
-    let heading = ["range", "owner", "epoch", "should be at", "most events"];
+    let heading = ["range", "owner", "epoch", "placed on", "hot keys"];
     table(&heading[..4 + usize::from(arguments.busy)], &ranges.iter().map(row).collect::<Vec<_>>());
     Ok(ExitCode::SUCCESS)
 }
@@ -214,7 +214,7 @@ pub(super) async fn move_range(arguments: Move) -> anyhow::Result<ExitCode> {
         }
         if Instant::now() >= late {
             let why = asked.err().map(|status| format!(": {}", status.message())).unwrap_or_default();
-            bail!("{range} is not at {node} yet{why}; `featuregrid ranges` says where it is");
+            bail!("{range} has not moved to {node} yet{why}; `featuregrid ranges` shows its owner");
         }
     }
 }
@@ -231,13 +231,13 @@ pub(super) async fn drain(arguments: Drain) -> anyhow::Result<ExitCode> {
     loop {
         let members = all_members(&mut client).await?;
         let found = members.into_iter().find(|it| node.as_ref().map_or(it.is_self, |node| it.name == *node));
-        let Some(member) = found else { bail!("the node is gone") };
+        let Some(member) = found else { bail!("the node has left the cluster") };
         if member.ranges == 0 && member.state != "alive" {
-            say!("{} owns nothing any more: it may be stopped", member.name);
+            say!("{} owns no ranges and can be stopped", member.name);
             return Ok(ExitCode::SUCCESS);
         }
         if Instant::now() >= late {
-            bail!("{} still owns {} ranges; `featuregrid ranges` says which", member.name, member.ranges);
+            bail!("{} still owns {} ranges; `featuregrid ranges` lists them", member.name, member.ranges);
         }
         tokio::time::sleep(LOOK_EVERY).await;
     }

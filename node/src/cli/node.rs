@@ -27,32 +27,37 @@ const TOPICS_AGAIN: Duration = Duration::from_millis(500);
 /// Definitions, log and shape. What is not given comes from the environment, the configuration file or the reference.
 #[derive(Debug, clap::Args)]
 pub(super) struct NodeArguments {
-    /// The configuration file, or FEATUREGRID_CONFIG; `featuregrid config show` prints one with every setting.
+    /// Configuration file [env: FEATUREGRID_CONFIG].
+    ///
+    /// `featuregrid config show` prints one with every setting.
     #[arg(long)]
     config: Option<PathBuf>,
-    /// The definitions (YAML).
+    /// Definitions file (YAML).
     #[arg(long)]
     pub(super) definitions: Option<PathBuf>,
-    /// Kafka's bootstrap servers; without it the log is a file in --data.
+    /// Kafka bootstrap servers; without them, the log is a file in --data.
     #[arg(long)]
     pub(super) brokers: Option<String>,
-    /// A setting of librdkafka under its own name, for consumers and producers alike; may be repeated. Each one
-    /// counts before the one of its name in the environment and the file.
+    /// Setting of librdkafka; may be repeated.
+    ///
+    /// For consumers and producers. It replaces the setting of the same name in the environment and the configuration file.
     #[arg(long = "kafka-setting", value_name = "NAME=VALUE")]
     kafka_settings: Vec<String>,
-    /// Number of ranges of a new grid, a power of two; pinned from then on [default: 256].
+    /// Number of key ranges of a new cluster, a power of two; cannot be changed later [default: 256].
     #[arg(long)]
     ranges: Option<String>,
-    /// Bytes of entity state at which reading pauses, for example 8GiB [default: half of the memory].
+    /// Size of entity state at which ingest pauses, for example 8GiB [default: half of the memory].
     #[arg(long)]
     memory_budget: Option<String>,
-    /// Disk of --data for what could be had again, for example 50GiB, or off [default: half of what is free].
+    /// Disk space for caches in --data, for example 50GiB, or off [default: half of the free space].
+    ///
+    /// Half of it is for entities that are evicted from memory, half for copies of snapshots.
     #[arg(long)]
     disk_budget: Option<String>,
-    /// The topic that takes dead letters, created where it is not there; without one a file in --data does.
+    /// Topic for dead-letter records, created if it is missing; without it, they are written to a file in --data.
     #[arg(long)]
     dead_letters: Option<String>,
-    /// Read each partition to its end before the next is begun.
+    /// Read the partitions one after the other, each to its end (for tests).
     #[arg(long)]
     one_partition_after_the_other: bool,
 }
@@ -102,7 +107,7 @@ fn read(path: &Path) -> anyhow::Result<(String, String)> {
     let name = path.display().to_string();
     let length = std::fs::metadata(path).with_context(|| format!("configuration {name}"))?.len();
     if length > CONFIG_BYTES_MAX as u64 {
-        bail!("configuration {name}: {length} bytes; a configuration has at most {CONFIG_BYTES_MAX}");
+        bail!("configuration {name}: the file has {length} bytes; the limit is {CONFIG_BYTES_MAX}");
     }
     let text = std::fs::read_to_string(path).with_context(|| format!("configuration {name}"))?;
     Ok((name, text))
@@ -125,12 +130,12 @@ pub(super) struct Prepared<'c> {
 impl<'c> Prepared<'c> {
     pub(super) fn new(config: &'c Config) -> anyhow::Result<Self> {
         let Some(definitions) = &config.definitions else {
-            bail!("no definitions: name them with --definitions FILE, or as node.definitions in a --config file");
+            bail!("no definitions; set --definitions FILE, or node.definitions in the configuration file");
         };
         let (text, plan) = files::text_and_plan(definitions)?;
         let connect = |brokers: &String| Cluster::new(brokers, config.kafka_settings.clone());
         let cluster = config.brokers.as_ref().map(connect).transpose()?;
-        let tls = config.tls.clone().map(Tls::of_node).transpose().context("the certificates under `tls`")?;
+        let tls = config.tls.clone().map(Tls::of_node).transpose().context("cannot load the certificates of `tls`")?;
         Ok(Self { config, file: definitions.display().to_string(), text, plan, cluster, tls })
     }
 
@@ -147,10 +152,7 @@ impl<'c> Prepared<'c> {
             }
             if said.as_ref() != Some(&missing) {
                 let topics = missing.join(", ");
-                tracing::warn!(
-                    topics,
-                    "waiting for topics that are not there; create them, or correct `kafka: {{ topic: ... }}`"
-                );
+                tracing::warn!(topics, "waiting for missing topics; create them, or correct `kafka: {{ topic: ... }}`");
                 said = Some(missing);
             }
             tokio::time::sleep(TOPICS_AGAIN).await;
@@ -166,7 +168,7 @@ impl<'c> Prepared<'c> {
         }
         let mut objects = open(&store).await?;
         selftest::check(&objects).await?;
-        tracing::info!(store = objects.place(), "the object store keeps its conditions");
+        tracing::info!(store = objects.place(), "the object store supports conditional writes");
         // Half for copies of parts, half for passivated entities.
         let disk = disk_budget(config.disk_budget, &data)? / 2;
         if disk > 0 && matches!(store.place, Place::Bucket { .. }) {
@@ -212,7 +214,7 @@ fn disk_budget(asked: DiskBudget, data: &DataDir) -> anyhow::Result<u64> {
         DiskBudget::Off => 0,
         DiskBudget::Bytes(bytes) => bytes,
         DiskBudget::Half => {
-            data.room().context("the disk of node.data does not say what is free; set node.disk_budget")? / 2
+            data.room().context("cannot read the free space of the disk of node.data; set node.disk_budget")? / 2
         }
     })
 }
@@ -222,7 +224,7 @@ async fn letter_topic(config: &Config, cluster: Option<Cluster>) -> anyhow::Resu
         return Ok(None);
     };
     if create_topic(&cluster, &name, 1).await? {
-        tracing::info!(topic = name, "created the topic for dead letters");
+        tracing::info!(topic = name, "created the dead-letter topic");
     }
     Ok(Some(LetterTopicName { cluster, name }))
 }

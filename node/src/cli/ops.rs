@@ -11,19 +11,19 @@ use crate::ops::{KINDS, cells, markdown, verify};
 /// `featuregrid ops`
 #[derive(Debug, clap::Args)]
 pub(super) struct Arguments {
-    /// The reference page in Markdown, which is what is printed without any flag, too.
+    /// Print the reference in Markdown; this is the default.
     #[arg(long, conflicts_with = "verify")]
     markdown: bool,
-    /// Ask a running node for each operator over each window, and compare every value.
+    /// Test each operator over each window: start a node, and compare every value with the reference implementation.
     #[arg(long)]
     verify: bool,
-    /// How many events the node is given.
+    /// Number of events of --verify.
     #[arg(long, default_value_t = 20_000, requires = "verify")]
     events: u64,
-    /// Equal seeds make equal events.
+    /// Seed of the events of --verify.
     #[arg(long, default_value_t = 7, requires = "verify")]
     seed: u64,
-    /// How the result is printed.
+    /// Output format of --verify.
     #[arg(short, long, visible_alias = "report", value_enum, default_value = "table")]
     output: Output,
 }

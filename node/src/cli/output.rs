@@ -30,10 +30,10 @@ pub(super) fn print_line(text: std::fmt::Arguments<'_>) {
 /// How a command prints what it found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum Output {
-    /// Columns for people.
+    /// A table or plain text.
     #[value(alias = "text")]
     Table,
-    /// JSON, one object a line.
+    /// JSON, one object per line.
     Json,
 }
 

@@ -56,7 +56,7 @@ pub(super) struct Parent {
 
 impl Parent {
     pub(super) fn new() -> anyhow::Result<Self> {
-        let program = std::env::current_exe().context("this program's own file")?;
+        let program = std::env::current_exe().context("cannot find the path of this program")?;
         let (input, alive) = io::pipe()?;
         Ok(Self { program, input, _alive: alive })
     }

@@ -30,11 +30,11 @@ const TICK: Duration = Duration::from_millis(100);
 /// What is produced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum Produced {
-    /// Payments by user: what `featuregrid demo fraud` reads.
+    /// Payments of users, as in `featuregrid demo fraud`.
     Payments,
-    /// Readings of sensors: what `featuregrid demo iot` reads.
+    /// Readings of sensors, as in `featuregrid demo iot`.
     Sensors,
-    /// What users do in a shop: what `featuregrid demo reco` reads.
+    /// Clicks of users in a shop, as in `featuregrid demo reco`.
     Clicks,
 }
 
@@ -54,34 +54,34 @@ impl Produced {
 /// spread over the two days before now. With one of them they are appended in time, each dated when it is appended.
 #[derive(Debug, clap::Args)]
 pub(super) struct Arguments {
-    /// What is produced.
+    /// Simulated workload.
     #[arg(value_enum)]
     what: Produced,
-    /// Kafka's bootstrap servers.
+    /// Kafka bootstrap servers.
     #[arg(long)]
     brokers: String,
-    /// A setting of librdkafka under its own name; may be repeated.
+    /// Setting of librdkafka; may be repeated.
     #[arg(long = "kafka-setting", value_name = "NAME=VALUE")]
     kafka_settings: Vec<String>,
-    /// The topic [default: payments, raw_readings or user_events].
+    /// Topic [default: payments, raw_readings or user_events].
     #[arg(long)]
     topic: Option<String>,
-    /// Create the topic with so many partitions, where it is not there.
+    /// Create the topic with this many partitions if it is missing.
     #[arg(long, value_name = "PARTITIONS", value_parser = clap::value_parser!(u32).range(1..=10_000))]
     create: Option<u32>,
-    /// How many records [default: 10000; with --rate or --duration, no end but theirs].
+    /// Number of records [default: 10000; unlimited with --rate or --duration].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=WITHOUT_END))]
     count: Option<u64>,
-    /// Records each second, for example 500/s [default with --duration: as --count says, or 100/s].
+    /// Records per second, for example 500/s [default: unlimited; with --duration, --count over that time or 100/s].
     #[arg(long, value_name = "R/s", value_parser = rate)]
     rate: Option<u64>,
-    /// End after so long, for example 5m.
+    /// Stop after this time, for example 5m.
     #[arg(long, value_name = "TIME", value_parser = duration)]
     duration: Option<Duration>,
-    /// Equal seeds produce equal records, but for their times.
+    /// Seed of the records; their times differ between runs.
     #[arg(long, default_value_t = 7)]
     seed: u64,
-    /// How the result is printed.
+    /// Output format.
     #[arg(short, long, visible_alias = "report", value_enum, default_value = "table")]
     output: Output,
 }
@@ -89,7 +89,7 @@ pub(super) struct Arguments {
 /// `500/s` or `500`.
 pub(super) fn rate(text: &str) -> Result<u64, String> {
     let number = text.strip_suffix("/s").unwrap_or(text).trim().parse::<u64>();
-    let wrong = || format!("`{text}` is no rate from 1/s to {RATE_MAX}/s; write for example 500/s");
+    let wrong = || format!("`{text}` is not a rate from 1/s to {RATE_MAX}/s; write, for example, 500/s");
     number.ok().filter(|rate| (1..=RATE_MAX).contains(rate)).ok_or_else(wrong)
 }
 
@@ -133,7 +133,7 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         }
     }
     progress.clear();
-    let ended = tokio::task::spawn_blocking(move || player.stop()).await.context("the producer")?;
+    let ended = tokio::task::spawn_blocking(move || player.stop()).await.context("the producer panicked")?;
     let took = begin.elapsed();
     report(arguments.output, topic, ended.records, ended.bytes, took);
     ended.done.with_context(|| format!("appending to `{topic}` at {}", arguments.brokers))?;
@@ -151,10 +151,11 @@ async fn open(arguments: &Arguments, topic: &str) -> anyhow::Result<(Arc<dyn Log
     let log = KafkaLog::new(&cluster, Topics::one(topic))?;
     let asked = Arc::new(log);
     let own = Arc::clone(&asked);
-    let partitions = tokio::task::spawn_blocking(move || own.partitions()).await.context("asking the brokers")?;
+    let partitions =
+        tokio::task::spawn_blocking(move || own.partitions()).await.context("cannot read the partitions")?;
     match partitions {
         Ok(partitions) => Ok((asked, partitions.len() as u32)),
-        Err(error) if arguments.create.is_none() => bail!("{error} (--create 4 makes a topic that is missing)"),
+        Err(error) if arguments.create.is_none() => bail!("{error} (--create 4 creates a missing topic)"),
         Err(error) => Err(error.into()),
     }
 }
@@ -171,7 +172,7 @@ fn report(output: Output, topic: &str, records: u64, bytes: u64, took: Duration)
             })
         ),
         Output::Table => say!(
-            "{} records, {:.1} MiB, in topic {topic} after {seconds:.1} s: {} a second",
+            "{} records ({:.1} MiB) written to topic {topic} in {seconds:.1} s: {} per second",
             thousands(records),
             bytes as f64 / f64::from(1 << 20),
             thousands(per_second as u64)
@@ -193,7 +194,7 @@ impl Progress {
     fn show(&mut self, records: u64, took: Duration) {
         let per_second = (records as f64 / took.as_secs_f64().max(1e-3)) as u64;
         let of = if self.wanted == WITHOUT_END { String::new() } else { format!(" of {}", thousands(self.wanted)) };
-        self.write(&format!("{}{of} records, {} a second", thousands(records), thousands(per_second)));
+        self.write(&format!("{}{of} records, {} per second", thousands(records), thousands(per_second)));
     }
 
     fn clear(&mut self) {

@@ -15,26 +15,26 @@ use super::output::{Output, Shown, first_entity, say, table, values_json};
 /// `featuregrid push`
 #[derive(Debug, clap::Args)]
 pub(super) struct Arguments {
-    /// The source.
+    /// Source of the event, as in the definitions.
     source: String,
-    /// The event in the source's format; `-` reads it from standard input.
+    /// The event in the format of the source; `-` reads it from standard input.
     event: String,
-    /// Feature views to return, separated by commas.
+    /// Feature views to show.
     #[arg(long, value_delimiter = ',', conflicts_with = "service")]
     features: Vec<String>,
-    /// A feature service to return.
+    /// Feature service to show.
     #[arg(long)]
     service: Option<String>,
-    /// A value for on-demand features, as NAME=VALUE; once for each.
+    /// Request value for on-demand features; may be repeated.
     #[arg(long = "request", value_name = "NAME=VALUE")]
     request: Vec<String>,
-    /// The record's key, where your producers do not key by the first join key.
+    /// Key of the record [default: the first join key].
     #[arg(long)]
     key: Option<String>,
-    /// The node.
+    /// Address of the node.
     #[arg(long, default_value = super::ADDRESS)]
     address: String,
-    /// How the result is printed.
+    /// Output format.
     #[arg(short, long, value_enum, default_value = "table")]
     output: Output,
 }

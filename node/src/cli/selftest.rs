@@ -19,17 +19,19 @@ use crate::store::selftest::{Tally, Trial, run};
 /// `featuregrid selftest`
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {
-    /// Asks every node of a running grid the same, and compares what they say.
+    /// Check that all nodes of a running cluster return the same values.
     ///
-    /// Each must answer with its accounting in order and no partition that stands still, and each range must have an owner.
+    /// Also checks that the accounting of each node holds, no partition is halted, and each range has an owner.
     Grid(grid::Grid),
-    /// Races writers for one object, again and again: in each round exactly one may win.
+    /// Check that an object store supports conditional writes.
     ///
-    /// First every writer wants to create the object (If-None-Match), then to replace the same version of it (If-Match).
-    /// A node asks the same in short before it begins. What is written is removed.
+    /// In each round, concurrent writers create the same object (If-None-Match), then replace the same version of it (If-Match); exactly
+    /// one may succeed. A node runs a short form of this check when it starts. The test objects are removed.
     Store(Store),
-    /// Tries TLS on a small grid of this machine, with certificates of its own: who is kept out and what they are told, certificates that
-    /// are replaced while clients read, and what a read costs beside one without.
+    /// Check TLS with two nodes on this machine.
+    ///
+    /// Checks that clients with a wrong certificate are refused with the reason, and that certificates can be replaced while clients read.
+    /// Also measures the CPU time of a read with and without TLS.
     Tls(tls::Arguments),
 }
 
@@ -38,14 +40,14 @@ pub(super) enum Command {
 pub(super) struct Store {
     #[command(flatten)]
     store: StoreArguments,
-    /// Writers at once.
+    /// Number of concurrent writers.
     #[arg(long, default_value_t = 16, value_parser = clap::value_parser!(u32).range(2..=256))]
     writers: u32,
-    /// Rounds for each of the two conditions.
+    /// Number of rounds for each of the two conditions.
     #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     rounds: u32,
-    /// How the result is printed.
-    #[arg(long, value_enum, default_value = "text")]
+    /// Output format.
+    #[arg(short = 'o', long, visible_alias = "output", value_enum, default_value = "text")]
     report: Report,
 }
 

@@ -1,4 +1,4 @@
-//! `featuregrid serve`: a node, until it is told to stop.
+//! `featuregrid serve`: runs a node and its servers until the process is told to stop.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -10,12 +10,14 @@ use super::node::{NodeArguments, Prepared};
 use super::process::attend_parent;
 use super::store::StoreArguments;
 use super::{plant, stopped};
+use crate::assemble::Node;
 use crate::clock;
 use crate::config::{Config, Effective, Given, Listen};
 use crate::serve::{FeastServer, Server};
 use crate::snapshots::lag::tell_durable;
 use crate::telemetry::http::MonitoringServer;
 use crate::telemetry::traces::Collector;
+use crate::tls::Tls;
 
 /// `featuregrid serve`
 #[derive(Debug, clap::Args)]
@@ -24,74 +26,75 @@ pub(super) struct Arguments {
     node: NodeArguments,
     #[command(flatten)]
     store: StoreArguments,
-    /// Where everything is kept; one process at a time.
+    /// Data folder; only one process can use it at a time.
     #[arg(long)]
     data: Option<PathBuf>,
-    /// The list prices at which `featuregrid status` says what requests to S3 cost, or off [default: us-east-1].
+    /// S3 list prices for the costs in `featuregrid status`, or off [default: us-east-1].
     #[arg(long, value_name = "REGION")]
     store_prices: Option<String>,
-    /// How often each range of keys is made durable [default: 60s].
+    /// Interval between snapshots of a range [default: 60s].
     #[arg(long, value_name = "INTERVAL")]
     snapshot_interval: Option<String>,
-    /// How often the events that came since are written to --store as Parquet, or off [default: 5m].
+    /// Interval at which new events are written to --store as Parquet, or off [default: 5m].
     #[arg(long, value_name = "INTERVAL")]
     history_every: Option<String>,
-    /// How long these files stay [default: forever].
+    /// Retention of these Parquet files [default: forever].
     #[arg(long, value_name = "TIME")]
     history_keep: Option<String>,
-    /// The consumer group that shows tools how far state is durable, or off [default: featuregrid-PROJECT].
+    /// Consumer group to which snapshot offsets are committed, for lag monitoring, or off [default: featuregrid-PROJECT].
     #[arg(long, value_name = "GROUP")]
     kafka_group: Option<String>,
-    /// What this node is called in its grid [default: host name and port].
+    /// Name of the node, unique in its cluster [default: host name and port].
     #[arg(long)]
     name: Option<String>,
-    /// Where the machine stands: copies of a range are in different zones.
+    /// Availability zone; the replicas of a range are placed in different zones.
     #[arg(long)]
     zone: Option<String>,
-    /// How many ranges the node is to own beside others [default: 1].
+    /// Share of the ranges: a node of weight 2 owns twice as many as one of weight 1 [default: 1].
     #[arg(long)]
     weight: Option<String>,
-    /// Where other nodes of the grid are heard, or off [default: off].
+    /// Address for other nodes (TCP and UDP), or off for a single node [default: off].
     #[arg(long, value_name = "HOST:PORT")]
     gossip: Option<String>,
-    /// Under which host they reach this node.
+    /// Host name or address at which other nodes reach this node.
     #[arg(long, value_name = "HOST")]
     advertise: Option<String>,
-    /// Nodes that may know the others, separated by commas.
+    /// Gossip addresses of some nodes, to find the others.
     #[arg(long, value_name = "HOST:PORT,...")]
     seeds: Option<String>,
-    /// Do without the grid's keys (FEATUREGRID_GOSSIP__KEYS): whoever reaches the port is believed.
+    /// Accept messages of other nodes without a key.
+    ///
+    /// Anybody who reaches the --gossip port can take part. For trials on one machine; otherwise set FEATUREGRID_GOSSIP__KEYS.
     #[arg(long)]
     insecure: bool,
-    /// How soon a silent node is held to be dead: fast or mid [default: fast].
+    /// Failure detection: fast (about 1 s) or mid (2 to 3 s, for machines that stall) [default: fast].
     #[arg(long)]
     gossip_profile: Option<String>,
-    /// How many nodes hold each range of keys [default: 2].
+    /// Number of replicas of each range, its owner included [default: 2].
     #[arg(long, value_name = "NODES")]
     copies: Option<String>,
-    /// Where to answer [default: 127.0.0.1:7450].
+    /// Address for gRPC clients [default: 127.0.0.1:7450].
     #[arg(long)]
     listen: Option<String>,
-    /// Where Feast's clients are answered (`online_store: {type: remote}`), or `off` [default: 127.0.0.1:6566, if
-    /// nobody else uses it].
+    /// Address for Feast clients (`online_store: {type: remote}`), or off [default: 127.0.0.1:6566, if it is free].
     #[arg(long)]
     feast: Option<String>,
-    /// Where Prometheus finds /metrics, or `off` [default: 127.0.0.1:9464, if nobody else uses it].
+    /// Address for /metrics, /livez and /readyz, or off [default: 127.0.0.1:9464, if it is free].
     #[arg(long)]
     metrics: Option<String>,
-    /// Who signs the certificates of nodes and clients; with it connections are TLS, and both sides show one.
+    /// Certificate authority (PEM) of nodes and clients; turns mutual TLS on.
     #[arg(long, value_name = "FILE")]
     tls_ca: Option<String>,
-    /// What this node shows.
+    /// Certificate chain of this node (PEM).
     #[arg(long, value_name = "FILE")]
     tls_certificate: Option<String>,
-    /// Its key.
+    /// Private key of --tls-certificate (PEM).
     #[arg(long, value_name = "FILE")]
     tls_key: Option<String>,
-    /// The DNS name that the certificate of every node bears [default: featuregrid].
+    /// DNS name in the certificates of all nodes [default: featuregrid].
     #[arg(long, value_name = "NAME")]
     tls_name: Option<String>,
-    /// Plant a fault, to see that it is borne; needs a build with the feature `plants`.
+    /// Enable a fault, to test that it is handled; needs a build with `--features plants`.
     #[arg(long, hide = true)]
     plant: Option<String>,
 }
@@ -135,7 +138,7 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     let effective = arguments.effective()?;
     let config = Config::of(&effective)?;
     let Some(data) = &config.data else {
-        bail!("no folder: name one with --data DIR, or as node.data in a --config file");
+        bail!("no data folder; set --data DIR, or node.data in the configuration file");
     };
     let collector = Collector::start(effective.get("node.name"))?;
     let monitoring = match &config.metrics {
@@ -156,20 +159,48 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     if let Some(monitoring) = &monitoring {
         monitoring.watch(&node);
     }
-    let server = Server::start_for(Arc::clone(&node), &config.listen, tls.as_ref()).await?;
+    let served = serve(&config, &node, tls.as_ref(), monitoring.as_ref()).await;
+    if let Some(monitoring) = monitoring {
+        monitoring.stop().await;
+    }
+    // After an error, too: the threads of the node use the runtime, which ends with this command.
+    if let Ok(node) = Arc::try_unwrap(node) {
+        node.stop().await;
+    }
+    if let Some(collector) = collector {
+        collector.stop().await;
+    }
+    served
+}
+
+/// Answers clients until the process is told to stop or the node fails. No server is left when it returns.
+async fn serve(
+    config: &Config,
+    node: &Arc<Node>,
+    tls: Option<&Arc<Tls>>,
+    monitoring: Option<&MonitoringServer>,
+) -> anyhow::Result<ExitCode> {
+    let server = Server::start_for(Arc::clone(node), &config.listen, tls).await?;
     let feast = match &config.feast {
-        None => None,
-        // Its clients show no certificate, so whoever is careful has to want it.
-        Some(listen) if tls.is_some() && !listen.is_asked => None,
-        Some(listen) => had(listen, FeastServer::start(Arc::clone(&node), &listen.address).await)?,
+        None => Ok(None),
+        // Feast clients present no certificate, so with TLS this endpoint must be enabled explicitly.
+        Some(listen) if tls.is_some() && !listen.is_asked => Ok(None),
+        Some(listen) => had(listen, FeastServer::start(Arc::clone(node), &listen.address).await),
+    };
+    let feast = match feast {
+        Ok(feast) => feast,
+        Err(error) => {
+            server.stop().await;
+            return Err(error.into());
+        }
     };
     let gave_up = node.take_gave_up();
     let serving = async {
         let ends = node.log_ends()?;
-        // A halted partition is in the log and in GetStatus, and keeps nobody from the rest.
+        // A halted partition is in the log and in GetStatus, and does not block the others.
         node.rebuilt(&ends).await;
         node.progress.rebuild.end(clock::monotonic());
-        tracing::info!("the state is rebuilt: serving");
+        tracing::info!("the state is rebuilt; the node answers reads");
         node.freshness.reset();
         server.set_serving().await;
         if let Some(neighbours) = &node.neighbours {
@@ -178,49 +209,37 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         if let Some(feast) = &feast {
             feast.set_serving();
         }
-        if let Some(monitoring) = &monitoring {
+        if let Some(monitoring) = monitoring {
             monitoring.set_serving();
         }
         std::future::pending::<anyhow::Result<()>>().await
     };
-    let code = tokio::select! {
+    let served = tokio::select! {
         () = stopped() => {
             node.leave().await;
-            ExitCode::SUCCESS
+            Ok(ExitCode::SUCCESS)
         }
         why = gave_up => {
-            tracing::error!(error = why.unwrap_or_default(), "the node cannot go on");
-            ExitCode::FAILURE
+            tracing::error!(error = why.unwrap_or_default(), "the node stops because of an error");
+            Ok(ExitCode::FAILURE)
         }
-        ended = serving => {
-            ended?;
-            ExitCode::SUCCESS
-        }
-        () = tell_durable(&node) => ExitCode::SUCCESS,
+        ended = serving => ended.map(|()| ExitCode::SUCCESS),
+        () = tell_durable(node) => Ok(ExitCode::SUCCESS),
     };
     if let Some(feast) = feast {
         feast.stop().await;
     }
     server.stop().await;
-    if let Some(monitoring) = monitoring {
-        monitoring.stop().await;
-    }
-    if let Ok(node) = Arc::try_unwrap(node) {
-        node.stop().await;
-    }
-    if let Some(collector) = collector {
-        collector.stop().await;
-    }
-    Ok(code)
+    served
 }
 
-/// An address that was asked for must be had; the usual one may be another node's, and this one then does without.
+/// An error for a configured address; for a default address that is in use, a warning and no server.
 fn had<S, E: std::fmt::Display>(listen: &Listen, started: Result<S, E>) -> Result<Option<S>, E> {
     match started {
         Ok(server) => Ok(Some(server)),
         Err(error) if listen.is_asked => Err(error),
         Err(error) => {
-            tracing::warn!(%error, "the usual address is not to be had: this node does without");
+            tracing::warn!(%error, "the default address is in use; the endpoint is disabled");
             Ok(None)
         }
     }

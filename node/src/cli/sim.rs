@@ -15,19 +15,21 @@ use crate::training::served::{keep, write};
 /// `featuregrid sim`
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {
-    /// Plays one node with late events and crashes, and writes what it served: what training sets must reproduce.
+    /// Simulate a node with late events and crashes, and write what it served.
+    ///
+    /// A training set of these events must reproduce the served values.
     Served {
-        /// Equal seeds make equal files.
+        /// Seed of the simulation.
         #[arg(long, default_value_t = 0)]
         seed: u64,
-        /// The folder for definitions.yaml, events.parquet, spine.jsonl, as-known.jsonl, as-happened.jsonl.
+        /// Folder for definitions.yaml, events.parquet, spine.jsonl, as-known.jsonl and as-happened.jsonl.
         #[arg(long)]
         out: PathBuf,
-        /// An object store where its events are to stand as nodes write them, too: s3://BUCKET/PREFIX, or file:///FOLDER.
+        /// Also write the events as an event history to this object store: s3://BUCKET/PREFIX or file:///FOLDER.
         #[arg(long, value_name = "URL")]
         history: Option<String>,
-        /// How the result is printed.
-        #[arg(long, value_enum, default_value = "text")]
+        /// Output format.
+        #[arg(short = 'o', long, visible_alias = "output", value_enum, default_value = "text")]
         report: Report,
     },
     #[command(flatten)]
@@ -56,8 +58,7 @@ pub(super) fn run(command: &Command) -> anyhow::Result<ExitCode> {
             })
         ),
         Report::Text => say!(
-            "{served} reads served of {} records, {restarts} crashes, {late_corrections} late corrections; {corrected} reads \
-             are others as it happened; {}",
+            "{served} reads served of {} records, {restarts} crashes, {late_corrections} late corrections; {corrected} reads differ as happened; {}",
             run.log.len(),
             out.display()
         ),

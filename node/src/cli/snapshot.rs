@@ -11,14 +11,16 @@ use clap::Subcommand;
 /// `featuregrid snapshot`
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {
-    /// Lists what is durable of every range, from the object store alone: no node is asked.
-    Ls(ls::Arguments),
-    /// Reads everything that is durable and compares every checksum; writes nothing.
+    /// List the latest snapshot of each range.
     ///
-    /// Each damage has a line with its range, its part and which bytes of it; the exit code is 0 only if there is none. A node may
-    /// run meanwhile.
+    /// Reads the object store; no node needs to run.
+    Ls(ls::Arguments),
+    /// Check the checksums of all snapshots.
+    ///
+    /// Reads the object store, also while nodes run, and writes nothing. Prints a line with range, part and bytes for each damage; exit code
+    /// 0 only if there is none.
     Verify(verify::Arguments),
-    /// Returns once everything that the log holds now is durable.
+    /// Wait until the latest snapshots contain everything that is in the log now.
     Wait(wait::Arguments),
 }
 

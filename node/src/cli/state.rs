@@ -19,25 +19,28 @@ use crate::store::Folder;
 /// `featuregrid state`
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {
-    /// sha256 over canonical pages: equal for equal state, whatever the ranges, the order of reading and the crashes.
+    /// Print a SHA-256 digest of the state of all entities.
+    ///
+    /// Equal state has the same digest, whatever the number of ranges, the order in which partitions were read, and restarts. With
+    /// --address, a running node is asked; with --definitions, the command reads the log itself.
     Digest(Arguments),
 }
 
 /// `featuregrid state digest`
 #[derive(Debug, clap::Args)]
 pub(super) struct Arguments {
-    /// Ask a running node.
+    /// Address of a running node.
     #[arg(long, conflicts_with_all = ["config", "definitions", "brokers", "data"])]
     address: Option<String>,
-    /// How long to wait until everything in the log is applied.
+    /// How long to wait until all records of the log are applied.
     #[arg(long, value_parser = duration, default_value = "600s")]
     wait: Duration,
-    /// Where a node of its own keeps everything; without it, nothing is kept.
+    /// Data folder; without it, a temporary folder is used.
     #[arg(long)]
     data: Option<PathBuf>,
     #[command(flatten)]
     node: NodeArguments,
-    /// How the result is printed.
+    /// Output format.
     #[arg(short, long, visible_alias = "report", value_enum, default_value = "table")]
     output: Output,
 }
@@ -93,7 +96,7 @@ async fn of_log(arguments: &Arguments) -> anyhow::Result<Digested> {
     });
     let config = arguments.node.resolve(data.as_slice())?;
     if config.definitions.is_none() {
-        bail!("name a running node with --address, or --definitions to read the log now");
+        bail!("set --address to ask a running node, or --definitions to read the log");
     }
     let folder = Folder::open(config.data.as_deref())?;
     let deadline = Instant::now() + arguments.wait;
@@ -102,7 +105,7 @@ async fn of_log(arguments: &Arguments) -> anyhow::Result<Digested> {
     let reached = node.reaches(&ends, deadline).await;
     let halted = node.progress.any_halted();
     if !reached || halted.is_some() {
-        bail!("the log was not read to its end: {}", halted.unwrap_or_else(|| "too slow".to_owned()));
+        bail!("the log was not read to its end: {}", halted.unwrap_or_else(|| "timeout".to_owned()));
     }
     let digest = digest(&node, deadline).await?;
     node.stop().await;

@@ -16,10 +16,10 @@ use super::output::{Output, say, table};
 /// `featuregrid status`
 #[derive(Debug, clap::Args)]
 pub(super) struct Arguments {
-    /// The node.
+    /// Address of the node.
     #[arg(long, default_value = super::ADDRESS)]
     address: String,
-    /// How the result is printed.
+    /// Output format.
     #[arg(short, long, value_enum, default_value = "table")]
     output: Output,
 }
@@ -105,14 +105,14 @@ fn history_as_json(history: &HistoryStatus) -> serde_json::Value {
 /// What of the events is kept beyond the topic.
 fn kept(history: &HistoryStatus) -> String {
     let mut line = format!(
-        "event history: {} events written in {} files, {:.2} MiB; {} offsets wait for the next",
+        "event history: {} events in {} files, {:.2} MiB; {} offsets not written yet",
         history.events,
         history.files,
         history.bytes as f64 / f64::from(1 << 20),
         history.lag,
     );
     if history.missing > 0 {
-        line += &format!("; {} are MISSING: the topic forgot them first", history.missing);
+        line += &format!("; {} are MISSING, because the topic deleted them first", history.missing);
     }
     line
 }
@@ -139,7 +139,7 @@ fn recovered(recovery: &RecoveryStatus) -> String {
 /// What of the state a crash would not lose.
 fn durable(durability: &DurabilityStatus) -> String {
     let mut line = format!(
-        "durable up to {:.1} s ago: {} bases, {} deltas, {} without news, {} failed; {:.2} MiB",
+        "oldest snapshot {:.1} s ago: {} full, {} incremental, {} unchanged, {} failed; {:.2} MiB",
         durability.oldest_micros as f64 / 1e6,
         durability.bases,
         durability.deltas,
@@ -150,10 +150,10 @@ fn durable(durability: &DurabilityStatus) -> String {
     if durability.debt_bytes > 0 {
         let mib = |bytes: u64| bytes as f64 / f64::from(1 << 20);
         let (debt, most) = (mib(durability.debt_bytes), mib(durability.debt_bytes_max));
-        line += &format!("; {debt:.2} MiB wait for the store, of {most:.0} at most");
+        line += &format!("; {debt:.2} MiB are waiting for upload, of at most {most:.0}");
     }
     if durability.alarm {
-        line += "; ALARM: state does not become durable, look at the object store";
+        line += "; ALARM: snapshots fail, check the object store";
     }
     line
 }
@@ -163,7 +163,7 @@ fn cost(store: &StoreStatus) -> String {
     let requests: u64 = store.requests.iter().map(|it| it.count).sum();
     let mib = |bytes: f64| bytes / f64::from(1 << 20);
     let mut line = format!(
-        "object store {}: {requests} requests ({:.1} a minute), {:.2} MiB read and {:.2} MiB written ({:.3} MiB a minute)",
+        "object store {}: {requests} requests ({:.1} per minute), {:.2} MiB read and {:.2} MiB written ({:.3} MiB per minute)",
         store.place,
         store.requests_per_minute,
         mib(store.bytes_read as f64),
@@ -173,7 +173,7 @@ fn cost(store: &StoreStatus) -> String {
     if let Some(dollars) = store.dollars {
         line += &format!("; ${dollars:.4} so far");
         if let Some(monthly) = store.dollars_per_month {
-            line += &format!(", ${monthly:.2} a month like this");
+            line += &format!(", ${monthly:.2} per month at this rate");
         }
         line += &format!(" for {} writes and {} reads ({})", store.billed_writes, store.billed_reads, store.prices);
     }
@@ -193,7 +193,7 @@ fn show(state: &GetStatusResponse) {
     );
     if state.passivated_keys > 0 {
         let mib = state.passivated_bytes as f64 / f64::from(1 << 20);
-        say!("{} of the keys are on disk until they are asked for, {mib:.1} MiB", state.passivated_keys);
+        say!("{} of the keys are evicted to disk, {mib:.1} MiB", state.passivated_keys);
     }
     if let (Some(p50), Some(p99)) = (state.freshness_micros_p50, state.freshness_micros_p99) {
         say!("freshness p50 {:.1} ms, p99 {:.1} ms", p50 as f64 / 1000.0, p99 as f64 / 1000.0);
@@ -233,7 +233,7 @@ fn show(state: &GetStatusResponse) {
     };
     table(&heading, &state.partitions.iter().map(row).collect::<Vec<_>>());
     for partition in state.partitions.iter().filter(|partition| !partition.halted.is_empty()) {
-        say!("{} {} stands still: {}", partition.source, partition.partition, partition.halted);
+        say!("{} {} is halted: {}", partition.source, partition.partition, partition.halted);
     }
     say!("");
     let row = |view: &featuregrid_protocol::wire::v1::ViewStatus| {
@@ -267,7 +267,7 @@ mod tests {
             bytes_written: 3 << 20,
             ..StoreStatus::default()
         };
-        let line = "object store file:///data/objects: 243 requests (121.5 a minute), 1.00 MiB read and 3.00 MiB written (2.000 MiB a minute)";
+        let line = "object store file:///data/objects: 243 requests (121.5 per minute), 1.00 MiB read and 3.00 MiB written (2.000 MiB per minute)";
         assert_eq!(cost(&folder), line);
         let bucket = StoreStatus {
             billed_writes: 243,
@@ -298,7 +298,7 @@ mod tests {
         assert_eq!(recovered(&log), "recovered from log: 1200 records of the log so far, for 2.3 s");
         let debt = DurabilityStatus { debt_bytes: 1 << 20, debt_bytes_max: 1 << 30, ..DurabilityStatus::default() };
         assert!(
-            durable(&debt).ends_with("0.00 MiB; 1.00 MiB wait for the store, of 1024 at most"),
+            durable(&debt).ends_with("0.00 MiB; 1.00 MiB are waiting for upload, of at most 1024"),
             "{}",
             durable(&debt)
         );

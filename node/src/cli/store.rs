@@ -10,22 +10,24 @@ use crate::store::settings::StoreSettings;
 /// reference (`featuregrid config show`).
 #[derive(Debug, clap::Args)]
 pub(super) struct StoreArguments {
-    /// The object store: s3://BUCKET/PREFIX, or file:///FOLDER; credentials as AWS's own tools find them.
+    /// Object store: s3://BUCKET/PREFIX or file:///FOLDER.
+    ///
+    /// Credentials are found as by the AWS command line: environment, profile, web identity or instance role.
     #[arg(long, value_name = "URL")]
     store: Option<String>,
-    /// Where S3 is spoken, if not by AWS.
+    /// Endpoint of an S3-compatible server other than AWS.
     #[arg(long, value_name = "URL")]
     store_endpoint: Option<String>,
-    /// The bucket's region.
+    /// Region of the bucket.
     #[arg(long, value_name = "REGION")]
     store_region: Option<String>,
-    /// Whether the bucket's name stands in the path: auto, true or false [default: auto, true with an endpoint].
+    /// Path-style requests: auto, true or false [default: auto, which is true with --store-endpoint].
     #[arg(long, value_name = "WHEN")]
     store_path_style: Option<String>,
-    /// How the server is asked to encrypt: bucket, AES256 or aws:kms [default: bucket, as it does by itself].
+    /// Server-side encryption: bucket (its default encryption), AES256 or aws:kms [default: bucket].
     #[arg(long, value_name = "HOW")]
     store_sse: Option<String>,
-    /// The key of KMS, with --store-sse aws:kms.
+    /// KMS key for --store-sse aws:kms.
     #[arg(long, value_name = "KEY")]
     store_kms_key: Option<String>,
 }
@@ -63,7 +65,7 @@ pub(super) fn named(url: &str, flag: &'static str) -> anyhow::Result<StoreSettin
 }
 
 fn required(settings: Option<StoreSettings>) -> anyhow::Result<StoreSettings> {
-    settings.context("no object store: name one with --store s3://BUCKET/PREFIX or --store file:///FOLDER")
+    settings.context("no object store; set --store s3://BUCKET/PREFIX or --store file:///FOLDER")
 }
 
 fn settings(given: &[Given]) -> anyhow::Result<Option<StoreSettings>> {

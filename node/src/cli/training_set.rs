@@ -21,38 +21,45 @@ use crate::training::{Asked, TrainingSet, build, table};
 /// `featuregrid training-set`
 #[derive(Debug, clap::Args)]
 pub(super) struct Arguments {
-    /// The definitions (YAML).
+    /// Definitions file (YAML).
     definitions: PathBuf,
-    /// Events: Parquet, or one JSON object a line, with several sources SOURCE=FILE; or the object store of a grid,
-    /// s3://BUCKET/PREFIX or file:///FOLDER, whose nodes keep the history of every source there.
+    /// Event files (Parquet or JSON lines), or the object store of a cluster with its event history.
+    ///
+    /// With several sources write SOURCE=FILE. An object store is s3://BUCKET/PREFIX or file:///FOLDER and has the events of all sources.
     #[arg(long, required = true, num_args = 1..)]
     events: Vec<String>,
-    /// What to ask, Parquet or one JSON object a line: join keys, `as_of`, `token` or `known_at`, and whatever else.
+    /// Spine: a file with the entities and times to compute features for (Parquet or JSON lines).
+    ///
+    /// Columns are the join keys, `as_of`, optionally `token` or `known_at`, request values, and any others, which are copied.
     #[arg(long)]
     spine: PathBuf,
-    /// The rows of the spine with their features; Parquet, or one JSON object a line, by its name.
+    /// File to write: the rows of the spine with their features.
+    ///
+    /// Parquet if its name ends in `.parquet`, else JSON lines. Note that `-o json` writes a file called `json`; for a result in JSON on
+    /// stdout use `--report json`.
     #[arg(short, long)]
     output: PathBuf,
-    /// Which events count.
+    /// Events that count.
     #[arg(long, value_enum, default_value = "as-known")]
     known: Which,
-    /// How much memory to take, for example 8GiB [default: half of the memory]. Where the events of all keys do not fit, the
-    /// files are read several times, each time for another part of the keys.
+    /// Memory to use, for example 8GiB [default: half of the memory].
+    ///
+    /// If the events of all keys do not fit, the files are read several times, each time for another part of the keys.
     #[arg(long, value_parser = crate::config::size)]
     memory: Option<usize>,
-    /// What was served (JSON lines, in the order of the spine): every value, status and flag is compared.
+    /// Compare every value, status and flag with served ones (JSON lines in the order of the spine).
     #[arg(long)]
     compare: Option<PathBuf>,
-    /// How the result is printed.
+    /// Output format of the summary on stdout.
     #[arg(long, value_enum, default_value = "text")]
     report: Report,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Which {
-    /// Those that were visible to whoever asked: what was, or would have been, served.
+    /// Events that were visible at the time of the read: the features that were served, or would have been.
     AsKnown,
-    /// All that happened before the instant, late ones too.
+    /// All events before `as_of`, late ones included.
     AsHappened,
 }
 
@@ -93,9 +100,9 @@ fn print(report: Report, set: &TrainingSet, found: Option<&Comparison>) {
             "records {records} = late {late} + dead_lettered {dead_lettered} + tombstones {tombstones} + unmatched \
              {unmatched} + routed {routed}"
         );
-        say!("of the keys asked for: {applied} rows, {duplicate} duplicates");
+        say!("events of the requested keys: {applied} rows, {duplicate} duplicates");
         if *parts > 1 {
-            say!("the events were read {parts} times, to fit the memory; --memory gives more");
+            say!("the events were read {parts} times, because they do not fit into memory; increase --memory");
         }
         if let Some(found) = found {
             say!("{} values compared, {} differ", found.compared, found.differing);

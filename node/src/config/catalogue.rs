@@ -97,6 +97,6 @@ pub(super) fn advice(name: &str) -> String {
     let near = same_key.or_else(|| suggest::near(name, SETTINGS.iter().map(|setting| setting.name)));
     match near {
         Some(near) => format!("did you mean `{near}`?"),
-        None => "`featuregrid config show` prints every setting there is".to_owned(),
+        None => "`featuregrid config show` prints all settings".to_owned(),
     }
 }

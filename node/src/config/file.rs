@@ -40,20 +40,20 @@ pub(super) fn parse(text: &str) -> Result<Vec<Entry>, Unreadable> {
     let (mut path, mut depth, mut key): (Vec<Key>, usize, Option<Key>) = (Vec::new(), 0, None);
     while let Some(event) = parser.next_event() {
         let (event, span) = event.map_err(|error| {
-            let why = format!("this is not YAML: {}; look at indentation and quotes up to here", error.info());
+            let why = format!("this is not valid YAML: {}; check indentation and quotes up to here", error.info());
             at(error.marker(), why)
         })?;
         let refused = |why: &str| Err(at(&span.start, why.to_owned()));
         match event {
             Event::Scalar(_, _, anchor, tag) if anchor != 0 || tag.is_some() => {
-                return refused("anchors and tags are not known here; write the value out");
+                return refused("anchors and tags are not supported; write the value out");
             }
             Event::Scalar(text, style, ..) => match key.take() {
                 None if depth == 0 => {
                     // A file of nothing but comments is one empty scalar.
                     if !text.is_empty() {
                         return refused(
-                            "a configuration is sections of keys; write for example `node:`, and below it `  ranges: 256`",
+                            "a configuration consists of sections with keys; write, for example, `node:`, and below it `  ranges: 256`",
                         );
                     }
                 }
@@ -63,7 +63,7 @@ pub(super) fn parse(text: &str) -> Result<Vec<Entry>, Unreadable> {
                 Some(own) => {
                     let name = joined(&path, &own.name);
                     if !seen.insert(name.clone()) {
-                        let why = format!("`{name}` stands twice; remove one");
+                        let why = format!("`{name}` is set twice; remove one");
                         return Err(Unreadable { line: own.line, column: own.column, why });
                     }
                     let is_null = style == ScalarStyle::Plain && matches!(&*text, "" | "~" | "null");
@@ -76,17 +76,17 @@ pub(super) fn parse(text: &str) -> Result<Vec<Entry>, Unreadable> {
                 match key.take() {
                     Some(own) if depth <= 3 => path.push(own),
                     None if depth == 1 => {}
-                    _ => return refused("nested too deep: a configuration is sections of keys"),
+                    _ => return refused("this is nested too deep; a configuration consists of sections with keys"),
                 }
             }
             Event::MappingEnd => {
                 depth -= 1;
                 path.pop();
             }
-            Event::SequenceStart(..) => return refused("no setting is a list; separate several values by commas"),
-            Event::Alias(_) => return refused("aliases are not known here; write the value out"),
+            Event::SequenceStart(..) => return refused("lists are not supported; separate several values by commas"),
+            Event::Alias(_) => return refused("aliases are not supported; write the value out"),
             Event::DocumentStart(_) if !entries.is_empty() => {
-                return refused("a second document begins here; a configuration is one: remove `---`");
+                return refused("a second YAML document begins here, but a configuration has only one; remove `---`");
             }
             _ => {}
         }

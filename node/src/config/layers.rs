@@ -164,7 +164,7 @@ impl Layers {
             match Setting::of(&key) {
                 // A section without keys says nothing.
                 None if value.is_none() && is_section(&key) => {}
-                None => self.wrong.push(format!("{place}`{key}` is no setting; {}{}", advice(&key), shown(line))),
+                None => self.wrong.push(format!("{place}there is no setting `{key}`; {}{}", advice(&key), shown(line))),
                 Some(setting) => self.put_at(setting, value, origin(line), &place, &shown(line)),
             }
         }
@@ -232,7 +232,7 @@ impl Layers {
             return;
         }
         if value.is_none() && setting.is_needed {
-            self.wrong.push(format!("{place}{} cannot be unset; leave it out to have its default{line}", setting.name));
+            self.wrong.push(format!("{place}{} cannot be null; remove it to use its default{line}", setting.name));
             return;
         }
         if setting.kind == Kind::KafkaSettings {

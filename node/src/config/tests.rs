@@ -94,7 +94,10 @@ fn an_address_that_is_named_is_asked_for_even_where_it_is_the_default() {
 fn who_shows_a_certificate_has_its_key_and_believes_somebody() {
     let wrong = |file: &str| Config::of(&resolve(Some(file), &[], &[]).unwrap()).unwrap_err().to_string();
     assert_eq!(wrong("tls:\n  ca: a\n  certificate: b\n"), "grid.yaml:3: tls.certificate needs tls.key");
-    assert!(wrong("tls:\n  certificate: b\n  key: c\n").starts_with("grid.yaml:2: tls.certificate needs tls.ca"));
+    assert!(
+        wrong("tls:\n  certificate: b\n  key: c\n")
+            .starts_with("grid.yaml:2: tls.certificate needs tls.ca to verify other certificates")
+    );
     let config = Config::of(&resolve(Some("tls:\n  ca: a\n"), &[], &[]).unwrap()).unwrap();
     assert_eq!(config.tls, Some(TlsSettings { ca: "a".into(), own: None, name: "featuregrid".to_owned() }));
 }
@@ -116,12 +119,12 @@ fn every_mistake_names_its_place_and_a_way_out() {
     let wrong = resolve(Some(file), &environment, &flags).unwrap_err();
     let text = wrong.to_string();
     for part in [
-        "grid.yaml:2:3: `node.rangs` is no setting; did you mean `node.ranges`?\n  2 |   rangs: 64",
-        "grid.yaml:3:3: node.ranges: `65` is no power of two from 1 to 16384\n  3 |   ranges: 65",
-        "grid.yaml:4:1: `brokers` is no setting; did you mean `kafka.brokers`?",
-        "grid.yaml:6:3: serve.listen: `7450` is no HOST:PORT",
+        "grid.yaml:2:3: there is no setting `node.rangs`; did you mean `node.ranges`?\n  2 |   rangs: 64",
+        "grid.yaml:3:3: node.ranges: `65` is not a power of two from 1 to 16384\n  3 |   ranges: 65",
+        "grid.yaml:4:1: there is no setting `brokers`; did you mean `kafka.brokers`?",
+        "grid.yaml:6:3: serve.listen: `7450` is not HOST:PORT",
         "environment FEATUREGRID_KAFKA__BROKER: there is no setting `kafka.broker`; did you mean `FEATUREGRID_KAFKA__BROKERS`?",
-        "environment FEATUREGRID_NODE__MEMORY_BUDGET: node.memory_budget: `8GB` is no size",
+        "environment FEATUREGRID_NODE__MEMORY_BUDGET: node.memory_budget: `8GB` is not a size",
         "flag --one-partition-after-the-other: node.one_partition_after_the_other: `yes` is neither",
     ] {
         assert!(text.contains(part), "{part}\nis missing in\n{text}");
@@ -217,11 +220,11 @@ fn a_store_is_a_bucket_or_a_folder() {
     let usual = Config::of(&resolve(None, &[], &[]).unwrap()).unwrap();
     assert_eq!(usual.store(Path::new("/data")).place, Place::Folder(PathBuf::from("/data/objects")));
     let wrong = resolve(Some("store:\n  url: grid\n"), &[], &[]).unwrap_err().to_string();
-    assert!(wrong.starts_with("grid.yaml:2:3: store.url: `grid` names no object store"), "{wrong}");
+    assert!(wrong.starts_with("grid.yaml:2:3: store.url: `grid` is not an object store"), "{wrong}");
     let flags = [flag("store.kms_key", "--store-kms-key", "k")];
     let wrong = Config::of(&resolve(None, &[], &flags).unwrap()).unwrap_err().to_string();
     assert!(
-        wrong.starts_with("flag --store-kms-key: store.kms_key is for store.sse aws:kms, which is bucket"),
+        wrong.starts_with("flag --store-kms-key: store.kms_key needs store.sse aws:kms, but that is bucket; change it, or remove the key"),
         "{wrong}"
     );
 }

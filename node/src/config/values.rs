@@ -46,7 +46,7 @@ impl Kind {
     /// What is wrong with `text`, and what to write instead.
     pub(super) fn check(self, text: &str) -> Result<(), String> {
         match self {
-            Self::Text if text.trim().is_empty() => Err("is empty; write a value, or ~ for none".to_owned()),
+            Self::Text if text.trim().is_empty() => Err("is empty; write a value, or ~ to unset it".to_owned()),
             Self::Text | Self::Secret => Ok(()),
             Self::AddressOrOff if text == "off" => Ok(()),
             Self::Address => address(text),
@@ -55,11 +55,11 @@ impl Kind {
             Self::KafkaSettings => KafkaSettings::parse(text.lines()).map(drop).map_err(|error| error.to_string()),
             Self::PowerOfTwo(max) => match text.parse::<u32>() {
                 Ok(count) if count.is_power_of_two() && count <= max => Ok(()),
-                _ => Err(format!("`{text}` is no power of two from 1 to {max}")),
+                _ => Err(format!("`{text}` is not a power of two from 1 to {max}")),
             },
             Self::Count(least, most) => match text.parse::<u32>() {
                 Ok(count) if (least..=most).contains(&count) => Ok(()),
-                _ => Err(format!("`{text}` is no whole number from {least} to {most}")),
+                _ => Err(format!("`{text}` is not a whole number from {least} to {most}")),
             },
             Self::BudgetOrOff if text == "off" => Ok(()),
             Self::Budget | Self::BudgetOrOff if text == "half" => Ok(()),
@@ -70,13 +70,13 @@ impl Kind {
             }
             Self::Duration(least, most) => match Span::parse(text) {
                 Ok(span) if (least..=most).contains(&span) => Ok(()),
-                Ok(_) => Err(format!("`{text}` is not within {least} and {most}")),
+                Ok(_) => Err(format!("`{text}` is not between {least} and {most}")),
                 Err(error) => Err(error.to_string()),
             },
             Self::Switch if matches!(text, "true" | "false") => Ok(()),
-            Self::Switch => Err(format!("`{text}` is neither true nor false")),
+            Self::Switch => Err(format!("`{text}` is not true or false")),
             Self::OneOf(words) if words.contains(&text) => Ok(()),
-            Self::OneOf(words) => Err(format!("`{text}` is none of {}", words.join(", "))),
+            Self::OneOf(words) => Err(format!("`{text}` is not one of {}", words.join(", "))),
             Self::Store => Place::parse(text).map(drop).map_err(|error| error.to_string()),
             Self::Endpoint => endpoint(text),
         }
@@ -97,7 +97,7 @@ fn address(text: &str) -> Result<(), String> {
     let port = text.rsplit_once(':').filter(|(host, _)| !host.is_empty()).map(|(_, port)| port.parse::<u16>());
     match port {
         Some(Ok(_)) => Ok(()),
-        _ => Err(format!("`{text}` is no HOST:PORT; write for example 127.0.0.1:7450")),
+        _ => Err(format!("`{text}` is not HOST:PORT; write, for example, 127.0.0.1:7450")),
     }
 }
 
@@ -105,7 +105,7 @@ fn endpoint(text: &str) -> Result<(), String> {
     let host = text.strip_prefix("http://").or_else(|| text.strip_prefix("https://"));
     match host {
         Some(host) if !host.is_empty() && !host.contains([' ', '?', '#', '@']) => Ok(()),
-        _ => Err(format!("`{text}` is no endpoint; write for example http://127.0.0.1:7070")),
+        _ => Err(format!("`{text}` is not a URL; write, for example, http://127.0.0.1:7070")),
     }
 }
 
@@ -117,7 +117,9 @@ pub fn size(text: &str) -> Result<usize, String> {
     let units = [("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10), ("", 1)];
     let parsed = units.into_iter().find_map(|(unit, size)| Some((text.strip_suffix(unit)?.trim(), size)));
     let count = parsed.and_then(|(digits, size): (&str, usize)| digits.parse::<usize>().ok()?.checked_mul(size));
-    count.filter(|bytes| *bytes > 0).ok_or_else(|| format!("`{text}` is no size; write for example 8GiB or 512MiB"))
+    count
+        .filter(|bytes| *bytes > 0)
+        .ok_or_else(|| format!("`{text}` is not a size; write, for example, 8GiB or 512MiB"))
 }
 
 #[cfg(test)]

@@ -67,7 +67,7 @@ pub(super) async fn catch_up(
         loop {
             let standing = grid.standing(ranges).await;
             if standing.len() < ranges.len() {
-                return Err("a shard was restarted meanwhile".to_owned());
+                return Err("a shard was restarted".to_owned());
             }
             if standing.iter().all(|(_, positions)| offsets(positions).covers(&target)) {
                 break;

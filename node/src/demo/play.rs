@@ -60,7 +60,7 @@ impl Player {
         let thread = std::thread::Builder::new().name("player".to_owned()).spawn(move || {
             let done = play(records, pace, &*log, &own);
             if let Err(error) = &done {
-                tracing::error!(%error, "no more records are played");
+                tracing::error!(%error, "the simulated records ended early");
             }
             done
         })?;
@@ -89,7 +89,7 @@ impl Player {
     fn end(&mut self) -> Option<Result<(), LogError>> {
         self.progress.stop.store(true, Ordering::Relaxed);
         let joined = self.thread.take()?.join();
-        joined.map_err(|_| tracing::error!("the records ended by a panic")).ok()
+        joined.map_err(|_| tracing::error!("the record generator panicked")).ok()
     }
 }
 

@@ -48,8 +48,8 @@ impl Heard {
                 reply.features.iter().filter(|column| column.view == view.view).collect();
             for (at, entity) in asked.entities.iter().enumerate() {
                 let token = view.tokens.get(at).and_then(|place| reply.tokens.get(*place as usize));
-                let token = token.context("a reply without a token")?;
-                let instant = view.effective_instants_micros.get(at).context("a reply without an instant")?;
+                let token = token.context("the reply has no token")?;
+                let instant = view.effective_instants_micros.get(at).context("the reply has no evaluation time")?;
                 // What the clock chose is said by the reply alone.
                 let as_of = Timestamp(asked.as_of_micros.unwrap_or(*instant));
                 let mut key = Vec::new();

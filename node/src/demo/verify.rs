@@ -117,10 +117,10 @@ pub fn read_log(log: &dyn Log, history: &History, v: &OffsetVector) -> anyhow::R
             }
         })?;
         if let Some(error) = wrong {
-            return Err(error).context("reading the log for the oracle");
+            return Err(error).context("reading the log for the reference implementation");
         }
         if Instant::now() >= late {
-            bail!("the log did not deliver its records within five minutes");
+            bail!("the log was not read to its end within five minutes");
         }
     }
     Ok(oracle)
@@ -151,7 +151,7 @@ pub async fn compare(node: &Node, oracle: &mut Oracle, v: &OffsetVector) -> anyh
         let mut keys: Vec<Arc<[u8]>> = cut.keys(&view.name)?.map(Arc::from).collect();
         comparison.keys += keys.len() as u64;
         let mut nobody = Vec::new();
-        key::encode(view.keys.iter().map(|_| "nobody has this key"), &mut nobody);
+        key::encode(view.keys.iter().map(|_| "no node has this key"), &mut nobody);
         keys.push(nobody.into());
         for as_of in instants(cut.t_max(view.source)) {
             let asked = |key: &Arc<[u8]>| Asked { key: Arc::clone(key), as_of: AsOf::At(as_of) };
@@ -166,9 +166,11 @@ pub async fn compare(node: &Node, oracle: &mut Oracle, v: &OffsetVector) -> anyh
                 };
                 let answers = node.grid.read(read).await?;
                 for (key, answer) in keys.iter().zip(&answers) {
-                    let [(got, token)] = answer.as_slice() else { bail!("one view was asked for") };
+                    let [(got, token)] = answer.as_slice() else { bail!("the reply has no view") };
                     if **token != *v {
-                        bail!("the node moved on to {token:?} while {v:?} was compared: records arrive meanwhile");
+                        bail!(
+                            "the node advanced to {token:?} while {v:?} was compared; stop producing records, then try again"
+                        );
                     }
                     let want = cut.read(&view.name, key, OracleAsOf::At(as_of))?;
                     let mut check = Check { view: &view.name, key, as_of, comparison: &mut comparison };
@@ -256,16 +258,19 @@ pub fn accounting(
     let cut = oracle.cut(node.plans.latest().index, v)?;
     let totals = cut.totals();
     if !status.accounting_holds {
-        return Ok(Err(format!("the node's equations: {:?} {:?}", status.totals, status.views)));
+        return Ok(Err(format!("the accounting of the node does not hold: {:?} {:?}", status.totals, status.views)));
     }
-    if let Some(wrong) = differ("the oracle", &status.totals, &totals) {
+    if let Some(wrong) = differ("the reference implementation", &status.totals, &totals) {
         return Ok(Err(wrong));
     }
     for view in &status.views {
         let want = (cut.applied(&view.name)?, cut.duplicates(&view.name)?);
         let got = (view.applied, view.duplicate);
         if got != want {
-            return Ok(Err(format!("{}: (applied, duplicate) is {want:?} for the oracle, {got:?} here", view.name)));
+            return Ok(Err(format!(
+                "{}: (applied, duplicate) is {want:?} in the reference implementation, {got:?} here",
+                view.name
+            )));
         }
     }
     let Some(expected) = expected else { return Ok(Ok(())) };
@@ -282,5 +287,5 @@ pub fn accounting(
 }
 
 fn differ(who: &str, got: &PartitionCounters, want: &PartitionCounters) -> Option<String> {
-    (got != want).then(|| format!("{who} counts {want:?}, the node {got:?}"))
+    (got != want).then(|| format!("{who} counts {want:?}, but the node counts {got:?}"))
 }

@@ -52,7 +52,7 @@ impl Drop for Talker {
         if let Some(thread) = self.thread.take()
             && thread.join().is_err()
         {
-            tracing::error!("the gossip thread ended by a panic");
+            tracing::error!("the gossip thread panicked");
         }
     }
 }

@@ -82,13 +82,13 @@ pub enum Reply {
 impl Stored for Question {
     const KIND: u16 = 33;
     const VERSION: u16 = 1;
-    const NAME: &'static str = "question of a node";
+    const NAME: &'static str = "read request";
 }
 
 impl Stored for Reply {
     const KIND: u16 = 34;
     const VERSION: u16 = 1;
-    const NAME: &'static str = "answer of a node";
+    const NAME: &'static str = "read reply";
 }
 
 impl Wanted {

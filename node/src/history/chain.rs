@@ -90,7 +90,7 @@ impl Chain {
                     let damaged = |why| HistoryError::Damaged(key.path(), self.store.place(), why);
                     let contents = contents(object.bytes).map_err(damaged)?;
                     if Key::History(contents.to.file(&self.source, self.partition)) == key {
-                        return Err(damaged("it ends where it begins".to_owned()));
+                        return Err(damaged("it contains no offsets".to_owned()));
                     }
                     self.end = contents.to;
                 }
@@ -172,6 +172,6 @@ pub(super) fn contents(file: impl AsRef<[u8]> + Send + 'static) -> Result<Conten
     let metadata = ParquetMetaDataReader::new().parse_and_finish(&file).map_err(|error| error.to_string())?;
     let told = metadata.file_metadata().key_value_metadata().into_iter().flatten();
     let told = told.filter(|pair| pair.key == CONTENTS).find_map(|pair| pair.value.as_deref());
-    let told = told.ok_or("it does not say which offsets it covers: featuregrid did not write it")?;
+    let told = told.ok_or("its offsets are missing; it was not written by featuregrid")?;
     serde_json::from_str(told).map_err(|error| error.to_string())
 }

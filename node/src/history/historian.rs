@@ -270,7 +270,7 @@ impl Writer {
                 let topic = around.log.name(partition);
                 tracing::error!(
                     %partition, topic, from, to,
-                    "the topic forgot records before the event history had them: it says so of this interval; raise the retention"
+                    "the topic deleted records before they were written to the event history, which marks this interval as missing; increase the retention"
                 );
             }
             tracing::debug!(%partition, from, to, events, bytes, "written to the event history");
@@ -328,7 +328,7 @@ impl Writer {
             first.is_none()
         })?;
         let Some(logged) = first else { return Ok(None) };
-        tracing::info!(%partition, from = next, "the event history begins");
+        tracing::info!(%partition, from = next, "the event history starts");
         let begin = Link { next, max, logged, applied: Timestamp::MIN };
         self.runtime.block_on(Chain::begin(Arc::clone(store), &source.name, partition, begin)).map(Some)
     }
@@ -399,7 +399,7 @@ impl Writer {
             return;
         }
         self.complained = Some(Instant::now());
-        tracing::warn!(%partition, %error, "the event history does not get on");
+        tracing::warn!(%partition, %error, "cannot write the event history; trying again");
         let (Some(chain), Ok(bounds)) = (self.chains.get(&partition), self.around.log.bounds(partition)) else {
             return;
         };
@@ -409,7 +409,7 @@ impl Writer {
         if bounds.earliest > 0 && left < held / 4 {
             tracing::error!(
                 %partition, left, held,
-                "the topic will soon forget records that the event history has not: look at the object store, or raise the retention"
+                "the topic will soon delete records that are not in the event history yet; check the object store, or increase the retention"
             );
         }
     }

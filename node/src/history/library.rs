@@ -69,7 +69,7 @@ impl Library {
         let key = Key::History(name.clone());
         let found = self.ask(|| try_get(&*self.store, &key, None))?;
         let place = || format!("{key} in {}", self.place());
-        let Some(object) = found else { bail!("{} was removed while it was read; try again", place()) };
+        let Some(object) = found else { bail!("{} was deleted during the read; try again", place()) };
         let bytes = Bytes::from_owner(object.bytes);
         let contents = contents(bytes.clone()).map_err(anyhow::Error::msg).with_context(place)?;
         Ok((bytes, contents))
@@ -81,6 +81,6 @@ impl Library {
                 return Ok(answer);
             }
         }
-        bail!("{} does not answer; look at it, then try again", self.place())
+        bail!("{} does not answer; check it, then try again", self.place())
     }
 }

@@ -126,7 +126,7 @@ impl Shared {
             let partition = PartitionId::of(record.source, record.partition(self.partitions));
             let known = partition.and_then(|partition| Some((partition, next.get_mut(&partition)?)));
             let Some((partition, end)) = known else {
-                return Err(redb::Error::Corrupted(format!("no partition of {} in this log", record.source)));
+                return Err(redb::Error::Corrupted(format!("this log has no partition of {}", record.source)));
             };
             places.push(Position { partition, offset: *end });
             *end += 1;
@@ -178,7 +178,7 @@ fn genesis(database: &Database) -> Result<(TopicId, u32), redb::Error> {
         let version = fixed("version")?;
         let damaged = |what: &str| redb::Error::Corrupted(what.to_owned());
         if version != VERSION.to_le_bytes() {
-            return Err(damaged("the log is of another version; upgrade first"));
+            return Err(damaged("the log was written by a newer release; upgrade first"));
         }
         let topic = fixed("topic")?.try_into().map_err(|_| damaged("topic id"))?;
         let partitions = fixed("partitions")?.try_into().map_err(|_| damaged("number of partitions"))?;

@@ -144,7 +144,7 @@ impl KafkaLog {
             found.filter_map(|found| PartitionId::of(source, number(found)?)).collect();
         partitions.sort_unstable();
         if partitions.is_empty() {
-            let why = "there is no such topic; create it, or correct `kafka: { topic: ... }`".to_owned();
+            let why = "the topic does not exist; create it, or correct `kafka: { topic: ... }`".to_owned();
             return Err(LogError::Unavailable { what: what(), why });
         }
         let mut known = self.partitions.lock().unwrap_or_else(PoisonError::into_inner);
@@ -218,7 +218,7 @@ impl Log for KafkaLog {
 
     fn identities(&self) -> Result<Vec<Identity>, LogError> {
         let names: Vec<&str> = self.topics.0.iter().map(|(_, name)| name.as_str()).collect();
-        let what = || format!("identities of {} at {}", self.topics.names(), self.cluster.brokers());
+        let what = || format!("topic ids of {} at {}", self.topics.names(), self.cluster.brokers());
         let found = native::topic_ids(self.client.client(), &names, ASK).map_err(unavailable(what))?;
         let mut known = self.identities.lock().unwrap_or_else(PoisonError::into_inner);
         let mut identities = Vec::new();

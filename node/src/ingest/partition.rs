@@ -168,7 +168,7 @@ impl PartitionFeed {
         match said {
             Between::ToReader(message) => self.on_to_reader(now, message, wants),
             Between::ToReceiver { message: ToReceiver::Frame(frame), .. } if !frame.rows.is_whole() => {
-                tracing::warn!(partition = %self.origin.partition, "a frame of another node is damaged");
+                tracing::warn!(partition = %self.origin.partition, "received a damaged frame from another node");
             }
             Between::ToReceiver { to, message } if to == self.me => self.on_to_receiver(now, message, wants),
             // To an earlier life: it subscribed, and this one has names of its own.
@@ -204,7 +204,7 @@ impl PartitionFeed {
     fn listen_to(&mut self, now: Timestamp, reader: NodeId, wants: &mut Vec<Want>) {
         let (partition, was) = (self.origin.partition, self.receiver.reader().unwrap_or(self.me.node));
         if was != reader {
-            tracing::debug!(%partition, %was, now = %reader, "frames come from another reader");
+            tracing::debug!(%partition, %was, now = %reader, "the partition is read by another node");
         }
         self.with_receiver(now, wants, |receiver, out| receiver.on_reader(now, reader, out));
     }
@@ -323,11 +323,11 @@ impl PartitionFeed {
             ReceiverEffect::FetchControl { .. } => {}
             // All readers speak of leader 0: none sees a newer one.
             ReceiverEffect::CheckTruncation { leader, .. } => {
-                wants.push(Want::Halt(format!("{partition}: an unknown leader {leader}")));
+                wants.push(Want::Halt(format!("{partition}: unknown leader epoch {leader}")));
             }
             // The second reader is this node.
             ReceiverEffect::AskSecondReader { at, first, .. } if first != Some(self.me.node) => {
-                tracing::warn!(%partition, next = at.next, "another reader disagrees about what was before: reading alone");
+                tracing::warn!(%partition, next = at.next, "the reader of this partition has a different history; this node reads the partition itself");
                 self.choice.give_up();
                 let mut out = Vec::new();
                 self.receiver.on_reader(now, self.me.node, &mut out);
@@ -335,7 +335,7 @@ impl PartitionFeed {
             }
             ReceiverEffect::AskSecondReader { at, .. } => {
                 let why = format!(
-                    "{partition}: reader and ranges disagree about what lies before offset {}; restart, and report this",
+                    "{partition}: the log and the state differ before offset {}; restart the node, and report this as a bug",
                     at.next
                 );
                 wants.push(Want::Halt(why));

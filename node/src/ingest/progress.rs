@@ -167,7 +167,7 @@ impl Progress {
         let Some(progress) = self.of(partition) else { return };
         let mut halted = progress.halted.lock().unwrap_or_else(PoisonError::into_inner);
         if halted.as_deref() != Some(why) {
-            tracing::error!(%partition, error = why, "the partition has halted");
+            tracing::error!(%partition, error = why, "the partition is halted");
             *halted = Some(why.to_owned());
             self.halted.store(true, Ordering::Relaxed);
         }

@@ -138,7 +138,7 @@ impl Actor for Reader {
             reading.fetch_sub(1, Ordering::Relaxed);
             let ended = ended.unwrap_or_else(|_| Err("the reading thread panicked".to_owned()));
             if myself.cast(Ended(ended)).is_err() {
-                tracing::debug!(reader, "the reader's actor ended before its thread");
+                tracing::debug!(reader, "the reader actor stopped before its thread");
             }
         };
         std::thread::Builder::new().name(format!("reader-{reader}")).spawn(run)?;

@@ -48,7 +48,7 @@ impl Replays {
         from: PartitionPosition,
         until: Offset,
     ) {
-        tracing::info!(%partition, from = from.next, until, "replaying ranges that are behind");
+        tracing::info!(%partition, from = from.next, until, "replaying records for ranges that are behind");
         match around.log.open(&[(partition, from.next)]) {
             Ok(reader) => {
                 let walk = Walk::new(around.plans.now(), partition, from);
@@ -102,7 +102,7 @@ impl Replays {
                 around.progress.halt(partition, &error.to_string())
             }
             LogError::TooLarge { .. } | LogError::Unavailable { .. } => {
-                tracing::warn!(%error, "a replay does not get on; trying on")
+                tracing::warn!(%error, "a replay cannot read the log; trying again")
             }
         }
     }

@@ -67,20 +67,20 @@ impl Pauses {
         let after_ms = self.since.elapsed().as_millis() as u64;
         match (reason, holds) {
             (Reason::Memory { bytes, budget }, true) => {
-                let reason = "entity state reached the memory budget; raise --memory-budget or add nodes";
+                let reason = "entity state has reached the memory budget; increase --memory-budget or add nodes";
                 tracing::warn!(partitions, reason, bytes, budget, "consumption paused");
             }
             (Reason::Memory { bytes, budget }, false) => {
-                let reason = "entity state is below the memory budget again";
+                let reason = "entity state is below the memory budget";
                 tracing::info!(partitions, reason, bytes, budget, after_ms, "consumption resumed");
             }
             (Reason::Shard(shard), true) => {
-                tracing::info!(partitions, reason = "a shard takes no more rows", shard, "consumption paused");
+                tracing::info!(partitions, reason = "a shard is overloaded", shard, "consumption paused");
             }
             (Reason::Shard(shard), false) => {
                 tracing::info!(
                     partitions,
-                    reason = "the shard takes rows again",
+                    reason = "the shard accepts rows again",
                     shard,
                     after_ms,
                     "consumption resumed"

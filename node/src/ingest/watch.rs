@@ -95,7 +95,7 @@ impl Watched {
             let begin = self.begins.settle(partition, earliest).await.map_err(|error| error.to_string())?;
             let Some(place) = self.progress.add(partition, begin) else { continue };
             let topic = self.log.name(partition);
-            tracing::info!(%partition, topic, begin, "new partition: reading it from its beginning");
+            tracing::info!(%partition, topic, begin, "found a new partition; reading it from its beginning");
             let ranges = self.holdings.fed();
             self.listeners.tell(place % self.readers, Command::Discovered { partition, ranges });
         }
@@ -127,7 +127,7 @@ impl Watched {
                     && complained.is_none_or(|since| since.elapsed() >= COMPLAIN_EVERY)
                 {
                     complained = Some(Instant::now());
-                    tracing::warn!(error, "the topics could not be looked at; trying on");
+                    tracing::warn!(error, "cannot read topic metadata; trying again");
                 }
             }
         })?;

@@ -306,7 +306,7 @@ impl Worker {
         if self.pauses.change(reason, holds, &partitions.join(" "))
             && let Err(error) = self.reader.pause(self.pauses.is_paused())
         {
-            tracing::error!(%error, "consumption could not be paused or resumed");
+            tracing::error!(%error, "cannot pause or resume consumption");
         }
     }
 
@@ -395,7 +395,7 @@ impl Worker {
             }
         } else if self.complained.is_none_or(|since| since.elapsed() >= COMPLAIN_EVERY) {
             self.complained = Some(Instant::now());
-            tracing::warn!(%error, "the log does not answer; trying on");
+            tracing::warn!(%error, "the log does not answer; trying again");
         }
         Ok(())
     }

@@ -108,7 +108,7 @@ async fn verify_parts(store: &dyn ObjectStore, manifest: &Manifest) -> Result<Ve
         if head.range != manifest.range || !follows || offsets(&head.positions) != part.v {
             look.damaged(
                 0..part.bytes,
-                "it does not follow the part before it, or stands elsewhere than its manifest says",
+                "it does not continue the previous part, or its offsets differ from the manifest",
             );
             return Ok(damages);
         }

@@ -28,15 +28,15 @@ pub enum ApplyError {
     #[error(transparent)]
     Refused(#[from] ProposeError),
     /// They were compiled for a grid that is another one now.
-    #[error("other definitions came into force meanwhile; look at what they changed, then apply yours again")]
+    #[error("other definitions were activated at the same time; check what they changed, then apply yours again")]
     Superseded,
     /// Some node did not say how far it is, or the store did not answer.
     #[error(
-        "the definitions were not in force in time: {0}; look at `featuregrid members` and the object store, then apply them again"
+        "the definitions were not activated in time: {0}; check `featuregrid members` and the object store, then apply them again"
     )]
     Late(String),
     /// The lease is gone, and with it the right to propose.
-    #[error("the node's lease has ended; apply them at another node")]
+    #[error("the lease of this node has ended; apply the definitions at another node")]
     Ended,
 }
 
@@ -55,7 +55,7 @@ impl Applying {
         within: Duration,
         done: oneshot::Sender<Result<Applied, ApplyError>>,
     ) -> Self {
-        let why = "not every node has said how far it is".to_owned();
+        let why = "not all nodes have reported their offsets".to_owned();
         Self { definitions, until: Instant::now() + within, why, done }
     }
 
@@ -69,10 +69,10 @@ impl Applying {
         match conclusion {
             Conclusion::Decided(Decision::Active(_)) | Conclusion::Superseded => {}
             Conclusion::Decided(Decision::Aborted) => {
-                "a node did not say in time how far it is, or a range had no owner".clone_into(&mut self.why);
+                "a node did not report its offsets in time, or a range had no owner".clone_into(&mut self.why);
             }
             Conclusion::NotReady(range) => {
-                self.why = format!("range {range} has not taken over the definitions before them yet");
+                self.why = format!("range {range} has not activated the previous definitions yet");
             }
         }
     }

@@ -125,14 +125,16 @@ impl Shell {
         shell.turn_until(late, "reading the control log", |shell| shell.steward.is_running())?;
         let Some(me) = shell.me else { return Err(KeeperError::Late("no lease".to_owned())) };
         shell.company.join(me, shell.grid)?;
-        shell.turn_until(late, "hearing of other nodes", |shell| shell.company.is_settled())?;
+        shell.turn_until(late, "discovering other nodes", |shell| shell.company.is_settled())?;
         shell.is_in_company = true;
         if shell.definitions != beginning.definitions {
             shell.activate(late, beginning)?;
         }
-        shell.turn_until(late, "hearing what is placed here", |shell| shell.held(me).is_some())?;
+        shell.turn_until(late, "computing the ranges of this node", |shell| shell.held(me).is_some())?;
         let (ranges, held) = (shell.steward.ranges().len() as u32, shell.held(me).unwrap_or_default());
-        let Some(plans) = shell.plans.clone() else { return Err(KeeperError::Late("no genesis".to_owned())) };
+        let Some(plans) = shell.plans.clone() else {
+            return Err(KeeperError::Late("the control log is empty".to_owned()));
+        };
         let v0 = shell.v0.clone();
         Ok((shell, Begun { me, plans, v0, ranges, held }))
     }
@@ -150,7 +152,7 @@ impl Shell {
                 self.steward.progressed(Progress::Fold);
             }
             if let Err(error) = self.turn(TICK) {
-                tracing::error!(%error, "the lease's thread goes on without this");
+                tracing::error!(%error, "error in the lease thread; it continues");
             }
             leased.store(self.steward.is_leased(clock::monotonic()), Ordering::Relaxed);
         }
@@ -164,7 +166,7 @@ impl Shell {
         self.push(|shell, now| shell.steward.leave(now));
         while self.ended.is_none() && Instant::now() < late {
             if let Err(error) = self.turn(Duration::from_millis(1)) {
-                tracing::warn!(%error, "the lease was not given up: the next start waits for it");
+                tracing::warn!(%error, "the lease was not released; the next start waits until it has expired");
                 return;
             }
         }
@@ -260,12 +262,12 @@ impl Shell {
     fn activate(&mut self, late: Instant, beginning: &Beginning) -> Result<(), KeeperError> {
         if self.company.serves() {
             let (file, index) = (&beginning.file, self.plans.as_ref().map(|plans| plans.latest().index));
-            let advice = "bring the file into force with `featuregrid apply`";
+            let advice = "apply the file with `featuregrid apply`";
             tracing::warn!(
                 file,
                 ?index,
                 advice,
-                "the grid runs other definitions than this file: this node serves those of the grid"
+                "the cluster has other definitions than this file; this node uses those of the cluster"
             );
             return Ok(());
         }
@@ -277,7 +279,7 @@ impl Shell {
             previous.as_ref().is_none_or(|previous| previous.source(partition.source()).is_none())
         });
         let _span = tracing::info_span!("activation", index = %next, file = beginning.file).entered();
-        tracing::info!("definitions changed: activating them");
+        tracing::info!("activating changed definitions");
         // A coordinator wants every range to have an owner that can report.
         self.turn_until(late, "claiming ranges", Self::has_its_share)?;
         let change = ControlChange::Definitions { definitions: beginning.definitions.clone(), begins };
@@ -340,7 +342,7 @@ impl Shell {
                     self.shown.moving.end_cut(range);
                     self.effects.extend(effects);
                 }
-                Err(error) => tracing::debug!(%range, %error, "the cut of a moving range is tried again"),
+                Err(error) => tracing::debug!(%range, %error, "the snapshot of a moving range is repeated"),
             },
             Input::Give { range, to, done } => {
                 let given =
@@ -385,14 +387,14 @@ impl Shell {
             Effect::Leased(me) => self.me = Some(me),
             Effect::Restore => self.push(|shell, now| shell.steward.restored(now)),
             Effect::Hold { index } => {
-                tracing::info!(%index, "definitions are about to change: reading stands still");
+                tracing::info!(%index, "definitions are about to change; log readers are paused");
                 self.barrier.close();
                 self.held = Some((index, clock::monotonic()));
             }
             Effect::Activate { entry, at } => self.activated(entry, at)?,
             Effect::Abort { index } => {
                 let stood_ms = self.go_on().0 / 1000;
-                tracing::info!(%index, stood_ms, "definitions did not change: reading goes on");
+                tracing::info!(%index, stood_ms, "the change of definitions was aborted; log readers continue");
             }
             Effect::Proposed { index, conclusion } => self.proposed(index, &conclusion),
             Effect::Promote { range, manifest } => {
@@ -418,13 +420,13 @@ impl Shell {
             }
             Effect::End(lapse) => {
                 if lapse != Lapse::Left {
-                    tracing::error!(?lapse, "the lease is lost: restart this node to take part again");
-                    self.shown.end(format!("its lease is lost ({lapse:?}): start it again to take part"));
+                    tracing::error!(?lapse, "the lease is lost; restart this node");
+                    self.shown.end(format!("the lease is lost ({lapse:?}); restart this node"));
                 }
                 self.ended = Some(lapse);
             }
             Effect::Demote { range, epoch, to } => {
-                tracing::debug!(%range, %epoch, ?to, "the range is another node's now");
+                tracing::debug!(%range, %epoch, ?to, "the range is owned by another node");
                 self.shown.moving.end_cut(range);
                 if self.steward.tenure(range).is_none_or(|tenure| tenure.giving().is_none()) {
                     // Lost in the middle of a move: nobody will say that it has moved.
@@ -479,7 +481,7 @@ impl Shell {
     }
 
     fn proposed(&mut self, index: ControlIndex, conclusion: &Conclusion) {
-        tracing::info!(%index, ?conclusion, "definitions were proposed");
+        tracing::info!(%index, ?conclusion, "the proposal of definitions has ended");
         match conclusion {
             Conclusion::Superseded => {
                 self.applying.take().into_iter().for_each(|applying| applying.end(Err(ApplyError::Superseded)));
@@ -505,7 +507,7 @@ impl Shell {
         text.clone_into(&mut self.definitions);
         // Known before anything is read on.
         let stood = self.go_on();
-        tracing::info!(index = %entry.index, stood_ms = stood.0 / 1000, "definitions are in force");
+        tracing::info!(index = %entry.index, stood_ms = stood.0 / 1000, "definitions are active");
         if let Some(applying) = self.applying.take_if(|applying| applying.definitions == *text) {
             applying.end(Ok(Applied { index: entry.index, at, stood }));
         }

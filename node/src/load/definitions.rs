@@ -29,23 +29,23 @@ pub async fn of_grid(dial: &Dial, addresses: &[String]) -> anyhow::Result<Histor
         let mut node = AdminClient::new(dial.lazily(&endpoint.connect_timeout(PATIENCE).timeout(PATIENCE)));
         match node.get_definitions(GetDefinitionsRequest {}).await {
             Ok(reply) => return history(&reply.into_inner().versions),
-            Err(status) => why = format!(": {address} says: {}", status.message()),
+            Err(status) => why = format!(": {address}: {}", status.message()),
         }
     }
-    bail!("no node tells its definitions{why}")
+    bail!("no node returns its definitions{why}")
 }
 
 fn history(versions: &[Definitions]) -> anyhow::Result<History> {
     let mut history = None::<History>;
     for version in versions {
         let (index, previous) = (ControlIndex(version.control_index), history.as_ref().map(|it| &*it.latest().plan));
-        let plan = Arc::new(definition::compile(&version.text, "the grid's definitions", previous, index)?);
+        let plan = Arc::new(definition::compile(&version.text, "definitions of the cluster", previous, index)?);
         match &mut history {
             Some(history) => history.activate(index, offsets(&plan, &version.at), plan),
             None => history = Some(History::new(plan)),
         }
     }
-    history.context("a grid without definitions")
+    history.context("the cluster has no definitions")
 }
 
 fn offsets(plan: &Plan, at: &[ActivationOffset]) -> OffsetVector {

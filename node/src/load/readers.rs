@@ -102,7 +102,7 @@ impl Readers {
             })?;
             runtime.block_on(async {
                 while let Some(answered) = asking.join_next().await {
-                    told.take(answered.context("a read ended by a panic")?, &mut random);
+                    told.take(answered.context("a read panicked")?, &mut random);
                 }
                 anyhow::Ok(())
             })?;

@@ -42,22 +42,24 @@ impl Asking {
         let answered = tokio::time::timeout_at(deadline.into(), self.try_ask(node, question)).await.ok()?;
         answered
             .inspect(|_| self.hearsay.hearing().answered(&node))
-            .inspect_err(|error| tracing::debug!(%node, %error, "another node did not answer"))
+            .inspect_err(|error| tracing::debug!(%node, %error, "a node did not answer"))
             .ok()
     }
 
     async fn try_ask(&self, node: NodeId, question: &Question) -> anyhow::Result<Reply> {
-        let (_, grid) = self.hearsay.me().ok_or_else(|| anyhow::anyhow!("this node has not begun"))?;
+        let (_, grid) = self.hearsay.me().ok_or_else(|| anyhow::anyhow!("this node is still starting"))?;
         let body = self.keyring.seal(grid, &codec::encode(question)?);
         let Sealed { body } = self.client(node)?.ask(Sealed { body }).await?.into_inner();
-        let opened =
-            self.keyring.open(grid, &body).ok_or_else(|| anyhow::anyhow!("sealed with no key of this grid"))?;
+        let opened = self.keyring.open(grid, &body).ok_or_else(|| {
+            anyhow::anyhow!("the message is not encrypted with a key of this cluster; check gossip.keys")
+        })?;
         Ok(codec::decode::<Reply>(&opened)?)
     }
 
     /// The connection to a node, which is made with the first question and again when it broke.
     fn client(&self, node: NodeId) -> anyhow::Result<PeerClient<Channel>> {
-        let address = self.hearsay.seat(node).ok_or_else(|| anyhow::anyhow!("nobody speaks of it"))?.address;
+        let address =
+            self.hearsay.seat(node).ok_or_else(|| anyhow::anyhow!("the node is not a cluster member"))?.address;
         let mut channels = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((_, client)) = channels.get(&node).filter(|(known, _)| *known == address) {
             return Ok(client.clone());

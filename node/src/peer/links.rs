@@ -50,7 +50,7 @@ impl Links {
         let (Some((from, grid)), Some(seat)) = (self.hearsay.me(), self.hearsay.seat(to)) else { return };
         let body = match codec::encode(&Said { from, word }) {
             Ok(message) => self.keyring.seal(grid, &message),
-            Err(error) => return tracing::error!(%error, "a message to another node"),
+            Err(error) => return tracing::error!(%error, "cannot encode a message to another node"),
         };
         let mut lines = self.lines.lock().unwrap_or_else(PoisonError::into_inner);
         let line = lines.entry(to).or_insert_with(|| self.line(seat.address));
@@ -58,7 +58,7 @@ impl Links {
             *line = self.line(seat.address);
         }
         if line.waiting.try_send(Sealed { body }).is_err() {
-            tracing::trace!(%to, "a message was lost: too many wait");
+            tracing::trace!(%to, "a message was dropped because the queue is full");
         }
     }
 
@@ -73,7 +73,7 @@ impl Links {
 async fn carry(dial: Dial, address: SocketAddr, mut waiting: Receiver<Sealed>) {
     while let Some(first) = waiting.recv().await {
         if let Err(error) = stream(&dial, address, first, &mut waiting).await {
-            tracing::debug!(%address, %error, "the stream to another node broke");
+            tracing::debug!(%address, %error, "the connection to another node was lost");
         }
         tokio::time::sleep(AGAIN).await;
     }

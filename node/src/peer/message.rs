@@ -55,5 +55,5 @@ pub(super) struct Said {
 impl Stored for Said {
     const KIND: u16 = 32;
     const VERSION: u16 = 1;
-    const NAME: &'static str = "message of a node";
+    const NAME: &'static str = "peer message";
 }

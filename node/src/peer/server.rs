@@ -53,7 +53,9 @@ impl Peer for Ear {
             // Before the life has begun nobody knows which grid is ours.
             let Some((_, grid)) = self.hearsay.me() else { continue };
             let Some(message) = self.keyring.open(grid, &body) else {
-                return Err(Status::permission_denied("sealed with no key of this grid"));
+                return Err(Status::permission_denied(
+                    "the message is not encrypted with a key of this cluster; check gossip.keys",
+                ));
             };
             let said = codec::decode::<Said>(&message).map_err(|error| Status::invalid_argument(error.to_string()))?;
             self.hear(said).await;
@@ -62,10 +64,12 @@ impl Peer for Ear {
     }
 
     async fn ask(&self, request: Request<Sealed>) -> Result<Response<Sealed>, Status> {
-        let not_yet = || Status::unavailable("this node has not begun");
+        let not_yet = || Status::unavailable("this node is still starting");
         let (_, grid) = self.hearsay.me().ok_or_else(not_yet)?;
         let question = self.keyring.open(grid, &request.into_inner().body);
-        let question = question.ok_or_else(|| Status::permission_denied("sealed with no key of this grid"))?;
+        let question = question.ok_or_else(|| {
+            Status::permission_denied("the message is not encrypted with a key of this cluster; check gossip.keys")
+        })?;
         let question =
             codec::decode::<Question>(&question).map_err(|error| Status::invalid_argument(error.to_string()))?;
         let reply = self.grid.get().and_then(Weak::upgrade).ok_or_else(not_yet)?.answer(question).await;
@@ -82,7 +86,7 @@ impl Ear {
             (Word::Intend(intent), _) => self.hearsay.intend(intent),
             (Word::Give { range, to }, Some(ledger)) => {
                 if let Err(error) = ledger.give(range, to).await {
-                    tracing::warn!(%range, %to, %error, "a range was not moved");
+                    tracing::warn!(%range, %to, %error, "cannot move a range");
                 }
             }
             (Word::Hurry, Some(ledger)) => ledger.hurry(),

@@ -19,9 +19,7 @@ pub(super) async fn show(node: &Node, request: &v1::GetActorRequest) -> Result<v
     let plan = node.grid.plan();
     if let Some(long) = request.keys.values().find(|value| value.len() > KEY_PART_BYTES_MAX) {
         let length = long.len();
-        return Err(Status::invalid_argument(format!(
-            "a key of {length} bytes; keys have at most {KEY_PART_BYTES_MAX}"
-        )));
+        return Err(Status::invalid_argument(format!("the key has {length} bytes; the limit is {KEY_PART_BYTES_MAX}")));
     }
     let mut reply = v1::GetActorResponse { node: node.me.node.0.into(), boot: node.me.boot, ..Default::default() };
     for view in views(&plan, request)? {
@@ -56,7 +54,7 @@ fn views(plan: &Plan, request: &v1::GetActorRequest) -> Result<Vec<usize>, Statu
     if found.is_empty() {
         let known = plan.views.iter().map(|view| format!("{} ({})", view.name, keys(view)));
         let known = known.collect::<Vec<_>>().join(", ");
-        return Err(Status::not_found(format!("no feature view has exactly these join keys; there are: {known}")));
+        return Err(Status::not_found(format!("no feature view has exactly these join keys; available: {known}")));
     }
     Ok(found)
 }

@@ -187,8 +187,7 @@ impl Admin for AdminService {
         if !reached || durable.await.is_err() {
             let age = self.node.snapshots.durability().oldest.0 / 1_000_000;
             return Err(Status::deadline_exceeded(format!(
-                "not everything became durable in time, and some of it was not for {age} s; wait longer, or look at the object \
-                 store (`featuregrid status`)"
+                "some snapshots were not written in time; the oldest is {age} s old; wait longer, or check the object store (`featuregrid status`)"
             )));
         }
         Ok(Response::new(v1::WaitDurableResponse { token: Some(encode::token(&ends)) }))
@@ -232,7 +231,7 @@ impl Admin for AdminService {
         let v1::ReplayDeadLettersRequest { filter, dry_run } = request.into_inner();
         let (filter, node) = (filter.unwrap_or_default(), Arc::clone(&self.node));
         let done = tokio::task::spawn_blocking(move || replay(&node, &filter, dry_run)).await;
-        done.map_err(|_| Status::internal("the replay ended by a panic"))?.map(Response::new).map_err(unavailable)
+        done.map_err(|_| Status::internal("the replay panicked"))?.map(Response::new).map_err(unavailable)
     }
 
     async fn get_members(&self, _: Request<v1::GetMembersRequest>) -> Result<Response<v1::GetMembersResponse>, Status> {

@@ -29,7 +29,7 @@ pub(super) async fn apply(
         .map_err(|mistakes| Status::invalid_argument(mistakes.to_string()))?;
     if let Some(source) = after.sources.get(before.sources.len()) {
         return Err(Status::failed_precondition(format!(
-            "source `{}` is new, and its topic is read from the start of a node only: stop every node, then start them with this file",
+            "source `{}` is new, and a running cluster cannot add a source; stop all nodes, then start them with this file",
             source.name
         )));
     }

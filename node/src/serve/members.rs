@@ -62,7 +62,9 @@ pub(super) async fn ranges(node: &Node, request: &v1::GetRangesRequest) -> v1::G
 }
 
 fn grid(node: &Node) -> Result<&Neighbours, Status> {
-    let alone = || Status::failed_precondition("this node is alone: give it --gossip and --seeds, and start others");
+    let alone = || {
+        Status::failed_precondition("this is a single node; start it with --gossip and --seeds, and start other nodes")
+    };
     node.neighbours.as_deref().ok_or_else(alone)
 }
 
@@ -71,7 +73,7 @@ fn find(neighbours: &Neighbours, name: &str) -> Result<Neighbour, Status> {
     let all = neighbours.all();
     let names = all.iter().filter(|it| it.is_there()).map(|it| it.name.as_str()).collect::<Vec<_>>().join(", ");
     let found = all.iter().find(|it| it.name == name && it.is_there()).cloned();
-    found.ok_or_else(|| Status::not_found(format!("`{name}` is no node that is there; they are: {names}")))
+    found.ok_or_else(|| Status::not_found(format!("there is no node `{name}`; available: {names}")))
 }
 
 pub(super) async fn move_range(node: &Node, request: &v1::MoveRangeRequest) -> Result<v1::MoveRangeResponse, Status> {
@@ -79,7 +81,7 @@ pub(super) async fn move_range(node: &Node, request: &v1::MoveRangeRequest) -> R
     let range: RangeId = request.range.parse().map_err(|error| Status::invalid_argument(format!("{error}")))?;
     if u32::from(range.bits) != node.grid.ranges().trailing_zeros() {
         return Err(Status::invalid_argument(format!(
-            "the grid has {} ranges, and {range} is none of them",
+            "there is no range {range}; the cluster has {} ranges",
             node.grid.ranges()
         )));
     }
@@ -88,7 +90,7 @@ pub(super) async fn move_range(node: &Node, request: &v1::MoveRangeRequest) -> R
         let given = node.ledger.give(range, to).await;
         given.map_err(|error| Status::failed_precondition(error.to_string()))?;
     } else {
-        let nobody = || Status::unavailable(format!("nobody is heard to own {range}; try again in a moment"));
+        let nobody = || Status::unavailable(format!("{range} has no owner at the moment; try again"));
         neighbours.ask_to_give(neighbours.claims_heard().owner(range).ok_or_else(nobody)?.node, range, to);
     }
     Ok(v1::MoveRangeResponse {})
@@ -101,7 +103,7 @@ pub(super) fn drain(node: &Node, request: &v1::DrainRequest) -> Result<v1::Drain
         name => find(neighbours, name)?.member.node(),
     };
     if !request.undo && !neighbours.has_heirs(leaving) {
-        return Err(Status::failed_precondition("no other node could take its ranges: start one first"));
+        return Err(Status::failed_precondition("there is no other node for its ranges; start one first"));
     }
     neighbours.ask_to_intend(leaving, if request.undo { Intent::Stay } else { Intent::Leave });
     Ok(v1::DrainResponse {})

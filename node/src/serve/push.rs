@@ -79,7 +79,7 @@ pub(super) async fn push(
 
 fn find_source(plan: &Plan, name: &str) -> Result<SourceId, Status> {
     plan.source_id(name)
-        .ok_or_else(|| Status::not_found(format!("`{name}` is no source; they are: {}", plan.source_names())))
+        .ok_or_else(|| Status::not_found(format!("there is no source `{name}`; available: {}", plan.source_names())))
 }
 
 /// What a reader at the beginning of a partition makes of the event: everything but lateness, which is the partition's
@@ -93,7 +93,7 @@ fn look(plan: &Arc<Plan>, source: SourceId, now: Timestamp, payload: &[u8]) -> R
         return Err(dead(reason));
     }
     let rows = reader.cut().map(|chunk| (chunk.max_after, chunk.rows));
-    let Some((ts, rows)) = rows else { return Err(Status::internal("an event without an interval")) };
+    let Some((ts, rows)) = rows else { return Err(Status::internal("the event has no offsets")) };
     let keys = rows.iter().map(|row| (usize::from(row.head.view), Arc::from(row.key))).collect();
     Ok(Seen { ts, keys })
 }
@@ -101,7 +101,7 @@ fn look(plan: &Arc<Plan>, source: SourceId, now: Timestamp, payload: &[u8]) -> R
 fn dead(reason: DeadReason) -> Status {
     let (_, why) = explain(reason.name());
     Status::invalid_argument(format!(
-        "the event was not appended, because it would be a dead letter ({}): {why}",
+        "the event was not appended, because it would become a dead letter ({}): {why}",
         reason.name()
     ))
 }
@@ -118,16 +118,18 @@ fn producer_key(seen: &Seen) -> Option<Vec<u8>> {
 async fn append(node: &Arc<Node>, record: NewRecord) -> Result<Position, Status> {
     let log = Arc::clone(&node.log);
     let appended = tokio::task::spawn_blocking(move || log.append(&[record])).await;
-    let places = appended.map_err(|_| Status::internal("the append ended by a panic"))?;
+    let places = appended.map_err(|_| Status::internal("the append panicked"))?;
     let places = places.map_err(|error| Status::unavailable(error.to_string()))?;
-    places.first().copied().ok_or_else(|| Status::internal("the log did not say where the event stands"))
+    places.first().copied().ok_or_else(|| Status::internal("the log did not return the offset of the event"))
 }
 
 /// The event was appended, and its features were not read.
 fn unread(error: ReadError) -> Status {
     match error {
         // Asking again would append it again.
-        ReadError::Redefined => Status::aborted("the event was appended, and the definitions changed then: read them"),
+        ReadError::Redefined => Status::aborted(
+            "the event was appended, but the definitions changed before its features were read; read them again",
+        ),
         error => refused(error),
     }
 }
@@ -173,7 +175,7 @@ async fn read(
     if selections.is_empty() {
         // Nothing to read: visible all the same before the reply leaves.
         if !node.reaches(token, deadline).await {
-            return Err(Status::deadline_exceeded("the event was appended, and is not visible yet"));
+            return Err(Status::deadline_exceeded("the event was appended, but is not visible yet"));
         }
     }
     let answer = |answers| response(node, plan, wanted, &selections, &[answers]);

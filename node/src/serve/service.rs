@@ -137,14 +137,15 @@ fn ended<T>(answer: &Result<T, Status>) -> Ended {
 /// Canonical key bytes of the entities asked for.
 fn keys(plan: &Plan, selections: &[Selection], entities: &[v1::EntityKey]) -> Result<Vec<Arc<[u8]>>, Status> {
     if entities.len() > READ_ENTITIES_MAX {
-        let message = format!("{} entities; one call takes {READ_ENTITIES_MAX}: split it", entities.len());
+        let message =
+            format!("the request has {} entities; the limit is {READ_ENTITIES_MAX}: split it", entities.len());
         return Err(Status::invalid_argument(message));
     }
     for pair in selections.windows(2) {
         let [one, other] = [&plan.views[pair[0].view], &plan.views[pair[1].view]];
         if one.entity != other.entity {
             let message = format!(
-                "`{}` is keyed by {} and `{}` by {}: ask for views of one entity",
+                "`{}` has the join keys {} and `{}` has {}; request views of one entity only",
                 one.name, one.entity, other.name, other.entity
             );
             return Err(Status::invalid_argument(message));
@@ -155,7 +156,8 @@ fn keys(plan: &Plan, selections: &[Selection], entities: &[v1::EntityKey]) -> Re
     let encode = |entity: &v1::EntityKey| {
         if entity.parts.len() != names.len() || entity.parts.iter().any(|part| part.len() > KEY_PART_BYTES_MAX) {
             let keys = names.join(", ");
-            let message = format!("an entity is named by ({keys}), each of at most {KEY_PART_BYTES_MAX} bytes");
+            let message =
+                format!("an entity needs a value for each join key ({keys}) of at most {KEY_PART_BYTES_MAX} bytes");
             return Err(Status::invalid_argument(message));
         }
         let mut bytes = Vec::new();

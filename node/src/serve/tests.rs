@@ -130,7 +130,10 @@ async fn a_client_gets_columns_statuses_and_a_token() {
 
     let unknown = GetFeaturesRequest { views: vec!["spent".to_owned()], ..request(&["u1"]) };
     let refused = client.get_features(unknown).await.unwrap_err();
-    assert_eq!((refused.code(), refused.message()), (Code::NotFound, "no feature view `spent`; there are: spend"));
+    assert_eq!(
+        (refused.code(), refused.message()),
+        (Code::NotFound, "there is no feature view `spent`; available: spend")
+    );
     let two_parts = EntityKey { parts: vec!["u1".to_owned(), "x".to_owned()], as_of_micros: None };
     let wrong = GetFeaturesRequest { entities: vec![two_parts], ..request(&[]) };
     assert_eq!(client.get_features(wrong).await.unwrap_err().code(), Code::InvalidArgument);
@@ -215,7 +218,7 @@ async fn a_push_shows_its_entity_before_and_after() {
     assert_eq!(refused.code(), Code::InvalidArgument);
     assert!(refused.message().contains("undecodable"), "{}", refused.message());
     let unknown = PushRequest { source: "payment".to_owned(), ..event("12:00:01") };
-    assert_eq!(client.push(unknown).await.unwrap_err().message(), "`payment` is no source; they are: payments");
+    assert_eq!(client.push(unknown).await.unwrap_err().message(), "there is no source `payment`; available: payments");
     let records = |status: &GetStatusResponse| status.partitions.iter().map(|at| at.records).sum::<u64>();
     assert_eq!(records(&operator.get_status(GetStatusRequest {}).await.unwrap().into_inner()), 4);
     server.stop().await;

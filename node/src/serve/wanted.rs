@@ -9,13 +9,13 @@ use tonic::Status;
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub(super) enum Unknown {
     /// No view has the name.
-    #[error("no feature view `{name}`; there are: {known}")]
+    #[error("there is no feature view `{name}`; available: {known}")]
     View { name: String, known: String },
     /// The view has no such result.
-    #[error("feature view `{view}` has no feature `{name}`; it has: {known}")]
+    #[error("feature view `{view}` has no feature `{name}`; available: {known}")]
     Feature { view: String, name: String, known: String },
     /// No service has the name.
-    #[error("no feature service `{name}`; there are: {known}")]
+    #[error("there is no feature service `{name}`; available: {known}")]
     Service { name: String, known: String },
 }
 
@@ -35,8 +35,8 @@ impl Wanted {
     /// All results of the named views, or those of a service.
     pub(super) fn of(plan: &Plan, views: &[String], service: &str) -> Result<Self, Status> {
         match (views.is_empty(), service.is_empty()) {
-            (false, false) => Err(Status::invalid_argument("ask for views or for a service, not for both")),
-            (true, true) => Err(Status::invalid_argument("name the feature views, or a feature service")),
+            (false, false) => Err(Status::invalid_argument("request feature views or a feature service, not both")),
+            (true, true) => Err(Status::invalid_argument("feature views are missing; name them, or a feature service")),
             (true, false) => Ok(Self::of_service(plan, service)?),
             (false, true) => {
                 let mut results = Vec::new();

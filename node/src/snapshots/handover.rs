@@ -37,7 +37,7 @@ pub(super) async fn run(shared: Shared) {
             let (shared, cutting) = (shared.clone(), Arc::clone(&cutting));
             tokio::spawn(async move {
                 if let Err(error) = shared.cut(range).await {
-                    tracing::debug!(%range, %error, "a moving range was not cut; trying again");
+                    tracing::debug!(%range, %error, "cannot write the last snapshot of a moving range; trying again");
                 }
                 cutting.lock().unwrap_or_else(PoisonError::into_inner).remove(&range);
             });

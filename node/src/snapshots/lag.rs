@@ -48,10 +48,10 @@ pub async fn tell_durable(node: &Node) {
             Ok(Ok(())) => told = durable,
             Ok(Err(error)) if complained.is_none_or(|since| since.elapsed() >= COMPLAIN_EVERY) => {
                 complained = Some(Instant::now());
-                tracing::warn!(%error, "tools that watch lag are not told what is durable; nothing else depends on it");
+                tracing::warn!(%error, "cannot commit snapshot offsets to the consumer group; only lag monitoring is affected");
             }
             Ok(Err(_)) => {}
-            Err(panicked) => tracing::error!(error = %panicked, "telling what is durable ended by a panic"),
+            Err(panicked) => tracing::error!(error = %panicked, "the commit of snapshot offsets panicked"),
         }
     }
 }

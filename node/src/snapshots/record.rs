@@ -24,7 +24,7 @@ pub(super) async fn run(shared: Shared, cadence: Arc<Mutex<Cadence>>) {
         let moved = shared.record().await;
         if let Err(error) = &moved {
             // A lease that is not renewed has its own alarm, and a shard that restarts its own line.
-            tracing::debug!(%error, "ranges without news did not move on; trying again");
+            tracing::debug!(%error, "cannot advance the offsets of unchanged ranges; trying again");
         }
         let mut cadence = cadence.lock().unwrap_or_else(PoisonError::into_inner);
         cadence.recorded(clock::monotonic(), moved.as_deref().ok());
@@ -46,7 +46,9 @@ impl Shared {
         let moved = self.ledger.stand(stands).await;
         let is_full = matches!(moved, Err(DurableError::NotRecorded(StandError::TooLarge)));
         if self.is_record_full.swap(is_full, Ordering::Relaxed) != is_full && is_full {
-            tracing::warn!("the node's record has no room for so many partitions: quiet ranges are written one by one");
+            tracing::warn!(
+                "the offsets of unchanged ranges do not fit into the lease; their manifests are written one by one"
+            );
         }
         let moved = if is_full { Vec::new() } else { moved? };
         self.durability.quiet.fetch_add(moved.len() as u64, Ordering::Relaxed);

@@ -20,13 +20,13 @@ const AHEAD: usize = 3;
 #[derive(Debug, Error)]
 pub enum RestoreError {
     /// What is durable cannot be used.
-    #[error("state of the store: {0}")]
+    #[error("snapshot: {0}")]
     Rebuild(#[from] RebuildError),
     /// What is durable cannot be read.
-    #[error("state of the store: {0}")]
+    #[error("snapshot: {0}")]
     Stored(#[from] StoredError),
     /// The shard ended meanwhile.
-    #[error("a shard ended while it was restored")]
+    #[error("a shard stopped during the restore")]
     Gone,
 }
 

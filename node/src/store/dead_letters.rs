@@ -17,7 +17,7 @@ use crate::ingest::{Header, LogError};
 #[derive(Debug, Error)]
 pub enum DeadLetterError {
     /// The file.
-    #[error("dead letters in {path}: {error}; free the disk or its permissions, then restart")]
+    #[error("dead letters in {path}: {error}; check disk space and permissions, then restart")]
     File {
         /// Which file.
         path: String,
@@ -25,7 +25,7 @@ pub enum DeadLetterError {
         error: redb::Error,
     },
     /// The topic.
-    #[error("dead letters: {0}; check the topic's settings and rights, then restart")]
+    #[error("dead letters: {0}; check settings and permissions of the topic, then restart")]
     Topic(#[from] LogError),
 }
 

@@ -97,7 +97,7 @@ impl Folder {
             Ok(Some(object)) => GetOutcome::Found(object),
             Ok(None) => GetOutcome::Absent,
             Err(error) => {
-                tracing::error!(%key, %error, "the object store does not read");
+                tracing::error!(%key, %error, "cannot read from the object store");
                 GetOutcome::Unavailable
             }
         }
@@ -111,7 +111,7 @@ impl Folder {
                 ListOutcome::Objects(listed)
             }
             Err(error) => {
-                tracing::error!(prefix = prefix.path(), %error, "the object store does not list");
+                tracing::error!(prefix = prefix.path(), %error, "cannot list the object store");
                 ListOutcome::Unavailable
             }
         }
@@ -132,14 +132,14 @@ impl Folder {
                 Ok(Some(etag)) => Ok(PutOutcome::Done(etag)),
                 Ok(None) => Ok(PutOutcome::Unknown),
                 Err(error) => {
-                    tracing::error!(%key, %error, "the object store does not write");
+                    tracing::error!(%key, %error, "cannot write to the object store");
                     Ok(PutOutcome::Unknown)
                 }
             }
         });
         // What fails before the write has changed nothing.
         written.unwrap_or_else(|error| {
-            tracing::error!(%key, %error, "the object store does not read");
+            tracing::error!(%key, %error, "cannot read from the object store");
             PutOutcome::Retry
         })
     }
@@ -149,7 +149,7 @@ impl Folder {
             Ok(()) => DeleteOutcome::Done,
             Err(error) if error.kind() == io::ErrorKind::NotFound => DeleteOutcome::Done,
             Err(error) => {
-                tracing::error!(%key, %error, "the object store does not remove");
+                tracing::error!(%key, %error, "cannot delete from the object store");
                 DeleteOutcome::Unknown
             }
         }

@@ -30,7 +30,7 @@ const PATIENCE: Duration = Duration::from_secs(10);
 pub async fn known(store: &dyn ObjectStore) -> Result<Vec<Look>, SilentError> {
     let Some(object) = get(store, &Key::LogEnds, None).await? else { return Ok(Vec::new()) };
     let kept = codec::decode(&object.bytes).unwrap_or_else(|error| {
-        tracing::warn!(%error, "it is not known how old the restored state is, until the log is read to its end");
+        tracing::warn!(%error, "the age of the restored state is unknown until the log is read to its end");
         LogEnds::default()
     });
     let (wall, now) = (clock::wall(), clock::monotonic());
@@ -68,7 +68,7 @@ async fn keep(store: Arc<dyn ObjectStore>, progress: Arc<Progress>) {
         let body: Arc<[u8]> = match codec::encode(&LogEnds { looks: looks.collect() }) {
             Ok(body) => body.into(),
             Err(error) => {
-                tracing::warn!(%error, "the next life will not know how old its state is, until it has read the log");
+                tracing::warn!(%error, "the next process will not know the age of its state until it has read the log to its end");
                 return;
             }
         };

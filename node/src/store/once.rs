@@ -19,10 +19,10 @@ const PATIENCE: Duration = Duration::from_secs(30);
 #[derive(Debug, Error)]
 pub enum OnceError {
     /// The store does not answer; asking again finds out what is there.
-    #[error("{0}: {1} did not decide in time; look at the store, or for a slow or full disk")]
+    #[error("{0}: {1} did not answer in time; check the object store, and the disk for space and speed")]
     Undecided(Key, String),
     /// It does not decode.
-    #[error("{0} in {1}: {2}; restore it from a copy of the store, or start over with a new one")]
+    #[error("{0} in {1}: {2}; restore it from a copy of the object store, or start with a new one")]
     Damaged(Key, String, CodecError),
 }
 

@@ -15,7 +15,7 @@ use super::settings::{Place, StoreSettings};
 #[derive(Debug, Error)]
 pub enum OpenStoreError {
     /// The folder.
-    #[error("{place}: {error}; choose a folder that this user may write to")]
+    #[error("{place}: {error}; choose a folder with write permission")]
     Disk {
         /// The store.
         place: String,
@@ -23,13 +23,15 @@ pub enum OpenStoreError {
         error: std::io::Error,
     },
     /// Nobody said where the bucket is.
-    #[error("{place}: no region is known; set store.region (--store-region), or AWS_REGION")]
+    #[error("{place}: the region is missing; set store.region (--store-region), or AWS_REGION")]
     Region {
         /// The store.
         place: String,
     },
     /// The bucket is elsewhere.
-    #[error("{place}: the bucket is in another region ({why}); set store.region (--store-region) to the bucket's own")]
+    #[error(
+        "{place}: the bucket is in another region ({why}); set store.region (--store-region) to the region of the bucket"
+    )]
     OtherRegion {
         /// The store.
         place: String,
@@ -38,8 +40,7 @@ pub enum OpenStoreError {
     },
     /// Nothing to sign requests with.
     #[error(
-        "{place}: no AWS credentials are found ({why}); set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, a profile \
-         (AWS_PROFILE), or give the pod or machine a role"
+        "{place}: no AWS credentials found ({why}); set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, a profile (AWS_PROFILE), or a role for the pod or machine"
     )]
     NoCredentials {
         /// The store.
@@ -48,7 +49,9 @@ pub enum OpenStoreError {
         why: String,
     },
     /// Requests are signed by somebody whom the server does not know, or no longer.
-    #[error("{place}: {server} does not know these credentials ({why}); renew or correct them, and compare the clocks")]
+    #[error(
+        "{place}: {server} rejects these credentials ({why}); renew or correct them, and check the clock of this machine"
+    )]
     BadCredentials {
         /// The store.
         place: String,
@@ -59,8 +62,7 @@ pub enum OpenStoreError {
     },
     /// Known, but not allowed.
     #[error(
-        "{place}: {server} denies what a node does there ({why}); allow s3:ListBucket on the bucket and s3:GetObject, \
-         s3:PutObject, s3:DeleteObject and s3:AbortMultipartUpload below the prefix, and the use of its KMS key where it has one"
+        "{place}: access denied by {server} ({why}); allow s3:ListBucket on the bucket, and s3:GetObject, s3:PutObject, s3:DeleteObject and s3:AbortMultipartUpload below the prefix, and the use of its KMS key if it has one"
     )]
     Denied {
         /// The store.
@@ -71,7 +73,7 @@ pub enum OpenStoreError {
         why: String,
     },
     /// A name without a bucket.
-    #[error("{place}: there is no such bucket at {server}; create it, or correct store.url (--store)")]
+    #[error("{place}: the bucket does not exist at {server}; create it, or correct store.url (--store)")]
     NoBucket {
         /// The store.
         place: String,
@@ -80,7 +82,7 @@ pub enum OpenStoreError {
     },
     /// The server says that it cannot.
     #[error(
-        "{place}: the server does not know conditional writes ({why}), on which ownership rests; use one that keeps If-None-Match and If-Match"
+        "{place}: the server does not support conditional writes ({why}), which are required; use one that supports If-None-Match and If-Match"
     )]
     NoConditions {
         /// The store.
@@ -89,7 +91,7 @@ pub enum OpenStoreError {
         why: String,
     },
     /// Something else that will not pass by itself.
-    #[error("{place}: {server} refuses ({why}); correct the store's settings or the server's")]
+    #[error("{place}: {server} refuses the request ({why}); correct the settings of the store or the server")]
     Refused {
         /// The store.
         place: String,
@@ -100,7 +102,7 @@ pub enum OpenStoreError {
     },
     /// No answer.
     #[error(
-        "{place}: {server} does not answer ({why}); look at its address (store.endpoint), the network and the server, then try again"
+        "{place}: {server} does not answer ({why}); check its address (store.endpoint), the network and the server, then try again"
     )]
     Silent {
         /// The store.

@@ -19,7 +19,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 /// The store did not answer.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error(
-    "{place} has not answered for half a minute when asked for {what}; look at the store and the network, then try again"
+    "{place} has not answered a request for {what} within 30 s; check the object store and the network, then try again"
 )]
 pub struct SilentError {
     place: String,

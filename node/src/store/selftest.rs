@@ -92,8 +92,7 @@ impl Findings {
 pub enum SelftestError {
     /// Conditions are not kept.
     #[error(
-        "{place} ignores conditions: {what}. Two nodes could own one range there; use a store that keeps If-None-Match and \
-         If-Match, such as S3, and no cache or proxy before it that does not"
+        "{place} ignores the conditions of conditional writes: {what}. Two nodes could own the same range; use a store that supports If-None-Match and If-Match, such as S3, without a cache or proxy that ignores them"
     )]
     Careless {
         /// The store.
@@ -102,7 +101,9 @@ pub enum SelftestError {
         what: String,
     },
     /// Nothing was found out.
-    #[error("{place}: a trial write was not decided within 30 s; look at the store and the network, then start again")]
+    #[error(
+        "{place}: the result of a test write was unknown after 30 s; check the object store and the network, then start again"
+    )]
     Silent {
         /// The store.
         place: String,
@@ -118,15 +119,16 @@ pub async fn check(store: &Arc<dyn ObjectStore>) -> Result<(), SelftestError> {
     let Findings { absent, etag } = run(store, Trial::AT_BOOT).await?;
     let told = |tally: Tally, did: &str| match tally {
         Tally { most: 2.., .. } => {
-            Some(format!("{} of {writers} writers that {did} at once were told that they did", tally.most))
+            Some(format!("{writers} concurrent writers {did}, and {} of them succeeded instead of one", tally.most))
         }
-        Tally { fewest: 0, .. } => Some(format!("none of {writers} writers that {did} at once was told that it did")),
-        Tally { astray: 1.., .. } => Some(format!(
-            "of {writers} writers that {did} at once one was told that it did, but its object is not there"
-        )),
+        Tally { fewest: 0, .. } => Some(format!("{writers} concurrent writers {did}, and none of them succeeded")),
+        Tally { astray: 1.., .. } => {
+            Some(format!("{writers} concurrent writers {did}, and one succeeded, but its object is missing"))
+        }
         _ => None,
     };
-    match told(absent, "created one object").or_else(|| told(etag, "replaced one version of an object")) {
+    match told(absent, "tried to create one object").or_else(|| told(etag, "tried to replace one version of an object"))
+    {
         Some(what) => Err(SelftestError::Careless { place: store.place(), what }),
         None => Ok(()),
     }
@@ -234,7 +236,7 @@ impl Game {
                 return;
             }
         }
-        tracing::warn!(store = self.store.place(), %key, "an object of the self-test was left behind");
+        tracing::warn!(store = self.store.place(), %key, "cannot delete a test object");
     }
 }
 

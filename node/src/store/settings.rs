@@ -22,7 +22,7 @@ pub enum Place {
 
 /// Why a text names no store.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[error("`{text}` names no object store: {why}; write s3://BUCKET/PREFIX or file:///FOLDER")]
+#[error("`{text}` is not an object store: {why}; write s3://BUCKET/PREFIX or file:///FOLDER")]
 pub struct PlaceError {
     text: String,
     why: &'static str,
@@ -37,11 +37,11 @@ impl Place {
         let refused = |why| Err(PlaceError { text: text.to_owned(), why });
         if let Some(path) = text.strip_prefix("file://") {
             if !path.starts_with('/') {
-                return refused("a folder is named by its whole path");
+                return refused("the path of the folder must be absolute");
             }
             return Ok(Self::Folder(PathBuf::from(path)));
         }
-        let Some(rest) = text.strip_prefix("s3://") else { return refused("it begins with neither s3:// nor file://") };
+        let Some(rest) = text.strip_prefix("s3://") else { return refused("it does not begin with s3:// or file://") };
         let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
         let spelt = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || matches!(c, '.' | '-');
         if !(3..=63).contains(&bucket.len()) || !bucket.chars().all(spelt) {
@@ -55,7 +55,7 @@ impl Place {
         if !prefix.chars().all(usual)
             || prefix.split('/').any(|part| matches!(part, "" | "." | "..")) && !prefix.is_empty()
         {
-            return refused("its prefix has a character or a step that not every server takes");
+            return refused("its prefix has a character or a path segment that not all servers support");
         }
         let prefix = if prefix.is_empty() { String::new() } else { format!("{prefix}/") };
         Ok(Self::Bucket { bucket: bucket.to_owned(), prefix })

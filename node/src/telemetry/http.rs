@@ -64,7 +64,7 @@ impl MonitoringServer {
     /// There is a node.
     pub fn watch(&self, node: &Arc<Node>) {
         if self.watched.node.set(Arc::clone(node)).is_err() {
-            tracing::error!("two nodes are watched at one port");
+            tracing::error!("two nodes use the same metrics port");
         }
     }
 
@@ -89,11 +89,9 @@ impl MonitoringServer {
 async fn ready(State(watched): State<Arc<Watched>>) -> Response {
     let is_leaving = |node: &Arc<Node>| node.neighbours.as_ref().is_some_and(|neighbours| neighbours.is_leaving());
     let why = match watched.node.get() {
-        None => "the node begins",
-        Some(_) if !watched.is_serving.load(Ordering::Relaxed) => {
-            "the node reads what came since its state was durable"
-        }
-        Some(node) if is_leaving(node) => "the node hands its ranges over",
+        None => "the node is starting",
+        Some(_) if !watched.is_serving.load(Ordering::Relaxed) => "the node reads the records since its last snapshot",
+        Some(node) if is_leaving(node) => "the node is handing over its ranges",
         Some(_) => return "ready\n".into_response(),
     };
     (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")).into_response()
@@ -101,14 +99,14 @@ async fn ready(State(watched): State<Arc<Watched>>) -> Response {
 
 async fn metrics(State(watched): State<Arc<Watched>>) -> Response {
     let Some(node) = watched.node.get() else {
-        return (StatusCode::SERVICE_UNAVAILABLE, "the node begins\n").into_response();
+        return (StatusCode::SERVICE_UNAVAILABLE, "the node is starting\n").into_response();
     };
     let look = async {
         let _one = watched.looking.lock().await;
         sample(node).await;
     };
     if tokio::time::timeout(LOOK_MAX, look).await.is_err() {
-        tracing::debug!("shards or brokers are slow: metrics show what was seen before");
+        tracing::debug!("shards or brokers are slow; metrics show the previous values");
     }
     match node.metrics.encode() {
         Ok(text) => ([(header::CONTENT_TYPE, OPENMETRICS)], text).into_response(),

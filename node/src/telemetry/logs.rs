@@ -16,7 +16,7 @@ pub enum LogFormat {
     /// Text on a terminal, JSON elsewhere.
     #[default]
     Auto,
-    /// Lines for people.
+    /// Plain text.
     Text,
     /// One JSON object per line.
     Json,
@@ -44,6 +44,6 @@ pub fn start(format: LogFormat, quiet: bool) {
         (LogFormat::Text, _) | (LogFormat::Auto, true) => lines.with_ansi(on_terminal).try_init(),
     };
     if let Err(error) = done {
-        tracing::debug!(%error, "logging runs already");
+        tracing::debug!(%error, "logging is already initialized");
     }
 }

@@ -1,23 +1,23 @@
-//! Every metric name, in one place: what dashboards and alerts may rely on. Knows no value.
+//! Names, types, labels and help texts of all metrics. `METRICS.md` contains them as a table, which a test compares.
 //!
-//! Labels come from definitions (sources, views, topics and their partitions) or from the closed lists named here; no
-//! label ever holds an entity's key. `METRICS.md` is written from this file, and a test compares the two.
+//! Label values are names from the definitions (sources, views), topics, partitions, or the words listed in the help text;
+//! never an entity's key.
 
-/// What a metric is, in OpenMetrics' words.
+/// Type of a metric, as in OpenMetrics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// Only rises, from 0 at the start of the process.
+    /// Starts at 0 with the process and never falls.
     Counter,
     /// Rises and falls.
     Gauge,
-    /// Counts by bucket.
+    /// Number of observations per bucket.
     Histogram,
-    /// Constant, told by its labels.
+    /// Constant; its labels hold the information.
     Info,
 }
 
 impl Kind {
-    /// As OpenMetrics writes it.
+    /// The type in OpenMetrics text.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -29,23 +29,23 @@ impl Kind {
     }
 }
 
-/// One metric.
+/// A metric.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Name {
-    /// In full, with unit and suffix.
+    /// Full name, with unit and suffix.
     pub name: &'static str,
-    /// What it is.
+    /// Its type.
     pub kind: Kind,
-    /// The unit, where the name ends with one.
+    /// The unit, if the name ends with one.
     pub unit: Option<&'static str>,
     /// Label names.
     pub labels: &'static [&'static str],
-    /// One sentence, without its full stop.
+    /// One sentence without the final full stop.
     pub help: &'static str,
 }
 
 impl Name {
-    /// The name without what OpenMetrics appends: kind and unit.
+    /// The name without the suffixes that OpenMetrics appends: unit and type.
     #[must_use]
     pub fn stem(&self) -> &'static str {
         let suffix = match self.kind {
@@ -74,255 +74,285 @@ const fn seconds(name: &'static str, labels: &'static [&'static str], help: &'st
     Name { name, kind: Kind::Histogram, unit: SECONDS, labels, help }
 }
 
-/// See its help, as for all of them.
+/// Record counts by outcome.
 pub const EVENTS_INGESTED: Name = counter(
     "featuregrid_events_ingested_total",
     &["source", "outcome"],
-    "Records read by what became of them: routed, unmatched, tombstone, late or dead_lettered; a record that is read \
-     again counts once",
+    "Records read, by outcome: routed, unmatched, tombstone, late or dead_lettered; a record that is read again \
+     counts once",
 );
-/// Why records are dead.
+/// Dead letters by reason.
 pub const EVENTS_REJECTED: Name = counter(
     "featuregrid_events_rejected_total",
     &["source", "reason"],
-    "Records that are dead letters, by reason: too_large, undecodable, no_timestamp, future or rejected",
+    "Dead-letter records by reason: too_large, undecodable, no_timestamp, future or rejected",
 );
-/// What became of late records.
+/// Late records.
 pub const EVENTS_LATE: Name = counter(
     "featuregrid_events_late_total",
     &["source", "action"],
-    "Late records by their source's late_policy: dead_letter, side_output or drop",
+    "Late records by late_policy of the source: dead_letter, side_output or drop",
 );
-/// What was kept.
+/// Written dead letters.
 pub const DEAD_LETTERS_WRITTEN: Name = counter(
     "featuregrid_dead_letters_written_total",
     &["source", "reason"],
-    "Dead letters and late records written to their topic or file; one that is written again after a crash counts again",
+    "Dead letters and late records written to the dead-letter topic or file; one that is written again after a \
+     crash counts again",
 );
-/// A view's books.
-pub const VIEW_ROWS: Name =
-    counter("featuregrid_view_rows_total", &["view", "outcome"], "Rows of a view: applied, duplicate or rejected");
+/// Rows of a view.
+pub const VIEW_ROWS: Name = counter(
+    "featuregrid_view_rows_total",
+    &["view", "outcome"],
+    "Rows of a view by outcome: applied, duplicate or rejected",
+);
 /// Freshness.
 pub const EVENT_TO_FEATURE: Name = seconds(
     "featuregrid_event_to_feature_seconds",
     &[],
-    "From event time to visible in every shard, per event, once the history was read",
+    "Time from an event's timestamp until reads of this node see it; events that were in the log at the start are \
+     not measured",
 );
-/// Where time goes on the way.
+/// Time per stage.
 pub const STAGE: Name = seconds(
     "featuregrid_stage_seconds",
     &["stage"],
-    "Time of one batch in a stage: queue (log timestamp to poll), decode, route (frames to all shards), fold (one \
-     frame in one shard), visible (handed over to folded everywhere), read (shards answer), snapshot \
-     (one slice of it in one shard), activate (passivated entities of one batch, read from the disk)",
+    "Time of one batch in a stage: queue (append to the log until poll), decode, route (frames to all shards), \
+     fold (one frame in one shard), visible (from the hand-over to the shards until all have applied it), read \
+     (shards answer), snapshot (one slice in one shard), activate (evicted entities of a batch are read from disk)",
 );
 /// Reads.
 pub const READ: Name = seconds(
     "featuregrid_read_seconds",
     &["api", "outcome"],
-    "Time of a read request by api (grpc or feast) and outcome: ok, invalid, deadline, unavailable or error",
+    "Time of a read by API (grpc or feast) and outcome: ok, invalid, deadline, unavailable or error",
 );
 /// Pushes.
-pub const PUSH: Name =
-    seconds("featuregrid_push_seconds", &["outcome"], "Time from a push to its visible event, by outcome as of reads");
-/// What readers got.
+pub const PUSH: Name = seconds(
+    "featuregrid_push_seconds",
+    &["outcome"],
+    "Time from a push until reads see its event, by outcome as for reads",
+);
+/// Status of returned values.
 pub const FEATURE_STATUS: Name =
-    counter("featuregrid_feature_status_total", &["view", "status"], "Values answered, by view and status");
+    counter("featuregrid_feature_status_total", &["view", "status"], "Returned feature values by view and status");
 /// Age of a view's newest event.
 pub const FEATURE_FRESHNESS: Name = Name {
     unit: SECONDS,
     ..gauge(
         "featuregrid_feature_freshness_seconds",
         &["view"],
-        "Age of the newest event time that the view's source has shown",
+        "Age of the newest event timestamp of the view's source",
     )
 };
 /// Lag.
 pub const CONSUMER_LAG: Name = gauge(
     "featuregrid_consumer_lag_records",
     &["topic", "partition"],
-    "Offsets between the end of the log and the next record to be folded",
+    "Offsets between the next record to apply and the end of the partition",
 );
-/// Partitions that stand.
-pub const PARTITIONS_HALTED: Name = gauge(
-    "featuregrid_partitions_halted",
-    &[],
-    "Partitions that cannot go on; the log and `featuregrid status` say why",
-);
-/// Waiting.
+/// Halted partitions.
+pub const PARTITIONS_HALTED: Name =
+    gauge("featuregrid_partitions_halted", &[], "Halted partitions; the log and `featuregrid status` have the reason");
+/// Paused ingest.
 pub const BACKPRESSURE: Name = Name {
     unit: SECONDS,
     ..counter(
         "featuregrid_backpressure_seconds_total",
         &["cause"],
-        "Time that reading stood still because of shards, dead_letters, memory or definitions, over all reading threads",
+        "Time for which log readers were paused, summed over their threads, by cause: shards, dead_letters, memory \
+         or definitions",
     )
 };
-/// Whether memory stops reading.
-pub const CONSUMPTION_PAUSED: Name =
-    gauge("featuregrid_consumption_paused", &[], "1 while reading pauses at the memory budget");
-/// Memory.
-pub const STATE_BYTES: Name =
-    Name { unit: BYTES, ..gauge("featuregrid_state_bytes", &["tier"], "Bytes of entity state, by tier: memory, disk") };
-/// Its bound.
+/// Whether memory pauses ingest.
+pub const CONSUMPTION_PAUSED: Name = gauge(
+    "featuregrid_consumption_paused",
+    &[],
+    "1 while ingest is paused because entity state has reached the memory budget",
+);
+/// Size of entity state.
+pub const STATE_BYTES: Name = Name {
+    unit: BYTES,
+    ..gauge("featuregrid_state_bytes", &["tier"], "Bytes of entity state by tier: memory or disk")
+};
+/// Limit of entity state.
 pub const MEMORY_BUDGET: Name = Name {
     unit: BYTES,
-    ..gauge("featuregrid_memory_budget_bytes", &[], "Bytes of entity state at which reading pauses")
+    ..gauge("featuregrid_memory_budget_bytes", &[], "Bytes of entity state in memory at which ingest pauses")
 };
 /// Entities.
 pub const ACTORS: Name = gauge(
     "featuregrid_actors",
     &["state"],
-    "Entities by state: resident, passivated; counted once for each view that holds them",
+    "Entities by state: resident (in memory) or passivated (evicted to disk); an entity counts once per view",
 );
-/// Who is there.
+/// Cluster members.
 pub const MEMBERS: Name = gauge(
     "featuregrid_members",
     &["state"],
-    "Nodes of the grid by state, as this one hears of them, itself included: alive, leaving, suspect or down",
+    "Cluster members by state as seen by this node, itself included: alive, leaving, suspect or down",
 );
-/// Who reads the log.
+/// Log readers.
 pub const PARTITIONS: Name = gauge(
     "featuregrid_partitions",
     &["reader"],
-    "Partitions by who reads them for this node: self, or other where another node sends it the rows of its ranges",
+    "Partitions by reader: self, or other if another node reads the partition and sends the rows",
 );
-/// Ranges.
+/// Key ranges.
 pub const RANGES: Name = gauge(
     "featuregrid_ranges",
     &["state"],
-    "Key ranges of this node by state: owned, held (copies that answer, its own among them) or coming (copies that do not yet)",
+    "Key ranges of this node by state: owned, held (replicas that serve reads, owned ranges included) or coming \
+     (replicas that are restored or catch up)",
 );
-/// How often they change hands.
+/// Ownership changes.
 pub const RANGE_MOVES: Name = counter(
     "featuregrid_range_moves_total",
     &["direction"],
-    "Ranges that this node came to own (in), or owns no longer (out)",
+    "Ranges whose ownership this node has gained (in) or lost (out)",
 );
-/// What a move costs those who act on features.
+/// Pause during a transfer.
 pub const MOVE_PAUSE: Name = Name {
     unit: SECONDS,
     ..gauge(
         "featuregrid_move_pause_seconds",
         &[],
-        "The longest time so far for which a range had no owner while it moved away from this node; reads never wait for it",
+        "Longest time so far for which a range had no owner while it moved away from this node; reads and ingest \
+         continue meanwhile",
     )
 };
 /// Epochs.
-pub const RANGE_EPOCH: Name =
-    gauge("featuregrid_range_epoch", &[], "Largest epoch of the ranges owned: rises with each change of owner");
-/// The lease.
+pub const RANGE_EPOCH: Name = gauge(
+    "featuregrid_range_epoch",
+    &[],
+    "Largest epoch of the owned ranges; each change of owner raises the epoch of a range",
+);
+/// Lease.
 pub const LEASE_VALID: Name =
-    gauge("featuregrid_lease_valid", &[], "1 while the node's lease allows it to act; 0 asks for a restart");
+    gauge("featuregrid_lease_valid", &[], "1 while the lease of the node is valid; restart the node if it stays 0");
 /// Definitions in force.
-pub const CONTROL_INDEX: Name = gauge("featuregrid_control_index", &[], "Control entry that reads are answered under");
-/// Questions to the object store.
+pub const CONTROL_INDEX: Name = gauge("featuregrid_control_index", &[], "Number of the definitions in force");
+/// Object store requests.
 pub const STORE_REQUESTS: Name = counter(
     "featuregrid_store_requests_total",
     &["request", "outcome"],
-    "Requests to the object store by kind and outcome: get found, absent or unavailable; list listed or unavailable; put \
-     done, lost, retry or unknown; delete done or unknown",
+    "Object store requests by type and outcome: get found, absent or unavailable; list listed or unavailable; put \
+     done, lost (the condition did not hold), retry or unknown; delete done or unknown",
 );
-/// What they carried.
+/// Object store traffic.
 pub const STORE_BYTES: Name = Name {
     unit: BYTES,
     ..counter(
         "featuregrid_store_bytes_total",
         &["direction"],
-        "Bytes of objects from and to the object store: read or written, landed or not",
+        "Bytes read from and written to the object store, failed writes included",
     )
 };
-/// What they are on a bill.
+/// Billed requests.
 pub const STORE_BILLED: Name = counter(
     "featuregrid_store_billed_requests_total",
     &["class"],
-    "Requests to S3 as a bill has them, repeated ones and pieces of large objects included: write (PUT, POST, LIST) or read \
+    "Requests as S3 bills them, retries and parts of multipart uploads included: write (PUT, POST, LIST) or read \
      (GET, HEAD)",
 );
-/// Parts that were read.
+/// Reads of snapshot parts.
 pub const PARTS_READ: Name = counter(
     "featuregrid_parts_read_total",
     &["tier"],
-    "Reads of parts of snapshots in a bucket, by tier: disk (a copy in node.data answered) or store",
+    "Reads of snapshot parts by tier: disk (copy in node.data) or store (bucket)",
 );
-/// What of them is on this machine.
-pub const PARTS_KEPT: Name =
-    Name { unit: BYTES, ..gauge("featuregrid_parts_kept_bytes", &[], "Bytes of these copies in node.data") };
-/// How far back a crash goes.
+/// Copies of snapshot parts.
+pub const PARTS_KEPT: Name = Name {
+    unit: BYTES,
+    ..gauge("featuregrid_parts_kept_bytes", &[], "Bytes of the copies of snapshot parts in node.data")
+};
+/// Age of the oldest snapshot.
 pub const SNAPSHOT_AGE: Name = gauge(
     "featuregrid_snapshot_age_seconds",
     &[],
-    "Age of the state that a crash would go back to, of the range that is furthest behind",
+    "Age of the oldest snapshot of the owned ranges: after a crash, the log is read from there",
 );
-/// What was made durable.
+/// Snapshots.
 pub const SNAPSHOTS: Name = counter(
     "featuregrid_snapshots_total",
     &["kind"],
-    "Times a range was made durable: base, delta, quiet (the node's record moved it on), or failed (and is tried again)",
+    "Snapshots of ranges by kind: base, delta, quiet (range without new rows, only its offsets are stored) or \
+     failed (is retried)",
 );
-/// How much that was.
+/// Size of snapshots.
 pub const SNAPSHOT_BYTES: Name = counter("featuregrid_snapshot_bytes_total", &[], "Bytes of bases and deltas");
-/// What waits for the store.
+/// Pending uploads.
 pub const SNAPSHOT_DEBT: Name =
-    gauge("featuregrid_snapshot_debt_bytes", &[], "Bytes of parts that are encoded and wait for the object store");
-/// What is kept beyond the topic.
+    gauge("featuregrid_snapshot_debt_bytes", &[], "Bytes of encoded snapshot parts that wait for their upload");
+/// Archived events.
 pub const HISTORY_EVENTS: Name =
-    counter("featuregrid_history_events_total", &[], "Events written to the event history in the object store");
-/// How much that is.
+    counter("featuregrid_history_events_total", &[], "Events written to the event history");
+/// Size of the event history.
 pub const HISTORY_BYTES: Name =
-    Name { unit: BYTES, ..counter("featuregrid_history_bytes_total", &[], "Bytes of the files of the event history") };
-/// What is not written yet.
+    Name { unit: BYTES, ..counter("featuregrid_history_bytes_total", &[], "Bytes written to the event history") };
+/// Lag of the event history.
 pub const HISTORY_LAG: Name = gauge(
     "featuregrid_history_lag_records",
     &["topic", "partition"],
-    "Offsets that state has applied and the event history does not cover yet",
+    "Applied offsets that are not in the event history yet",
 );
-/// What never will be.
+/// Gaps in the event history.
 pub const HISTORY_MISSING: Name = counter(
     "featuregrid_history_missing_total",
     &[],
-    "Offsets that a topic forgot before the event history had them; anything above 0 asks for a longer retention",
+    "Offsets that the topic deleted before they were in the event history; above 0, raise the retention of the topic",
 );
-/// Its bound.
+/// Limit of pending uploads.
 pub const SNAPSHOT_DEBT_MAX: Name = Name {
     unit: BYTES,
-    ..gauge("featuregrid_snapshot_debt_max_bytes", &[], "The most that may wait so: then further ranges wait")
+    ..gauge(
+        "featuregrid_snapshot_debt_max_bytes",
+        &[],
+        "Limit of featuregrid_snapshot_debt_bytes; at the limit, further snapshots wait",
+    )
 };
-/// Whether somebody should look.
+/// Overdue snapshots.
 pub const SNAPSHOT_ALARM: Name = gauge(
     "featuregrid_snapshot_alarm",
     &[],
-    "1 while some range has not become durable for three intervals; the object store asks for a human",
+    "1 if a range has had no snapshot for three intervals; check the object store",
 );
-/// How far the state is behind the log, in time.
+/// Staleness.
 pub const STALENESS: Name = Name {
     unit: SECONDS,
     ..gauge(
         "featuregrid_staleness_seconds",
         &["source"],
-        "For how long the log may have held events of the source that state lacks; grows while a partition is halted",
+        "Upper bound for the age of the state: for this time the log may have held events of the source that are \
+         not applied; grows while a partition is halted",
     )
 };
-/// The way back.
-pub const RECOVERY_RECORDS: Name = gauge(
-    "featuregrid_recovery_records",
-    &[],
-    "Records read from the log to get from what was durable to where it ended when the node began",
-);
-/// How long it took.
-pub const RECOVERY_TIME: Name =
-    Name { unit: SECONDS, ..gauge("featuregrid_recovery_seconds", &[], "Time until they were applied, or so far") };
-/// The books.
+/// Records read at the start.
+pub const RECOVERY_RECORDS: Name =
+    gauge("featuregrid_recovery_records", &[], "Records read from the log at the start to catch up from the snapshots");
+/// Time to start.
+pub const RECOVERY_TIME: Name = Name {
+    unit: SECONDS,
+    ..gauge("featuregrid_recovery_seconds", &[], "Time from the start until these records were applied, or until now")
+};
+/// Accounting.
 pub const ACCOUNTING_HOLDS: Name =
-    gauge("featuregrid_accounting_holds", &[], "1 while every equation of the accounting holds; 0 asks for a human");
-/// The process.
-pub const START_TIME: Name =
-    Name { unit: SECONDS, ..gauge("featuregrid_start_time_seconds", &[], "When the process began, since 1970") };
-/// The build.
-pub const BUILD_INFO: Name =
-    Name { name: "featuregrid_build_info", kind: Kind::Info, unit: None, labels: &["version"], help: "What runs" };
+    gauge("featuregrid_accounting_holds", &[], "1 while every record is accounted for; if 0, report a bug");
+/// Process start.
+pub const START_TIME: Name = Name {
+    unit: SECONDS,
+    ..gauge("featuregrid_start_time_seconds", &[], "Start time of the process in seconds since 1970")
+};
+/// Version.
+pub const BUILD_INFO: Name = Name {
+    name: "featuregrid_build_info",
+    kind: Kind::Info,
+    unit: None,
+    labels: &["version"],
+    help: "Version of the program",
+};
 
-/// All of them, in the order of the page.
+/// All metrics, in the order of `METRICS.md`.
 pub const ALL: [&Name; 47] = [
     &EVENTS_INGESTED,
     &EVENTS_REJECTED,

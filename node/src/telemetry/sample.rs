@@ -21,7 +21,7 @@ use crate::store::kept::KeptFacts;
 pub(super) async fn sample(node: &Node) {
     // The brokers' answer is of use to the lag alone: without it, the lag is that to the end last seen.
     if let Err(error) = look_at_ends(node).await {
-        tracing::debug!(%error, "the log does not say where it ends");
+        tracing::debug!(%error, "cannot read the end offsets of the log");
     }
     let state = status(node).await;
     node.metrics.sampled.set(node, &state);

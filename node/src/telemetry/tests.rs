@@ -180,7 +180,7 @@ async fn every_name_is_on_the_page_of_a_live_node() {
     let data = DataDir::open(folder.path()).unwrap();
     let log = EmbeddedLog::open(&data.log(), 1).unwrap();
     let metrics = MonitoringServer::start("127.0.0.1:0").await.unwrap();
-    let begins = |reply: String| reply.starts_with("HTTP/1.1 503") && reply.ends_with("the node begins\n");
+    let begins = |reply: String| reply.starts_with("HTTP/1.1 503") && reply.ends_with("the node is starting\n");
     assert!(get(metrics.address(), "/livez").await.starts_with("HTTP/1.1 200"));
     assert!(begins(get(metrics.address(), "/readyz").await) && begins(get(metrics.address(), "/metrics").await));
     let node = Arc::new(Node::start(settings(data, &log)).await.unwrap());

@@ -47,7 +47,7 @@ impl Collector {
         let exporter = SpanExporter::builder().with_tonic().build()?;
         let provider = SdkTracerProvider::builder().with_resource(resource).with_batch_exporter(exporter).build();
         global::set_tracer_provider(provider.clone());
-        tracing::info!("spans of sampled traces go to the collector that the environment names");
+        tracing::info!("sending spans of sampled traces to the OpenTelemetry collector");
         Ok(Some(Self(provider)))
     }
 
@@ -55,7 +55,7 @@ impl Collector {
     pub async fn stop(self) {
         let sent = tokio::task::spawn_blocking(move || self.0.shutdown()).await;
         if let Ok(Err(error)) = sent {
-            tracing::warn!(%error, "the last spans did not reach the collector");
+            tracing::warn!(%error, "cannot send the last spans to the collector");
         }
     }
 }

@@ -13,11 +13,11 @@ const ASKS: usize = 5;
 
 /// What the other side says of us, by a part of the text that is left of it, and what it means.
 const SAID: &[(&str, &str)] = &[
-    ("alert: CertificateRequired", "it wants to see a certificate: set tls.certificate and tls.key"),
-    ("alert: UnknownCA", "no authority that it knows has signed our certificate"),
+    ("alert: CertificateRequired", "it requires a client certificate; set tls.certificate and tls.key"),
+    ("alert: UnknownCA", "it does not trust the authority of our certificate"),
     ("alert: CertificateExpired", "our certificate has expired"),
     // A TLS alert, taken for a frame of a million bytes.
-    ("frame with invalid size", "it speaks TLS: name its authority with tls.ca (FEATUREGRID_TLS__CA)"),
+    ("frame with invalid size", "it requires TLS; set tls.ca (FEATUREGRID_TLS__CA) to its certificate authority"),
 ];
 
 /// What keeps a node from answering us, if certificates or their lack do.
@@ -53,17 +53,17 @@ pub fn complaint(error: &(dyn Error + 'static)) -> Option<String> {
 
 fn told(refused: &Refused) -> String {
     let told = match refused {
-        Refused::NoCertificatesPresented => "it shows no certificate",
-        Refused::InvalidMessage(_) => "it speaks no TLS",
+        Refused::NoCertificatesPresented => "it presents no certificate",
+        Refused::InvalidMessage(_) => "it does not use TLS",
         Refused::InvalidCertificate(Wrong::UnknownIssuer | Wrong::BadSignature) => {
-            "no authority in tls.ca has signed its certificate"
+            "its certificate is not signed by an authority in tls.ca"
         }
         Refused::InvalidCertificate(Wrong::Expired | Wrong::ExpiredContext { .. }) => "its certificate has expired",
         Refused::InvalidCertificate(Wrong::NotValidYet | Wrong::NotValidYetContext { .. }) => {
-            "its certificate is not valid yet; compare the clocks"
+            "its certificate is not valid yet; check the clocks"
         }
         Refused::InvalidCertificate(Wrong::NotValidForName | Wrong::NotValidForNameContext { .. }) => {
-            "its certificate does not bear the name of the grid's nodes (tls.name)"
+            "its certificate does not contain the DNS name of the nodes (tls.name)"
         }
         other => return other.to_string(),
     };

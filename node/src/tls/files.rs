@@ -48,7 +48,7 @@ pub enum TlsError {
         error: io::Error,
     },
     /// It is another file.
-    #[error("{} holds no {what}; it must be PEM, with `-----BEGIN`", path.display())]
+    #[error("{} contains no {what}; it must be a PEM file, with `-----BEGIN`", path.display())]
     Lacks {
         /// Which.
         path: PathBuf,
@@ -56,16 +56,16 @@ pub enum TlsError {
         what: &'static str,
     },
     /// One of the two was changed alone.
-    #[error("the key in {} is not that of the certificate in {}", .0.key.display(), .0.certificate.display())]
+    #[error("the key in {} does not belong to the certificate in {}", .0.key.display(), .0.certificate.display())]
     Apart(Own),
     /// The library refuses them.
     #[error("certificates: {0}")]
     Refused(#[from] rustls::Error),
     /// A node that shows nothing.
-    #[error("a node shows a certificate: set tls.certificate and tls.key (--tls-certificate, --tls-key)")]
+    #[error("a node needs a certificate; set tls.certificate and tls.key (--tls-certificate, --tls-key)")]
     Nothing,
     /// See [`TlsSettings::name`].
-    #[error("`{0}` is no host name, as a certificate has them")]
+    #[error("`{0}` is not a valid host name")]
     Name(String),
 }
 

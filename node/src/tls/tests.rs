@@ -35,12 +35,15 @@ async fn everybody_is_told_why_they_are_not_believed() {
     let client = files(&of("client"), &ours, &ours, "somebody", false);
     assert_eq!(hears(&server, Some(client.clone())).await, None, "any name will do for a client");
     for (who, part) in [
-        (Some(files(&of("a"), &ours, &others, "x", false)), "no authority in tls.ca has signed its certificate"),
-        (Some(files(&of("b"), &others, &ours, "x", false)), "no authority that it knows has signed our certificate"),
+        (Some(files(&of("a"), &ours, &others, "x", false)), "its certificate is not signed by an authority in tls.ca"),
+        (Some(files(&of("b"), &others, &ours, "x", false)), "it does not trust the authority of our certificate"),
         (Some(files(&of("c"), &ours, &ours, "x", true)), "our certificate has expired"),
-        (Some(TlsSettings { own: None, ..client.clone() }), "it wants to see a certificate"),
-        (Some(TlsSettings { name: "another".to_owned(), ..client.clone() }), "does not bear the name"),
-        (None, "it speaks TLS"),
+        (
+            Some(TlsSettings { own: None, ..client.clone() }),
+            "it requires a client certificate; set tls.certificate and tls.key",
+        ),
+        (Some(TlsSettings { name: "another".to_owned(), ..client.clone() }), "does not contain the DNS name"),
+        (None, "it requires TLS; set tls.ca (FEATUREGRID_TLS__CA) to its certificate authority"),
     ] {
         let heard = hears(&server, who).await.unwrap_or_default();
         assert!(heard.contains(part), "{part}: {heard}");
@@ -49,7 +52,7 @@ async fn everybody_is_told_why_they_are_not_believed() {
     assert_eq!(hears(&old, Some(client.clone())).await.unwrap(), "its certificate has expired");
     let (_, health) = tonic_health::server::health_reporter();
     let plain = Bound::to("127.0.0.1:0").await.unwrap().serve("a test", Server::builder().add_service(health), None);
-    assert_eq!(hears(&plain, Some(client)).await.unwrap(), "it speaks no TLS");
+    assert_eq!(hears(&plain, Some(client)).await.unwrap(), "it does not use TLS");
 }
 
 #[tokio::test]
@@ -79,8 +82,11 @@ fn files_that_do_not_fit_are_named() {
     let refused = |settings: TlsSettings| Tls::load(settings).map(drop).unwrap_err().to_string();
     let missing = folder.path().join("missing.pem");
     assert!(refused(TlsSettings { ca: missing, ..good.clone() }).contains("missing.pem: No such file"));
-    assert!(refused(TlsSettings { ca: own.key.clone(), ..good.clone() }).contains("tls.key holds no certificate"));
-    assert!(refused(TlsSettings { name: "a name".to_owned(), ..good.clone() }).contains("`a name` is no host name"));
+    assert!(refused(TlsSettings { ca: own.key.clone(), ..good.clone() }).contains("tls.key contains no certificate"));
+    assert!(
+        refused(TlsSettings { name: "a name".to_owned(), ..good.clone() })
+            .contains("`a name` is not a valid host name")
+    );
     std::fs::write(&own.key, ours.sign(NAME, false).unwrap().1).unwrap();
-    assert!(refused(good).contains("is not that of the certificate"));
+    assert!(refused(good).contains("does not belong to the certificate"));
 }

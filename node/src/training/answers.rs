@@ -200,7 +200,7 @@ impl Answers {
         let Some((row, column, value)) = &self.unfit else { return Ok(()) };
         let name = &self.columns[*column].name;
         bail!(
-            "row {row}, `{name}`: {value} does not fit a column of a table; read the field as decimal(0), which has 38 digits"
+            "row {row}, `{name}`: {value} is too large for its column; declare the field as decimal(0), which has 38 digits"
         )
     }
 }

@@ -55,7 +55,7 @@ pub(super) fn batches(
     // The types that Parquet itself names: no dictionaries, views or large offsets of whoever wrote it.
     let options = ArrowReaderOptions::new().with_skip_arrow_metadata(true);
     let builder = ParquetRecordBatchReaderBuilder::try_new_with_options(file, options)
-        .with_context(|| format!("{} is no Parquet file", path.display()))?;
+        .with_context(|| format!("{} is not a Parquet file", path.display()))?;
     let fields = builder.schema().fields().iter().enumerate();
     let kept: Vec<usize> = fields.filter(|(_, field)| keep(field.name(), builder.schema())).map(|(at, _)| at).collect();
     let mask = ProjectionMask::roots(builder.parquet_schema(), kept);
@@ -63,7 +63,7 @@ pub(super) fn batches(
         .with_projection(mask)
         .with_batch_size(BATCH_ROWS)
         .build()
-        .with_context(|| format!("{} is no Parquet file", path.display()))
+        .with_context(|| format!("{} is not a Parquet file", path.display()))
 }
 
 /// The columns of a batch with their names.
@@ -119,7 +119,7 @@ impl Array {
                     array.as_primitive::<TimestampNanosecondType>().unary(|at| at.div_euclid(1_000))
                 }
             }),
-            other => bail!("columns of type {other} are not read; write text, a number, a truth value or a timestamp"),
+            other => bail!("the column type {other} is not supported; use text, a number, a boolean or a timestamp"),
         })
     }
 

@@ -53,8 +53,9 @@ pub fn compare(set: &TrainingSet, path: &Path) -> anyhow::Result<Comparison> {
         for column in &set.answers.columns {
             let mark = column.mark(row);
             let (Some(status), name) = (mark.status(), &column.name) else { continue };
-            let value = want.features.get(name).with_context(|| format!("{}: no feature `{name}`", place()))?;
-            let wanted_status = want.status.get(name).with_context(|| format!("{}: no status of `{name}`", place()))?;
+            let value = want.features.get(name).with_context(|| format!("{}: feature `{name}` is missing", place()))?;
+            let wanted_status =
+                want.status.get(name).with_context(|| format!("{}: the status of `{name}` is missing", place()))?;
             let got = output::json(&column.value(row));
             let is_same_mark = want.flags.as_ref().is_none_or(|flags| {
                 let wanted = flags.get(name).map_or(&[][..], Vec::as_slice);

@@ -85,7 +85,7 @@ impl Sink<'_> {
 
     fn source(&self, name: &str) -> anyhow::Result<SourceId> {
         let id = self.plan.source_id(name);
-        id.with_context(|| format!("`{name}` is no source; they are: {}", self.plan.source_names()))
+        id.with_context(|| format!("there is no source `{name}`; available: {}", self.plan.source_names()))
     }
 }
 
@@ -97,6 +97,9 @@ fn source_of(plan: &Plan, given: &str) -> anyhow::Result<(SourceId, PathBuf)> {
     }
     match plan.sources.as_slice() {
         [_] => Ok((SourceId(0), PathBuf::from(given))),
-        _ => bail!("--events {given}: several sources need SOURCE=FILE; they are: {}", plan.source_names()),
+        _ => bail!(
+            "--events {given}: write SOURCE=FILE, because the definitions have several sources: {}",
+            plan.source_names()
+        ),
     }
 }

@@ -52,7 +52,7 @@ pub fn keep(run: &Served, library: &Library) -> anyhow::Result<()> {
     let (store, runtime) = library.store();
     let partitions: BTreeSet<PartitionId> = run.log.iter().map(|recorded| recorded.partition).collect();
     for partition in partitions {
-        let source = run.plan.source(partition.source()).context("a partition of no source")?;
+        let source = run.plan.source(partition.source()).context("a partition has no source")?;
         let mut own = run.log.iter().filter(|recorded| recorded.partition == partition).peekable();
         let Some(first) = own.peek() else { continue };
         let begin = Link { next: 0, max: Timestamp::MIN, logged: first.record.log_timestamp, applied: Timestamp::MIN };
@@ -60,7 +60,7 @@ pub fn keep(run: &Served, library: &Library) -> anyhow::Result<()> {
         let mut chain = runtime.block_on(chain)?;
         runtime.block_on(chain.follow())?;
         if chain.end() != begin {
-            bail!("{} has an event history already; name an empty place", library.place());
+            bail!("{} already has an event history; choose an empty one", library.place());
         }
         while own.peek().is_some() {
             let mut draft = Draft::new(&run.plan, partition, chain.end(), usize::MAX)?;
@@ -75,7 +75,7 @@ pub fn keep(run: &Served, library: &Library) -> anyhow::Result<()> {
                 own.next();
             }
             if !runtime.block_on(chain.append(draft.finish()?))? {
-                bail!("{}: somebody else writes there", library.place());
+                bail!("{}: another process writes there", library.place());
             }
         }
     }

@@ -42,7 +42,7 @@ impl Budget<'_> {
         match self.left.checked_sub(bytes) {
             Some(left) => self.left = left,
             None => bail!(
-                "{}: it takes more than {} bytes; split it, or give more with --memory",
+                "{}: it needs more than {} bytes; split it, or increase --memory",
                 self.path.display(),
                 self.given
             ),
@@ -89,7 +89,7 @@ impl Spine {
         };
         let count = columns.first().map_or(0, |column| column.cells.len());
         if u32::try_from(count).is_err() {
-            bail!("{}: {count} rows; split it, a spine has at most {}", path.display(), u32::MAX);
+            bail!("{}: the spine has {count} rows; the limit is {}: split it", path.display(), u32::MAX);
         }
         budget.take(count * size_of::<Row>())?;
         let mut spine = Self { path: path.to_owned(), bytes: 0, lines, columns, rows: Vec::new() };
@@ -160,7 +160,7 @@ impl Spine {
                 .iter()
                 .map(|view| view.keys.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(", "));
             let wanted = wanted.collect::<Vec<_>>().join("; ");
-            bail!("{}: it has the join keys of no view; they are: {wanted}", self.path.display());
+            bail!("{}: its columns do not contain the join keys of a view; available: {wanted}", self.path.display());
         }
         Ok(keyed)
     }
@@ -192,7 +192,7 @@ fn parse_token(plan: &Plan, token: &Json) -> anyhow::Result<OffsetVector> {
     };
     for (source, partitions) in token.as_object().context(FORM)? {
         let id = plan.source_id(source);
-        let id = id.with_context(|| format!("`{source}` is no source; they are: {}", plan.source_names()))?;
+        let id = id.with_context(|| format!("there is no source `{source}`; available: {}", plan.source_names()))?;
         for (number, next) in partitions.as_object().context(FORM)? {
             let number = number.parse().ok().and_then(|number| PartitionId::of(id, number));
             vector.0.insert(number.context(FORM)?, next.as_u64().context(FORM)?);

@@ -35,7 +35,7 @@ pub fn check(plan: &Plan, spine: &Spine, path: &Path) -> anyhow::Result<()> {
     match spine.columns.iter().find(|column| beside.contains(&column.name)) {
         None => Ok(()),
         Some(Column { name, .. }) => bail!(
-            "{}, column `{name}`: {} has a column of that name beside the spine's; rename it",
+            "{}, column `{name}`: {} adds a column of the same name; rename the one of the spine",
             spine.path().display(),
             path.display()
         ),

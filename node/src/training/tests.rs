@@ -169,13 +169,13 @@ fn what_nodes_keep_of_events_reproduces_what_was_served() {
         assert!(found.compared > 50_000 && set.counters.late == 0);
     }
     let again = super::served::keep(&run, &library()).unwrap_err().to_string();
-    assert!(again.contains("has an event history already"), "{again}");
+    assert!(again.contains("already has an event history"), "{again}");
     // A file that is gone is missed.
     let names = library().files("payments").unwrap();
     std::fs::remove_file(files.path("store/history").join(names[1].to_string())).unwrap();
     let spine = Spine::read(&files.path("spine.jsonl"), &run.plan, usize::MAX).unwrap();
     let gone = build(&run.plan, spine, &[Events::History(library())], all(Known::AsHappened)).unwrap_err();
-    assert!(format!("{gone:#}").contains("what lies between is gone"), "{gone:#}");
+    assert!(format!("{gone:#}").contains("the records in between are missing"), "{gone:#}");
 }
 
 /// Whoever asks of the ninth day does not read the first ones, and still knows which event came twice.
@@ -293,5 +293,8 @@ fn request_values_are_columns_of_the_spine() {
         (["2.0", "null", "null"].map(str::to_owned).to_vec(), ["1", "0", "1"].map(str::to_owned).to_vec(),)
     );
     let wrong = build("{\"user_id\":\"u2\",\"as_of\":1,\"amount\":true}\n").unwrap_err();
-    assert!(format!("{wrong:#}").contains("spine.jsonl:1: request value `amount`"), "{wrong:#}");
+    assert!(
+        format!("{wrong:#}").contains("spine.jsonl:1: request value `amount` is sent twice; send it once"),
+        "{wrong:#}"
+    );
 }

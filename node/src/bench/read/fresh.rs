@@ -39,7 +39,7 @@ pub(super) async fn round(log: &Arc<dyn Log>, readers: &Arc<Readers>, lasts: Dur
             let begin = Instant::now();
             let places = log.append(&[event()])?;
             let acknowledged = Instant::now();
-            let at = places.first().context("the log did not say where the event stands")?;
+            let at = places.first().context("the log did not return the offset of the event")?;
             let token = Token { offsets: [(at.partition.0, at.offset + 1)].into() };
             runtime.block_on(readers.demand(USER, token))?;
             visible.push(acknowledged.elapsed());
@@ -52,7 +52,7 @@ pub(super) async fn round(log: &Arc<dyn Log>, readers: &Arc<Readers>, lasts: Dur
             append: Percentiles::of(appended),
         })
     });
-    round.await.context("events that are read back")?
+    round.await.context("the thread that reads events back panicked")?
 }
 
 fn event() -> NewRecord {

@@ -62,13 +62,13 @@ impl Redis {
             fill(&mut connection)?;
             anyhow::Ok((connection, version))
         });
-        let (connection, version) = filled.await.context("the Redis client")??;
+        let (connection, version) = filled.await.context("the Redis client panicked")??;
         Ok(Self { connection: Some(connection), version, _server: server })
     }
 
     /// Asks at a rate for so long.
     pub(super) async fn round(&mut self, rate: f64, lasts: Duration) -> anyhow::Result<Percentiles> {
-        let mut connection = self.connection.take().context("the Redis connection broke in an earlier round")?;
+        let mut connection = self.connection.take().context("the Redis connection was lost in an earlier round")?;
         let asked = spawn_blocking(move || {
             let mut random = Random::new(11);
             let requests: Vec<Vec<String>> =
@@ -88,7 +88,7 @@ impl Redis {
             std::hint::black_box(sum);
             anyhow::Ok((connection, Percentiles::of(latencies)))
         });
-        let (connection, percentiles) = asked.await.context("the Redis client")??;
+        let (connection, percentiles) = asked.await.context("the Redis client panicked")??;
         eprintln!("Redis MGET: p50 {:.2} ms, p99 {:.2} ms", percentiles.p50_ms, percentiles.p99_ms);
         self.connection = Some(connection);
         Ok(percentiles)
@@ -107,20 +107,21 @@ fn own(folder: &Folder) -> anyhow::Result<(String, Child)> {
     command.args(["--port", &port, "--bind", "127.0.0.1", "--save", "", "--appendonly", "no", "--dir"]);
     command.arg(folder.path()).stdin(Stdio::null()).stdout(Stdio::null()).kill_on_drop(true);
     let server = command.spawn().context(
-        "no redis-server to compare with: install it (Debian: apt-get install redis-server), name one that runs with --redis ADDR, or leave it out with --no-redis",
+        "redis-server is missing; install it (Debian: apt-get install redis-server), set --redis to a running one, or use --no-redis",
     )?;
     Ok((format!("127.0.0.1:{port}"), server))
 }
 
 fn connect(address: &str) -> anyhow::Result<Connection> {
     let url = if address.contains("://") { address.to_owned() } else { format!("redis://{address}/") };
-    let client = redis::Client::open(url).with_context(|| format!("`{address}` is no address of a Redis"))?;
+    let client =
+        redis::Client::open(url).with_context(|| format!("`{address}` is not an address of a Redis server"))?;
     let begin = Instant::now();
     loop {
         match client.get_connection_with_timeout(Duration::from_secs(1)) {
             Ok(connection) => return Ok(connection),
             Err(_) if begin.elapsed() < START_MAX => std::thread::park_timeout(Duration::from_millis(20)),
-            Err(error) => return Err(error).with_context(|| format!("no Redis answers at {address}")),
+            Err(error) => return Err(error).with_context(|| format!("no Redis server answers at {address}")),
         }
     }
 }
@@ -142,7 +143,7 @@ fn fill(connection: &mut Connection) -> anyhow::Result<()> {
             let blob: Vec<u8> = (0..FLOATS).flat_map(|at| (f64::from(user) + at as f64).to_le_bytes()).collect();
             pipeline.cmd("SET").arg(key(&format!("u{user}"))).arg(blob).arg("EX").arg(EXPIRE_S).ignore();
         }
-        pipeline.query::<()>(connection).context("filling Redis")?;
+        pipeline.query::<()>(connection).context("cannot fill Redis")?;
     }
     Ok(())
 }

@@ -74,11 +74,7 @@ impl Readers {
                 take(done)?;
             }
             if tasks.len() > ON_THE_WAY_MAX {
-                bail!(
-                    "{case}: {} requests wait for replies: the node does not answer {} a second",
-                    tasks.len(),
-                    case.rate
-                );
+                bail!("{case}: {} requests are waiting; the node cannot answer {} per second", tasks.len(), case.rate);
             }
             Ok(())
         })?;
@@ -100,7 +96,7 @@ impl Readers {
             at_least: Some(token),
             ..GetFeaturesRequest::default()
         };
-        self.clients[0].clone().get_features(request).await.context("reading an event back")?;
+        self.clients[0].clone().get_features(request).await.context("cannot read an event back")?;
         Ok(())
     }
 }
@@ -129,7 +125,7 @@ async fn ask(
 fn present(reply: &GetFeaturesResponse, case: Case) -> anyhow::Result<usize> {
     let entities = reply.views.first().map_or(0, |view| view.effective_instants_micros.len());
     if reply.features.len() != case.features || entities != case.entities {
-        bail!("{case}: a reply of another shape");
+        bail!("{case}: the reply has an unexpected number of values");
     }
     let present =
         |column: &FeatureColumn| (0..entities).filter(|entity| column.status(*entity) == Status::Present).count();

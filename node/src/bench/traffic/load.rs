@@ -38,9 +38,9 @@ impl Load {
     /// Ends it; the events per second that it reached.
     pub(in crate::bench) async fn stop(mut self) -> anyhow::Result<f64> {
         self.stop.store(true, Ordering::Relaxed);
-        let thread = self.thread.take().context("the load was stopped before")?;
-        let ended = tokio::task::spawn_blocking(move || thread.join()).await.context("the load")?;
-        ended.map_err(|_| anyhow!("the load ended by a panic"))?
+        let thread = self.thread.take().context("the load is already stopped")?;
+        let ended = tokio::task::spawn_blocking(move || thread.join()).await.context("the load panicked")?;
+        ended.map_err(|_| anyhow!("the load panicked"))?
     }
 }
 

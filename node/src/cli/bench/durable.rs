@@ -15,26 +15,26 @@ use crate::cli::{INTERRUPTED, stopped};
 pub(in crate::cli) struct Arguments {
     #[command(flatten)]
     store: StoreArguments,
-    /// Entities of the node whose reads and recovery are measured.
+    /// Number of entities of the node whose reads and recovery are measured.
     #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u32).range(1..))]
     entities: u32,
-    /// Events of W1 that are ingested with and without snapshots.
+    /// Number of events that are ingested with and without snapshots.
     #[arg(long, default_value_t = 3_000_000, value_parser = clap::value_parser!(u64).range(1..))]
     events: u64,
-    /// How often each range is made durable.
+    /// Interval between snapshots of a range.
     #[arg(long, default_value = "60s", value_parser = super::memory::span)]
     interval: Span,
-    /// Events each second while reads are measured, and for a minute before the node begins anew.
+    /// Events per second while reads are measured, and in the minute before the recovery.
     #[arg(long, default_value_t = 5_000, value_parser = clap::value_parser!(u32).range(1..))]
     rate: u32,
-    /// How often everything is measured; figures are medians.
+    /// Number of measurements; the result is their median.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
-    /// How long reads are measured each time, in seconds.
+    /// Length of each measurement of reads, in seconds.
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u64).range(1..))]
     seconds: u64,
-    /// How the result is printed.
-    #[arg(long, value_enum, default_value = "text")]
+    /// Output format.
+    #[arg(short = 'o', long, visible_alias = "output", value_enum, default_value = "text")]
     report: Report,
 }
 

@@ -39,19 +39,19 @@ const NODES: usize = 3;
 /// `featuregrid bench grid`
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct Arguments {
-    /// Kafka's bootstrap servers.
+    /// Kafka bootstrap servers.
     #[arg(long)]
     brokers: String,
     #[command(flatten)]
     store: StoreArguments,
-    /// Events each second while their cost is measured.
+    /// Events per second while their cost is measured.
     #[arg(long, default_value_t = 5_000, value_parser = clap::value_parser!(u64).range(1..))]
     rate: u64,
-    /// How long each thing is measured, in seconds.
+    /// Length of each measurement, in seconds.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..))]
     seconds: u64,
-    /// How the result is printed.
-    #[arg(long, value_enum, default_value = "text")]
+    /// Output format.
+    #[arg(short = 'o', long, visible_alias = "output", value_enum, default_value = "text")]
     report: Report,
 }
 
@@ -134,7 +134,7 @@ impl Bench<'_> {
         let before = grid.cpu();
         let player = Player::start(Workload::Payments.records(play), Pace::InTime, Arc::clone(&self.log))?;
         tokio::time::sleep(self.lasts).await;
-        let played = tokio::task::spawn_blocking(move || player.stop()).await.context("the records")?;
+        let played = tokio::task::spawn_blocking(move || player.stop()).await.context("the record generator")?;
         played.done?;
         let used = (grid.cpu() - before).saturating_sub(idle);
         Ok(used.as_secs_f64() * 1e6 / played.records.max(1) as f64)
@@ -153,7 +153,7 @@ impl Bench<'_> {
                 break;
             }
             let asked = question(number);
-            let of_range = placed.get(&range_of(&asked)).context("every range is placed")?;
+            let of_range = placed.get(&range_of(&asked)).context("a range has no owner")?;
             let sent = Instant::now();
             node.get_features(asked.clone()).await?;
             let is_held = of_range.placed.contains(&name(1));

@@ -18,24 +18,28 @@ const FULL_BYTES: usize = 5_000;
 /// `featuregrid bench memory`
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct Arguments {
-    /// How many entities.
+    /// Number of entities.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
     keys: u64,
-    /// Instead: so many events with an id each, over 100,000 entities and a day, and what of their memory stays.
+    /// Measure the memory of this many event ids instead.
+    ///
+    /// The events belong to 100,000 entities and one day.
     #[arg(long, conflicts_with_all = ["keys", "events", "span", "zipf"])]
     ids: Option<u64>,
-    /// Entities differ: the k-th most active has 1 / k^ZIPF of the events of the first. Then six windows from 1m to 30d are
-    /// measured twice, with count and sum and with five statistics; else W1's view.
+    /// Distribute events over entities by a Zipf law with this exponent.
+    ///
+    /// The k-th most active entity has 1 / k^ZIPF of the events of the first. Six windows from 1m to 30d are measured twice: with count
+    /// and sum, and with five statistics.
     #[arg(long, value_parser = exponent)]
     zipf: Option<f64>,
-    /// How many events.
+    /// Number of events.
     #[arg(long, default_value_t = 10_000_000, value_parser = clap::value_parser!(u64).range(1..))]
     events: u64,
-    /// The time they are spread over.
+    /// Time span of the events.
     #[arg(long, default_value = "30d", value_parser = span)]
     span: Span,
-    /// How the result is printed.
-    #[arg(long, value_enum, default_value = "text")]
+    /// Output format.
+    #[arg(short = 'o', long, visible_alias = "output", value_enum, default_value = "text")]
     report: Report,
 }
 
@@ -45,7 +49,7 @@ pub(super) fn span(text: &str) -> Result<Span, String> {
 
 fn exponent(text: &str) -> Result<f64, String> {
     let parsed = text.parse().ok().filter(|exponent: &f64| (0.0..=10.0).contains(exponent));
-    parsed.ok_or_else(|| format!("`{text}` is no exponent; write a number from 0 to 10, for example 1.0"))
+    parsed.ok_or_else(|| format!("`{text}` is not an exponent; write a number from 0 to 10, for example 1.0"))
 }
 
 pub(super) fn run(arguments: Arguments) -> anyhow::Result<()> {

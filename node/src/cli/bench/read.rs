@@ -16,26 +16,26 @@ use crate::store::{DataDir, Folder};
 /// `featuregrid bench read`
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct Arguments {
-    /// Ingest through this Kafka instead of the embedded log.
+    /// Kafka bootstrap servers; without them, the log is a local file.
     #[arg(long)]
     brokers: Option<String>,
-    /// How many events of W1 are there when reading begins.
+    /// Number of events before the measurement.
     #[arg(long, default_value_t = 1_000_000)]
     events: u64,
-    /// How often each case is measured; figures are medians.
+    /// Number of measurements of each case; the result is their median.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
-    /// How long each time, in seconds.
+    /// Length of each measurement, in seconds.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..))]
     seconds: u64,
-    /// A Redis that runs, to compare with; without it the bench starts this machine's redis-server.
+    /// Address of a running Redis to compare with; without it, `redis-server` is started.
     #[arg(long)]
     redis: Option<String>,
-    /// Compare with nobody.
+    /// Do not compare with Redis.
     #[arg(long, conflicts_with = "redis")]
     no_redis: bool,
-    /// How the result is printed.
-    #[arg(long, value_enum, default_value = "text")]
+    /// Output format.
+    #[arg(short = 'o', long, visible_alias = "output", value_enum, default_value = "text")]
     report: Report,
 }
 

@@ -34,7 +34,7 @@ pub(super) fn as_json(plan: &Plan, view: &ViewPlan) -> Json {
 /// Of every view.
 pub(super) fn show(plan: &Plan) {
     let rows: Vec<Vec<String>> = plan.views.iter().flat_map(|view| rows(plan, view)).collect();
-    table(&["view", "largest entity", "at most", "bytes each", "bytes"], &rows);
+    table(&["view", "part of the largest entity", "maximum", "bytes each", "bytes"], &rows);
 }
 
 fn rows(plan: &Plan, view: &ViewPlan) -> Vec<Vec<String>> {
@@ -50,8 +50,8 @@ fn rows(plan: &Plan, view: &ViewPlan) -> Vec<Vec<String>> {
             part("lifetime", 1, page.lifetime_bytes);
         }
         part("raw rows", page.rows, page.row_bytes);
-        part("head and key", 1, page.head_bytes);
-        part("positions, one partition", 1, page.position_bytes);
+        part("header and key", 1, page.head_bytes);
+        part("offsets of a partition", 1, page.position_bytes);
     }
     let row = |part: &str, [most, each, bytes]: [Option<u64>; 3]| {
         let number = |number: Option<u64>| number.map_or(String::new(), |number| number.to_string());
@@ -59,10 +59,10 @@ fn rows(plan: &Plan, view: &ViewPlan) -> Vec<Vec<String>> {
     };
     let of_part = |(name, most, each): &(String, u64, u64)| row(name, [Some(*most), Some(*each), Some(most * each)]);
     let mut rows: Vec<Vec<String>> = parts.iter().map(of_part).collect();
-    rows.push(row("sum", [None, None, Some(largest.bytes())]));
+    rows.push(row("total", [None, None, Some(largest.bytes())]));
     rows.push(row("limit", [None, None, Some(ENTITY_BYTES_MAX)]));
     if plan.source_of(view).event_id.is_some() {
-        rows.push(row("apart: event ids of a partition", [Some(ID_OFFSETS_MAX), Some(ID_BYTES_MAX), None]));
+        rows.push(row("separately: event ids of a partition", [Some(ID_OFFSETS_MAX), Some(ID_BYTES_MAX), None]));
     }
     rows
 }

@@ -48,12 +48,14 @@ pub(super) async fn run(arguments: &Arguments, stage: Stage, kills: u32) -> anyh
         open.store(schedule.open(), Ordering::Relaxed);
         if schedule.is_stuck() {
             let said = lives.said().display();
-            bail!(
-                "too many lives did not come to where they were to die, so little is proven; what they said is in {said}"
-            );
+            bail!("too many processes did not reach the place where they were to be killed; their logs are in {said}");
         }
     }
-    let records = playing.join_next().await.context("records were played")?.context("the player")??;
+    let records = playing
+        .join_next()
+        .await
+        .context("the record generator has no result")?
+        .context("the record generator panicked")??;
 
     // What nobody read yet is read by the last life, after a start like any other.
     let left = bulk(events) - records.expected().records;
@@ -120,5 +122,5 @@ async fn append_some(
         let ends = append(&*log, &mut records.by_ref().take(count as usize))?;
         anyhow::Ok((ends, records))
     });
-    appending.await.context("appending records")?
+    appending.await.context("cannot append records")?
 }

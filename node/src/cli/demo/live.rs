@@ -94,15 +94,17 @@ async fn begin(
         let events = arguments.events.unwrap_or(HISTORY);
         let history = workload.messy(Play::history(arguments.seed, events, PARTITIONS, clock::wall()));
         let filled = Arc::clone(&stage.log);
-        tokio::task::spawn_blocking(move || append(&*filled, &mut { history })).await.context("filling the log")??;
+        tokio::task::spawn_blocking(move || append(&*filled, &mut { history }))
+            .await
+            .context("cannot fill the log")??;
     }
     let node = start(arguments.definitions(), stage).await?;
     let ends = node.log_ends()?;
     node.catch_up(&ends, begin + READ_MAX).await?;
     let read: u64 = status(&node).await.totals.records;
-    let history = if fresh { "of the last two days" } else { "that were there" };
+    let history = if fresh { "of the last two days" } else { "that already existed" };
     let took = begin.elapsed().as_secs_f64();
-    let told = format!("{} {records} {history}, read in {took:.1} s; now {RATE} a second", thousands(read));
+    let told = format!("{} {records} {history}, read in {took:.1} s; now {RATE} per second", thousands(read));
     if lines {
         eprintln!("{told}; the log is {place}");
     } else {
@@ -117,7 +119,7 @@ async fn begin(
     if lines {
         let shown = workload.shown();
         let (view, key, letter, address) = (shown.view, shown.key, shown.letter, server.address());
-        eprintln!("ask it: featuregrid get {view} {key}={letter}1 --address {address}");
+        eprintln!("read it: featuregrid get {view} {key}={letter}1 --address {address}");
     }
     Ok((node, server))
 }
@@ -131,7 +133,7 @@ async fn second(node: &Node, shown: &Shown, rate: u64) -> anyhow::Result<Second>
         Asked { key: bytes.into(), as_of }
     });
     let plan = node.grid.plan();
-    let view = plan.view_index(shown.view).context("the demo has its view")?;
+    let view = plan.view_index(shown.view).context("the view of the demo is missing")?;
     let read = GridRead {
         index: plan.index,
         selections: [Selection::whole(&plan, view)].into(),

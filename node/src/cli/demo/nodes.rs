@@ -63,7 +63,7 @@ pub(super) async fn run(arguments: &Arguments, stage: Stage, nodes: u16) -> anyh
         counts: Arc::clone(&counts),
     };
     let mut story = Story { begin: Instant::now(), counts, befell: BTreeMap::new(), recoveries: Vec::new() };
-    story.tell("it is whole", &begun);
+    story.tell("the cluster is complete", &begun);
     let until = story.begin + settings.lasts;
     let troubling = async {
         if arguments.chaos {
@@ -121,16 +121,16 @@ impl Story {
                 Trouble::Freeze => {
                     let wakes = Instant::now() + FROZEN;
                     grid.freeze(who).await?;
-                    self.lost(grid, who, "stands still").await?;
+                    self.lost(grid, who, "is frozen").await?;
                     tokio::time::sleep_until(wakes.into()).await;
-                    grid.wake(who).await.context("a node that others have replaced ends by itself")?;
+                    grid.wake(who).await.context("a replaced node must stop")?;
                     grid.start(who)?;
                 }
             }
             let what = match trouble {
-                Trouble::Join => "is there, too",
-                Trouble::Drain => "gave everything away and left",
-                Trouble::Restart => "gave everything away and is back",
+                Trouble::Join => "joined",
+                Trouble::Drain => "handed over its ranges and left",
+                Trouble::Restart => "handed over its ranges and restarted",
                 Trouble::Kill | Trouble::Freeze => "is back",
             };
             let seen = grid.settle().await?;
@@ -144,7 +144,7 @@ impl Story {
         let since = Instant::now();
         let seen = grid.until_without(who).await?;
         self.recoveries.push(since.elapsed());
-        self.tell(&format!("node-{who} {how}, others took over"), &seen);
+        self.tell(&format!("node-{who} {how}; others took over"), &seen);
         Ok(())
     }
 

@@ -97,10 +97,10 @@ impl Screen {
         let label = |name: &str| style.dim(&format!("{name:<10}"));
         let (p50, p99) = second.freshness.map_or(("-".to_owned(), "-".to_owned()), |(p50, p99)| (ms(p50), ms(p99)));
         let accounting = if second.accounting_holds { style.green("holds") } else { style.red("catching up") };
-        let _ = writeln!(out, "\n  {}p50 {p50}   p99 {p99}   from event to readable", label("freshness"));
+        let _ = writeln!(out, "\n  {}p50 {p50}   p99 {p99}   from event to read", label("freshness"));
         let _ = writeln!(
             out,
-            "  {}{} a second, {} so far: {} late, {} dead letters, accounting {accounting}",
+            "  {}{} per second, {} so far: {} late, {} dead letters, accounting {accounting}",
             label(self.shown.records),
             second.rate,
             thousands(second.records),
@@ -110,7 +110,7 @@ impl Screen {
         let mib = second.state_bytes as f64 / f64::from(1 << 20);
         let _ = writeln!(out, "  {}{} keys, {mib:.1} MiB", label("state"), thousands(second.keys));
         let _ = writeln!(out, "\n  {} {}", style.dim("in another terminal:"), style.bold(&self.query));
-        let _ = writeln!(out, "  {}", style.dim("Ctrl-C ends it"));
+        let _ = writeln!(out, "  {}", style.dim("Ctrl-C stops it"));
         out
     }
 }

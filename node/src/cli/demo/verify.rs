@@ -126,7 +126,7 @@ async fn append_one_by_one(node: &Node, records: &mut dyn Records) -> anyhow::Re
     let mut took = Vec::new();
     for record in records {
         let mut bytes = Vec::new();
-        key::encode([std::str::from_utf8(&record.key).context("a key of the workload")?], &mut bytes);
+        key::encode([std::str::from_utf8(&record.key).context("the key is not text")?], &mut bytes);
         let at_least = append(&*node.log, &mut std::iter::once(record))?;
         let acked = Instant::now();
         let plan = node.grid.plan();

@@ -53,7 +53,8 @@ fn every_section_has_an_example_and_every_example_holds() {
         assert!(own.count() > 0, "`{section}` has no example");
     }
     let expectations: usize = page.examples.iter().map(Script::expectations).sum();
-    assert!(expectations > 60, "{expectations} expectations");
+    // A page whose examples are not found is not tested: far fewer expectations than today mean that.
+    assert!(expectations > 300, "{expectations} expectations");
     let (mut mistakes, mut reproduced) = (String::new(), 0);
     for example in &page.examples {
         match plays(&page.definitions, example) {
@@ -65,7 +66,7 @@ fn every_section_has_an_example_and_every_example_holds() {
     assert!(reproduced > 40, "{reproduced} reads were reproduced");
 }
 
-/// Whether every line holds, and how many of its reads a training set reproduces.
+/// Runs an example. Returns how many of its reads a training set reproduces.
 fn plays(definitions: &str, example: &Script) -> Result<usize, String> {
     let (mut world, mut mistakes) = (World::new(definitions, example), String::new());
     for (number, line) in &example.lines {
@@ -89,7 +90,7 @@ fn any_order_of_partitions_ends_in_the_same_bytes() {
     assert!(compared > 1, "{compared} examples have several partitions");
 }
 
-/// Consumes the partitions of an example in two orders.
+/// Consumes the partitions of an example in two orders and compares the state.
 fn any_order(definitions: &str, example: &Script) -> usize {
     let ended = |order: &[u32]| {
         let mut world = World::new(definitions, example);
@@ -114,7 +115,7 @@ fn eval_gives_the_same_values() {
     assert!(compared > 20, "{compared} values");
 }
 
-/// Asks `featuregrid eval` for what an example reads; how many values it gave.
+/// Compares the reads of an example with `featuregrid eval`. Returns the number of values.
 fn eval_agrees(definitions: &str, example: &Script) -> usize {
     let folder = tempfile::tempdir().unwrap();
     let write = |name: &str, text: String| {
@@ -149,14 +150,14 @@ fn eval_agrees(definitions: &str, example: &Script) -> usize {
                 (got, want) => got == want,
             };
             let same = same && got["status"][name] == *status && got["flags"][name] == serde_json::json!(flags);
-            assert!(same, "line {number}: eval says {line}");
+            assert!(same, "line {number}: eval returns {line}");
             compared += 1;
         }
     }
     compared
 }
 
-/// Lines that are no events and no reads would silently not run.
+/// Otherwise a misspelt line or block would not run, and no test would fail.
 #[test]
 fn a_page_with_anything_else_is_refused() {
     let with = |line: &str| format!("```yaml\nproject: x\n```\n\n## A\n\n```example\n{line}\n```\n");

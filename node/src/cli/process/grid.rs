@@ -136,9 +136,9 @@ impl Grid {
 
     /// Has a node give its place away: it is not to come back.
     pub(in crate::cli) async fn drain(&self, node: usize) -> anyhow::Result<()> {
-        let place = self.places.get(&node).context("a node that never was")?;
+        let place = self.places.get(&node).context("there is no such node")?;
         let mut asked = client::admin(&place.listen.address, Duration::ZERO).await?;
-        asked.drain(DrainRequest::default()).await.context("draining a node")?;
+        asked.drain(DrainRequest::default()).await.context("cannot drain a node")?;
         Ok(())
     }
 
@@ -147,7 +147,7 @@ impl Grid {
         self.signal(node, Signal::TERM)?;
         let status = self.ended(node).await?;
         if !status.success() {
-            bail!("{} ended with {status}; what it said is in {}", name(node), self.folder.display());
+            bail!("{} ended with {status}; its log is in {}", name(node), self.folder.display());
         }
         Ok(())
     }
@@ -189,34 +189,36 @@ impl Grid {
     async fn ended(&mut self, node: usize) -> anyhow::Result<ExitStatus> {
         let mut child = self.running.remove(&node).with_context(|| self.gone(node))?;
         let ended = tokio::time::timeout(PATIENCE, child.wait()).await;
-        Ok(ended.with_context(|| format!("{} does not end", name(node)))??)
+        Ok(ended.with_context(|| format!("{} does not stop", name(node)))??)
     }
 
     fn gone(&self, node: usize) -> String {
-        format!("{} ended by itself; what it said is in {}", name(node), self.folder.display())
+        format!("{} ended unexpectedly; its log is in {}", name(node), self.folder.display())
     }
 
     /// Waits until all who run take part, everything has an owner and as many copies as it should.
     pub(in crate::cli) async fn settle(&self) -> anyhow::Result<Seen> {
         let (nodes, copies) = (self.running.len(), COPIES.min(self.running.len()) as u32);
         let is_whole = |seen: &Seen| seen.owned.len() == nodes && seen.is_owned() && seen.held >= RANGES * copies;
-        self.until(None, is_whole).await.context("the grid does not become whole")
+        self.until(None, is_whole).await.context("the cluster is not complete")
     }
 
     /// Waits until others own everything.
     pub(in crate::cli) async fn until_without(&self, node: usize) -> anyhow::Result<Seen> {
         let without = |seen: &Seen| seen.is_owned() && !seen.owned.contains_key(&name(node));
-        self.until(Some(node), without).await.context("nobody takes over")
+        self.until(Some(node), without).await.context("no node takes over the ranges")
     }
 
     /// Waits until a node that is gone is no longer counted upon.
     pub(in crate::cli) async fn until_noticed(&self, node: usize) -> anyhow::Result<Seen> {
-        self.until(Some(node), |seen| !seen.owned.contains_key(&name(node))).await.context("nobody notices")
+        self.until(Some(node), |seen| !seen.owned.contains_key(&name(node)))
+            .await
+            .context("the lost node is not detected")
     }
 
     /// Waits until everything is owned where it should be.
     pub(in crate::cli) async fn until_placed(&self) -> anyhow::Result<Seen> {
-        self.until(None, |seen| seen.is_owned() && seen.misplaced == 0).await.context("ranges do not come to rest")
+        self.until(None, |seen| seen.is_owned() && seen.misplaced == 0).await.context("ranges are still moving")
     }
 
     /// CPU time of all who run.
@@ -247,8 +249,8 @@ impl Grid {
             }
             tokio::time::sleep(LOOK_EVERY).await;
         }
-        let last = last.map_or_else(|| "nobody answers".to_owned(), |seen| seen.to_string());
-        bail!("{last}; what the nodes said is in {}", self.folder.display())
+        let last = last.map_or_else(|| "no node answers".to_owned(), |seen| seen.to_string());
+        bail!("{last}; the logs of the nodes are in {}", self.folder.display())
     }
 }
 

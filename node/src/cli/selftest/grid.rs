@@ -20,14 +20,15 @@ use crate::load::definitions;
 /// `featuregrid selftest grid`
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct Grid {
-    /// Any node of the grid.
+    /// Address of any node of the cluster.
     #[arg(long, default_value = ADDRESS)]
     address: String,
-    /// Also append a record to this source, of an entity called `selftest`, and read it back from every node. Whoever else
-    /// reads the topic sees it, too.
+    /// Also append a record to this source and read it back from every node.
+    ///
+    /// Its entity is called `selftest`. Other consumers of the topic get the record too.
     #[arg(long, value_name = "SOURCE")]
     push: Option<String>,
-    /// How long to wait for a node that starts.
+    /// How long to wait for a node that is starting.
     #[arg(long, value_parser = duration, default_value = "60s")]
     wait: Duration,
 }
@@ -42,7 +43,8 @@ struct Question {
 pub(super) async fn run(arguments: Grid) -> anyhow::Result<ExitCode> {
     let Grid { address, push, wait } = arguments;
     let mut admin = client::admin(&address, wait).await?;
-    let members = admin.get_members(GetMembersRequest {}).await.context("who is there")?.into_inner().members;
+    let members =
+        admin.get_members(GetMembersRequest {}).await.context("cannot list the cluster members")?.into_inner().members;
     let there = members.into_iter().filter(|it| it.state == "alive" && !it.address.is_empty());
     let mut nodes: Vec<(String, String)> = there.map(|it| (it.name, it.address)).collect();
     if nodes.is_empty() {
@@ -50,7 +52,7 @@ pub(super) async fn run(arguments: Grid) -> anyhow::Result<ExitCode> {
     }
     let ranges = all_ranges(&mut admin, false).await?;
     if let Some(range) = ranges.iter().find(|range| range.owner.is_empty()) {
-        bail!("nobody owns range {}; `featuregrid ranges` lists all", range.range);
+        bail!("range {} has no owner; `featuregrid ranges` lists all", range.range);
     }
     let plan = definitions::of_grid(&client::dial()?, std::slice::from_ref(&address)).await?.latest().plan.clone();
     let question = match &push {
@@ -68,25 +70,28 @@ pub(super) async fn run(arguments: Grid) -> anyhow::Result<ExitCode> {
             None => first = Some((name.clone(), said)),
             Some((other, wanted)) => {
                 if let Some((one, two)) = wanted.iter().zip(&said).find(|(one, two)| one != two) {
-                    bail!("{other} says {one}, and {name} says {two}");
+                    bail!("{other} returns {one}, but {name} returns {two}");
                 }
             }
         }
     }
-    say!("selftest: the grid answers, nodes: {}, ranges: {}", nodes.len(), ranges.len());
+    say!("selftest: the cluster answers, nodes: {}, ranges: {}", nodes.len(), ranges.len());
     Ok(ExitCode::SUCCESS)
 }
 
 /// Whether a node's own books are in order.
 async fn sound(name: &str, address: &str) -> anyhow::Result<()> {
     let mut admin = client::admin(address, Duration::ZERO).await?;
-    let status =
-        admin.get_status(GetStatusRequest {}).await.with_context(|| format!("the status of {name}"))?.into_inner();
+    let status = admin
+        .get_status(GetStatusRequest {})
+        .await
+        .with_context(|| format!("cannot read the status of {name}"))?
+        .into_inner();
     if !status.accounting_holds {
-        bail!("the accounting of {name} is broken; `featuregrid status --address {address}` shows it");
+        bail!("the accounting of {name} does not hold; `featuregrid status --address {address}` shows it");
     }
     if let Some(partition) = status.partitions.iter().find(|it| !it.halted.is_empty()) {
-        bail!("{name}: {} {} stands still: {}", partition.source, partition.partition, partition.halted);
+        bail!("{name}: {} {} is halted: {}", partition.source, partition.partition, partition.halted);
     }
     Ok(())
 }
@@ -94,7 +99,7 @@ async fn sound(name: &str, address: &str) -> anyhow::Result<()> {
 async fn append(address: &str, plan: &Plan, name: &str) -> anyhow::Result<Question> {
     let is_asked = |source: &&SourcePlan| source.name == name;
     let Some(source) = plan.sources.iter().find(is_asked) else {
-        bail!("the grid has no source `{name}`; there are: {}", plan.source_names());
+        bail!("the cluster has no source `{name}`; available: {}", plan.source_names());
     };
     let payload = record(source, clock::wall()).to_string().into_bytes();
     let request = PushRequest { source: name.to_owned(), payload, ..PushRequest::default() };

@@ -38,14 +38,14 @@ const READS_OF_ONE: u64 = 25;
 /// `featuregrid selftest tls`
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct Arguments {
-    /// Kafka's bootstrap servers.
+    /// Kafka bootstrap servers.
     #[arg(long)]
     brokers: String,
-    /// How long reads are measured, with TLS and without, in seconds.
+    /// Length of each measurement, in seconds.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..))]
     seconds: u64,
-    /// How the result is printed.
-    #[arg(long, value_enum, default_value = "text")]
+    /// Output format.
+    #[arg(short = 'o', long, visible_alias = "output", value_enum, default_value = "text")]
     report: Report,
 }
 
@@ -83,15 +83,23 @@ async fn test(arguments: Arguments, folder: &Path) -> anyhow::Result<ExitCode> {
     let strangers = folder.join("strangers");
     let (mut refused, mut unnamed) = (0, 0);
     for (who, settings, part) in [
-        ("believes others", Some(ours.equip(&strangers.join("a"), &[&others], NODE, false)?), "no authority in tls.ca"),
         (
-            "is of others",
-            Some(others.equip(&strangers.join("b"), &[&ours], NODE, false)?),
-            "no authority that it knows",
+            "trusts another authority",
+            Some(ours.equip(&strangers.join("a"), &[&others], NODE, false)?),
+            "not signed by an authority in tls.ca",
         ),
-        ("has expired", Some(ours.equip(&strangers.join("c"), &[&ours], NODE, true)?), "our certificate has expired"),
-        ("has no certificate", Some(TlsSettings { own: None, ..own.clone() }), "it wants to see a certificate"),
-        ("is plain", None, "it speaks TLS"),
+        (
+            "has a certificate of another authority",
+            Some(others.equip(&strangers.join("b"), &[&ours], NODE, false)?),
+            "it does not trust the authority of our certificate",
+        ),
+        (
+            "has an expired certificate",
+            Some(ours.equip(&strangers.join("c"), &[&ours], NODE, true)?),
+            "our certificate has expired",
+        ),
+        ("has no certificate", Some(TlsSettings { own: None, ..own.clone() }), "it requires a client certificate"),
+        ("does not use TLS", None, "it requires TLS"),
     ] {
         let dial = Dial::new(settings.map(Tls::load).transpose()?);
         let node = dial.lazily(&Endpoint::from_shared(format!("http://{address}"))?.timeout(ANSWERS));

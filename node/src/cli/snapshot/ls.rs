@@ -15,7 +15,9 @@ use crate::store::open::open;
 pub(in crate::cli) struct Arguments {
     #[command(flatten)]
     store: StoreArguments,
-    /// How the result is printed; JSON has an object for each range.
+    /// Output format.
+    ///
+    /// `json` prints an object for each range.
     #[arg(short, long, visible_alias = "report", value_enum, default_value = "table")]
     output: Output,
 }

@@ -15,8 +15,10 @@ use crate::store::open::open;
 pub(in crate::cli) struct Arguments {
     #[command(flatten)]
     store: StoreArguments,
-    /// How the sum is printed; damages are lines in both.
-    #[arg(long, value_enum, default_value = "text")]
+    /// Output format of the summary.
+    ///
+    /// Damages are always printed as lines.
+    #[arg(short = 'o', long, visible_alias = "output", value_enum, default_value = "text")]
     report: Report,
 }
 

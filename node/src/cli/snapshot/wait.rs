@@ -13,10 +13,10 @@ use crate::cli::{ADDRESS, client, duration};
 /// `featuregrid snapshot wait`
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct Arguments {
-    /// The node; one that is still starting is waited for.
+    /// Address of the node.
     #[arg(long, default_value = ADDRESS)]
     address: String,
-    /// How long to wait.
+    /// How long to wait, the start of the node included.
     #[arg(long, value_parser = duration, default_value = "60s")]
     wait: Duration,
 }
@@ -33,7 +33,7 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
             Ok(reply) => {
                 let offsets = reply.into_inner().token.unwrap_or_default().offsets;
                 let v: std::collections::BTreeMap<u32, u64> = offsets.into_iter().collect();
-                say!("durable up to {}", serde_json::to_string(&v)?);
+                say!("snapshots written up to {}", serde_json::to_string(&v)?);
                 return Ok(ExitCode::SUCCESS);
             }
             Err(status) if status.code() == Code::Unavailable && begin.elapsed() < wait => {

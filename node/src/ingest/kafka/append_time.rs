@@ -14,8 +14,7 @@ const NEEDED: &str = "LogAppendTime";
 pub enum AppendTimeError {
     /// Its topic's records are dated by their producers.
     #[error(
-        "source `{name}` has `lateness_clock: append_time`, but records of its topic `{topic}` are dated by their producers \
-         ({TIMESTAMP_TYPE}={found}); set {TIMESTAMP_TYPE}={NEEDED} on the topic, or remove `lateness_clock`"
+        "source `{name}` has `lateness_clock: append_time`, but producers set the timestamps of topic `{topic}` ({TIMESTAMP_TYPE}={found}); set {TIMESTAMP_TYPE}={NEEDED} on the topic, or remove `lateness_clock`"
     )]
     DatedByProducers {
         /// The source.
@@ -27,8 +26,7 @@ pub enum AppendTimeError {
     },
     /// The topic did not say.
     #[error(
-        "source `{name}` has `lateness_clock: append_time`, and whether its topic `{topic}` has {TIMESTAMP_TYPE}={NEEDED} cannot be \
-         looked at: {why}; allow this user to describe the topic's configuration, or remove `lateness_clock`"
+        "source `{name}` has `lateness_clock: append_time`, which needs {TIMESTAMP_TYPE}={NEEDED} on topic `{topic}`, but its configuration cannot be read: {why}; allow this user to describe it, or remove `lateness_clock`"
     )]
     Unknown {
         /// The source.
@@ -58,7 +56,7 @@ fn judge(source: &SourcePlan, described: &Described) -> Result<(), AppendTimeErr
             topic: source.topic.clone(),
             found: found.to_owned(),
         }),
-        None => Err(unknown(source, format!("the brokers do not name {TIMESTAMP_TYPE}"))),
+        None => Err(unknown(source, format!("the brokers did not return {TIMESTAMP_TYPE}"))),
     }
 }
 

@@ -68,5 +68,5 @@ pub(super) fn ends(
         }
         Ok(ends)
     };
-    ask().map_err(unavailable(|| format!("the ends of {}", topics.names())))
+    ask().map_err(unavailable(|| format!("end offsets of {}", topics.names())))
 }

@@ -56,7 +56,7 @@ impl Group {
         };
         let commit = || -> Result<(), KafkaError> {
             let mut offsets = TopicPartitionList::with_capacity(next.0.len());
-            let note = format!("durable at {}", clock::wall());
+            let note = format!("snapshot at {}", clock::wall());
             for (partition, next) in &next.0 {
                 let (topic, number) = (topics.name(*partition), partition.number() as i32);
                 offsets.add_partition_offset(topic, number, rdkafka::Offset::Offset(*next as i64))?;

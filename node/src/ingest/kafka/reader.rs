@@ -83,7 +83,7 @@ impl KafkaReader {
             if let Err(error) =
                 list.add_partition_offset(self.topics.name(*partition), partition.number() as i32, offset)
             {
-                tracing::error!(%partition, %error, "an offset is out of Kafka's range");
+                tracing::error!(%partition, %error, "an offset is out of range for Kafka");
             }
         }
         list

@@ -21,7 +21,7 @@ pub struct KafkaSettings(BTreeMap<String, String>);
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum SettingsError {
     /// No `=`, or nothing before it.
-    #[error("`{0}` is no setting; write NAME=VALUE, for example security.protocol=SASL_SSL")]
+    #[error("`{0}` is not a setting; write NAME=VALUE, for example security.protocol=SASL_SSL")]
     Form(String),
     /// One of the two would be ignored.
     #[error("`{0}` is given twice; keep one of them")]
@@ -52,15 +52,15 @@ pub enum SettingsError {
     },
 }
 
-const OWN_BROKERS: &str = "--brokers names them";
-const OWN_OFFSETS: &str = "offsets are part of featuregrid's state: it starts at its own, not at committed ones, and \
-                           halts a partition rather than reset it";
-const OWN_GROUP: &str = "partitions are assigned by hand, nobody joins the group";
-const OWN_COMMITTED: &str = "only committed records count: a value must not change when a transaction is aborted";
-const OWN_END: &str = "readers learn from it that they have caught up";
-const OWN_CREATE: &str = "a misspelt topic must be an error, not a new topic";
-const OWN_PRODUCER: &str = "an acknowledged append is durable and stands in the log once: all replicas, idempotent";
-const OWN_PARTITION: &str = "records are placed as Kafka's own producers place them (murmur2 of the key)";
+const OWN_BROKERS: &str = "use --brokers";
+const OWN_OFFSETS: &str = "featuregrid stores offsets with its state; it does not use committed offsets, and halts a partition instead of resetting it";
+const OWN_GROUP: &str = "partitions are assigned without a consumer group";
+const OWN_COMMITTED: &str = "only committed records are read, so that an aborted transaction changes no value";
+const OWN_END: &str = "it shows a consumer that it has caught up";
+const OWN_CREATE: &str = "a misspelled topic must be an error, not a new topic";
+const OWN_PRODUCER: &str =
+    "producers are idempotent and wait for all replicas, so that an acknowledged record is in the log exactly once";
+const OWN_PARTITION: &str = "records are partitioned as by the Java producer (murmur2 of the key)";
 
 /// What featuregrid sets itself, aliases included.
 const OWN: &[(&str, &str)] = &[
@@ -180,7 +180,7 @@ pub(super) fn refused(error: &KafkaError) -> SettingsError {
     };
     let lacks = ["OpenSSL", "libsasl2", "openssl", "not supported in this build"].iter().any(|word| why.contains(word));
     let hint = if lacks && !cfg!(feature = "tls") {
-        "; this featuregrid was built without TLS and SCRAM: build it with --features tls"
+        "; this build has no TLS and SCRAM for Kafka; build it with --features tls"
     } else {
         ""
     };
@@ -197,7 +197,7 @@ fn unknown(name: &str) -> SettingsError {
     let names = native::setting_names();
     let advice = match suggest::near(name, names.iter().map(String::as_str)) {
         Some(near) => format!("did you mean `{near}`?"),
-        None => "librdkafka's CONFIGURATION.md lists them all".to_owned(),
+        None => "CONFIGURATION.md of librdkafka lists all settings".to_owned(),
     };
     SettingsError::Unknown { name: name.to_owned(), advice }
 }

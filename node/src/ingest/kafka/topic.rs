@@ -36,7 +36,7 @@ pub async fn create_topic(cluster: impl Into<Cluster>, topic: &str, partitions: 
     let late = Instant::now() + APPEAR_MAX;
     while !is_known(&admin, topic, partitions) {
         if Instant::now() >= late {
-            bail!("`{topic}` was created at {brokers} and did not appear; look at the brokers' logs");
+            bail!("`{topic}` was created at {brokers}, but is still missing; check the logs of the brokers");
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }

@@ -47,9 +47,9 @@ struct Shared {
 /// The API over a node.
 pub(super) fn router(node: Arc<Node>, serving: Arc<AtomicBool>) -> Router {
     let shared = Arc::new(Shared { node, serving, turns: Semaphore::new(FEAST_REQUESTS_MAX) });
-    let push = "features are computed from events: push the event itself (`featuregrid push`, or Push over gRPC), or produce it to the source's topic";
-    let live = "nothing has to be materialized: every feature is live as soon as its event is read";
-    let vectors = "this server has no vector search";
+    let push = "features are computed from events; push the event itself (`featuregrid push`, or Push over gRPC), or produce it to the topic of the source";
+    let live = "materialization is not needed; features are updated when an event is read";
+    let vectors = "vector search is not supported";
     Router::new()
         .route("/get-online-features", post(get_online_features))
         .route("/health", get(health))
@@ -61,10 +61,10 @@ pub(super) fn router(node: Arc<Node>, serving: Arc<AtomicBool>) -> Router {
         .route("/retrieve-online-documents", post(async move || absent(vectors)))
         .fallback(async |uri: http::Uri| {
             let known = "/get-online-features (POST) and /health (GET)";
-            Refusal::new(StatusCode::NOT_FOUND, format!("no {}; there are: {known}", uri.path()))
+            Refusal::new(StatusCode::NOT_FOUND, format!("there is no {}; available: {known}", uri.path()))
         })
         .method_not_allowed_fallback(async |uri: http::Uri, method: http::Method| {
-            Refusal::new(StatusCode::METHOD_NOT_ALLOWED, format!("{} does not take {method}", uri.path()))
+            Refusal::new(StatusCode::METHOD_NOT_ALLOWED, format!("{} does not support {method}", uri.path()))
         })
         .layer(DefaultBodyLimit::max(FEAST_BODY_BYTES_MAX))
         .with_state(shared)
@@ -108,8 +108,9 @@ async fn within(shared: &Shared, request: Request) -> Response {
         Ok(Ok((instant, body))) => (JSON, [(INSTANT, reply::instant(instant))], body).into_response(),
         Ok(Err(refusal)) => refusal.into_response(),
         Err(_) => {
-            let message =
-                format!("not answered within {FEAST_REQUEST_TIME_MAX}: the node is busy, or the body was slow");
+            let message = format!(
+                "the request took longer than {FEAST_REQUEST_TIME_MAX}; the node is overloaded, or the body was sent slowly"
+            );
             Refusal::new(StatusCode::SERVICE_UNAVAILABLE, message).into_response()
         }
     }
@@ -122,7 +123,7 @@ async fn answer(shared: &Shared, request: Request, deadline: Instant) -> Result<
     let body = Bytes::from_request(request, &()).await;
     let body = body.map_err(|refused| match refused.status() {
         StatusCode::PAYLOAD_TOO_LARGE => {
-            let message = format!("a request is at most {FEAST_BODY_BYTES_MAX} bytes: ask for fewer entities");
+            let message = format!("the request has more than {FEAST_BODY_BYTES_MAX} bytes; request fewer entities");
             Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, message)
         }
         status => Refusal::new(status, refused.body_text()),

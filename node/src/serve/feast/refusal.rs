@@ -72,7 +72,7 @@ mod tests {
         assert_eq!(refusal.status, StatusCode::NOT_FOUND);
         let outer: String = serde_json::from_str(&refusal.detail()).unwrap();
         let inner: serde_json::Value = serde_json::from_str(&outer).unwrap();
-        let want = "no feature view `spent`; there are: spend";
+        let want = "there is no feature view `spent`; available: spend";
         assert_eq!(
             inner,
             json!({ "module": "feast.errors", "class": "FeatureViewNotFoundException", "message": want })

@@ -59,7 +59,7 @@ pub(super) struct Group {
 /// Reads a body.
 pub(super) fn question<'a>(plan: &'a Plan, body: &'a [u8]) -> Result<Question<'a>, Refusal> {
     let body: Body<'a> = serde_json::from_slice(body).map_err(|error| {
-        Refusal::wrong(format!("not a request for online features: {error}; send {{\"entities\": {{join key: [values]}}, \"features\": [\"view:feature\"]}}"))
+        Refusal::wrong(format!("this is not a request for online features: {error}; send {{\"entities\": {{join key: [values]}}, \"features\": [\"view:feature\"]}}"))
     })?;
     let service = body.feature_service.as_deref().filter(|name| !name.is_empty());
     let wanted = wanted(plan, service, body.features.as_deref().unwrap_or_default())?;
@@ -92,15 +92,16 @@ fn wanted(plan: &Plan, service: Option<&str>, features: &[String]) -> Result<Wan
         return Ok(Wanted::of_service(plan, service)?);
     }
     if features.is_empty() {
-        return Err(Refusal::wrong("name features (\"view:feature\"), or a feature_service"));
+        return Err(Refusal::wrong("`features` is missing; send [\"view:feature\"], or a feature_service"));
     }
     if features.len() > SERVICE_ENTRIES_MAX {
-        let message = format!("{} features; one request takes {SERVICE_ENTRIES_MAX}: split it", features.len());
+        let message =
+            format!("the request has {} features; the limit is {SERVICE_ENTRIES_MAX}: split it", features.len());
         return Err(Refusal::wrong(message));
     }
     let pair = |feature: &'_ String| match feature.split_once(':') {
         Some((view, name)) => Ok((view.strip_suffix("@latest").unwrap_or(view).to_owned(), name.to_owned())),
-        None => Err(Refusal::wrong(format!("`{feature}` is no feature: write view:feature"))),
+        None => Err(Refusal::wrong(format!("`{feature}` is not a feature; write view:feature"))),
     };
     let pairs = features.iter().map(pair).collect::<Result<Vec<_>, _>>()?;
     let pairs: Vec<(&str, &str)> = pairs.iter().map(|(view, name)| (view.as_str(), name.as_str())).collect();
@@ -118,7 +119,8 @@ fn names(plan: &Plan, wanted: &Wanted, full: bool) -> Result<Vec<String>, Refusa
     let mut sorted: Vec<&str> = names.iter().map(String::as_str).collect();
     sorted.sort_unstable();
     if let Some(twice) = sorted.windows(2).find(|pair| pair[0] == pair[1]) {
-        let message = format!("two features are named `{}`: ask with full_feature_names, and for each once", twice[0]);
+        let message =
+            format!("two features are named `{}`; set full_feature_names, and request each feature once", twice[0]);
         return Err(Refusal { status: StatusCode::BAD_REQUEST, class: "FeatureNameCollisionError", message });
     }
     Ok(names)
@@ -128,22 +130,24 @@ fn names(plan: &Plan, wanted: &Wanted, full: bool) -> Result<Vec<String>, Refusa
 fn rows(entities: &BTreeMap<String, Vec<&RawValue>>, features: usize) -> Result<usize, Refusal> {
     let mut columns = entities.iter().map(|(name, values)| (name, values.len()));
     let Some((first, rows)) = columns.next() else {
-        return Err(Refusal::wrong("entities is empty: give each join key its values"));
+        return Err(Refusal::wrong("entities is empty; send the values of each join key"));
     };
     if let Some((other, ragged)) = columns.find(|(_, count)| *count != rows) {
-        let message = format!("entities: `{first}` has {rows} values and `{other}` has {ragged}: give each as many");
+        let message =
+            format!("entities: `{first}` has {rows} values and `{other}` has {ragged}; send the same number for each");
         return Err(Refusal::wrong(message));
     }
     if rows == 0 {
-        return Err(Refusal::wrong(format!("entities: `{first}` has no value")));
+        return Err(Refusal::wrong(format!("entities: `{first}` has no values")));
     }
     if rows > READ_ENTITIES_MAX {
-        let message = format!("{rows} entities; one request takes {READ_ENTITIES_MAX}: split it");
+        let message = format!("the request has {rows} entities; the limit is {READ_ENTITIES_MAX}: split it");
         return Err(Refusal::wrong(message));
     }
     if rows * features > FEAST_VALUES_MAX {
-        let message =
-            format!("{rows} entities x {features} features; one reply holds {FEAST_VALUES_MAX} values: split it");
+        let message = format!(
+            "the reply would have {rows} entities x {features} features; the limit is {FEAST_VALUES_MAX} values: split the request"
+        );
         return Err(Refusal::wrong(message));
     }
     Ok(rows)
@@ -169,7 +173,7 @@ fn request_values(
             && !plan.views.iter().any(|view| declares(view, name) || is_keyed(view, name))
         {
             let known: Vec<&str> = asked().flat_map(|view| &view.request).map(|value| value.name.as_str()).collect();
-            let message = format!("entities: `{name}` is no join key and no request value; declared are");
+            let message = format!("entities: `{name}` is not a join key or request value; available");
             return Err(Refusal::wrong(format!("{message}: {}", known.join(", "))));
         }
     }
@@ -188,7 +192,9 @@ fn encode(
         let Some(column) = entities.get(*name) else {
             let given: Vec<&str> = entities.keys().map(String::as_str).collect();
             let (keys, given) = (keys.join(", "), given.join(", "));
-            let message = format!("`{view}` is keyed by {keys}: entities lacks `{name}`, it has {given}");
+            let message = format!(
+                "entities: `{name}` is missing; `{view}` has the join keys {keys}, and the request has {given}"
+            );
             return Err(Refusal::wrong(message));
         };
         columns
@@ -213,7 +219,7 @@ fn part(name: &str, row: usize, value: &RawValue) -> Result<String, Refusal> {
     let Some(text) = text else {
         let written: String = written.chars().take(40).collect();
         return Err(Refusal::wrong(format!(
-            "entities: `{name}` of row {row} is {written}: a key is a string or a number"
+            "entities: `{name}` of row {row} is {written}; a key must be a string or a number"
         )));
     };
     if text.len() > KEY_PART_BYTES_MAX {

@@ -108,7 +108,7 @@ async fn a_refusal_is_a_json_string_whatever_was_asked() {
     let body = json!({ "entities": { "user_id": ["u1", null] }, "features": ["spend:count_5m"] }).to_string();
     for (line, body, status, class, words) in [
         ("POST /get-online-features", body.as_str(), 400, "FeastError", "is null"),
-        ("POST /get-online-features", "{", 400, "FeastError", "not a request"),
+        ("POST /get-online-features", "{", 400, "FeastError", "this is not a request for online features"),
         ("POST /push", "{}", 501, "FeastError", "featuregrid push"),
         ("POST /write-to-online-store", "{}", 501, "FeastError", "featuregrid push"),
         ("POST /materialize-incremental", "{}", 501, "FeastError", "live"),

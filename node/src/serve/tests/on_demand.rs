@@ -79,21 +79,24 @@ async fn values_sent_with_a_read_are_answered_with_it() {
     for (columns, words) in [
         (
             vec![column("amout", texts(&["1"]), &[])],
-            "`amout` is no request value of the views that are read; they declare: amount, at, country",
+            "the requested views have no request value `amout`; available: amount, at, country",
         ),
         (
             vec![column("amount", texts(&["much"]), &[])],
-            "request value `amount` of row 0 is \"much\"; feature view `spend` declares it as decimal(2)",
+            "request value `amount` of row 0 is \"much\", but feature view `spend` declares decimal(2)",
         ),
         (
             vec![column("amount", Values::Floats(Floats { values: vec![f64::INFINITY] }), &[])],
-            "row 0 is inf; feature view `spend`",
+            "row 0 is inf, but feature view `spend`",
         ),
         (vec![column("country", Values::Ints(Ints { values: vec![49] }), &[])], "declares it as text"),
-        (vec![column("country", texts(&["DE", "FR"]), &[])], "has 2 values and the read 1 entities"),
+        (vec![column("country", texts(&["DE", "FR"]), &[])], "has 2 values for 1 entities"),
         (vec![column("country", texts(&["DE"]), &[]); 2], "`country` is sent twice"),
         (vec![column("country", texts(&["DE"]), &[1])], "nulls name an entity"),
-        (vec![RequestColumn::default(); 262_145], "262145 request values for 1 entities; one read takes 262144"),
+        (
+            vec![RequestColumn::default(); 262_145],
+            "262145 request values for 1 entities are too many; the limit is 262144 in all: split the read",
+        ),
     ] {
         let refused = GetFeaturesRequest { request: columns.clone(), ..request(&["u1"]) };
         let refused = client.get_features(refused).await.unwrap_err();
@@ -133,7 +136,7 @@ async fn a_feast_client_sends_them_beside_its_join_keys() {
     let wrong = json!({ "entities": { "user_id": ["u1"], "amount": [true] }, "features": features });
     let (status, class, message) = ask(&feast, "POST /get-online-features", &wrong.to_string()).await.refusal();
     assert_eq!((status, class.as_str()), (400, "FeastError"));
-    assert_eq!(message, "request value `amount` of row 0 is true; feature view `spend` declares it as decimal(2)");
+    assert_eq!(message, "request value `amount` of row 0 is true, but feature view `spend` declares decimal(2)");
     feast.stop().await;
     server.stop().await;
 }

@@ -150,7 +150,7 @@ impl Letters for LetterFile {
 const HEAD_LENGTH: usize = 4;
 
 fn decode(partition: PartitionId, offset: Offset, value: &[u8]) -> Result<DeadLetter, redb::Error> {
-    let short = || redb::Error::Corrupted(format!("the letter of {partition} {offset} is shorter than its head"));
+    let short = || redb::Error::Corrupted(format!("the dead letter of {partition} {offset} is truncated"));
     let (length, rest) = value.split_first_chunk::<HEAD_LENGTH>().ok_or_else(short)?;
     let (head, payload) = rest.split_at_checked(u32::from_le_bytes(*length) as usize).ok_or_else(short)?;
     let Head { reason, timestamp, key, headers, has_payload } = codec::decode(head).map_err(damaged)?;

@@ -175,14 +175,14 @@ fn own(mut headers: Vec<Header>) -> Vec<Header> {
 #[must_use]
 pub fn explain(reason: &str) -> (&'static str, &'static str) {
     match reason {
-        "late" => ("LATE", "the event time is further behind its partition's newest than allowed_lateness"),
-        "future" => ("LATE", "the event time is further ahead of the record's timestamp than max_skew"),
+        "late" => ("LATE", "the event time is more than `allowed_lateness` behind the latest event of the partition"),
+        "future" => ("LATE", "the event time is more than `max_skew` ahead of the timestamp of the record"),
         "too_large" => ("DESERIALIZE", "the record is larger than 10 MiB"),
-        "undecodable" => ("DESERIALIZE", "the payload is not one JSON object"),
-        "no_timestamp" => ("DESERIALIZE", "the event timestamp is missing or cannot be read"),
+        "undecodable" => ("DESERIALIZE", "the payload is not a JSON object"),
+        "no_timestamp" => ("DESERIALIZE", "the event timestamp is missing or invalid"),
         "rejected" => {
-            ("ROUTE", "every view that matches the record rejects it: a null join key or a field of the wrong type")
+            ("ROUTE", "all matching views reject the record: a join key is null, or a field has the wrong type")
         }
-        _ => ("APPLY", "the record was not taken"),
+        _ => ("APPLY", "the record is a dead letter"),
     }
 }

@@ -105,7 +105,7 @@ impl Drop for LetterWriter {
         if let Some(thread) = self.thread.take()
             && thread.join().is_err()
         {
-            tracing::error!("the writer of dead letters ended by a panic");
+            tracing::error!("the writer of dead letters panicked");
         }
     }
 }
@@ -129,7 +129,7 @@ fn run(shared: &Shared, place: &dyn Letters) {
         match done {
             Ok(()) => shared.written.store(ticket, Ordering::Release),
             Err(error) => {
-                tracing::error!(%error, "dead letters cannot be written; reading stops");
+                tracing::error!(%error, "cannot write dead letters; reading stops");
                 queue.failed = Some(error.to_string());
             }
         }

@@ -125,7 +125,7 @@ impl PartFile {
         let state = self.look();
         let written = match &state.database {
             Some(database) => guarded(|| pieces::write(database, &gone, &new)),
-            None => Err("no file can be opened".to_owned()),
+            None => Err("the cache file cannot be opened".to_owned()),
         };
         drop(state);
         let mut state = self.change();
@@ -134,14 +134,14 @@ impl PartFile {
             _ if state.life != life => {}
             Ok(()) => {
                 if state.failed.take().is_some() {
-                    tracing::info!("parts are copied to the disk again");
+                    tracing::info!("the snapshot cache is written again");
                 }
                 new.into_iter().for_each(|(held, key, _)| state.hold(key.clone(), held));
             }
             Err(error) => {
                 if state.failed.replace(now).is_none() {
-                    let advice = "look at the disk of node.data; a restart reads more from the object store meanwhile";
-                    tracing::warn!(error, advice, "parts are not copied to the disk");
+                    let advice = "check the disk of node.data; until then, a restart reads more from the object store";
+                    tracing::warn!(error, advice, "cannot write the snapshot cache");
                 }
                 // After an error redb refuses everything until the file is opened again, with what was there before.
                 self.reopen(&mut state);
@@ -155,7 +155,7 @@ impl PartFile {
         if state.life == life {
             tracing::warn!(
                 error,
-                "copies of parts are damaged: they are discarded, and the object store is asked again"
+                "the snapshot cache is damaged and was deleted; snapshots are read from the object store"
             );
             self.begin_anew(&mut state);
         }
@@ -164,7 +164,7 @@ impl PartFile {
     /// Opens the file with what it holds, or an empty one where that fails.
     fn reopen(&self, state: &mut State) {
         if let Err(error) = self.begin(state, false) {
-            tracing::warn!(error, "the file of copied parts does not open: it is discarded");
+            tracing::warn!(error, "the snapshot cache cannot be opened and was deleted");
             self.begin_anew(state);
         }
     }
@@ -172,7 +172,7 @@ impl PartFile {
     fn begin_anew(&self, state: &mut State) {
         if let Err(error) = self.begin(state, true) {
             // The next write tries again.
-            tracing::warn!(error, "no file for copies of parts can be made");
+            tracing::warn!(error, "cannot create the snapshot cache");
         }
     }
 
@@ -252,6 +252,6 @@ pub(super) fn builder() -> Builder {
 fn guarded<T, E: std::fmt::Display>(work: impl FnOnce() -> Result<T, E>) -> Result<T, String> {
     match catch_unwind(AssertUnwindSafe(work)) {
         Ok(done) => done.map_err(|error| error.to_string()),
-        Err(_) => Err("redb gave up over the file".to_owned()),
+        Err(_) => Err("the database panicked".to_owned()),
     }
 }

@@ -63,7 +63,7 @@ pub(super) fn list(database: &Database) -> Result<Vec<(Key, Held)>, Damage> {
             let key = Key::parse(std::str::from_utf8(path).ok()?)?;
             Some((key, Held { number, bytes: u64::from_le_bytes(*bytes) }))
         });
-        all.push(named.ok_or(Damage::Content("a part has a name that is none"))?);
+        all.push(named.ok_or(Damage::Content("a part has an invalid name"))?);
     }
     Ok(all)
 }

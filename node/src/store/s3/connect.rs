@@ -58,7 +58,7 @@ pub(super) async fn reach(
         return Err(OpenStoreError::Region { place });
     }
     let Some(credentials) = sdk.credentials_provider() else {
-        return Err(OpenStoreError::NoCredentials { place, why: "none are configured".to_owned() });
+        return Err(OpenStoreError::NoCredentials { place, why: "none configured".to_owned() });
     };
     if let Err(error) = credentials.provide_credentials().await {
         return Err(OpenStoreError::NoCredentials { place, why: causes(&error) });
@@ -168,14 +168,14 @@ mod tests {
             explained("s3://grid/a".to_owned(), "http://s3:7070".to_owned(), failure).to_string()
         };
         for (status, code, want) in [
-            (404, "NoSuchBucket", "there is no such bucket"),
+            (404, "NoSuchBucket", "the bucket does not exist"),
             (403, "AccessDenied", "s3:PutObject"),
-            (403, "InvalidAccessKeyId", "does not know these credentials"),
-            (403, "SignatureDoesNotMatch", "does not know these credentials"),
-            (400, "ExpiredToken", "does not know these credentials"),
+            (403, "InvalidAccessKeyId", "rejects these credentials"),
+            (403, "SignatureDoesNotMatch", "rejects these credentials"),
+            (400, "ExpiredToken", "rejects these credentials"),
             (301, "PermanentRedirect", "store.region"),
             (400, "AuthorizationHeaderMalformed", "store.region"),
-            (501, "NotImplemented", "does not know conditional writes"),
+            (501, "NotImplemented", "does not support conditional writes"),
             (503, "SlowDown", "does not answer"),
             (418, "Teapot", "418 Teapot: m"),
         ] {

@@ -53,7 +53,7 @@ impl Upload {
 
     /// Before the completion was sent, nothing can have landed.
     fn did_not_land(&self, failure: &Failure) -> PutOutcome {
-        self.store.complaints.say(&self.name, failure, "an upload in parts was given up before it was complete");
+        self.store.complaints.say(&self.name, failure, "a multipart upload was aborted");
         PutOutcome::Retry
     }
 
@@ -64,7 +64,7 @@ impl Upload {
         let asked = asked.checksum_algorithm(ChecksumAlgorithm::Crc32);
         let asked = asked.set_server_side_encryption(encryption).set_ssekms_key_id(kms);
         let created = asked.send().await?;
-        created.upload_id.ok_or_else(|| Failure::passing("the server named no upload"))
+        created.upload_id.ok_or_else(|| Failure::passing("the server returned no upload id"))
     }
 
     /// Sends every part, a few at once.
@@ -107,7 +107,9 @@ impl Upload {
         match retry::until(Instant::now() + ABORT_MAX, once).await {
             // Completed, or taken back before.
             Err(failure) if failure.status == Some(404) => {}
-            Err(failure) => self.store.complaints.say(&self.name, &failure, "parts of an upload were left behind"),
+            Err(failure) => {
+                self.store.complaints.say(&self.name, &failure, "cannot delete the parts of an aborted upload")
+            }
             Ok(()) => {}
         }
     }

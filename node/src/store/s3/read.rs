@@ -118,14 +118,14 @@ async fn collected(key: &Key, bytes: Option<&Range<u64>>, output: GetObjectOutpu
     let announced = output.content_length().and_then(|length| usize::try_from(length).ok());
     if announced.is_none_or(|length| length > most) {
         return Err(Failure::lasting(format!(
-            "{key} has {announced:?} bytes: more than {most}, or nobody knows how many"
+            "{key}: the size is unknown or larger than {most} bytes ({announced:?})"
         )));
     }
     // A server may answer with the whole object, whatever range was asked for.
     let is_whole = output.content_range().is_none();
     let body = output.body.collect().await.map_err(|error| Failure::passing(error.to_string()))?.into_bytes();
     if announced != Some(body.len()) {
-        return Err(Failure::passing(format!("{} of {announced:?} bytes arrived", body.len())));
+        return Err(Failure::passing(format!("received {} of {announced:?} bytes", body.len())));
     }
     let body = match bytes {
         Some(range) if is_whole => {

@@ -30,7 +30,7 @@ where
         if Instant::now() + pause >= deadline {
             return Err(failure);
         }
-        tracing::debug!(error = %failure, tries, "the object store is asked again");
+        tracing::debug!(error = %failure, tries, "retrying a request to the object store");
         tokio::time::sleep(pause).await;
     }
     Err(Failure::passing("no answer"))

@@ -103,9 +103,9 @@ async fn what_is_wrong_with_a_bucket_is_said() {
     let server = Server::start();
     let wrong = |error: Result<S3Store, OpenStoreError>| error.unwrap_err().to_string();
     let bucket = wrong(server.open("other", "labsecret123").await);
-    assert!(bucket.starts_with("s3://other/some/where: there is no such bucket at http://127.0.0.1:"), "{bucket}");
+    assert!(bucket.starts_with("s3://other/some/where: the bucket does not exist at http://127.0.0.1:; create it, or correct store.url (--store)"), "{bucket}");
     let secret = wrong(server.open(BUCKET, "guessed").await);
-    assert!(secret.contains("does not know these credentials (403 SignatureDoesNotMatch"), "{secret}");
+    assert!(secret.contains("rejects these credentials (403 SignatureDoesNotMatch"), "{secret}");
     let silent = wrong(open("http://127.0.0.1:1", BUCKET, "labsecret123").await);
     assert!(
         silent.starts_with("s3://grid/some/where: http://127.0.0.1:1 does not answer (dispatch failure: "),
@@ -158,5 +158,5 @@ async fn a_server_that_ignores_conditions_is_refused() {
     let store = open(endpoint.trim(), BUCKET, "any").await.unwrap();
     let store: Arc<dyn ObjectStore> = Arc::new(store);
     let refused = check(&store).await.unwrap_err().to_string();
-    assert!(refused.starts_with("s3://grid/some/where ignores conditions: 4 of 4 writers that created"), "{refused}");
+    assert!(refused.starts_with("s3://grid/some/where ignores the conditions of conditional writes: 4 concurrent writers tried to create one object, and 4 of them succeeded instead of one"), "{refused}");
 }

@@ -60,12 +60,15 @@ async fn a_careful_store_passes_and_is_left_empty() {
 #[tokio::test]
 async fn careless_stores_are_told_what_they_did() {
     for (flaw, what) in [
-        (Flaw::IgnoresBoth, "4 of 4 writers that created one object at once were told that they did"),
-        (Flaw::IgnoresEtags, "4 of 4 writers that replaced one version of an object at once were told that they did"),
-        (Flaw::Denies, "none of 4 writers that created one object at once was told that it did"),
+        (Flaw::IgnoresBoth, "4 concurrent writers tried to create one object, and 4 of them succeeded instead of one"),
+        (
+            Flaw::IgnoresEtags,
+            "4 concurrent writers tried to replace one version of an object, and 4 of them succeeded instead of one",
+        ),
+        (Flaw::Denies, "4 concurrent writers tried to create one object, and none of them succeeded"),
     ] {
         let store: Arc<dyn ObjectStore> = Arc::new(Careless(Mutex::default(), flaw));
         let refused = check(&store).await.unwrap_err().to_string();
-        assert!(refused.starts_with(&format!("s3://careless/grid ignores conditions: {what}. ")), "{refused}");
+        assert!(refused.starts_with(&format!("s3://careless/grid ignores the conditions of conditional writes: {what}. Two nodes could own the same range; use a store that supports If-None-Match and If-Match, such as S3, without a cache or proxy that ignores them")), "{refused}");
     }
 }

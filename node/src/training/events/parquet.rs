@@ -52,7 +52,7 @@ pub(super) fn rows(file: &File<'_>, content: impl ChunkReader + 'static, sink: &
         if payload.is_none()
             && let Some(missing) = names.iter().find(|name| find(name).is_none())
         {
-            bail!("{}: it has neither a column `{PAYLOAD}` nor `{missing}`, a field of its source", path.display());
+            bail!("{}: column `{PAYLOAD}` is missing, and so is `{missing}`, a field of the source", path.display());
         }
         for (at, (column, texts)) in columns.iter().zip(&mut texts).enumerate() {
             texts.print(column.filter(|_| at != timestamp), batch.num_rows());
@@ -75,7 +75,7 @@ pub(super) fn rows(file: &File<'_>, content: impl ChunkReader + 'static, sink: &
                     sink.history.record(partition, &record, applied_at)
                 }
                 None if source != file.source => {
-                    bail!("{}: columns are the fields of one source; name it: --events SOURCE=FILE", place())
+                    bail!("{}: the source of these columns is missing; write --events SOURCE=FILE", place())
                 }
                 None => {
                     fields.clear();
@@ -141,7 +141,8 @@ impl<'a> Logged<'a> {
     fn place(&self, sink: &Sink<'_>, source: SourceId, row: usize) -> anyhow::Result<(PartitionId, Offset)> {
         let int = |array: Option<&Int64Array>| array.filter(|array| !array.is_null(row)).map(|array| array.value(row));
         let number = int(self.partition).unwrap_or_default();
-        let number = u32::try_from(number).with_context(|| format!("column `partition`: there is no {number}"))?;
+        let number =
+            u32::try_from(number).with_context(|| format!("column `partition`: there is no partition {number}"))?;
         let offset = int(self.offset)
             .map(|offset| Offset::try_from(offset).with_context(|| format!("column `offset`: {offset}")));
         sink.place(source, number, offset.transpose()?)

@@ -21,7 +21,7 @@ pub(super) fn read(library: &Library, sink: &mut Sink<'_>) -> anyhow::Result<()>
         }
         let names = library.files(&source.name)?;
         if names.is_empty() {
-            bail!("{} has no event history of `{}`: no node has written any there", library.place(), source.name);
+            bail!("{} has no event history of `{}`", library.place(), source.name);
         }
         let needs_from = sink.history.questions().needs_from(id);
         for names in names.chunk_by(|a, b| a.partition == b.partition) {
@@ -67,7 +67,7 @@ fn files(library: &Library, source: SourceId, names: &[FileName], sink: &mut Sin
         // The oldest files may have been removed, and no others.
         if let Some(end) = end.replace(contents.to.next).filter(|end| *end != name.from) {
             bail!(
-                "{}: the file before it ends at offset {end}; what lies between is gone: restore it from a copy of the store",
+                "{}: the previous file ends at offset {end}, and the records in between are missing; restore them from a copy of the object store",
                 path.display()
             );
         }
@@ -78,7 +78,7 @@ fn files(library: &Library, source: SourceId, names: &[FileName], sink: &mut Sin
                 partition = name.partition,
                 from,
                 to,
-                "the topic forgot these offsets before they were written: values lack their events"
+                "the topic deleted these records before they were written to the event history; values do not include them"
             );
         }
         if contents.events > 0 {

@@ -114,7 +114,7 @@ impl Cells {
                 None => None,
                 Some(Json::String(text)) => Some(Cow::Owned(text)),
                 Some(Json::Number(number)) => Some(Cow::Owned(number.to_string())),
-                Some(other) => bail!("{other} is no key; a key is text or a number"),
+                Some(other) => bail!("{other} is not a key; keys are texts or numbers"),
             },
         })
     }

@@ -92,7 +92,7 @@ impl Clients {
     pub(super) async fn end(mut self) -> anyhow::Result<Told> {
         self.end.store(true, Ordering::Relaxed);
         let ended = async { while self.tasks.join_next().await.is_some() {} };
-        tokio::time::timeout(LAST_MAX, ended).await.context("the last life does not answer its clients")?;
+        tokio::time::timeout(LAST_MAX, ended).await.context("the last process does not answer its clients")?;
         let mut told = std::mem::take(&mut *self.told.lock().unwrap_or_else(PoisonError::into_inner));
         told.recoveries.sort_unstable();
         Ok(told)

@@ -90,7 +90,7 @@ impl Lives {
                 if !matches!(end, End::At(point, _) if words.lines().any(|line| line == point.last_words())) {
                     let (last, said) = (words.lines().last().unwrap_or_default(), self.said.display());
                     bail!(
-                        "the node ended by itself ({status}) with the words `{last}`; everything it said is in {said}"
+                        "the node ended unexpectedly ({status}); its last line is `{last}`, and its log is in {said}"
                     );
                 }
                 true
@@ -101,10 +101,10 @@ impl Lives {
             }
         };
         let how = match end {
-            End::At(point, nth) => format!("{}, passage {nth}", point.name()),
+            End::At(point, nth) => format!("{}, occurrence {nth}", point.name()),
             End::After(_) => "running".to_owned(),
         };
-        let missed = if as_asked { "" } else { ", where it never came" };
+        let missed = if as_asked { "" } else { ", which was not reached" };
         eprintln!("killed after {:.1} s: {how}{missed}", begin.elapsed().as_secs_f64());
         Ok(as_asked)
     }

@@ -1,12 +1,11 @@
-//! Bugs that others' feature platforms had, each as a story that must end well here.
+//! Regression tests for bugs of other feature platforms.
 //!
-//! Each test says what it comes from, what broke there, and what must hold here. A story is written in the language of the
-//! semantics pages, over their definitions, and runs as their examples do: through the reader and the shard that serve,
-//! again as a training set, in other orders of partitions, and through `eval` where a file can tell it.
+//! The comment of each test names the source, the bug and the rule that prevents it here. The scripts use the language and
+//! the definitions of the documentation's examples and run like them: through the decoder and the shard of a node, as a
+//! training set, in other orders of partitions, and through `eval` if a file can represent them.
 //!
-//! Not there yet, and so in no story: sessions among "every window" of late events; `hop: exact` at the edges; a
-//! setting of a view for what "now" means (a read says it); a hot key whose work is shared by several shards. How long it
-//! takes to fold one or five keys is no matter of a test: `featuregrid bench fold --keys 1,5,10000` says it.
+//! Not covered: sessions with late events, the edges of `hop: exact`, and one key shared by several shards.
+//! `featuregrid bench fold --keys 1,5,10000` measures the time per key.
 
 use featuregrid_protocol::time::Timestamp;
 
@@ -18,13 +17,13 @@ pub(super) const SECOND: i64 = 1_000_000;
 const MINUTE: i64 = 60 * SECOND;
 const HOUR: i64 = 60 * MINUTE;
 const DAY: i64 = 24 * HOUR;
-/// 2026-01-03T12:00:00Z: there are two days before it.
+/// 2026-01-03T12:00:00Z, so that the year has two days before it.
 pub(super) const NOON: i64 = 1_767_441_600 * SECOND;
 
-/// From when to when a window reaches at an instant; its end is not in it.
+/// First and last time of a window for an evaluation time; the last one is excluded.
 type Edges = fn(i64) -> (i64, i64);
 
-/// One window of each kind that looks back from an instant: its name in results, and where it begins and ends.
+/// One window of each type: its name in results, and its edges.
 const WINDOWS: [(&str, Edges); 8] = [
     ("1m", |t| (floor(t - MINUTE, SECOND), t)),
     ("5m", |t| (floor(t - 5 * MINUTE, 5 * SECOND), t)),
@@ -42,12 +41,12 @@ fn floor(t: i64, step: i64) -> i64 {
     t.div_euclid(step) * step
 }
 
-/// As the language writes an instant of 2026.
+/// A time of 2026 as in the scripts.
 pub(super) fn at(t: i64) -> String {
     Timestamp(t).to_string().replace("2026-", "").replace('Z', "")
 }
 
-/// A read of all of [`WINDOWS`], answered by counting.
+/// A read of all [`WINDOWS`], with results that are counted from `events`.
 fn counted(t: i64, events: &[i64]) -> String {
     let results = WINDOWS.map(|(name, held)| {
         let (from, to) = held(t);
@@ -56,38 +55,38 @@ fn counted(t: i64, events: &[i64]) -> String {
     format!("read {} u1 -> {}\n", at(t), results.join(", "))
 }
 
-fn story(text: &str) -> (String, Script) {
-    let mut own = Page::parse("the story", &format!("## It\n```example\n{text}\n```\n")).unwrap();
+fn script(text: &str) -> (String, Script) {
+    let mut own = Page::parse("the script", &format!("## It\n```example\n{text}\n```\n")).unwrap();
     (page().definitions, own.examples.remove(0))
 }
 
-/// It holds, by every route that can tell it; how many of its reads a training set reproduced.
+/// Runs a script in every way that supports it. Returns how many of its reads a training set reproduced.
 pub(super) fn tell(text: &str) -> usize {
-    let (definitions, story) = story(text);
-    let reproduced = plays(&definitions, &story).unwrap_or_else(|mistake| panic!("\n{mistake}"));
-    any_order(&definitions, &story);
-    if story.is_a_file() {
-        eval_agrees(&definitions, &story);
+    let (definitions, script) = script(text);
+    let reproduced = plays(&definitions, &script).unwrap_or_else(|mistake| panic!("\n{mistake}"));
+    any_order(&definitions, &script);
+    if script.is_a_file() {
+        eval_agrees(&definitions, &script);
     }
     reproduced
 }
 
-/// The world at the end of a story.
+/// The state at the end of a script.
 fn world(text: &str) -> World {
-    let (definitions, story) = story(text);
-    let mut world = World::new(&definitions, &story);
-    story.lines.iter().for_each(|(number, line)| world.play(line).unwrap_or_else(|why| panic!("{number}: {why}")));
+    let (definitions, script) = script(text);
+    let mut world = World::new(&definitions, &script);
+    script.lines.iter().for_each(|(number, line)| world.play(line).unwrap_or_else(|why| panic!("{number}: {why}")));
     world
 }
 
 /// zipline-ai/chronon#1356: an event at exactly `t` was in the window online and not offline, until windows became
 /// `[t - w, t)` in both.
 ///
-/// One tick before, at and after every event and every edge that it leaves by, a read and a training set count the same, and
-/// what they count is `floor_h(t - w) <= ts < t`.
+/// Reads and training sets count `floor_h(t - w) <= ts < t`, one microsecond before, at and after each event and each time
+/// at which it expires.
 #[test]
 fn an_event_at_an_edge_is_on_the_same_side_online_and_in_training() {
-    // Until the first of the others is there, nothing but lifetime holds the oldest.
+    // Only lifetime contains the oldest event when the others arrive.
     let mut events = vec![NOON - 2 * DAY];
     let mut text = format!("{COUNTS}event {} u1\n", at(events[0]));
     let mut reads = 0;
@@ -116,10 +115,10 @@ fn an_event_at_an_edge_is_on_the_same_side_online_and_in_training() {
     assert_eq!(tell(&text), reads);
 }
 
-/// airbnb/chronon#1110: the window was chosen by the source's timestamp, the tile by the event time that a transformation had
-/// made of it, so an event could stand in the tile of another window.
+/// airbnb/chronon#1110: the source's timestamp selected the window, a transformed event time the tile, so an event could be in
+/// the tile of another window.
 ///
-/// The declared event timestamp is the only clock: when a record was appended changes no value and no byte of state.
+/// Only the declared event timestamp counts. The append time changes no value and no byte of state.
 #[test]
 fn event_time_is_the_only_clock() {
     let text = "
@@ -137,10 +136,10 @@ fn event_time_is_the_only_clock() {
     assert_eq!(world(text).digest(), world(&as_they_happened).digest());
 }
 
-/// zipline-ai/chronon#2022, #2023, #2037, #2038: windows of a key without events kept what had left them, until timers were
-/// added, delayed, and fired several hops at once.
+/// zipline-ai/chronon#2022, #2023, #2037, #2038: windows of a key without new events did not expire, until timers were added,
+/// which fired late and for several hops at once.
 ///
-/// A value is a function of the instant: nothing has to come and nothing has to fire, and being asked changes no state.
+/// A value depends on the evaluation time: expiry needs neither events nor timers, and reads do not change state.
 #[test]
 fn an_idle_key_shrinks_without_an_event_or_a_timer() {
     let text = "
@@ -162,10 +161,9 @@ fn an_idle_key_shrinks_without_an_event_or_a_timer() {
     assert_eq!(world(text).stored(), world(&unasked).stored());
 }
 
-/// zipline-ai/chronon#1680: an event was accepted for a day, and one that was hours late inflated the window of an hour, which
-/// it had left long before.
+/// zipline-ai/chronon#1680: events were accepted for a day, and one that was hours late counted in a window of one hour.
 ///
-/// A late event that is taken, from seconds to days behind, changes the windows that its time lies in and no other.
+/// An admitted late event, seconds to days behind, changes only the windows that contain its event time.
 #[test]
 fn a_late_event_counts_where_it_lies_and_nowhere_else() {
     let mut events = vec![NOON + 30 * MINUTE];
@@ -174,7 +172,7 @@ fn a_late_event_counts_where_it_lies_and_nowhere_else() {
     let further = [61 * MINUTE, 89 * MINUTE, 91 * MINUTE, 2 * HOUR, 12 * HOUR, DAY - 1, DAY, DAY + HOUR, 36 * HOUR];
     for distance in behind.into_iter().chain(further) {
         let ts = NOON + 30 * MINUTE - distance;
-        // Behind by more than a minute it is late, and this is how a late record is taken after all.
+        // Events that are more than a minute behind count only with `admit`.
         text += &format!("event {} u1 admit\n", at(ts));
         events.push(ts);
         for t in [1, SECOND, 5 * MINUTE, 30 * MINUTE, HOUR].map(|after| NOON + 30 * MINUTE + after) {
@@ -184,10 +182,9 @@ fn a_late_event_counts_where_it_lies_and_nowhere_else() {
     assert_eq!(tell(&text), 18 * 5);
 }
 
-/// zipline-ai/chronon#1680: a day whose stream had no rows for a key left the row of the day before in place.
+/// zipline-ai/chronon#1680: on a day without events of a key, the result of the day before stayed.
 ///
-/// Days without events are empty days, in every way of asking for a day, also after another key has moved the clock and after
-/// the key comes back.
+/// Days without events are empty for each type of day window, also after events of other keys and after new events of the key.
 #[test]
 fn days_without_events_leave_nothing_behind() {
     tell(
@@ -205,10 +202,10 @@ fn days_without_events_leave_nothing_behind() {
     );
 }
 
-/// zipline-ai/chronon#2037, #2024: after a crash, events were replayed into tiles that had them, and windows counted twice
-/// "until eviction corrects"; a fence for what had been published came later.
+/// zipline-ai/chronon#2037, #2024: after a crash, events were replayed into tiles that contained them, and windows counted
+/// them twice "until eviction corrects".
 ///
-/// Whenever state was stored, and whenever the node died after that: what it ends with is the same bytes, at once.
+/// For each time of the snapshot and each time of the crash, the restored state has the same bytes.
 #[test]
 fn a_crash_at_any_point_counts_nothing_twice() {
     let text = "
@@ -232,12 +229,12 @@ fn a_crash_at_any_point_counts_nothing_twice() {
         books rows 9 = applied 8 + duplicate 1";
     tell(text);
     let ended = world(text).stored();
-    let (definitions, story) = story(text);
-    let records: Vec<_> = story.lines.iter().filter(|(_, line)| line.partition().is_some()).collect();
+    let (definitions, script) = script(text);
+    let records: Vec<_> = script.lines.iter().filter(|(_, line)| line.partition().is_some()).collect();
     let mut crashes = 0;
     for died in 0..=records.len() {
         for kept in 0..=died {
-            let (mut world, mut stored) = (World::new(&definitions, &story), Vec::new());
+            let (mut world, mut stored) = (World::new(&definitions, &script), Vec::new());
             for done in 0..=records.len() {
                 if done == kept {
                     stored = world.stored();
@@ -258,10 +255,10 @@ fn a_crash_at_any_point_counts_nothing_twice() {
     assert_eq!(crashes, 12 * 13 / 2);
 }
 
-/// zipline-ai/chronon#1627: one event dated ahead moved the day for everybody.
+/// zipline-ai/chronon#1627: one event from the future started a new day for all keys.
 ///
-/// An event dated further ahead than `max_skew` is a dead letter and counted; it moves no clock, so what comes after it is not
-/// late and no day begins. One that is ahead by less counts when its time has come.
+/// An event more than `max_skew` ahead is a dead letter. It does not change the maximum event time, so later events are not
+/// late and no new day begins. An event that is less ahead counts from its event time on.
 #[test]
 fn an_event_from_the_future_moves_nothing() {
     tell(
@@ -281,11 +278,11 @@ fn an_event_from_the_future_moves_nothing() {
     );
 }
 
-/// Tecton's `AggregationLeadingEdge`: "now" was the latest event of the stream in one release and the wall clock in the next, and
-/// a stream that lags makes two values of it (2 or 4 in its documentation).
+/// Tecton's `AggregationLeadingEdge`: "now" was the latest event of the stream in one release and the wall clock in the
+/// next, with different values if the stream lags (2 or 4 in its documentation).
 ///
-/// A reply says which instant it is of and which event is the entity's newest; both meanings can be asked for, and an event
-/// ahead of the clock is in "now".
+/// A reply contains the evaluation time and the entity's newest event. Clients can read at either time, and reads without
+/// `as_of` include events ahead of the clock.
 #[test]
 fn now_is_said_and_both_meanings_of_it_can_be_asked() {
     tell(
@@ -302,10 +299,10 @@ fn now_is_said_and_both_meanings_of_it_can_be_asked() {
     );
 }
 
-/// feast-dev/feast#6615: a training row took a correction that had been written after the row's time, so a model learnt from what
-/// nobody had known.
+/// feast-dev/feast#6615: a training row contained a correction that was written after the row's time, so models were trained on
+/// values that had not been available.
 ///
-/// As known, a row is what was served, whatever came later; as happened, it has every correction. Both can be asked for.
+/// `as-known` returns the values that were served, `as-happened` includes all corrections.
 #[test]
 fn a_correction_does_not_leak_into_what_was_known() {
     let reproduced = tell(
@@ -324,11 +321,10 @@ fn a_correction_does_not_leak_into_what_was_known() {
     assert_eq!(reproduced, 3);
 }
 
-/// 4paradigm/OpenMLDB#2484, #2485, #2313: a pre-aggregation added to a table that had rows was refused, or left those rows out,
-/// or was wrong where buckets met rows.
+/// 4paradigm/OpenMLDB#2484, #2485, #2313: a pre-aggregation added to a table with rows was refused, ignored these rows, or was
+/// wrong between buckets and rows.
 ///
-/// A feature over what is kept is, from its first read on, what it would be if it had always been defined. What is kept only
-/// from now on says so.
+/// A new feature over stored values equals one that was defined from the start. Others have the flag `partial_coverage`.
 #[test]
 fn a_feature_added_to_populated_keys_is_what_a_replay_makes_of_it() {
     let text = "
@@ -346,7 +342,7 @@ fn a_feature_added_to_populated_keys_is_what_a_replay_makes_of_it() {
         read 12:00:50 u1 -> spend_1h 55, mean_1h 11.0, recent_20m 54, latest_tumbling_1m 20
         read 12:11:00 u1 -> spend_1h 55, recent_20m 52";
     tell(text);
-    // The same values if they had been there from the first event on.
+    // The same values as if the features had been defined from the start.
     tell(&text.replace("change feature", "feature"));
     tell(
         "
@@ -359,11 +355,11 @@ fn a_feature_added_to_populated_keys_is_what_a_replay_makes_of_it() {
     );
 }
 
-/// The paper on Scale-OIJ: joins over windows that are partitioned by key keep as many threads busy as there are keys (5 of 5), and
-/// lose throughput with lateness, since they keep what may still come late.
+/// The paper on Scale-OIJ: window joins that are partitioned by key use at most one thread per key, and lose throughput with
+/// allowed lateness, because they buffer events.
 ///
-/// What one key holds is bounded by its windows: not by its events, not by how few keys there are, and late events are added
-/// where they lie. (The work of one key is one shard's here, too.)
+/// The size of a key is limited by its windows, not by the number of events or keys, and late events need no buffer. (Here,
+/// too, one shard does the work of a key.)
 #[test]
 fn one_key_and_much_lateness_hold_no_more_than_many() {
     let told = |keys: i64, events: i64| {

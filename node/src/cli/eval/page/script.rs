@@ -1,36 +1,36 @@
-//! The language of the page's examples. Knows no rule: it says what happens and what is expected.
+//! Parser of the examples in the documentation: what happens, and what is expected.
 //!
 //! ```text
 //! source KEY: VALUE          adds to the example's source; `field`, `view`, `feature`, `request` and `derived` alike
 //! event [pN] TIME USER [FIELD=VALUE ...] [logged=TIME] [gap=N] [admit] [-> FATE]
-//!                            FATE is `routed` unless written; N offsets before it hold no record
+//!                            FATE is `routed` by default; `gap`: N offsets before the event hold no record
 //! record [pN] PAYLOAD -> FATE
-//! read TIME USER [VALUE=JSON ...] -> RESULT, ...      `read now TIME` asks without an instant, at that clock; with
-//!                            values sent
-//! happened TIME USER -> RESULT, ...         what a training set answers from everything so far
+//! read TIME USER [VALUE=JSON ...] -> RESULT, ...      VALUE is a request value; `read now TIME` has no `as_of`, and
+//!                            TIME is the node's clock
+//! happened TIME USER -> RESULT, ...         the row of a training set `as-happened`, with all events so far
 //! push TIME USER [FIELD=VALUE ...] -> before RESULT, ...; after RESULT, ...
-//! change KIND KEY: VALUE     from here on
-//! books NAME TOTAL = NAME COUNT + ...       `records` of all partitions, or `rows` of the view
+//! change KIND KEY: VALUE     changes the definitions
+//! books NAME TOTAL = NAME COUNT + ...       counters: `records` of all partitions, or `rows` of the view
 //! ```
 //!
-//! A RESULT is `NAME VALUE [STATUS] [FLAG ...]`; a value without a status is PRESENT. `instant TIME`,
-//! `newest TIME` (the entity's newest event) and `rounded` stand where results stand.
+//! A RESULT is `NAME VALUE [STATUS] [FLAG ...]`; the default status is PRESENT. In place of a result, `instant TIME` is
+//! the evaluation time, `newest TIME` the entity's newest event, and `rounded` the flag of the evaluation time.
 
 use std::collections::BTreeSet;
 
 use featuregrid_protocol::time::Timestamp;
 
-/// The page: shared definitions, and what shall run.
+/// A page: shared definitions, sections and examples.
 pub(super) struct Page {
     pub(super) definitions: String,
     pub(super) sections: Vec<String>,
     pub(super) examples: Vec<Script>,
 }
 
-/// One example; lines have their number on the page.
+/// One example.
 pub(super) struct Script {
     pub(super) section: String,
-    /// Each with its page and number.
+    /// Each with its page and line number.
     pub(super) lines: Vec<(String, Line)>,
 }
 
@@ -57,7 +57,7 @@ pub(super) struct Produced {
     pub(super) user: String,
     pub(super) ts: Timestamp,
     pub(super) logged: Timestamp,
-    /// Offsets before it that hold no record.
+    /// Number of offsets before it that hold no record.
     pub(super) gap: u64,
     pub(super) admit: bool,
     pub(super) fate: String,
@@ -82,7 +82,7 @@ pub(super) struct Expected {
     pub(super) flags: BTreeSet<String>,
 }
 
-/// `12:00`, `12:00:00.5` of the examples' day, or `01-03T12:00` of another one.
+/// `12:00` or `12:00:00.5` on 2026-01-01, or `01-03T12:00` for another day of 2026.
 fn time(text: &str) -> Result<Timestamp, String> {
     let (day, clock) = text.split_once('T').unwrap_or(("01-01", text));
     let clock = if clock.len() == 5 { format!("{clock}:00") } else { clock.to_owned() };
@@ -103,7 +103,11 @@ impl Page {
                         page.examples.push(Script { section, lines: Vec::new() });
                         fence = Some("example");
                     }
-                    _ => return Err(format!("{number}: `{line}`: a block that nobody runs")),
+                    _ => {
+                        return Err(format!(
+                            "{number}: `{line}`: this block does not run; write ```example, or indent it by four spaces"
+                        ));
+                    }
                 }
                 continue;
             }
@@ -122,7 +126,7 @@ impl Page {
 }
 
 impl Script {
-    /// The shared definitions with what the example adds before its first record.
+    /// The shared definitions with those of the example.
     pub(super) fn definitions(&self, shared: &str) -> String {
         let own = self.lines.iter().filter_map(|(_, line)| match line {
             Line::Define(definition) => Some(definition.clone()),
@@ -146,13 +150,13 @@ impl Script {
         self.lines.iter().map(|(_, line)| count(line)).sum()
     }
 
-    /// Whether `eval` can tell it: one partition, no header, no clock, no change, and only instants that serving answers
-    /// exactly, all of them after the events.
+    /// Whether `eval` can run it: one partition, no headers, no clock, no changes, and all reads exact and after the last
+    /// event.
     pub(super) fn is_a_file(&self) -> bool {
         let last = self.lines.iter().rposition(|(_, line)| line.partition().is_some());
         let first = self.lines.iter().position(|(_, line)| line.asked().is_some());
         let plain = |line: &Line| match line {
-            // A file does not say when its lines were appended.
+            // A file has no append times.
             Line::Define(definition) => !definition.text.starts_with("lateness_clock"),
             Line::Books(_) | Line::Happened(_) => true,
             Line::Change(_) | Line::Push(..) => false,
@@ -168,7 +172,7 @@ impl Script {
     }
 }
 
-/// Definitions with more lines: each kind has its place in the shared ones.
+/// Inserts the lines of an example into the shared definitions, each kind at its place.
 pub(super) fn definitions(shared: &str, own: &[Definition]) -> String {
     let of = |kind: &str, indent: &str| -> String {
         own.iter().filter(|more| more.kind == kind).map(|more| format!("{indent}{}\n", more.text)).collect()
@@ -192,7 +196,7 @@ impl Line {
             Some((text, expected)) => (text, Some(expected.trim())),
             None => (text, None),
         };
-        let (verb, rest) = text.trim().split_once(' ').ok_or(format!("`{text}` says nothing"))?;
+        let (verb, rest) = text.trim().split_once(' ').ok_or(format!("`{text}` is incomplete"))?;
         let rest = rest.trim();
         match (verb, expected) {
             ("source" | "field" | "view" | "feature" | "request" | "derived", None) => {
@@ -202,7 +206,7 @@ impl Line {
                 Some((kind @ ("source" | "view" | "feature" | "request" | "derived"), text)) => {
                     Ok(Self::Change(Definition { kind: kind.to_owned(), text: text.trim().to_owned() }))
                 }
-                _ => Err(format!("`{rest}`: what changes?")),
+                _ => Err(format!("`{rest}` is not a change; write, for example, `change feature n: ...`")),
             },
             ("event", fate) => Ok(Self::Record(event(rest, fate.unwrap_or("routed"))?)),
             ("record", Some(fate)) => Ok(Self::Record(record(rest, fate))),
@@ -210,20 +214,20 @@ impl Line {
             ("happened", Some(expected)) => Ok(Self::Happened(Read::parse(rest, expected)?)),
             ("push", Some(expected)) => {
                 let halves = expected.strip_prefix("before ").and_then(|rest| rest.split_once("; after "));
-                let (before, after) = halves.ok_or("a push shows `before ...; after ...`")?;
+                let (before, after) = halves.ok_or("a push expects `before ...; after ...`")?;
                 Ok(Self::Push(event(rest, "routed")?, results(before)?, results(after)?))
             }
             ("books", None) => {
                 let words: Vec<&str> = rest.split([' ', '=', '+']).filter(|word| !word.is_empty()).collect();
                 let pair = |pair: &[&str]| match pair {
                     [name, count] => {
-                        Ok(((*name).to_owned(), count.parse().map_err(|_| format!("`{count}` is no count"))?))
+                        Ok(((*name).to_owned(), count.parse().map_err(|_| format!("`{count}` is not a count"))?))
                     }
-                    _ => Err(format!("`{rest}` is no equation")),
+                    _ => Err(format!("`{rest}` is not an equation")),
                 };
                 Ok(Self::Books(words.chunks(2).map(pair).collect::<Result<_, String>>()?))
             }
-            _ => Err(format!("`{text}`: nobody knows how to run it")),
+            _ => Err(format!("`{text}` is not a statement of the examples")),
         }
     }
 
@@ -267,9 +271,9 @@ fn event(rest: &str, fate: &str) -> Result<Produced, String> {
         match word.split_once('=') {
             None if word == "admit" => admit = true,
             Some(("logged", at)) => logged = time(at)?,
-            Some(("gap", count)) => gap = count.parse().map_err(|_| format!("`{word}` is no count of offsets"))?,
+            Some(("gap", count)) => gap = count.parse().map_err(|_| format!("`{word}` is not a number of offsets"))?,
             Some((field, value)) => fields.push(format!("{field:?}:{}", json(value))),
-            None => return Err(format!("`{word}` is no field")),
+            None => return Err(format!("`{word}` is not FIELD=VALUE")),
         }
     }
     let payload = Some(format!("{{{}}}", fields.join(",")));
@@ -277,7 +281,7 @@ fn event(rest: &str, fate: &str) -> Result<Produced, String> {
     Ok(Produced { partition: partition.unwrap_or(0), payload, user, ts, logged, gap, admit, fate })
 }
 
-/// What is JSON is taken as it is written; everything else is text.
+/// JSON is used as it is written; everything else becomes a JSON string.
 fn json(value: &str) -> String {
     match serde_json::from_str::<&serde_json::value::RawValue>(value) {
         Ok(_) => value.to_owned(),
@@ -307,7 +311,7 @@ impl Read {
         let (at, user) = words.next().zip(words.next()).ok_or("a read needs a time and a user")?;
         let value = |word: &str| match word.split_once('=') {
             Some((name, value)) => Ok((name.to_owned(), json(value))),
-            None => Err(format!("`{word}` is no request value")),
+            None => Err(format!("`{word}` is not a request value, NAME=JSON")),
         };
         let sent = words.map(value).collect::<Result<_, _>>()?;
         let (mut instant, mut newest, mut rounded, mut kept) = (None, None, false, Vec::new());
@@ -327,12 +331,12 @@ impl Read {
 fn results(text: &str) -> Result<Vec<Expected>, String> {
     let result = |part: &str| {
         let mut words = part.split_whitespace();
-        let (name, value) = words.next().zip(words.next()).ok_or(format!("`{part}` is no result"))?;
+        let (name, value) = words.next().zip(words.next()).ok_or(format!("`{part}` is not a result"))?;
         let rest: Vec<&str> = words.collect();
         let (status, flags): (Vec<&str>, Vec<&str>) =
             rest.into_iter().partition(|word| word.chars().all(|letter| letter.is_ascii_uppercase() || letter == '_'));
         let status = match (status.as_slice(), value) {
-            ([], "null") => return Err(format!("`{part}`: why is it null?")),
+            ([], "null") => return Err(format!("`{part}`: a null value needs a status")),
             ([], _) => "PRESENT",
             ([status], _) => *status,
             _ => return Err(format!("`{part}` has two statuses")),

@@ -1,9 +1,9 @@
-//! What is asked of sensors, as stories: is this value usual, by what was usual before it? Knows no bug of others.
+//! Sensor features: is a value usual, compared with the values before it?
 
 use super::conformance::{NOON, SECOND, at, tell};
 
-/// The z-score of a value is taken against a baseline that it is no part of: before its event is there, or with
-/// `exclude_current` at the instant that the event triggers. Once the value is part of the baseline, it is less unusual.
+/// The z-score compares a value with a baseline that does not contain it: before its event arrives, or with
+/// `exclude_current` in the read that the event triggers. In a baseline that contains it, the value is less unusual.
 #[test]
 fn a_value_is_compared_with_what_was_usual_before_it() {
     let text = "
@@ -23,12 +23,12 @@ fn a_value_is_compared_with_what_was_usual_before_it() {
         read 14:00 u1 amount=30           -> z 2.82842712474619
         read 14:00:00.000001 u1 amount=30 -> z 0.7844645405527363, z_of_newest 2.82842712474619
         read 20:00 u1 amount=30           -> z 0.7844645405527363";
-    // What a read sends is nothing that a training set of these events alone could reproduce.
+    // Reads with request values are not compared with a training set.
     assert_eq!(tell(text), 0);
 }
 
-/// A sensor's complete minutes, and which of its last ten seconds lie more than 2.5 standard deviations from a mean that
-/// forgets half in ten minutes: five wrong readings are anomalies; a new level is one at first, and then what is usual.
+/// Aggregates of complete minutes, and readings more than 2.5 standard deviations from a mean with a half-life of ten
+/// minutes. Five wrong readings are anomalies. A new level is an anomaly at first, and normal later.
 #[test]
 fn anomalies_are_told_from_a_baseline_that_follows_the_sensor() {
     let reading = |second: i64| match second {

@@ -1,4 +1,4 @@
-//! Plays an example: reader, frames, shard, as a node has them. Knows no rule.
+//! Runs an example through the decoder, frames and shard of a node.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -35,7 +35,7 @@ pub(super) struct World {
     asked: Vec<Asked>,
 }
 
-/// A record as the log keeps it.
+/// A record of the log.
 struct Logged {
     partition: PartitionId,
     offset: Offset,
@@ -44,7 +44,7 @@ struct Logged {
     payload: Option<String>,
 }
 
-/// A read, and what it was answered.
+/// A read and its reply.
 struct Asked {
     user: String,
     as_of: Timestamp,
@@ -67,7 +67,7 @@ impl World {
         Self { shared: shared.to_owned(), own: own.collect(), plan, readers, shard, log, asked }
     }
 
-    /// One line, whatever it is.
+    /// Runs one line.
     pub(super) fn play(&mut self, line: &Line) -> Result<(), String> {
         match line {
             Line::Define(_) => Ok(()),
@@ -91,7 +91,7 @@ impl World {
         }
     }
 
-    /// A record, and what becomes of it.
+    /// Appends a record and compares its outcome.
     pub(super) fn append(&mut self, line: &Line) -> Result<(), String> {
         let (Line::Record(record) | Line::Push(record, ..)) = line else { return Ok(()) };
         let Produced { partition, payload, logged, gap, admit, fate, .. } = record;
@@ -107,7 +107,7 @@ impl World {
             Outcome::Late => "late".to_owned(),
             Outcome::Dead(reason) => format!("dead {}", reason.name()),
         };
-        if got == *fate { Ok(()) } else { Err(format!("expected {fate}, and it is {got}")) }
+        if got == *fate { Ok(()) } else { Err(format!("expected {fate}, got {got}")) }
     }
 
     fn reader(&mut self, partition: PartitionId) -> &mut Interpreter {
@@ -116,7 +116,7 @@ impl World {
         self.readers.entry(partition).or_insert_with(begin)
     }
 
-    /// Reads a record of the log, and applies it.
+    /// Decodes a record of the log and applies it.
     fn take(&mut self, logged: &Logged) -> Option<Outcome> {
         let Logged { partition, offset, log_timestamp, admit, ref payload } = *logged;
         let payload = payload.as_deref().map(str::as_bytes);
@@ -128,12 +128,12 @@ impl World {
         outcome
     }
 
-    /// All that a node keeps elsewhere: what it would begin with after a crash.
+    /// The snapshot from which a node starts after a crash.
     pub(super) fn stored(&mut self) -> Vec<u8> {
         self.shard.snapshot(RangeId::WHOLE).and_then(|snapshot| snapshot.encode().ok()).unwrap_or_default()
     }
 
-    /// The node dies, and another one begins with what was stored and reads the rest of the log.
+    /// Restores the snapshot on a new node, which then reads the rest of the log.
     pub(super) fn crash(&mut self, stored: &[u8]) -> Result<(), String> {
         let snapshot = RangeSnapshot::decode(stored).map_err(|damaged| damaged.to_string())?;
         self.shard = Shard::new(Arc::clone(&self.plan));
@@ -154,7 +154,7 @@ impl World {
         Ok(())
     }
 
-    /// Bytes of an entity, and the most that the plan says it can have.
+    /// Bytes of an entity, and their limit by the plan.
     pub(super) fn bytes_per_entity(&self) -> (usize, u64) {
         (self.shard.bytes_per_entity(), self.plan.largest_entity(&self.plan.views[0]).bytes())
     }
@@ -179,7 +179,7 @@ impl World {
             at.0.insert(*partition, reader.position().next);
         }
         let past = self.shard.switch(Arc::clone(&self.plan), &at);
-        if past.is_empty() { Ok(()) } else { Err("a range stood past the change".to_owned()) }
+        if past.is_empty() { Ok(()) } else { Err("a range was past the change".to_owned()) }
     }
 
     fn reading(&mut self, user: &str, as_of: AsOf, sent: &[(String, String)]) -> Result<ViewReading, String> {
@@ -197,7 +197,7 @@ impl World {
         let as_of = if read.now { AsOf::Now { clock: read.at } } else { AsOf::At(read.at) };
         let reading = self.reading(&read.user, as_of, &read.sent)?;
         self.show(&reading, read)?;
-        // A training set's spine sends nothing.
+        // A training set is compared without request values.
         if !read.now && read.sent.is_empty() {
             let token = self.shard.positions(RangeId::WHOLE).map(offsets).unwrap_or_default();
             self.asked.push(Asked { user: read.user.clone(), as_of: read.at, token, reading });
@@ -205,16 +205,16 @@ impl World {
         Ok(())
     }
 
-    /// Whether a training set, as known, answers every read so far as it was answered.
+    /// Compares all reads so far with a training set `as-known`. Returns their number.
     pub(super) fn is_reproduced(&self) -> Result<usize, String> {
         if self.plan.index > ControlIndex(0) {
-            return Ok(0); // a training set is of one plan
+            return Ok(0); // a training set has one version of the definitions
         }
         let asked =
             self.asked.iter().map(|asked| (asked.user.as_str(), asked.as_of, Knowledge::Token(asked.token.clone())));
         let readings = self.train(Known::AsKnown, &asked.collect::<Vec<_>>())?;
         match readings.iter().zip(&self.asked).find(|(got, asked)| **got != asked.reading) {
-            Some((got, asked)) => Err(format!("served {:?}, and training answers {got:?}", asked.reading)),
+            Some((got, asked)) => Err(format!("the read returned {:?}, the training set {got:?}", asked.reading)),
             None => Ok(readings.len()),
         }
     }
@@ -243,10 +243,10 @@ impl World {
     fn show(&self, reading: &ViewReading, read: &Read) -> Result<(), String> {
         self.compare(reading, &read.expected)?;
         if let Some(instant) = read.instant.filter(|instant| *instant != reading.instant) {
-            return Err(format!("expected instant {instant}, and it is {}", reading.instant));
+            return Err(format!("expected instant {instant}, got {}", reading.instant));
         }
         if read.newest.is_some() && read.newest != reading.newest_event {
-            return Err(format!("expected newest {:?}, and it is {:?}", read.newest, reading.newest_event));
+            return Err(format!("expected newest {:?}, got {:?}", read.newest, reading.newest_event));
         }
         if (reading.edge == Edge::Rounded) != read.rounded {
             return Err(format!("the edge is {:?}", reading.edge));
@@ -260,15 +260,12 @@ impl World {
             let at = view.result_index(name).ok_or(format!("the view has no `{name}`"))?;
             let got = &reading.readings[at];
             let text = text(&got.value);
-            // Whether the instant is rounded is said once for all of a reading.
+            // A rounded evaluation time is compared once per read, not per value.
             let raised: Vec<&str> = FeatureColumn::flag_names(encode::flags(got, Edge::Exact)).collect();
             let same = text == *value && got.status.name() == *status && raised.iter().eq(flags.iter());
             if !same {
                 let flags = raised.join(" ");
-                return Err(format!(
-                    "expected {name} {value} {status}, and it is {text} {} {flags}",
-                    got.status.name()
-                ));
+                return Err(format!("expected {name} {value} {status}, got {text} {} {flags}", got.status.name()));
             }
         }
         Ok(())
@@ -302,11 +299,11 @@ impl World {
         for (name, got) in known {
             let want = books.iter().find(|(known, _)| known == name).map_or(0, |(_, count)| *count);
             if want != *got {
-                return Err(format!("expected {name} {want}, and it is {got}"));
+                return Err(format!("expected {name} {want}, got {got}"));
             }
         }
         let unknown = books.iter().find(|(name, _)| known.iter().all(|(known, _)| known != name));
-        unknown.map_or(Ok(()), |(name, _)| Err(format!("`{name}` is in no equation")))
+        unknown.map_or(Ok(()), |(name, _)| Err(format!("`{name}` is not a counter")))
     }
 
     pub(super) fn digest(&mut self) -> String {

@@ -43,9 +43,9 @@ fn a_value_that_librdkafka_refuses_is_told_in_its_words() {
     assert!(error(&["security.protocol=TELNET"]).contains("security.protocol"));
     assert_eq!(
         error(&["nothing"]),
-        "`nothing` is no setting; write NAME=VALUE, for example security.protocol=SASL_SSL"
+        "`nothing` is not a setting; write NAME=VALUE, for example security.protocol=SASL_SSL"
     );
-    assert_eq!(error(&["client.id=a", "client.id=b"]), "`client.id` is given twice; keep one of them");
+    assert_eq!(error(&["client.id=a", "client.id=b"]), "`client.id` is set twice; keep one of them");
 }
 
 #[cfg(not(feature = "tls"))]

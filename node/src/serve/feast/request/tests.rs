@@ -107,24 +107,30 @@ fn a_wrong_request_is_told_what_is_wrong() {
         (with(r#"{"user_id": ["u1", null]}"#), "`user_id` of row 1 is null"),
         (with(r#"{"user_id": [true]}"#), "`user_id` of row 0 is true"),
         (with(r#"{"user_id": [["u1"]]}"#), "`user_id` of row 0 is [\"u1\"]"),
-        (with(r#"{"card_id": ["c1"]}"#), "`spend` is keyed by user_id: entities lacks `user_id`, it has card_id"),
+        (
+            with(r#"{"card_id": ["c1"]}"#),
+            "entities: `user_id` is missing; `spend` has the join keys user_id, and the request has card_id",
+        ),
         (with(r#"{"user_id": ["u1"], "card_id": []}"#), "`card_id` has 0 values and `user_id` has 1"),
         (with(r#"{"user_id": []}"#), "has no value"),
-        (with("{}"), "entities is empty"),
+        (with("{}"), "entities is empty; send the values of each join key"),
         (with(&format!("{{\"user_id\": [\"{}\"]}}", "x".repeat(1025))), "longer than 1024 bytes"),
-        (with(&format!("{{\"user_id\": [{}1]}}", "1,".repeat(4096))), "4097 entities"),
+        (with(&format!("{{\"user_id\": [{}1]}}", "1,".repeat(4096))), "the request has 4097 entities"),
         (
             refused(r#"{"entities": {"user_id": ["u1", "u2"], "amount": [1, "much"]}, "features": ["risk:over"]}"#),
-            "request value `amount` of row 1 is \"much\"; feature view `risk` declares it as decimal(2)",
+            "request value `amount` of row 1 is \"much\", but feature view `risk` declares decimal(2)",
         ),
         (
             refused(r#"{"entities": {"user_id": ["u1"], "amout": [1]}, "features": ["risk:over"]}"#),
-            "entities: `amout` is no join key and no request value; declared are: amount, country",
+            "entities: `amout` is not a join key or request value; available: amount, country",
         ),
-        (refused(r#"{"entities": {"user_id": ["u1"]}}"#), "name features"),
+        (
+            refused(r#"{"entities": {"user_id": ["u1"]}}"#),
+            "`features` is missing; send [\"view:feature\"], or a feature_service",
+        ),
         (refused(r#"{"entities": {"user_id": ["u1"]}, "features": ["total_1h"]}"#), "write view:feature"),
-        (refused(r#"{"entities": [1]}"#), "not a request for online features"),
-        (refused("nothing"), "not a request for online features"),
+        (refused(r#"{"entities": [1]}"#), "this is not a request for online features"),
+        (refused("nothing"), "this is not a request for online features"),
     ] {
         assert_eq!((refusal.status, refusal.class), (StatusCode::BAD_REQUEST, "FeastError"), "{words}");
         assert!(refusal.message.contains(words), "{} lacks {words}", refusal.message);

@@ -1,0 +1,169 @@
+//! `featuregrid commands`: the reference page of all commands, written from the definitions of the command line.
+
+use std::fmt::Write as _;
+use std::process::ExitCode;
+
+use clap::{Arg, Command, CommandFactory as _};
+
+use super::output::say;
+
+/// Titles of the page, each with its commands in order.
+const GROUPS: [(&str, &[&str]); 6] = [
+    ("Define features", &["validate", "plan", "eval", "schema", "ops"]),
+    ("Run a node", &["serve", "doctor", "config", "demo"]),
+    ("Write events and read features", &["produce", "push", "get", "training-set"]),
+    (
+        "Operate a cluster",
+        &["status", "members", "ranges", "move", "drain", "apply", "definitions", "dlq", "snapshot", "state", "actor"],
+    ),
+    ("Test and measure", &["load", "selftest", "bench", "sim"]),
+    ("Use a shell", &["completions"]),
+];
+/// The command whose flags others take too; they are listed there only.
+const SERVE: &str = "serve";
+
+/// `featuregrid commands`
+#[derive(Debug, clap::Args)]
+pub(super) struct Arguments {
+    /// Print the reference in Markdown; this is the default.
+    #[arg(long)]
+    markdown: bool,
+}
+
+pub(super) fn run(_: &Arguments) -> ExitCode {
+    say!("{}", markdown().trim_end());
+    ExitCode::SUCCESS
+}
+
+/// The page node/COMMANDS.md.
+fn markdown() -> String {
+    let program = super::Arguments::command();
+    let mut page = String::from(
+        "# Commands
+
+The commands of the program `featuregrid`, with their flags and defaults. [All pages](../README.md#documentation)
+
+`featuregrid COMMAND -h` prints the summary that is on this page, `--help` also the details. Results go to stdout, logs and errors to stderr. The exit code is 0 if
+the command succeeded and its checks passed.
+
+`-o json` prints the result as JSON, on every command that has `-o` in its table. Two commands differ: on `training-set`, `-o` names the file to write
+(`--report json` prints its summary as JSON), and on `ops` it applies to `--verify` only.
+
+These flags belong to every command:
+
+",
+    );
+    table(&mut page, program.get_arguments());
+    for (title, names) in GROUPS {
+        let _ = writeln!(page, "\n## {title}"); // writing to a string cannot fail
+        for command in names.iter().filter_map(|name| program.find_subcommand(name)) {
+            section(&mut page, command.get_name(), command, program.find_subcommand(SERVE));
+        }
+    }
+    page
+}
+
+/// A command, or each of its subcommands.
+fn section(page: &mut String, name: &str, command: &Command, serve: Option<&Command>) {
+    if command.has_subcommands() {
+        for part in command.get_subcommands().filter(|part| !part.is_hide_set()) {
+            section(page, &format!("{name} {}", part.get_name()), part, serve);
+        }
+        return;
+    }
+    let about = command.get_about().map(ToString::to_string).unwrap_or_default();
+    let _ = writeln!(page, "\n### {name}\n\n{about}.");
+    let serve = serve.filter(|serve| serve.get_name() != name);
+    let known: Vec<&Arg> = serve.into_iter().flat_map(visible).collect();
+    let (shared, own): (Vec<&Arg>, Vec<&Arg>) =
+        visible(command).partition(|arg| known.iter().any(|it| is_same(arg, it)));
+    if !own.is_empty() {
+        page.push('\n');
+        table(page, own.into_iter());
+    }
+    if !shared.is_empty() {
+        let names = match shared.len() == known.len() {
+            true => "all flags".to_owned(),
+            false => shared.into_iter().map(name_of).collect::<Vec<_>>().join(", "),
+        };
+        let _ = writeln!(page, "\nAlso takes {names} of [{SERVE}](#{SERVE}).");
+    }
+}
+
+fn visible(command: &Command) -> impl Iterator<Item = &Arg> {
+    command.get_arguments().filter(|arg| !arg.is_hide_set())
+}
+
+/// Whether a flag has the same name and meaning in two commands.
+fn is_same(one: &Arg, other: &Arg) -> bool {
+    one.get_long() == other.get_long()
+        && one.get_help().map(ToString::to_string) == other.get_help().map(ToString::to_string)
+}
+
+fn table<'a>(page: &mut String, arguments: impl Iterator<Item = &'a Arg>) {
+    page.push_str("| flag | meaning | default |\n|---|---|---|\n");
+    for arg in arguments {
+        let (meaning, default) = meaning(arg);
+        let _ = writeln!(page, "| {} | {} | {} |", name_of(arg), meaning.replace('|', "\\|"), default);
+    }
+}
+
+/// `` `-o`, `--output` ``, or the place of an argument without a flag.
+fn name_of(arg: &Arg) -> String {
+    let Some(long) = arg.get_long() else {
+        let name =
+            arg.get_value_names().into_iter().flatten().next().map_or(arg.get_id().as_str(), |name| name.as_str());
+        return format!("`{name}`");
+    };
+    let short = arg.get_short().map(|short| format!("`-{short}`"));
+    let aliases = arg.get_visible_aliases().unwrap_or_default();
+    let long = std::iter::once(long).chain(aliases).map(|name| format!("`--{name}`"));
+    short.into_iter().chain(long).collect::<Vec<_>>().join(", ")
+}
+
+/// The help text with the possible values, and the default, which some help texts contain.
+fn meaning(arg: &Arg) -> (String, String) {
+    let help = arg.get_help().map(ToString::to_string).unwrap_or_default();
+    let (mut meaning, told) = match help.split_once(" [default: ") {
+        Some((meaning, default)) => (meaning.to_owned(), default.trim_end_matches(']').to_owned()),
+        None => (help, String::new()),
+    };
+    let takes_value = arg.get_action().takes_values();
+    let values = arg.get_possible_values();
+    if takes_value && !values.is_empty() {
+        let values: Vec<String> = values.iter().map(|value| format!("`{}`", value.get_name())).collect();
+        let _ = write!(meaning, ": {}", values.join(", "));
+    }
+    let defaults = arg.get_default_values();
+    if arg.is_required_set() {
+        return (meaning, "required".to_owned());
+    }
+    if !takes_value || defaults.is_empty() {
+        let is_value = !told.is_empty() && !told.contains(' ');
+        return (meaning, if is_value { format!("`{told}`") } else { told });
+    }
+    (meaning, defaults.iter().map(|value| format!("`{}`", value.to_string_lossy())).collect::<Vec<_>>().join(", "))
+}
+
+#[cfg(test)]
+mod tests {
+    //! The page in the repository is that of the program.
+    use super::*;
+
+    #[test]
+    fn page_is_current() {
+        let written = include_str!("../../COMMANDS.md");
+        assert!(written == markdown(), "run: featuregrid commands --markdown > node/COMMANDS.md");
+    }
+
+    #[test]
+    fn every_command_has_its_place_on_the_page() {
+        let program = super::super::Arguments::command();
+        let mut commands: Vec<&str> =
+            program.get_subcommands().filter(|it| !it.is_hide_set()).map(Command::get_name).collect();
+        let mut listed: Vec<&str> = GROUPS.iter().flat_map(|(_, names)| names.iter().copied()).collect();
+        commands.sort_unstable();
+        listed.sort_unstable();
+        assert_eq!(commands, listed);
+    }
+}

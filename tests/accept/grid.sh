@@ -55,17 +55,6 @@ load() {
     --events "$RATE/s" --reads "$READS/s" --for "${seconds}s" --deadline 250ms --verify --report json "$@"
 }
 
-# measure FILE STEP: takes the step, whose `load` reports to FILE. A virtual machine that its host refuses more than 5 % of its time answers late
-# whatever we do: if reads failed then, the step is taken again, three times at most, and the last one counts.
-measure() {
-  local try
-  for try in 1 2 3; do
-    "$2" "$try"
-    [ "$(ask 'it["stolen_percent"] > 5 and it["failed"] > 0' "$1")" = True ] || return 0
-    printf 'the host refused %s %% of the time, and %s reads failed\n' "$(ask 'it["stolen_percent"]' "$1")" "$(ask 'it["failed"]' "$1")"
-  done
-}
-
 step "1. a fourth node joins, the first is drained, a range moves, all are restarted in turn"
 reshard() {
   # A topic of its own: the grids after it do not have to read all that.

@@ -1,11 +1,13 @@
 //! Performs what the steward returns, in order. Knows no protocol.
 
+use std::sync::Arc;
+
 use featuregrid_actors::control::History;
+use featuregrid_actors::ownership::Lapse;
 use featuregrid_actors::steward::{Conclusion, Effect};
 use featuregrid_protocol::control::{ControlEntry, Decision};
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::position::OffsetVector;
-use std::sync::Arc;
 
 use super::{Act, Around, Node};
 use crate::world::message::Message;
@@ -37,7 +39,13 @@ impl Node {
             }
             Effect::Run => self.running = true,
             Effect::End(lapse) => {
-                around.acts.push(Act::Note("ended", format!("{lapse:?}")));
+                let cause = match lapse {
+                    Lapse::Fenced => "fenced",
+                    Lapse::Foreign => "lease of another process",
+                    Lapse::Left => "left",
+                    Lapse::Twin => "manifest of another process",
+                };
+                around.acts.push(Act::Note("ended", cause.to_owned()));
                 self.running = false;
             }
             Effect::Hold { index } => self.hold(around, index),
@@ -78,7 +86,8 @@ impl Node {
             Effect::Committed { .. } => around.acts.push(Act::Mark("committed", 1)),
             Effect::Recorded { ranges } => around.acts.push(Act::Mark("recorded", ranges.len() as u64)),
             Effect::Demote { range, epoch, to } => {
-                around.acts.push(Act::Note("demote", format!("{range} {epoch} -> {to:?}")));
+                let to = to.map_or_else(|| "unknown".to_owned(), |owner| owner.to_string());
+                around.acts.push(Act::Note("demote", format!("{range} {epoch} -> {to}")));
                 self.end_cut(range);
             }
             Effect::Restored { range, manifest, parts } => {
@@ -104,7 +113,8 @@ impl Node {
         for (partition, reading) in &mut self.readings {
             reading.sender.hold(frontier.get(*partition));
         }
-        around.acts.push(Act::Note("held", format!("{index} at {frontier:?}")));
+        let offsets: Vec<String> = frontier.0.iter().map(|(partition, next)| format!("{partition}={next}")).collect();
+        around.acts.push(Act::Note("held", format!("{index} at {}", offsets.join(" "))));
         let effects = self.steward.held(around.mono, index, frontier);
         self.perform(around, effects);
     }

@@ -17,7 +17,8 @@ use std::collections::BTreeMap;
 
 use featuregrid_protocol::ids::{Offset, PartitionId, ViewId};
 use featuregrid_protocol::limits::ID_OFFSETS_MAX;
-use featuregrid_protocol::plants::{self, Plant};
+use featuregrid_protocol::mutations;
+use featuregrid_protocol::mutations::Plant;
 use featuregrid_protocol::row::Row;
 use featuregrid_protocol::snapshot::KnownId;
 use featuregrid_protocol::time::{Span, Timestamp};
@@ -43,7 +44,7 @@ pub(crate) struct Horizon {
 impl Horizon {
     /// Of a record at `offset` that follows a prefix of this max; and of a prefix that ends before `offset`.
     pub(crate) fn of(max: Timestamp, offset: Offset, known_for: Span) -> Self {
-        let ts = if plants::on(Plant::IdKeptTooShort) { max } else { max - known_for };
+        let ts = if mutations::on(Plant::IdKeptTooShort) { max } else { max - known_for };
         Self { ts, offset: offset.saturating_sub(ID_OFFSETS_MAX) }
     }
 
@@ -59,7 +60,7 @@ impl KnownIds {
     pub fn admit(&mut self, partition: PartitionId, view: ViewId, row: &Row<'_>, known_for: Span) -> bool {
         let Some(id) = row.id else { return true };
         let mut horizon = Horizon::of(id.max_before, row.head.offset, known_for);
-        if plants::on(Plant::IdKeptByArrival) {
+        if mutations::on(Plant::IdKeptByArrival) {
             horizon.offset = 0;
         }
         let known = KnownId { key: row.head.hash, ts: row.head.ts, offset: row.head.offset, hash: id.hash };

@@ -14,7 +14,8 @@ pub(crate) mod traffic;
 pub mod training;
 pub mod windows;
 
-use featuregrid_protocol::definition::{self, Mistakes};
+use featuregrid_protocol::definition;
+use featuregrid_protocol::diagnostics::mistake::Mistakes;
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_simulations::workload::w1::DEFINITIONS;

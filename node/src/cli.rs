@@ -39,7 +39,7 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use clap::{Parser, Subcommand, ValueEnum};
-use featuregrid_protocol::plants::Plant;
+use featuregrid_protocol::mutations::Plant;
 use featuregrid_protocol::time::Span;
 
 use crate::telemetry::logs::LogFormat;
@@ -300,7 +300,7 @@ fn plant(name: Option<&str>) -> anyhow::Result<()> {
 
 #[cfg(feature = "plants")]
 fn choose(plant: Plant) -> anyhow::Result<()> {
-    featuregrid_protocol::plants::choose(Some(plant));
+    featuregrid_protocol::mutations::choose(Some(plant));
     Ok(())
 }
 

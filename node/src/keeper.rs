@@ -20,7 +20,7 @@ use featuregrid_actors::ownership::{CommitError, Lapse, MoveError, Snapshot};
 use featuregrid_actors::placement::Placement;
 use featuregrid_actors::ports::StoreReply;
 use featuregrid_actors::steward::{Message, ProposeError, StandError};
-use featuregrid_protocol::definition::Mistakes;
+use featuregrid_protocol::diagnostics::mistake::Mistakes;
 use featuregrid_protocol::ids::{Incarnation, NodeId};
 use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::plan::Plan;

@@ -7,16 +7,12 @@
 mod change;
 mod compile;
 mod draft;
-mod mistake;
-mod place;
 mod shape;
-pub mod suggest;
 mod yaml;
 
 pub use self::change::{Change, ChangeKind, Effect, changes};
-pub use self::mistake::{Mistake, Mistakes};
-pub(crate) use self::mistake::{Notes, quoted};
-pub(crate) use self::place::{Mark, Source, Style, Word};
+use crate::diagnostics::mistake::{Mistakes, Notes};
+use crate::diagnostics::place::{Mark, Source};
 use crate::ids::ControlIndex;
 use crate::limits;
 use crate::plan::Plan;

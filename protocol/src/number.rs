@@ -2,7 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::plants::{self, Plant};
+use crate::mutations;
+use crate::mutations::Plant;
 
 /// Most digits after the point: 10^18 still fits an i64.
 pub const SCALE_MAX: u8 = 18;
@@ -160,7 +161,7 @@ impl<'a> Mantissa<'a> {
                 }
             }
         }
-        let half_up = plants::on(Plant::RoundHalfUp);
+        let half_up = mutations::on(Plant::RoundHalfUp);
         let up = next > 5 || (next == 5 && (more || half_up || magnitude % 2 == 1));
         Some(magnitude + u128::from(up))
     }

@@ -10,7 +10,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use clap::{Parser, Subcommand, ValueEnum};
-use featuregrid_protocol::plants::Plant;
+use featuregrid_protocol::mutations::Plant;
 use serde_json::json;
 use thiserror::Error;
 
@@ -350,7 +350,7 @@ fn find_plant(name: &str) -> Result<Plant, CliError> {
 
 #[cfg(feature = "plants")]
 fn choose(plant: Option<Plant>) -> Result<(), CliError> {
-    featuregrid_protocol::plants::choose(plant);
+    featuregrid_protocol::mutations::choose(plant);
     Ok(())
 }
 

@@ -11,7 +11,7 @@ pub mod random;
 mod script;
 mod values;
 
-use featuregrid_protocol::plants::Plant;
+use featuregrid_protocol::mutations::Plant;
 
 use crate::plan::{Cluster, Fault, FaultKind, RunPlan, Workload};
 use crate::random::Random;

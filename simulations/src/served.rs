@@ -9,14 +9,14 @@ use featuregrid_actors::reader::{self, Interpreter};
 use featuregrid_actors::shard::{RangeSnapshot, Shard, ViewReading};
 use featuregrid_actors::window::AsOf;
 use featuregrid_oracle::{Oracle, Record};
-use featuregrid_protocol::definition::{self, Mistakes};
+use featuregrid_protocol::diagnostics::mistake::Mistakes;
 use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId};
-use featuregrid_protocol::key;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::{OffsetVector, PartitionPosition, Positions, offsets};
 use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::value::{Edge, Reading, Status};
+use featuregrid_protocol::{definition, key};
 
 use crate::random::Random;
 

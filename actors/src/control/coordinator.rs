@@ -12,7 +12,7 @@ use featuregrid_protocol::ids::{ControlIndex, Incarnation};
 use featuregrid_protocol::lease::{Lease, LeaseState};
 use featuregrid_protocol::limits::HOLD_MAX;
 use featuregrid_protocol::manifest::Manifest;
-use featuregrid_protocol::plants::{Plant, on};
+use featuregrid_protocol::mutations::{Plant, on};
 use featuregrid_protocol::position::{OffsetVector, offsets};
 use featuregrid_protocol::range::RangeId;
 

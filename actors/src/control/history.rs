@@ -43,7 +43,7 @@ impl History {
         }
         debug_assert!(
             at.covers(&latest.at)
-                || featuregrid_protocol::plants::on(featuregrid_protocol::plants::Plant::B9WithoutPrevious),
+                || featuregrid_protocol::mutations::on(featuregrid_protocol::mutations::Plant::B9WithoutPrevious),
             "A never falls: {:?} after {:?}",
             at,
             latest.at

@@ -7,7 +7,7 @@ use featuregrid_protocol::codec::{self, CodecError};
 use featuregrid_protocol::control::{ControlChange, ControlEntry, Decision};
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, Offset, PartitionId};
 use featuregrid_protocol::limits::{CONTROL_POLL_EVERY, HOLD_MAX, REPORT_EVERY};
-use featuregrid_protocol::plants::{Plant, on};
+use featuregrid_protocol::mutations::{Plant, on};
 use featuregrid_protocol::position::OffsetVector;
 
 use crate::ports::write::{Verdict, Write};

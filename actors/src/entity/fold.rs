@@ -1,7 +1,8 @@
 //! Folding a page to T: tiles that have left their level move to the next, the last level prunes. Never changes a
 //! value that an answerable read can see.
 
-use featuregrid_protocol::plants::{self, Plant};
+use featuregrid_protocol::mutations;
+use featuregrid_protocol::mutations::Plant;
 use featuregrid_protocol::time::{Span, Timestamp};
 
 use super::gathered::Fold;
@@ -112,7 +113,7 @@ fn leave(shape: &Shape, bounds: &Bounds, from: usize, start: Timestamp) -> Optio
     while start < bounds.levels[level] {
         level += 1;
         let hop = shape.levels.get(level)?.hop;
-        let hop = if plants::on(Plant::FoldWrongHop) { Span(hop.0.saturating_mul(2)) } else { hop };
+        let hop = if mutations::on(Plant::FoldWrongHop) { Span(hop.0.saturating_mul(2)) } else { hop };
         start = start.floor(hop);
     }
     Some((level, start))

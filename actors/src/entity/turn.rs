@@ -1,7 +1,8 @@
 //! A turn: one row into the raw head of a page, and now and then the oldest of them into tiles. Looks up nothing.
 
 use featuregrid_protocol::limits::RAW_ROWS_MAX;
-use featuregrid_protocol::plants::{self, Plant};
+use featuregrid_protocol::mutations;
+use featuregrid_protocol::mutations::Plant;
 use featuregrid_protocol::time::Timestamp;
 
 use super::gathered::RowTexts;
@@ -49,7 +50,7 @@ impl<M: Memory> Page<'_, M> {
         let (shape, len, at) = (self.shape, self.raw_len(), self.raw_at());
         self.set_raw_len(len + 1);
         let all = self.memory.words_mut();
-        let is_newer = |row: &&[u64]| RawRow::new(shape, row).order() > order && !plants::on(Plant::RawByArrival);
+        let is_newer = |row: &&[u64]| RawRow::new(shape, row).order() > order && !mutations::on(Plant::RawByArrival);
         let count = all[at..].chunks_exact(words).take_while(is_newer).count();
         let newer = count * words;
         all.copy_within(at..at + newer, at - words);

@@ -6,7 +6,8 @@
 //! without a call.
 
 use featuregrid_protocol::expression::{CompareOp, Expression, Function, Kind, Literal};
-use featuregrid_protocol::plants::{self, Plant};
+use featuregrid_protocol::mutations;
+use featuregrid_protocol::mutations::Plant;
 
 use super::shared::Operand;
 use super::{Cell, Inputs, Row, logic};
@@ -87,7 +88,7 @@ impl Test {
 fn test(expression: &Expression, wanted: bool, inputs: &mut Inputs) -> Test {
     let found = match &expression.kind {
         // The plant is about the third truth value.
-        _ if plants::on(Plant::NullDecides) => None,
+        _ if mutations::on(Plant::NullDecides) => None,
         Kind::Call(Function::And, parts) => Some(group(!wanted, parts, wanted, inputs)),
         Kind::Call(Function::Or, parts) => Some(group(wanted, parts, wanted, inputs)),
         Kind::Call(Function::Not, parts) => parts.first().map(|part| test(part, !wanted, inputs)),

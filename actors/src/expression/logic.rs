@@ -5,7 +5,8 @@ use std::cmp::Ordering;
 use std::sync::Arc;
 
 use featuregrid_protocol::expression::{Absent, CompareOp, Expression, Function, Kind, Literal, Type, pattern};
-use featuregrid_protocol::plants::{self, Plant};
+use featuregrid_protocol::mutations;
+use featuregrid_protocol::mutations::Plant;
 
 use super::shared::{Operand, Plain, both, operands, unchecked};
 use super::{Cell, Code, Inputs, Program, Row, TextCode, exact, float, instant, shared, text};
@@ -61,7 +62,7 @@ fn joined(parts: &[Expression], inputs: &mut Inputs, decides: bool) -> Code<bool
             match part.of(row) {
                 Ok(value) if value == decides => return Ok(decides),
                 Ok(_) => {}
-                Err(_) if plants::on(Plant::NullDecides) => return Err(Absent::Null),
+                Err(_) if mutations::on(Plant::NullDecides) => return Err(Absent::Null),
                 Err(_) => answer = Err(Absent::Null),
             }
         }

@@ -1,7 +1,8 @@
 //! Names for sets of ranges. Knows not what they name.
 
 use featuregrid_protocol::ids::{Generation, Incarnation};
-use featuregrid_protocol::plants::{self, Plant};
+use featuregrid_protocol::mutations;
+use featuregrid_protocol::mutations::Plant;
 
 /// Counts up within one life of the receiver. The life is part of the name, and the host persists it before it begins,
 /// so no name is ever used for a second set.
@@ -20,7 +21,7 @@ impl Generations {
     pub(super) fn next_name(&mut self) -> Generation {
         self.counter += 1;
         let mut incarnation = self.incarnation;
-        if plants::on(Plant::A1GenerationRestarts) {
+        if mutations::on(Plant::A1GenerationRestarts) {
             incarnation.boot = 0;
         }
         Generation { incarnation, counter: self.counter }

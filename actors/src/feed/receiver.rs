@@ -17,22 +17,22 @@ mod tick;
 
 use std::collections::BTreeMap;
 
+pub use effect::{Dropped, Effect, Verdict};
 use featuregrid_protocol::ids::{
     ControlIndex, Generation, Incarnation, LeaderEpoch, NodeId, Offset, PartitionId, TopicId,
 };
-use featuregrid_protocol::plants::{self, Plant};
+use featuregrid_protocol::mutations;
+use featuregrid_protocol::mutations::Plant;
 use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::time::Timestamp;
+use group::Group;
+pub use opinion::Opinion;
 
 use super::generation::Generations;
 use super::halt::HaltReason;
 use super::messages::{Ack, Nack, NackReason, Subscribe, ToReader, Unsubscribe};
 use super::throttle::Throttle;
-
-pub use effect::{Dropped, Effect, Verdict};
-use group::Group;
-pub use opinion::Opinion;
 
 /// The activations a node knows.
 pub trait InForce {
@@ -137,7 +137,7 @@ impl Receiver {
     #[must_use]
     pub fn next_offset(&self) -> Offset {
         let next = self.groups.values().map(|group| group.position.next).max().unwrap_or(0);
-        if plants::on(Plant::B2ReportsLargest) { next.saturating_sub(1) } else { next }
+        if mutations::on(Plant::B2ReportsLargest) { next.saturating_sub(1) } else { next }
     }
 
     /// The groups: name, ranges, position; the node's frontier is one of them.

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use featuregrid_protocol::ids::Offset;
 use featuregrid_protocol::limits::RING_CHUNKS_MAX;
-use featuregrid_protocol::plants::{self, Plant};
+use featuregrid_protocol::mutations;
+use featuregrid_protocol::mutations::Plant;
 use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::row::RowBatch;
 use featuregrid_protocol::time::Timestamp;
@@ -71,7 +72,7 @@ impl Ring {
             return Some(Arc::clone(chunk));
         }
         let fits = chunk.from < position.next && (chunk.max_before..=chunk.max_after).contains(&position.max);
-        if !fits && !plants::on(Plant::A2IncludedFrom) {
+        if !fits && !mutations::on(Plant::A2IncludedFrom) {
             return None;
         }
         let mut end = self.tail.clone();

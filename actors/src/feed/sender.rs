@@ -20,16 +20,16 @@ mod tick;
 
 use std::collections::BTreeMap;
 
+pub use effect::{Effect, ReplayId};
 use featuregrid_protocol::ids::{ControlIndex, Generation, Incarnation, LeaderEpoch, Offset, PartitionId, TopicId};
-use featuregrid_protocol::plants::{self, Plant};
+use featuregrid_protocol::mutations;
+use featuregrid_protocol::mutations::Plant;
 use featuregrid_protocol::position::PartitionPosition;
+use subscription::Subscription;
 
 use super::halt::HaltReason;
 use super::ring::Ring;
 use super::start::start_of;
-
-pub use effect::{Effect, ReplayId};
-use subscription::Subscription;
 
 /// Where a reader reads: the identity of its log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -120,7 +120,7 @@ impl Sender {
     #[must_use]
     pub fn next_offset(&self) -> Offset {
         let next = self.ring.head().next;
-        if plants::on(Plant::B2ReportsLargest) { next.saturating_sub(1) } else { next }
+        if mutations::on(Plant::B2ReportsLargest) { next.saturating_sub(1) } else { next }
     }
 
     /// Why nothing is sent any more.

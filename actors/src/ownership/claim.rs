@@ -5,7 +5,7 @@
 use featuregrid_protocol::ids::{ControlIndex, Epoch, Incarnation, Nonce};
 use featuregrid_protocol::limits::RECONCILE_EVERY;
 use featuregrid_protocol::manifest::Manifest;
-use featuregrid_protocol::plants::{Plant, on};
+use featuregrid_protocol::mutations::{Plant, on};
 use featuregrid_protocol::position::{OffsetVector, PartitionPosition};
 use featuregrid_protocol::range::RangeId;
 

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use featuregrid_protocol::codec::{self, CodecError};
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, Nonce, PartitionId};
 use featuregrid_protocol::manifest::{Manifest, Part};
-use featuregrid_protocol::plants::{Plant, on};
+use featuregrid_protocol::mutations::{Plant, on};
 use featuregrid_protocol::position::{OffsetVector, Positions, offsets};
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::snapshot::RangeHead;

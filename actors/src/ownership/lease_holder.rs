@@ -9,8 +9,8 @@ use featuregrid_protocol::codec;
 use featuregrid_protocol::ids::Incarnation;
 use featuregrid_protocol::lease::{Lease, LeaseState};
 use featuregrid_protocol::limits::{LEASE_HOLDER, LEASE_RENEW_EVERY, LEASE_SUCCESSOR, NODE_RECORD_BYTES_MAX};
+use featuregrid_protocol::mutations::{Plant, on};
 use featuregrid_protocol::node_record::NodeRecord;
-use featuregrid_protocol::plants::{Plant, on};
 
 use crate::control::participant::{decoded, encoded};
 use crate::ports::write::{Verdict, Write};

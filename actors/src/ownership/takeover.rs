@@ -12,8 +12,8 @@ use std::collections::BTreeMap;
 use featuregrid_protocol::ids::Incarnation;
 use featuregrid_protocol::lease::{Lease, LeaseState};
 use featuregrid_protocol::limits::{LEASE_STILL, LEASE_SUCCESSOR, RECONCILE_EVERY};
+use featuregrid_protocol::mutations::{Plant, on};
 use featuregrid_protocol::node_record::NodeRecord;
-use featuregrid_protocol::plants::{Plant, on};
 
 use super::Observer;
 use crate::control::participant::{decoded, encoded};

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use featuregrid_protocol::ids::{ControlIndex, Epoch, Incarnation};
 use featuregrid_protocol::limits::RECONCILE_EVERY;
 use featuregrid_protocol::manifest::Manifest;
-use featuregrid_protocol::plants::{Plant, on};
+use featuregrid_protocol::mutations::{Plant, on};
 use featuregrid_protocol::position::{OffsetVector, Positions, offsets};
 use featuregrid_protocol::range::RangeId;
 use thiserror::Error;

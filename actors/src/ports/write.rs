@@ -13,7 +13,7 @@
 use std::sync::Arc;
 
 use featuregrid_protocol::limits::STORE_RETRY_AFTER;
-use featuregrid_protocol::plants::{Plant, on};
+use featuregrid_protocol::mutations::{Plant, on};
 
 use super::{
     Etag, GetOutcome, Key, Monotonic, Object, PutCondition, PutOutcome, RequestId, Requests, StoreReply, StoreRequest,

@@ -7,8 +7,9 @@ use std::sync::Arc;
 
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::limits::{FRAME_RECORDS_MAX, FRAME_ROWS_MAX, RECORD_BYTES_MAX};
+use featuregrid_protocol::mutations;
+use featuregrid_protocol::mutations::Plant;
 use featuregrid_protocol::plan::{LatePolicy, LatenessClock, Plan, SourcePlan};
-use featuregrid_protocol::plants::{self, Plant};
 use featuregrid_protocol::position::{PartitionCounters, PartitionPosition, ViewCounters};
 use featuregrid_protocol::row::{EventId, RowBatch};
 use featuregrid_protocol::time::{Span, Timestamp};
@@ -258,7 +259,7 @@ impl Interpreter {
             LatenessClock::AppendTime => event.log_timestamp,
         };
         if ts < clock - source.allowed_lateness && !event.admit {
-            if plants::on(Plant::LateMovesPrefix) {
+            if mutations::on(Plant::LateMovesPrefix) {
                 self.position.max = ts;
             }
             return Outcome::Late;

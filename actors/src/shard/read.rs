@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::key::KeyHash;
+use featuregrid_protocol::mutations;
+use featuregrid_protocol::mutations::Plant;
 use featuregrid_protocol::plan::{Plan, Shift};
-use featuregrid_protocol::plants::{self, Plant};
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::request::SentRow;
 use featuregrid_protocol::time::{Span, Timestamp};
@@ -94,7 +95,7 @@ impl Shard {
         let layout = Arc::clone(&self.ranges[at].layout);
         let plan = layout.views.get(view)?;
         let t_max = match as_of {
-            AsOf::Now { clock } if plants::on(Plant::TFromWallClock) => clock,
+            AsOf::Now { clock } if mutations::on(Plant::TFromWallClock) => clock,
             _ => t_of(self.frontiers.clocks(self.ranges[at].frontier), plan.source),
         };
         layout.bounds_of(plan, t_max, &mut self.scratch.bounds);
@@ -226,7 +227,7 @@ impl Shard {
                 }
                 let instant = match (group.sight.is_before, before) {
                     (false, _) => instant,
-                    _ if plants::on(Plant::CurrentIncluded) => instant,
+                    _ if mutations::on(Plant::CurrentIncluded) => instant,
                     (true, Some(before)) => before.at,
                     (true, None) => continue,
                 };

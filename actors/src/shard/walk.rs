@@ -7,7 +7,8 @@
 //! the first delta after it (trace C3).
 
 use featuregrid_protocol::key::KeyHash;
-use featuregrid_protocol::plants::{self, Plant};
+use featuregrid_protocol::mutations;
+use featuregrid_protocol::mutations::Plant;
 use featuregrid_protocol::position::{OffsetVector, Positions, offsets};
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::snapshot::{IdList, RangeHead, SnapshotPage};
@@ -202,7 +203,7 @@ impl Walk {
         state.marks.begin(state.generation, offsets(&positions));
         let (from, since) = settled.map_or((0, None), |(from, since)| (from, Some(since)));
         let is_first_delta = state.generation == FIRST + 1 && since.is_some();
-        let from = if plants::on(Plant::C3DirtySincePromotion) && is_first_delta { state.generation } else { from };
+        let from = if mutations::on(Plant::C3DirtySincePromotion) && is_first_delta { state.generation } else { from };
         let ids = ids(state, &positions, since.as_ref());
         let mut head = RangeHead {
             range: state.range,
@@ -212,7 +213,7 @@ impl Walk {
             rows: state.rows_by_view(),
             ids,
         };
-        if plants::on(Plant::TornSnapshot)
+        if mutations::on(Plant::TornSnapshot)
             && let Some(position) = head.positions.values_mut().find(|position| position.next > 0)
         {
             position.next += 1;

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 use featuregrid_protocol::ids::{Incarnation, NodeId};
 use featuregrid_protocol::lease::{Lease, LeaseState};
-use featuregrid_protocol::plants::{Plant, on};
+use featuregrid_protocol::mutations::{Plant, on};
 
 use crate::control::participant::decoded;
 use crate::ports::gather::Gathered;

@@ -3,8 +3,9 @@
 use std::ops::Range;
 
 use featuregrid_protocol::limits::HALF_LIVES_KEPT;
+use featuregrid_protocol::mutations;
+use featuregrid_protocol::mutations::Plant;
 use featuregrid_protocol::plan::{Calendar, Decay, Level, Session, Shift, Window};
-use featuregrid_protocol::plants::{self, Plant};
 use featuregrid_protocol::time::{Span, Timestamp};
 
 use super::units::Units;
@@ -46,7 +47,7 @@ impl Tail {
     pub(crate) fn edge(&self, from: Timestamp) -> Timestamp {
         match self {
             Self::Level(Level { hop, span }) => (from - *span).floor(*hop),
-            Self::Exact(Level { hop, span }) if plants::on(Plant::ExactNotCut) => (from - *span).floor(*hop),
+            Self::Exact(Level { hop, span }) if mutations::on(Plant::ExactNotCut) => (from - *span).floor(*hop),
             Self::Exact(Level { span, .. }) => from - *span,
             Self::Calendar { units, is_complete: false } => units.start(from),
             Self::Calendar { units, is_complete: true } => units.start_before(from),

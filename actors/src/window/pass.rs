@@ -6,7 +6,8 @@
 
 use std::ops::Range;
 
-use featuregrid_protocol::plants::{self, Plant};
+use featuregrid_protocol::mutations;
+use featuregrid_protocol::mutations::Plant;
 use featuregrid_protocol::time::{Span, Timestamp};
 
 use super::group::Group;
@@ -152,7 +153,7 @@ impl<'a> Pass<'a> {
             let crowded = window.piece(from).filter(&is_crowded);
             out.rounded.push(crowded.is_some());
             let edge = crowded.map_or_else(|| window.edge(from), |piece| piece.start);
-            (if plants::on(Plant::TailOffByOne) { edge + window.hop() } else { edge }, index)
+            (if mutations::on(Plant::TailOffByOne) { edge + window.hop() } else { edge }, index)
         }));
         out.edges.sort_unstable_by(|a, b| b.cmp(a));
         out.words.clear();
@@ -262,5 +263,5 @@ impl<'a> Pass<'a> {
 
 /// An end, which is not in the window.
 fn ended(head: Timestamp) -> Timestamp {
-    if plants::on(Plant::HeadInclusive) { head + Span::TICK } else { head }
+    if mutations::on(Plant::HeadInclusive) { head + Span::TICK } else { head }
 }

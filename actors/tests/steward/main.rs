@@ -39,7 +39,7 @@ fn random_worlds_keep_the_invariants() {
 #[cfg(feature = "plants")]
 #[test]
 fn rules_that_are_switched_off_are_missed() {
-    use featuregrid_protocol::plants::{Plant, choose};
+    use featuregrid_protocol::mutations::{Plant, choose};
     let _one = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
     // Clocks that are apart at the wrong moment (C8) are a scenario of the simulation: chance seldom brings them here.
     let plants = [

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use featuregrid_protocol::plants::{Plant, on};
+use featuregrid_protocol::mutations::{Plant, on};
 
 use super::Observed;
 use crate::grid::Grid;

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use featuregrid_protocol::definition::{self, Mistakes};
+use featuregrid_protocol::definition;
+use featuregrid_protocol::diagnostics::mistake::Mistakes;
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::limits::FRAME_ROWS_MAX;
 use featuregrid_protocol::time::Span;

@@ -1,7 +1,8 @@
 //! A view of one user with six windows from a minute to thirty days: what reads and bytes of a long ladder are measured on.
 //! Knows no figure.
 
-use featuregrid_protocol::definition::{self, Mistakes};
+use featuregrid_protocol::definition;
+use featuregrid_protocol::diagnostics::mistake::Mistakes;
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::plan::Plan;
 

@@ -13,7 +13,7 @@ mod read;
 
 use std::time::Duration;
 
-use featuregrid_protocol::definition::Mistakes;
+use featuregrid_protocol::diagnostics::mistake::Mistakes;
 
 use super::cpu;
 

@@ -5,7 +5,8 @@ mod largest;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use featuregrid_protocol::definition::{self, Mistakes};
+use featuregrid_protocol::definition;
+use featuregrid_protocol::diagnostics::mistake::Mistakes;
 use featuregrid_protocol::expression::Type;
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::plan::{Plan, ViewPlan};

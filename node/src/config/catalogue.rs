@@ -1,6 +1,6 @@
 //! Which settings there are. Their meaning and defaults are in the reference file; a test holds the two together.
 
-use featuregrid_protocol::definition::suggest;
+use featuregrid_protocol::diagnostics::suggest;
 use featuregrid_protocol::limits;
 use featuregrid_protocol::time::Span;
 

@@ -14,8 +14,8 @@ use std::collections::BTreeMap;
 
 use self::fields::Fields;
 use super::draft::{Draft, SourceDraft, View};
-use super::mistake::{Notes, quoted};
-use super::place::{Mark, Word};
+use crate::diagnostics::mistake::{Notes, quoted};
+use crate::diagnostics::place::{Mark, Word};
 use crate::ids::{ControlIndex, SourceId};
 use crate::limits;
 use crate::plan::{FieldKind, FieldPlan, Plan, SourcePlan};

@@ -5,10 +5,10 @@ mod source;
 mod view;
 mod window;
 
-use super::mistake::{Notes, quoted};
-use super::place::{Mark, Placed, Source, Word};
 use super::shape::{Keys, LATER, Section, check_name, refuse};
 use super::yaml::{Node, Value};
+use crate::diagnostics::mistake::{Notes, quoted};
+use crate::diagnostics::place::{Mark, Placed, Source, Word};
 use crate::expression::{self, Text, Tree};
 use crate::limits;
 use crate::plan::{FieldKind, LatePolicy, LatenessClock, Operator, Shift, Window};

@@ -1,9 +1,9 @@
 //! Typed access to the tree: sections with known keys, names, durations, paths. Knows which texts are well formed, not
 //! what they refer to.
 
-use super::mistake::{Notes, quoted};
-use super::place::{Mark, Style, Word};
 use super::yaml::{Node, Scalar, Value};
+use crate::diagnostics::mistake::{Notes, quoted};
+use crate::diagnostics::place::{Mark, Style, Word};
 use crate::limits;
 use crate::time::Span;
 

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use saphyr_parser::{Event, Marker, Parser, ScalarStyle, ScanError};
 
-use super::mistake::{Notes, quoted};
-use super::place::{Mark, Style, Word};
+use crate::diagnostics::mistake::{Notes, quoted};
+use crate::diagnostics::place::{Mark, Style, Word};
 use crate::limits;
 
 /// A part of the file.

@@ -4,10 +4,10 @@
 mod calls;
 mod unify;
 
-use super::literal;
 use super::parse::{Shape, Text, Tree, parse};
-use super::{CompareOp, Expression, Function, Kind, Literal, Type, functions};
-use crate::definition::{Mark, Mistakes, Notes, Source, Style, Word, quoted};
+use super::{CompareOp, Expression, Function, Kind, Literal, Type, functions, literal};
+use crate::diagnostics::mistake::{Mistakes, Notes, quoted};
+use crate::diagnostics::place::{Mark, Source, Style, Word};
 
 /// What a value is needed as.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

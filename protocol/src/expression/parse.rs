@@ -9,7 +9,8 @@ use cel::common::ast::{Expr, IdedExpr, LiteralValue, SourceInfo};
 use cel::parser::{ParseErrors, Parser};
 
 use self::explain::{NO_HAS, NO_PATHS, explain};
-use crate::definition::{Mark, Notes, Word, quoted};
+use crate::diagnostics::mistake::{Notes, quoted};
+use crate::diagnostics::place::{Mark, Word};
 use crate::limits;
 
 /// What the names of values sent with a read stand behind.

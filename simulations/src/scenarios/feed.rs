@@ -1,6 +1,6 @@
 //! The traces of protocol A: what a frame covers.
 
-use featuregrid_protocol::plants::Plant;
+use featuregrid_protocol::mutations::Plant;
 
 use super::{Draft, Scenario};
 use crate::plan::{FaultKind, RunPlan};

@@ -1,6 +1,6 @@
 //! The traces of protocol C: who owns a range.
 
-use featuregrid_protocol::plants::Plant;
+use featuregrid_protocol::mutations::Plant;
 
 use super::script::ALWAYS;
 use super::{Draft, Scenario};

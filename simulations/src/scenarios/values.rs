@@ -1,6 +1,6 @@
 //! What values depend on: windows, edges, ties, lateness, rounding, snapshots. No node fails here.
 
-use featuregrid_protocol::plants::Plant;
+use featuregrid_protocol::mutations::Plant;
 
 use super::{Draft, Scenario};
 use crate::plan::{FaultKind, RunPlan};

@@ -73,7 +73,7 @@ fn a_seed_says_everything() {
 #[cfg(feature = "plants")]
 mod plants {
     //! Wrong rules of the record path, each of which must make the two differ.
-    use featuregrid_protocol::plants::{Plant, choose};
+    use featuregrid_protocol::mutations::{Plant, choose};
 
     use super::*;
 

@@ -4,10 +4,11 @@
 //! order, a value that is counted in the end was counted from its first row.
 
 use featuregrid_protocol::limits::CATEGORIES_MAX;
-use featuregrid_protocol::plants::{self, Plant};
+use featuregrid_protocol::mutations;
+use featuregrid_protocol::mutations::Plant;
+use featuregrid_protocol::varint::{Bytes, Damaged, put};
 
 use super::{Item, mix, put_value, take_value};
-use featuregrid_protocol::varint::{Bytes, Damaged, put};
 
 /// One value and how many rows have it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,7 +65,7 @@ impl Categories {
         for Category { hash, word, text, n } in &other.counted {
             self.count(*hash, *word, text.as_deref(), *n);
         }
-        if !plants::on(Plant::OtherForgotten) {
+        if !mutations::on(Plant::OtherForgotten) {
             self.other += other.other;
         }
     }

@@ -1,12 +1,13 @@
 //! The rows at one end of the total order or of another, or the latest row of each of the latest values. Knows no operator.
 
 use featuregrid_protocol::ids::PartitionId;
-use featuregrid_protocol::plants::{self, Plant};
+use featuregrid_protocol::mutations;
+use featuregrid_protocol::mutations::Plant;
 use featuregrid_protocol::row::Position;
 use featuregrid_protocol::time::Timestamp;
+use featuregrid_protocol::varint::{Bytes, Damaged, put, put_signed};
 
 use super::{Collects, Item, put_text, put_value, take_text, take_value};
-use featuregrid_protocol::varint::{Bytes, Damaged, put, put_signed};
 
 /// A value and its place in the total order.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -82,7 +83,7 @@ impl Rows {
 
     pub(super) fn add(&mut self, item: &Item<'_>) {
         let order = self.order((item.word, item.ts, item.position));
-        let is_before = |row: &Row| match plants::on(Plant::ListsByArrival) {
+        let is_before = |row: &Row| match mutations::on(Plant::ListsByArrival) {
             true => row.ts <= item.ts,
             false => self.order_of(row) < order,
         };

@@ -8,7 +8,8 @@ use std::sync::Arc;
 use featuregrid_protocol::frame::Frame;
 use featuregrid_protocol::ids::{Generation, LeaderEpoch};
 use featuregrid_protocol::limits::{ASK_AGAIN_AFTER, NACK_EVERY};
-use featuregrid_protocol::plants::{self, Plant};
+use featuregrid_protocol::mutations;
+use featuregrid_protocol::mutations::Plant;
 use featuregrid_protocol::time::Timestamp;
 
 use super::effect::{Dropped, Effect, Verdict};
@@ -76,7 +77,7 @@ impl Receiver {
         let Some(group) = self.groups.get_mut(&generation) else {
             return Verdict::Dropped(Dropped::StaleGeneration);
         };
-        if frame.max_before != group.position.max && !plants::on(Plant::MaxOffsetDedup) {
+        if frame.max_before != group.position.max && !mutations::on(Plant::MaxOffsetDedup) {
             return self.mismatch(now, generation, frame, out);
         }
         group.pass(frame);
@@ -93,7 +94,7 @@ impl Receiver {
         if self.groups.contains_key(&generation) {
             return Some(generation);
         }
-        if plants::on(Plant::A3OldGeneration) { self.shared } else { None }
+        if mutations::on(Plant::A3OldGeneration) { self.shared } else { None }
     }
 
     fn check_leader(
@@ -120,7 +121,7 @@ impl Receiver {
 
     fn locate(&mut self, generation: Generation, frame: &Frame) -> Place {
         let next = self.groups.get(&generation).map_or(0, |group| group.position.next);
-        if plants::on(Plant::MaxOffsetDedup) && frame.from < frame.to {
+        if mutations::on(Plant::MaxOffsetDedup) && frame.from < frame.to {
             let seen = self.to_largest;
             self.to_largest = seen.max(frame.to);
             return if frame.to <= seen { Place::Behind } else { Place::Next };
@@ -162,7 +163,7 @@ impl Receiver {
         indexes: &impl InForce,
         out: &mut Vec<Effect>,
     ) -> Result<(), Dropped> {
-        if plants::on(Plant::B3ZombieIndex) {
+        if mutations::on(Plant::B3ZombieIndex) {
             return Ok(());
         }
         if frame.index > indexes.newest() {

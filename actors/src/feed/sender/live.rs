@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use featuregrid_protocol::frame::Frame;
 use featuregrid_protocol::ids::Generation;
-use featuregrid_protocol::plants::{self, Plant};
+use featuregrid_protocol::mutations;
+use featuregrid_protocol::mutations::Plant;
 use featuregrid_protocol::time::Timestamp;
 
 use super::subscription::{Stage, Subscription};
@@ -95,7 +96,7 @@ impl Sender {
         let rows = subscription.coverage.filter(&chunk.rows);
         #[cfg(feature = "plants")]
         let rows = match self.stale_map.get(&subscription.subscriber.node) {
-            Some(owned) if plants::on(Plant::A6StaleMap) => owned.filter(&rows),
+            Some(owned) if mutations::on(Plant::A6StaleMap) => owned.filter(&rows),
             _ => rows,
         };
         ring::pass(&mut subscription.cursor, chunk);
@@ -121,7 +122,7 @@ impl Sender {
     /// The generation a frame carries: that of the set its rows were cut to, never of another set of the subscriber.
     fn tag(&self, generation: Generation) -> Generation {
         let Some(subscription) = self.subscriptions.get(&generation) else { return generation };
-        if plants::on(Plant::A4ReplayShared) && matches!(subscription.stage, Stage::Replay { .. }) {
+        if mutations::on(Plant::A4ReplayShared) && matches!(subscription.stage, Stage::Replay { .. }) {
             let of_same = |(_, other): &(&Generation, &Subscription)| other.subscriber == subscription.subscriber;
             let largest = self.subscriptions.iter().rev().filter(of_same).max_by_key(|(_, other)| other.set.len());
             return largest.map_or(generation, |(name, _)| *name);

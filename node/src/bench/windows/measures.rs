@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use featuregrid_protocol::definition::Mistakes;
+use featuregrid_protocol::diagnostics::mistake::Mistakes;
 use featuregrid_protocol::frame::Frame;
 use featuregrid_protocol::limits::FRAME_ROWS_MAX;
 use featuregrid_protocol::time::Span;

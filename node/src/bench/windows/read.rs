@@ -7,7 +7,7 @@ use std::hint::black_box;
 use std::sync::Arc;
 
 use featuregrid_actors::window::AsOf;
-use featuregrid_protocol::definition::Mistakes;
+use featuregrid_protocol::diagnostics::mistake::Mistakes;
 use featuregrid_protocol::limits::FRAME_ROWS_MAX;
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_simulations::random::Random;

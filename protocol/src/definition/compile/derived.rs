@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 
 use super::view::default;
 use crate::definition::draft::{self, View};
-use crate::definition::mistake::{Notes, quoted};
-use crate::definition::place::Word;
 use crate::definition::shape::refuse;
+use crate::diagnostics::mistake::{Notes, quoted};
+use crate::diagnostics::place::Word;
 use crate::expression::{self, Expression, Names, Type, Wanted, request_name};
 use crate::plan::{Answers, Derived};
 

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use crate::definition::draft::{Declared, Field, Origin};
-use crate::definition::mistake::{Notes, quoted};
-use crate::definition::place::{Mark, Word};
 use crate::definition::shape::refuse;
+use crate::diagnostics::mistake::{Notes, quoted};
+use crate::diagnostics::place::{Mark, Word};
 use crate::expression::{self, Expression, Names, Tree, Type, Wanted};
 use crate::number::DEFAULT_DOMAIN;
 use crate::plan::{FieldKind, Key, Slot};

@@ -3,8 +3,8 @@
 //! Windows are taken from the finest hop to the coarsest. One that the levels so far can tell needs no level; another
 //! hop begins a level, which must be a multiple of the level before, so that its tiles are whole sums of finer ones.
 
-use crate::definition::mistake::Notes;
-use crate::definition::place::Mark;
+use crate::diagnostics::mistake::Notes;
+use crate::diagnostics::place::Mark;
 use crate::limits;
 use crate::plan::Level;
 use crate::time::Span;

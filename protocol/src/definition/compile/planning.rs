@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use super::ladder::{self, Wanted};
 use super::view::{Outcome, Resolved};
-use crate::definition::mistake::{Notes, quoted};
+use crate::diagnostics::mistake::{Notes, quoted};
 use crate::ids::{ColumnId, ControlIndex};
 use crate::limits;
 use crate::plan::{Column, Decay, Feature, Keeps, LadderPlan, LargestEntity, LargestPage, ViewPlan, Window};

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use crate::definition::draft::{Draft, Service};
-use crate::definition::mistake::{Notes, quoted};
-use crate::definition::place::Word;
+use crate::diagnostics::mistake::{Notes, quoted};
+use crate::diagnostics::place::Word;
 use crate::plan::{ServicePlan, ServiceResult, ViewPlan};
 
 /// Notes entries whose view is none.

@@ -5,8 +5,8 @@
 use std::fmt::Display;
 
 use crate::definition::draft::SourceDraft;
-use crate::definition::mistake::{Notes, quoted};
-use crate::definition::place::{Mark, Word};
+use crate::diagnostics::mistake::{Notes, quoted};
+use crate::diagnostics::place::{Mark, Word};
 use crate::plan::{Plan, SourcePlan};
 
 /// Notes what differs from `previous`; `sources` stand where the plan before has them.

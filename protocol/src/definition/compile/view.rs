@@ -2,14 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use super::canonical;
 use super::constant::{self, Misfit};
-use super::derived;
 use super::fields::Fields;
+use super::{canonical, derived};
 use crate::definition::draft::{Draft, Feature, NamedWindow, View};
-use crate::definition::mistake::{Notes, quoted};
-use crate::definition::place::{Mark, Placed, Word};
 use crate::definition::shape::refuse;
+use crate::diagnostics::mistake::{Notes, quoted};
+use crate::diagnostics::place::{Mark, Placed, Word};
 use crate::expression::{self, Expression, Function, Kind, Tree, Type, Wanted};
 use crate::ids::{ColumnId, SourceId, ViewId};
 use crate::limits;

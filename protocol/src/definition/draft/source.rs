@@ -1,10 +1,10 @@
 //! A source as written: topic, format, fields, times. Knows not who uses its fields.
 
 use super::{Declared, Field, Origin, SourceDraft, expression};
-use crate::definition::mistake::{Notes, quoted};
-use crate::definition::place::{Placed, Source, Word};
 use crate::definition::shape::{Keys, LATER, Section, check_name, duration, path, refuse};
 use crate::definition::yaml::{Node, Value};
+use crate::diagnostics::mistake::{Notes, quoted};
+use crate::diagnostics::place::{Placed, Source, Word};
 use crate::limits;
 use crate::number::{Domain, SCALE_MAX};
 use crate::plan::{FieldKind, LatePolicy, LatenessClock};

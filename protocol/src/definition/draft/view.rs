@@ -3,10 +3,10 @@
 use super::source::kind;
 use super::window::{self, Edges, Hop};
 use super::{Derived, Feature, Sent, View, expression};
-use crate::definition::mistake::{Notes, quoted};
-use crate::definition::place::{Placed, Source, Word};
 use crate::definition::shape::{Keys, LATER, Section, check_name, refuse, some_duration};
 use crate::definition::yaml::{Node, Value};
+use crate::diagnostics::mistake::{Notes, quoted};
+use crate::diagnostics::place::{Placed, Source, Word};
 use crate::expression::Tree;
 use crate::limits;
 use crate::plan::{Argument, Operator};

@@ -1,7 +1,9 @@
 //! Calls of functions: how many arguments, of which kind, and what becomes of them. Knows no name of an input.
 
 use super::{Checker, Wanted};
-use crate::definition::{Mark, quoted, suggest};
+use crate::diagnostics::mistake::quoted;
+use crate::diagnostics::place::Mark;
+use crate::diagnostics::suggest;
 use crate::expression::functions::{Builds, Entry, Gives, Takes};
 use crate::expression::parse::{Shape, Tree};
 use crate::expression::{CompareOp, Expression, Function, Kind, Literal, Part, Type, literal, pattern};

@@ -1,6 +1,6 @@
 //! What a person did wrong where the parser stopped. Knows no grammar: it looks at the characters around the place.
 
-use crate::definition::quoted;
+use crate::diagnostics::mistake::quoted;
 use crate::limits;
 
 /// What is said of CEL's `has`, which the parser and we find at different places.

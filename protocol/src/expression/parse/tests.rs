@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::definition::{Source, Style};
+use crate::diagnostics::place::{Source, Style};
 
 fn read(text: &str) -> Result<String, String> {
     let source = Source::new(text);

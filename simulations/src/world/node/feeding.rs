@@ -106,7 +106,7 @@ impl Node {
     /// What trace A6 lets readers consult: who owns what, as far as heard.
     #[cfg(feature = "plants")]
     pub(super) fn believe_map(&mut self, around: &Around<'_>) {
-        if !featuregrid_protocol::plants::on(featuregrid_protocol::plants::Plant::A6StaleMap) {
+        if !featuregrid_protocol::mutations::on(featuregrid_protocol::mutations::Plant::A6StaleMap) {
             return;
         }
         let map = self.map(around);

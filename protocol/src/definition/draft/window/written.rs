@@ -1,11 +1,11 @@
 //! One window as written, in a word, in a few words or as a map. Knows no feature and no name of a result.
 
 use super::{Edges, Hop};
-use crate::definition::mistake::{Notes, quoted};
-use crate::definition::place::{Mark, Word};
 use crate::definition::shape::{Keys, Section, duration, refuse, some_duration};
-use crate::definition::suggest;
 use crate::definition::yaml::{Node, Value};
+use crate::diagnostics::mistake::{Notes, quoted};
+use crate::diagnostics::place::{Mark, Word};
+use crate::diagnostics::suggest;
 use crate::limits;
 use crate::plan::{Calendar, Level, Session, Unit, Window, default_hop};
 use crate::time::{Span, zone};

@@ -11,7 +11,7 @@ const LISTED_MAX: usize = 12;
 const COMPARED_CHARS_MAX: usize = 64;
 
 /// "did you mean ..." or, where nothing is near, what there is.
-pub(super) fn advice<'k>(given: &str, known: impl IntoIterator<Item = &'k str>) -> String {
+pub(crate) fn advice<'k>(given: &str, known: impl IntoIterator<Item = &'k str>) -> String {
     let known: Vec<&str> = known.into_iter().take(COMPARED_MAX).collect();
     match near(given, known.iter().copied()) {
         Some(name) => format!("did you mean {}?", quoted(name)),

@@ -9,16 +9,26 @@
 
 pub mod claim;
 pub mod commit;
+pub mod control;
+mod effect;
+pub mod engine;
+pub mod garbage;
 mod lease_holder;
+mod message;
 mod observer;
+pub mod placement;
 pub mod planned_move;
 mod restore;
+#[cfg(test)]
+pub(crate) mod script;
 mod takeover;
 pub mod tenure;
 
 pub use claim::Claim;
 pub use commit::{Commit, CommitError, Known, Snapshot};
+pub use effect::{Conclusion, Effect};
 pub use lease_holder::{Lapse, LeaseHolder, Progress};
+pub use message::Message;
 pub use observer::Observer;
 pub use restore::Restore;
 pub use takeover::{Cleared, Takeover};

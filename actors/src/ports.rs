@@ -11,8 +11,6 @@ pub mod gather;
 pub mod key;
 mod monotonic;
 pub mod objects;
-#[cfg(test)]
-pub(crate) mod script;
 pub mod write;
 
 use std::ops::Range;

@@ -3,7 +3,6 @@
 
 pub mod cadence;
 pub mod compaction;
-pub mod garbage;
 pub mod rebuild;
 
 pub use rebuild::{RebuildError, rebuild};

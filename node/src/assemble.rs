@@ -4,8 +4,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use featuregrid_actors::decode::Look;
 use featuregrid_actors::host::supervisor::Nothing;
-use featuregrid_actors::reader::Look;
 use featuregrid_protocol::ids::{Incarnation, NodeId, PartitionId};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::{OffsetVector, Positions};
@@ -41,14 +41,13 @@ use crate::store::dead_letters::topic::LetterTopic;
 use crate::store::dead_letters::writer::LetterWriter;
 use crate::store::dead_letters::{DeadLetterError, Letters};
 use crate::store::local::LocalStore;
-use crate::store::log_ends;
 use crate::store::meter::Metered;
 use crate::store::object::ObjectStore;
 use crate::store::once::OnceError;
 use crate::store::passive::PassiveFolder;
 use crate::store::read::SilentError;
 use crate::store::topics::KnownTopics;
-use crate::store::{DataDir, DataDirError};
+use crate::store::{DataDir, DataDirError, log_ends};
 use crate::telemetry::{CountedLetters, Metrics};
 
 /// How often each range is made durable, unless another interval is set.

@@ -9,7 +9,7 @@ use std::net::{SocketAddr, UdpSocket};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use featuregrid_actors::placement::Liveness;
+use featuregrid_actors::ownership::placement::Liveness;
 use featuregrid_protocol::ids::Nonce;
 use tokio::task::JoinHandle;
 

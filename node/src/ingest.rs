@@ -24,7 +24,7 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
-use featuregrid_actors::reader::Record;
+use featuregrid_actors::decode::Record;
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId, TopicId};
 use featuregrid_protocol::partitioner;
 use featuregrid_protocol::plan::Plan;

@@ -16,10 +16,10 @@ use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use featuregrid_actors::ownership::{CommitError, Lapse, MoveError, Snapshot};
-use featuregrid_actors::placement::Placement;
+use featuregrid_actors::ownership::engine::{ProposeError, StandError};
+use featuregrid_actors::ownership::placement::Placement;
+use featuregrid_actors::ownership::{CommitError, Lapse, Message, MoveError, Snapshot};
 use featuregrid_actors::ports::StoreReply;
-use featuregrid_actors::steward::{Message, ProposeError, StandError};
 use featuregrid_protocol::diagnostics::mistake::Mistakes;
 use featuregrid_protocol::ids::{Incarnation, NodeId};
 use featuregrid_protocol::manifest::Manifest;

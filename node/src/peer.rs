@@ -17,8 +17,8 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
 use featuregrid_actors::feed::Between;
-use featuregrid_actors::placement::{Candidate, Claims, Intent, Member};
-use featuregrid_actors::steward::Message;
+use featuregrid_actors::ownership::Message;
+use featuregrid_actors::ownership::placement::{Candidate, Claims, Intent, Member};
 use featuregrid_protocol::client::Hearing;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, NodeId, Nonce};
 use featuregrid_protocol::position::OffsetVector;

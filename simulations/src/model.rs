@@ -1,7 +1,7 @@
 //! Every course that ownership and hand-over of one range can take between two nodes, within a [`Size`]. Where the simulated
 //! world draws one course after the other, nothing is drawn here: each state is visited, and no more are left.
 //!
-//! What decides is the product's own [`Steward`](featuregrid_actors::steward::Steward), one for each process; the store keeps the
+//! What decides is the product's own [`Steward`](featuregrid_actors::ownership::engine::Steward), one for each process; the store keeps the
 //! conditions of the port. Time moves in steps, on one node by a tenth more than on the other (clocks 5 % apart each way). At one
 //! instant everything in flight may arrive in any order, and a few things may go wrong: a request or its answer is lost or late, a
 //! write lands after it was given up, a message is lost or late, a process stands still for a while or for ever, does not reach the

@@ -5,7 +5,8 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use featuregrid_actors::reader::{self, Interpreter};
+use featuregrid_actors::decode;
+use featuregrid_actors::decode::Interpreter;
 use featuregrid_actors::shard::{RangeSnapshot, Shard, ViewReading};
 use featuregrid_actors::window::AsOf;
 use featuregrid_oracle::{Oracle, Record};
@@ -297,7 +298,7 @@ impl Node {
         due.truncate(records as usize);
         for recorded in due {
             let Record { offset, log_timestamp, admit, ref payload } = recorded.record;
-            interpreter.record(&reader::Record { offset, log_timestamp, admit, payload: payload.as_deref() });
+            interpreter.record(&decode::Record { offset, log_timestamp, admit, payload: payload.as_deref() });
             let is_new = recorded.applied_at == Timestamp::MAX;
             recorded.applied_at = recorded.applied_at.min(clock);
             let Some(chunk) = interpreter.cut() else { continue };

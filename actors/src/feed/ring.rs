@@ -11,7 +11,7 @@ use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::row::RowBatch;
 use featuregrid_protocol::time::Timestamp;
 
-use crate::reader::Chunk;
+use crate::decode::Chunk;
 
 /// Chunks without a hole from `tail` to `head`.
 #[derive(Clone, Debug)]

@@ -15,7 +15,7 @@ use featuregrid_protocol::request::SentColumns;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
-use crate::control::History;
+use crate::ownership::control::History;
 use crate::ports::Monotonic;
 use crate::shard::{ActorFacts, BusyKey, RowCounts, Selection, ViewReading, Walked};
 use crate::snapshot::RebuildError;

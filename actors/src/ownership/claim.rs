@@ -9,11 +9,10 @@ use featuregrid_protocol::mutations::{Plant, on};
 use featuregrid_protocol::position::{OffsetVector, PartitionPosition};
 use featuregrid_protocol::range::RangeId;
 
-use super::{Cleared, Known};
-use crate::control::participant::{decoded, encoded};
+use super::control::participant::{decoded, encoded};
+use super::{Cleared, Effect, Known};
 use crate::ports::write::{Verdict, Write};
 use crate::ports::{GetOutcome, Key, Monotonic, Object, PutCondition, RequestId, Requests, StoreReply, StoreRequest};
-use crate::steward::Effect;
 
 /// Who asks, and what the range begins with if nobody ever had it.
 #[derive(Clone, Debug)]

@@ -16,11 +16,11 @@ use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::snapshot::RangeHead;
 use thiserror::Error;
 
-use crate::control::participant::decoded;
+use super::Effect;
+use super::control::participant::decoded;
 use crate::ports::write::{Verdict, Write};
 use crate::ports::{Etag, Key, Monotonic, Object, PutCondition, PutOutcome, Requests, StoreReply, StoreRequest};
 use crate::shard::RangeSnapshot;
-use crate::steward::Effect;
 
 /// A manifest that stands, and its version.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -12,10 +12,10 @@ use featuregrid_protocol::limits::{LEASE_HOLDER, LEASE_RENEW_EVERY, LEASE_SUCCES
 use featuregrid_protocol::mutations::{Plant, on};
 use featuregrid_protocol::node_record::NodeRecord;
 
-use crate::control::participant::{decoded, encoded};
+use super::Effect;
+use super::control::participant::{decoded, encoded};
 use crate::ports::write::{Verdict, Write};
 use crate::ports::{Etag, Key, Monotonic, Nonces, Object, PutCondition, Requests, StoreReply};
-use crate::steward::Effect;
 
 /// A loop of the data path that proves that it turns. One that has nothing to do reports too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

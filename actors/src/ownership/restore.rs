@@ -8,10 +8,10 @@ use featuregrid_protocol::limits::RECONCILE_EVERY;
 use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::range::RangeId;
 
-use crate::control::participant::decoded;
+use super::Effect;
+use super::control::participant::decoded;
 use crate::ports::gather::Gather;
 use crate::ports::{Key, Monotonic, Requests, StoreReply};
-use crate::steward::Effect;
 
 /// One range on its way back.
 #[derive(Clone, Debug)]

@@ -15,13 +15,12 @@ use featuregrid_protocol::limits::{LEASE_STILL, LEASE_SUCCESSOR, RECONCILE_EVERY
 use featuregrid_protocol::mutations::{Plant, on};
 use featuregrid_protocol::node_record::NodeRecord;
 
-use super::Observer;
-use crate::control::participant::{decoded, encoded};
+use super::control::participant::{decoded, encoded};
+use super::{Effect, Observer};
 use crate::ports::write::{Verdict, Write};
 use crate::ports::{
     GetOutcome, Key, Monotonic, Nonces, Object, PutCondition, RequestId, Requests, StoreReply, StoreRequest,
 };
-use crate::steward::Effect;
 
 /// Lives that are known to act no more, each with the record that its lease was ended with.
 pub type Cleared = BTreeMap<Incarnation, NodeRecord>;

@@ -18,8 +18,8 @@ use super::claim::{Claim, Claimant, Claimed};
 use super::commit::{Change, Commit, CommitError, Committed, Known, Snapshot};
 use super::planned_move::{Giver, GiverPhase, Taker};
 use super::takeover::Cleared;
+use super::{Effect, Message};
 use crate::ports::{Monotonic, Nonces, Requests, StoreReply};
-use crate::steward::{Effect, Message};
 
 /// What a life is for a range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -14,8 +14,8 @@ use thiserror::Error;
 use super::questions::{Known, Questions};
 use super::rows::{Held, Rows};
 use super::visibility::{Marks, Stand};
+use crate::decode::{Fields, Interpreter, Outcome, Record};
 use crate::dedup::{Horizon, KnownIds};
-use crate::reader::{Fields, Interpreter, Outcome, Record};
 
 /// Why a history cannot be read, or questions about it not be answered.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use featuregrid_actors::reader::{Interpreter, Record};
+use featuregrid_actors::decode::{Interpreter, Record};
 use featuregrid_protocol::history::Link;
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::limits::HISTORY_FILE_BYTES;

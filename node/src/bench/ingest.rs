@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
-use featuregrid_actors::control::History;
+use featuregrid_actors::ownership::control::History;
 use featuregrid_protocol::ids::{Incarnation, PartitionId, TopicId};
 use featuregrid_protocol::position::{OffsetVector, PartitionPosition};
 use featuregrid_protocol::range::{RangeId, RangeSet};

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
-use featuregrid_actors::control::History;
+use featuregrid_actors::ownership::control::History;
 use featuregrid_actors::shard::Selection;
 use featuregrid_actors::window::AsOf;
 use featuregrid_oracle::{AsOf as OracleAsOf, Oracle, Record};

@@ -8,7 +8,7 @@ use std::sync::{Arc, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use featuregrid_actors::placement::Liveness;
+use featuregrid_actors::ownership::placement::Liveness;
 use featuregrid_protocol::ids::Incarnation;
 use foca::{AccumulatingRuntime, Config, Foca, NoCustomBroadcast, PeriodicParams, PostcardCodec, State, Timer};
 use rand::SeedableRng as _;

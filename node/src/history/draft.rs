@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use featuregrid_actors::historian::{Passage, Step};
-use featuregrid_actors::reader::Record;
+use featuregrid_actors::decode::Record;
+use featuregrid_actors::history::{Passage, Step};
 use featuregrid_protocol::history::{Contents, Link};
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::plan::Plan;

@@ -9,9 +9,9 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use featuregrid_actors::historian::Visibility;
+use featuregrid_actors::decode::Record;
+use featuregrid_actors::history::Visibility;
 use featuregrid_actors::ports::{Key, Prefix, Requests, StoreRequest};
-use featuregrid_actors::reader::Record;
 use featuregrid_protocol::history::{Day, Link};
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::limits::HISTORY_FILE_BYTES;

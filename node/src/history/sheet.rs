@@ -10,7 +10,7 @@ use arrow_array::builder::{
 };
 use arrow_array::{ArrayRef, RecordBatch};
 use arrow_schema::{ArrowError, DataType, Field as Column, Schema, SchemaRef, TimeUnit};
-use featuregrid_actors::reader::{Field, Fields, instant};
+use featuregrid_actors::decode::{Field, Fields, instant};
 use featuregrid_protocol::history::{CONTENTS, Contents};
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::number::{Domain, Number};

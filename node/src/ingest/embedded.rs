@@ -9,7 +9,7 @@ use std::path::Path;
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Duration;
 
-use featuregrid_actors::reader::Record;
+use featuregrid_actors::decode::Record;
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId, TopicId};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::row::Position;

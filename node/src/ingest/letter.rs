@@ -1,6 +1,6 @@
 //! What is kept of a record that was not taken. Knows no store.
 
-use featuregrid_actors::reader::{Outcome, Record};
+use featuregrid_actors::decode::{Outcome, Record};
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::plan::LatePolicy;
 
@@ -44,7 +44,7 @@ pub(super) fn letter(
 #[cfg(test)]
 mod tests {
     //! The policy decides about late records and about no other.
-    use featuregrid_actors::reader::DeadReason;
+    use featuregrid_actors::decode::DeadReason;
     use featuregrid_protocol::time::Timestamp;
 
     use super::*;

@@ -12,13 +12,13 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use featuregrid_actors::control::History;
+use featuregrid_actors::decode::Chunk;
 use featuregrid_actors::feed::choice::{Choice, Standing};
 use featuregrid_actors::feed::receiver::Effect as ReceiverEffect;
 use featuregrid_actors::feed::sender::{Effect as SenderEffect, Origin, ReplayId};
 use featuregrid_actors::feed::{Between, HaltReason, Receiver, Sender, Subscribe, ToReader, ToReceiver, Verdict};
-use featuregrid_actors::placement::{Candidate, reader_of};
-use featuregrid_actors::reader::Chunk;
+use featuregrid_actors::ownership::control::History;
+use featuregrid_actors::ownership::placement::{Candidate, reader_of};
 use featuregrid_protocol::frame::Frame;
 use featuregrid_protocol::ids::{Incarnation, LeaderEpoch, NodeId, Offset, PartitionId, TopicId};
 use featuregrid_protocol::position::PartitionPosition;

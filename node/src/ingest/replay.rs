@@ -5,8 +5,8 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use featuregrid_actors::decode::Chunk;
 use featuregrid_actors::feed::ReplayId;
-use featuregrid_actors::reader::Chunk;
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::position::PartitionPosition;
 

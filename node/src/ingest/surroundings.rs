@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize};
 
 use featuregrid_actors::feed::Between;
 use featuregrid_actors::host::ShardHandle;
-use featuregrid_actors::placement::Candidate;
+use featuregrid_actors::ownership::placement::Candidate;
 use featuregrid_protocol::ids::{Incarnation, NodeId, PartitionId};
 use featuregrid_protocol::position::{PartitionPosition, Positions};
 use featuregrid_protocol::range::{RangeId, RangeSet};

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use featuregrid_actors::control::History;
-use featuregrid_actors::reader::{Chunk, Interpreter, Outcome, Record};
+use featuregrid_actors::decode::{Chunk, Interpreter, Outcome, Record};
+use featuregrid_actors::ownership::control::History;
 use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId};
 use featuregrid_protocol::plan::LatePolicy;
 use featuregrid_protocol::position::PartitionPosition;

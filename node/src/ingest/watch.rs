@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use featuregrid_actors::reader::Look;
+use featuregrid_actors::decode::Look;
 use featuregrid_protocol::limits::LOG_LOOK_EVERY;
 
 use super::progress::Progress;

@@ -10,11 +10,11 @@ use std::sync::atomic::Ordering;
 use std::sync::mpsc::Receiver;
 use std::time::{Duration, Instant};
 
-use featuregrid_actors::control::{Activation, History};
+use featuregrid_actors::decode::Chunk;
 use featuregrid_actors::feed::Between;
 use featuregrid_actors::host::{Gone, Rows, ShardHandle};
+use featuregrid_actors::ownership::control::{Activation, History};
 use featuregrid_actors::ports::Monotonic;
-use featuregrid_actors::reader::Chunk;
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::limits::IDLE_FRAME_EVERY;
 use featuregrid_protocol::position::{OffsetVector, PartitionPosition};

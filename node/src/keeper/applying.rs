@@ -2,7 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use featuregrid_actors::steward::{Conclusion, ProposeError};
+use featuregrid_actors::ownership::Conclusion;
+use featuregrid_actors::ownership::engine::ProposeError;
 use featuregrid_protocol::control::Decision;
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::position::OffsetVector;

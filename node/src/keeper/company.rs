@@ -2,8 +2,8 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use featuregrid_actors::placement::{Claims, Intent, Liveness, Member};
-use featuregrid_actors::steward::Message;
+use featuregrid_actors::ownership::Message;
+use featuregrid_actors::ownership::placement::{Claims, Intent, Liveness, Member};
 use featuregrid_protocol::ids::{Incarnation, Nonce};
 
 use super::Ledger;

@@ -6,11 +6,11 @@ use std::sync::mpsc::{Receiver, SyncSender};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+use featuregrid_actors::ownership::engine::Steward;
+use featuregrid_actors::ownership::placement::Adviser;
 use featuregrid_actors::ownership::planned_move::GiverPhase;
-use featuregrid_actors::ownership::{Lapse, Progress, Role};
-use featuregrid_actors::placement::Adviser;
+use featuregrid_actors::ownership::{Conclusion, Effect, Lapse, Progress, Role};
 use featuregrid_actors::ports::{Key, Monotonic, StoreRequest};
-use featuregrid_actors::steward::{Conclusion, Effect, Steward};
 use featuregrid_protocol::control::{ControlChange, ControlEntry};
 use featuregrid_protocol::definition;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, Nonce};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use featuregrid_actors::control::History;
+use featuregrid_actors::ownership::control::History;
 use featuregrid_protocol::definition;
 use featuregrid_protocol::ids::{ControlIndex, PartitionId, SourceId};
 use featuregrid_protocol::plan::Plan;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
-use featuregrid_actors::placement::{Candidate, Claims, Intent, Liveness, Member};
+use featuregrid_actors::ownership::placement::{Candidate, Claims, Intent, Liveness, Member};
 use featuregrid_protocol::client::Hearing;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, NodeId, Nonce};
 use featuregrid_protocol::position::OffsetVector;

@@ -1,8 +1,8 @@
 //! What nodes say to each other over their streams, in the one codec. Any of it may be lost, doubled or late.
 
 use featuregrid_actors::feed::Between;
-use featuregrid_actors::placement::Intent;
-use featuregrid_actors::steward::Message;
+use featuregrid_actors::ownership::Message;
+use featuregrid_actors::ownership::placement::Intent;
 use featuregrid_protocol::codec::Stored;
 use featuregrid_protocol::ids::{ControlIndex, Epoch, Incarnation};
 use featuregrid_protocol::position::OffsetVector;

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use featuregrid_actors::control::Activation;
+use featuregrid_actors::ownership::control::Activation;
 use featuregrid_protocol::definition;
 use featuregrid_protocol::ids::{ControlIndex, PartitionId};
 use featuregrid_protocol::position::OffsetVector;

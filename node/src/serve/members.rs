@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use featuregrid_actors::placement::Intent;
+use featuregrid_actors::ownership::placement::Intent;
 use featuregrid_actors::shard::BusyKey;
 use featuregrid_protocol::ids::NodeId;
 use featuregrid_protocol::key;

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use featuregrid_actors::reader::{DeadReason, Interpreter, Outcome, Record};
+use featuregrid_actors::decode::{DeadReason, Interpreter, Outcome, Record};
 use featuregrid_actors::shard::Selection;
 use featuregrid_actors::window::AsOf;
 use featuregrid_protocol::ids::{PartitionId, SourceId};

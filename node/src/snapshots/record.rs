@@ -4,8 +4,8 @@
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use featuregrid_actors::ownership::engine::StandError;
 use featuregrid_actors::snapshot::cadence::Cadence;
-use featuregrid_actors::steward::StandError;
 use featuregrid_protocol::range::RangeId;
 
 use super::{LOOK_EVERY, Shared};

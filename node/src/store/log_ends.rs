@@ -4,9 +4,9 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use featuregrid_actors::decode::Look;
 use featuregrid_actors::ports::write::{Verdict, Write};
 use featuregrid_actors::ports::{Etag, Key, Monotonic, PutCondition, Requests};
-use featuregrid_actors::reader::Look;
 use featuregrid_protocol::codec;
 use featuregrid_protocol::log_ends::LogEnds;
 use featuregrid_protocol::time::{Span, Timestamp};

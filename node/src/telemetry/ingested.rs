@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use featuregrid_actors::reader::{DeadReason, Outcome};
+use featuregrid_actors::decode::{DeadReason, Outcome};
 use featuregrid_protocol::ids::Offset;
 use featuregrid_protocol::plan::{LatePolicy, Plan};
 use featuregrid_protocol::position::PartitionCounters;

@@ -11,7 +11,7 @@ use arrow_array::{
     Array as _, ArrayRef, BinaryArray, BooleanArray, Int64Array, RecordBatch, TimestampMicrosecondArray,
 };
 use arrow_schema::{Field, Schema};
-use featuregrid_actors::reader;
+use featuregrid_actors::decode;
 use featuregrid_oracle::Record;
 use featuregrid_protocol::history::Link;
 use featuregrid_protocol::ids::PartitionId;
@@ -67,7 +67,7 @@ pub fn keep(run: &Served, library: &Library) -> anyhow::Result<()> {
             for _ in 0..FILE_RECORDS {
                 let Some(Recorded { record, applied_at, .. }) = own.peek() else { break };
                 let Record { offset, log_timestamp, admit, ref payload } = *record;
-                let record = reader::Record { offset, log_timestamp, admit, payload: payload.as_deref() };
+                let record = decode::Record { offset, log_timestamp, admit, payload: payload.as_deref() };
                 // One that begins a day stands in the next file.
                 if !draft.record(&record, *applied_at) {
                     break;

@@ -1,7 +1,7 @@
 //! Over files: what was served is reproduced, whatever the format, and mistakes say where they are.
 use std::path::PathBuf;
 
-use featuregrid_actors::reader::Record;
+use featuregrid_actors::decode::Record;
 use featuregrid_protocol::definition;
 use featuregrid_protocol::history::Link;
 use featuregrid_protocol::ids::{ControlIndex, PartitionId};

@@ -4,10 +4,10 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use featuregrid_actors::ownership::{CommitError, Progress, Role, Snapshot};
+use featuregrid_actors::ownership::engine::Steward;
+use featuregrid_actors::ownership::garbage::Pace;
+use featuregrid_actors::ownership::{CommitError, Effect, Message, Progress, Role, Snapshot};
 use featuregrid_actors::ports::{Key, Monotonic, StoreReply, StoreRequest};
-use featuregrid_actors::snapshot::garbage::Pace;
-use featuregrid_actors::steward::{Effect, Message, Steward};
 use featuregrid_protocol::control::ControlChange;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, NodeId, PartitionId};
 use featuregrid_protocol::limits::GARBAGE_AGE;

@@ -16,17 +16,16 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use featuregrid_actors::reader::{Interpreter, Record};
+use featuregrid_actors::decode::{Interpreter, Record};
 use featuregrid_actors::shard::{RangeSnapshot, Shard};
 use featuregrid_actors::window::AsOf;
-use featuregrid_protocol::definition;
 use featuregrid_protocol::ids::{ControlIndex, PartitionId};
-use featuregrid_protocol::key;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::{PartitionPosition, Positions};
 use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::snapshot::SnapshotPage;
 use featuregrid_protocol::time::{Span, Timestamp};
+use featuregrid_protocol::{definition, key};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 

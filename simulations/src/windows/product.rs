@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use featuregrid_actors::reader::{self, Chunk, Interpreter, Outcome};
+use featuregrid_actors::decode::{Chunk, Interpreter, Outcome};
 use featuregrid_actors::shard::{Bound, BoundedShard, InMemory, RangeSnapshot, Shard};
-use featuregrid_actors::window;
+use featuregrid_actors::{decode, window};
 use featuregrid_oracle::{Answer, AsOf, Record};
 use featuregrid_protocol::ids::{PartitionId, SourceId, ViewId};
 use featuregrid_protocol::key::KeyHash;
@@ -58,7 +58,7 @@ impl Product {
     /// Reads a record; whoever waits for its rows has to wait for a cut.
     pub fn record(&mut self, partition: PartitionId, record: &Record) {
         let Record { offset, log_timestamp, admit, ref payload } = *record;
-        let record = reader::Record { offset, log_timestamp, admit, payload: payload.as_deref() };
+        let record = decode::Record { offset, log_timestamp, admit, payload: payload.as_deref() };
         let outcome = self.interpreter(partition).record(&record);
         self.outcomes.records += 1;
         *match outcome {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use featuregrid_actors::reader;
+use featuregrid_actors::decode;
 use featuregrid_actors::training::{History, Knowledge, Known, Questions};
 use featuregrid_oracle::{Answer, AsOf, Oracle, Record};
 use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId};
@@ -97,7 +97,7 @@ fn history(plan: &Arc<Plan>, run: &Run, known: Known, knows: impl Fn(&Served) ->
     sorted.sort_by_key(|(step, _)| step.partition);
     for (Step { partition, record, .. }, applied_at) in sorted {
         let Record { offset, log_timestamp, admit, ref payload } = *record;
-        let record = reader::Record { offset, log_timestamp, admit, payload: payload.as_deref() };
+        let record = decode::Record { offset, log_timestamp, admit, payload: payload.as_deref() };
         history.record(*partition, &record, Some(*applied_at)).map_err(|error| error.to_string())?;
     }
     Ok(history)

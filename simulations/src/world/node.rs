@@ -11,18 +11,22 @@ mod walk;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use featuregrid_actors::control::History;
+use copies::Copy;
 use featuregrid_actors::feed::receiver::Receiver;
 use featuregrid_actors::ownership::Progress;
+use featuregrid_actors::ownership::control::History;
+use featuregrid_actors::ownership::engine::Steward;
+use featuregrid_actors::ownership::garbage::Pace;
 use featuregrid_actors::ports::{Monotonic, StoreReply, StoreRequest};
 use featuregrid_actors::shard::Shard;
-use featuregrid_actors::snapshot::garbage::Pace;
-use featuregrid_actors::steward::Steward;
 use featuregrid_protocol::control::{ControlChange, Decision};
 use featuregrid_protocol::ids::{ControlIndex, Epoch, Incarnation, NodeId, Nonce, PartitionId};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::time::{Span, Timestamp};
+use peers::Peers;
+use reading::Reading;
+use reads::Waiting;
 
 use super::heap::Micros;
 use super::library::Library;
@@ -30,10 +34,6 @@ use super::log::SimLog;
 use super::message::{Message, ReadAnswer};
 use crate::plan::Cluster;
 use crate::random::Random;
-use copies::Copy;
-use peers::Peers;
-use reading::Reading;
-use reads::Waiting;
 
 /// Runs last seconds where grids last months.
 const GARBAGE: Pace = Pace { every: Span::millis(900), age: Span::millis(1_500) };

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use featuregrid_actors::control::History;
+use featuregrid_actors::decode::Interpreter;
 use featuregrid_actors::host::{
     Child, Gone, Installed, Item, Outcome, Read, Rows, ShardActor, ShardArguments, ShardHandle, Supervisor,
 };
+use featuregrid_actors::ownership::control::History;
 use featuregrid_actors::ports::Monotonic;
-use featuregrid_actors::reader::{self, Interpreter};
 use featuregrid_actors::shard::{Bound, InMemory, Selection, Walked};
-use featuregrid_actors::window;
+use featuregrid_actors::{decode, window};
 use featuregrid_oracle::AsOf;
 use featuregrid_protocol::ids::{ControlIndex, Epoch, Nonce, PartitionId, TopicId};
 use featuregrid_protocol::key::{self, KeyHash};
@@ -216,7 +216,7 @@ impl World {
             for record in records {
                 let payload = record.payload.as_deref();
                 let (offset, log_timestamp, admit) = (record.offset, record.timestamp, record.admit);
-                reading.record(&reader::Record { offset, log_timestamp, admit, payload });
+                reading.record(&decode::Record { offset, log_timestamp, admit, payload });
             }
             reading.advance_to(next);
             frames.extend(reading.cut().map(|chunk| chunk.alone(*partition)));

@@ -35,7 +35,7 @@ pub enum Effect {
         /// Why.
         answer: Refused,
     },
-    /// Open a second walk over the log with an [`Interpreter`](crate::reader::Interpreter) at `from`, switching plans
+    /// Open a second walk over the log with an [`Interpreter`](crate::decode::Interpreter) at `from`, switching plans
     /// at the activations the node knows. Its last chunk ends exactly at `until`; decode only what is pulled.
     OpenReplay {
         /// Its name.

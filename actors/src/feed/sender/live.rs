@@ -10,8 +10,8 @@ use featuregrid_protocol::time::Timestamp;
 
 use super::subscription::{Stage, Subscription};
 use super::{Effect, Sender};
+use crate::decode::Chunk;
 use crate::feed::ring;
-use crate::reader::Chunk;
 
 impl Sender {
     /// Takes the next chunk of the live walk. A chunk that does not begin at the head was decoded before a

@@ -7,9 +7,9 @@ use featuregrid_protocol::time::Timestamp;
 use super::effect::ReplayId;
 use super::subscription::Stage;
 use super::{Effect, Sender};
+use crate::decode::Chunk;
 use crate::feed::messages::{Refusal, Refused};
 use crate::feed::start::start_of;
-use crate::reader::Chunk;
 
 impl Sender {
     /// Takes a chunk of a replay; one of a closed replay is ignored.

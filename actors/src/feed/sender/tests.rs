@@ -12,9 +12,9 @@ use featuregrid_protocol::range::RangeSet;
 use featuregrid_protocol::time::Timestamp;
 
 use super::{Effect, Origin, Sender};
+use crate::decode::Chunk;
 use crate::feed::messages::{Ack, Nack, NackReason, Subscribe, ToReader, Unsubscribe};
 use crate::feed::tests::{chunk, life, triple};
-use crate::reader::Chunk;
 
 const PARTITION: PartitionId = PartitionId(0);
 

@@ -7,8 +7,8 @@ use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::row::{RowBatch, RowHead};
 use featuregrid_protocol::time::Timestamp;
 
+use crate::decode::Chunk;
 use crate::feed::receiver::InForce;
-use crate::reader::Chunk;
 
 /// A row for every offset of `[from, to)`: offset o belongs to quarter o % 4 of the hash space.
 pub(in crate::feed) fn chunk(from: Offset, to: Offset, max_before: i64, max_after: i64) -> Chunk {

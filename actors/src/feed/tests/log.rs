@@ -7,9 +7,9 @@ use featuregrid_protocol::row::RowBatch;
 use featuregrid_protocol::time::{Span, Timestamp};
 
 use super::kit::{Activations, row};
+use crate::decode::Chunk;
 use crate::feed::receiver::InForce;
 use crate::feed::ring;
-use crate::reader::Chunk;
 
 /// How late a record may be; later ones make no row, so a reader without a prefix max makes too many.
 const LATENESS: Span = Span(5);

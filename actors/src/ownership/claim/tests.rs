@@ -5,8 +5,8 @@ use featuregrid_protocol::position::offsets;
 use proptest::prelude::*;
 
 use super::*;
+use crate::ownership::script::*;
 use crate::ports::PutOutcome;
-use crate::ports::script::*;
 
 fn range() -> RangeId {
     RangeId::split_evenly(4)[1]

@@ -3,7 +3,7 @@ use featuregrid_protocol::ids::Epoch;
 use featuregrid_protocol::position::PartitionPosition;
 
 use super::*;
-use crate::ports::script::*;
+use crate::ownership::script::*;
 use crate::ports::{PutOutcome, StoreRequest};
 
 fn positions(at: &[(u32, u64)]) -> Positions {

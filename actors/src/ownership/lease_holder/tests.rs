@@ -5,7 +5,7 @@ use featuregrid_protocol::time::Span;
 use proptest::prelude::*;
 
 use super::*;
-use crate::ports::script::*;
+use crate::ownership::script::*;
 use crate::ports::{PutOutcome, StoreRequest};
 
 fn created() -> (LeaseHolder, StoreRequest) {

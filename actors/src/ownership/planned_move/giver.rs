@@ -8,8 +8,8 @@ use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::time::Span;
 
+use crate::ownership::{Effect, Message};
 use crate::ports::Monotonic;
-use crate::steward::{Effect, Message};
 
 /// How far a move is, as its giver sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

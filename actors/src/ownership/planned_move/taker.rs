@@ -6,8 +6,8 @@ use featuregrid_protocol::limits::{MOVE_CATCH_UP_MAX, MOVE_RESEND_EVERY, RECONCI
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::range::RangeId;
 
+use crate::ownership::{Effect, Message};
 use crate::ports::Monotonic;
-use crate::steward::{Effect, Message};
 
 /// One move to here.
 #[derive(Clone, Debug)]

@@ -6,8 +6,8 @@ use featuregrid_protocol::node_record::NodeRecord;
 use featuregrid_protocol::position::{PartitionPosition, Positions, offsets};
 
 use super::*;
+use crate::ownership::script::*;
 use crate::ports::StoreRequest;
-use crate::ports::script::*;
 
 fn manifest(part: &str) -> Manifest {
     Manifest {

@@ -3,8 +3,8 @@ use featuregrid_protocol::ids::{Nonce, PartitionId};
 use featuregrid_protocol::position::PartitionPosition;
 
 use super::*;
+use crate::ownership::script::*;
 use crate::ports::PutOutcome;
-use crate::ports::script::*;
 
 fn victim() -> Incarnation {
     life(2, 3)

@@ -5,7 +5,7 @@ use featuregrid_protocol::node_record::NodeRecord;
 use featuregrid_protocol::position::PartitionPosition;
 
 use super::*;
-use crate::ports::script::*;
+use crate::ownership::script::*;
 use crate::ports::{Key, PutOutcome, StoreRequest};
 
 fn range() -> RangeId {

@@ -15,10 +15,10 @@ use proptest::prelude::*;
 use tokio::task::yield_now;
 
 use super::support::{Log, SECOND, events, key_bytes, plans, schedules, shard, start};
-use crate::control::History;
 use crate::host::{
     Child, Gone, Installed, Item, Outcome, Read, Rows, ShardActor, ShardArguments, ShardHandle, Supervisor,
 };
+use crate::ownership::control::History;
 use crate::ports::Monotonic;
 use crate::shard::{RangeSnapshot, Selection, Shard, ViewReading};
 use crate::window::AsOf;

@@ -1,7 +1,7 @@
 //! Every range gets every row once: where what is durable differs from range to range, and where another node reads.
 use std::collections::BTreeMap;
 
-use featuregrid_actors::reader::Record;
+use featuregrid_actors::decode::Record;
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::row::RowBatch;
 use featuregrid_simulations::workload::Produced;

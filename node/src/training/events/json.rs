@@ -1,7 +1,7 @@
 //! Events of JSON lines: payloads, or records of a log. Knows no Parquet.
 
 use anyhow::Context;
-use featuregrid_actors::reader::Record;
+use featuregrid_actors::decode::Record;
 use featuregrid_protocol::ids::Offset;
 use featuregrid_protocol::time::Timestamp;
 use serde::Deserialize;

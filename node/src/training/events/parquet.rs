@@ -7,7 +7,7 @@ use std::path::Path;
 use anyhow::{Context, bail};
 use arrow_array::{Array as _, BooleanArray, Int64Array, StringArray};
 use arrow_schema::Schema;
-use featuregrid_actors::reader::{Field, Fields, Record};
+use featuregrid_actors::decode::{Field, Fields, Record};
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::time::Timestamp;
 use parquet::file::reader::ChunkReader;

@@ -1,16 +1,18 @@
 //! Copies of ranges on a node: restored, followed, made durable, let go. Knows no rule of ownership; the steward says
 //! what each copy is.
 
+use std::sync::Arc;
+
+use featuregrid_actors::ownership::engine::StandError;
 use featuregrid_actors::ownership::{CommitError, Role, Snapshot};
 use featuregrid_actors::ports::Monotonic;
 use featuregrid_actors::shard::{Progress, Shard};
-use featuregrid_actors::snapshot::{self, compaction::base_is_due};
-use featuregrid_actors::steward::StandError;
+use featuregrid_actors::snapshot::compaction::base_is_due;
+use featuregrid_actors::snapshot::{self};
 use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::position::{OffsetVector, PartitionPosition, Positions};
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::time::Span;
-use std::sync::Arc;
 
 use super::{Act, Around, Node};
 

@@ -2,9 +2,8 @@
 
 use std::sync::Arc;
 
-use featuregrid_actors::control::History;
-use featuregrid_actors::ownership::Lapse;
-use featuregrid_actors::steward::{Conclusion, Effect};
+use featuregrid_actors::ownership::control::History;
+use featuregrid_actors::ownership::{Conclusion, Effect, Lapse};
 use featuregrid_protocol::control::{ControlEntry, Decision};
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::position::OffsetVector;

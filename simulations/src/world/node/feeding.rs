@@ -3,10 +3,10 @@
 
 use std::sync::Arc;
 
-use featuregrid_actors::control::History;
 use featuregrid_actors::feed::messages::{Refusal, Refused, ToReader, ToReceiver};
 use featuregrid_actors::feed::receiver::{Effect, InForce, Receiver, Verdict};
 use featuregrid_actors::feed::{HaltReason, Opinion, start_of};
+use featuregrid_actors::ownership::control::History;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, NodeId, Offset, PartitionId};
 use featuregrid_protocol::limits::{RING_CHUNKS_MAX, SUBSCRIPTIONS_MAX};
 use featuregrid_protocol::position::{OffsetVector, PartitionPosition};

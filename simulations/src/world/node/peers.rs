@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use featuregrid_actors::placement::{Adviser, Claims, Intent, Liveness, Member, reader_of};
+use featuregrid_actors::ownership::placement::{Adviser, Claims, Intent, Liveness, Member, reader_of};
 use featuregrid_actors::ports::Monotonic;
 use featuregrid_protocol::ids::{Epoch, Incarnation, NodeId, PartitionId};
 use featuregrid_protocol::range::RangeId;

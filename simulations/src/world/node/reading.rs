@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use featuregrid_actors::control::History;
 use featuregrid_actors::feed::ReplayId;
 use featuregrid_actors::feed::messages::{ToReader, ToReceiver};
 use featuregrid_actors::feed::sender::{Effect, Origin, Sender, Statistics};
+use featuregrid_actors::ownership::control::History;
 use featuregrid_protocol::ids::{Incarnation, Offset, PartitionId};
 use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::time::Timestamp;

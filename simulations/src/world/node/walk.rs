@@ -1,8 +1,8 @@
 //! A walk over one partition's log: fetches, interprets, and switches plans where an activation says so. Knows no
 //! subscriber; live reading and replays walk alike.
 
-use featuregrid_actors::control::History;
-use featuregrid_actors::reader::{Chunk, Interpreter, Record};
+use featuregrid_actors::decode::{Chunk, Interpreter, Record};
+use featuregrid_actors::ownership::control::History;
 use featuregrid_protocol::ids::{LeaderEpoch, Offset, PartitionId};
 use featuregrid_protocol::position::PartitionPosition;
 

@@ -3,13 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use featuregrid_actors::reader::{Chunk, Interpreter, Outcome, Record};
+use featuregrid_actors::decode::{Chunk, Interpreter, Outcome, Record};
 use featuregrid_actors::shard::{RangeSnapshot, RowCounts, Shard, ViewReading};
 use featuregrid_actors::training::{History, Knowledge, Known, Questions};
 use featuregrid_actors::window::AsOf;
-use featuregrid_protocol::definition;
 use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId};
-use featuregrid_protocol::key;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::{OffsetVector, PartitionCounters, PartitionPosition, Positions, offsets};
 use featuregrid_protocol::range::{RangeId, RangeSet};
@@ -17,12 +15,11 @@ use featuregrid_protocol::request::{self, Column};
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::value::{Edge, Value};
 use featuregrid_protocol::wire::v1::FeatureColumn;
-
-use crate::sent::written;
+use featuregrid_protocol::{definition, key};
 use serde_json::value::RawValue;
 
 use super::script::{Definition, Expected, Line, Produced, Read, Script, definitions};
-
+use crate::sent::written;
 use crate::serve::encode;
 
 pub(super) struct World {

@@ -1,0 +1,120 @@
+//! A node that owns all ranges, and a store that answers at once: ranges without news move on with the lease, and what time
+//! asks for is asked for whatever else is refused.
+use featuregrid_protocol::control::ControlChange;
+use featuregrid_protocol::ids::PartitionId;
+use featuregrid_protocol::lease::Lease;
+use featuregrid_protocol::position::{PartitionPosition, Positions, offsets};
+use featuregrid_protocol::time::Span;
+
+use super::*;
+use crate::ownership::Progress;
+use crate::ownership::script::*;
+use crate::ports::{Key, StoreRequest};
+
+struct Script {
+    steward: Steward,
+    shelf: Shelf,
+    now: Monotonic,
+}
+
+impl Script {
+    /// A node that owns four ranges.
+    fn owning() -> Self {
+        let genesis = ControlChange::Genesis { ranges: 4, v0: v(&[(0, 5), (1, 5)]), definitions: String::new() };
+        let steward = Steward::new(NodeId(1), 7, Some(genesis));
+        let mut script = Self { steward, shelf: Shelf::default(), now: ms(0) };
+        while !script.steward.is_running() {
+            script.turn();
+        }
+        let all: RangeSet = script.steward.ranges().into_iter().collect();
+        let effects = script.steward.wish(script.now, &all);
+        script.serve(effects);
+        assert!(script.steward.ranges().into_iter().all(|range| script.steward.manifest(range).is_some()));
+        script
+    }
+
+    fn serve(&mut self, effects: Vec<Effect>) -> Vec<Effect> {
+        let (steward, now) = (&mut self.steward, self.now);
+        self.shelf.serve(effects, |reply, out| out.extend(steward.reply(now, reply)))
+    }
+
+    /// Time passes, and everything is answered at once.
+    fn turn(&mut self) -> Vec<Effect> {
+        self.now = self.now + Span::millis(100);
+        [Progress::Reader, Progress::Fold, Progress::Disk].into_iter().for_each(|what| self.steward.progressed(what));
+        let effects = self.steward.tick(self.now);
+        let mut seen = self.serve(effects);
+        if seen.contains(&Effect::Restore) {
+            let effects = self.steward.restored(self.now);
+            seen.extend(self.serve(effects));
+        }
+        seen
+    }
+
+    fn stand(&mut self, at: &[(usize, &[(u32, u64)])]) -> Result<(), StandError> {
+        let ranges = self.steward.ranges();
+        let position = |(partition, next): &(u32, u64)| (PartitionId(*partition), PartitionPosition::start(*next));
+        let stands: Vec<(RangeId, Positions)> =
+            at.iter().map(|(range, at)| (ranges[*range], at.iter().map(position).collect())).collect();
+        self.steward.stand(self.now, &stands)
+    }
+
+    /// Turns until the record stands: the ranges it moved on, by index.
+    fn recorded(&mut self) -> Vec<usize> {
+        for _ in 0..10 {
+            let seen = self.turn();
+            if let Some(ranges) =
+                seen.iter().find_map(|e| if let Effect::Recorded { ranges } = e { Some(ranges) } else { None })
+            {
+                return ranges.iter().map(|range| range.index()).collect();
+            }
+        }
+        panic!("no renewal carried it");
+    }
+
+    /// Where ranges stand by the store alone, as a successor would find them.
+    fn stored(&self) -> Vec<OffsetVector> {
+        let lease: Lease = self.shelf.read(&Key::Lease(Incarnation { node: NodeId(1), boot: 1 })).unwrap();
+        let ranges = self.steward.ranges().into_iter();
+        let stands = ranges.map(|range| {
+            let mut manifest = self.shelf.read(&Key::Manifest(range)).unwrap();
+            lease.record.raise(&mut manifest);
+            offsets(&manifest.positions)
+        });
+        stands.collect()
+    }
+}
+
+#[test]
+fn they_go_to_what_all_of_them_have_reached() {
+    let mut script = Script::owning();
+    assert_eq!(script.stand(&[(0, &[(0, 20), (1, 9)]), (2, &[(0, 21), (1, 8)])]), Ok(()));
+    assert_eq!(script.stand(&[]), Err(StandError::Undecided));
+    assert_eq!(script.recorded(), [0, 2]);
+    let (begin, moved) = (v(&[(0, 5), (1, 5)]), v(&[(0, 20), (1, 8)]));
+    assert_eq!(script.stored(), [moved.clone(), begin.clone(), moved.clone(), begin.clone()]);
+    // One that is still being rebuilt holds nobody up, and what was said of others stays said.
+    assert_eq!(script.stand(&[(0, &[(0, 30), (1, 30)]), (1, &[(0, 6), (1, 6)])]), Ok(()));
+    assert_eq!(script.recorded(), [0]);
+    assert_eq!(script.stored(), [v(&[(0, 30), (1, 30)]), begin.clone(), moved, begin]);
+}
+
+#[test]
+fn without_a_lease_nothing_moves_on() {
+    let mut script = Script::owning();
+    script.now = script.now + Span::seconds(3);
+    assert_eq!(script.stand(&[(0, &[(0, 20)])]), Err(StandError::NotLeased));
+}
+
+#[test]
+fn what_is_due_is_asked_for_in_spite_of_a_refusal() {
+    let mut script = Script::owning();
+    let (range, now) = (script.steward.ranges()[0], script.now + Span::seconds(1));
+    let (positions, part) = (Positions::new(), [][..].into());
+    let snapshot = Snapshot { positions, index: ControlIndex(0), since: None, part };
+    [Progress::Reader, Progress::Fold, Progress::Disk].into_iter().for_each(|what| script.steward.progressed(what));
+    assert!(matches!(script.steward.commit(now, range, snapshot), Err(CommitError::Behind { .. })));
+    // The lease was to be renewed in that very moment.
+    let asked = requests(&script.steward.tick(now));
+    assert!(asked.iter().any(|request| matches!(request, StoreRequest::Put { key: Key::Lease(_), .. })), "{asked:?}");
+}

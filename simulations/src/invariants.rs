@@ -39,7 +39,7 @@ use featuregrid_protocol::position::{OffsetVector, PartitionCounters, Positions}
 use featuregrid_protocol::range::RangeId;
 pub(crate) use no_effect_without_lease::NoEffectWithoutLease;
 
-use crate::world::heap::Micros;
+use crate::environment::heap::Micros;
 
 /// Something that happened, as a bystander who sees everything would tell it.
 #[derive(Clone, Copy, Debug)]

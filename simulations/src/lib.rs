@@ -7,14 +7,15 @@
 //! the ingest figures, [`served`] what training sets are compared with, [`windows`] random definitions and what they answer.
 //! [`model`] draws nothing: it visits every course that ownership can take.
 
-pub mod random;
-pub mod plan;
-pub mod scenarios;
-pub mod world;
-pub mod invariants;
-pub mod report;
 pub mod cli;
-pub mod workload;
+pub mod environment;
+pub mod invariants;
+pub mod model;
+pub mod plan;
+pub mod random;
+pub mod report;
+pub mod scenarios;
 pub mod served;
 pub mod windows;
-pub mod model;
+pub mod workload;
+pub mod world;

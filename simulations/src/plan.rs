@@ -3,8 +3,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::world::net::{NetRule, NetWeather};
-use crate::world::store::{StoreRule, StoreWeather};
+use crate::environment::net::{NetRule, NetWeather};
+use crate::environment::store::{StoreRule, StoreWeather};
 
 /// Everything that decides a run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -4,22 +4,22 @@
 pub mod clock;
 pub mod durable;
 pub mod faults;
-pub mod heap;
 pub mod judge;
 pub mod library;
 pub mod log;
 pub mod message;
-pub mod net;
 pub mod node;
 pub mod clients;
 pub mod looks;
 pub mod producer;
-pub mod store;
 pub mod watch;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use clients::Clients;
+use clock::Clock;
+use durable::Durable;
 use featuregrid_actors::ports::{Key, PutOutcome, StoreReply, StoreRequest};
 use featuregrid_protocol::codec;
 use featuregrid_protocol::control::{ControlChange, ControlEntry, Decision};
@@ -28,24 +28,21 @@ use featuregrid_protocol::lease::Lease;
 use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::Timestamp;
-
-use crate::invariants::Fact;
-use crate::plan::RunPlan;
-use crate::random::Random;
-use crate::report::RunReport;
-use clients::Clients;
-use clock::Clock;
-use durable::Durable;
-use heap::{Heap, Micros};
 use judge::Judge;
 use library::{Library, TEXTS};
 use log::SimLog;
 use message::Message;
-use net::SimNet;
 use node::{Act, Around, Node, Wishes};
 use producer::Producer;
-use store::{SimStore, WriteClass};
 use watch::Watch;
+
+use crate::environment::heap::{Heap, Micros};
+use crate::environment::net::SimNet;
+use crate::environment::store::{SimStore, WriteClass};
+use crate::invariants::Fact;
+use crate::plan::RunPlan;
+use crate::random::Random;
+use crate::report::RunReport;
 
 /// The wall clock's time when a run begins: 2026-01-01T00:00:00Z.
 pub const EPOCH: Timestamp = Timestamp(1_767_225_600_000_000);
@@ -377,8 +374,12 @@ impl<'p, 't> World<'p, 't> {
             }
         }
         match (&request, fate.says, fate.lands) {
-            (StoreRequest::Put { .. }, Some(store::Says::Conflict), _) => self.watch.mark("conflict409"),
-            (StoreRequest::Put { .. }, Some(store::Says::Nothing), None) => self.watch.mark("unknown_lost"),
+            (StoreRequest::Put { .. }, Some(crate::environment::store::Says::Conflict), _) => {
+                self.watch.mark("conflict409")
+            }
+            (StoreRequest::Put { .. }, Some(crate::environment::store::Says::Nothing), None) => {
+                self.watch.mark("unknown_lost")
+            }
             (_, _, Some(_)) => self.durable.leaves(&request),
             _ => {}
         }

@@ -1,7 +1,7 @@
 //! Law 7: no queue is longer than its bound, in any run.
 
 use super::{Fact, Invariant};
-use crate::world::heap::Micros;
+use crate::environment::heap::Micros;
 
 /// See the module.
 #[derive(Debug)]

@@ -7,7 +7,7 @@ use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::position::OffsetVector;
 
 use super::{Fact, Invariant};
-use crate::world::heap::Micros;
+use crate::environment::heap::Micros;
 
 /// See the module.
 #[derive(Debug, Default)]

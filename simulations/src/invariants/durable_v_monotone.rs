@@ -4,7 +4,7 @@
 use featuregrid_protocol::position;
 
 use super::{Fact, Invariant};
-use crate::world::heap::Micros;
+use crate::environment::heap::Micros;
 
 /// See the module.
 #[derive(Debug)]

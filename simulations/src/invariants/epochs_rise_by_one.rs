@@ -1,7 +1,7 @@
 //! The epoch of a range rises by one with every claim, and with nothing else.
 
 use super::{Fact, Invariant};
-use crate::world::heap::Micros;
+use crate::environment::heap::Micros;
 
 /// See the module.
 #[derive(Debug)]

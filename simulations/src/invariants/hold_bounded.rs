@@ -3,7 +3,7 @@
 use featuregrid_protocol::limits::HOLD_MAX;
 
 use super::{Fact, Invariant};
-use crate::world::heap::Micros;
+use crate::environment::heap::Micros;
 
 /// Room for a node's slow clock, its turns, and the round trips that create and read a decision.
 const ROOM: Micros = 2_500_000;

@@ -2,7 +2,7 @@
 //! the end of the log under the newest definitions, and no partition was given up while nothing was wrong with it.
 
 use super::{Fact, Invariant};
-use crate::world::heap::Micros;
+use crate::environment::heap::Micros;
 
 /// See the module.
 #[derive(Debug)]

@@ -2,7 +2,7 @@
 //! or its own release landed, there is none.
 
 use super::{Fact, Invariant};
-use crate::world::heap::Micros;
+use crate::environment::heap::Micros;
 
 /// See the module.
 #[derive(Debug)]

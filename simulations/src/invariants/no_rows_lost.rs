@@ -1,7 +1,7 @@
 //! A range has applied exactly the rows that lie before its offset vector: none is lost, none is there twice.
 
 use super::{Fact, Invariant};
-use crate::world::heap::Micros;
+use crate::environment::heap::Micros;
 
 /// See the module.
 #[derive(Debug)]

@@ -2,7 +2,7 @@
 //! tolerance, and not only at the end.
 
 use super::{Fact, Invariant};
-use crate::world::heap::Micros;
+use crate::environment::heap::Micros;
 
 /// See the module.
 #[derive(Debug)]

@@ -1,7 +1,7 @@
 //! Garbage is what no manifest refers to: neither the one that stands, nor one on its way that may still land.
 
 use super::{Fact, Invariant};
-use crate::world::heap::Micros;
+use crate::environment::heap::Micros;
 
 /// See the module.
 #[derive(Debug)]

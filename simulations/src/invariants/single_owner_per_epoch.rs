@@ -6,7 +6,7 @@ use featuregrid_protocol::ids::{Epoch, Incarnation};
 use featuregrid_protocol::range::RangeId;
 
 use super::{Fact, Invariant};
-use crate::world::heap::Micros;
+use crate::environment::heap::Micros;
 
 /// See the module.
 #[derive(Debug, Default)]

@@ -3,8 +3,8 @@
 use featuregrid_protocol::mutations::Plant;
 
 use super::{Draft, Scenario};
+use crate::environment::net::{MessageClass, NetTreat, NetWeather};
 use crate::plan::{FaultKind, RunPlan};
-use crate::world::net::{MessageClass, NetTreat, NetWeather};
 
 /// One scenario per trace.
 pub(super) const ALL: &[Scenario] = &[

@@ -1,9 +1,9 @@
 //! What operators and networks do to a grid: partitions, drains, upgrades, moves of everything. No seed's plan repeats another's.
 
 use super::{Draft, Scenario};
+use crate::environment::store::{StoreRule, StoreTreat, WriteClass};
 use crate::plan::{FaultKind, RunPlan};
 use crate::random::Random;
-use crate::world::store::{StoreRule, StoreTreat, WriteClass};
 
 /// From the gentlest to the roughest.
 pub(super) const ALL: &[Scenario] = &[

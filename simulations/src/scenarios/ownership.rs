@@ -4,9 +4,9 @@ use featuregrid_protocol::mutations::Plant;
 
 use super::script::ALWAYS;
 use super::{Draft, Scenario};
+use crate::environment::net::{MessageClass, NetTreat};
+use crate::environment::store::{StoreTreat, WriteClass};
 use crate::plan::{FaultKind, RunPlan};
-use crate::world::net::{MessageClass, NetTreat};
-use crate::world::store::{StoreTreat, WriteClass};
 
 /// One scenario per trace.
 pub(super) const ALL: &[Scenario] = &[

@@ -3,10 +3,10 @@
 
 use super::script::ALWAYS;
 use super::{Draft, Scenario};
+use crate::environment::net::{MessageClass, NetRule, NetTreat, NetWeather};
+use crate::environment::store::{StoreRule, StoreTreat, StoreWeather, WriteClass};
 use crate::plan::{FaultKind, RunPlan};
 use crate::random::Random;
-use crate::world::net::{MessageClass, NetRule, NetTreat, NetWeather};
-use crate::world::store::{StoreRule, StoreTreat, StoreWeather, WriteClass};
 
 /// Every random scenario, gentlest first.
 pub const ALL: &[Scenario] = &[

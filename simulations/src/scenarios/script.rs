@@ -1,9 +1,9 @@
 //! Words in which traces are written down: a small grid whose placement is pinned, and single faults. Knows no trace.
 
 use super::Draft;
+use crate::environment::net::{MessageClass, NetRule, NetTreat};
+use crate::environment::store::{StoreRule, StoreTreat, WriteClass};
 use crate::plan::FaultKind;
-use crate::world::net::{MessageClass, NetRule, NetTreat};
-use crate::world::store::{StoreRule, StoreTreat, WriteClass};
 
 /// Longer than any run: what never ends by itself.
 pub(super) const ALWAYS: u32 = 1_000_000;

@@ -7,9 +7,9 @@ use featuregrid_protocol::key;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::Timestamp;
 
-use super::heap::Micros;
 use super::message::{Read, ReadAnswer};
 use super::{EPOCH, Event, Power, World};
+use crate::environment::heap::Micros;
 use crate::invariants::Fact;
 use crate::plan::Workload;
 use crate::random::Random;

@@ -4,7 +4,7 @@ use featuregrid_actors::ports::Monotonic;
 use featuregrid_protocol::time::{Span, Timestamp};
 
 use super::EPOCH;
-use super::heap::Micros;
+use crate::environment::heap::Micros;
 
 /// One node's clocks.
 #[derive(Clone, Copy, Debug)]

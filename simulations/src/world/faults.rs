@@ -4,10 +4,10 @@ use featuregrid_protocol::ids::{Incarnation, NodeId, PartitionId};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::range::RangeId;
 
-use super::heap::Micros;
-use super::net::{Cut, NetWeather};
-use super::store::StoreWeather;
 use super::{Event, Power, TEXTS, World};
+use crate::environment::heap::Micros;
+use crate::environment::net::{Cut, NetWeather};
+use crate::environment::store::StoreWeather;
 use crate::invariants::Fact;
 use crate::plan::FaultKind;
 

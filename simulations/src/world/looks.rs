@@ -1,10 +1,11 @@
 //! Looks at states: the canonical bytes of a range on a node now and then, every manifest that lands, and everything at
 //! the end. Knows no reader of them.
 
+use std::sync::Arc;
+
 use featuregrid_actors::ports::Key;
 use featuregrid_actors::shard::{DigestBuilder, RangeSnapshot, Shard};
-use featuregrid_actors::snapshot;
-use featuregrid_actors::window;
+use featuregrid_actors::{snapshot, window};
 use featuregrid_oracle::AsOf;
 use featuregrid_protocol::ids::{Incarnation, NodeId, Nonce};
 use featuregrid_protocol::manifest::Manifest;
@@ -12,12 +13,11 @@ use featuregrid_protocol::position::{self, OffsetVector};
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::snapshot::SnapshotPage;
 use featuregrid_protocol::time::Timestamp;
-use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::heap::Micros;
 use super::message::{Read, ReadAnswer};
 use super::{EPOCH, Event, Power, World};
+use crate::environment::heap::Micros;
 use crate::invariants::Fact;
 
 /// Somebody looks this often.

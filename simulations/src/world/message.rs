@@ -10,7 +10,7 @@ use featuregrid_protocol::ids::{Epoch, Incarnation, NodeId, Offset, PartitionId}
 use featuregrid_protocol::position::{OffsetVector, PartitionPosition};
 use featuregrid_protocol::range::RangeId;
 
-use super::net::MessageClass;
+use crate::environment::net::MessageClass;
 
 /// One message.
 #[derive(Clone, Debug)]

@@ -28,10 +28,10 @@ use peers::Peers;
 use reading::Reading;
 use reads::Waiting;
 
-use super::heap::Micros;
 use super::library::Library;
 use super::log::SimLog;
 use super::message::{Message, ReadAnswer};
+use crate::environment::heap::Micros;
 use crate::plan::Cluster;
 use crate::random::Random;
 

@@ -10,8 +10,8 @@ use featuregrid_protocol::limits::ID_OFFSETS_MAX;
 use featuregrid_protocol::time::Timestamp;
 
 use super::EPOCH;
-use super::heap::Micros;
 use super::log::SimLog;
+use crate::environment::heap::Micros;
 use crate::plan::Workload;
 use crate::random::Random;
 

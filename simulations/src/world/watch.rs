@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 
 use xxhash_rust::xxh3::Xxh3;
 
-use super::heap::Micros;
+use crate::environment::heap::Micros;
 use crate::invariants::{self, Fact, Invariant};
 use crate::report::{RunReport, Violation};
 

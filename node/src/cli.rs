@@ -20,8 +20,7 @@ mod load;
 mod members;
 mod node;
 mod ops;
-pub(crate) mod output;
-mod process;
+mod output;
 mod produce;
 mod push;
 mod selftest;
@@ -41,15 +40,11 @@ use anyhow::{Context, bail};
 use clap::{Parser, Subcommand, ValueEnum};
 use featuregrid_protocol::mutations::Plant;
 use featuregrid_protocol::time::Span;
-
-use crate::telemetry::logs::LogFormat;
+use featuregrid_server::config::{ADDRESS, RANGES};
+use featuregrid_server::telemetry::logs::LogFormat;
 
 /// The exit code of what Ctrl-C or SIGTERM ended before it was done, as shells have it.
 const INTERRUPTED: u8 = 130;
-/// Ranges of a new grid, unless another number is asked for.
-pub(crate) const RANGES: u32 = 256;
-/// Where a node answers and clients ask, unless another address is given.
-pub(crate) const ADDRESS: &str = "127.0.0.1:7450";
 
 /// Real-time feature store: windowed features of Kafka events, served over gRPC and HTTP.
 #[derive(Debug, Parser)]
@@ -192,7 +187,7 @@ pub fn main() -> ExitCode {
     let arguments = Arguments::parse();
     // Log lines would stand in the middle of the picture.
     let quiet = matches!(&arguments.command, Command::Demo(demo) if demo.draws());
-    crate::telemetry::logs::start(arguments.log_format, quiet);
+    featuregrid_server::telemetry::logs::start(arguments.log_format, quiet);
     match run(arguments.command) {
         Ok(code) => code,
         Err(error) => {

@@ -17,3 +17,11 @@ pub mod peer {
 
 /// Encoded descriptors, for server reflection.
 pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/featuregrid.bin"));
+
+impl v1::Range {
+    /// Whether the owner differs from the node that placement selects.
+    #[must_use]
+    pub fn is_misplaced(&self) -> bool {
+        self.placed.first() != Some(&self.owner)
+    }
+}

@@ -24,7 +24,7 @@ use libfuzzer_sys::fuzz_target;
 
 /// Definitions with most operators.
 static PLANS: LazyLock<Vec<Arc<Plan>>> = LazyLock::new(|| {
-    let texts = [include_str!("../../node/src/demo/iot.yaml"), include_str!("../../node/src/demo/reco.yaml")];
+    let texts = [include_str!("../../node/lab/src/demo/iot.yaml"), include_str!("../../node/lab/src/demo/reco.yaml")];
     let compiled = texts.iter().filter_map(|text| definition::compile(text, "fuzz", None, ControlIndex(0)).ok());
     compiled.map(Arc::new).collect()
 });

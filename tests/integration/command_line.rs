@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use crate::harness::{Program, Run, Scratch, brokers};
 
-const IOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../node/src/demo/iot.yaml");
-const IOT_TEXT: &str = include_str!("../../node/src/demo/iot.yaml");
+const IOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../node/lab/src/demo/iot.yaml");
+const IOT_TEXT: &str = include_str!("../../node/lab/src/demo/iot.yaml");
 
 #[test]
 fn a_port_that_is_named_must_be_free_and_a_default_one_need_not() {

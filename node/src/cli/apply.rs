@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use anyhow::bail;
 use featuregrid_protocol::wire::v1::{ActivationOffset, ApplyRequest, ApplyResponse, GetDefinitionsRequest};
+use featuregrid_server::files;
 use serde_json::{Value, json};
 
 use super::output::{Output, say, table};
 use super::{client, duration};
-use crate::files;
 
 /// `featuregrid apply`
 #[derive(Debug, clap::Args)]

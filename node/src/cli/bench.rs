@@ -12,24 +12,25 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use clap::Subcommand;
+use featuregrid_lab::bench;
+use featuregrid_lab::bench::fold::fold;
+use featuregrid_lab::bench::history::{Kept, history};
+use featuregrid_lab::bench::ingest::{Meter, Stage, Used};
+use featuregrid_lab::bench::training::training;
+use featuregrid_lab::bench::windows::{Case, windows};
+use featuregrid_lab::bench::{ingest, round};
+use featuregrid_lab::demo::append;
+use featuregrid_server::disk::{DataDir, Folder};
+use featuregrid_server::entropy;
+use featuregrid_server::ingest::Log;
+use featuregrid_server::ingest::embedded::PARTITIONS;
+use featuregrid_server::ingest::kafka::{KafkaLog, Topics, create_topic};
+use featuregrid_server::node::{Node, Settings};
 use featuregrid_simulations::workload::w1::{Parameters, W1};
 use serde_json::{Value, json};
 
 use super::Report;
 use super::output::say;
-use crate::assemble::{Node, Settings};
-use crate::bench::fold::fold;
-use crate::bench::history::{Kept, history};
-use crate::bench::ingest::{self, Meter, Stage, Used};
-use crate::bench::round;
-use crate::bench::training::training;
-use crate::bench::windows::{Case, windows};
-use crate::demo::append;
-use crate::ingest::Log;
-use crate::ingest::embedded::PARTITIONS;
-use crate::ingest::kafka::{KafkaLog, Topics, create_topic};
-use crate::store::{DataDir, Folder};
-use crate::{bench, entropy};
 
 /// `featuregrid bench`
 #[derive(Debug, Subcommand)]
@@ -285,7 +286,7 @@ async fn stage_of(brokers: &str, topic: &str, stage: Stage) -> anyhow::Result<Us
             if !node.reaches(&ends, Instant::now() + Duration::from_secs(600)).await {
                 bail!("the topic was not read to its end within 10 minutes");
             }
-            let events = crate::status::status(&node).await.totals.records;
+            let events = featuregrid_server::node::status::status(&node).await.totals.records;
             let used = meter.used(events);
             node.stop().await;
             Ok(used)

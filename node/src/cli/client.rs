@@ -6,11 +6,11 @@ use anyhow::{Context, bail};
 use featuregrid_protocol::wire::v1::RequestColumn;
 use featuregrid_protocol::wire::v1::admin_client::AdminClient;
 use featuregrid_protocol::wire::v1::feature_grid_client::FeatureGridClient;
+use featuregrid_server::tls::{Dial, Tls};
+use featuregrid_server::{config, tls};
 use tonic::transport::{Channel, Endpoint};
 
 use super::node::effective;
-use crate::config;
-use crate::tls::{self, Dial, Tls};
 
 /// Largest reply that is taken, bytes: a full read of a wide view.
 const REPLY_BYTES_MAX: usize = 64 << 20;

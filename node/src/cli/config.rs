@@ -3,11 +3,11 @@
 use std::process::ExitCode;
 
 use clap::Subcommand;
+use featuregrid_server::config::{Effective, REFERENCE, schema};
 use serde_json::json;
 
 use super::output::{Output, say, table};
 use super::serve;
-use crate::config::{Effective, REFERENCE, schema};
 
 /// `featuregrid config`
 #[derive(Debug, Subcommand)]
@@ -49,8 +49,9 @@ pub(super) fn run(command: &Command) -> anyhow::Result<ExitCode> {
     match show.output {
         Output::Json => say!("{}", as_json(&effective)),
         Output::Table => {
-            let row =
-                |(name, layer): (String, &crate::config::Layer)| vec![name, layer.shown(), layer.origin.to_string()];
+            let row = |(name, layer): (String, &featuregrid_server::config::Layer)| {
+                vec![name, layer.shown(), layer.origin.to_string()]
+            };
             table(&["setting", "value", "from"], &effective.iter().map(row).collect::<Vec<_>>());
         }
     }
@@ -58,7 +59,7 @@ pub(super) fn run(command: &Command) -> anyhow::Result<ExitCode> {
 }
 
 fn as_json(effective: &Effective) -> serde_json::Value {
-    let setting = |(name, layer): (String, &crate::config::Layer)| {
+    let setting = |(name, layer): (String, &featuregrid_server::config::Layer)| {
         let value = layer.value.as_ref().map(|_| layer.shown());
         (name, json!({ "value": value, "from": layer.origin.to_string() }))
     };

@@ -10,10 +10,10 @@ use featuregrid_protocol::diagnostics::mistake::Mistakes;
 use featuregrid_protocol::expression::Type;
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::plan::{Plan, ViewPlan};
+use featuregrid_server::files;
 use serde_json::json;
 
 use super::output::{Output, say, table};
-use crate::files;
 
 /// `featuregrid validate`
 #[derive(Debug, clap::Args)]

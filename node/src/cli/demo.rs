@@ -18,20 +18,20 @@ use std::time::Duration;
 
 use anyhow::bail;
 use clap::ValueEnum;
+use featuregrid_lab::demo::workload::Workload;
 use featuregrid_protocol::ids::PartitionId;
+use featuregrid_server::disk::{DataDir, Folder};
+use featuregrid_server::ingest::Log;
+use featuregrid_server::ingest::embedded::{EmbeddedLog, PARTITIONS};
+use featuregrid_server::ingest::kafka::{KafkaLog, Topics, create_topic};
+use featuregrid_server::node::{Node, Settings};
+use featuregrid_server::object_store::object::ObjectStore;
+use featuregrid_server::object_store::open::open as open_store;
 
 use super::output::Output;
 use super::store::StoreArguments;
 use super::style::Style;
 use super::{INTERRUPTED, duration, plant, stopped};
-use crate::assemble::{Node, Settings};
-use crate::demo::workload::Workload;
-use crate::ingest::Log;
-use crate::ingest::embedded::{EmbeddedLog, PARTITIONS};
-use crate::ingest::kafka::{KafkaLog, Topics, create_topic};
-use crate::store::object::ObjectStore;
-use crate::store::open::open as open_store;
-use crate::store::{DataDir, Folder};
 
 /// How long a node may take to read the workload.
 const READ_MAX: Duration = Duration::from_secs(600);

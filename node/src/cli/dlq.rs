@@ -7,11 +7,11 @@ use anyhow::{Context, bail};
 use clap::Subcommand;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::wire::v1::{DeadLetter, DeadLetterFilter, ListDeadLettersRequest, ReplayDeadLettersRequest};
+use featuregrid_server::ingest::dead_letters::topic::explain;
 use serde_json::json;
 
 use super::client;
 use super::output::{Output, say, table};
-use crate::store::dead_letters::topic::explain;
 
 /// Letters of a table: more than a person reads.
 const TABLE_ROWS: u64 = 1000;

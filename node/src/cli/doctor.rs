@@ -6,19 +6,19 @@ use std::time::{Duration, Instant};
 
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::Span;
+use featuregrid_server::cluster::peers::GridSettings;
+use featuregrid_server::config::Config;
+use featuregrid_server::files;
+use featuregrid_server::ingest::kafka::{Cluster, check_topics, missing_topics};
+use featuregrid_server::object_store::open::open;
+use featuregrid_server::object_store::selftest;
+use featuregrid_server::object_store::settings::Place;
+use featuregrid_server::tls::Tls;
 use rustix::process::{Resource, getrlimit};
 use serde_json::json;
 
 use super::output::{Output, say, table};
 use super::serve;
-use crate::config::Config;
-use crate::files;
-use crate::ingest::kafka::{Cluster, check_topics, missing_topics};
-use crate::peer::GridSettings;
-use crate::store::open::open;
-use crate::store::selftest;
-use crate::store::settings::Place;
-use crate::tls::Tls;
 
 /// Connections to clients, nodes, brokers and the store, and files of state: a node with fewer may be left without one.
 const FILES_MIN: u64 = 4096;

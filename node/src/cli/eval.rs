@@ -25,14 +25,13 @@ use featuregrid_protocol::row::RowBatch;
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::wire::v1::FeatureColumn;
 use featuregrid_protocol::{key, request};
+use featuregrid_server::convert::json::to_json;
+use featuregrid_server::convert::{encode, json};
+use featuregrid_server::files;
+use featuregrid_server::files::lines;
 use serde::Serialize;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value as Json};
-
-use super::output;
-use crate::files::{self, lines};
-use crate::sent;
-use crate::serve::encode;
 
 /// `featuregrid eval`
 #[derive(Debug, clap::Args)]
@@ -278,7 +277,7 @@ fn answer(plan: &Plan, shard: &mut Shard, asked: &Asked) -> anyhow::Result<Strin
         let mut bytes = Vec::new();
         key::encode(parts.iter().map(String::as_str), &mut bytes);
         // All other columns of a spine row are labels and the like.
-        let sent = request::of_row(plan, index, |name| asked.written.get(name).map(|value| sent::written(value)))
+        let sent = request::of_row(plan, index, |name| asked.written.get(name).map(|value| json::written(value)))
             .with_context(|| format!("line {} of the spine", asked.line))?;
         let reading = shard.read_with(index, &bytes, AsOf::At(asked.as_of), sent.row(0));
         readings.extend(reading.map(|reading| (index, reading)));
@@ -295,7 +294,7 @@ fn answer(plan: &Plan, shard: &mut Shard, asked: &Asked) -> anyhow::Result<Strin
     let (mut features, mut status, mut flags) = (Ordered(Vec::new()), Ordered(Vec::new()), Ordered(Vec::new()));
     for (names, (_, ViewReading { readings, edge, .. })) in plan.result_names(&views).into_iter().zip(&readings) {
         for (name, reading) in names.into_iter().zip(readings) {
-            features.0.push((name.clone(), output::json(&reading.value)));
+            features.0.push((name.clone(), to_json(&reading.value)));
             status.0.push((name.clone(), reading.status.name()));
             flags.0.push((name, FeatureColumn::flag_names(encode::flags(reading, *edge)).collect()));
         }
@@ -311,6 +310,3 @@ fn key_text(value: &Json) -> Option<String> {
         _ => None,
     }
 }
-
-#[cfg(test)]
-mod page;

@@ -6,11 +6,11 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::wire::v1::{EntityKey, FeatureColumn, GetFeaturesRequest};
+use featuregrid_server::telemetry::traceparent::HEADER;
 use serde_json::json;
 
 use super::output::{Output, Shown, first_entity, say, table, values_json};
 use super::{client, duration};
-use crate::telemetry::traceparent::HEADER;
 
 /// `featuregrid get`
 #[derive(Debug, clap::Args)]

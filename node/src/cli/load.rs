@@ -5,16 +5,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::bail;
+use featuregrid_lab::demo::session::ENTITIES;
+use featuregrid_lab::load;
+use featuregrid_lab::load::{Settings, definitions};
 use featuregrid_protocol::client::Patience;
 use featuregrid_protocol::limits::READ_ENTITIES_MAX;
+use featuregrid_server::ingest::kafka::{Cluster, KafkaLog, KafkaSettings, Topics};
 
-use super::client;
 use super::output::{self, Output, say};
 use super::produce::{Produced, rate};
-use super::{ADDRESS, duration};
-use crate::demo::session::ENTITIES;
-use crate::ingest::kafka::{Cluster, KafkaLog, KafkaSettings, Topics};
-use crate::load::{self, Settings, definitions};
+use super::{ADDRESS, client, duration};
 
 /// `featuregrid load`
 ///

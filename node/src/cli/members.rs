@@ -102,11 +102,6 @@ pub(super) async fn all_ranges(client: &mut AdminClient<Channel>, busy: bool) ->
     }
 }
 
-/// Whether another node owns it than should.
-pub(super) fn is_misplaced(range: &Range) -> bool {
-    range.placed.first() != Some(&range.owner)
-}
-
 pub(super) async fn members(arguments: Members) -> anyhow::Result<ExitCode> {
     let late = Instant::now() + arguments.wait;
     let patience = if arguments.wait_for.is_some() { arguments.wait } else { Duration::ZERO };
@@ -168,7 +163,7 @@ pub(super) async fn members(arguments: Members) -> anyhow::Result<ExitCode> {
 pub(super) async fn ranges(arguments: Ranges) -> anyhow::Result<ExitCode> {
     let mut client = client::admin(&arguments.asked.address, Duration::ZERO).await?;
     let mut ranges = all_ranges(&mut client, arguments.busy).await?;
-    ranges.retain(|range| !arguments.misplaced || is_misplaced(range));
+    ranges.retain(|range| !arguments.misplaced || range.is_misplaced());
     if arguments.asked.output == Output::Json {
         for it in &ranges {
             let busy = |busy: &BusyKey| json!({ "key": busy.parts, "share": f64::from(busy.per_mille) / 1000.0 });

@@ -6,20 +6,20 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use featuregrid_protocol::plan::Plan;
-
-use crate::assemble::{LetterTopicName, Node, Settings};
-use crate::config::{CONFIG_BYTES_MAX, Config, DiskBudget, Effective, Given};
-use crate::files;
-use crate::gossip::Keyring;
-use crate::ingest::OpenLog;
-use crate::ingest::embedded::EmbeddedLog;
-use crate::ingest::kafka::{Cluster, KafkaLog, check_topics, create_topic, missing_topics};
-use crate::peer::Neighbours;
-use crate::store::kept::Kept;
-use crate::store::open::open;
-use crate::store::settings::Place;
-use crate::store::{DataDir, selftest};
-use crate::tls::Tls;
+use featuregrid_server::cluster::gossip::Keyring;
+use featuregrid_server::cluster::peers::Neighbours;
+use featuregrid_server::config::{CONFIG_BYTES_MAX, Config, DiskBudget, Effective, Given};
+use featuregrid_server::disk::DataDir;
+use featuregrid_server::files;
+use featuregrid_server::ingest::OpenLog;
+use featuregrid_server::ingest::embedded::EmbeddedLog;
+use featuregrid_server::ingest::kafka::{Cluster, KafkaLog, check_topics, create_topic, missing_topics};
+use featuregrid_server::node::{LetterTopicName, Node, Settings};
+use featuregrid_server::object_store::kept::Kept;
+use featuregrid_server::object_store::open::open;
+use featuregrid_server::object_store::selftest;
+use featuregrid_server::object_store::settings::Place;
+use featuregrid_server::tls::Tls;
 
 /// Missing topics are asked for again after this long.
 const TOPICS_AGAIN: Duration = Duration::from_millis(500);
@@ -176,7 +176,7 @@ impl<'c> Prepared<'c> {
         }
         #[cfg(feature = "plants")]
         {
-            objects = Arc::new(crate::store::lethal::Lethal::new(objects));
+            objects = Arc::new(featuregrid_server::object_store::lethal::Lethal::new(objects));
         }
         let log: Box<OpenLog> = match &cluster {
             Some(cluster) => KafkaLog::for_plans(cluster, config.group.clone()),

@@ -2,11 +2,11 @@
 
 use std::process::ExitCode;
 
+use featuregrid_lab::operators::{KINDS, cells, markdown, verify};
 use featuregrid_protocol::plan::Operator;
 use serde_json::Value as Json;
 
 use super::output::{Output, say};
-use crate::ops::{KINDS, cells, markdown, verify};
 
 /// `featuregrid ops`
 #[derive(Debug, clap::Args)]

@@ -3,9 +3,7 @@
 use std::io::Write as _;
 
 use clap::ValueEnum;
-use featuregrid_protocol::value::Value;
 use featuregrid_protocol::wire::v1;
-use serde_json::value::RawValue;
 use serde_json::{Map, json};
 
 use super::style::Style;
@@ -108,11 +106,6 @@ fn lines(heading: &[&str], rows: &[Vec<String>]) -> Vec<String> {
     let first = line(&mut heading.iter().copied().zip(numbers.iter().copied()));
     let rest = rows.iter().map(|row| line(&mut row.iter().map(String::as_str).zip(numbers.iter().copied())));
     [first].into_iter().chain(rest).collect()
-}
-
-/// A value as JSON.
-pub(crate) fn json(value: &Value) -> Box<RawValue> {
-    RawValue::from_string(value.to_string()).unwrap_or_else(|_| RawValue::NULL.to_owned())
 }
 
 #[cfg(test)]

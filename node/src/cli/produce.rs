@@ -7,16 +7,16 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use clap::ValueEnum;
+use featuregrid_lab::demo::play::{Pace, Player};
+use featuregrid_lab::demo::workload::{Play, WITHOUT_END, Workload};
+use featuregrid_server::clock;
+use featuregrid_server::ingest::Log;
+use featuregrid_server::ingest::kafka::{Cluster, KafkaLog, KafkaSettings, Topics, create_topic};
 use serde_json::json;
 
 use super::output::{Output, say};
 use super::style::thousands;
 use super::{duration, stopped};
-use crate::clock;
-use crate::demo::play::{Pace, Player};
-use crate::demo::workload::{Play, WITHOUT_END, Workload};
-use crate::ingest::Log;
-use crate::ingest::kafka::{Cluster, KafkaLog, KafkaSettings, Topics, create_topic};
 
 /// Records where neither a count nor a rate nor a duration is given.
 const COUNT: u64 = 10_000;

@@ -8,13 +8,13 @@ use std::process::ExitCode;
 use std::time::Instant;
 
 use clap::Subcommand;
+use featuregrid_server::object_store::open::open;
+use featuregrid_server::object_store::selftest::{Tally, Trial, run};
 use serde_json::json;
 
 use super::Report;
 use super::output::say;
 use super::store::StoreArguments;
-use crate::store::open::open;
-use crate::store::selftest::{Tally, Trial, run};
 
 /// `featuregrid selftest`
 #[derive(Debug, Subcommand)]

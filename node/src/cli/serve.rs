@@ -5,19 +5,19 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use anyhow::bail;
+use featuregrid_lab::processes::attend_parent;
+use featuregrid_server::clock;
+use featuregrid_server::config::{Config, Effective, Given, Listen};
+use featuregrid_server::node::Node;
+use featuregrid_server::node::lag::tell_durable;
+use featuregrid_server::serve::monitoring::MonitoringServer;
+use featuregrid_server::serve::{FeastServer, Server};
+use featuregrid_server::telemetry::traces::Collector;
+use featuregrid_server::tls::Tls;
 
 use super::node::{NodeArguments, Prepared};
-use super::process::attend_parent;
 use super::store::StoreArguments;
 use super::{plant, stopped};
-use crate::assemble::Node;
-use crate::clock;
-use crate::config::{Config, Effective, Given, Listen};
-use crate::serve::{FeastServer, Server};
-use crate::snapshots::lag::tell_durable;
-use crate::telemetry::http::MonitoringServer;
-use crate::telemetry::traces::Collector;
-use crate::tls::Tls;
 
 /// `featuregrid serve`
 #[derive(Debug, clap::Args)]

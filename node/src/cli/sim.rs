@@ -4,13 +4,13 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Subcommand;
+use featuregrid_lab::served::{keep, write};
+use featuregrid_server::history::Library;
 use featuregrid_simulations::served::{self, Marks};
 use serde_json::json;
 
 use super::Report;
 use super::output::say;
-use crate::history::Library;
-use crate::training::served::{keep, write};
 
 /// `featuregrid sim`
 #[derive(Debug, Subcommand)]

@@ -7,14 +7,14 @@ use std::time::{Duration, Instant};
 use anyhow::bail;
 use clap::Subcommand;
 use featuregrid_protocol::wire::v1::GetDigestRequest;
+use featuregrid_server::config::Given;
+use featuregrid_server::disk::Folder;
+use featuregrid_server::node::digest::digest;
 use serde_json::json;
 
 use super::node::{NodeArguments, Prepared};
 use super::output::{Output, say};
 use super::{INTERRUPTED, client, duration, stopped};
-use crate::config::Given;
-use crate::digest::digest;
-use crate::store::Folder;
 
 /// `featuregrid state`
 #[derive(Debug, Subcommand)]

@@ -1,10 +1,10 @@
 //! Flags that name an object store, for every command that opens one. Opens nothing.
 
 use anyhow::Context;
+use featuregrid_server::config::{Config, Given};
+use featuregrid_server::object_store::settings::StoreSettings;
 
 use super::node::effective;
-use crate::config::{Config, Given};
-use crate::store::settings::StoreSettings;
 
 /// Where objects are, and how they are reached. What is not given comes from the environment, the configuration file or the
 /// reference (`featuregrid config show`).

@@ -7,16 +7,16 @@ use std::sync::Arc;
 use clap::ValueEnum;
 use featuregrid_actors::training::Known;
 use featuregrid_protocol::position::PartitionCounters;
+use featuregrid_server::files;
+use featuregrid_server::history::Library;
+use featuregrid_server::training::compare::{Comparison, compare};
+use featuregrid_server::training::events::Events;
+use featuregrid_server::training::spine::Spine;
+use featuregrid_server::training::{Asked, TrainingSet, build, table};
 use serde_json::json;
 
 use super::Report;
 use super::output::say;
-use crate::files;
-use crate::history::Library;
-use crate::training::compare::{Comparison, compare};
-use crate::training::events::Events;
-use crate::training::spine::Spine;
-use crate::training::{Asked, TrainingSet, build, table};
 
 /// `featuregrid training-set`
 #[derive(Debug, clap::Args)]
@@ -45,7 +45,7 @@ pub(super) struct Arguments {
     /// Memory to use, for example 8GiB [default: half of the memory].
     ///
     /// If the events of all keys do not fit, the files are read several times, each time for another part of the keys.
-    #[arg(long, value_parser = crate::config::size)]
+    #[arg(long, value_parser = featuregrid_server::config::size)]
     memory: Option<usize>,
     /// Compare every value, status and flag with served ones (JSON lines in the order of the spine).
     #[arg(long)]

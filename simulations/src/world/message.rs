@@ -3,7 +3,7 @@
 
 use featuregrid_actors::feed::Opinion;
 use featuregrid_actors::feed::messages::{ToReader, ToReceiver};
-use featuregrid_actors::ownership::engine;
+use featuregrid_actors::ownership;
 use featuregrid_actors::shard::ViewReading;
 use featuregrid_oracle::AsOf;
 use featuregrid_protocol::ids::{Epoch, Incarnation, NodeId, Offset, PartitionId};
@@ -22,7 +22,7 @@ pub enum Message {
         /// Whom it is for.
         to: Incarnation,
         /// What.
-        message: featuregrid_actors::ownership::Message,
+        message: ownership::Message,
     },
     /// Protocol A, to whoever reads the partition there.
     ToReader(ToReader),
@@ -78,8 +78,7 @@ impl Message {
     pub fn class(&self) -> MessageClass {
         match self {
             Self::Steward { message, .. } => match message {
-                featuregrid_actors::ownership::Message::Look { .. }
-                | featuregrid_actors::ownership::Message::Report { .. } => MessageClass::Report,
+                ownership::Message::Look { .. } | ownership::Message::Report { .. } => MessageClass::Report,
                 _ => MessageClass::Move,
             },
             Self::ToReader(ToReader::Subscribe(_) | ToReader::Unsubscribe(_)) => MessageClass::Subscribe,

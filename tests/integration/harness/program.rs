@@ -1,8 +1,8 @@
 //! Runs the binary as a user would and keeps what it printed. Knows no command.
 
-use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
+use featuregrid_tests::binary;
 use serde_json::Value;
 
 /// What a finished run left behind.
@@ -14,15 +14,6 @@ pub(crate) struct Run {
 
 /// A run that goes on; killed when the test ends.
 pub(crate) struct Program(Child);
-
-/// The binary beside the test's own: `cargo build` makes it, no test does.
-fn binary() -> PathBuf {
-    let test = std::env::current_exe().expect("a test knows its own path");
-    let profile = test.ancestors().nth(2).expect("tests stand in target/PROFILE/deps");
-    let binary = profile.join("featuregrid");
-    assert!(binary.exists(), "{} is missing: run `cargo build --features plants` first", binary.display());
-    binary
-}
 
 fn command(arguments: &[&str]) -> Command {
     let mut command = Command::new(binary());

@@ -3,10 +3,10 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
+use featuregrid_lab::bench::durable::{Plan, durable};
 use featuregrid_protocol::time::Span;
 
 use super::{Report, print};
-use crate::bench::durable::{Plan, durable};
 use crate::cli::store::StoreArguments;
 use crate::cli::{INTERRUPTED, stopped};
 

@@ -8,28 +8,28 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
+use featuregrid_lab::bench::round;
+use featuregrid_lab::bench::traffic::latency::Percentiles;
+use featuregrid_lab::demo::play::{Pace, Player};
+use featuregrid_lab::demo::workload::{Play, WITHOUT_END, Workload};
+use featuregrid_lab::processes::grid::{Common, Grid, RANGES, name};
 use featuregrid_protocol::client::{Client, Patience};
 use featuregrid_protocol::key::{self, KeyHash};
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::wire::v1::feature_grid_client::FeatureGridClient;
 use featuregrid_protocol::wire::v1::{EntityKey, GetFeaturesRequest, Range};
+use featuregrid_server::clock;
+use featuregrid_server::config::Given;
+use featuregrid_server::disk::Folder;
+use featuregrid_server::ingest::Log;
+use featuregrid_server::ingest::embedded::PARTITIONS;
+use featuregrid_server::ingest::kafka::{KafkaLog, Topics};
 use serde_json::{Value, json};
 
 use super::{Report, fill, print};
-use crate::bench::round;
-use crate::bench::traffic::latency::Percentiles;
 use crate::cli::members::all_ranges;
-use crate::cli::process::grid::{Common, Grid, RANGES, name};
 use crate::cli::store::StoreArguments;
 use crate::cli::{INTERRUPTED, client, stopped};
-use crate::clock;
-use crate::config::Given;
-use crate::demo::play::{Pace, Player};
-use crate::demo::workload::{Play, WITHOUT_END, Workload};
-use crate::ingest::Log;
-use crate::ingest::embedded::PARTITIONS;
-use crate::ingest::kafka::{KafkaLog, Topics};
-use crate::store::Folder;
 
 /// Events that are there when a grid begins.
 const HISTORY: u64 = 200_000;

@@ -1,14 +1,14 @@
 //! `featuregrid bench memory`: bytes of entities and of event ids. Knows no fold.
 
+use featuregrid_lab::bench::ids::{HORIZON, ids};
+use featuregrid_lab::bench::memory::{Memory, memory};
+use featuregrid_lab::bench::{plan, round, six};
 use featuregrid_protocol::time::Span;
 use featuregrid_simulations::random::Random;
 use featuregrid_simulations::workload::zipf::Zipf;
 use serde_json::{Value, json};
 
 use super::print;
-use crate::bench::ids::{HORIZON, ids};
-use crate::bench::memory::{Memory, memory};
-use crate::bench::{plan, round, six};
 use crate::cli::Report;
 
 /// What an entity of six windows may take: the figures of the window engine's design.

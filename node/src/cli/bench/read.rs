@@ -4,14 +4,15 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
+use featuregrid_lab::bench::read::{Peer, Plan, read};
+use featuregrid_server::disk::{DataDir, Folder};
+use featuregrid_server::entropy;
+use featuregrid_server::ingest::embedded::{EmbeddedLog, PARTITIONS};
+use featuregrid_server::ingest::kafka::{KafkaLog, Topics, create_topic};
+use featuregrid_server::ingest::{Log, OpenLog};
+
 use super::{Report, print};
-use crate::bench::read::{Peer, Plan, read};
 use crate::cli::{INTERRUPTED, stopped};
-use crate::entropy;
-use crate::ingest::embedded::{EmbeddedLog, PARTITIONS};
-use crate::ingest::kafka::{KafkaLog, Topics, create_topic};
-use crate::ingest::{Log, OpenLog};
-use crate::store::{DataDir, Folder};
 
 /// `featuregrid bench read`
 #[derive(Debug, clap::Args)]

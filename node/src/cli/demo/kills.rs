@@ -1,5 +1,5 @@
 //! `featuregrid demo --verify --kills N`: a node that reads while it is killed over and over, clients that go on asking it, and a last
-//! life that must know everything. Decides neither when to kill ([`crate::demo::kills`]) nor what is right.
+//! life that must know everything. Decides neither when to kill ([`featuregrid_lab::chaos::kills`]) nor what is right.
 //!
 //! ```text
 //! records --> topic --> node, a process, life after life <-- clients     all at once, until every death was died
@@ -15,7 +15,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
 
 use anyhow::{Context, bail};
+use featuregrid_lab::chaos::kills::{STEP, Schedule, due};
+use featuregrid_lab::demo::append;
 use featuregrid_protocol::position::OffsetVector;
+use featuregrid_server::disk::DataDir;
+use featuregrid_server::ingest::Log;
+use featuregrid_server::serve::Server;
 use featuregrid_simulations::workload::Records;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
@@ -25,11 +30,6 @@ use self::clients::{Clients, Told};
 use self::lives::Lives;
 use super::verify::{EVENTS, Verified, bulk, percentile};
 use super::{Arguments, READ_MAX, Stage, start};
-use crate::demo::append;
-use crate::demo::kills::{STEP, Schedule, due};
-use crate::ingest::Log;
-use crate::serve::Server;
-use crate::store::DataDir;
 
 pub(super) async fn run(arguments: &Arguments, stage: Stage, kills: u32) -> anyhow::Result<ExitCode> {
     let events = arguments.events.unwrap_or(EVENTS);

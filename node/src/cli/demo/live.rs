@@ -7,26 +7,26 @@ use std::time::{Duration, Instant};
 use anyhow::Context;
 use featuregrid_actors::shard::Selection;
 use featuregrid_actors::window::AsOf;
+use featuregrid_lab::demo::append;
+use featuregrid_lab::demo::play::{Pace, Player};
+use featuregrid_lab::demo::workload::{Play, Shown, WITHOUT_END, Workload};
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::key;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::Span;
 use featuregrid_protocol::value::{Status, Value};
+use featuregrid_server::clock;
+use featuregrid_server::ingest::embedded::PARTITIONS;
+use featuregrid_server::node::Node;
+use featuregrid_server::node::status::status;
+use featuregrid_server::routing::{Asked, GridRead};
+use featuregrid_server::serve::Server;
 
 use super::screen::{Screen, Second};
 use super::{Arguments, READ_MAX, Stage, is_empty, start};
-use crate::assemble::Node;
 use crate::cli::output::Output;
 use crate::cli::style::{Style, thousands};
 use crate::cli::{ADDRESS, stopped};
-use crate::clock;
-use crate::demo::append;
-use crate::demo::play::{Pace, Player};
-use crate::demo::workload::{Play, Shown, WITHOUT_END, Workload};
-use crate::grid::{Asked, GridRead};
-use crate::ingest::embedded::PARTITIONS;
-use crate::serve::Server;
-use crate::status::status;
 
 /// Records a second: lively for people, idle for a machine.
 const RATE: u64 = 200;

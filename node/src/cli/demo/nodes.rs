@@ -1,6 +1,6 @@
 //! `featuregrid demo --nodes N`: a grid of processes on this machine, over one topic and one bucket, with load on it. With
-//! `--chaos` nodes join, leave, die and freeze meanwhile. Decides neither what happens next ([`crate::demo::chaos`]) nor what is
-//! right ([`crate::load`]).
+//! `--chaos` nodes join, leave, die and freeze meanwhile. Decides neither what happens next ([`featuregrid_lab::chaos::schedule`]) nor what is
+//! right ([`featuregrid_lab::load`]).
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
@@ -9,18 +9,19 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
+use featuregrid_lab::chaos::schedule::{Schedule, Trouble};
+use featuregrid_lab::demo::session::ENTITIES;
+use featuregrid_lab::load;
+use featuregrid_lab::load::{Counts, Settings};
+use featuregrid_lab::processes::grid::{Common, Grid, Seen};
 use featuregrid_protocol::client::Patience;
+use featuregrid_server::tls::Dial;
 use serde_json::{Value, json};
 
 use super::verify::percentile;
 use super::{Arguments, Stage};
 use crate::cli::output::{self, Output, say};
-use crate::cli::process::grid::{Common, Grid, Seen};
 use crate::cli::style::thousands;
-use crate::demo::chaos::{Schedule, Trouble};
-use crate::demo::session::ENTITIES;
-use crate::load::{self, Counts, Settings};
-use crate::tls::Dial;
 
 /// Of a grid that shares a small machine with its clients.
 const EVENTS_PER_SECOND: u64 = 500;

@@ -3,12 +3,13 @@
 
 use std::fmt::Write as _;
 
+use featuregrid_lab::demo::workload::Shown;
 use featuregrid_protocol::value::Value;
+use featuregrid_server::convert::json::to_json;
 use serde_json::{Map, json};
 
-use crate::cli::output::{json as digits, say};
+use crate::cli::output::say;
 use crate::cli::style::{Style, thousands};
-use crate::demo::workload::Shown;
 
 /// Columns at which the picture is meant to be looked at.
 const COLUMNS: usize = 100;
@@ -63,7 +64,7 @@ impl Screen {
     fn line(&self, second: &Second) -> serde_json::Value {
         let entity = |(name, values): &(String, Vec<Option<Value>>)| {
             let values = self.shown.features.iter().zip(values).map(|(feature, value)| {
-                let value = value.as_ref().map_or(json!(null), |value| json!(digits(value)));
+                let value = value.as_ref().map_or(json!(null), |value| json!(to_json(value)));
                 ((*feature).to_owned(), value)
             });
             (name.clone(), serde_json::Value::Object(values.collect()))
@@ -136,8 +137,9 @@ fn text(value: Option<&Value>) -> String {
 #[cfg(test)]
 mod tests {
     //! The picture fits its terminal and names what it shows; a line is JSON.
+    use featuregrid_lab::demo::workload::Workload;
+
     use super::*;
-    use crate::demo::workload::Workload;
 
     fn second() -> Second {
         let values = vec![

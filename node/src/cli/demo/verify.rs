@@ -1,5 +1,5 @@
 //! `featuregrid demo --verify`: a whole workload through a node, and every value against the oracle. Decides nothing: the
-//! comparison is [`crate::demo::verify`]'s.
+//! comparison is [`featuregrid_lab::demo::verify`]'s.
 
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -8,18 +8,18 @@ use std::time::{Duration, Instant};
 use anyhow::Context;
 use featuregrid_actors::shard::Selection;
 use featuregrid_actors::window::AsOf;
+use featuregrid_lab::demo::{append, verify};
 use featuregrid_oracle::Oracle;
 use featuregrid_protocol::key;
+use featuregrid_server::clock;
+use featuregrid_server::node::Node;
+use featuregrid_server::node::status::{Status, ViewStatus, status};
+use featuregrid_server::routing::{Asked, GridRead};
 use featuregrid_simulations::workload::{Expected, Records};
 use serde_json::{Map, Value, json};
 
 use super::{Arguments, READ_MAX, Stage, start};
-use crate::assemble::Node;
 use crate::cli::output::{self, Output, say};
-use crate::clock;
-use crate::demo::{append, verify};
-use crate::grid::{Asked, GridRead};
-use crate::status::{Status, ViewStatus, status};
 
 /// Records, unless another number is asked for.
 pub(super) const EVENTS: u64 = 100_000;

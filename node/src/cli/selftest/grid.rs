@@ -4,18 +4,18 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
+use featuregrid_lab::load::definitions;
 use featuregrid_protocol::plan::{Plan, SourcePlan};
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::wire::v1::{
     EntityKey, GetFeaturesRequest, GetMembersRequest, GetStatusRequest, PushRequest, Token,
 };
+use featuregrid_server::clock;
 
 use super::super::members::all_ranges;
 use super::super::output::{first_entity, say};
 use super::super::{ADDRESS, client, duration};
 use super::record::{key_of, record};
-use crate::clock;
-use crate::load::definitions;
 
 /// `featuregrid selftest grid`
 #[derive(Debug, clap::Args)]

@@ -5,7 +5,13 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
+use featuregrid_lab::bench::round;
+use featuregrid_lab::certificates::{Authority, NODE};
+use featuregrid_lab::demo::workload::Workload;
+use featuregrid_lab::processes::grid::{Common, Grid};
 use featuregrid_protocol::client::{Client, Patience};
+use featuregrid_server::disk::Folder;
+use featuregrid_server::tls::{Dial, Tls, TlsSettings, refusal};
 use serde_json::{Value, json};
 use tonic::transport::Endpoint;
 
@@ -13,12 +19,6 @@ use super::super::Report;
 use super::super::bench::fill;
 use super::super::bench::grid::{cpu_per_read, question};
 use super::super::output::say;
-use super::super::process::grid::{Common, Grid};
-use crate::bench::round;
-use crate::demo::workload::Workload;
-use crate::store::Folder;
-use crate::tls::authority::{Authority, NODE};
-use crate::tls::{Dial, Tls, TlsSettings, refusal};
 
 /// Events of the topic: the features are those of W1.
 const EVENTS: u64 = 50_000;

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::process::ExitCode;
 
+use featuregrid_server::cluster::snapshots::inventory::{Kept, inventory};
+use featuregrid_server::object_store::open::open;
 use serde_json::json;
 
 use crate::cli::output::{Output, say, table};
 use crate::cli::store::StoreArguments;
-use crate::inventory::{Kept, inventory};
-use crate::store::open::open;
 
 /// `featuregrid snapshot ls`
 #[derive(Debug, clap::Args)]

@@ -2,13 +2,13 @@
 
 use std::process::ExitCode;
 
+use featuregrid_server::cluster::snapshots::inventory::verify::{Verified, verify};
+use featuregrid_server::object_store::open::open;
 use serde_json::json;
 
 use crate::cli::Report;
 use crate::cli::output::say;
 use crate::cli::store::StoreArguments;
-use crate::inventory::verify::{Verified, verify};
-use crate::store::open::open;
 
 /// `featuregrid snapshot verify`
 #[derive(Debug, clap::Args)]

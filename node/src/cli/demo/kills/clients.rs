@@ -5,15 +5,14 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
+use featuregrid_lab::demo::replies::Heard;
+use featuregrid_lab::demo::session::Session;
+use featuregrid_lab::demo::workload::Workload;
 use featuregrid_protocol::wire::v1::feature_grid_client::FeatureGridClient;
 use featuregrid_simulations::random::Random;
 use tokio::task::JoinSet;
 use tonic::Request;
 use tonic::transport::{Channel, Endpoint};
-
-use crate::demo::replies::Heard;
-use crate::demo::session::Session;
-use crate::demo::workload::Workload;
 
 /// Clients at once.
 const CLIENTS: usize = 4;

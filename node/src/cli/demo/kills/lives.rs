@@ -8,14 +8,14 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
+use featuregrid_lab::chaos::kills::{End, RANGES};
+use featuregrid_lab::processes::{Parent, Port};
+use featuregrid_server::crash;
+use featuregrid_server::disk::DataDir;
 use tokio::process::Child;
 use tonic::transport::Endpoint;
 
 use crate::cli::demo::Arguments;
-use crate::cli::process::{Parent, Port};
-use crate::crash;
-use crate::demo::kills::{End, RANGES};
-use crate::store::DataDir;
 
 /// Who does not come to the place where it is to die is killed after this time, from outside.
 const PATIENCE: Duration = Duration::from_secs(60);

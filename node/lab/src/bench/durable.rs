@@ -1,0 +1,285 @@
+//! What durable state costs a node, and what it gives back. Each figure has its own without snapshots beside it, of the same
+//! run. Node, log, clients and load share this process and its cores. Knows no command line.
+//!
+//! ```text
+//! ingest     CPU of reading a log with snapshots, beside without
+//! stall      how long rows and reads wait behind a slice; reads while snapshots are taken, beside while none is
+//! recovery   an empty folder: until a first read is answered, until everything is applied
+//! passivated reads of a node whose memory has room for a quarter of its state, beside one that has room for all
+//! ```
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, bail};
+use featuregrid_actors::shard::Selection;
+use featuregrid_actors::window::AsOf;
+use featuregrid_protocol::key;
+use featuregrid_protocol::limits::LEASE_SUCCESSOR;
+use featuregrid_protocol::time::Span;
+use featuregrid_server::clock;
+use featuregrid_server::disk::{DataDir, Folder};
+use featuregrid_server::ingest::embedded::EmbeddedLog;
+use featuregrid_server::node::{Node, Settings};
+use featuregrid_server::object_store::meter::Amount;
+use featuregrid_server::object_store::open::open;
+use featuregrid_server::object_store::settings::StoreSettings;
+use featuregrid_server::routing::{Asked, GridRead};
+use featuregrid_server::serve::Server;
+use featuregrid_server::telemetry::Stage;
+use featuregrid_simulations::random::Random;
+use featuregrid_simulations::workload::w1::{Parameters, W1};
+use serde_json::{Value, json};
+use tokio::task::spawn_blocking;
+
+use super::ingest::Meter;
+use super::round;
+use super::traffic::ask::Readers;
+use super::traffic::cases::{CASES, definitions};
+use super::traffic::latency::{Percentiles, median, middle};
+use super::traffic::load::Load;
+use super::traffic::now;
+use crate::demo::append;
+
+/// As good as none: the first turn of the first range comes after the bench.
+const NEVER: Span = Span::seconds(1_000_000);
+/// How long a node may take to read a log.
+const READ_MAX: Duration = Duration::from_secs(1800);
+/// Reads of single users, one after the other, that tell how long one takes.
+const PROBES: usize = 5_000;
+/// The history that is there when it begins.
+const HISTORY: Span = Span::seconds(48 * 3600);
+
+/// What is measured.
+#[derive(Clone, Debug)]
+pub struct Plan {
+    /// Where state becomes durable, below it.
+    pub store: StoreSettings,
+    /// Entities of the large node.
+    pub entities: u32,
+    /// Events of W1 that are read with and without snapshots.
+    pub events: u64,
+    /// How often each range is made durable.
+    pub interval: Span,
+    /// Events each second while reads are measured, and for a minute before the node begins anew.
+    pub rate: u32,
+    /// How often everything is measured; figures are medians.
+    pub rounds: usize,
+    /// How long reads are measured each time.
+    pub lasts: Duration,
+    /// Ranges of the node.
+    pub ranges: u32,
+}
+
+/// Measures; the report as it is printed.
+///
+/// # Errors
+/// When something does not answer, or falls so far behind that a figure would mean nothing.
+pub async fn durable(plan: &Plan) -> anyhow::Result<Value> {
+    let mut report = ingest(plan).await?;
+    let large = Large::fill(plan).await?;
+    let (during, large) = large.reads(plan).await?;
+    let recovery = large.recover(plan).await?;
+    for part in [during, recovery] {
+        let (Value::Object(all), Value::Object(more)) = (&mut report, part) else { continue };
+        all.extend(more);
+    }
+    Ok(report)
+}
+
+/// A node in a new folder whose objects stand in the store under a name of their own.
+async fn start(plan: &Plan, log: &EmbeddedLog, name: &str, interval: Span) -> anyhow::Result<(Node, Folder)> {
+    start_within(plan, log, name, interval, usize::MAX).await
+}
+
+/// The same with so much memory for entities; others are passivated.
+async fn start_within(
+    plan: &Plan,
+    log: &EmbeddedLog,
+    name: &str,
+    interval: Span,
+    memory_budget: usize,
+) -> anyhow::Result<(Node, Folder)> {
+    let folder = Folder::open(None)?;
+    let place = plan.store.place.below(name);
+    let data = Arc::new(DataDir::open(folder.path())?);
+    let objects = Some(open(&StoreSettings { place, ..plan.store.clone() }).await?);
+    let settings =
+        Settings::new(definitions(), "definitions of the benchmark", log.clone().for_plans(), data, plan.ranges);
+    let settings = Settings { objects, snapshot_interval: interval, memory_budget, passivated: u64::MAX, ..settings };
+    Ok((Node::start(settings).await?, folder))
+}
+
+async fn catch_up(node: &Node) -> anyhow::Result<()> {
+    Ok(node.catch_up(&node.log_ends()?, Instant::now() + READ_MAX).await?)
+}
+
+/// A log with so many events of so many users.
+async fn log(folder: &Folder, events: u64, users: u32) -> anyhow::Result<EmbeddedLog> {
+    let log = EmbeddedLog::open(&DataDir::open(folder.path())?.log(), 1)?;
+    let parameters = Parameters { users, start: now() - HISTORY, span: HISTORY, ..Parameters::new(7, events) };
+    let filled = log.clone();
+    spawn_blocking(move || append(&filled, &mut W1::new(parameters))).await.context("appending")??;
+    Ok(log)
+}
+
+/// CPU time of an event with snapshots and without, in turns.
+async fn ingest(plan: &Plan) -> anyhow::Result<Value> {
+    let folder = Folder::open(None)?;
+    let log = log(&folder, plan.events, super::traffic::cases::USERS).await?;
+    let (mut with, mut without, mut parts) = (Vec::new(), Vec::new(), 0);
+    for round in 0..plan.rounds {
+        for (name, interval, used) in [("off", NEVER, &mut without), ("on", plan.interval, &mut with)] {
+            let meter = Meter::start();
+            let (node, _folder) = start(plan, &log, &format!("ingest-{name}-{round}"), interval).await?;
+            catch_up(&node).await?;
+            used.push(meter.used(plan.events).cpu_us_per_event);
+            let facts = node.snapshots.durability();
+            parts += facts.bases + facts.deltas;
+            node.stop().await;
+        }
+    }
+    let [on, off] = [with, without].map(middle);
+    eprintln!("ingest: {on:.2} CPU us/event with snapshots, {off:.2} without");
+    Ok(json!({
+        "ingest_workload": format!("W1, {} events, thirty features; snapshots every {}; {parts} parts", plan.events, plan.interval),
+        "ingest_cpu_us_per_event": round(on, 3), "ingest_cpu_us_per_event_without": round(off, 3),
+        "ingest_cpu_ratio": round(on / off, 3),
+    }))
+}
+
+/// A node with many entities, and its log.
+struct Large {
+    node: Node,
+    log: EmbeddedLog,
+    entities: u64,
+    /// Of the log, and of the node.
+    folders: (Folder, Folder),
+}
+
+impl Large {
+    /// Four events for each user bring nearly all of them.
+    async fn fill(plan: &Plan) -> anyhow::Result<Self> {
+        let folder = Folder::open(None)?;
+        let log = log(&folder, u64::from(plan.entities) * 4, plan.entities).await?;
+        let (node, own) = start(plan, &log, "large", NEVER).await?;
+        catch_up(&node).await?;
+        let entities = featuregrid_server::node::status::status(&node).await.keys;
+        eprintln!("{entities} pages of entities");
+        Ok(Self { node, log, entities, folders: (folder, own) })
+    }
+
+    /// Reads under load, while snapshots are taken and while none is, in turns.
+    async fn reads(self, plan: &Plan) -> anyhow::Result<(Value, Self)> {
+        let Self { node, log, entities, folders } = self;
+        let node = Arc::new(node);
+        // The first base of everything is no usual snapshot.
+        node.make_durable(&node.log_ends()?).await;
+        let server = Server::start(Arc::clone(&node), "127.0.0.1:0").await?;
+        server.set_serving().await;
+        let readers = Arc::new(Readers::connect(server.address()).await?);
+        let load = Load::start(Arc::new(log.clone()), f64::from(plan.rate), plan.entities)?;
+        let (mut quiet, mut during, mut minute) = (Vec::new(), Vec::new(), Amount::default());
+        for _ in 0..plan.rounds {
+            for (interval, percentiles) in [(NEVER, &mut quiet), (plan.interval, &mut during)] {
+                node.snapshots.set_interval(interval);
+                let before = node.objects.used().total;
+                let (readers, lasts, runtime) = (Arc::clone(&readers), plan.lasts, tokio::runtime::Handle::current());
+                let round = spawn_blocking(move || readers.round(&runtime, &CASES[0], lasts)).await;
+                percentiles.push(round.context("reading")??.percentiles);
+                if interval != NEVER {
+                    minute = minute.with(node.objects.used().total.since(before));
+                }
+            }
+        }
+        let reached = load.stop().await?;
+        server.stop().await;
+        let [during, quiet]: [Percentiles; 2] = [median(&during), median(&quiet)];
+        eprintln!("reads: p99 {:.2} ms while snapshots are taken, {:.2} ms while none is", during.p99_ms, quiet.p99_ms);
+        let stall = |percent| node.metrics.stage(Stage::Snapshot).percentile(percent).map(|edge| edge.0 as f64 / 1e3);
+        let prices = plan.store.prices.unwrap_or(featuregrid_server::object_store::prices::Prices::UsEast1);
+        let report = json!({
+            "entities": entities,
+            "load_events_per_s": reached.round(),
+            "snapshot_stall_ms": { "p50": stall(50), "p99": stall(99), "slices": node.metrics.stage(Stage::Snapshot).count() },
+            "read_p99_ms": during.p99_ms, "read_p99_ms_without": quiet.p99_ms,
+            "read_p99_ratio": round(during.p99_ms / quiet.p99_ms.max(0.001), 3),
+            "requests_per_minute": minute.per_minute(minute.requests).round(),
+            "mib_per_minute": round(minute.per_minute(minute.bytes) / f64::from(1 << 20), 3),
+            "dollars_per_month": round(prices.dollars(&minute) * 30.0 * 86_400.0 / minute.time.as_secs_f64().max(1.0), 3),
+        });
+        catch_up(&node).await?;
+        node.make_durable(&node.log_ends()?).await;
+        let Some(node) = Arc::into_inner(node) else { bail!("the node is still in use") };
+        Ok((report, Self { node, log, entities, folders }))
+    }
+
+    /// The node is gone with its folder; a minute later another one begins.
+    async fn recover(self, plan: &Plan) -> anyhow::Result<Value> {
+        let Self { node, log, folders: (_log_folder, own), .. } = self;
+        node.stop().await;
+        drop(own);
+        let events = u64::from(plan.rate) * 60;
+        let parameters =
+            Parameters { users: plan.entities, start: now(), span: Span::seconds(60), ..Parameters::new(9, events) };
+        let missed = log.clone();
+        spawn_blocking(move || append(&missed, &mut W1::new(parameters))).await.context("appending")??;
+        let begin = Instant::now();
+        let (node, _folder) = start(plan, &log, "large", NEVER).await?;
+        let started = begin.elapsed();
+        node.grid.read(one(&node, "u1")).await?;
+        let first = begin.elapsed();
+        catch_up(&node).await?;
+        let all = begin.elapsed();
+        eprintln!("recovery: a first read after {first:.1?}, everything after {all:.1?}");
+        let restored = node.recovery.bytes();
+        let (resident, bytes) = (probe(&node, plan).await?, node.grid.bytes());
+        node.stop().await;
+        let (node, _folder) = start_within(plan, &log, "large", NEVER, bytes / 4).await?;
+        catch_up(&node).await?;
+        let passivated = probe(&node, plan).await?;
+        let state = featuregrid_server::node::status::status(&node).await;
+        node.stop().await;
+        let ms = |took: Duration| took.as_millis() as u64;
+        Ok(json!({
+            "recovery_workload": format!(
+                "an empty folder, {:.0} MiB of parts, then {events} events of a minute; the successor of a killed node makes nothing durable for {LEASE_SUCCESSOR} more",
+                restored as f64 / f64::from(1 << 20)
+            ),
+            "recovery_ms": { "restored": ms(started), "first_read": ms(first), "all": ms(all) },
+            "passivated_workload": format!(
+                "{PROBES} reads of one user each, one after the other; {} of {} keys on disk, or in what the system keeps of it",
+                state.passivated, state.keys
+            ),
+            "passivated_read_ms": passivated, "resident_read_ms": resident,
+        }))
+    }
+}
+
+/// A read of one user.
+fn one(node: &Node, user: &str) -> GridRead {
+    let mut key = Vec::new();
+    key::encode([user], &mut key);
+    let plan = node.grid.plan();
+    GridRead {
+        index: plan.index,
+        selections: [Selection::whole(&plan, 0)].into(),
+        sent: Arc::default(),
+        entities: vec![Asked { key: key.into(), as_of: AsOf::Now { clock: clock::wall() } }],
+        at_least: Default::default(),
+        deadline: Instant::now() + READ_MAX,
+    }
+}
+
+/// How long reads of single users take, from within the process.
+async fn probe(node: &Node, plan: &Plan) -> anyhow::Result<Percentiles> {
+    let mut random = Random::new(12);
+    let mut latencies = Vec::with_capacity(PROBES);
+    for _ in 0..PROBES {
+        let read = one(node, &format!("u{}", random.below(plan.entities.into()) + 1));
+        let begin = Instant::now();
+        node.grid.read(read).await?;
+        latencies.push(begin.elapsed());
+    }
+    Ok(Percentiles::of(latencies))
+}

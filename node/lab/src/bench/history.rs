@@ -1,0 +1,78 @@
+//! What the event history costs an event: read again, judged and made a row of a file, beside the reader that serves. Knows no
+//! command line and no store.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use featuregrid_actors::decode::{Interpreter, Record};
+use featuregrid_protocol::history::Link;
+use featuregrid_protocol::ids::PartitionId;
+use featuregrid_protocol::limits::HISTORY_FILE_BYTES;
+use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::position::PartitionPosition;
+use featuregrid_protocol::time::Timestamp;
+use featuregrid_server::history::{Draft, HistoryError};
+use featuregrid_simulations::workload::Produced;
+use featuregrid_simulations::workload::w1::{Parameters, W1};
+
+use super::cpu;
+
+const PARTITION: PartitionId = PartitionId(0);
+
+/// CPU time and bytes of one partition of W1.
+#[derive(Clone, Copy, Debug)]
+pub struct Kept {
+    /// From payloads to the bytes of files.
+    pub kept: Duration,
+    /// From payloads to rows of every view.
+    pub read: Duration,
+    /// Of the files.
+    pub file_bytes: usize,
+    /// Of the payloads.
+    pub payload_bytes: usize,
+}
+
+/// Writes so many records into files, and reads as many as a node does.
+///
+/// # Errors
+/// When they do not become Parquet, which they do.
+pub fn history(plan: &Arc<Plan>, events: u64) -> Result<Kept, HistoryError> {
+    let produced: Vec<Produced> = W1::new(Parameters { partitions: 1, ..Parameters::new(7, events) }).collect();
+    let records = || {
+        let numbered = (0..).zip(&produced);
+        numbered.map(|(offset, Produced { log_timestamp, payload, .. })| Record {
+            offset,
+            log_timestamp: *log_timestamp,
+            admit: false,
+            payload: payload.as_deref(),
+        })
+    };
+    let begin = cpu::used();
+    let mut reader = Interpreter::new(Arc::clone(plan), PARTITION, PartitionPosition::start(0));
+    for record in records() {
+        reader.record(&record);
+        if reader.is_full() {
+            std::hint::black_box(reader.cut());
+        }
+    }
+    let (read, begin) = (cpu::used() - begin, cpu::used());
+    let first = produced.first().map_or(Timestamp(0), |record| record.log_timestamp);
+    let mut end = Link { next: 0, max: Timestamp::MIN, logged: first, applied: Timestamp::MIN };
+    let (mut file_bytes, mut rest) = (0, records().peekable());
+    while rest.peek().is_some() {
+        let mut draft = Draft::new(plan, PARTITION, end, HISTORY_FILE_BYTES)?;
+        while let Some(record) = rest.peek() {
+            let goes_on = draft.record(record, record.log_timestamp);
+            if draft.next() > record.offset {
+                rest.next();
+            }
+            if !goes_on {
+                break;
+            }
+        }
+        let file = draft.finish()?;
+        (end, file_bytes) = (file.contents.to, file_bytes + file.bytes.len());
+    }
+    let payload_bytes = produced.iter().filter_map(|record| record.payload.as_ref()).map(Vec::len).sum();
+    Ok(Kept { kept: cpu::used() - begin, read, file_bytes, payload_bytes })
+}

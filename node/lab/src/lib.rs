@@ -1,0 +1,13 @@
+//! Tools that exercise the server: [`mod@bench`], [`demo`], [`load`], [`chaos`] and the proofs of [`operators`]. They
+//! use the workloads of the simulator and compare values with the reference implementation.
+
+pub mod bench;
+pub mod certificates;
+pub mod chaos;
+pub mod demo;
+pub mod load;
+pub mod operators;
+pub mod processes;
+pub mod served;
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,56 @@
+//! The definitions that a running grid answers with and answered with before, as it tells them itself. Knows no file.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, bail};
+use featuregrid_actors::ownership::control::History;
+use featuregrid_protocol::definition;
+use featuregrid_protocol::ids::{ControlIndex, PartitionId, SourceId};
+use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::position::OffsetVector;
+use featuregrid_protocol::wire::v1::admin_client::AdminClient;
+use featuregrid_protocol::wire::v1::{ActivationOffset, Definitions, GetDefinitionsRequest};
+use featuregrid_server::tls::Dial;
+use tonic::transport::Endpoint;
+
+/// A node that takes longer is passed over.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+/// Every version, and since when it holds, from the first of these nodes that answers.
+///
+/// # Errors
+/// When none of them does.
+pub async fn of_grid(dial: &Dial, addresses: &[String]) -> anyhow::Result<History> {
+    let mut why = String::new();
+    for address in addresses {
+        let endpoint = Endpoint::from_shared(format!("http://{address}")).with_context(|| address.clone())?;
+        let mut node = AdminClient::new(dial.lazily(&endpoint.connect_timeout(PATIENCE).timeout(PATIENCE)));
+        match node.get_definitions(GetDefinitionsRequest {}).await {
+            Ok(reply) => return history(&reply.into_inner().versions),
+            Err(status) => why = format!(": {address}: {}", status.message()),
+        }
+    }
+    bail!("no node returns its definitions{why}")
+}
+
+fn history(versions: &[Definitions]) -> anyhow::Result<History> {
+    let mut history = None::<History>;
+    for version in versions {
+        let (index, previous) = (ControlIndex(version.control_index), history.as_ref().map(|it| &*it.latest().plan));
+        let plan = Arc::new(definition::compile(&version.text, "definitions of the cluster", previous, index)?);
+        match &mut history {
+            Some(history) => history.activate(index, offsets(&plan, &version.at), plan),
+            None => history = Some(History::new(plan)),
+        }
+    }
+    history.context("the cluster has no definitions")
+}
+
+fn offsets(plan: &Plan, at: &[ActivationOffset]) -> OffsetVector {
+    let place = |at: &ActivationOffset| {
+        let source = plan.sources.iter().position(|source| source.name == at.source)?;
+        Some((PartitionId::of(SourceId(source as u16), at.partition)?, at.offset))
+    };
+    OffsetVector(at.iter().filter_map(place).collect())
+}

@@ -1,0 +1,71 @@
+//! Counts ranges that change hands, as some node hears of it. Knows no reason.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use featuregrid_protocol::wire::v1::GetRangesRequest;
+use featuregrid_protocol::wire::v1::admin_client::AdminClient;
+use featuregrid_server::tls::Dial;
+use tokio::task::JoinHandle;
+use tonic::transport::{Channel, Endpoint};
+
+/// How often is looked.
+const LOOK_EVERY: Duration = Duration::from_millis(200);
+
+/// Watches until it is dropped.
+pub(super) struct Owners {
+    changes: Arc<AtomicU64>,
+    task: JoinHandle<()>,
+}
+
+impl Owners {
+    pub(super) fn watch(dial: &Dial, addresses: &[String]) -> Self {
+        let changes = Arc::new(AtomicU64::new(0));
+        let task = tokio::spawn(watch(dial.clone(), addresses.to_vec(), Arc::clone(&changes)));
+        Self { changes, task }
+    }
+
+    /// How many there were.
+    pub(super) fn changes(&self) -> u64 {
+        self.changes.load(Ordering::Relaxed)
+    }
+}
+
+impl Drop for Owners {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+async fn watch(dial: Dial, addresses: Vec<String>, changes: Arc<AtomicU64>) {
+    let nodes = addresses.iter().filter_map(|address| {
+        let endpoint = Endpoint::from_shared(format!("http://{address}")).ok()?;
+        Some(AdminClient::new(dial.lazily(&endpoint.connect_timeout(LOOK_EVERY))))
+    });
+    let mut nodes: Vec<AdminClient<Channel>> = nodes.collect();
+    // The highest epoch seen of each range, and whose it was.
+    let mut known: BTreeMap<String, (u64, String)> = BTreeMap::new();
+    loop {
+        tokio::time::sleep(LOOK_EVERY).await;
+        for node in &mut nodes {
+            let Ok(Ok(reply)) = tokio::time::timeout(LOOK_EVERY, node.get_ranges(GetRangesRequest::default())).await
+            else {
+                continue;
+            };
+            for range in reply.into_inner().ranges.into_iter().filter(|range| !range.owner.is_empty()) {
+                let seen = (range.epoch, range.owner);
+                match known.get_mut(&range.range) {
+                    Some(last) if last.0 < seen.0 => {
+                        changes.fetch_add(u64::from(last.1 != seen.1), Ordering::Relaxed);
+                        *last = seen;
+                    }
+                    Some(_) => {}
+                    None => drop(known.insert(range.range, seen)),
+                }
+            }
+            break;
+        }
+    }
+}

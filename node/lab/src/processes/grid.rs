@@ -1,0 +1,294 @@
+//! The processes of one grid, and what its nodes say of each other. Knows not why anybody ends.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::ffi::OsString;
+use std::fmt;
+use std::path::{Path, PathBuf};
+use std::process::ExitStatus;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, bail};
+use featuregrid_protocol::wire::v1::admin_client::AdminClient;
+use featuregrid_protocol::wire::v1::{DrainRequest, GetMembersRequest, GetRangesRequest, Member, Range};
+use featuregrid_server::cluster::gossip::Keyring;
+use featuregrid_server::config::Given;
+use featuregrid_server::object_store::local::LocalStore;
+use featuregrid_server::object_store::object::ObjectStore as _;
+use featuregrid_server::tls::{Dial, Tls, TlsSettings};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
+use tokio::process::Child;
+use tonic::transport::{Channel, Endpoint};
+
+use super::{Parent, Port};
+use crate::bench::cpu;
+
+/// Ranges of the grid: few enough that a small machine makes all of them durable in seconds.
+pub const RANGES: u32 = 64;
+/// Nodes that hold each range.
+const COPIES: usize = 2;
+/// How long anything may take that is waited for.
+const PATIENCE: Duration = Duration::from_secs(60);
+/// How often is looked.
+const LOOK_EVERY: Duration = Duration::from_millis(100);
+
+/// Where a node answers and where others hear it, life after life.
+struct Place {
+    listen: Port,
+    gossip: Port,
+}
+
+impl Place {
+    fn reserve() -> std::io::Result<Self> {
+        Ok(Self { listen: Port::reserve()?, gossip: Port::reserve()? })
+    }
+}
+
+/// What all nodes of a grid share.
+pub struct Common<'a> {
+    /// Where each of them has a folder.
+    pub folder: &'a Path,
+    pub definitions: &'a str,
+    pub brokers: &'a str,
+    /// Flags of the object store; without any it is a folder, too.
+    pub store: Vec<Given>,
+    /// What everybody shows and believes, the nodes and who asks them.
+    pub tls: Option<TlsSettings>,
+}
+
+pub struct Grid {
+    parent: Parent,
+    /// What is the same for all of them.
+    flags: Vec<(&'static str, OsString)>,
+    key: String,
+    dial: Dial,
+    folder: PathBuf,
+    /// The object store, where none was named.
+    shared: Option<LocalStore>,
+    places: BTreeMap<usize, Place>,
+    running: BTreeMap<usize, Child>,
+}
+
+impl Grid {
+    /// Prepares the folder. Nothing runs yet.
+    pub fn new(common: Common<'_>, nodes: usize) -> anyhow::Result<Self> {
+        let Common { folder, definitions: text, brokers, store, tls } = common;
+        std::fs::create_dir_all(folder).with_context(|| folder.display().to_string())?;
+        let definitions = folder.join("definitions.yaml");
+        std::fs::write(&definitions, text).with_context(|| definitions.display().to_string())?;
+        let place = |node| Ok((node, Place::reserve()?));
+        let places = (1..=nodes).map(place).collect::<std::io::Result<BTreeMap<_, _>>>()?;
+        let seeds = places.values().map(|place| place.gossip.address.as_str()).collect::<Vec<_>>().join(",");
+        let mut flags: Vec<(&'static str, OsString)> = vec![
+            ("--definitions", definitions.into()),
+            ("--brokers", brokers.into()),
+            ("--ranges", RANGES.to_string().into()),
+            ("--copies", COPIES.to_string().into()),
+            ("--seeds", seeds.into()),
+            ("--snapshot-interval", "5s".into()),
+            ("--history-every", "off".into()),
+            ("--feast", "off".into()),
+            ("--metrics", "off".into()),
+        ];
+        let shared = if store.is_empty() { Some(LocalStore::open(&folder.join("store"))?) } else { None };
+        flags.extend(shared.iter().map(|shared| ("--store", shared.place().into())));
+        flags.extend(store.into_iter().map(|given| (given.flag, OsString::from(given.value))));
+        if let Some(TlsSettings { ca, own: Some(own), name }) = &tls {
+            let files = [("--tls-ca", ca), ("--tls-certificate", &own.certificate), ("--tls-key", &own.key)];
+            flags.extend(files.map(|(flag, file)| (flag, file.into())));
+            flags.push(("--tls-name", name.into()));
+        }
+        let (parent, key, folder) = (Parent::new()?, Keyring::new_key(), folder.to_owned());
+        let dial = Dial::new(tls.map(Tls::load).transpose()?);
+        Ok(Self { parent, flags, key, dial, folder, shared, places, running: BTreeMap::new() })
+    }
+
+    /// Starts a node, new or again.
+    pub fn start(&mut self, node: usize) -> anyhow::Result<()> {
+        let place = match self.places.entry(node) {
+            Entry::Occupied(place) => place.into_mut(),
+            Entry::Vacant(free) => free.insert(Place::reserve()?),
+        };
+        let own: [(&str, OsString); 4] = [
+            ("--name", name(node).into()),
+            ("--data", self.folder.join(name(node)).into()),
+            ("--listen", place.listen.address.clone().into()),
+            ("--gossip", place.gossip.address.clone().into()),
+        ];
+        let flags = self.flags.iter().cloned().chain(own).collect::<Vec<_>>();
+        let said = self.folder.join(format!("{}.log", name(node)));
+        let child = self.parent.start(&flags, &[("FEATUREGRID_GOSSIP__KEYS", self.key.clone())], &said)?;
+        self.running.insert(node, child);
+        Ok(())
+    }
+
+    /// Who runs, by number.
+    pub fn nodes(&self) -> Vec<usize> {
+        self.running.keys().copied().collect()
+    }
+
+    /// Where they answer.
+    pub fn addresses(&self) -> Vec<String> {
+        self.running.keys().filter_map(|node| Some(self.places.get(node)?.listen.address.clone())).collect()
+    }
+
+    /// Has a node give its place away: it is not to come back.
+    pub async fn drain(&self, node: usize) -> anyhow::Result<()> {
+        let place = self.places.get(&node).context("there is no such node")?;
+        let endpoint = Endpoint::from_shared(format!("http://{}", place.listen.address))?;
+        let mut admin = AdminClient::new(self.dial.lazily(&endpoint));
+        admin.drain(DrainRequest::default()).await.context("cannot drain a node")?;
+        Ok(())
+    }
+
+    /// Lets one hand everything over and end.
+    pub async fn stop(&mut self, node: usize) -> anyhow::Result<()> {
+        self.signal(node, Signal::TERM)?;
+        let status = self.ended(node).await?;
+        if !status.success() {
+            bail!("{} ended with {status}; its log is in {}", name(node), self.folder.display());
+        }
+        Ok(())
+    }
+
+    pub async fn kill(&mut self, node: usize) -> anyhow::Result<()> {
+        self.signal(node, Signal::KILL)?;
+        self.ended(node).await.map(drop)
+    }
+
+    /// Has one stand still. Where the store is a folder, at a moment at which it does not write there: it would keep the others from
+    /// writing, which no bucket does.
+    pub async fn freeze(&self, node: usize) -> anyhow::Result<()> {
+        let process = self.process(node)?;
+        let stop = move || {
+            kill_process(process, Signal::STOP)?;
+            waitid(WaitId::Pid(process), WaitIdOptions::STOPPED | WaitIdOptions::NOWAIT)?;
+            Ok(())
+        };
+        let shared = self.shared.clone();
+        let stopped = move || shared.map_or_else(stop, |store| store.between_writes(stop));
+        tokio::task::spawn_blocking(stopped).await?.with_context(|| name(node))
+    }
+
+    /// Lets one that was frozen go on, and waits until it has noticed that others took its place.
+    pub async fn wake(&mut self, node: usize) -> anyhow::Result<()> {
+        self.signal(node, Signal::CONT)?;
+        self.ended(node).await.map(drop)
+    }
+
+    fn signal(&self, node: usize, signal: Signal) -> anyhow::Result<()> {
+        kill_process(self.process(node)?, signal).with_context(|| name(node))
+    }
+
+    fn process(&self, node: usize) -> anyhow::Result<Pid> {
+        let process = self.running.get(&node).and_then(Child::id);
+        process.and_then(|id| Pid::from_raw(id as i32)).with_context(|| self.gone(node))
+    }
+
+    async fn ended(&mut self, node: usize) -> anyhow::Result<ExitStatus> {
+        let mut child = self.running.remove(&node).with_context(|| self.gone(node))?;
+        let ended = tokio::time::timeout(PATIENCE, child.wait()).await;
+        Ok(ended.with_context(|| format!("{} does not stop", name(node)))??)
+    }
+
+    fn gone(&self, node: usize) -> String {
+        format!("{} ended unexpectedly; its log is in {}", name(node), self.folder.display())
+    }
+
+    /// Waits until all who run take part, everything has an owner and as many copies as it should.
+    pub async fn settle(&self) -> anyhow::Result<Seen> {
+        let (nodes, copies) = (self.running.len(), COPIES.min(self.running.len()) as u32);
+        let is_whole = |seen: &Seen| seen.owned.len() == nodes && seen.is_owned() && seen.held >= RANGES * copies;
+        self.until(None, is_whole).await.context("the cluster is not complete")
+    }
+
+    /// Waits until others own everything.
+    pub async fn until_without(&self, node: usize) -> anyhow::Result<Seen> {
+        let without = |seen: &Seen| seen.is_owned() && !seen.owned.contains_key(&name(node));
+        self.until(Some(node), without).await.context("no node takes over the ranges")
+    }
+
+    /// Waits until a node that is gone is no longer counted upon.
+    pub async fn until_noticed(&self, node: usize) -> anyhow::Result<Seen> {
+        self.until(Some(node), |seen| !seen.owned.contains_key(&name(node)))
+            .await
+            .context("the lost node is not detected")
+    }
+
+    /// Waits until everything is owned where it should be.
+    pub async fn until_placed(&self) -> anyhow::Result<Seen> {
+        self.until(None, |seen| seen.is_owned() && seen.misplaced == 0).await.context("ranges are still moving")
+    }
+
+    /// CPU time of all who run.
+    pub fn cpu(&self) -> Duration {
+        self.running.values().filter_map(Child::id).map(cpu::of).sum()
+    }
+
+    /// Asks those who should answer, in turn.
+    async fn until(&self, but: Option<usize>, holds: impl Fn(&Seen) -> bool) -> anyhow::Result<Seen> {
+        let late = Instant::now() + PATIENCE;
+        let asked = self.places.iter().filter(|(node, _)| self.running.contains_key(node) && Some(**node) != but);
+        let connect = |(_, place): (&usize, &Place)| {
+            let endpoint = Endpoint::from_shared(format!("http://{}", place.listen.address))?;
+            anyhow::Ok(AdminClient::new(self.dial.lazily(&endpoint.timeout(Duration::from_secs(1)))))
+        };
+        let mut nodes = asked.map(connect).collect::<Result<Vec<_>, _>>()?;
+        let mut last = None;
+        for turn in 0.. {
+            let turn = turn % nodes.len().max(1);
+            if let Some(seen) = look(&mut nodes[turn]).await {
+                if holds(&seen) {
+                    return Ok(seen);
+                }
+                last = Some(seen);
+            }
+            if Instant::now() >= late {
+                break;
+            }
+            tokio::time::sleep(LOOK_EVERY).await;
+        }
+        let last = last.map_or_else(|| "no node answers".to_owned(), |seen| seen.to_string());
+        bail!("{last}; the logs of the nodes are in {}", self.folder.display())
+    }
+}
+
+pub fn name(node: usize) -> String {
+    format!("node-{node}")
+}
+
+/// Who owns how much, as one node has heard.
+pub struct Seen {
+    /// By name, of those who take part.
+    owned: BTreeMap<String, u32>,
+    /// Copies that answer.
+    held: u32,
+    /// Ranges that are to get another owner.
+    misplaced: usize,
+}
+
+impl Seen {
+    fn is_owned(&self) -> bool {
+        self.owned.values().sum::<u32>() == RANGES
+    }
+}
+
+impl fmt::Display for Seen {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let owned = self.owned.iter().map(|(name, ranges)| format!("{name} owns {ranges:>2}")).collect::<Vec<_>>();
+        f.write_str(&owned.join(", "))
+    }
+}
+
+async fn look(node: &mut AdminClient<Channel>) -> Option<Seen> {
+    let members = node.get_members(GetMembersRequest {}).await.ok()?.into_inner().members;
+    let ranges = node.get_ranges(GetRangesRequest::default()).await.ok()?.into_inner().ranges;
+    let takes_part = |member: &&Member| member.state == "alive" && !member.address.is_empty();
+    let members: Vec<&Member> = members.iter().filter(takes_part).collect();
+    let owned = |member: &&Member| ranges.iter().filter(|range: &&Range| range.owner == member.name).count() as u32;
+    Some(Seen {
+        owned: members.iter().map(|member| (member.name.clone(), owned(member))).collect(),
+        held: members.iter().map(|member| member.held).sum(),
+        misplaced: ranges.iter().filter(|range| range.is_misplaced()).count(),
+    })
+}

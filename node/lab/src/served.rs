@@ -1,0 +1,148 @@
+//! What a simulated node served, as the files that training sets are made of and compared with. Knows no command line.
+
+use std::collections::BTreeSet;
+use std::fs::{File, create_dir_all};
+use std::io::{BufWriter, Write as _};
+use std::path::Path;
+use std::sync::Arc;
+
+use anyhow::{Context, bail};
+use arrow_array::{
+    Array as _, ArrayRef, BinaryArray, BooleanArray, Int64Array, RecordBatch, TimestampMicrosecondArray,
+};
+use arrow_schema::{Field, Schema};
+use featuregrid_actors::decode;
+use featuregrid_oracle::Record;
+use featuregrid_protocol::history::Link;
+use featuregrid_protocol::ids::PartitionId;
+use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::time::Timestamp;
+use featuregrid_server::convert::json::to_json;
+use featuregrid_server::history::{Chain, Draft, Library};
+use featuregrid_server::training::answers::Mark;
+use featuregrid_server::training::spine::token_json;
+use featuregrid_simulations::served::{Asked, DEFINITIONS, Recorded, Served, View};
+use parquet::arrow::ArrowWriter;
+use serde_json::value::RawValue;
+use serde_json::{Map, Value as Json, json};
+
+/// Records of one file of the history: few, so that there are several.
+const FILE_RECORDS: usize = 500;
+
+/// Writes definitions, events, spine, what was served and what happened into a folder.
+///
+/// # Errors
+/// When a file cannot be written.
+pub fn write(run: &Served, folder: &Path) -> anyhow::Result<()> {
+    create_dir_all(folder).with_context(|| folder.display().to_string())?;
+    lines(folder, "definitions.yaml", std::iter::once(DEFINITIONS.trim_end().to_owned()))?;
+    lines(folder, "spine.jsonl", run.asked.iter().map(|asked| spine(&run.plan, asked).to_string()))?;
+    lines(folder, "as-known.jsonl", run.asked.iter().map(|asked| answer(&run.plan, &asked.served)))?;
+    lines(folder, "as-happened.jsonl", run.asked.iter().map(|asked| answer(&run.plan, &asked.happened)))?;
+    let path = folder.join("events.parquet");
+    events(&run.log, &path).with_context(|| path.display().to_string())
+}
+
+/// Writes the events as a node does that keeps their history.
+///
+/// # Errors
+/// When the store does not take them, or has a history already.
+pub fn keep(run: &Served, library: &Library) -> anyhow::Result<()> {
+    let (store, runtime) = library.store();
+    let partitions: BTreeSet<PartitionId> = run.log.iter().map(|recorded| recorded.partition).collect();
+    for partition in partitions {
+        let source = run.plan.source(partition.source()).context("a partition has no source")?;
+        let mut own = run.log.iter().filter(|recorded| recorded.partition == partition).peekable();
+        let Some(first) = own.peek() else { continue };
+        let begin = Link { next: 0, max: Timestamp::MIN, logged: first.record.log_timestamp, applied: Timestamp::MIN };
+        let chain = Chain::begin(Arc::clone(store), &source.name, partition, begin);
+        let mut chain = runtime.block_on(chain)?;
+        runtime.block_on(chain.follow())?;
+        if chain.end() != begin {
+            bail!("{} already has an event history; choose an empty one", library.place());
+        }
+        while own.peek().is_some() {
+            let mut draft = Draft::new(&run.plan, partition, chain.end(), usize::MAX)?;
+            for _ in 0..FILE_RECORDS {
+                let Some(Recorded { record, applied_at, .. }) = own.peek() else { break };
+                let Record { offset, log_timestamp, admit, ref payload } = *record;
+                let record = decode::Record { offset, log_timestamp, admit, payload: payload.as_deref() };
+                // One that begins a day stands in the next file.
+                if !draft.record(&record, *applied_at) {
+                    break;
+                }
+                own.next();
+            }
+            if !runtime.block_on(chain.append(draft.finish()?))? {
+                bail!("{}: another process writes there", library.place());
+            }
+        }
+    }
+    Ok(())
+}
+
+fn lines(folder: &Path, name: &str, lines: impl Iterator<Item = String>) -> anyhow::Result<()> {
+    let path = folder.join(name);
+    let name = || path.display().to_string();
+    let mut out = BufWriter::new(File::create(&path).with_context(name)?);
+    for line in lines {
+        writeln!(out, "{line}").with_context(name)?;
+    }
+    out.flush().with_context(name)
+}
+
+fn spine(plan: &Plan, asked: &Asked) -> Json {
+    json!({
+        "user_id": asked.user, "card": asked.card, "as_of": asked.as_of.to_string(),
+        "known_at": asked.asked_at.to_string(), "token": token_json(plan, &asked.token),
+    })
+}
+
+/// As `training-set` writes a row, the flags always.
+fn answer(plan: &Plan, views: &[View]) -> String {
+    let (mut features, mut status, mut flags) = (Vec::new(), Map::new(), Map::new());
+    for (plan, view) in plan.views.iter().zip(views) {
+        for (result, reading) in plan.results().zip(&view.readings) {
+            let value: Box<RawValue> = to_json(&reading.value);
+            features.push(format!("{}:{}", json!(result), value.get()));
+            status.insert(result.to_owned(), reading.status.name().into());
+            let set: Vec<&str> = Mark::of(reading, view.edge).flags().collect();
+            if !set.is_empty() {
+                flags.insert(result.to_owned(), set.into());
+            }
+        }
+    }
+    format!(
+        r#"{{"features":{{{}}},"status":{},"flags":{}}}"#,
+        features.join(","),
+        Json::from(status),
+        Json::from(flags)
+    )
+}
+
+fn events(log: &[Recorded], path: &Path) -> anyhow::Result<()> {
+    let instants = |of: fn(&Recorded) -> i64| -> ArrayRef {
+        let micros = log.iter().map(|recorded| Some(of(recorded)));
+        Arc::new(micros.collect::<TimestampMicrosecondArray>().with_timezone("UTC"))
+    };
+    let ints = |of: fn(&Recorded) -> i64| -> ArrayRef {
+        Arc::new(log.iter().map(|recorded| Some(of(recorded))).collect::<Int64Array>())
+    };
+    let payload = log.iter().map(|recorded| recorded.record.payload.as_deref());
+    let admit = log.iter().map(|recorded| Some(recorded.record.admit));
+    let columns: [(&str, ArrayRef); 6] = [
+        ("partition", ints(|recorded| recorded.partition.number().into())),
+        ("offset", ints(|recorded| recorded.record.offset as i64)),
+        ("log_timestamp", instants(|recorded| recorded.record.log_timestamp.0)),
+        ("applied_at", instants(|recorded| recorded.applied_at.0)),
+        ("admit", Arc::new(admit.collect::<BooleanArray>())),
+        ("payload", Arc::new(payload.collect::<BinaryArray>())),
+    ];
+    let fields = columns.iter().map(|(name, array)| Field::new(*name, array.data_type().clone(), true));
+    let schema = Arc::new(Schema::new(fields.collect::<Vec<_>>()));
+    let batch = RecordBatch::try_new(Arc::clone(&schema), columns.into_iter().map(|(_, array)| array).collect())?;
+    let mut writer = ArrowWriter::try_new(File::create(path)?, schema, None)?;
+    writer.write(&batch)?;
+    writer.close()?;
+    Ok(())
+}

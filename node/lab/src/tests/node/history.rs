@@ -1,0 +1,98 @@
+//! A node keeps the history of its events: whole over crashes, by the rules of state, and honest about what a topic forgot.
+use featuregrid_protocol::history::Contents;
+use featuregrid_server::history::{Keeping, Library};
+use featuregrid_server::object_store::settings::{Place, StoreSettings};
+
+use super::*;
+
+const HOURLY: Keeping = Keeping { every: Span::seconds(3600), keep: None };
+
+impl World {
+    fn keeping(&self) -> Settings {
+        Settings { history: Some(HOURLY), ..self.settings(DEFINITIONS) }
+    }
+
+    /// Everything appended stands in the history.
+    async fn kept(&self, node: &Node) {
+        assert!(node.reaches(&self.log.ends(), Instant::now() + PATIENCE).await);
+        let (historian, late) = (node.historian.as_ref().unwrap(), Instant::now() + PATIENCE);
+        loop {
+            let lag = historian.facts().lag;
+            // Every partition was looked at, and nothing of it waits.
+            if lag.len() == self.log.ends().0.len() && lag.values().all(|lag| *lag == 0) {
+                return;
+            }
+            assert!(Instant::now() < late, "{lag:?}");
+            historian.hurry();
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    }
+
+    /// What each file says of itself.
+    async fn files(&self) -> Vec<Contents> {
+        let place = Place::Folder(self.data.objects());
+        let settings = StoreSettings { place, bucketed: Default::default(), prices: None };
+        let read = move || {
+            let library = Library::open(&settings).unwrap();
+            let names = library.files("transactions").unwrap();
+            names.iter().map(|name| library.file(name).unwrap().1).collect()
+        };
+        tokio::task::spawn_blocking(read).await.unwrap()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_history_has_the_events_that_state_has() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut world = World::new(&folder);
+    for _ in 0..3 {
+        world.append(4_000);
+        let node = Node::start(world.keeping()).await.unwrap();
+        world.kept(&node).await;
+        world.append(1_000);
+        // The rest is written by the next life.
+        world.digest(&node).await;
+        node.stop().await;
+    }
+    let node = Node::start(world.keeping()).await.unwrap();
+    world.kept(&node).await;
+    let totals = status(&node).await.totals;
+    let files = world.files().await;
+    let sum = |of: fn(&Contents) -> u64| files.iter().map(of).sum::<u64>();
+    assert_eq!(
+        (sum(|it| it.records), sum(|it| it.late), sum(|it| it.tombstones)),
+        (15_000, totals.late, totals.tombstones)
+    );
+    // What only a view refuses is an event all the same.
+    assert_eq!(sum(|it| it.events + it.dead_lettered), totals.routed + totals.unmatched + totals.dead_lettered);
+    assert!(totals.late > 0 && files.iter().all(|file| !file.is_missing));
+    for (partition, position) in status(&node).await.partitions.iter().map(|it| (it.partition, &it.position)) {
+        // The prefix is that of state: whatever comes next is late here iff it is there.
+        let ends = files.iter().map(|file| file.to).filter(|to| to.next == position.next && to.max == position.max);
+        assert!(ends.count() > 0, "{partition} ends elsewhere");
+    }
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_a_topic_forgot_is_named() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut world = World::new(&folder);
+    world.append(3_000);
+    let node = Node::start(world.keeping()).await.unwrap();
+    world.kept(&node).await;
+    world.append(2_000);
+    world.durable(&node).await;
+    node.stop().await;
+    // The topic now begins where state is durable, and the history ends before.
+    let forgetful = world.forgetting(DEFINITIONS);
+    world.append(1_000);
+    let node = Node::start(Settings { history: Some(HOURLY), ..forgetful }).await.unwrap();
+    world.kept(&node).await;
+    let files = world.files().await;
+    let missing = files.iter().filter(|file| file.is_missing).map(|file| file.to.next - file.from.next).sum::<u64>();
+    assert_eq!(node.historian.as_ref().unwrap().facts().missing, missing);
+    assert!(missing > 0);
+    assert_eq!(files.iter().map(|file| file.records).sum::<u64>() + missing, 6_000);
+    node.stop().await;
+}

@@ -1,0 +1,296 @@
+//! Every range gets every row once: where what is durable differs from range to range, and where another node reads.
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use featuregrid_actors::decode::Record;
+use featuregrid_actors::feed::Between;
+use featuregrid_actors::feed::sender::ReplayId;
+use featuregrid_actors::ownership::control::History;
+use featuregrid_actors::ownership::placement::Candidate;
+use featuregrid_protocol::ids::{Incarnation, NodeId, Offset, PartitionId, TopicId};
+use featuregrid_protocol::position::PartitionPosition;
+use featuregrid_protocol::range::{RangeId, RangeSet};
+use featuregrid_protocol::row::RowBatch;
+use featuregrid_protocol::time::Timestamp;
+use featuregrid_server::ingest::partition::*;
+use featuregrid_server::ingest::surroundings::Groups;
+use featuregrid_server::ingest::walk::Walk;
+use featuregrid_simulations::workload::Produced;
+use featuregrid_simulations::workload::w1::{Parameters, W1};
+use proptest::prelude::*;
+
+const PARTITION: PartitionId = PartitionId(0);
+const RECORDS: usize = 1_500;
+
+fn records() -> Vec<Produced> {
+    let of_partition = |record: &Produced| record.partition == PARTITION;
+    W1::new(Parameters { users: 60, ..Parameters::new(5, 20_000) }).filter(of_partition).take(RECORDS).collect()
+}
+
+/// Hands over so many records from where the walk stands.
+fn read(walk: &mut Walk, records: &[Produced], until: Offset) {
+    for offset in walk.next()..until {
+        let Produced { log_timestamp, payload, .. } = &records[offset as usize];
+        let record = Record { offset, log_timestamp: *log_timestamp, admit: false, payload: payload.as_deref() };
+        walk.record(&record);
+    }
+    walk.cut();
+}
+
+/// Lets a node read that far, if it reads.
+fn read_on(feed: &mut PartitionFeed, now: Timestamp, records: &[Produced], until: Offset, wants: &mut Vec<Want>) {
+    if let Some(walk) = feed.walk() {
+        read(walk, records, until);
+    }
+    for chunk in feed.decoded() {
+        feed.chunk(now, chunk, wants);
+    }
+}
+
+fn count(rows: &RowBatch, range: RangeId, from: Offset) -> usize {
+    rows.iter().filter(|row| range.contains(row.head.hash) && row.head.offset >= from).count()
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(48))]
+    #[test]
+    fn ranges_that_stand_apart_are_read_once_for_all(
+        stands in proptest::collection::vec(0..RECORDS as Offset, 1..8),
+        polls in proptest::collection::vec(1..400_u64, 1..12),
+    ) {
+        let records = records();
+        let history = Arc::new(History::new(Arc::new(crate::bench::plan().unwrap())));
+        let walk = || Walk::new(Arc::clone(&history), PARTITION, PartitionPosition::start(0));
+        let mut whole = walk();
+        read(&mut whole, &records, RECORDS as Offset);
+        let whole = whole.take();
+
+        let mut positions = BTreeMap::new();
+        for (range, next) in RangeId::split_evenly(8).into_iter().zip(stands.iter().cycle()) {
+            let mut before = walk();
+            read(&mut before, &records, *next);
+            positions.insert(range, before.position().clone());
+        }
+        let mut groups: Groups = Vec::new();
+        for (range, position) in &positions {
+            match groups.iter_mut().find(|(known, _)| known == position) {
+                Some((_, set)) => set.insert(*range),
+                None => groups.push((position.clone(), RangeSet::from_iter([*range]))),
+            }
+        }
+        let (mut wants, now) = (Vec::new(), Timestamp(0));
+        let (me, topic) = (Incarnation::default(), TopicId::default());
+        let mut feed = PartitionFeed::new(me, topic, PARTITION, Arc::clone(&history), groups, now, &mut wants);
+        prop_assert_eq!(feed.next(), positions.values().map(|position| position.next).min());
+        prop_assert!(matches!(wants[..], [Want::Read]));
+        wants.clear();
+
+        let mut rows: BTreeMap<RangeId, usize> = BTreeMap::new();
+        let mut next: BTreeMap<RangeId, Offset> =
+            positions.iter().map(|(range, position)| (*range, position.next)).collect();
+        for poll in polls.into_iter().chain([RECORDS as u64]) {
+            let until = (feed.next().unwrap() + poll).min(RECORDS as Offset);
+            read_on(&mut feed, now, &records, until, &mut wants);
+            for want in wants.drain(..) {
+                let Want::Apply(frame, ranges) = want else { panic!("nothing is read twice: {want:?}") };
+                for range in ranges.iter() {
+                    prop_assert_eq!(next.insert(range, frame.to), Some(frame.from));
+                    *rows.entry(range).or_default() += count(&frame.rows, range, 0);
+                }
+            }
+        }
+        for (range, position) in &positions {
+            prop_assert_eq!(next[range], RECORDS as Offset);
+            let all: usize = whole.iter().map(|chunk| count(&chunk.rows, *range, position.next)).sum();
+            prop_assert_eq!(rows.get(range).copied().unwrap_or_default(), all);
+        }
+    }
+}
+
+/// One of some nodes that hold everything.
+struct Holder {
+    feed: PartitionFeed,
+    wants: Vec<Want>,
+    replays: BTreeMap<ReplayId, (Walk, Offset)>,
+    next: Offset,
+    rows: usize,
+    /// Times the log was opened.
+    opened: usize,
+}
+
+impl Holder {
+    fn new(node: u32, history: &Arc<History>) -> Self {
+        let (mut wants, me) = (Vec::new(), Incarnation { node: NodeId(node), boot: 1 });
+        let groups = vec![(PartitionPosition::start(0), RangeId::split_evenly(4).into_iter().collect())];
+        let history = Arc::clone(history);
+        let feed = PartitionFeed::new(me, TopicId::default(), PARTITION, history, groups, Timestamp(0), &mut wants);
+        Self { feed, wants, replays: BTreeMap::new(), next: 0, rows: 0, opened: 0 }
+    }
+
+    /// Applies what came; what is for other nodes.
+    fn perform(&mut self, now: Timestamp, records: &[Produced]) -> Vec<(NodeId, Between)> {
+        let (mut said, mut wants) = (Vec::new(), VecDeque::from(std::mem::take(&mut self.wants)));
+        while let Some(want) = wants.pop_front() {
+            match want {
+                Want::Apply(frame, ranges) => {
+                    assert_eq!((frame.from, ranges.len()), (self.next, 4));
+                    (self.next, self.rows) = (frame.to, self.rows + frame.rows.len());
+                }
+                Want::Say(to, between) => said.push((to, between)),
+                Want::Read => self.opened += 1,
+                Want::Rest => {}
+                Want::OpenReplay { id, from, until } => {
+                    self.replays.insert(id, (Walk::new(Arc::clone(&self.feed.history), PARTITION, from), until));
+                }
+                Want::PullReplay(id) => {
+                    let (walk, until) = self.replays.get_mut(&id).expect("it was opened");
+                    read(walk, records, (walk.next() + 50).min(*until));
+                    let chunks = walk.take();
+                    chunks.iter().for_each(|chunk| self.feed.replayed(now, id, chunk, &mut self.wants));
+                    wants.extend(self.wants.drain(..));
+                }
+                Want::CloseReplay(id) => drop(self.replays.remove(&id)),
+                Want::Halt(why) => panic!("{why}"),
+            }
+        }
+        said
+    }
+}
+
+/// Nodes 1, 2, ... that hold everything, and a log that grows by three records a turn.
+struct Nodes {
+    records: Vec<Produced>,
+    holders: Vec<Holder>,
+    turn: i64,
+    end: Offset,
+}
+
+/// What happens in a turn.
+#[derive(Clone, Copy, Debug)]
+struct Course {
+    /// Who is to read for all.
+    placed: u32,
+    /// Everybody else leaves.
+    leave: bool,
+    /// What nodes say is lost.
+    is_cut: bool,
+    /// The log tells nothing to any but the first.
+    is_slow: bool,
+}
+
+impl Course {
+    fn calm(placed: u32) -> Self {
+        Self { placed, leave: false, is_cut: false, is_slow: false }
+    }
+}
+
+impl Nodes {
+    fn new(nodes: u32) -> Self {
+        let history = Arc::new(History::new(Arc::new(crate::bench::plan().unwrap())));
+        let holders = (1..=nodes).map(|node| Holder::new(node, &history)).collect();
+        Self { records: records(), holders, turn: 0, end: 0 }
+    }
+
+    /// A tenth of a second.
+    fn turn(&mut self, course: Course) {
+        let Self { records, holders, turn, end } = self;
+        (*turn, *end) = (*turn + 1, (*end + 3).min(RECORDS as Offset));
+        let now = Timestamp(*turn * 100_000);
+        let candidate = |node: u32| Candidate {
+            node: NodeId(node),
+            zone: "".into(),
+            weight: u32::from(node == course.placed),
+            is_away: false,
+        };
+        let stays = |node: &u32| !course.leave || *node == course.placed;
+        let candidates: Vec<Candidate> = (1..=holders.len() as u32).filter(stays).map(candidate).collect();
+        for (at, holder) in holders.iter_mut().enumerate() {
+            holder.feed.tick(now, &candidates, *end, &mut holder.wants);
+            if at == 0 || !course.is_slow {
+                read_on(&mut holder.feed, now, records, *end, &mut holder.wants);
+            }
+        }
+        // What one says makes the others speak.
+        for _ in 0..8 {
+            let said: Vec<_> = holders.iter_mut().flat_map(|holder| holder.perform(now, records)).collect();
+            for (to, said) in said.into_iter().filter(|_| !course.is_cut) {
+                let holder = &mut holders[to.0 as usize - 1];
+                holder.feed.hear(now, said, &mut holder.wants);
+            }
+        }
+    }
+
+    /// How many read the log.
+    fn reading(&self) -> usize {
+        self.holders.iter().filter(|holder| holder.feed.next().is_some()).count()
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(96))]
+    /// Whoever is to read, whatever is lost and however slow the log is, no row is missed and none comes twice.
+    #[test]
+    fn readers_change_and_messages_are_lost(
+        courses in proptest::collection::vec((1..=3_u32, any::<[bool; 3]>(), 1..120_i64), 1..8),
+    ) {
+        let mut nodes = Nodes::new(3);
+        for (placed, [leave, is_cut, is_slow], turns) in courses {
+            (0..turns).for_each(|_| nodes.turn(Course { placed, leave, is_cut, is_slow }));
+        }
+        (0..20).for_each(|_| nodes.turn(Course::calm(1)));
+        let rows = nodes.holders[0].rows;
+        for holder in &nodes.holders {
+            prop_assert_eq!((holder.next, holder.rows), (nodes.end, rows));
+        }
+    }
+}
+
+/// Both hold everything and the first should read. Its messages are lost for a while; then it is back.
+#[test]
+fn a_partition_is_read_once_for_two_nodes_and_by_both_when_they_are_apart() {
+    let (mut nodes, mut both_read) = (Nodes::new(2), Vec::new());
+    for turn in 0..400 {
+        let is_cut = (150..180).contains(&turn);
+        nodes.turn(Course { is_cut, ..Course::calm(1) });
+        both_read.push(nodes.reading() == 2);
+        let (end, late) = (nodes.end, if is_cut { 24 } else { 0 });
+        let [one, other] = [0, 1].map(|at: usize| nodes.holders[at].next);
+        assert!(one == end && other + late >= end, "turn {turn}: {one} and {other} of {end}");
+    }
+    let [one, other] = &nodes.holders[..] else { panic!("there are two") };
+    assert_eq!((one.rows, one.opened), (other.rows, 1));
+    let apart = both_read.iter().filter(|both| **both).count();
+    assert!((90..120).contains(&apart) && !both_read[100] && both_read[170] && !both_read[399], "{apart}");
+    assert_eq!(other.opened, 2, "at the start, and when nothing came");
+}
+
+/// The first reads for both and is about to leave: the second is to read, and its client takes a second to begin.
+#[test]
+fn who_is_to_read_listens_until_it_does() {
+    let mut nodes = Nodes::new(2);
+    (0..150).for_each(|_| nodes.turn(Course::calm(1)));
+    assert!(nodes.holders[1].feed.is_fed());
+    for turn in 0..20 {
+        nodes.turn(Course { is_slow: turn < 10, ..Course::calm(2) });
+        let other = &nodes.holders[1];
+        assert_eq!((other.next, other.feed.is_fed()), (nodes.end, turn < 10), "turn {turn}");
+    }
+    let [one, other] = &nodes.holders[..] else { panic!("there are two") };
+    assert_eq!((one.rows, other.opened), (other.rows, 2));
+}
+
+/// The third has joined and is to read for all: whoever listened to the first does so until it listens to the third.
+#[test]
+fn nobody_else_reads_because_a_node_has_joined() {
+    let mut nodes = Nodes::new(3);
+    (0..150).for_each(|_| nodes.turn(Course::calm(1)));
+    assert_eq!(nodes.reading(), 1);
+    let mut most = 0;
+    for turn in 0..150 {
+        nodes.turn(Course::calm(3));
+        most = most.max(nodes.reading());
+        assert!(nodes.holders.iter().all(|holder| holder.next == nodes.end), "turn {turn}");
+    }
+    assert_eq!((most, nodes.reading()), (2, 1), "the one before, and the next");
+    assert_eq!(nodes.holders.iter().map(|holder| holder.opened).collect::<Vec<_>>(), [1, 1, 2]);
+}

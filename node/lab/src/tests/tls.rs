@@ -1,0 +1,92 @@
+//! Certificates are made for each test: who is believed, who is not, and what both are told.
+
+use std::path::Path;
+
+use featuregrid_server::listening::{Bound, Listening};
+use featuregrid_server::tls::*;
+use tonic::transport::{Endpoint, Server};
+
+use crate::certificates::{Authority, NODE as NAME};
+
+/// Files of somebody whose certificate this authority signed, and who believes that one.
+fn files(folder: &Path, signed: &Authority, believed: &Authority, name: &str, is_expired: bool) -> TlsSettings {
+    signed.equip(folder, &[believed], name, is_expired).unwrap()
+}
+
+async fn serve(settings: TlsSettings) -> Listening {
+    let (_, health) = tonic_health::server::health_reporter();
+    let tls = Tls::load(settings).unwrap();
+    Bound::to("127.0.0.1:0").await.unwrap().serve("a test", Server::builder().add_service(health), Some(&tls))
+}
+
+/// What a client with these certificates hears: nothing is wrong, or what.
+async fn hears(server: &Listening, settings: Option<TlsSettings>) -> Option<String> {
+    let dial = Dial::new(settings.map(|settings| Tls::load(settings).unwrap()));
+    let endpoint = Endpoint::from_shared(format!("http://{}", server.address)).unwrap();
+    refusal(&dial.lazily(&endpoint)).await
+}
+
+#[tokio::test]
+async fn everybody_is_told_why_they_are_not_believed() {
+    let folder = tempfile::tempdir().unwrap();
+    let of = |name: &str| folder.path().join(name);
+    let (ours, others) = (Authority::new("ours").unwrap(), Authority::new("others").unwrap());
+    let server = serve(files(&of("node"), &ours, &ours, NAME, false)).await;
+    let client = files(&of("client"), &ours, &ours, "somebody", false);
+    assert_eq!(hears(&server, Some(client.clone())).await, None, "any name will do for a client");
+    for (who, part) in [
+        (Some(files(&of("a"), &ours, &others, "x", false)), "its certificate is not signed by an authority in tls.ca"),
+        (Some(files(&of("b"), &others, &ours, "x", false)), "it does not trust the authority of our certificate"),
+        (Some(files(&of("c"), &ours, &ours, "x", true)), "our certificate has expired"),
+        (
+            Some(TlsSettings { own: None, ..client.clone() }),
+            "it requires a client certificate; set tls.certificate and tls.key",
+        ),
+        (Some(TlsSettings { name: "another".to_owned(), ..client.clone() }), "does not contain the DNS name"),
+        (None, "it requires TLS; set tls.ca (FEATUREGRID_TLS__CA) to its certificate authority"),
+    ] {
+        let heard = hears(&server, who).await.unwrap_or_default();
+        assert!(heard.contains(part), "{part}: {heard}");
+    }
+    let old = serve(files(&of("old"), &ours, &ours, NAME, true)).await;
+    assert_eq!(hears(&old, Some(client.clone())).await.unwrap(), "its certificate has expired");
+    let (_, health) = tonic_health::server::health_reporter();
+    let plain = Bound::to("127.0.0.1:0").await.unwrap().serve("a test", Server::builder().add_service(health), None);
+    assert_eq!(hears(&plain, Some(client)).await.unwrap(), "it does not use TLS");
+}
+
+#[tokio::test]
+async fn changed_files_count_for_the_next_connection() {
+    let folder = tempfile::tempdir().unwrap();
+    let (node, client) = (folder.path().join("node"), folder.path().join("client"));
+    let (old, new) = (Authority::new("old").unwrap(), Authority::new("new").unwrap());
+    let server = serve(files(&node, &old, &old, NAME, false)).await;
+    let before = files(&client, &old, &old, "x", false);
+    assert_eq!(hears(&server, Some(before.clone())).await, None);
+    // A key alone is no change yet.
+    std::fs::write(node.join("tls.key"), new.sign(NAME, false).unwrap().1).unwrap();
+    tokio::time::sleep(LOOK_EVERY).await;
+    assert_eq!(hears(&server, Some(before)).await, None, "what was there stays");
+    files(&node, &new, &new, NAME, false);
+    tokio::time::sleep(LOOK_EVERY).await;
+    assert_eq!(hears(&server, Some(files(&client, &new, &new, "x", false))).await, None);
+    assert!(hears(&server, Some(files(&client, &old, &old, "x", false))).await.is_some());
+}
+
+#[test]
+fn files_that_do_not_fit_are_named() {
+    let folder = tempfile::tempdir().unwrap();
+    let ours = Authority::new("ours").unwrap();
+    let good = files(folder.path(), &ours, &ours, NAME, false);
+    let own = good.own.clone().unwrap();
+    let refused = |settings: TlsSettings| Tls::load(settings).map(drop).unwrap_err().to_string();
+    let missing = folder.path().join("missing.pem");
+    assert!(refused(TlsSettings { ca: missing, ..good.clone() }).contains("missing.pem: No such file"));
+    assert!(refused(TlsSettings { ca: own.key.clone(), ..good.clone() }).contains("tls.key contains no certificate"));
+    assert!(
+        refused(TlsSettings { name: "a name".to_owned(), ..good.clone() })
+            .contains("`a name` is not a valid host name")
+    );
+    std::fs::write(&own.key, ours.sign(NAME, false).unwrap().1).unwrap();
+    assert!(refused(good).contains("does not belong to the certificate"));
+}

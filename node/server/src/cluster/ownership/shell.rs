@@ -1,0 +1,516 @@
+//! The thread: one steward, what it asks for, and who waits for its answers. Decides nothing.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{Receiver, SyncSender};
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
+
+use featuregrid_actors::ownership::engine::Steward;
+use featuregrid_actors::ownership::placement::Adviser;
+use featuregrid_actors::ownership::planned_move::GiverPhase;
+use featuregrid_actors::ownership::{Conclusion, Effect, Lapse, Progress, Role};
+use featuregrid_actors::ports::{Key, Monotonic, StoreRequest};
+use featuregrid_protocol::control::{ControlChange, ControlEntry};
+use featuregrid_protocol::definition;
+use featuregrid_protocol::ids::{ControlIndex, Incarnation, Nonce};
+use featuregrid_protocol::position::OffsetVector;
+use featuregrid_protocol::range::{RangeId, RangeSet};
+use featuregrid_protocol::time::Span;
+use tokio::runtime::Handle;
+use tokio::sync::{Semaphore, oneshot};
+
+use super::applying::{Applied, ApplyError, Applying};
+use super::{
+    BEGIN_MAX, Beginning, Begun, Company, DurableError, Input, KeeperError, Shown, Stored, StoredError, Vital,
+};
+use crate::ingest::barrier::Barrier;
+use crate::object_store::object::ObjectStore;
+use crate::state::plans::Plans;
+use crate::{clock, entropy};
+
+/// The steward wants to be called this often at least.
+const TICK: Duration = Duration::from_millis(20);
+/// Giving the lease up is a courtesy to the next life: it saves 3 s.
+const LEAVE_MAX: Duration = Duration::from_secs(2);
+/// Small objects that are asked for at once: all ranges of a large node are claimed within a second, and no server is
+/// overrun.
+const SMALL_MAX: usize = 64;
+/// Data objects that move at once: enough to fill a network, few enough for memory. They never keep a lease waiting.
+const LARGE_MAX: usize = 8;
+
+/// A steward and the store it asks.
+pub(super) struct Shell {
+    steward: Steward,
+    store: Arc<dyn ObjectStore>,
+    runtime: Handle,
+    small: Arc<Semaphore>,
+    large: Arc<Semaphore>,
+    inputs: SyncSender<Input>,
+    received: Receiver<Input>,
+    effects: VecDeque<Effect>,
+    file: String,
+    me: Option<Incarnation>,
+    plans: Option<Arc<Plans>>,
+    barrier: Arc<Barrier>,
+    /// The entry that stops the node, and since when; its coordinator wants to know how far everybody is.
+    held: Option<(ControlIndex, Monotonic)>,
+    applying: Option<Applying>,
+    /// The text in force.
+    definitions: String,
+    v0: OffsetVector,
+    /// Genesis' number: no other grid has it.
+    grid: Nonce,
+    company: Arc<dyn Company>,
+    adviser: Adviser,
+    /// Whether the others know of this life, so that it may wish for something.
+    is_in_company: bool,
+    /// Whether readers and shards have begun.
+    is_reading: bool,
+    shown: Shown,
+    commits: BTreeMap<RangeId, oneshot::Sender<Result<(), DurableError>>>,
+    /// Who waits for the node's record.
+    recording: Option<oneshot::Sender<Result<Vec<RangeId>, DurableError>>>,
+    restores: BTreeMap<RangeId, Vec<oneshot::Sender<Result<Stored, StoredError>>>>,
+    ended: Option<Lapse>,
+    stopped: bool,
+}
+
+impl Shell {
+    /// Begins a life: what is in force, and the shell to go on with.
+    pub(super) fn begin(
+        store: Arc<dyn ObjectStore>,
+        runtime: Handle,
+        (inputs, received): (SyncSender<Input>, Receiver<Input>),
+        shown: Shown,
+        beginning: &Beginning,
+    ) -> Result<(Self, Begun), KeeperError> {
+        // Wanted definitions are judged before anything is written.
+        let plan = definition::compile(&beginning.definitions, &beginning.file, None, ControlIndex(0))?;
+        let genesis = ControlChange::Genesis {
+            ranges: beginning.ranges,
+            v0: (beginning.earliest)(&plan)?,
+            definitions: beginning.definitions.clone(),
+        };
+        let mut shell = Self {
+            steward: Steward::new(beginning.node, entropy::number(), Some(genesis)),
+            store,
+            runtime,
+            small: Arc::new(Semaphore::new(SMALL_MAX)),
+            large: Arc::new(Semaphore::new(LARGE_MAX)),
+            inputs,
+            received,
+            effects: VecDeque::new(),
+            file: beginning.file.clone(),
+            me: None,
+            plans: None,
+            barrier: Arc::clone(&beginning.barrier),
+            held: None,
+            applying: None,
+            definitions: String::new(),
+            v0: OffsetVector::default(),
+            grid: Nonce::default(),
+            company: Arc::clone(&beginning.company),
+            adviser: Adviser::new(beginning.node, beginning.copies),
+            is_in_company: false,
+            is_reading: false,
+            shown,
+            commits: BTreeMap::new(),
+            recording: None,
+            restores: BTreeMap::new(),
+            ended: None,
+            stopped: false,
+        };
+        let late = Instant::now() + BEGIN_MAX;
+        shell.turn_until(late, "reading the control log", |shell| shell.steward.is_running())?;
+        let Some(me) = shell.me else { return Err(KeeperError::Late("no lease".to_owned())) };
+        shell.company.join(me, shell.grid)?;
+        shell.turn_until(late, "discovering other nodes", |shell| shell.company.is_settled())?;
+        shell.is_in_company = true;
+        if shell.definitions != beginning.definitions {
+            shell.activate(late, beginning)?;
+        }
+        shell.turn_until(late, "computing the ranges of this node", |shell| shell.held(me).is_some())?;
+        let (ranges, held) = (shell.steward.ranges().len() as u32, shell.held(me).unwrap_or_default());
+        let Some(plans) = shell.plans.clone() else {
+            return Err(KeeperError::Late("the control log is empty".to_owned()));
+        };
+        let v0 = shell.v0.clone();
+        Ok((shell, Begun { me, plans, v0, ranges, held }))
+    }
+
+    /// Keeps the lease until it is told to stop, or the lease is lost.
+    pub(super) fn keep(&mut self, vital: &OnceLock<Vital>, leased: &AtomicBool) {
+        self.is_reading = true;
+        while !self.stopped && self.ended.is_none() {
+            // Before anything is read, standing still is progress.
+            let (reads, folds) = vital.get().map_or((true, true), |vital| vital());
+            if reads {
+                self.steward.progressed(Progress::Reader);
+            }
+            if folds {
+                self.steward.progressed(Progress::Fold);
+            }
+            if let Err(error) = self.turn(TICK) {
+                tracing::error!(%error, "error in the lease thread; it continues");
+            }
+            leased.store(self.steward.is_leased(clock::monotonic()), Ordering::Relaxed);
+        }
+        // Nobody decides for a life that is over; what it reads on is its own.
+        self.barrier.open();
+    }
+
+    /// Gives the lease up.
+    pub(super) fn leave(&mut self) {
+        let late = Instant::now() + LEAVE_MAX;
+        self.push(|shell, now| shell.steward.leave(now));
+        while self.ended.is_none() && Instant::now() < late {
+            if let Err(error) = self.turn(Duration::from_millis(1)) {
+                tracing::warn!(%error, "the lease was not released; the next start waits until it has expired");
+                return;
+            }
+        }
+    }
+
+    fn push(&mut self, input: impl FnOnce(&mut Self, Monotonic) -> Vec<Effect>) {
+        let effects = input(self, clock::monotonic());
+        self.effects.extend(effects);
+    }
+
+    /// Takes what came in, waiting so long for a first input; then one tick, and everything that follows at once.
+    fn turn(&mut self, wait: Duration) -> Result<(), KeeperError> {
+        let mut input = self.received.recv_timeout(wait).ok();
+        while let Some(next) = input {
+            self.take(next);
+            // What the steward says is performed before it is told more.
+            self.perform_all()?;
+            input = self.received.try_recv().ok();
+        }
+        self.push(|shell, now| shell.steward.tick(now));
+        self.report();
+        if let Some(late) = self.applying.take_if(|applying| applying.is_late()) {
+            self.steward.withdraw();
+            late.late();
+        }
+        self.care();
+        self.perform_all()
+    }
+
+    /// Wishes for what is placed here, and looks after who has gone.
+    fn care(&mut self) {
+        let now = clock::monotonic();
+        if self.is_in_company && self.adviser.is_due(now) {
+            let (members, claims) = (self.company.members(), self.company.claims());
+            let effects = self.adviser.care(now, &members, &claims, &mut self.steward);
+            self.effects.extend(effects);
+            self.shown.placed(self.adviser.placement());
+        }
+        if self.is_reading {
+            let moves = self.steward.ranges().into_iter().filter(|range| self.moves(*range));
+            self.shown.moving.follow(moves.collect());
+        }
+    }
+
+    /// Says how far the node is, once it stands still for definitions that are about to change.
+    fn report(&mut self) {
+        if let Some((index, _)) = self.held
+            && let Some(reached) = self.barrier.reached()
+        {
+            // Where nothing was read yet, what stands further is in the manifests.
+            let mut frontier = self.v0.clone();
+            frontier.raise(&reached);
+            self.push(|shell, now| shell.steward.held(now, index, frontier));
+        }
+    }
+
+    /// Goes on after an entry was decided: how long the node stood.
+    fn go_on(&mut self) -> Span {
+        self.barrier.open();
+        self.held.take().map_or(Span(0), |(_, since)| clock::monotonic() - since)
+    }
+
+    /// Whether the range is on its way here or away, so that it matters where its copy stands.
+    fn moves(&self, range: RangeId) -> bool {
+        let giving = self.steward.tenure(range).and_then(|tenure| tenure.giving());
+        giving.is_some_and(|giver| giver.phase() == GiverPhase::Preparing) || self.steward.role(range) == Role::Standby
+    }
+
+    fn perform_all(&mut self) -> Result<(), KeeperError> {
+        while let Some(effect) = self.effects.pop_front() {
+            self.perform(effect)?;
+        }
+        Ok(())
+    }
+
+    fn turn_until(&mut self, late: Instant, what: &str, done: impl Fn(&Self) -> bool) -> Result<(), KeeperError> {
+        // While nothing is read or folded, standing still is progress.
+        while !done(self) {
+            self.steward.progressed(Progress::Reader);
+            self.steward.progressed(Progress::Fold);
+            self.turn(Duration::from_millis(1))?;
+            if let Some(lapse) = self.ended {
+                return Err(KeeperError::Ended(lapse));
+            }
+            if self.stopped || Instant::now() >= late {
+                return Err(KeeperError::Late(what.to_owned()));
+            }
+        }
+        Ok(())
+    }
+
+    /// Brings changed definitions into force: the same barrier as under load, with nothing sent or applied yet.
+    fn activate(&mut self, late: Instant, beginning: &Beginning) -> Result<(), KeeperError> {
+        if self.company.serves() {
+            let (file, index) = (&beginning.file, self.plans.as_ref().map(|plans| plans.latest().index));
+            let advice = "apply the file with `featuregrid apply`";
+            tracing::warn!(
+                file,
+                ?index,
+                advice,
+                "the cluster has other definitions than this file; this node uses those of the cluster"
+            );
+            return Ok(());
+        }
+        let previous = self.plans.as_ref().map(|plans| plans.latest());
+        let next = previous.as_ref().map_or(ControlIndex(0), |previous| ControlIndex(previous.index.0 + 1));
+        let plan = definition::compile(&beginning.definitions, &beginning.file, previous.as_deref(), next)?;
+        let mut begins = (beginning.earliest)(&plan)?;
+        begins.0.retain(|partition, _| {
+            previous.as_ref().is_none_or(|previous| previous.source(partition.source()).is_none())
+        });
+        let _span = tracing::info_span!("activation", index = %next, file = beginning.file).entered();
+        tracing::info!("activating changed definitions");
+        // A coordinator wants every range to have an owner that can report.
+        self.turn_until(late, "claiming ranges", Self::has_its_share)?;
+        let change = ControlChange::Definitions { definitions: beginning.definitions.clone(), begins };
+        let effects = self.steward.propose(clock::monotonic(), change, false)?;
+        self.effects.extend(effects);
+        self.turn_until(late, "activating definitions", |shell| shell.definitions == beginning.definitions)
+    }
+
+    /// What the node is to hold, once ranges are placed. Who is to hold nothing holds the first: a reader begins only where some
+    /// range stands.
+    fn held(&self, me: Incarnation) -> Option<RangeSet> {
+        let (ranges, placement) = (self.steward.ranges(), self.adviser.placement());
+        ranges.iter().all(|range| placement.owner(*range).is_some()).then(|| {
+            let held: RangeSet =
+                ranges.iter().copied().filter(|range| placement.copies(*range).contains(&me.node)).collect();
+            if held.is_empty() { ranges.into_iter().take(1).collect() } else { held }
+        })
+    }
+
+    /// Whether every range that is placed here is owned here.
+    fn has_its_share(&self) -> bool {
+        let (me, placement) = (self.me.map(|me| me.node), self.adviser.placement());
+        let ranges = self.steward.ranges();
+        let is_placed = ranges.iter().all(|range| placement.owner(*range).is_some());
+        is_placed && ranges.iter().all(|range| placement.owner(*range) != me || self.shown.owned.of(*range).is_some())
+    }
+
+    fn take(&mut self, input: Input) {
+        match input {
+            Input::Reply(reply) => {
+                self.steward.progressed(Progress::Disk);
+                self.push(|shell, now| shell.steward.reply(now, &reply));
+            }
+            // Who asked and went away does not want the answer, here and below.
+            Input::Commit { range, snapshot, done } => {
+                match self.steward.commit(clock::monotonic(), range, *snapshot) {
+                    Ok(effects) => {
+                        self.effects.extend(effects);
+                        self.commits.insert(range, done);
+                    }
+                    Err(error) => drop(done.send(Err(error.into()))),
+                }
+            }
+            Input::Stand { stands, done } => match self.steward.stand(clock::monotonic(), &stands) {
+                Ok(()) => self.recording = Some(done),
+                Err(error) => drop(done.send(Err(error.into()))),
+            },
+            Input::Restore { range, done } => {
+                self.restores.entry(range).or_default().push(done);
+                self.push(|shell, now| shell.steward.restore(now, range));
+            }
+            Input::Heard { from, to, message } => {
+                if self.me == Some(to) {
+                    self.push(|shell, now| shell.steward.receive(now, from, &message));
+                }
+            }
+            Input::Applied { range, v } => self.steward.applied(range, v),
+            Input::Cut { range, snapshot } => match self.steward.cut(clock::monotonic(), range, *snapshot) {
+                Ok(effects) => {
+                    self.shown.moving.end_cut(range);
+                    self.effects.extend(effects);
+                }
+                Err(error) => tracing::debug!(%range, %error, "the snapshot of a moving range is repeated"),
+            },
+            Input::Give { range, to, done } => {
+                let given =
+                    self.steward.give(clock::monotonic(), range, to).map(|effects| self.effects.extend(effects));
+                let _ = done.send(given);
+            }
+            Input::Apply { definitions, within, done } => {
+                let applying = Applying::new(definitions, within, done);
+                if applying.definitions == self.definitions
+                    && let Some(plans) = &self.plans
+                {
+                    let latest = plans.now().latest().clone();
+                    return applying.end(Ok(Applied { index: latest.index, at: latest.at, stood: Span(0) }));
+                }
+                let (definitions, begins) = (applying.definitions.clone(), OffsetVector::default());
+                let change = ControlChange::Definitions { definitions, begins };
+                match self.steward.propose(clock::monotonic(), change, false) {
+                    Ok(effects) => {
+                        self.effects.extend(effects);
+                        self.applying = Some(applying);
+                    }
+                    Err(error) => applying.end(Err(error.into())),
+                }
+            }
+            Input::Stop => self.stopped = true,
+        }
+    }
+
+    fn perform(&mut self, effect: Effect) -> Result<(), KeeperError> {
+        match effect {
+            Effect::Store(request) => self.ask(request),
+            Effect::Send { to, message } => self.company.send(to, message),
+            Effect::Damaged { key, error } => {
+                let (key, error) = (key, error.to_string());
+                if let Key::Manifest(range) = key {
+                    for done in self.restores.remove(&range).unwrap_or_default() {
+                        let _ = done.send(Err(StoredError::Damaged(key.to_string(), error.clone())));
+                    }
+                }
+                return Err(KeeperError::Damaged(key.to_string(), error));
+            }
+            Effect::Leased(me) => self.me = Some(me),
+            Effect::Restore => self.push(|shell, now| shell.steward.restored(now)),
+            Effect::Hold { index } => {
+                tracing::info!(%index, "definitions are about to change; log readers are paused");
+                self.barrier.close();
+                self.held = Some((index, clock::monotonic()));
+            }
+            Effect::Activate { entry, at } => self.activated(entry, at)?,
+            Effect::Abort { index } => {
+                let stood_ms = self.go_on().0 / 1000;
+                tracing::info!(%index, stood_ms, "the change of definitions was aborted; log readers continue");
+            }
+            Effect::Proposed { index, conclusion } => self.proposed(index, &conclusion),
+            Effect::Promote { range, manifest } => {
+                self.shown.moving.go_on(clock::monotonic(), range);
+                self.shown.owned.set(manifest);
+            }
+            Effect::Committed { range, .. } => {
+                self.show(range);
+                if let Some(done) = self.commits.remove(&range) {
+                    let _ = done.send(Ok(()));
+                }
+            }
+            Effect::Recorded { ranges } => {
+                ranges.iter().for_each(|range| self.show(*range));
+                if let Some(done) = self.recording.take() {
+                    let _ = done.send(Ok(ranges));
+                }
+            }
+            Effect::Restored { range, manifest, parts } => {
+                for done in self.restores.remove(&range).unwrap_or_default() {
+                    let _ = done.send(Ok(Stored { manifest: manifest.clone(), parts: parts.clone() }));
+                }
+            }
+            Effect::End(lapse) => {
+                if lapse != Lapse::Left {
+                    tracing::error!(?lapse, "the lease is lost; restart this node");
+                    self.shown.end(format!("the lease is lost ({lapse:?}); restart this node"));
+                }
+                self.ended = Some(lapse);
+            }
+            Effect::Demote { range, epoch, to } => {
+                tracing::debug!(%range, %epoch, ?to, "the range is owned by another node");
+                self.shown.moving.end_cut(range);
+                if self.steward.tenure(range).is_none_or(|tenure| tenure.giving().is_none()) {
+                    // Lost in the middle of a move: nobody will say that it has moved.
+                    self.shown.moving.go_on(clock::monotonic(), range);
+                }
+                self.shown.owned.remove(range);
+                if let Some(done) = self.commits.remove(&range) {
+                    let _ = done.send(Err(DurableError::Lost(range)));
+                }
+            }
+            Effect::StopEffects { range } => self.shown.moving.stop(clock::monotonic(), range),
+            Effect::ResumeEffects { range } => {
+                self.shown.moving.go_on(clock::monotonic(), range);
+            }
+            Effect::Moved { range, to } => {
+                let paused_ms = self.shown.moving.go_on(clock::monotonic(), range).map(|paused| paused.0 / 1000);
+                tracing::info!(%range, %to, paused_ms, "the range has moved");
+            }
+            // Every node has a copy of every range.
+            Effect::Run | Effect::StandBy { .. } | Effect::LeaveStandby { .. } | Effect::Forget { .. } => {}
+        }
+        Ok(())
+    }
+
+    /// What is durable of a range is for everybody to see.
+    fn show(&self, range: RangeId) {
+        if let Some(manifest) = self.steward.manifest(range) {
+            self.shown.owned.set(Arc::new(manifest.clone()));
+        }
+    }
+
+    /// Asks the store on the runtime; the reply comes in like everything else.
+    fn ask(&self, request: StoreRequest) {
+        let is_large = matches!(
+            &request,
+            StoreRequest::Get { key: Key::Part(..), .. } | StoreRequest::Put { key: Key::Part(..), .. }
+        );
+        let permits = Arc::clone(if is_large { &self.large } else { &self.small });
+        let (store, inputs) = (Arc::clone(&self.store), self.inputs.clone());
+        self.runtime.spawn(async move {
+            let deadline = Duration::from_micros(request.deadline().0.unsigned_abs());
+            let nothing = request.unanswered();
+            let performed = async {
+                // A semaphore that is never closed always has a permit in the end.
+                let _permit = permits.acquire().await;
+                store.perform(request).await
+            };
+            let reply = tokio::time::timeout(deadline, performed).await.unwrap_or(nothing);
+            // A keeper that has ended awaits no reply.
+            let _ = inputs.send(Input::Reply(reply));
+        });
+    }
+
+    fn proposed(&mut self, index: ControlIndex, conclusion: &Conclusion) {
+        tracing::info!(%index, ?conclusion, "the proposal of definitions has ended");
+        match conclusion {
+            Conclusion::Superseded => {
+                self.applying.take().into_iter().for_each(|applying| applying.end(Err(ApplyError::Superseded)));
+            }
+            other => self.applying.iter_mut().for_each(|applying| applying.tried(other)),
+        }
+    }
+
+    fn activated(&mut self, entry: ControlEntry, at: OffsetVector) -> Result<(), KeeperError> {
+        if entry.index == ControlIndex(0) {
+            self.grid = entry.nonce;
+        }
+        for (partition, begin) in &entry.change.begins().0 {
+            self.v0.0.entry(*partition).or_insert(*begin);
+        }
+        let text = entry.change.definitions();
+        let previous = self.plans.as_ref().map(|plans| plans.latest());
+        let plan = Arc::new(definition::compile(text, &self.file, previous.as_deref(), entry.index)?);
+        match &self.plans {
+            Some(plans) => plans.activate(entry.index, at.clone(), plan, text),
+            None => self.plans = Some(Arc::new(Plans::new(plan, text))),
+        }
+        text.clone_into(&mut self.definitions);
+        // Known before anything is read on.
+        let stood = self.go_on();
+        tracing::info!(index = %entry.index, stood_ms = stood.0 / 1000, "definitions are active");
+        if let Some(applying) = self.applying.take_if(|applying| applying.definitions == *text) {
+            applying.end(Ok(Applied { index: entry.index, at, stood }));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,76 @@
+//! Questions to other nodes and their answers, sealed like everything between nodes. Knows no state.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use featuregrid_protocol::codec;
+use featuregrid_protocol::ids::NodeId;
+use featuregrid_protocol::limits::OBJECT_BYTES_MAX;
+use featuregrid_protocol::wire::peer::Sealed;
+use featuregrid_protocol::wire::peer::peer_client::PeerClient;
+use tonic::transport::{Channel, Endpoint};
+
+use super::hearsay::Hearsay;
+use crate::cluster::gossip::Keyring;
+use crate::routing::{Question, Reply};
+use crate::tls::Dial;
+
+/// A node that takes no connection for so long is asked nothing.
+const CONNECT_MAX: Duration = Duration::from_millis(500);
+/// A connection on which nothing comes back is given up after twice this: its node stopped without a word.
+const ALIVE_EVERY: Duration = Duration::from_secs(1);
+/// What a sealed message may take at most, with room for its seal.
+pub(super) const MESSAGE_BYTES_MAX: usize = OBJECT_BYTES_MAX + (64 << 10);
+
+/// See the module.
+pub(super) struct Asking {
+    hearsay: Arc<Hearsay>,
+    keyring: Arc<Keyring>,
+    dial: Dial,
+    channels: Mutex<BTreeMap<NodeId, (SocketAddr, PeerClient<Channel>)>>,
+}
+
+impl Asking {
+    pub(super) fn new(hearsay: Arc<Hearsay>, keyring: Arc<Keyring>, dial: Dial) -> Self {
+        Self { hearsay, keyring, dial, channels: Mutex::default() }
+    }
+
+    /// Asks a node; `None` where no answer comes until then.
+    pub(super) async fn ask(&self, node: NodeId, question: &Question, deadline: Instant) -> Option<Reply> {
+        let answered = tokio::time::timeout_at(deadline.into(), self.try_ask(node, question)).await.ok()?;
+        answered
+            .inspect(|_| self.hearsay.hearing().answered(&node))
+            .inspect_err(|error| tracing::debug!(%node, %error, "a node did not answer"))
+            .ok()
+    }
+
+    async fn try_ask(&self, node: NodeId, question: &Question) -> anyhow::Result<Reply> {
+        let (_, grid) = self.hearsay.me().ok_or_else(|| anyhow::anyhow!("this node is still starting"))?;
+        let body = self.keyring.seal(grid, &codec::encode(question)?);
+        let Sealed { body } = self.client(node)?.ask(Sealed { body }).await?.into_inner();
+        let opened = self.keyring.open(grid, &body).ok_or_else(|| {
+            anyhow::anyhow!("the message is not encrypted with a key of this cluster; check gossip.keys")
+        })?;
+        Ok(codec::decode::<Reply>(&opened)?)
+    }
+
+    /// The connection to a node, which is made with the first question and again when it broke.
+    fn client(&self, node: NodeId) -> anyhow::Result<PeerClient<Channel>> {
+        let address =
+            self.hearsay.seat(node).ok_or_else(|| anyhow::anyhow!("the node is not a cluster member"))?.address;
+        let mut channels = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((_, client)) = channels.get(&node).filter(|(known, _)| *known == address) {
+            return Ok(client.clone());
+        }
+        let endpoint = Endpoint::from_shared(format!("http://{address}"))?
+            .connect_timeout(CONNECT_MAX)
+            .http2_keep_alive_interval(ALIVE_EVERY)
+            .keep_alive_timeout(ALIVE_EVERY)
+            .tcp_nodelay(true);
+        let client = PeerClient::new(self.dial.lazily(&endpoint)).max_decoding_message_size(MESSAGE_BYTES_MAX);
+        channels.insert(node, (address, client.clone()));
+        Ok(client)
+    }
+}

@@ -1,0 +1,88 @@
+//! Ranges that stand where they were durable read the log by themselves until they are close behind the node's readers. Knows no
+//! store. Dead letters are not written again, and what was counted is not counted again.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::sync_channel;
+use std::time::{Duration, Instant};
+
+use featuregrid_protocol::position::offsets;
+use featuregrid_protocol::range::RangeSet;
+
+use super::Shown;
+use crate::ingest::reader::stand;
+use crate::ingest::surroundings::Surroundings;
+use crate::ingest::worker::{Ears, Worker};
+use crate::routing::Grid;
+use crate::state::progress::Progress;
+
+/// Close is: what the readers had seen so long ago.
+const CLOSE: Duration = Duration::from_millis(500);
+/// How often is looked how far they are.
+const LOOK_EVERY: Duration = Duration::from_millis(20);
+
+/// Ends the thread, also where nobody waits for it any more.
+struct Ends(Arc<AtomicBool>);
+
+impl Drop for Ends {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
+/// Returns once the ranges, which stand in their shards, are close.
+///
+/// # Errors
+/// What keeps them from it: a log that has forgotten what they need, mostly.
+pub(super) async fn catch_up(
+    around: &Surroundings,
+    grid: &Arc<Grid>,
+    ranges: &RangeSet,
+    shown: &Shown,
+) -> Result<(), String> {
+    let partitions = around.progress.partitions().into_iter();
+    let partitions: Vec<_> = partitions.filter(|partition| around.progress.halted(*partition).is_none()).collect();
+    let (shards, groups) = stand(grid, &around.progress, &partitions, ranges).await;
+    let begins = partitions.iter().map(|partition| (*partition, around.progress.begin(*partition)));
+    let progress = Arc::new(Progress::new(begins));
+    let ends = Ends(Arc::default());
+    let own = Surroundings {
+        others: None,
+        letters: None,
+        progress: Arc::clone(&progress),
+        stop: Arc::clone(&ends.0),
+        reading: Arc::default(),
+        one_after_the_other: false,
+        ..around.clone()
+    };
+    let mut reading = tokio::task::spawn_blocking(move || {
+        // Nobody tells it anything: what changes meanwhile is noticed when the ranges join.
+        let ((_told, commands), (_said, heard)) = (sync_channel(0), sync_channel(0));
+        let worker = Worker::new(own, shards, Ears { commands, heard }, groups).map_err(|error| error.to_string())?;
+        worker.run().map_err(|error| error.to_string())
+    });
+    loop {
+        let (mut target, since) = (shown(), Instant::now());
+        target.0.retain(|partition, _| partitions.contains(partition));
+        loop {
+            let standing = grid.standing(ranges).await;
+            if standing.len() < ranges.len() {
+                return Err("a shard was restarted".to_owned());
+            }
+            if standing.iter().all(|(_, positions)| offsets(positions).covers(&target)) {
+                break;
+            }
+            if let Some(why) = progress.any_halted() {
+                return Err(why);
+            }
+            if let Ok(ended) = tokio::time::timeout(LOOK_EVERY, &mut reading).await {
+                return Err(ended.map_err(|error| error.to_string()).flatten().err().unwrap_or_default());
+            }
+        }
+        if since.elapsed() < CLOSE {
+            break;
+        }
+    }
+    drop(ends);
+    reading.await.map_err(|error| error.to_string())?
+}

@@ -1,0 +1,271 @@
+//! Makes what shards hold durable, range by range, while they go on. Decides nothing: [`Cadence`] says which range is due,
+//! the shard walks it in slices, the keeper writes part and manifest.
+//!
+//! ```text
+//! due -> walk (shard, in slices) -> part (encoded beside it) -> upload -> manifest by CAS -> offsets for lag tools
+//! without news -> all such ranges at once -> the node's record, with the lease's next renewal
+//! ```
+
+mod debt;
+mod handover;
+pub mod inventory;
+pub mod offsets;
+mod record;
+pub mod restore;
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use featuregrid_actors::ownership::{CommitError, Snapshot};
+use featuregrid_actors::ports::Monotonic;
+use featuregrid_actors::snapshot::cadence::Cadence;
+use featuregrid_actors::snapshot::compaction::base_is_due;
+use featuregrid_protocol::limits::{BLOCK_BYTES, ID_BYTES_MAX, PART_BYTES_MAX, SNAPSHOT_RECORDS};
+use featuregrid_protocol::range::RangeId;
+use featuregrid_protocol::time::Span;
+use thiserror::Error;
+use tokio::task::JoinSet;
+
+use self::debt::Debt;
+use super::ownership::{DurableError, Ledger};
+use crate::routing::{Grid, Phase};
+use crate::{background, clock};
+
+/// How often is looked which range is due: well below the shortest interval.
+const LOOK_EVERY: Duration = Duration::from_millis(20);
+/// A store that refuses is mentioned this often.
+const COMPLAIN_EVERY: Span = Span::seconds(30);
+
+/// Says how many records of the log were applied since the node began.
+pub type Applied = Box<dyn Fn() -> u64 + Send + Sync>;
+
+/// Why a range was not made durable this time.
+#[derive(Debug, Error)]
+enum FailedError {
+    #[error("the shard is restarting")]
+    Gone,
+    #[error("not enough memory for compression: {0}")]
+    Encode(std::io::Error),
+    #[error(
+        "its state has {0} bytes, but an object can have at most {PART_BYTES_MAX}; start a new cluster with more ranges (node.ranges)"
+    )]
+    TooLarge(usize),
+    #[error(transparent)]
+    Durable(#[from] DurableError),
+}
+
+/// What was done, for status and metrics.
+#[derive(Debug, Default)]
+pub struct Durability {
+    bases: AtomicU64,
+    deltas: AtomicU64,
+    quiet: AtomicU64,
+    failed: AtomicU64,
+    bytes: AtomicU64,
+    /// Parts that were encoded and are not committed.
+    debt: Debt,
+    /// Age of the oldest durable state, microseconds, when last looked.
+    oldest: AtomicI64,
+    alarm: AtomicBool,
+}
+
+/// [`Durability`] at an instant.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct DurabilityFacts {
+    /// Bases committed.
+    pub bases: u64,
+    /// Deltas committed.
+    pub deltas: u64,
+    /// Times a range moved on in the node's record.
+    pub quiet: u64,
+    /// Attempts that failed.
+    pub failed: u64,
+    /// Bytes of committed parts.
+    pub bytes: u64,
+    /// Bytes of parts that wait for the store.
+    pub debt: u64,
+    /// Age of the oldest durable state.
+    pub oldest: Span,
+    /// Whether that is too old.
+    pub alarm: bool,
+}
+
+impl Durability {
+    /// Now.
+    #[must_use]
+    pub fn facts(&self) -> DurabilityFacts {
+        let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
+        DurabilityFacts {
+            bases: count(&self.bases),
+            deltas: count(&self.deltas),
+            quiet: count(&self.quiet),
+            failed: count(&self.failed),
+            bytes: count(&self.bytes),
+            debt: self.debt.bytes(),
+            oldest: Span(self.oldest.load(Ordering::Relaxed)),
+            alarm: self.alarm.load(Ordering::Relaxed),
+        }
+    }
+}
+
+/// Everything that an attempt needs.
+#[derive(Clone)]
+struct Shared {
+    grid: Arc<Grid>,
+    ledger: Ledger,
+    durability: Arc<Durability>,
+    /// The node's record has no room: ranges without news are committed like all others.
+    is_record_full: Arc<AtomicBool>,
+}
+
+/// What a range's turn came to.
+enum Turn {
+    /// Its state is durable.
+    Durable,
+    /// There is nothing to write: the node's record moves it on.
+    Quiet,
+}
+
+/// Makes ranges durable until it is dropped.
+pub struct Snapshots {
+    cadence: Arc<Mutex<Cadence>>,
+    durability: Arc<Durability>,
+    tasks: [tokio::task::JoinHandle<()>; 3],
+}
+
+impl Snapshots {
+    /// Each range of the node once in `interval`, from when it stands and is owned. `applied` counts the records of the log
+    /// that were applied so far.
+    #[must_use]
+    pub fn start(grid: Arc<Grid>, ledger: Ledger, interval: Span, applied: Applied) -> Self {
+        let durability = Arc::new(Durability::default());
+        let cadence = Arc::new(Mutex::new(Cadence::new(interval, SNAPSHOT_RECORDS)));
+        let shared = Shared { grid, ledger, durability: Arc::clone(&durability), is_record_full: Arc::default() };
+        let recording = tokio::spawn(record::run(shared.clone(), Arc::clone(&cadence)));
+        let handing = tokio::spawn(handover::run(shared.clone()));
+        let task = tokio::spawn(run(shared, Arc::clone(&cadence), applied));
+        Self { cadence, durability, tasks: [task, recording, handing] }
+    }
+
+    /// What was done.
+    #[must_use]
+    pub fn durability(&self) -> DurabilityFacts {
+        self.durability.facts()
+    }
+
+    /// Each range once in another interval from now on.
+    pub fn set_interval(&self, interval: Span) {
+        self.cadence.lock().unwrap_or_else(PoisonError::into_inner).set_interval(clock::monotonic(), interval);
+    }
+}
+
+impl Drop for Snapshots {
+    fn drop(&mut self) {
+        self.tasks.iter().for_each(tokio::task::JoinHandle::abort);
+    }
+}
+
+async fn run(shared: Shared, cadence: Arc<Mutex<Cadence>>, applied: Applied) {
+    if shared.grid.recovery().complete().await.is_err() {
+        return;
+    }
+    let mut known = BTreeSet::new();
+    let mut attempts: JoinSet<(RangeId, Result<Turn, FailedError>)> = JoinSet::new();
+    let mut complained = Monotonic::MIN;
+    let mut ticks = tokio::time::interval(LOOK_EVERY);
+    loop {
+        tokio::select! {
+            _ = ticks.tick() => {}
+            Some(ended) = attempts.join_next() => {
+                let Ok((range, done)) = ended else { continue };
+                let now = clock::monotonic();
+                // What was given away meanwhile, or is about to be, its new owner makes durable.
+                let is_gone = shared.ledger.owned().of(range).is_none()
+                    || matches!(done, Err(FailedError::Durable(DurableError::Lost(_))));
+                let is_leaving =
+                    matches!(done, Err(FailedError::Durable(DurableError::Refused(CommitError::NotOwner(_)))));
+                if let (Err(error), false) = (&done, is_gone || is_leaving) {
+                    shared.durability.failed.fetch_add(1, Ordering::Relaxed);
+                    if now - complained >= COMPLAIN_EVERY {
+                        complained = now;
+                        tracing::warn!(%range, %error, "cannot write the snapshot of a range; trying again");
+                    }
+                }
+                let mut cadence = cadence.lock().unwrap_or_else(PoisonError::into_inner);
+                if is_gone {
+                    // Should it be back already, it is new again.
+                    known.remove(&range);
+                    cadence.disown(range);
+                }
+                match done {
+                    Ok(Turn::Quiet) => cadence.was_quiet(now, range),
+                    done => cadence.ended(now, range, done.is_ok()),
+                }
+            }
+        }
+        let (now, applied) = (clock::monotonic(), applied());
+        let mut cadence = cadence.lock().unwrap_or_else(PoisonError::into_inner);
+        if shared.ledger.take_hurry() {
+            cadence.hurry(now);
+        }
+        // What was taken over is owned before it is here.
+        let mut owned = shared.ledger.owned().ranges();
+        owned.retain(|range| shared.grid.holdings().phase(*range) >= Phase::Joining);
+        if owned != known {
+            known.difference(&owned).for_each(|range| cadence.disown(*range));
+            cadence.own(now, applied, owned.difference(&known).copied().collect::<Vec<_>>().into_iter());
+            known = owned;
+        }
+        // Without a lease nothing can be committed: no page is encoded in vain.
+        while shared.ledger.is_leased()
+            && let Some(range) = cadence.begin(now, applied)
+        {
+            let shared = shared.clone();
+            attempts.spawn(async move { (range, shared.make_durable(range).await) });
+        }
+        let alarm = cadence.is_alarming(now);
+        shared.durability.oldest.store(cadence.oldest(now).0, Ordering::Relaxed);
+        if shared.durability.alarm.swap(alarm, Ordering::Relaxed) != alarm {
+            if alarm {
+                tracing::error!("no snapshots for three intervals; check the object store; reads and ingest continue");
+            } else {
+                tracing::info!("snapshots are written again");
+            }
+        }
+    }
+}
+
+impl Shared {
+    async fn make_durable(&self, range: RangeId) -> Result<Turn, FailedError> {
+        let Some(manifest) = self.ledger.owned().of(range) else { return Err(DurableError::Lost(range).into()) };
+        let shard = self.grid.shard_of(range);
+        let v = manifest.parts_v();
+        let changed = shard.changed(range, v.clone()).await.map_err(|_| FailedError::Gone)?;
+        if changed.is_some_and(|changed| !changed.has_rows) && !self.is_record_full.load(Ordering::Relaxed) {
+            return Ok(Turn::Quiet);
+        }
+        let since = (!base_is_due(&manifest.parts)).then_some(v);
+        let walked = shard.walk(range, since).await.map_err(|_| FailedError::Gone)?.ok_or(FailedError::Gone)?;
+        let is_delta = walked.head().since.is_some();
+        // Pages and ids grow a little by what says how long they are, and then shrink.
+        let ids: usize = walked.head().ids.iter().map(|list| list.known.len() * ID_BYTES_MAX as usize).sum();
+        let most = walked.bytes() / 4 * 5 + ids + BLOCK_BYTES;
+        let mut room = self.durability.debt.room_for(most).await.ok_or(FailedError::Gone)?;
+        let encoded = background::run(move || Snapshot::of(&walked.into_snapshot())).await;
+        let snapshot = encoded.flatten().map_err(FailedError::Encode)?;
+        if snapshot.part.len() > PART_BYTES_MAX {
+            return Err(FailedError::TooLarge(snapshot.part.len()));
+        }
+        room.fill(snapshot.part.len());
+        let bytes = snapshot.part.len() as u64;
+        self.ledger.commit(range, snapshot).await?;
+        drop(room);
+        self.durability.bytes.fetch_add(bytes, Ordering::Relaxed);
+        let counter = if is_delta { &self.durability.deltas } else { &self.durability.bases };
+        counter.fetch_add(1, Ordering::Relaxed);
+        tracing::debug!(%range, bytes, is_delta, "durable");
+        Ok(Turn::Durable)
+    }
+}

@@ -1,0 +1,63 @@
+//! Hands moving ranges over: says where their copies stand, and gives the state at a cut, which the successor begins with.
+//! Decides nothing: the steward says which.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use featuregrid_actors::ownership::Snapshot;
+use featuregrid_actors::snapshot::compaction::base_is_due;
+use featuregrid_protocol::position::offsets;
+use featuregrid_protocol::range::RangeId;
+
+use super::{FailedError, LOOK_EVERY, Shared};
+use crate::background;
+use crate::cluster::ownership::DurableError;
+
+/// A range that is being walked for another snapshot is asked again after this long.
+const AGAIN: Duration = Duration::from_millis(5);
+
+/// Hands over until it is aborted.
+pub(super) async fn run(shared: Shared) {
+    let cutting: Arc<Mutex<BTreeSet<RangeId>>> = Arc::default();
+    let mut ticks = tokio::time::interval(LOOK_EVERY);
+    loop {
+        ticks.tick().await;
+        let wanted = shared.ledger.moving().wanted();
+        if !wanted.followed.is_empty() {
+            let standing = shared.grid.statuses().await.into_iter().flat_map(|shard| shard.ranges);
+            for (range, positions) in standing.filter(|(range, _)| wanted.followed.contains(range)) {
+                shared.ledger.applied(range, offsets(&positions));
+            }
+        }
+        for range in wanted.cuts {
+            if !cutting.lock().unwrap_or_else(PoisonError::into_inner).insert(range) {
+                continue;
+            }
+            let (shared, cutting) = (shared.clone(), Arc::clone(&cutting));
+            tokio::spawn(async move {
+                if let Err(error) = shared.cut(range).await {
+                    tracing::debug!(%range, %error, "cannot write the last snapshot of a moving range; trying again");
+                }
+                cutting.lock().unwrap_or_else(PoisonError::into_inner).remove(&range);
+            });
+        }
+    }
+}
+
+impl Shared {
+    async fn cut(&self, range: RangeId) -> Result<(), FailedError> {
+        let Some(manifest) = self.ledger.owned().of(range) else { return Err(DurableError::Lost(range).into()) };
+        let since = (!base_is_due(&manifest.parts)).then(|| manifest.parts_v());
+        let walked = loop {
+            let shard = self.grid.shard_of(range);
+            match shard.walk(range, since.clone()).await.map_err(|_| FailedError::Gone)? {
+                Some(walked) => break walked,
+                None => tokio::time::sleep(AGAIN).await,
+            }
+        };
+        let snapshot = background::run(move || Snapshot::of(&walked.into_snapshot())).await;
+        self.ledger.cut(range, snapshot.flatten().map_err(FailedError::Encode)?);
+        Ok(())
+    }
+}

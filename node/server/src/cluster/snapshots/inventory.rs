@@ -1,0 +1,128 @@
+//! What is durable of every range, as the object store has it: for people who look at it while no node runs, or beside one. Writes
+//! nothing.
+
+pub mod verify;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use featuregrid_actors::ports::{Key, Prefix};
+use featuregrid_protocol::codec::{self, CodecError, Stored};
+use featuregrid_protocol::ids::Incarnation;
+use featuregrid_protocol::lease::Lease;
+use featuregrid_protocol::limits::STORE_READS_MAX;
+use featuregrid_protocol::manifest::Manifest;
+use featuregrid_protocol::position::{OffsetVector, offsets};
+use featuregrid_protocol::range::RangeId;
+use featuregrid_protocol::time::Span;
+use thiserror::Error;
+use tokio::task::JoinSet;
+
+use crate::object_store::object::ObjectStore;
+use crate::object_store::read::{SilentError, get, list};
+
+/// Why it is not known what is durable.
+#[derive(Debug, Error)]
+pub enum InventoryError {
+    /// Nobody answers.
+    #[error(transparent)]
+    Silent(#[from] SilentError),
+    /// A manifest does not decode.
+    #[error("{0} in {1}: {2}; see node/RECOVERY.md")]
+    Damaged(Key, String, CodecError),
+    /// There is no grid.
+    #[error("{0} contains no snapshots; check the bucket and the prefix")]
+    Empty(String),
+}
+
+/// One range.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Kept {
+    /// Who has it, and which parts count.
+    pub manifest: Manifest,
+    /// How long ago the manifest was written, by the store's clock.
+    pub age: Span,
+}
+
+impl Kept {
+    /// Up to where the range is durable.
+    #[must_use]
+    pub fn v(&self) -> OffsetVector {
+        offsets(&self.manifest.positions)
+    }
+
+    /// Bytes of its parts.
+    #[must_use]
+    pub fn bytes(&self) -> u64 {
+        self.manifest.parts.iter().map(|part| part.bytes).sum()
+    }
+}
+
+/// The ranges of a grid and how long ago the manifest of each was written, in order.
+async fn ranges(store: &dyn ObjectStore) -> Result<Vec<(RangeId, Span)>, InventoryError> {
+    let listed = list(store, Prefix::Manifests).await?;
+    let range = |key: &Key| if let Key::Manifest(range) = key { Some(*range) } else { None };
+    let mut ranges: Vec<(RangeId, Span)> =
+        listed.iter().filter_map(|listed| Some((range(&listed.key)?, listed.age))).collect();
+    ranges.sort_unstable();
+    if ranges.is_empty() { Err(InventoryError::Empty(store.place())) } else { Ok(ranges) }
+}
+
+/// Every range of a grid, in order; one without news stands where its node's record says.
+///
+/// # Errors
+/// See [`InventoryError`].
+pub async fn inventory(store: &Arc<dyn ObjectStore>) -> Result<Vec<Kept>, InventoryError> {
+    let read = async |store: Arc<dyn ObjectStore>, range, age| {
+        manifest(&*store, range).await.map(|manifest| Kept { manifest, age })
+    };
+    let mut all = Vec::new();
+    each_range(store, STORE_READS_MAX, read, |kept| all.push(kept)).await?;
+    all.sort_by_key(|kept: &Kept| kept.manifest.range);
+    let owners: BTreeSet<Incarnation> = all.iter().filter_map(|kept| kept.manifest.owner).collect();
+    for owner in owners {
+        let Some(Lease { record, .. }) = stored(&**store, Key::Lease(owner)).await? else { continue };
+        for Kept { manifest: of_range, .. } in all.iter_mut().filter(|kept| kept.manifest.owner == Some(owner)) {
+            if record.is_newer_than(of_range) {
+                *of_range = manifest(&**store, of_range.range).await?;
+            }
+            record.raise(of_range);
+        }
+    }
+    Ok(all)
+}
+
+/// Looks at every range of a grid, so many side by side, and hands on what each came to, in any order.
+async fn each_range<T: Send + 'static, L: Future<Output = Result<T, InventoryError>> + Send + 'static>(
+    store: &Arc<dyn ObjectStore>,
+    at_once: usize,
+    look: impl Fn(Arc<dyn ObjectStore>, RangeId, Span) -> L,
+    mut take: impl FnMut(T),
+) -> Result<(), InventoryError> {
+    let (mut waiting, mut looking) = (ranges(&**store).await?.into_iter(), JoinSet::new());
+    loop {
+        while looking.len() < at_once
+            && let Some((range, age)) = waiting.next()
+        {
+            looking.spawn(look(Arc::clone(store), range, age));
+        }
+        match looking.join_next().await {
+            None => return Ok(()),
+            Some(Ok(looked)) => take(looked?),
+            Some(Err(panicked)) => std::panic::resume_unwind(panicked.into_panic()),
+        }
+    }
+}
+
+/// The manifest of a range that was listed.
+async fn manifest(store: &dyn ObjectStore, range: RangeId) -> Result<Manifest, InventoryError> {
+    let key = Key::Manifest(range);
+    // Manifests are never removed.
+    let gone = || InventoryError::Damaged(key.clone(), store.place(), CodecError::Foreign(Manifest::NAME));
+    stored(store, key.clone()).await?.ok_or_else(gone)
+}
+
+async fn stored<T: Stored>(store: &dyn ObjectStore, key: Key) -> Result<Option<T>, InventoryError> {
+    let Some(object) = get(store, &key, None).await? else { return Ok(None) };
+    codec::decode(&object.bytes).map(Some).map_err(|error| InventoryError::Damaged(key, store.place(), error))
+}

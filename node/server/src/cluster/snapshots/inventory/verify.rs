@@ -1,0 +1,206 @@
+//! Whether every part that a manifest names is whole: read piece by piece, checksum by checksum, in little memory. Writes
+//! nothing, and decides nothing about what is damaged.
+//!
+//! A node may run meanwhile: where a part is gone because a newer manifest names it no more, the range is looked at again.
+
+use std::fmt;
+use std::ops::Range;
+use std::sync::Arc;
+
+use featuregrid_actors::ports::Key;
+use featuregrid_protocol::limits::{VERIFY_BYTES, VERIFY_RANGES_MAX};
+use featuregrid_protocol::manifest::{Manifest, Part};
+use featuregrid_protocol::position::offsets;
+use featuregrid_protocol::range::RangeId;
+use featuregrid_protocol::snapshot::{
+    FOOTER_BYTES, Footer, HEADER_BYTES, PartError, PartIndex, RangeHead, SnapshotPage, check_order, check_start,
+};
+
+use super::{InventoryError, each_range, manifest};
+use crate::object_store::object::ObjectStore;
+use crate::object_store::read::{SilentError, get};
+
+/// Something that is not as it was written.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Damage {
+    /// Of which range.
+    pub range: RangeId,
+    /// The part, and which of its bytes; the manifest, if none is named.
+    pub part: Option<(String, Range<u64>)>,
+    /// What is wrong there.
+    pub why: String,
+}
+
+impl fmt::Display for Damage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { range, part, why } = self;
+        match part {
+            Some((name, bytes)) => {
+                write!(f, "part {name} of range {range}, bytes {}..{}: {why}", bytes.start, bytes.end)
+            }
+            None => write!(f, "manifest of range {range}: {why}"),
+        }
+    }
+}
+
+/// What was looked at.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Verified {
+    /// Ranges with a manifest.
+    pub ranges: u64,
+    /// Parts that the manifests name.
+    pub parts: u64,
+    /// Bytes of them.
+    pub bytes: u64,
+    /// Places that are damaged.
+    pub damaged: u64,
+}
+
+/// Looks at everything that is durable, and tells each damage as it is found.
+///
+/// # Errors
+/// Where the store does not answer, or holds no grid.
+pub async fn verify(store: &Arc<dyn ObjectStore>, tell: &mut dyn FnMut(&Damage)) -> Result<Verified, InventoryError> {
+    let mut all = Verified::default();
+    let look = async |store: Arc<dyn ObjectStore>, range, _| verify_range(&*store, range).await;
+    let add = |(parts, damages): (Vec<Part>, Vec<Damage>)| {
+        damages.iter().for_each(&mut *tell);
+        all.ranges += 1;
+        all.parts += parts.len() as u64;
+        all.bytes += parts.iter().map(|part| part.bytes).sum::<u64>();
+        all.damaged += damages.len() as u64;
+    };
+    each_range(store, VERIFY_RANGES_MAX, look, add).await?;
+    Ok(all)
+}
+
+/// The parts of a range, and what is wrong with them or its manifest.
+async fn verify_range(store: &dyn ObjectStore, range: RangeId) -> Result<(Vec<Part>, Vec<Damage>), InventoryError> {
+    let mut judged = None;
+    loop {
+        let found = match manifest(store, range).await {
+            Ok(found) => found,
+            Err(InventoryError::Damaged(_, _, error)) => {
+                return Ok((Vec::new(), vec![Damage { range, part: None, why: error.to_string() }]));
+            }
+            Err(error) => return Err(error),
+        };
+        match judged.take() {
+            // Still the one that names what is damaged.
+            Some((nonce, damages)) if nonce == found.nonce => return Ok((found.parts, damages)),
+            _ => {}
+        }
+        let damages = verify_parts(store, &found).await?;
+        if damages.is_empty() {
+            return Ok((found.parts, damages));
+        }
+        judged = Some((found.nonce, damages));
+    }
+}
+
+async fn verify_parts(store: &dyn ObjectStore, manifest: &Manifest) -> Result<Vec<Damage>, SilentError> {
+    let (mut damages, mut before) = (Vec::new(), None::<RangeHead>);
+    for part in &manifest.parts {
+        let mut look = Look { store, range: manifest.range, part, damages: &mut damages };
+        let Some(head) = look.whole().await? else { return Ok(damages) };
+        let stood = before.as_ref().map(|head| (offsets(&head.positions), head.index));
+        let follows = head.follows(stood.as_ref().map(|(v, index)| (v, *index)));
+        if head.range != manifest.range || !follows || offsets(&head.positions) != part.v {
+            look.damaged(
+                0..part.bytes,
+                "it does not continue the previous part, or its offsets differ from the manifest",
+            );
+            return Ok(damages);
+        }
+        before = Some(head);
+    }
+    Ok(damages)
+}
+
+/// One part, looked at.
+struct Look<'l> {
+    store: &'l dyn ObjectStore,
+    range: RangeId,
+    part: &'l Part,
+    damages: &'l mut Vec<Damage>,
+}
+
+impl Look<'_> {
+    fn damaged(&mut self, bytes: Range<u64>, why: impl fmt::Display) {
+        let part = Some((self.part.name.clone(), bytes));
+        self.damages.push(Damage { range: self.range, part, why: why.to_string() });
+    }
+
+    async fn bytes(&mut self, bytes: Range<u64>) -> Result<Option<Arc<[u8]>>, SilentError> {
+        let key = Key::Part(self.range, self.part.name.clone());
+        let found = get(self.store, &key, Some(bytes)).await?;
+        if found.is_none() {
+            self.damaged(0..self.part.bytes, "it is missing");
+        }
+        Ok(found.map(|object| object.bytes))
+    }
+
+    /// Looks at all of it; its head, if that can be read.
+    async fn whole(&mut self) -> Result<Option<RangeHead>, SilentError> {
+        let end = self.part.bytes;
+        let tail = end.saturating_sub(FOOTER_BYTES)..end;
+        // One byte more than there may be: a longer object is another one.
+        let Some(footer) = self.bytes(tail.start..end + 1).await? else { return Ok(None) };
+        let footer = match Footer::read(&footer, end) {
+            Ok(footer) => footer,
+            Err(error) => {
+                self.damaged(tail, error);
+                return Ok(None);
+            }
+        };
+        let Some(bytes) = self.bytes(footer.index()).await? else { return Ok(None) };
+        let index = match PartIndex::read(&footer, &bytes) {
+            Ok(index) => index,
+            Err(error) => {
+                let place = if let PartError::Checksum(place) | PartError::Body(place, _) = &error {
+                    Some(*place)
+                } else {
+                    None
+                };
+                self.damaged(place.and_then(|place| footer.find(place)).unwrap_or(footer.index()), error);
+                return Ok(None);
+            }
+        };
+        drop(bytes);
+        Ok(self.blocks(&index).await?.then_some(index.head))
+    }
+
+    /// Looks at the blocks, some at a time; whether they could be read.
+    async fn blocks(&mut self, index: &PartIndex) -> Result<bool, SilentError> {
+        let (mut at, mut number, mut last) = (0, 0, None::<SnapshotPage>);
+        loop {
+            let rest = &index.blocks[number..];
+            let fits = rest.iter().take_while(|block| block.stored.end - at <= VERIFY_BYTES).count();
+            let some = &rest[..fits.max(1).min(rest.len())];
+            let to = some.last().map_or(HEADER_BYTES, |block| block.stored.end);
+            let Some(bytes) = self.bytes(at..to).await? else { return Ok(false) };
+            if at == 0
+                && let Err(error) = check_start(&bytes)
+            {
+                self.damaged(0..HEADER_BYTES, error);
+            }
+            for (number, block) in (number..).zip(some) {
+                let within = (block.stored.start - at) as usize..(block.stored.end - at) as usize;
+                let read = index.read_block(number, bytes.get(within).unwrap_or_default());
+                let read = read.and_then(|pages| check_order(number, last.as_ref(), &pages).map(|()| pages));
+                match read {
+                    Ok(mut pages) => last = pages.pop(),
+                    Err(error) => self.damaged(block.stored.clone(), error),
+                }
+            }
+            number += some.len();
+            at = to;
+            if number == index.blocks.len() {
+                return Ok(true);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

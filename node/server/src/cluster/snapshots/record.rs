@@ -1,0 +1,57 @@
+//! Moves ranges without news on, once an interval and all of them at once: the node's record takes no request of its own.
+//! Decides nothing: shards say to which ranges no row came, the steward where they may stand.
+
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use featuregrid_actors::ownership::engine::StandError;
+use featuregrid_actors::snapshot::cadence::Cadence;
+use featuregrid_protocol::range::RangeId;
+
+use super::{LOOK_EVERY, Shared};
+use crate::clock;
+use crate::cluster::ownership::DurableError;
+
+/// Records until it is aborted.
+pub(super) async fn run(shared: Shared, cadence: Arc<Mutex<Cadence>>) {
+    let mut ticks = tokio::time::interval(LOOK_EVERY);
+    loop {
+        ticks.tick().await;
+        let begins = || cadence.lock().unwrap_or_else(PoisonError::into_inner).begin_record(clock::monotonic());
+        if !shared.ledger.is_leased() || !begins() {
+            continue;
+        }
+        let moved = shared.record().await;
+        if let Err(error) = &moved {
+            // A lease that is not renewed has its own alarm, and a shard that restarts its own line.
+            tracing::debug!(%error, "cannot advance the offsets of unchanged ranges; trying again");
+        }
+        let mut cadence = cadence.lock().unwrap_or_else(PoisonError::into_inner);
+        cadence.recorded(clock::monotonic(), moved.as_deref().ok());
+    }
+}
+
+impl Shared {
+    /// Every range to which no row came since its parts: those that moved on.
+    async fn record(&self) -> Result<Vec<RangeId>, DurableError> {
+        let mut stands = Vec::new();
+        for (range, manifest) in self.ledger.owned().all() {
+            // A shard that is being restarted has nothing to say; its ranges stay where they stand.
+            if let Ok(Some(changed)) = self.grid.shard_of(range).changed(range, manifest.parts_v()).await
+                && !changed.has_rows
+            {
+                stands.push((range, changed.positions));
+            }
+        }
+        let moved = self.ledger.stand(stands).await;
+        let is_full = matches!(moved, Err(DurableError::NotRecorded(StandError::TooLarge)));
+        if self.is_record_full.swap(is_full, Ordering::Relaxed) != is_full && is_full {
+            tracing::warn!(
+                "the offsets of unchanged ranges do not fit into the lease; their manifests are written one by one"
+            );
+        }
+        let moved = if is_full { Vec::new() } else { moved? };
+        self.durability.quiet.fetch_add(moved.len() as u64, Ordering::Relaxed);
+        Ok(moved)
+    }
+}

@@ -1,0 +1,263 @@
+//! Settings: what may be set, where each value comes from, and what is wrong with it. Knows no command line and opens
+//! nothing.
+//!
+//! The [`REFERENCE`] is the default and the documentation. `reference < file < environment < flags`: raw texts are laid
+//! over one another by [`Effective::resolve`], checked once, and only then typed by [`Config::of`].
+
+mod catalogue;
+mod file;
+mod layers;
+mod schema;
+mod values;
+
+use std::path::{Path, PathBuf};
+
+use featuregrid_protocol::time::Span;
+use thiserror::Error;
+
+pub use self::layers::{Effective, Given, Layer, Origin};
+pub use self::schema::schema;
+pub use self::values::size;
+use crate::cluster::gossip::{Keyring, Profile};
+use crate::cluster::peers::GridSettings;
+use crate::disk::OBJECTS;
+use crate::history::Keeping;
+use crate::ingest::kafka::{GroupName, KafkaSettings};
+use crate::object_store::prices::Prices;
+use crate::object_store::settings::{Bucketed, Encryption, Place, StoreSettings};
+use crate::tls::{Own, TlsSettings};
+
+/// The commented file that every default comes from.
+pub const REFERENCE: &str = include_str!("config/reference.yaml");
+/// The default of `node.ranges`.
+pub const RANGES: u32 = 256;
+/// The default of `serve.listen`, and the address that commands connect to.
+pub const ADDRESS: &str = "127.0.0.1:7450";
+/// Largest configuration file, bytes: a hundred times the reference.
+pub const CONFIG_BYTES_MAX: usize = 1 << 20;
+
+/// What is wrong with settings; nothing was started.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[error("{}", .0.join("\n"))]
+pub struct ConfigError(pub Vec<String>);
+
+/// Where to listen.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Listen {
+    /// `HOST:PORT`.
+    pub address: String,
+    /// Whether somebody named it: then it must be had. The usual one may be another node's.
+    pub is_asked: bool,
+}
+
+/// How much of a disk may be taken.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DiskBudget {
+    /// Half of what is free.
+    Half,
+    /// So many bytes.
+    Bytes(u64),
+    /// Nothing.
+    Off,
+}
+
+/// Settings, typed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Config {
+    /// `node.definitions`
+    pub definitions: Option<PathBuf>,
+    /// `node.data`
+    pub data: Option<PathBuf>,
+    /// `node.ranges`
+    pub ranges: u32,
+    /// `node.memory_budget`; `None` is half of the memory.
+    pub memory_budget: Option<usize>,
+    /// `node.disk_budget`
+    pub disk_budget: DiskBudget,
+    /// `node.one_partition_after_the_other`
+    pub one_after_the_other: bool,
+    /// What is under `gossip`, and the node's place in its grid; `None` where it is the only one.
+    pub grid: Option<GridSettings>,
+    /// `store.url`; `None` is the folder in `node.data`.
+    pub store: Option<Place>,
+    /// What else is under `store`.
+    pub bucketed: Bucketed,
+    /// `store.snapshot_interval`: how often each range is made durable.
+    pub snapshot_interval: Span,
+    /// `store.prices`: the list by which status says what requests cost.
+    pub prices: Option<Prices>,
+    /// What is under `history`; `None` where nothing is written, which also is so without `store.url`.
+    pub history: Option<Keeping>,
+    /// `serve.listen`
+    pub listen: String,
+    /// `serve.feast`; `None` is off.
+    pub feast: Option<Listen>,
+    /// `serve.metrics`; `None` is off.
+    pub metrics: Option<Listen>,
+    /// What is under `tls`; `None` where connections are plain.
+    pub tls: Option<TlsSettings>,
+    /// `kafka.brokers`
+    pub brokers: Option<String>,
+    /// `kafka.settings`
+    pub kafka_settings: KafkaSettings,
+    /// `kafka.dead_letters`
+    pub dead_letters: Option<String>,
+    /// `kafka.group`
+    pub group: GroupName,
+}
+
+impl Config {
+    /// What was resolved, as types.
+    ///
+    /// # Errors
+    /// What does not go together.
+    pub fn of(effective: &Effective) -> Result<Self, ConfigError> {
+        let text = |name: &str| effective.get(name).map(str::to_owned);
+        let listen = |name: &str| {
+            let address = text(name).filter(|address| address != "off")?;
+            Some(Listen { address, is_asked: effective.origin(name) != Origin::Default })
+        };
+        let missing = |name: &str| ConfigError(vec![format!("{name} is not set; set it")]);
+        let ranges = effective.get("node.ranges").and_then(|text| text.parse().ok());
+        let interval = effective.get("store.snapshot_interval");
+        let interval = interval.ok_or_else(|| missing("store.snapshot_interval"))?;
+        let budget = effective.get("node.memory_budget").ok_or_else(|| missing("node.memory_budget"))?;
+        let disk_budget = match effective.get("node.disk_budget").ok_or_else(|| missing("node.disk_budget"))? {
+            "off" => DiskBudget::Off,
+            text => size(text).map_or(DiskBudget::Half, |bytes| DiskBudget::Bytes(bytes as u64)),
+        };
+        let kafka = effective.kafka().filter_map(|(name, layer)| Some((name.to_owned(), layer.value.clone()?)));
+        let config = Self {
+            definitions: text("node.definitions").map(PathBuf::from),
+            data: text("node.data").map(PathBuf::from),
+            ranges: ranges.ok_or_else(|| missing("node.ranges"))?,
+            memory_budget: size(budget).ok(),
+            disk_budget,
+            one_after_the_other: effective.get("node.one_partition_after_the_other") == Some("true"),
+            grid: grid(effective)?,
+            store: text("store.url").and_then(|text| Place::parse(&text).ok()),
+            bucketed: bucketed(effective)?,
+            snapshot_interval: Span::parse(interval).map_err(|_| missing("store.snapshot_interval"))?,
+            prices: (effective.get("store.prices") != Some("off")).then_some(Prices::UsEast1),
+            history: text("store.url").and_then(|_| history(effective)),
+            listen: text("serve.listen").ok_or_else(|| missing("serve.listen"))?,
+            feast: listen("serve.feast"),
+            metrics: listen("serve.metrics"),
+            tls: tls(effective)?,
+            brokers: text("kafka.brokers"),
+            kafka_settings: KafkaSettings::of(kafka.collect()),
+            dead_letters: text("kafka.dead_letters"),
+            group: match effective.get("kafka.group") {
+                Some("off") => GroupName::Off,
+                Some(name) if name != "auto" => GroupName::Named(name.to_owned()),
+                _ => GroupName::OfProject,
+            },
+        };
+        let needs_brokers = effective.kafka().map(|(_, layer)| ("kafka.settings", layer.origin.clone())).next();
+        let letters = || ("kafka.dead_letters", effective.origin("kafka.dead_letters"));
+        let needs_brokers = needs_brokers.or_else(|| config.dead_letters.as_ref().map(|_| letters()));
+        if let (None, Some((name, origin))) = (&config.brokers, needs_brokers) {
+            let why = format!("{origin}: {name} needs Kafka; set kafka.brokers (--brokers)");
+            return Err(ConfigError(vec![why]));
+        }
+        Ok(config)
+    }
+
+    /// The object store of a node that keeps everything else in `data`.
+    #[must_use]
+    pub fn store(&self, data: &Path) -> StoreSettings {
+        let place = self.store.clone().unwrap_or_else(|| Place::Folder(data.join(OBJECTS)));
+        StoreSettings { place, bucketed: self.bucketed.clone(), prices: self.prices }
+    }
+}
+
+/// How the event history is kept, unless it is off; both were checked.
+fn history(effective: &Effective) -> Option<Keeping> {
+    let span = |name: &str| Span::parse(effective.get(name)?).ok();
+    Some(Keeping { every: span("history.every")?, keep: span("history.keep") })
+}
+
+/// How the node takes part in a grid, unless it is the only one.
+fn grid(effective: &Effective) -> Result<Option<GridSettings>, ConfigError> {
+    let text = |name: &str| effective.get(name).map(str::to_owned);
+    let Some(listen) = text("gossip.listen").filter(|listen| listen != "off") else { return Ok(None) };
+    let refused =
+        |why: &str| Err(ConfigError(vec![format!("{}: gossip.listen: {why}", effective.origin("gossip.listen"))]));
+    if text("store.url").is_none() {
+        return refused("a cluster needs an object store; set store.url (--store)");
+    }
+    if text("kafka.brokers").is_none() {
+        return refused("a cluster needs Kafka; set kafka.brokers (--brokers)");
+    }
+    let keys = text("gossip.keys");
+    if let Some(Err(error)) = keys.as_deref().map(Keyring::parse) {
+        return Err(ConfigError(vec![format!("{}: gossip.keys: {error}", effective.origin("gossip.keys"))]));
+    }
+    if keys.is_none() && effective.get("gossip.insecure") != Some("true") {
+        return refused(
+            "anybody who reaches the gossip port could take part; set gossip.keys (FEATUREGRID_GOSSIP__KEYS), or use --insecure",
+        );
+    }
+    let seeds = text("gossip.seeds").unwrap_or_default();
+    Ok(Some(GridSettings {
+        name: text("node.name"),
+        zone: text("node.zone").unwrap_or_default(),
+        weight: effective.get("node.weight").and_then(|text| text.parse().ok()).unwrap_or(1),
+        copies: effective.get("gossip.copies").and_then(|text| text.parse().ok()).unwrap_or(2),
+        listen,
+        advertise: text("gossip.advertise"),
+        seeds: seeds.split(',').map(|seed| seed.trim().to_owned()).filter(|seed| !seed.is_empty()).collect(),
+        keys,
+        profile: if effective.get("gossip.profile") == Some("mid") { Profile::Mid } else { Profile::Fast },
+    }))
+}
+
+/// Whom a node or a client believes, and what it shows, if connections are not plain.
+///
+/// # Errors
+/// What does not go together.
+pub fn tls(effective: &Effective) -> Result<Option<TlsSettings>, ConfigError> {
+    let file = |name: &str| effective.get(name).map(PathBuf::from);
+    let own = match (file("tls.certificate"), file("tls.key")) {
+        (Some(certificate), Some(key)) => Some(Own { certificate, key }),
+        (None, None) => None,
+        (certificate, _) => {
+            let [there, missing] = if certificate.is_some() { ["certificate", "key"] } else { ["key", "certificate"] };
+            let why = format!("{}: tls.{there} needs tls.{missing}", effective.origin(&format!("tls.{there}")));
+            return Err(ConfigError(vec![why]));
+        }
+    };
+    let Some(ca) = file("tls.ca") else {
+        let origin = || effective.origin("tls.certificate");
+        let why = || format!("{}: tls.certificate needs tls.ca to verify other certificates", origin());
+        return if own.is_some() { Err(ConfigError(vec![why()])) } else { Ok(None) };
+    };
+    Ok(Some(TlsSettings { ca, own, name: effective.get("tls.name").unwrap_or_default().to_owned() }))
+}
+
+/// How a bucket is reached.
+fn bucketed(effective: &Effective) -> Result<Bucketed, ConfigError> {
+    let text = |name: &str| effective.get(name).map(str::to_owned);
+    let key = text("store.kms_key");
+    let encryption = match effective.get("store.sse") {
+        Some("aws:kms") => Encryption::Kms(key),
+        other if key.is_some() => {
+            let (origin, other) = (effective.origin("store.kms_key"), other.unwrap_or_default());
+            let why = format!(
+                "{origin}: store.kms_key needs store.sse aws:kms, but that is {other}; change it, or remove the key"
+            );
+            return Err(ConfigError(vec![why]));
+        }
+        Some("AES256") => Encryption::Aes256,
+        _ => Encryption::Bucket,
+    };
+    Ok(Bucketed {
+        endpoint: text("store.endpoint"),
+        region: text("store.region"),
+        path_style: effective.get("store.path_style").and_then(|text| text.parse().ok()),
+        encryption,
+    })
+}
+
+#[cfg(test)]
+mod tests;

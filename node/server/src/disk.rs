@@ -1,0 +1,179 @@
+//! What a node keeps on its disk: one folder, one process. Knows no meaning of what it stores.
+//!
+//! ```text
+//! DIR/LOCK               held while a process uses the folder
+//! DIR/log.redb           the embedded log, where there is no Kafka
+//! DIR/dead_letters.redb  records that were not taken, with the reason
+//! DIR/parts.redb         copies of what is durable, where the object store is elsewhere
+//! (without a name)       passivated entities, for as long as the process runs
+//! DIR/objects/           the object store, unless another is named: control log, where partitions begin, lease, manifests
+//! ```
+
+pub mod passive;
+#[cfg(test)]
+pub(crate) mod sim_disk;
+
+use std::fs::{File, OpenOptions, TryLockError};
+use std::io;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+
+use thiserror::Error;
+
+/// Where in a node's folder the object store is, should no other be named.
+pub const OBJECTS: &str = "objects";
+
+/// A node's folder, locked for this process.
+#[derive(Debug)]
+pub struct DataDir {
+    path: PathBuf,
+    /// The lock lives as long as the file is open.
+    _lock: File,
+}
+
+/// A folder that was named, or one that is removed at the end.
+#[derive(Debug)]
+pub struct Folder {
+    path: PathBuf,
+    passes: bool,
+}
+
+impl Folder {
+    /// The named folder, or a new one among the system's temporary files.
+    ///
+    /// # Errors
+    /// When the system refuses to make one.
+    pub fn open(named: Option<&Path>) -> io::Result<Self> {
+        if let Some(path) = named {
+            return Ok(Self { path: path.to_owned(), passes: false });
+        }
+        let name = format!("featuregrid-{}", crate::object_store::local::hex(&crate::entropy::bytes()));
+        let path = std::env::temp_dir().join(name);
+        std::fs::create_dir(&path)?;
+        Ok(Self { path, passes: true })
+    }
+
+    /// Keeps the folder if this went wrong: what is in it may say why.
+    ///
+    /// # Errors
+    /// What went wrong.
+    pub fn after<T, E>(mut self, done: Result<T, E>) -> Result<T, E> {
+        self.passes &= done.is_ok();
+        done
+    }
+
+    /// Where it is.
+    #[must_use]
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+}
+
+impl Drop for Folder {
+    fn drop(&mut self) {
+        if self.passes
+            && let Err(error) = std::fs::remove_dir_all(&self.path)
+        {
+            tracing::warn!(path = %self.path.display(), %error, "cannot delete a temporary folder");
+        }
+    }
+}
+
+/// Why the folder cannot be used. Nothing in it was changed.
+#[derive(Debug, Error)]
+pub enum DataDirError {
+    /// Another process works in it.
+    #[error("{0}: this folder is in use by another featuregrid process; stop it, or choose another --data")]
+    InUse(String),
+    /// The disk says no.
+    #[error("{path}: {error}; choose a folder with write permission")]
+    Disk {
+        /// The folder.
+        path: String,
+        /// What the system said.
+        error: io::Error,
+    },
+}
+
+impl DataDir {
+    /// Creates the folder where it is missing, and locks it.
+    ///
+    /// # Errors
+    /// See [`DataDirError`].
+    pub fn open(path: &Path) -> Result<Self, DataDirError> {
+        let disk = |error| DataDirError::Disk { path: path.display().to_string(), error };
+        std::fs::create_dir_all(path).map_err(disk)?;
+        let lock = OpenOptions::new().create(true).truncate(false).write(true).open(path.join("LOCK")).map_err(disk)?;
+        match lock.try_lock() {
+            Ok(()) => Ok(Self { path: path.to_owned(), _lock: lock }),
+            Err(TryLockError::WouldBlock) => Err(DataDirError::InUse(path.display().to_string())),
+            Err(TryLockError::Error(error)) => Err(disk(error)),
+        }
+    }
+
+    /// The folder.
+    #[must_use]
+    pub fn folder(&self) -> &Path {
+        &self.path
+    }
+
+    /// A file or folder in it.
+    #[must_use]
+    pub fn path(&self, name: &str) -> PathBuf {
+        self.path.join(name)
+    }
+
+    /// Where the embedded log stands.
+    #[must_use]
+    pub fn log(&self) -> PathBuf {
+        self.path("log.redb")
+    }
+
+    /// Where dead letters stand.
+    #[must_use]
+    pub fn dead_letters(&self) -> PathBuf {
+        self.path("dead_letters.redb")
+    }
+
+    /// Bytes of the disk that are free, and those that copies of an earlier life take.
+    ///
+    /// # Errors
+    /// When the disk does not say.
+    pub fn room(&self) -> io::Result<u64> {
+        let copies = std::fs::metadata(self.parts()).map_or(0, |file| file.blocks() * 512);
+        Ok(free_bytes(&self.path)? + copies)
+    }
+
+    /// Where copies of parts stand.
+    #[must_use]
+    pub fn parts(&self) -> PathBuf {
+        self.path("parts.redb")
+    }
+
+    /// Root of the object store.
+    #[must_use]
+    pub fn objects(&self) -> PathBuf {
+        self.path(OBJECTS)
+    }
+}
+
+/// Bytes of the disk at `path` that are free.
+fn free_bytes(path: &Path) -> io::Result<u64> {
+    let disk = rustix::fs::statvfs(path)?;
+    Ok(disk.f_bavail * disk.f_frsize)
+}
+
+#[cfg(test)]
+mod tests {
+    //! One process, one folder.
+    use super::*;
+
+    #[test]
+    fn a_second_process_is_refused() {
+        let folder = tempfile::tempdir().unwrap();
+        let first = DataDir::open(folder.path()).unwrap();
+        assert!(matches!(DataDir::open(folder.path()), Err(DataDirError::InUse(_))));
+        drop(first);
+        DataDir::open(folder.path()).unwrap();
+    }
+}

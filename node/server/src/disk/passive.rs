@@ -1,0 +1,191 @@
+//! Passivated entities of one shard, in a redb file that is there for as long as the shard. Knows no page.
+//!
+//! What it holds can be had again from what is durable and the log, so nothing waits for the disk: the file has no name, begins
+//! empty, and is never synced. Whatever goes wrong with it ends the shard, and the next one has another file.
+
+use std::fs::{File, OpenOptions};
+use std::io;
+use std::os::unix::fs::FileExt as _;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use featuregrid_actors::shard::PassiveStore;
+use redb::{Builder, Database, ReadableDatabase as _, StorageBackend, TableDefinition};
+
+use crate::clock;
+use crate::telemetry::{Metrics, Stage};
+
+const RECORDS: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("records");
+/// Memory for pages of the file: the system has the rest of it.
+const CACHE_BYTES: usize = 8 << 20;
+/// What passivated entities leave free of a disk: others write there, too.
+const FREE_BYTES_MIN: u64 = 1 << 30;
+
+/// Where shards passivate to.
+#[derive(Clone, Debug)]
+pub struct PassiveFolder {
+    /// The folder.
+    pub path: PathBuf,
+    /// Bytes of records that each shard may keep there.
+    pub bytes: u64,
+}
+
+/// See the module.
+#[derive(Debug)]
+struct PassiveFile {
+    database: Database,
+    folder: PassiveFolder,
+    metrics: Arc<Metrics>,
+    /// Of the records that are there.
+    bytes: u64,
+}
+
+impl PassiveFolder {
+    /// An empty file there.
+    ///
+    /// # Errors
+    /// What the disk says.
+    pub fn open(&self, metrics: Arc<Metrics>) -> io::Result<Box<dyn PassiveStore>> {
+        let path = self.path.join(format!("passive-{}", crate::object_store::local::hex(&crate::entropy::bytes())));
+        let file = OpenOptions::new().read(true).write(true).create_new(true).open(&path)?;
+        // The space is free again when the file is closed, however that comes about.
+        std::fs::remove_file(&path)?;
+        Ok(Box::new(PassiveFile::new(Unsynced(file), self.clone(), metrics)?))
+    }
+}
+
+impl PassiveFile {
+    fn new(file: impl StorageBackend, folder: PassiveFolder, metrics: Arc<Metrics>) -> io::Result<Self> {
+        let opened = Builder::new().set_cache_size(CACHE_BYTES).create_with_backend(file);
+        Ok(Self { database: opened.map_err(io::Error::other)?, folder, metrics, bytes: 0 })
+    }
+}
+
+impl PassiveStore for PassiveFile {
+    fn has_room(&mut self) -> bool {
+        self.bytes < self.folder.bytes && super::free_bytes(&self.folder.path).is_ok_and(|free| free > FREE_BYTES_MIN)
+    }
+
+    fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    fn write(&mut self, records: &[(u64, Vec<u8>)], gone: &[u64]) -> io::Result<()> {
+        self.bytes = change(&self.database, self.bytes, records, gone).map_err(io::Error::other)?;
+        Ok(())
+    }
+
+    fn read(&mut self, numbers: &[u64]) -> io::Result<Vec<Vec<u8>>> {
+        let begin = clock::monotonic();
+        let records = look(&self.database, numbers).map_err(io::Error::other)?;
+        self.metrics.spent(Stage::Activate, clock::monotonic() - begin);
+        records.into_iter().map(|record| record.ok_or_else(|| io::ErrorKind::NotFound.into())).collect()
+    }
+}
+
+/// Writes and removes in one transaction; how many bytes there are then.
+fn change(database: &Database, before: u64, records: &[(u64, Vec<u8>)], gone: &[u64]) -> Result<u64, redb::Error> {
+    let mut bytes = before;
+    let writing = database.begin_write()?;
+    {
+        let mut table = writing.open_table(RECORDS)?;
+        for (number, record) in records {
+            table.insert(number, &**record)?;
+            bytes += record.len() as u64;
+        }
+        for number in gone {
+            bytes -= table.remove(number)?.map_or(0, |record| record.value().len() as u64);
+        }
+    }
+    writing.commit()?;
+    Ok(bytes)
+}
+
+fn look(database: &Database, numbers: &[u64]) -> Result<Vec<Option<Vec<u8>>>, redb::Error> {
+    let table = database.begin_read()?.open_table(RECORDS)?;
+    let read = |number| Ok(table.get(number)?.map(|record| record.value().to_vec()));
+    numbers.iter().map(read).collect()
+}
+
+/// A file whose writes may wait in the system's memory.
+#[derive(Debug)]
+struct Unsynced(File);
+
+impl StorageBackend for Unsynced {
+    fn len(&self) -> io::Result<u64> {
+        Ok(self.0.metadata()?.len())
+    }
+
+    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+        self.0.read_exact_at(out, offset)
+    }
+
+    fn set_len(&self, len: u64) -> io::Result<()> {
+        self.0.set_len(len)
+    }
+
+    fn sync_data(&self) -> io::Result<()> {
+        Ok(())
+    }
+
+    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+        self.0.write_all_at(data, offset)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    //! Records come back as they were, or not at all; what is gone makes room.
+    use featuregrid_protocol::definition;
+    use featuregrid_protocol::ids::ControlIndex;
+
+    use super::*;
+    use crate::disk::sim_disk::{Fault, SimDisk};
+
+    fn metrics() -> Arc<Metrics> {
+        let text = crate::testing::DEFINITIONS;
+        Arc::new(Metrics::new(&definition::compile(text, "fraud.yaml", None, ControlIndex(0)).unwrap()))
+    }
+
+    fn record(number: u64) -> (u64, Vec<u8>) {
+        (number, vec![number as u8; 1000])
+    }
+
+    #[test]
+    fn a_disk_that_refuses_is_an_error_and_no_wrong_record() {
+        let (metrics, mut failed) = (metrics(), 0);
+        for seed in 0..200 {
+            let disk = SimDisk::new(seed);
+            let folder = PassiveFolder { path: std::env::temp_dir(), bytes: u64::MAX };
+            let mut file = PassiveFile::new(disk.clone(), folder, Arc::clone(&metrics)).unwrap();
+            disk.fail_after(seed, Fault::Refusal(io::ErrorKind::StorageFull));
+            for turn in 0..20 {
+                let all: Vec<_> = (turn * 10..turn * 10 + 10).map(record).collect();
+                let numbers: Vec<u64> = all.iter().map(|(number, _)| *number).collect();
+                let read = file.write(&all, &[]).and_then(|()| file.read(&numbers));
+                let Ok(read) = read else {
+                    failed += 1;
+                    break;
+                };
+                assert_eq!(read, all.into_iter().map(|(_, bytes)| bytes).collect::<Vec<_>>());
+            }
+        }
+        assert!(failed > 100, "{failed} files failed");
+    }
+
+    #[test]
+    fn records_come_back_and_make_room() {
+        let folder = tempfile::tempdir().unwrap();
+        let at = PassiveFolder { path: folder.path().to_owned(), bytes: 3000 };
+        let mut file = at.open(metrics()).unwrap();
+        let records: Vec<_> = (0..4).map(record).collect();
+        file.write(&records, &[]).unwrap();
+        assert!(!file.has_room());
+        assert_eq!(file.read(&[1, 3]).unwrap(), [record(1).1, record(3).1]);
+        file.write(&[record(4)], &[0, 1, 2]).unwrap();
+        assert!(file.has_room());
+        assert_eq!((file.bytes(), file.read(&[4]).unwrap()), (2000, vec![record(4).1]));
+        assert_eq!(file.read(&[3, 1]).unwrap_err().kind(), io::ErrorKind::NotFound);
+        assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0, "nothing is left behind");
+    }
+}

@@ -1,0 +1,127 @@
+//! Warns at the start about topic settings that endanger lateness or completeness. It refuses nothing.
+
+use std::collections::BTreeMap;
+
+use featuregrid_protocol::plan::{Plan, SourcePlan};
+use featuregrid_protocol::time::Span;
+
+use super::described::{Described, Settings, TIMESTAMP_TYPE};
+
+/// Shorter retention leaves no time to repair an object store.
+const RETENTION_MIN: Span = Span::seconds(86_400);
+
+/// Logs a warning for each such setting; `described` is in the order of the plan's sources.
+pub(super) fn warn_of_settings(plan: &Plan, described: &[Described]) {
+    let mut unknown: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for (source, described) in plan.sources.iter().zip(described) {
+        let topic = source.topic.as_str();
+        match described {
+            Ok(settings) => {
+                for (setting, advice) in advice(source, longest_window(plan, source), settings) {
+                    tracing::warn!(topic, setting, source = source.name, "{advice}");
+                }
+            }
+            Err(why) => unknown.entry(why).or_default().push(topic),
+        }
+    }
+    for (error, topics) in unknown {
+        let topics = topics.join(", ");
+        tracing::warn!(error, topics, "cannot read the settings of topics; allow DescribeConfigs on them");
+    }
+}
+
+/// The longest window over a source, except lifetime windows.
+fn longest_window(plan: &Plan, source: &SourcePlan) -> Span {
+    let views = plan.views.iter().filter(|view| plan.source_of(view).name == source.name);
+    let levels = views.flat_map(|view| &view.ladders).filter_map(|ladder| ladder.longest());
+    // The current tumbling window has no span, but a hop.
+    levels.map(|level| level.span.max(level.hop)).max().unwrap_or(Span(0))
+}
+
+/// The dangerous settings of one topic, each with an explanation.
+fn advice(source: &SourcePlan, longest: Span, settings: &Settings) -> Vec<(&'static str, String)> {
+    let millis = |name: &str| settings.get(name).and_then(|value| value.parse::<i64>().ok());
+    let mut all = Vec::new();
+    let bound = millis("message.timestamp.after.max.ms").or_else(|| millis("message.timestamp.difference.max.ms"));
+    let by_producers = settings.get(TIMESTAMP_TYPE).is_none_or(|kind| kind == "CreateTime");
+    if by_producers && bound.is_none_or(|bound| bound == i64::MAX) {
+        let advice = format!(
+            "producers set the timestamps of records (CreateTime), and the topic accepts any future time: a producer with a \
+             wrong clock passes the check of max_skew ({}) and makes the records of others late; set \
+             message.timestamp.after.max.ms to at most max_skew, or {TIMESTAMP_TYPE}=LogAppendTime",
+            source.max_skew
+        );
+        all.push(("message.timestamp.after.max.ms", advice));
+    }
+    let policy = settings.get("cleanup.policy").map_or("delete", String::as_str);
+    let kept = millis("retention.ms").filter(|kept| *kept >= 0 && policy.contains("delete"));
+    let kept = kept.map(|kept| Span(kept.saturating_mul(1000)));
+    if let Some(kept) = kept.filter(|kept| *kept < RETENTION_MIN) {
+        let advice = format!(
+            "records are kept for {kept}: a node that restarts needs those since its last snapshot, so partitions halt if the \
+             object store was unavailable for longer; set retention.ms to a few days"
+        );
+        all.push(("retention.ms", advice));
+    } else if let Some(kept) = kept.filter(|kept| *kept < longest) {
+        let advice = format!(
+            "records are kept for {kept}, less than the longest window ({longest}): a new cluster starts without the older events; \
+             an existing one has them in its snapshots"
+        );
+        all.push(("retention.ms", advice));
+    }
+    if policy.contains("compact") {
+        let advice =
+            "the topic is compacted, so events can be missing when records are read again; set cleanup.policy=delete";
+        all.push(("cleanup.policy", advice.to_owned()));
+    }
+    all
+}
+
+#[cfg(test)]
+mod tests {
+    //! Each dangerous setting is reported, and no other.
+    use featuregrid_protocol::definition;
+    use featuregrid_protocol::ids::ControlIndex;
+
+    use super::*;
+    use crate::testing::DEFINITIONS;
+
+    fn settings_named(said: &[(&str, &str)]) -> Vec<&'static str> {
+        let plan = definition::compile(DEFINITIONS, "w1", None, ControlIndex(0)).unwrap();
+        let source = &plan.sources[0];
+        assert_eq!(longest_window(&plan, source), Span::seconds(86_400));
+        let settings = said.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+        advice(source, longest_window(&plan, source), &settings).into_iter().map(|(setting, _)| setting).collect()
+    }
+
+    #[test]
+    fn a_bounded_topic_that_keeps_its_records_is_fine() {
+        let bounded = [("message.timestamp.type", "CreateTime"), ("message.timestamp.after.max.ms", "300000")];
+        let week = [("retention.ms", "604800000"), ("cleanup.policy", "delete")];
+        assert!(settings_named(&[bounded, week].concat()).is_empty());
+        assert!(settings_named(&[("message.timestamp.type", "LogAppendTime"), ("retention.ms", "-1")]).is_empty());
+    }
+
+    #[test]
+    fn each_danger_is_named() {
+        let open = ("message.timestamp.after.max.ms", "9223372036854775807");
+        assert_eq!(settings_named(&[open]), ["message.timestamp.after.max.ms"]);
+        let old = ("message.timestamp.difference.max.ms", "60000");
+        assert_eq!(settings_named(&[old, ("retention.ms", "3600000")]), ["retention.ms"]);
+        assert_eq!(settings_named(&[old, ("cleanup.policy", "compact")]), ["cleanup.policy"]);
+    }
+
+    #[test]
+    fn short_retention_is_reported_for_restarts_and_for_new_grids() {
+        let plan = definition::compile(DEFINITIONS, "w1", None, ControlIndex(0)).unwrap();
+        let told = |kept: i64, longest: Span| {
+            let settings = [("message.timestamp.type", "LogAppendTime"), ("retention.ms", &kept.to_string())];
+            let settings = settings.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+            advice(&plan.sources[0], longest, &settings).pop().map(|(_, advice)| advice).unwrap_or_default()
+        };
+        let (hour, day) = (3_600_000, 86_400_000);
+        assert!(told(hour, Span::seconds(60)).contains("since its last snapshot"));
+        assert!(told(7 * day, Span::seconds(30 * 86_400)).contains("a new cluster starts without the older events"));
+        assert_eq!(told(7 * day, Span::seconds(86_400)), "");
+    }
+}

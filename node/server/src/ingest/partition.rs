@@ -1,0 +1,374 @@
+//! The feed of one partition on one node: the receiver of what its ranges take, and, while somebody wants rows from here, the walk
+//! over the log and its sender. Knows no thread and no clock; what it cannot do itself it asks for ([`Want`]).
+//!
+//! ```text
+//! log -> walk -> sender -+-> receiver -> shards            this node reads the partition, for itself and for others
+//!                        +-> other nodes
+//! other node --------------> receiver -> shards            somebody else does
+//! ```
+//! The feed's machines speak to each other in effects. What stays on the node is carried across at once and in order, so that a
+//! chunk leaves as a frame for the shards in the same call that takes it.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use featuregrid_actors::decode::Chunk;
+use featuregrid_actors::feed::choice::{Choice, Standing};
+use featuregrid_actors::feed::receiver::Effect as ReceiverEffect;
+use featuregrid_actors::feed::sender::{Effect as SenderEffect, Origin, ReplayId};
+use featuregrid_actors::feed::{Between, HaltReason, Receiver, Sender, Subscribe, ToReader, ToReceiver, Verdict};
+use featuregrid_actors::ownership::control::History;
+use featuregrid_actors::ownership::placement::{Candidate, reader_of};
+use featuregrid_protocol::frame::Frame;
+use featuregrid_protocol::ids::{Incarnation, LeaderEpoch, NodeId, Offset, PartitionId, TopicId};
+use featuregrid_protocol::position::PartitionPosition;
+use featuregrid_protocol::range::{RangeId, RangeSet};
+use featuregrid_protocol::time::Timestamp;
+
+use super::walk::Walk;
+
+/// What the partition wants of its surroundings, in order.
+#[derive(Debug)]
+pub enum Want {
+    /// Apply the frame to these ranges, before the next frame of this partition.
+    Apply(Frame, Arc<RangeSet>),
+    /// Say this to another node, or lose it.
+    Say(NodeId, Between),
+    /// Read the log from where the walk stands now; chunks handed out and not handed in are void.
+    Read,
+    /// Read the log no longer: nobody wants rows from here.
+    Rest,
+    /// Open a second walk over the log.
+    OpenReplay {
+        /// Its name.
+        id: ReplayId,
+        /// Where it starts.
+        from: PartitionPosition,
+        /// Its last chunk ends exactly here.
+        until: Offset,
+    },
+    /// Decode one chunk of a replay and hand it to [`PartitionFeed::replayed`].
+    PullReplay(ReplayId),
+    /// The replay is over.
+    CloseReplay(ReplayId),
+    /// Nothing more can be applied; a human must look.
+    Halt(String),
+}
+
+/// What reads the partition here.
+struct Reading {
+    walk: Walk,
+    sender: Sender,
+}
+
+/// See the module.
+pub struct PartitionFeed {
+    me: Incarnation,
+    origin: Origin,
+    pub history: Arc<History>,
+    reading: Option<Reading>,
+    receiver: Receiver,
+    choice: Choice,
+    /// This node is to read for itself, and listens to another until its own walk brings something: a client takes a while to begin.
+    begins: bool,
+    from_sender: VecDeque<SenderEffect>,
+    from_receiver: VecDeque<ReceiverEffect>,
+}
+
+impl PartitionFeed {
+    /// A feed of a life `me` for ranges that stand at these triples. It reads the log itself, from where the first of them stand on,
+    /// and takes the others up as it gets there: what is durable differs from range to range, and the log is read once for all.
+    #[must_use]
+    pub fn new(
+        me: Incarnation,
+        topic: TopicId,
+        partition: PartitionId,
+        history: Arc<History>,
+        mut groups: Vec<(PartitionPosition, RangeSet)>,
+        now: Timestamp,
+        wants: &mut Vec<Want>,
+    ) -> Self {
+        // The receiver's frontier is the group that comes first.
+        groups.sort_by_key(|(position, _)| position.next);
+        let origin = Origin { topic, partition, leader: LeaderEpoch(0) };
+        let (mut receiver, mut out) = (Receiver::new(me, topic, partition), Vec::new());
+        for (position, set) in groups {
+            receiver.add_ranges(now, &set, position, &mut out);
+        }
+        receiver.on_reader(now, me.node, &mut out);
+        let (choice, from_sender) = (Choice::new(me.node, partition), VecDeque::new());
+        let (reading, begins, from_receiver) = (None, false, out.into());
+        let mut feed = Self { me, origin, history, reading, receiver, choice, begins, from_sender, from_receiver };
+        feed.settle(now, wants);
+        feed
+    }
+
+    /// Where the walk over the log goes on, if there is one.
+    #[must_use]
+    pub fn next(&self) -> Option<Offset> {
+        self.reading.as_ref().map(|reading| reading.walk.next())
+    }
+
+    /// Whether another node reads the partition for this one.
+    #[must_use]
+    pub fn is_fed(&self) -> bool {
+        self.receiver.reader().is_some_and(|reader| reader != self.me.node)
+    }
+
+    /// The next offset after all that was read or applied here.
+    #[must_use]
+    pub fn reached(&self) -> Offset {
+        self.next().unwrap_or(0).max(self.receiver.next_offset())
+    }
+
+    /// Definitions came into force: the walk switches where they begin, which is nowhere before [`Self::reached`].
+    pub fn activate(&mut self, now: Timestamp, history: &Arc<History>, wants: &mut Vec<Want>) {
+        self.history = Arc::clone(history);
+        let (latest, mut out) = (history.latest(), Vec::new());
+        if let Some(Reading { walk, sender }) = &mut self.reading {
+            walk.know(Arc::clone(history));
+            sender.activate(now, latest.index, latest.at.get(self.origin.partition), &mut out);
+        }
+        self.from_sender.extend(out);
+        self.with_receiver(now, wants, |receiver, out| receiver.on_control(now, out));
+    }
+
+    /// The walk, if there is one, to hand records to.
+    pub fn walk(&mut self) -> Option<&mut Walk> {
+        self.reading.as_mut().map(|reading| &mut reading.walk)
+    }
+
+    /// What the walk has made of them since the last call; to be handed back through [`Self::chunk`].
+    pub fn decoded(&mut self) -> Vec<Chunk> {
+        let Some(walk) = self.walk() else { return Vec::new() };
+        walk.cut();
+        walk.take()
+    }
+
+    /// Takes a chunk of the walk, in order, once its dead letters are written.
+    pub fn chunk(&mut self, now: Timestamp, chunk: Chunk, wants: &mut Vec<Want>) {
+        self.with_sender(now, wants, |sender, out| sender.on_chunk(now, chunk, out));
+        if std::mem::take(&mut self.begins) {
+            self.listen_to(now, self.me.node, wants);
+        }
+    }
+
+    /// Takes a chunk of a replay.
+    pub fn replayed(&mut self, now: Timestamp, id: ReplayId, chunk: &Chunk, wants: &mut Vec<Want>) {
+        self.with_sender(now, wants, |sender, out| sender.on_replay_chunk(now, id, chunk, out));
+    }
+
+    /// A replay found that the log begins at `earliest`.
+    pub fn replay_lost(&mut self, now: Timestamp, id: ReplayId, earliest: Offset, wants: &mut Vec<Want>) {
+        self.with_sender(now, wants, |sender, out| sender.on_replay_lost(now, id, earliest, out));
+    }
+
+    /// Another node says something.
+    pub fn hear(&mut self, now: Timestamp, said: Between, wants: &mut Vec<Want>) {
+        match said {
+            Between::ToReader(message) => self.on_to_reader(now, message, wants),
+            Between::ToReceiver { message: ToReceiver::Frame(frame), .. } if !frame.rows.is_whole() => {
+                tracing::warn!(partition = %self.origin.partition, "received a damaged frame from another node");
+            }
+            Between::ToReceiver { to, message } if to == self.me => self.on_to_receiver(now, message, wants),
+            // To an earlier life: it subscribed, and this one has names of its own.
+            Between::ToReceiver { .. } => {}
+        }
+        self.settle(now, wants);
+    }
+
+    /// To be called every [`IDLE_FRAME_EVERY`](featuregrid_protocol::limits::IDLE_FRAME_EVERY). One of the candidates should read the
+    /// partition for everybody; the log ended at `end` when it was last looked at.
+    pub fn tick(&mut self, now: Timestamp, candidates: &[Candidate], end: Offset, wants: &mut Vec<Want>) {
+        self.with_sender(now, wants, |sender, out| sender.on_tick(now, out));
+        let asked = self.receiver.reader().unwrap_or(self.me.node);
+        let standing = Standing {
+            asked,
+            stays: candidates.iter().any(|it| it.node == asked),
+            placed: reader_of(self.origin.partition, candidates),
+            next: self.receiver.frontier().map_or(Offset::MAX, |position| position.next),
+            end,
+            is_joined: self.receiver.is_joined(),
+        };
+        let wanted = self.choice.turn(standing);
+        self.begins = wanted == self.me.node && standing.asked != wanted && !self.reads_on(end, wants);
+        self.listen_to(now, if self.begins { standing.asked } else { wanted }, wants);
+        self.with_receiver(now, wants, |receiver, out| receiver.on_tick(now, out));
+        if !self.begins && self.reading.as_ref().is_some_and(|reading| reading.sender.subscriptions() == 0) {
+            self.reading = None;
+            wants.push(Want::Rest);
+        }
+    }
+
+    /// Frames are to come from this node.
+    fn listen_to(&mut self, now: Timestamp, reader: NodeId, wants: &mut Vec<Want>) {
+        let (partition, was) = (self.origin.partition, self.receiver.reader().unwrap_or(self.me.node));
+        if was != reader {
+            tracing::debug!(%partition, %was, now = %reader, "the partition is read by another node");
+        }
+        self.with_receiver(now, wants, |receiver, out| receiver.on_reader(now, reader, out));
+    }
+
+    /// Whether this node's own walk brings what comes next; begins one where there is none.
+    fn reads_on(&mut self, end: Offset, wants: &mut Vec<Want>) -> bool {
+        let Some(frontier) = self.receiver.frontier().map(|position| position.next) else { return true };
+        let Some(reading) = &self.reading else {
+            self.reading = self.read_for(None);
+            wants.push(Want::Read);
+            return false;
+        };
+        reading.sender.ring_chunks() > 0 || frontier >= end
+    }
+
+    /// The state of `set` was lost and begins anew at `position`.
+    pub fn restart(&mut self, now: Timestamp, set: &RangeSet, position: PartitionPosition, wants: &mut Vec<Want>) {
+        self.with_receiver(now, wants, |receiver, out| receiver.add_ranges(now, set, position, out));
+    }
+
+    /// Ranges that are not followed yet stand at `position`; the others of `set` stay where they are.
+    pub fn join(&mut self, now: Timestamp, set: &RangeSet, position: PartitionPosition, wants: &mut Vec<Want>) {
+        let is_followed = |range: &RangeId| self.receiver.groups().any(|(_, set, _)| set.contains(*range));
+        let new: RangeSet = set.iter().filter(|range| !is_followed(range)).collect();
+        self.restart(now, &new, position, wants);
+    }
+
+    /// Nobody wants these any more.
+    pub fn leave(&mut self, now: Timestamp, set: &RangeSet, wants: &mut Vec<Want>) {
+        self.with_receiver(now, wants, |receiver, out| receiver.drop_ranges(now, set, out));
+    }
+
+    fn with_sender(
+        &mut self,
+        now: Timestamp,
+        wants: &mut Vec<Want>,
+        act: impl FnOnce(&mut Sender, &mut Vec<SenderEffect>),
+    ) {
+        let Some(reading) = &mut self.reading else { return };
+        let mut out = Vec::new();
+        act(&mut reading.sender, &mut out);
+        self.from_sender.extend(out);
+        self.settle(now, wants);
+    }
+
+    fn with_receiver(
+        &mut self,
+        now: Timestamp,
+        wants: &mut Vec<Want>,
+        act: impl FnOnce(&mut Receiver, &mut Vec<ReceiverEffect>),
+    ) {
+        let mut out = Vec::new();
+        act(&mut self.receiver, &mut out);
+        self.from_receiver.extend(out);
+        self.settle(now, wants);
+    }
+
+    /// Carries effects across until none is left.
+    fn settle(&mut self, now: Timestamp, wants: &mut Vec<Want>) {
+        loop {
+            if let Some(effect) = self.from_sender.pop_front() {
+                self.perform_sender(now, effect, wants);
+            } else if let Some(effect) = self.from_receiver.pop_front() {
+                self.perform_receiver(now, effect, wants);
+            } else {
+                return;
+            }
+        }
+    }
+
+    fn perform_sender(&mut self, now: Timestamp, effect: SenderEffect, wants: &mut Vec<Want>) {
+        match effect {
+            SenderEffect::Send { to, frame } => self.pass(now, to, ToReceiver::Frame(frame), wants),
+            SenderEffect::Included { to, answer } => self.pass(now, to, ToReceiver::Included(answer), wants),
+            SenderEffect::Refused { to, answer } => self.pass(now, to, ToReceiver::Refused(answer), wants),
+            SenderEffect::OpenReplay { id, from, until } => wants.push(Want::OpenReplay { id, from, until }),
+            SenderEffect::PullReplay { id } => wants.push(Want::PullReplay(id)),
+            SenderEffect::CloseReplay { id } => wants.push(Want::CloseReplay(id)),
+            SenderEffect::Reread { from } => {
+                if let Some(reading) = &mut self.reading {
+                    reading.walk = Walk::new(Arc::clone(&self.history), self.origin.partition, from);
+                    wants.push(Want::Read);
+                }
+            }
+            SenderEffect::Halt(reason) => wants.push(halt(&reason)),
+        }
+    }
+
+    fn pass(&mut self, now: Timestamp, to: Incarnation, message: ToReceiver, wants: &mut Vec<Want>) {
+        if to == self.me {
+            self.on_to_receiver(now, message, wants);
+        } else {
+            wants.push(Want::Say(to.node, Between::ToReceiver { to, message }));
+        }
+    }
+
+    fn on_to_receiver(&mut self, now: Timestamp, message: ToReceiver, wants: &mut Vec<Want>) {
+        let mut out = Vec::new();
+        let verdict = self.receiver.on_message(now, &message, &*self.history, &mut out);
+        match (message, verdict) {
+            (ToReceiver::Frame(frame), Some(Verdict::Apply(ranges))) => wants.push(Want::Apply(frame, ranges)),
+            (_, Some(Verdict::Dropped(why))) => {
+                tracing::trace!(partition = %self.origin.partition, ?why, "frame dropped");
+            }
+            _ => {}
+        }
+        self.from_receiver.extend(out);
+    }
+
+    fn perform_receiver(&mut self, now: Timestamp, effect: ReceiverEffect, wants: &mut Vec<Want>) {
+        let partition = self.origin.partition;
+        match effect {
+            ReceiverEffect::Send { to, message } if to == self.me.node => self.on_to_reader(now, message, wants),
+            ReceiverEffect::Send { to, message } => wants.push(Want::Say(to, Between::ToReader(message))),
+            // Every node follows the control log anyway: `activate` says when it is there.
+            ReceiverEffect::FetchControl { .. } => {}
+            // All readers speak of leader 0: none sees a newer one.
+            ReceiverEffect::CheckTruncation { leader, .. } => {
+                wants.push(Want::Halt(format!("{partition}: unknown leader epoch {leader}")));
+            }
+            // The second reader is this node.
+            ReceiverEffect::AskSecondReader { at, first, .. } if first != Some(self.me.node) => {
+                tracing::warn!(%partition, next = at.next, "the reader of this partition has a different history; this node reads the partition itself");
+                self.choice.give_up();
+                let mut out = Vec::new();
+                self.receiver.on_reader(now, self.me.node, &mut out);
+                self.from_receiver.extend(out);
+            }
+            ReceiverEffect::AskSecondReader { at, .. } => {
+                let why = format!(
+                    "{partition}: the log and the state differ before offset {}; restart the node, and report this as a bug",
+                    at.next
+                );
+                wants.push(Want::Halt(why));
+            }
+            ReceiverEffect::Halt(reason) => wants.push(halt(&reason)),
+        }
+    }
+
+    /// Whoever is asked, reads.
+    fn on_to_reader(&mut self, now: Timestamp, message: ToReader, wants: &mut Vec<Want>) {
+        if let (None, ToReader::Subscribe(subscribe)) = (&self.reading, &message) {
+            self.reading = self.read_for(Some(subscribe).filter(|subscribe| subscribe.subscriber != self.me));
+            wants.push(Want::Read);
+        }
+        let Some(reading) = &mut self.reading else { return };
+        let mut out = Vec::new();
+        reading.sender.on_message(now, message, &mut out);
+        self.from_sender.extend(out);
+    }
+
+    /// Begins where another node stands that wants rows; for this one, with the first of its ranges.
+    fn read_for(&self, other: Option<&Subscribe>) -> Option<Reading> {
+        let own = || self.receiver.groups().map(|(_, _, at)| at).filter(|_| other.is_none());
+        let start = own().min_by_key(|position| position.next).or(other.map(|other| &other.position))?.clone();
+        let latest = self.history.latest();
+        let Origin { partition, .. } = self.origin;
+        let sender = Sender::new(self.me, self.origin, &start, latest.index, latest.at.get(partition));
+        let walk =
+            Walk::new(Arc::clone(&self.history), partition, start).ending_at(own().map(|position| position.next));
+        Some(Reading { walk, sender })
+    }
+}
+
+fn halt(reason: &HaltReason) -> Want {
+    Want::Halt(reason.to_string())
+}

@@ -1,0 +1,40 @@
+//! The featuregrid server: the I/O around the decisions of `featuregrid_actors`.
+//!
+//! Each folder imports only those below it.
+//!
+//! | folder | content |
+//! |---|---|
+//! | [`config`] | settings from flags, environment and file |
+//! | [`serve`] | gRPC, Feast's HTTP API, metrics and probes |
+//! | [`node`] | starts and stops the parts of a node; its status |
+//! | [`training`], [`history`] | training sets; the event history that they read |
+//! | [`cluster`] | gossip, peers, ownership, replicas, snapshots |
+//! | [`ingest`] | Kafka and the embedded log, partition readers, dead letters, start offsets |
+//! | [`routing`] | finds the shard or the node for each key of a read |
+//! | [`state`] | plans and progress, shared between tasks |
+//! | [`object_store`], [`disk`] | S3 or a folder; the data folder |
+//! | [`telemetry`], [`tls`], [`convert`] | metrics, logs and traces; certificates; values as JSON and protobuf |
+
+mod background;
+pub mod clock;
+pub mod cluster;
+pub mod config;
+pub mod convert;
+#[cfg(feature = "plants")]
+pub mod crash;
+pub mod disk;
+pub mod entropy;
+pub mod files;
+pub mod history;
+pub mod ingest;
+pub mod listening;
+pub mod node;
+pub mod object_store;
+pub mod routing;
+pub mod serve;
+pub mod state;
+pub mod telemetry;
+#[cfg(test)]
+mod testing;
+pub mod tls;
+pub mod training;

@@ -1,0 +1,605 @@
+//! The one place where everything meets, readable as the way of an event: log, reader, shards, grid. Knows no wire.
+
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use featuregrid_actors::decode::Look;
+use featuregrid_actors::host::supervisor::Nothing;
+use featuregrid_protocol::ids::{Incarnation, NodeId, PartitionId};
+use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::position::{OffsetVector, Positions};
+use featuregrid_protocol::range::RangeId;
+use featuregrid_protocol::time::Span;
+use ractor::ActorRef;
+use thiserror::Error;
+use tokio::sync::oneshot;
+
+use self::actors::{Needs, Started};
+use self::observed::{Observed, vital};
+use crate::clock;
+use crate::cluster::ownership::{Alone, Beginning, Company, Keeper, KeeperError, Ledger};
+use crate::cluster::peers::Neighbours;
+use crate::cluster::replicas::Copies;
+use crate::cluster::snapshots::Snapshots;
+use crate::cluster::snapshots::offsets::durable;
+use crate::cluster::{ownership, peers, replicas};
+use crate::disk::passive::PassiveFolder;
+use crate::disk::{DataDir, DataDirError};
+use crate::history::{self, Historian, Keeping};
+use crate::ingest::barrier::Barrier;
+use crate::ingest::begins::Begins;
+use crate::ingest::dead_letters::counted::CountedLetters;
+use crate::ingest::dead_letters::file::LetterFile;
+use crate::ingest::dead_letters::topic::LetterTopic;
+use crate::ingest::dead_letters::writer::LetterWriter;
+use crate::ingest::dead_letters::{DeadLetterError, Letters};
+use crate::ingest::kafka::Cluster;
+use crate::ingest::reader::Listeners;
+use crate::ingest::surroundings::{OtherReaders, Surroundings};
+use crate::ingest::topics::KnownTopics;
+use crate::ingest::watch::{self, Watch, Watched};
+use crate::ingest::{Log, LogError, OpenLog, log_ends};
+use crate::object_store::local::LocalStore;
+use crate::object_store::meter::Metered;
+use crate::object_store::object::ObjectStore;
+use crate::object_store::once::OnceError;
+use crate::object_store::read::SilentError;
+use crate::routing::{Elsewhere, Grid, Holdings, Phase};
+use crate::state::plans::Plans;
+use crate::state::progress::Progress;
+use crate::state::recovery::Recovery;
+use crate::telemetry::Metrics;
+use crate::telemetry::freshness::Freshness;
+
+/// How often each range is made durable, unless another interval is set.
+pub const SNAPSHOT_INTERVAL: Span = Span::seconds(60);
+
+/// A node that leaves a grid is given so long to hand its ranges over.
+pub const LEAVE_MAX: Duration = Duration::from_secs(30);
+
+/// A node that has said goodbye answers for so long: until the others have heard it.
+const FAREWELL: Duration = Duration::from_millis(250);
+
+/// What a node is started with.
+pub struct Settings {
+    /// The other nodes; `None` where this is the only one.
+    pub neighbours: Option<Arc<Neighbours>>,
+    /// Text of the definitions.
+    pub definitions: String,
+    /// How messages name them.
+    pub file: String,
+    /// What is read, once it is known which sources there are.
+    pub log: Box<OpenLog>,
+    /// Where everything is kept that is this node's alone.
+    pub data: Arc<DataDir>,
+    /// Where nodes of one grid meet; a folder in `data` where there is no other.
+    pub objects: Option<Arc<dyn ObjectStore>>,
+    /// Number of ranges of a new grid, a power of two.
+    pub ranges: u32,
+    /// Bytes of entity state at which reading pauses.
+    pub memory_budget: usize,
+    /// Bytes of the disk in `data` for entities that nobody used lately; with 0 all of them stay in memory.
+    pub passivated: u64,
+    /// Read one partition to its end before the next is begun.
+    pub one_after_the_other: bool,
+    /// The topic that takes dead letters; without one a file does.
+    pub dead_letters: Option<LetterTopicName>,
+    /// How often each range is made durable.
+    pub snapshot_interval: Span,
+    /// How the event history is kept, if it is.
+    pub history: Option<Keeping>,
+}
+
+impl Settings {
+    /// A new grid of so many ranges that keeps everything in `data` and has no bound of memory; fields say what is to be
+    /// otherwise. `file` is how messages name the definitions.
+    #[must_use]
+    pub fn new(definitions: impl Into<String>, file: &str, log: Box<OpenLog>, data: Arc<DataDir>, ranges: u32) -> Self {
+        Self {
+            neighbours: None,
+            definitions: definitions.into(),
+            file: file.to_owned(),
+            log,
+            data,
+            objects: None,
+            ranges,
+            memory_budget: usize::MAX,
+            passivated: 0,
+            one_after_the_other: false,
+            dead_letters: None,
+            snapshot_interval: SNAPSHOT_INTERVAL,
+            history: None,
+        }
+    }
+}
+
+/// An existing topic for dead letters.
+#[derive(Clone, Debug)]
+pub struct LetterTopicName {
+    /// Where it is.
+    pub cluster: Cluster,
+    /// Its name.
+    pub name: String,
+}
+
+/// Why a node does not start.
+#[derive(Debug, Error)]
+pub enum StartError {
+    /// The log.
+    #[error(transparent)]
+    Log(#[from] LogError),
+    /// The folder.
+    #[error(transparent)]
+    Data(#[from] DataDirError),
+    /// Where partitions begin, or which topics were read.
+    #[error(transparent)]
+    Once(#[from] OnceError),
+    /// The object store.
+    #[error(transparent)]
+    Store(#[from] SilentError),
+    /// Dead letters.
+    #[error(transparent)]
+    DeadLetters(#[from] DeadLetterError),
+    /// Definitions, lease, claims.
+    #[error(transparent)]
+    Keeper(#[from] KeeperError),
+    /// Threads and folders.
+    #[error("{0}: {1}")]
+    System(&'static str, std::io::Error),
+    /// Actors.
+    #[error("actors: {0}")]
+    Actors(#[from] ractor::SpawnErr),
+}
+
+/// A node did not get as far as it was waited for: the reason.
+#[derive(Debug, Error)]
+#[error("the node did not read its log to the end: {0}")]
+pub struct BehindError(String);
+
+/// A running node.
+pub struct Node {
+    /// Whom to ask.
+    pub grid: Arc<Grid>,
+    /// What is read.
+    pub log: Arc<dyn Log>,
+    /// How far reading is.
+    pub progress: Arc<Progress>,
+    /// Which definitions are in force, and were.
+    pub plans: Arc<Plans>,
+    /// How old events are when they become visible.
+    pub freshness: Arc<Freshness>,
+    /// This life of this node.
+    pub me: Incarnation,
+    /// What it has counted.
+    pub metrics: Arc<Metrics>,
+    /// Bytes of entity state at which reading pauses.
+    pub memory_budget: usize,
+    /// Control log, leases, manifests.
+    pub objects: Arc<dyn ObjectStore>,
+    /// Records that were not taken.
+    pub letters: Arc<dyn Letters>,
+    /// Remembers which of them were replayed.
+    pub letter_file: Arc<LetterFile>,
+    gave_up: Mutex<Option<oneshot::Receiver<String>>>,
+    stop: Arc<AtomicBool>,
+    /// Reading threads that run.
+    reading: Arc<AtomicUsize>,
+    supervisor: ActorRef<Nothing>,
+    _watch: Watch,
+    /// What stands of the ranges, and what it was restored from.
+    pub recovery: Arc<Recovery>,
+    /// Makes state durable.
+    pub snapshots: Snapshots,
+    /// What is owned, and durable.
+    pub ledger: Ledger,
+    /// Writes the event history, if the node keeps one.
+    pub historian: Option<Historian>,
+    /// The other nodes, if this one is of a grid.
+    pub neighbours: Option<Arc<Neighbours>>,
+    telling: Option<tokio::task::JoinHandle<()>>,
+    /// Moves copies, if the node is of a grid.
+    _copies: Option<Copies>,
+    /// Keeps what dates the state.
+    _dating: log_ends::Keeping,
+    /// Dropped last: the lease outlives what it allows.
+    keeper: Option<Keeper>,
+    _data: Arc<DataDir>,
+}
+
+impl Node {
+    /// Begins a life. Ranges stand up from what is durable of them, those first that are asked for; then the log is read from
+    /// there on. [`Self::reaches`] tells when it is done, [`Self::take_gave_up`] when that cannot be.
+    ///
+    /// # Errors
+    /// See [`StartError`].
+    pub async fn start(settings: Settings) -> Result<Self, StartError> {
+        let Settings {
+            neighbours,
+            definitions,
+            file,
+            log,
+            data,
+            objects,
+            ranges,
+            memory_budget,
+            passivated,
+            one_after_the_other,
+            dead_letters,
+            snapshot_interval,
+            history,
+        } = settings;
+        let began = clock::monotonic();
+        let open: Arc<OpenLog> = Arc::from(log);
+        let of = Arc::clone(&open);
+        let earliest = Arc::new(move |plan: &Plan| {
+            let log = of(plan)?;
+            bounds(&*log, &log.partitions()?).map(|(earliest, _)| earliest)
+        });
+        let objects: Arc<dyn ObjectStore> = match objects {
+            Some(objects) => objects,
+            None => Arc::new(Metered::new(Arc::new(own_objects(&data)?), Arc::default())),
+        };
+        let begins = Begins::of(Arc::clone(&objects));
+        let company: Arc<dyn Company> = match &neighbours {
+            Some(neighbours) => Arc::clone(neighbours) as Arc<dyn Company>,
+            None => Arc::new(Alone::default()),
+        };
+        let node = neighbours.as_ref().map_or(NodeId(0), |neighbours| neighbours.node());
+        let copies = neighbours.as_ref().map_or(1, |neighbours| neighbours.copies());
+        let barrier = Arc::new(Barrier::default());
+        let beginning =
+            Beginning { node, company, copies, earliest, barrier: Arc::clone(&barrier), ranges, definitions, file };
+        let (begun, keeper) = ownership::begin(Arc::clone(&objects), beginning).await?;
+        let telling = neighbours.clone().map(|neighbours| tokio::spawn(peers::keep_telling(neighbours)));
+        let (plans, plan) = (Arc::clone(&begun.plans), begun.plans.latest());
+        let log = open(&plan)?;
+        let looked = clock::monotonic();
+        let partitions = log.partitions()?;
+        let (earliest, ends) = bounds(&*log, &partitions)?;
+        let progress = Arc::new(Progress::new(beginnings(&begins, &begun.v0, &earliest).await?.0));
+        // Before a partition may halt: what earlier lives saw of it still dates the state.
+        log_ends::known(&*objects).await?.into_iter().for_each(|look| progress.looked(look));
+        let mut known = KnownTopics::of(Arc::clone(&objects));
+        watch::identify(&mut known, log.identities()?, &progress).await?;
+        progress.looked(Look { at: looked, ends: ends.clone() });
+        progress.rebuild.begin(began, ends.clone());
+
+        let metrics = Arc::new(Metrics::new(&plan));
+        let freshness = Arc::new(Freshness::new(metrics.event_to_feature.clone()));
+        let letter_file = Arc::new(LetterFile::open(&data.dead_letters())?);
+        let letters: Arc<dyn Letters> = match &dead_letters {
+            Some(topic) => Arc::new(LetterTopic::open(&topic.cluster, &topic.name, &plan)?),
+            None => Arc::clone(&letter_file) as Arc<dyn Letters>,
+        };
+        let counted = Arc::new(CountedLetters::new(Arc::clone(&letters), Arc::clone(&metrics)));
+        let writer = LetterWriter::start(counted).map_err(|error| StartError::System("dead letters", error))?;
+        let (stop, reading) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(0)));
+        let around = Surroundings {
+            me: begun.me,
+            log: Arc::clone(&log),
+            plans: Arc::clone(&plans),
+            others: neighbours.clone().map(|neighbours| neighbours as Arc<dyn OtherReaders>),
+            barrier,
+            letters: Some(Arc::new(writer)),
+            progress: Arc::clone(&progress),
+            metrics: Arc::clone(&metrics),
+            freshness: Arc::clone(&freshness),
+            memory_budget,
+            runtime: tokio::runtime::Handle::current(),
+            stop: Arc::clone(&stop),
+            reading: Arc::clone(&reading),
+            one_after_the_other,
+        };
+        let observed = Arc::new(Observed::new(Arc::clone(&freshness), Arc::clone(&metrics)));
+        let listeners = Listeners::default();
+        let recovery = Arc::new(Recovery::of(begun.held.iter()));
+        // Among others it answers once it has caught up: until then they do.
+        let phase = if neighbours.is_some() { Phase::Joining } else { Phase::Here };
+        let holdings = Arc::new(Holdings::new(begun.ranges, &begun.held, phase));
+        let ledger = keeper.ledger().clone();
+        let needs = Needs {
+            around: around.clone(),
+            ledger: ledger.clone(),
+            ranges: begun.ranges,
+            holdings: Arc::clone(&holdings),
+            elsewhere: neighbours.clone().map(|neighbours| neighbours as Arc<dyn Elsewhere>),
+            observed: Arc::clone(&observed),
+            listeners: listeners.clone(),
+            recovery: Arc::clone(&recovery),
+            passive: (passivated > 0).then(|| PassiveFolder { path: data.folder().to_owned(), bytes: passivated }),
+        };
+        let Started { grid, readers, supervisor, gave_up } = needs.start().await?;
+        let (watched_log, watched_progress) = (Arc::clone(&log), Arc::clone(&progress));
+        let watched = Watched {
+            log: watched_log,
+            known,
+            begins,
+            progress: watched_progress,
+            listeners: listeners.clone(),
+            readers,
+            holdings,
+        };
+        let watch = watched.start().map_err(|error| StartError::System("topics", error))?;
+        #[cfg(feature = "plants")]
+        plant::stall_a_shard(&grid, &observed);
+        // What the log held at the start was shown by an earlier life, or might have been.
+        grid.raise_floors(&ends);
+        keeper.attend(vital(&grid, &progress, &observed));
+        let copies = neighbours.clone().map(|neighbours| {
+            neighbours.answer_from(&grid);
+            let (readers, progress) = (listeners.clone(), Arc::clone(&progress));
+            neighbours.feed(Box::new(move |said| {
+                if let Some(place) = progress.place(said.partition()) {
+                    readers.pass(place, said);
+                }
+            }));
+            let (grid, ledger, observed) = (Arc::clone(&grid), ledger.clone(), Arc::clone(&observed));
+            let shown = Arc::new(move || observed.shown());
+            Copies::start(replicas::Needs { grid, around, ledger, listeners, neighbours, shown }, ends.clone())
+        });
+        let historian = match history {
+            None => None,
+            Some(keeping) => {
+                let observed = Arc::clone(&observed);
+                let around = history::Surroundings {
+                    log: Arc::clone(&log),
+                    plans: Arc::clone(&plans),
+                    progress: Arc::clone(&progress),
+                    ledger: ledger.clone(),
+                    store: Arc::clone(&objects),
+                    shown: Box::new(move || observed.shown()),
+                };
+                let started = Historian::start(around, keeping);
+                Some(started.map_err(|error| StartError::System("event history", error))?)
+            }
+        };
+        let applied = Box::new(move || observed.applied.load(Ordering::Relaxed));
+        let snapshots = Snapshots::start(Arc::clone(&grid), ledger.clone(), snapshot_interval, applied);
+        let dating = log_ends::Keeping::start(Arc::clone(&objects), Arc::clone(&progress));
+        Ok(Self {
+            _dating: dating,
+            _copies: copies,
+            grid,
+            log,
+            progress,
+            plans,
+            freshness,
+            me: begun.me,
+            metrics,
+            memory_budget,
+            objects,
+            letters,
+            letter_file,
+            gave_up: Mutex::new(Some(gave_up)),
+            stop,
+            reading,
+            supervisor,
+            _watch: watch,
+            recovery,
+            snapshots,
+            ledger,
+            historian,
+            neighbours,
+            telling,
+            keeper: Some(keeper),
+            _data: data,
+        })
+    }
+
+    /// Whether the lease allows the node to act.
+    #[must_use]
+    pub fn is_leased(&self) -> bool {
+        self.keeper.as_ref().is_some_and(Keeper::is_leased)
+    }
+
+    /// In which epochs ranges are owned, here or, as far as is heard, elsewhere: 0 while a first owner is awaited.
+    pub fn epochs(&self, ranges: impl Iterator<Item = RangeId> + Clone) -> Vec<u64> {
+        let owned = self.ledger.owned().epochs(ranges.clone());
+        let Some(neighbours) = &self.neighbours else { return owned };
+        owned.into_iter().zip(neighbours.epochs(ranges)).map(|(own, heard)| own.max(heard)).collect()
+    }
+
+    /// Waits until every range is owned here: only then its effects count, and it becomes durable.
+    pub async fn owns_all(&self) {
+        while self.ledger.owned().count() < self.grid.ranges() as usize {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    }
+
+    /// Up to where state is durable, whichever range an event went to; `None` while some range has no owner.
+    #[must_use]
+    pub fn durable(&self) -> Option<OffsetVector> {
+        if let Some(neighbours) = &self.neighbours {
+            return neighbours.durable(self.grid.ranges());
+        }
+        let owned = self.ledger.owned().all();
+        (owned.len() == self.grid.ranges() as usize).then(|| durable(&owned, &self.progress))
+    }
+
+    /// Returns once the state of every range is durable at or after `v`, whoever owns it, without waiting for its turn.
+    pub async fn make_durable(&self, v: &OffsetVector) {
+        while !self.durable().is_some_and(|durable| durable.covers(v)) {
+            self.ledger.hurry();
+            if let Some(neighbours) = &self.neighbours {
+                neighbours.hurry();
+            }
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    }
+
+    /// Where the log ends now.
+    ///
+    /// # Errors
+    /// [`LogError::Unavailable`].
+    pub fn log_ends(&self) -> Result<OffsetVector, LogError> {
+        bounds(&*self.log, &self.partitions()).map(|(_, ends)| ends)
+    }
+
+    /// Partitions of all sources found so far, ascending.
+    #[must_use]
+    pub fn partitions(&self) -> Vec<PartitionId> {
+        self.progress.partitions()
+    }
+
+    /// Waits until every range stands at or after `v`; whether it does before the deadline. A halted partition ends the
+    /// wait at once.
+    pub async fn reaches(&self, v: &OffsetVector, deadline: Instant) -> bool {
+        loop {
+            if !self.is_behind(v).await {
+                return true;
+            }
+            let is_over = self.progress.any_halted().is_some() || self.recovery.failure().is_some();
+            if Instant::now() >= deadline || is_over {
+                return false;
+            }
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    }
+
+    /// As [`Self::reaches`], for whoever cannot go on otherwise.
+    ///
+    /// # Errors
+    /// [`BehindError`].
+    pub async fn catch_up(&self, v: &OffsetVector, deadline: Instant) -> Result<(), BehindError> {
+        if self.reaches(v, deadline).await {
+            return Ok(());
+        }
+        Err(BehindError(self.progress.any_halted().unwrap_or_else(|| "timeout".to_owned())))
+    }
+
+    /// Waits until the state holds all of `v` that it ever will: a halted partition is not waited for.
+    pub async fn rebuilt(&self, v: &OffsetVector) {
+        let mut v = v.clone();
+        loop {
+            v.0.retain(|partition, _| self.progress.halted(*partition).is_none());
+            if !self.is_behind(&v).await {
+                return;
+            }
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    }
+
+    /// Whether some range stands before `v`, or not at all yet.
+    async fn is_behind(&self, v: &OffsetVector) -> bool {
+        if !self.recovery.is_complete() {
+            return true;
+        }
+        let statuses = self.grid.statuses().await;
+        // Before its first frame a partition that was found later stands where it begins.
+        let next = |positions: &Positions, partition: &PartitionId| {
+            positions.get(partition).map_or_else(|| self.progress.begin(*partition), |position| position.next)
+        };
+        let mut ranges = statuses.iter().flat_map(|status| status.ranges.values());
+        ranges.any(|positions| v.0.iter().any(|(partition, offset)| next(positions, partition) < *offset))
+    }
+
+    /// Ends, with the reason, when the node cannot go on; to be taken once.
+    pub fn take_gave_up(&self) -> impl Future<Output = Option<String>> + use<> {
+        let gave_up = self.gave_up.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let (recovery, ledger, is_of_grid) =
+            (Arc::clone(&self.recovery), self.ledger.clone(), self.neighbours.is_some());
+        let over = async move {
+            // A node alone has nobody who could answer in its place.
+            if is_of_grid { ledger.over().await } else { std::future::pending().await }
+        };
+        async move {
+            let Some(gave_up) = gave_up else { return std::future::pending().await };
+            tokio::select! {
+                Err(why) = recovery.complete() => Some(why),
+                why = over => Some(why),
+                why = gave_up => why.ok(),
+            }
+        }
+    }
+
+    /// Hands every range over to other nodes, as far as there are any, and goes on answering until they do.
+    pub async fn leave(&self) {
+        let Some(neighbours) = &self.neighbours else { return };
+        neighbours.pause();
+        let late = Instant::now() + LEAVE_MAX;
+        let answers = || self.grid.holdings().at(|phase| phase == Phase::Here);
+        let is_needed = || self.ledger.owned().count() > 0 || !neighbours.is_held_elsewhere(&answers());
+        while is_needed() && neighbours.has_heirs(self.me.node) && Instant::now() < late {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        match self.ledger.owned().count() {
+            0 => tracing::info!("all ranges were handed over"),
+            left => {
+                tracing::warn!(left, "some ranges were not handed over; other nodes take them over when the lease ends")
+            }
+        }
+    }
+
+    /// Says goodbye, stops reading, then the shards, then gives the lease up.
+    pub async fn stop(mut self) {
+        // First of all, while it still answers: the others ask it nothing more.
+        if let Some(telling) = self.telling.take() {
+            telling.abort();
+        }
+        if let Some(neighbours) = self.neighbours.take() {
+            neighbours.part().await;
+            tokio::time::sleep(FAREWELL).await;
+        }
+        self.stop.store(true, Ordering::Relaxed);
+        let patience = Some(ractor::concurrency::Duration::from_secs(5));
+        // Readers look at the signal within a poll. Stopping the supervisor stops what it supervises.
+        let late = Instant::now() + Duration::from_secs(5);
+        while self.reading.load(Ordering::Relaxed) > 0 && Instant::now() < late {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+        if self.supervisor.stop_and_wait(Some("shutdown".to_owned()), patience).await.is_err() {
+            tracing::warn!("actors did not stop in time");
+        }
+        let keeper = self.keeper.take();
+        if tokio::task::spawn_blocking(move || drop(keeper)).await.is_err() {
+            tracing::warn!("the lease was not released");
+        }
+        // A thread or a task that ends last may hold the file still: the next life in this folder is to find it closed.
+        // The historian asks the store, and cannot once the runtime ends.
+        let (file, historian) = (Arc::downgrade(&self.letter_file), self.historian.as_ref().map(Historian::thread));
+        drop(self);
+        let lasts = || file.strong_count() > 0 || historian.as_ref().is_some_and(|it| it.strong_count() > 0);
+        while lasts() && Instant::now() < late {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+    }
+}
+
+/// Earliest and end offsets.
+fn bounds(log: &dyn Log, partitions: &[PartitionId]) -> Result<(OffsetVector, OffsetVector), LogError> {
+    let (mut earliest, mut ends) = (OffsetVector::default(), OffsetVector::default());
+    for partition in partitions {
+        let bounds = log.bounds(*partition)?;
+        earliest.0.insert(*partition, bounds.earliest);
+        ends.0.insert(*partition, bounds.end);
+    }
+    Ok((earliest, ends))
+}
+
+/// Where each partition begins: as the control log says, or at the earliest offset its log had when it was found; which is
+/// now where it was not known yet.
+async fn beginnings(begins: &Begins, v0: &OffsetVector, earliest: &OffsetVector) -> Result<OffsetVector, OnceError> {
+    let mut all = OffsetVector::default();
+    for (partition, earliest) in &earliest.0 {
+        let begin = match v0.0.get(partition) {
+            Some(begin) => *begin,
+            None => begins.settle(*partition, *earliest).await?,
+        };
+        all.0.insert(*partition, begin);
+    }
+    Ok(all)
+}
+
+/// The folder in `data`.
+fn own_objects(data: &DataDir) -> Result<LocalStore, StartError> {
+    LocalStore::open(&data.objects()).map_err(|error| StartError::System("object store", error))
+}
+
+mod actors;
+pub mod digest;
+pub mod lag;
+mod observed;
+#[cfg(feature = "plants")]
+mod plant;
+pub mod status;

@@ -1,0 +1,188 @@
+//! Shards first, then the readers that feed them, all under one supervisor. Shards are restored while the node serves already;
+//! readers wait for the last range. Knows no wire.
+
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+
+use featuregrid_actors::host::supervisor::Nothing;
+use featuregrid_actors::host::{Child, ShardActor, ShardArguments, ShardHandle, Supervisor};
+use featuregrid_actors::shard::Bound;
+use featuregrid_protocol::range::RangeId;
+use ractor::{ActorCell, ActorRef, SpawnErr};
+use tokio::sync::oneshot;
+
+use super::StartError;
+use super::observed::{Observed, folding, slicing};
+use crate::cluster::ownership::Ledger;
+use crate::cluster::snapshots::restore::{RestoreError, restore};
+use crate::disk::passive::PassiveFolder;
+use crate::ingest::reader::{Listeners, Reader, ReaderArguments};
+use crate::ingest::surroundings::{Stand, Surroundings};
+use crate::routing::{Elsewhere, Grid, Holdings, Parts};
+use crate::state::recovery::Recovery;
+
+/// Shards of a node: four for each core, so that batches fill and cores do not wait for one another.
+const SHARDS_PER_CORE: usize = 4;
+
+/// Of the memory budget, the share in hundredths at which shards passivate: reading, which pauses at all of it, goes on.
+const PASSIVATED_PERCENT: usize = 75;
+
+/// What runs.
+pub(super) struct Started {
+    pub(super) grid: Arc<Grid>,
+    /// How many readers there are.
+    pub(super) readers: usize,
+    pub(super) supervisor: ActorRef<Nothing>,
+    /// Hears why, when the node cannot go on.
+    pub(super) gave_up: oneshot::Receiver<String>,
+}
+
+/// What every life of every actor needs.
+#[derive(Clone)]
+pub(super) struct Needs {
+    pub(super) around: Surroundings,
+    pub(super) ledger: Ledger,
+    /// How many there are.
+    pub(super) ranges: u32,
+    pub(super) holdings: Arc<Holdings>,
+    pub(super) elsewhere: Option<Arc<dyn Elsewhere>>,
+    pub(super) observed: Arc<Observed>,
+    pub(super) listeners: Listeners,
+    pub(super) recovery: Arc<Recovery>,
+    /// Where shards passivate to, all of them together.
+    pub(super) passive: Option<PassiveFolder>,
+}
+
+/// Shards that are being started for the first time, and the grid that is made of them.
+#[derive(Clone, Default)]
+struct Firsts {
+    handles: Arc<Mutex<Vec<ShardHandle>>>,
+    grid: Arc<OnceLock<Arc<Grid>>>,
+}
+
+type Spawning = Pin<Box<dyn Future<Output = Result<ActorCell, SpawnErr>> + Send>>;
+
+impl Needs {
+    /// Starts everything.
+    ///
+    /// # Errors
+    /// When an actor does not start.
+    pub(super) async fn start(self) -> Result<Started, StartError> {
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        let shards = self.shards();
+        let firsts = Firsts::default();
+        let mut children = Vec::new();
+        for (at, set) in Grid::split(self.ranges, shards).into_iter().enumerate() {
+            let (needs, firsts) = (self.clone(), firsts.clone());
+            let start = move |supervisor| {
+                let (needs, firsts, set) = (needs.clone(), firsts.clone(), set.clone());
+                Box::pin(async move { needs.shard(at, set, supervisor, &firsts).await }) as Spawning
+            };
+            children.push(Child { name: format!("shard {at}"), start: Box::new(start) });
+        }
+        let around = &self.around;
+        let readers = if around.one_after_the_other { 1 } else { cores.min(around.progress.partitions().len()) };
+        for reader in 0..readers {
+            let (needs, firsts) = (self.clone(), firsts.clone());
+            let start = move |supervisor| {
+                let (needs, firsts) = (needs.clone(), firsts.clone());
+                Box::pin(async move { needs.reader(reader, readers, supervisor, &firsts).await }) as Spawning
+            };
+            children.push(Child { name: format!("reader {reader}"), start: Box::new(start) });
+        }
+        let (supervisor, gave_up) = Supervisor::start(children).await?;
+        let no_partition = || StartError::System("readers", std::io::Error::other("the log has no partition"));
+        let grid = firsts.grid.get().map(Arc::clone).ok_or_else(no_partition)?;
+        Ok(Started { grid, readers, supervisor, gave_up })
+    }
+
+    fn shards(&self) -> usize {
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        (SHARDS_PER_CORE * cores).min(self.ranges as usize)
+    }
+
+    /// A shard's part of memory and disk; `None` where everything stays in memory, as it does where the disk is full.
+    fn bound(&self) -> Option<Bound> {
+        let PassiveFolder { path, bytes } = self.passive.clone()?;
+        let shards = self.shards();
+        let folder = PassiveFolder { path, bytes: bytes / shards as u64 };
+        let opened = folder.open(Arc::clone(&self.around.metrics)).inspect_err(|error| {
+            let advice = "check the disk of node.data; all entities of this shard stay in memory";
+            tracing::warn!(%error, advice, "cannot create the file for evicted entities");
+        });
+        let bytes = self.around.memory_budget / 100 * PASSIVATED_PERCENT / shards;
+        opened.ok().map(|store| Bound { bytes, store })
+    }
+
+    /// One life of a shard.
+    async fn shard(
+        &self,
+        at: usize,
+        set: Vec<RangeId>,
+        supervisor: ActorCell,
+        firsts: &Firsts,
+    ) -> Result<ActorCell, SpawnErr> {
+        let arguments = ShardArguments {
+            plan: self.around.plans.latest(),
+            bound: self.bound(),
+            folding: folding(&self.observed, &firsts.grid),
+            slicing: slicing(&self.observed),
+        };
+        let handle = ShardActor::start(arguments, supervisor).await?;
+        let cell = handle.cell();
+        let Some(grid) = firsts.grid.get() else {
+            firsts.handles.lock().unwrap_or_else(PoisonError::into_inner).push(handle.clone());
+            let needs = self.clone();
+            tokio::spawn(async move { needs.restore(&handle, &set).await.map(drop) });
+            return Ok(cell);
+        };
+        let stands = match self.restore(&handle, &set).await {
+            Ok(stands) => stands,
+            Err(error) => {
+                cell.stop(None);
+                return Err(SpawnErr::StartupFailed(error.into()));
+            }
+        };
+        grid.restarted(at, handle.clone(), self.observed.shown());
+        self.listeners.restarted(at, &handle, &stands);
+        Ok(cell)
+    }
+
+    /// Puts those of a shard's ranges in place that the node holds: where each stands.
+    async fn restore(&self, handle: &ShardHandle, set: &[RangeId]) -> Result<Vec<Stand>, RestoreError> {
+        let progress = &self.around.progress;
+        let begins =
+            progress.partitions().into_iter().map(|partition| (partition, progress.start(partition))).collect();
+        let fed = self.holdings.fed();
+        let set: Vec<RangeId> = set.iter().copied().filter(|range| fed.contains(*range)).collect();
+        let restored = restore(handle, &self.ledger, &self.around.plans, &begins, &set, &self.recovery).await;
+        // Of a shard that ended its next life restores what was left.
+        if let Err(error @ (RestoreError::Rebuild(_) | RestoreError::Stored(_))) = &restored {
+            self.recovery.fail(error.to_string());
+        }
+        restored
+    }
+
+    /// One life of a reader. The first reader starts after the last shard.
+    async fn reader(
+        &self,
+        reader: usize,
+        readers: usize,
+        supervisor: ActorCell,
+        firsts: &Firsts,
+    ) -> Result<ActorCell, SpawnErr> {
+        let grid = Arc::clone(firsts.grid.get_or_init(|| {
+            let handles = firsts.handles.lock().unwrap_or_else(PoisonError::into_inner).clone();
+            let parts = Parts {
+                plans: Arc::clone(&self.around.plans),
+                holdings: Arc::clone(&self.holdings),
+                elsewhere: self.elsewhere.clone(),
+                progress: Arc::clone(&self.around.progress),
+                recovery: Arc::clone(&self.recovery),
+            };
+            Arc::new(Grid::new(parts, handles))
+        }));
+        let (around, listeners) = (self.around.clone(), self.listeners.clone());
+        Reader::start(ReaderArguments { reader, readers, around, grid, listeners }, supervisor).await
+    }
+}

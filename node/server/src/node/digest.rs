@@ -1,0 +1,69 @@
+//! One number for all state, whoever holds it, at one v. Knows no page: shards show them.
+
+use std::time::{Duration, Instant};
+
+use featuregrid_actors::shard::{DigestBuilder, PageBytes};
+use featuregrid_protocol::ids::ViewId;
+use featuregrid_protocol::position::{OffsetVector, offsets};
+use featuregrid_protocol::range::RangeId;
+use thiserror::Error;
+
+use super::Node;
+
+/// State that moved while it was looked at is looked at again after this long.
+const AGAIN_AFTER: Duration = Duration::from_millis(50);
+
+/// The digest of a grid.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NodeDigest {
+    /// sha256 in hexadecimal digits.
+    pub sha256: String,
+    /// How many pages.
+    pub pages: u64,
+    /// Where every range stood.
+    pub v: OffsetVector,
+}
+
+/// Why there is none. It may be asked for again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+#[error("the state changed while it was read; try again without new events, or with a longer timeout")]
+pub struct Moving;
+
+/// The digest of everything the grid holds, at one v for all ranges.
+///
+/// # Errors
+/// [`Moving`] when the ranges do not stand together, or move, until the deadline.
+pub async fn digest(node: &Node, deadline: Instant) -> Result<NodeDigest, Moving> {
+    loop {
+        if let Some(digest) = attempt(node).await {
+            return Ok(digest);
+        }
+        if Instant::now() >= deadline {
+            return Err(Moving);
+        }
+        tokio::time::sleep(AGAIN_AFTER).await;
+    }
+}
+
+async fn attempt(node: &Node) -> Option<NodeDigest> {
+    let mut views: Vec<ViewId> = node.grid.plan().views.iter().map(|view| view.id).collect();
+    views.sort();
+    let ranges = RangeId::split_evenly(node.grid.ranges());
+    let mut builder = DigestBuilder::default();
+    let mut v: Option<OffsetVector> = None;
+    for view in views {
+        for range in &ranges {
+            let shown = node.grid.pages(view, *range).await?;
+            let at = offsets(&shown.positions);
+            if v.get_or_insert_with(|| at.clone()) != &at {
+                return None;
+            }
+            for page in &shown.pages {
+                let (hash, ladder) = (page.hash, page.ladder);
+                builder.add(&PageBytes { view, hash, key: &page.key, ladder, bytes: &page.bytes });
+            }
+        }
+    }
+    let digest = builder.finish();
+    Some(NodeDigest { sha256: digest.to_string(), pages: digest.pages, v: v? })
+}

@@ -1,0 +1,68 @@
+//! The definitions of the whole grid: new ones are judged here and brought into force by the keeper. Knows no barrier.
+
+use std::time::Instant;
+
+use featuregrid_actors::ownership::control::Activation;
+use featuregrid_protocol::definition;
+use featuregrid_protocol::ids::{ControlIndex, PartitionId};
+use featuregrid_protocol::position::OffsetVector;
+use featuregrid_protocol::wire::v1;
+use tonic::Status;
+
+use crate::cluster::ownership::{Applied, ApplyError};
+use crate::node::Node;
+
+pub(super) async fn apply(
+    node: &Node,
+    request: v1::ApplyRequest,
+    deadline: Instant,
+) -> Result<v1::ApplyResponse, Status> {
+    let before = node.grid.plan();
+    // Said again, they change nothing: whoever deploys the same files twice interrupts nobody.
+    if let Some(now) = node.plans.now().iter().find(|it| it.index == before.index)
+        && *node.plans.text(now.index) == *request.definitions
+    {
+        return Ok(v1::ApplyResponse { control_index: now.index.0, at: offsets(node, &now.at), paused_micros: 0 });
+    }
+    let next = ControlIndex(before.index.0 + 1);
+    let after = definition::compile(&request.definitions, &request.file, Some(&before), next)
+        .map_err(|mistakes| Status::invalid_argument(mistakes.to_string()))?;
+    if let Some(source) = after.sources.get(before.sources.len()) {
+        return Err(Status::failed_precondition(format!(
+            "source `{}` is new, and a running cluster cannot add a source; stop all nodes, then start them with this file",
+            source.name
+        )));
+    }
+    let within = deadline.saturating_duration_since(Instant::now());
+    let Applied { index, at, stood } = node.ledger.apply(request.definitions, within).await.map_err(refused)?;
+    Ok(v1::ApplyResponse { control_index: index.0, at: offsets(node, &at), paused_micros: stood.0 })
+}
+
+/// Every version, oldest first.
+pub(super) fn definitions(node: &Node) -> v1::GetDefinitionsResponse {
+    let version = |it: &Activation| v1::Definitions {
+        control_index: it.index.0,
+        text: node.plans.text(it.index).to_string(),
+        at: offsets(node, &it.at),
+    };
+    v1::GetDefinitionsResponse { versions: node.plans.now().iter().map(version).collect() }
+}
+
+/// One for each partition that there is.
+fn offsets(node: &Node, at: &OffsetVector) -> Vec<v1::ActivationOffset> {
+    let plan = node.plans.latest();
+    let offset = |partition: PartitionId| v1::ActivationOffset {
+        source: plan.source(partition.source()).map_or_else(String::new, |source| source.name.clone()),
+        partition: partition.number(),
+        offset: at.get(partition),
+    };
+    node.partitions().into_iter().map(offset).collect()
+}
+
+fn refused(error: ApplyError) -> Status {
+    match error {
+        ApplyError::Refused(_) | ApplyError::Ended => Status::unavailable(error.to_string()),
+        ApplyError::Superseded => Status::aborted(error.to_string()),
+        ApplyError::Late(_) => Status::deadline_exceeded(error.to_string()),
+    }
+}

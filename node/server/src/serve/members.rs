@@ -1,0 +1,110 @@
+//! What operators ask of the grid as a whole: who is there, who owns what, and who should. Decides nothing: a wish is passed on to
+//! the node that can fulfil it.
+
+use std::collections::BTreeMap;
+
+use featuregrid_actors::ownership::placement::Intent;
+use featuregrid_actors::shard::BusyKey;
+use featuregrid_protocol::ids::NodeId;
+use featuregrid_protocol::key;
+use featuregrid_protocol::range::RangeId;
+use featuregrid_protocol::wire::v1;
+use tonic::Status;
+
+use crate::cluster::peers::{Neighbour, Neighbours};
+use crate::node::Node;
+
+fn all(node: &Node) -> Vec<Neighbour> {
+    node.neighbours.as_ref().map_or_else(Vec::new, |neighbours| neighbours.all())
+}
+
+pub(super) fn members(node: &Node) -> v1::GetMembersResponse {
+    let member = |neighbour: Neighbour| v1::Member {
+        state: neighbour.state().to_owned(),
+        name: neighbour.name,
+        zone: neighbour.member.zone.to_string(),
+        weight: neighbour.member.weight,
+        address: neighbour.address,
+        gossip: neighbour.seat.address.to_string(),
+        boot: neighbour.member.life.boot,
+        ranges: neighbour.owned as u32,
+        held: neighbour.held as u32,
+        control_index: neighbour.index.0,
+        is_self: neighbour.member.life == node.me,
+    };
+    v1::GetMembersResponse { members: all(node).into_iter().map(member).collect() }
+}
+
+fn busy_key(busy: &BusyKey) -> v1::BusyKey {
+    v1::BusyKey { parts: key::parts(&busy.key), per_mille: busy.per_mille }
+}
+
+pub(super) async fn ranges(node: &Node, request: &v1::GetRangesRequest) -> v1::GetRangesResponse {
+    let busy = if request.busy { node.grid.busy().await } else { BTreeMap::new() };
+    let (all, placement, owned) = (all(node), node.ledger.placement(), node.ledger.owned().all());
+    let claims = node.neighbours.as_ref().map(|neighbours| neighbours.claims_heard()).unwrap_or_default();
+    let name = |node: NodeId| {
+        let found = all.iter().find(|it| it.member.node() == node);
+        found.map_or_else(|| node.to_string(), |it| it.name.clone())
+    };
+    let range = |range: RangeId| {
+        let own = owned.get(&range).map(|manifest| (node.me.node, manifest.epoch));
+        let owner = own.or_else(|| claims.owner(range).map(|life| (life.node, claims.epoch(range))));
+        v1::Range {
+            range: range.to_string(),
+            owner: owner.map(|(owner, _)| name(owner)).unwrap_or_default(),
+            epoch: owner.map(|(_, epoch)| epoch.0).unwrap_or_default(),
+            placed: placement.copies(range).iter().map(|node| name(*node)).collect(),
+            busy: busy.get(&range).into_iter().flatten().map(busy_key).collect(),
+        }
+    };
+    v1::GetRangesResponse { ranges: RangeId::split_evenly(node.grid.ranges()).into_iter().map(range).collect() }
+}
+
+fn grid(node: &Node) -> Result<&Neighbours, Status> {
+    let alone = || {
+        Status::failed_precondition("this is a single node; start it with --gossip and --seeds, and start other nodes")
+    };
+    node.neighbours.as_deref().ok_or_else(alone)
+}
+
+/// A node that is there, by its name.
+fn find(neighbours: &Neighbours, name: &str) -> Result<Neighbour, Status> {
+    let all = neighbours.all();
+    let names = all.iter().filter(|it| it.is_there()).map(|it| it.name.as_str()).collect::<Vec<_>>().join(", ");
+    let found = all.iter().find(|it| it.name == name && it.is_there()).cloned();
+    found.ok_or_else(|| Status::not_found(format!("there is no node `{name}`; available: {names}")))
+}
+
+pub(super) async fn move_range(node: &Node, request: &v1::MoveRangeRequest) -> Result<v1::MoveRangeResponse, Status> {
+    let neighbours = grid(node)?;
+    let range: RangeId = request.range.parse().map_err(|error| Status::invalid_argument(format!("{error}")))?;
+    if u32::from(range.bits) != node.grid.ranges().trailing_zeros() {
+        return Err(Status::invalid_argument(format!(
+            "there is no range {range}; the cluster has {} ranges",
+            node.grid.ranges()
+        )));
+    }
+    let to = find(neighbours, &request.node)?.member.life;
+    if node.ledger.owned().of(range).is_some() {
+        let given = node.ledger.give(range, to).await;
+        given.map_err(|error| Status::failed_precondition(error.to_string()))?;
+    } else {
+        let nobody = || Status::unavailable(format!("{range} has no owner at the moment; try again"));
+        neighbours.ask_to_give(neighbours.claims_heard().owner(range).ok_or_else(nobody)?.node, range, to);
+    }
+    Ok(v1::MoveRangeResponse {})
+}
+
+pub(super) fn drain(node: &Node, request: &v1::DrainRequest) -> Result<v1::DrainResponse, Status> {
+    let neighbours = grid(node)?;
+    let leaving = match request.node.as_str() {
+        "" => neighbours.node(),
+        name => find(neighbours, name)?.member.node(),
+    };
+    if !request.undo && !neighbours.has_heirs(leaving) {
+        return Err(Status::failed_precondition("there is no other node for its ranges; start one first"));
+    }
+    neighbours.ask_to_intend(leaving, if request.undo { Intent::Stay } else { Intent::Leave });
+    Ok(v1::DrainResponse {})
+}

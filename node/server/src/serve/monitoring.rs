@@ -1,0 +1,119 @@
+//! `GET /metrics`: OpenMetrics text for Prometheus; `/livez` and `/readyz`: for whoever starts and stops nodes. Knows no metric.
+
+mod sample;
+#[cfg(test)]
+mod tests;
+
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use axum::Router;
+use axum::extract::State;
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use axum::routing::get;
+use thiserror::Error;
+use tokio::sync::Mutex;
+
+use self::sample::sample;
+use crate::listening::{Bound, Listening, Told};
+use crate::node::Node;
+
+/// A scrape waits so long for shards and brokers, then shows what was seen before. Prometheus gives up after 10 s.
+const LOOK_MAX: Duration = Duration::from_secs(2);
+const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+
+/// Nobody listens.
+#[derive(Debug, Error)]
+#[error("metrics on {0}: {1}; choose another --metrics, or `--metrics off`")]
+pub struct ListenError(String, std::io::Error);
+
+/// A listening server. It answers from the first moment of a process on, so that a node with much to restore is not taken for dead.
+pub struct MonitoringServer {
+    listening: Listening,
+    watched: Arc<Watched>,
+}
+
+#[derive(Default)]
+struct Watched {
+    /// Empty while the node begins.
+    node: OnceLock<Arc<Node>>,
+    is_serving: AtomicBool,
+    /// One scrape looks at a time: shards are asked once, however many ask us.
+    looking: Mutex<()>,
+}
+
+impl MonitoringServer {
+    /// Listens and answers until it is stopped: alive, but not ready, and without metrics until there is a node.
+    ///
+    /// # Errors
+    /// [`ListenError`].
+    pub async fn start(listen: &str) -> Result<Self, ListenError> {
+        let refused = |error| ListenError(listen.to_owned(), error);
+        let Bound { listener, address } = Bound::to(listen).await.map_err(refused)?;
+        let watched = Arc::new(Watched::default());
+        let routes = Router::new()
+            .route("/metrics", get(metrics))
+            .route("/livez", get(|| async { "alive\n" }))
+            .route("/readyz", get(ready))
+            .with_state(Arc::clone(&watched));
+        let serve = |told: Told| axum::serve(listener, routes).with_graceful_shutdown(told.stop()).into_future();
+        let listening = Listening::start("the server of metrics", address, serve);
+        tracing::info!(%address, "metrics at /metrics, probes at /livez and /readyz");
+        Ok(Self { listening, watched })
+    }
+
+    /// There is a node.
+    pub fn watch(&self, node: &Arc<Node>) {
+        if self.watched.node.set(Arc::clone(node)).is_err() {
+            tracing::error!("two nodes use the same metrics port");
+        }
+    }
+
+    /// It answers reads.
+    pub fn set_serving(&self) {
+        self.watched.is_serving.store(true, Ordering::Relaxed);
+    }
+
+    /// Where it listens.
+    #[must_use]
+    pub fn address(&self) -> SocketAddr {
+        self.listening.address
+    }
+
+    /// Takes no new scrape; one that runs may end, for a moment.
+    pub async fn stop(self) {
+        self.listening.stop(LOOK_MAX).await;
+    }
+}
+
+/// Whether reads may come: peers, Kafka and the store have no say in it once the state is there.
+async fn ready(State(watched): State<Arc<Watched>>) -> Response {
+    let is_leaving = |node: &Arc<Node>| node.neighbours.as_ref().is_some_and(|neighbours| neighbours.is_leaving());
+    let why = match watched.node.get() {
+        None => "the node is starting",
+        Some(_) if !watched.is_serving.load(Ordering::Relaxed) => "the node reads the records since its last snapshot",
+        Some(node) if is_leaving(node) => "the node is handing over its ranges",
+        Some(_) => return "ready\n".into_response(),
+    };
+    (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")).into_response()
+}
+
+async fn metrics(State(watched): State<Arc<Watched>>) -> Response {
+    let Some(node) = watched.node.get() else {
+        return (StatusCode::SERVICE_UNAVAILABLE, "the node is starting\n").into_response();
+    };
+    let look = async {
+        let _one = watched.looking.lock().await;
+        sample(node).await;
+    };
+    if tokio::time::timeout(LOOK_MAX, look).await.is_err() {
+        tracing::debug!("shards or brokers are slow; metrics show the previous values");
+    }
+    match node.metrics.encode() {
+        Ok(text) => ([(header::CONTENT_TYPE, OPENMETRICS)], text).into_response(),
+        Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response(),
+    }
+}

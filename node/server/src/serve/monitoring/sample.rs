@@ -1,0 +1,144 @@
+//! What a scrape looks up: the figures of `featuregrid status`, so that the two never disagree. Knows no HTTP.
+
+use std::sync::Arc;
+
+use featuregrid_protocol::ids::SourceId;
+use featuregrid_protocol::position::{Positions, offsets, t_max};
+use featuregrid_protocol::time::Timestamp;
+
+use crate::clock;
+use crate::cluster::peers::Neighbour;
+use crate::cluster::snapshots::DurabilityFacts;
+use crate::ingest::LogError;
+use crate::node::Node;
+use crate::node::status::{Status, status};
+use crate::object_store::kept::KeptFacts;
+use crate::routing::Phase;
+use crate::telemetry::metrics::{ROW_OUTCOMES, Sampled, labels, of, raise, seconds};
+use crate::telemetry::names;
+use crate::telemetry::names::MEMBER_STATES;
+
+/// Asks the log where it ends, and the shards what they hold.
+pub(super) async fn sample(node: &Node) {
+    // The brokers' answer is of use to the lag alone: without it, the lag is that to the end last seen.
+    if let Err(error) = look_at_ends(node).await {
+        tracing::debug!(%error, "cannot read the end offsets of the log");
+    }
+    let state = status(node).await;
+    node.metrics.sampled.set(node, &state);
+}
+
+async fn look_at_ends(node: &Node) -> Result<(), LogError> {
+    let (log, progress, partitions) = (Arc::clone(&node.log), Arc::clone(&node.progress), node.partitions());
+    let asked = tokio::task::spawn_blocking(move || {
+        for partition in partitions {
+            progress.set_log_end(partition, log.bounds(partition)?.end);
+        }
+        Ok(())
+    });
+    // A panic there is in the log already.
+    asked.await.unwrap_or(Ok(()))
+}
+
+impl Sampled {
+    fn set(&self, node: &Node, state: &Status) {
+        let plan = node.grid.plan();
+        for view in &state.views {
+            for (outcome, rows) in ROW_OUTCOMES.into_iter().zip([view.applied, view.duplicate, view.rejected]) {
+                raise(&of(&self.rows, &names::VIEW_ROWS, &[&view.name, outcome]), rows);
+            }
+        }
+        let positions: Positions =
+            state.partitions.iter().map(|partition| (partition.partition, partition.position.clone())).collect();
+        let now = clock::wall();
+        for view in &plan.views {
+            let newest = t_max(&positions, view.source);
+            if newest > Timestamp::MIN {
+                let labels = labels(&names::FEATURE_FRESHNESS, &[&view.name]);
+                self.freshness.get_or_create(&labels).set(seconds(now - newest));
+            }
+        }
+        for partition in &state.partitions {
+            let topic = plan.source(partition.partition.source()).map_or("", |source| source.topic.as_str());
+            let number = partition.partition.number().to_string();
+            let lag = partition.log_end.saturating_sub(partition.position.next);
+            self.lag.get_or_create(&labels(&names::CONSUMER_LAG, &[topic, &number])).set(lag);
+        }
+        self.halted.set(state.partitions.iter().filter(|partition| partition.halted.is_some()).count() as u64);
+        self.paused.set(u64::from(state.paused));
+        for (level, bytes) in self.state.iter().zip([state.bytes, state.passivated_bytes]) {
+            level.set(bytes);
+        }
+        self.budget.set(state.memory_budget);
+        for (level, keys) in self.actors.iter().zip([state.keys - state.passivated, state.passivated]) {
+            level.set(keys);
+        }
+        let owned = node.ledger.owned().all();
+        let states: Vec<&str> = match &node.neighbours {
+            Some(neighbours) => neighbours.all().iter().map(Neighbour::state).collect(),
+            None => vec![MEMBER_STATES[0]],
+        };
+        for (level, state) in self.members.iter().zip(MEMBER_STATES) {
+            level.set(states.iter().filter(|it| **it == state).count() as u64);
+        }
+        let fed = state.partitions.iter().filter(|it| node.progress.is_fed(it.partition)).count();
+        for (level, partitions) in self.partitions.iter().zip([state.partitions.len() - fed, fed]) {
+            level.set(partitions as u64);
+        }
+        let copies = |is: fn(Phase) -> bool| node.grid.holdings().at(is).len();
+        let (held, coming) =
+            (copies(|it| it >= Phase::Here), copies(|it| matches!(it, Phase::Coming | Phase::Joining)));
+        for (level, ranges) in self.ranges.iter().zip([owned.len(), held, coming]) {
+            level.set(ranges as u64);
+        }
+        for (counter, ranges) in self.moves.iter().zip(node.ledger.owned().moves()) {
+            raise(counter, ranges);
+        }
+        self.move_pause.set(seconds(node.ledger.moving().longest_pause()));
+        self.epoch.set(owned.values().map(|manifest| manifest.epoch.0).max().unwrap_or(0));
+        self.lease.set(u64::from(node.is_leased()));
+        self.control_index.set(state.index.0);
+        let used = &state.store.used;
+        for (counter, count) in self.store.iter().zip(used.answers) {
+            raise(counter, count);
+        }
+        for (counter, bytes) in self.store_bytes.iter().zip([used.bytes_read, used.bytes_written]) {
+            raise(counter, bytes);
+        }
+        let KeptFacts { bytes, hits, misses } = node.objects.kept();
+        self.parts_kept.set(bytes);
+        for (counter, count) in self.parts_read.iter().zip([hits, misses]) {
+            raise(counter, count);
+        }
+        let DurabilityFacts { bases, deltas, quiet, failed, bytes, debt, oldest, alarm } = state.durability;
+        self.snapshot_age.set(seconds(oldest));
+        for (counter, count) in self.snapshots.iter().zip([bases, deltas, quiet, failed]) {
+            raise(counter, count);
+        }
+        raise(&self.snapshot_bytes, bytes);
+        self.snapshot_debt.set(debt);
+        self.snapshot_alarm.set(u64::from(alarm));
+        let v = offsets(&positions);
+        for (at, source) in plan.sources.iter().enumerate() {
+            if let Some(staleness) = node.progress.staleness(SourceId(at as u16), &v) {
+                self.staleness.get_or_create(&labels(&names::STALENESS, &[&source.name])).set(seconds(staleness));
+            }
+        }
+        self.recovery_records.set(state.recovery.rebuild.records);
+        self.recovery_time.set(seconds(state.recovery.rebuild.took));
+        for (counter, billed) in self.store_billed.iter().zip([used.total.billed_writes, used.total.billed_reads]) {
+            raise(counter, billed);
+        }
+        if let Some(history) = &state.history {
+            raise(&self.history_events, history.events);
+            raise(&self.history_bytes, history.bytes);
+            raise(&self.history_missing, history.missing);
+            for (partition, lag) in &history.lag {
+                let topic = plan.source(partition.source()).map_or("", |source| source.topic.as_str());
+                let number = partition.number().to_string();
+                self.history_lag.get_or_create(&labels(&names::HISTORY_LAG, &[topic, &number])).set(*lag);
+            }
+        }
+        self.accounting.set(u64::from(state.accounting_holds));
+    }
+}

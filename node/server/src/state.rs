@@ -1,0 +1,7 @@
+//! State that the tasks of a node share: the active [`plans`], the [`progress`] in each partition, and the [`recovery`]
+//! of ranges and [`rebuild`] from the log after a start.
+
+pub mod plans;
+pub mod progress;
+pub mod rebuild;
+pub mod recovery;

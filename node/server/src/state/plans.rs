@@ -1,0 +1,84 @@
+//! The definitions in force and all before them, for everybody who asks. Brings none into force: the keeper does.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use featuregrid_actors::ownership::control::History;
+use featuregrid_protocol::ids::ControlIndex;
+use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::position::OffsetVector;
+use tokio::sync::watch;
+
+/// See the module.
+#[derive(Debug)]
+pub struct Plans {
+    history: watch::Sender<Arc<History>>,
+    /// As people wrote them.
+    texts: Mutex<BTreeMap<ControlIndex, Arc<str>>>,
+}
+
+impl Plans {
+    /// The first definitions of a grid.
+    #[must_use]
+    pub fn new(genesis: Arc<Plan>, text: &str) -> Self {
+        let texts = Mutex::new([(genesis.index, text.into())].into());
+        Self { history: watch::Sender::new(Arc::new(History::new(genesis))), texts }
+    }
+
+    /// Every activation, as of now.
+    #[must_use]
+    pub fn now(&self) -> Arc<History> {
+        Arc::clone(&self.history.borrow())
+    }
+
+    /// The definitions that answer.
+    #[must_use]
+    pub fn latest(&self) -> Arc<Plan> {
+        Arc::clone(&self.history.borrow().latest().plan)
+    }
+
+    /// What people wrote to bring an entry into force; nothing if it never was.
+    #[must_use]
+    pub fn text(&self, index: ControlIndex) -> Arc<str> {
+        let texts = self.texts.lock().unwrap_or_else(PoisonError::into_inner);
+        texts.get(&index).cloned().unwrap_or_default()
+    }
+
+    /// Every activation, once that of `index` is among them: another node may hear of it first.
+    pub async fn with(&self, index: ControlIndex) -> Arc<History> {
+        let mut changes = self.history.subscribe();
+        let known = changes.wait_for(|history| history.latest().index >= index).await;
+        // The sender lives as long as this does.
+        known.map_or_else(|_| self.now(), |history| Arc::clone(&history))
+    }
+
+    /// An entry came into force at these offsets.
+    pub(crate) fn activate(&self, index: ControlIndex, at: OffsetVector, plan: Arc<Plan>, text: &str) {
+        self.texts.lock().unwrap_or_else(PoisonError::into_inner).insert(index, text.into());
+        self.history.send_modify(|history| Arc::make_mut(history).activate(index, at, plan));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    //! Who waits for definitions has them.
+    use featuregrid_protocol::definition;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn who_waits_for_definitions_has_them() {
+        let text = crate::testing::DEFINITIONS;
+        let plan = |index| Arc::new(definition::compile(text, "fraud.yaml", None, ControlIndex(index)).unwrap());
+        let plans = Arc::new(Plans::new(plan(0), text));
+        let before = plans.now();
+        let asker = Arc::clone(&plans);
+        let asked = tokio::spawn(async move { asker.with(ControlIndex(2)).await.latest().index });
+        tokio::task::yield_now().await;
+        plans.activate(ControlIndex(1), OffsetVector::default(), plan(1), "one");
+        plans.activate(ControlIndex(2), OffsetVector::default(), plan(2), "two");
+        assert_eq!(asked.await.unwrap(), ControlIndex(2));
+        assert_eq!((before.latest().index, plans.latest().index), (ControlIndex(0), ControlIndex(2)));
+        assert_eq!([0, 1, 2, 3].map(|index| plans.text(ControlIndex(index)).to_string()), [text, "one", "two", ""]);
+    }
+}

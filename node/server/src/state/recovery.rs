@@ -1,0 +1,141 @@
+//! Which ranges of a beginning node stand already, and which comes next: one that somebody asks for goes before all others,
+//! so that what is hot is back first. Knows neither store nor shard.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, PoisonError};
+
+use featuregrid_protocol::range::RangeId;
+use tokio::sync::watch;
+
+/// See the module.
+#[derive(Debug)]
+pub struct Recovery {
+    awaited: Mutex<Awaited>,
+    /// `None` until every range stands, or one cannot.
+    ended: watch::Sender<Option<Result<(), String>>>,
+    ranges: AtomicU64,
+    bytes: AtomicU64,
+}
+
+#[derive(Debug, Default)]
+struct Awaited {
+    /// Those that do not stand yet.
+    all: BTreeSet<RangeId>,
+    /// Those of them that somebody asked for.
+    hot: BTreeSet<RangeId>,
+}
+
+impl Recovery {
+    /// Of a node that is to hold these ranges.
+    #[must_use]
+    pub fn of(ranges: impl IntoIterator<Item = RangeId>) -> Self {
+        let all: BTreeSet<RangeId> = ranges.into_iter().collect();
+        let ended = watch::Sender::new(all.is_empty().then_some(Ok(())));
+        let (awaited, ranges, bytes) = (Mutex::new(Awaited { all, hot: BTreeSet::new() }), 0.into(), 0.into());
+        Self { awaited, ended, ranges, bytes }
+    }
+
+    /// Whether a range is still to come; by this question it comes sooner.
+    pub fn awaits(&self, range: RangeId) -> bool {
+        let mut awaited = self.awaited.lock().unwrap_or_else(PoisonError::into_inner);
+        let awaits = awaited.all.contains(&range);
+        if awaits {
+            awaited.hot.insert(range);
+        }
+        awaits
+    }
+
+    /// Takes the next range out of those that a shard has left.
+    pub(crate) fn next_of(&self, left: &mut Vec<RangeId>) -> Option<RangeId> {
+        let awaited = self.awaited.lock().unwrap_or_else(PoisonError::into_inner);
+        let hot = left.iter().position(|range| awaited.hot.contains(range));
+        (!left.is_empty()).then(|| left.remove(hot.unwrap_or(0)))
+    }
+
+    /// A range stands, from so many bytes of parts.
+    pub(crate) fn stands(&self, range: RangeId, bytes: u64) {
+        if bytes > 0 {
+            self.ranges.fetch_add(1, Ordering::Relaxed);
+            self.bytes.fetch_add(bytes, Ordering::Relaxed);
+        }
+        let mut awaited = self.awaited.lock().unwrap_or_else(PoisonError::into_inner);
+        let was_awaited = awaited.all.remove(&range);
+        awaited.hot.remove(&range);
+        if was_awaited && awaited.all.is_empty() {
+            self.ended.send_if_modified(|ended| ended.is_none() && ended.replace(Ok(())).is_none());
+        }
+    }
+
+    /// A range cannot stand: the node is not to go on.
+    pub fn fail(&self, why: String) {
+        self.ended.send_if_modified(|ended| ended.is_none() && ended.replace(Err(why)).is_none());
+    }
+
+    /// Whether every range stands.
+    #[must_use]
+    pub fn is_complete(&self) -> bool {
+        matches!(&*self.ended.borrow(), Some(Ok(())))
+    }
+
+    /// Why it ended without that, if it did.
+    #[must_use]
+    pub fn failure(&self) -> Option<String> {
+        self.ended.borrow().as_ref().and_then(|ended| ended.clone().err())
+    }
+
+    /// Waits until every range stands.
+    ///
+    /// # Errors
+    /// Why one cannot.
+    pub async fn complete(&self) -> Result<(), String> {
+        let mut ended = self.ended.subscribe();
+        // The sender lives as long as this does.
+        let ended = ended.wait_for(Option::is_some).await.map(|ended| ended.clone());
+        ended.ok().flatten().unwrap_or(Ok(()))
+    }
+
+    /// Ranges that had parts, those of restarted shards included.
+    #[must_use]
+    pub fn ranges(&self) -> u64 {
+        self.ranges.load(Ordering::Relaxed)
+    }
+
+    /// Bytes of their parts.
+    #[must_use]
+    pub fn bytes(&self) -> u64 {
+        self.bytes.load(Ordering::Relaxed)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    //! What is asked for comes next; the end is told once.
+    use super::*;
+
+    #[tokio::test]
+    async fn what_is_asked_for_comes_first() {
+        let ranges = RangeId::split_evenly(4);
+        let recovery = Recovery::of(ranges.clone());
+        let mut left = ranges.clone();
+        assert_eq!(recovery.next_of(&mut left), Some(ranges[0]));
+        assert!(recovery.awaits(ranges[3]) && !recovery.is_complete());
+        assert_eq!(recovery.next_of(&mut left), Some(ranges[3]));
+        for range in &ranges {
+            assert!(!recovery.is_complete());
+            recovery.stands(*range, 5);
+        }
+        assert!(!recovery.awaits(ranges[3]));
+        assert_eq!(recovery.complete().await, Ok(()));
+        recovery.fail("too late".to_owned());
+        assert_eq!((recovery.failure(), recovery.ranges(), recovery.bytes()), (None, 4, 20));
+    }
+
+    #[tokio::test]
+    async fn one_range_that_cannot_stand_ends_it() {
+        let recovery = Recovery::of(RangeId::split_evenly(2));
+        recovery.fail("damaged".to_owned());
+        assert_eq!(recovery.complete().await, Err("damaged".to_owned()));
+        assert!(!recovery.is_complete());
+    }
+}

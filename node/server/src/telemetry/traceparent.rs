@@ -1,0 +1,86 @@
+//! Who called, as W3C Trace Context says it in the header `traceparent`: two fields of the call's log line, and the place of its span in the
+//! caller's trace. Knows no collector.
+
+use opentelemetry::trace::{SpanContext, SpanId, TraceFlags, TraceId, TraceState};
+use tracing::Span;
+
+/// The name of the header.
+pub const HEADER: &str = "traceparent";
+
+/// `00-TRACE_ID-PARENT_ID-FLAGS`, in lower-case hexadecimal digits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Traceparent<'h> {
+    trace_id: &'h str,
+    parent_id: &'h str,
+    is_sampled: bool,
+}
+
+/// Fills the span's fields `trace_id` and `parent_id`, which it declares empty. What is malformed says nothing.
+pub(crate) fn note(span: &Span, header: Option<&[u8]>) {
+    if let Some(Traceparent { trace_id, parent_id, .. }) = header.and_then(parse) {
+        span.record("trace_id", trace_id).record("parent_id", parent_id);
+    }
+}
+
+/// The caller's place in its trace, if whoever began that wants to see it.
+pub(super) fn sampled(header: &[u8]) -> Option<SpanContext> {
+    let Traceparent { trace_id, parent_id, .. } = parse(header).filter(|it| it.is_sampled)?;
+    let (trace, parent) = (TraceId::from_hex(trace_id).ok()?, SpanId::from_hex(parent_id).ok()?);
+    Some(SpanContext::new(trace, parent, TraceFlags::SAMPLED, true, TraceState::default()))
+}
+
+fn parse(header: &[u8]) -> Option<Traceparent<'_>> {
+    let mut parts = std::str::from_utf8(header).ok()?.split('-');
+    let mut part = |digits: usize| {
+        let is_digit = |byte: u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
+        parts.next().filter(|part| part.len() == digits && part.bytes().all(is_digit))
+    };
+    let (version, trace_id, parent_id, flags) = (part(2)?, part(32)?, part(16)?, part(2)?);
+    // A later version may say more after these; the first one may not, and `ff` is none.
+    let is_whole = match version {
+        "ff" => false,
+        "00" => parts.next().is_none(),
+        _ => true,
+    };
+    let is_some = |id: &str| id.bytes().any(|byte| byte != b'0');
+    // The lowest bit; others have other meanings.
+    let is_sampled = u8::from_str_radix(flags, 16).is_ok_and(|flags| flags & 1 == 1);
+    (is_whole && is_some(trace_id) && is_some(parent_id)).then_some(Traceparent { trace_id, parent_id, is_sampled })
+}
+
+#[cfg(test)]
+mod tests {
+    //! The specification's own example is taken, and what it calls invalid is not.
+    use super::*;
+
+    const TRACE: &str = "0af7651916cd43dd8448eb211c80319c";
+    const PARENT: &str = "b7ad6b7169203331";
+
+    #[test]
+    fn well_formed_headers_are_taken() {
+        let taken = |is_sampled| Some(Traceparent { trace_id: TRACE, parent_id: PARENT, is_sampled });
+        assert_eq!(parse(format!("00-{TRACE}-{PARENT}-03").as_bytes()), taken(true));
+        assert_eq!(parse(format!("00-{TRACE}-{PARENT}-02").as_bytes()), taken(false));
+        assert_eq!(parse(format!("cc-{TRACE}-{PARENT}-01-what-comes").as_bytes()), taken(true));
+    }
+
+    #[test]
+    fn malformed_headers_are_none() {
+        let (no_trace, no_parent) = ("0".repeat(32), "0".repeat(16));
+        for header in [
+            String::new(),
+            format!("ff-{TRACE}-{PARENT}-01"),
+            format!("00-{TRACE}-{PARENT}-01-more"),
+            format!("00-{TRACE}-{PARENT}"),
+            format!("00-{TRACE}-{PARENT}-1"),
+            format!("00-{no_trace}-{PARENT}-01"),
+            format!("00-{TRACE}-{no_parent}-01"),
+            format!("00-{}-{PARENT}-01", TRACE.to_uppercase()),
+            format!("00-{}-{PARENT}-01", &TRACE[1..]),
+            format!("0g-{TRACE}-{PARENT}-01"),
+        ] {
+            assert_eq!(parse(header.as_bytes()), None, "{header}");
+        }
+        assert_eq!(parse(b"\xff\xfe"), None);
+    }
+}

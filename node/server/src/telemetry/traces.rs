@@ -1,0 +1,183 @@
+//! Spans for a collector of traces, as OpenTelemetry has them. Knows no call and no partition's reader.
+//!
+//! Whoever begins a trace decides whether it is sampled, and says so in `traceparent`, a header of records and calls. A node adds its spans to
+//! such traces and begins none, so what is not sampled costs nothing. Where they go is said as everywhere: `OTEL_EXPORTER_OTLP_ENDPOINT`, and the
+//! variables beside it.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, SystemTime};
+
+use featuregrid_protocol::ids::{Offset, PartitionId};
+use featuregrid_protocol::time::Timestamp;
+use opentelemetry::global::{self, BoxedSpan};
+use opentelemetry::trace::{Span as _, SpanBuilder, SpanContext, TraceContextExt as _, Tracer as _};
+use opentelemetry::{Context, KeyValue};
+use opentelemetry_otlp::SpanExporter;
+use opentelemetry_sdk::Resource;
+use opentelemetry_sdk::trace::SdkTracerProvider;
+
+use super::traceparent::{HEADER, sampled};
+
+/// Records of traces that were read and are not visible yet; with more, the oldest get no spans.
+const AWAITED_MAX: usize = 1024;
+const ENDPOINTS: [&str; 2] = ["OTEL_EXPORTER_OTLP_ENDPOINT", "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT"];
+
+/// Whether there is a collector.
+fn is_wanted() -> bool {
+    ENDPOINTS.iter().any(|name| std::env::var_os(name).is_some_and(|value| !value.is_empty()))
+}
+
+/// A collector that gets the spans of this process.
+pub struct Collector(SdkTracerProvider);
+
+impl Collector {
+    /// Nothing where the environment names none. To be called within a tokio runtime.
+    ///
+    /// # Errors
+    /// When what it names is no endpoint.
+    pub fn start(instance: Option<&str>) -> anyhow::Result<Option<Self>> {
+        if !is_wanted() {
+            return Ok(None);
+        }
+        let name = std::env::var("OTEL_SERVICE_NAME").unwrap_or_else(|_| "featuregrid".to_owned());
+        let instance = instance.map(|name| KeyValue::new("service.instance.id", name.to_owned()));
+        let resource = Resource::builder().with_service_name(name).with_attributes(instance).build();
+        let exporter = SpanExporter::builder().with_tonic().build()?;
+        let provider = SdkTracerProvider::builder().with_resource(resource).with_batch_exporter(exporter).build();
+        global::set_tracer_provider(provider.clone());
+        tracing::info!("sending spans of sampled traces to the OpenTelemetry collector");
+        Ok(Some(Self(provider)))
+    }
+
+    /// Sends what is left.
+    pub async fn stop(self) {
+        let sent = tokio::task::spawn_blocking(move || self.0.shutdown()).await;
+        if let Ok(Err(error)) = sent {
+            tracing::warn!(%error, "cannot send the last spans to the collector");
+        }
+    }
+}
+
+/// A span of the caller's trace that lasts until it is dropped, if the caller wants one.
+pub(crate) fn span(name: &'static str, traceparent: Option<&[u8]>) -> Option<BoxedSpan> {
+    Some(begin(SpanBuilder::from_name(name), sampled(traceparent?)?))
+}
+
+fn begin(span: SpanBuilder, caller: SpanContext) -> BoxedSpan {
+    let context = Context::new().with_remote_span_context(caller);
+    global::tracer("featuregrid").build_with_context(span, &context)
+}
+
+/// The way of records that belong to a trace, from the log to where reads see them.
+#[derive(Debug, Default)]
+pub struct Records(Mutex<BTreeMap<(PartitionId, Offset), Awaited>>);
+
+#[derive(Debug)]
+struct Awaited {
+    caller: SpanContext,
+    appended: Timestamp,
+}
+
+impl Records {
+    /// Nothing where there is no collector.
+    pub(super) fn wanted() -> Option<Self> {
+        is_wanted().then(Self::default)
+    }
+
+    /// One was read.
+    pub(crate) fn read(
+        &self,
+        partition: PartitionId,
+        offset: Offset,
+        appended: Timestamp,
+        headers: &[(String, Option<Vec<u8>>)],
+    ) {
+        let traceparent = headers.iter().find(|(name, _)| name == HEADER).and_then(|(_, value)| value.as_deref());
+        let Some(caller) = traceparent.and_then(sampled) else { return };
+        let mut awaited = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if awaited.len() >= AWAITED_MAX {
+            awaited.pop_first();
+        }
+        awaited.insert((partition, offset), Awaited { caller, appended });
+    }
+
+    /// Everything of this interval is visible on this node since `now`; it was handed over to the shards at `handed`.
+    pub(crate) fn visible(&self, partition: PartitionId, from: Offset, to: Offset, handed: Timestamp, now: Timestamp) {
+        let mut awaited = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut later = awaited.split_off(&(partition, from));
+        let after = later.split_off(&(partition, to));
+        awaited.extend(after);
+        drop(awaited);
+        for ((_, offset), Awaited { caller, appended }) in later {
+            let place = [KeyValue::new("partition", partition.to_string()), KeyValue::new("offset", offset as i64)];
+            for (name, since, until) in [("ingest", appended.min(handed), handed), ("apply", handed, now)] {
+                let span = SpanBuilder::from_name(name).with_start_time(system(since)).with_attributes(place.clone());
+                begin(span, caller.clone()).end_with_timestamp(system(until));
+            }
+        }
+    }
+}
+
+fn system(at: Timestamp) -> SystemTime {
+    SystemTime::UNIX_EPOCH + Duration::from_micros(at.0.max(0).unsigned_abs())
+}
+
+#[cfg(test)]
+mod tests {
+    //! What is sampled has its spans, in the trace of whoever asked.
+    use std::sync::Arc;
+
+    use featuregrid_protocol::ids::SourceId;
+    use opentelemetry::trace::TraceId;
+    use opentelemetry_sdk::error::OTelSdkResult;
+    use opentelemetry_sdk::trace::{SpanData, SpanExporter};
+
+    use super::*;
+    use crate::ingest::{Header, Headers, Origin};
+
+    #[derive(Clone, Debug, Default)]
+    struct Kept(Arc<Mutex<Vec<SpanData>>>);
+
+    impl SpanExporter for Kept {
+        async fn export(&self, batch: Vec<SpanData>) -> OTelSdkResult {
+            self.0.lock().unwrap().extend(batch);
+            Ok(())
+        }
+    }
+
+    struct One(&'static str);
+
+    impl Headers for One {
+        fn list(&self) -> Vec<Header> {
+            vec![("other".to_owned(), None), (HEADER.to_owned(), Some(self.0.as_bytes().to_vec()))]
+        }
+    }
+
+    #[test]
+    fn a_record_and_a_read_are_in_one_trace() {
+        const SAMPLED: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
+        const OTHER: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-00";
+        let exporter = Kept::default();
+        global::set_tracer_provider(SdkTracerProvider::builder().with_simple_exporter(exporter.clone()).build());
+        let records = Records::default();
+        let partition = PartitionId::of(SourceId(0), 3).unwrap();
+        for (offset, header) in [(7, One(SAMPLED)), (8, One(OTHER)), (9, One(SAMPLED))] {
+            records.read(partition, offset, Timestamp(1_000_000), &Origin::new(None, Some(&header)).headers());
+        }
+        records.visible(partition, 5, 9, Timestamp(2_000_000), Timestamp(3_000_000));
+        drop(span("read", Some(SAMPLED.as_bytes())));
+        assert!(span("read", Some(OTHER.as_bytes())).is_none() && span("read", None).is_none());
+
+        let spans = exporter.0.lock().unwrap();
+        let names: Vec<&str> = spans.iter().map(|span| span.name.as_ref()).collect();
+        assert_eq!(names, ["ingest", "apply", "read"]);
+        let trace = TraceId::from_hex("0af7651916cd43dd8448eb211c80319c").unwrap();
+        assert!(spans.iter().all(|span| span.span_context.trace_id() == trace));
+        assert_eq!(
+            (spans[0].start_time, spans[0].end_time),
+            (system(Timestamp(1_000_000)), system(Timestamp(2_000_000)))
+        );
+        assert_eq!(records.0.lock().unwrap().len(), 1, "offset 9 is not visible yet");
+    }
+}

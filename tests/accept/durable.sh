@@ -39,7 +39,7 @@ if AWS_ENDPOINT_URL=$(cat "$work/careless.txt") timeout 60 "$fg" serve --definit
   --data "$work/careless" --store "s3://$BUCKET" --listen "$address" --feast off --metrics off 2> "$work/refused.txt"; then
   fail "a store that ignores conditions was taken"
 fi
-grep -q 'ignores conditions' "$work/refused.txt" || fail "it was not said why: $(cat "$work/refused.txt")"
+grep -q 'ignores the conditions of conditional writes' "$work/refused.txt" || fail "it was not said why: $(cat "$work/refused.txt")"
 crash
 
 step "2. $KILLS kill -9 of a node while events flow and clients read"

@@ -1,4 +1,7 @@
-//! The faces of a node: gRPC (`featuregrid.v1`, health and reflection) and Feast's HTTP API. Knows no state: it asks the grid.
+//! The client APIs of a node: gRPC (`featuregrid.v1`, health and reflection) and Feast's HTTP API.
+//!
+//! Parts: the feature service (name resolution, reads, pushes, response encoding), the admin service (entity
+//! inspection, definitions changes, members and ranges) and the Feast server.
 
 mod actor;
 mod admin;
@@ -29,13 +32,13 @@ use crate::listening::{Bound, GIVEN_UP_MAX, Listening};
 use crate::node::Node;
 use crate::tls::Tls;
 
-/// Why nothing is served.
+/// A failure to start a server.
 #[derive(Debug, Error)]
 pub enum ServeError {
-    /// The address is taken or not ours.
+    /// The address is in use or not local.
     #[error("listening on {0}: {1}; choose another --listen")]
     Listen(String, std::io::Error),
-    /// The address of the Feast port is taken or not ours.
+    /// The Feast address is in use or not local.
     #[error("listening for Feast clients on {0}: {1}; choose another --feast, or --feast off")]
     Feast(String, std::io::Error),
     /// The descriptors do not load.
@@ -43,28 +46,21 @@ pub enum ServeError {
     Reflection(String),
 }
 
-/// Calls that run when a server is stopped may take so long to end.
+/// How long calls in flight may take to finish when a server stops.
 const STOP_PATIENCE: Duration = Duration::from_secs(2);
 
-/// A listening server.
 pub struct Server {
     health: HealthReporter,
     listening: Listening,
 }
 
 impl Server {
-    /// Listens and answers; health says NOT_SERVING until [`Self::set_serving`].
-    ///
-    /// # Errors
-    /// See [`ServeError`].
+    /// Starts the server. Health is `NOT_SERVING` until [`Self::set_serving`].
     pub async fn start(node: Arc<Node>, listen: &str) -> Result<Self, ServeError> {
         Self::start_for(node, listen, None).await
     }
 
-    /// The same for those only who show a certificate, where there are any.
-    ///
-    /// # Errors
-    /// See [`ServeError`].
+    /// Like [`Self::start`]; with `tls`, clients must present a certificate.
     pub async fn start_for(node: Arc<Node>, listen: &str, tls: Option<&Arc<Tls>>) -> Result<Self, ServeError> {
         let refused = |error| ServeError::Listen(listen.to_owned(), error);
         let bound = Bound::to(listen).await.map_err(refused)?;
@@ -87,19 +83,18 @@ impl Server {
         Ok(Self { health, listening })
     }
 
-    /// Where it listens.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.listening.address
     }
 
-    /// The state was rebuilt: health says SERVING.
+    /// Sets health to `SERVING`, after state has been recovered.
     pub async fn set_serving(&self) {
         self.health.set_serving::<FeatureGridServer<Service>>().await;
         self.health.set_service_status("", tonic_health::ServingStatus::Serving).await;
     }
 
-    /// Takes no new call and lets those that run end, for a moment.
+    /// Stops accepting calls and waits briefly for those in flight.
     pub async fn stop(self) {
         self.listening.stop(STOP_PATIENCE).await;
     }

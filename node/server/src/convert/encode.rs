@@ -1,4 +1,4 @@
-//! Core values as messages of the wire, and back where clients send them. Knows no call.
+//! Conversions between core values and protobuf messages.
 
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::position::OffsetVector;

@@ -1,4 +1,4 @@
-//! One entity for people who look at it: where it lives, and what is kept of it. Knows no feature's value.
+//! The `GetActor` call: the location and the stored state of one entity, for inspection.
 
 use std::sync::Arc;
 
@@ -28,7 +28,7 @@ pub(super) async fn show(node: &Node, request: &v1::GetActorRequest) -> Result<v
         key::encode(named.keys.iter().filter_map(|(name, _)| request.keys.get(name)).map(String::as_str), &mut bytes);
         let facts = node.grid.inspect(plan.index, view, Arc::from(bytes)).await.map_err(refused)?;
         reply.views.push(of_view(&plan, named, &facts));
-        // The first look takes all of it back into memory.
+        // Inspecting the first view loads the whole entity back into memory.
         reply.passivated |= facts.is_passive;
         reply.range = facts.range.to_string();
         reply.epoch = node.epochs(std::iter::once(facts.range)).first().copied().unwrap_or_default();

@@ -1,4 +1,4 @@
-//! The calls of `featuregrid.v1.Admin`: what operators ask. Knows no feature.
+//! The `featuregrid.v1.Admin` service, for operators.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -24,9 +24,9 @@ use crate::node::status::{RecoveryStatus, StoreStatus, status};
 use crate::routing::ReadError;
 use crate::telemetry::names::ANSWERS;
 
-/// Letters on their way to a client that reads slowly.
+/// The number of dead letters buffered for a slow client.
 const LETTERS_AHEAD: usize = 16;
-/// Letters appended at once.
+/// The number of dead letters replayed per batch.
 const REPLAY_RECORDS: usize = 256;
 
 pub(super) struct AdminService {
@@ -39,7 +39,7 @@ impl AdminService {
     }
 }
 
-/// What the object store was asked for, and what that costs.
+/// Encodes the usage and cost of the object store.
 fn store(StoreStatus { place, used }: StoreStatus) -> v1::StoreStatus {
     let counted = ANSWERS.iter().zip(used.answers).filter(|(_, count)| *count > 0);
     let requests = counted.map(|((request, outcome), count)| v1::StoreRequests {
@@ -156,7 +156,7 @@ impl Admin for AdminService {
         if request.into_inner().at_log_end {
             let ends = self.node.log_ends().map_err(|error| Status::unavailable(error.to_string()))?;
             let reached = self.node.reaches(&ends, deadline).await;
-            // The end of another topic's log may have been reached, too.
+            // If the topic was re-created, the offsets that were reached are those of a different log.
             if let Some(why) = self.node.progress.any_halted() {
                 return Err(Status::failed_precondition(why));
             }
@@ -179,7 +179,7 @@ impl Admin for AdminService {
     ) -> Result<Response<v1::WaitDurableResponse>, Status> {
         let deadline = deadline(&request);
         let ends = self.node.log_ends().map_err(|error| Status::unavailable(error.to_string()))?;
-        // Applied first: a range that is made durable on the way there would have to be so once more.
+        // Wait until the offsets are applied: a range that is snapshotted earlier would need a second snapshot.
         let reached = self.node.reaches(&ends, deadline).await;
         if let Some(why) = self.node.progress.any_halted() {
             return Err(Status::failed_precondition(why));
@@ -218,7 +218,7 @@ impl Admin for AdminService {
                 sender.blocking_send(wire).is_ok() && (limit == 0 || shown < limit)
             });
             if let Err(error) = listed {
-                // A client that left does not hear it.
+                // The client may have disconnected.
                 let _ = sender.blocking_send(Err(unavailable(error)));
             }
         });
@@ -270,8 +270,8 @@ impl Admin for AdminService {
     }
 }
 
-/// Appends what matches and was not replayed; each batch is remembered after it was appended, so that a crash between
-/// the two replays at most one batch twice.
+/// Appends the matching dead letters that were not replayed yet. A batch is marked as replayed after it is appended, so
+/// a crash between the two steps replays at most one batch twice.
 fn replay(
     node: &Node,
     filter: &v1::DeadLetterFilter,

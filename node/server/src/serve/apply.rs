@@ -1,4 +1,4 @@
-//! The definitions of the whole grid: new ones are judged here and brought into force by the keeper. Knows no barrier.
+//! The `Apply` and `GetDefinitions` calls. New definitions are validated here and activated by the ownership task.
 
 use std::time::Instant;
 
@@ -18,7 +18,7 @@ pub(super) async fn apply(
     deadline: Instant,
 ) -> Result<v1::ApplyResponse, Status> {
     let before = node.grid.plan();
-    // Said again, they change nothing: whoever deploys the same files twice interrupts nobody.
+    // Applying identical definitions is a no-op, so a repeated deployment does not pause ingest.
     if let Some(now) = node.plans.now().iter().find(|it| it.index == before.index)
         && *node.plans.text(now.index) == *request.definitions
     {
@@ -48,7 +48,7 @@ pub(super) fn definitions(node: &Node) -> v1::GetDefinitionsResponse {
     v1::GetDefinitionsResponse { versions: node.plans.now().iter().map(version).collect() }
 }
 
-/// One for each partition that there is.
+/// The activation offset of each partition.
 fn offsets(node: &Node, at: &OffsetVector) -> Vec<v1::ActivationOffset> {
     let plan = node.plans.latest();
     let offset = |partition: PartitionId| v1::ActivationOffset {

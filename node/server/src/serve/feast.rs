@@ -1,11 +1,6 @@
-//! Feast's HTTP read API, so that an unmodified Feast client (`online_store: remote`) reads the grid. Knows no state: it
-//! asks the grid as gRPC does.
+//! Feast's HTTP read API, for unmodified Feast clients (`online_store: remote`). It uses the same read path as gRPC.
 //!
-//! ```text
-//! http      bounds, routes, status codes
-//! request   a body into a question: which results of which keys        refusal   no, as Feast says it
-//! reply     the answers as Feast's JSON
-//! ```
+//! Parts: routes and limits, request parsing, reply encoding, and errors in Feast's format.
 
 mod http;
 mod refusal;
@@ -22,17 +17,16 @@ use super::ServeError;
 use crate::listening::{Bound, Listening, Told};
 use crate::node::Node;
 
-/// A listening Feast port.
 pub struct FeastServer {
     serving: Arc<AtomicBool>,
     listening: Listening,
 }
 
 impl FeastServer {
-    /// Listens and answers; `/health` says 503 until [`Self::set_serving`].
+    /// Starts the server. `/health` returns 503 until [`Self::set_serving`].
     ///
     /// # Errors
-    /// [`ServeError::Feast`] when the address is taken or not ours.
+    /// [`ServeError::Feast`] if the address is in use or not local.
     pub async fn start(node: Arc<Node>, listen: &str) -> Result<Self, ServeError> {
         let refused = |error| ServeError::Feast(listen.to_owned(), error);
         let Bound { listener, address } = Bound::to(listen).await.map_err(refused)?;
@@ -50,18 +44,17 @@ impl FeastServer {
         Ok(Self { serving, listening })
     }
 
-    /// Where it listens.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.listening.address
     }
 
-    /// The state was rebuilt: `/health` says 200.
+    /// Makes `/health` return 200, after state has been recovered.
     pub fn set_serving(&self) {
         self.serving.store(true, Ordering::Relaxed);
     }
 
-    /// Takes no new request and lets those that run end, for a moment.
+    /// Stops accepting requests and waits briefly for those in flight.
     pub async fn stop(self) {
         self.listening.stop(super::STOP_PATIENCE).await;
     }

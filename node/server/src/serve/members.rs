@@ -1,5 +1,4 @@
-//! What operators ask of the grid as a whole: who is there, who owns what, and who should. Decides nothing: a wish is passed on to
-//! the node that can fulfil it.
+//! Admin calls for cluster members and range ownership. Move and drain requests are forwarded to the responsible node.
 
 use std::collections::BTreeMap;
 
@@ -68,7 +67,7 @@ fn grid(node: &Node) -> Result<&Neighbours, Status> {
     node.neighbours.as_deref().ok_or_else(alone)
 }
 
-/// A node that is there, by its name.
+/// Finds a live member by name.
 fn find(neighbours: &Neighbours, name: &str) -> Result<Neighbour, Status> {
     let all = neighbours.all();
     let names = all.iter().filter(|it| it.is_there()).map(|it| it.name.as_str()).collect::<Vec<_>>().join(", ");

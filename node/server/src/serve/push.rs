@@ -1,5 +1,5 @@
-//! Push: an event into its source's log, and features before and after it. Knows no rule of the reader: it lets the
-//! reader's own decisions look at the event first, so that what could not be taken is refused and not appended.
+//! The `Push` call: appends an event to its source's log and returns the features before and after it. The event is
+//! decoded first and rejected if it would become a dead letter for a reason other than lateness.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -27,16 +27,15 @@ use crate::ingest::dead_letters::topic::explain;
 use crate::node::Node;
 use crate::routing::{Asked, GridRead, ReadError};
 
-/// What is read of a view, and what was sent for it.
+/// The selected results and the request values of a view.
 struct Selected {
     selection: Selection,
     sent: SentColumns,
 }
 
-/// What the reader sees in an event.
 struct Seen {
     ts: Timestamp,
-    /// Canonical key bytes by view that takes it.
+    /// The canonical key bytes for each view that accepts the event.
     keys: Vec<(usize, Arc<[u8]>)>,
 }
 
@@ -55,7 +54,7 @@ pub(super) async fn push(
     let sent = sent(&plan, &selections, 1, &request.request)?;
     let selected = selections.into_iter().enumerate().map(|(at, selection)| Selected {
         selection,
-        // For the event's entity before it and after it.
+        // Two rows: the read before the event and the read after it.
         sent: sent.get(at).map(|sent| sent.repeated(2)).unwrap_or_default(),
     });
     let selected: Vec<Selected> = selected.collect();
@@ -82,8 +81,8 @@ fn find_source(plan: &Plan, name: &str) -> Result<SourceId, Status> {
         .ok_or_else(|| Status::not_found(format!("there is no source `{name}`; available: {}", plan.source_names())))
 }
 
-/// What a reader at the beginning of a partition makes of the event: everything but lateness, which is the partition's
-/// to decide when the event is there.
+/// Decodes the event as if it were the first of a partition. Lateness is not checked: it depends on the partition at
+/// the time of the append.
 fn look(plan: &Arc<Plan>, source: SourceId, now: Timestamp, payload: &[u8]) -> Result<Seen, Status> {
     let partition = PartitionId::of(source, 0).unwrap_or_default();
     let mut reader = Interpreter::new(Arc::clone(plan), partition, PartitionPosition::start(0));
@@ -123,10 +122,10 @@ async fn append(node: &Arc<Node>, record: NewRecord) -> Result<Position, Status>
     places.first().copied().ok_or_else(|| Status::internal("the log did not return the offset of the event"))
 }
 
-/// The event was appended, and its features were not read.
+/// The status for a read that failed after the event was appended.
 fn unread(error: ReadError) -> Status {
     match error {
-        // Asking again would append it again.
+        // Retrying the push would append the event again.
         ReadError::Redefined => Status::aborted(
             "the event was appended, but the definitions changed before its features were read; read them again",
         ),
@@ -134,7 +133,7 @@ fn unread(error: ReadError) -> Status {
     }
 }
 
-/// The event's entity in every wanted view, at the event's time and one tick later, in one turn.
+/// Reads the event's entity in every requested view, at the event time and one tick later, from the same state.
 async fn read(
     node: &Arc<Node>,
     plan: &Plan,
@@ -144,10 +143,10 @@ async fn read(
     token: &OffsetVector,
     deadline: Instant,
 ) -> Result<(v1::GetFeaturesResponse, v1::GetFeaturesResponse), Status> {
-    // Views with one key are read together, so that they are of one state.
+    // Views with the same key are read together, so that their values are consistent.
     let mut groups: Vec<(&Arc<[u8]>, Vec<Selected>)> = Vec::new();
     for selected in selected {
-        // A view that does not take the event has no entity to show.
+        // A view that does not accept the event has no entity to read.
         let Some((_, key)) = seen.keys.iter().find(|(of, _)| *of == selected.selection.view) else { continue };
         match groups.iter_mut().find(|(known, _)| *known == key) {
             Some((_, group)) => group.push(selected),
@@ -173,7 +172,7 @@ async fn read(
         afters.extend(answers.next().unwrap_or_default());
     }
     if selections.is_empty() {
-        // Nothing to read: visible all the same before the reply leaves.
+        // There is nothing to read, but the event must still be visible before the reply is sent.
         if !node.reaches(token, deadline).await {
             return Err(Status::deadline_exceeded("the event was appended, but is not visible yet"));
         }

@@ -1,4 +1,4 @@
-//! The answers of the grid as the wire has them, column by column. Knows no call.
+//! Encodes read results as a columnar `GetFeaturesResponse`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use crate::node::Node;
 use crate::routing::Answer;
 use crate::telemetry::answered;
 
-/// What is wanted, of `answers` to `selections`; all of it numbered as `plan` does.
+/// Builds the response from the `answers` to `selections`. All view and result indices refer to `plan`.
 pub(super) fn response(
     node: &Node,
     plan: &Plan,
@@ -31,7 +31,7 @@ pub(super) fn response(
     });
     let places: Vec<(usize, usize, &str)> = places.collect();
     let mut columns: Vec<Column> = places.iter().map(|_| Column::with_capacity(answers.len())).collect();
-    // Entity by entity, as the answers lie in memory: another core has just written them.
+    // Iterate by entity, in memory order: another core has just written the answers.
     for views in answers {
         for ((selection, place, _), column) in places.iter().zip(&mut columns) {
             let reading = &views[*selection].0;
@@ -56,7 +56,7 @@ pub(super) fn response(
     for (column, Selection { view, .. }) in selections.iter().enumerate() {
         let readings = || answers.iter().map(|views| &views[column].0);
         let places: Vec<u32> = answers.iter().map(|views| tokens.place(&views[column].1)).collect();
-        // Entities share a few tokens, and what stands at one is as old as the other.
+        // Staleness depends only on the token, and entities share a few tokens: compute it once per token.
         let mut known: BTreeMap<u32, i64> = BTreeMap::new();
         let staleness = places.iter().zip(answers).map(|(place, views)| {
             let ask = || node.progress.staleness(plan.views[*view].source, &views[column].1);
@@ -75,7 +75,7 @@ pub(super) fn response(
     v1::GetFeaturesResponse { features, views: columns, control_index: plan.index.0, tokens: tokens.wire() }
 }
 
-/// One feature of the entities so far.
+/// The column of one feature, under construction.
 struct Column {
     values: Vec<Value>,
     statuses: Vec<i32>,
@@ -98,7 +98,7 @@ impl Column {
     }
 }
 
-/// A list of which all items are equal is a list of one.
+/// Collapses a list of equal items to one item.
 fn one_for_all<T: PartialEq>(mut items: Vec<T>) -> Vec<T> {
     if items.windows(2).all(|pair| pair[0] == pair[1]) {
         items.truncate(1);
@@ -106,12 +106,12 @@ fn one_for_all<T: PartialEq>(mut items: Vec<T>) -> Vec<T> {
     items
 }
 
-/// The tokens of a reply, each once: ranges that stand together share one.
+/// The distinct tokens of a reply. Ranges at the same offsets share one.
 #[derive(Default)]
 struct Tokens<'a>(Vec<&'a Arc<OffsetVector>>);
 
 impl<'a> Tokens<'a> {
-    /// The place of `token`. Askers are answered range by range, so its neighbours are looked at first.
+    /// The index of `token`, which is added if new. Results are grouped by range, so the search starts at the end.
     fn place(&mut self, token: &'a Arc<OffsetVector>) -> u32 {
         let same = |known: &&Arc<OffsetVector>| Arc::ptr_eq(known, token) || ***known == **token;
         let place = self.0.iter().rposition(same).unwrap_or_else(|| {
@@ -128,13 +128,12 @@ impl<'a> Tokens<'a> {
 
 #[cfg(test)]
 mod tests {
-    //! Equal tokens travel once.
     use featuregrid_protocol::ids::PartitionId;
 
     use super::*;
 
     #[test]
-    fn equal_tokens_have_one_place() {
+    fn equal_tokens_share_one_index() {
         let token = |next| Arc::new(OffsetVector([(PartitionId(0), next)].into()));
         let (one, same, other) = (token(1), token(1), token(2));
         let mut tokens = Tokens::default();

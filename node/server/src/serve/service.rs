@@ -1,4 +1,4 @@
-//! The calls of `featuregrid.v1`. Knows how to ask and how to say no.
+//! The `featuregrid.v1.FeatureGrid` service: request validation, deadlines and the mapping of errors to statuses.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -27,10 +27,10 @@ use crate::telemetry::{Ended, Stage, traceparent, traces};
 
 /// A call without a deadline ends after this long.
 const DEADLINE: Duration = Duration::from_secs(5);
-/// No call waits longer, whatever its deadline says.
+/// The upper bound of a client's deadline.
 const DEADLINE_MAX: Duration = Duration::from_secs(600);
-/// The answer leaves a twentieth of the time before the client stops listening, within these bounds: whoever is patient
-/// hears why there is none also from a busy machine, and whoever is not gives away little.
+/// Bounds of the margin (5 % of the timeout) by which the server gives up before the client. With a long timeout the
+/// error arrives in time even from a busy node; a short timeout loses little.
 const ON_THE_WAY: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(100));
 
 pub(super) struct Service {
@@ -81,7 +81,7 @@ impl Service {
         loop {
             let plan = self.node.grid.plan();
             match self.get_by(&plan, &request, deadline).await {
-                // Names are looked up anew where definitions changed on the way.
+                // The definitions changed during the read: resolve the names again.
                 Err(status) if status.code() == Code::Aborted && Instant::now() + ASK_AGAIN < deadline => {
                     tokio::time::sleep(ASK_AGAIN).await;
                 }
@@ -124,7 +124,7 @@ fn caller(metadata: &MetadataMap) -> Option<&[u8]> {
     metadata.get(traceparent::HEADER).map(|value| value.as_bytes())
 }
 
-/// How a call ended, as metrics tell it.
+/// The outcome label of a call, for metrics.
 fn ended<T>(answer: &Result<T, Status>) -> Ended {
     match answer.as_ref().map_err(Status::code) {
         Ok(_) => Ended::Ok,
@@ -168,7 +168,7 @@ fn keys(plan: &Plan, selections: &[Selection], entities: &[v1::EntityKey]) -> Re
     entities.iter().map(encode).collect()
 }
 
-/// What was sent with a call, for each of the selections.
+/// The request values of a call, for each selection.
 pub(super) fn sent(
     plan: &Plan,
     selections: &[Selection],
@@ -195,7 +195,7 @@ pub(super) fn refused(error: ReadError) -> Status {
     }
 }
 
-/// The same, with the reason why the state gets no further where a partition has halted.
+/// Like [`refused`], and adds the reason if a partition is halted.
 fn refused_by(node: &Node, error: ReadError) -> Status {
     let status = refused(error);
     match node.progress.any_halted() {
@@ -208,7 +208,7 @@ pub(super) fn event(ts: Timestamp) -> Option<i64> {
     (ts > Timestamp::MIN).then_some(ts.0)
 }
 
-/// When the client stops listening.
+/// The server-side deadline: the client's timeout minus a margin.
 pub(super) fn deadline<T>(request: &Request<T>) -> Instant {
     let header = request.metadata().get("grpc-timeout").and_then(|value| value.to_str().ok());
     let asked = header.and_then(timeout).unwrap_or(DEADLINE).min(DEADLINE_MAX);
@@ -232,7 +232,6 @@ fn timeout(text: &str) -> Option<Duration> {
 
 #[cfg(test)]
 mod tests {
-    //! Deadlines are read as gRPC writes them.
     use super::*;
 
     #[test]

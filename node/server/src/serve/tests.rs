@@ -1,4 +1,4 @@
-//! The calls as a client makes them.
+//! Tests of the gRPC services through a client.
 
 mod on_demand;
 
@@ -147,7 +147,7 @@ async fn a_client_gets_columns_statuses_and_a_token() {
     server.stop().await;
 }
 
-/// A node over a new file.
+/// Starts a node with an empty embedded log.
 pub(super) async fn node(folder: &tempfile::TempDir, definitions: &str) -> Arc<Node> {
     let data = Arc::new(DataDir::open(folder.path()).unwrap());
     let log = EmbeddedLog::open(&data.log(), 1).unwrap();
@@ -155,14 +155,14 @@ pub(super) async fn node(folder: &tempfile::TempDir, definitions: &str) -> Arc<N
     Arc::new(Node::start(settings).await.unwrap())
 }
 
-/// That, and clients of it.
+/// Starts a node and its server, and connects clients.
 async fn served(
     folder: &tempfile::TempDir,
 ) -> (Arc<Node>, Server, FeatureGridClient<tonic::transport::Channel>, AdminClient<tonic::transport::Channel>) {
     served_with(folder, DEFINITIONS).await
 }
 
-/// The same with other definitions.
+/// Like [`served`], with the given definitions.
 async fn served_with(
     folder: &tempfile::TempDir,
     definitions: &str,
@@ -183,7 +183,7 @@ fn event(time: &str) -> PushRequest {
     }
 }
 
-/// The status once every shard has applied all that the log holds: they need not show a frame at the same moment.
+/// The status after every shard has applied the whole log. Shards may apply a frame at different times.
 async fn settled(operator: &mut AdminClient<tonic::transport::Channel>) -> GetStatusResponse {
     operator.get_digest(GetDigestRequest { at_log_end: true }).await.unwrap();
     operator.get_status(GetStatusRequest {}).await.unwrap().into_inner()
@@ -196,7 +196,7 @@ fn counts(reply: &PushResponse) -> (Value, Value) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_push_shows_its_entity_before_and_after() {
+async fn push_returns_features_before_and_after_the_event() {
     let folder = tempfile::tempdir().unwrap();
     let (_node, server, mut client, mut operator) = served(&folder).await;
     let int = Value::Int;
@@ -212,7 +212,7 @@ async fn a_push_shows_its_entity_before_and_after() {
     let status = settled(&mut operator).await;
     assert_eq!((status.views[0].rows, status.accounting_holds), (4, true));
 
-    // What could not be taken is refused with its reason, and not appended.
+    // An undecodable event is rejected with the reason and not appended.
     let broken = PushRequest { payload: b"{".to_vec(), ..event("12:00:01") };
     let refused = client.push(broken).await.unwrap_err();
     assert_eq!(refused.code(), Code::InvalidArgument);
@@ -225,7 +225,7 @@ async fn a_push_shows_its_entity_before_and_after() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_copy_is_counted_as_one() {
+async fn duplicate_event_is_applied_once() {
     let folder = tempfile::tempdir().unwrap();
     let (_node, server, mut client, mut operator) = served(&folder).await;
     let payload = b"{\"user_id\":\"u1\",\"amount\":2,\"id\":\"a\",\"ts\":\"2026-01-01T12:00:00Z\"}".to_vec();
@@ -274,7 +274,7 @@ async fn a_dead_letter_is_listed_and_replayed_once() {
     assert_eq!(replay(false, "future").await, (0, 0));
     assert_eq!(replay(false, "late").await, (1, 1));
     assert_eq!(replay(false, "late").await, (0, 0), "once");
-    // The record counts now, in spite of its lateness, and the accounting knows all three.
+    // The replayed record is applied although it is late, and all three records are accounted for.
     let end = operator.get_digest(GetDigestRequest { at_log_end: true }).await.unwrap().into_inner();
     assert_eq!(end.token.unwrap().offsets.values().sum::<u64>(), 3);
     let status = settled(&mut operator).await;

@@ -1,20 +1,17 @@
-//! Which results a request asks for, in the order of the reply. Knows no entity, and no wire but the words of its refusals.
+//! Resolves the view, feature and service names of a request to results, in reply order.
 
 use featuregrid_actors::shard::Selection;
 use featuregrid_protocol::plan::{Plan, ServiceResult};
 use thiserror::Error;
 use tonic::Status;
 
-/// What a request names and the definitions lack.
+/// A requested name that is not in the definitions.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub(super) enum Unknown {
-    /// No view has the name.
     #[error("there is no feature view `{name}`; available: {known}")]
     View { name: String, known: String },
-    /// The view has no such result.
     #[error("feature view `{view}` has no feature `{name}`; available: {known}")]
     Feature { view: String, name: String, known: String },
-    /// No service has the name.
     #[error("there is no feature service `{name}`; available: {known}")]
     Service { name: String, known: String },
 }
@@ -25,7 +22,7 @@ impl From<Unknown> for Status {
     }
 }
 
-/// Results by view and place; nothing, until something is asked for.
+/// The requested results, as view and result indices.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Wanted {
     pub(super) results: Vec<ServiceResult>,
@@ -72,7 +69,7 @@ impl Wanted {
         Ok(Self { results: features.iter().map(find).collect::<Result<_, _>>()? })
     }
 
-    /// The views they are of, each once, with the results wanted of it in their order here.
+    /// Groups the results by view, in request order and without duplicates.
     pub(super) fn selections(&self) -> Vec<Selection> {
         let mut of: Vec<(usize, Vec<usize>)> = Vec::new();
         for ServiceResult { view, result } in &self.results {

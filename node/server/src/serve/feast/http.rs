@@ -1,7 +1,7 @@
-//! Routes and bounds of Feast's HTTP API. Knows how to ask the grid, and neither JSON nor definitions.
+//! Routes and limits of Feast's HTTP API.
 //!
-//! A request waits for its turn, sends its body, is answered: all of it within one time. Its reply is of one instant, which
-//! the header `featuregrid-instant` names: `featuregrid get --as-of` that instant answers the same values.
+//! One timeout covers waiting for a permit, receiving the body and the read. A reply has a single evaluation time,
+//! returned in the header `featuregrid-instant`; `featuregrid get --as-of` with that time returns the same values.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -30,12 +30,10 @@ use crate::node::Node;
 use crate::routing::{ASK_AGAIN, Answer, Asked, GridRead, ReadError};
 use crate::telemetry::{Ended, Stage, answered, traceparent, traces};
 
-/// The instant of a reply.
 const INSTANT: HeaderName = HeaderName::from_static("featuregrid-instant");
-/// What every body is.
 pub(super) const JSON: [(HeaderName, HeaderValue); 1] =
     [(header::CONTENT_TYPE, HeaderValue::from_static("application/json"))];
-/// The grid gives up so long before the time is over, and says why.
+/// The read times out this much earlier than the request, so that the client gets the specific error.
 const ON_THE_WAY: Duration = Duration::from_millis(100);
 
 struct Shared {
@@ -44,7 +42,6 @@ struct Shared {
     turns: Semaphore,
 }
 
-/// The API over a node.
 pub(super) fn router(node: Arc<Node>, serving: Arc<AtomicBool>) -> Router {
     let shared = Arc::new(Shared { node, serving, turns: Semaphore::new(FEAST_REQUESTS_MAX) });
     let push = "features are computed from events; push the event itself (`featuregrid push`, or Push over gRPC), or produce it to the topic of the source";
@@ -117,7 +114,7 @@ async fn within(shared: &Shared, request: Request) -> Response {
 }
 
 async fn answer(shared: &Shared, request: Request, deadline: Instant) -> Result<(Timestamp, String), Refusal> {
-    // Before the body: what waits takes no memory.
+    // Acquired before the body is read, so that queued requests use no memory for it.
     let turn = shared.turns.acquire().await;
     let _turn = turn.map_err(|_| Refusal::new(StatusCode::SERVICE_UNAVAILABLE, "the server is stopping"))?;
     let body = Bytes::from_request(request, &()).await;
@@ -135,7 +132,7 @@ async fn answer(shared: &Shared, request: Request, deadline: Instant) -> Result<
         let entities = question.groups.iter().map(|group| group.keys.len()).max().unwrap_or(0);
         tracing::Span::current().record("entities", entities);
         let (instant, answers) = match ask(&shared.node, plan.index, &question, deadline).await {
-            // Names are looked up anew where definitions changed on the way.
+            // The definitions changed during the read: resolve the names again.
             Err(ReadError::Redefined) if Instant::now() + ASK_AGAIN < deadline => {
                 tokio::time::sleep(ASK_AGAIN).await;
                 continue;
@@ -160,8 +157,8 @@ fn count(counters: &answered::Counters, question: &Question<'_>, answers: &[Vec<
     }
 }
 
-/// The answers of each group, all of one instant. That is the clock, but where an entity has seen an event that is ahead of
-/// it and counts (as a read at "now" says), one microsecond after the furthest.
+/// Reads all groups at one evaluation time: the wall clock or, if a read at "now" counts events ahead of the clock, one
+/// microsecond after the latest of them.
 async fn ask(
     node: &Node,
     index: ControlIndex,

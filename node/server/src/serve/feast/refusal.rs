@@ -1,5 +1,5 @@
-//! A no in the form that Feast's clients read: a JSON string that holds a JSON object with module, class and message,
-//! from which they raise Feast's own exception. Knows no route.
+//! Errors in the format of Feast's clients: a JSON string that holds a JSON object with module, class and message, from
+//! which they raise Feast's own exception.
 
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
@@ -8,7 +8,6 @@ use serde_json::json;
 use super::super::wanted::Unknown;
 use crate::routing::ReadError;
 
-/// A request that gets no features.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Refusal {
     pub(super) status: StatusCode,
@@ -18,12 +17,12 @@ pub(super) struct Refusal {
 }
 
 impl Refusal {
-    /// Without a class of its own in Feast.
+    /// An error that has no specific exception class in Feast.
     pub(super) fn new(status: StatusCode, message: impl Into<String>) -> Self {
         Self { status, class: "FeastError", message: message.into() }
     }
 
-    /// The request is wrong: 400, and not Feast's 500, which makes its clients try again three times.
+    /// Status 400 instead of Feast's 500, which its clients would retry three times.
     pub(super) fn wrong(message: impl Into<String>) -> Self {
         Self::new(StatusCode::BAD_REQUEST, message)
     }
@@ -40,7 +39,7 @@ impl From<Unknown> for Refusal {
         let class = match unknown {
             Unknown::View { .. } => "FeatureViewNotFoundException",
             Unknown::Service { .. } => "FeatureServiceNotFoundException",
-            // Feast has no class for it; this is what its other not-found exceptions are.
+            // Feast has no class for this; use the base class of its not-found exceptions.
             Unknown::Feature { .. } => "FeastObjectNotFoundException",
         };
         Self { status: StatusCode::NOT_FOUND, class, message: unknown.to_string() }
@@ -48,7 +47,7 @@ impl From<Unknown> for Refusal {
 }
 
 impl From<ReadError> for Refusal {
-    /// All of them may be repeated, which Feast's clients do after a 503.
+    /// All read errors are retryable, and Feast's clients retry after a 503.
     fn from(error: ReadError) -> Self {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, error.to_string())
     }
@@ -62,7 +61,6 @@ impl IntoResponse for Refusal {
 
 #[cfg(test)]
 mod tests {
-    //! What a client finds in the body.
     use super::*;
 
     #[test]

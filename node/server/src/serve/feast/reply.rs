@@ -1,5 +1,4 @@
-//! Answers as Feast's JSON: a flat list of names, and one column of values, statuses and event times for each. Knows no
-//! route and no grid.
+//! Encodes replies as Feast's JSON: a flat list of names and, for each, a column of values, statuses and event times.
 //!
 //! Clients infer types from the JSON, so a count is `42` and whatever may have a fraction shows one: `42.0`. Decimals keep
 //! all their digits.
@@ -15,7 +14,7 @@ use crate::routing::Answer;
 /// How Feast writes that there is no event.
 const NO_EVENT: &str = "1970-01-01T00:00:00Z";
 
-/// The reply to a question, whose groups were answered in order.
+/// Encodes a reply. `answers` has one entry per group of the query, in order.
 pub(super) fn encode(question: &Question<'_>, answers: &[Vec<Vec<Answer>>]) -> String {
     let mut text = String::from("{\"metadata\":{\"feature_names\":");
     let names = question.entities.iter().map(|(name, _)| *name).chain(question.names.iter().map(String::as_str));
@@ -51,7 +50,7 @@ pub(super) fn encode(question: &Question<'_>, answers: &[Vec<Vec<Answer>>]) -> S
     text
 }
 
-/// Begins a column.
+/// Starts a column.
 fn open(text: &mut String) {
     if text.ends_with('}') {
         text.push(',');
@@ -81,7 +80,7 @@ fn value(text: &mut String, value: &Value) {
     let from = text.len();
     match value {
         Value::Null => return text.push_str("null"),
-        // Beyond 64 bits Feast has doubles alone.
+        // Beyond 64 bits, Feast only has doubles.
         Value::Int(int) if i64::try_from(*int).is_err() => return number(text, *int as f64),
         Value::Float(float) => return number(text, *float),
         Value::List(values) => return list(text, values.iter(), self::value),
@@ -103,11 +102,11 @@ fn number(text: &mut String, float: f64) {
     }
 }
 
-/// Feast's four words for our seven.
+/// Maps the seven statuses to Feast's four.
 fn status(reading: &Reading) -> &'static str {
     match reading.status {
         Status::Present | Status::Defaulted => "PRESENT",
-        // What is known of too many values is a value.
+        // An overflowed aggregate that still has a value counts as present.
         Status::Overflow if reading.value == Value::Null => "NULL_VALUE",
         Status::Overflow => "PRESENT",
         Status::NullValue | Status::OutOfRange => "NULL_VALUE",
@@ -125,7 +124,7 @@ fn event(text: &mut String, newest: Option<Timestamp>, reading: &Reading) {
     }
 }
 
-/// RFC 3339 with no, three or six digits of a fraction: all that Feast writes and that every Python reads.
+/// RFC 3339 with 0, 3 or 6 fractional digits: the forms that Feast writes and every Python version parses.
 pub(super) fn instant(at: Timestamp) -> String {
     let text = at.to_string();
     let Some((seconds, digits)) = text.strip_suffix('Z').and_then(|text| text.split_once('.')) else { return text };

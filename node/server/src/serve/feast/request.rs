@@ -1,9 +1,8 @@
-//! A body of `/get-online-features` into a question: which results, of which entities. Knows the definitions and no
-//! value.
+//! Parses the body of `/get-online-features` into the requested results and entities.
 //!
-//! Views of several entities may be asked for at once, each taking its join keys from the columns of the request, and its
-//! request values likewise: so Feast's clients send them. A column that is of use to none of these views is ignored, but a
-//! name that the definitions do not have, where request values are declared: it would be a misspelt one.
+//! A request may name views of several entities. Each view takes its join keys and request values from the columns of
+//! the request. Unused columns are ignored, with one exception: if a requested view declares request values, a column
+//! that is unknown to the definitions is rejected as a likely typo.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,7 +20,7 @@ use super::super::wanted::Wanted;
 use super::refusal::Refusal;
 use crate::convert::json;
 
-/// As Feast's clients send it; what they send besides is of no meaning here.
+/// The body that Feast's clients send. Other fields are ignored.
 #[derive(Deserialize)]
 struct Body<'a> {
     #[serde(borrow)]
@@ -34,13 +33,13 @@ struct Body<'a> {
     full_feature_names: bool,
 }
 
-/// What is asked.
+/// A request, resolved against the definitions.
 #[derive(Debug)]
 pub(super) struct Question<'a> {
     /// The join keys that are used, each with its values as they were written.
     pub(super) entities: Vec<(&'a str, Vec<&'a str>)>,
     pub(super) wanted: Wanted,
-    /// How the reply names what is wanted, in its order.
+    /// The result names of the reply, in order.
     pub(super) names: Vec<String>,
     pub(super) groups: Vec<Group>,
 }
@@ -48,15 +47,14 @@ pub(super) struct Question<'a> {
 /// Views with the same join keys: they are read together.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Group {
-    /// What is read of which of them.
+    /// The selected results of each view.
     pub(super) selections: Vec<Selection>,
-    /// What was sent for each of them.
+    /// The request values of each view.
     pub(super) sent: Vec<SentColumns>,
     /// Canonical key bytes, one for each row.
     pub(super) keys: Vec<Arc<[u8]>>,
 }
 
-/// Reads a body.
 pub(super) fn question<'a>(plan: &'a Plan, body: &'a [u8]) -> Result<Question<'a>, Refusal> {
     let body: Body<'a> = serde_json::from_slice(body).map_err(|error| {
         Refusal::wrong(format!("this is not a request for online features: {error}; send {{\"entities\": {{join key: [values]}}, \"features\": [\"view:feature\"]}}"))
@@ -108,7 +106,7 @@ fn wanted(plan: &Plan, service: Option<&str>, features: &[String]) -> Result<Wan
     Ok(Wanted::of_features(plan, &pairs)?)
 }
 
-/// Each name once, or clients could not tell the columns apart.
+/// The result names. They must be unique, since clients identify columns by name.
 fn names(plan: &Plan, wanted: &Wanted, full: bool) -> Result<Vec<String>, Refusal> {
     let name = |ServiceResult { view, result }: &ServiceResult| {
         let view = &plan.views[*view];
@@ -126,7 +124,7 @@ fn names(plan: &Plan, wanted: &Wanted, full: bool) -> Result<Vec<String>, Refusa
     Ok(names)
 }
 
-/// How many rows there are: all columns have as many.
+/// The number of rows, which must be the same in all columns.
 fn rows(entities: &BTreeMap<String, Vec<&RawValue>>, features: usize) -> Result<usize, Refusal> {
     let mut columns = entities.iter().map(|(name, values)| (name, values.len()));
     let Some((first, rows)) = columns.next() else {
@@ -208,7 +206,7 @@ fn encode(
     Ok((0..rows).map(encode).collect())
 }
 
-/// One join key's text: a string, or a number letter by letter as it was written.
+/// The text of one join key: a string, or a number verbatim.
 fn part(name: &str, row: usize, value: &RawValue) -> Result<String, Refusal> {
     let written = value.get();
     let text = match written.as_bytes().first() {

@@ -1,4 +1,4 @@
-//! The API as an HTTP client sees it, byte by byte over a socket.
+//! Tests of the Feast API with raw HTTP over a socket.
 use std::collections::BTreeMap;
 
 use featuregrid_protocol::ids::SourceId;
@@ -24,7 +24,7 @@ impl Reply {
         serde_json::from_str(&self.body).unwrap_or_else(|error| panic!("{error} in {}", self.body))
     }
 
-    /// Class and message of a refusal.
+    /// Status, class and message of an error reply.
     pub(in crate::serve) fn refusal(&self) -> (u16, String, String) {
         let detail: Value = serde_json::from_str(self.json().as_str().unwrap()).unwrap();
         assert_eq!(detail["module"], "feast.errors");
@@ -38,7 +38,7 @@ pub(in crate::serve) async fn ask(server: &FeastServer, line: &str, body: &str) 
     let mut stream = TcpStream::connect(server.address()).await.unwrap();
     let head = format!("{line} HTTP/1.1\r\nhost: grid\r\nconnection: close\r\ncontent-length: {}\r\n\r\n", body.len());
     stream.write_all(head.as_bytes()).await.unwrap();
-    // A server that refuses by the head alone need not read the body.
+    // The server may reject the request by its headers, without reading the body.
     let _ = stream.write_all(body.as_bytes()).await;
     let mut reply = Vec::new();
     let _ = stream.read_to_end(&mut reply).await;
@@ -56,7 +56,7 @@ fn payment(user: &str, at: Timestamp) -> NewRecord {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_feast_client_gets_columns_of_one_instant() {
+async fn reply_has_columns_of_one_evaluation_time() {
     let folder = tempfile::tempdir().unwrap();
     let node = node(&folder, DEFINITIONS).await;
     let server = FeastServer::start(Arc::clone(&node), "127.0.0.1:0").await.unwrap();
@@ -65,7 +65,7 @@ async fn a_feast_client_gets_columns_of_one_instant() {
     assert_eq!(ask(&server, "GET /health", "").await.status, 200);
 
     let now = clock::wall();
-    // The event of the second user is ahead of the clock, as that of a producer with a clock of its own.
+    // The second user's event is ahead of the clock, as with a producer whose clock is skewed.
     let (past, ahead) = (now - Span::seconds(60), now + Span::seconds(200));
     node.log.append(&[payment("\"u1\"", past), payment("\"u1\"", past), payment("7", ahead)]).unwrap();
     let ends = node.log_ends().unwrap();
@@ -101,7 +101,7 @@ async fn a_feast_client_gets_columns_of_one_instant() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_refusal_is_a_json_string_whatever_was_asked() {
+async fn every_error_is_a_json_string() {
     let folder = tempfile::tempdir().unwrap();
     let node = node(&folder, DEFINITIONS).await;
     let server = FeastServer::start(Arc::clone(&node), "127.0.0.1:0").await.unwrap();

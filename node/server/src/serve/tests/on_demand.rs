@@ -1,4 +1,5 @@
-//! On-demand features: the same values by gRPC, by Feast's API and in a push, and what is refused.
+//! Tests that on-demand features are equal via gRPC, Feast's API and push, and that invalid request values are
+//! rejected.
 
 use featuregrid_protocol::wire::v1::request_column::Values;
 use featuregrid_protocol::wire::v1::{Decimals, Floats, Ints, RequestColumn, Texts};
@@ -25,7 +26,7 @@ fn texts(values: &[&str]) -> Values {
     Values::Texts(Texts { values: values.iter().map(|text| (*text).to_owned()).collect() })
 }
 
-/// What is shown of an entity: values and statuses.
+/// The values and statuses of an entity.
 fn shown(reply: &GetFeaturesResponse, entity: usize) -> Vec<String> {
     let one = |column: &FeatureColumn| {
         format!("{} {} {}", column.feature, column.value(entity), column.status(entity).as_str_name())
@@ -34,7 +35,7 @@ fn shown(reply: &GetFeaturesResponse, entity: usize) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn values_sent_with_a_read_are_answered_with_it() {
+async fn request_values_are_used_by_reads_and_pushes() {
     let folder = tempfile::tempdir().unwrap();
     let (node, server, mut client, _) = served_with(&folder, &definitions()).await;
     let pushed = PushRequest {
@@ -65,7 +66,7 @@ async fn values_sent_with_a_read_are_answered_with_it() {
     let again = client.get_features(sent.clone()).await.unwrap().into_inner();
     assert_eq!((again.features, again.tokens), (reply.features, reply.tokens), "the same again");
 
-    // What needs nothing is answered without; what is declared as another type is read as it.
+    // Request values are optional, and are converted to their declared type.
     let reply = client.get_features(request(&["u1"])).await.unwrap().into_inner();
     let want = ["over 1.0 DEFAULTED", "german 0 PRESENT", "hour null NULL_VALUE", "per_event 2.0 PRESENT"];
     assert_eq!(shown(&reply, 0)[3..], want);
@@ -102,7 +103,7 @@ async fn values_sent_with_a_read_are_answered_with_it() {
         let refused = client.get_features(refused).await.unwrap_err();
         assert_eq!(refused.code(), Code::InvalidArgument);
         assert!(refused.message().contains(words), "{}", refused.message());
-        // Nor is an event appended whose values are wrong.
+        // A push with invalid request values does not append its event.
         let pushed = PushRequest { request: columns, ..pushed.clone() };
         assert_eq!(client.push(pushed).await.unwrap_err().code(), Code::InvalidArgument);
     }
@@ -111,11 +112,11 @@ async fn values_sent_with_a_read_are_answered_with_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_feast_client_sends_them_beside_its_join_keys() {
+async fn feast_request_values_are_entity_columns() {
     let folder = tempfile::tempdir().unwrap();
     let (node, server, mut client, _) = served_with(&folder, &definitions()).await;
     let feast = FeastServer::start(Arc::clone(&node), "127.0.0.1:0").await.unwrap();
-    // Of now: Feast has no other instant.
+    // Feast's API only reads at the current time.
     let now = crate::clock::wall().to_string();
     let payload = format!("{{\"user_id\":\"u1\",\"amount\":2,\"ts\":{now:?}}}").into_bytes();
     client.push(PushRequest { payload, ..event("12:00:00") }).await.unwrap();

@@ -10,7 +10,7 @@ fn written(of: Value) -> String {
 }
 
 #[test]
-fn whole_numbers_and_fractions_are_told_apart() {
+fn integers_and_fractions_are_encoded_differently() {
     assert_eq!(written(Value::Int(42)), "42");
     assert_eq!(written(Value::Int(i128::from(i64::MIN))), "-9223372036854775808");
     assert_eq!(written(Value::Int(1 << 64)), "1.8446744073709552e19");
@@ -23,7 +23,7 @@ fn whole_numbers_and_fractions_are_told_apart() {
 }
 
 #[test]
-fn times_have_no_three_or_six_digits() {
+fn times_have_0_3_or_6_fractional_digits() {
     let at = |micros: i64| instant(Timestamp(1_767_268_800_000_000 + micros));
     assert_eq!(at(0), "2026-01-01T12:00:00Z");
     assert_eq!(at(500_000), "2026-01-01T12:00:00.500Z");
@@ -31,7 +31,7 @@ fn times_have_no_three_or_six_digits() {
 }
 
 proptest! {
-    /// What a client reads is the value, and its type says what it is.
+    /// A client parses the same value and infers the right type.
     #[test]
     fn values_are_read_back(float in any::<f64>(), unscaled in any::<i64>(), scale in 0_u8..12) {
         prop_assume!(float.is_finite());

@@ -1,4 +1,4 @@
-//! What a body asks for, and every way to ask wrongly.
+//! Tests of parsing valid and invalid request bodies.
 use featuregrid_protocol::definition::compile;
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::request::Sent;
@@ -99,7 +99,7 @@ fn a_service_names_its_own_features() {
 }
 
 #[test]
-fn a_wrong_request_is_told_what_is_wrong() {
+fn invalid_request_gets_a_specific_error() {
     let plan = plan();
     let refused = |body: &str| question(&plan, body.as_bytes()).map(|_| ()).unwrap_err();
     let with = |entities: &str| refused(&format!(r#"{{"entities": {entities}, "features": ["spend:total_1h"]}}"#));
@@ -138,7 +138,7 @@ fn a_wrong_request_is_told_what_is_wrong() {
 }
 
 #[test]
-fn unknown_names_and_doubled_ones_have_feasts_classes() {
+fn unknown_and_duplicate_names_use_feast_error_classes() {
     let plan = plan();
     let refused = |wanted: &str| {
         let body = format!(r#"{{"entities": {{"user_id": ["u1"], "item": [1]}}, {wanted}}}"#);

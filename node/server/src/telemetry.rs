@@ -1,13 +1,16 @@
-//! What a node says about itself: metrics for Prometheus, and log lines with spans. Knows no feature's value.
+//! The telemetry of a node: Prometheus metrics, logs and traces.
 //!
 //! ```text
 //!   reader --per poll--> [PartitionMeter]   shard --per frame--> [stages, freshness]   request --> [reads, statuses]
 //!                              \                   |                                     /
-//!   status --at a scrape-->    [Metrics: one registry, handed to the parts] --> GET /metrics
+//!   status --at a scrape-->    [one registry, shared by all components] --> GET /metrics
 //! ```
 //!
-//! Nothing here is counted record by record under a lock: readers add the accounting they keep anyway once per poll, and
-//! what can be looked up is looked up at the scrape. [`names`] holds every name.
+//! No lock is taken per record: log readers add their existing counters once per poll, and all other figures that can
+//! be looked up are sampled at scrape time.
+//!
+//! Parts: [`names`] declares the metrics, [`metrics`] holds their values, [`http`] serves them and the probes, [`logs`]
+//! sets up logging, [`traces`] exports spans.
 
 pub mod answered;
 pub mod freshness;

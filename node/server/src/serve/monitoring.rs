@@ -1,4 +1,4 @@
-//! `GET /metrics`: OpenMetrics text for Prometheus; `/livez` and `/readyz`: for whoever starts and stops nodes. Knows no metric.
+//! The monitoring endpoints: `/metrics` (OpenMetrics text) and the probes `/livez` and `/readyz`.
 
 mod sample;
 #[cfg(test)]
@@ -21,16 +21,17 @@ use self::sample::sample;
 use crate::listening::{Bound, Listening, Told};
 use crate::node::Node;
 
-/// A scrape waits so long for shards and brokers, then shows what was seen before. Prometheus gives up after 10 s.
+/// How long a scrape waits for shards and brokers before it returns the previous values. Prometheus times out after 10
+/// s.
 const LOOK_MAX: Duration = Duration::from_secs(2);
 const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
-/// Nobody listens.
+/// The monitoring address cannot be bound.
 #[derive(Debug, Error)]
 #[error("metrics on {0}: {1}; choose another --metrics, or `--metrics off`")]
 pub struct ListenError(String, std::io::Error);
 
-/// A listening server. It answers from the first moment of a process on, so that a node with much to restore is not taken for dead.
+/// Runs from process start, so that a node with a long recovery passes its liveness probe.
 pub struct MonitoringServer {
     listening: Listening,
     watched: Arc<Watched>,
@@ -38,18 +39,15 @@ pub struct MonitoringServer {
 
 #[derive(Default)]
 struct Watched {
-    /// Empty while the node begins.
+    /// Empty while the node starts.
     node: OnceLock<Arc<Node>>,
     is_serving: AtomicBool,
-    /// One scrape looks at a time: shards are asked once, however many ask us.
+    /// Serializes sampling, so that concurrent scrapes do not pile up requests at the shards.
     looking: Mutex<()>,
 }
 
 impl MonitoringServer {
-    /// Listens and answers until it is stopped: alive, but not ready, and without metrics until there is a node.
-    ///
-    /// # Errors
-    /// [`ListenError`].
+    /// Starts the server: live but not ready, and without metrics until a node is attached.
     pub async fn start(listen: &str) -> Result<Self, ListenError> {
         let refused = |error| ListenError(listen.to_owned(), error);
         let Bound { listener, address } = Bound::to(listen).await.map_err(refused)?;
@@ -65,31 +63,30 @@ impl MonitoringServer {
         Ok(Self { listening, watched })
     }
 
-    /// There is a node.
+    /// Attaches the node, which enables `/metrics`.
     pub fn watch(&self, node: &Arc<Node>) {
         if self.watched.node.set(Arc::clone(node)).is_err() {
             tracing::error!("two nodes use the same metrics port");
         }
     }
 
-    /// It answers reads.
+    /// Marks the node as ready for reads.
     pub fn set_serving(&self) {
         self.watched.is_serving.store(true, Ordering::Relaxed);
     }
 
-    /// Where it listens.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.listening.address
     }
 
-    /// Takes no new scrape; one that runs may end, for a moment.
+    /// Stops accepting scrapes and waits briefly for those in flight.
     pub async fn stop(self) {
         self.listening.stop(LOOK_MAX).await;
     }
 }
 
-/// Whether reads may come: peers, Kafka and the store have no say in it once the state is there.
+/// The readiness probe. Once state is recovered, it does not depend on peers, Kafka or the object store.
 async fn ready(State(watched): State<Arc<Watched>>) -> Response {
     let is_leaving = |node: &Arc<Node>| node.neighbours.as_ref().is_some_and(|neighbours| neighbours.is_leaving());
     let why = match watched.node.get() {

@@ -1,4 +1,4 @@
-//! How many values were answered, by view and status. Knows no read.
+//! Counts returned feature values by view and status.
 
 use std::sync::{Arc, PoisonError, RwLock};
 
@@ -14,11 +14,10 @@ use super::names;
 /// The counters of each view, by status.
 pub type Counters = Arc<[[Count; Status::ALL.len()]]>;
 
-/// See the module.
 #[derive(Debug)]
 pub(super) struct Answered {
     series: Family<Labels, Count, fn() -> Count>,
-    /// As the newest definitions number the views.
+    /// The cached counters for the newest definitions.
     of_views: RwLock<(ControlIndex, Counters)>,
 }
 
@@ -29,7 +28,7 @@ impl Answered {
         Self { series, of_views }
     }
 
-    /// Those of the views of these definitions.
+    /// The counters for the views of `plan`.
     pub(super) fn of(&self, plan: &Plan) -> Counters {
         let (index, known) = self.of_views.read().unwrap_or_else(PoisonError::into_inner).clone();
         if index == plan.index {

@@ -1,4 +1,4 @@
-//! A histogram that threads share without a lock, and that takes a batch at once. Knows no name.
+//! A lock-free histogram that records values in batches.
 //!
 //! The client library's own histogram takes a mutex for each value; frames become visible on every shard's task, a
 //! thousand events at a time, so here a batch is counted on the stack and added bucket by bucket.
@@ -10,12 +10,12 @@ use featuregrid_protocol::time::Span;
 use prometheus_client::encoding::{EncodeMetric, MetricEncoder, NoLabelSet};
 use prometheus_client::metrics::{MetricType, TypedMetric};
 
-/// Edges of one histogram at most: the batch on the stack is this large.
+/// The maximum number of edges, which sizes the batch on the stack.
 const EDGES_MAX: usize = 24;
 /// The last bucket.
 const INFINITY: i64 = i64::MAX;
 
-/// Upper edges, ascending. The lines of the objectives are edges: 5 ms and 10 ms for reads, 1 s for freshness.
+/// Upper edges, ascending. The latency objectives are edges: 5 ms and 10 ms for reads, 1 s for freshness.
 pub(super) const READ_EDGES: [Span; 14] = [
     Span(50),
     Span(100),
@@ -82,7 +82,7 @@ struct Inner {
 }
 
 impl Histogram {
-    /// With these upper edges, ascending, [`EDGES_MAX`] at most.
+    /// Takes upper edges in ascending order, at most [`EDGES_MAX`].
     #[must_use]
     pub fn new(edges: &'static [Span]) -> Self {
         let edges = &edges[..edges.len().min(EDGES_MAX)];
@@ -93,12 +93,12 @@ impl Histogram {
         }))
     }
 
-    /// Counts one value; a negative one as none at all.
+    /// Records a value. Negative values count as zero.
     pub fn observe(&self, value: Span) {
         self.observe_all([value]);
     }
 
-    /// Counts many at the price of a few.
+    /// Records a batch with one atomic addition per affected bucket.
     pub fn observe_all(&self, values: impl IntoIterator<Item = Span>) {
         let (mut counts, mut micros) = ([0_u64; EDGES_MAX + 1], 0_u64);
         for value in values {
@@ -111,14 +111,12 @@ impl Histogram {
         self.0.micros.fetch_add(micros, Ordering::Relaxed);
     }
 
-    /// How many values were counted.
     #[must_use]
     pub fn count(&self) -> u64 {
         self.0.buckets.iter().map(|bucket| bucket.load(Ordering::Relaxed)).sum()
     }
 
-    /// What so many percent of the values do not exceed, rounded up to an edge; `None` where that is beyond the last, or
-    /// nothing was counted.
+    /// The percentile, rounded up to an edge. `None` if it is above the last edge or the histogram is empty.
     #[must_use]
     pub fn percentile(&self, percent: u64) -> Option<Span> {
         let rank = (self.count() * percent).div_ceil(100).max(1);
@@ -156,7 +154,6 @@ impl EncodeMetric for Histogram {
 
 #[cfg(test)]
 mod tests {
-    //! Values at an edge belong below it, and a batch counts as its values do.
     use prometheus_client::encoding::text::encode;
     use prometheus_client::registry::{Registry, Unit};
 

@@ -1,7 +1,7 @@
-//! What became of records, counted from the accounting that readers keep anyway. Knows no log.
+//! Ingest metrics, derived from the counters that log readers already maintain.
 //!
-//! A reader may walk over a stretch again: it restarts, or is told to read anew. The accounting of a prefix is the same
-//! each time, so a partition's meter adds what is past its own high-water mark, and nothing twice.
+//! A log reader may re-read offsets after a restart or a seek. The counters at an offset are deterministic, so a
+//! partition's meter adds only the part past its high-water mark and counts no record twice.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -45,7 +45,7 @@ impl SourceMeter {
     }
 }
 
-/// What one poll has seen of a partition beside its accounting; a plain value of the reading thread.
+/// Dead-letter reasons and late actions of one poll, which the partition counters lack. Local to the reading thread.
 #[derive(Debug, Default)]
 pub struct Tally {
     dead: [u64; DeadReason::ALL.len()],
@@ -53,7 +53,7 @@ pub struct Tally {
 }
 
 impl Tally {
-    /// A record past the meter's mark became this, under its source's policy.
+    /// Counts the outcome of a record past the high-water mark.
     pub fn add(&mut self, outcome: Outcome, policy: LatePolicy) {
         match outcome {
             Outcome::Dead(reason) => self.dead[reason as usize] += 1,
@@ -63,7 +63,6 @@ impl Tally {
     }
 }
 
-/// One partition.
 #[derive(Debug)]
 pub struct PartitionMeter {
     source: Arc<SourceMeter>,
@@ -85,7 +84,7 @@ impl PartitionMeter {
         self.counted.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A reader begins here. What it does not see was read by others.
+    /// Moves the high-water mark to a log reader's start offset without counting: other nodes read the skipped records.
     pub(super) fn begin(&self, next: Offset, counters: &PartitionCounters) {
         let mut counted = self.lock();
         if next > counted.next {
@@ -93,13 +92,14 @@ impl PartitionMeter {
         }
     }
 
-    /// The mark: records before it are counted.
+    /// The high-water mark: records before it are counted.
     #[must_use]
     pub fn next(&self) -> Offset {
         self.lock().next
     }
 
-    /// A reader stands at `next`, where its accounting is this; the tally is taken. The new mark.
+    /// Counts the records up to `next`, given the partition's counters there, and drains `tally`. Returns the new
+    /// high-water mark.
     pub fn read_to(&self, next: Offset, counters: &PartitionCounters, tally: &mut Tally) -> Offset {
         let mut counted = self.lock();
         if next <= counted.next {
@@ -133,7 +133,6 @@ impl Metrics {
 
 #[cfg(test)]
 mod tests {
-    //! A stretch that is walked over twice counts once.
     use super::*;
 
     fn counters(records: u64, late: u64) -> PartitionCounters {
@@ -157,7 +156,7 @@ mod tests {
         tally.add(Outcome::Late, LatePolicy::Drop);
         tally.add(Outcome::Dead(DeadReason::Future), LatePolicy::Drop);
         assert_eq!(meter.read_to(110, &counters(60, 6), &mut tally), 110);
-        // Another life of the reader, from further back, with the same accounting of the same prefix.
+        // The log reader restarts from an earlier offset.
         let again = metrics.partition(partition, 90, &counters(40, 4)).unwrap();
         assert_eq!(again.read_to(105, &counters(55, 6), &mut tally), 110);
         assert_eq!(again.read_to(120, &counters(70, 6), &mut tally), 120);

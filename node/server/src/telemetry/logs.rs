@@ -1,5 +1,4 @@
-//! Log lines on stderr: what happened, as fields. Lines for people on a terminal, one JSON object per line elsewhere.
-//! Knows no metric.
+//! Structured logging to stderr: text on a terminal, one JSON object per line elsewhere.
 
 use std::io::IsTerminal;
 
@@ -7,7 +6,7 @@ use clap::ValueEnum;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::format::FmtSpan;
 
-/// What is logged, unless `FEATUREGRID_LOG` says otherwise: our own news, and the warnings of libraries.
+/// The default of `FEATUREGRID_LOG`: `info` for featuregrid, `warn` for libraries.
 const FILTER: &str = "warn,featuregrid=info";
 
 /// How log lines look.
@@ -22,12 +21,12 @@ pub enum LogFormat {
     Json,
 }
 
-/// Starts logging; `FEATUREGRID_LOG` chooses what, in the manner of `RUST_LOG` (`featuregrid=debug`).
+/// Starts logging. `FEATUREGRID_LOG` sets the filter, in the syntax of `RUST_LOG` (`featuregrid=debug`).
 ///
-/// A span is a line when it ends, with its fields and how long it took: at `debug` those of batches, frames, reads and
-/// pushes; at `info` only that of an activation.
+/// A span is logged when it closes, with its fields and duration: batches, frames, reads and pushes at `debug`,
+/// activations at `info`.
 ///
-/// Where `quiet`, nothing but warnings is logged unless something else was chosen.
+/// With `quiet`, the default filter is `warn`.
 pub fn start(format: LogFormat, quiet: bool) {
     let usual = if quiet { "warn" } else { FILTER };
     let filter = EnvFilter::try_from_env("FEATUREGRID_LOG").unwrap_or_else(|_| EnvFilter::new(usual));

@@ -1,5 +1,5 @@
-//! The value of every metric, in one struct that is handed to the parts. Knows no HTTP and asks nobody: what has to be
-//! looked up at a scrape is brought by [`crate::serve::monitoring::sample`].
+//! The values of all metrics, in one struct that the components share. [`super::sample`] sets those that are sampled at
+//! scrape time.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -28,16 +28,12 @@ use crate::clock;
 
 /// Label names with their values.
 pub(super) type Labels = Vec<(&'static str, String)>;
-/// A count.
 pub(super) type Count = Counter<u64, AtomicU64>;
-/// A number of seconds that only rises.
 pub(super) type Seconds = Counter<f64, AtomicU64>;
-/// A whole number.
 pub(super) type Level = Gauge<u64, AtomicU64>;
-/// A number of seconds.
 pub(super) type Age = Gauge<f64, AtomicU64>;
 
-/// A part of the way of an event or a read.
+/// A stage in the processing of an event or a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stage {
     /// From the record's log timestamp to its poll.
@@ -48,17 +44,17 @@ pub enum Stage {
     Route,
     /// One frame in one shard.
     Fold,
-    /// From the hand-over to folded by every shard.
+    /// From the hand-over until every shard has applied the frame.
     Visible,
     /// Until the shards have answered.
     Read,
     /// One slice of a snapshot in one shard.
     Snapshot,
-    /// Passivated entities of one batch, read from the disk.
+    /// Loading the evicted entities of one batch from disk.
     Activate,
 }
 
-/// Why reading stands still.
+/// Why ingest is paused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cause {
     /// A shard's mailbox is full.
@@ -71,18 +67,16 @@ pub enum Cause {
     Definitions,
 }
 
-/// How a request ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ended {
-    /// With an answer.
     Ok,
-    /// The client asked for something that does not exist or cannot be.
+    /// The request is invalid or names something that does not exist.
     Invalid,
-    /// The state was not there before the deadline.
+    /// The state did not catch up before the deadline.
     Deadline,
-    /// Not now; the client may repeat it.
+    /// A temporary failure; the client may retry.
     Unavailable,
-    /// Anything else: our fault.
+    /// An internal error.
     Error,
 }
 
@@ -97,16 +91,15 @@ pub struct Metrics {
     registry: Registry,
     sources: Vec<Arc<SourceMeter>>,
     partitions: Mutex<BTreeMap<PartitionId, Arc<PartitionMeter>>>,
-    /// From event time to visible, once the history was read.
+    /// From event time until visible to reads, measured after the initial catch-up.
     pub event_to_feature: Histogram,
     stages: [Histogram; STAGES.len()],
     reads: Family<Labels, Histogram, fn() -> Histogram>,
     pushes: [Histogram; ENDED.len()],
     backpressure: [Seconds; CAUSES.len()],
     answered: Answered,
-    /// Beside them: records that belong to a trace, where there is a collector of traces.
+    /// Records of sampled traces, if a trace collector is configured.
     pub(crate) traced: Option<Records>,
-    /// What a scrape looks up.
     pub(crate) sampled: Sampled,
 }
 
@@ -150,7 +143,7 @@ pub(crate) struct Sampled {
 }
 
 impl Metrics {
-    /// Nothing counted yet, of these sources and views.
+    /// Registers all metrics for the sources and views of `plan`.
     #[must_use]
     pub fn new(plan: &Plan) -> Self {
         let mut registry = Registry::default();
@@ -241,7 +234,7 @@ impl Metrics {
         }
     }
 
-    /// What is read of a partition, counted from here on; every life of its reader gets the same meter.
+    /// The meter of a partition, counting from `next`. A restarted log reader gets the same meter.
     #[must_use]
     pub fn partition(
         &self,
@@ -261,43 +254,37 @@ impl Metrics {
         self.sources.get(usize::from(partition.source().0)).map(Arc::clone)
     }
 
-    /// A batch spent so long in a stage.
+    /// Records the time that a batch spent in a stage.
     pub fn spent(&self, stage: Stage, span: Span) {
         self.stages[stage as usize].observe(span);
     }
 
-    /// How long a stage took so far.
     #[must_use]
     pub fn stage(&self, stage: Stage) -> &Histogram {
         &self.stages[stage as usize]
     }
 
-    /// Reading stood still for so long.
+    /// Records a pause of ingest.
     pub fn waited(&self, cause: Cause, span: Span) {
         self.backpressure[cause as usize].inc_by(seconds(span));
     }
 
-    /// A read request ended.
     pub fn read(&self, api: &str, ended: Ended, took: Span) {
         let labels = labels(&names::READ, &[api, ENDED[ended as usize]]);
         self.reads.get_or_create(&labels).observe(took);
     }
 
-    /// A push ended.
     pub fn pushed(&self, ended: Ended, took: Span) {
         self.pushes[ended as usize].observe(took);
     }
 
-    /// Where values are counted that these definitions answer.
+    /// The feature status counters for the views of `plan`.
     #[must_use]
     pub fn answered(&self, plan: &Plan) -> answered::Counters {
         self.answered.of(plan)
     }
 
-    /// All of it as OpenMetrics text.
-    ///
-    /// # Errors
-    /// Never on a `String`; the library's signature says so.
+    /// Encodes all metrics as OpenMetrics text. The `Result` is from the library; writing to a `String` cannot fail.
     pub fn encode(&self) -> Result<String, std::fmt::Error> {
         let mut text = String::new();
         text::encode(&mut text, &self.registry)?;
@@ -313,12 +300,11 @@ fn stage() -> Histogram {
     Histogram::new(&STAGE_EDGES)
 }
 
-/// As metrics count time.
 pub(crate) fn seconds(span: Span) -> f64 {
     span.0 as f64 / 1e6
 }
 
-/// Raises a counter to what somebody else has counted; it never falls, also where that one begins anew.
+/// Raises a counter to an externally maintained total. It never decreases, even if that total is reset.
 pub(crate) fn raise(counter: &Count, to: u64) {
     counter.inner().fetch_max(to, Ordering::Relaxed);
 }
@@ -338,7 +324,7 @@ fn register(registry: &mut Registry, name: &Name, metric: impl Metric) {
     }
 }
 
-/// A metric with labels.
+/// Registers a metric with labels.
 pub(super) fn family<M>(registry: &mut Registry, name: &Name, make: fn() -> M) -> Family<Labels, M, fn() -> M>
 where
     M: EncodeMetric + TypedMetric + Debug + Send + Sync + 'static,
@@ -348,7 +334,7 @@ where
     family
 }
 
-/// One series of it, which is there from now on, at zero.
+/// Returns one series of a family, creating it at zero.
 pub(crate) fn of<M: Clone>(family: &Family<Labels, M, fn() -> M>, name: &Name, values: &[&str]) -> M {
     family.get_or_create_owned(&labels(name, values))
 }

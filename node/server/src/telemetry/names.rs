@@ -29,12 +29,10 @@ impl Kind {
     }
 }
 
-/// A metric.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Name {
     /// Full name, with unit and suffix.
     pub name: &'static str,
-    /// Its type.
     pub kind: Kind,
     /// The unit, if the name ends with one.
     pub unit: Option<&'static str>,
@@ -261,7 +259,7 @@ pub const PARTS_READ: Name = counter(
     &["tier"],
     "Reads of snapshot parts by tier: disk (copy in node.data) or store (bucket)",
 );
-/// Copies of snapshot parts.
+/// Size of the snapshot cache.
 pub const PARTS_KEPT: Name = Name {
     unit: BYTES,
     ..gauge("featuregrid_parts_kept_bytes", &[], "Bytes of the copies of snapshot parts in node.data")

@@ -1,10 +1,8 @@
-//! Who called, as W3C Trace Context says it in the header `traceparent`: two fields of the call's log line, and the place of its span in the
-//! caller's trace. Knows no collector.
+//! Parses the W3C Trace Context header `traceparent`, for log fields and for the parent of exported spans.
 
 use opentelemetry::trace::{SpanContext, SpanId, TraceFlags, TraceId, TraceState};
 use tracing::Span;
 
-/// The name of the header.
 pub const HEADER: &str = "traceparent";
 
 /// `00-TRACE_ID-PARENT_ID-FLAGS`, in lower-case hexadecimal digits.
@@ -15,14 +13,14 @@ struct Traceparent<'h> {
     is_sampled: bool,
 }
 
-/// Fills the span's fields `trace_id` and `parent_id`, which it declares empty. What is malformed says nothing.
+/// Fills the span's fields `trace_id` and `parent_id`, which it declares empty. A malformed header is ignored.
 pub(crate) fn note(span: &Span, header: Option<&[u8]>) {
     if let Some(Traceparent { trace_id, parent_id, .. }) = header.and_then(parse) {
         span.record("trace_id", trace_id).record("parent_id", parent_id);
     }
 }
 
-/// The caller's place in its trace, if whoever began that wants to see it.
+/// The caller's span context, if its trace is sampled.
 pub(super) fn sampled(header: &[u8]) -> Option<SpanContext> {
     let Traceparent { trace_id, parent_id, .. } = parse(header).filter(|it| it.is_sampled)?;
     let (trace, parent) = (TraceId::from_hex(trace_id).ok()?, SpanId::from_hex(parent_id).ok()?);
@@ -36,28 +34,27 @@ fn parse(header: &[u8]) -> Option<Traceparent<'_>> {
         parts.next().filter(|part| part.len() == digits && part.bytes().all(is_digit))
     };
     let (version, trace_id, parent_id, flags) = (part(2)?, part(32)?, part(16)?, part(2)?);
-    // A later version may say more after these; the first one may not, and `ff` is none.
+    // Later versions may append fields, version `00` may not, and `ff` is invalid.
     let is_whole = match version {
         "ff" => false,
         "00" => parts.next().is_none(),
         _ => true,
     };
     let is_some = |id: &str| id.bytes().any(|byte| byte != b'0');
-    // The lowest bit; others have other meanings.
+    // Only the lowest bit means "sampled".
     let is_sampled = u8::from_str_radix(flags, 16).is_ok_and(|flags| flags & 1 == 1);
     (is_whole && is_some(trace_id) && is_some(parent_id)).then_some(Traceparent { trace_id, parent_id, is_sampled })
 }
 
 #[cfg(test)]
 mod tests {
-    //! The specification's own example is taken, and what it calls invalid is not.
     use super::*;
 
     const TRACE: &str = "0af7651916cd43dd8448eb211c80319c";
     const PARENT: &str = "b7ad6b7169203331";
 
     #[test]
-    fn well_formed_headers_are_taken() {
+    fn well_formed_headers_are_parsed() {
         let taken = |is_sampled| Some(Traceparent { trace_id: TRACE, parent_id: PARENT, is_sampled });
         assert_eq!(parse(format!("00-{TRACE}-{PARENT}-03").as_bytes()), taken(true));
         assert_eq!(parse(format!("00-{TRACE}-{PARENT}-02").as_bytes()), taken(false));

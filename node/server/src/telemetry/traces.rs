@@ -1,8 +1,8 @@
-//! Spans for a collector of traces, as OpenTelemetry has them. Knows no call and no partition's reader.
+//! Exports OpenTelemetry spans.
 //!
-//! Whoever begins a trace decides whether it is sampled, and says so in `traceparent`, a header of records and calls. A node adds its spans to
-//! such traces and begins none, so what is not sampled costs nothing. Where they go is said as everywhere: `OTEL_EXPORTER_OTLP_ENDPOINT`, and the
-//! variables beside it.
+//! The originator of a trace decides on sampling and sets the flag in the `traceparent` header of records and calls. A
+//! node only adds spans to sampled traces and never starts one, so unsampled traffic costs nothing. The exporter is
+//! configured by `OTEL_EXPORTER_OTLP_ENDPOINT` and the related standard variables.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -19,23 +19,24 @@ use opentelemetry_sdk::trace::SdkTracerProvider;
 
 use super::traceparent::{HEADER, sampled};
 
-/// Records of traces that were read and are not visible yet; with more, the oldest get no spans.
+/// The limit of traced records that are read but not visible yet. Beyond it, the first by partition and offset gets no
+/// spans.
 const AWAITED_MAX: usize = 1024;
 const ENDPOINTS: [&str; 2] = ["OTEL_EXPORTER_OTLP_ENDPOINT", "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT"];
 
-/// Whether there is a collector.
+/// Whether a collector is configured.
 fn is_wanted() -> bool {
     ENDPOINTS.iter().any(|name| std::env::var_os(name).is_some_and(|value| !value.is_empty()))
 }
 
-/// A collector that gets the spans of this process.
+/// Sends the spans of this process to a collector.
 pub struct Collector(SdkTracerProvider);
 
 impl Collector {
-    /// Nothing where the environment names none. To be called within a tokio runtime.
+    /// Returns `None` if no collector is configured. Must be called within a tokio runtime.
     ///
     /// # Errors
-    /// When what it names is no endpoint.
+    /// The configured endpoint is invalid.
     pub fn start(instance: Option<&str>) -> anyhow::Result<Option<Self>> {
         if !is_wanted() {
             return Ok(None);
@@ -50,7 +51,7 @@ impl Collector {
         Ok(Some(Self(provider)))
     }
 
-    /// Sends what is left.
+    /// Flushes pending spans.
     pub async fn stop(self) {
         let sent = tokio::task::spawn_blocking(move || self.0.shutdown()).await;
         if let Ok(Err(error)) = sent {
@@ -59,7 +60,7 @@ impl Collector {
     }
 }
 
-/// A span of the caller's trace that lasts until it is dropped, if the caller wants one.
+/// Starts a span in the caller's trace, if that is sampled. The span ends when dropped.
 pub(crate) fn span(name: &'static str, traceparent: Option<&[u8]>) -> Option<BoxedSpan> {
     Some(begin(SpanBuilder::from_name(name), sampled(traceparent?)?))
 }
@@ -69,7 +70,7 @@ fn begin(span: SpanBuilder, caller: SpanContext) -> BoxedSpan {
     global::tracer("featuregrid").build_with_context(span, &context)
 }
 
-/// The way of records that belong to a trace, from the log to where reads see them.
+/// Tracks records of sampled traces from the log until they are visible to reads.
 #[derive(Debug, Default)]
 pub struct Records(Mutex<BTreeMap<(PartitionId, Offset), Awaited>>);
 
@@ -80,12 +81,12 @@ struct Awaited {
 }
 
 impl Records {
-    /// Nothing where there is no collector.
+    /// Returns `None` if no collector is configured.
     pub(super) fn wanted() -> Option<Self> {
         is_wanted().then(Self::default)
     }
 
-    /// One was read.
+    /// Starts tracking a record if its trace is sampled.
     pub(crate) fn read(
         &self,
         partition: PartitionId,
@@ -102,7 +103,8 @@ impl Records {
         awaited.insert((partition, offset), Awaited { caller, appended });
     }
 
-    /// Everything of this interval is visible on this node since `now`; it was handed over to the shards at `handed`.
+    /// Emits the spans of the records in `[from, to)`, which were sent to the shards at `handed` and are visible since
+    /// `now`.
     pub(crate) fn visible(&self, partition: PartitionId, from: Offset, to: Offset, handed: Timestamp, now: Timestamp) {
         let mut awaited = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let mut later = awaited.split_off(&(partition, from));
@@ -125,7 +127,6 @@ fn system(at: Timestamp) -> SystemTime {
 
 #[cfg(test)]
 mod tests {
-    //! What is sampled has its spans, in the trace of whoever asked.
     use std::sync::Arc;
 
     use featuregrid_protocol::ids::SourceId;

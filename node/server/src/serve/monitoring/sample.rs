@@ -1,4 +1,4 @@
-//! What a scrape looks up: the figures of `featuregrid status`, so that the two never disagree. Knows no HTTP.
+//! Samples metrics at scrape time from the same data as `featuregrid status`, so that the two agree.
 
 use std::sync::Arc;
 
@@ -18,9 +18,9 @@ use crate::telemetry::metrics::{ROW_OUTCOMES, Sampled, labels, of, raise, second
 use crate::telemetry::names;
 use crate::telemetry::names::MEMBER_STATES;
 
-/// Asks the log where it ends, and the shards what they hold.
+/// Fetches the end offsets of the log and the status of the shards, and updates the metrics.
 pub(super) async fn sample(node: &Node) {
-    // The brokers' answer is of use to the lag alone: without it, the lag is that to the end last seen.
+    // Only the lag needs the end offsets; on failure it uses the last known ones.
     if let Err(error) = look_at_ends(node).await {
         tracing::debug!(%error, "cannot read the end offsets of the log");
     }
@@ -36,7 +36,7 @@ async fn look_at_ends(node: &Node) -> Result<(), LogError> {
         }
         Ok(())
     });
-    // A panic there is in the log already.
+    // A panic in the task has already been logged.
     asked.await.unwrap_or(Ok(()))
 }
 

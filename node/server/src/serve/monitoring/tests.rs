@@ -1,4 +1,4 @@
-//! A live node, scraped: every name has a value, and the accounting holds in the metrics as it does in the status.
+//! Scrapes a running node and checks that every metric has a value and that record counts match the status.
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -114,7 +114,7 @@ fn settings(data: DataDir, log: &EmbeddedLog) -> Settings {
     Settings { memory_budget: 1 << 30, history: Some(keeping), ..settings }
 }
 
-/// One record of each fate, and some more that are routed.
+/// One record of each outcome, and some more that are routed.
 fn mess(now: Timestamp) -> Vec<NewRecord> {
     let back = |seconds| now - featuregrid_protocol::time::Span::seconds(seconds);
     let dateless = r#"{"user_id":"u1","type":"paid"}"#;
@@ -140,7 +140,7 @@ async fn read(client: &mut FeatureGridClient<tonic::transport::Channel>, views: 
     client.get_features(request).await.is_ok()
 }
 
-/// Some events stand in the history, and none waits.
+/// Waits until the event history has events and no lag.
 async fn kept(node: &Node) {
     let (historian, late) = (node.historian.as_ref().unwrap(), Instant::now() + Duration::from_secs(60));
     loop {
@@ -175,7 +175,7 @@ fn books(samples: &Samples, state: &Status) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_name_is_on_the_page_of_a_live_node() {
+async fn running_node_exports_every_metric() {
     let folder = tempfile::tempdir().unwrap();
     let data = DataDir::open(folder.path()).unwrap();
     let log = EmbeddedLog::open(&data.log(), 1).unwrap();
@@ -221,8 +221,8 @@ async fn every_name_is_on_the_page_of_a_live_node() {
                 assert!(series.contains(&format!("{label}=\"")), "{series} lacks {label}");
             }
         }
-        // Whatever can have happened here has been counted; nothing halts, pauses or waits for the store in this test, and a
-        // folder costs nothing.
+        // All metrics are nonzero except these: nothing halts, pauses or waits for the store in this test, and a folder
+        // is not billed.
         let quiet =
             ["featuregrid_partitions_halted", "featuregrid_consumption_paused", "featuregrid_snapshot_debt_bytes"];
         let quiet = quiet.contains(&name.name)
@@ -258,7 +258,7 @@ async fn every_name_is_on_the_page_of_a_live_node() {
     assert!(sum(&samples, "featuregrid_feature_status_total", &["spend", "PRESENT"]) >= 2.0);
     assert!(get(metrics.address(), "/").await.starts_with("HTTP/1.1 404"));
 
-    // A shard that dies is built again from the log: nothing is counted twice, and nothing falls.
+    // A killed shard is rebuilt from the log: no record is counted twice, and no counter decreases.
     node.grid.handles()[0].cell().kill();
     log.append(&mess(clock::wall())).unwrap();
     tokio::time::sleep(Duration::from_millis(200)).await;

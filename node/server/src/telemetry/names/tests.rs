@@ -1,11 +1,11 @@
-//! Names keep Prometheus' conventions, and `METRICS.md` has each of them as it is.
+//! Tests that metric names follow Prometheus conventions and match `METRICS.md`, the dashboard and the alerts.
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use super::*;
 
 const PAGE: &str = include_str!("../../../../METRICS.md");
-/// Everything a label may be named: all of bounded values.
+/// The allowed label names, all of bounded cardinality.
 const LABELS: [&str; 17] = [
     "source",
     "outcome",
@@ -36,14 +36,14 @@ fn table() -> String {
 }
 
 #[test]
-fn the_page_has_every_metric_as_it_is() {
+fn metrics_page_matches_the_declared_metrics() {
     let table = table();
     assert!(PAGE.contains(&table), "METRICS.md needs this table:\n\n{table}");
     assert_eq!(PAGE.matches("\n| `featuregrid_").count(), ALL.len(), "a metric that does not exist");
 }
 
 #[test]
-fn names_keep_the_conventions() {
+fn names_follow_prometheus_conventions() {
     let distinct: BTreeSet<&str> = ALL.iter().map(|name| name.name).collect();
     assert_eq!(distinct.len(), ALL.len());
     for name in ALL {
@@ -65,7 +65,7 @@ fn names_keep_the_conventions() {
 }
 
 #[test]
-fn dashboard_and_alerts_ask_for_what_there_is() {
+fn dashboard_and_alerts_use_only_existing_metrics() {
     let asked = [
         include_str!("../../../../../chart/files/dashboard.json"),
         include_str!("../../../../../chart/files/alerts.yaml"),

@@ -1,4 +1,4 @@
-//! What a simulated node served, as the files that training sets are made of and compared with. Knows no command line.
+//! Exports a simulated run as input files and expected results for training sets.
 
 use std::collections::BTreeSet;
 use std::fs::{File, create_dir_all};
@@ -29,10 +29,7 @@ use serde_json::{Map, Value as Json, json};
 /// Records of one file of the history: few, so that there are several.
 const FILE_RECORDS: usize = 500;
 
-/// Writes definitions, events, spine, what was served and what happened into a folder.
-///
-/// # Errors
-/// When a file cannot be written.
+/// Writes definitions, events, spine and the expected values (as known and as happened) into a folder.
 pub fn write(run: &Served, folder: &Path) -> anyhow::Result<()> {
     create_dir_all(folder).with_context(|| folder.display().to_string())?;
     lines(folder, "definitions.yaml", std::iter::once(DEFINITIONS.trim_end().to_owned()))?;
@@ -43,10 +40,10 @@ pub fn write(run: &Served, folder: &Path) -> anyhow::Result<()> {
     events(&run.log, &path).with_context(|| path.display().to_string())
 }
 
-/// Writes the events as a node does that keeps their history.
+/// Writes the events as an event history.
 ///
 /// # Errors
-/// When the store does not take them, or has a history already.
+/// A write fails, or the store already has a history.
 pub fn keep(run: &Served, library: &Library) -> anyhow::Result<()> {
     let (store, runtime) = library.store();
     let partitions: BTreeSet<PartitionId> = run.log.iter().map(|recorded| recorded.partition).collect();
@@ -67,7 +64,7 @@ pub fn keep(run: &Served, library: &Library) -> anyhow::Result<()> {
                 let Some(Recorded { record, applied_at, .. }) = own.peek() else { break };
                 let Record { offset, log_timestamp, admit, ref payload } = *record;
                 let record = decode::Record { offset, log_timestamp, admit, payload: payload.as_deref() };
-                // One that begins a day stands in the next file.
+                // The first record of a new day goes into the next file.
                 if !draft.record(&record, *applied_at) {
                     break;
                 }
@@ -98,7 +95,7 @@ fn spine(plan: &Plan, asked: &Asked) -> Json {
     })
 }
 
-/// As `training-set` writes a row, the flags always.
+/// Formats a row like `training-set`, but always with flags.
 fn answer(plan: &Plan, views: &[View]) -> String {
     let (mut features, mut status, mut flags) = (Vec::new(), Map::new(), Map::new());
     for (plan, view) in plan.views.iter().zip(views) {

@@ -1,9 +1,8 @@
-//! Training sets over files: a spine and events in, the spine with its values out. Knows no rule of values: the history
-//! and the shard of `actors` answer.
+//! Builds training sets from files: takes a spine and events, and returns the spine with feature values. The values are
+//! computed by `actors`, with the code that serves reads.
 //!
-//! ```text
-//! spine (JSONL, Parquet) -> questions -> events (JSONL, Parquet) -> answers -> table (JSONL, Parquet)
-//! ```
+//! Parts: [`spine`] and [`events`] read the input (JSONL or Parquet), [`answers`] holds the values, [`table`] writes
+//! the output, [`compare`] checks it against served values.
 
 pub mod answers;
 mod columnar;
@@ -28,45 +27,42 @@ use self::answers::Answers;
 use self::events::Events;
 use self::spine::Spine;
 
-/// Whether a file is Parquet by its name; else it is JSON, one object a line.
+/// Whether the file name ends in `.parquet`. All other files are JSON lines.
 #[must_use]
 pub fn is_parquet(path: &Path) -> bool {
     path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("parquet"))
 }
 
-/// A spine and what was answered.
+/// A spine with its feature values.
 #[derive(Debug)]
 pub struct TrainingSet {
-    /// What was asked.
     pub spine: Spine,
-    /// Row by row.
     pub answers: Answers,
-    /// Where every record of the events went.
+    /// The outcomes of all event records.
     pub counters: PartitionCounters,
-    /// Rows of the entities asked for, over all views.
+    /// Rows of the requested entities, over all views.
     pub applied: usize,
-    /// Those that repeat the event id of another.
+    /// Rows with a duplicate event id.
     pub duplicate: u64,
-    /// How often the events were read, each time for another part of the keys.
+    /// The number of passes over the events, each for a different part of the keys.
     pub parts: u64,
 }
 
-/// What of the past counts, and how much memory it may take.
 #[derive(Clone, Copy, Debug)]
 pub struct Asked {
     /// Which events count.
     pub known: Known,
-    /// Bytes for the spine, its values and the events of one part of its keys, about.
+    /// The approximate limit in bytes for the spine, its values and the events of one part of its keys.
     pub memory: usize,
 }
 
-/// Answers every row of a spine from events.
+/// Computes the features of every row of a spine from events.
 ///
-/// The spine and its values are held as a whole. Events are held of the keys asked for alone; where they do not fit beside
-/// the rest, the files are read several times, each time for another part of the keys.
+/// The spine and its values are held in memory, with the events of the requested keys. If these do not fit, the files
+/// are read in several passes, each for a different part of the keys.
 ///
 /// # Errors
-/// When a file cannot be read, a row of it cannot be used (file, row and column), or memory does not suffice.
+/// A file cannot be read, a row is invalid (the error names file, row and column), or memory does not suffice.
 pub fn build(plan: &Arc<Plan>, spine: Spine, events: &[Events], asked: Asked) -> anyhow::Result<TrainingSet> {
     let held = spine.bytes().saturating_add(Answers::bytes(plan, &spine));
     let Some(left) = asked.memory.checked_sub(held).filter(|left| *left > 0) else {
@@ -86,7 +82,7 @@ pub fn build(plan: &Arc<Plan>, spine: Spine, events: &[Events], asked: Asked) ->
                 return Ok(TrainingSet { spine, answers, counters, applied, duplicate, parts });
             }
             Err(error) if parts < TRAINING_PARTS_MAX && is_too_large(&error) => {
-                // Some parts may have been answered.
+                // Discard the results of completed parts.
                 answers = Answers::new(plan, &spine);
                 parts *= 2;
             }
@@ -103,8 +99,8 @@ fn is_too_large(error: &anyhow::Error) -> bool {
     matches!(error.downcast_ref(), Some(HistoryError::TooLarge { .. }))
 }
 
-/// Reads the events once for each of so many parts of the keys; what became of all records and, of the keys asked for,
-/// rows and duplicates.
+/// Reads the events once per part of the keys. Returns the record counters, and the numbers of rows and duplicates of
+/// the requested keys.
 fn answer(
     plan: &Arc<Plan>,
     spine: &Spine,
@@ -126,7 +122,7 @@ fn answer(
     Ok((counters, applied, duplicate))
 }
 
-/// Each question is a row and a view of it.
+/// Maps each query to its spine row and view.
 struct Row<'a> {
     plan: &'a Plan,
     spine: &'a Spine,
@@ -137,7 +133,7 @@ struct Row<'a> {
 impl Asker for Row<'_> {
     fn sent(&self, question: usize) -> SentColumns {
         let (row, view) = self.places[question];
-        // It was looked at when the question was asked: what is refused was refused then.
+        // Cannot fail: the values were validated when the query was built.
         self.spine.sent(self.plan, view.into(), row as usize).unwrap_or_default()
     }
 
@@ -147,8 +143,8 @@ impl Asker for Row<'_> {
     }
 }
 
-/// Every row asks for every view whose join keys it has, where the hash of its key is of the part; the row and the view of
-/// each question.
+/// Builds a query for each row and each view for which it has the join keys, if the key hash is in the part. Also
+/// returns the row and view of each query.
 fn ask(
     plan: &Arc<Plan>,
     spine: &Spine,

@@ -1,4 +1,4 @@
-//! Over files: what was served is reproduced, whatever the format, and mistakes say where they are.
+//! Tests that training sets reproduce served values in every file format, and that errors name their location.
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -102,7 +102,7 @@ fn rows_keep_their_order_and_their_columns() {
 }
 
 #[test]
-fn events_in_columns_are_events_in_payloads() {
+fn column_events_equal_payload_events() {
     let files = Files::new();
     let spine = files.write("spine.jsonl", &SPINE.replace("1767268860000", "\"2026-01-01T12:01:00Z\""));
     let want = built(&spine, &files.write("events.jsonl", EVENTS), Known::AsHappened).unwrap();
@@ -125,7 +125,7 @@ fn events_in_columns_are_events_in_payloads() {
 }
 
 #[test]
-fn a_node_that_crashes_served_what_training_reproduces() {
+fn training_reproduces_values_served_across_crashes() {
     let run = served::run(11).unwrap();
     let files = Files::new();
     crate::served::write(&run, files.0.path()).unwrap();
@@ -152,7 +152,7 @@ fn a_node_that_crashes_served_what_training_reproduces() {
 }
 
 #[test]
-fn what_nodes_keep_of_events_reproduces_what_was_served() {
+fn event_history_reproduces_served_values() {
     let run = served::run(12).unwrap();
     let files = Files::new();
     crate::served::write(&run, files.0.path()).unwrap();
@@ -176,7 +176,7 @@ fn what_nodes_keep_of_events_reproduces_what_was_served() {
     }
     let again = crate::served::keep(&run, &library()).unwrap_err().to_string();
     assert!(again.contains("already has an event history"), "{again}");
-    // A file that is gone is missed.
+    // A missing file is detected.
     let names = library().files("payments").unwrap();
     std::fs::remove_file(files.path("store/history").join(names[1].to_string())).unwrap();
     let spine = Spine::read(&files.path("spine.jsonl"), &run.plan, usize::MAX).unwrap();
@@ -184,7 +184,7 @@ fn what_nodes_keep_of_events_reproduces_what_was_served() {
     assert!(format!("{gone:#}").contains("the records in between are missing"), "{gone:#}");
 }
 
-/// Whoever asks of the ninth day does not read the first ones, and still knows which event came twice.
+/// A query for day 9 skips the first days and still detects the duplicate event.
 #[test]
 fn days_that_cannot_count_are_not_read() {
     let text = DEFINITIONS.replace("    event_timestamp: ts\n", "    event_timestamp: ts\n    event_id: id\n");
@@ -230,7 +230,7 @@ fn days_that_cannot_count_are_not_read() {
 }
 
 #[test]
-fn mistakes_say_where_they_are() {
+fn errors_name_file_row_and_column() {
     let files = Files::new();
     let events = files.write("events.jsonl", EVENTS);
     let mistake = |spine: &str, events: &Path, known| {
@@ -262,7 +262,7 @@ fn mistakes_say_where_they_are() {
     says(mistake(SPINE, &files.write("events.parquet", "no"), Known::AsHappened), &["events.parquet"]);
 }
 
-/// What a row sends is read as the view declares it; what is none of that says which row it is.
+/// Request values are parsed as their declared type; an invalid one is reported with its row.
 #[test]
 fn request_values_are_columns_of_the_spine() {
     let files = Files::new();

@@ -1,8 +1,7 @@
-//! The values of a training set, column by column. Knows no file.
+//! The values of a training set, stored by column.
 //!
-//! Rows are answered entity by entity, which is any order. Answers are appended, so that each lies beside the one before
-//! it, and brought into the order of the spine one column at a time once all are there: written to their rows at once,
-//! each would wait for as many lines of memory as there are columns.
+//! Rows are evaluated entity by entity, not in spine order. Results are appended and reordered at the end, one column
+//! at a time: writing each result directly to its row would cost a cache miss per column.
 
 use std::ops::Range;
 
@@ -19,15 +18,15 @@ use crate::convert::encode;
 /// The largest decimal that tables hold has 38 digits.
 const DECIMAL_MAX: u128 = 10u128.pow(38) - 1;
 
-/// What a text, a list or counts are taken to have on the heap.
+/// The estimated heap size of a text, a list or counts.
 const WHOLE_BYTES: usize = 64;
 
 /// One result of one view.
 #[derive(Debug)]
 pub struct Answered {
-    /// Its name; the view's stands before it where another view has the same.
+    /// Prefixed with the view's name if another view has a result of the same name.
     pub name: String,
-    /// Row by row; what is null, or was not asked, is zero.
+    /// One per row; zero if null or not requested.
     pub values: Values,
     marks: Vec<Mark>,
 }
@@ -44,29 +43,25 @@ pub enum Values {
         /// value x 10^scale
         unscaled: Vec<i128>,
     },
-    /// What is rounded once.
     Float(Vec<f64>),
-    /// Truths.
     Bool(Vec<bool>),
     /// Texts, lists and counts.
     Whole(Vec<Value>),
 }
 
-/// What stands beside a value, in one byte: the status in the low three bits, the bits of [`FeatureColumn`]'s flags in the
-/// high four.
+/// The status (low three bits) and the [`FeatureColumn`] flags (high four bits) of a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Mark(u8);
 
 impl Mark {
     const ABSENT: Self = Self(0x08);
 
-    /// Beside a reading.
     #[must_use]
     pub fn of(reading: &Reading, edge: Edge) -> Self {
         Self(reading.status as u8 | (encode::flags(reading, edge) << 4) as u8)
     }
 
-    /// How the value came about; `None` where the row has no keys of the view.
+    /// `None` if the row lacks the join keys of the view.
     #[must_use]
     pub fn status(self) -> Option<Status> {
         if self == Self::ABSENT { None } else { Status::ALL.get(usize::from(self.0 & 0x07)).copied() }
@@ -99,24 +94,22 @@ impl Mark {
 pub struct Answers {
     /// In the order of the plan.
     pub columns: Vec<Answered>,
-    /// By view of the plan; views that no row can ask for have none.
+    /// By view of the plan; `None` if the spine lacks the view's join keys.
     views: Vec<Option<Asked>>,
     rows: usize,
-    /// What does not fit its column.
+    /// The row, column and value of the first value that does not fit its column.
     unfit: Option<(usize, usize, Value)>,
 }
 
-/// A view that rows ask for.
 #[derive(Debug)]
 struct Asked {
-    /// Its columns.
     columns: Range<usize>,
-    /// Rows in the order they were answered, which is that of the columns until they are arranged.
+    /// The rows in evaluation order, which is the order within the columns until they are arranged.
     rows: Vec<u32>,
 }
 
 impl Answers {
-    /// Nothing answered yet, for the views that the spine has the keys of.
+    /// Creates empty columns for the views for which the spine has join keys.
     #[must_use]
     pub fn new(plan: &Plan, spine: &Spine) -> Self {
         Self::of_rows(plan, spine, spine.rows.len())
@@ -139,7 +132,7 @@ impl Answers {
         };
         let none = Self::of_rows(plan, spine, 0);
         let row: usize = none.columns.iter().map(|column| value(column) + size_of::<Mark>()).sum();
-        // Beside them stand the order they were answered in, and the column that is being arranged.
+        // Add the evaluation order and a copy of the column that is being arranged.
         let order = none.views.iter().flatten().count() * size_of::<u32>();
         let arranged = none.columns.iter().map(value).max().unwrap_or_default() + size_of::<Mark>();
         spine.rows.len().saturating_mul(row + order + arranged)
@@ -161,13 +154,12 @@ impl Answers {
         Self { columns, views, rows, unfit: None }
     }
 
-    /// How many rows.
     #[must_use]
     pub fn rows(&self) -> usize {
         self.rows
     }
 
-    /// What a row was answered by a view; once for each.
+    /// Stores the results of a view for a row. Call once per row and view.
     pub fn put(&mut self, row: usize, view: usize, reading: &ViewReading) {
         let Some(asked) = &mut self.views[view] else { return };
         asked.rows.push(row as u32);
@@ -181,7 +173,7 @@ impl Answers {
         }
     }
 
-    /// No answer comes any more: brings all of them into the order of the spine, and so must be called before they are read.
+    /// Reorders all columns to spine order. Must be called after the last result is stored and before any is read.
     pub fn arrange(&mut self) {
         for asked in self.views.iter_mut().flatten() {
             let order = std::mem::take(&mut asked.rows);
@@ -192,10 +184,7 @@ impl Answers {
         }
     }
 
-    /// Whether every value fits its column.
-    ///
-    /// # Errors
-    /// With the first that does not.
+    /// Fails with the first value that does not fit its column.
     pub fn check(&self) -> anyhow::Result<()> {
         let Some((row, column, value)) = &self.unfit else { return Ok(()) };
         let name = &self.columns[*column].name;
@@ -206,19 +195,16 @@ impl Answers {
 }
 
 impl Answered {
-    /// What stands beside the value of a row.
     #[must_use]
     pub fn mark(&self, row: usize) -> Mark {
         self.marks[row]
     }
 
-    /// What stands beside the values of some rows.
     #[must_use]
     pub fn marks(&self, rows: Range<usize>) -> &[Mark] {
         &self.marks[rows]
     }
 
-    /// The value of a row.
     #[must_use]
     pub fn value(&self, row: usize) -> Value {
         if !self.marks[row].is_value() {
@@ -234,7 +220,7 @@ impl Answered {
     }
 }
 
-/// Brings answers to their rows, between those that have none.
+/// Moves each result to its row. `none` holds the defaults for rows without a result.
 fn arrange<T>(answers: &mut Vec<T>, order: &[u32], mut none: Vec<T>) {
     for (row, answer) in order.iter().zip(answers.drain(..)) {
         none[*row as usize] = answer;
@@ -253,7 +239,7 @@ impl Values {
         }
     }
 
-    /// Appends a value; whether it fits. What does not is as good as none.
+    /// Appends a value and returns whether it fits. If not, a placeholder is appended.
     fn push(&mut self, value: &Value) -> bool {
         let fits = match self {
             Self::Int(values) => {
@@ -292,7 +278,7 @@ impl Values {
     }
 }
 
-/// The column of a result, by its definition alone, with room for so many rows.
+/// An empty column of the result's type, with capacity for `rows`.
 fn empty(view: &ViewPlan, result: usize, rows: usize) -> Values {
     let answers = match view.features.get(result) {
         None => plan::Answers::One(view.derived[result - view.features.len()].formula.of),

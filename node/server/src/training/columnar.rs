@@ -1,4 +1,4 @@
-//! Parquet files as batches of columns in few types. Knows no column's meaning.
+//! Reads Parquet files as batches of columns, converted to a few types.
 
 use std::fs::File;
 use std::path::Path;
@@ -19,40 +19,35 @@ use parquet::arrow::ProjectionMask;
 use parquet::arrow::arrow_reader::{ArrowReaderOptions, ParquetRecordBatchReader, ParquetRecordBatchReaderBuilder};
 use parquet::file::reader::ChunkReader;
 
-/// Rows of one batch: a few columns of it stay in the second cache.
+/// Rows per batch, chosen so that a few columns fit in the L2 cache.
 const BATCH_ROWS: usize = 8192;
 
 /// A column of a batch.
 #[derive(Clone, Debug)]
 pub(super) enum Array {
-    /// Text.
     Text(StringArray),
-    /// Bytes.
     Bytes(BinaryArray),
     /// Whole numbers of up to 64 bits, unsigned 64 bits excepted.
     Int(Int64Array),
-    /// Floats.
     Float(Float64Array),
-    /// Truth values.
     Bool(BooleanArray),
-    /// Decimals, and how many digits stand after their point.
+    /// Decimals and their scale.
     Decimal(Decimal128Array, u8),
     /// Microseconds since 1970; without a zone they are UTC.
     Instant(Int64Array),
 }
 
-/// A file on the disk.
 pub(super) fn open(path: &Path) -> anyhow::Result<File> {
     File::open(path).with_context(|| path.display().to_string())
 }
 
-/// The columns of a file that `keep` holds for, batch by batch; it is told which there are.
+/// Reads, in batches, the columns for which `keep` returns true given the column name and the schema.
 pub(super) fn batches(
     path: &Path,
     file: impl ChunkReader + 'static,
     keep: impl Fn(&str, &Schema) -> bool,
 ) -> anyhow::Result<ParquetRecordBatchReader> {
-    // The types that Parquet itself names: no dictionaries, views or large offsets of whoever wrote it.
+    // Use Parquet's own types, not the writer's Arrow dictionaries, views or large offsets.
     let options = ArrowReaderOptions::new().with_skip_arrow_metadata(true);
     let builder = ParquetRecordBatchReaderBuilder::try_new_with_options(file, options)
         .with_context(|| format!("{} is not a Parquet file", path.display()))?;
@@ -84,7 +79,7 @@ where
     Array::Int(array.as_primitive::<T>().unary(i64::from))
 }
 
-/// The float that is printed alike: 0.1 stays 0.1, and does not become the 0.10000000149 that it is nearest to.
+/// Widens via the decimal representation, so that 0.1 stays 0.1 and does not become 0.10000000149.
 fn widened(float: f32) -> f64 {
     float.to_string().parse().unwrap_or_else(|_| f64::from(float))
 }
@@ -123,7 +118,6 @@ impl Array {
         })
     }
 
-    /// Whether a row has no value.
     pub(super) fn is_null(&self, row: usize) -> bool {
         match self {
             Self::Text(array) => array.is_null(row),

@@ -1,5 +1,4 @@
-//! A training set against what was served: values as they are printed, status, and flags where the file says any. Knows
-//! not where the file is from.
+//! Compares a training set with a file of served values: printed values, statuses and, if the file has them, flags.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -12,7 +11,7 @@ use super::TrainingSet;
 use crate::convert::json::to_json;
 use crate::files::lines;
 
-/// Differences shown.
+/// The maximum number of differences shown.
 const SHOWN: usize = 10;
 
 #[derive(Deserialize)]
@@ -23,14 +22,12 @@ struct Line<'a> {
     flags: Option<BTreeMap<String, Vec<String>>>,
 }
 
-/// What was found.
 #[derive(Debug, Default)]
 pub struct Comparison {
-    /// Values.
+    /// The number of values compared.
     pub compared: u64,
-    /// Those that are not the same.
     pub differing: u64,
-    /// The first of them: `place result want got`.
+    /// The first differences: `place result want got`.
     pub shown: Vec<String>,
 }
 

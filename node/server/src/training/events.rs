@@ -1,13 +1,13 @@
-//! Events from files, or from the history that nodes write, into one that answers. Knows no question.
+//! Reads the events for a training set from JSON lines, Parquet files or the stored event history.
 //!
-//! A file holds the records of one source (`--events FILE`, or SOURCE=FILE where there are several), or says of each
-//! record whose it is. Several files of one source follow one another. Three forms, told apart by themselves:
+//! A file holds the records of one source (`--events FILE`, or SOURCE=FILE if there are several), or names the source
+//! in each record. Several files of one source are read in sequence. The format is detected:
 //!
-//! - JSON lines that are payloads: one partition, in order of arrival; nothing is dated ahead of its record.
-//! - JSON lines, or Parquet rows, that are records of a log: `payload`, `offset`, and where they are known `source`,
-//!   `partition`, `log_timestamp`, `applied_at`, `admit`.
-//! - Parquet rows that are events: a column for each declared field of the source, `event_timestamp`, `event_id`, and
-//!   beside them the same columns as records have, but for those that are called like a field.
+//! - JSON lines of payloads: one partition, in order of arrival; no event is rejected as being in the future.
+//! - JSON lines or Parquet rows of log records: `payload`, `offset`, and optionally `source`, `partition`,
+//!   `log_timestamp`, `applied_at`, `admit`.
+//! - Parquet rows of events: a column for each declared field of the source, `event_timestamp`, `event_id`, and the
+//!   metadata columns of log records, except those with the name of a field.
 
 mod json;
 mod parquet;
@@ -22,16 +22,15 @@ use featuregrid_protocol::plan::{LatenessClock, Plan};
 
 use crate::history::Library;
 
-/// Where events come from.
 #[derive(Debug)]
 pub enum Events {
     /// FILE, or SOURCE=FILE.
     File(String),
-    /// What nodes have written of every source.
+    /// The stored event history of all sources.
     History(Library),
 }
 
-/// Reads all of them in turn.
+/// Reads all inputs in order.
 ///
 /// # Errors
 /// When a file cannot be read, or a row of it cannot be used: file, row and column.
@@ -52,7 +51,7 @@ pub fn read(plan: &Plan, given: &[Events], history: &mut History) -> anyhow::Res
     Ok(())
 }
 
-/// A file, and whose records it holds where they do not say so themselves.
+/// A file and the default source of its records.
 struct File<'a> {
     path: &'a Path,
     source: SourceId,
@@ -72,13 +71,13 @@ struct Sink<'a> {
 }
 
 impl Sink<'_> {
-    /// The partition of a record, and its offset: the next one, where it says none.
+    /// The partition and offset of a record. The offset defaults to the partition's next one.
     fn place(&self, source: SourceId, number: u32, offset: Option<Offset>) -> anyhow::Result<(PartitionId, Offset)> {
         let partition = PartitionId::of(source, number).with_context(|| format!("there is no partition {number}"))?;
         Ok((partition, offset.unwrap_or_else(|| self.history.next(partition))))
     }
 
-    /// Whether nothing of a source is late where it is not said when it was appended.
+    /// Whether records of a source skip the lateness check if they have no log timestamp.
     fn admits_undated(&self, source: SourceId) -> bool {
         self.plan.source(source).is_some_and(|source| source.lateness_clock == LatenessClock::AppendTime)
     }

@@ -1,5 +1,5 @@
-//! The rows a training set is asked for: join keys, `as_of`, what was known, and whatever else stands beside them, which
-//! is carried through. Knows no event.
+//! The spine: the requested rows of a training set, with join keys, `as_of`, and optionally `token` or `known_at`.
+//! Other columns are passed through. The submodules hold the column type and the JSON and Parquet readers.
 
 mod cells;
 mod json;
@@ -19,17 +19,17 @@ use featuregrid_protocol::request::{self, SentColumns};
 use featuregrid_protocol::time::Timestamp;
 use serde_json::Value as Json;
 
-/// The column of the instant; the two that say what was known then, of which one suffices.
+/// The column of the evaluation time. Either of the next two columns defines the events that were visible.
 pub const AS_OF: &str = "as_of";
 /// The token of a reply, by source and partition: `{"payments": {"0": 17}}`.
 pub const TOKEN: &str = "token";
-/// An instant of the node's clock.
+/// A time on the node's clock.
 pub const KNOWN_AT: &str = "known_at";
 
-/// What an ordered map takes of memory for one offset of a token, about.
+/// The approximate memory per offset of a token, in an ordered map.
 const OFFSET_BYTES: usize = 24;
 
-/// How much of a file may be held.
+/// The memory budget for loading a file.
 struct Budget<'a> {
     path: &'a Path,
     left: usize,
@@ -37,7 +37,7 @@ struct Budget<'a> {
 }
 
 impl Budget<'_> {
-    /// Sees that a file that does not fit is refused before it is held.
+    /// Reserves memory, so that an oversized file is rejected before it is fully loaded.
     fn take(&mut self, bytes: usize) -> anyhow::Result<()> {
         match self.left.checked_sub(bytes) {
             Some(left) => self.left = left,
@@ -51,12 +51,11 @@ impl Budget<'_> {
     }
 }
 
-/// When a row asks, and what it knows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Row {
-    /// The instant.
+    /// The evaluation time.
     pub as_of: Timestamp,
-    /// What was visible; by default, what had been applied at the instant itself.
+    /// The visible events; by default, those applied at `as_of`.
     pub knowledge: Knowledge,
 }
 
@@ -64,18 +63,17 @@ pub struct Row {
 #[derive(Debug)]
 pub struct Spine {
     path: PathBuf,
-    /// What it takes of memory, about.
+    /// The approximate memory use.
     bytes: usize,
     /// The line of each row, where the file has lines.
     lines: Option<Vec<usize>>,
-    /// All of them, in the order of the file.
+    /// In file order.
     pub columns: Vec<Column>,
-    /// One for each row.
     pub rows: Vec<Row>,
 }
 
 impl Spine {
-    /// Reads a spine, Parquet by its name or one JSON object a line, of which so many bytes may be held.
+    /// Reads a spine from Parquet or JSON lines, by file extension, using at most `memory` bytes.
     ///
     /// # Errors
     /// When the file cannot be read, is too large, or has no usable `as_of`: file, row and column.
@@ -123,17 +121,16 @@ impl Spine {
         Ok(spine)
     }
 
-    /// The file.
     pub(super) fn path(&self) -> &Path {
         &self.path
     }
 
-    /// What it takes of memory, about.
+    /// The approximate memory use.
     pub fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// File and row, for people.
+    /// The file and row, for messages.
     #[must_use]
     pub fn place(&self, row: usize) -> String {
         match self.lines.as_ref().and_then(|lines| lines.get(row)) {
@@ -165,13 +162,13 @@ impl Spine {
         Ok(keyed)
     }
 
-    /// What a row sends to a view: its columns of the names that the view declares as request values.
+    /// The request values of a row for a view, from the columns with the declared names.
     pub(super) fn sent(&self, plan: &Plan, view: usize, row: usize) -> anyhow::Result<SentColumns> {
         request::of_row(plan, view, |name| Some(self.columns[self.column(name)?].cells.written(row)))
             .with_context(|| self.place(row))
     }
 
-    /// A join key as readers take it; `None` where it is null.
+    /// A join key in the decoder's text form; `None` if null.
     pub(super) fn key(&self, column: usize, row: usize) -> anyhow::Result<Option<Cow<'_, str>>> {
         let Column { name, cells } = &self.columns[column];
         cells.key(row).with_context(|| format!("{}, column `{name}`", self.place(row)))

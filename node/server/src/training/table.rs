@@ -1,5 +1,5 @@
-//! A training set as a file: the spine's columns, then a value and a status for each result, then flags. Knows no
-//! question.
+//! Writes a training set as JSON lines or Parquet: the spine's columns, a value and a status for each result, and
+//! flags.
 
 mod parquet;
 
@@ -18,13 +18,10 @@ use super::answers::Answers;
 use super::spine::{Column, Spine};
 use crate::convert::json::to_json;
 
-/// Where the flags of a row stand.
+/// The name of the flags column.
 const FLAGS: &str = "flags";
 
-/// Whether every column of a table will have a name of its own; asked before anything is computed.
-///
-/// # Errors
-/// With the column of the spine that has the name of another.
+/// Fails if a spine column has the name of an output column. Called before anything is computed.
 pub fn check(plan: &Plan, spine: &Spine, path: &Path) -> anyhow::Result<()> {
     let results = Answers::names(plan, spine).into_iter();
     let beside: Vec<String> = if super::is_parquet(path) {
@@ -42,10 +39,7 @@ pub fn check(plan: &Plan, spine: &Spine, path: &Path) -> anyhow::Result<()> {
     }
 }
 
-/// Writes it, Parquet by the name of the file or one JSON object a line.
-///
-/// # Errors
-/// When the file cannot be written.
+/// Writes Parquet or JSON lines, by file extension.
 pub fn write(set: &TrainingSet, path: &Path) -> anyhow::Result<()> {
     let name = || path.display().to_string();
     if super::is_parquet(path) {

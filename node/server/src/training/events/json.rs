@@ -1,4 +1,4 @@
-//! Events of JSON lines: payloads, or records of a log. Knows no Parquet.
+//! Reads events from JSON lines of payloads or of log records.
 
 use anyhow::Context;
 use featuregrid_actors::decode::Record;
@@ -27,7 +27,7 @@ struct Logged<'a> {
     payload: Option<&'a RawValue>,
 }
 
-/// Reads a file; its first line says which of the two forms all lines have.
+/// Reads a file. The first line determines the format.
 pub(super) fn read(file: &File<'_>, sink: &mut Sink<'_>) -> anyhow::Result<()> {
     let mut is_log = None;
     for line in lines(file.path)? {
@@ -46,7 +46,7 @@ pub(super) fn read(file: &File<'_>, sink: &mut Sink<'_>) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Whether a line has what a record must have, and nothing that a record has not.
+/// Whether a line has the required fields of a log record and no unknown ones.
 fn is_logged(text: &str) -> bool {
     const MEMBERS: [&str; 7] = ["source", "partition", "offset", "log_timestamp", "applied_at", "admit", "payload"];
     serde_json::from_str::<Map<String, Json>>(text).is_ok_and(|line| {
@@ -62,7 +62,7 @@ fn logged(file: &File<'_>, sink: &mut Sink<'_>, text: &str) -> anyhow::Result<()
     let (partition, offset) = sink.place(source, logged.partition, Some(logged.offset))?;
     let log_timestamp = logged.log_timestamp.map(|given| instant(&given).context("log_timestamp")).transpose()?;
     let applied_at = logged.applied_at.map(|given| instant(&given).context("applied_at")).transpose()?;
-    // Text is the payload's own text; so are an object's letters.
+    // A JSON string is unquoted; any other value is the payload verbatim.
     let unquoted;
     let payload = match logged.payload.map(RawValue::get) {
         None | Some("null") => None,

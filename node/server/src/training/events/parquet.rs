@@ -1,4 +1,4 @@
-//! Events in Parquet: records with a payload, or events with a column for each field. Knows no JSON.
+//! Reads events from Parquet: records with a payload, or events with a column for each field.
 
 use std::borrow::Cow;
 use std::fmt::Write as _;
@@ -18,24 +18,23 @@ use crate::training::columnar::{self, Array};
 const EVENT_TIMESTAMP: &str = "event_timestamp";
 const EVENT_ID: &str = "event_id";
 const PAYLOAD: &str = "payload";
-/// What a record has beside what it says.
+/// The metadata columns of a record.
 const LOGGED: [&str; 6] = ["source", "partition", "offset", "log_timestamp", "applied_at", "admit"];
 
-/// Reads a file.
 pub(super) fn read(file: &File<'_>, sink: &mut Sink<'_>) -> anyhow::Result<()> {
     rows(file, columnar::open(file.path)?, sink)
 }
 
-/// Reads what a file holds, wherever it is.
+/// Reads the rows of `content`, from disk or memory.
 pub(super) fn rows(file: &File<'_>, content: impl ChunkReader + 'static, sink: &mut Sink<'_>) -> anyhow::Result<()> {
     let path = file.path;
     let Some(source) = sink.plan.source(file.source) else { return Ok(()) };
     let mut names: Vec<&str> = source.fields.iter().map(|field| field.name.as_str()).collect();
-    // Where a reader looks for the time, which is taken from its column as it is.
+    // The slot of the event time, which is taken directly from its column.
     let timestamp = names.len();
     names.push(EVENT_TIMESTAMP);
     names.extend(source.event_id.as_ref().map(|_| EVENT_ID));
-    // A payload says all that the fields beside it could.
+    // With a payload, the field columns are redundant.
     let is_used = |name: &str, all: &Schema| {
         name == PAYLOAD || LOGGED.contains(&name) || names.contains(&name) && all.index_of(PAYLOAD).is_err()
     };
@@ -46,7 +45,7 @@ pub(super) fn rows(file: &File<'_>, content: impl ChunkReader + 'static, sink: &
         let arrays = columnar::arrays(path, &batch)?;
         let find = |name: &str| arrays.iter().find(|(own, _)| own == name).map(|(_, array)| array);
         let payload = find(PAYLOAD);
-        // A declared field that is called like something of the log is the field.
+        // A declared field takes precedence over a metadata column of the same name.
         let logged = Logged::of(path, &|name| find(name).filter(|_| payload.is_some() || !names.contains(&name)))?;
         let columns: Vec<Option<&Array>> = names.iter().map(|name| find(name)).collect();
         if payload.is_none()
@@ -92,7 +91,7 @@ pub(super) fn rows(file: &File<'_>, content: impl ChunkReader + 'static, sink: &
     Ok(())
 }
 
-/// What stands beside a record, where the file has it.
+/// The metadata columns that the file has.
 struct Logged<'a> {
     source: Option<&'a StringArray>,
     partition: Option<&'a Int64Array>,
@@ -158,7 +157,7 @@ fn bytes(payload: &Array, row: usize) -> anyhow::Result<Option<&[u8]>> {
     })
 }
 
-/// What is no text in a column, as it would be written in a payload, row after row of a batch.
+/// The values of a non-text column of a batch, formatted as in a payload.
 #[derive(Clone, Debug, Default)]
 struct Texts {
     text: String,
@@ -179,7 +178,7 @@ impl Texts {
         }
     }
 
-    /// That of a row; empty where nothing is printed.
+    /// The text of a row; empty if it has none.
     fn of(&self, row: usize) -> &str {
         let Some(end) = self.ends.get(row) else { return "" };
         let from = row.checked_sub(1).map_or(0, |before| self.ends[before]);
@@ -205,7 +204,7 @@ fn print(array: &Array, row: usize, out: &mut String) {
     };
 }
 
-/// Writes a decimal digit by digit: it is read again at once, for every event.
+/// Formats a decimal by hand, for speed: this runs for every event.
 fn decimal(unscaled: i128, scale: u8, out: &mut String) {
     if unscaled < 0 {
         out.push('-');
@@ -213,7 +212,7 @@ fn decimal(unscaled: i128, scale: u8, out: &mut String) {
     let mut digits = [b'0'; 40];
     let mut at = digits.len();
     let mut rest = unscaled.unsigned_abs();
-    // Division by a small machine word is several times cheaper; almost every number is one.
+    // 64-bit division is several times cheaper, and almost every number fits.
     while rest > u128::from(u64::MAX) {
         at -= 1;
         digits[at] += (rest % 10) as u8;
@@ -234,7 +233,7 @@ fn decimal(unscaled: i128, scale: u8, out: &mut String) {
     }
 }
 
-/// A cell as the reader takes a field of a payload.
+/// Converts a cell to the field that the decoder would produce from a payload.
 fn field<'a>(array: Option<&'a Array>, row: usize, texts: &'a Texts) -> Field<'a> {
     let text = texts.of(row);
     match array {
@@ -242,7 +241,7 @@ fn field<'a>(array: Option<&'a Array>, row: usize, texts: &'a Texts) -> Field<'a
         Some(array) if array.is_null(row) => Field::Null,
         Some(Array::Text(array)) => Field::Text(Cow::Borrowed(array.value(row))),
         Some(Array::Bool(array)) => Field::Bool(array.value(row)),
-        // What is no JSON number is text there, too: NaN, inf; and so is an instant.
+        // NaN, infinities and timestamps are not JSON numbers, so a payload has them as text too.
         Some(Array::Float(array)) if !array.value(row).is_finite() => Field::Text(Cow::Borrowed(text)),
         Some(Array::Instant(_)) => Field::Text(Cow::Borrowed(text)),
         Some(Array::Int(_) | Array::Float(_) | Array::Decimal(..)) => Field::Number(text),
@@ -263,7 +262,6 @@ fn event_time(array: &Array, row: usize) -> Option<Timestamp> {
 
 #[cfg(test)]
 mod tests {
-    //! Decimals are written with all their digits.
     use super::decimal;
 
     #[test]

@@ -1,4 +1,4 @@
-//! Events of the history that nodes write. Knows no column: its files are Parquet as others are.
+//! Reads events from the stored event history.
 
 use std::path::PathBuf;
 
@@ -11,7 +11,7 @@ use featuregrid_protocol::time::Timestamp;
 use super::{File, Sink, parquet};
 use crate::history::Library;
 
-/// Reads what may count of every source that a view is of, one file at a time.
+/// Reads the relevant files of every source that has a view, one at a time.
 pub(super) fn read(library: &Library, sink: &mut Sink<'_>) -> anyhow::Result<()> {
     let plan = sink.plan;
     for (at, source) in plan.sources.iter().enumerate() {
@@ -35,10 +35,10 @@ pub(super) fn read(library: &Library, sink: &mut Sink<'_>) -> anyhow::Result<()>
     Ok(())
 }
 
-/// The first file to read where no event before `from` counts.
+/// The first file to read if no event before `from` counts.
 ///
-/// What was logged in the days before cannot have happened later, but for the skew that is allowed. But an event id may
-/// still have been known from there: so it begins further back, where every such id was forgotten by then.
+/// An event's time exceeds its log time by at most the allowed skew, so earlier days can be skipped. Their event ids
+/// may still matter for deduplication, so reading starts far enough back that all skipped ids have expired.
 fn first(library: &Library, source: &SourcePlan, names: &[FileName], from: Timestamp) -> anyhow::Result<usize> {
     let day = Day::of(from - source.max_skew);
     let counts = names.iter().position(|name| name.day >= day).unwrap_or(names.len());
@@ -58,13 +58,13 @@ fn first(library: &Library, source: &SourcePlan, names: &[FileName], from: Times
     Ok(first)
 }
 
-/// Reads files of one partition that follow one another.
+/// Reads consecutive files of one partition.
 fn files(library: &Library, source: SourceId, names: &[FileName], sink: &mut Sink<'_>) -> anyhow::Result<()> {
     let mut end = None;
     for name in names {
         let path = PathBuf::from(format!("{}/history/{name}", library.place()));
         let (bytes, contents) = library.file(name)?;
-        // The oldest files may have been removed, and no others.
+        // Only the oldest files may have been deleted.
         if let Some(end) = end.replace(contents.to.next).filter(|end| *end != name.from) {
             bail!(
                 "{}: the previous file ends at offset {end}, and the records in between are missing; restore them from a copy of the object store",

@@ -1,4 +1,4 @@
-//! A column of a spine, of one type. Knows no file.
+//! The typed columns of a spine.
 
 use std::borrow::Cow;
 
@@ -9,25 +9,18 @@ use serde_json::Value as Json;
 
 use crate::files;
 
-/// A named column.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Column {
-    /// Its name.
     pub name: String,
-    /// Row by row.
     pub cells: Cells,
 }
 
 /// Cells of one type; `None` is null or missing.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Cells {
-    /// Text.
     Text(Vec<Option<String>>),
-    /// Whole numbers.
     Int(Vec<Option<i64>>),
-    /// Floats.
     Float(Vec<Option<f64>>),
-    /// Truth values.
     Bool(Vec<Option<bool>>),
     /// Microseconds since 1970, UTC.
     Instant(Vec<Option<i64>>),
@@ -36,7 +29,7 @@ pub enum Cells {
 }
 
 impl Cells {
-    /// The narrowest type that holds all of them as they are.
+    /// Chooses the narrowest type that holds all values without loss.
     #[must_use]
     pub fn of(values: Vec<Option<Json>>) -> Self {
         fn all<T>(values: &[Option<Json>], one: impl Fn(&Json) -> Option<T>) -> Option<Vec<Option<T>>> {
@@ -55,7 +48,6 @@ impl Cells {
         all(&values, Json::as_bool).map_or(Self::Json(values), Self::Bool)
     }
 
-    /// How many.
     #[must_use]
     pub fn len(&self) -> usize {
         match self {
@@ -67,7 +59,6 @@ impl Cells {
         }
     }
 
-    /// Whether there are none.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
@@ -86,7 +77,7 @@ impl Cells {
         }
     }
 
-    /// A value sent with a read, as it comes; numbers keep their digits.
+    /// The cell as an unparsed request value; numbers keep their digits.
     pub(super) fn written(&self, row: usize) -> Written<'_> {
         let written = match self {
             Self::Text(cells) => cells[row].as_deref().map(|text| Written::Text(Cow::Borrowed(text))),
@@ -105,7 +96,7 @@ impl Cells {
         written.unwrap_or(Written::Null)
     }
 
-    /// A join key as readers take it: text, or the digits of a number.
+    /// A join key in the decoder's form: text, or the digits of a number.
     pub(super) fn key(&self, row: usize) -> anyhow::Result<Option<Cow<'_, str>>> {
         Ok(match self {
             Self::Text(cells) => cells[row].as_deref().map(Cow::Borrowed),
@@ -119,7 +110,7 @@ impl Cells {
         })
     }
 
-    /// RFC 3339, whole milliseconds since 1970, or an instant.
+    /// Accepts RFC 3339, whole milliseconds since 1970, or a timestamp.
     pub(super) fn instant(&self, row: usize) -> anyhow::Result<Option<Timestamp>> {
         Ok(match self {
             Self::Instant(cells) => cells[row].map(Timestamp),

@@ -1,4 +1,4 @@
-//! A spine of JSON objects, one a line. Knows no column's meaning.
+//! Reads a spine from JSON lines.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! A spine in Parquet. Knows no column's meaning.
+//! Reads a spine from Parquet.
 
 use std::path::Path;
 
@@ -8,7 +8,6 @@ use featuregrid_protocol::value::Value;
 use super::{Budget, Cells, Column};
 use crate::training::columnar::{self, Array};
 
-/// Every column.
 pub(super) fn read(path: &Path, budget: &mut Budget<'_>) -> anyhow::Result<Vec<Column>> {
     let mut columns: Vec<Column> = Vec::new();
     for batch in columnar::batches(path, columnar::open(path)?, |_, _| true)? {
@@ -38,7 +37,7 @@ fn empty(array: &Array) -> Cells {
     }
 }
 
-/// Whether they could be appended.
+/// Returns false if the types do not match.
 fn append(cells: &mut Cells, array: &Array) -> bool {
     match (cells, array) {
         (Cells::Text(cells), Array::Text(array)) => cells.extend(array.iter().map(|text| text.map(str::to_owned))),

@@ -1,4 +1,4 @@
-//! A training set in Parquet. Knows no row of it by itself.
+//! Writes a training set as Parquet.
 
 use std::fs::File;
 use std::ops::Range;
@@ -24,9 +24,9 @@ use crate::training::spine::Cells;
 
 /// Rows handed to the writer of a column at a time.
 const BATCH_ROWS: usize = 8192;
-/// Rows of one group, as other writers have them.
+/// Rows per row group, the default of other writers.
 const GROUP_ROWS: usize = 1 << 20;
-/// Digits of a decimal column: the most there are, so that a longer sum never changes the type.
+/// The maximum decimal precision, so that a larger sum never changes the column type.
 const DIGITS: u8 = 38;
 
 /// The column of a result's status.
@@ -34,8 +34,7 @@ pub(super) fn status_of(result: &str) -> String {
     format!("{result}__status")
 }
 
-/// Writes it, column by column of each group of rows: what is read and made of a column stays in a processor's cache, and
-/// so does what the writer keeps of it.
+/// Writes each row group column by column, so that a column's data and encoder state stay in the CPU cache.
 pub(super) fn write(set: &TrainingSet, path: &Path) -> anyhow::Result<()> {
     let columns = columns(set);
     let mut fields = Vec::new();
@@ -74,7 +73,7 @@ pub(super) fn write(set: &TrainingSet, path: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// What a column is made of.
+/// The source of an output column.
 #[derive(Clone, Copy)]
 enum Column<'a> {
     Spine(&'a Cells),
@@ -83,7 +82,7 @@ enum Column<'a> {
     Flags,
 }
 
-/// All of them, in their order.
+/// All output columns, in order.
 fn columns(set: &TrainingSet) -> Vec<(String, Column<'_>)> {
     let spine = set.spine.columns.iter().map(|column| (column.name.clone(), Column::Spine(&column.cells)));
     let answers = set.answers.columns.iter().flat_map(|column| {
@@ -148,6 +147,6 @@ fn statuses(column: &Answered, rows: Range<usize>) -> anyhow::Result<ArrayRef> {
     let keys = column.marks(rows).iter().map(|mark| mark.status().map(|status| status as i8));
     let names = StringArray::from_iter_values(Status::ALL.map(Status::name));
     let dictionary = DictionaryArray::try_new(keys.collect::<Int8Array>(), Arc::new(names))?;
-    debug_assert!(matches!(dictionary.data_type(), DataType::Dictionary(..)), "names stand once");
+    debug_assert!(matches!(dictionary.data_type(), DataType::Dictionary(..)), "statuses are dictionary-encoded");
     Ok(Arc::new(dictionary))
 }

@@ -1,11 +1,10 @@
-//! The event history: accepted events as Parquet files in the object store, because a topic forgets sooner than windows and
-//! training sets do.
+//! The event history: accepted events as Parquet files in the object store, because windows and training sets need
+//! events for longer than a topic retains them.
 //!
-//! ```text
-//! log --again, behind the readers--> passage (actors) --> sheet (columns) --> chain (files, each from where one ended)
-//! ```
-//! It is written by the [`Historian`] of a node and read by whoever opens a [`Library`], or by any tool that reads Parquet:
-//! a file is there as a whole or not at all, and each event is in exactly one.
+//! [`Historian`] reads the log a second time, behind ingest, and writes the files; [`Library`] or any Parquet tool
+//! reads them. Files are written atomically, and each event is in exactly one.
+//!
+//! Parts: [`Draft`] builds one file, `Sheet` encodes its columns, [`Chain`] keeps the files of a partition contiguous.
 
 mod chain;
 mod draft;
@@ -27,49 +26,43 @@ use thiserror::Error;
 
 use crate::ingest::LogError;
 
-/// Why a file of the history was not written or not read. What was written before is as it was.
+/// A failure to read or write a history file. Existing files are unchanged.
 #[derive(Debug, Error)]
 pub enum HistoryError {
-    /// The definitions do not have its source.
     #[error("{0} does not belong to a source of the active definitions")]
     NoSource(PartitionId),
-    /// The log.
     #[error(transparent)]
     Log(#[from] LogError),
-    /// The log goes on without handing on what it holds.
+    /// The log has more records but delivers none.
     #[error("{partition} of `{topic}`: no records for {seconds} s after offset {next}, although the log has more")]
     Silent {
-        /// The log's name.
         topic: String,
-        /// Which partition.
         partition: PartitionId,
         /// The next offset to read.
         next: Offset,
-        /// How long it was waited.
         seconds: u64,
     },
-    /// The log begins later than the history ends, and no snapshot says yet what was late there.
+    /// The log starts after the end of the history, and no snapshot has the maximum event time there yet, which the
+    /// lateness check needs.
     #[error(
         "{partition}: the event history needs offset {wanted}, but the log begins at {earliest}; it continues from the next snapshot"
     )]
     Forgotten {
-        /// Which partition.
         partition: PartitionId,
-        /// Where the history goes on.
+        /// The offset at which the history has to continue.
         wanted: Offset,
-        /// First offset that is still there.
+        /// The first offset that the log retains.
         earliest: Offset,
     },
-    /// Nothing is known of a request; asking again finds out.
+    /// The outcome of a store request is unknown; a retry resolves it.
     #[error("{0} does not answer; trying again")]
     Undecided(String),
-    /// An object that is none of the history, or not whole.
+    /// An object is truncated or is not a history file.
     #[error("{0} in {1} is damaged: {2}; restore it from a copy of the object store")]
     Damaged(String, String, String),
-    /// What is to be remembered does not encode.
+    /// The bookmark cannot be encoded.
     #[error(transparent)]
     Bookmark(CodecError),
-    /// What is to be written does not encode.
     #[error("events do not become Parquet: {0}")]
     Parquet(#[from] ParquetError),
 }

@@ -1,9 +1,8 @@
-//! The files of one partition, each beginning where the one before ends. Knows no record.
+//! The contiguous sequence of history files of one partition.
 //!
-//! A file's name follows from the link before it, and no file is ever written over another. So of two writers at one link
-//! the first has written it, whatever either of them believes, and the other goes on from where that file ends: no offset is
-//! in two files, and none is between them. A write of which nothing is known needs no care: if it lands later, it is the
-//! first or it is nothing.
+//! A file's name is derived from the end of its predecessor, and files are never overwritten. If two writers race, the
+//! first write wins and the other writer continues from the end of that file, so there are no overlaps or gaps. A write
+//! with an unknown outcome needs no cleanup: if it lands later, it either wins or has no effect.
 
 use std::sync::Arc;
 
@@ -20,28 +19,27 @@ use crate::entropy;
 use crate::object_store::object::ObjectStore;
 use crate::object_store::read::try_get;
 
-/// See the module.
 #[derive(Debug)]
 pub struct Chain {
     store: Arc<dyn ObjectStore>,
     requests: Requests,
     source: String,
     partition: PartitionId,
-    /// Where the last file ends that is known here.
+    /// The end of the last known file.
     end: Link,
-    /// Whether somebody may have written there since.
+    /// False if a file may have been appended at `end`.
     is_certain: bool,
-    /// The version of the bookmark, while it is known.
+    /// The version of the bookmark, if known.
     bookmark: Option<Etag>,
-    /// Where it lies at least.
+    /// A lower bound of the bookmark's offset.
     marked: Offset,
 }
 
 impl Chain {
-    /// The files of a partition, if any writer has begun.
+    /// Opens the chain of a partition, if it exists.
     ///
     /// # Errors
-    /// When the store does not say, or the bookmark is damaged.
+    /// The store does not answer, or the bookmark is damaged.
     pub async fn find(
         store: Arc<dyn ObjectStore>,
         source: &str,
@@ -52,7 +50,7 @@ impl Chain {
         Ok(Some(Self { store, requests, source, partition, end, is_certain: false, bookmark, marked: end.next }))
     }
 
-    /// The same, beginning at `begin` unless a writer has begun before.
+    /// Opens the chain of a partition, creating it at `begin` if it does not exist.
     ///
     /// # Errors
     /// As [`Chain::find`].
@@ -64,22 +62,22 @@ impl Chain {
     ) -> Result<Self, HistoryError> {
         let id = Requests::new(entropy::number(), 0).next_id();
         let (key, body) = (Key::Bookmark(partition), encoded(partition, begin)?);
-        // Whatever becomes of it: the first bookmark that landed counts, and says where to begin.
+        // The outcome is irrelevant: the first bookmark that lands defines the start.
         store.perform(StoreRequest::Put { id, key, body, condition: PutCondition::Absent }).await;
         let undecided = HistoryError::Undecided(store.place());
         Self::find(store, source, partition).await?.ok_or(undecided)
     }
 
-    /// Where the next file begins, as far as is known.
+    /// The last known end of the chain, where the next file begins.
     #[must_use]
     pub fn end(&self) -> Link {
         self.end
     }
 
-    /// Passes every file that others have written, or that was written here without being known.
+    /// Advances past the files of other writers and past own writes whose outcome was unknown.
     ///
     /// # Errors
-    /// When the store does not say, or a file is damaged.
+    /// The store does not answer, or a file is damaged.
     pub async fn follow(&mut self) -> Result<(), HistoryError> {
         while !self.is_certain {
             let key = self.key();
@@ -99,11 +97,10 @@ impl Chain {
         Ok(())
     }
 
-    /// Appends a file that begins at [`Self::end`]; whether it was the first there. If not, nothing was changed, and the
-    /// chain is longer than was thought.
+    /// Appends a file that begins at [`Self::end`]. Returns false, and writes nothing, if another writer was first.
     ///
     /// # Errors
-    /// When nothing is known of the write: [`Self::follow`] finds out, now or later.
+    /// The outcome of the write is unknown; a later [`Self::follow`] resolves it.
     pub async fn append(&mut self, file: Written) -> Result<bool, HistoryError> {
         debug_assert_eq!(file.contents.from, self.end, "a file begins where the one before ends");
         let (id, key) = (self.requests.next_id(), self.key());
@@ -123,11 +120,11 @@ impl Chain {
         }
     }
 
-    /// Moves the bookmark to the end. Where that fails, whoever begins there has a few more files to follow.
+    /// Moves the bookmark to the end. On failure, the next writer only has a few more files to follow.
     async fn mark(&mut self) {
         if self.bookmark.is_none() {
             let found = bookmark(&*self.store, self.partition).await;
-            // One that is further is not moved back.
+            // Never move the bookmark backwards.
             self.bookmark = found.ok().flatten().filter(|(link, _)| link.next <= self.end.next).map(|(_, etag)| etag);
         }
         let (Some(etag), Ok(body)) = (self.bookmark.take(), encoded(self.partition, self.end)) else { return };
@@ -138,7 +135,7 @@ impl Chain {
         }
     }
 
-    /// Whether nobody who looks for the end will ask for the file that begins here.
+    /// Whether the file that begins at `from` is no longer needed to find the end of the chain.
     #[must_use]
     pub fn is_behind_bookmark(&self, from: Offset) -> bool {
         from < self.marked
@@ -149,7 +146,7 @@ impl Chain {
     }
 }
 
-/// Where the bookmark of a partition lies, if there is one, and its version.
+/// Reads the bookmark of a partition and its version.
 async fn bookmark(store: &dyn ObjectStore, partition: PartitionId) -> Result<Option<(Link, Etag)>, HistoryError> {
     let key = Key::Bookmark(partition);
     let found = try_get(store, &key, None).await.ok_or_else(|| HistoryError::Undecided(store.place()))?;
@@ -163,10 +160,10 @@ fn encoded(partition: PartitionId, link: Link) -> Result<Arc<[u8]>, HistoryError
     encoded.map(Into::into).map_err(HistoryError::Bookmark)
 }
 
-/// What a file says of itself.
+/// Reads the history metadata from a file's footer.
 ///
 /// # Errors
-/// Why it is no file of the history.
+/// The file is not a valid history file.
 pub(super) fn contents(file: impl AsRef<[u8]> + Send + 'static) -> Result<Contents, String> {
     let file = Bytes::from_owner(file);
     let metadata = ParquetMetaDataReader::new().parse_and_finish(&file).map_err(|error| error.to_string())?;

@@ -1,4 +1,4 @@
-//! One file of the event history, from its first record to its bytes. Knows no log client and no store.
+//! Builds one event history file from log records.
 
 use std::sync::Arc;
 
@@ -17,26 +17,24 @@ use super::sheet::Sheet;
 pub struct Draft {
     passage: Passage,
     sheet: Sheet,
-    /// It may become so large.
+    /// The size at which the file is closed.
     bytes_max: usize,
     is_open: bool,
     failed: Option<ParquetError>,
 }
 
-/// A file as it goes to the store.
+/// A finished file, ready for upload.
 #[derive(Debug)]
 pub struct Written {
-    /// What it says of itself.
     pub contents: Contents,
-    /// All of it.
     pub bytes: Vec<u8>,
 }
 
 impl Draft {
-    /// A file that begins at `from`.
+    /// Starts a file at `from`.
     ///
     /// # Errors
-    /// When the plan does not have the partition's source, or its fields make no columns.
+    /// The plan lacks the partition's source, or its fields cannot be mapped to columns.
     pub fn new(plan: &Arc<Plan>, partition: PartitionId, from: Link, bytes_max: usize) -> Result<Self, HistoryError> {
         let source = plan.source(partition.source()).ok_or(HistoryError::NoSource(partition))?;
         let sheet = Sheet::new(source, partition)?;
@@ -44,8 +42,8 @@ impl Draft {
         Ok(Self { passage, sheet, bytes_max, is_open: true, failed: None })
     }
 
-    /// Takes the next record, visible since `applied_at`; whether the file takes another. A record of a later day ends it
-    /// without being taken.
+    /// Adds the next record, visible since `applied_at`, and returns whether the file accepts more. A record of a later
+    /// day closes the file and is not added.
     pub fn record(&mut self, record: &Record<'_>, applied_at: Timestamp) -> bool {
         let (sheet, failed) = (&mut self.sheet, &mut self.failed);
         let step = self.passage.record(record, applied_at, |event, applied| {
@@ -55,27 +53,24 @@ impl Draft {
         self.is_open
     }
 
-    /// There is nothing before `next` any more.
+    /// Skips to `next`; the log has no more records before it.
     pub fn advance_to(&mut self, next: Offset) {
         self.passage.advance_to(next);
     }
 
-    /// The first offset that is not in it.
+    /// The first offset that the file does not cover.
     #[must_use]
     pub fn next(&self) -> Offset {
         self.passage.next()
     }
 
-    /// Whether it takes more.
+    /// Whether the file accepts more records.
     #[must_use]
     pub fn is_open(&self) -> bool {
         self.is_open
     }
 
-    /// The file, ending here.
-    ///
-    /// # Errors
-    /// When it could not be encoded.
+    /// Closes and encodes the file.
     pub fn finish(self) -> Result<Written, HistoryError> {
         if let Some(error) = self.failed {
             return Err(error.into());
@@ -84,10 +79,7 @@ impl Draft {
         Ok(Written { contents, bytes: self.sheet.finish(&contents)? })
     }
 
-    /// A file that says that its interval is lost, up to `to`.
-    ///
-    /// # Errors
-    /// When it could not be encoded.
+    /// Encodes a file that marks the offsets up to `to` as lost.
     pub fn missing(self, to: Link) -> Result<Written, HistoryError> {
         let contents = Contents { to, is_missing: true, ..self.passage.end() };
         Ok(Written { contents, bytes: self.sheet.finish(&contents)? })

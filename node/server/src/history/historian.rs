@@ -1,7 +1,7 @@
-//! Writes the event history of a node: once in an interval it reads the log again, partition by partition, up to where state
-//! is visible. Has no state of its own: after a crash the files say where to go on.
+//! Writes the event history: once per interval, re-reads each partition up to the offset that is visible to reads.
 //!
-//! Between two intervals it holds nothing, and within one a single file; readers and shards know nothing of it.
+//! The writer has no state of its own; after a crash it resumes from the stored files. It buffers at most one file and
+//! is independent of log readers and shards.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -30,43 +30,38 @@ use crate::state::plans::Plans;
 use crate::state::progress::Progress;
 use crate::{clock, entropy};
 
-/// How often is looked how far state is visible: as exactly as it is known when an event became so.
+/// How often visible offsets are sampled. This is the precision of `applied_at`.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
-/// One poll of the log.
 const POLL: Duration = Duration::from_millis(100);
-/// A log that holds more and hands on nothing is left alone after this long, until the next interval.
+/// If the log has more records but delivers none for this long, the partition is skipped until the next interval.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// A trouble that stays is mentioned this often.
+/// The minimum time between two warnings.
 const COMPLAIN_EVERY: Duration = Duration::from_secs(30);
-/// Old files are looked for this often: a listing costs a request for a thousand files.
+/// How often expired files are deleted. A listing costs one request per 1,000 files.
 const CLEAR_EVERY: Duration = Duration::from_secs(3600);
 
-/// How a node keeps the history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Keeping {
-    /// How often it writes what came since.
+    /// The write interval.
     pub every: Span,
-    /// How long files stay; for ever where it is not said.
+    /// The retention of files; unlimited if `None`.
     pub keep: Option<Span>,
 }
 
-/// What a historian reads, and where it writes.
+/// The inputs and the output of the history writer.
 pub struct Surroundings {
-    /// Where events come from.
     pub log: Arc<dyn Log>,
-    /// Which plan is in force where.
     pub plans: Arc<Plans>,
-    /// Which partitions there are, where they begin and whether they go on.
+    /// The partitions, their start positions and whether they are halted.
     pub progress: Arc<Progress>,
-    /// The node's right to write, and what of its state is durable.
+    /// The node's lease and the manifests of its ranges.
     pub ledger: Ledger,
-    /// Where files go.
     pub store: Arc<dyn ObjectStore>,
-    /// Up to where state is visible.
+    /// Returns the offsets that are visible to reads.
     pub shown: Box<dyn Fn() -> OffsetVector + Send + Sync>,
 }
 
-/// What was written since the node started.
+/// Totals since the node started.
 #[derive(Debug, Default)]
 struct Done {
     events: AtomicU64,
@@ -77,16 +72,13 @@ struct Done {
     ends: Mutex<BTreeMap<PartitionId, Offset>>,
 }
 
-/// The same at an instant.
+/// Totals written since the node started, and the current lag.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Facts {
-    /// Events written.
     pub events: u64,
-    /// Bytes written.
     pub bytes: u64,
-    /// Files written.
     pub files: u64,
-    /// Offsets that the log forgot before they could be written.
+    /// The number of offsets that the log deleted before they were written.
     pub missing: u64,
     /// By partition, the offsets that state has applied and no file covers yet.
     pub lag: BTreeMap<PartitionId, u64>,
@@ -94,7 +86,7 @@ pub struct Facts {
 
 type Seen = Arc<Mutex<BTreeMap<PartitionId, Visibility>>>;
 
-/// Writes until it is dropped.
+/// The handle of the writer thread, which runs until this is dropped.
 pub struct Historian {
     around: Arc<Surroundings>,
     stop: Arc<AtomicBool>,
@@ -104,10 +96,10 @@ pub struct Historian {
 }
 
 impl Historian {
-    /// Starts one. To be called within a tokio runtime.
+    /// Must be called within a tokio runtime.
     ///
     /// # Errors
-    /// When the system has no thread left.
+    /// The thread cannot be spawned.
     pub fn start(around: Surroundings, keeping: Keeping) -> std::io::Result<Self> {
         let (stop, done, seen) = (Arc::new(AtomicBool::new(false)), Arc::new(Done::default()), Seen::default());
         let around = Arc::new(around);
@@ -127,7 +119,6 @@ impl Historian {
         Ok(Self { around, stop, done, thread: Some(thread), looking })
     }
 
-    /// What was written, and what waits.
     #[must_use]
     pub fn facts(&self) -> Facts {
         let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
@@ -144,13 +135,13 @@ impl Historian {
         }
     }
 
-    /// There as long as the thread is, which ends some time after this was dropped.
+    /// A reference that is alive until the thread exits, some time after this handle is dropped.
     #[must_use]
     pub fn thread(&self) -> Weak<AtomicBool> {
         Arc::downgrade(&self.stop)
     }
 
-    /// Writes what there is now, without waiting for the interval to end.
+    /// Writes pending events now, without waiting for the interval to end.
     pub fn hurry(&self) {
         if let Some(thread) = &self.thread {
             thread.thread().unpark();
@@ -162,14 +153,14 @@ impl Drop for Historian {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
         self.looking.abort();
-        // Not joined: a file on its way to a store that does not answer may last, and whoever comes next finds it or not.
+        // Not joined: an upload to an unresponsive store may take long, and the next writer handles either outcome.
         if let Some(thread) = self.thread.take() {
             thread.thread().unpark();
         }
     }
 }
 
-/// Notes when offsets become visible.
+/// Records when offsets become visible.
 async fn look(around: Arc<Surroundings>, seen: Seen) {
     let mut ticks = tokio::time::interval(LOOK_EVERY);
     loop {
@@ -182,7 +173,6 @@ async fn look(around: Arc<Surroundings>, seen: Seen) {
     }
 }
 
-/// The historian's thread.
 struct Writer {
     around: Arc<Surroundings>,
     keeping: Keeping,
@@ -195,10 +185,9 @@ struct Writer {
     cleared: Option<Instant>,
 }
 
-/// What a walk over the log meets.
 enum Met<'r, 'a> {
     Record(&'r Record<'a>),
-    /// There is nothing before this offset any more.
+    /// There are no more records before this offset.
     Nothing(Offset),
 }
 
@@ -207,7 +196,7 @@ impl Writer {
         let every = Duration::from_micros(self.keeping.every.0.unsigned_abs());
         while !self.is_stopped() {
             std::thread::park_timeout(every);
-            // One file of each in turn: a partition that is far behind does not keep the others waiting.
+            // Round robin, one file each, so that a lagging partition does not delay the rest.
             let mut behind = self.around.progress.partitions();
             while !behind.is_empty() {
                 behind.retain(|partition| match self.next_file(*partition) {
@@ -226,7 +215,7 @@ impl Writer {
         self.stop.load(Ordering::Relaxed)
     }
 
-    /// Writes the next file of a partition; whether there may be another one to write.
+    /// Writes the next file of a partition and returns whether more may be pending.
     fn next_file(&mut self, partition: PartitionId) -> Result<bool, HistoryError> {
         let seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner).get(&partition).cloned();
         let Some(seen) = seen else { return Ok(false) };
@@ -254,7 +243,7 @@ impl Writer {
             return Ok(false);
         }
         let Some(file) = self.draft(chain.end(), partition, seen)? else { return Ok(false) };
-        // A topic that was deleted and created again meanwhile may have given other records than state has.
+        // If the topic was re-created meanwhile, these records may differ from the applied ones.
         if !self.may_write(partition) {
             return Ok(false);
         }
@@ -282,10 +271,10 @@ impl Writer {
         !self.is_stopped() && self.around.ledger.is_leased() && self.around.progress.halted(partition).is_none()
     }
 
-    /// The file that begins at a link; `None` where the node stops.
+    /// Builds the file that begins at `from`. Returns `None` if the node is stopping.
     fn draft(&self, from: Link, partition: PartitionId, seen: &Visibility) -> Result<Option<Written>, HistoryError> {
         let Surroundings { log, plans, .. } = &*self.around;
-        // What was seen to be visible is of definitions that are known by now.
+        // Loaded after the visible offsets were sampled, so the plans for those offsets are included.
         let plans = plans.now();
         let plan = plans.plan_at(partition, from.next);
         let mut draft = Draft::new(plan, partition, from, HISTORY_FILE_BYTES)?;
@@ -298,7 +287,7 @@ impl Writer {
         let switch = plans.next_switch(partition, from.next).map_or(Offset::MAX, |(at, _)| at);
         let until = seen.next().min(switch);
         let is_whole = self.walk(partition, from.next, until, &mut |met| match met {
-            // What is below `until` was seen to be visible.
+            // All offsets below `until` have been sampled as visible.
             Met::Record(record) => draft.record(record, seen.applied_at(record.offset).unwrap_or(Timestamp::MAX)),
             Met::Nothing(before) => {
                 draft.advance_to(before);
@@ -308,7 +297,7 @@ impl Writer {
         if is_whole { draft.finish().map(Some) } else { Ok(None) }
     }
 
-    /// The files of a partition, those of an earlier life or new ones; `None` where there is nothing to write yet.
+    /// Opens or creates the chain of a partition. Returns `None` if there is nothing to write yet.
     fn open(&self, partition: PartitionId, seen: &Visibility) -> Result<Option<Chain>, HistoryError> {
         let Surroundings { log, plans, progress, store, .. } = &*self.around;
         let plan = plans.latest();
@@ -333,8 +322,8 @@ impl Writer {
         self.runtime.block_on(Chain::begin(Arc::clone(store), &source.name, partition, begin)).map(Some)
     }
 
-    /// Where the history goes on after what the log has forgotten: at the first offset of which it is durable what is late
-    /// there.
+    /// The position at which the history resumes after the log deleted records: the earliest snapshot position that the
+    /// log retains. Only snapshots have the maximum event time, which the lateness check needs.
     fn durable(
         &self,
         partition: PartitionId,
@@ -347,7 +336,7 @@ impl Writer {
         first.cloned().ok_or(HistoryError::Forgotten { partition, wanted, earliest })
     }
 
-    /// Hands on what `[from, until)` holds until `take` has enough; whether it came so far, and was not stopped.
+    /// Passes the records of `[from, until)` to `take` until it returns false. Returns false if the writer was stopped.
     fn walk(
         &self,
         partition: PartitionId,
@@ -372,7 +361,7 @@ impl Writer {
                         next = record.offset + 1;
                         take(Met::Record(&record))
                     }
-                    // Whatever lies between the last record and here is a hole.
+                    // The offsets between the last record and `until` are a gap in the log.
                     LogEvent::Record(..) => {
                         next = until;
                         take(Met::Nothing(until))
@@ -393,7 +382,7 @@ impl Writer {
         Ok(true)
     }
 
-    /// Says what keeps a partition from being written, and whether its log is about to forget what is not written.
+    /// Logs a write failure, and an error if the log is about to delete unwritten records. Rate-limited.
     fn complain(&mut self, partition: PartitionId, error: &HistoryError) {
         if self.complained.is_some_and(|since| since.elapsed() < COMPLAIN_EVERY) {
             return;
@@ -405,7 +394,7 @@ impl Writer {
         };
         let (held, left) =
             (bounds.end - bounds.earliest.min(bounds.end), chain.end().next.saturating_sub(bounds.earliest));
-        // In the oldest quarter of what a log holds that forgets.
+        // The log is deleting records, and the history ends in its oldest quarter.
         if bounds.earliest > 0 && left < held / 4 {
             tracing::error!(
                 %partition, left, held,
@@ -414,7 +403,7 @@ impl Writer {
         }
     }
 
-    /// Removes files that are older than the history is kept.
+    /// Deletes files that are older than the retention.
     fn clear(&mut self) {
         let Some(keep) = self.keeping.keep else { return };
         let is_due = self.cleared.is_none_or(|since| since.elapsed() >= CLEAR_EVERY);
@@ -431,7 +420,7 @@ impl Writer {
             let chain = source
                 .and_then(|source| PartitionId::of(source, name.partition))
                 .and_then(|partition| self.chains.get(&partition));
-            // What a successor might still have to follow stays, however old.
+            // Files that the next writer needs to find the end of the chain are retained, however old.
             if name.day < first && chain.is_some_and(|chain| chain.is_behind_bookmark(name.from)) {
                 let request = StoreRequest::Delete { id: requests.next_id(), key };
                 self.runtime.block_on(store.perform(request));

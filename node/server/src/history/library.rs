@@ -1,4 +1,4 @@
-//! The event history as it is read: which files there are, and their bytes. Knows no column.
+//! Lists and reads the files of the event history.
 
 use std::sync::Arc;
 
@@ -14,10 +14,10 @@ use crate::object_store::open::open;
 use crate::object_store::read::{try_get, try_list};
 use crate::object_store::settings::StoreSettings;
 
-/// A read that the store did not answer is repeated so often: a training set is made of thousands.
+/// Attempts per store request. A training set needs thousands of requests, so some will fail.
 const TRIES: usize = 5;
 
-/// The history in one store, for who has no runtime: each call waits.
+/// A blocking reader of the history in one store.
 #[derive(Debug)]
 pub struct Library {
     store: Arc<dyn ObjectStore>,
@@ -25,22 +25,19 @@ pub struct Library {
 }
 
 impl Library {
-    /// That of a configured store. Not to be called within a runtime.
-    ///
-    /// # Errors
-    /// When the store cannot be used.
+    /// Opens the configured store. Must not be called within a tokio runtime.
     pub fn open(settings: &StoreSettings) -> anyhow::Result<Self> {
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().context("starting threads")?;
         Ok(Self { store: runtime.block_on(open(settings))?, runtime })
     }
 
-    /// Where it is.
+    /// The location of the store, for messages.
     #[must_use]
     pub fn place(&self) -> String {
         self.store.place()
     }
 
-    /// The store itself, and what waits for it.
+    /// The store and the runtime that drives its requests.
     #[must_use]
     pub fn store(&self) -> (&Arc<dyn ObjectStore>, &Runtime) {
         (&self.store, &self.runtime)
@@ -61,7 +58,7 @@ impl Library {
         Ok(names)
     }
 
-    /// A file, and what it says of itself.
+    /// Reads a file and its metadata.
     ///
     /// # Errors
     /// When the store does not answer, or the file is damaged or gone.

@@ -1,7 +1,7 @@
-//! Events as the columns of one Parquet file, in memory until it is whole. Judges nothing and knows no store.
+//! Encodes events as the columns of one Parquet file, in memory.
 //!
-//! `payload` is the event as the log has it, from which every definition can be served, also a later one; the columns of
-//! declared fields are for who asks the files themselves, and hold what a field is by its declaration, else null.
+//! `payload` is the raw event, from which any definition can be computed, including later ones. The columns of declared
+//! fields are for direct queries; they are null where a value does not have the declared type.
 
 use std::sync::Arc;
 
@@ -27,15 +27,14 @@ use parquet::schema::types::ColumnPath;
 const BATCH_ROWS: usize = 8192;
 /// Bytes of payloads handed to the writer at a time, unless one is larger: a column of text ends at 2 GiB.
 const BATCH_BYTES: usize = 16 << 20;
-/// Rows and bytes of one group: what a reader holds at least, and what is not compressed yet here.
+/// Limits of a row group: the minimum that a Parquet reader loads, and the maximum buffered here uncompressed.
 const GROUP_ROWS: usize = 1 << 17;
 const GROUP_BYTES: usize = 32 << 20;
-/// Digits of every number there is.
+/// The decimal precision that holds any `i64`.
 const DIGITS: u8 = 19;
 const UTC: &str = "UTC";
 
-/// Columns that every file has, or that its path gives it; a declared field that is called like one stands in the payload
-/// alone.
+/// Columns that every file has or derives from its path. A declared field with such a name is only in the payload.
 const OWN: [&str; 10] = [
     "event_timestamp",
     "event_id",
@@ -48,10 +47,9 @@ const OWN: [&str; 10] = [
     "source",
     "day",
 ];
-/// Those whose values rise from row to row, nearly: a few bits each as differences.
+/// Nearly monotonic columns, which delta encoding reduces to a few bits per row.
 const RISING: [&str; 4] = ["event_timestamp", "offset", "log_timestamp", "applied_at"];
 
-/// See the module.
 pub(super) struct Sheet {
     writer: ArrowWriter<Vec<u8>>,
     schema: SchemaRef,
@@ -70,7 +68,7 @@ pub(super) struct Sheet {
     payload: StringBuilder,
     rows: usize,
     payload_bytes: usize,
-    /// Of the file so far, about: what was handed over.
+    /// The approximate encoded size of the flushed batches.
     bytes: usize,
 }
 
@@ -88,7 +86,6 @@ fn instants() -> TimestampMicrosecondBuilder {
 }
 
 impl Sheet {
-    /// A file without rows.
     pub(super) fn new(source: &SourcePlan, partition: PartitionId) -> Result<Self, ParquetError> {
         let mut fields = Vec::new();
         for (slot, field) in source.fields.iter().enumerate() {
@@ -140,7 +137,7 @@ impl Sheet {
         for (slot, cells) in &mut self.fields {
             cells.push(&event.fields[*slot]);
         }
-        // What was accepted has a time, and is text.
+        // An accepted event has an event time and is valid UTF-8.
         self.event_timestamp.append_value(event.event_time.unwrap_or(Timestamp::MIN).0);
         self.payload.append_value(String::from_utf8_lossy(payload));
         self.event_id.append_option(self.id_slot.and_then(|slot| text(&event.fields[slot])));
@@ -154,7 +151,7 @@ impl Sheet {
         if self.rows == BATCH_ROWS || self.payload_bytes >= BATCH_BYTES { self.hand_over() } else { Ok(()) }
     }
 
-    /// Bytes of the file so far, about.
+    /// The approximate size of the file so far.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }
@@ -177,7 +174,7 @@ impl Sheet {
         Ok(())
     }
 
-    /// The whole file, which says of itself what it contains.
+    /// Finishes the file and stores `contents` in its footer.
     pub(super) fn finish(mut self, contents: &Contents) -> Result<Vec<u8>, ParquetError> {
         if self.rows > 0 {
             self.hand_over()?;
@@ -261,7 +258,7 @@ fn properties() -> Result<WriterProperties, ParquetError> {
             .set_column_dictionary_enabled(column.clone(), false)
             .set_column_encoding(column, Encoding::DELTA_BINARY_PACKED);
     }
-    // No two payloads are alike, and the least of them says nothing.
+    // Payloads are unique, so neither a dictionary nor min/max statistics help.
     let payload = ColumnPath::from("payload");
     properties = properties
         .set_column_dictionary_enabled(payload.clone(), false)

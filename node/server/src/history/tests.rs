@@ -1,4 +1,5 @@
-//! Whatever crashes, sleeps or lands late, and whoever else writes: each accepted event of the log stands in one file.
+//! Tests that each accepted event is in exactly one file, despite crashes, pauses, delayed writes and concurrent
+//! writers.
 use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -42,17 +43,17 @@ fn plan() -> Arc<Plan> {
     Arc::new(definition::compile(DEFINITIONS, "definitions", None, ControlIndex(0)).unwrap())
 }
 
-/// A record, and what a naive reader makes of it.
+/// A record and its expected classification.
 struct Logged {
     offset: Offset,
     at: Timestamp,
     payload: Option<String>,
     is_event: bool,
-    /// The prefix max before it.
+    /// The partition's maximum event time before this record.
     max: Timestamp,
 }
 
-/// A log that forgets.
+/// A log with limited retention.
 struct Log {
     records: Vec<Logged>,
     earliest: Mutex<Offset>,
@@ -85,14 +86,14 @@ impl Log {
         self.records.last().unwrap().offset + 1
     }
 
-    /// What is there at or after an offset.
+    /// The retained records at or after an offset.
     fn from(&self, offset: Offset) -> impl Iterator<Item = &Logged> {
         let first = offset.max(self.earliest());
         self.records.iter().filter(move |record| record.offset >= first)
     }
 }
 
-/// A store between whose requests anything may happen.
+/// A store that drops, delays and interleaves requests.
 #[derive(Debug)]
 struct Hostile(Mutex<State>);
 
@@ -100,7 +101,7 @@ struct Hostile(Mutex<State>);
 struct State {
     objects: Objects,
     random: TestRng,
-    /// Writes that nobody knows anything of, and that may still land.
+    /// Unanswered writes that may still land.
     late: Vec<StoreRequest>,
     is_calm: bool,
     lost: u64,
@@ -141,7 +142,7 @@ impl State {
     }
 }
 
-/// Lets others go first, once.
+/// Yields once.
 async fn step() {
     let mut is_first = true;
     std::future::poll_fn(|_| if std::mem::take(&mut is_first) { Poll::Pending } else { Poll::Ready(()) }).await;
@@ -162,7 +163,7 @@ impl ObjectStore for Hostile {
     }
 }
 
-/// One life of a writer, until everything is written.
+/// Runs one writer until everything is written.
 async fn life(store: Arc<Hostile>, log: Arc<Log>, plan: Arc<Plan>, mut random: TestRng) {
     while write(&store, &log, &plan, &mut random).await.is_err() {}
 }
@@ -201,7 +202,7 @@ async fn write(store: &Arc<Hostile>, log: &Log, plan: &Arc<Plan>, random: &mut T
             }
             draft.finish()?
         };
-        // It sleeps, and the world goes on.
+        // The writer pauses while the other writers continue.
         for _ in 0..random.below(30) {
             step().await;
         }
@@ -209,8 +210,8 @@ async fn write(store: &Arc<Hostile>, log: &Log, plan: &Arc<Plan>, random: &mut T
     }
 }
 
-/// Several lives over one store, each ended at any step; then one that has peace. What the store holds, and how often a
-/// writer came second.
+/// Runs concurrent writers that crash at random, then one without faults. Returns the log, the stored objects and the
+/// number of lost write races.
 fn run(seed: u64) -> (Arc<Log>, Objects, u64) {
     let root = TestRng::new(seed);
     let (mut fate, mut births) = (root.fork("fate"), root.fork("births"));
@@ -251,7 +252,7 @@ fn rows(file: &[u8]) -> Vec<RecordBatch> {
 }
 
 #[test]
-fn each_accepted_event_stands_in_one_file() {
+fn each_accepted_event_is_in_exactly_one_file() {
     let (mut lost, mut missing, mut turned) = (0, 0, 0);
     for seed in 0..300 {
         let (log, objects, came_second) = run(seed);
@@ -269,7 +270,7 @@ fn each_accepted_event_stands_in_one_file() {
                 let logged = logged.as_primitive::<TimestampMicrosecondType>();
                 for row in 0..batch.num_rows() {
                     let again = found.insert(offsets.value(row) as u64, payloads.value(row).to_owned());
-                    assert_eq!(again, None, "seed {seed}: offset {} stands in two files", offsets.value(row));
+                    assert_eq!(again, None, "seed {seed}: offset {} is in two files", offsets.value(row));
                     assert_eq!(Day::of(Timestamp(logged.value(row))), name.day, "seed {seed}");
                     events += 1;
                 }
@@ -320,7 +321,7 @@ fn columns_are_typed_and_the_payload_is_whole() {
     assert_eq!(
         amounts.iter().collect::<Vec<_>>(),
         [Some(1234), None, None],
-        "half even, and what is no amount is none"
+        "rounded half to even; invalid amounts are null"
     );
     let times = column("event_timestamp").as_primitive::<TimestampMicrosecondType>();
     assert_eq!(times.values(), &[1_000_000, 2_000_000, 3_000_000]);
@@ -328,7 +329,7 @@ fn columns_are_typed_and_the_payload_is_whole() {
 }
 
 #[tokio::test]
-async fn a_file_that_is_none_of_ours_is_named() {
+async fn foreign_file_is_reported_as_damaged() {
     let store: Arc<dyn ObjectStore> = Arc::new(crate::object_store::memory::MemoryStore::default());
     let begin = Link { next: 3, max: Timestamp::MIN, logged: Timestamp(0), applied: Timestamp::MIN };
     let mut chain = Chain::begin(Arc::clone(&store), "payments", PARTITION, begin).await.unwrap();

@@ -1,14 +1,13 @@
 #!/usr/bin/env bash
-# Acceptance of the deployment: what somebody with a Kubernetes, a Kafka and a bucket types, and the lines it must print. Knows
-# nothing of the code.
+# Black-box acceptance test of the deployment on Kubernetes, with Kafka and a bucket.
 #
-# Runs from a fresh clone with any cluster, whose nodes reach this machine at HOST: there Kafka and the bucket listen.
+# Runs from a fresh clone against any cluster that reaches this machine at HOST, where Kafka and the bucket listen.
 #
 #   KUBECONFIG=... HOST=10.99.0.1 IMPORT='ctr -n k8s.io images import' tests/accept/deploy.sh
 #
-# IMPORT makes an archive of an image known to the cluster; without it the image must be there already as $IMAGE. Wants helm, kubectl,
-# buildah, podman, openssl, promtool and prometheus. RATE, READS and SECONDS_EACH shrink it; where the whole cluster, Kafka, the bucket and the clients share a
-# machine of less than 16 cores, they are small from the start.
+# IMPORT loads an image archive into the cluster; without it, $IMAGE must already be there. Requires helm, kubectl, buildah, podman,
+# openssl, promtool and prometheus. RATE, READS and SECONDS_EACH scale the load. The default rates are lower below 16 cores, because
+# the cluster, Kafka, the bucket and the clients may share the machine.
 set -euo pipefail
 . "$(dirname "${BASH_SOURCE[0]}")/checks"
 
@@ -24,7 +23,7 @@ cleanup_chart() {
   cleanup
 }
 trap cleanup_chart EXIT
-# ask_grid WHAT: every node answers, and all say the same.
+# ask_grid WHAT: runs `helm test`, which checks that all nodes respond and agree.
 ask_grid() { helm test grid --logs | tee "$work/helm-test.txt"; grep -q 'selftest: the cluster answers' "$work/helm-test.txt" || fail "$1"; }
 first_node() { kubectl get pod grid-featuregrid-0 -o jsonpath='{.status.podIP}:7450'; }
 
@@ -34,7 +33,7 @@ fg=$PWD/target/release/featuregrid
 
 printf '%s cores: %s events and %s reads a second\n' "$cores" "$RATE" "$READS"
 
-step "1. every example is rendered, linted and valid; what cannot work is refused in a sentence"
+step "1. every example is rendered, linted and valid; invalid values are rejected with a clear message"
 for values in chart/examples/*.yaml; do helm lint --strict chart --values "$values" --set-file definitions=tests/accept/fraud.yaml --quiet; done
 tests/peers/run chart | tee "$work/chart.txt"
 [ "$(ask 'it["rendered"] >= 12 and it["refused"] >= 8 and it["wrong"] == 0' "$work/chart.txt")" = True ] || fail "the chart"
@@ -66,7 +65,7 @@ helm upgrade grid "${install[@]}" --set config.store.snapshot_interval=30s --set
 helm upgrade grid "${install[@]}" --set config.store.snapshot_interval=30s
 kubectl delete pod grid-featuregrid-1
 kubectl rollout status statefulset/grid-featuregrid --timeout=120s
-# Where there is one machine, it must take back what it gives away.
+# On a single-machine cluster, evicted pods can only return to the same machine.
 machine=$(kubectl get pod grid-featuregrid-0 -o jsonpath='{.spec.nodeName}')
 (sleep 2; kubectl uncordon "$machine") &
 kubectl drain "$machine" --pod-selector=app.kubernetes.io/instance=grid --ignore-daemonsets --delete-emptydir-data --timeout=180s
@@ -77,15 +76,15 @@ kubectl logs load > "$work/load.json"
 kill -INT "$watching"; wait "$watching" || true
 printf 'restarted=%s failed_reads=%s drains_overlapping=%s differing=%s\n' "$(ask 'it["restarted"]' "$work/pods.json")" \
   "$(ask 'it["failed"]' "$work/load.json")" "$(ask 'it["overlapping"]' "$work/pods.json")" "$(ask 'it["differing"]' "$work/load.json")" | tee "$work/deployed.txt"
-grep -qE '^restarted=([3-9]|[0-9]{2,}) failed_reads=0 drains_overlapping=0 differing=0$' "$work/deployed.txt" || fail "it was noticed"
+grep -qE '^restarted=([3-9]|[0-9]{2,}) failed_reads=0 drains_overlapping=0 differing=0$' "$work/deployed.txt" || fail "too few restarts, failed reads, overlapping drains or wrong values"
 
-step "3. a dashboard whose panels all have data, and alerts that all fire"
+step "3. every dashboard panel has data, and every alert fires"
 addresses=$(kubectl get pods --selector=app.kubernetes.io/name=featuregrid -o jsonpath='{range .items[*]}{.status.podIP}:9464 {end}')
 tests/peers/run observed $addresses | tee "$work/observed.json" || true
 printf '%s %s\n' "$(ask '"panels=%(panels)d with_data=%(with_data)d" % it' "$work/observed.json")" \
   "$(ask '"alerts=%(alerts)d fired_in_test=%(fired_in_test)d" % it' "$work/chart.txt")"
-[ "$(ask 'it["panels"] == it["with_data"] > 0' "$work/observed.json")" = True ] || fail "a panel is silent"
-[ "$(ask 'it["alerts"] == it["fired_in_test"] > 0' "$work/chart.txt")" = True ] || fail "an alert is silent"
+[ "$(ask 'it["panels"] == it["with_data"] > 0' "$work/observed.json")" = True ] || fail "a panel has no data"
+[ "$(ask 'it["alerts"] == it["fired_in_test"] > 0' "$work/chart.txt")" = True ] || fail "an alert does not fire"
 
 step "4. one trace from the produced record to the read"
 collector=$(LISTEN_ON=$HOST tests/otlp/receiver start "$work/otlp" | tail -n 1)
@@ -102,14 +101,14 @@ sleep 10 # spans are sent in batches
 tests/otlp/receiver spans "$work/otlp" "$trace" | sort -u | tee "$work/spans.txt"
 for span in ingest apply read; do grep -qx "$span" "$work/spans.txt" || fail "no span $span in the trace"; done
 
-step "5. the image: not root, nothing to write on, and it answers"
+step "5. the image runs as non-root with a read-only file system"
 podman --runtime runc run --rm --read-only --cap-drop all --ulimit nproc=1000:1000 --ulimit nofile=1024:1024 --network host "$IMAGE" \
   selftest grid --address "$(first_node)"
 [ "$(buildah inspect --type image --format '{{.OCIv1.Config.User}}' "$IMAGE")" = 65532:65532 ] || fail "the image runs as root"
 
 step "6. TLS between nodes and to clients"
 "$fg" selftest tls --brokers "$brokers" --report json | tee "$work/tls.json" # every wrong certificate, a rotation under load, CPU per read
-same "refused with the wrong words" "$(ask 'it["unnamed"]' "$work/tls.json")" 0
+same "rejections with an unexpected message" "$(ask 'it["unnamed"]' "$work/tls.json")" 0
 [ "$(ask 'it["failed_reads"] == 0 and it["read_cpu_ratio"] <= 1.5' "$work/tls.json")" = True ] || fail "TLS"
 # The same on the cluster, with certificates as cert-manager writes them.
 authority() { openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 1 "$@" 2>/dev/null; }
@@ -122,7 +121,7 @@ helm install grid "${install[@]}" --set secrets.tls=certificates
 ask_grid "helm test with TLS"
 address=$(first_node)
 "$fg" get user_spend user_id=u1 --address "$address" 2> "$work/plain.txt" && fail "a plain client was answered"
-grep 'it requires TLS' "$work/plain.txt" || fail "a plain client was not told why"
+grep 'it requires TLS' "$work/plain.txt" || fail "the error of a plain client does not mention TLS"
 FEATUREGRID_TLS__CA=$work/ca.crt FEATUREGRID_TLS__CERTIFICATE=$work/tls.crt FEATUREGRID_TLS__KEY=$work/tls.key \
   "$fg" get user_spend user_id=u1 --address "$address"
 

@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Acceptance of the grid: what a user types, and the lines it must print. Knows nothing of the code.
+# Black-box acceptance test of the cluster.
 #
 # Runs from a fresh clone: `tests/accept/grid.sh`. LIVE_RATE, LIVE_READS, RATE, READS, SECONDS_EACH, FROZEN, CUT and SEEDS shrink it. Kafka,
-# the bucket, up to four nodes and the clients share one machine: the 20,000 events and 2,000 reads a second of step 1 take two fast cores
-# whole, and a slower machine answers late. The other steps get less by cores, which is said. The long form of step 6 is
+# the bucket, up to four nodes and the clients share one machine: the 20,000 events and 2,000 reads a second of step 1 saturate two fast
+# cores, and a slower machine misses deadlines. The rates of the other steps scale with the cores and are printed. The long form of step 6 is
 # `SEEDS=20000 tests/accept/grid.sh`.
 set -euo pipefail
 . "$(dirname "${BASH_SOURCE[0]}")/checks"
@@ -30,34 +30,34 @@ export FEATUREGRID_GOSSIP__KEYS
 FEATUREGRID_GOSSIP__KEYS=$(head -c 32 /dev/urandom | base64)
 
 definitions=tests/accept/fraud.yaml
-declare -A life
-# With machines of their own (tests/net) or without: where node N answers, and where others hear it.
+declare -A node_pid
+# The client and gossip addresses of node N, with or without network namespaces (tests/net).
 machines=
-answers() { [ -z "$machines" ] && echo "127.0.0.1:746$1" || echo "10.77.$1.2:7460"; }
-hears() { [ -z "$machines" ] && echo "127.0.0.1:747$1" || echo "10.77.$1.2:7470"; }
-# node N [FLAG...]: the process of node N.
+client_address() { [ -z "$machines" ] && echo "127.0.0.1:746$1" || echo "10.77.$1.2:7460"; }
+gossip_address() { [ -z "$machines" ] && echo "127.0.0.1:747$1" || echo "10.77.$1.2:7470"; }
+# node N [FLAG...]: starts node N.
 node() {
   local n=$1; shift
   ${machines:+tests/net run "$n"} "$fg" serve --definitions "$definitions" --brokers "$brokers" --store "s3://$BUCKET/$grid" \
-    --data "$work/$grid-$n" --name "node-$n" --listen "$(answers "$n")" --gossip "$(hears "$n")" --seeds "$(hears 1),$(hears 2),$(hears 3)" \
-    --ranges 64 --snapshot-interval 20s --feast off --metrics off "$@" >> "$work/node-$n.txt" 2>&1 & life[$n]=$!; pids+=($!)
+    --data "$work/$grid-$n" --name "node-$n" --listen "$(client_address "$n")" --gossip "$(gossip_address "$n")" --seeds "$(gossip_address 1),$(gossip_address 2),$(gossip_address 3)" \
+    --ranges 64 --snapshot-interval 20s --feast off --metrics off "$@" >> "$work/node-$n.txt" 2>&1 & node_pid[$n]=$!; pids+=($!)
 }
 # owned N: how many ranges node N owns.
-owned() { "$fg" members --address "$(answers "$1")" -o json | python3 -c 'import json,sys; print(next(m["ranges"] for m in map(json.loads, sys.stdin) if m["self"]))'; }
-end_node() { kill "${life[$1]}"; wait "${life[$1]}" || true; }
-# begin GRID [FLAG...]: a new grid of three.
-begin() { grid=$1; shift; rm -f "$work"/node-*.txt; for n in 1 2 3; do node "$n" "$@"; done; "$fg" members --address "$(answers 1)" --wait-for 3 --wait 60s || { tail -n 3 "$work"/node-*.txt >&2; fail "no grid of three"; }; }
-end() { for n in "${!life[@]}"; do kill -9 "${life[$n]}" 2>/dev/null || true; done; wait "${life[@]}" 2>/dev/null || true; life=(); }
-# load SECONDS [FLAG...]: events and reads at a fixed rate whatever the answers; every reply is compared with the oracle.
+owned() { "$fg" members --address "$(client_address "$1")" -o json | python3 -c 'import json,sys; print(next(m["ranges"] for m in map(json.loads, sys.stdin) if m["self"]))'; }
+end_node() { kill "${node_pid[$1]}"; wait "${node_pid[$1]}" || true; }
+# begin GRID [FLAG...]: starts a new cluster of three nodes.
+begin() { grid=$1; shift; rm -f "$work"/node-*.txt; for n in 1 2 3; do node "$n" "$@"; done; "$fg" members --address "$(client_address 1)" --wait-for 3 --wait 60s || { tail -n 3 "$work"/node-*.txt >&2; fail "the cluster did not reach three nodes"; }; }
+end() { for n in "${!node_pid[@]}"; do kill -9 "${node_pid[$n]}" 2>/dev/null || true; done; wait "${node_pid[@]}" 2>/dev/null || true; node_pid=(); }
+# load SECONDS [FLAG...]: open-loop events and reads; every reply is compared with the reference implementation.
 load() {
   local seconds=$1; shift
-  "$fg" load payments --brokers "$brokers" --addresses "$(answers 1),$(answers 2),$(answers 3)" \
+  "$fg" load payments --brokers "$brokers" --addresses "$(client_address 1),$(client_address 2),$(client_address 3)" \
     --events "$RATE/s" --reads "$READS/s" --for "${seconds}s" --deadline 250ms --verify --report json "$@"
 }
 
 step "1. a fourth node joins, the first is drained, a range moves, all are restarted in turn"
 reshard() {
-  # A topic of its own: the grids after it do not have to read all that.
+  # A separate topic, so that later clusters need not read these events.
   definitions=$work/live.yaml
   sed "s/topic: payments/topic: live-$1/" tests/accept/fraud.yaml > "$definitions"
   "$fg" produce payments --brokers "$brokers" --topic "live-$1" --create 4 --count 100000
@@ -67,22 +67,22 @@ reshard() {
   sleep $((SECONDS_EACH / 6)); "$fg" drain node-1 --wait 60s --address 127.0.0.1:7462
   range=$("$fg" ranges --address 127.0.0.1:7462 -o json | python3 -c 'import json,sys; print(next(r["range"] for r in map(json.loads, sys.stdin) if r["owner"] == "node-2"))')
   "$fg" move "$range" node-3 --wait 30s --address 127.0.0.1:7462
-  for n in 2 3 4; do kill "${life[$n]}"; wait "${life[$n]}" || true; node "$n"; "$fg" members --address "127.0.0.1:746$n" --wait-for 3 --wait 60s; done
+  for n in 2 3 4; do kill "${node_pid[$n]}"; wait "${node_pid[$n]}" || true; node "$n"; "$fg" members --address "127.0.0.1:746$n" --wait-for 3 --wait 60s; done
   wait "$loading" || true
   end
 }
 measure "$work/live.json" reshard
 definitions=tests/accept/fraud.yaml
-# The longest time that a range lacked records, and the longest that it had no owner, as those say who gave one away.
+# The longest staleness of a range, and the longest time without an owner, as logged by the transfer sources.
 paused=$(sed -n 's/.*the range has moved.*paused_ms\W*\([0-9]*\).*/\1/p' "$work"/node-*.txt | sort -n | tail -n 1)
 ask '"failed=%(failed)d owner_changes=%(owner_changes)d differing=%(differing)d fold_pause_ms=%(staleness_ms)d output_pause_ms='"${paused:?no range has moved}"'" % it' "$work/live.json"
-[ "$(ask 'it["failed"] == 0 and it["owner_changes"] > 0 and it["differing"] == 0' "$work/live.json")" = True ] || fail "resharding was noticed"
+[ "$(ask 'it["failed"] == 0 and it["owner_changes"] > 0 and it["differing"] == 0' "$work/live.json")" = True ] || fail "resharding: failed reads, wrong values or no owner change"
 
-step "2. kill -9 of an owner, with two copies and with one"
+step "2. kill -9 of an owner, with two replicas and with one"
 lose() {
   begin "killed-$copies-$1" --copies "$copies"
   load "$SECONDS_EACH" > "$work/killed.json" & loading=$!; pids+=($!)
-  sleep $((SECONDS_EACH / 3)); kill -9 "${life[2]}"
+  sleep $((SECONDS_EACH / 3)); kill -9 "${node_pid[2]}"
   wait "$loading" || true
   end
 }
@@ -90,12 +90,12 @@ for copies in 2 1; do
   measure "$work/killed.json" lose
   ask '"copies='"$copies"' all_keys_after_ms=%(all_keys_after_ms)d failed=%(failed)d differing=%(differing)d" % it' "$work/killed.json"
   most=$([ "$copies" = 2 ] && echo 3000 || echo 10000)
-  [ "$(ask "it['all_keys_after_ms'] <= $most and it['differing'] == 0" "$work/killed.json")" = True ] || fail "takeover with $copies copies"
-  [ "$copies" = 1 ] || same "failed reads with two copies" "$(ask 'it["failed"]' "$work/killed.json")" 0
+  [ "$(ask "it['all_keys_after_ms'] <= $most and it['differing'] == 0" "$work/killed.json")" = True ] || fail "takeover with $copies replicas"
+  [ "$copies" = 1 ] || same "failed reads with two replicas" "$(ask 'it["failed"]' "$work/killed.json")" 0
 done
 
-step "3. a process stands still for a minute in mid-upload and in mid-move, then goes on"
-# poll FILE: what is durable of every range, each second, until the file is removed; says what ever went back.
+step "3. a process is frozen for a minute during an upload and during a move, then resumes"
+# poll FILE: lists all snapshots each second until FILE is removed; counts regressions of epochs and offsets.
 poll() { python3 - "$fg" "s3://$BUCKET/$grid" "$1" <<'PYTHON'
 import json, os, subprocess, sys, time
 fg, store, running = sys.argv[1:]
@@ -121,27 +121,27 @@ for place in in_upload:20 in_move:5; do
     until [ "$(owned 2)" -ge 10 ]; do sleep 0.2; done
     "$fg" drain node-2 --address 127.0.0.1:7461
   fi
-  until grep -q '^[^ ]* ([^)]*) T' "/proc/${life[2]}/stat"; do
-    kill -0 "$loading" || fail "it never got to $place"
+  until grep -q '^[^ ]* ([^)]*) T' "/proc/${node_pid[2]}/stat"; do
+    kill -0 "$loading" || fail "the node never reached $place"
     sleep 0.2
   done
-  sleep "$FROZEN"; kill -CONT "${life[2]}"
-  wait "${life[2]}" || true
+  sleep "$FROZEN"; kill -CONT "${node_pid[2]}"
+  wait "${node_pid[2]}" || true
   wait "$loading" || true
   rm "$work/polling"; wait "$polling"
-  # Where the log ended when is for anybody to say; the rest takes a lease.
+  # Any node may record the log's end offsets; all other writes require a lease.
   grep 'after it stood still' "$work/node-2.txt" | grep -v '^wrote ends/log' > "$work/zombie.txt" || true
   attempts=$(grep -c . "$work/zombie.txt" || true)
   accepted=$(grep -c 'after it stood still: Done' "$work/zombie.txt" || true)
   printf '%s: zombie_attempts=%s accepted=%s ' "$place" "$attempts" "$accepted"
   ask '"epochs_fell=%(epochs_fell)d v_fell=%(v_fell)d polls=%(polls)d" % it' "$work/polled.json"
-  [ "$attempts" -gt 0 ] && [ "$accepted" = 0 ] || fail "a zombie was heard, or did not try"
-  [ "$(ask 'it["epochs_fell"] == it["v_fell"] == 0 and it["polls"] > 10' "$work/polled.json")" = True ] || fail "what is durable went back"
+  [ "$attempts" -gt 0 ] && [ "$accepted" = 0 ] || fail "a zombie's write was accepted, or it attempted none"
+  [ "$(ask 'it["epochs_fell"] == it["v_fell"] == 0 and it["polls"] > 10' "$work/polled.json")" = True ] || fail "a snapshot's epoch or offsets regressed"
   same "differing" "$(ask 'it["differing"]' "$work/frozen.json")" 0
   end
 done
 
-step "4. a node that others do not hear during a move, one that is not heard but hears, one that nobody reaches"
+step "4. network partitions during a move: from the peers, one-way, and total"
 if tests/net up 3; then
   machines=1
   trap 'tests/net down; cleanup' EXIT
@@ -155,12 +155,12 @@ if tests/net up 3; then
     sleep 5
     (IFS=,; for way in $cut; do IFS=' ' read -r from to <<< "$way"; tests/net cut "$from" "$to"; done)
     since=$SECONDS
-    range=$("$fg" ranges --address "$(answers 1)" -o json | python3 -c 'import json,sys; print(next(r["range"] for r in map(json.loads, sys.stdin) if r["owner"] == "node-1"))')
-    "$fg" move "$range" node-2 --wait 20s --address "$(answers 1)"
-    # Who hears nothing goes on believing what it heard last.
+    range=$("$fg" ranges --address "$(client_address 1)" -o json | python3 -c 'import json,sys; print(next(r["range"] for r in map(json.loads, sys.stdin) if r["owner"] == "node-1"))')
+    "$fg" move "$range" node-2 --wait 20s --address "$(client_address 1)"
+    # An isolated node retains its last ownership map.
     stale=0
     while [ $((SECONDS - since)) -le $((CUT + 1)) ]; do
-      "$fg" ranges --address "$(answers 3)" -o json 2>/dev/null | grep -F "\"$range\"" | grep -qF node-1 && stale=$((SECONDS - since)) || true
+      "$fg" ranges --address "$(client_address 3)" -o json 2>/dev/null | grep -F "\"$range\"" | grep -qF node-1 && stale=$((SECONDS - since)) || true
       sleep 1
     done
     tests/net heal
@@ -168,8 +168,8 @@ if tests/net up 3; then
     ask "\"cut=$cut stale_map_ms=${stale}000 failed=%(failed)d of %(reads)d staleness_ms=%(staleness_ms)d differing=%(differing)d\" % it" "$work/cut.json"
     same "differing" "$(ask 'it["differing"]' "$work/cut.json")" 0
     [ "$cut" != "3 1,3 2,1 3,2 3" ] || [ "$stale" -ge "$CUT" ] || fail "gossip was not cut off: the map was right again"
-    # Whoever is left answers for all: only what was under way at the moment of the cut may fail.
-    [ "$(ask 'it["failed"] <= it["reads"] / 100' "$work/cut.json")" = True ] || fail "a cut was noticed"
+    # The remaining nodes serve all keys: only reads in flight at the time of the cut may fail.
+    [ "$(ask 'it["failed"] <= it["reads"] / 100' "$work/cut.json")" = True ] || fail "more than 1 % of reads failed during a network partition"
     end
   done
   tests/net down; tests/kafka/broker stop "$work/far-kafka"; tests/s3/server stop "$work/far-s3"; . "$work/s3/environment"
@@ -184,7 +184,7 @@ load "$SECONDS_EACH" > "$work/applied.json" & loading=$!; pids+=($!)
 sed 's/^      spend: .*/&\n      tries: { count: true, windows: [24h] }/' tests/accept/fraud.yaml > "$work/more.yaml"
 sleep $((SECONDS_EACH / 3))
 "$fg" apply "$work/more.yaml" --address 127.0.0.1:7461 --wait 60s -o json > "$work/apply.json" & applying=$!
-sleep 0.1; kill -9 "${life[2]}" "${life[3]}"; node 2; node 3
+sleep 0.1; kill -9 "${node_pid[2]}" "${node_pid[3]}"; node 2; node 3
 wait "$applying" || fail "definitions were not applied"
 ask '"paused_ms=%(paused_ms)d at=%(at)s" % it' "$work/apply.json"
 tests/kafka/broker tool org.apache.kafka.tools.TopicCommand --bootstrap-server "$brokers" --alter --topic payments --partitions 5 &
@@ -198,8 +198,8 @@ step "6. simulated: $SEEDS seeds of every scenario"
 same "violations" "$(ask 'it["violations"]' "$work/sim.json")" 0
 same "marks that were not reached" "$(ask '[name for name, times in it["marks"].items() if not times]' "$work/sim.json")" "[]"
 
-step "7. figures beside their limits"
+step "7. benchmarks and their limits"
 "$fg" bench grid --brokers "$brokers" --store "s3://$BUCKET/bench" --report json | tee "$work/bench.json"
-[ "$(ask 'it["detection_ms"] > 0 and it["takeover_ms"] <= 10000 and it["join"]["ratio"] <= 1.5' "$work/bench.json")" = True ] || fail "a figure misses its limit"
+[ "$(ask 'it["detection_ms"] > 0 and it["takeover_ms"] <= 10000 and it["join"]["ratio"] <= 1.5' "$work/bench.json")" = True ] || fail "a benchmark exceeds its limit"
 
 printf '\ngrid: every check held\n'

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# Acceptance of the real log: what a user types, and the lines it must print. Knows nothing of the code.
+# Black-box acceptance test of ingest from Kafka, push and the Feast API.
 #
-# Runs from a fresh clone: `tests/accept/real_log.sh`. LINES_COUNT, IDS, PREFILL and FOLD_KEYS shrink it; the figures that
-# count are those of the defaults. Step 7 of the issue, the picture of the demo, is looked at by a person.
+# Runs from a fresh clone: `tests/accept/real_log.sh`. LINES_COUNT, IDS, PREFILL and FOLD_KEYS shrink it; only results
+# with the defaults count. The demo's screen is checked manually.
 set -euo pipefail
 . "$(dirname "${BASH_SOURCE[0]}")/checks"
 
@@ -25,7 +25,7 @@ feast=127.0.0.1:6576
 tests/kafka/broker start "$work/kafka" > "$work/broker.txt"
 brokers=$(tail -n 1 "$work/broker.txt")
 
-step "1. lateness by partition prefix; a record from the future"
+step "1. lateness per partition; a record from the future"
 peer kafka create "$brokers" prefix --partitions 2 --config message.timestamp.type=CreateTime
 python3 - > "$work/prefix.jsonl" <<'PY'
 import json
@@ -53,11 +53,11 @@ for order in "" --one-partition-after-the-other; do
   same "late of p1" "$(ask 'it["partitions"][1]["late"]' "$work/status.json")" 0
   same "dead of p1" "$(ask 'it["partitions"][1]["dead_lettered"]' "$work/status.json")" 1
   same "routed of p1" "$(ask 'it["partitions"][1]["routed"]' "$work/status.json")" 1001
-  same "letters" "$(ask 'sorted([l["partition"],l["offset"],l["reason"]] for l in lines)' "$work/letters.jsonl")" \
+  same "dead letters" "$(ask 'sorted([l["partition"],l["offset"],l["reason"]] for l in lines)' "$work/letters.jsonl")" \
     '[[0, 2, "late"], [0, 6, "late"], [1, 1, "future"]]'
 done
 
-step "2. $LINES_COUNT lines with every kind of mess, and five kill -9"
+step "2. $LINES_COUNT lines with every kind of bad record, and five kill -9"
 peer kafka create "$brokers" messy --partitions 4 --config max.message.bytes=12000000
 peer mess --lines "$LINES_COUNT" --seed 7 --expect "$work/expected.json" > "$work/messy.jsonl"
 peer kafka produce "$brokers" messy < "$work/messy.jsonl"
@@ -82,7 +82,7 @@ stop
 step "3. push: features before and after an event; one id counts once"
 serve --definitions tests/accept/push.yaml --data "$work/push"
 caught_up
-# A user who was seen this morning: for one that was never seen "before" is NOT_FOUND, not 0.
+# Push an earlier event first: for an unknown user, "before" is NOT_FOUND, not 0.
 "$fg" push payments '{"user_id":"u1","id":"morning","amount":5,"ts":"2026-01-01T10:00:00Z"}' --address "$address" > /dev/null
 at() { printf '{"user_id":"u1","id":"%s","amount":5,"ts":"2026-01-01T12:00:00.%sZ"}' "$1" "$2"; }
 push() { "$fg" push payments "$(at "$@")" --features spend --address "$address" -o json > "$work/push.json"; ask '[it["before"]["count_1h"],it["after"]["count_1h"]]' "$work/push.json"; }

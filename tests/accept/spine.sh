@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# Acceptance of the spine: what a user types, and the lines it must print. Knows nothing of the code.
+# Black-box acceptance test of the core path: simulator, ingest, digests and `eval`.
 #
 # Runs from a fresh clone: `tests/accept/spine.sh`. SEEDS=0..300 shortens the simulation, EVENTS and
-# PREFILL shrink the Kafka parts; the figures that count are those of the defaults.
+# PREFILL shrink the Kafka parts; only results with the defaults count.
 set -euo pipefail
 . "$(dirname "${BASH_SOURCE[0]}")/checks"
 
@@ -11,7 +11,7 @@ RANDOM_SEEDS=${RANDOM_SEEDS:-0..1000}
 EVENTS=${EVENTS:-1000000}
 PREFILL=${PREFILL:-5000000}
 
-# expect FILE TEXT...: every TEXT stands somewhere in FILE, letter by letter.
+# expect FILE TEXT...: every TEXT occurs verbatim in FILE.
 expect() {
   local file=$1; shift
   for text in "$@"; do grep -qF -- "$text" "$file" || { cat "$file" >&2; fail "missing: $text"; }; done
@@ -44,9 +44,9 @@ done
 "$fg" sim run all --seeds 0..3 --report json > "$work/twice.json"
 [ "$(field trace_hash "$work/once.json")" = "$(field trace_hash "$work/twice.json")" ] || fail "trace_hash differs"
 
-"$fg" sim plants --report json | tee "$work/plants.json"       # every plant against its own scenario
+"$fg" sim plants --report json | tee "$work/plants.json"       # every mutation against its own scenario
 zero uncaught "$work/plants.json"
-[ "$(field plants "$work/plants.json")" -ge 30 ] || fail "too few plants"
+[ "$(field plants "$work/plants.json")" -ge 30 ] || fail "too few mutations"
 for plant in a2_included_from a3_old_generation a6_stale_map b3_zombie_index b5_dead_owner_ahead c1_unknown_release c7_v_regresses max_offset_dedup; do
   "$fg" sim plants "$plant" --seeds "$RANDOM_SEEDS" --report json | tee "$work/plant.json"
   zero uncaught "$work/plant.json"
@@ -60,10 +60,10 @@ brokers=$(tail -n 1 "$work/broker.txt")
 zero differing "$work/verify.json"
 positive late "$work/verify.json"; positive dead_lettered "$work/verify.json"; positive compared "$work/verify.json"
 [ "$(field accounting "$work/verify.json")" = holds ] || fail "the accounting equations"
-if "$fg" demo fraud --events 20000 --seed 7 --verify --plant tail_off_by_one > "$work/plant.txt"; then fail "the plant was not caught"; fi
+if "$fg" demo fraud --events 20000 --seed 7 --verify --plant tail_off_by_one > "$work/plant.txt"; then fail "the mutation was not caught"; fi
 expect "$work/plant.txt" "view key feature as_of want got"
 
-step "4. one digest, whatever the ranges, the order and the crashes"
+step "4. the digest does not depend on range count, read order or crashes"
 digest() { "$fg" state digest "$@" --report json > "$work/digest.json"; field sha256 "$work/digest.json"; }
 topic=(--definitions tests/accept/fraud.yaml --brokers "$brokers")
 d64=$(digest "${topic[@]}" --data "$work/d64" --ranges 64)
@@ -136,7 +136,7 @@ step "6. bench memory: one hot key over thirty days"
 "$fg" bench memory --keys 1 --events 10000000 --span 30d --report json | tee "$work/memory.json"
 [ "$(field bytes_per_entity "$work/memory.json")" -le 24576 ] || fail "bytes_per_entity"
 
-step "7. bench ingest and fold, beside their limits"
+step "7. bench ingest and fold"
 "$fg" bench ingest --brokers "$brokers" --events "$PREFILL" --report json | tee "$work/ingest.json"
 positive events "$work/ingest.json"
 "$fg" bench fold --report json | tee "$work/fold.json"

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# Acceptance of the window engine: what a user types, and the lines it must print. Knows nothing of the code.
+# Black-box acceptance test of the window engine.
 #
-# Runs from a fresh clone: `tests/accept/windows.sh`. COMPARED, EVENTS and KEYS shrink it; the figures that count are those
-# of the defaults.
+# Runs from a fresh clone: `tests/accept/windows.sh`. COMPARED, EVENTS and KEYS shrink it; only results with the
+# defaults count.
 set -euo pipefail
 . "$(dirname "${BASH_SOURCE[0]}")/checks"
 
@@ -24,7 +24,7 @@ same "operators by windows that were tested" "$(ask 'it["tested"]' "$work/ops.js
 same "values that differ" "$(ask 'it["differing"]' "$work/ops.json")" 0
 [ "$(ask 'it["late"] > 0 and it["restarts"] > 0' "$work/ops.json")" = True ] || fail "no late data, or no restart"
 
-step "2. random definitions, events and orders against the oracle, debug and release"
+step "2. random definitions, events and orders against the reference implementation, debug and release"
 for build in debug release; do
   "target/$build/featuregrid" sim windows --compare "$COMPARED" --seed 7 --report json | tee "$work/windows-$build.json"
   same "differing ($build)" "$(ask 'it["differing"]' "$work/windows-$build.json")" 0
@@ -32,7 +32,7 @@ for build in debug release; do
 done
 same "one trace" "$(ask 'it["trace_hash"]' "$work/windows-debug.json")" "$(ask 'it["trace_hash"]' "$work/windows-release.json")"
 
-step "3. what was served is what training reproduces"
+step "3. training sets reproduce served values"
 "$fg" sim served --seed 7 --out "$work/served" --report json | tee "$work/served.json"
 [ "$(ask 'it["late_corrections"] > 0 and it["restarts"] > 0' "$work/served.json")" = True ] || fail "nothing was late, or nothing restarted"
 for known in as-known as-happened; do
@@ -82,11 +82,11 @@ same "ten tenths" "$(ask 'lines[0]["features"]["tenths"]' "$work/exact.out")" 1
 same "population variance" "$(ask 'lines[1]["features"]["variance"]' "$work/exact.out")" 22.5
 same "sample variance" "$(ask 'lines[1]["features"]["sample"]' "$work/exact.out")" 30.0
 same "a spike stays" "$(ask 'lines[2]["features"]["total"]' "$work/exact.out")" 300000003
-same "what is no number leaves others alone" "$(ask 'lines[3]["features"]["total"]' "$work/exact.out")" 3
-same "and is said" "$(ask 'lines[3]["flags"]["total"]' "$work/exact.out")" '["inexact_input"]'
+same "an invalid number is skipped" "$(ask 'lines[3]["features"]["total"]' "$work/exact.out")" 3
+same "an invalid number sets a flag" "$(ask 'lines[3]["flags"]["total"]' "$work/exact.out")" '["inexact_input"]'
 same "a late event bridges two sessions" "$(ask 'lines[4]["features"]["sessions"]' "$work/exact.out")" 3
 
-step "5. figures beside their limits"
+step "5. benchmarks and their limits"
 "$fg" bench fold --keys "$FOLD_KEYS" --report json | tee "$work/fold.json"
 "$fg" bench windows --report json | tee "$work/windows.json"
 "$fg" bench memory --keys "$KEYS" --events "$EVENTS" --zipf 1.0 --span 30d --report json | tee "$work/memory.json"

@@ -2,10 +2,10 @@
 
     feast_read.py --path URL --users N --featuregrid BIN --address HOST:PORT
 
-Reads users u1..uN of the view in tests/accept/fraud.yaml, then asks `featuregrid get` for the same users at the instant of
-Feast's reply (its header featuregrid-instant), and prints {"users", "compared", "present", "differing", "odd_keys"}. What is asked
-of odd keys is what Feast's own server (0.66, SQLite store) was seen to do, but for one thing: it answers 500 where a
-request is wrong, which makes its client try again three times; ours says 400.
+Reads users u1..uN of the view in tests/accept/fraud.yaml, then asks `featuregrid get` for the same users at the evaluation time of
+Feast's reply (its header featuregrid-instant), and prints {"users", "compared", "present", "differing", "odd_keys"}. Unusual keys
+must behave as observed with Feast's own server (0.66, SQLite store), with one exception: for an invalid request Feast returns
+500, which its client retries three times, and featuregrid returns 400.
 """
 
 import argparse
@@ -27,7 +27,7 @@ from feast.types import Float64, Int64, String
 
 DEFINITIONS = Path(__file__).resolve().parents[1] / "accept" / "fraud.yaml"
 INSTANT = "featuregrid-instant"
-# Feast has no other words; a status that it lacks cannot be compared.
+# Only the statuses that Feast has can be compared.
 STATUSES = {"PRESENT", "NULL_VALUE", "NOT_FOUND", "OUTSIDE_MAX_AGE"}
 Features = dict[str, tuple[Any, str]]  # of one entity: name -> (value, status)
 
@@ -53,7 +53,7 @@ class Reader:
         source = FileSource(path=f"{folder}/none.parquet", timestamp_field="event_timestamp")
         schema = [Field(name="user_id", dtype=String), *self.fields]
         self.store.apply([user, source, FeatureView(name=self.view, entities=[user], schema=schema, source=source)])
-        # The client does not show the headers of its replies; its HTTP session, which it keeps, does.
+        # The client does not expose response headers, so hook into its cached HTTP session.
         remote = self.store.config.online_store
         limits = (remote.connection_pool_size, remote.connection_idle_timeout, remote.connection_retries)
         session = get_http_auth_requests_session(self.store.config.auth_config, *limits)
@@ -61,7 +61,7 @@ class Reader:
         session.hooks["response"].append(lambda reply, **_: self.instants.append(reply.headers.get(INSTANT)))
 
     def feast(self, rows: list[dict[str, Any]]) -> tuple[str, list[Features]]:
-        """What the client reads, and the instant of the reply."""
+        """Reads with Feast's client; returns the evaluation time and the features."""
         reply = self.store.get_online_features(features=self.features, entity_rows=rows)
         instant = self.instants[-1] if self.instants else None
         if instant is None:
@@ -74,7 +74,7 @@ class Reader:
         return instant, [{name: (values[name][row], statuses[name][row]) for name in names} for row in range(len(rows))]
 
     def get(self, user: str, instant: str) -> Features:
-        """What `featuregrid get` says of the user at that instant."""
+        """Reads the user's features with `featuregrid get` at the given evaluation time."""
         options = ["--address", self.arguments.address, "--report", "json", "--as-of", instant]
         command = [self.arguments.featuregrid, "get", self.view, f"user_id={user}", *options]
         done = subprocess.run(command, stdout=subprocess.PIPE, text=True, timeout=60)
@@ -94,7 +94,7 @@ class Reader:
         return differ
 
     def post(self, **entities: list[Any]) -> tuple[int, Any]:
-        """A plain request, for what the client would wrap in an error of its own."""
+        """Sends a raw request, because the client would wrap error replies."""
         body = json.dumps({"features": self.features, "entities": entities}).encode()
         url, headers = f"{self.arguments.path}/get-online-features", {"content-type": "application/json"}
         try:
@@ -106,7 +106,7 @@ class Reader:
             return error.code, None
 
     def odd_keys(self) -> str:
-        """`as expected`, or what was not."""
+        """Returns `as expected`, or the deviations."""
         wrong: list[str] = []
         _, (unknown,) = self.feast([{"user_id": "nobody has this name"}])
         if set(unknown.values()) != {(None, "NOT_FOUND")}:
@@ -131,7 +131,7 @@ def main() -> None:
     parser.add_argument("--featuregrid", required=True, help="the binary")
     parser.add_argument("--address", required=True, help="of gRPC, for `featuregrid get`")
     arguments = parser.parse_args()
-    # Only the report goes to stdout, whatever Feast has to say.
+    # Only the report goes to stdout; Feast's output goes to stderr.
     with tempfile.TemporaryDirectory() as folder, contextlib.redirect_stdout(sys.stderr):
         reader = Reader(arguments, folder)
         users = [f"u{number}" for number in range(1, arguments.users + 1)]

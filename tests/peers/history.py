@@ -1,12 +1,12 @@
-"""Asks DuckDB what the event history holds, and compares it with the topic it was written from.
+"""Reads the event history with DuckDB and compares it with the topic it was written from.
 
     kafka.py consume BROKERS TOPIC > records.jsonl
     history.py FOLDER records.jsonl [--source transactions] [--allowed-lateness 60] [--max-skew 300]
 
-FOLDER is the `history` of an object store; the topic holds payments as `featuregrid produce payments` makes them. What of
-the records counts is judged here, by the rule of lateness as the documentation has it. Counts and sums of amounts are
+FOLDER is the `history` of an object store; the topic holds payments as `featuregrid produce payments` makes them. This script
+decides independently which records count, by the documented lateness rule. Counts and sums of amounts are
 compared by user, type and day of the event, and the offsets of every partition. The last line is JSON with `compared` and
-`differing`. Knows nothing of featuregrid but this.
+`differing`.
 """
 
 import argparse
@@ -24,7 +24,7 @@ Groups = dict[tuple[Any, ...], tuple[Any, ...]]
 
 
 def decoded(value: str | None) -> tuple[dict[str, Any], datetime] | None:
-    """The event of a record and its time, if it has both; the rest of it may be nonsense."""
+    """The event of a record and its time, if it has both; the rest of it may be invalid."""
     try:
         event = json.loads(value or "null", parse_float=Decimal)
         return event, datetime.fromisoformat(event["metadata"]["timestamp"])
@@ -33,13 +33,13 @@ def decoded(value: str | None) -> tuple[dict[str, Any], datetime] | None:
 
 
 def cents(amount: Any) -> Decimal:
-    """What is no number is no amount."""
+    """Rounds to cents; a non-numeric amount counts as 0."""
     is_number = isinstance(amount, int | Decimal) and not isinstance(amount, bool)
     return Decimal(amount).quantize(CENT) if is_number else Decimal(0)
 
 
 def accepted(arguments: argparse.Namespace) -> Iterator[tuple[dict[str, Any], dict[str, Any], datetime]]:
-    """Records that are neither useless, dated ahead, nor late: behind the newest event that their partition had accepted."""
+    """Records that are decodable, not in the future, and not late relative to their partition's maximum event time."""
     newest: dict[int, float] = {}
     with arguments.records.open() as lines:
         for record in map(json.loads, lines):
@@ -71,7 +71,7 @@ def wanted(arguments: argparse.Namespace) -> Groups:
 
 
 def found(arguments: argparse.Namespace) -> Groups:
-    """The same, from the files alone: days are of UTC, as the times in them are."""
+    """The same groups, computed from the history files. Days are in UTC."""
     database = duckdb.connect()
     database.execute("SET TimeZone = 'UTC'")
     files = str(arguments.folder / "**" / "*.parquet")

@@ -1,4 +1,4 @@
-"""An independent Kafka client (librdkafka) for tests: makes topics, writes lines into them, reads them to their end.
+"""An independent Kafka client (librdkafka) for tests: creates topics, and produces and consumes records as JSON lines.
 
     kafka.py create BROKERS TOPIC --partitions N [--config KEY=VALUE ...]
     kafka.py produce BROKERS TOPIC [--compression C] [--transactional [--abort-every N]] < records.jsonl
@@ -6,9 +6,8 @@
     kafka.py delete-records BROKERS TOPIC --durable ranges.jsonl
     kafka.py recreate BROKERS TOPIC --partitions N [--config KEY=VALUE ...]
 
-A line is {"partition", "timestamp" in ms, "key"?, "value": text or null, "headers"?: {name: text}}; what is consumed also has
-its "offset". Lines of ranges.jsonl have a "v": {partition: offset}, up to which nothing of the topic is needed. Knows nothing of
-featuregrid.
+A line is {"partition", "timestamp" in ms, "key"?, "value": text or null, "headers"?: {name: text}}; a consumed line also has
+its "offset". Lines of ranges.jsonl have a "v": {partition: offset}, below which records are no longer needed.
 """
 
 import argparse
@@ -24,12 +23,12 @@ from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaExcepti
 from confluent_kafka.admin import AdminClient, NewTopic
 
 WAIT_SECONDS = 60  # a broker that restarts answers within it
-MESSAGE_BYTES_MAX = 64 << 20  # more than any topic takes: what is too large is the broker's to refuse
+MESSAGE_BYTES_MAX = 64 << 20  # above any topic's limit, so that the broker decides on rejection
 TRANSACTION_LINES = 1000
 
 
 def create(arguments: argparse.Namespace) -> None:
-    """Makes the topic and waits until each of its partitions has a leader."""
+    """Creates the topic and waits until each of its partitions has a leader."""
     admin = AdminClient({"bootstrap.servers": arguments.brokers})
     config = dict(pair.split("=", 1) for pair in arguments.config)
     topic = NewTopic(arguments.topic, num_partitions=arguments.partitions, replication_factor=1, config=config)
@@ -64,14 +63,14 @@ class Sender:
         for record in records:
             message = {name: record[name] for name in ("partition", "timestamp", "key", "headers") if name in record}
             while True:
-                with suppress(BufferError):  # more in flight than librdkafka keeps
+                with suppress(BufferError):  # librdkafka's queue is full
                     self.producer.produce(self.topic, record["value"], on_delivery=self.delivered, **message)
                     break
                 self.producer.poll(0.1)
             self.producer.poll(0)
 
     def settle(self) -> None:
-        """Waits until all that was sent is written, or says what was not."""
+        """Waits until all records are acknowledged; exits with an error otherwise."""
         left = self.producer.flush(WAIT_SECONDS)
         if self.refused or left:
             raise SystemExit(f"kafka: {len(self.refused)} refused, {left} unanswered; first: {self.refused[:1]}")
@@ -79,7 +78,7 @@ class Sender:
 
 def produce(arguments: argparse.Namespace) -> None:
     """Writes the lines; returns when all of them are acknowledged. A transaction that is aborted is then written again:
-    who reads what is committed sees every line once, at offsets with holes."""
+    a read_committed consumer sees every line once, at offsets with gaps."""
     sender = Sender(arguments)
     records = map(json.loads, sys.stdin)
     if not arguments.transactional:
@@ -99,7 +98,7 @@ def produce(arguments: argparse.Namespace) -> None:
 
 
 def delete_records(arguments: argparse.Namespace) -> None:
-    """Deletes what no range needs any more, as retention would, and prints from which offset on each partition is left."""
+    """Deletes the records that no range needs, as retention would, and prints each partition's new start offset."""
     ranges = [json.loads(line)["v"] for line in arguments.durable]
     if not ranges:
         raise SystemExit(f"kafka: {arguments.durable.name} names no range")
@@ -112,7 +111,7 @@ def delete_records(arguments: argparse.Namespace) -> None:
 
 
 def recreate(arguments: argparse.Namespace) -> None:
-    """Deletes the topic and makes another one of its name."""
+    """Deletes the topic and creates it again."""
     admin = AdminClient({"bootstrap.servers": arguments.brokers})
     admin.delete_topics([arguments.topic], request_timeout=WAIT_SECONDS)[arguments.topic].result()
     deadline = time.monotonic() + WAIT_SECONDS

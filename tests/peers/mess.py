@@ -1,10 +1,10 @@
-"""Records with every kind of mess, in the shape of tests/accept/messy.yaml, as lines for `kafka.py produce`.
+"""Generates valid and invalid records for tests/accept/messy.yaml, as lines for `kafka.py produce`.
 
     mess.py --lines N --seed S --expect FILE > records.jsonl
 
-FILE gets what must become of them, {"records", "late", "dead_lettered", "tombstones", "unmatched", "routed", "letters"}, where the
-letters are [partition, offset] of every late and dead record if the topic was empty. It is counted by what is put in, and
-agrees with protocol/SEMANTICS.md only if featuregrid does. Knows nothing of featuregrid but what that page says.
+FILE gets the expected outcomes, {"records", "late", "dead_lettered", "tombstones", "unmatched", "routed", "letters"}, where the
+letters are [partition, offset] of every late and dead record if the topic was empty. The counts follow from the generated
+input and protocol/SEMANTICS.md, independently of featuregrid's code.
 """
 
 import argparse
@@ -19,7 +19,7 @@ START_MS = 1767225600000  # 2026-01-01T00:00:00Z
 STEP_MS = 250
 DISORDER_MS = 2000
 ALLOWED_LATENESS_MS = 60_000
-# As protocol/src/limits.rs has it; above it is dead. The topic takes 12,000,000.
+# From protocol/src/limits.rs; larger records become dead letters. The topic accepts 12,000,000.
 RECORD_BYTES_MAX = 10 << 20
 # How many of 100,000 lines.
 KINDS = {"malformed": 37, "null_key": 11, "tombstone": 5, "large": 3, "filtered": 20_000, "late": 400}
@@ -31,7 +31,7 @@ def without(body: Body, *names: str) -> Body:
     return {name: value for name, value in body.items() if name not in names}
 
 
-# Ways to be malformed, and whether the time of the event is still believed, so that it moves what counts as late.
+# Kinds of malformed records, and whether each still advances the partition's maximum event time.
 MALFORMED: list[tuple[Callable[[Body], str], bool]] = [
     (lambda body: json.dumps(body)[:-7], False),  # ends in the middle
     (lambda body: json.dumps([body]), False),  # no object
@@ -51,12 +51,12 @@ MALFORMED: list[tuple[Callable[[Body], str], bool]] = [
 
 
 class Mess:
-    """Writes records one by one and keeps the account of what it wrote."""
+    """Generates records and tracks their expected outcomes."""
 
     def __init__(self, seed: int) -> None:
         self.draw = random.Random(seed)
         self.offsets = [0] * PARTITIONS
-        self.newest: list[int | None] = [None] * PARTITIONS  # the prefix max, in ms
+        self.newest: list[int | None] = [None] * PARTITIONS  # each partition's maximum event time, in ms
         self.malformed = 0
         self.letters: list[tuple[int, int]] = []
 
@@ -66,7 +66,7 @@ class Mess:
         return {"user_id": f"u{user}", "kind": "purchase", "amount": amount, "ts": ts}
 
     def record(self, fate: str, number: int, user: int) -> dict[str, Any]:
-        """One record that shall have this fate."""
+        """Generates a record of the given kind."""
         partition, at = user % PARTITIONS, START_MS + number * STEP_MS
         body = self.body(user, at - self.draw.randint(0, DISORDER_MS))
         newest, moves = self.newest[partition], fate in ("good", "filtered", "null_key")
@@ -110,9 +110,9 @@ def main() -> None:
     arguments = parser.parse_args()
     lines: int = arguments.lines
     if lines < 100:
-        parser.error("--lines: at least 100, so that every kind has its place")
+        parser.error("--lines: at least 100, so that every kind occurs")
 
-    # However few the lines, each kind has one. Each partition begins with a good record, and the rest is shuffled.
+    # Each kind occurs at least once. Each partition begins with a good record, and the rest is shuffled.
     counts = {kind: max(1, round(of_100_000 * lines / 100_000)) for kind, of_100_000 in KINDS.items()}
     mess = Mess(arguments.seed)
     good = lines - sum(counts.values())

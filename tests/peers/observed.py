@@ -1,9 +1,9 @@
-"""A real Prometheus beside running nodes: does every panel of the dashboard show something?
+"""Checks with a real Prometheus that every dashboard panel has data from running nodes.
 
     observed.py HOST:PORT...
 
-Scrapes the nodes for a while, then asks for each panel's expression as Grafana would. Prints one JSON object with the panels that have data and the names of
-those that have none. Wants prometheus. Knows the nodes by their /metrics alone.
+Scrapes the nodes for a while, then evaluates each panel's expression as Grafana would. Prints one JSON object with the panels that have data and the names of
+those that have none. Requires prometheus.
 """
 
 import json
@@ -26,7 +26,7 @@ SECONDS = 45
 
 @contextmanager
 def prometheus(nodes: list[str]) -> Iterator[None]:
-    """It scrapes the nodes, HOST:PORT each, as long as the block lasts."""
+    """Runs a Prometheus that scrapes the nodes (HOST:PORT each) for the duration of the block."""
     config = {
         "global": {"scrape_interval": "5s"},
         "scrape_configs": [{"job_name": "featuregrid", "static_configs": [{"targets": nodes}]}],
@@ -43,7 +43,7 @@ def prometheus(nodes: list[str]) -> Iterator[None]:
 
 
 def ask(expression: str, how: str = "query", **when: float) -> list[Any]:
-    """What Grafana would be told; `how` is a call of Prometheus' API."""
+    """Evaluates an expression as Grafana would; `how` is an endpoint of Prometheus' API."""
     query = urllib.parse.urlencode({"query": expression.replace("$__rate_interval", "30s"), **when})
     with urllib.request.urlopen(f"http://127.0.0.1:{PORT}/api/v1/{how}?{query}", timeout=10) as reply:
         result: list[Any] = json.load(reply)["data"]["result"]

@@ -1,9 +1,9 @@
-"""The dashboard as a picture, from running nodes: for whoever has no Grafana at hand.
+"""Renders the dashboard of running nodes as an image, without Grafana.
 
     picture.py FILE.png SECONDS HOST:PORT...
 
-A real Prometheus scrapes the nodes for so long and is asked for each panel what Grafana would ask; place, title, legend and unit are those of the panel. Colours and
-fonts are not Grafana's. Wants prometheus.
+A real Prometheus scrapes the nodes for SECONDS and evaluates each panel's queries; position, title, legend and unit are those of the panel. Colours and
+fonts are not Grafana's. Requires prometheus.
 """
 
 import re
@@ -20,19 +20,19 @@ from matplotlib.figure import Figure
 from matplotlib.ticker import EngFormatter, PercentFormatter
 from observed import PANELS, ask, prometheus
 
-# Grafana's own: a row of its grid, in pixels, and how many columns it has.
+# Grafana's layout: the row height in pixels and the number of columns.
 ROW, COLUMNS = 38, 24
 WIDTH = 1600
 UNITS = {"s": "s", "bytes": "B", "Bps": "B/s"}
 
 
 def named(target: dict[str, Any], labels: dict[str, str]) -> str:
-    """What a line is called."""
+    """The legend label of a series."""
     return re.sub(r"{{(\w+)}}", lambda it: labels.get(it[1], ""), target["legendFormat"])
 
 
 def draw(panel: dict[str, Any], axes: Axes, since: float, until: float) -> None:
-    """The lines of a panel, as they are named there."""
+    """Plots the series of a panel."""
     top = 0.0
     for target in panel["targets"]:
         for series in ask(target["expr"], "query_range", start=since, end=until, step=5):

@@ -1,9 +1,9 @@
-"""Watches the pods of a release until it is interrupted, then says how many were replaced and whether two ever left at once.
+"""Watches the pods of a release until interrupted, then reports replaced pods and overlapping terminations.
 
     pods.py RELEASE
 
-Prints one JSON object: "restarted" counts pods that came after the first look, "overlapping" the times that a pod began to leave while another had
-not gone. Wants kubectl. Knows nothing of featuregrid but the labels of its chart.
+Prints one JSON object: "restarted" counts pods created after the watch began, "overlapping" the times that a pod began to terminate while
+another was still terminating. Requires kubectl.
 """
 
 import json
@@ -16,7 +16,7 @@ SELECTOR = "app.kubernetes.io/name=featuregrid,app.kubernetes.io/instance="
 
 
 def events(release: str) -> Iterator[dict[str, Any]]:
-    """What happens to pods, as Kubernetes tells it."""
+    """Yields the Kubernetes watch events of the pods."""
     command = ["kubectl", "get", "pods", "--selector", SELECTOR + release, "--watch", "--output-watch-events", "--output", "json"]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as watch:
         signal.signal(signal.SIGINT, lambda *_: watch.terminate())
@@ -31,7 +31,7 @@ def main() -> None:
     for event in events(sys.argv[1]):
         metadata = event["object"]["metadata"]
         pod = metadata["uid"]
-        # A watch begins with what is there.
+        # A watch begins with an ADDED event for each existing pod.
         if event["type"] == "ADDED":
             seen.add(pod)
         elif first is None:

@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
-"""An S3 server that takes every write, whatever its condition says: `featuregrid serve` must refuse it.
+"""An S3 server that ignores the conditions of writes: `featuregrid serve` must refuse it.
 
 Prints its endpoint as the first line, and serves any bucket from memory until it is killed. Path style; signatures are
-not looked at. Knows just enough of S3 for objects that fit in one request. Nothing but the standard library.
+not checked. Supports only objects that fit in one request. Uses only the standard library.
 """
 
 import hashlib
@@ -33,7 +33,7 @@ class Careless(BaseHTTPRequestHandler):
         return unquote(urlsplit(self.path).path)
 
     def chunked(self):
-        """A body that comes in pieces, as a body with a trailing checksum does."""
+        """Reads a chunked body, as sent with a trailing checksum."""
         body = b""
         while size := int(self.rfile.readline().split(b";")[0], 16):
             body += self.rfile.read(size)

@@ -1,4 +1,4 @@
-# Sensors: what each one measured in the last minute and the last hour. The definitions of `featuregrid demo iot`;
+# Measurements per sensor over the last minute and the last hour. The definitions of `featuregrid demo iot`;
 # `featuregrid produce sensors` fills their topic.
 project: plant
 entities:

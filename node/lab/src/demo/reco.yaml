@@ -1,4 +1,4 @@
-# A shop: what each user is after, and how each item does, from one topic. The definitions of `featuregrid demo reco`;
+# A shop: user interests and item performance, from one topic. The definitions of `featuregrid demo reco`;
 # `featuregrid produce clicks` fills their topic.
 project: shop
 entities:

@@ -1,10 +1,9 @@
-//! Reads from a grid of several nodes: each question goes to the node that owns most of what it is about, to another one at once where
-//! that one does not answer, and to a second one where it takes long. Knows no value.
+//! The Rust client. It sends each read to the node that owns most of its keys, fails over if that node is unavailable,
+//! and sends a hedged request if it is slow.
 //!
-//! ```text
-//! request -> [Routes: who owns these keys] -> node -> reply          nothing for a while -> [Budget] -> the next node, too
-//!                   ^ members and ranges, asked again every second                       -> [Hearing]: the node is asked last
-//! ```
+//! - `routes`: the order in which nodes are tried, from members and ranges that are refreshed every second.
+//! - `budget`: limits the share of hedged requests.
+//! - [`Hearing`]: tracks unresponsive nodes, which are tried last.
 
 mod budget;
 mod hearing;
@@ -26,46 +25,43 @@ use crate::wire::v1::admin_client::AdminClient;
 use crate::wire::v1::feature_grid_client::FeatureGridClient;
 use crate::wire::v1::{GetFeaturesRequest, GetFeaturesResponse, GetMembersRequest, GetRangesRequest};
 
-/// Largest reply that is taken, bytes: a full read of a wide view.
+/// Maximum reply size; enough for a full read of a wide view.
 const REPLY_BYTES_MAX: usize = 64 << 20;
-/// How often members and ranges are asked for.
+/// How often members and ranges are fetched.
 const REFRESH_EVERY: Duration = Duration::from_secs(1);
-/// A node that takes no connection for so long is not there.
 const CONNECT_MAX: Duration = Duration::from_millis(500);
-/// A connection on which nothing comes back for twice this is given up: its node stopped without a word.
+/// Interval and timeout of keep-alive pings: an unresponsive connection is closed after twice this time.
 const ALIVE_EVERY: Duration = Duration::from_secs(1);
 
-/// How a client behaves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Patience {
-    /// How long a reply is waited for in all.
+    /// Total time to wait for a reply.
     pub deadline: Duration,
-    /// After how long a second node is asked as well; in the long run at most one question in ten is asked twice.
+    /// Delay before a hedged request is sent to a second node. In the long run, at most 10 % of requests are hedged.
     pub hedge_after: Duration,
 }
 
 impl Default for Patience {
-    /// What a model in front of a customer can bear.
+    /// Suitable for a model that serves interactive requests.
     fn default() -> Self {
         Self { deadline: Duration::from_millis(250), hedge_after: Duration::from_millis(50) }
     }
 }
 
-/// What a client did so far.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Asked {
-    /// Questions that went to a second node because the first took long.
+    /// Requests that were also sent to a second node because the first was slow.
     pub hedged: u64,
-    /// Questions that went on to another node because one did not answer.
+    /// Requests that were retried on another node after a failure.
     pub moved_on: u64,
 }
 
-/// See the module. Clones share connections and what is known.
+/// A client of a cluster. Clones share connections and routing state.
 #[derive(Clone)]
 pub struct Client(Arc<Shared>);
 
-/// How a channel is made of an address: where nodes want to see a certificate, for example
-/// `|endpoint| Ok(endpoint.tls_config(tls.clone())?.connect_lazy())`.
+/// Creates a channel for an endpoint. With TLS, for example: `|endpoint|
+/// Ok(endpoint.tls_config(tls.clone())?.connect_lazy())`.
 pub type Dial = Box<dyn Fn(Endpoint) -> Result<Channel, Status> + Send + Sync>;
 
 struct Shared {
@@ -80,18 +76,19 @@ struct Shared {
 }
 
 impl Client {
-    /// Connects to a grid of which some nodes are known by `HOST:PORT`; learns of the others. To be called within a tokio runtime.
+    /// Connects to seed nodes given as `HOST:PORT` and discovers the other nodes. Must be called within a tokio
+    /// runtime.
     ///
     /// # Errors
-    /// When none of them is an address.
+    /// An address is invalid.
     pub fn connect(addresses: &[String], patience: Patience) -> Result<Self, Status> {
         Self::connect_by(Box::new(|endpoint| Ok(endpoint.connect_lazy())), addresses, patience)
     }
 
-    /// The same where connections are made otherwise.
+    /// Like [`Self::connect`], with a custom way to create channels.
     ///
     /// # Errors
-    /// When none of them is an address.
+    /// An address is invalid.
     pub fn connect_by(dial: Dial, addresses: &[String], patience: Patience) -> Result<Self, Status> {
         for address in addresses {
             endpoint(address)?;
@@ -118,7 +115,6 @@ impl Client {
         Ok(Self(shared))
     }
 
-    /// What was done so far.
     #[must_use]
     pub fn asked(&self) -> Asked {
         *self.0.asked.lock().unwrap_or_else(PoisonError::into_inner)
@@ -127,7 +123,7 @@ impl Client {
     /// Reads features.
     ///
     /// # Errors
-    /// What the last node said that was asked; [`Code::DeadlineExceeded`] where nobody answered in time.
+    /// The status from the last node tried, or [`Code::DeadlineExceeded`] if no node replied in time.
     pub async fn get_features(&self, request: GetFeaturesRequest) -> Result<GetFeaturesResponse, Status> {
         let routes = Arc::clone(&self.0.routes.read().unwrap_or_else(PoisonError::into_inner));
         let in_time = self.0.ask(routes.order(&request), request);
@@ -137,7 +133,7 @@ impl Client {
     }
 }
 
-/// Whether another node may know better.
+/// Whether the request may succeed on another node.
 fn is_of_node(status: &Status) -> bool {
     matches!(status.code(), Code::Unavailable | Code::Cancelled | Code::Unknown | Code::Internal)
 }
@@ -168,7 +164,7 @@ impl Shared {
         count(&mut self.asked.lock().unwrap_or_else(PoisonError::into_inner));
     }
 
-    /// Asks one node after the other, and two at once where the first takes long.
+    /// Tries the nodes in order, and hedges if a node is slow.
     async fn ask(&self, mut order: Vec<String>, request: GetFeaturesRequest) -> Result<GetFeaturesResponse, Status> {
         self.budget.lock().unwrap_or_else(PoisonError::into_inner).earn();
         self.hearing().order(&mut order);
@@ -220,7 +216,7 @@ impl Shared {
         self.hearing.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Asks the first node that answers who is there and who owns what.
+    /// Fetches members and range owners from the first node that replies.
     async fn refresh(&self) {
         let known = Arc::clone(&self.routes.read().unwrap_or_else(PoisonError::into_inner));
         let mut addresses = known.addresses().to_vec();

@@ -1,15 +1,14 @@
-//! How many questions may be asked twice: a tenth in the long run, so that a grid that is slow because it is busy is not made busier.
-//! Knows no clock.
+//! Hedging budget: in the long run at most 10 % of requests are hedged, so that hedging adds little load to an
+//! overloaded cluster.
 //!
 //! Dean and Barroso, "The Tail at Scale" (2013).
 
-/// Questions that pay for one more.
+/// Credits that one hedged request costs. Each request earns one.
 const PRICE: u32 = 10;
-/// What is saved at most. When a node stops, all that is on its way to it, or to others that ask it, is asked twice at once: that of
-/// the first 50 ms, at thousands a second.
+/// Burst allowance. When a node stops, all requests in flight to it, direct or forwarded, are hedged at once: 50 ms of
+/// traffic at thousands of requests per second.
 const SAVED_MAX: u32 = 200 * PRICE;
 
-/// See the module.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Budget(u32);
 
@@ -20,12 +19,12 @@ impl Default for Budget {
 }
 
 impl Budget {
-    /// A question is asked.
+    /// Adds the credit for one request.
     pub(super) fn earn(&mut self) {
         self.0 = (self.0 + 1).min(SAVED_MAX);
     }
 
-    /// Whether it may be asked twice.
+    /// Takes the credits for one hedged request; `false` if there are too few.
     pub(super) fn spend(&mut self) -> bool {
         let left = self.0.checked_sub(PRICE);
         self.0 = left.unwrap_or(self.0);
@@ -35,17 +34,16 @@ impl Budget {
 
 #[cfg(test)]
 mod tests {
-    //! A burst, and then one in ten.
     use super::*;
 
     #[test]
-    fn one_in_ten_is_asked_twice() {
+    fn one_request_in_ten_is_hedged() {
         let mut budget = Budget::default();
         let hedged = (0..10_000).filter(|_| {
             budget.earn();
             budget.spend()
         });
-        // What was saved, and a tenth of those that came after the first.
+        // The burst allowance plus a tenth of the requests after the first.
         assert_eq!(hedged.count(), 1199);
     }
 }

@@ -1,11 +1,11 @@
-//! Which nodes have stopped to answer: they are asked last for a while. Knows no clock.
+//! Tracks nodes that stopped replying, so that they are tried last for a while.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// See the module. Nodes are called as whoever asks them calls them.
+/// `N` identifies a node, for example by address or id.
 #[derive(Clone, Debug)]
 pub struct Hearing<N> {
-    /// How often each node has answered.
+    /// Number of replies per node.
     replies: BTreeMap<N, u64>,
     silent: BTreeSet<N>,
 }
@@ -17,31 +17,31 @@ impl<N> Default for Hearing<N> {
 }
 
 impl<N: Clone + Ord> Hearing<N> {
-    /// Puts silent nodes last.
+    /// Moves unresponsive nodes to the end.
     pub fn order(&self, nodes: &mut [N]) {
         nodes.sort_by_key(|node| self.silent.contains(node));
     }
 
-    /// How often a node has answered so far, to be told to [`Self::waited`].
+    /// The node's reply count. Read it when sending a request, and pass it to [`Self::waited`].
     #[must_use]
     pub fn replies(&self, node: &N) -> u64 {
         self.replies.get(node).copied().unwrap_or(0)
     }
 
-    /// A node has answered.
     pub fn answered(&mut self, node: &N) {
         *self.replies.entry(node.clone()).or_default() += 1;
         self.silent.remove(node);
     }
 
-    /// An answer takes long. A node that has answered others since this was asked has work to do; one that has not may have stopped.
+    /// Records a slow request. If the node has replied to other requests since this one was sent, it is only busy;
+    /// otherwise it is marked as unresponsive.
     pub fn waited(&mut self, node: &N, replies: u64) {
         if self.replies(node) == replies {
             self.silent.insert(node.clone());
         }
     }
 
-    /// Silent nodes may be back.
+    /// Clears all marks, since the nodes may have recovered.
     pub fn forgive(&mut self) {
         self.silent.clear();
     }
@@ -49,11 +49,10 @@ impl<N: Clone + Ord> Hearing<N> {
 
 #[cfg(test)]
 mod tests {
-    //! A node that stands still is asked last; one that is slow is not.
     use super::*;
 
     #[test]
-    fn who_answers_nobody_is_asked_last() {
+    fn unresponsive_node_is_tried_last() {
         let mut hearing = Hearing::default();
         let order = |hearing: &Hearing<_>| {
             let mut addresses = ["a", "b", "c"];
@@ -63,7 +62,7 @@ mod tests {
         let before = hearing.replies(&"a");
         hearing.answered(&"a");
         hearing.waited(&"a", before);
-        assert_eq!(order(&hearing), "abc", "it answered somebody else meanwhile");
+        assert_eq!(order(&hearing), "abc", "it replied to another request meanwhile");
         hearing.waited(&"a", hearing.replies(&"a"));
         assert_eq!(order(&hearing), "bca");
         hearing.answered(&"a");

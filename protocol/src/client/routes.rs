@@ -1,4 +1,4 @@
-//! Which node is asked for which keys. Knows no connection.
+//! The client's routing table: the order in which nodes are tried for a set of keys.
 
 use std::collections::BTreeMap;
 
@@ -6,12 +6,11 @@ use crate::key::{self, KeyHash};
 use crate::range::RangeId;
 use crate::wire::v1::{GetFeaturesRequest, Member, Range};
 
-/// See the module.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Routes {
-    /// Where somebody answers, or did when nobody else was known.
+    /// Addresses of the members that are not down, or the seeds until members are known.
     addresses: Vec<String>,
-    /// For each range, places in `addresses`: who owns it, then who should hold it.
+    /// Per range, indexes into `addresses`: the owner, then the nodes of its placement.
     holders: Vec<Vec<usize>>,
 }
 
@@ -20,14 +19,14 @@ impl Routes {
         Self { addresses: addresses.to_vec(), holders: Vec::new() }
     }
 
-    /// What a node says. Where it knows of nobody else, or is alone, those that were known stay.
+    /// Builds the table from a node's reply. Keeps `known` if the reply has no reachable member, as from a single node.
     pub(super) fn of(known: &Self, members: &[Member], ranges: &[Range]) -> Self {
         let answers = |member: &&Member| !member.address.is_empty() && member.state != "down";
         let mut there: Vec<&Member> = members.iter().filter(answers).collect();
         if there.is_empty() {
             return known.clone();
         }
-        // Who leaves or is suspected is asked last.
+        // Leaving and suspected nodes are tried last.
         there.sort_by_key(|member| member.state != "alive");
         let place = |name: &String| there.iter().position(|member| member.name == *name);
         let holders = ranges.iter().map(|range| {
@@ -42,8 +41,8 @@ impl Routes {
         &self.addresses
     }
 
-    /// All nodes, those first that hold most of the request's entities: a point for each that is held, one more for each that is
-    /// owned.
+    /// All nodes by descending score: a node scores for each requested entity of which it has a replica, and more if it
+    /// is the owner.
     pub(super) fn order(&self, request: &GetFeaturesRequest) -> Vec<String> {
         let mut points: BTreeMap<usize, usize> = BTreeMap::new();
         let mut spread = 0;
@@ -60,7 +59,7 @@ impl Routes {
         }
         let count = self.addresses.len().max(1);
         let mut order: Vec<usize> = (0..self.addresses.len()).collect();
-        // Where nothing speaks for one of them, keys spread over all.
+        // Break ties by key hash to spread the load.
         order.sort_by_key(|place| {
             (std::cmp::Reverse(points.get(place).copied().unwrap_or(0)), (place + spread) % count)
         });
@@ -70,7 +69,6 @@ impl Routes {
 
 #[cfg(test)]
 mod tests {
-    //! The owner is asked first, then who holds the other copy, then anybody.
     use super::*;
     use crate::wire::v1::EntityKey;
 
@@ -80,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn owners_are_asked_first() {
+    fn owner_is_tried_first() {
         let member = |name: &str, state: &str| Member {
             name: name.to_owned(),
             state: state.to_owned(),
@@ -112,7 +110,7 @@ mod tests {
 
         let leaving = [member("a", "alive"), member("b", "leaving"), member("c", "alive")];
         let routes = Routes::of(&routes, &leaving, &ranges);
-        assert_eq!(routes.order(&request(&[&low]))[0], "c:1", "who leaves is asked last");
+        assert_eq!(routes.order(&request(&[&low]))[0], "c:1", "a leaving node is tried last");
         assert_eq!(Routes::of(&routes, &[], &[]), routes);
         let seeds = Routes::of_seeds(&["x:1".to_owned(), "y:1".to_owned()]);
         assert_eq!(seeds.order(&request(&[&low])).len(), 2);

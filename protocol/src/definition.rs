@@ -1,8 +1,8 @@
-//! Definitions as people write them: YAML to a checked [`Plan`], every mistake with line and column. Knows no file
-//! system: text and the file's name come in.
+//! Compiles YAML definitions to a checked [`Plan`], and reports errors with line and column.
 //!
-//! `text -> tree with places (yaml) -> well-formed parts (draft) -> names, types, columns, ladders (compile) -> Plan`.
-//! Each step goes on past a mistake where the rest still makes sense, so that one run names them all.
+//! The stages are `yaml` (a tree with locations), `draft` (syntax checks, using `shape`) and `compile` (names, types,
+//! columns, ladders). Each continues after an error where possible, so that one run reports all errors. `change`
+//! compares two plans, and `suggest` proposes corrections of misspelled names.
 
 mod change;
 mod compile;
@@ -17,17 +17,16 @@ use crate::ids::ControlIndex;
 use crate::limits;
 use crate::plan::Plan;
 
-/// The JSON schema of a definitions file, for editors. It knows the shape of the file; what names refer to, only
-/// [`compile()`] knows.
+/// The JSON schema of a definitions file, for editors. It covers the structure; only [`compile()`] resolves names.
 pub const SCHEMA: &str = include_str!("definition/schema.json");
 
-/// The plan of a definitions text as control entry `index`, after `previous`. `file` is how messages name the text.
+/// Compiles definitions as control entry `index`, following `previous`. `file` is the name used in messages.
 ///
-/// The result depends on the control log alone. What already stood in `previous` keeps its columns and ladders; what is
-/// new begins at `index`.
+/// The result depends only on the control log. Features that exist in `previous` keep their columns and ladders; new
+/// columns start at `index`.
 ///
 /// # Errors
-/// Every mistake of the file; nothing of it may be used then.
+/// All errors in the file.
 pub fn compile(text: &str, file: &str, previous: Option<&Plan>, index: ControlIndex) -> Result<Plan, Mistakes> {
     let mut notes = Notes::default();
     let source = Source::new(text);

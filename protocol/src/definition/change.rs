@@ -1,5 +1,4 @@
-//! What a change of definitions does to values: at once, from its activation on, or for ever. Knows no grid: both plans
-//! are given, the later one compiled after the other.
+//! Compares two consecutive plans and describes how each difference affects feature values.
 
 use std::fmt;
 
@@ -10,27 +9,21 @@ use crate::plan::{Decay, Given, Plan, ServiceResult, SourcePlan, ViewPlan, Windo
 /// One difference between two plans.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
-    /// What was done.
     pub kind: ChangeKind,
-    /// To what: `feature user_spend:spend_5m`.
+    /// For example `feature user_spend:spend_5m`.
     pub subject: String,
-    /// When readers see it, and with which history.
     pub effect: Effect,
 }
 
-/// What was done.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ChangeKind {
-    /// It is new.
     Added,
-    /// It means something else.
     Changed,
-    /// It is gone.
     Removed,
 }
 
 impl ChangeKind {
-    /// The name in the command line.
+    /// The name in CLI output.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -41,21 +34,21 @@ impl ChangeKind {
     }
 }
 
-/// When a change is seen, and with which history.
+/// When a change becomes visible, and with how much history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Effect {
-    /// With the whole history.
+    /// Immediately, with full history.
     AtOnce,
     /// Only events from its activation on count.
     FromActivation,
-    /// From the earliest records its topic holds.
+    /// Starts at the earliest records of the topic.
     FromEarliest,
-    /// What it kept is gone: coming back, it begins anew.
+    /// The state is deleted. If the subject is added again, it starts empty.
     Forgotten,
 }
 
 impl Effect {
-    /// The name in the command line's JSON.
+    /// The name in the CLI's JSON output.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -78,7 +71,7 @@ impl fmt::Display for Effect {
     }
 }
 
-/// What differs in `new`, which was compiled after `old`: sources, views with their results, services.
+/// Lists the differences in sources, views, results and services. `new` must have been compiled after `old`.
 #[must_use]
 pub fn changes(old: &Plan, new: &Plan) -> Vec<Change> {
     let mut found = Found::default();
@@ -113,7 +106,7 @@ impl Found {
         self.0.push(Change { kind, subject, effect });
     }
 
-    /// What else of a source could differ is refused, or is seen where a feature uses it.
+    /// Other changes of a source are rejected, or are reported for the features that they affect.
     fn source(&mut self, before: &SourcePlan, now: &SourcePlan) {
         let keys =
             [("late_policy", before.late_policy != now.late_policy), ("event_id", before.event_id != now.event_id)];
@@ -125,7 +118,7 @@ impl Found {
     fn view(&mut self, before: &ViewPlan, now: &ViewPlan, index: ControlIndex) {
         let rows = |view: &ViewPlan| view.measures.first().map(|measure| measure.id);
         if before.id != now.id || rows(before) != rows(now) {
-            // Other keys, another filter: none of its results means what it meant.
+            // Different keys or a different filter change the meaning of all results.
             self.add(ChangeKind::Changed, format!("view {}", now.name), Effect::FromActivation);
             return;
         }
@@ -153,7 +146,7 @@ impl Found {
         }
     }
 
-    /// What a read may send is kept by nobody.
+    /// Request values have no state, so changes apply immediately.
     fn request(&mut self, before: &ViewPlan, now: &ViewPlan) {
         let subject = |name: &str| format!("request value {}:{name}", now.name);
         for value in &now.request {
@@ -195,7 +188,7 @@ impl Found {
     }
 }
 
-/// Every result by name, and a text that is equal where it means the same.
+/// The name and signature of each result. Equal signatures mean equal semantics.
 fn meanings(view: &ViewPlan) -> Vec<(&str, String)> {
     let features = view.features.iter().map(|feature| {
         let column = view.ladders[feature.ladder].columns[feature.column];
@@ -224,7 +217,7 @@ fn meanings(view: &ViewPlan) -> Vec<(&str, String)> {
     view.results().zip(features.chain(derived)).collect()
 }
 
-/// Since when a result counts: of a derived one, since the last of what it uses.
+/// The control index from which a result counts events. For a derived result, the latest among its inputs.
 fn begins(view: &ViewPlan, result: usize) -> ControlIndex {
     match view.features.get(result) {
         Some(feature) => view.ladders[feature.ladder].columns[feature.column].since,

@@ -1,4 +1,7 @@
-//! A draft to a plan: names are looked up, types decided, columns shared, ladders planned. Knows no YAML.
+//! Compiles a draft to a plan.
+//!
+//! `fields`, `view`, `derived` and `service` resolve names and types; `constant` parses numbers; `canonical` computes
+//! ids; `planning` and `ladder` assign columns and ladders; `unchanged` rejects changes of immutable settings.
 
 mod canonical;
 mod constant;
@@ -20,7 +23,7 @@ use crate::ids::{ControlIndex, SourceId};
 use crate::limits;
 use crate::plan::{FieldKind, FieldPlan, Plan, SourcePlan};
 
-/// `None` where something is missing; what is wrong stands in `notes`.
+/// Returns `None` if a required part is missing. Errors are added to `notes`.
 pub(super) fn plan(draft: &Draft, previous: Option<&Plan>, index: ControlIndex, notes: &mut Notes) -> Option<Plan> {
     let sources = in_order(draft, previous, notes);
     let mut fields: Vec<Fields<'_>> =
@@ -47,15 +50,15 @@ pub(super) fn plan(draft: &Draft, previous: Option<&Plan>, index: ControlIndex, 
     Some(Plan { index, project: draft.project.as_ref()?.value.clone(), sources, views, services })
 }
 
-/// The sources by id: those of the plan before at their places, then new ones by name. One that could not be read, or
-/// is gone, is `None`: something about it is noted.
+/// Orders sources by id: existing sources keep their index, new ones follow by name. An invalid or removed source is
+/// `None` and has been reported.
 fn in_order<'d>(draft: &'d Draft, previous: Option<&Plan>, notes: &mut Notes) -> Vec<Option<&'d SourceDraft>> {
     let Some(drafts) = &draft.sources else { return Vec::new() };
     let find = |name: &str| drafts.iter().find(|source| source.name.value == name);
     let known = previous.map_or(&[][..], |plan| &plan.sources);
     let mut sources: Vec<Option<&SourceDraft>> = known.iter().map(|source| find(&source.name)).collect();
     for (source, _) in known.iter().zip(&sources).filter(|(_, found)| found.is_none()) {
-        // Its offsets are part of every token and page; a source that nobody uses costs next to nothing.
+        // Its offsets are part of every token and page, and an unused source costs almost nothing.
         let message = format!(
             "source {} is missing; a running cluster cannot remove a source, so keep it, without views if it is not needed",
             quoted(&source.name)
@@ -74,7 +77,7 @@ fn in_order<'d>(draft: &'d Draft, previous: Option<&Plan>, notes: &mut Notes) ->
     sources
 }
 
-/// One topic is one source: its records are decoded once and are late by one rule.
+/// A topic belongs to one source, so that its records are decoded once and have one lateness rule.
 fn check_topics(sources: &[Option<&SourceDraft>], notes: &mut Notes) {
     let mut seen: BTreeMap<&str, &str> = BTreeMap::new();
     for source in sources.iter().flatten() {
@@ -90,7 +93,7 @@ fn check_topics(sources: &[Option<&SourceDraft>], notes: &mut Notes) {
     }
 }
 
-/// Where a view's source stands; a name that is none is noted.
+/// The index of a view's source. Reports an unknown name.
 fn find_source(view: &View, sources: &[Option<&SourceDraft>], notes: &mut Notes) -> Option<usize> {
     let word = view.source.as_ref()?;
     let names = || sources.iter().flatten().map(|source| source.name.value.as_str());

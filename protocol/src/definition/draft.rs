@@ -1,5 +1,5 @@
-//! A definitions file as written: each part well formed by itself and with its place. Knows not yet whether names refer
-//! to anything; parts that could not be read are missing, and noted.
+//! The draft: a syntax-checked definitions file with locations and unresolved names. Invalid parts are reported and
+//! omitted. `source`, `view` and `window` parse their sections.
 
 mod source;
 mod view;
@@ -18,21 +18,19 @@ use crate::time::Span;
 #[derive(Debug, Default)]
 pub(super) struct Draft {
     pub(super) project: Option<Word>,
-    /// `None` where the section could not be read: then nothing is said about names it may hold.
+    /// `None` if the section is invalid; unknown names are then not reported.
     pub(super) entities: Option<Vec<Entity>>,
     pub(super) sources: Option<Vec<SourceDraft>>,
     pub(super) views: Option<Vec<View>>,
     pub(super) services: Vec<Service>,
 }
 
-/// A kind of thing and its key columns.
 #[derive(Debug)]
 pub(super) struct Entity {
     pub(super) name: Word,
     pub(super) join_keys: Vec<Word>,
 }
 
-/// Where records come from.
 #[derive(Debug)]
 pub(super) struct SourceDraft {
     pub(super) name: Word,
@@ -41,7 +39,7 @@ pub(super) struct SourceDraft {
     pub(super) fields: Option<Vec<Field>>,
     pub(super) event_timestamp: Option<Placed<Vec<String>>>,
     pub(super) event_id: Option<Placed<Vec<String>>>,
-    /// Where not written, at the source's name and with the default.
+    /// If omitted: the default, located at the source's name.
     pub(super) allowed_lateness: Placed<Span>,
     pub(super) max_skew: Placed<Span>,
     pub(super) slack: Placed<Span>,
@@ -49,7 +47,6 @@ pub(super) struct SourceDraft {
     pub(super) late_policy: LatePolicy,
 }
 
-/// One field of a source.
 #[derive(Debug)]
 pub(super) struct Field {
     pub(super) name: Word,
@@ -57,25 +54,22 @@ pub(super) struct Field {
     pub(super) declared: Declared,
 }
 
-/// Where a field comes from.
 #[derive(Debug)]
 pub(super) enum Origin {
-    /// The payload.
+    /// A path in the payload.
     Path(Vec<String>),
-    /// Other fields; `None` where that could not be read.
+    /// An expression over other fields; `None` if it is invalid.
     Computed(Option<Tree>),
 }
 
-/// What a field says of its type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Declared {
     Nothing,
     Kind(FieldKind),
-    /// Something that could not be read: then nothing is said about its use.
+    /// The declaration is invalid; uses of the field are then not checked.
     Unclear,
 }
 
-/// A feature view.
 #[derive(Debug)]
 pub(super) struct View {
     pub(super) name: Word,
@@ -86,7 +80,7 @@ pub(super) struct View {
     /// How long state is kept after an entity's last event.
     pub(super) ttl: Option<Placed<Span>>,
     pub(super) features: Vec<Feature>,
-    /// Whether every feature could be read, so that a name which is none of their results is unknown.
+    /// Whether all features are valid. Only then are unknown result names reported.
     pub(super) are_results_known: bool,
     pub(super) derived: Vec<Derived>,
     /// `None` where the section could not be read.
@@ -97,7 +91,7 @@ pub(super) struct View {
 #[derive(Debug)]
 pub(super) struct Sent {
     pub(super) name: Word,
-    /// `None` where it could not be read; the name is known all the same.
+    /// `None` if the type is invalid; the name is still defined.
     pub(super) kind: Option<FieldKind>,
 }
 
@@ -105,9 +99,9 @@ pub(super) struct Sent {
 #[derive(Debug)]
 pub(super) struct Derived {
     pub(super) name: Word,
-    /// `None` where it could not be read; the name is one of the view's results all the same.
+    /// `None` if the expression is invalid; the name is still defined.
     pub(super) formula: Option<Tree>,
-    /// Its own text: only the formula's type can read it.
+    /// Unparsed, because parsing needs the formula's type.
     pub(super) default: Option<Word>,
 }
 
@@ -115,12 +109,12 @@ pub(super) struct Derived {
 #[derive(Debug)]
 pub(super) struct Feature {
     pub(super) name: Word,
-    /// And, but for count, of what.
+    /// The operator and its argument, if it takes one.
     pub(super) operator: Option<(Operator, Option<Tree>)>,
-    /// By what rows are compared, where the operator does.
+    /// The `by` expression of operators that rank rows.
     pub(super) rank: Option<Tree>,
     pub(super) filter: Option<Tree>,
-    /// Its own text: only the values' domain can read it.
+    /// Unparsed, because parsing needs the result type.
     pub(super) default: Option<Word>,
     pub(super) results: Vec<NamedWindow>,
 }
@@ -128,13 +122,13 @@ pub(super) struct Feature {
 /// One result of a feature.
 #[derive(Clone, Debug)]
 pub(super) struct NamedWindow {
-    /// Of the result, for example `spend_5m`; it stands where the window does.
+    /// The result's name, for example `spend_5m`, located at the window.
     pub(super) name: Word,
     pub(super) window: Window,
     pub(super) shift: Shift,
-    /// Where the hop is written, if it is.
+    /// Location of the hop, if it is explicit.
     pub(super) hop_at: Option<Mark>,
-    /// Whether it is written `lifetime`, though it may end with the view's `ttl`.
+    /// Whether it was declared as `lifetime`, even if the view's `ttl` limits it.
     pub(super) is_lifetime: bool,
 }
 
@@ -158,7 +152,7 @@ const FILE: Keys = Keys {
 
 const ENTITY: Keys = Keys { known: &["join_keys"], absent: &[] };
 
-/// Every section with keys of its own, under its name in the schema.
+/// All sections with fixed keys, by their name in the schema.
 #[cfg(test)]
 pub(super) const SECTIONS: [(&str, &Keys); 15] = [
     ("file", &FILE),
@@ -178,7 +172,7 @@ pub(super) const SECTIONS: [(&str, &Keys); 15] = [
     ("last", &window::LAST),
 ];
 
-/// Reads what is there; everything that is not well formed is noted.
+/// Parses the file and reports all malformed parts.
 pub(super) fn read(root: &Node, text: &Source<'_>, notes: &mut Notes) -> Draft {
     let Some(file) = Section::with_keys(root, root.at, "the file", &FILE, notes) else { return Draft::default() };
     let project = file.need("project", "project: payments", notes).and_then(|node| node.word("`project`", notes));
@@ -198,7 +192,7 @@ pub(super) fn read(root: &Node, text: &Source<'_>, notes: &mut Notes) -> Draft {
     Draft { project, entities, sources, views, services: services.unwrap_or_default() }
 }
 
-/// An expression as written; `owner` is whose it is.
+/// Parses an expression. `owner` names its context in messages.
 fn expression(node: &Node, owner: &str, text: &Source<'_>, notes: &mut Notes) -> Option<Tree> {
     let word = node.word(owner, notes)?;
     let Value::Scalar(scalar) = &node.value else { return None };
@@ -206,7 +200,7 @@ fn expression(node: &Node, owner: &str, text: &Source<'_>, notes: &mut Notes) ->
     expression::parse(Text { text: &word.value, marks: &marks, owner }, notes)
 }
 
-/// Every named part of a section of the file.
+/// Parses each named entry of a top-level section.
 fn section<T>(
     node: &Node,
     key: &str,

@@ -1,5 +1,4 @@
-//! Typed access to the tree: sections with known keys, names, durations, paths. Knows which texts are well formed, not
-//! what they refer to.
+//! Typed access to the YAML tree, with syntax checks: sections with known keys, names, durations and paths.
 
 use super::yaml::{Node, Scalar, Value};
 use crate::diagnostics::mistake::{Notes, quoted};
@@ -7,7 +6,7 @@ use crate::diagnostics::place::{Mark, Style, Word};
 use crate::limits;
 use crate::time::Span;
 
-/// Words that mean something in an expression, or that CEL reserves, so that nothing may have them as its name.
+/// Keywords and reserved words of CEL, which are not allowed as names.
 pub(super) const RESERVED: [&str; 21] = [
     "true",
     "false",
@@ -32,17 +31,17 @@ pub(super) const RESERVED: [&str; 21] = [
     "while",
 ];
 
-/// Of what is designed and not yet built.
+/// The message for keys that are planned but not implemented.
 pub(super) const LATER: &str = "is not supported yet; remove it";
 
 /// The keys of one kind of section.
 pub(super) struct Keys {
     pub(super) known: &'static [&'static str],
-    /// What someone may look for here, and what to do instead.
+    /// Unsupported keys that users may try, each with advice.
     pub(super) absent: &'static [(&'static str, &'static str)],
 }
 
-/// A map of the file and whose it is.
+/// A YAML map and its name in messages.
 pub(super) struct Section<'n> {
     /// For messages: "feature `total`".
     owner: String,
@@ -51,7 +50,7 @@ pub(super) struct Section<'n> {
 }
 
 impl<'n> Section<'n> {
-    /// A map with any keys. `at` is where its owner's name stands.
+    /// Opens a map with any keys. `at` is the location of its owner's name.
     pub(super) fn open(node: &'n Node, at: Mark, owner: impl Into<String>, notes: &mut Notes) -> Option<Self> {
         let owner = owner.into();
         match &node.value {
@@ -87,7 +86,7 @@ impl<'n> Section<'n> {
         self.entries.iter().find(|(word, _)| word.value == key).map(|(_, node)| node)
     }
 
-    /// A key that must be there, and an example of how it is written.
+    /// Returns a required key. `example` is shown if it is missing.
     pub(super) fn need(&self, key: &str, example: &str, notes: &mut Notes) -> Option<&'n Node> {
         let node = self.get(key);
         if node.is_none() {
@@ -96,7 +95,7 @@ impl<'n> Section<'n> {
         node
     }
 
-    /// The text of a key, if it is there.
+    /// The text of an optional key.
     pub(super) fn text(&self, key: &str, notes: &mut Notes) -> Option<Word> {
         self.get(key)?.word(&self.of(key), notes)
     }
@@ -108,13 +107,13 @@ impl<'n> Section<'n> {
 }
 
 impl Node {
-    /// Nothing behind the colon, or `null`.
+    /// Whether the value is omitted or `null`.
     pub(super) fn is_empty(&self) -> bool {
         let Value::Scalar(Scalar { text, style: Style::Plain, .. }) = &self.value else { return false };
         matches!(text.as_str(), "" | "~" | "null")
     }
 
-    /// One text that is not empty.
+    /// Expects a non-empty scalar.
     pub(super) fn word(&self, what: &str, notes: &mut Notes) -> Option<Word> {
         match &self.value {
             Value::Scalar(_) if self.is_empty() => refuse(notes, self.at, format!("{what} is empty")),
@@ -123,7 +122,7 @@ impl Node {
         }
     }
 
-    /// A list with at least one part.
+    /// Expects a non-empty list.
     pub(super) fn list(&self, what: &str, example: &str, notes: &mut Notes) -> Option<&[Node]> {
         match &self.value {
             Value::List(nodes) if !nodes.is_empty() => Some(nodes),
@@ -132,7 +131,7 @@ impl Node {
     }
 }
 
-/// A name as it may stand in expressions and results.
+/// Checks that a name is valid in expressions and result names.
 pub(super) fn check_name(word: &Word, what: &str, notes: &mut Notes) -> bool {
     let name = word.value.as_str();
     let first = name.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_');
@@ -170,7 +169,7 @@ pub(super) fn duration(word: &Word, what: &str, notes: &mut Notes) -> Option<Spa
     }
 }
 
-/// A duration within bounds that is not nothing; `noun` says of what: "a window".
+/// Parses a non-zero duration within bounds. `noun` names it in messages: "a window".
 pub(super) fn some_duration(word: &Word, noun: &str, example: &str, what: &str, notes: &mut Notes) -> Option<Span> {
     match duration(word, what, notes)? {
         Span(0) => {
@@ -180,7 +179,7 @@ pub(super) fn some_duration(word: &Word, noun: &str, example: &str, what: &str, 
     }
 }
 
-/// Steps of `a.b.c`.
+/// Splits `a.b.c` into segments.
 pub(super) fn path(word: &Word, what: &str, notes: &mut Notes) -> Option<Vec<String>> {
     let steps: Vec<String> = word.value.split('.').map(str::to_owned).collect();
     if steps.iter().any(String::is_empty) {
@@ -196,7 +195,7 @@ pub(super) fn path(word: &Word, what: &str, notes: &mut Notes) -> Option<Vec<Str
     Some(steps)
 }
 
-/// Notes a mistake and gives nothing.
+/// Reports an error and returns `None`.
 pub(super) fn refuse<T>(notes: &mut Notes, at: Mark, message: impl Into<String>) -> Option<T> {
     notes.add(at, message);
     None

@@ -1,4 +1,4 @@
-//! Whole files: what they compile to, every mistake at its place, and that plans follow each other as promised.
+//! Tests that compile whole files: plans, errors, consecutive plans, the schema and the reference page.
 
 mod changes;
 mod mistakes;
@@ -42,7 +42,7 @@ fn after(text: &str, previous: &Plan, index: u64) -> Plan {
     compile(text, "d.yaml", Some(previous), ControlIndex(index)).unwrap_or_else(|mistakes| panic!("{mistakes}"))
 }
 
-/// `line:column message` of every mistake.
+/// `line:column message` of every error.
 fn mistakes(text: &str, previous: Option<&Plan>) -> Vec<String> {
     match compile(text, "d.yaml", previous, ControlIndex(1)) {
         Ok(plan) => panic!("accepted: {plan:?}"),

@@ -1,7 +1,7 @@
-//! YAML text to a tree in which everything knows its place. Knows no definitions.
+//! Parses YAML to a tree with locations.
 //!
-//! Built from the parser's events, so that nothing is expanded: anchors, aliases and tags are refused, nesting is
-//! bounded, and a key that stands twice is a mistake instead of a silent winner.
+//! The tree is built from parser events, so that nothing is expanded: anchors, aliases and tags are rejected, nesting
+//! is bounded, and duplicate keys are errors.
 
 use std::collections::BTreeMap;
 
@@ -11,17 +11,14 @@ use crate::diagnostics::mistake::{Notes, quoted};
 use crate::diagnostics::place::{Mark, Style, Word};
 use crate::limits;
 
-/// A part of the file.
 #[derive(Clone, Debug)]
 pub(super) struct Node {
     pub(super) at: Mark,
     pub(super) value: Value,
 }
 
-/// What a part is.
 #[derive(Clone, Debug)]
 pub(super) enum Value {
-    /// One text, number or word.
     Scalar(Scalar),
     /// `[a, b]` or lines with dashes.
     List(Vec<Node>),
@@ -29,16 +26,16 @@ pub(super) enum Value {
     Map(Vec<(Word, Node)>),
 }
 
-/// A text as it is meant, and how it is written.
+/// The unescaped text of a scalar and its style.
 #[derive(Clone, Debug)]
 pub(super) struct Scalar {
     pub(super) text: String,
     pub(super) style: Style,
-    /// The place behind it.
+    /// The location just after it.
     pub(super) end: Mark,
 }
 
-/// Something that makes the rest of the file unreadable; already noted.
+/// An error that stops parsing; it has been reported.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Unreadable;
 
@@ -109,7 +106,7 @@ pub(super) fn parse(text: &str, notes: &mut Notes) -> Result<Node, Unreadable> {
     })
 }
 
-/// A key, or the value of the key before.
+/// Adds a node to a map: as a key, or as the value of the pending key.
 fn take(
     node: Node,
     entries: &mut Vec<(Word, Node)>,

@@ -1,4 +1,4 @@
-//! What is wrong in a definitions file, with the place and the line it stands on. Knows no rule.
+//! Errors in a definitions file: collecting them, and formatting them with location and source line.
 
 use std::fmt;
 
@@ -8,32 +8,31 @@ use super::place::{Mark, Source};
 use super::suggest;
 use crate::limits;
 
-/// Characters of a line shown around a mistake.
+/// Characters of a line shown around an error.
 const SNIPPET_CHARS: usize = 120;
-/// Characters of a foreign text repeated in a message.
+/// Maximum characters of user text quoted in a message.
 const QUOTED_CHARS: usize = 60;
 
-/// One mistake: where, what, and what to do.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mistake {
-    /// From 1.
+    /// 1-based.
     pub line: usize,
-    /// From 1, in characters.
+    /// 1-based, in characters.
     pub column: usize,
-    /// What is wrong and what to write instead.
+    /// The problem and how to fix it.
     pub message: String,
-    /// The line it stands on, cut to a readable width, and where in it the mistake begins.
+    /// The truncated source line and the error's position in it.
     snippet: (String, usize),
 }
 
-/// Every mistake of one file, in order of place; never empty.
+/// All errors in a file; never empty.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub struct Mistakes {
     /// The file's name, as given.
     pub file: String,
-    /// In order of place.
+    /// Sorted by location.
     pub list: Vec<Mistake>,
-    /// How many more there are than [`limits::MISTAKES_MAX`].
+    /// Number of errors omitted because of [`limits::MISTAKES_MAX`].
     pub more: usize,
 }
 
@@ -54,7 +53,7 @@ impl fmt::Display for Mistakes {
     }
 }
 
-/// Collects mistakes while a file is read.
+/// Collects errors while a file is compiled.
 #[derive(Debug, Default)]
 pub(crate) struct Notes {
     list: Vec<(Mark, String)>,
@@ -62,7 +61,6 @@ pub(crate) struct Notes {
 }
 
 impl Notes {
-    /// Something is wrong at `at`.
     pub(crate) fn add(&mut self, at: Mark, message: impl Into<String>) {
         if self.list.len() < limits::MISTAKES_MAX {
             self.list.push((at, message.into()));
@@ -71,7 +69,7 @@ impl Notes {
         }
     }
 
-    /// `given` is none of `known`: says which of them may have been meant.
+    /// Reports that `given` is not among `known`, with a suggestion.
     pub(crate) fn unknown<'k>(
         &mut self,
         at: Mark,
@@ -86,7 +84,7 @@ impl Notes {
         }
     }
 
-    /// How many there are so far.
+    /// Number of errors, including omitted ones.
     pub(crate) fn len(&self) -> usize {
         self.list.len() + self.more
     }
@@ -95,7 +93,7 @@ impl Notes {
         self.list.is_empty()
     }
 
-    /// All of them, as people read them.
+    /// Sorts the errors and attaches their source lines.
     pub(crate) fn finish(mut self, file: &str, source: &Source<'_>) -> Mistakes {
         self.list.sort_by_key(|(at, _)| *at);
         let list = self.list.into_iter().map(|(at, message)| Mistake {
@@ -108,7 +106,7 @@ impl Notes {
     }
 }
 
-/// The part of a line around a column, and the column's place in it, from 0.
+/// The part of a line around a column, and the column's 0-based position in it.
 fn snippet(line: &str, column: usize) -> (String, usize) {
     let is_long = line.chars().nth(SNIPPET_CHARS).is_some();
     let skipped = if is_long { (column - 1).saturating_sub(SNIPPET_CHARS / 2) } else { 0 };
@@ -116,7 +114,7 @@ fn snippet(line: &str, column: usize) -> (String, usize) {
     (shown.map(|c| if c.is_control() { ' ' } else { c }).collect(), column - 1 - skipped)
 }
 
-/// A foreign text in backquotes, cut where it is long, on one line.
+/// Formats user text in backticks, truncated and on one line.
 pub(crate) fn quoted(text: &str) -> String {
     let mut shown: String = text.chars().take(QUOTED_CHARS).map(|c| if c.is_control() { ' ' } else { c }).collect();
     if text.chars().nth(QUOTED_CHARS).is_some() {

@@ -1,6 +1,6 @@
-//! Where things stand in a definitions file. Knows no YAML beyond how a scalar's characters lie in the file.
+//! Locations in a definitions file, including those of the characters inside a YAML scalar.
 
-/// A line and a column, both from 1, the column in characters.
+/// A 1-based line and column. The column counts characters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Mark {
     pub(crate) line: usize,
@@ -8,11 +8,9 @@ pub(crate) struct Mark {
 }
 
 impl Mark {
-    /// Where a file begins.
     pub(crate) const START: Self = Self { line: 1, column: 1 };
 }
 
-/// A value and where it stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Placed<T> {
     pub(crate) at: Mark,
@@ -22,27 +20,25 @@ pub(crate) struct Placed<T> {
 /// A name or other text.
 pub(crate) type Word = Placed<String>;
 
-/// How a scalar is written: decides where its first character stands and what is escaped.
+/// The YAML style of a scalar, which determines where its text starts and how it is escaped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Style {
     /// Without quotes.
     Plain,
-    /// Between single quotes.
     SingleQuoted,
-    /// Between double quotes.
     DoubleQuoted,
     /// After `|` or `>`, from the next line on.
     Block,
 }
 
-/// Characters between two remembered byte offsets: a place is found in at most so many steps, however long its line.
+/// Characters between two indexed byte offsets. Bounds the cost of a lookup in a long line.
 const STRIDE: usize = 256;
 
-/// The file's text by lines.
+/// The file's text with a line index.
 #[derive(Clone, Debug)]
 pub(crate) struct Source<'t> {
     text: &'t str,
-    /// Where lines begin: byte and character.
+    /// Byte and character offset of each line start.
     lines: Vec<(usize, usize)>,
     /// The byte of every [`STRIDE`]th character.
     strides: Vec<usize>,
@@ -64,14 +60,14 @@ impl<'t> Source<'t> {
         Self { text, lines, strides }
     }
 
-    /// A line without its end; empty past the last.
+    /// A line without its terminator; empty past the last line.
     pub(crate) fn line(&self, line: usize) -> &'t str {
         let Some((start, _)) = self.lines.get(line.wrapping_sub(1)) else { return "" };
         let end = self.lines.get(line).map_or(self.text.len(), |(start, _)| *start);
         self.text[*start..end].trim_end_matches(['\n', '\r'])
     }
 
-    /// The text from a place on.
+    /// The text from a location on.
     fn from(&self, at: Mark) -> &'t str {
         let Some((_, start)) = self.lines.get(at.line.wrapping_sub(1)) else { return "" };
         let character = start + at.column - 1;
@@ -79,15 +75,15 @@ impl<'t> Source<'t> {
         rest.char_indices().nth(character % STRIDE).map_or("", |(byte, _)| &rest[byte..])
     }
 
-    /// Where each character of a scalar stands, and, last, where it ends. `at` is its first character in the file (a
-    /// quote, if it has them; of a block, the first of its text), `end` the place behind its last.
+    /// The location of each character of a scalar, followed by that of its end. `at` is its first character in the file
+    /// (the opening quote, or the first text of a block); `end` is just after its last.
     pub(crate) fn marks(&self, value: &str, style: Style, at: Mark, end: Mark) -> Vec<Mark> {
         let mut cursor = Cursor { rest: self.from(at), at, end };
         match style {
             Style::Plain | Style::Block => {}
             Style::SingleQuoted | Style::DoubleQuoted => cursor.advance(1),
         }
-        // A block begins at its first character that is no space; the empty lines before it are part of the value.
+        // A block's location is its first non-space character, but leading empty lines are part of the value.
         let empty = if style == Style::Block { value.len() - value.trim_start().len() } else { 0 };
         let mut marks = vec![cursor.at; value[..empty].chars().count()];
         for wanted in value[empty..].chars() {
@@ -104,7 +100,7 @@ impl<'t> Source<'t> {
     }
 }
 
-/// A walk over the characters of one scalar, line ends included.
+/// A cursor over the characters of one scalar, including line ends.
 struct Cursor<'t> {
     rest: &'t str,
     at: Mark,

@@ -1,16 +1,16 @@
-//! Which known name a misspelt one may have meant. Knows no definitions.
+//! "Did you mean" suggestions for misspelled names.
 
 use super::mistake::quoted;
 use crate::time::zone;
 
-/// Names compared: beyond so many, a person looks them up.
+/// Maximum number of candidates compared.
 const COMPARED_MAX: usize = 256;
-/// Names listed when none is near.
+/// Maximum number of names listed when none is similar.
 const LISTED_MAX: usize = 12;
-/// Characters compared: nearness of longer names is not worth the time.
+/// Only this prefix of a name is compared, to bound the cost.
 const COMPARED_CHARS_MAX: usize = 64;
 
-/// "did you mean ..." or, where nothing is near, what there is.
+/// "did you mean ...", or the available names if none is similar.
 pub(crate) fn advice<'k>(given: &str, known: impl IntoIterator<Item = &'k str>) -> String {
     let known: Vec<&str> = known.into_iter().take(COMPARED_MAX).collect();
     match near(given, known.iter().copied()) {
@@ -24,7 +24,7 @@ pub(crate) fn advice<'k>(given: &str, known: impl IntoIterator<Item = &'k str>) 
     }
 }
 
-/// What to write instead of a name that no time zone has.
+/// Advice for an unknown time zone.
 pub(crate) fn zone(given: &str) -> String {
     match near(given, zone::names().iter().map(String::as_str)) {
         Some(name) => format!("did you mean {}?", quoted(name)),
@@ -32,7 +32,7 @@ pub(crate) fn zone(given: &str) -> String {
     }
 }
 
-/// The known name that a misspelt one may have meant, if one is near.
+/// The closest known name, if it is similar enough.
 #[must_use]
 pub fn near<'k>(given: &str, known: impl IntoIterator<Item = &'k str>) -> Option<&'k str> {
     let tolerated = (given.chars().count() / 3).clamp(1, 3);
@@ -40,7 +40,7 @@ pub fn near<'k>(given: &str, known: impl IntoIterator<Item = &'k str>) -> Option
     nearest.filter(|(distance, _)| *distance <= tolerated).map(|(_, name)| name)
 }
 
-/// Insertions, deletions, replacements and swaps of neighbours that make one of the other, capitals aside.
+/// Case-insensitive edit distance: insertions, deletions, substitutions and adjacent transpositions.
 fn distance(left: &str, right: &str) -> usize {
     let letters =
         |text: &str| -> Vec<char> { text.chars().take(COMPARED_CHARS_MAX).flat_map(char::to_lowercase).collect() };
@@ -63,7 +63,6 @@ fn distance(left: &str, right: &str) -> usize {
 
 #[cfg(test)]
 mod tests {
-    //! Slips of the finger are near, other words are not.
     use super::*;
 
     #[test]

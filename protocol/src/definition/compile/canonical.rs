@@ -1,8 +1,8 @@
-//! Canonical texts of views and measures, whose hashes are their ids. Knows no plan before or after.
+//! Canonical texts of views and measures. Their hashes are the view and column ids.
 //!
-//! Two definitions share a column iff their rows and numbers are the same whatever the events: fields count by path and
-//! type, never by name; the order and repetition of what `&&` and `||` join do not count. Texts carry their length, so
-//! that none can pretend to be two.
+//! Two definitions share a column iff they yield the same rows and values for any events. Fields are identified by path
+//! and type, not by name; order and repetition of the operands of `&&` and `||` are ignored. Strings are
+//! length-prefixed to avoid ambiguity.
 
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -12,12 +12,11 @@ use crate::ids::{ColumnId, ViewId};
 use crate::number::Domain;
 use crate::plan::{Items, Key, Slot};
 
-/// The id of a view.
 pub(super) fn view_id(project: &str, view: &str, entity: &str) -> ViewId {
     ViewId(xxh3_64([text("view"), text(project), text(view), text(entity)].concat().as_bytes()))
 }
 
-/// What every measure of a view has in common: source, keys, the view's filter.
+/// The part that all measures of a view share: source, keys and view filter.
 pub(super) fn rows(source: &str, keys: &[(String, Key)], filter: Option<&Expression>, fields: &Fields<'_>) -> String {
     let part = |key: &Key| match key {
         Key::Field(slot) => path(*slot, fields),

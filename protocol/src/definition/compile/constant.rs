@@ -1,17 +1,16 @@
-//! Numbers written in definitions, exactly: one that had to be rounded would mean another. Knows no field and no place.
+//! Parses numeric constants in definitions. A constant that would need rounding is rejected.
 
 use crate::number::{Domain, Number, SCALE_MAX};
 
-/// What keeps a text from being a number of a domain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Misfit {
     NoNumber,
-    /// It has more digits after the point than the domain.
+    /// More decimal places than the domain has.
     Finer,
     OutOfRange,
 }
 
-/// The number of a text in a domain, unscaled.
+/// Parses `text` to an unscaled value in `domain`.
 pub(super) fn exact(text: &str, domain: Domain) -> Result<i64, Misfit> {
     if fraction(text)?.len() > usize::from(domain.scale()) {
         return Err(Misfit::Finer);
@@ -22,14 +21,14 @@ pub(super) fn exact(text: &str, domain: Domain) -> Result<i64, Misfit> {
     }
 }
 
-/// A number with the digits it is written with, unscaled, and where they stand.
+/// Parses `text` to an unscaled value and the domain that its decimal places need.
 pub(super) fn as_written(text: &str) -> Result<(i64, Domain), Misfit> {
     let digits = u8::try_from(fraction(text)?.len()).unwrap_or(u8::MAX).min(SCALE_MAX);
     let domain = if digits == 0 { Domain::Int } else { Domain::Decimal(digits) };
     Ok((exact(text, domain)?, domain))
 }
 
-/// What a domain keeps, for messages.
+/// Describes the scale of a domain, for messages.
 pub(super) fn keeps(domain: Domain) -> String {
     match domain {
         Domain::Int => "no digits after the point".to_owned(),
@@ -37,7 +36,7 @@ pub(super) fn keeps(domain: Domain) -> String {
     }
 }
 
-/// The digits after the point of `-12.50`, without zeros at the end.
+/// The fractional digits without trailing zeros: `5` for `-12.50`.
 fn fraction(text: &str) -> Result<&str, Misfit> {
     let magnitude = text.strip_prefix('-').unwrap_or(text);
     let (whole, fraction) = magnitude.split_once('.').unwrap_or((magnitude, "0"));

@@ -1,5 +1,4 @@
-//! Derived features with their names looked up, each after those it uses. Knows no ladder: they are computed from what a
-//! read answers, and from what is sent with it.
+//! Resolves the names in derived features and sorts the features by dependency.
 
 use std::collections::BTreeMap;
 
@@ -11,8 +10,8 @@ use crate::diagnostics::place::Word;
 use crate::expression::{self, Expression, Names, Type, Wanted, request_name};
 use crate::plan::{Answers, Derived};
 
-/// `None` where something refers to nothing, or to itself; it is noted. `answers` are those of the features' results;
-/// `None` where one is wrong, which is noted too.
+/// Returns `None` after reporting an unknown name or a cycle. `answers` has the type of each feature result, or `None`
+/// if the feature has a reported error.
 pub(super) fn resolve(view: &View, answers: Vec<Option<Answers>>, notes: &mut Notes) -> Option<Vec<Derived>> {
     let results = view.features.iter().flat_map(|feature| &feature.results);
     let places: BTreeMap<&str, usize> = results.zip(0..).map(|(result, at)| (result.name.value.as_str(), at)).collect();
@@ -35,10 +34,10 @@ pub(super) fn resolve(view: &View, answers: Vec<Option<Answers>>, notes: &mut No
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
     Waiting,
-    /// It waits for one that it uses.
+    /// Its dependencies are being resolved.
     Open,
     Done,
-    /// Wrong, and noted.
+    /// An error has been reported.
     Wrong,
 }
 
@@ -46,20 +45,20 @@ struct Resolver<'d> {
     view: &'d View,
     /// How many results come before the derived ones.
     first: usize,
-    /// Where results stand: those of features, and derived ones as they are sorted.
+    /// Result indexes by name: features first, then derived features in sorted order.
     places: BTreeMap<&'d str, usize>,
-    /// What stands there.
+    /// Result types by index.
     answers: Vec<Option<Answers>>,
-    /// Request values by name: which input each is, behind all results, and of which type.
+    /// Input index (after all results) and type of each request value.
     sent: BTreeMap<&'d str, (usize, Option<Type>)>,
-    /// Derived features by name, as written.
+    /// Index of each derived feature in the draft.
     drafts: BTreeMap<&'d str, usize>,
     state: Vec<State>,
     sorted: Vec<Derived>,
 }
 
 impl<'d> Resolver<'d> {
-    /// Puts a derived feature behind those it uses; `path` are those that wait for it.
+    /// Appends a derived feature after its dependencies. `path` is the chain of its dependents being visited.
     fn visit(&mut self, at: usize, path: &mut Vec<usize>, notes: &mut Notes) -> Option<()> {
         match self.state[at] {
             State::Done => return Some(()),
@@ -88,7 +87,7 @@ impl<'d> Resolver<'d> {
             let message = "the expression must use a result or a request value";
             return refuse(notes, name.at, format!("derived {}: {message}", quoted(&name.value)));
         }
-        // All of them, so that every wrong one is named.
+        // Collect first, so that all errors are reported.
         let known: Vec<Option<()>> = names.iter().map(|used| self.know(used, path, notes)).collect();
         known.into_iter().collect::<Option<Vec<()>>>()?;
         let formula = expression::check(formula, Some(Wanted::Number), self, notes)?;
@@ -136,7 +135,7 @@ impl<'d> Resolver<'d> {
         None
     }
 
-    /// Which input a name is, and what it answers.
+    /// The input index and type of a name.
     fn find(&self, name: &str) -> Option<(usize, Answers)> {
         match request_name(name) {
             Some(name) => self.sent.get(name).and_then(|(at, of)| Some((*at, Answers::One((*of)?)))),

@@ -1,4 +1,4 @@
-//! The source's fields by name, and what each is used as: declared, computed, or decided by its first use. Knows no view.
+//! Resolves the fields of a source. A field's type is declared, computed, or inferred from its first use.
 
 use std::collections::BTreeMap;
 
@@ -10,14 +10,13 @@ use crate::expression::{self, Expression, Names, Tree, Type, Wanted};
 use crate::number::DEFAULT_DOMAIN;
 use crate::plan::{FieldKind, Key, Slot};
 
-/// Fields and what is known of their types.
 pub(super) struct Fields<'d> {
-    /// Those with a path, by slot; `None` where the section could not be read: then nothing is said about names.
+    /// Fields with a path, by slot. `None` if the section is invalid; unknown names are then not reported.
     list: Option<Vec<(&'d Field, &'d [String])>>,
     by_name: BTreeMap<&'d str, Slot>,
-    /// `None` where a computed field is wrong, which is noted.
+    /// `None` for a computed field with a reported error.
     computed: BTreeMap<&'d str, Option<Expression>>,
-    /// What undeclared fields were used as first, and where.
+    /// Type class and location of the first use of each field without a declared type.
     used: BTreeMap<Slot, (Wanted, Mark)>,
 }
 
@@ -41,7 +40,7 @@ impl<'d> Fields<'d> {
         fields
     }
 
-    /// A computed field is made of fields with a path: so nothing goes round in circles.
+    /// A computed field may only use fields with a path, which rules out cycles.
     fn computed_field(&mut self, tree: &Tree, computed: &[&str], notes: &mut Notes) -> Option<Expression> {
         for name in tree.names() {
             if computed.contains(&name.value.as_str()) {
@@ -65,7 +64,6 @@ impl<'d> Fields<'d> {
         }
     }
 
-    /// The path of a slot.
     pub(super) fn path(&self, slot: Slot) -> &'d [String] {
         self.list.as_ref().and_then(|list| list.get(slot)).map_or(&[], |(_, path)| path)
     }
@@ -74,7 +72,7 @@ impl<'d> Fields<'d> {
         self.list.as_ref().and_then(|list| list.get(slot)).map_or(Declared::Unclear, |(field, _)| field.declared)
     }
 
-    /// A field as a part of a key.
+    /// Resolves a field used as a join key.
     pub(super) fn key(&self, word: &Word, notes: &mut Notes) -> Option<Key> {
         let name = quoted(&word.value);
         if let Some(computed) = self.computed.get(word.value.as_str()) {
@@ -99,7 +97,7 @@ impl<'d> Fields<'d> {
     }
 }
 
-/// What an undeclared field is where it is used so.
+/// The type inferred for an undeclared field from its use.
 fn used_as(wanted: Wanted) -> Type {
     match wanted {
         Wanted::Bool => Type::Bool,

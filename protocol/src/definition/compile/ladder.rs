@@ -1,7 +1,7 @@
-//! Levels from windows: which hops a ladder keeps, and how far back. Knows no measure.
+//! Derives the levels of a ladder (hops and spans) from its windows.
 //!
-//! Windows are taken from the finest hop to the coarsest. One that the levels so far can tell needs no level; another
-//! hop begins a level, which must be a multiple of the level before, so that its tiles are whole sums of finer ones.
+//! Windows are processed from the finest hop to the coarsest. A window that existing levels cover needs no new level.
+//! The hop of a new level must be a multiple of the previous one, so that its tiles are merges of whole finer tiles.
 
 use crate::diagnostics::mistake::Notes;
 use crate::diagnostics::place::Mark;
@@ -9,30 +9,30 @@ use crate::limits;
 use crate::plan::Level;
 use crate::time::Span;
 
-/// A window that a ladder must answer, by its tail edge.
+/// The tail edge of a window that a ladder must cover.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Wanted {
     /// How far back it reaches.
     pub(super) span: Span,
     pub(super) hop: Span,
-    /// What a user calls the hop.
+    /// The term for the hop in error messages.
     pub(super) noun: &'static str,
-    /// Where the window is written.
+    /// Location of the window.
     pub(super) at: Mark,
-    /// Where its hop is written, if it is.
+    /// Location of the hop, if it is explicit.
     pub(super) hop_at: Option<Mark>,
 }
 
-/// The noun of a rolling window's hop.
+/// The term for the hop of a rolling window.
 pub(super) const HOP: &str = "hop";
 
-/// The levels that answer all of `wanted`; hops that cannot stand beside each other are noted.
+/// The levels that cover all of `wanted`. Reports incompatible hops.
 pub(super) fn levels(wanted: &[Wanted], notes: &mut Notes) -> Option<Vec<Level>> {
     let step = limits::INSTANT_STEP;
     let mut wanted = wanted.to_vec();
     wanted.sort_by_key(|window| (window.hop, window.span, window.at));
     let mut levels: Vec<Level> = Vec::new();
-    // Instants are rounded to the step, so the newest tiles must be at least as fine.
+    // Evaluation times are rounded to the step, so the newest tiles must be at least as fine.
     match wanted.first() {
         Some(finest) if step.0 % finest.hop.0 == 0 => {}
         Some(finest) if finest.hop.0 % step.0 != 0 => {

@@ -1,9 +1,8 @@
-//! A view's ladders and columns after those of the plan before. Knows no source.
+//! Plans the ladders and columns of a view, reusing those of the previous plan.
 //!
-//! Ladders that are still used keep their levels and their columns' beginnings, whatever is added or removed beside
-//! them. A window goes to a ladder that can answer it, preferably where what it needs of its measure is kept longest; all
-//! windows that none can answer get one more ladder, and those that are exact one of their own, because its tiles keep rows.
-//! What no column keeps yet gets one more column.
+//! Ladders still in use keep their levels and the start indexes of their columns. A window is assigned to a ladder that
+//! covers it, preferably the one with the longest history of the accumulators it needs. The remaining windows share a
+//! new ladder; exact windows get a separate one, because its tiles store rows. Missing accumulators get a new column.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +22,7 @@ pub(super) fn plan(
     index: ControlIndex,
     notes: &mut Notes,
 ) -> ViewPlan {
-    // Other keys or another filter are other rows: nothing of the old state means anything.
+    // Different keys or a different filter yield different rows, so the old state cannot be reused.
     let rows = |view: &ViewPlan| view.measures.first().map(|measure| measure.id);
     let before = before.filter(|before| rows(before) == view.measures.first().map(|measure| measure.id));
     let mut candidates: Vec<Candidate> = before.map_or(Vec::new(), Candidate::all);
@@ -85,20 +84,20 @@ pub(super) fn plan(
 }
 
 impl Resolved {
-    /// What a column must keep for a result.
+    /// The accumulators that a result needs.
     fn needs(&self, result: &Outcome) -> Keeps {
         result.operator.keeps_over(self.measures[result.measure].items(), result.named.window)
     }
 }
 
 impl Outcome {
-    /// What it looks at: its window, and that of its baseline.
+    /// The result's window and that of its baseline.
     fn windows(&self) -> impl Iterator<Item = Window> {
         let baseline = self.operator.baseline().map(|baseline| baseline.window);
         [self.named.window].into_iter().chain(baseline)
     }
 
-    /// How far before the instant of a read these begin, other than what is `ttl` long because it was written as lifetime.
+    /// How far before the evaluation time the windows start. Ignores lifetime windows that were limited to `ttl`.
     fn reach(&self, ttl: Span) -> Option<Span> {
         let baseline = self.operator.baseline().map(|baseline| baseline.window);
         let baseline = baseline.filter(|window| window.tail().is_none_or(|tail| tail.span != ttl));
@@ -107,7 +106,7 @@ impl Outcome {
         windows.filter_map(|window| Some(self.named.shift.reach(window.tail()?.span))).max()
     }
 
-    /// What must be known of all rows of the view.
+    /// The accumulators needed over all rows of the view.
     fn keeps_of_rows(&self) -> Keeps {
         self.windows().map(Window::keeps_of_rows).fold(Keeps::NOTHING, Keeps::and)
     }
@@ -117,15 +116,14 @@ impl Outcome {
 struct Candidate {
     /// Without columns.
     shape: LadderPlan,
-    /// What it has kept so far, and since when.
+    /// Its columns in the previous plan.
     kept: Vec<Kept>,
-    /// What features read from it, by measure, decay and beginning.
+    /// The accumulators that features need, by measure, decay and start index.
     wanted: BTreeMap<(usize, Option<Decay>, ControlIndex), Keeps>,
-    /// What is kept of the view's rows, which every ladder counts.
+    /// The accumulators over all rows of the view, which every ladder counts.
     rows: Keeps,
 }
 
-/// A column of the plan before.
 struct Kept {
     id: ColumnId,
     keeps: Keeps,
@@ -147,7 +145,7 @@ impl Candidate {
         before.ladders.iter().map(candidate).collect()
     }
 
-    /// Since when it has kept what a result needs, if it has.
+    /// The earliest start index of an existing column that has the needed accumulators.
     fn since(&self, view: &Resolved, measure: usize, needs: Keeps) -> Option<ControlIndex> {
         let id = view.measures[measure].id;
         let decays_so = |kept: &&Kept| kept.id == id && kept.keeps.decay() == needs.decay();
@@ -155,14 +153,15 @@ impl Candidate {
         able.map(|kept| kept.since).min()
     }
 
-    /// Whether it can tell a result's windows: its levels reach, and all its rows are kept as the windows ask.
+    /// Whether the levels cover the result's windows, and the row accumulators that they need exist since the ladder's
+    /// start.
     fn answers(&self, view: &Resolved, result: &Outcome) -> bool {
         let rows = |needs| self.since(view, 0, needs);
         let reaches = result.windows().all(|window| self.shape.answers(window, result.named.shift));
         reaches && rows(result.keeps_of_rows()) == rows(Keeps::NOTHING)
     }
 
-    /// A result is read from it: from a column that keeps what it needs, or from one that begins now.
+    /// Assigns a result to an existing column with the needed accumulators, or to one that starts at `index`.
     fn want(&mut self, view: &Resolved, result: &Outcome, index: ControlIndex) {
         let needs = view.needs(result);
         let since = self.since(view, result.measure, needs).unwrap_or(index);
@@ -171,21 +170,21 @@ impl Candidate {
         self.rows = self.rows.and(result.keeps_of_rows());
     }
 
-    /// Every ladder counts the view's rows, since its own beginning.
+    /// Every ladder counts the view's rows from its own start.
     fn want_rows(&mut self, view: &Resolved, index: ControlIndex) {
         let since = self.since(view, 0, Keeps::NOTHING).unwrap_or(index);
         let keeps = self.wanted.entry((0, None, since)).or_default();
         *keeps = keeps.and(self.rows);
     }
 
-    /// The view's rows first, then what features read, in order of measure, decay and beginning.
+    /// Columns are ordered by measure, decay and start index, so the view's rows come first.
     fn ladder(self) -> LadderPlan {
         let columns = self.wanted.into_iter().map(|((measure, _, since), keeps)| Column { measure, keeps, since });
         LadderPlan { columns: columns.collect(), ..self.shape }
     }
 }
 
-/// The ladder that answers a result: where what it needs has been kept longest, else the first that can.
+/// Among the ladders that cover a result, selects the one with the longest history for it, else the first.
 fn choose(candidates: &[Candidate], view: &Resolved, result: &Outcome) -> Option<usize> {
     let able = candidates.iter().enumerate().filter(|(_, candidate)| candidate.answers(view, result));
     able.min_by_key(|(_, candidate)| {
@@ -195,7 +194,7 @@ fn choose(candidates: &[Candidate], view: &Resolved, result: &Outcome) -> Option
     .map(|(at, _)| at)
 }
 
-/// One ladder for the windows that no other answers, if there are any.
+/// A new ladder for the results that no existing ladder covers, if there are any.
 fn additional(homeless: &[&Outcome], exact: bool, notes: &mut Notes) -> Option<Candidate> {
     homeless.first()?;
     let windows = homeless.iter().flat_map(|result| result.windows().map(move |window| (result, window)));
@@ -222,7 +221,7 @@ fn additional(homeless: &[&Outcome], exact: bool, notes: &mut Notes) -> Option<C
     Some(Candidate { shape, kept: Vec::new(), wanted: BTreeMap::new(), rows: Keeps::NOTHING })
 }
 
-/// State that is gone a `ttl` after the last event must be of no use to any window by then, at any instant that is answered.
+/// State expires `ttl` after the last event. No window may still need it then, at any supported evaluation time.
 fn check_ttl(view: &Resolved, slack: Span, notes: &mut Notes) {
     let Some(ttl) = view.ttl else { return };
     let reaches = view.results.iter().filter_map(|result| Some((result.reach(ttl.value)?, &result.named)));

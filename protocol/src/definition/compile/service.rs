@@ -1,4 +1,4 @@
-//! Feature services: entries to results, in their order. Knows no feature, only the names of results.
+//! Resolves the entries of feature services to ordered lists of results.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use crate::diagnostics::mistake::{Notes, quoted};
 use crate::diagnostics::place::Word;
 use crate::plan::{ServicePlan, ServiceResult, ViewPlan};
 
-/// Notes entries whose view is none.
+/// Reports entries that name an unknown view.
 pub(super) fn check_views(draft: &Draft, notes: &mut Notes) {
     let Some(views) = &draft.views else { return };
     let names: Vec<&str> = views.iter().map(|view| view.name.value.as_str()).collect();
@@ -19,7 +19,7 @@ pub(super) fn check_views(draft: &Draft, notes: &mut Notes) {
     }
 }
 
-/// The results of a service; a view that is not among `views` is noted elsewhere.
+/// Resolves a service. Unknown views are reported by [`check_views`].
 pub(super) fn resolve(service: &Service, views: &[ViewPlan], notes: &mut Notes) -> ServicePlan {
     let mut results: Vec<ServiceResult> = Vec::new();
     let mut seen: BTreeMap<&str, usize> = BTreeMap::new();
@@ -37,7 +37,7 @@ pub(super) fn resolve(service: &Service, views: &[ViewPlan], notes: &mut Notes) 
             let before = *seen.entry(name).or_insert(at);
             let is_new = before == at && !results.contains(&ServiceResult { view: at, result });
             if !is_new {
-                // One is enough: the others of the entry are often wrong alike.
+                // Report one duplicate per entry; its other results often have the same error.
                 note_double(service, entry, name, &views[before].name, &view.name, notes);
                 break;
             }
@@ -47,7 +47,7 @@ pub(super) fn resolve(service: &Service, views: &[ViewPlan], notes: &mut Notes) 
     ServicePlan { name: service.name.value.clone(), results }
 }
 
-/// View and, if it is named, result of an entry.
+/// Splits `view` or `view:result`.
 fn split(entry: &Word) -> (&str, Option<&str>) {
     match entry.value.split_once(':') {
         Some((view, result)) => (view, Some(result)),

@@ -1,6 +1,6 @@
-//! What a running grid may not change: which records are late, what instant they have, where they come from. Knows no view.
+//! Rejects changes of settings that are immutable in a running cluster: project, topic, event time and lateness rules.
 //!
-//! State holds what these rules accepted; another rule would make it another state than the log's.
+//! The state holds the events that these rules accepted. With other rules it would no longer match the log.
 
 use std::fmt::Display;
 
@@ -9,7 +9,7 @@ use crate::diagnostics::mistake::{Notes, quoted};
 use crate::diagnostics::place::{Mark, Word};
 use crate::plan::{Plan, SourcePlan};
 
-/// Notes what differs from `previous`; `sources` stand where the plan before has them.
+/// Reports differences from `previous`. `sources` has the order of the previous plan.
 pub(super) fn check(project: &Word, sources: &[Option<&SourceDraft>], previous: &Plan, notes: &mut Notes) {
     same(project.at, "project", &quoted(&previous.project), project.value == previous.project, notes);
     for (draft, before) in sources.iter().zip(&previous.sources) {
@@ -19,7 +19,7 @@ pub(super) fn check(project: &Word, sources: &[Option<&SourceDraft>], previous: 
     }
 }
 
-/// What could not be read is noted elsewhere and differs from nothing.
+/// Skips invalid settings, which have already been reported.
 fn check_source(draft: &SourceDraft, before: &SourcePlan, notes: &mut Notes) {
     if let Some(topic) = &draft.topic {
         same(topic.at, "topic", &quoted(&before.topic), topic.value == before.topic, notes);

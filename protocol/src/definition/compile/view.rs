@@ -1,4 +1,4 @@
-//! One view with its names looked up: keys, filters, measures shared by its features. Knows no ladder and no plan before.
+//! Resolves the names of a view: keys, filters, and the measures that its features share.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ use crate::number::Domain;
 use crate::plan::{Answers, Argument, Constant, Derived, Items, Key, Measure, Operator, RequestValue};
 use crate::time::Span;
 
-/// Digits after the point of a number that is computed and then summed: nine more stay before it.
+/// Maximum scale of a computed number that is aggregated; leaves nine integer digits.
 const COMPUTED_SCALE_MAX: u8 = 9;
 
 /// A view, ready to be planned.
@@ -45,7 +45,7 @@ pub(super) struct Outcome {
     pub(super) named: NamedWindow,
 }
 
-/// `None` where something refers to nothing; it is noted.
+/// Returns `None` after reporting an error.
 pub(super) fn resolve(
     draft: &Draft,
     view: &View,
@@ -111,7 +111,7 @@ pub(super) fn resolve(
     })
 }
 
-/// What a read may send: beside join keys, and therefore never named like one of them.
+/// Resolves the request values. They are sent together with join keys, so their names must differ from those.
 fn request(draft: &Draft, view: &View, notes: &mut Notes) -> Option<Vec<RequestValue>> {
     let of_view = |name: &Word| view.entity.as_ref().is_some_and(|entity| entity.value == name.value);
     let entity = draft.entities.iter().flatten().find(|known| of_view(&known.name));
@@ -125,12 +125,12 @@ fn request(draft: &Draft, view: &View, notes: &mut Notes) -> Option<Vec<RequestV
         }
         Some(RequestValue { name, kind: sent.kind? })
     });
-    // All of them, so that every wrong one is named.
+    // Collect first, so that all errors are reported.
     let values: Vec<Option<RequestValue>> = values.collect();
     values.into_iter().collect()
 }
 
-/// Measures by id: equal definitions are one.
+/// Measures, deduplicated by id.
 #[derive(Default)]
 struct Measures {
     list: Vec<Measure>,
@@ -166,12 +166,12 @@ fn keys(
         return None;
     };
     let parts = found.join_keys.iter().map(|key| Some((key.value.clone(), fields.key(key, notes)?)));
-    // All of them, so that every wrong one is named.
+    // Collect first, so that all errors are reported.
     let parts: Vec<Option<(String, Key)>> = parts.collect();
     parts.into_iter().collect::<Option<Vec<_>>>().filter(|keys| !keys.is_empty())
 }
 
-/// No two results of a view have one name, and there are not too many.
+/// Checks that result names are unique and that their number is within the limit.
 fn check_names(view: &View, notes: &mut Notes) {
     let mut seen: BTreeMap<&str, Mark> = BTreeMap::new();
     let results = view.features.iter().flat_map(|feature| &feature.results).map(|result| &result.name);
@@ -190,12 +190,11 @@ fn check_names(view: &View, notes: &mut Notes) {
     }
 }
 
-/// What a feature reads; rows count as whole numbers.
+/// The input type of a feature; integer if it only counts rows.
 fn items(value: Option<&(Expression, Items)>) -> Items {
     value.map_or(Items::Numbers(Domain::Int), |(_, items)| *items)
 }
 
-/// What a feature computes of which rows.
 struct Measured {
     operator: Operator,
     filter: Option<Expression>,
@@ -223,7 +222,7 @@ fn measured(feature: &Feature, fields: &mut Fields<'_>, notes: &mut Notes) -> Op
     Some(Measured { operator: *operator, filter: filter?, value, rank, default })
 }
 
-/// Something that the feature itself could have answered.
+/// Parses a default, which must have the feature's result type.
 pub(super) fn default(word: &Word, answers: Answers, notes: &mut Notes) -> Option<Constant> {
     let Answers::One(of) = answers else {
         return refuse(notes, word.at, "`default`: this feature is never null; remove `default`");
@@ -247,7 +246,7 @@ pub(super) fn default(word: &Word, answers: Answers, notes: &mut Notes) -> Optio
     }
 }
 
-/// A number of a domain; what is rounded is in none, so it takes any.
+/// Parses a number in `domain`. Floats have no domain and accept any scale.
 fn number(word: &Word, domain: Option<Domain>, notes: &mut Notes) -> Option<Constant> {
     let read = match domain {
         None => constant::as_written(&word.value),
@@ -270,7 +269,7 @@ fn number(word: &Word, domain: Option<Domain>, notes: &mut Notes) -> Option<Cons
     refuse(notes, word.at, message)
 }
 
-/// No filter is none; a wrong one is nothing.
+/// `Some(None)` if there is no filter, `None` if it is invalid.
 fn optional(filter: Option<&Tree>, fields: &mut Fields<'_>, notes: &mut Notes) -> Option<Option<Expression>> {
     match filter {
         None => Some(None),
@@ -278,7 +277,7 @@ fn optional(filter: Option<&Tree>, fields: &mut Fields<'_>, notes: &mut Notes) -
     }
 }
 
-/// What a feature accumulates.
+/// Checks the expression that a feature aggregates.
 fn value(operator: Operator, tree: &Tree, fields: &mut Fields<'_>, notes: &mut Notes) -> Option<(Expression, Items)> {
     let wanted = match operator.argument() {
         Argument::Rows | Argument::Any => None,
@@ -288,14 +287,14 @@ fn value(operator: Operator, tree: &Tree, fields: &mut Fields<'_>, notes: &mut N
     let value = expression::check(tree, wanted, fields, notes)?;
     let items = match value.of {
         Type::Bool => Items::Truths,
-        // Which texts are different is told by their hashes: they need not be kept.
+        // A distinct count needs only the hashes of texts.
         Type::Text if operator == Operator::DistinctCount => {
             let hash = Function::Hash(i64::MAX as u64);
             return Some((Expression::call(hash, vec![value], Type::Int), Items::Numbers(Domain::Int)));
         }
         Type::Text => Items::Texts,
         Type::Int => Items::Numbers(Domain::Int),
-        // Of 64 bits so many digits leave few before the point; a field says itself what it holds.
+        // Such a scale leaves few integer digits in 64 bits. It is allowed only if a field declares it.
         Type::Decimal(scale) if scale > COMPUTED_SCALE_MAX && !matches!(value.kind, Kind::Input(_)) => {
             let message = format!(
                 "this number has {scale} digits after the point, which leaves {} before it; round it, for example decimal(..., 4)",

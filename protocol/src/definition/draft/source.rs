@@ -1,4 +1,4 @@
-//! A source as written: topic, format, fields, times. Knows not who uses its fields.
+//! Parses a source: topic, format, fields and time settings.
 
 use super::{Declared, Field, Origin, SourceDraft, expression};
 use crate::definition::shape::{Keys, LATER, Section, check_name, duration, path, refuse};
@@ -30,9 +30,9 @@ pub(super) const FIELD: Keys = Keys { known: &["path", "type", "expr"], absent: 
 const FORMATS_LATER: [&str; 4] = ["avro", "protobuf", "msgpack", "csv"];
 const TYPES: [&str; 5] = ["text", "bool", "int", "decimal(2)", "timestamp"];
 const TYPES_LATER: [&str; 4] = ["float", "bytes", "list", "map"];
-/// How far an event may be behind its partition's newest, where the source does not say.
+/// Default for how far an event may be behind the newest event of its partition.
 const ALLOWED_LATENESS: Span = Span::seconds(60);
-/// How far an event may be ahead of its record, where the source does not say.
+/// Default for how far an event time may be ahead of its record's timestamp.
 const MAX_SKEW: Span = Span::seconds(300);
 
 pub(super) fn read(name: Word, node: &Node, text: &Source<'_>, notes: &mut Notes) -> Option<SourceDraft> {
@@ -132,7 +132,7 @@ fn fields_of(node: &Node, what: &str, text: &Source<'_>, notes: &mut Notes) -> O
     Some(fields.collect())
 }
 
-/// A field is always there once it has a name, so that its uses are not blamed for its own mistakes.
+/// Returns a field even if it is invalid, so that its uses cause no follow-up errors.
 fn field(name: Word, node: &Node, text: &Source<'_>, notes: &mut Notes) -> Field {
     let owner = format!("field {}", quoted(&name.value));
     if let Value::Scalar(_) = node.value {
@@ -162,7 +162,7 @@ fn field(name: Word, node: &Node, text: &Source<'_>, notes: &mut Notes) -> Field
     Field { name, origin: Origin::Path(path.map(|path| path.value).unwrap_or_default()), declared }
 }
 
-/// The type that a text names.
+/// Parses a type name.
 pub(super) fn kind(word: &Word, what: &str, notes: &mut Notes) -> Option<FieldKind> {
     let text = word.value.trim();
     let (name, argument) = match text.split_once('(') {

@@ -1,4 +1,4 @@
-//! A feature view as written: entity, source, filter, features. Knows not what the names refer to.
+//! Parses a feature view: entity, source, filter, features, request values and derived features.
 
 use super::source::kind;
 use super::window::{self, Edges, Hop};
@@ -117,7 +117,7 @@ pub(super) fn read(name: Word, node: &Node, text: &Source<'_>, notes: &mut Notes
     Some(View { name, entity, source, filter, max_age, ttl, features, are_results_known, derived, request })
 }
 
-/// The values that a read may send.
+/// Parses the declarations of request values.
 fn request(node: &Node, what: &str, notes: &mut Notes) -> Option<Vec<Sent>> {
     let section = Section::open(node, node.at, what, notes)?;
     if let Some((extra, _)) = section.entries.get(limits::REQUEST_VALUES_PER_VIEW_MAX) {
@@ -173,7 +173,7 @@ fn ttl(section: &Section<'_>, notes: &mut Notes) -> Option<Placed<Span>> {
     Some(Placed { at: word.at, value })
 }
 
-/// Messages of a filter say which key it is; the line says of what.
+/// Syntax errors name only the key `where`; the line number identifies its view or feature.
 fn filter_of(node: &Node, what: &str, text: &Source<'_>, notes: &mut Notes) -> Option<Tree> {
     node.word(what, notes)?;
     expression(node, "`where`", text, notes)
@@ -244,7 +244,7 @@ fn operator_of(
 ) -> Option<(Operator, Option<Tree>)> {
     let mut found = Operator::ALL.into_iter().filter_map(|operator| Some((operator, section.get(operator.name())?)));
     let Some((operator, node)) = found.next() else {
-        // A later release's operator, or a misspelt one, has already been named.
+        // An unsupported or misspelled operator has already been reported.
         if section.entries.iter().all(|(key, _)| FEATURE.known.contains(&key.value.as_str())) {
             let advice = "add one of `count: true`, `sum: FIELD`, `mean: FIELD`, `min: FIELD`, `max: FIELD`";
             notes.add(name.at, format!("{owner} has no operator; {advice}"));
@@ -272,7 +272,7 @@ fn operator_of(
     Some((operator, None))
 }
 
-/// By what an operator compares rows; no other may have it.
+/// Parses `by`, which only ranking operators accept.
 fn rank_of(section: &Section<'_>, operator: Option<Operator>, text: &Source<'_>, notes: &mut Notes) -> Option<Tree> {
     let operator = operator?;
     if operator.is_ranked() {
@@ -283,7 +283,7 @@ fn rank_of(section: &Section<'_>, operator: Option<Operator>, text: &Source<'_>,
     refuse(notes, node.at, format!("{}: `{}` does not take `by`; remove it", section.of("by"), operator.name()))
 }
 
-/// The operator with what it compares its rows with; no other may have a `baseline`.
+/// Adds the `baseline` to an operator that takes one, and rejects it for other operators.
 fn compared(operator: Operator, (section, ttl): (&Section<'_>, Option<Span>), notes: &mut Notes) -> Option<Operator> {
     match (operator.baseline(), section.get("baseline")) {
         (Some(_), _) => Some(operator.against(window::baseline(section, ttl, notes)?)),
@@ -295,7 +295,7 @@ fn compared(operator: Operator, (section, ttl): (&Section<'_>, Option<Span>), no
     }
 }
 
-/// The operator with its `n`, `k`, `p` or `sigmas`; no other may stand there.
+/// Adds the operator's parameter (`n`, `k`, `p` or `sigmas`) and rejects the other parameters.
 fn parameter(operator: Operator, section: &Section<'_>, notes: &mut Notes) -> Option<Operator> {
     let (name, own) = (operator.name(), operator.parameter());
     for key in PARAMETERS.into_iter().filter(|key| own.as_ref().is_none_or(|(own, _)| own != key)) {

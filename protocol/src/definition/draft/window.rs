@@ -1,4 +1,4 @@
-//! Windows of a feature as written, and the names of its results. Knows not which ladder answers them.
+//! Parses the windows of a feature and names its results. `written` parses a single window.
 
 mod written;
 
@@ -19,17 +19,16 @@ const HALF_LIFE: &str = "a half-life";
 /// The hop of a feature's windows.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Hop {
-    /// By the window's length.
+    /// Derived from the window's length.
     Default,
-    /// As written.
     Written { at: Mark, value: Span },
-    /// None: cut at the tick.
+    /// No hop: the window is cut at the exact microsecond.
     Exact { at: Mark },
-    /// Written, and not readable: already noted.
+    /// The error has been reported.
     Unclear,
 }
 
-/// `hop: 5s`, or `hop: exact`; one that cannot be read is noted.
+/// Parses `hop: 5s` or `hop: exact`.
 pub(super) fn hop(section: &Section<'_>, notes: &mut Notes) -> Option<Hop> {
     let word = section.text("hop", notes)?;
     if word.value == "exact" {
@@ -39,16 +38,16 @@ pub(super) fn hop(section: &Section<'_>, notes: &mut Notes) -> Option<Hop> {
     Some(value.map_or(Hop::Unclear, |value| Hop::Written { at: word.at, value }))
 }
 
-/// What holds of all windows of a feature.
+/// Settings that apply to all windows of a feature.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Edges {
     pub(super) hop: Hop,
     pub(super) shift: Shift,
-    /// How far back lifetime reaches, if it ends.
+    /// Limits lifetime windows.
     pub(super) ttl: Option<Span>,
 }
 
-/// `exclude_current: true`, or `offset: 1d`; one that cannot be read is noted.
+/// Parses `exclude_current: true` or `offset: 1d`.
 pub(super) fn shift(section: &Section<'_>, notes: &mut Notes) -> Shift {
     let current = section.text("exclude_current", notes);
     let offset = section.text("offset", notes);
@@ -72,8 +71,8 @@ pub(super) fn shift(section: &Section<'_>, notes: &mut Notes) -> Shift {
     some_duration(&word, "an offset", "1d", &what, notes).map_or(Shift::Nothing, Shift::Back)
 }
 
-/// Lifetime, which every level beyond the first is folded into, cannot end in the past; a window under way cannot have
-/// been rounded down to its end.
+/// The error message if the window cannot have an offset. A lifetime window cannot end in the past because old tiles
+/// are merged into it; the end of a window in progress cannot be rounded down.
 fn no_offset(window: Window) -> Option<&'static str> {
     match window {
         Window::Lifetime => {
@@ -93,7 +92,7 @@ fn no_offset(window: Window) -> Option<&'static str> {
     }
 }
 
-/// Windows that have no offset are told.
+/// Reports an offset on a window that does not support one.
 pub(super) fn check_offset(results: &[NamedWindow], section: &Section<'_>, notes: &mut Notes) {
     let mut back = results.iter().filter(|result| matches!(result.shift, Shift::Back(_)));
     let wrong = back.find_map(|result| Some((result, no_offset(result.window)?)));
@@ -133,7 +132,7 @@ pub(super) fn several(feature: &Word, node: &Node, edges: Edges, what: &str, not
     results
 }
 
-/// `window: 5m`: the one result is named as the feature is; those of a series have their number behind it.
+/// `window: 5m`: the result has the feature's name. The results of a series get a numeric suffix.
 pub(super) fn single(feature: &Word, node: &Node, edges: Edges, what: &str, notes: &mut Notes) -> Vec<NamedWindow> {
     let written = written::read(node, edges, what, notes);
     let results = written.map_or(Vec::new(), |written| named(&feature.value, written, edges.shift));
@@ -141,7 +140,7 @@ pub(super) fn single(feature: &Word, node: &Node, edges: Edges, what: &str, note
     results
 }
 
-/// `half_life: 1h`: the one result is named as the feature is. There is no window, and no hop.
+/// `half_life: 1h`: the result has the feature's name. Windows and hops are rejected.
 pub(super) fn decayed(feature: &Word, section: &Section<'_>, shift: Shift, notes: &mut Notes) -> Vec<NamedWindow> {
     for key in ["windows", "window", "hop"] {
         if let Some(stray) = section.get(key) {
@@ -160,7 +159,7 @@ pub(super) fn decayed(feature: &Word, section: &Section<'_>, shift: Shift, notes
     vec![NamedWindow { name, window: Window::Decay(Decay { half_life }), shift, hop_at: None, is_lifetime: false }]
 }
 
-/// `baseline: 24h`: one window with the hop that windows of its length have, or `decay 1h`.
+/// `baseline: 24h`: one window with the default hop, or `decay 1h`.
 pub(super) fn baseline(section: &Section<'_>, ttl: Option<Span>, notes: &mut Notes) -> Option<Window> {
     let node = section.need("baseline", "baseline: 24h", notes)?;
     let what = section.of("baseline");
@@ -182,7 +181,7 @@ pub(super) fn baseline(section: &Section<'_>, ttl: Option<Span>, notes: &mut Not
     }
 }
 
-/// A baseline lies back as far as its feature's windows do, and is kept in the tiles of these: none of them is exact.
+/// A baseline has the offset of its feature's windows and shares their tiles, so none of them may be exact.
 pub(super) fn check_baseline(
     window: Window,
     results: &[NamedWindow],
@@ -214,7 +213,7 @@ fn named(name: &str, written: Written, shift: Shift) -> Vec<NamedWindow> {
     }
 }
 
-/// Hops aside.
+/// Whether two windows are equal, ignoring hops.
 fn is_same(left: &NamedWindow, right: &NamedWindow) -> bool {
     match (left.window, right.window) {
         (

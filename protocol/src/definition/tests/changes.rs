@@ -1,4 +1,4 @@
-//! What people are told before they change definitions.
+//! Tests of the changes that are reported between two plans.
 
 use super::*;
 
@@ -11,7 +11,7 @@ fn told(old: &str, new: &str) -> Vec<String> {
 }
 
 #[test]
-fn features_come_with_their_history_or_without() {
+fn changes_report_whether_history_is_available() {
     let base = with_features(BASE);
     assert_eq!(told(&base, &base), [""; 0]);
     for (features, want) in [
@@ -49,7 +49,7 @@ fn features_come_with_their_history_or_without() {
 }
 
 #[test]
-fn what_is_derived_begins_with_the_last_it_uses() {
+fn derived_feature_starts_with_its_latest_input() {
     let with = |features: &str, derived: &str| {
         with_features(features).replace("    source: s\n", &format!("    source: s\n    derived: {derived}\n"))
     };

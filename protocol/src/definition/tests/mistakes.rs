@@ -1,4 +1,4 @@
-//! Every kind of mistake, named at its place with what to do.
+//! Tests of the location and message of each kind of error.
 
 mod windows;
 
@@ -23,14 +23,14 @@ feature_views:
 ";
 
 #[test]
-fn five_mistakes_are_named_at_once_and_no_more() {
+fn all_errors_are_reported_in_one_run() {
     let places: Vec<String> =
         mistakes(WRONG, None).iter().map(|one| one.split(' ').next().unwrap().to_owned()).collect();
     assert_eq!(places, ["7:13", "8:63", "12:13", "15:39", "16:41"]);
 }
 
 #[test]
-fn a_mistake_shows_its_line() {
+fn error_shows_its_source_line() {
     let shown = compile(WRONG, "dir/wrong.yaml", None, ControlIndex(0)).unwrap_err().to_string();
     let want = "dir/wrong.yaml:7:13: `format`: `jsonn` is not valid; did you mean `json`?\n  7 |     format: jsonn\n    |             ^\ndir/wrong.yaml:8:63: field `amount`, `type`: `decimal(99)` is not valid; write 0 to 18 digits after the point, for example decimal(2)\n  8 |     fields: { user_id: user_id, amount: { path: amount, type: decimal(99) } }\n    |                                                               ^\n";
     assert!(shown.starts_with(want), "{shown}");
@@ -42,7 +42,7 @@ fn a_mistake_shows_its_line() {
     );
 }
 
-/// The one mistake of a view with these features begins so.
+/// Asserts that a view with these features has exactly one error, which starts with `want`.
 fn feature(features: &str, want: &str) {
     only(&with_features(features), want);
 }
@@ -57,7 +57,7 @@ fn only(text: &str, want: &str) {
 }
 
 #[test]
-fn mistakes_in_features() {
+fn invalid_features_are_reported() {
     for (features, want) in [
         (
             "a: { summ: amount, sum: amount, windows: [5m] }",
@@ -256,7 +256,7 @@ fn mistakes_in_features() {
         ("in: { count: true, windows: [5m] }", "15:7 `in` is reserved in expressions"),
         ("a: 5m", "15:10 feature `a`: expected `key: value` lines"),
         ("a:", "15:7 feature `a` is empty"),
-        // Hops beside each other, at the one that is written.
+        // Incompatible hops are reported at the explicit one.
         (
             "a: { count: true, windows: [5m], hop: 7s }",
             "15:45 the hop 7s must divide 5s or be a multiple of it; write, for example, 1s, 5s or 1m",
@@ -283,7 +283,7 @@ fn mistakes_in_features() {
 }
 
 #[test]
-fn mistakes_around_features() {
+fn invalid_sections_are_reported() {
     let base = with_features("a: { count: true, windows: [5m] }");
     for (from, to, want) in [
         ("project: p\n", "", "1:1 the file: `project` is missing; add, for example, `project: payments`"),
@@ -513,9 +513,9 @@ fn mistakes_around_features() {
     }
 }
 
-/// A feature that could not be read has results nobody knows: what uses them is not blamed.
+/// The results of an invalid feature are unknown, so their uses are not reported.
 #[test]
-fn a_broken_feature_is_the_only_mistake() {
+fn invalid_feature_causes_no_follow_up_errors() {
     let text = with_features("a: { count: true, windows: [5q] }");
     only(
         &text.replace("    source: s\n", "    source: s\n    derived: { x: a_5m / 2 }\n"),
@@ -524,7 +524,7 @@ fn a_broken_feature_is_the_only_mistake() {
 }
 
 #[test]
-fn a_service_has_every_name_once() {
+fn duplicate_or_unknown_service_results_are_rejected() {
     let other = "  w:\n    entity: user\n    source: s\n    features: { a: { count: true, windows: [5m, 1h] } }\n";
     for (entries, want) in [
         (
@@ -544,7 +544,7 @@ fn a_service_has_every_name_once() {
 }
 
 #[test]
-fn mistakes_in_yaml() {
+fn invalid_yaml_is_reported() {
     for (text, want) in [
         ("", "1:1 the file is empty"),
         ("# nothing\n", "1:1 the file is empty"),
@@ -572,7 +572,7 @@ fn mistakes_in_yaml() {
 }
 
 #[test]
-fn a_filter_is_found_wherever_it_is_written() {
+fn filter_errors_are_located_in_every_scalar_style() {
     for (written, want) in [
         ("where: \"kind == 'x' && amount >> 3\"", "14:35 "),
         ("where: 'kind == \"it''s\" && amount >> 3'", "14:39 "),
@@ -600,7 +600,7 @@ fn a_column_counts_characters_however_long_the_line() {
 }
 
 #[test]
-fn everything_is_bounded() {
+fn definitions_beyond_limits_are_rejected() {
     let many = |count: usize, line: &dyn Fn(usize) -> String| (0..count).map(line).collect::<Vec<_>>().join("\n");
     let measures = |count| many(count, &|at| format!("f{at}: {{ count: true, where: amount > {at}, windows: [5m] }}"));
     assert_eq!(plan(&with_features(&measures(63))).views[0].measures.len(), 64);
@@ -637,7 +637,7 @@ fn everything_is_bounded() {
     only(&text, "3:55 entity `user`, `join_keys`: the limit is 8 names; remove some");
 }
 
-/// Few enough tiles, each of which may hold so much that all of them are too many bytes.
+/// The number of tiles is within its limit, but their total size is not.
 #[test]
 fn a_view_whose_entities_could_be_too_large_is_refused() {
     let often = |hop: &str| format!("often: {{ top_k: lower(kind), k: 3, windows: [5h], hop: {hop} }}");
@@ -647,9 +647,9 @@ fn a_view_whose_entities_could_be_too_large_is_refused() {
     assert!(plan.largest_entity(&plan.views[0]).bytes() <= crate::limits::ENTITY_BYTES_MAX);
 }
 
-/// A tile of an exact window keeps its rows, with all texts that its ladder counts.
+/// A tile of an exact window stores its rows, with all texts that its ladder aggregates.
 #[test]
-fn what_exact_windows_keep_is_bounded_before_an_event_is_there() {
+fn rows_of_exact_windows_count_towards_entity_size_limit() {
     let texts = |hop: &str| {
         format!(
             "a: {{ mode: lower(kind), windows: [1m], hop: {hop} }}\nb: {{ mode: upper(kind), windows: [1m], hop: {hop} }}"

@@ -1,5 +1,5 @@
-//! DEFINITIONS.md against the schema and the compiler: each key has a row in the table of its section, each row names a key, and
-//! each example compiles.
+//! Checks DEFINITIONS.md against the schema and the compiler: each key has a row in the table of its section, each row
+//! names a key, and each example compiles.
 
 use std::collections::BTreeSet;
 
@@ -58,7 +58,7 @@ fn rows(heading: &str) -> Vec<Vec<&'static str>> {
     rows
 }
 
-/// What stands in code marks.
+/// The code spans of a cell.
 fn codes(cell: &str) -> Vec<&str> {
     cell.split('`').skip(1).step_by(2).collect()
 }
@@ -76,7 +76,7 @@ fn keys(schema: &Value, section: &str) -> BTreeSet<String> {
     keys.collect()
 }
 
-/// The template with `example` below the line `parent`, instead of what has the same key there.
+/// The template with `example` inserted below the line `parent`, replacing an entry with the same key.
 fn with(parent: &str, example: &str) -> String {
     let depth = |line: &str| line.len() - line.trim_start().len();
     let mut lines: Vec<&str> = TEMPLATE.lines().collect();
@@ -106,7 +106,7 @@ fn each_key_has_a_row_and_each_row_a_key() {
         let described: Vec<&str> = rows(heading).into_iter().flat_map(|row| codes(row[0])).collect();
         let written: BTreeSet<String> = described.iter().map(|key| (*key).to_owned()).collect();
         assert_eq!(written, keys(&schema, section), "`{heading}`");
-        // Operators have one row; what they need has another.
+        // Operators and their parameters have separate rows.
         assert_eq!(described.len(), written.len(), "`{heading}` describes a key twice: {described:?}");
     }
 }
@@ -136,7 +136,7 @@ fn each_example_compiles_and_defaults_are_as_described() {
     }
     for row in rows("Features") {
         let example = codes(row[row.len() - 1])[0];
-        // The example of several operators is one of the first.
+        // A row with several operators has an example of the first.
         let (first, all) = (codes(row[0])[0], codes(row[0]));
         let is_of_operators = row.len() == 4;
         for key in if is_of_operators { all } else { vec![first] } {

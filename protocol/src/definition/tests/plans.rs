@@ -1,4 +1,4 @@
-//! What definitions mean.
+//! Tests of the plans that definitions compile to.
 
 use super::*;
 use crate::expression::{Expression, Type, read};
@@ -65,7 +65,7 @@ fn a_shifted_window_is_a_feature_over_the_same_columns() {
     assert_eq!(shifts, [Shift::Current, day, day, Shift::Nothing, Shift::Nothing, Shift::Current]);
     assert_eq!(view.measures.len(), 2);
     assert!(view.features[..5].iter().all(|feature| feature.column == view.features[0].column));
-    // What lies back is kept as long as the window and its offset are together.
+    // A level spans the window plus its offset.
     assert_eq!(view.ladders[0].levels, [level("5s", "0s"), level("1m", "25h"), level("30m", "48h")]);
 }
 
@@ -95,7 +95,7 @@ fn exact_windows_have_a_ladder_that_keeps_rows() {
     assert_eq!(view.features[3].window, exact("1h", "1m"));
     assert_eq!((view.features[3].shift, view.features[5].window), (Shift::Current, exact("90s", "5s")));
     let homes: Vec<usize> = view.features.iter().map(|feature| feature.ladder).collect();
-    assert_eq!(homes, [0, 0, 1, 1, 0, 1], "what is no rolling window keeps no rows");
+    assert_eq!(homes, [0, 0, 1, 1, 0, 1], "only exact rolling windows store rows");
     let kinds: Vec<_> = view.ladders.iter().map(|ladder| (ladder.lifetime, ladder.exact)).collect();
     assert_eq!(kinds, [(true, false), (false, true)]);
     assert_eq!(view.ladders[1].levels, [level("5s", "5m"), level("1m", "1h")]);
@@ -134,7 +134,7 @@ fn tumbling_hopping_and_series_are_windows_with_names_of_their_own() {
 }
 
 #[test]
-fn half_lives_are_tiles_and_have_columns_of_their_own() {
+fn half_life_sets_hop_and_gets_its_own_column() {
     let features = [
         "a: { decayed_count: true, half_life: 1h }",
         "b: { decayed_sum: amount, half_life: 1h, exclude_current: true }",
@@ -165,7 +165,7 @@ fn half_lives_are_tiles_and_have_columns_of_their_own() {
 }
 
 #[test]
-fn anomalies_keep_a_distribution_and_what_their_baseline_is_made_of() {
+fn anomaly_columns_have_quantiles_and_baseline_moments() {
     let features = [
         "a: { anomaly_count: amount, windows: [5m, lifetime], sigmas: 2.5, baseline: 24h }",
         "b: { anomaly_rate: amount, window: 5m, sigmas: 3, baseline: decay 1h }",
@@ -188,7 +188,7 @@ fn anomalies_keep_a_distribution_and_what_their_baseline_is_made_of() {
 }
 
 #[test]
-fn units_of_the_calendar_are_told_from_the_tiles_that_their_zone_needs() {
+fn calendar_hop_depends_on_time_zone() {
     let view = view(
         "a: { count: true, windows: [calendar day europe/berlin, { calendar: day, which: last, timezone: Asia/Kolkata }] }
 b: { count: true, window: calendar hour last }",
@@ -210,7 +210,7 @@ b: { count: true, window: calendar hour last }",
 }
 
 #[test]
-fn sessions_are_told_from_tiles_no_longer_than_their_gap() {
+fn session_hop_is_at_most_the_gap() {
     let view = view(
         "a: { sum: amount, windows: [session 30m, { session: 30m, which: last }] }
 b: { count: true, where: kind == \"x\", window: session 45s within 10m last, exclude_current: true }",
@@ -223,12 +223,12 @@ b: { count: true, where: kind == \"x\", window: session 45s within 10m last, exc
     let want = [of("30m", "30d", "30m", false), of("30m", "30d", "30m", true), of("45s", "10m", "5s", true)];
     assert_eq!(view.features.iter().map(|feature| feature.window).collect::<Vec<_>>(), want);
     assert_eq!(view.ladders[0].levels, [level("5s", "10m"), level("30m", "30d")]);
-    // Where one begins is told by the times of the view's rows, whatever a feature counts.
+    // Session starts are determined by the times of all rows of the view, regardless of a feature's filter.
     assert_eq!((view.ladders[0].columns[0].measure, view.ladders[0].columns[0].keeps), (0, Keeps::TIMES));
 }
 
 #[test]
-fn so_many_last_events_are_kept_as_they_are() {
+fn last_n_windows_store_their_rows() {
     let view = view(
         "a: { sum: amount, windows: [last 10, { last: 20, within: 30d }] }
 b: { inter_arrival_mean: true, window: last 5 }
@@ -241,11 +241,11 @@ d: { anomaly_count: amount, window: last 7, sigmas: 3, baseline: 5m }",
     assert_eq!(view.features[..2].iter().map(|feature| feature.window).collect::<Vec<_>>(), want);
     assert!(view.ladders[0].lifetime);
     assert_eq!(view.ladders[0].levels, [level("5s", "5m"), level("1d", "30d")]);
-    // Those of rows are none of amounts.
+    // The last rows and the last amounts are in separate columns.
     let kept: Vec<Keeps> = view.ladders[0].columns.iter().map(|column| column.keeps).collect();
     let moments = Keeps::SUM.and(Keeps::SQUARES);
     assert_eq!(kept, [Keeps::last_rows(5), Keeps::last_rows(30).and(Keeps::QUANTILES).and(moments)]);
-    // As far as state is kept.
+    // The ttl limits the window.
     let text =
         with_features("a: { count: true, window: last 3 }").replace("    source: s\n", "    source: s\n    ttl: 7d\n");
     let view = plan(&text).views.remove(0);
@@ -253,7 +253,7 @@ d: { anomaly_count: amount, window: last 7, sigmas: 3, baseline: 5m }",
 }
 
 #[test]
-fn units_of_utc_are_tiles_of_a_day() {
+fn utc_calendar_windows_use_whole_day_or_hour_tiles() {
     let levels = |windows: &str| {
         let view = view(&format!("a: {{ count: true, windows: [{windows}] }}"));
         view.ladders[0].levels.clone()
@@ -266,16 +266,16 @@ fn units_of_utc_are_tiles_of_a_day() {
 }
 
 #[test]
-fn a_tumbling_window_under_way_keeps_one_tile() {
+fn current_tumbling_window_keeps_one_tile() {
     let view = view("a: { count: true, window: tumbling 1d }");
     assert_eq!(view.ladders[0].levels, [level("5s", "0s"), level("1d", "0s")]);
     assert_eq!(view.ladders[0].longest(), Some(level("1d", "0s")));
-    // 5m of slack by 5s and one more, and a tile at each end; of a day what is left, and one at each end.
+    // Level 0: 5m of slack in 5s tiles, one more, and one at each end. Level 1: one tile at each end.
     assert_eq!(view.ladders[0].tiles_max(Span::seconds(300)).collect::<Vec<_>>(), [63, 2]);
 }
 
 #[test]
-fn level_zero_is_as_fine_as_instants() {
+fn level_zero_is_as_fine_as_the_evaluation_step() {
     let levels = |features: &str| view(features).ladders[0].levels.clone();
     assert_eq!(levels("a: { count: true, windows: [1h] }"), [level("5s", "0s"), level("1m", "1h")]);
     assert_eq!(levels("a: { count: true, windows: [lifetime] }"), [level("5s", "0s")]);
@@ -284,7 +284,7 @@ fn level_zero_is_as_fine_as_instants() {
 }
 
 #[test]
-fn a_level_is_kept_only_for_what_finer_ones_cannot_tell() {
+fn level_is_added_only_if_finer_levels_do_not_cover_window() {
     let levels = |features: &str| view(features).ladders[0].levels.clone();
     assert_eq!(
         levels("a: { count: true, windows: [2h], hop: 5s }\nb: { count: true, windows: [1h], hop: 1m }"),
@@ -323,9 +323,9 @@ d: { max: free, where: amount >= 1.5 && kind == \"x\", windows: [1h] }",
     assert_eq!(view.measures[1].filter, Some(want));
 }
 
-/// A field that is computed is a part of what uses it: of filters, numbers and keys.
+/// Computed fields are inlined into filters, values and keys.
 #[test]
-fn computed_fields_stand_for_their_expressions() {
+fn computed_fields_are_inlined() {
     let text =
         with_features("a: { sum: paid, where: is_web, windows: [5m] }").replace("[user_id]", "[person]").replace(
             "    event_timestamp",
@@ -368,7 +368,7 @@ fn ids_follow_meaning_and_not_names() {
 }
 
 #[test]
-fn defaults_are_numbers_of_their_features() {
+fn defaults_have_the_type_of_their_feature() {
     let view = view(
         "a: { min: amount, windows: [5m, 1h], default: -1.50 }
 b: { mean: amount, windows: [5m], default: 0.3750 }
@@ -383,7 +383,7 @@ d: { sum: free, windows: [5m] }",
 }
 
 #[test]
-fn operators_read_numbers_truths_and_texts() {
+fn operators_accept_numbers_booleans_and_texts() {
     let view = view(
         "a: { last: lower(kind), windows: [5m], default: unknown }
 b: { any: 'amount > 10', windows: [5m], default: false }
@@ -443,11 +443,11 @@ c: { count: true, window: lifetime, exclude_current: true }",
     assert!(view.features[1..].iter().all(|feature| feature.window == rolling("90d", "1d")));
     assert!(!view.ladders[0].lifetime);
     assert_eq!(view.ladders[0].levels, [level("5s", "5m"), level("1d", "91d")]);
-    // Where nothing lasts for a lifetime, there is nothing that a ttl could end.
+    // Without lifetime windows, a ttl does not affect the plan.
     let short = with_features("a: { sum: amount, windows: [5m] }");
     let with = |ttl: &str| short.replace("    source: s\n", &format!("    source: s\n    ttl: {ttl}\n"));
     assert_eq!(plan(&with("10m")), plan(&short));
-    // What lasted for ever has no tiles to end by: the new window begins where the change is.
+    // A lifetime aggregate has no tiles that could expire, so the limited window starts at the change.
     let first = plan(&forever);
     assert!(first.views[0].ladders[0].lifetime);
     let then = forever.replace("    source: s\n", "    source: s\n    ttl: 90d\n");
@@ -460,18 +460,18 @@ c: { count: true, window: lifetime, exclude_current: true }",
 }
 
 #[test]
-fn late_records_are_dead_letters_unless_said_otherwise() {
+fn late_policy_defaults_to_dead_letter() {
     let text = with_features("a: { count: true, windows: [5m] }");
     let first = plan(&text);
     assert_eq!(first.sources[0].late_policy, LatePolicy::DeadLetter);
     for policy in LatePolicy::ALL {
         let written = text.replace("ts\n", &format!("ts\n    late_policy: {}\n", policy.name()));
-        assert_eq!(after(&written, &first, 1).sources[0].late_policy, policy, "it may change on a running grid");
+        assert_eq!(after(&written, &first, 1).sources[0].late_policy, policy, "it may change in a running cluster");
     }
 }
 
 #[test]
-fn events_are_late_by_event_time_unless_said_otherwise() {
+fn lateness_clock_defaults_to_event_time() {
     let text = with_features("a: { count: true, windows: [5m] }");
     let [first, second] = ["", "    lateness_clock: append_time\n"]
         .map(|clock| plan(&text.replace("ts\n", &format!("ts\n{clock}"))).sources.remove(0));
@@ -480,7 +480,7 @@ fn events_are_late_by_event_time_unless_said_otherwise() {
 }
 
 #[test]
-fn derived_features_stand_behind_those_they_use() {
+fn derived_features_are_sorted_by_dependency() {
     let text = with_features("a: { count: true, windows: [5m, 1h] }").replace(
         "    source: s\n",
         "    source: s\n    derived: { share: rest / a_1h, rest: a_1h - a_5m, twice: 2.50 * share }\n",
@@ -497,7 +497,7 @@ fn derived_features_stand_behind_those_they_use() {
 }
 
 #[test]
-fn request_values_stand_behind_all_results() {
+fn request_values_are_indexed_after_results() {
     let text = with_features("a: { count: true, windows: [5m] }\nm: { mean: amount, windows: [1h] }").replace(
         "    source: s\n",
         "    source: s\n    request: { amount: decimal(2), country: text, at: timestamp }\n    derived:\n      \
@@ -547,7 +547,7 @@ fn entities_may_have_several_keys() {
 }
 
 #[test]
-fn views_stand_in_order_of_name_and_services_in_their_own() {
+fn views_are_sorted_by_name_and_services_keep_their_order() {
     let text = with_features("a: { count: true, windows: [5m] }")
         + "  b:\n    entity: user\n    source: s\n    where: ok == true\n    features: { c: { count: true, windows: [5m, 1h] } }\n    \
            derived: { d: c_5m / c_1h }\n\

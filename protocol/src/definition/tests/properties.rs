@@ -1,4 +1,4 @@
-//! For any definitions and any change of them.
+//! Property tests over random definitions and changes.
 
 use proptest::prelude::*;
 
@@ -33,7 +33,7 @@ const WINDOWS: [&str; 24] = [
     "last 3",
     "last 7 within 20m",
 ];
-/// What all of them together keep fits an entity, whatever their windows.
+/// Together they stay within the entity size limit, for any windows.
 const OPERATORS: [&str; 15] = [
     "count: true",
     "sum: amount",
@@ -78,14 +78,14 @@ fn windowed() -> impl Strategy<Value = String> {
         |(window, hop, operator, filter, (shift, is_shifted))| {
             let window = WINDOWS[window];
             let hop = hop.map(|hop| HOPS[hop]).filter(|hop| match Span::parse(window) {
-                // Rows of a few hundred tiles fit, whatever else there is.
+                // The rows of a few hundred tiles always fit the size limit.
                 Ok(span) if *hop == "exact" => span >= Span::seconds(1200),
                 Ok(span) => Span::parse(hop).is_ok_and(|hop| hop <= span && span.0 / hop.0 < 3000),
                 Err(_) => false,
             });
             let is_exact = hop == Some("exact");
             let hop = hop.map_or(String::new(), |hop| format!("hop: {hop}, "));
-            // Offsets only where the tiles of all of them together are few enough.
+            // Use offsets only where the total number of tiles stays within the limit.
             let is_coarse = hop.is_empty() && Span::parse(window).is_ok_and(|span| span >= Span::seconds(3600));
             let is_coarse = is_coarse || window.starts_with("series");
             let is_coarse = is_coarse && !is_exact;
@@ -104,7 +104,7 @@ fn text(features: &[String]) -> String {
     with_features(&lines.join("\n"))
 }
 
-/// What a feature's values depend on: its ladder's levels and beginning, its column's meaning and beginning.
+/// The state that a feature's values depend on: its ladder's levels and start, its column's measure and start.
 fn state(plan: &Plan, feature: &Feature) -> impl PartialEq + std::fmt::Debug + use<> {
     let view = &plan.views[0];
     let ladder = &view.ladders[feature.ladder];
@@ -120,7 +120,7 @@ fn state(plan: &Plan, feature: &Feature) -> impl PartialEq + std::fmt::Debug + u
     )
 }
 
-/// What every plan holds.
+/// Asserts the invariants of a plan.
 fn check(plan: &Plan) {
     let view = &plan.views[0];
     assert!(!view.ladders.is_empty());
@@ -148,7 +148,7 @@ fn check(plan: &Plan) {
     }
 }
 
-/// At any answerable instant, no tile that a window needs has left every level that is fine enough.
+/// At every supported evaluation time, the tiles that a window needs are still in a level that is fine enough.
 fn check_tail(ladder: &LadderPlan, window: Window, shift: Shift, slack: Span) {
     let Some(Level { span, hop }) = window.tail() else { return };
     let reach = shift.reach(span);
@@ -164,7 +164,7 @@ fn check_tail(ladder: &LadderPlan, window: Window, shift: Shift, slack: Span) {
 
 proptest! {
     #[test]
-    fn the_same_text_plans_the_same(first in features(), second in features()) {
+    fn recompiling_the_same_text_keeps_the_plan(first in features(), second in features()) {
         let plan_0 = plan(&text(&first));
         check(&plan_0);
         let plan_1 = after(&text(&first), &plan_0, 1);
@@ -191,7 +191,7 @@ proptest! {
     }
 
     #[test]
-    fn hostile_text_is_a_mistake_and_never_a_panic(mut text in ".{0,200}|([a-z{}:,\\[\\]&*!|>\"' \n-]{0,300})", at in 0usize..600, cut in 0usize..40) {
+    fn malformed_text_is_rejected_without_panic(mut text in ".{0,200}|([a-z{}:,\\[\\]&*!|>\"' \n-]{0,300})", at in 0usize..600, cut in 0usize..40) {
         let outcome = compile(&text, "d.yaml", None, ControlIndex(0)).map_err(|mistakes| mistakes.to_string());
         prop_assert!(outcome.is_err());
         // The demo with a piece replaced.

@@ -1,4 +1,4 @@
-//! The schema for editors knows what the reader knows, no key more and no key less.
+//! Checks that the JSON schema has exactly the keys that the parser accepts.
 
 use std::collections::BTreeSet;
 
@@ -29,7 +29,7 @@ fn every_section_has_the_keys_that_are_read() {
 }
 
 #[test]
-fn every_reference_leads_somewhere() {
+fn every_reference_resolves() {
     fn check(part: &Value, schema: &Value) {
         match part {
             Value::Object(entries) => {

@@ -1,4 +1,4 @@
-//! One plan after another.
+//! Tests of how a plan reuses the ladders and columns of the previous plan.
 
 use super::*;
 use crate::plan::{Column, Keeps, LadderPlan, ViewPlan};
@@ -14,7 +14,7 @@ fn next(text: &str, previous: &Plan, index: u64) -> ViewPlan {
 const BASE: &str = "n: { count: true, windows: [5m, 1h] }\ns: { sum: amount, windows: [1h] }";
 
 #[test]
-fn a_feature_over_kept_columns_has_its_history_at_once() {
+fn feature_over_existing_columns_has_full_history() {
     let first = plan(&with_features(BASE));
     let view = next(&format!("{BASE}\nm: {{ mean: amount, windows: [5m, 30m] }}"), &first, 3);
     assert_eq!(view.ladders, first.views[0].ladders);
@@ -23,7 +23,7 @@ fn a_feature_over_kept_columns_has_its_history_at_once() {
 }
 
 #[test]
-fn a_new_measure_begins_now_in_the_ladder_that_answers_it() {
+fn new_measure_starts_empty_in_existing_ladder() {
     let first = plan(&with_features(BASE));
     let view = next(&format!("m: {{ max: count, windows: [1h] }}\n{BASE}"), &first, 3);
     assert_eq!(view.ladders.len(), 1);
@@ -32,7 +32,7 @@ fn a_new_measure_begins_now_in_the_ladder_that_answers_it() {
 }
 
 #[test]
-fn what_was_not_kept_begins_now_beside_what_was() {
+fn new_accumulators_get_a_new_column() {
     let first = plan(&with_features(BASE));
     let more = format!("{BASE}\nv: {{ variance: amount, windows: [1h] }}\nx: {{ max: amount, windows: [1h] }}");
     let second = after(&with_features(&more), &first, 3);
@@ -42,14 +42,14 @@ fn what_was_not_kept_begins_now_beside_what_was() {
     assert_eq!(keeps[1..], [Keeps::SUM, Keeps::SUM.and(Keeps::SQUARES).and(Keeps::MAX)]);
     let column = |name: &str| view.features[view.result_index(name).unwrap()].column;
     assert_eq!([column("s_1h"), column("v_1h"), column("x_1h")], [1, 2, 2]);
-    // Without the sum, the column that began with it goes; what is left of the other keeps its beginning.
+    // Removing the sum removes its column. The other column keeps its start index.
     let third = next("n: { count: true, windows: [5m, 1h] }\nv: { max: amount, windows: [1h] }", &second, 4);
     assert_eq!(columns(&third.ladders[0]), [(0, 0), (1, 3)]);
     assert_eq!(third.ladders[0].columns[1].keeps, Keeps::MAX);
 }
 
 #[test]
-fn windows_no_ladder_answers_get_one_of_their_own() {
+fn uncovered_windows_get_a_new_ladder() {
     let first = plan(&with_features(BASE));
     let more = format!("{BASE}\nd: {{ count: true, windows: [24h] }}\nl: {{ sum: amount, windows: [lifetime, 2m] }}");
     let second = after(&with_features(&more), &first, 3);
@@ -61,7 +61,7 @@ fn windows_no_ladder_answers_get_one_of_their_own() {
     let home = |name: &str| view.features[view.result_index(name).unwrap()].ladder;
     assert_eq!((home("d_24h"), home("l_lifetime"), home("l_2m"), home("s_1h")), (1, 1, 0, 0));
 
-    // The first ladder's features go: so does the ladder, and nothing else.
+    // Removing the first ladder's features removes only that ladder.
     let third = next("d: { count: true, windows: [24h] }", &second, 4);
     assert_eq!(third.ladders.len(), 1);
     assert_eq!(columns(&third.ladders[0]), [(0, 3)]);
@@ -76,7 +76,7 @@ fn an_exact_window_begins_a_ladder_and_changes_no_other() {
     let view = &second.views[0];
     assert_eq!(view.ladders[0], first.views[0].ladders[0], "existing ladders never change");
     assert_eq!((view.features[3].ladder, columns(&view.ladders[1])), (1, vec![(0, 3)]));
-    // One that its tiles can tell is answered at once; an ordinary one never needs the rows.
+    // An exact window that the ladder covers reuses it. An ordinary window never needs the rows.
     let third = next(
         &format!("{more}\nf: {{ count: true, windows: [30m, 1m], hop: exact }}\ng: {{ count: true, windows: [24h] }}"),
         &second,
@@ -89,12 +89,12 @@ fn an_exact_window_begins_a_ladder_and_changes_no_other() {
         (vec![0, 0, 0, 1, 1, 3, 2], 4),
         "a minute's hop is finer than what is kept"
     );
-    // Without it its ladder goes.
+    // Removing the exact window removes its ladder.
     assert_eq!(next(BASE, &second, 4).ladders, first.views[0].ladders);
 }
 
 #[test]
-fn a_baseline_that_no_ladder_answers_gets_one_too() {
+fn uncovered_baseline_gets_a_new_ladder() {
     let base = "n: { count: true, windows: [5m, 1h] }\nv: { variance: amount, windows: [1h] }";
     let first = plan(&with_features(base));
     let home = |baseline: &str| {
@@ -110,7 +110,7 @@ fn a_baseline_that_no_ladder_answers_gets_one_too() {
 }
 
 #[test]
-fn a_window_goes_where_its_measure_is_kept_longest() {
+fn window_uses_ladder_with_longest_history() {
     let first = plan(&with_features("n: { count: true, windows: [24h] }"));
     let second =
         after(&with_features("n: { count: true, windows: [24h] }\ns: { sum: amount, windows: [7d] }"), &first, 1);
@@ -124,7 +124,7 @@ fn a_window_goes_where_its_measure_is_kept_longest() {
 }
 
 #[test]
-fn what_was_removed_and_comes_back_begins_anew() {
+fn re_added_feature_starts_empty() {
     let first = plan(&with_features(BASE));
     let second = after(&with_features("n: { count: true, windows: [5m, 1h] }"), &first, 1);
     assert_eq!(columns(&second.views[0].ladders[0]), [(0, 0)]);
@@ -133,14 +133,14 @@ fn what_was_removed_and_comes_back_begins_anew() {
 }
 
 #[test]
-fn levels_stay_when_their_longest_window_goes() {
+fn levels_stay_when_longest_window_is_removed() {
     let first = plan(&with_features(BASE));
     let second = next("n: { count: true, windows: [5m] }", &first, 1);
     assert_eq!(second.ladders[0].levels, first.views[0].ladders[0].levels);
 }
 
 #[test]
-fn another_filter_or_entity_is_another_state() {
+fn changed_filter_or_entity_resets_state() {
     let first = plan(&with_features(BASE));
     let filtered = with_features(BASE).replace("    source: s\n", "    source: s\n    where: ok == true\n");
     let second = after(&filtered, &first, 2);
@@ -160,7 +160,7 @@ fn the_type_of_a_field_is_part_of_its_column() {
 }
 
 #[test]
-fn what_decides_lateness_cannot_change() {
+fn lateness_settings_cannot_change() {
     let text = with_features(BASE);
     let first = plan(&text);
     for (from, to, want) in [

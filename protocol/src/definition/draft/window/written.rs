@@ -1,4 +1,4 @@
-//! One window as written, in a word, in a few words or as a map. Knows no feature and no name of a result.
+//! Parses one window, in short form (`5m`, `tumbling 5m last`) or as a map.
 
 use super::{Edges, Hop};
 use crate::definition::shape::{Keys, Section, duration, refuse, some_duration};
@@ -17,7 +17,7 @@ pub(in super::super) const SERIES: Keys = Keys { known: &["series", "count"], ab
 pub(in super::super) const CALENDAR: Keys = Keys { known: &["calendar", "timezone", "which"], absent: &[] };
 pub(in super::super) const SESSION: Keys = Keys { known: &["session", "within", "which"], absent: &[] };
 pub(in super::super) const LAST: Keys = Keys { known: &["last", "within"], absent: &[] };
-/// What a map says a window is, and the keys beside it.
+/// The key that selects each kind of window, and the keys allowed with it.
 const SHAPES: [(&str, &Keys); 7] = [
     ("rolling", &ROLLING),
     ("tumbling", &TUMBLING),
@@ -28,26 +28,25 @@ const SHAPES: [(&str, &Keys); 7] = [
     ("last", &LAST),
 ];
 
-/// Of a window that is under way, and of the one before.
+/// Selects the window in progress or the previous one.
 const WHICH: [&str; 2] = ["current", "last"];
-/// The zone of the calendar where none is written.
+/// The default time zone.
 const UTC: &str = "UTC";
 
-/// What one entry of `windows` asks for.
+/// One parsed entry of `windows`.
 pub(super) struct Written {
-    /// Where it stands, and what results are named by.
+    /// The entry's location and the suffix of its result names.
     pub(super) word: Word,
     pub(super) windows: Windows,
-    /// Where its hop is written, if it is.
+    /// Location of the hop, if it is explicit.
     pub(super) hop_at: Option<Mark>,
-    /// Whether it says `lifetime`.
+    /// Whether it was declared as `lifetime`.
     pub(super) is_lifetime: bool,
 }
 
-/// One window, or one after the other.
 pub(super) enum Windows {
     One(Window),
-    /// The last complete one first; their results have a number.
+    /// Consecutive windows, the latest complete one first. Their results are numbered.
     Series(Vec<Window>),
 }
 
@@ -178,7 +177,7 @@ fn rolling_by(word: Word, span: Span, hop: Hop, what: &str, notes: &mut Notes) -
     Some(Written { word, windows: Windows::One(Window::Rolling { span, hop }), hop_at, is_lifetime: false })
 }
 
-/// Where it cannot be cut at the tick, it has the hop of one that declares none.
+/// An exact window falls back to the default hop where it cannot be cut exactly.
 fn exact(word: Word, span: Span, what: &str, notes: &mut Notes) -> Option<Written> {
     let hop = default_hop(span);
     if span < hop {
@@ -201,12 +200,12 @@ fn tumbling(word: &Word, which: Option<&Word>, what: &str, notes: &mut Notes) ->
     Some(Written::one(word.at, format!("tumbling_{typed}"), Window::Tumbling { span }))
 }
 
-/// Whether a word says which, or was meant to, and is no zone.
+/// Whether a word is `current`, `last` or a misspelling of them, and not a time zone.
 fn is_which(word: &str) -> bool {
     suggest::near(word, WHICH).is_some() && zone::find(word).is_none()
 }
 
-/// `last` is complete, `current` is not; nothing is as `current`.
+/// True for `last`, false for `current`, which is the default.
 fn is_complete(which: Option<&Word>, what: &str, notes: &mut Notes) -> Option<bool> {
     let Some(which) = which else { return Some(false) };
     match which.value.as_str() {
@@ -263,7 +262,7 @@ fn session(word: &Word, within: Option<&Word>, which: Option<&Word>, what: &str,
     Some(Written::one(word.at, format!("{name}_{}", word.value), Window::Session { session, is_last }))
 }
 
-/// Where it is not said how far back events may lie, as far as lifetime reaches.
+/// Without `within`, the window reaches as far back as a lifetime window.
 fn last(n: &Word, (within, ttl): (Option<&Word>, Option<Span>), what: &str, notes: &mut Notes) -> Option<Written> {
     let most = limits::LIST_ITEMS_MAX;
     let span = within.map(|within| length(within, what, notes));

@@ -1,9 +1,9 @@
-//! Windows that cannot be, or cannot be beside each other.
+//! Tests of invalid and incompatible windows.
 
 use super::feature;
 
 #[test]
-fn mistakes_in_windows() {
+fn invalid_windows_are_reported() {
     for (features, want) in [
         ("a: { count: true, windows: 5m }", "15:34 feature `a`, `windows`: expected a list"),
         ("a: { count: true, windows: [] }", "15:34 feature `a`, `windows`: expected a list"),

@@ -1,15 +1,14 @@
-//! Expressions: what a `where`, a measure, a computed field and a derived feature compute, typed and checked. Knows no
-//! record and no reading: inputs are numbered, and their types are given.
+//! Typed expressions over numbered inputs, used by filters, measures, computed fields and derived features.
 //!
-//! `text -> tree with places (parse) -> names, types, functions (check) -> Expression`. The text is a subset of CEL; the
-//! table of its functions is [`functions::ALL`]. What an expression means is fixed here and evaluated elsewhere:
+//! The language is a subset of CEL. `parse` builds a syntax tree, `check` resolves names and types, `canonical`
+//! produces the text behind column ids, and [`functions::ALL`] lists the functions. Evaluators must follow these rules:
 //!
-//! - Every value may be null. `&&`, `||` and `!` are SQL's: false && null is false; every other operation with a null is
-//!   null, but for `coalesce`, `is_null` and `? :`, whose condition counts as false where it is null.
-//! - `int` and `decimal(s)` are exact. What does not fit 38 digits, is divided by zero or lies outside a function's domain
-//!   is *bad*: null wherever it is looked at, but a measure knows that there was something ([`Absent`]).
-//! - A `float` comes from `/`, from a mean or from a function that says so; beside it an exact number is the nearest float.
-//!   No float is infinite, `NaN` or minus zero.
+//! - Every value may be null. `&&`, `||` and `!` behave as in SQL: false && null is false. Every other operation on
+//!   null yields null, except `coalesce`, `is_null` and `? :`, which treats a null condition as false.
+//! - `int` and `decimal(s)` are exact. Overflow of 38 digits, division by zero and arguments outside a function's
+//!   domain yield a *bad* value. It behaves like null, but a measure can distinguish the two ([`Absent`]).
+//! - A `float` results from `/`, a mean or a function that returns floats. An exact number combined with a float is
+//!   converted to the nearest float. Floats are never infinite, `NaN` or negative zero.
 
 mod canonical;
 mod check;
@@ -31,20 +30,16 @@ pub(crate) use self::parse::{Text, Tree, parse, request_name};
 use crate::number::Domain;
 use crate::time::Timestamp;
 
-/// The type of a value that is there.
+/// The type of a non-null value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Type {
-    /// True or false.
     Bool,
-    /// A whole number.
     Int,
     /// A number with this many digits after the point, at most [`crate::number::SCALE_MAX`].
     Decimal(u8),
     /// A finite f64.
     Float,
-    /// Text.
     Text,
-    /// An instant.
     Timestamp,
 }
 
@@ -55,7 +50,7 @@ impl Type {
         self.domain().map(Domain::scale)
     }
 
-    /// Where the numbers of an exact type live.
+    /// The numeric domain of an exact type.
     #[must_use]
     pub fn domain(self) -> Option<Domain> {
         match self {
@@ -97,112 +92,96 @@ impl fmt::Display for Type {
 /// Why an expression has no value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Absent {
-    /// Null, or computed with one.
+    /// Null, or computed from null.
     Null,
-    /// There was something, and no finite number came of it.
+    /// The input was present but did not yield a finite number.
     Bad,
 }
 
 /// A typed expression.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Expression {
-    /// What it computes.
     pub kind: Kind,
-    /// Of which type.
+    /// The result type.
     pub of: Type,
 }
 
-/// What an expression computes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Kind {
-    /// An input: a field by its slot, or a result or a value sent with the read as [`crate::plan::ViewPlan::given`] says.
+    /// A field by slot, or a result or request value as defined by [`crate::plan::ViewPlan::given`].
     Input(usize),
-    /// The time of the event.
     EventTime,
-    /// A value that is written down.
     Literal(Literal),
-    /// A function of other expressions.
     Call(Function, Vec<Expression>),
 }
 
-/// A value that is written down.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Literal {
     /// Null, of any type.
     Null,
-    /// True or false.
     Bool(bool),
-    /// Of an exact type, unscaled.
+    /// An unscaled integer or decimal.
     Number(i128),
-    /// Text.
     Text(String),
-    /// An instant.
     Timestamp(Timestamp),
 }
 
-/// An operation, after every implicit conversion has become one that is written out: so the exact operands of `+`, `-`, a
-/// comparison, `in` and the like have one type.
+/// An operation. All conversions are explicit, so the exact operands of `+`, `-`, comparisons, `in` and the like have
+/// the same type.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Function {
-    /// All hold; any number of arguments.
+    /// Takes any number of arguments.
     And,
-    /// At least one holds; any number of arguments.
+    /// Takes any number of arguments.
     Or,
-    /// The other truth value.
     Not,
     /// `condition ? then : otherwise`
     If,
-    /// The first argument that is there.
+    /// The first non-null argument.
     Coalesce,
-    /// Whether the argument is not there.
     IsNull,
     /// Two values of one type.
     Compare(CompareOp),
-    /// Whether the first is one of the others, which are literals.
+    /// Whether the first argument equals one of the remaining ones, which are literals.
     In,
     /// Two numbers of one type.
     Add,
     /// Two numbers of one type.
     Subtract,
-    /// Of exact numbers, the digits after the point add up.
+    /// For exact numbers, the scales add up.
     Multiply,
-    /// Two numbers, as a float. Of exact ones the exact quotient, rounded once.
+    /// Division with a float result. For exact operands, the exact quotient is rounded once.
     Divide,
     /// Two exact numbers: the exact quotient, rounded half even to the digits of the result.
     Quotient,
-    /// What is left of a whole number, with its sign.
+    /// Integer remainder with the sign of the dividend.
     Remainder,
     /// 0 - x
     Negate,
-    /// Without its sign.
     Absolute,
-    /// The largest whole number that is not larger.
     Floor,
-    /// The smallest whole number that is not smaller.
     Ceiling,
     /// The smallest of numbers of one type.
     Least,
     /// The largest of numbers of one type.
     Greatest,
-    /// Of a positive float.
+    /// Natural logarithm of a positive float.
     Log,
-    /// Of a float.
     Exp,
-    /// Of a float that is not negative.
+    /// Requires a non-negative float.
     SquareRoot,
     /// A float to the power of another.
     Power,
     /// To the type of the result: numbers to numbers (half even), anything to text, text to numbers and timestamps.
     Convert,
-    /// Texts one behind the other.
     Concat,
-    /// `A` to `Z` become small.
+    /// ASCII only.
     Lower,
-    /// `a` to `z` become capital.
+    /// ASCII only.
     Upper,
-    /// Without ASCII white space at both ends.
+    /// Removes ASCII white space from both ends.
     Trim,
-    /// How many characters.
+    /// Number of characters.
     Size,
     /// Whether the second text is part of the first.
     Contains,
@@ -212,17 +191,16 @@ pub enum Function {
     EndsWith,
     /// Whether the regular expression, a literal, matches somewhere.
     Matches,
-    /// Microseconds between two instants, as decimal(6) seconds.
+    /// The difference of two timestamps, in seconds as decimal(6).
     Between,
-    /// A part of an instant's date and time in a zone.
+    /// A date or time component of a timestamp in a time zone.
     Calendar(Part, String),
-    /// How many of the others, ascending literals, are not larger than the first.
+    /// The number of bounds (the remaining arguments, ascending literals) that are at most the first argument.
     Bucketize,
-    /// A text's hash, from 0 to less than this.
+    /// The hash of a text, in `0..n`.
     Hash(u64),
 }
 
-/// A comparison.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum CompareOp {
     /// `==`
@@ -240,10 +218,9 @@ pub enum CompareOp {
 }
 
 impl CompareOp {
-    /// Every comparison.
     pub const ALL: [Self; 6] = [Self::Eq, Self::Ne, Self::Lt, Self::Le, Self::Gt, Self::Ge];
 
-    /// The comparison that is written so.
+    /// Parses a comparison symbol.
     #[must_use]
     pub fn of_sign(sign: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|op| op.sign() == sign)
@@ -262,7 +239,6 @@ impl CompareOp {
         }
     }
 
-    /// How it is written.
     #[must_use]
     pub fn sign(self) -> &'static str {
         match self {
@@ -287,30 +263,26 @@ pub enum Part {
     Day,
     /// 1 to 12
     Month,
-    /// As written.
     Year,
 }
 
 impl Expression {
-    /// An input of a type.
     #[must_use]
     pub fn input(at: usize, of: Type) -> Self {
         Self { kind: Kind::Input(at), of }
     }
 
-    /// A literal of a type.
     #[must_use]
     pub fn literal(literal: Literal, of: Type) -> Self {
         Self { kind: Kind::Literal(literal), of }
     }
 
-    /// A function of others.
     #[must_use]
     pub fn call(function: Function, arguments: Vec<Self>, of: Type) -> Self {
         Self { kind: Kind::Call(function, arguments), of }
     }
 
-    /// Every input it names with the type it is read as, in order of first use, without repetition.
+    /// The distinct inputs with their types, in order of first use.
     #[must_use]
     pub fn inputs(&self) -> Vec<(usize, Type)> {
         let mut found = Vec::new();
@@ -324,7 +296,7 @@ impl Expression {
         found
     }
 
-    /// Shows every part, the whole first.
+    /// Visits all subexpressions in pre-order.
     pub fn visit(&self, see: &mut impl FnMut(&Self)) {
         see(self);
         if let Kind::Call(_, arguments) = &self.kind {

@@ -1,14 +1,13 @@
-//! The canonical text of an expression: equal where two mean the same whatever the inputs. Knows no input: how each is
-//! told is given.
+//! The canonical text of an expression. Expressions with equal texts are equivalent for all inputs.
 //!
-//! The order and repetition of what `&&`, `||` and `in` join do not count. Texts carry their length, so that none can
-//! pretend to be two.
+//! Order and repetition of the operands of `&&`, `||` and `in` are ignored. Strings are length-prefixed to avoid
+//! ambiguity. The text is hashed into stored column ids, so the `Debug` output of types and functions must not change.
 
 use std::collections::BTreeSet;
 
 use super::{Expression, Function, Kind, Literal};
 
-/// The canonical text; `input` tells what an input is, its type is added.
+/// The canonical text. `input` returns the text for an input, to which its type is appended.
 #[must_use]
 pub fn canonical(expression: &Expression, input: &dyn Fn(usize) -> String) -> String {
     let of = expression.of;

@@ -1,5 +1,5 @@
-//! A tree to a typed expression: names are looked up, types agree, conversions are written out. Knows no source and no
-//! view: [`Names`] does. It goes on past a mistake, so that one run names them all.
+//! The type checker: resolves names through [`Names`], checks types and inserts conversions. It continues after an
+//! error, so that one run reports all errors. `calls` checks function calls; `unify` finds common types.
 
 mod calls;
 mod unify;
@@ -9,7 +9,7 @@ use super::{CompareOp, Expression, Function, Kind, Literal, Type, functions, lit
 use crate::diagnostics::mistake::{Mistakes, Notes, quoted};
 use crate::diagnostics::place::{Mark, Source, Style, Word};
 
-/// What a value is needed as.
+/// A type that does not distinguish kinds of numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Wanted {
     Bool,
@@ -31,7 +31,6 @@ impl Wanted {
 }
 
 impl Type {
-    /// What a value of it can be used as.
     pub(crate) fn as_wanted(self) -> Wanted {
         match self {
             Self::Bool => Wanted::Bool,
@@ -42,20 +41,19 @@ impl Type {
     }
 }
 
-/// What names of an expression refer to.
+/// Resolves the names in an expression.
 pub(crate) trait Names {
-    /// What a name can be used as, where that is known already.
+    /// The type class of a name, if it is already known.
     fn class(&self, name: &str) -> Option<Wanted>;
 
-    /// The expression behind a name that is used so; `None` wanted means that any type is right, if one is known. What is
-    /// wrong is noted.
+    /// Resolves a name used as `wanted`; `None` accepts any known type. Reports errors.
     fn resolve(&mut self, word: &Word, wanted: Option<Wanted>, notes: &mut Notes) -> Option<Expression>;
 
-    /// Whether there is an event whose time can be asked.
+    /// Whether `event_time()` is available.
     fn has_event(&self) -> bool;
 }
 
-/// The typed expression, used as `wanted`.
+/// Type-checks a tree against the expected class `wanted`.
 pub(crate) fn check(
     tree: &Tree,
     wanted: Option<Wanted>,
@@ -65,10 +63,10 @@ pub(crate) fn check(
     Checker { names, notes }.check(tree, wanted)
 }
 
-/// Reads and checks an expression over inputs of these names and types, numbered from 0.
+/// Parses and checks an expression over the given inputs, numbered from 0.
 ///
 /// # Errors
-/// Every mistake of the text.
+/// All errors in the text.
 pub fn read(text: &str, inputs: &[(&str, Type)], has_event: bool) -> Result<Expression, Mistakes> {
     let source = Source::new(text);
     let lines = text.lines().count().max(1);
@@ -80,7 +78,6 @@ pub fn read(text: &str, inputs: &[(&str, Type)], has_event: bool) -> Result<Expr
     checked.filter(|_| notes.is_empty()).ok_or_else(|| notes.finish("expression", &source))
 }
 
-/// Names of a list.
 struct Listed<'l> {
     inputs: &'l [(&'l str, Type)],
     has_event: bool,
@@ -111,7 +108,7 @@ struct Checker<'c> {
 }
 
 impl Checker<'_> {
-    /// Notes a mistake and gives nothing.
+    /// Reports an error and returns `None`.
     fn refuse<T>(&mut self, at: Mark, message: impl Into<String>) -> Option<T> {
         self.notes.add(at, message);
         None
@@ -145,7 +142,7 @@ impl Checker<'_> {
         }
     }
 
-    /// All of them, so that every wrong one is named.
+    /// Checks every tree, so that all errors are reported.
     fn all(&mut self, trees: &[Tree], wanted: Option<Wanted>) -> Option<Vec<Expression>> {
         let checked: Vec<Option<Expression>> = trees.iter().map(|tree| self.check(tree, wanted)).collect();
         checked.into_iter().collect()
@@ -286,7 +283,7 @@ impl Checker<'_> {
         }
     }
 
-    /// What a tree can be used as, as far as it says so by itself.
+    /// The type class of a tree, if it can be inferred without context.
     fn class(&self, tree: &Tree) -> Option<Wanted> {
         match &tree.shape {
             Shape::Name(name) => self.names.class(name),
@@ -313,7 +310,7 @@ impl Checker<'_> {
     }
 }
 
-/// A null that is used so.
+/// A null literal of the given class.
 fn null(wanted: Wanted) -> Expression {
     let of = match wanted {
         Wanted::Bool => Type::Bool,
@@ -324,7 +321,6 @@ fn null(wanted: Wanted) -> Expression {
     Expression::literal(Literal::Null, of)
 }
 
-/// Whether it is a literal.
 fn is_written_down(tree: &Tree) -> bool {
     matches!(tree.shape, Shape::Bool(_) | Shape::Number(_) | Shape::Text(_))
 }

@@ -1,13 +1,12 @@
-//! The functions of expressions: one table for the checker and for the documentation. Knows no evaluation.
+//! The table of expression functions, used by the type checker and the documentation.
 
 use super::{Function, Part, Type};
 
-/// A function by its name.
 #[derive(Clone, Copy, Debug)]
 pub struct Entry {
-    /// As it is written, before the arguments in parentheses or behind the first and a point.
+    /// Called as `name(a, b)` or `a.name(b)`.
     pub name: &'static str,
-    /// Another name that CEL has for it.
+    /// The name in CEL, if it differs.
     pub also: Option<&'static str>,
     pub(super) takes: &'static [Takes],
     /// How many of the last arguments may be left out.
@@ -16,13 +15,11 @@ pub struct Entry {
     pub(super) repeats: bool,
     pub(super) gives: Gives,
     pub(super) builds: Builds,
-    /// What it does.
     pub does: &'static str,
-    /// What it makes of null, where that is not null.
+    /// Describes the result for a null argument.
     pub null: &'static str,
 }
 
-/// What an argument must be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Takes {
     Any,
@@ -32,35 +29,34 @@ pub(super) enum Takes {
     NumberOrText,
     Text,
     Timestamp,
-    /// A text that is written down.
+    /// A text literal.
     Pattern,
     Zone,
-    /// A whole number that is written down, from 0 to 18.
+    /// An integer literal from 0 to 18.
     Digits,
-    /// A whole number that is written down, from 1 on.
+    /// A positive integer literal.
     Count,
-    /// Numbers that are written down, each larger than the one before.
+    /// A list of strictly ascending numeric literals.
     Ascending,
 }
 
-/// What a function answers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Gives {
     Fixed(Type),
-    /// What its arguments are.
+    /// The type of the arguments.
     Same,
-    /// A decimal with the digits of its last argument.
+    /// A decimal; the last argument is its scale.
     Digits,
 }
 
-/// What the checker makes of it.
+/// How the checker translates a call to operations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Builds {
-    /// The operation, of the arguments as they are.
+    /// The operation on the unchanged arguments.
     Plain(&'static Function),
-    /// The operation, of the arguments as floats.
+    /// The operation on the arguments converted to floats.
     OfFloats(&'static Function),
-    /// A part of the date and time in a zone, UTC where none is written.
+    /// A date or time component in a time zone, UTC by default.
     Calendar(Part),
     IsWeekend,
     EventTime,
@@ -187,7 +183,7 @@ pub const ALL: [Entry; 34] = {
     ]
 };
 
-/// The function of a name.
+/// Looks up a function by name or alias.
 pub(super) fn find(name: &str) -> Option<&'static Entry> {
     ALL.iter().find(|entry| entry.name == name || entry.also == Some(name))
 }

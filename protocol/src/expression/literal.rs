@@ -1,9 +1,9 @@
-//! Numbers written in expressions, exactly. Knows no field: a literal is what its digits say.
+//! Exact parsing of numeric literals in expressions.
 
 use super::{Expression, Literal, Type};
 use crate::number::SCALE_MAX;
 
-/// The number of `-12.50`, `1e3`: whole, or a decimal with the digits it needs. What is wrong with it otherwise.
+/// Parses `-12.50` or `1e3` to an integer or a decimal with the smallest scale, or returns an error message.
 pub(super) fn number(text: &str) -> Result<Expression, &'static str> {
     let (is_negative, magnitude) = match text.strip_prefix('-') {
         Some(rest) => (true, rest),
@@ -35,7 +35,7 @@ pub(super) fn number(text: &str) -> Result<Expression, &'static str> {
 /// The largest unscaled literal: with eighteen more digits it still fits 38.
 const DIGITS_MAX: i128 = 10i128.pow(19);
 
-/// A literal in a type with as many digits after the point, or more.
+/// Rescales a literal to a type with an equal or larger scale.
 pub(super) fn widen(unscaled: i128, from: Type, to: Type) -> Option<i128> {
     let more = to.scale()?.checked_sub(from.scale()?)?;
     unscaled.checked_mul(10i128.pow(more.into()))
@@ -43,11 +43,10 @@ pub(super) fn widen(unscaled: i128, from: Type, to: Type) -> Option<i128> {
 
 #[cfg(test)]
 mod tests {
-    //! Digits that say nothing do not count; none is lost.
     use super::*;
 
     #[test]
-    fn numbers_are_what_they_say() {
+    fn literals_are_parsed_exactly() {
         for (text, unscaled, of) in [
             ("0", 0, Type::Int),
             ("0.000", 0, Type::Int),

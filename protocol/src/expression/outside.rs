@@ -1,5 +1,4 @@
-//! What expressions take from another crate: regular expressions, in the one way that means the same everywhere. Knows no
-//! value.
+//! Compiles regular expressions with settings that match the same texts in every release.
 
 use regex::bytes::{Regex, RegexBuilder};
 use regex_syntax::ast::parse::ParserBuilder;
@@ -7,10 +6,10 @@ use regex_syntax::ast::{self, Ast, Flag, Visitor};
 
 use crate::limits;
 
-/// A regular expression over the bytes of a text: classes and `(?i)` are ASCII's, because Unicode's tables change.
+/// Compiles a regular expression over bytes. Classes and `(?i)` are ASCII-only, because Unicode tables change.
 ///
 /// # Errors
-/// What is wrong with it, in one line.
+/// A one-line description of the problem.
 pub fn pattern(text: &str) -> Result<Regex, String> {
     if turns_unicode_on(text) {
         return Err("the flag `u` is not supported, because Unicode tables change between versions".to_owned());
@@ -20,15 +19,14 @@ pub fn pattern(text: &str) -> Result<Regex, String> {
     builder.build().map_err(|error| error.to_string().lines().last().unwrap_or_default().trim().to_owned())
 }
 
-/// Whether a part of it raises the flag `u`, which no setting of the builder forbids. Of a text that is no regular
-/// expression the builder says what is wrong.
+/// Whether the pattern sets the flag `u`, which no builder setting can forbid. Syntax errors are left to the builder.
 fn turns_unicode_on(text: &str) -> bool {
     let mut parser = ParserBuilder::new();
     let tree = parser.nest_limit(limits::EXPRESSION_DEPTH_MAX as u32).build().parse(text);
     tree.is_ok_and(|tree| ast::visit(&tree, FindUnicode).is_err())
 }
 
-/// Ends with an error where the flag is raised.
+/// Returns an error if the flag `u` is set.
 struct FindUnicode;
 
 impl Visitor for FindUnicode {
@@ -52,11 +50,10 @@ impl Visitor for FindUnicode {
 
 #[cfg(test)]
 mod tests {
-    //! However it is written, no flag turns Unicode's tables on; what only looks like one is no flag.
     use super::*;
 
     #[test]
-    fn no_expression_depends_on_unicodes_tables() {
+    fn unicode_flag_is_rejected_in_every_form() {
         for wrong in
             ["(?u)\\w", "(?u:.)", "(?Uu:.)", "(?iu)a", "(?i-s:(?su).)", "(?x)( ?u:.)", "(?x)( # a\n?u).", "a|(?u)"]
         {

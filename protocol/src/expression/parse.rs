@@ -1,7 +1,7 @@
-//! The text of an expression to a tree in which everything knows its place. Knows no name, no type and no function.
+//! Parses an expression to a syntax tree with locations. `explain` produces the messages for syntax errors.
 //!
-//! The grammar is CEL's, read by the parser of the crate `cel`. A literal keeps the text it is written with, because the
-//! parser would take a decimal for a float. Text and nesting are bounded before and while it reads.
+//! The crate `cel` does the parsing. Numeric literals keep their source text, because that parser reads decimals as
+//! floats. Length and nesting are bounded.
 
 mod explain;
 
@@ -13,15 +13,15 @@ use crate::diagnostics::mistake::{Notes, quoted};
 use crate::diagnostics::place::{Mark, Word};
 use crate::limits;
 
-/// What the names of values sent with a read stand behind.
+/// The prefix of request values.
 const REQUEST: &str = "request";
 
-/// The name of a value that is sent with a read, of `request.name`.
+/// Extracts `name` from `request.name`.
 pub(crate) fn request_name(name: &str) -> Option<&str> {
     name.strip_prefix(REQUEST)?.strip_prefix('.')
 }
 
-/// A part of an expression as written. Of an operation the place is its sign's, of a call its name's.
+/// A syntax tree node. An operation is located at its symbol, a call at its name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Tree {
     pub(crate) at: Mark,
@@ -39,32 +39,30 @@ impl Tree {
     }
 }
 
-/// What a part is.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Shape {
     /// Also `request.name`, as one name.
     Name(String),
     Null,
     Bool(bool),
-    /// Its own text, with its sign.
+    /// The source text, including the sign.
     Number(String),
     Text(String),
     List(Vec<Tree>),
-    /// An operation by its sign (`0-` of one value, `?` of three), or a function by its name.
+    /// An operator by symbol (`0-` is negation, `?` the conditional), or a function by name.
     Call(String, Vec<Tree>),
 }
 
-/// The text of an expression and where it stands.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Text<'t> {
     pub(crate) text: &'t str,
-    /// Of each character, and of the end.
+    /// The location of each character and of the end.
     pub(crate) marks: &'t [Mark],
-    /// Whose it is, for messages: "`where`".
+    /// The context for messages: "`where`".
     pub(crate) owner: &'t str,
 }
 
-/// Reads an expression; what is wrong is noted.
+/// Parses an expression and reports errors.
 pub(crate) fn parse(text: Text<'_>, notes: &mut Notes) -> Option<Tree> {
     let most = limits::EXPRESSION_BYTES_MAX;
     if text.text.len() > most {
@@ -90,7 +88,7 @@ pub(crate) fn parse(text: Text<'_>, notes: &mut Notes) -> Option<Tree> {
     }
 }
 
-/// Notes the first thing the parser says: what follows is often its consequence.
+/// Reports only the parser's first error; later ones often follow from it.
 fn note(text: Text<'_>, errors: &ParseErrors, notes: &mut Notes) {
     let first = errors.errors.iter().find(|error| error.pos.0 > 0).or(errors.errors.first());
     let (line, column) = first.map_or((1, 1), |error| error.pos);
@@ -102,7 +100,7 @@ fn note(text: Text<'_>, errors: &ParseErrors, notes: &mut Notes) {
 }
 
 impl Text<'_> {
-    /// The place of a character.
+    /// The location of a character.
     fn mark(self, character: usize) -> Mark {
         self.marks.get(character).or(self.marks.last()).copied().unwrap_or(Mark::START)
     }
@@ -164,7 +162,7 @@ impl Translation<'_> {
 
     fn literal(&self, expression: &IdedExpr, literal: &LiteralValue) -> Result<Shape, Wrong> {
         let number = |is_negative: bool| {
-            // The parser puts a sign into the value and leaves it out of the place.
+            // The parser includes the sign in the value but not in the source range.
             let sign = if is_negative { "-" } else { "" };
             Shape::Number(format!("{sign}{}", self.source(expression)))
         };
@@ -179,7 +177,7 @@ impl Translation<'_> {
         })
     }
 
-    /// How an operation or function is named here, and where.
+    /// The name and location of an operator or function.
     fn name(&self, expression: &IdedExpr, name: &str) -> Result<(String, Mark), Wrong> {
         let at = self.at(expression);
         let sign = match name {
@@ -196,7 +194,7 @@ impl Translation<'_> {
         Ok((sign.to_owned(), at))
     }
 
-    /// The place of a function's name: the parser gives that of the parenthesis behind it.
+    /// The location of a function's name. The parser returns that of the opening parenthesis.
     fn before_parenthesis(&self, expression: &IdedExpr) -> Mark {
         let open = self.start(expression);
         let before = self.text.text.get(..open).unwrap_or_default().trim_end();

@@ -1,4 +1,4 @@
-//! Calls of functions: how many arguments, of which kind, and what becomes of them. Knows no name of an input.
+//! Checks the number and types of the arguments of function calls, and lowers the calls to operations.
 
 use super::{Checker, Wanted};
 use crate::diagnostics::mistake::quoted;
@@ -10,7 +10,7 @@ use crate::expression::{CompareOp, Expression, Function, Kind, Literal, Part, Ty
 use crate::number::SCALE_MAX;
 use crate::time::zone;
 
-/// The zone of a date where none is written.
+/// The default time zone.
 const UTC: &str = "UTC";
 
 impl Checker<'_> {
@@ -33,7 +33,7 @@ impl Checker<'_> {
         self.build(at, entry, arguments, trees)
     }
 
-    /// The arguments that are values; those that are written down are looked at where they are used.
+    /// Checks the value arguments. Arguments that must be literals are checked where they are used.
     fn arguments(&mut self, entry: &Entry, trees: &[Tree], wanted: Option<Wanted>) -> Option<Vec<Expression>> {
         let takes = |at: usize| entry.takes.get(at).or(entry.takes.last()).copied().unwrap_or(Takes::Any);
         let all: Vec<&Tree> = trees.iter().collect();
@@ -47,7 +47,7 @@ impl Checker<'_> {
         }
         let checked = trees.iter().enumerate().filter_map(|(at, tree)| {
             Some(match takes(at) {
-                // What nothing else says anything of can be hashed as text.
+                // A value of unknown type is hashed as text.
                 Takes::Any if entry.builds == Builds::Hash => self.check(tree, self.class(tree).or(Some(Wanted::Text))),
                 Takes::Any | Takes::Same => self.check(tree, self.class(tree)),
                 Takes::Number => self.check(tree, Some(Wanted::Number)),
@@ -108,7 +108,7 @@ impl Checker<'_> {
         Some(Expression::call(function, arguments, fixed))
     }
 
-    /// A whole number that is written down, within bounds.
+    /// Expects an integer literal within bounds.
     fn whole(&mut self, tree: &Tree, least: i128, most: i128) -> Option<i128> {
         if let Shape::Number(text) = &tree.shape
             && let Ok(Expression { kind: Kind::Literal(Literal::Number(number)), of: Type::Int }) =
@@ -120,7 +120,7 @@ impl Checker<'_> {
         self.refuse(tree.at, format!("write a whole number from {least} to {most} here"))
     }
 
-    /// Numbers that are written down and rise.
+    /// Expects strictly ascending numeric literals.
     fn bounds(&mut self, list: &Tree) -> Option<Vec<Expression>> {
         let trees = self.written_down(list)?;
         let bounds = super::unify::widened(self.all(trees, Some(Wanted::Number))?)?;
@@ -158,7 +158,7 @@ impl Checker<'_> {
     }
 }
 
-/// A value as one of another type. Of a quotient that is rounded, the exact one.
+/// Converts a value to another type. A quotient of exact numbers is rounded directly, not through a float.
 fn convert(value: Expression, of: Type) -> Expression {
     if value.of == of {
         return value;
@@ -173,7 +173,7 @@ fn convert(value: Expression, of: Type) -> Expression {
     }
 }
 
-/// A function of floats.
+/// Calls a function with its arguments converted to floats.
 fn floats(function: Function, arguments: Vec<Expression>) -> Option<Expression> {
     let arguments = arguments.into_iter().map(|argument| convert(argument, Type::Float)).collect();
     Some(Expression::call(function, arguments, Type::Float))

@@ -1,4 +1,4 @@
-//! Types, conversions, functions, and what is refused.
+//! Tests of types, conversions, functions and type errors.
 
 use super::*;
 use crate::expression::canonical;
@@ -22,9 +22,9 @@ fn shown(text: &str) -> String {
     }
 }
 
-/// These texts are part of the ids of columns: one that changes forgets what was kept.
+/// These texts are hashed into column ids. Changing one discards the column's state.
 #[test]
-fn the_canonical_texts() {
+fn canonical_texts_are_stable() {
     for (text, want) in [
         ("amount > 100", "(Compare(Gt) Bool amount as Decimal(2) Decimal(2) 10000)"),
         ("amount > 100.00", "(Compare(Gt) Bool amount as Decimal(2) Decimal(2) 10000)"),
@@ -71,7 +71,7 @@ fn the_canonical_texts() {
 }
 
 #[test]
-fn mistakes_say_what_is_needed() {
+fn type_errors_state_the_expected_input() {
     for (text, want) in [
         ("amuont > 3", "1 there is no input `amuont`; did you mean `amount`?"),
         ("amount == 'x'", "1 this is decimal(2); expected text"),
@@ -111,7 +111,7 @@ fn mistakes_say_what_is_needed() {
 }
 
 #[test]
-fn every_function_has_a_place_of_its_own() {
+fn function_names_are_unique() {
     let names: Vec<&str> = functions::ALL.iter().flat_map(|entry| [Some(entry.name), entry.also]).flatten().collect();
     let distinct: std::collections::BTreeSet<&str> = names.iter().copied().collect();
     assert_eq!(names.len(), distinct.len());

@@ -1,4 +1,4 @@
-//! Values that must be of one type. Knows no function.
+//! Converts operands to a common type.
 
 use super::{Checker, Wanted, is_written_down};
 use crate::expression::parse::{Shape, Tree};
@@ -9,7 +9,7 @@ impl Checker<'_> {
     pub(super) fn same(&mut self, trees: &[&Tree], wanted: Option<Wanted>) -> Option<Vec<Expression>> {
         let written = trees.iter().filter(|tree| is_written_down(tree)).find_map(|tree| self.class(tree));
         let class = written.or_else(|| trees.iter().find_map(|tree| self.class(tree))).or(wanted);
-        // Where nothing says what they are, the names say that they do not know.
+        // If no class is known, name resolution reports the unknown type.
         let checked: Vec<Option<Expression>> = trees.iter().map(|tree| self.check(tree, class)).collect();
         let values: Vec<Expression> = checked.into_iter().collect::<Option<_>>()?;
         if class == Some(Wanted::Number) {
@@ -24,7 +24,7 @@ impl Checker<'_> {
         }
     }
 
-    /// Literals alone.
+    /// Expects a non-empty list of literals.
     pub(super) fn written_down<'t>(&mut self, list: &'t Tree) -> Option<&'t [Tree]> {
         match &list.shape {
             Shape::List(list) if !list.is_empty() && list.iter().all(is_written_down) => Some(list),
@@ -33,7 +33,7 @@ impl Checker<'_> {
     }
 }
 
-/// Numbers of one type: a float if one is, else with the most digits after the point.
+/// Converts numbers to a common type: float if any is a float, otherwise the largest scale.
 pub(super) fn widened(values: Vec<Expression>) -> Option<Vec<Expression>> {
     // Null is of any type.
     let types = values.iter().filter(|value| value.kind != Kind::Literal(Literal::Null)).map(|value| value.of);
@@ -46,7 +46,7 @@ pub(super) fn widened(values: Vec<Expression>) -> Option<Vec<Expression>> {
     values.into_iter().map(|value| converted(value, of)).collect()
 }
 
-/// A number as one of another type; literals at once. `None` where a literal has too many digits for it.
+/// Converts a number to another type, folding literals. `None` if a literal overflows.
 pub(super) fn converted(value: Expression, of: Type) -> Option<Expression> {
     if value.of == of {
         return Some(value);

@@ -1,17 +1,17 @@
-//! What a person did wrong where the parser stopped. Knows no grammar: it looks at the characters around the place.
+//! Turns parser errors into helpful messages by inspecting the characters around the error position.
 
 use crate::diagnostics::mistake::quoted;
 use crate::limits;
 
-/// What is said of CEL's `has`, which the parser and we find at different places.
+/// The message for CEL's `has`, which is detected both by the parser and during translation.
 pub(super) const NO_HAS: &str = "`has` is not supported; write !is_null(NAME)";
-/// What to do instead of a path.
+/// Advice for a path used in an expression.
 pub(super) const NO_PATHS: &str = "define the path under `fields` of the source, and use its name here";
 
-/// Characters that signs are made of.
+/// Characters of operator symbols.
 const SIGNS: &str = "=!<>&|~+-*/%^?:;@#$\\`";
 
-/// The character to point at, and what to do; `at` and `said` are the parser's.
+/// Returns the position and message to report. `at` and `said` are those of the parser.
 pub(super) fn explain(text: &[char], at: usize, said: &str) -> (usize, String) {
     if said.contains("ecursion limit") {
         return (at, format!("parentheses can be nested at most {} deep", limits::EXPRESSION_DEPTH_MAX));
@@ -28,7 +28,7 @@ pub(super) fn explain(text: &[char], at: usize, said: &str) -> (usize, String) {
     let Some(found) = text.get(at) else {
         return (text.len(), end(text));
     };
-    // `not a` stops behind the word, `a and b` at it.
+    // For `not a` the parser stops after the word, for `a and b` at it.
     let before = text[..at].iter().rposition(|c| !c.is_whitespace());
     for (start, word) in before.into_iter().chain([at]).map(|at| run(text, at, is_of_name)) {
         let advice = match word.as_str() {
@@ -53,7 +53,7 @@ pub(super) fn explain(text: &[char], at: usize, said: &str) -> (usize, String) {
                 return (start, format!("unexpected {}; {NO_PATHS}", quoted(&whole)));
             }
             match before {
-                // Behind a sign that is none, the value is not what is wrong.
+                // After an invalid operator, report the operator and not the value.
                 Some(last) if SIGNS.contains(text[last]) => sign(text, last),
                 _ => {
                     (at, format!("unexpected {}; combine values with an operator, for example && or +", quoted(&whole)))
@@ -76,7 +76,7 @@ fn end(text: &[char]) -> String {
     }
 }
 
-/// The run of signs around a place.
+/// Explains the invalid operator at a position.
 fn sign(text: &[char], at: usize) -> (usize, String) {
     let (start, run) = run(text, at, |c| SIGNS.contains(c));
     let advice = match run.as_str() {
@@ -91,13 +91,12 @@ fn sign(text: &[char], at: usize) -> (usize, String) {
     (start, format!("unexpected {}; {advice}", quoted(&run)))
 }
 
-/// The number at a place, with its sign.
+/// The number at a position, with its sign.
 fn number(text: &[char], at: usize) -> String {
     let sign: String = text[at.min(text.len())..].iter().take_while(|c| **c == '-').collect();
     sign.clone() + &run(text, (at + sign.len()).min(text.len()), is_of_token).1
 }
 
-/// Whether it can be part of a name.
 fn is_of_name(c: char) -> bool {
     c.is_ascii_alphanumeric() || c == '_'
 }
@@ -107,7 +106,7 @@ fn is_of_token(c: char) -> bool {
     is_of_name(c) || c == '.'
 }
 
-/// The characters around a place that belong together, and where the first of them stands.
+/// The start and text of the run of matching characters around a position.
 fn run(text: &[char], at: usize, belongs: fn(char) -> bool) -> (usize, String) {
     let start = text[..at].iter().rposition(|c| !belongs(*c)).map_or(0, |last| last + 1);
     (start, text[start..].iter().copied().take_while(|c| belongs(*c)).collect())

@@ -1,4 +1,4 @@
-//! The grammar, that every mistake is named at its column, and that no text does harm.
+//! Tests of the grammar, error locations and robustness against arbitrary input.
 
 use proptest::prelude::*;
 
@@ -17,7 +17,7 @@ fn read(text: &str) -> Result<String, String> {
     })
 }
 
-/// With every operation in parentheses, and where it stands.
+/// Formats a tree with each operation in parentheses and with its column.
 fn shown(tree: &Tree) -> String {
     let all = |trees: &[Tree]| trees.iter().map(shown).collect::<Vec<_>>().join(" ");
     match &tree.shape {
@@ -31,7 +31,7 @@ fn shown(tree: &Tree) -> String {
 }
 
 #[test]
-fn signs_bind_as_in_cel() {
+fn operator_precedence_matches_cel() {
     for (text, want) in [
         ("a + b * c - d", "(-@11 (+@3 a (*@7 b c)) d)"),
         ("a == 1 || b != 'x' && c < -2.50", "(||@8 (==@3 a 1) (&&@20 (!=@13 b \"x\") (<@25 c -2.50)))"),
@@ -46,7 +46,7 @@ fn signs_bind_as_in_cel() {
 }
 
 #[test]
-fn mistakes_are_named_at_their_column() {
+fn syntax_errors_are_reported_at_their_column() {
     for (text, want) in [
         ("amount >> 3", "1:8 x: unexpected `>>`; use one of"),
         ("amount = 3", "1:8 x: unexpected `=`; write =="),
@@ -92,7 +92,7 @@ fn length_and_nesting_are_bounded() {
     assert!(read(&vec!["a"; 70].join("+")).unwrap_err().contains("at most 256 parts, nested at most 64 deep"));
     assert!(read(&vec!["f(a, 1, 2, 3, 4)"; 50].join(" && ")).unwrap_err().contains("at most 256 parts"));
     let units = ["(", "[", "!(", "a+", "a&&", "a.", "[0]", "a?b:", "f(", ".f()", "a<", "a in ", "a[", "f(a,", "{1:"];
-    // An even number of signs is none.
+    // An even number of minus signs cancels out.
     assert_eq!(read(&format!("{}a", "-".repeat(2046))).as_deref(), Ok("a"));
     for unit in units {
         for text in [unit.repeat(2048 / unit.len()), format!("a{}a", unit.repeat(2000 / unit.len()))] {
@@ -103,12 +103,12 @@ fn length_and_nesting_are_bounded() {
 
 proptest! {
     #[test]
-    fn no_text_does_harm(text in "[a-z0-9 .,:?!<>=&|+*/%'\"()\\[\\]{}_é\\\\-]{0,60}") {
+    fn random_text_does_not_panic(text in "[a-z0-9 .,:?!<>=&|+*/%'\"()\\[\\]{}_é\\\\-]{0,60}") {
         let _ = read(&text);
     }
 
     #[test]
-    fn no_soup_of_tokens_does_harm(parts in proptest::collection::vec(0usize..24, 0..40)) {
+    fn random_tokens_do_not_panic(parts in proptest::collection::vec(0usize..24, 0..40)) {
         const TOKENS: [&str; 24] = [
             "a", "b ", "(", ")", "[", "]", " in ", "&&", "||", "!", "-", "?", ":", "1", "2.5", "'x'", ",", ".f(", "==",
             "has(", ".exists(x,", "{", "}", ".map(",

@@ -1,10 +1,9 @@
-//! Definitions resolved into what readers and entities execute: fields by slot, measures by index,
-//! windows by ladder level. Knows no YAML and no file: `definition` makes it, everything else runs it.
+//! The plan: compiled definitions with fields by slot, measures by index and windows by ladder level. Its parts are
+//! `operator`, `calendar` and `session` windows, `derived` features, and entity size bounds in `largest`.
 //!
-//! Planning is a function of the control log alone: `compile(definitions n, plan n - 1)`. A measure
-//! that already stood in plan n - 1 keeps its column; a new one is kept from the activation of n
-//! (`since`). Windows that the ladders of n - 1 cannot answer get a ladder of their own, so that
-//! adding a feature never changes another and no state depends on when a node switched.
+//! A plan depends only on the control log: `compile(definitions n, plan n - 1)`. A measure of plan n - 1 keeps its
+//! column; a new one starts at the activation of n (`since`). Windows that the ladders of n - 1 do not cover get their
+//! own ladder, so that adding a feature never changes another and no state depends on when a node switched.
 
 mod calendar;
 mod derived;
@@ -31,14 +30,14 @@ use crate::time::{Span, Timestamp};
 /// Index of a field in [`SourcePlan::fields`].
 pub type Slot = usize;
 
-/// What one control index means: the whole of a project's executable definitions.
+/// The executable definitions of a project at one control index.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Plan {
-    /// The control entry that brought it; 0 is genesis.
+    /// The control entry that introduced it; 0 is genesis.
     pub index: ControlIndex,
     /// Namespace.
     pub project: String,
-    /// By id: the source of index i is [`SourceId`] i. Those of the plan before stay where they were.
+    /// Indexed by [`SourceId`]. Sources of the previous plan keep their index.
     pub sources: Vec<SourcePlan>,
     /// In order of name.
     pub views: Vec<ViewPlan>,
@@ -47,7 +46,6 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// The view of this name.
     #[must_use]
     pub fn view(&self, name: &str) -> Option<&ViewPlan> {
         self.view_index(name).map(|index| &self.views[index])
@@ -77,27 +75,25 @@ impl Plan {
         LargestEntity::new(&view.ladders, &view.measures, self.source_of(view).slack)
     }
 
-    /// The source of this id.
     #[must_use]
     pub fn source(&self, id: SourceId) -> Option<&SourcePlan> {
         self.sources.get(usize::from(id.0))
     }
 
-    /// The source of this name.
     #[must_use]
     pub fn source_id(&self, name: &str) -> Option<SourceId> {
         // The compiler bounds the sources.
         self.sources.iter().position(|source| source.name == name).map(|at| SourceId(at as u16))
     }
 
-    /// The names of the sources, for people.
+    /// The comma-separated source names, for messages.
     #[must_use]
     pub fn source_names(&self) -> String {
         self.sources.iter().map(|source| source.name.as_str()).collect::<Vec<_>>().join(", ")
     }
 
-    /// The names of the results of some views (indices into the plan), view by view: the view's stands before a name that
-    /// several of them have.
+    /// The result names of each of `views` (indexes into the plan). A name that occurs in several of them is prefixed
+    /// with the view's name.
     ///
     /// # Panics
     /// If the plan has no such view.
@@ -115,7 +111,6 @@ impl Plan {
         views.iter().map(|view| of_view(&self.views[*view])).collect()
     }
 
-    /// The feature service of this name.
     #[must_use]
     pub fn service(&self, name: &str) -> Option<&ServicePlan> {
         self.services.iter().find(|service| service.name == name)
@@ -129,36 +124,33 @@ pub struct SourcePlan {
     pub name: String,
     /// Kafka topic.
     pub topic: String,
-    /// Every declared field with a path; computed ones are part of what uses them.
+    /// The declared fields with a path. Computed fields are inlined into the expressions that use them.
     pub fields: Vec<FieldPlan>,
     /// Path of the event timestamp: RFC 3339 text, or whole milliseconds since 1970 as a number.
     pub event_timestamp: Vec<String>,
-    /// Path of the event id: of records with the same id on one partition the first counts.
+    /// Path of the event id. Among records of one partition with the same id, only the first is applied.
     pub event_id: Option<Vec<String>>,
-    /// How far an event may be behind what the clock says.
+    /// How far an event may be behind the lateness clock.
     pub allowed_lateness: Span,
-    /// What an event is late by.
     pub lateness_clock: LatenessClock,
     /// How far an event may be ahead of its record's log timestamp.
     pub max_skew: Span,
-    /// How far behind T a read may ask: max(allowed_lateness, max_skew) unless larger is declared.
+    /// How far before T a read may be evaluated: max(allowed_lateness, max_skew) unless declared larger.
     pub slack: Span,
-    /// What becomes of late records.
     pub late_policy: LatePolicy,
 }
 
-/// What an event must not be too far behind.
+/// The reference time against which lateness is measured.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LatenessClock {
-    /// The largest event time of its partition's prefix.
+    /// The partition's maximum event time before the record.
     #[default]
     EventTime,
-    /// The append time of its own record, where the log dates its records itself.
+    /// The record's append time, if the broker assigns timestamps.
     AppendTime,
 }
 
 impl LatenessClock {
-    /// Every clock.
     pub const ALL: [Self; 2] = [Self::EventTime, Self::AppendTime];
 
     /// The name in definitions.
@@ -171,10 +163,10 @@ impl LatenessClock {
     }
 }
 
-/// What becomes of late records, which are counted in any case.
+/// How late records are handled. They are always counted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LatePolicy {
-    /// Kept beside the records that could not be taken: somebody should look.
+    /// Stored as dead letters that need attention.
     #[default]
     DeadLetter,
     /// Kept, as an expected part of the stream.
@@ -184,7 +176,6 @@ pub enum LatePolicy {
 }
 
 impl LatePolicy {
-    /// Every policy.
     pub const ALL: [Self; 3] = [Self::DeadLetter, Self::SideOutput, Self::Drop];
 
     /// The name in definitions.
@@ -199,8 +190,8 @@ impl LatePolicy {
 }
 
 impl SourcePlan {
-    /// How far its partition's prefix max may pass an event until its id is forgotten: by then no copy is in time. A prefix
-    /// max is at most `max_skew` ahead of the append time it came with.
+    /// How far the partition's maximum event time may pass an event before its id is dropped; any duplicate is late by
+    /// then. That maximum is at most `max_skew` ahead of its record's append time.
     #[must_use]
     pub fn ids_known_for(&self) -> Span {
         match self.lateness_clock {
@@ -230,11 +221,8 @@ pub struct FieldPlan {
 /// Declared type of a field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FieldKind {
-    /// Text.
     Text,
-    /// True or false.
     Bool,
-    /// A number of a domain.
     Number(Domain),
     /// RFC 3339 text, or whole milliseconds since 1970.
     Timestamp,
@@ -243,9 +231,8 @@ pub enum FieldKind {
 /// Ordered features of one model version.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServicePlan {
-    /// Its name.
     pub name: String,
-    /// In order of definition; no two have one name.
+    /// In order of definition, with unique names.
     pub results: Vec<ServiceResult>,
 }
 
@@ -258,22 +245,19 @@ pub struct ServiceResult {
     pub result: usize,
 }
 
-/// A feature view: what one actor holds for one entity.
+/// A compiled feature view.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ViewPlan {
     /// Stable across plans.
     pub id: ViewId,
-    /// Its name.
     pub name: String,
     /// The entity's name.
     pub entity: String,
-    /// Where its records come from.
     pub source: SourceId,
     /// Join keys in the entity's order, by name.
     pub keys: Vec<(String, Key)>,
-    /// The view's filter.
     pub filter: Option<Expression>,
-    /// Values whose newest event is further back say so.
+    /// Values get the status `OUTSIDE_MAX_AGE` if the newest event is older.
     pub max_age: Option<Span>,
     /// Shared by features; index 0 is always the view's rows (no filter, no value).
     pub measures: Vec<Measure>,
@@ -283,12 +267,12 @@ pub struct ViewPlan {
     pub features: Vec<Feature>,
     /// In order of definition, but each after those it uses.
     pub derived: Vec<Derived>,
-    /// What a read may send for each entity, in order of definition.
+    /// The request values that a read may send per entity, in order of definition.
     pub request: Vec<RequestValue>,
 }
 
 impl ViewPlan {
-    /// The names of its results in the order of a reading: features, then what is derived from them.
+    /// The result names in reply order: features, then derived features.
     pub fn results(&self) -> impl Iterator<Item = &str> {
         let features = self.features.iter().map(|feature| feature.name.as_str());
         features.chain(self.derived.iter().map(|derived| derived.name.as_str()))
@@ -308,41 +292,39 @@ pub struct Measure {
     pub id: ColumnId,
     /// The feature's own filter.
     pub filter: Option<Expression>,
-    /// What is accumulated; `None` where rows are only counted.
+    /// The aggregated expression; `None` if rows are only counted.
     pub value: Option<(Expression, Items)>,
-    /// A number by which rows are compared. Then it is the word of a row, and the value stands beside it as a text: itself,
-    /// or the digits of its own word.
+    /// The number that ranks rows. If set, it is stored as the row's word, and the value is stored as a text (in digits
+    /// if it is not one).
     pub rank: Option<Expression>,
 }
 
 impl Measure {
-    /// Whether a text stands beside the number of a row.
+    /// Whether rows have a text in addition to their number.
     #[must_use]
     pub fn has_text(&self) -> bool {
         self.rank.is_some() || self.items() == Items::Texts
     }
 
-    /// What its values are; whole numbers where rows are only counted.
+    /// The type of its values; integer if rows are only counted.
     #[must_use]
     pub fn items(&self) -> Items {
         self.value.as_ref().map_or(Items::Numbers(Domain::Int), |(_, items)| *items)
     }
 }
 
-/// What the values of a measure are. In rows and cells each is a word: an unscaled number, 0 or 1, or the hash of a text,
-/// beside which the text stands.
+/// The type of a measure's values. Rows and cells store each as one word: an unscaled number, 0 or 1, or the hash of a
+/// text that is stored separately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Items {
-    /// Numbers of a domain.
     Numbers(Domain),
-    /// True or false.
     Truths,
     /// Texts of at most [`limits::TEXT_BYTES_MAX`] bytes.
     Texts,
 }
 
 impl Items {
-    /// Where their words live as numbers.
+    /// The numeric domain of the stored words.
     #[must_use]
     pub fn domain(self) -> Domain {
         match self {
@@ -365,9 +347,9 @@ impl From<Items> for Type {
 /// One part of a key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Key {
-    /// A field's text, or its number letter by letter as written.
+    /// A field's text, or its number verbatim.
     Field(Slot),
-    /// What an expression answers: a text, or a whole number.
+    /// An expression of type text or integer.
     Computed(Expression),
 }
 
@@ -377,31 +359,32 @@ pub struct LadderPlan {
     /// Finest first; level 0 has a hop that divides [`limits::INSTANT_STEP`]; each hop divides the next; no span is shorter
     /// than the one before.
     pub levels: Vec<Level>,
-    /// Whether lifetime features read it: then what leaves level 0 is also kept for ever in the header.
+    /// Whether lifetime features use it. If so, tiles that leave level 0 are also merged into a permanent aggregate in
+    /// the header.
     pub lifetime: bool,
-    /// Whether its windows are cut at the very tick: then a tile keeps its rows beside what is made of them, up to
-    /// [`limits::EXACT_ROWS_MAX`].
+    /// Whether its windows are exact. If so, a tile also stores its rows, up to [`limits::EXACT_ROWS_MAX`].
     pub exact: bool,
-    /// Column 0 is always measure 0, the view's rows. One measure has several columns where a later feature asked for
-    /// accumulators that the earlier one does not keep.
+    /// Column 0 is always measure 0, the view's rows. A measure has several columns if a later feature needed
+    /// additional accumulators.
     pub columns: Vec<Column>,
 }
 
 impl LadderPlan {
-    /// What it looks back on at the furthest, as (span, hop); `None` where only lifetime is kept.
+    /// The level that reaches furthest back; `None` if the ladder only has lifetime aggregates.
     #[must_use]
     pub fn longest(&self) -> Option<Level> {
         self.levels.last().copied().filter(|level| level.span > Span(0) || !self.lifetime)
     }
 
-    /// No row that lies further before an instant counts there, rounding included; `None` where every row counts for ever.
+    /// The maximum age of a row that can affect a read, including rounding; `None` with lifetime windows.
     #[must_use]
     pub fn reach(&self) -> Option<Span> {
         let Level { hop, span } = self.levels.last().copied().filter(|_| !self.lifetime)?;
         Some(span + hop + limits::INSTANT_STEP)
     }
 
-    /// Whether its levels hold every row of a window, apart from others. What keeps rows is for windows that need them.
+    /// Whether its levels can separate the rows of a window from all other rows. Exact ladders serve only exact
+    /// windows.
     #[must_use]
     pub fn answers(&self, window: Window, shift: Shift) -> bool {
         match window.tail() {
@@ -413,7 +396,7 @@ impl LadderPlan {
 
     /// The most tiles an entity can have in it, level by level.
     pub fn tiles_max(&self, slack: Span) -> impl Iterator<Item = i64> {
-        // What lies in a level, and a tile at each end that is only partly in it.
+        // The tiles within the level's span, plus a partial tile at each end.
         let slack = slack + limits::INSTANT_STEP;
         let mut finer = Span(-slack.0);
         self.levels.iter().map(move |level| {
@@ -429,21 +412,21 @@ impl LadderPlan {
 pub struct Level {
     /// Length of its tiles.
     pub hop: Span,
-    /// The longest window served at this hop; 0 for a level that only covers the slack, and what is left of one tile.
+    /// The longest window served at this hop; 0 for a level that only covers the slack and one partial tile.
     pub span: Span,
 }
 
 impl Level {
-    /// Whether a window with this tail can be told from its tiles and the finer ones: a coarser tail edge lies up to the
+    /// Whether this level and the finer ones can compute a window with this tail. A coarser tail edge lies up to the
     /// difference of the hops further back.
     #[must_use]
     pub fn answers(self, window: Span, hop: Span) -> bool {
         hop.0 % self.hop.0 == 0 && self.span.0 >= window.0.saturating_add(hop.0 - self.hop.0)
     }
 
-    /// Tiles that start before this instant have left the level when T is `t_max`: no answerable read
-    /// needs them this fine. The slack is widened to a whole [`limits::INSTANT_STEP`], so that a
-    /// blurred instant, rounded down by up to one step, is still answered.
+    /// Tiles that start before the returned time have left the level when T is `t_max`, since no supported read needs
+    /// them at this resolution. The slack is widened to a whole [`limits::INSTANT_STEP`], so that an evaluation time
+    /// that is rounded down is still covered.
     #[must_use]
     pub fn boundary(self, t_max: Timestamp, slack: Span) -> Timestamp {
         ((t_max - slack).floor(limits::INSTANT_STEP) - self.span).floor(self.hop)
@@ -455,28 +438,25 @@ impl Level {
 pub struct Column {
     /// Index into [`ViewPlan::measures`].
     pub measure: usize,
-    /// Which accumulators, beside how many rows there are.
+    /// The accumulators in addition to the row count.
     pub keeps: Keeps,
-    /// The control index whose activation began it: only rows from there on count.
+    /// The control index at whose activation the column started. Earlier rows are not included.
     pub since: ControlIndex,
 }
 
 /// One named result.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Feature {
-    /// `name_window` (`spend_5m`, `spend_lifetime`), or `name` alone where the definition says `window:`.
+    /// `name_window` (`spend_5m`, `spend_lifetime`), or just `name` if the definition uses `window:`.
     pub name: String,
-    /// What is computed.
     pub operator: Operator,
     /// Index into [`ViewPlan::ladders`].
     pub ladder: usize,
     /// Index into that ladder's columns.
     pub column: usize,
-    /// Over what.
     pub window: Window,
-    /// How far before the instant of a read.
     pub shift: Shift,
-    /// What stands in where there is no value: of the type of the results; a mean takes it with the digits written.
+    /// Replaces null. It has the result type; for a float result it keeps its written scale.
     pub default: Option<Constant>,
 }
 
@@ -487,102 +467,89 @@ pub enum Constant {
     Number {
         /// value x 10^scale
         unscaled: i64,
-        /// Where the digits stand.
         domain: Domain,
     },
-    /// True or false.
     Truth(bool),
-    /// Text.
     Text(String),
 }
 
-/// Which rows, seen from an instant `t`.
+/// The rows that a feature aggregates at evaluation time `t`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Window {
     /// `floor_hop(t - span) <= ts < t`
     Rolling {
-        /// How far back.
         span: Span,
         /// How coarsely the tail edge is rounded.
         hop: Span,
     },
-    /// `t - span <= ts < t`, where that can be told: where the piece of time that `t - span` lies in, from one multiple of
-    /// `hop` to the next, has at most [`limits::EXACT_ROWS_MAX`] rows of the view. Else it is as a rolling one, and what
-    /// is read says so.
+    /// `t - span <= ts < t`, if the hop that contains `t - span` has at most [`limits::EXACT_ROWS_MAX`] rows of the
+    /// view. Otherwise it behaves like a rolling window, and the result has the flag `rounded`.
     Exact {
-        /// How far back.
         span: Span,
-        /// How coarsely the tail edge is rounded where too many rows lie about it; not longer than `span`.
+        /// The granularity of the tail edge if there are too many rows near it; at most `span`.
         hop: Span,
     },
     /// `floor_span(t) <= ts < t`: the tumbling window that an event at `t` would lie in.
     Tumbling {
-        /// How long it is once it is complete.
         span: Span,
     },
     /// `end - span <= ts < end` where `end = floor_every(t) - ago`: a tumbling or hopping window that is complete.
     Complete {
-        /// How long it is; a multiple of `every`.
+        /// The window length; a multiple of `every`.
         span: Span,
-        /// How often one becomes complete.
+        /// The interval between window ends.
         every: Span,
-        /// How much earlier than the last one it became complete; a multiple of `every`.
+        /// Distance from the latest complete window; a multiple of `every`.
         ago: Span,
     },
-    /// The unit of the calendar that `t` lies in, as far as it is past, or the one before it.
+    /// The calendar unit that contains `t`, up to `t`, or the previous unit.
     Calendar {
-        /// Which unit, and where.
         calendar: Calendar,
-        /// Whether it is the one before.
+        /// Selects the previous unit.
         is_complete: bool,
     },
-    /// The session under way at `t`, or the last one that is closed by then.
+    /// The session in progress at `t`, or the last one closed by then.
     Session {
-        /// Which events are of one.
         session: Session,
         /// Whether it is the last closed one.
         is_last: bool,
     },
     /// `ts < t`
     Lifetime,
-    /// The `n` last rows of the measure, in the total order, of `ts < t`, or of those that lie `within` this tail.
+    /// The measure's last `n` rows in the total order with `ts < t`, optionally limited by `within`.
     LastN {
         /// How many; at most [`limits::LIST_ITEMS_MAX`].
         n: u8,
-        /// Where it says how far back they may lie: `floor_hop(t - span) <= ts < t`.
+        /// If set, only rows with `floor_hop(t - span) <= ts < t` count.
         within: Option<Level>,
     },
-    /// `ts < t`, each row with a weight that halves with each half-life it is older: see [`Decay`]. What is more than
-    /// [`limits::HALF_LIVES_KEPT`] half-lives old has none.
+    /// `ts < t`, with weights that halve every half-life: see [`Decay`]. Rows older than [`limits::HALF_LIVES_KEPT`]
+    /// half-lives are ignored.
     Decay(Decay),
 }
 
 impl Window {
-    /// How long it is, if it has a length.
+    /// The window's length, if it is fixed.
     #[must_use]
     pub fn span(self) -> Option<Span> {
         match self {
             Self::Rolling { span, .. } | Self::Exact { span, .. } => Some(span),
             Self::Tumbling { span } | Self::Complete { span, .. } => Some(span),
-            // Two months are not equally long, nor are two sessions, and what decays has no end.
-            // So many rows neither.
             Self::Calendar { .. } | Self::Session { .. } | Self::Lifetime | Self::LastN { .. } | Self::Decay(_) => None,
         }
     }
 
-    /// How many of its rows count, the last ones, if not all do.
     #[must_use]
     pub fn last_n(self) -> Option<u8> {
         if let Self::LastN { n, .. } = self { Some(n) } else { None }
     }
 
-    /// Whether it is cut at the tick.
     #[must_use]
     pub fn is_exact(self) -> bool {
         matches!(self, Self::Exact { .. })
     }
 
-    /// What it must know of all rows of the view: where sessions begin is told by when rows were.
+    /// The accumulators needed over all rows of the view: sessions need the row times to find their boundaries.
     #[must_use]
     pub fn keeps_of_rows(self) -> Keeps {
         match self {
@@ -591,8 +558,8 @@ impl Window {
         }
     }
 
-    /// Its tail edge at `t` is `floor_hop(t - span)` of this level, that of the calendar not before it and on its hop, that
-    /// of an exact one or of a session not before it; `None` where it has none.
+    /// The level whose `floor_hop(t - span)` is the window's tail edge at `t`. For exact, session and calendar windows
+    /// this is a lower bound; a calendar edge is also aligned to the hop. `None` if the window is unbounded.
     #[must_use]
     pub fn tail(self) -> Option<Level> {
         match self {
@@ -612,40 +579,37 @@ impl Window {
         }
     }
 
-    /// How fast its rows lose their weight, if they do.
     #[must_use]
     pub fn decay(self) -> Option<Decay> {
         if let Self::Decay(decay) = self { Some(decay) } else { None }
     }
 }
 
-/// How fast rows lose their weight.
+/// Exponential decay of row weights.
 ///
 /// Time is cut into half-lives that begin at multiples of one. In each of them weights rise from 2^24 to almost 2^25, in
 /// 2^20 steps: with `f = floor((ts mod half_life) x 2^20 / half_life)` the weight `w(ts)` is `floor(2^24 x 2^(f / 2^20))`.
 /// At `t` a row of `ts` counts `w(ts) / w(t)`, halved for each half-life that begins after `ts` and not after `t`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Decay {
-    /// After so long half of a weight is left.
     pub half_life: Span,
 }
 
-/// How far before the instant of a read a feature looks.
+/// Moves a feature's window back from the evaluation time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Shift {
-    /// At the instant.
     #[default]
     Nothing,
-    /// As a read asked for one tick before: the event that triggers a read at its own time and a tick is not in it.
+    /// Evaluates one tick earlier, so that a read one tick after the triggering event excludes that event.
     Current,
-    /// A span before the instant; of rolling and complete windows alone. The head of a rolling one is rounded down to a
-    /// multiple of the hop then, as its tail is.
+    /// Evaluates this much earlier; only for rolling and complete windows. The head of a rolling window is then rounded
+    /// down to the hop, like its tail.
     Back(Span),
 }
 
 impl Shift {
-    /// How far back from an instant a window of this span reaches. The tick before the instant is no further: it is an
-    /// instant that must be answerable itself.
+    /// How far before the evaluation time a window of this span starts. Excluding the current event adds nothing,
+    /// because the earlier tick must itself be a supported evaluation time.
     #[must_use]
     pub fn reach(self, span: Span) -> Span {
         match self {

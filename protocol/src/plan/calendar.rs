@@ -1,4 +1,4 @@
-//! Hours, days, weeks and months as a place counts them. Knows no instant: what lies in one is computed where it is asked.
+//! Calendar windows: hours, days, weeks and months in a time zone.
 
 use std::fmt;
 
@@ -8,22 +8,20 @@ use crate::time::{Span, zone};
 
 const HOUR: Span = Span::seconds(3600);
 const DAY: Span = Span::seconds(24 * 3600);
-/// What a zone's clocks may be set back by within one unit: three hours at Casey, two at Troll, one elsewhere.
+/// The most that clocks are set back within one unit: three hours at Casey, two at Troll, one elsewhere.
 const SET_BACK: Span = Span::seconds(3 * 3600);
 
 /// A unit of the calendar in a time zone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Calendar {
-    /// Which.
     pub unit: Unit,
-    /// Where.
     pub zone: Zone,
-    /// Units begin at multiples of it; where the zone's clocks say otherwise, at the multiple before.
+    /// Units start at multiples of the hop. A start that is not aligned is rounded down.
     pub hop: Span,
 }
 
 impl Calendar {
-    /// Units of a zone by its name; `None` if there is no such zone.
+    /// `None` if the time zone is unknown.
     #[must_use]
     pub fn new(unit: Unit, name: &str) -> Option<Self> {
         let found = zone::find(name)?;
@@ -32,8 +30,8 @@ impl Calendar {
         Some(Self { unit, zone: Zone::new(found.iana_name()?)?, hop })
     }
 
-    /// The longest a unit is taken to be, a multiple of the hop: of a longer one, a date that a zone had twice, the last so
-    /// much counts.
+    /// The maximum length of a unit, a multiple of the hop. A longer unit (a date that occurred twice in a zone) is
+    /// truncated at its start.
     #[must_use]
     pub fn longest(self) -> Span {
         let usual = match self.unit {
@@ -42,18 +40,18 @@ impl Calendar {
             Unit::Week => Span(7 * DAY.0),
             Unit::Month => Span(31 * DAY.0),
         };
-        // Where tiles are of a day, nobody sets clocks.
+        // A zone with a hop of one day has no clock changes.
         if self.hop == DAY { usual } else { usual + SET_BACK }
     }
 
-    /// The unit that `t` lies in did not begin before `floor_hop(t - reach)`: on the hop, and less than the longest ago.
+    /// The unit that contains `t` starts at or after `floor_hop(t - reach)`, since its start is aligned to the hop and
+    /// less than the maximum length ago.
     #[must_use]
     pub fn reach(self) -> Span {
         Span(self.longest().0 - self.hop.0)
     }
 }
 
-/// A part of the calendar.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Unit {
     /// By the clock of the zone.
@@ -67,7 +65,6 @@ pub enum Unit {
 }
 
 impl Unit {
-    /// Every unit.
     pub const ALL: [Self; 4] = [Self::Hour, Self::Day, Self::Week, Self::Month];
 
     /// The name in definitions.
@@ -90,10 +87,10 @@ pub struct Zone {
 }
 
 impl Zone {
-    /// The longest name in use has 32 letters.
+    /// The longest name in use has 32 characters.
     pub const BYTES_MAX: usize = 40;
 
-    /// Of this name; `None` if it is too long for one.
+    /// `None` if the name is too long.
     #[must_use]
     pub fn new(name: &str) -> Option<Self> {
         let mut bytes = [0; Self::BYTES_MAX];
@@ -101,7 +98,6 @@ impl Zone {
         Some(Self { bytes })
     }
 
-    /// Its name.
     #[must_use]
     pub fn name(&self) -> &str {
         let end = self.bytes.iter().position(|byte| *byte == 0).unwrap_or(Self::BYTES_MAX);

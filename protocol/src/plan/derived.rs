@@ -1,7 +1,7 @@
-//! What a view computes at the read: derived features, and the values that a read may send for them. Knows no evaluation.
+//! Derived features, which are computed at read time, and the request values that they use.
 //!
-//! A formula's inputs are numbered: the results of its view by their index among [`ViewPlan::results`], and behind all of
-//! them the request values in order of declaration. So a formula is read alike whoever sends what.
+//! A formula's inputs are numbered: first [`ViewPlan::results`], then the request values in order of declaration. The
+//! numbering is independent of the values that a request contains.
 
 use serde::{Deserialize, Serialize};
 
@@ -11,24 +11,22 @@ use crate::expression::{Expression, Type};
 /// A result that is computed from others of its view and from values sent with the read.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Derived {
-    /// Its name.
     pub name: String,
-    /// What is computed: a number, of results before this one and of request values. See [`ViewPlan::given`].
+    /// A numeric expression over earlier results and request values. See [`ViewPlan::given`].
     pub formula: Expression,
-    /// What stands in where nothing comes of it: of the formula's type, and of a float with the digits written.
+    /// Replaces null. It has the formula's type; for a float it keeps its written scale.
     pub default: Option<Constant>,
 }
 
 /// A value that a read may send for each entity.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RequestValue {
-    /// Its name, which expressions write behind `request.`.
+    /// The name without the prefix `request.`.
     pub name: String,
     /// Its declared type.
     pub kind: FieldKind,
 }
 
-/// What an input of a formula is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Given {
     /// By its index among [`ViewPlan::results`].
@@ -38,7 +36,7 @@ pub enum Given {
 }
 
 impl ViewPlan {
-    /// What an input of its formulas is.
+    /// Resolves the input number of a formula.
     #[must_use]
     pub fn given(&self, input: usize) -> Given {
         match input.checked_sub(self.features.len() + self.derived.len()) {
@@ -47,7 +45,7 @@ impl ViewPlan {
         }
     }
 
-    /// Whether a result is computed from sent values alone, also by way of others: then it says nothing of the entity.
+    /// Whether a result depends, directly or indirectly, only on request values and not on the entity's state.
     #[must_use]
     pub fn is_of_request_alone(&self, result: usize) -> bool {
         let derived = result.checked_sub(self.features.len()).and_then(|derived| self.derived.get(derived));

@@ -1,32 +1,32 @@
-//! How much memory one entity of a view can take: what its plan bounds before any event is there. Knows no event.
+//! The worst-case memory size of an entity, computed from the plan.
 //!
-//! Every tile of every level is there, every cell is as wide as it gets, and as many raw rows as are kept. What a page
-//! is made of is decided where pages are; a test there holds this to it.
+//! It assumes that every tile exists, every cell has its maximum width and the raw rows are full. The constants mirror
+//! the page layout in `actors`, where a test checks them.
 
 use super::{Keeps, LadderPlan, Level, Measure};
 use crate::limits::{EXACT_ROWS_MAX, RAW_ROWS_MAX, TEXT_BYTES_MAX};
 use crate::time::Span;
 
-/// Bytes of a key that is assumed where none is known: a short text or a number.
+/// The assumed key size: a short text or a number.
 const KEY_BYTES: u64 = 16;
 const WORD_BYTES: u64 = 8;
-/// Words that a page begins with.
+/// Words of a page header.
 const HEAD_WORDS: usize = 4;
 /// Levels whose numbers of tiles share a word.
 const LEVELS_PER_WORD: usize = 4;
-/// Words of what is known of a partition: which it is, the last offset, the newest event time.
+/// Words per partition: id, last offset and newest event time.
 const POSITION_WORDS: u64 = 3;
-/// Words of a raw row before its numbers, and those with more columns than share a word.
+/// Words of a raw row's header: with up to [`PACKED_COLUMNS_MAX`] columns, and with more.
 const ROW_WORDS: (usize, usize) = (3, 5);
 const PACKED_COLUMNS_MAX: usize = 16;
 
-/// A place for something of its own size, and for a list of them.
+/// Sizes of a boxed slice and of a vector.
 const BOX_BYTES: u64 = 16;
 const LIST_BYTES: u64 = 24;
-/// Of the rows of a tile, beside themselves.
+/// Overhead of the stored rows of a tile.
 const TILE_ROWS_BYTES: u64 = 56;
 
-/// Words of what a column keeps beside its counts, at the widest.
+/// Maximum words of each accumulator, in addition to the column's counts.
 const WORDS: [(Keeps, usize); 11] = [
     (Keeps::SUM, 2),
     (Keeps::SQUARES, 3),
@@ -53,30 +53,27 @@ pub struct LargestEntity {
 pub struct LargestPage {
     /// Its levels, each with the most tiles it can have.
     pub levels: Vec<(Level, u64)>,
-    /// Of one tile, what is collected beside its cells and the rows that it keeps included.
+    /// Size of one tile, including its collections and stored rows.
     pub tile_bytes: u64,
-    /// The most rows that a tile keeps; 0 where no window is cut inside of it.
+    /// Maximum rows stored per tile; 0 without exact windows.
     pub tile_rows: u64,
-    /// What lifetime keeps of everything; 0 where nothing asks for it.
+    /// Size of the lifetime aggregate; 0 without lifetime windows.
     pub lifetime_bytes: u64,
-    /// The most raw rows.
+    /// Maximum number of raw rows.
     pub rows: u64,
-    /// Of one raw row.
     pub row_bytes: u64,
-    /// What a page begins with, and a short key.
+    /// Size of the page header and a short key.
     pub head_bytes: u64,
-    /// What is known of each partition the entity has events in: one, unless producers spread a key.
+    /// Size per partition in which the entity has events; one, unless producers spread a key.
     pub position_bytes: u64,
 }
 
 impl LargestEntity {
-    /// Of a view with these ladders over these measures.
     #[must_use]
     pub fn new(ladders: &[LadderPlan], measures: &[Measure], slack: Span) -> Self {
         Self { pages: ladders.iter().map(|ladder| LargestPage::new(ladder, measures, slack)).collect() }
     }
 
-    /// All of it.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.pages.iter().fold(0, |sum, page| sum.saturating_add(page.bytes()))
@@ -96,7 +93,7 @@ impl LargestPage {
         for column in &ladder.columns {
             let value = has_value(column.measure);
             let keeps = if value { column.keeps } else { column.keeps.of_rows() };
-            // How many rows, and how many of them were no number.
+            // The row count and the count of bad values.
             cells += 1 + usize::from(value);
             cells += WORDS.iter().filter(|(what, _)| keeps.has(*what)).map(|(_, words)| words).sum::<usize>();
             values += usize::from(value);
@@ -104,7 +101,7 @@ impl LargestPage {
             texts += u64::from(has_text);
             collected += keeps.collected_bytes_max(has_text);
         }
-        // Where they are kept one for one with rows and tiles.
+        // Texts and collections are stored in lists parallel to rows and tiles.
         let text_bytes = if texts > 0 { BOX_BYTES + texts * (BOX_BYTES + TEXT_BYTES_MAX as u64) } else { 0 };
         let collected = if collected > 0 { LIST_BYTES + collected } else { 0 };
         let bytes = |words: usize| words as u64 * WORD_BYTES;
@@ -115,7 +112,7 @@ impl LargestPage {
         let tiles = ladder.tiles_max(slack).map(|tiles| u64::try_from(tiles).unwrap_or(0));
         Self {
             levels: ladder.levels.iter().copied().zip(tiles).collect(),
-            // Where it begins, and its cells.
+            // The tile's start time and its cells.
             tile_bytes: bytes(1 + cells) + collected + rows,
             tile_rows,
             lifetime_bytes: if ladder.lifetime { bytes(cells) + collected } else { 0 },
@@ -132,7 +129,7 @@ impl LargestPage {
         self.levels.iter().fold(0, |sum, (_, tiles)| sum.saturating_add(*tiles))
     }
 
-    /// All of it, for an entity with events in one partition.
+    /// Total size for an entity with events in one partition.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         let rest = self.lifetime_bytes + self.rows * self.row_bytes + self.head_bytes + self.position_bytes;

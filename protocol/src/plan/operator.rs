@@ -1,4 +1,7 @@
-//! What is computed over the rows of a window, and what a column must keep for it. Knows no window and no cell.
+//! Aggregation operators, with their argument and result types.
+//!
+//! `keeps` has the accumulators that they need, `parameter` and `baseline` their parameters, and `describe` their
+//! documentation.
 
 mod baseline;
 mod describe;
@@ -15,121 +18,111 @@ use super::{Decay, Items, Window};
 use crate::expression::Type;
 use crate::number::Domain;
 
-/// Times are seconds, exact to the tick.
+/// Durations are returned in seconds with microsecond precision.
 pub const SECONDS: Domain = Domain::Decimal(6);
 
 /// An operator of a feature.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Operator {
-    /// How many rows of the measure.
     Count,
-    /// Their sum; 0 when empty.
+    /// 0 when empty.
     Sum,
-    /// Their mean; null when empty.
+    /// Null when empty.
     Mean,
-    /// The smallest; null when empty.
+    /// Null when empty.
     Min,
-    /// The largest; null when empty.
+    /// Null when empty.
     Max,
-    /// The one of the earliest row; null when empty.
+    /// The value of the earliest row; null when empty.
     First,
-    /// The one of the latest row; null when empty.
+    /// The value of the latest row; null when empty.
     Last,
-    /// Those of so many earliest rows, the earliest first.
+    /// The values of the n earliest rows, earliest first.
     FirstN(u8),
-    /// Those of so many latest rows, the latest first.
+    /// The values of the n latest rows, latest first.
     LastN(u8),
-    /// So many different ones, each at its latest row, the latest first.
+    /// The n most recent distinct values, latest first.
     LastNDistinct(u8),
-    /// The one of the row whose `by` is the smallest, the earliest of equal ones; null when empty.
+    /// The value of the row with the smallest `by`, the earliest on ties; null when empty.
     MinBy,
-    /// The one of the row whose `by` is the largest, the latest of equal ones; null when empty.
+    /// The value of the row with the largest `by`, the latest on ties; null when empty.
     MaxBy,
-    /// How far they spread: the mean square of their distance from the mean.
     Variance(Spread),
-    /// The square root of the variance.
     Stddev(Spread),
-    /// The smallest one that so many percent of them do not exceed; null when empty.
+    /// The nearest-rank percentile; null when empty.
     Percentile(Percent),
-    /// The percentile of 50.
+    /// The 50th percentile.
     Median,
-    /// How many different ones.
     DistinctCount,
-    /// The most frequent one; null when empty.
+    /// The most frequent value; null when empty.
     Mode,
-    /// Which part of the rows has the most frequent one; null when empty.
+    /// The fraction of rows with the most frequent value; null when empty.
     ModeShare,
-    /// So many most frequent ones, the most frequent first.
+    /// The k most frequent values, most frequent first.
     TopK(u8),
-    /// Which part of the rows each of the most frequent has.
+    /// The fraction of rows for each of the k most frequent values.
     TopKShare(u8),
-    /// How many rows each has.
+    /// The number of rows per value.
     Histogram,
-    /// How evenly the rows are spread over them, in nats; null when empty.
+    /// The entropy of the values in nats; null when empty.
     Entropy,
-    /// Whether one is true; null when empty.
+    /// Whether any value is true; null when empty.
     Any,
-    /// Whether none is false; null when empty.
+    /// Whether all values are true; null when empty.
     All,
-    /// Seconds from the oldest row to the instant; null when empty.
+    /// Seconds from the oldest row to the evaluation time; null when empty.
     TimeSinceFirst,
-    /// Seconds from the newest row to the instant; null when empty.
+    /// Seconds from the newest row to the evaluation time; null when empty.
     TimeSinceLast,
-    /// Mean seconds from one row to the next; null below two.
+    /// Mean seconds between consecutive rows; null for fewer than two rows.
     MeanGap,
-    /// Rows a second over the length of the window.
+    /// Rows per second over the window's length.
     Rate,
-    /// How many rows, each as its weight.
+    /// The sum of the row weights.
     DecayedCount,
-    /// Their sum, each by its weight; 0 when empty.
+    /// The weighted sum; 0 when empty.
     DecayedSum,
-    /// Their mean, each by its weight; null when empty.
+    /// The weighted mean; null when empty.
     DecayedMean,
-    /// How far they spread, each by its weight: the mean square of their distance from that mean; null when empty.
+    /// The weighted variance; null when empty.
     DecayedVariance,
-    /// The square root of that.
+    /// The square root of the weighted variance.
     DecayedStddev,
-    /// How many lie far from the mean of a baseline; null where that tells nothing.
+    /// The number of outliers relative to a baseline; null if the baseline has no variance.
     AnomalyCount(Baseline),
-    /// Which part of the rows lies that far.
+    /// The fraction of rows that are outliers.
     AnomalyRate(Baseline),
 }
 
-/// Of what a variance speaks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Spread {
-    /// The rows are all there is: divided by n, null for none.
+    /// Divides by n; null when empty.
     Population,
-    /// The rows are a sample: divided by n - 1, null below two.
+    /// Divides by n - 1; null for fewer than two rows.
     Sample,
 }
 
-/// What an operator reads of a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Argument {
-    /// Nothing: rows are counted, or their times are looked at.
+    /// No argument: the operator uses only the number or the times of rows.
     Rows,
-    /// A number.
     Number,
-    /// True or false.
     Truth,
-    /// A number, a truth or a text.
+    /// A number, boolean or text.
     Any,
 }
 
-/// What an operator answers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Answers {
-    /// One value.
     One(Type),
-    /// Several, in an order of their own.
+    /// An ordered list of values.
     List(Type),
-    /// How often each value was there.
+    /// A count per value.
     Counts(Type),
 }
 
 impl Operator {
-    /// Every operator, those with a parameter once; anomalies beside an hour.
+    /// Every operator, with example parameters and a baseline of one hour.
     pub const ALL: [Self; 38] = [
         Self::Count,
         Self::Sum,
@@ -216,14 +209,13 @@ impl Operator {
         }
     }
 
-    /// Whether it looks at rows that lose their weight: with a half-life, and no window.
+    /// Whether it takes a half-life instead of a window.
     #[must_use]
     pub fn is_decayed(self) -> bool {
         matches!(self, Self::DecayedCount | Self::DecayedSum | Self::DecayedMean)
             || matches!(self, Self::DecayedVariance | Self::DecayedStddev)
     }
 
-    /// What it compares its rows with.
     #[must_use]
     pub fn baseline(self) -> Option<Baseline> {
         match self {
@@ -232,7 +224,7 @@ impl Operator {
         }
     }
 
-    /// The same, compared with the rows of another window.
+    /// Replaces the baseline window, if the operator has one.
     #[must_use]
     pub fn against(self, window: Window) -> Self {
         match self {
@@ -242,7 +234,6 @@ impl Operator {
         }
     }
 
-    /// What it reads of a row.
     #[must_use]
     pub fn argument(self) -> Argument {
         match self {
@@ -259,13 +250,13 @@ impl Operator {
         }
     }
 
-    /// Whether it compares rows by a number beside what it reads of them.
+    /// Whether it ranks rows by a `by` expression.
     #[must_use]
     pub fn is_ranked(self) -> bool {
         matches!(self, Self::MinBy | Self::MaxBy)
     }
 
-    /// What its values are where it reads `items`.
+    /// The result type for inputs of type `items`.
     #[must_use]
     pub fn answers(self, items: Items) -> Answers {
         let of = Type::from(items);
@@ -285,28 +276,28 @@ impl Operator {
         }
     }
 
-    /// What its column keeps of `items` beside how many rows there are, where it looks at this window.
+    /// The accumulators needed for this input type and window, in addition to the row count.
     #[must_use]
     pub fn keeps_over(self, items: Items, window: Window) -> Keeps {
         let keeps = match (window.last_n(), self.baseline()) {
             (None, _) => self.keeps(items),
-            // Whatever is asked of so few rows is found where it is asked.
+            // The last n rows are stored and aggregated at read time.
             (Some(n), None) => Keeps::last_rows(n),
             (Some(n), Some(baseline)) => Keeps::last_rows(n).and(baseline.keeps()),
         };
         keeps.decaying(self.decay(window))
     }
 
-    /// How rows lose their weight where it looks at this window: in the window, or in its baseline.
+    /// The decay of the window, or else of the baseline.
     #[must_use]
     pub fn decay(self, window: Window) -> Option<Decay> {
         window.decay().or(self.baseline().and_then(|baseline| baseline.window.decay()))
     }
 
-    /// What its column keeps of `items` beside how many rows there are; how they decay is said by the window.
+    /// The accumulators needed for this input type, in addition to the row count. The window supplies the decay.
     #[must_use]
     pub fn keeps(self, items: Items) -> Keeps {
-        // A text has no word of its own.
+        // A text does not fit in one word.
         let is_word = items != Items::Texts;
         match self {
             Self::Count | Self::Rate => Keeps::NOTHING,

@@ -1,28 +1,26 @@
-//! Sessions: events that follow each other closely. Knows no event: where one begins is found where it is asked.
+//! Parameters of session windows.
 //!
-//! State is a function of which events there are, in whatever order they came, and an event of a partition that lags may
-//! join two sessions of any age. So sessions are not kept as such: they are found anew, among tiles so short that no
-//! tile lies in two of them, as far back as a ladder is kept.
+//! State must not depend on arrival order, and an event from a lagging partition may join two sessions of any age.
+//! Sessions are therefore not stored. Each read finds them in the ladder's tiles, which are so short that none spans
+//! two sessions.
 
 use serde::{Deserialize, Serialize};
 
 use crate::time::{Span, Timestamp};
 
-/// How many tiles back sessions are looked for where nothing is said: thirty days for the usual half hour, a day for
-/// minutes. An entity that is never quiet has so many, and a third of them is left for what else its view looks back on.
+/// The default lookback in tiles: 30 days for a gap of 30m, one day for gaps of minutes. An entity that is always
+/// active has this many tiles, which leaves room for the view's other windows.
 const TILES: i64 = 1440;
-/// Of long gaps, whose tiles are a day, at least so many gaps.
+/// The minimum default lookback in gaps; matters for long gaps, whose tiles are one day.
 const GAPS: i64 = 48;
 
-/// Which events are of one session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Session {
-    /// Two events are of one session iff a chain of events leads from one to the other whose neighbours are at most so
-    /// far apart.
+    /// The maximum distance between consecutive events of one session.
     pub gap: Span,
-    /// How far back from an instant events count: those of `floor_hop(t - within) <= ts < t`.
+    /// The lookback: only events with `floor_hop(t - within) <= ts < t` count.
     pub within: Span,
-    /// The length of a tile that surely lies in one session: at most the gap.
+    /// The tile length. It is at most the gap, so a tile belongs to one session.
     pub hop: Span,
 }
 
@@ -30,8 +28,7 @@ impl Session {
     /// The shortest gap: the shortest tile of all default hops.
     pub const GAP_MIN: Span = Span::seconds(1);
 
-    /// Of events at most `gap` apart, not further back than `within`; `None` where the gap is shorter than
-    /// [`Session::GAP_MIN`] or longer than `within`.
+    /// `None` if the gap is shorter than [`Session::GAP_MIN`] or longer than `within`.
     #[must_use]
     pub fn new(gap: Span, within: Option<Span>) -> Option<Self> {
         let hop = hop(gap);
@@ -39,14 +36,14 @@ impl Session {
         (Self::GAP_MIN <= gap && gap <= within).then_some(Self { gap, within, hop })
     }
 
-    /// Where events begin to count, seen from an instant.
+    /// The earliest event time that counts at evaluation time `at`.
     #[must_use]
     pub fn furthest(&self, at: Timestamp) -> Timestamp {
         (at - self.within).floor(self.hop)
     }
 }
 
-/// The hops that windows have by default, so that tiles of sessions fit beside those of others; the longest first.
+/// The default hops, longest first. Using them makes session tiles compatible with those of other windows.
 const HOPS: [Span; 6] = [
     Span::seconds(86_400),
     Span::seconds(6 * 3600),
@@ -56,14 +53,13 @@ const HOPS: [Span; 6] = [
     Session::GAP_MIN,
 ];
 
-/// The longest of them that is no longer than the gap.
+/// The longest default hop that is at most the gap.
 fn hop(gap: Span) -> Span {
     HOPS.into_iter().find(|hop| *hop <= gap).unwrap_or(Session::GAP_MIN)
 }
 
 #[cfg(test)]
 mod tests {
-    //! Tiles of sessions are those of other windows, and lie in one session.
     use super::super::default_hop;
     use super::*;
 

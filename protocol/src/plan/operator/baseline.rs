@@ -1,4 +1,4 @@
-//! What anomalies are told from: a baseline, and how far from its mean. Knows no number.
+//! Parameters of the anomaly operators: the baseline window and the threshold.
 
 use std::fmt;
 
@@ -8,17 +8,16 @@ use super::{Keeps, parameter};
 use crate::plan::Window;
 use crate::time::Span;
 
-/// What numbers are compared with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Baseline {
-    /// The rows whose mean and standard deviation are taken; seen from where the feature's own window is.
+    /// The window that supplies mean and standard deviation; shifted like the feature's own window.
     pub window: Window,
     /// A number that lies further from the mean is an anomaly.
     pub sigmas: Sigmas,
 }
 
 impl Baseline {
-    /// What a column keeps of its rows.
+    /// The accumulators that the baseline needs.
     #[must_use]
     pub fn keeps(self) -> Keeps {
         match self.window {
@@ -28,27 +27,27 @@ impl Baseline {
         }
     }
 
-    /// An hour, and two and a half.
+    /// One hour and 2.5 standard deviations.
     pub(super) const EXAMPLE: Self =
         Self { window: Window::Rolling { span: Span::seconds(3600), hop: Span::seconds(60) }, sigmas: Sigmas(25_000) };
 }
 
-/// So many standard deviations: more than none and at most 1000, to four digits after the point.
+/// A number of standard deviations in (0, 1000], with four decimal places.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Sigmas(u32);
 
 impl Sigmas {
-    /// How many parts make one.
+    /// The fixed-point representation of 1.
     pub const ONE: u32 = parameter::PARTS;
     const MOST: u32 = 1000 * Self::ONE;
 
-    /// As written; `None` where it is no such number.
+    /// Parses a threshold; `None` if it is invalid or out of range.
     #[must_use]
     pub fn read(text: &str) -> Option<Self> {
         parameter::parts(text).filter(|parts| (1..=Self::MOST).contains(parts)).map(Self)
     }
 
-    /// In parts of [`Sigmas::ONE`].
+    /// The fixed-point value, scaled by [`Sigmas::ONE`].
     #[must_use]
     pub fn parts(self) -> u32 {
         self.0
@@ -63,11 +62,10 @@ impl fmt::Display for Sigmas {
 
 #[cfg(test)]
 mod tests {
-    //! What is written is read, and shown, exactly.
     use super::*;
 
     #[test]
-    fn so_many_are_more_than_none() {
+    fn sigmas_are_parsed_within_bounds() {
         for (text, shown) in [("3", "3"), ("2.5", "2.5"), ("0.0001", "0.0001"), ("1000", "1000"), ("2.50", "2.5")] {
             assert_eq!(Sigmas::read(text).map(|sigmas| sigmas.to_string()).as_deref(), Some(shown), "{text}");
         }

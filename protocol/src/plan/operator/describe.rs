@@ -1,4 +1,4 @@
-//! What people are told of each operator: the reference page is written from here. Knows no window.
+//! Descriptions of operators and accumulators, from which the reference page is generated.
 
 use super::{Keeps, Operator, Spread};
 
@@ -10,19 +10,16 @@ const DECAYED_ROOT: &str = "root of that number";
 const ANOMALY: &str = "the bound exact; numbers exact to 256 different ones, beyond as the percentile's; null where the baseline has fewer than two events, or no spread";
 const CATEGORIES: &str = "exact to 64 different ones; beyond, null with status OVERFLOW";
 
-/// One operator in words.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Description {
-    /// What it answers.
     pub answers: &'static str,
-    /// What it answers of nothing.
+    /// The result for an empty window.
     pub empty: &'static str,
-    /// How exact it is.
+    /// The accuracy.
     pub error: &'static str,
 }
 
 impl Operator {
-    /// Itself in words.
     #[must_use]
     pub fn describe(self) -> Description {
         let told = |answers, empty, error| Description { answers, empty, error };
@@ -88,7 +85,7 @@ impl Operator {
 }
 
 impl Keeps {
-    /// What is kept, by name, with how two tiles of it are merged.
+    /// Each accumulator with its name and how two tiles are merged.
     pub const NAMES: [(Self, &'static str, &'static str); 19] = [
         (Self::SUM, "sum", "added"),
         (Self::SQUARES, "sum of squares", "added"),

@@ -1,18 +1,16 @@
-//! What a column keeps of the rows of a tile: accumulators of some words each, and collections of bounded size. Knows no
-//! operator.
+//! The set of fixed-size accumulators and bounded collections that a column stores per tile.
 
 use serde::{Deserialize, Serialize};
 
 use crate::limits::{BUCKETS_MAX, CATEGORIES_MAX, DISTINCT_EXACT_MAX, LIST_ITEMS_MAX, TEXT_BYTES_MAX};
 use crate::plan::Decay;
 
-/// Of a collection itself, of a row in a list and of a counted value.
+/// Sizes of an empty collection, a row in a list, and a counted value.
 const COLLECTION_BYTES: u64 = 40;
 const LIST_ROW_BYTES: u64 = 48;
 const CATEGORY_BYTES: u64 = 40;
 
-/// Which accumulators and collections a column keeps beside how many rows there are, and how many of them had no value of
-/// the domain.
+/// The accumulators and collections of a column, in addition to its counts of rows and bad values.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Keeps {
     bits: u16,
@@ -27,48 +25,44 @@ const fn bits(bits: u16) -> Keeps {
 }
 
 impl Keeps {
-    /// Only how many.
+    /// Only the counts.
     pub const NOTHING: Self = bits(0);
-    /// The sum.
     pub const SUM: Self = bits(1);
     /// The sum of squares.
     pub const SQUARES: Self = bits(2);
-    /// The smallest number.
     pub const MIN: Self = bits(4);
-    /// The largest number.
     pub const MAX: Self = bits(8);
     /// The time of the first row.
     pub const FIRST: Self = bits(16);
     /// The time of the last row.
     pub const LAST: Self = bits(32);
-    /// The number of the first row in the total order, and its place there.
+    /// The value and sort key of the first row in the total order.
     pub const FIRST_ROW: Self = bits(64);
-    /// The number of the last row in the total order, and its place there.
+    /// The value and sort key of the last row in the total order.
     pub const LAST_ROW: Self = bits(128);
-    /// Which different values there are.
+    /// The distinct values.
     pub const DISTINCT: Self = bits(256);
-    /// How the numbers are distributed.
+    /// The distribution of the values.
     pub const QUANTILES: Self = bits(512);
-    /// How often each value is there.
+    /// A count per value.
     pub const CATEGORIES: Self = bits(1024);
-    /// The row whose number is the smallest, the earliest of equal ones.
+    /// The row with the smallest number, the earliest on ties.
     pub const LEAST_ROW: Self = bits(1 << 14);
-    /// The row whose number is the largest, the latest of equal ones.
+    /// The row with the largest number, the latest on ties.
     pub const GREATEST_ROW: Self = bits(1 << 15);
-    /// The sum of the weights that rows have within their half-life. Only of a column that says how they
-    /// [decay](Self::decaying).
+    /// The sum of the row weights within their half-life. Requires a [decay](Self::decaying).
     pub const WEIGHTS: Self = bits(2048);
     /// The sum of the numbers, each times its weight.
     pub const WEIGHTED: Self = bits(4096);
     /// The sum of their squares, each times its weight.
     pub const WEIGHTED_SQUARES: Self = bits(8192);
-    /// What a variance is made of.
+    /// The inputs of a variance.
     pub const MOMENTS: Self = Self::SUM.and(Self::SQUARES);
-    /// The same of rows that lose their weight.
+    /// The inputs of a decayed variance.
     pub const WEIGHTED_MOMENTS: Self = Self::WEIGHTS.and(Self::WEIGHTED).and(Self::WEIGHTED_SQUARES);
     /// The times of the first row and of the last.
     pub const TIMES: Self = Self::FIRST.and(Self::LAST);
-    /// Everything but what decays.
+    /// All accumulators without decay.
     pub const ALL: Self = Self {
         bits: 0b1100_0111_1111_1111,
         first_rows: LIST_ITEMS_MAX,
@@ -77,38 +71,37 @@ impl Keeps {
         decay: None,
     };
 
-    /// The same of rows that lose their weight so, or of rows that keep it.
+    /// Sets or clears the decay.
     #[must_use]
     pub const fn decaying(self, decay: Option<Decay>) -> Self {
         Self { decay, ..self }
     }
 
-    /// How its rows lose their weight.
     #[must_use]
     pub const fn decay(self) -> Option<Decay> {
         self.decay
     }
 
-    /// What of it rows without a value can be asked for.
+    /// The subset that applies to rows without a value.
     #[must_use]
     pub fn of_rows(self) -> Self {
         let asked = Self::TIMES.and(Self::WEIGHTS).and(Self::last_rows(LIST_ITEMS_MAX));
         Self { decay: self.decay, ..self.only(asked) }
     }
 
-    /// So many earliest rows in the total order.
+    /// The `n` earliest rows in the total order.
     #[must_use]
     pub const fn first_rows(n: u8) -> Self {
         Self { first_rows: n, ..Self::NOTHING }
     }
 
-    /// So many latest rows in the total order.
+    /// The `n` latest rows in the total order.
     #[must_use]
     pub const fn last_rows(n: u8) -> Self {
         Self { last_rows: n, ..Self::NOTHING }
     }
 
-    /// The latest row of each of so many different values.
+    /// The latest row of each of the last `n` distinct values.
     #[must_use]
     pub const fn last_distinct(n: u8) -> Self {
         Self { last_distinct: n, ..Self::NOTHING }
@@ -120,8 +113,7 @@ impl Keeps {
         [self.first_rows, self.last_rows, self.last_distinct]
     }
 
-    /// Bytes that what is collected of rows, with a text each or without, takes of a tile at most. How it is kept is
-    /// decided where it is collected; a test there holds this to it.
+    /// Maximum size of the collections of one tile. Mirrors their layout in `actors`, where a test checks it.
     #[must_use]
     pub fn collected_bytes_max(self, has_text: bool) -> u64 {
         let text = if has_text { TEXT_BYTES_MAX as u64 } else { 0 };
@@ -140,7 +132,7 @@ impl Keeps {
         rows.chain(others).sum()
     }
 
-    /// Both; they decay alike.
+    /// The union. Both sets must have the same decay, if they have one.
     #[must_use]
     pub const fn and(self, other: Self) -> Self {
         Self {
@@ -156,7 +148,7 @@ impl Keeps {
         }
     }
 
-    /// What both keep.
+    /// The intersection.
     #[must_use]
     pub fn only(self, other: Self) -> Self {
         Self {
@@ -168,7 +160,7 @@ impl Keeps {
         }
     }
 
-    /// Whether all of `other` is kept.
+    /// Whether `other` is a subset.
     #[must_use]
     pub fn has(self, other: Self) -> bool {
         self.only(other) == other

@@ -1,4 +1,4 @@
-//! What some operators are told beside what they read: how many, which percentile, how far from a mean. Knows no file.
+//! Parsing and formatting of operator parameters: `n`, `k`, `p` and `sigmas`.
 
 use std::fmt;
 
@@ -8,30 +8,29 @@ use super::{Baseline, Operator, Sigmas};
 use crate::limits::LIST_ITEMS_MAX;
 use crate::number::{Domain, Number};
 
-/// More than none and less than all of a hundred, to four digits after the point.
+/// A percentage strictly between 0 and 100, with four decimal places.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Percent(u32);
 
 impl Percent {
     const ALL: u32 = 100 * PARTS;
 
-    /// Of whole percent.
     #[must_use]
     pub(crate) const fn whole(percent: u32) -> Self {
         Self(percent * (Self::ALL / 100))
     }
 
-    /// As written; `None` where it is no number between 0 and 100, or finer than four digits.
+    /// Parses a percentage; `None` if it is out of range or has more than four decimal places.
     #[must_use]
     pub fn read(text: &str) -> Option<Self> {
         parts(text).filter(|parts| (1..Self::ALL).contains(parts)).map(Self)
     }
 
-    /// The place of the percentile among `n` sorted values, 1 the first: the least that covers the percentage.
+    /// The 1-based nearest rank of the percentile among `n` sorted values.
     #[must_use]
     pub fn rank(self, n: u64) -> u64 {
         let rank = (u128::from(n) * u128::from(self.0)).div_ceil(u128::from(Self::ALL));
-        // Less than all of them.
+        // At most `n`, so the cast is lossless.
         rank as u64
     }
 }
@@ -42,10 +41,10 @@ impl fmt::Display for Percent {
     }
 }
 
-/// How many of them make one: parameters have four digits after the point.
+/// The fixed-point scale: parameters have four decimal places.
 pub(super) const PARTS: u32 = 10_000;
 
-/// A number in [`PARTS`] as written; `None` where it is none, negative, finer, or too large.
+/// Parses a number scaled by [`PARTS`]; `None` if it is invalid, negative, too precise or too large.
 pub(super) fn parts(text: &str) -> Option<u32> {
     let fraction = text.split_once('.').map_or(0, |(_, fraction)| fraction.len());
     match Domain::Decimal(4).parse(text) {
@@ -54,7 +53,7 @@ pub(super) fn parts(text: &str) -> Option<u32> {
     }
 }
 
-/// As it is written, without digits that say nothing.
+/// Formats a fixed-point number without trailing zeros.
 pub(super) fn show(parts: u32, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     let (whole, rest) = (parts / PARTS, parts % PARTS);
     let digits = format!("{rest:04}");
@@ -68,7 +67,7 @@ impl Operator {
     /// The percentage of [`Operator::Median`].
     pub const HALF: Percent = Percent::whole(50);
 
-    /// The key of its parameter, and the parameter as it is written.
+    /// The key and formatted value of its parameter.
     #[must_use]
     pub fn parameter(self) -> Option<(&'static str, String)> {
         match self {
@@ -80,8 +79,8 @@ impl Operator {
         }
     }
 
-    /// What stands beside it in a definition: its parameter, or that rows are compared by the number `by`, and a baseline
-    /// of an hour; each with a comma behind it.
+    /// The additional YAML entries that a definition needs, each followed by a comma: the parameter or `by`, and a
+    /// baseline of one hour.
     #[must_use]
     pub fn beside(self, by: &str) -> String {
         let by = self.is_ranked().then(|| ("by", by.to_owned()));
@@ -90,7 +89,7 @@ impl Operator {
         all.map(|(key, written)| format!("{key}: {written}, ")).collect()
     }
 
-    /// What may be written as its parameter.
+    /// Describes the valid parameter values, for messages.
     #[must_use]
     pub fn parameters(self) -> String {
         match self {
@@ -102,7 +101,7 @@ impl Operator {
         }
     }
 
-    /// The same operator with another parameter; `None` where it takes no such.
+    /// Replaces the parameter; `None` if the value is invalid or the operator has no parameter.
     #[must_use]
     pub fn with(self, written: &str) -> Option<Self> {
         let many = || written.parse().ok().filter(|n| (1..=LIST_ITEMS_MAX).contains(n));
@@ -122,11 +121,10 @@ impl Operator {
 
 #[cfg(test)]
 mod tests {
-    //! Percentages are read exactly, and their ranks cover what they say.
     use super::*;
 
     #[test]
-    fn a_percentage_lies_between_none_and_all() {
+    fn percentage_is_parsed_within_bounds() {
         for (text, shown) in [("95", "95"), ("99.9", "99.9"), ("0.0001", "0.0001"), ("50.00", "50"), (".5", "0.5")] {
             assert_eq!(Percent::read(text).map(|percent| percent.to_string()).as_deref(), Some(shown), "{text}");
         }
@@ -144,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read_again() {
+    fn parameters_round_trip() {
         for operator in Operator::ALL {
             if let Some((_, written)) = operator.parameter() {
                 assert_eq!(operator.with(&written), Some(operator));

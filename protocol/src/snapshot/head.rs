@@ -1,4 +1,4 @@
-//! What a part says of its range beside the pages: under which index, at which positions, since which. Knows no page.
+//! The head of a snapshot part: range, control index, positions, row counts and event ids.
 //!
 //! ```text
 //! range prefix, bits | control index
@@ -19,10 +19,9 @@ use crate::range::RangeId;
 use crate::time::Timestamp;
 use crate::varint::{Bytes, Damaged, put, put_signed};
 
-/// What became of the rows of a view.
+/// Row counters of one view.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RowCounts {
-    /// In the state.
     pub applied: u64,
     /// Not applied, because they repeat the event id of another.
     pub duplicate: u64,
@@ -31,13 +30,11 @@ pub struct RowCounts {
 /// A range at (control index, positions), without its pages.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RangeHead {
-    /// Which range.
     pub range: RangeId,
-    /// Whose plan the pages follow.
+    /// The control index of the plan that the pages were written under.
     pub index: ControlIndex,
-    /// v, prefix maxima and accounting.
     pub positions: Positions,
-    /// `None`: every page is here. Else those that changed after these offsets.
+    /// `None` for a base. A delta has the pages that changed after these offsets.
     pub since: Option<OffsetVector>,
     /// Rows by view; views without any are left out.
     pub rows: BTreeMap<ViewId, RowCounts>,
@@ -46,7 +43,7 @@ pub struct RangeHead {
 }
 
 impl RangeHead {
-    /// Whether the part may be laid over state of its range that stands at these offsets, under this index; a base over none.
+    /// Whether the part can be applied to state at these offsets and this index. A base applies only to no state.
     #[must_use]
     pub fn follows(&self, before: Option<(&OffsetVector, ControlIndex)>) -> bool {
         match (&self.since, before) {

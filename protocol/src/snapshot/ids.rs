@@ -1,4 +1,4 @@
-//! Event ids that a range knows, as they are stored. Knows not when one is forgotten.
+//! Stored format of the event ids that a range remembers for deduplication.
 
 use crate::ids::{Offset, PartitionId, ViewId};
 use crate::key::KeyHash;
@@ -9,29 +9,26 @@ use crate::varint::{Bytes, Damaged, put, put_signed};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(C, packed(8))]
 pub struct KnownId {
-    /// Whose event it was.
     pub key: KeyHash,
-    /// When it happened.
+    /// Event time.
     pub ts: Timestamp,
-    /// Where its record stands.
     pub offset: Offset,
-    /// Of its id.
+    /// Hash of the event id.
     pub hash: u128,
 }
 
 /// The event ids of one view that came from one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IdList {
-    /// The partition.
     pub partition: PartitionId,
-    /// The view, which the plan may have no more.
+    /// The view may have been removed from the plan.
     pub view: ViewId,
     /// In order of offset; never empty.
     pub known: Vec<KnownId>,
 }
 
-/// Lists in order of (partition, view): count, then partition, view, count, then of each id offset (of later ones the distance),
-/// key hash (u64), event time (signed), hash (u128). Hashes have no short form.
+/// Encodes lists sorted by (partition, view): count; per list partition, view, count; per id offset (delta-encoded),
+/// key hash (u64), event time (signed), hash (u128). Hashes have fixed width.
 pub(super) fn put_lists(out: &mut Vec<u8>, lists: &[IdList]) {
     put(out, lists.len() as u128);
     for list in lists {

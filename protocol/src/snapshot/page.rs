@@ -1,4 +1,4 @@
-//! One page as a part holds it. Knows not what its bytes say.
+//! Stored format of a page in a snapshot part.
 //!
 //! view | ladder | key length, key | page length, page. The key hash is not stored: it follows from the key.
 
@@ -6,12 +6,11 @@ use crate::ids::ViewId;
 use crate::key::KeyHash;
 use crate::varint::{Bytes, Damaged, put};
 
-/// One page of a range, by the key it is of.
+/// A page with its view, ladder and key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SnapshotPage {
-    /// The view.
     pub view: ViewId,
-    /// Which of the view's ladders.
+    /// Index into the view's ladders.
     pub ladder: u16,
     /// Canonical key bytes.
     pub key: Vec<u8>,
@@ -20,7 +19,7 @@ pub struct SnapshotPage {
 }
 
 impl SnapshotPage {
-    /// Its place among the pages of a range: an entity's pages of all views stand side by side.
+    /// The sort key within a range. It keeps an entity's pages of all views adjacent.
     #[must_use]
     pub fn order(&self) -> (KeyHash, ViewId, &[u8], u16) {
         (KeyHash::of(&self.key), self.view, &self.key, self.ladder)
@@ -45,7 +44,7 @@ impl SnapshotPage {
     }
 }
 
-/// Some pages as bytes that stand alone, with a checksum behind them.
+/// Encodes pages outside of a part, followed by a checksum.
 #[must_use]
 pub fn seal_pages(pages: &[SnapshotPage]) -> Vec<u8> {
     let mut out = Vec::new();
@@ -55,10 +54,7 @@ pub fn seal_pages(pages: &[SnapshotPage]) -> Vec<u8> {
     out
 }
 
-/// The pages that [`seal_pages`] was given.
-///
-/// # Errors
-/// [`Damaged`] where the bytes are any others.
+/// Verifies and decodes the output of [`seal_pages`].
 pub fn unseal_pages(bytes: &[u8]) -> Result<Vec<SnapshotPage>, Damaged> {
     let sealed = bytes.split_last_chunk().filter(|(pages, checksum)| crc32c::crc32c(pages).to_le_bytes() == **checksum);
     let mut input = Bytes(sealed.ok_or(Damaged("a checksum does not match"))?.0);

@@ -1,4 +1,4 @@
-//! A part as bytes: written block by block, read as a whole or by range. Knows neither base nor delta.
+//! Writes a snapshot part block by block, and reads it whole or by byte range.
 
 use std::io::{self, Read as _};
 use std::ops::Range;
@@ -18,35 +18,30 @@ const MAGIC: [u8; 4] = *b"FGRP";
 const VERSION: u32 = 1;
 /// Bytes before the first block: they have no checksum, see [`check_start`].
 pub const HEADER_BYTES: u64 = 4;
-/// Bytes of a footer.
 pub const FOOTER_BYTES: u64 = 28;
-/// Level 1 of zstd: pages are dense integers, from which higher levels win little for much more time.
+/// zstd level. Pages are dense integers, so higher levels gain little and cost much more time.
 const LEVEL: i32 = 1;
 
-/// Why bytes are no part. Nothing was changed; `snapshot verify` names every such part, and the page on disaster recovery
-/// says what to restore from.
+/// A part cannot be read. `snapshot verify` lists such parts, and the disaster recovery page explains how to restore.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum PartError {
-    /// Not one of ours, or cut short.
+    /// Not a snapshot part, or truncated.
     #[error("it is not part of a snapshot, or is truncated")]
     Foreign,
     /// Written by a newer release.
     #[error("its version {0} was written by a newer release; upgrade first")]
     Version(u32),
-    /// Damaged at rest or on the way.
+    /// Corrupted at rest or in transit.
     #[error("the checksum of {0} does not match")]
     Checksum(Place),
-    /// The checksum matches, and yet no release writes such bytes.
+    /// The checksum matches, but the content is invalid.
     #[error("{0}: {1}")]
     Body(Place, Damaged),
 }
 
-/// Where in a part.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Place {
-    /// What it says of its range.
     Head,
-    /// Where its blocks are.
     Index,
     /// One block, by number.
     Block(usize),
@@ -67,7 +62,7 @@ impl std::fmt::Display for Place {
 pub struct Block {
     /// Hash of its first key.
     pub first: KeyHash,
-    /// Where it stands in the part.
+    /// Its byte range in the part.
     pub stored: Range<u64>,
     /// Its length before compression.
     pub raw: u64,
@@ -76,12 +71,11 @@ pub struct Block {
     crc32c: u32,
 }
 
-/// Writes a part.
 #[derive(Debug)]
 pub struct PartWriter {
     out: Vec<u8>,
     blocks: Vec<Block>,
-    /// Pages of the block under way, and the hashes of the first and the last.
+    /// The pages of the current block, and its first and last key hash.
     raw: Vec<u8>,
     first: KeyHash,
     last: KeyHash,
@@ -101,7 +95,7 @@ impl PartWriter {
     /// When memory for compression runs out.
     pub fn push(&mut self, page: &SnapshotPage) -> io::Result<()> {
         let hash = KeyHash::of(&page.key);
-        // The pages of one key share a block, so that one read brings them all.
+        // The pages of one key share a block, so that one read fetches them all.
         if self.raw.len() >= BLOCK_BYTES && hash != self.last {
             self.cut()?;
         }
@@ -114,7 +108,7 @@ impl PartWriter {
         Ok(())
     }
 
-    /// The whole part.
+    /// Appends head, index and footer, and returns the part.
     ///
     /// # Errors
     /// As [`Self::push`].
@@ -176,10 +170,7 @@ pub struct Footer {
 }
 
 impl Footer {
-    /// Reads the footer of a part of so many bytes.
-    ///
-    /// # Errors
-    /// [`PartError::Foreign`] and [`PartError::Version`].
+    /// Parses the footer of a part of length `part_bytes`.
     pub fn read(bytes: &[u8], part_bytes: u64) -> Result<Self, PartError> {
         let (fields, []) = bytes.as_chunks::<4>() else { return Err(PartError::Foreign) };
         let [head, head_raw, head_crc32c, index, index_crc32c, version, magic] = *fields else {
@@ -205,13 +196,13 @@ impl Footer {
         })
     }
 
-    /// Where head and index stand together.
+    /// The byte range of head and index together.
     #[must_use]
     pub fn index(&self) -> Range<u64> {
         self.head.start..self.index.end
     }
 
-    /// Where a place is; of a block its [`Block::stored`] says so.
+    /// The byte range of the head or the index. For a block, see [`Block::stored`].
     #[must_use]
     pub fn find(&self, place: Place) -> Option<Range<u64>> {
         match place {
@@ -222,20 +213,16 @@ impl Footer {
     }
 }
 
-/// What a part holds, and where.
+/// The head and block index of a part.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartIndex {
-    /// What it says of its range.
     pub head: RangeHead,
     /// In order of hash.
     pub blocks: Vec<Block>,
 }
 
 impl PartIndex {
-    /// Reads the bytes at [`Footer::index`].
-    ///
-    /// # Errors
-    /// See [`PartError`].
+    /// Parses the bytes at [`Footer::index`].
     pub fn read(footer: &Footer, bytes: &[u8]) -> Result<Self, PartError> {
         let cut = usize::try_from(footer.head.end - footer.head.start).ok();
         let (head, index) = cut.and_then(|cut| bytes.split_at_checked(cut)).ok_or(PartError::Foreign)?;
@@ -258,10 +245,7 @@ impl PartIndex {
         self.blocks.partition_point(|block| block.first <= hash).checked_sub(1)
     }
 
-    /// Reads the bytes of block `number`.
-    ///
-    /// # Errors
-    /// See [`PartError`].
+    /// Verifies and decodes block `number`.
     pub fn read_block(&self, number: usize, bytes: &[u8]) -> Result<Vec<SnapshotPage>, PartError> {
         let place = Place::Block(number);
         let block = self.blocks.get(number).ok_or(PartError::Foreign)?;
@@ -272,18 +256,12 @@ impl PartIndex {
     }
 }
 
-/// Whether a part begins with these bytes: what stands before its first block has no checksum.
-///
-/// # Errors
-/// [`PartError::Foreign`].
+/// Checks the magic at the start of a part, which no checksum covers.
 pub fn check_start(bytes: &[u8]) -> Result<(), PartError> {
     if bytes.starts_with(&MAGIC) { Ok(()) } else { Err(PartError::Foreign) }
 }
 
-/// Whether the pages of block `number` come after the `last` one of the block before it.
-///
-/// # Errors
-/// [`PartError::Body`].
+/// Checks that the pages of block `number` sort after `last`, the last page of the previous block.
 pub fn check_order(number: usize, last: Option<&SnapshotPage>, pages: &[SnapshotPage]) -> Result<(), PartError> {
     match (last, pages.first()) {
         (Some(last), Some(next)) if last.order() >= next.order() => {
@@ -294,9 +272,6 @@ pub fn check_order(number: usize, last: Option<&SnapshotPage>, pages: &[Snapshot
 }
 
 /// Reads a whole part.
-///
-/// # Errors
-/// See [`PartError`].
 pub fn read_part(bytes: &[u8]) -> Result<(RangeHead, Vec<SnapshotPage>), PartError> {
     check_start(bytes)?;
     let (front, footer) = bytes.split_last_chunk::<{ FOOTER_BYTES as usize }>().ok_or(PartError::Foreign)?;
@@ -354,7 +329,7 @@ fn ended(input: &Bytes<'_>) -> Result<(), Damaged> {
     if input.0.is_empty() { Ok(()) } else { Err(Damaged("it has trailing bytes")) }
 }
 
-/// Decompresses to exactly so many bytes; allocates no more than a little beyond what it finds.
+/// Decompresses to exactly `raw` bytes. Allocation follows the actual output, not the declared length.
 fn decompress(stored: &[u8], raw: u64) -> Result<Vec<u8>, Damaged> {
     const REFUSED: Damaged = Damaged("its decompressed length is wrong");
     let mut out = Vec::new();

@@ -1,4 +1,4 @@
-//! Parts read back as a whole and by block; whatever is damaged is noticed; hostile bytes neither panic nor allocate.
+//! Tests that parts round-trip, whole and by block, and that corrupt or random bytes are rejected.
 use std::collections::BTreeMap;
 
 use proptest::prelude::*;
@@ -90,14 +90,14 @@ proptest! {
             let number = index.find(KeyHash::of(&page.key)).unwrap();
             let block = index.read_block(number, slice(&bytes, index.blocks[number].stored.clone())).unwrap();
             prop_assert!(block.contains(page));
-            // All pages of one key stand in one block.
+            // All pages of one key are in one block.
             let of_key = |all: &[SnapshotPage]| all.iter().filter(|other| other.key == page.key).count();
             prop_assert_eq!(of_key(&block), of_key(&pages));
         }
     }
 
     #[test]
-    fn damage_is_noticed(head in heads(), pages in pages(), at: prop::sample::Index, flip in 1u8.., cut: prop::sample::Index) {
+    fn corruption_is_detected(head in heads(), pages in pages(), at: prop::sample::Index, flip in 1u8.., cut: prop::sample::Index) {
         let mut bytes = write(&head, &pages);
         let cut = cut.index(bytes.len());
         prop_assert!(read_part(&bytes[..cut]).is_err());
@@ -107,9 +107,9 @@ proptest! {
     }
 
     #[test]
-    fn noise_is_refused(noise in prop::collection::vec(any::<u8>(), 0..200), lengths: [u32; 5]) {
+    fn random_bytes_are_rejected(noise in prop::collection::vec(any::<u8>(), 0..200), lengths: [u32; 5]) {
         prop_assert!(read_part(&noise).is_err());
-        // The same with a footer that says anything.
+        // The same with a footer of arbitrary lengths.
         let fields = lengths.iter().flat_map(|length| length.to_le_bytes());
         let bytes: Vec<u8> = b"FGRP".iter().copied().chain(noise).chain(fields).chain(*b"\x01\0\0\0FGRP").collect();
         prop_assert!(read_part(&bytes).is_err());
@@ -117,7 +117,7 @@ proptest! {
 }
 
 #[test]
-fn a_newer_part_says_so() {
+fn newer_version_is_rejected() {
     let head = RangeHead {
         range: RANGE,
         index: ControlIndex(0),

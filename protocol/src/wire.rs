@@ -1,15 +1,16 @@
-//! The gRPC wire `featuregrid.v1`: messages, client and server trait, generated from `proto/`, and columns of values.
+//! The gRPC messages, clients and server traits generated from `proto/`. `column` converts feature values and `request`
+//! converts request values.
 
 mod column;
 mod request;
 
-/// Version 1.
+/// The public API.
 #[allow(missing_docs, unreachable_pub, clippy::all, reason = "generated")]
 pub mod v1 {
     tonic::include_proto!("featuregrid.v1");
 }
 
-/// What nodes of one grid say to each other.
+/// The internal API between nodes.
 #[allow(missing_docs, unreachable_pub, clippy::all, reason = "generated")]
 pub mod peer {
     tonic::include_proto!("featuregrid.peer.v1");

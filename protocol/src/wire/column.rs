@@ -1,7 +1,7 @@
-//! A feature's values for many entities as one column of the wire, and back. Knows no status.
+//! Converts a feature's values for many entities to and from a gRPC column.
 //!
-//! Values of one feature are of one kind, so a column is one packed list; numbers beyond 64 bits, lists and counts take the
-//! long way.
+//! The values of a feature have one type, so a column is usually a packed list. Numbers beyond 64 bits, lists and
+//! counts use one message per value.
 
 use super::v1::feature_column::Values;
 use super::v1::value::Kind;
@@ -9,8 +9,8 @@ use super::v1::{self, Bools, Decimals, FeatureColumn, Floats, Ints, Mixed, Statu
 use crate::value::{Counts, Value};
 
 impl Values {
-    /// The column of these values, as packed as they allow; `None` where all are null. In the place of a null stands what
-    /// is nothing of its kind.
+    /// Builds the most compact column for these values; `None` if all are null. A null is encoded as the type's zero
+    /// value.
     pub fn of<'v>(values: impl Iterator<Item = &'v Value> + Clone) -> Option<Self> {
         let known = values.clone().filter(|value| **value != Value::Null);
         let small = |int: &i128| i64::try_from(*int).ok();
@@ -86,16 +86,16 @@ fn one(value: &Value) -> v1::Value {
 }
 
 impl FeatureColumn {
-    /// In `flags`: the instant was rounded, or the tail of an exact window.
+    /// In `flags`: the evaluation time or the tail of an exact window was rounded.
     pub const ROUNDED: u32 = 1;
-    /// In `flags`: some input was no number of the domain.
+    /// In `flags`: an input was not a number of the domain.
     pub const INEXACT_INPUT: u32 = 2;
-    /// In `flags`: kept only from an activation on.
+    /// In `flags`: only events since an activation are included.
     pub const PARTIAL_COVERAGE: u32 = 4;
     /// In `flags`: there is no value.
     pub const NO_VALUE: u32 = 8;
 
-    /// What can be raised beside a status, in the order of the bits.
+    /// The flags shown with a status, in bit order.
     pub const FLAGS: [(u32, &'static str); 3] = [
         (Self::ROUNDED, "rounded"),
         (Self::INEXACT_INPUT, "inexact_input"),
@@ -107,20 +107,20 @@ impl FeatureColumn {
         Self::FLAGS.into_iter().filter(move |(bit, _)| flags & bit != 0).map(|(_, name)| name)
     }
 
-    /// The status of the entity at this place of the request.
+    /// The status of the entity at this index of the request.
     #[must_use]
     pub fn status(&self, entity: usize) -> Status {
         let status = item(&self.statuses, entity).and_then(|status| Status::try_from(status).ok());
         status.unwrap_or(Status::Unspecified)
     }
 
-    /// The bits of `flags` for the entity at this place of the request.
+    /// The flags of the entity at this index of the request.
     #[must_use]
     pub fn flags_of(&self, entity: usize) -> u32 {
         item(&self.flags, entity).unwrap_or(Self::NO_VALUE)
     }
 
-    /// The value of the entity at this place of the request; null also where there is no such place.
+    /// The value of the entity at this index of the request; null if the index is out of range.
     #[must_use]
     pub fn value(&self, entity: usize) -> Value {
         if self.flags_of(entity) & Self::NO_VALUE != 0 {
@@ -170,7 +170,7 @@ fn single(kind: &Kind) -> Option<Value> {
     }
 }
 
-/// `None` where it is of a kind that only a newer release knows.
+/// `None` if this release cannot decode the value.
 fn known(value: &v1::Value) -> Option<Value> {
     value.kind.as_ref().map_or(Some(Value::Null), single)
 }

@@ -1,4 +1,4 @@
-//! Values sent with a read as columns of the wire. Knows no declared type.
+//! Builds and decodes the gRPC columns of request values.
 
 use super::v1::request_column::Values;
 use super::v1::{RequestColumn, Texts};
@@ -8,17 +8,14 @@ use crate::time::Timestamp;
 use crate::value::Value;
 
 impl RequestColumn {
-    /// Texts, which are read as whatever is declared.
+    /// A column of texts, which the server parses as the declared type.
     #[must_use]
     pub fn texts(name: impl Into<String>, values: impl IntoIterator<Item = String>) -> Self {
         let values = Some(Values::Texts(Texts { values: values.into_iter().collect() }));
         Self { name: name.into(), values, nulls: Vec::new() }
     }
 
-    /// The values as they were sent for so many entities.
-    ///
-    /// # Errors
-    /// [`Refused::Malformed`].
+    /// Decodes the column for `entities` entities, without type conversion.
     pub fn written(&self, entities: usize) -> Result<Column<'_>, Refused> {
         let malformed = |why| Refused::Malformed { name: self.name.clone(), why };
         let mut values: Vec<Written<'_>> = match &self.values {
@@ -45,14 +42,13 @@ impl RequestColumn {
     }
 }
 
-/// By its digits, the shortest of a float that read back as the same.
+/// A number as text; for a float, the shortest form that round-trips.
 fn number(value: &dyn ToString) -> Written<'static> {
     Written::Number(value.to_string().into())
 }
 
 #[cfg(test)]
 mod tests {
-    //! Every kind of column, and what no column is.
     use super::*;
     use crate::wire::v1::{Bools, Decimals, Floats, Ints};
 
@@ -75,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn nulls_stand_where_they_are_named() {
+    fn listed_entities_are_null() {
         let some = column(Values::Ints(Ints { values: vec![1, 2] }), &[1]);
         assert_eq!(some.written(2).unwrap().values, [Written::Number("1".into()), Written::Null]);
         let none = RequestColumn { name: "x".to_owned(), values: None, nulls: Vec::new() };

@@ -1,4 +1,4 @@
-//! What goes in comes out, and no digit is lost.
+//! Tests that columns round-trip without losing digits.
 
 use proptest::prelude::*;
 
@@ -21,14 +21,14 @@ fn value() -> impl Strategy<Value = Value> {
 
 proptest! {
     #[test]
-    fn a_column_reads_back(values in prop_oneof![
+    fn column_round_trips(values in prop_oneof![
         prop::collection::vec(value(), 0..20),
         prop::collection::vec(any::<i64>().prop_map(|int| Value::Int(int.into())), 0..20),
         prop::collection::vec(any::<i64>().prop_map(|int| Value::Decimal { unscaled: int.into(), scale: 2 }), 0..20),
     ]) {
         let column = column(&values);
         for (at, value) in values.iter().enumerate() {
-            // Digits are the value: which of two kinds carries a large one, and zeros at the end, are not.
+            // Compare the text, because the variant of a large number and trailing zeros may change.
             prop_assert_eq!(column.value(at).to_string(), value.to_string());
         }
         prop_assert_eq!(column.value(values.len()), Value::Null);

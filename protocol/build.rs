@@ -1,4 +1,4 @@
-//! Generates the gRPC wire when feature `wire` is on; without it there is nothing to do. Needs no protoc.
+//! Generates the gRPC code if the feature `wire` is enabled. Does not need protoc.
 
 fn main() {
     #[cfg(feature = "wire")]

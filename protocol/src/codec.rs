@@ -1,7 +1,7 @@
-//! The one place that turns small records (manifest, lease, control entries, local tables) into bytes and back.
+//! Encoding of small stored records: manifests, leases, control entries and local tables.
 //!
 //! Layout: magic `FGR1`, kind u16, version u16, body length u32, crc32c of the body u32 (all little-endian), body in
-//! bincode 2 `standard()`. Knows no meaning of what it carries; bincode is never spoken to clients.
+//! bincode 2 `standard()`. Clients never see bincode.
 
 use bincode::config;
 use serde::Serialize;
@@ -19,11 +19,11 @@ use crate::topics::KnownTopic;
 const MAGIC: [u8; 4] = *b"FGR1";
 const HEADER: usize = 16;
 
-/// A record with a place in stored data: its kind and version never change meaning.
+/// A record type that is stored. The meaning of a kind and version never changes.
 pub trait Stored: Serialize + DeserializeOwned {
-    /// Tells kinds apart.
+    /// Unique type tag.
     const KIND: u16;
-    /// Rises with every change of layout.
+    /// Incremented with every layout change.
     const VERSION: u16;
     /// For error messages.
     const NAME: &'static str;
@@ -50,29 +50,25 @@ stored! {
     18 1 LogEnds, "ends of the log";
 }
 
-/// Why bytes are no record. Nothing was changed; the object is to be read again or treated as damaged.
+/// A record cannot be encoded or decoded. The caller reads the object again or treats it as corrupt.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum CodecError {
-    /// Shorter than a header, another magic, or a length that does not match.
+    /// Truncated header, wrong magic or wrong length.
     #[error("{0}: not a featuregrid object")]
     Foreign(&'static str),
-    /// Another kind than asked for.
+    /// The record has an unexpected type tag.
     #[error("{name}: the object has another type ({found})")]
     Kind {
-        /// What was asked for.
         name: &'static str,
-        /// What it says it is.
         found: u16,
     },
     /// Written by a newer release.
     #[error("{name}: version {found} was written by a newer release; upgrade first")]
     Version {
-        /// What was asked for.
         name: &'static str,
-        /// Its version.
         found: u16,
     },
-    /// The checksum does not match: damaged at rest or on the way.
+    /// Checksum mismatch: corrupted at rest or in transit.
     #[error("{0}: the object is damaged (wrong checksum)")]
     Damaged(&'static str),
     /// The body does not decode, or is larger than allowed.
@@ -80,7 +76,7 @@ pub enum CodecError {
     Body(&'static str),
 }
 
-/// Bytes of a record.
+/// Encodes a record with its header.
 ///
 /// # Errors
 /// [`CodecError::Body`] if it is larger than [`OBJECT_BYTES_MAX`].
@@ -99,10 +95,7 @@ pub fn encode<T: Stored>(record: &T) -> Result<Vec<u8>, CodecError> {
     Ok(bytes)
 }
 
-/// A record of bytes.
-///
-/// # Errors
-/// See [`CodecError`].
+/// Verifies the header and checksum, and decodes the record.
 pub fn decode<T: Stored>(bytes: &[u8]) -> Result<T, CodecError> {
     let foreign = CodecError::Foreign(T::NAME);
     let (magic, rest) = bytes.split_first_chunk::<4>().ok_or_else(|| foreign.clone())?;
@@ -134,7 +127,6 @@ mod golden;
 
 #[cfg(test)]
 mod tests {
-    //! Records read back; every damaged byte is noticed; hostile lengths allocate nothing.
     use proptest::prelude::*;
 
     use super::*;
@@ -153,13 +145,13 @@ mod tests {
 
     proptest! {
         #[test]
-        fn records_read_back_and_damage_is_noticed(offsets: Vec<(u32, u64)>, at: usize, flip in 1u8..) {
+        fn records_round_trip_and_corruption_is_detected(offsets: Vec<(u32, u64)>, at: usize, flip in 1u8..) {
             let record = decision(offsets);
             let mut bytes = encode(&record).unwrap();
             prop_assert_eq!(decode::<Decision>(&bytes), Ok(record.clone()));
             let at = at % bytes.len();
             bytes[at] ^= flip;
-            // A lower version number is the one flip that still reads: old objects stay readable.
+            // A flip that lowers the version is accepted, because old objects stay readable.
             prop_assert!(at == 6 || at == 7 || decode::<Decision>(&bytes).is_err());
         }
     }

@@ -1,41 +1,38 @@
-//! Stored formats of the control log: entries and their decisions, and where partitions begin that no entry names; each
-//! created once. Knows no store and no rule of activation: `actors::control` decides.
+//! Stored formats of the control log: entries, decisions, and start offsets of partitions discovered later. Each object
+//! is written once.
 
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{ControlIndex, Incarnation, Nonce, Offset, PartitionId};
 use crate::position::OffsetVector;
 
-/// A numbered, immutable entry; a function of it and of the events is all that state may be.
+/// A numbered, immutable entry. State depends only on these entries and the events.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ControlEntry {
-    /// Its number.
     pub index: ControlIndex,
-    /// What it changes.
     pub change: ControlChange,
-    /// Who prepared it.
+    /// The incarnation that prepared the entry.
     pub coordinator: Incarnation,
-    /// Tells two attempts at one number apart.
+    /// Distinguishes two attempts to write the same index.
     pub nonce: Nonce,
 }
 
-/// What an entry changes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ControlChange {
-    /// Entry 0: the shape of the grid, pinned for ever, and its first definitions.
+    /// Entry 0: the permanent cluster parameters and the first definitions.
     Genesis {
         /// Number of ranges, a power of two.
         ranges: u32,
-        /// Earliest offsets when the grid began: retention past these before a snapshot halts the partition.
+        /// Earliest offsets at cluster creation. If retention passes them before a snapshot, the partition is halted.
         v0: OffsetVector,
         /// Text of the definitions.
         definitions: String,
     },
-    /// The project's definitions as a whole.
+    /// Replaces all definitions of the project.
     Definitions {
         /// Text of the definitions.
         definitions: String,
-        /// Earliest offsets, when the entry was made, of partitions whose source joins the project with it.
+        /// Earliest offsets, at the time of the entry, of the partitions of the sources that it adds.
         begins: OffsetVector,
     },
 }
@@ -48,7 +45,7 @@ impl ControlChange {
         definitions
     }
 
-    /// Where partitions begin that no entry before it named.
+    /// Start offsets of the partitions that this entry introduces.
     #[must_use]
     pub fn begins(&self) -> &OffsetVector {
         let (Self::Genesis { v0: begins, .. } | Self::Definitions { begins, .. }) = self;
@@ -56,23 +53,22 @@ impl ControlChange {
     }
 }
 
-/// What became of an entry: exactly one decision per number ever exists.
+/// The outcome of an entry. Only one decision per index is ever written.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Decision {
-    /// In force from these offsets on.
+    /// The entry applies from these offsets on.
     Active(OffsetVector),
-    /// The number is a no-op.
+    /// The entry is a no-op.
     Aborted,
 }
 
-/// Where the log of a partition began when it was found, after its source had joined: no entry names it.
+/// The start offset of a partition that was discovered after its source was added, and so is in no entry.
 ///
-/// It stands in the control log beside the numbered entries, because nothing has to be held for it: nobody reads a record
-/// of the partition before the object is there, and every replay begins where it says.
+/// It is stored next to the numbered entries because it needs no barrier: no record of the partition is read before
+/// this object exists, and every replay starts at its offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartitionBegin {
-    /// Which.
     pub partition: PartitionId,
-    /// The earliest offset its log had.
+    /// The partition's earliest offset at discovery.
     pub begin: Offset,
 }

@@ -1,4 +1,4 @@
-//! The frame: what one sending covers. Knows neither sender nor receiver; `actors::feed` decides about both.
+//! The frame: the unit in which the replication feed sends rows.
 
 use serde::{Deserialize, Serialize};
 
@@ -10,25 +10,24 @@ use crate::time::Timestamp;
 /// Asserts that `rows` is *every* row of `[from, to)` for the whole set named by `generation`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Frame {
-    /// Which topic, beyond its name.
+    /// Distinguishes a re-created topic of the same name.
     pub topic: TopicId,
-    /// Which partition.
     pub partition: PartitionId,
-    /// The leader the log was read from.
+    /// The epoch of the partition leader that the records were read from.
     pub leader_epoch: LeaderEpoch,
     /// The control index in force over the whole interval.
     pub index: ControlIndex,
-    /// The subscription it answers.
+    /// The subscription that the frame belongs to.
     pub generation: Generation,
     /// First offset covered.
     pub from: Offset,
     /// Next offset after those covered; `from == to` proves only that nothing was lost.
     pub to: Offset,
-    /// Prefix max before `from`.
+    /// The partition's maximum event time before `from`.
     pub max_before: Timestamp,
-    /// Prefix max before `to`.
+    /// The partition's maximum event time before `to`.
     pub max_after: Timestamp,
-    /// Accounting of the interval, all ranges.
+    /// Counters of the interval, over all ranges.
     pub deltas: PartitionCounters,
     /// In order of offset.
     pub rows: RowBatch,

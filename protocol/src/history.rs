@@ -1,11 +1,10 @@
-//! How the event history stands in the object store: the names of its files, what a file says of itself, and how files of a
-//! partition follow one another. Knows no Parquet.
+//! Layout of the event history in the object store: file names, file metadata, and the chain of a partition's files.
 //!
 //! ```text
 //! link 0 --[0, 812)--> link 812 --[812, 1400)--> link 1400     one file between two links, named by the first
 //! ```
-//! A file's name is a function of the link before it, so whoever writes there first has written it, and everybody else goes
-//! on from where that file ends.
+//! A file's name depends only on the preceding link. The first writer of a name wins, and other writers continue from
+//! the end of that file.
 
 use std::fmt;
 
@@ -14,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::ids::{ControlIndex, Offset, PartitionId};
 use crate::time::{Span, Timestamp};
 
-/// Under which name a file's metadata holds its [`Contents`], as JSON.
+/// The file metadata key that holds [`Contents`] as JSON.
 pub const CONTENTS: &str = "featuregrid";
 
 /// A day in UTC.
@@ -23,16 +22,15 @@ pub struct Day(u32);
 
 impl Day {
     const LENGTH: Span = Span::seconds(86_400);
-    /// 9999-12-30: what lies after it has no name of ten letters.
+    /// 9999-12-30. Later days cannot be formatted in ten characters.
     const LAST: i64 = 2_932_895;
 
-    /// The day of an instant; what lies before 1970 belongs to its first day.
+    /// The day of a timestamp. Times before 1970 map to 1970-01-01.
     #[must_use]
     pub fn of(instant: Timestamp) -> Self {
         Self((instant.0.div_euclid(Self::LENGTH.0)).clamp(0, Self::LAST) as u32)
     }
 
-    /// When it begins.
     #[must_use]
     pub fn begin(self) -> Timestamp {
         Timestamp(i64::from(self.0) * Self::LENGTH.0)
@@ -55,9 +53,8 @@ impl fmt::Display for Day {
 /// The name of a file below the history's folder: `source=payments/day=2026-12-18/00003-00000000000000012345.parquet`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct FileName {
-    /// Whose events.
     pub source: String,
-    /// How far the clock of the partition's log was where the file begins.
+    /// The day of the partition's log time at the start of the file.
     pub day: Day,
     /// The partition's number in its log.
     pub partition: u32,
@@ -66,7 +63,7 @@ pub struct FileName {
 }
 
 impl FileName {
-    /// Reads a name; `None` for one that is spelt otherwise.
+    /// Parses a name; `None` unless it has the canonical form.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let (source, rest) = text.strip_prefix("source=")?.split_once("/day=")?;
@@ -89,16 +86,16 @@ impl fmt::Display for FileName {
     }
 }
 
-/// Where one file of a partition ends and the next begins: all that its writer must know of what came before.
+/// The boundary between two files of a partition, with all state needed to write the next file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Link {
     /// The first offset that no file before it covers.
     pub next: Offset,
-    /// The prefix max there: without it nobody knows what is late (trace A5).
+    /// The partition's maximum event time before `next`, needed to decide lateness (trace A5).
     pub max: Timestamp,
-    /// How far the log's clock was: it names the day of the next file.
+    /// The log time reached; determines the day of the next file.
     pub logged: Timestamp,
-    /// When the last event before it became visible: the next one did not before.
+    /// When the previous event became visible; a lower bound for the next event.
     pub applied: Timestamp,
 }
 
@@ -111,47 +108,43 @@ impl Link {
     }
 }
 
-/// What a file says of itself: records = events + late + dead_lettered + tombstones.
+/// Metadata of a file. Invariant: records = events + late + dead_lettered + tombstones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Contents {
-    /// The control entry whose definitions its columns are of, and by whose rules its records were judged.
+    /// The control entry that defined the file's columns and the rules for accepting records.
     pub index: ControlIndex,
-    /// Where it begins.
     pub from: Link,
-    /// Where the next one begins.
+    /// The start of the next file.
     pub to: Link,
     /// Records of the log in its interval.
     pub records: u64,
-    /// Its rows.
+    /// Rows in the file.
     pub events: u64,
     /// Records that were late, and are in no file.
     pub late: u64,
-    /// Records that were dead before any view looked at them.
+    /// Records that were dead-lettered before any view processed them.
     pub dead_lettered: u64,
     /// Null payloads.
     pub tombstones: u64,
-    /// The log had forgotten the interval before it could be written: nobody knows what was in it.
+    /// The interval was deleted from the log before it was archived, so its contents are unknown.
     pub is_missing: bool,
 }
 
-/// The stored record of where the files of a partition end, or ended when it was written: they go on from there.
+/// The stored end of a partition's file chain. More files may have been appended since.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Bookmark {
-    /// Which partition.
     pub partition: PartitionId,
-    /// Where.
     pub link: Link,
 }
 
 #[cfg(test)]
 mod tests {
-    //! Names read back and say the day; foreign ones are none.
     use proptest::prelude::*;
 
     use super::*;
 
     #[test]
-    fn a_name_says_source_and_day() {
+    fn file_name_contains_source_and_day() {
         let logged = Timestamp::parse("2026-12-18T23:59:59.999999Z").unwrap();
         let link = Link { next: 12345, max: Timestamp::MIN, logged, applied: logged };
         let name = link.file("payments", PartitionId(3));
@@ -166,7 +159,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn names_read_back(source in "[a-z_]{1,9}", logged: i64, partition in 0..PartitionId::NUMBERS, next: u64) {
+        fn file_names_round_trip(source in "[a-z_]{1,9}", logged: i64, partition in 0..PartitionId::NUMBERS, next: u64) {
             let link = Link { next, max: Timestamp::MIN, logged: Timestamp(logged), applied: Timestamp::MIN };
             let name = link.file(&source, PartitionId(partition));
             prop_assert_eq!(FileName::parse(&name.to_string()), Some(name));

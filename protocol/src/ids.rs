@@ -1,4 +1,4 @@
-//! Names of things that live across messages. Knows nothing of what they name.
+//! Identifiers used in messages and stored data.
 
 use std::fmt;
 
@@ -23,15 +23,15 @@ macro_rules! number_id {
 }
 
 number_id!(
-    /// A source of a project, in the order in which they joined it; never reused.
+    /// A source of a project, numbered in the order of addition; never reused.
     SourceId(u16), "s"
 );
 number_id!(
-    /// A machine or process slot of the grid; survives restarts, unlike an [`Incarnation`].
+    /// A node of the cluster; survives restarts, unlike an [`Incarnation`].
     NodeId(u32), "n"
 );
 number_id!(
-    /// Version of the ownership of one range; rises by one with every claim.
+    /// Version of a range's ownership; incremented by every claim.
     Epoch(u64), "e"
 );
 number_id!(
@@ -39,7 +39,7 @@ number_id!(
     ControlIndex(u64), "k"
 );
 number_id!(
-    /// The broker's count of leaders of a partition; a lower one is an older view of the log.
+    /// Kafka's leader epoch of a partition; a lower one means an older view of the log.
     LeaderEpoch(u32), "l"
 );
 number_id!(
@@ -51,12 +51,12 @@ number_id!(
     ColumnId(u64), "col-"
 );
 number_id!(
-    /// A number drawn once, so that two writes of equal content can be told apart.
+    /// A random number that distinguishes two writes of equal content.
     Nonce(u64), "x"
 );
 
-/// A partition of a source's log: the source above, the log's own number in the low bits, so that positions of all
-/// sources lie in one ordered map and cost one small number each.
+/// A partition of a source: the source id in the high bits, the partition number in the low bits. Positions of all
+/// sources thus fit one ordered map with small keys.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct PartitionId(pub u32);
 
@@ -65,20 +65,19 @@ impl PartitionId {
     /// How many partitions a log may have.
     pub const NUMBERS: u32 = 1 << Self::NUMBER_BITS;
 
-    /// Partition `number` of a source's log; `None` if it has too large a number.
+    /// `None` if the source id or the partition number is too large.
     #[must_use]
     pub fn of(source: SourceId, number: u32) -> Option<Self> {
         let source = u32::from(source.0).checked_mul(Self::NUMBERS)?;
         (number < Self::NUMBERS).then_some(Self(source | number))
     }
 
-    /// Whose log it belongs to.
     #[must_use]
     pub const fn source(self) -> SourceId {
         SourceId((self.0 >> Self::NUMBER_BITS) as u16)
     }
 
-    /// Its number in that log.
+    /// The partition number within the source's log.
     #[must_use]
     pub const fn number(self) -> u32 {
         self.0 % Self::NUMBERS
@@ -98,12 +97,11 @@ impl fmt::Display for PartitionId {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct TopicId(pub [u8; 16]);
 
-/// One life of a node: `boot` differs whenever its memory was lost.
+/// One process run of a node. `boot` changes whenever the node's memory was lost.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Incarnation {
-    /// The slot that lives.
     pub node: NodeId,
-    /// Larger than that of every earlier life of the node.
+    /// Larger than in every earlier incarnation of the node.
     pub boot: u64,
 }
 
@@ -117,9 +115,9 @@ impl fmt::Display for Incarnation {
 /// node (trace A1), because the incarnation is part of it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Generation {
-    /// The subscriber's life.
+    /// The subscriber.
     pub incarnation: Incarnation,
-    /// Counts up within it.
+    /// Increases within the incarnation.
     pub counter: u64,
 }
 

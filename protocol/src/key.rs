@@ -1,9 +1,9 @@
-//! The key of an entity: its canonical bytes and their hash. Knows no partitioner of any log.
+//! Entity keys: canonical encoding and hash.
 
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Hash of an entity's key bytes: decides its range. Fixed for ever at genesis (xxh3-64, seed 0).
+/// Hash of an entity's key bytes, which determines its range. The function must never change (xxh3-64, seed 0).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct KeyHash(pub u64);
 
@@ -27,7 +27,7 @@ pub fn encode<'a>(parts: impl IntoIterator<Item = &'a str>, out: &mut Vec<u8>) {
     }
 }
 
-/// The parts of canonical key bytes, for people; bytes that [`encode`] did not make end the list.
+/// Decodes key bytes for display. Stops at bytes that [`encode`] cannot have produced.
 pub fn parts(mut key: &[u8]) -> Vec<String> {
     let mut parts = Vec::new();
     while let Some((length, rest)) = key.split_first_chunk::<2>() {
@@ -44,11 +44,10 @@ pub fn parts(mut key: &[u8]) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    //! Key bytes are unambiguous and read back.
     use super::*;
 
     #[test]
-    fn parts_do_not_run_into_each_other() {
+    fn key_encoding_is_unambiguous() {
         let bytes = |list: &[&str]| {
             let mut out = Vec::new();
             encode(list.iter().copied(), &mut out);

@@ -1,4 +1,4 @@
-//! Stored format of a node's lease: its right to have effects. Knows no clock: `actors::ownership` counts.
+//! Stored format of a lease: the time-limited right of an incarnation to write.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,25 +8,22 @@ use crate::node_record::NodeRecord;
 /// One object per node incarnation, changed only by conditional write.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lease {
-    /// Whose.
     pub holder: Incarnation,
     /// Counts renewals.
     pub sequence: u64,
-    /// What it still allows.
     pub state: LeaseState,
-    /// Keeps equal contents apart.
+    /// Distinguishes writes of equal content.
     pub nonce: Nonce,
-    /// Where the holder's ranges without news stand. Whoever ends the lease carries it over as it was.
+    /// The offsets of the holder's idle ranges. Fencing or releasing the lease preserves them.
     pub record: NodeRecord,
 }
 
-/// What a lease still allows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LeaseState {
-    /// Effects, while it is renewed.
+    /// The holder may write while it renews the lease.
     Active,
-    /// Nothing more: a successor is taking over; the next renewal fails.
+    /// A successor is taking over; the next renewal fails.
     Fenced,
-    /// Nothing more: the holder left by itself, successors need not wait.
+    /// The holder shut down, so successors need not wait for expiry.
     Released,
 }

@@ -1,27 +1,28 @@
-//! Words and wire of featuregrid. Knows no clock, socket, disk, thread or random number.
+//! Shared types of featuregrid: ids, definitions, stored formats, the gRPC API and its client. Except for the client,
+//! this crate uses no clock, I/O, threads or randomness.
 //!
-//! | word | meaning | where |
+//! | term | meaning | where |
 //! |---|---|---|
-//! | source | where records come from: topic, fields, event timestamp, allowed lateness | [`plan::SourcePlan`] |
+//! | source | a topic with its fields, event timestamp and allowed lateness | [`plan::SourcePlan`] |
 //! | record / event | as read from the log / decoded and timestamped | [`row`] |
-//! | feature view | entity + source + filter + aggregations: what one actor holds | [`plan::ViewPlan`] |
-//! | derived / on-demand feature | expression over features / plus values sent with the read | [`plan::Derived`], [`request`] |
+//! | feature view | entity, source, filter and aggregations | [`plan::ViewPlan`] |
+//! | derived / on-demand feature | expression over features / also over request values | [`plan::Derived`], [`request`] |
 //! | measure | (filter, value, numeric domain): one column of accumulators | [`plan::Measure`] |
-//! | window, hop | what a read looks back on / how coarsely its tail edge is rounded | [`plan::Window`] |
-//! | ladder | the slices of an entity from fine (recent) to coarse (old) | [`plan::LadderPlan`] |
-//! | frontier, offset vector `v` | per source partition: the next offset to apply and the largest event time seen | [`position`] |
-//! | token | an offset vector a reader may demand: read-your-writes | [`position::OffsetVector`] |
-//! | range | a prefix of the 64-bit key-hash space: the unit of placement and movement | [`range::RangeId`] |
-//! | generation | the name of an immutable set of ranges a node subscribes with | [`ids::Generation`] |
-//! | frame | every row of `[from, to)` of one partition for the set of a generation | [`frame::Frame`] |
-//! | epoch, lease | version of ownership of a range / a node's right to act | [`manifest`], [`lease`] |
-//! | manifest | the one object per range that says who owns it and what of it is durable | [`manifest::Manifest`] |
-//! | node record | where a node's ranges without news stand, written with its lease | [`node_record::NodeRecord`] |
-//! | control log | the numbered entries that change values and are not events | [`control`] |
-//! | event history, link | accepted events as files in the object store / where one file ends and the next begins | [`history`] |
+//! | window, hop | the time interval that is aggregated / the granularity of its tail edge | [`plan::Window`] |
+//! | ladder | the tiles of an entity, from fine (recent) to coarse (old) | [`plan::LadderPlan`] |
+//! | frontier, offset vector `v` | per partition: the next offset to apply and the maximum event time | [`position`] |
+//! | token | an offset vector that a client can require, for read-your-writes | [`position::OffsetVector`] |
+//! | range | a prefix of the 64-bit key-hash space; the unit of placement and ownership | [`range::RangeId`] |
+//! | generation | the id of an immutable set of subscribed ranges | [`ids::Generation`] |
+//! | frame | all rows of `[from, to)` of one partition for the ranges of a generation | [`frame::Frame`] |
+//! | epoch, lease | version of a range's ownership / a node's right to write | [`manifest`], [`lease`] |
+//! | manifest | the object with the owner and snapshot of a range | [`manifest::Manifest`] |
+//! | node record | the offsets of a node's idle ranges, stored in its lease | [`node_record::NodeRecord`] |
+//! | control log | numbered changes of the definitions | [`control`] |
+//! | event history, link | accepted events as files in the object store / the boundary between two files | [`history`] |
 //!
 //! Reading order: [`ids`], [`time`], [`number`], [`key`], [`range`], [`expression`], [`plan`], [`row`], [`position`],
-//! [`frame`], then the stored formats [`control`], [`lease`], [`manifest`], [`node_record`] and their one [`codec`].
+//! [`frame`], then the stored formats [`control`], [`lease`], [`manifest`], [`node_record`] and their [`codec`].
 
 #[cfg(feature = "client")]
 pub mod client;

@@ -1,4 +1,4 @@
-//! Every bound in one place, each with its reason. Knows no configuration: what a user may turn lives there.
+//! Fixed bounds, intervals and timeouts, each with its reason.
 
 use crate::time::Span;
 
@@ -8,77 +8,78 @@ pub const KEY_PART_BYTES_MAX: usize = 1024;
 pub const RECORD_BYTES_MAX: usize = 10 << 20;
 /// Measures of one view: a row's presence bits are one word.
 pub const MEASURES_PER_VIEW_MAX: usize = 64;
-/// Views of one project: a row names its view in 16 bits; far more than a team reads.
+/// Views of one project. A row stores its view index in 16 bits.
 pub const VIEWS_MAX: usize = 1024;
 /// Sources of one project: each has its own log client and its own clock in every frontier.
 pub const SOURCES_MAX: usize = 64;
 /// Levels of one ladder: each is a pass boundary of every read.
 pub const LEVELS_MAX: usize = 16;
-/// Tiles of one ladder, all levels: a read of the longest window passes over each.
+/// Tiles of one ladder, over all levels. A read of the longest window scans them all.
 pub const TILES_MAX: usize = 4096;
-/// Largest entity of one view, bytes, by its plan alone: a page is copied whole when it outgrows its slot, and hot keys of
-/// every view must fit beside each other.
+/// Worst-case size of an entity in one view, computed from the plan. A page is copied when it outgrows its slot, and
+/// the hot keys of all views must fit in memory together.
 pub const ENTITY_BYTES_MAX: u64 = 32 << 20;
-/// Longest text that is kept of a row, bytes: it stands in every tile that counts it. A longer one is no value of its
-/// measure, and the window says so.
+/// Longest stored text value; it is copied into every tile that counts it. A longer text is a bad value, and results
+/// get the flag `inexact_input`.
 pub const TEXT_BYTES_MAX: usize = 128;
 /// Values of one list (`last_n`, `top_k`): each is kept in every tile.
 pub const LIST_ITEMS_MAX: u8 = 64;
-/// Different values that a tile keeps one by one for a distinct count: as many words as the registers they become.
+/// Distinct values that a tile counts exactly. They take as many words as the sketch registers that replace them.
 pub const DISTINCT_EXACT_MAX: usize = 128;
-/// Different numbers, or buckets of them, that a tile keeps for percentiles: 4 KiB, and no error above 1/64 where the
-/// numbers lie within a factor of 16.
+/// Distinct numbers or buckets per tile for percentiles: 4 KiB, with an error of at most 1/64 if the numbers are within
+/// a factor of 16.
 pub const BUCKETS_MAX: usize = 256;
-/// Categories that a tile counts one by one: those of a model's input, not those of a search index.
+/// Categories that a tile counts individually; sized for categorical model inputs.
 pub const CATEGORIES_MAX: usize = 64;
-/// Rows of one tile that are kept where windows are cut at the very tick, and of the piece of time about such a cut: a few
-/// KiB, ten times what hops of minutes hold of a busy user or card.
+/// Rows stored per tile of an exact window, and allowed in the hop that contains its tail edge. A few KiB; ten times
+/// what a busy user or card produces in a hop of minutes.
 pub const EXACT_ROWS_MAX: usize = 256;
 /// Raw rows an entity keeps before they become tiles: enough for the usual read to be exact, few enough to scan.
 pub const RAW_ROWS_MAX: usize = 64;
 /// How far behind the newest event time rows stay raw.
 pub const SLACK_EXACT: Span = Span::seconds(10);
-/// Instants that tiled events blur are rounded down to multiples of this.
+/// An evaluation time that cannot be resolved exactly within tiles is rounded down to a multiple of this.
 pub const INSTANT_STEP: Span = Span::seconds(5);
 /// Rows of one frame: large enough that per-frame costs vanish, small enough that a read waits < 1 ms for it.
 pub const FRAME_ROWS_MAX: usize = 512;
 /// Records one frame may cover, so that intervals without rows still end.
 pub const FRAME_RECORDS_MAX: u64 = 4096;
-/// Decoded chunks a reader keeps for subscribers that fall behind, per partition; older intervals are re-read from the log.
+/// Decoded chunks that a log reader buffers per partition for lagging subscribers. Older intervals are re-read from the
+/// log.
 pub const RING_CHUNKS_MAX: usize = 256;
 /// Frames in flight to one subscriber of one partition before it is switched to replay.
 pub const FRAME_CREDITS: usize = 8;
-/// An event id is known to records that follow it by at most so many offsets on its partition, whatever their event
-/// times: where event time stands still, every id would be kept for ever. Ids are known for seven minutes at 10 000
-/// records a second, more than producers retry (two by default), and take at most 0.4 GB for each view of a partition
-/// ([`ID_BYTES_MAX`] each). What is a duplicate depends on it, so it can only change with the meaning of state.
+/// An event id is remembered for at most this many offsets of its partition; otherwise ids would accumulate while event
+/// time does not advance. At 10 000 records per second this is seven minutes, longer than producers retry (two by
+/// default), and at most 0.4 GB per view and partition ([`ID_BYTES_MAX`] each). It defines what a duplicate is, so
+/// changing it changes the semantics of state.
 pub const ID_OFFSETS_MAX: u64 = 1 << 22;
-/// The most that a known event id takes, bytes: itself and its place in an index, both with room to grow.
+/// Maximum memory per remembered event id, including its index entry and spare capacity.
 pub const ID_BYTES_MAX: u64 = 100;
 /// Row batches in flight to one shard: bounds its mailbox and the time a read waits.
 pub const SHARD_ROW_BATCHES_MAX: usize = 4;
 /// Read batches in flight to one shard.
 pub const SHARD_READ_BATCHES_MAX: usize = 64;
-/// An idle reader proves that nothing was lost this often.
+/// How often an idle log reader sends an empty frame, which proves that no frame was lost.
 pub const IDLE_FRAME_EVERY: Span = Span::millis(100);
-/// A receiver that misses frames says so at most this often per group: one gap makes every frame in flight arrive
-/// early, and each answer would send all of them again.
+/// Minimum interval between NACKs per group. After a gap, every frame in flight arrives out of order, and each NACK
+/// would resend all of them.
 pub const NACK_EVERY: Span = Span::millis(50);
-/// A receiver that heard nothing for a group for so long subscribes again: three idle frames were lost, or the reader
-/// restarted without knowing it.
+/// A receiver resubscribes after this long without a frame for a group: three idle frames were lost, or the log reader
+/// restarted and lost the subscription.
 pub const RESUBSCRIBE_AFTER: Span = Span::millis(300);
-/// A question to the control log, the broker or a second reader is asked again after so long without an answer.
+/// Retry interval for unanswered requests to the control log, the broker or a second log reader.
 pub const ASK_AGAIN_AFTER: Span = Span::millis(300);
-/// A subscriber that said nothing for so long is forgotten; it subscribes again if it lives. Ten missed answers to idle
-/// frames each second, for three seconds.
+/// A subscription is dropped after this long without a message (30 missed replies to idle frames). A live subscriber
+/// resubscribes.
 pub const SUBSCRIPTION_SILENCE: Span = Span::seconds(3);
-/// Subscriptions of one partition: sixteen nodes whose 256 ranges all stand at different offsets.
+/// Subscriptions of one partition: 16 nodes with 256 ranges each, all at different offsets.
 pub const SUBSCRIPTIONS_MAX: usize = 4096;
-/// Replays of one partition that run at once, each with a consumer of its own; the others wait for their turn.
+/// Concurrent replays of one partition, each with its own consumer. Further replays are queued.
 pub const REPLAYS_MAX: usize = 16;
-/// The side ahead waits for the side behind at most this long in a row, so that a stuck one stops nobody.
+/// Maximum time that the leading side of a join waits for the lagging side, so that a stuck side cannot block it.
 pub const JOIN_HOLD_MAX: Span = Span::millis(500);
-/// After it waited in vain, the side ahead goes on for so long before it waits again.
+/// After that wait timed out, the leading side runs for this long before it waits again.
 pub const JOIN_HOLD_REST: Span = Span::seconds(1);
 /// A lease holder trusts its lease this long after a successful renewal was sent.
 pub const LEASE_HOLDER: Span = Span::seconds(2);
@@ -86,115 +87,116 @@ pub const LEASE_HOLDER: Span = Span::seconds(2);
 pub const LEASE_SUCCESSOR: Span = Span::seconds(3);
 /// A holder renews this often.
 pub const LEASE_RENEW_EVERY: Span = Span::millis(500);
-/// What a lease carries of ranges without news, bytes: it goes out with every renewal, so half a megabyte a second at most.
-/// That is room for two thousand partitions with a few views; where there are more, such ranges are written like all others.
+/// Maximum size of the idle-range offsets in a lease. They are written with every renewal, so at most 0.5 MB/s. This
+/// fits 2000 partitions with a few views; beyond that, idle ranges write their manifests like other ranges.
 pub const NODE_RECORD_BYTES_MAX: usize = 256 << 10;
-/// A prepared control entry may hold the grid this long before anybody may abort it.
+/// How long a prepared control entry may pause ingest before any node may abort it.
 pub const HOLD_MAX: Span = Span::seconds(2);
-/// A former owner answers with a hint this long after a planned move.
+/// How long a previous owner replies with a redirect hint after a transfer.
 pub const MOVED_HINT: Span = Span::seconds(10);
-/// A request to the store that was not answered after this long counts as unknown: below half of [`LEASE_HOLDER`], so that
-/// one lost renewal does not cost the lease.
+/// After this timeout, the outcome of a store request is unknown. It is below half of [`LEASE_HOLDER`], so that one
+/// lost renewal does not lose the lease.
 pub const STORE_DEADLINE: Span = Span::millis(900);
-/// The same for data objects, which have up to hundreds of megabytes: 5 MB/s is a store in trouble.
+/// The timeout for data objects of up to hundreds of megabytes; allows for a degraded store at 5 MB/s.
 pub const PART_DEADLINE: Span = Span::seconds(60);
-/// A refused or unknown request is sent again after this long: a few tries fit into a lease, and a store in trouble is spared.
+/// Delay before retrying a store request that was rejected or has an unknown outcome. Allows a few attempts per lease
+/// period without overloading a degraded store.
 pub const STORE_RETRY_AFTER: Span = Span::millis(100);
-/// Reads one machine has on their way to the store: enough to hide its latency, few enough not to be throttled.
+/// Concurrent store reads per state machine: enough to hide latency, few enough to avoid throttling.
 pub const STORE_READS_MAX: usize = 32;
-/// A node looks for the next control entry, or for the decision it waits for, this often: a small part of [`HOLD_MAX`].
+/// Poll interval for the next control entry or a pending decision; small compared with [`HOLD_MAX`].
 pub const CONTROL_POLL_EVERY: Span = Span::millis(200);
-/// A held node repeats its report this often, because messages are lost.
+/// A paused node resends its report this often, because messages can be lost.
 pub const REPORT_EVERY: Span = Span::millis(200);
-/// An aborted proposal is tried again under the next number after this long: time for a takeover to make progress.
+/// Delay before an aborted proposal is retried under the next index, so that a takeover can make progress.
 pub const PROPOSE_RETRY_AFTER: Span = Span::seconds(1);
-/// A node reads the manifests of ranges it wishes to own, and the leases it waits for, this often.
+/// Poll interval for the manifests of ranges that a node should own, and for the leases that it waits for.
 pub const RECONCILE_EVERY: Span = Span::millis(500);
-/// Both sides of a planned move repeat themselves this often.
+/// Resend interval for both sides of a transfer.
 pub const MOVE_RESEND_EVERY: Span = Span::millis(200);
-/// A successor that has not caught up after this long keeps its predecessor the owner: restoring tens of GB takes minutes.
+/// A transfer is abandoned if the target has not caught up after this long. Restoring tens of GB takes minutes.
 pub const MOVE_CATCH_UP_MAX: Span = Span::seconds(600);
-/// A successor this close (offsets, all partitions together) is let in: the rest passes while the cut is committed.
+/// Lag (offsets, summed over partitions) at which a transfer target counts as caught up. It applies the rest while the
+/// cut is committed.
 pub const MOVE_LAG_MAX: u64 = 1000;
-/// An owner that has stopped effects for a move and got no cut to commit resumes after this long.
+/// An owner that stopped writing for a transfer resumes if it has no cut to commit after this long.
 pub const MOVE_CUT_MAX: Span = Span::seconds(5);
-/// After a release the successor may be silent this long before the former owner claims the range back.
+/// After a release, the previous owner reclaims the range if the target does not respond for this long.
 pub const MOVE_SILENCE_MAX: Span = Span::seconds(5);
-/// A node looks this often what it hears of the others means for it.
+/// How often a node re-evaluates placement from the current membership.
 pub const CARE_EVERY: Span = Span::millis(200);
-/// Who goes without a word gets its ranges back if it returns within so long: a restart moves no state.
+/// A node that disappears unannounced gets its ranges back if it returns within this time, so that a restart moves no
+/// state.
 pub const ABSENCE_GRACE: Span = Span::seconds(75);
-/// Ranges begin to move once the same nodes were there for so long.
+/// Rebalancing starts when membership has been stable for this long.
 pub const VIEW_SETTLED: Span = Span::seconds(2);
-/// Ranges that one node gives away at once, to even things out.
+/// Concurrent outgoing transfers per node during rebalancing.
 pub const MOVES_MAX: usize = 4;
-/// The same for a node that leaves: it has nothing better to do.
+/// Concurrent outgoing transfers of a leaving node, which can spend all its capacity on them.
 pub const LEAVE_MOVES_MAX: usize = 32;
-/// A range that nobody who lives has owned for so long is taken by its heir, whoever should: a takeover takes five seconds, and
-/// nodes that began at different times may wish differently until then.
+/// After this long without a live owner, a range is claimed by its successor regardless of placement. A takeover takes
+/// five seconds, and nodes that started at different times may disagree on placement until then.
 pub const ORPHANED_AFTER: Span = Span::seconds(7);
-/// A life that has a range and that nobody speaks of is taken for dead after so long.
+/// An owner that does not appear in the membership is considered dead after this long.
 pub const STRANGER_SILENCE: Span = Span::seconds(2);
-/// Before a lease is fenced it was not renewed for at least so long: two renewals of [`LEASE_RENEW_EVERY`] are missing. A node
-/// that only some cannot hear keeps it.
+/// A lease is fenced only after this long without renewal: two missed renewals of [`LEASE_RENEW_EVERY`]. A node that is
+/// merely unreachable for some peers keeps its lease.
 pub const LEASE_STILL: Span = Span::millis(1200);
-/// Largest stored small object (manifest, lease, control entry), bytes: a hostile length must not allocate.
+/// Largest manifest, lease or control entry. Prevents large allocations from a corrupt length.
 pub const OBJECT_BYTES_MAX: usize = 4 << 20;
-/// What one slice of a snapshot encodes, words of pages: a tenth of a millisecond, which rows and reads behind it wait.
+/// Words of pages encoded in one snapshot slice. Delays queued rows and reads by about 0.1 ms.
 pub const SLICE_WORDS: usize = 1 << 10;
-/// Passivated entities that are read in one go: as long as a slice of a snapshot.
+/// Evicted entities loaded in one batch; takes about as long as a snapshot slice.
 pub const ACTIVATED_MAX: usize = 64;
-/// Once a shard is over its share of memory, at least so many bytes of pages are passivated together: a write for each would cost
-/// more than what is written.
+/// Minimum size of an eviction batch when a shard exceeds its memory share. Amortizes the cost of the write.
 pub const PASSIVATED_BYTES_MIN: usize = 256 << 10;
-/// Ranges of a node that are made durable at once: copies of pages and parts on their way stay few.
+/// Ranges of a node that are snapshotted concurrently. Bounds page copies and uploads in flight.
 pub const WALKS_MAX: usize = 4;
-/// Records of the log after which a range is made durable before its time: half a minute of replaying on two cores.
+/// Records after which a range is snapshotted early: half a minute of replay on two cores.
 pub const SNAPSHOT_RECORDS: u64 = 5_000_000;
-/// Parts that are encoded and wait for the store, bytes, of all ranges of a node together: room for one of the largest
-/// ([`PART_BYTES_MAX`]), or for all that are made durable at once where ranges have the usual tens of megabytes.
+/// Total size of a node's encoded parts that wait for upload. Fits one part of [`PART_BYTES_MAX`], or all concurrent
+/// snapshots at the usual tens of megabytes per range.
 pub const SNAPSHOT_DEBT_BYTES_MAX: usize = PART_BYTES_MAX;
-/// A snapshot that failed is tried again after this long, or after an interval where that is shorter.
+/// Delay before a failed snapshot is retried, unless the snapshot interval is shorter.
 pub const SNAPSHOT_RETRY_AFTER: Span = Span::seconds(1);
-/// Parts that nothing refers to stay this long by the store's own clock: longer than anybody restores.
+/// Minimum age, by the store's clock, of an unreferenced part before it is deleted; longer than any restore.
 pub const GARBAGE_AGE: Span = Span::seconds(3600);
-/// A node looks for garbage this often: a listing costs a request for a thousand parts.
+/// Garbage collection interval. Listing costs one request per thousand parts.
 pub const GARBAGE_EVERY: Span = Span::seconds(600);
-/// Whoever looks whether stored parts are whole reads so much of one at a time, bytes, unless a block is larger: a few requests
-/// for a usual part, and little memory for the largest.
+/// Read size when verifying a part, unless a block is larger: few requests for a typical part, little memory for the
+/// largest.
 pub const VERIFY_BYTES: u64 = 8 << 20;
-/// Ranges whose parts are looked at side by side: enough to hide the store's latency.
+/// Ranges verified concurrently, to hide the store's latency.
 pub const VERIFY_RANGES_MAX: usize = 8;
-/// A node asks this often where the log ends and whether it is still the same one: so exactly is known how old its state is. A few
-/// small requests.
+/// Poll interval for the log's end offsets and identity, and thus the resolution of staleness. A poll is a few small
+/// requests.
 pub const LOG_LOOK_EVERY: Span = Span::millis(250);
-/// Answers to that question that are kept. Older ones lie further apart, so that they reach back for days.
+/// Retained samples of end offsets. Older ones are thinned out, so that they cover days.
 pub const LOG_LOOKS_MAX: usize = 64;
-/// Deltas of one range before it gets a new base: each is one more read when the range stands up.
+/// Deltas of a range before a new base is written. Each costs one more read on restore.
 pub const DELTAS_MAX: usize = 16;
-/// A block of a part before compression, bytes, unless one entity is larger: a read of one entity fetches little more than
-/// it needs, and zstd has enough to find what repeats.
+/// Uncompressed size of a block, unless one entity is larger. Small enough for reading single entities, large enough
+/// for zstd to find repetitions.
 pub const BLOCK_BYTES: usize = 64 << 10;
-/// A block that one entity fills, bytes: its pages of several views, each at most [`ENTITY_BYTES_MAX`]. A hostile length
-/// is refused before memory is asked for.
+/// Maximum size of a block with one entity: its pages of several views, each at most [`ENTITY_BYTES_MAX`]. Larger
+/// lengths are rejected before allocation.
 pub const PAGE_RECORD_BYTES_MAX: u64 = 256 << 20;
-/// The head of a part before compression, bytes: mostly event ids, of which a range knows a share of [`ID_OFFSETS_MAX`].
+/// Maximum uncompressed size of a part's head. It is mostly the range's share of [`ID_OFFSETS_MAX`] event ids.
 pub const HEAD_BYTES_MAX: u64 = 512 << 20;
-/// Largest stored data object (base, delta, event history), bytes: a snapshot of more is several; below what a signed
-/// 32-bit length holds.
+/// Largest data object (base, delta, event history); a larger snapshot needs several. Fits a signed 32-bit length.
 pub const PART_BYTES_MAX: usize = 1 << 30;
-/// Looks at how far a partition is visible that are kept for the event history: an hour and three quarters of one every
-/// 100 ms, 1 MiB; whoever is further behind knows it less exactly.
+/// Samples of a partition's visible offset retained for the event history: 1 MiB, or 1.75 hours at one per 100 ms. A
+/// writer that lags further gets less precise times.
 pub const VISIBILITY_SAMPLES_MAX: usize = 1 << 16;
-/// One file of the event history, bytes: it is held as a whole until it is written, and read as a whole.
+/// Size of an event history file, which is buffered and read as a whole.
 pub const HISTORY_FILE_BYTES: usize = 64 << 20;
 /// Largest definitions file, bytes.
 pub const DEFINITIONS_BYTES_MAX: usize = 1 << 20;
-/// Nesting of a definitions file: a view's window stands six deep; more is no definition, and reading must not recurse far.
+/// Nesting depth of a definitions file. A window is at depth six; the limit bounds recursion.
 pub const DEFINITIONS_DEPTH_MAX: usize = 16;
-/// Mistakes listed for one definitions file: more than a person corrects in one go.
+/// Errors listed for one definitions file.
 pub const MISTAKES_MAX: usize = 100;
-/// Longest name in definitions, characters: names stand in every reply.
+/// Longest name in definitions. Names are repeated in every reply.
 pub const NAME_CHARS_MAX: usize = 128;
 /// Join keys of one entity: with parts of [`KEY_PART_BYTES_MAX`] a row's key length still fits 16 bits.
 pub const JOIN_KEYS_MAX: usize = 8;
@@ -202,24 +204,24 @@ pub const JOIN_KEYS_MAX: usize = 8;
 pub const FIELDS_MAX: usize = 1024;
 /// Steps of the path of one field.
 pub const PATH_STEPS_MAX: usize = 32;
-/// Text of one expression, bytes: its parser recurses, and with so many it needs less than half of a stack of 2 MiB.
+/// Length of an expression. At this size the recursive parser uses less than half of a 2 MiB stack.
 pub const EXPRESSION_BYTES_MAX: usize = 2048;
-/// Nesting of one expression: what walks it recurses.
+/// Nesting depth of an expression, which is traversed recursively.
 pub const EXPRESSION_DEPTH_MAX: usize = 64;
 /// Values and operations of one expression: it runs for every record, or at every read.
 pub const EXPRESSION_PARTS_MAX: usize = 256;
 /// A compiled regular expression, bytes: a few hundred times the usual one.
 pub const PATTERN_BYTES_MAX: usize = 1 << 20;
-/// Results of one view: a read answers all of them.
+/// Results of one view; a read returns all of them.
 pub const FEATURES_PER_VIEW_MAX: usize = 1024;
 /// Request values that one view declares: a request of a model has tens of columns.
 pub const REQUEST_VALUES_PER_VIEW_MAX: usize = 256;
 /// Request values of one read, columns times entities: with [`READ_ENTITIES_MAX`] entities 64 columns, and then 10 MB in
 /// memory for each view that declares all of them.
 pub const REQUEST_VALUES_MAX: usize = 1 << 18;
-/// One request value that is text, bytes: what expressions compare with is shorter, and each is copied and walked at a read.
+/// Length of a text request value. Each is copied and scanned during a read; literals in expressions are shorter.
 pub const REQUEST_TEXT_BYTES_MAX: usize = 4096;
-/// Texts of all request values of one read together, bytes: as large as a request of the usual gRPC client may be.
+/// Total size of the texts in the request values of one read; gRPC's usual message limit.
 pub const REQUEST_BYTES_MAX: usize = 4 << 20;
 /// Entries of one feature service: a model with more inputs names whole views.
 pub const SERVICE_ENTRIES_MAX: usize = 4096;
@@ -227,13 +229,13 @@ pub const SERVICE_ENTRIES_MAX: usize = 4096;
 pub const SERIES_WINDOWS_MAX: i64 = 366;
 /// Ladders of one view: each keeps a page of its own per entity, and a read visits all.
 pub const LADDERS_PER_VIEW_MAX: usize = 8;
-/// Half-lives that a decayed feature looks back on, the one under way included: what is older weighs less than 2^-47, and
-/// sums of squares stay below 2^255 for 2^57 rows.
+/// Half-lives that a decayed feature covers, including the current one. Older rows weigh less than 2^-47, and sums of
+/// squares stay below 2^255 for 2^57 rows.
 pub const HALF_LIVES_KEPT: i64 = 48;
-/// Longest duration in definitions: a hundred years, so that no sum of instants and spans leaves the range of an i64.
+/// Longest duration in definitions: 100 years, so that sums of timestamps and spans fit an i64.
 pub const DURATION_MAX: Span = Span::seconds(36_500 * 86_400);
-/// Restarts of one supervised actor in a node's life: a record that fails an actor fails it again at every replay, so
-/// more would only hide it.
+/// Restarts of a supervised actor per incarnation. A record that crashes an actor does so at every replay, so more
+/// restarts would only hide the problem.
 pub const CHILD_RESTARTS_MAX: u32 = 5;
 /// Entities of one read: with thirty features each, a reply of a few megabytes.
 pub const READ_ENTITIES_MAX: usize = 4096;
@@ -241,12 +243,12 @@ pub const READ_ENTITIES_MAX: usize = 4096;
 pub const FEAST_BODY_BYTES_MAX: usize = 4 << 20;
 /// Values (entities times features) of one reply of Feast's HTTP API: each takes about 50 bytes of JSON, so 13 MB.
 pub const FEAST_VALUES_MAX: usize = 1 << 18;
-/// Requests of Feast's HTTP API that are worked on at once: each holds its body and its reply; the others wait.
+/// Concurrent requests to Feast's HTTP API. Each buffers its body and reply; further requests are queued.
 pub const FEAST_REQUESTS_MAX: usize = 32;
-/// From the head of a request of Feast's HTTP API to its reply, its wait for a turn and its body included.
+/// Timeout of a request to Feast's HTTP API, from its headers to the reply, including queueing and reading the body.
 pub const FEAST_REQUEST_TIME_MAX: Span = Span::seconds(5);
-/// One line of a file, bytes: the largest payload, each of its bytes escaped by six letters, and what stands beside it.
+/// Longest line of a file: the largest payload with each byte escaped as six characters, plus metadata.
 pub const FILE_LINE_BYTES_MAX: usize = 7 * RECORD_BYTES_MAX;
-/// How often a training set reads its events, each time for another part of its keys, because all of them at once do not
-/// fit its memory: by then a machine with more of it is cheaper than the time.
+/// Maximum passes over the events when a training set does not fit in memory and is split by key. Beyond that, a larger
+/// machine is cheaper than the time.
 pub const TRAINING_PARTS_MAX: u64 = 64;

@@ -1,5 +1,4 @@
-//! Stored format of a range's manifest: who owns it and which state is durable. Knows no store: `actors::ownership`
-//! decides what is committed.
+//! Stored format of a range's manifest: its owner, positions and snapshot parts.
 
 use serde::{Deserialize, Serialize};
 
@@ -10,21 +9,20 @@ use crate::range::RangeId;
 /// The one object per range; changed only by conditional write, so each version has one writer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Manifest {
-    /// Which range.
     pub range: RangeId,
-    /// Rises by one with every claim.
+    /// Incremented by every claim.
     pub epoch: Epoch,
-    /// The one whose effects count; `None` before the first claim and after a release.
+    /// The only incarnation that may write; `None` before the first claim and after a release.
     pub owner: Option<Incarnation>,
-    /// Where a release points; only that life may claim until it is gone.
+    /// The target of a release. While it is alive, no other incarnation may claim the range.
     pub released_to: Option<Incarnation>,
-    /// Where the range stands: offsets, prefix maxima, accounting. The owner's [record](crate::node_record) may say further.
+    /// The durable positions. The owner's [record](crate::node_record) may have later ones.
     pub positions: Positions,
     /// Control index the parts were written under.
     pub index: ControlIndex,
     /// Immutable objects, oldest first.
     pub parts: Vec<Part>,
-    /// Keeps equal contents apart, and decides an unknown outcome.
+    /// Distinguishes writes of equal content, which resolves a write with an unknown outcome.
     pub nonce: Nonce,
 }
 
@@ -35,18 +33,18 @@ pub struct Part {
     pub name: String,
     /// Its length in bytes.
     pub bytes: u64,
-    /// The v at which it was taken.
+    /// The offsets at which it was taken.
     pub v: OffsetVector,
 }
 
 impl Manifest {
-    /// The v of its parts: what changed after it is in none of them. No row came between it and the positions.
+    /// The offsets that the parts cover. The range has no rows between them and the manifest's positions.
     #[must_use]
     pub fn parts_v(&self) -> OffsetVector {
         self.parts.last().map_or_else(|| offsets(&self.positions), |part| part.v.clone())
     }
 
-    /// No row of the range lies before these positions that is not in its parts: it stands there, where that is further.
+    /// Advances the positions. The parts must contain every row of the range before the new positions.
     pub fn advance(&mut self, positions: &Positions) {
         advance(&mut self.positions, positions);
     }

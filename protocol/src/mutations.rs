@@ -1,7 +1,6 @@
-//! Planted bugs: known-wrong variants of single rules, which tests and the simulator must catch.
+//! Mutations: deliberate bugs in single rules, which tests and the simulator must detect.
 //!
-//! Without the cargo feature `plants` every check is the constant `false`. Knows nothing of what a plant breaks:
-//! the line that asks does.
+//! Unless their cargo feature is enabled, every check is the constant `false`.
 
 macro_rules! plants {
     ($($(#[$doc:meta])* $name:ident => $text:literal,)*) => {
@@ -11,7 +10,7 @@ macro_rules! plants {
         pub enum Plant { $($(#[$doc])* $name,)* }
 
         impl Plant {
-            /// Every plant, in the order of the protocols.
+            /// All mutations, in the order of the protocols.
             pub const ALL: &[Self] = &[$(Self::$name,)*];
 
             /// The name on the command line.
@@ -26,45 +25,45 @@ macro_rules! plants {
 plants! {
     /// A generation restarts with the receiver.
     A1GenerationRestarts => "a1_generation_restarts",
-    /// A reader tags intervals it decoded before `included_from`.
+    /// A log reader tags intervals that it decoded before `included_from`.
     A2IncludedFrom => "a2_included_from",
     /// A frame of an old generation moves the shared frontier.
     A3OldGeneration => "a3_old_generation",
     /// A replay frame with one range's rows carries the shared generation.
     A4ReplayShared => "a4_replay_shared",
-    /// A restarted reader starts from an offset alone, with no prefix max.
+    /// A restarted log reader starts from an offset without the partition's maximum event time.
     A5NoPrefixMax => "a5_no_prefix_max",
-    /// The reader consults placement instead of the subscription's set.
+    /// The log reader uses placement instead of the subscription's set.
     A6StaleMap => "a6_stale_map",
-    /// "Or 2 s pass" ends the hold without a decision.
+    /// A node resumes ingest after 2 s without a decision.
     B1HoldTimesOut => "b1_hold_times_out",
     /// The largest offset is reported instead of the next.
     B2ReportsLargest => "b2_reports_largest",
-    /// A zombie's frame with the old index past A is applied.
+    /// A zombie's frame with the old index is applied past the activation offsets.
     B3ZombieIndex => "b3_zombie_index",
-    /// A joiner does not look at the prepared entry.
+    /// A joining node ignores the prepared entry.
     B4JoinerIgnores => "b4_joiner_ignores",
     /// The manifests of dead owners are not read.
     B5DeadOwnerAhead => "b5_dead_owner_ahead",
     /// A partition discovered after the report is not held at 0.
     B6NewPartition => "b6_new_partition",
-    /// A fenced node folds on and is leased again without restoring.
+    /// A fenced node keeps applying rows and gets a new lease without restoring.
     B7NoRestore => "b7_no_restore",
     /// Only the coordinator may abort.
     B8OnlyCoordinatorAborts => "b8_only_coordinator_aborts",
-    /// A forgets the previous activation.
+    /// The activation offsets ignore the previous activation.
     B9WithoutPrevious => "b9_without_previous",
-    /// An unknown release that reads back as the old nonce is taken as not done.
+    /// A release with an unknown outcome is treated as failed if the old nonce is read back.
     C1UnknownRelease => "c1_unknown_release",
-    /// A commit whose outcome is not known takes its part for garbage.
+    /// A commit with an unknown outcome treats its part as garbage.
     C2PartsDeleted => "c2_parts_deleted",
     /// The first delta after a promotion holds only pages that changed since.
     C3DirtySincePromotion => "c3_dirty_since_promotion",
-    /// The node's record moves a range on while a commit of it is undecided.
+    /// The node record advances a range while a commit of it is undecided.
     C4RecordOvertakes => "c4_record_overtakes",
-    /// A successor takes the node's record as it first saw it, not as it fenced it.
+    /// A successor uses the node record that it first read, not the one that it fenced.
     C5RecordOutsideFence => "c5_record_outside_fence",
-    /// A claim forgets the record of the range's last owner.
+    /// A claim ignores the node record of the range's previous owner.
     C6RecordIgnored => "c6_record_ignored",
     /// A commit may lower `v`.
     C7VRegresses => "c7_v_regresses",
@@ -72,13 +71,13 @@ plants! {
     C8EqualClocks => "c8_equal_clocks",
     /// A restarted node renews the lease of its old process.
     C9OldIncarnation => "c9_old_incarnation",
-    /// 412 is taken as retry.
+    /// HTTP 412 is treated as retryable.
     LostTakenAsRetry => "lost_taken_as_retry",
     /// Duplicates are recognised by the largest offset seen.
     MaxOffsetDedup => "max_offset_dedup",
-    /// An event id is forgotten once its partition has passed the event, not the allowed lateness after it.
+    /// An event id is dropped as soon as its partition passes the event time, without the allowed lateness.
     IdKeptTooShort => "id_kept_too_short",
-    /// Which ids are too many offsets back is decided where a frame ends, not at each record.
+    /// The offset limit for event ids is applied per frame, not per record.
     IdKeptByArrival => "id_kept_by_arrival",
     /// The tail edge of a window is one hop off.
     TailOffByOne => "tail_off_by_one",
@@ -86,49 +85,49 @@ plants! {
     ExactNotCut => "exact_not_cut",
     /// T follows the wall clock instead of the events.
     TFromWallClock => "t_from_wall_clock",
-    /// A late record moves the prefix max.
+    /// A late record advances the partition's maximum event time.
     LateMovesPrefix => "late_moves_prefix",
     /// A snapshot is taken at a torn `v`.
     TornSnapshot => "torn_snapshot",
     /// A tile is folded with the wrong hop.
     FoldWrongHop => "fold_wrong_hop",
-    /// The head of a window includes its own instant.
+    /// A window includes events at the evaluation time.
     HeadInclusive => "head_inclusive",
-    /// The event that triggers a read is in what leaves it out.
+    /// A feature with `exclude_current` includes the triggering event.
     CurrentIncluded => "current_included",
-    /// Raw rows leave for tiles in arrival order instead of total order.
+    /// Raw rows are folded into tiles in arrival order instead of total order.
     RawByArrival => "raw_by_arrival",
     /// A number is rounded half up instead of half even.
     RoundHalfUp => "round_half_up",
-    /// A null part of a conjunction or disjunction decides it, whatever the others are.
+    /// A null operand decides a conjunction or disjunction regardless of the other operands.
     NullDecides => "null_decides",
-    /// A quotient loses the digits that it has no room for, instead of being rounded.
+    /// A quotient is truncated instead of rounded.
     QuotientTruncated => "quotient_truncated",
-    /// A product that is too large is what is left of it, and no number out of range.
+    /// A product wraps around instead of being out of range.
     ProductWraps => "product_wraps",
-    /// The hour of a place is the hour of UTC.
+    /// The local hour is computed in UTC.
     ZoneForgotten => "zone_forgotten",
-    /// Of rows of one instant a list keeps those that came first instead of those that are first.
+    /// Lists order rows with equal timestamps by arrival instead of by the total order.
     ListsByArrival => "lists_by_arrival",
-    /// What a tile could not count one by one is forgotten when it joins another.
+    /// The count of overflowed categories is lost when tiles are merged.
     OtherForgotten => "other_forgotten",
-    /// A training set sees an event that became visible a moment after it was asked for.
+    /// A training set includes an event that became visible just after the requested time.
     TrainingSeesLater => "training_sees_later",
-    /// A successor claims before the lease has run out.
+    /// A successor claims before the lease has expired.
     ClaimWithoutWaiting => "claim_without_waiting",
-    /// No rule: a shard of a real node takes no rows for some seconds, and everybody must bear it.
+    /// A fault, not a bug: a shard of a real node accepts no rows for some seconds, which the cluster must tolerate.
     StalledShard => "stalled_shard",
 }
 
 impl Plant {
-    /// Whether it breaks a rule, so that somebody must notice; the others are only hard to bear.
+    /// Whether it must be detected, as opposed to tolerated.
     #[must_use]
     pub fn breaks_a_rule(self) -> bool {
         self != Self::StalledShard
     }
 }
 
-/// Whether `plant` is switched on; always false without the cargo feature.
+/// Whether the mutation is enabled; always false without the cargo feature.
 #[inline]
 #[must_use]
 pub fn on(plant: Plant) -> bool {
@@ -150,7 +149,7 @@ mod imp {
         CHOSEN.load(Ordering::Relaxed) == plant as u32
     }
 
-    /// Switches one plant on for the whole process, or all off.
+    /// Enables one mutation for the whole process, or none.
     pub fn choose(plant: Option<Plant>) {
         CHOSEN.store(plant.map_or(u32::MAX, |plant| plant as u32), Ordering::Relaxed);
     }

@@ -1,6 +1,5 @@
-//! Stored format of a node's record: where its ranges without news stand, so that none of them writes a manifest only to
-//! move on. It travels in the node's [lease](crate::lease), and is frozen with it. Knows no store: `actors::ownership` says
-//! when a range may stand in it.
+//! Stored format of the positions of a node's idle ranges, which spares them a manifest write just to advance offsets.
+//! The record is part of the node's [lease](crate::lease) and is frozen with it.
 
 use serde::{Deserialize, Serialize};
 
@@ -9,20 +8,18 @@ use crate::manifest::Manifest;
 use crate::position::{Positions, offsets};
 use crate::range::RangeId;
 
-/// Ranges by where they stand. What it says of a range counts for one version of the range's manifest only.
+/// Ranges grouped by position. An entry is valid for only one version of the range's manifest.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeRecord {
     groups: Vec<Group>,
 }
 
-/// Ranges that stand together.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Group {
     positions: Positions,
     versions: Vec<Version>,
 }
 
-/// A version of a range's manifest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Version {
     range: RangeId,
@@ -37,7 +34,7 @@ impl Version {
 }
 
 impl NodeRecord {
-    /// The ranges of these manifests stand there, each as long as its manifest does.
+    /// Records `positions` for the ranges of these manifests, valid until the manifest changes.
     pub fn add<'a>(&mut self, positions: &Positions, manifests: impl IntoIterator<Item = &'a Manifest>) {
         let versions = manifests.into_iter().map(Version::of);
         match self.groups.iter_mut().find(|group| group.positions == *positions) {
@@ -46,7 +43,7 @@ impl NodeRecord {
         }
     }
 
-    /// Moves a manifest on to where its range stands; nothing, if this says nothing of this very version.
+    /// Advances a manifest to the recorded positions, if the record refers to exactly this version.
     pub fn raise(&self, manifest: &mut Manifest) {
         let version = Version::of(manifest);
         if let Some(group) = self.groups.iter().find(|group| group.versions.contains(&version)) {
@@ -54,7 +51,7 @@ impl NodeRecord {
         }
     }
 
-    /// Whether it was made for a later version of the range's manifest than this one: that one is to be read again.
+    /// Whether the record refers to a later version of the manifest, which must then be read again.
     #[must_use]
     pub fn is_newer_than(&self, manifest: &Manifest) -> bool {
         let version = Version::of(manifest);
@@ -63,7 +60,6 @@ impl NodeRecord {
         group.is_some_and(|group| !offsets(&manifest.positions).covers(&offsets(&group.positions)))
     }
 
-    /// The ranges it moves on.
     pub fn ranges(&self) -> impl Iterator<Item = RangeId> + '_ {
         self.groups.iter().flat_map(|group| &group.versions).map(|version| version.range)
     }
@@ -71,7 +67,6 @@ impl NodeRecord {
 
 #[cfg(test)]
 mod tests {
-    //! One version of a manifest is moved on, and no other.
     use super::*;
     use crate::ids::{ControlIndex, PartitionId};
     use crate::position::PartitionPosition;
@@ -94,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn ranges_that_stand_together_share_their_positions() {
+    fn ranges_with_equal_positions_share_a_group() {
         let mut record = NodeRecord::default();
         for index in 0..3 {
             record.add(&positions(&[(0, 9)]), [&manifest(index, 1, &[])]);
@@ -104,14 +99,14 @@ mod tests {
     }
 
     #[test]
-    fn it_counts_for_one_version_of_the_manifest() {
+    fn record_applies_to_one_manifest_version() {
         let mut record = NodeRecord::default();
         record.add(&positions(&[(0, 9), (1, 4)]), [&manifest(1, 7, &[])]);
         let raised = |mut manifest: Manifest| {
             record.raise(&mut manifest);
             offsets(&manifest.positions).0.into_values().collect::<Vec<u64>>()
         };
-        // Each partition stands where it is known to stand furthest.
+        // Each partition gets the later of its two positions.
         assert_eq!(raised(manifest(1, 7, &[(0, 5), (1, 6)])), [9, 6]);
         assert_eq!(raised(manifest(1, 8, &[(0, 5)])), [5]);
         assert_eq!(raised(manifest(2, 7, &[(0, 5)])), [5]);
@@ -119,11 +114,11 @@ mod tests {
     }
 
     #[test]
-    fn who_read_an_old_manifest_is_told_so() {
+    fn stale_manifest_is_detected() {
         let mut record = NodeRecord::default();
         record.add(&positions(&[(0, 9)]), [&manifest(1, 7, &[])]);
         assert!(record.is_newer_than(&manifest(1, 6, &[(0, 5)])));
-        // A commit after the record stands at least as far as it.
+        // A manifest committed after the record is at least as far advanced.
         assert!(!record.is_newer_than(&manifest(1, 8, &[(0, 9)])));
         assert!(!record.is_newer_than(&manifest(1, 7, &[(0, 5)])));
         assert!(!record.is_newer_than(&manifest(2, 6, &[(0, 5)])));

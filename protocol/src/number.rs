@@ -1,4 +1,4 @@
-//! Numbers from their own text: integers and decimals as unscaled i64, never through a float. Knows no field.
+//! Parses integers and decimals to unscaled i64 values without using floats.
 
 use serde::{Deserialize, Serialize};
 
@@ -10,23 +10,20 @@ pub const SCALE_MAX: u8 = 18;
 /// Domain of a field that is used as a number and declares no type.
 pub const DEFAULT_DOMAIN: Domain = Domain::Decimal(6);
 
-/// Where a measure's numbers live.
+/// The representation of a measure's numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Domain {
-    /// Whole numbers.
     Int,
     /// Numbers with this many digits after the point, 0 to [`SCALE_MAX`].
     Decimal(u8),
 }
 
-/// What a text is in a domain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Number {
     /// value x 10^scale, rounded half even.
     Unscaled(i64),
     /// A number, but not a finite one of the domain (NaN, Inf, out of range): counts in `n_bad`.
     Bad,
-    /// Not a number at all.
     NotANumber,
 }
 
@@ -65,7 +62,7 @@ impl Domain {
     }
 }
 
-/// What nearly every number is: at most 18 digits, no more of them behind the point than the domain has, no exponent.
+/// Fast path: at most 18 digits, no exponent, and no more decimal places than the scale.
 #[inline]
 fn plain(text: &[u8], scale: u8) -> Option<i64> {
     let (mut magnitude, mut point) = (0i64, None);
@@ -89,7 +86,7 @@ fn plain(text: &[u8], scale: u8) -> Option<i64> {
     magnitude.checked_mul(*POWERS.get(missing)?)
 }
 
-/// Powers of ten that are words.
+/// The powers of ten that fit an i64.
 const POWERS: [i64; 19] = {
     let mut powers = [1i64; 19];
     let mut at = 1;
@@ -138,7 +135,7 @@ impl<'a> Mantissa<'a> {
 
     /// The magnitude x 10^scale, half even; `None` above i64's range.
     fn round(&self, scale: i64) -> Option<u128> {
-        // Digits up to the cut count whole; the next decides, and the rest only whether there was more.
+        // Digits before the cut are accumulated. The next one decides the rounding, and the rest only break ties.
         let cut = self.whole.len() as i64 + self.exponent + scale;
         let (mut magnitude, mut next, mut more) = (0u128, 0u8, false);
         for (at, byte) in self.whole.iter().chain(self.fraction).enumerate() {

@@ -1,5 +1,5 @@
-//! The partition of a key, as Kafka's default partitioner chooses it: murmur2 with Kafka's seed, made positive, modulo
-//! the number of partitions. Producers, the embedded log and `Push` agree through it. Has nothing to do with ranges.
+//! Kafka's default partitioner: murmur2 with Kafka's seed, made positive, modulo the number of partitions. It makes the
+//! embedded log and `Push` consistent with producers, and is unrelated to ranges.
 
 /// The partition of `key` among `partitions`, which is not 0.
 #[must_use]
@@ -32,7 +32,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn kafka_agrees() {
+    fn murmur2_matches_kafka_test_vectors() {
         for (key, hash) in [
             ("21", -973_932_308_i32),
             ("foobar", -790_332_482),

@@ -1,4 +1,4 @@
-//! How far a partition has been read and what was seen on the way: offset, prefix max, counters. Knows no log.
+//! Positions in partitions: next offset, maximum event time and record counters.
 
 use std::collections::BTreeMap;
 use std::ops::AddAssign;
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::ids::{Offset, PartitionId, SourceId, ViewId};
 use crate::time::Timestamp;
 
-/// Next offset per partition; a partition that is not named stands at 0.
+/// Next offset per partition. A missing partition is at 0.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct OffsetVector(pub BTreeMap<PartitionId, Offset>);
 
@@ -19,7 +19,7 @@ impl OffsetVector {
         self.0.get(&partition).copied().unwrap_or(0)
     }
 
-    /// Whether every partition stands at or after `other`'s.
+    /// Whether every offset is at least that of `other`.
     #[must_use]
     pub fn covers(&self, other: &Self) -> bool {
         other.0.iter().all(|(partition, offset)| self.get(*partition) >= *offset)
@@ -34,12 +34,12 @@ impl OffsetVector {
     }
 }
 
-/// Rows of one view as the reader made them.
+/// The decoder's counters for one view.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ViewCounters {
-    /// Records the view's filter took: sent as rows, or rejected.
+    /// Records that matched the view's filter: sent as rows, or rejected.
     pub rows: u64,
-    /// Records it took and could not use: null key, wrong type.
+    /// Matching records that were unusable: null key, wrong type.
     pub rejected: u64,
 }
 
@@ -48,17 +48,16 @@ pub struct ViewCounters {
 pub struct PartitionCounters {
     /// Records read.
     pub records: u64,
-    /// Behind the prefix max by more than the allowed lateness.
+    /// Behind the partition's maximum event time by more than the allowed lateness.
     pub late: u64,
     /// Undecodable, without a usable timestamp, in the future, or refused by every view they match.
     pub dead_lettered: u64,
     /// Null payloads.
     pub tombstones: u64,
-    /// No view's filter took them.
+    /// Matched by no view's filter.
     pub unmatched: u64,
-    /// At least one view took them.
+    /// Accepted by at least one view.
     pub routed: u64,
-    /// Per view.
     pub views: BTreeMap<ViewId, ViewCounters>,
 }
 
@@ -69,7 +68,7 @@ impl PartitionCounters {
         self.records == self.late + self.dead_lettered + self.tombstones + self.unmatched + self.routed
     }
 
-    /// What came to `earlier`, which added to it gives `self`; `None` where `earlier` is not of a prefix of this one.
+    /// `self - earlier`; `None` if `earlier` cannot be the counters of a prefix of the same records.
     #[must_use]
     pub fn since(&self, earlier: &Self) -> Option<Self> {
         let mut views = BTreeMap::new();
@@ -78,7 +77,7 @@ impl PartitionCounters {
             let before = known.copied().unwrap_or_default();
             let rows = now.rows.checked_sub(before.rows)?;
             let rejected = now.rejected.checked_sub(before.rejected)?;
-            // A view is named from its first row on, and by both sides alike.
+            // Include new views even with zero counts, so that adding the difference reproduces `self`.
             if known != Some(now) {
                 views.insert(*view, ViewCounters { rows, rejected });
             }
@@ -113,12 +112,13 @@ impl AddAssign<&Self> for PartitionCounters {
     }
 }
 
-/// The triple a reader starts from, and what a range stores per partition: never an offset alone (trace A5).
+/// The state from which a log reader starts, and which a range stores per partition. An offset alone is not enough
+/// (trace A5).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartitionPosition {
     /// Next offset to apply.
     pub next: Offset,
-    /// Largest event time of the prefix that was neither dead, late nor in the future; [`Timestamp::MIN`] if none.
+    /// Maximum event time so far, ignoring dead-lettered, late and future records; [`Timestamp::MIN`] if none.
     pub max: Timestamp,
     /// Accounting of the prefix.
     pub counters: PartitionCounters,
@@ -132,17 +132,16 @@ impl PartitionPosition {
     }
 }
 
-/// Positions of every partition: what state is a function of, beside the control log.
+/// Positions of all partitions. Together with the control log they determine the state.
 pub type Positions = BTreeMap<PartitionId, PartitionPosition>;
 
-/// The offsets of positions.
 #[must_use]
 pub fn offsets(positions: &Positions) -> OffsetVector {
     OffsetVector(positions.iter().map(|(partition, position)| (*partition, position.next)).collect())
 }
 
-/// Moves each partition on to where `to` has it, if that is further. A partition's position is a function of its log up to
-/// there, so positions of different moments fit together.
+/// Advances each partition to its position in `to`, if that is later. A position depends only on its own partition, so
+/// positions from different times can be combined.
 pub fn advance(positions: &mut Positions, to: &Positions) {
     for (partition, further) in to {
         let mine = positions.entry(*partition).or_insert_with(|| further.clone());
@@ -152,7 +151,7 @@ pub fn advance(positions: &mut Positions, to: &Positions) {
     }
 }
 
-/// What all of these have reached: each partition where it stands least, and none that one of them does not know.
+/// The minimum position of each partition that occurs in all inputs.
 #[must_use]
 pub fn common<'a>(all: impl IntoIterator<Item = &'a Positions>) -> Positions {
     let mut all = all.into_iter();

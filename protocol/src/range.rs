@@ -1,4 +1,4 @@
-//! Ranges of the key-hash space. Knows nothing of who owns them.
+//! Ranges of the key-hash space, and sets of them.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -19,7 +19,7 @@ pub struct RangeId {
 }
 
 impl RangeId {
-    /// The only range of a grid that has one: the whole hash space.
+    /// The whole hash space as a single range.
     pub const WHOLE: Self = Self { prefix: 0, bits: 0 };
 
     /// The whole hash space as `count` equal ranges, a power of two up to 2^16.
@@ -63,7 +63,7 @@ impl fmt::Display for RangeId {
     }
 }
 
-/// A text names no range.
+/// A text is not a valid range.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("`{0}` is not a range; write it as printed by `featuregrid ranges`, for example 2a/8")]
 pub struct RangeError(String);
@@ -100,7 +100,6 @@ impl RangeSet {
         self.0.contains(&range)
     }
 
-    /// Whether every range of `other` is here too.
     #[must_use]
     pub fn is_superset(&self, other: &Self) -> bool {
         self.0.is_superset(&other.0)
@@ -111,7 +110,7 @@ impl RangeSet {
         self.0.insert(range);
     }
 
-    /// Removes a range; whether it was there.
+    /// Removes a range and returns whether it was present.
     pub fn remove(&mut self, range: RangeId) -> bool {
         self.0.remove(&range)
     }
@@ -121,13 +120,11 @@ impl RangeSet {
         self.0.iter().copied()
     }
 
-    /// How many ranges.
     #[must_use]
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Whether there are none.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
@@ -142,13 +139,12 @@ impl FromIterator<RangeId> for RangeSet {
 
 #[cfg(test)]
 mod tests {
-    //! Every hash lies in exactly one range of an even split.
     use proptest::prelude::*;
 
     use super::*;
 
     #[test]
-    fn ranges_are_read_as_they_are_written() {
+    fn ranges_round_trip_through_text() {
         for range in RangeId::split_evenly(256).into_iter().chain([RangeId::WHOLE]) {
             assert_eq!(range.to_string().parse(), Ok(range));
         }

@@ -1,8 +1,7 @@
-//! Values sent with a read: from columns as they come to the types that views declare. Knows no wire and no expression.
+//! Validates the request values of a read and converts them to the types that views declare.
 //!
-//! Every view that declares a name reads the column as its own type. A value is read as a field of that type would be, and
-//! text as whatever is declared; but what a record could carry along as a bad number is refused here, because whoever sent
-//! it is still there to hear it.
+//! Each view that declares a name converts the column to its own type. Values are parsed like event fields, and text is
+//! accepted for any type. Unlike in events, a bad number is rejected, because the error can be returned to the client.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -17,23 +16,19 @@ use crate::number::{Domain, Number};
 use crate::plan::{FieldKind, Plan, RequestValue, ViewPlan};
 use crate::time::Timestamp;
 
-/// Characters of a value repeated in a refusal.
+/// Maximum characters of a value quoted in an error.
 const QUOTED_CHARS: usize = 60;
 
-/// A value as it comes.
+/// A request value before conversion.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Written<'r> {
-    /// None.
     Null,
-    /// True or false.
     Bool(bool),
-    /// A number, by its own text.
+    /// A number in its original text form.
     Number(Cow<'r, str>),
-    /// Text.
     Text(Cow<'r, str>),
-    /// An instant.
     Timestamp(Timestamp),
-    /// A list or an object, which no declared type is.
+    /// A list or an object; invalid for every declared type.
     Composite,
 }
 
@@ -46,23 +41,19 @@ pub struct Column<'r> {
     pub values: Vec<Written<'r>>,
 }
 
-/// A value of its declared type.
+/// A request value converted to its declared type.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Sent {
-    /// None.
     #[default]
     Null,
-    /// True or false.
     Bool(bool),
     /// Unscaled.
     Number(i64),
-    /// Text.
     Text(Box<str>),
-    /// An instant.
     Timestamp(Timestamp),
 }
 
-/// The request values of one view: for each that it declares a column, which is empty where none was sent.
+/// The request values of one view: one column per declared value, empty if it was not sent.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SentColumns(Vec<Vec<Sent>>);
 
@@ -73,7 +64,7 @@ impl SentColumns {
         Self(values.into_iter().map(|value| vec![value]).collect())
     }
 
-    /// What was sent for one entity, for each of so many.
+    /// Repeats the values of the first entity `entities` times.
     #[must_use]
     pub fn repeated(&self, entities: usize) -> Self {
         Self(
@@ -84,14 +75,14 @@ impl SentColumns {
         )
     }
 
-    /// Those of some entities, in this order.
+    /// Selects the values of the given entities, in that order.
     #[must_use]
     pub fn rows(&self, rows: &[usize]) -> Self {
         let of = |column: &Vec<Sent>| rows.iter().filter_map(|row| column.get(*row).cloned()).collect();
         Self(self.0.iter().map(of).collect())
     }
 
-    /// Those of one entity.
+    /// The values of one entity.
     #[must_use]
     pub fn row(&self, row: usize) -> SentRow<'_> {
         SentRow { columns: &self.0, row }
@@ -113,58 +104,46 @@ impl<'r> SentRow<'r> {
     }
 }
 
-/// Why a read's values are not taken; nothing was read.
+/// Invalid request values. The read is not executed.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum Refused {
-    /// No view of the read has the name.
+    /// No requested view declares the name.
     #[error("the requested views have no request value `{name}`; {}", listed(.known))]
     Undeclared {
-        /// What was sent.
         name: String,
-        /// What they declare.
         known: Vec<String>,
     },
-    /// A column that the wire does not allow.
+    /// The column violates the wire format.
     #[error("request value `{name}`: {why}")]
     Malformed {
-        /// Of the column.
         name: String,
-        /// What is wrong with it.
         why: &'static str,
     },
-    /// Two columns of one name.
     #[error("request value `{0}` is sent twice; send it once")]
     Twice(String),
-    /// A column of another length.
+    /// The column's length differs from the number of entities.
     #[error("request value `{name}` has {count} values for {entities} entities; send one for each entity, or null")]
     Ragged {
-        /// Of the column.
         name: String,
-        /// Values sent.
         count: usize,
-        /// Entities read.
         entities: usize,
     },
-    /// A value that is none of the declared type.
+    /// A value cannot be converted to the declared type.
     #[error("request value `{name}` of row {row} is {found}, but feature view `{view}` declares {expected}")]
     Unfit {
-        /// Of the column.
         name: String,
-        /// Which entity, from 0.
+        /// 0-based entity index.
         row: usize,
-        /// The value, cut where it is long.
+        /// The value, truncated.
         found: String,
-        /// Who declares it.
         view: String,
-        /// As what.
         expected: Type,
     },
     /// A text that is too long.
     #[error("request value `{name}` of row {row} is longer than {REQUEST_TEXT_BYTES_MAX} bytes, the limit")]
     TooLong {
-        /// Of the column.
         name: String,
-        /// Which entity, from 0.
+        /// 0-based entity index.
         row: usize,
     },
     /// Too many values.
@@ -172,9 +151,7 @@ pub enum Refused {
         "{columns} request values for {entities} entities are too many; the limit is {REQUEST_VALUES_MAX} in all: split the read"
     )]
     TooMany {
-        /// Columns sent.
         columns: usize,
-        /// Entities read.
         entities: usize,
     },
     /// Too many bytes of text.
@@ -186,10 +163,7 @@ fn listed(names: &[String]) -> String {
     if names.is_empty() { "they have none".to_owned() } else { format!("available: {}", names.join(", ")) }
 }
 
-/// The values of a read of `entities` entities, for each of `views` (indices into the plan) in their order.
-///
-/// # Errors
-/// The first thing that is wrong.
+/// Converts the request values of a read for each of `views` (indexes into the plan), in order.
 ///
 /// # Panics
 /// If the plan has no such view.
@@ -203,10 +177,7 @@ pub fn values(
     views.iter().map(|view| of_view(&plan.views[*view].name, &plan.views[*view].request, columns)).collect()
 }
 
-/// The values of a read of one entity of `view`, of whatever `sent` has by the names that the view declares.
-///
-/// # Errors
-/// The first thing that is wrong.
+/// Converts the request values of one entity of `view`. `sent` looks up each declared name.
 ///
 /// # Panics
 /// If the plan has no such view.
@@ -225,10 +196,7 @@ pub fn of_row<'r>(
     of_view(name, request, &columns)
 }
 
-/// How many values there may be; columns need not be looked into for it.
-///
-/// # Errors
-/// [`Refused::TooMany`].
+/// Checks the number of values, which is possible before the columns are decoded.
 pub fn check_count(columns: usize, entities: usize) -> Result<(), Refused> {
     match columns.saturating_mul(entities.max(1)) {
         0..=REQUEST_VALUES_MAX => Ok(()),
@@ -281,7 +249,7 @@ fn of_view(view: &str, declared: &[RequestValue], columns: &[Column<'_>]) -> Res
 }
 
 impl Sent {
-    /// The value of a type; `None` where it is none.
+    /// Converts a value to `kind`; `None` if it is invalid for that type.
     #[must_use]
     pub fn read(written: &Written<'_>, kind: FieldKind) -> Option<Self> {
         Some(match (kind, written) {
@@ -307,7 +275,7 @@ fn number(text: &str, domain: Domain) -> Option<Sent> {
     }
 }
 
-/// A foreign text, cut where it is long, on one line.
+/// Truncates user text and puts it on one line.
 fn cut(text: &str) -> String {
     let mut shown: String = text.chars().take(QUOTED_CHARS).map(|c| if c.is_control() { ' ' } else { c }).collect();
     if text.chars().nth(QUOTED_CHARS).is_some() {
@@ -317,7 +285,7 @@ fn cut(text: &str) -> String {
 }
 
 impl fmt::Display for Written<'_> {
-    /// For messages: cut where it is long.
+    /// Truncates long values, for messages.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Null => f.write_str("null"),

@@ -1,7 +1,7 @@
-//! Rows: what a record contributes to one entity of one view, small and typed. Knows no payload format.
+//! Rows and row batches. A row is the typed contribution of a record to one entity of one view.
 //!
-//! A batch is flat arrays, so that a frame of rows is a few allocations and a fold walks memory forwards. Event ids stand
-//! apart, and so do texts: a row without one takes no room for it.
+//! A batch consists of flat arrays, so that a frame needs few allocations and is read sequentially. Event ids and texts
+//! are stored separately and take no space in rows without them.
 
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
@@ -11,12 +11,10 @@ use crate::key::KeyHash;
 use crate::limits::TEXT_BYTES_MAX;
 use crate::time::Timestamp;
 
-/// Where a record stands in the source: breaks ties between events of one instant.
+/// The position of a record in its source. Breaks ties between events with equal timestamps.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Position {
-    /// Its partition.
     pub partition: PartitionId,
-    /// Its offset.
     pub offset: Offset,
 }
 
@@ -29,10 +27,10 @@ pub struct RowHead {
     pub ts: Timestamp,
     /// Offset of the record; the partition is the frame's.
     pub offset: Offset,
-    /// Bit m: measure m of the view takes this row (its filter holds and its value, if any, is not null).
+    /// Bit m: the row counts for measure m (its filter matches and its value, if any, is not null).
     pub present: u64,
-    /// Bit m: the value is none of the measure's (no finite number of the domain, a text too long) and counts in `n_bad`;
-    /// such a bit is also in `present`.
+    /// Bit m: the value is invalid (not a finite number of the domain, or too long a text) and counts in `n_bad`. A
+    /// subset of `present`.
     pub bad: u64,
     /// Index into the plan's views.
     pub view: u16,
@@ -46,15 +44,14 @@ pub struct RowHead {
 /// The id of a row's event, where its source declares one and the record has it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EventId {
-    /// Of its text (xxh3-128, seed 0): ids that differ are never taken for one another.
+    /// Hash of the id's text (xxh3-128, seed 0); wide enough to ignore collisions.
     pub hash: u128,
-    /// Prefix max of the partition before the record, which decides what is known of earlier ids; it cannot be told from
-    /// the rows of a frame, because records without rows move it too.
+    /// The partition's maximum event time before the record, which determines which earlier ids have expired. It cannot
+    /// be derived from a frame's rows, because records without rows advance it too.
     pub max_before: Timestamp,
 }
 
 impl EventId {
-    /// The id of this text, of a record that follows a prefix of this max.
     #[must_use]
     pub fn of(text: &str, max_before: Timestamp) -> Self {
         Self { hash: xxh3_128(text.as_bytes()), max_before }
@@ -68,7 +65,7 @@ pub struct Row<'a> {
     pub head: &'a RowHead,
     /// Canonical key bytes.
     pub key: &'a [u8],
-    /// Unscaled numbers, truths as 0 and 1, hashes of texts, as `number_len` says.
+    /// `number_len` words: unscaled numbers, booleans as 0 and 1, and hashes of texts.
     pub numbers: &'a [i64],
     /// The texts among them, in the same order.
     pub texts: Texts<'a>,
@@ -80,20 +77,20 @@ pub struct Row<'a> {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Texts<'a>(&'a str);
 
-/// The word that stands for a text among the numbers of its row.
+/// The hash that represents a text among the numbers of its row.
 #[must_use]
 pub fn text_word(text: &str) -> i64 {
     xxh3_64(text.as_bytes()) as i64
 }
 
 impl<'a> Texts<'a> {
-    /// All of them in one, to be kept.
+    /// The packed form, for storage.
     #[must_use]
     pub fn packed(self) -> &'a str {
         self.0
     }
 
-    /// What was packed.
+    /// The inverse of [`Self::packed`].
     #[must_use]
     pub fn of(packed: &'a str) -> Self {
         Self(packed)
@@ -113,7 +110,7 @@ impl<'a> Iterator for Texts<'a> {
     }
 }
 
-/// Texts of rows as they are made.
+/// A buffer for building the texts of a row.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TextBuffer(String);
 
@@ -126,7 +123,6 @@ impl TextBuffer {
         self.0.push_str(text);
     }
 
-    /// All of them.
     #[must_use]
     pub fn texts(&self) -> Texts<'_> {
         Texts(&self.0)
@@ -144,11 +140,11 @@ pub struct RowBatch {
     heads: Vec<RowHead>,
     keys: Vec<u8>,
     numbers: Vec<i64>,
-    /// Nothing where no row has an id or a text.
+    /// `None` if no row has an id or a text.
     apart: Option<Box<Apart>>,
 }
 
-/// What only some rows have.
+/// Data that only some rows have.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Apart {
     /// (index of its row, id), ascending.
@@ -169,14 +165,14 @@ impl RowBatch {
         self.numbers.extend_from_slice(numbers);
     }
 
-    /// Gives the row pushed last its event id.
+    /// Sets the event id of the last pushed row.
     pub fn identify(&mut self, id: EventId) {
         debug_assert!(!self.heads.is_empty(), "an id is of a row");
         let at = self.heads.len().saturating_sub(1) as u32;
         self.apart.get_or_insert_default().ids.push((at, id));
     }
 
-    /// Gives the row pushed last its texts.
+    /// Sets the texts of the last pushed row.
     pub fn tell(&mut self, texts: Texts<'_>) {
         debug_assert!(!self.heads.is_empty(), "texts are of a row");
         if !texts.0.is_empty() {
@@ -217,19 +213,17 @@ impl RowBatch {
         &self.heads
     }
 
-    /// How many rows.
     #[must_use]
     pub fn len(&self) -> usize {
         self.heads.len()
     }
 
-    /// Whether there are none.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.heads.is_empty()
     }
 
-    /// Empties the batch and keeps the memory of what every row has.
+    /// Empties the batch, keeping the capacity of the dense arrays.
     pub fn clear(&mut self) {
         self.heads.clear();
         self.keys.clear();
@@ -237,7 +231,8 @@ impl RowBatch {
         self.apart = None;
     }
 
-    /// Whether every row has its key and its numbers. To be asked of a batch that somebody sent: others cannot be walked over.
+    /// Whether the lengths in the row heads match the arrays. Must be checked for received batches, because iterating
+    /// over an inconsistent one can panic.
     #[must_use]
     pub fn is_whole(&self) -> bool {
         let keys: usize = self.heads.iter().map(|head| usize::from(head.key_len)).sum();
@@ -303,7 +298,6 @@ impl<'a> IntoIterator for &'a RowBatch {
 
 #[cfg(test)]
 mod tests {
-    //! Ids and texts belong to the rows they were given to.
     use super::*;
 
     #[test]

@@ -1,4 +1,4 @@
-//! Instants and spans in microseconds UTC. Knows no clock: every instant is handed in.
+//! Timestamps and spans in microseconds UTC. [`zone`] provides time zones.
 
 pub mod zone;
 
@@ -8,7 +8,7 @@ use std::ops::{Add, Sub};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-/// An instant: microseconds since 1970-01-01T00:00:00Z.
+/// Microseconds since 1970-01-01T00:00:00Z.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Timestamp(pub i64);
@@ -18,7 +18,7 @@ pub struct Timestamp(pub i64);
 #[serde(transparent)]
 pub struct Span(pub i64);
 
-/// Why a text is no instant or span.
+/// A text is not a valid timestamp or span.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum TimeError {
     /// Not RFC 3339 with an offset, or outside the years 1 to 9999.
@@ -30,29 +30,26 @@ pub enum TimeError {
 }
 
 impl Timestamp {
-    /// Before every event: the prefix maximum of a partition that has seen none.
+    /// Before every event: the maximum event time of a partition without events.
     pub const MIN: Self = Self(i64::MIN);
     /// After every event.
     pub const MAX: Self = Self(i64::MAX);
 
-    /// The largest multiple of `hop` that is not after this instant.
+    /// Rounds down to a multiple of `hop`.
     #[must_use]
     pub fn floor(self, hop: Span) -> Self {
         debug_assert!(hop.0 > 0, "a hop is positive");
         Self(self.0.saturating_sub(self.0.rem_euclid(hop.0)))
     }
 
-    /// Milliseconds since 1970; `None` outside the years that can be written.
+    /// From milliseconds since 1970; `None` outside the years that can be formatted.
     #[must_use]
     pub fn from_millis(millis: i64) -> Option<Self> {
         let micros = millis.checked_mul(1_000)?;
         jiff::Timestamp::from_microsecond(micros).is_ok().then_some(Self(micros))
     }
 
-    /// Reads RFC 3339 (`2026-01-01T12:00:00.000001+02:00`); digits beyond microseconds are cut.
-    ///
-    /// # Errors
-    /// [`TimeError::Instant`] when the text is no instant.
+    /// Parses RFC 3339 (`2026-01-01T12:00:00.000001+02:00`), truncating to microseconds.
     pub fn parse(text: &str) -> Result<Self, TimeError> {
         text.parse::<jiff::Timestamp>()
             .map(|instant| Self(instant.as_nanosecond().div_euclid(1_000) as i64))
@@ -64,22 +61,20 @@ impl Span {
     /// One microsecond: the smallest step of time.
     pub const TICK: Self = Self(1);
 
-    /// A span of whole seconds.
     #[must_use]
     pub const fn seconds(seconds: i64) -> Self {
         Self(seconds * 1_000_000)
     }
 
-    /// A span of whole milliseconds.
     #[must_use]
     pub const fn millis(millis: i64) -> Self {
         Self(millis * 1_000)
     }
 
-    /// Reads `5m`, `250ms`, `30d`.
+    /// Parses `5m`, `250ms`, `30d`.
     ///
     /// # Errors
-    /// [`TimeError::Duration`] when the text is no whole number with a unit, or does not fit.
+    /// [`TimeError::Duration`] if the text is not an integer with a unit, or overflows.
     pub fn parse(text: &str) -> Result<Self, TimeError> {
         let wrong = || TimeError::Duration(text.to_owned());
         let digits = text.find(|c: char| !c.is_ascii_digit()).ok_or_else(wrong)?;

@@ -1,14 +1,13 @@
-//! The stored record of which topic a name was when it was first read. Knows no client.
+//! The stored identity of a topic, used to detect that it was re-created.
 
 use serde::{Deserialize, Serialize};
 
 use crate::ids::TopicId;
 
-/// The identity of a topic, as it was when the grid first read it: written once for each name.
+/// The identity of a topic when the cluster first read it. Written once per name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KnownTopic {
-    /// The topic's name.
     pub name: String,
-    /// What a re-created topic of that name does not share.
+    /// Differs for a re-created topic of the same name.
     pub id: TopicId,
 }

@@ -1,4 +1,4 @@
-//! What a read answers: values, their status, and how exact they are. Knows no wire encoding.
+//! The results of a read: values, statuses and accuracy flags.
 
 use std::fmt;
 
@@ -7,9 +7,8 @@ use serde::{Deserialize, Serialize};
 /// The value of one feature.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Value {
-    /// No value: mean, min or max of nothing, or not found.
+    /// No value: the mean, min or max of an empty window, or an entity that was not found.
     Null,
-    /// True or false.
     Bool(bool),
     /// A count, or a number of an `int` domain.
     Int(i128),
@@ -22,27 +21,23 @@ pub enum Value {
     },
     /// A mean: the exact rational rounded once to the nearest even f64.
     Float(f64),
-    /// A text.
     Text(Box<str>),
-    /// Values of one kind in an order of their own.
+    /// An ordered list of values of one type.
     List(Box<[Value]>),
-    /// How often values were there.
     Counts(Box<Counts>),
 }
 
-/// How many rows have each of some values.
+/// A histogram: the number of rows per value.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Counts {
     /// Different values with their counts, the most frequent first.
     pub values: Vec<(Value, u64)>,
-    /// Rows of the values that were too many to be told apart.
+    /// Rows whose values exceeded the category limit.
     pub other: u64,
 }
 
-/// How a value came about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Status {
-    /// A value.
     Present,
     /// Rows exist, but not for this feature.
     NullValue,
@@ -52,9 +47,9 @@ pub enum Status {
     OutsideMaxAge,
     /// No row of the view lies in its longest window; the value is null.
     NotFound,
-    /// Older than T - slack: belongs to training.
+    /// The evaluation time is before T - slack; use a training set instead.
     OutOfRange,
-    /// More different values than are counted one by one: null, or what is known of them.
+    /// The category limit was exceeded; the value is null or partial.
     Overflow,
 }
 
@@ -85,40 +80,39 @@ impl Status {
     }
 }
 
-/// Whether the effective instant, and that before it for features without the current event, is the one meant.
+/// Whether the requested evaluation time was used exactly, including the preceding tick for features that exclude the
+/// current event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Edge {
-    /// It is.
     Exact,
-    /// One was rounded down to a multiple of [`crate::limits::INSTANT_STEP`].
+    /// A time was rounded down to a multiple of [`crate::limits::INSTANT_STEP`].
     Rounded,
 }
 
 /// One feature of a reply.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Reading {
-    /// The value; null where the status is [`Status::NullValue`], [`Status::NotFound`] or [`Status::OutOfRange`], and
-    /// where it would be null were it not [`Status::OutsideMaxAge`].
+    /// Null for [`Status::NullValue`], [`Status::NotFound`] and [`Status::OutOfRange`]. [`Status::OutsideMaxAge`]
+    /// leaves the value unchanged, so it may be null too.
     pub value: Value,
-    /// How it came about.
     pub status: Status,
-    /// Some input in the window was no finite number of the domain.
+    /// An input in the window was not a finite number of the domain.
     pub inexact_input: bool,
     /// The column began at an activation: earlier rows are not in it.
     pub partial_coverage: bool,
-    /// The tail of an exact window was rounded down to its hop, because too many rows lie about it.
+    /// The tail of an exact window was rounded down to its hop, because there are too many rows near it.
     pub rounded: bool,
 }
 
 impl fmt::Display for Value {
-    /// As JSON: decimals without trailing zeros, floats in the shortest form that reads back, counts as an object in which
-    /// values that were too many stand under [`Counts::OTHER`].
+    /// Formats as JSON: decimals without trailing zeros, floats in the shortest form that round-trips, and counts as an
+    /// object with the overflow under [`Counts::OTHER`].
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Null => f.write_str("null"),
             Self::Bool(truth) => write!(f, "{truth}"),
             Self::Int(int) => write!(f, "{int}"),
-            // A float in its shortest form is no JSON number where it is huge; its debug form always is.
+            // The `Debug` form uses an exponent for huge floats and is always a JSON number.
             Self::Float(float) if float.is_finite() => write!(f, "{float:?}"),
             Self::Float(_) => f.write_str("null"),
             Self::Decimal { unscaled, scale } => decimal(*unscaled, *scale, f),
@@ -136,7 +130,7 @@ impl fmt::Display for Value {
 }
 
 impl Counts {
-    /// The name of the rows of values that were too many.
+    /// The JSON key for rows beyond the category limit.
     pub const OTHER: &str = "__other__";
 }
 
@@ -187,7 +181,6 @@ fn quote(text: &str, f: &mut fmt::Formatter<'_>) -> fmt::Result {
 
 #[cfg(test)]
 mod tests {
-    //! Decimals print without trailing zeros and never through a float.
     use super::*;
 
     #[test]
@@ -200,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_printed_is_json() {
+    fn values_are_formatted_as_json() {
         let text = Value::Text("a\"b\\c\n\u{7f}".into());
         let list = Value::List([Value::Int(1), Value::Null, Value::Float(1e300), Value::Bool(true)].into());
         assert_eq!(text.to_string(), r#""a\"b\\c\u000a\u007f""#);

@@ -1,8 +1,8 @@
-//! Integers by value: seven bits a byte, least first; signed ones in zigzag. Knows no format that uses them.
+//! Variable-length integers: seven bits per byte, least significant first, with zigzag encoding for signed values.
 
 use thiserror::Error;
 
-/// Why bytes are no state of the plan. Nothing was changed; restore from another copy or from the log.
+/// Stored state cannot be decoded. Restore it from another snapshot or from the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("the stored state is damaged: {0}; restore the range from another snapshot or from the log")]
 pub struct Damaged(pub &'static str);
@@ -21,15 +21,12 @@ pub fn put_signed(out: &mut Vec<u8>, value: i128) {
     put(out, (value << 1 ^ value >> 127) as u128);
 }
 
-/// Bytes that are read from the front; what they say is never trusted.
+/// A cursor over untrusted bytes. All methods return [`Damaged`] for truncated or invalid input.
 #[derive(Clone, Copy, Debug)]
 pub struct Bytes<'a>(pub &'a [u8]);
 
 impl<'a> Bytes<'a> {
     /// The next `count` bytes.
-    ///
-    /// # Errors
-    /// [`Damaged`], like everything below, where the bytes are no such thing.
     pub fn take(&mut self, count: usize) -> Result<&'a [u8], Damaged> {
         let (taken, rest) = self.0.split_at_checked(count).ok_or(Damaged("it is truncated"))?;
         self.0 = rest;
@@ -37,19 +34,13 @@ impl<'a> Bytes<'a> {
     }
 
     /// The next `N` bytes.
-    ///
-    /// # Errors
-    /// [`Damaged`].
     pub fn array<const N: usize>(&mut self) -> Result<[u8; N], Damaged> {
         let (taken, rest) = self.0.split_first_chunk().ok_or(Damaged("it is truncated"))?;
         self.0 = rest;
         Ok(*taken)
     }
 
-    /// An unsigned integer, in its shortest form only: equal values are equal bytes.
-    ///
-    /// # Errors
-    /// [`Damaged`].
+    /// An unsigned integer. Only the shortest form is accepted, so that equal values have equal bytes.
     pub fn unsigned(&mut self) -> Result<u128, Damaged> {
         let (mut value, mut shift) = (0u128, 0u32);
         loop {
@@ -66,35 +57,23 @@ impl<'a> Bytes<'a> {
         }
     }
 
-    /// A signed integer.
-    ///
-    /// # Errors
-    /// [`Damaged`].
     pub fn signed(&mut self) -> Result<i128, Damaged> {
         let raw = self.unsigned()?;
         Ok((raw >> 1) as i128 ^ -((raw & 1) as i128))
     }
 
-    /// An unsigned integer of a smaller type.
-    ///
-    /// # Errors
-    /// [`Damaged`].
+    /// An unsigned integer that must fit `T`.
     pub fn small<T: TryFrom<u128>>(&mut self) -> Result<T, Damaged> {
         T::try_from(self.unsigned()?).map_err(|_| Damaged("an integer is out of range"))
     }
 
-    /// A signed integer of 64 bits.
-    ///
-    /// # Errors
-    /// [`Damaged`].
+    /// A signed integer that must fit 64 bits.
     pub fn word(&mut self) -> Result<i64, Damaged> {
         i64::try_from(self.signed()?).map_err(|_| Damaged("an integer is out of range"))
     }
 
-    /// How many things follow, each at least one byte: a hostile count allocates nothing.
-    ///
-    /// # Errors
-    /// [`Damaged`].
+    /// The number of following items, each at least one byte. It is checked against the remaining input, so a corrupt
+    /// count cannot cause a large allocation.
     pub fn count(&mut self) -> Result<usize, Damaged> {
         let count: usize = self.small()?;
         if count > self.0.len() { Err(Damaged("it is truncated")) } else { Ok(count) }
@@ -103,14 +82,13 @@ impl<'a> Bytes<'a> {
 
 #[cfg(test)]
 mod tests {
-    //! Every integer reads back from exactly one form.
     use proptest::prelude::*;
 
     use super::*;
 
     proptest! {
         #[test]
-        fn integers_read_back(value: i128, shift in 0u32..128, tail: u8) {
+        fn integers_round_trip(value: i128, shift in 0u32..128, tail: u8) {
             let value = value >> shift;
             let mut out = Vec::new();
             put_signed(&mut out, value);
@@ -121,7 +99,7 @@ mod tests {
         }
 
         #[test]
-        fn what_reads_is_what_is_written(bytes in proptest::collection::vec(any::<u8>(), 0..24)) {
+        fn only_the_shortest_encoding_is_accepted(bytes in proptest::collection::vec(any::<u8>(), 0..24)) {
             let mut input = Bytes(&bytes);
             if let Ok(value) = input.unsigned() {
                 let mut out = Vec::new();

@@ -1,4 +1,4 @@
-//! Small records as earlier releases wrote them: they are read for ever, and written in the same bytes.
+//! Golden test: records from earlier releases stay readable and are encoded to the same bytes.
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 
@@ -45,7 +45,7 @@ fn positions() -> Positions {
 }
 
 #[test]
-fn records_are_what_they_were() {
+fn records_match_golden_bytes() {
     let (me, nonce) = (Incarnation { node: NodeId(7), boot: 3 }, Nonce(0x0123_4567_89ab_cdef));
     let manifest = Manifest {
         range: RangeId::split_evenly(256)[31],

@@ -1,11 +1,11 @@
-//! Numbers from text against a naive reading in wide integers.
+//! Tests number parsing against a naive implementation with wide integers.
 
 use proptest::prelude::*;
 
 use super::*;
 
 #[test]
-fn texts_read_exactly() {
+fn numbers_are_parsed_exactly() {
     let cents = Domain::Decimal(2);
     for (text, want) in [
         ("12.50", 1250),

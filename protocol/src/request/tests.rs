@@ -1,4 +1,4 @@
-//! What is taken as which type, and every way to send wrongly.
+//! Tests of the conversion and validation of request values.
 
 use super::*;
 use crate::definition::compile;
@@ -45,7 +45,7 @@ fn each_view_reads_its_own_type() {
     assert_eq!([of[0].row(0).get(0), of[0].row(1).get(0)], [&Sent::Number(1250), &Sent::Number(-50)]);
     assert_eq!([of[1].row(0).get(0), of[1].row(1).get(0)], [&Sent::Number(13), &Sent::Number(0)]);
     assert_eq!([of[1].row(0).get(1), of[1].row(1).get(1)], [&Sent::Text("web".into()), &Sent::Text("".into())]);
-    // What was not sent, what was never declared, and what nobody asked about.
+    // Not sent, not declared, and an entity out of range.
     assert_eq!([of[0].row(0).get(1), of[0].row(0).get(9), of[0].row(2).get(0)], [&Sent::Null; 3]);
     assert_eq!(SentRow::default().get(0), &Sent::Null);
     let twice = of[0].repeated(2);
@@ -56,7 +56,7 @@ fn each_view_reads_its_own_type() {
 }
 
 #[test]
-fn a_value_is_read_as_a_field_would_be_and_text_as_what_is_declared() {
+fn values_convert_like_fields_and_text_converts_to_any_type() {
     let read = |kind, written: Written<'_>| Sent::read(&written, kind);
     let (text, number) =
         (|text: &'static str| Written::Text(text.into()), |text: &'static str| Written::Number(text.into()));
@@ -91,7 +91,7 @@ fn a_value_is_read_as_a_field_would_be_and_text_as_what_is_declared() {
 }
 
 #[test]
-fn a_refusal_names_the_value_the_row_and_what_was_expected() {
+fn error_names_value_row_and_expected_type() {
     let plan = plan();
     let refused = |entities, columns: &[Column<'_>]| values(&plan, &[0], entities, columns).unwrap_err().to_string();
     let (long, many) = ("x".repeat(REQUEST_TEXT_BYTES_MAX + 1), vec!["x"; REQUEST_VALUES_MAX + 1]);

@@ -1,14 +1,14 @@
-//! Instants and durations: what reads, what is refused, and that floor never goes up.
+//! Tests of parsing, formatting and rounding of timestamps and spans.
 
 use proptest::prelude::*;
 
 use super::*;
 
 #[test]
-fn instants_read_with_offset_and_micros() {
+fn timestamps_parse_with_offset_and_micros() {
     assert_eq!(Timestamp::parse("1970-01-01T00:00:01.000001Z"), Ok(Timestamp(1_000_001)));
     assert_eq!(Timestamp::parse("1970-01-01T02:00:00+02:00"), Ok(Timestamp(0)));
-    assert!(Timestamp::parse("1970-01-01T00:00:00").is_err(), "an instant needs an offset");
+    assert!(Timestamp::parse("1970-01-01T00:00:00").is_err(), "a timestamp needs an offset");
     assert_eq!(Timestamp(1_000_001).to_string(), "1970-01-01T00:00:01.000001Z");
 }
 

@@ -1,14 +1,13 @@
-//! Time zones of the database that is built in: the same everywhere, whatever the machine has. Knows no clock.
+//! Time zones from the bundled database, so that results do not depend on the host.
 
 use jiff::Timestamp as Instant;
 use jiff::tz::{TimeZone, TimeZoneDatabase};
 
 use super::Span;
 
-/// What midnights of a zone may be multiples of, in seconds: a day where its clocks are always set to UTC.
+/// Possible alignments of a zone's midnights, in seconds. A day applies to zones that always equal UTC.
 const STEPS: [i64; 4] = [86_400, 3_600, 1_800, 900];
-/// Since when a zone's offsets say what its midnights are multiples of, and until when, in seconds since 1970: to the end of
-/// the century.
+/// The period whose offsets determine the alignment, in seconds since 1970: until 2100.
 const KNOWN: (i64, i64) = (0, 4_102_444_800);
 
 /// The zone of an IANA name.
@@ -17,7 +16,7 @@ pub fn find(name: &str) -> Option<TimeZone> {
     TimeZoneDatabase::bundled().get(name).ok().filter(|zone| !zone.is_unknown())
 }
 
-/// The longest step that the zone's midnights since 1970 are multiples of; where none is, the shortest there is.
+/// The largest step to which all midnights of the zone since 1970 are aligned, or else the smallest step.
 #[must_use]
 pub fn step(zone: &TimeZone) -> Span {
     let [from, to] = [KNOWN.0, KNOWN.1].map(|second| Instant::from_second(second).unwrap_or(Instant::MAX));

@@ -1,10 +1,10 @@
-//! For every zone that is built in.
+//! Tests over the bundled time zones.
 
 use super::*;
 use crate::plan::Zone;
 
 #[test]
-fn steps_are_those_of_the_offsets() {
+fn step_follows_from_zone_offsets() {
     let steps = [
         ("UTC", 86_400),
         ("Africa/Abidjan", 86_400),
@@ -13,7 +13,7 @@ fn steps_are_those_of_the_offsets() {
         ("Asia/Kolkata", 1_800),
         ("Australia/Lord_Howe", 1_800),
         ("Asia/Kathmandu", 900),
-        // It was ahead by 44 minutes and 30 seconds until 1972.
+        // It was 44 minutes and 30 seconds behind UTC until 1972.
         ("Africa/Monrovia", 900),
     ];
     for (name, seconds) in steps {
@@ -32,14 +32,14 @@ fn every_zone_is_found_by_a_name_that_fits() {
     }
 }
 
-/// Each is a multiple of the next: tiles of one are whole sums of another's.
+/// Each step is a multiple of the next, so coarser tiles are merges of whole finer ones.
 #[test]
 fn steps_divide_each_other() {
     assert!(STEPS.windows(2).all(|pair| pair[0] % pair[1] == 0));
 }
 
 #[test]
-fn what_is_no_name_is_no_zone() {
+fn unknown_names_are_not_found() {
     assert!(find("europe/berlin").is_some(), "capitals do not matter");
     assert!(find("Mars").is_none() && find("").is_none() && find("Etc/Unknown").is_none());
 }

@@ -1,5 +1,5 @@
-//! Hostile bytes for everything that is read from a store. Checksums are put right, because damage rarely gets past them and
-//! what is behind them must hold all the same. Knows no store.
+//! Fuzzes every format that is read from a store. Inputs get valid checksums, so that they reach the decoders behind
+//! the checksum test.
 #![no_main]
 
 use std::collections::BTreeMap;
@@ -44,7 +44,7 @@ fn sealed(bytes: &[u8]) -> Vec<u8> {
     [bytes, &crc32c::crc32c(bytes).to_le_bytes()].concat()
 }
 
-/// A part without pages whose head says this.
+/// A part without pages and with `raw` as its head.
 fn part_with_head(raw: &[u8]) -> Vec<u8> {
     const VERSION: u32 = 1;
     let (magic, no_blocks) = (*b"FGRP", [0]);
@@ -54,7 +54,8 @@ fn part_with_head(raw: &[u8]) -> Vec<u8> {
     magic.into_iter().chain(head).chain(no_blocks).chain(footer).chain(magic).collect()
 }
 
-/// A page that says this, of a ladder that the first two bytes choose. What is taken is state: it comes back as itself.
+/// Installs the bytes as a page of a ladder that the first two bytes select. Accepted state must survive a snapshot
+/// round trip.
 fn page(bytes: &[u8]) {
     let [plan, ladder, bytes @ ..] = bytes else { return };
     let plan = &PLANS[usize::from(*plan) % PLANS.len()];
@@ -74,7 +75,7 @@ fn page(bytes: &[u8]) {
     };
     let page = SnapshotPage { view: view.id, ladder, key: named, bytes: bytes.to_vec() };
     let Some(state) = installed(plan, RangeSnapshot { head, pages: vec![page] }) else { return };
-    assert_eq!(installed(plan, state.clone()), Some(state), "state is not what its own snapshot says");
+    assert_eq!(installed(plan, state.clone()), Some(state), "state changed in a snapshot round trip");
 }
 
 fn installed(plan: &Arc<Plan>, snapshot: RangeSnapshot) -> Option<RangeSnapshot> {
@@ -83,7 +84,7 @@ fn installed(plan: &Arc<Plan>, snapshot: RangeSnapshot) -> Option<RangeSnapshot>
     shard.snapshot(RangeId::WHOLE)
 }
 
-/// Small records, each with the envelope that its kind has.
+/// Decodes `body` as each kind of small record, with a valid header.
 fn records(body: &[u8]) {
     record::<Manifest>(body);
     record::<Lease>(body);

@@ -1,4 +1,8 @@
-//! Figures with their limits beside them, measured in the same run. Knows no command line.
+//! Benchmarks. Each result comes with a baseline (its "limit") that is measured in the same run.
+//!
+//! - In-process: `fold`, `windows`, `memory`, `ids`, `history`, `training`.
+//! - With a running node: `ingest`, `read`, `durable`.
+//! - Support: `cpu` (CPU time), `rows` (synthetic frames), `six_windows` (definitions), `traffic` (clients and load).
 
 pub mod cpu;
 pub mod durable;
@@ -20,17 +24,14 @@ use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_simulations::workload::w1::DEFINITIONS;
 
-/// A figure with so many digits after the point.
+/// Rounds to `digits` decimal places.
 #[must_use]
 pub fn round(value: f64, digits: i32) -> f64 {
     let power = 10_f64.powi(digits);
     (value * power).round() / power
 }
 
-/// W1's plan: one view by user, thirty features.
-///
-/// # Errors
-/// Never, unless the definitions and this release disagree.
+/// The plan of workload W1: one view by user with thirty features.
 pub fn plan() -> Result<Plan, Mistakes> {
     definition::compile(DEFINITIONS, "W1", None, ControlIndex(0))
 }

@@ -1,8 +1,8 @@
-//! CPU time of processes, and what a virtual machine was refused, as the kernel counts it. Knows no clock of the wall.
+//! CPU time of processes and steal time of the machine, read from `/proc`.
 
 use std::time::Duration;
 
-/// The kernel counts in hundredths of a second for everybody, whatever its own tick.
+/// The unit of times in `/proc` (`USER_HZ`), independent of the kernel's internal tick.
 const TICK: Duration = Duration::from_millis(10);
 
 /// User and system time of all threads of this process so far; zero where there is no /proc.
@@ -11,22 +11,21 @@ pub fn used() -> Duration {
     of(std::process::id())
 }
 
-/// The same of another process; zero where there is none.
+/// User and system time of a process; zero if it does not exist.
 #[must_use]
 pub fn of(process: u32) -> Duration {
     let text = std::fs::read_to_string(format!("/proc/{process}/stat")).unwrap_or_default();
-    // The command's name may hold anything, but nothing after its closing bracket does.
+    // The command name may contain any character, so parse from its closing parenthesis.
     let fields = text.rsplit_once(')').map_or("", |(_, rest)| rest);
     let ticks: u64 = fields.split_whitespace().skip(11).take(2).filter_map(|field| field.parse::<u64>().ok()).sum();
     TICK * ticks.min(u64::from(u32::MAX)) as u32
 }
 
-/// Since when something is measured on this machine.
+/// The machine's CPU counters at the start of a measurement.
 #[derive(Clone, Copy, Debug)]
 pub struct Machine([u64; 8]);
 
 impl Machine {
-    /// As of now.
     #[must_use]
     pub fn now() -> Self {
         let text = std::fs::read_to_string("/proc/stat").unwrap_or_default();
@@ -34,8 +33,7 @@ impl Machine {
         Self(std::array::from_fn(|_| counted.next().unwrap_or(0)))
     }
 
-    /// How much of its time, in percent, the host has given to others since then while something here wanted to run. Latencies
-    /// of a machine that lacks much of it say little about what was measured.
+    /// Steal time since this sample, in percent. Latencies measured with high steal time are unreliable.
     #[must_use]
     pub fn stolen_percent(self) -> f64 {
         let now = Self::now().0;

@@ -1,12 +1,9 @@
-//! What durable state costs a node, and what it gives back. Each figure has its own without snapshots beside it, of the same
-//! run. Node, log, clients and load share this process and its cores. Knows no command line.
+//! Benchmark of snapshots, recovery and eviction. Node, log, clients and load share one process and its cores.
 //!
-//! ```text
-//! ingest     CPU of reading a log with snapshots, beside without
-//! stall      how long rows and reads wait behind a slice; reads while snapshots are taken, beside while none is
-//! recovery   an empty folder: until a first read is answered, until everything is applied
-//! passivated reads of a node whose memory has room for a quarter of its state, beside one that has room for all
-//! ```
+//! - Ingest: CPU time per event with and without snapshots.
+//! - Stall: how long rows and reads wait for a snapshot slice; read latency with and without snapshots.
+//! - Recovery: time from an empty data folder to the first read, and to the end of the log.
+//! - Eviction: read latency with memory for a quarter of the state, and for all of it.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -41,40 +38,38 @@ use super::traffic::load::Load;
 use super::traffic::now;
 use crate::demo::append;
 
-/// As good as none: the first turn of the first range comes after the bench.
+/// A snapshot interval so long that no snapshot is taken during the benchmark.
 const NEVER: Span = Span::seconds(1_000_000);
 /// How long a node may take to read a log.
 const READ_MAX: Duration = Duration::from_secs(1800);
-/// Reads of single users, one after the other, that tell how long one takes.
+/// Number of sequential single-user reads in a latency measurement.
 const PROBES: usize = 5_000;
-/// The history that is there when it begins.
+/// Time span of the events that are in the log at the start.
 const HISTORY: Span = Span::seconds(48 * 3600);
 
-/// What is measured.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// Where state becomes durable, below it.
+    /// Each node writes its snapshots below a prefix of this store.
     pub store: StoreSettings,
     /// Entities of the large node.
     pub entities: u32,
     /// Events of W1 that are read with and without snapshots.
     pub events: u64,
-    /// How often each range is made durable.
+    /// Snapshot interval of each range.
     pub interval: Span,
-    /// Events each second while reads are measured, and for a minute before the node begins anew.
+    /// Events per second while reads are measured, and in the minute before the recovery.
     pub rate: u32,
-    /// How often everything is measured; figures are medians.
+    /// Number of measurements; results are medians.
     pub rounds: usize,
-    /// How long reads are measured each time.
+    /// Duration of each read measurement.
     pub lasts: Duration,
-    /// Ranges of the node.
     pub ranges: u32,
 }
 
-/// Measures; the report as it is printed.
+/// Runs the benchmark and returns its report.
 ///
 /// # Errors
-/// When something does not answer, or falls so far behind that a figure would mean nothing.
+/// A component does not respond, or lags so far that the results would be meaningless.
 pub async fn durable(plan: &Plan) -> anyhow::Result<Value> {
     let mut report = ingest(plan).await?;
     let large = Large::fill(plan).await?;
@@ -87,12 +82,12 @@ pub async fn durable(plan: &Plan) -> anyhow::Result<Value> {
     Ok(report)
 }
 
-/// A node in a new folder whose objects stand in the store under a name of their own.
+/// Starts a node in a new folder, with its objects below the prefix `name`.
 async fn start(plan: &Plan, log: &EmbeddedLog, name: &str, interval: Span) -> anyhow::Result<(Node, Folder)> {
     start_within(plan, log, name, interval, usize::MAX).await
 }
 
-/// The same with so much memory for entities; others are passivated.
+/// Like [`start`], but entities beyond `memory_budget` bytes are evicted.
 async fn start_within(
     plan: &Plan,
     log: &EmbeddedLog,
@@ -114,7 +109,7 @@ async fn catch_up(node: &Node) -> anyhow::Result<()> {
     Ok(node.catch_up(&node.log_ends()?, Instant::now() + READ_MAX).await?)
 }
 
-/// A log with so many events of so many users.
+/// Creates a log filled with W1 events.
 async fn log(folder: &Folder, events: u64, users: u32) -> anyhow::Result<EmbeddedLog> {
     let log = EmbeddedLog::open(&DataDir::open(folder.path())?.log(), 1)?;
     let parameters = Parameters { users, start: now() - HISTORY, span: HISTORY, ..Parameters::new(7, events) };
@@ -123,7 +118,7 @@ async fn log(folder: &Folder, events: u64, users: u32) -> anyhow::Result<Embedde
     Ok(log)
 }
 
-/// CPU time of an event with snapshots and without, in turns.
+/// Measures CPU time per event, alternately without and with snapshots.
 async fn ingest(plan: &Plan) -> anyhow::Result<Value> {
     let folder = Folder::open(None)?;
     let log = log(&folder, plan.events, super::traffic::cases::USERS).await?;
@@ -153,12 +148,12 @@ struct Large {
     node: Node,
     log: EmbeddedLog,
     entities: u64,
-    /// Of the log, and of the node.
+    /// The folders of the log and of the node.
     folders: (Folder, Folder),
 }
 
 impl Large {
-    /// Four events for each user bring nearly all of them.
+    /// Four events per user are enough to create nearly all entities.
     async fn fill(plan: &Plan) -> anyhow::Result<Self> {
         let folder = Folder::open(None)?;
         let log = log(&folder, u64::from(plan.entities) * 4, plan.entities).await?;
@@ -169,11 +164,11 @@ impl Large {
         Ok(Self { node, log, entities, folders: (folder, own) })
     }
 
-    /// Reads under load, while snapshots are taken and while none is, in turns.
+    /// Measures reads under load, alternately without and with snapshots.
     async fn reads(self, plan: &Plan) -> anyhow::Result<(Value, Self)> {
         let Self { node, log, entities, folders } = self;
         let node = Arc::new(node);
-        // The first base of everything is no usual snapshot.
+        // Keep the initial base snapshots out of the measurement: they are not typical.
         node.make_durable(&node.log_ends()?).await;
         let server = Server::start(Arc::clone(&node), "127.0.0.1:0").await?;
         server.set_serving().await;
@@ -214,7 +209,7 @@ impl Large {
         Ok((report, Self { node, log, entities, folders }))
     }
 
-    /// The node is gone with its folder; a minute later another one begins.
+    /// Removes the node and its folder, appends one minute of events, and measures the start of a new node.
     async fn recover(self, plan: &Plan) -> anyhow::Result<Value> {
         let Self { node, log, folders: (_log_folder, own), .. } = self;
         node.stop().await;
@@ -256,7 +251,6 @@ impl Large {
     }
 }
 
-/// A read of one user.
 fn one(node: &Node, user: &str) -> GridRead {
     let mut key = Vec::new();
     key::encode([user], &mut key);
@@ -271,7 +265,7 @@ fn one(node: &Node, user: &str) -> GridRead {
     }
 }
 
-/// How long reads of single users take, from within the process.
+/// Measures the latency of in-process single-user reads.
 async fn probe(node: &Node, plan: &Plan) -> anyhow::Result<Percentiles> {
     let mut random = Random::new(12);
     let mut latencies = Vec::with_capacity(PROBES);

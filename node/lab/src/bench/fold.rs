@@ -1,7 +1,7 @@
-//! How fast rows become state, beside what memory allows. Knows no log.
+//! Benchmark of applying rows to entity state, compared with the cost of memory access alone.
 //!
-//! The limit is a loop that does no work: a hash index, 256 bytes of state per entity of which two cache lines are
-//! touched, batches of 32 so that misses overlap. It is frozen: a faster limit would make old ratios lie.
+//! The baseline loop has a hash index and 256 bytes of state per entity, touches two cache lines, and uses batches of
+//! 32 so that cache misses overlap. Do not optimize it: earlier ratios would no longer be comparable.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -21,16 +21,12 @@ const RANGES: u32 = 32;
 const RATE: i64 = 10_000;
 const BATCH: usize = 32;
 
-/// One number of entities.
+/// The result for one number of entities.
 #[derive(Clone, Copy, Debug)]
 pub struct Fold {
-    /// How many entities.
     pub entities: u64,
-    /// How many events were folded into them.
     pub events: u64,
-    /// Nanoseconds for each.
     pub ns_per_event: f64,
-    /// The limit's nanoseconds for each.
     pub limit_ns_per_event: f64,
 }
 
@@ -58,11 +54,11 @@ pub fn fold(plan: Plan, entities: u64, events: u64) -> Fold {
         }
     }
     let ns_per_event = spent.as_nanos() as f64 / events as f64;
-    drop(shard); // millions of entities beside those of the limit would not fit everywhere
+    drop(shard); // Free the memory first: shard and baseline may not fit at the same time.
     Fold { entities, events, ns_per_event, limit_ns_per_event: limit(entities, events) }
 }
 
-/// See the module.
+/// Runs the baseline loop and returns nanoseconds per event.
 fn limit(entities: u64, events: u64) -> f64 {
     let hash = |user: u64| KeyHash::of(&user.to_le_bytes()).0;
     let mut index: HashTable<(u64, u32)> = HashTable::with_capacity(entities as usize);

@@ -1,5 +1,4 @@
-//! What the event history costs an event: read again, judged and made a row of a file, beside the reader that serves. Knows no
-//! command line and no store.
+//! Benchmark of writing the event history (decode, validate, encode as Parquet), compared with decoding for serving.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,20 +21,15 @@ const PARTITION: PartitionId = PartitionId(0);
 /// CPU time and bytes of one partition of W1.
 #[derive(Clone, Copy, Debug)]
 pub struct Kept {
-    /// From payloads to the bytes of files.
+    /// CPU time to turn payloads into history files.
     pub kept: Duration,
-    /// From payloads to rows of every view.
+    /// CPU time to turn payloads into the rows of all views.
     pub read: Duration,
-    /// Of the files.
     pub file_bytes: usize,
-    /// Of the payloads.
     pub payload_bytes: usize,
 }
 
-/// Writes so many records into files, and reads as many as a node does.
-///
-/// # Errors
-/// When they do not become Parquet, which they do.
+/// Decodes `events` records as a node does, then encodes the same records as history files.
 pub fn history(plan: &Arc<Plan>, events: u64) -> Result<Kept, HistoryError> {
     let produced: Vec<Produced> = W1::new(Parameters { partitions: 1, ..Parameters::new(7, events) }).collect();
     let records = || {

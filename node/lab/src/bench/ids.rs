@@ -1,4 +1,5 @@
-//! Whether the memory of event ids comes back: many times more of them than are known at once. Knows no log.
+//! Benchmark that checks that the memory of event ids is reclaimed. It applies many times more ids than are retained at
+//! once.
 
 use std::sync::Arc;
 
@@ -32,38 +33,34 @@ feature_views:
       events: { count: true, windows: [5m, 1h] }
       spend: { sum: amount, windows: [5m, 1h] }
 ";
-/// As [`DEFINITIONS`] says.
+/// The `allowed_lateness` of [`DEFINITIONS`].
 pub const HORIZON: Span = Span::seconds(600);
 const KEYS: u64 = 100_000;
 const SPAN: Span = Span::seconds(86_400);
 const RANGES: u32 = 32;
 
-/// What was measured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ids {
     /// Keys the events were spread over.
     pub entities: u64,
     /// Pages, index and ids after a quarter of the events.
     pub bytes_after_quarter: usize,
-    /// And after all of them.
+    /// Pages, index and ids after all events.
     pub bytes_at_end: usize,
-    /// Of these, ids.
+    /// The part of `bytes_at_end` that ids take.
     pub id_bytes_at_end: usize,
 }
 
 impl Ids {
-    /// By how much memory grew after the first quarter, as a part of what it was then.
+    /// Relative growth of memory after the first quarter.
     #[must_use]
     pub fn growth(&self) -> f64 {
         self.bytes_at_end as f64 / self.bytes_after_quarter.max(1) as f64 - 1.0
     }
 }
 
-/// Applies `count` events with an id each. Bytes are looked at after all pages were folded, as a snapshot does it: a
-/// page that was not looked at for a while holds rows that are due to be folded, which is no growth.
-///
-/// # Errors
-/// Never, unless the definitions and this release disagree.
+/// Applies `count` events with distinct ids. Memory is measured after folding all pages, as a snapshot does, so that
+/// rows waiting to be folded do not count as growth.
 pub fn ids(count: u64) -> Result<Ids, Mistakes> {
     let plan = Arc::new(definition::compile(DEFINITIONS, "ids", None, ControlIndex(0))?);
     let (mut shard, ranges) = shard(&plan, RANGES);

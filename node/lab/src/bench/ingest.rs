@@ -1,6 +1,7 @@
-//! CPU time per event of a node that reads a topic, beside that of the same client doing nothing with it. Each stage is
-//! a process of its own, which does everything up to it; so the share of a stage is a difference, and measuring costs
-//! nothing. Knows no command line.
+//! Benchmark of the CPU time per ingested event, compared with a Kafka consumer that only polls.
+//!
+//! Each stage runs in its own process and includes all earlier stages. The cost of a stage is the difference between
+//! two runs, so there is no instrumentation overhead.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,43 +28,39 @@ use super::cpu;
 /// How far a process goes with each record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Stage {
-    /// The limit: a plain loop over the client that XORs every payload byte.
+    /// The baseline: a plain consumer loop that XORs every payload byte.
     Limit,
-    /// Our way to the client, nothing done.
+    /// Polls through the node's log consumer and discards the records.
     Poll,
-    /// And decoded, judged, projected: rows in chunks.
+    /// Also decodes, validates and projects records into chunks of rows.
     Decode,
-    /// And carried through sender and receiver.
+    /// Also passes the rows through feed sender and receiver.
     Feed,
-    /// A whole node: dead letters written, shards folded.
+    /// A whole node, including dead letters and shards.
     Node,
 }
 
-/// What a process used.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Used {
-    /// Records it read.
     pub events: u64,
-    /// CPU microseconds for each.
     pub cpu_us_per_event: f64,
-    /// Seconds of the wall.
+    /// Wall-clock seconds.
     pub wall_s: f64,
 }
 
-/// Measures CPU and wall between two points.
+/// Measures CPU time and wall-clock time.
 pub struct Meter {
     cpu: Duration,
     wall: Instant,
 }
 
 impl Meter {
-    /// From now on.
     #[must_use]
     pub fn start() -> Self {
         Self { cpu: cpu::used(), wall: Instant::now() }
     }
 
-    /// Until now, for so many events.
+    /// The usage since the start.
     #[must_use]
     pub fn used(&self, events: u64) -> Used {
         let spent = cpu::used() - self.cpu;
@@ -75,7 +72,7 @@ impl Meter {
     }
 }
 
-/// Offsets of a topic: where it begins and ends.
+/// The earliest and the end offsets of the topic's partitions.
 fn bounds(log: &KafkaLog) -> anyhow::Result<(Vec<(PartitionId, u64)>, OffsetVector)> {
     let (mut from, mut ends) = (Vec::new(), OffsetVector::default());
     for partition in log.partitions()? {
@@ -86,10 +83,7 @@ fn bounds(log: &KafkaLog) -> anyhow::Result<(Vec<(PartitionId, u64)>, OffsetVect
     Ok((from, ends))
 }
 
-/// The plain loop.
-///
-/// # Errors
-/// When the brokers do not answer.
+/// Runs the baseline consumer loop.
 pub fn limit(brokers: &str, topic: &str) -> anyhow::Result<Used> {
     let (from, ends) = bounds(&KafkaLog::new(brokers, Topics::one(topic))?)?;
     let consumer: BaseConsumer = Cluster::from(brokers).consumer().create()?;
@@ -117,7 +111,7 @@ pub fn limit(brokers: &str, topic: &str) -> anyhow::Result<Used> {
     Ok(meter.used(events))
 }
 
-/// Our reading, without shards, up to a stage.
+/// Runs the ingest path up to `stage`, without shards.
 ///
 /// # Errors
 /// When the brokers do not answer, or a feed halts.
@@ -174,7 +168,7 @@ struct Lane {
 }
 
 impl Lane {
-    /// Takes what was decoded, and carries it as far as the stage goes; how many rows left.
+    /// Passes the decoded rows on as far as `stage` goes, and returns their number.
     fn turn(&mut self, stage: Stage, wants: &mut Vec<Want>) -> anyhow::Result<usize> {
         match stage {
             Stage::Limit | Stage::Poll => return Ok(0),

@@ -1,4 +1,4 @@
-//! How many bytes an entity takes: bounded by its windows, whatever the number of its events. Knows no log.
+//! Benchmark of the memory per entity, which is bounded by its windows regardless of the number of events.
 
 use std::sync::Arc;
 
@@ -9,30 +9,29 @@ use featuregrid_simulations::random::Random;
 
 use super::rows::{DISORDER, Frames, START, pages, shard};
 
-/// How often the largest is looked for, and progress is told.
+/// How many times per run memory is sampled and progress is reported.
 const LOOKS: u64 = 100;
-/// Entities that are looked into.
+/// Number of entities whose pages are inspected.
 const SAMPLED: u64 = 2_000;
 
-/// What was measured.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Memory {
     /// Keys with a page.
     pub entities: usize,
-    /// Slots in use and index, for each.
+    /// Used slots and index.
     pub bytes_per_entity: usize,
-    /// Taken from the allocator for each: free slots included.
+    /// Allocated bytes, including free slots.
     pub reserved_bytes_per_entity: usize,
-    /// The largest of the first figure on the way, which is looked at a hundred times.
+    /// The maximum of `bytes_per_entity` over all samples of the run.
     pub bytes_per_entity_max: usize,
-    /// Of some entities that lie evenly among all: tiles of each level with its hop, finest first, and raw rows.
+    /// Hop and mean number of tiles of each level, finest first, over an evenly spaced sample of entities.
     pub tiles_per_entity: Vec<(Span, f64)>,
-    /// The same of rows that are not in tiles.
+    /// Mean number of rows not yet folded into tiles, over the same sample.
     pub raw_rows_per_entity: f64,
 }
 
-/// Applies `events` events of a plan's first view, evenly over `span`; `key_of` says whose each is, of 0..keys, and `told`
-/// hears of every hundredth part.
+/// Applies `events` events to the plan's first view, spread evenly over `span`. `key_of` maps an event to a key in
+/// `0..keys`; `told` is called after each percent.
 #[must_use]
 pub fn memory(
     plan: Plan,
@@ -65,7 +64,7 @@ pub fn memory(
     let entities = shard.entities();
     let bytes_per_entity = shard.bytes_per_entity();
     let reserved_bytes_per_entity = shard.reserved_bytes().div_ceil(entities.max(1));
-    // Only now: looking folds what is looked at.
+    // Inspect last, because inspecting a page folds it.
     let (mut tiles, mut raw_rows, mut sampled): (Vec<(Span, f64)>, f64, f64) = (Vec::new(), 0.0, 0.0);
     for user in (0..keys).step_by((keys / SAMPLED).max(1) as usize) {
         for page in pages(&mut shard, user) {
@@ -88,7 +87,6 @@ pub fn memory(
 
 #[cfg(test)]
 mod tests {
-    //! The figures are of entities that were there.
     use super::*;
     use crate::bench::six;
 

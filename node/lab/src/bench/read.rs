@@ -1,9 +1,8 @@
-//! How long reads take, open loop: a request is due at its own time, whatever became of those before it, and its latency
-//! counts from then. A node, its server and the clients share this process and its cores. Knows no command line.
+//! Open-loop benchmark of read latency: each request has a scheduled time, from which its latency counts. Node, server
+//! and clients share one process and its cores.
 //!
-//! ```text
-//! fresh      from an acknowledged event to a reply         redis      the peer: MGET of ready blobs
-//! ```
+//! - `freshness`: time from an acknowledged event to a reply that includes it.
+//! - `redis`: the baseline, `MGET` of precomputed blobs.
 
 mod fresh;
 mod redis;
@@ -30,42 +29,40 @@ use super::traffic::latency::{Percentiles, median};
 use super::traffic::load::Load;
 use crate::demo::append;
 
-/// The history that is there when reading begins.
+/// Time span of the events that are in the log when reads start.
 const HISTORY: Span = Span::seconds(48 * 3600);
-/// How long the node may take to show what is in the log.
+/// How long the node may take to catch up with the log.
 const VISIBLE_MAX: Duration = Duration::from_secs(600);
 
-/// What is measured.
 pub struct Plan {
     /// Opens the log, which is empty.
     pub log: Box<OpenLog>,
-    /// How reports name it.
+    /// The log's name in the report.
     pub log_name: &'static str,
-    /// The node's folder, and what it is to the node.
+    /// The node's folder.
     pub folder: Folder,
-    /// See [`Self::folder`].
+    /// The data directory in [`Self::folder`].
     pub data: Arc<DataDir>,
-    /// Ranges of the node.
     pub ranges: u32,
     /// Bytes of state at which reading of the log pauses.
     pub memory_budget: usize,
-    /// Events of history.
+    /// Number of events appended before reads start.
     pub events: u64,
-    /// How often each case is measured; figures are medians.
+    /// Measurements per case; results are medians.
     pub rounds: usize,
-    /// How long each time.
+    /// Duration of each measurement.
     pub lasts: Duration,
-    /// Whom to compare with.
+    /// The Redis server to compare with.
     pub peer: Option<Peer>,
 }
 
-/// Measures; the report as it is printed.
+/// Runs the benchmark and returns its report.
 ///
 /// # Errors
-/// When something does not answer, or falls so far behind that a latency would mean nothing.
+/// A component does not respond, or lags so far that the latencies would be meaningless.
 pub async fn read(plan: Plan) -> anyhow::Result<Value> {
     let Plan { log, log_name, folder, data, ranges, memory_budget, events, rounds, lasts, peer } = plan;
-    // Before anything else: a missing peer is better said now than after minutes.
+    // Start Redis first, to fail early if it is missing.
     let mut redis = match peer {
         Some(peer) => Some(Redis::start(peer, &folder).await?),
         None => None,
@@ -134,7 +131,8 @@ async fn measure(
     }))
 }
 
-/// Appends the history as fast as the log takes it while the node reads it; events per second until all are visible.
+/// Appends the initial events at full speed while the node ingests them. Returns the events per second until all are
+/// visible.
 async fn fill(node: &Arc<Node>, events: u64) -> anyhow::Result<f64> {
     let now = clock::wall();
     let start = (now - HISTORY).floor(Span::millis(1));
@@ -146,7 +144,7 @@ async fn fill(node: &Arc<Node>, events: u64) -> anyhow::Result<f64> {
     Ok(events as f64 / begin.elapsed().as_secs_f64())
 }
 
-/// Records in the log that not every range shows.
+/// Number of records that at least one range has not applied yet.
 async fn behind(node: &Node) -> anyhow::Result<u64> {
     let ends = node.log_ends()?;
     let statuses = node.grid.statuses().await;

@@ -1,4 +1,4 @@
-//! A shard, and frames of rows made without a log, for benches of what comes after the reader. Knows no payload.
+//! Shards and synthetic frames for benchmarks of the stages after decoding.
 
 use std::sync::Arc;
 
@@ -13,10 +13,10 @@ use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::row::{EventId, RowBatch, RowHead};
 use featuregrid_protocol::time::{Span, Timestamp};
 
-/// The one partition they come from.
+/// The partition of all generated rows.
 pub(super) const PARTITION: PartitionId = PartitionId(0);
 
-/// A shard of so many ranges (a power of two), all empty.
+/// An empty shard; `ranges` must be a power of two.
 pub(super) fn shard(plan: &Arc<Plan>, ranges: u32) -> (Shard, RangeSet) {
     let ranges: RangeSet = RangeId::split_evenly(ranges).into_iter().collect();
     let mut shard = Shard::new(Arc::clone(plan));
@@ -26,7 +26,8 @@ pub(super) fn shard(plan: &Arc<Plan>, ranges: u32) -> (Shard, RangeSet) {
     (shard, ranges)
 }
 
-/// Rows of the first view of a plan, every measure present; each has an event id of its own if the source has ids.
+/// Generates rows for the plan's first view, with all measures present and, if the source has event ids, a distinct id
+/// each.
 pub(super) struct Frames {
     has_ids: bool,
     present: u64,
@@ -86,20 +87,20 @@ impl Frames {
     }
 }
 
-/// The canonical bytes of a user's key, in the place of what is in `bytes`.
+/// Replaces the contents of `bytes` with the user's encoded key.
 pub(super) fn encode(user: u64, bytes: &mut Vec<u8>) {
     bytes.clear();
     key::encode([format!("u{user}").as_str()], bytes);
 }
 
-/// What a user's pages of the first view hold.
+/// Inspects the user's pages of the first view.
 pub(super) fn pages(shard: &mut Shard, user: u64) -> impl Iterator<Item = PageFacts> + use<> {
     let mut key = Vec::new();
     encode(user, &mut key);
     shard.inspect(0, &key).into_iter().flat_map(|facts| facts.ladders).flatten()
 }
 
-/// When the first event happens.
+/// The time of the first event.
 pub(super) const START: Timestamp = Timestamp(1_767_225_600_000_000);
-/// How far events lie behind one another, as in W1.
+/// How far events are out of order, as in W1.
 pub(super) const DISORDER: Span = Span::seconds(2);

@@ -1,5 +1,5 @@
-//! A view of one user with six windows from a minute to thirty days: what reads and bytes of a long ladder are measured on.
-//! Knows no figure.
+//! Definitions of a view with six windows from one minute to thirty days, for measuring reads and memory of a long
+//! ladder.
 
 use featuregrid_protocol::definition;
 use featuregrid_protocol::diagnostics::mistake::Mistakes;
@@ -8,20 +8,16 @@ use featuregrid_protocol::plan::Plan;
 
 /// The windows, each with its default hop.
 pub const WINDOWS: &str = "1m, 5m, 1h, 24h, 7d, 30d";
-/// Two statistics.
 pub const COUNT_AND_SUM: &[&str] = &["count: true", "sum: amount"];
-/// Five, for which a column keeps all of its moments.
+/// Five statistics, which require all moments of a column.
 pub const FULL: &[&str] = &["count: true", "sum: amount", "stddev: amount", "min: amount", "max: amount"];
 
-/// A view of these features (`sum: amount`), each over all six windows.
-///
-/// # Errors
-/// Where a feature is none.
+/// Compiles a view with these features (such as `sum: amount`), each over all six windows.
 pub fn plan(features: &[&str]) -> Result<Plan, Mistakes> {
     over(WINDOWS, features)
 }
 
-/// The same over other windows.
+/// Like [`plan`], with other windows.
 pub(super) fn over(windows: &str, features: &[impl AsRef<str>]) -> Result<Plan, Mistakes> {
     let mut text = String::from(
         "project: bench\nentities:\n  user: { join_keys: [user_id] }\nsources:\n  events:\n    kafka: { topic: events }\n    \
@@ -36,11 +32,10 @@ pub(super) fn over(windows: &str, features: &[impl AsRef<str>]) -> Result<Plan, 
 
 #[cfg(test)]
 mod tests {
-    //! The view is one ladder, whatever is asked of it.
     use super::*;
 
     #[test]
-    fn every_window_stands_in_one_ladder() {
+    fn all_windows_share_one_ladder() {
         for features in [COUNT_AND_SUM, FULL] {
             let plan = plan(features).unwrap();
             assert_eq!(plan.views[0].features.len(), 6 * features.len());

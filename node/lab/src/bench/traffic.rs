@@ -1,11 +1,11 @@
-//! Clients and events at a rate, for every bench of a running node. Open loop: what is due is due at its own time, whatever
-//! became of what was before it, and its latency counts from then. Knows no figure.
+//! Open-loop reads and events for benchmarks of a running node. Each operation has a scheduled time that does not
+//! depend on earlier operations, and its latency counts from then.
 //!
-//! ```text
-//! cases      what is asked: entities x features            pace       calls when something is due
-//! ask        the clients of the node                       load       events at a rate into the log
-//! latency    percentiles of a round, medians of rounds
-//! ```
+//! - `cases`: request shapes (entities x features).
+//! - `clients`: gRPC clients.
+//! - `latency`: percentiles and medians.
+//! - `load`: appends events at a fixed rate.
+//! - `pace`: the open-loop timer.
 
 pub(super) mod ask;
 pub(super) mod cases;
@@ -16,7 +16,7 @@ pub(crate) mod pace;
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_server::clock;
 
-/// A present instant for generators: whole milliseconds.
+/// The current time in whole milliseconds, for event generators.
 pub(super) fn now() -> Timestamp {
     clock::wall().floor(Span::millis(1))
 }

@@ -1,4 +1,4 @@
-//! A training set from Parquet to Parquet on one thread, beside only decoding the same file. Knows no command line.
+//! Benchmark of building a training set from Parquet to Parquet on one thread, compared with only decoding the events.
 
 use std::fs::File;
 use std::path::Path;
@@ -23,23 +23,23 @@ use super::rows::{DISORDER, START};
 const USERS: u64 = 100_000;
 const PARTITIONS: u64 = 4;
 const SPAN: Span = Span::seconds(48 * 3600);
-/// Rows of one batch of the files that are made.
+/// Rows per batch in the generated files.
 const BATCH: u64 = 65_536;
-/// From an event to its being visible.
+/// Delay until an event is visible.
 const DELAY: Span = Span::millis(50);
 
 /// CPU time of one training set.
 #[derive(Clone, Copy, Debug)]
 pub struct Training {
-    /// Of all of it: both files read, every row answered, the table written.
+    /// Reading both files, computing all rows and writing the table.
     pub whole: Duration,
-    /// Of writing the table alone.
+    /// Writing the table only.
     pub written: Duration,
-    /// Of decoding the events' columns and doing nothing with them.
+    /// The baseline: decoding the event columns only.
     pub decoded: Duration,
 }
 
-/// Makes files of W1's events and rows, and a training set of them for each way of knowing.
+/// Generates W1 events and a spine, and builds a training set both "as happened" and "as known".
 ///
 /// # Errors
 /// When a file cannot be written or read.
@@ -73,7 +73,7 @@ fn decode(path: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A few users do most.
+/// Draws a user from a skewed distribution.
 fn user(random: &mut Random) -> u64 {
     let among = 1 + random.below(USERS);
     random.below(among)

@@ -1,11 +1,8 @@
-//! What windows cost, each beside a loop that does only what must be done. CPU time, the median of several runs. Knows no
-//! command line.
+//! Microbenchmarks of windows, each compared with a minimal loop. Results are the median CPU time of several runs.
 //!
-//! ```text
-//! read         six windows x five statistics over a full ladder, beside merging as many words
-//! measures     thirty distinct measures of an event, beside three
-//! expressions  an expression of a row, beside the same written in Rust
-//! ```
+//! - `read`: six windows x five statistics over a full ladder, against merging as many words.
+//! - `measures`: thirty distinct measures per event, against three.
+//! - `expressions`: compiled expressions, against hand-written Rust.
 
 mod expressions;
 mod measures;
@@ -20,35 +17,29 @@ use super::cpu;
 /// Runs of each loop; odd, so that one is in the middle.
 const RUNS: usize = 5;
 
-/// A figure and the limit of the same run.
+/// A result and its baseline from the same run.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Case {
-    /// Its name.
     pub case: &'static str,
-    /// What was done.
     pub workload: String,
-    /// What it cost, in [`Case::UNIT`].
+    /// The measured cost, in [`Case::UNIT`].
     pub value: f64,
-    /// What the limit cost.
+    /// The cost of the baseline.
     pub limit: f64,
 }
 
 impl Case {
-    /// Of both figures.
     pub const UNIT: &str = "cpu ns";
 }
 
-/// Every case; `scale` in thousandths makes them shorter.
-///
-/// # Errors
-/// Never, unless definitions of this module and this release disagree.
+/// Runs all cases. `scale` is their length in thousandths of a full run.
 pub fn windows(scale: u64) -> Result<Vec<Case>, Mistakes> {
     let mut cases = vec![read::case(scale)?, measures::case(scale)?];
     cases.extend(expressions::cases(scale));
     Ok(cases)
 }
 
-/// CPU nanoseconds for one of `count`, of the run in the middle. What `prepare` makes is not counted.
+/// The median CPU nanoseconds per operation, where one run has `count` operations. `prepare` is not timed.
 fn median<T>(count: u64, mut prepare: impl FnMut() -> T, mut run: impl FnMut(T)) -> f64 {
     let mut runs: Vec<Duration> = (0..RUNS)
         .map(|_| {
@@ -62,14 +53,13 @@ fn median<T>(count: u64, mut prepare: impl FnMut() -> T, mut run: impl FnMut(T))
     runs[RUNS / 2].as_nanos() as f64 / count.max(1) as f64
 }
 
-/// So many thousandths of a number, at least one.
+/// `scale` thousandths of `number`, at least one.
 fn scaled(number: u64, scale: u64) -> u64 {
     (number * scale / 1_000).max(1)
 }
 
 #[cfg(test)]
 mod tests {
-    //! Every case runs and has its limit.
     use super::*;
 
     #[test]

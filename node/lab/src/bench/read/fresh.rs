@@ -1,4 +1,4 @@
-//! From an event to a read that sees it: appended on its own, then read back with the token of its place. Knows no load.
+//! Measures freshness: appends a single event, then reads it back with the token of its offset.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -16,18 +16,17 @@ use crate::bench::traffic::latency::{Percentiles, median};
 use crate::bench::traffic::now;
 use crate::bench::traffic::pace::pace;
 
-/// Events each second: one is read back before the next is due, unless something is slow.
+/// Events per second; low enough that each is normally read back before the next is due.
 const RATE: f64 = 50.0;
-/// One user beside those of the load.
+/// A user that the background load does not touch.
 const USER: &str = "probe";
 
-/// One round.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Round {
     events: usize,
     /// From the log's acknowledgement to the reply.
     visible: Percentiles,
-    /// The log's part before that: from the append to its acknowledgement.
+    /// From the append to its acknowledgement.
     append: Percentiles,
 }
 

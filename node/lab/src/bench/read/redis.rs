@@ -1,5 +1,4 @@
-//! The peer: MGET of blobs that somebody else computed, decoded to floats, by a client of its own thread and connection.
-//! Knows no feature.
+//! The Redis baseline: `MGET` of precomputed blobs, decoded to floats, on a dedicated thread and connection.
 
 use std::net::TcpListener;
 use std::process::Stdio;
@@ -21,21 +20,20 @@ use crate::bench::traffic::pace::pace;
 const KEYS: usize = 1000;
 /// Floats of one blob: 80 bytes.
 const FLOATS: usize = 10;
-/// Different requests, made before the clock runs.
+/// Number of distinct requests, built before the measurement.
 const REQUESTS: usize = 256;
 /// Blobs of one SET pipeline.
 const FILL: u32 = 1000;
-/// They go by themselves, should this process not get to it.
+/// Time to live of the keys, so that they do not stay in the server.
 const EXPIRE_S: u64 = 3600;
-/// A server that was just started is asked again until then.
+/// How long to retry connecting to a server that has just started.
 const START_MAX: Duration = Duration::from_secs(5);
 
-/// Which Redis.
 #[derive(Clone, Debug)]
 pub enum Peer {
-    /// One that runs.
+    /// The address of a running server.
     At(String),
-    /// The `redis-server` of this machine, for the time of the bench.
+    /// A local `redis-server`, started for the benchmark.
     Own,
 }
 
@@ -66,7 +64,7 @@ impl Redis {
         Ok(Self { connection: Some(connection), version, _server: server })
     }
 
-    /// Asks at a rate for so long.
+    /// Sends `rate` requests per second and measures their latency.
     pub(super) async fn round(&mut self, rate: f64, lasts: Duration) -> anyhow::Result<Percentiles> {
         let mut connection = self.connection.take().context("the Redis connection was lost in an earlier round")?;
         let asked = spawn_blocking(move || {
@@ -100,7 +98,7 @@ impl Redis {
     }
 }
 
-/// A server without persistence on a port that was free a moment ago.
+/// Starts a server without persistence on a port that was free a moment ago.
 fn own(folder: &Folder) -> anyhow::Result<(String, Child)> {
     let port = TcpListener::bind("127.0.0.1:0")?.local_addr()?.port().to_string();
     let mut command = Command::new("redis-server");

@@ -1,4 +1,4 @@
-//! The clients of the node. Knows no log.
+//! The gRPC clients of benchmarks.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -17,27 +17,24 @@ use super::cases::{Case, users};
 use super::latency::Percentiles;
 use super::pace::pace;
 
-/// Connections, used in turn: a service has more than one client.
+/// Number of connections, used round-robin to model several clients.
 const CONNECTIONS: usize = 4;
-/// Different requests of a case, made before the clock runs.
+/// Number of distinct requests per case, built before the measurement.
 const REQUESTS: usize = 256;
-/// Requests on their way at which a round is given up: the node is overloaded, and a percentile would only tell how long
-/// the round was.
+/// A round fails above this number of in-flight requests: the node is overloaded, and percentiles would only reflect
+/// the round's duration.
 const ON_THE_WAY_MAX: usize = 4096;
-/// Largest reply that is taken, bytes.
 const REPLY_BYTES_MAX: usize = 64 << 20;
 
-/// Connected clients.
 pub(in crate::bench) struct Readers {
     clients: Vec<FeatureGridClient<Channel>>,
 }
 
-/// One round of a case.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::bench) struct Round {
     pub(in crate::bench) percentiles: Percentiles,
     pub(in crate::bench) reads: usize,
-    /// Values read, and how many of them there were.
+    /// Number of values read; `present` counts those with the status `Present`.
     pub(in crate::bench) values: usize,
     pub(in crate::bench) present: usize,
 }
@@ -52,7 +49,7 @@ impl Readers {
         Ok(Self { clients })
     }
 
-    /// Asks the case at its rate for so long, and waits for the last reply. Blocks its thread.
+    /// Sends the case's requests at its rate and waits for the last reply. Blocks the thread.
     pub(in crate::bench) fn round(&self, runtime: &Handle, case: &Case, lasts: Duration) -> anyhow::Result<Round> {
         let mut random = Random::new(11);
         let requests: Vec<GetFeaturesRequest> = (0..REQUESTS).map(|_| request(&mut random, case)).collect();
@@ -110,7 +107,8 @@ fn request(random: &mut Random, case: &Case) -> GetFeaturesRequest {
     }
 }
 
-/// One request; how long after its intended time the reply was decoded, and how many of its values there were.
+/// Sends one request. Returns the latency from its scheduled time to the decoded reply, and the number of present
+/// values.
 async fn ask(
     mut client: FeatureGridClient<Channel>,
     request: GetFeaturesRequest,

@@ -1,14 +1,14 @@
-//! What is asked of which definitions. Knows no client.
+//! The definitions and request shapes of the read benchmarks.
 
 use std::fmt;
 
 use featuregrid_simulations::random::Random;
 use featuregrid_simulations::workload::w1::DEFINITIONS;
 
-/// Users that events are of, and whom reads ask for, all alike.
+/// Number of users, for both events and reads.
 pub(in crate::bench) const USERS: u32 = 100_000;
 
-/// A second view of thirty features over the events that are no purchases, and what the cases ask for.
+/// A second view with thirty features of non-purchase events, and the feature services of the cases.
 const MORE: &str = "
   user_other:
     entity: user
@@ -33,20 +33,19 @@ feature_services:
     user_spend:spend_min_24h, user_spend:spend_max_24h]
 ";
 
-/// What the node serves.
 #[must_use]
 pub(in crate::bench) fn definitions() -> String {
     format!("{}\n{}", DEFINITIONS.trim_end(), MORE.trim_start_matches('\n'))
 }
 
-/// So many entities by so many features, so often.
+/// A request shape and its rate.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::bench) struct Case {
     pub(in crate::bench) entities: usize,
     pub(in crate::bench) features: usize,
-    /// The service that has so many.
+    /// The feature service with `features` features.
     pub(in crate::bench) service: &'static str,
-    /// Requests due each second: far below what one core can answer, so that latency is not a queue's.
+    /// Requests per second; far below the capacity of one core, to avoid measuring queueing.
     pub(in crate::bench) rate: f64,
 }
 
@@ -69,14 +68,13 @@ pub(in crate::bench) fn users(random: &mut Random, count: usize) -> Vec<String> 
 
 #[cfg(test)]
 mod tests {
-    //! The cases ask for what they say.
     use featuregrid_protocol::definition::compile;
     use featuregrid_protocol::ids::ControlIndex;
 
     use super::*;
 
     #[test]
-    fn the_services_have_as_many_features_as_the_cases_say() {
+    fn feature_counts_of_cases_match_their_services() {
         let plan = compile(&definitions(), "bench", None, ControlIndex(0)).unwrap();
         for case in CASES {
             assert_eq!(plan.service(case.service).unwrap().results.len(), case.features, "{case}");

@@ -1,10 +1,10 @@
-//! Percentiles. Knows nothing of what took so long.
+//! Latency percentiles and medians.
 
 use std::time::Duration;
 
 use serde::Serialize;
 
-/// Of one round, or the medians of several.
+/// The percentiles of one round, or their medians over several rounds.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub struct Percentiles {
     pub(crate) p50_ms: f64,
@@ -13,7 +13,7 @@ pub struct Percentiles {
 }
 
 impl Percentiles {
-    /// By nearest rank: each is a latency that was measured.
+    /// Uses the nearest-rank method, so each percentile is a measured latency.
     pub fn of(mut latencies: Vec<Duration>) -> Self {
         latencies.sort_unstable();
         let at = |per_mille: usize| {
@@ -24,7 +24,7 @@ impl Percentiles {
     }
 }
 
-/// The median; of an even number the larger of the two in the middle.
+/// The median; for an even count, the larger of the two middle values.
 pub(crate) fn middle(mut values: Vec<f64>) -> f64 {
     values.sort_unstable_by(f64::total_cmp);
     values.get(values.len() / 2).copied().unwrap_or_default()
@@ -42,7 +42,6 @@ pub(crate) fn median(rounds: &[Percentiles]) -> Percentiles {
 
 #[cfg(test)]
 mod tests {
-    //! Ranks and medians.
     use super::*;
 
     #[test]
@@ -55,7 +54,7 @@ mod tests {
     }
 
     #[test]
-    fn a_median_is_of_each_percentile() {
+    fn median_is_computed_per_percentile() {
         let round = |p50_ms, p99_ms| Percentiles { p50_ms, p99_ms, p999_ms: 9.0 };
         assert_eq!(median(&[round(1.0, 9.0), round(3.0, 2.0), round(2.0, 5.0)]), round(2.0, 5.0));
     }

@@ -1,4 +1,4 @@
-//! Events of W1 into the log at a rate, as they happen. Knows no node.
+//! Appends W1 events to the log in real time at a fixed rate.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,9 +14,9 @@ use featuregrid_simulations::workload::w1::{Parameters, W1};
 use super::now;
 use crate::demo::{APPEND_RECORDS, append};
 
-/// What is due is appended this often.
+/// Interval between appends.
 const STEP: Duration = Duration::from_millis(2);
-/// More than any bench plays.
+/// More events than any benchmark appends.
 const EVENTS: u64 = 1_000_000_000;
 
 /// A thread that appends until it is stopped, or dropped.
@@ -26,7 +26,7 @@ pub(in crate::bench) struct Load {
 }
 
 impl Load {
-    /// So many events of so many users each second.
+    /// `rate` is in events per second.
     pub(in crate::bench) fn start(log: Arc<dyn Log>, rate: f64, users: u32) -> anyhow::Result<Self> {
         let stop = Arc::new(AtomicBool::new(false));
         let told = Arc::clone(&stop);
@@ -35,7 +35,7 @@ impl Load {
         Ok(Self { stop, thread: Some(thread) })
     }
 
-    /// Ends it; the events per second that it reached.
+    /// Stops the thread and returns the achieved events per second.
     pub(in crate::bench) async fn stop(mut self) -> anyhow::Result<f64> {
         self.stop.store(true, Ordering::Relaxed);
         let thread = self.thread.take().context("the load is already stopped")?;

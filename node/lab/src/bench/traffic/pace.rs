@@ -1,9 +1,9 @@
-//! Calls at the times things are due. Knows nothing of what is due.
+//! An open-loop timer that calls a function at a fixed rate.
 
 use std::time::{Duration, Instant};
 
-/// Calls `due` with each intended time, `rate` times a second for so long. A call that takes long does not move the
-/// times of those after it: they are called late, and their latency says so. Blocks its thread.
+/// Calls `due` with each scheduled time, `rate` times per second. A slow call does not shift the schedule: later calls
+/// run late, and the delay counts towards their latency. Blocks the thread.
 pub(crate) fn pace<E>(rate: f64, lasts: Duration, mut due: impl FnMut(Instant) -> Result<(), E>) -> Result<(), E> {
     let begin = Instant::now();
     for turn in 0.. {
@@ -27,7 +27,6 @@ pub(crate) fn pace<E>(rate: f64, lasts: Duration, mut due: impl FnMut(Instant) -
 
 #[cfg(test)]
 mod tests {
-    //! Nothing is skipped, whatever a call takes.
     use super::*;
 
     #[test]

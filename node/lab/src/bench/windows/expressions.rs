@@ -1,4 +1,4 @@
-//! Compiled expressions beside the same written by hand in Rust. Knows no record: rows are typed cells.
+//! Benchmark of compiled expressions over typed cells, compared with hand-written Rust.
 
 use std::hint::black_box;
 
@@ -20,7 +20,7 @@ const ROWS: usize = 4_096;
 /// How often every row is computed.
 const ROUNDS: u64 = 5_000;
 
-/// A row as somebody would write it who has only this one.
+/// The row type of the hand-written baseline.
 #[derive(Clone, Copy)]
 struct Payment {
     amount: Option<i128>,
@@ -120,7 +120,7 @@ fn row<'r>(cells: &'r [Cell<'r>]) -> Row<'r> {
     Row { cells, event_time: Timestamp(0) }
 }
 
-/// What every item is worth, again and again.
+/// Sums `worth` over all items, `rounds` times.
 fn add_up<T>(rounds: u64, items: &[T], worth: impl Fn(&T) -> i128) {
     for _ in 0..rounds {
         black_box(items.iter().fold(0i128, |sum, item| sum.wrapping_add(worth(black_box(item)))));

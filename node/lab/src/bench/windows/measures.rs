@@ -1,4 +1,4 @@
-//! Folding events with many measures beside folding the same with few. Knows no read.
+//! Benchmark of folding events with many measures, compared with few.
 
 use std::sync::Arc;
 
@@ -47,7 +47,7 @@ fn folded(measures: usize, events: u64) -> Result<f64, Mistakes> {
         };
         (0..count).step_by(FRAME_ROWS_MAX).map(frame).collect()
     };
-    // Before the first run every page has grown: what the kernel takes to hand out fresh memory is no cost of an event.
+    // Warm up, so that the kernel's cost of allocating memory for growing pages is not measured.
     for frame in batch(events) {
         shard.apply(&frame, &ranges);
     }

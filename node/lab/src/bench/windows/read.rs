@@ -1,7 +1,7 @@
-//! A read of a full ladder beside merging as many words. Knows no definition text.
+//! Benchmark of reading a full ladder, compared with merging the same number of words.
 //!
-//! The limit is a loop over the tiles of a page without the page: counts, sum, sum of squares with its carry, minimum and
-//! maximum, and a copy of what runs where a window ends. It divides nothing, answers nothing and looks nothing up.
+//! The baseline loops over plain tiles. It merges counts, sum, sum of squares with carry, minimum and maximum, and
+//! copies the running aggregate at the end of each window. It does no division or lookup and builds no reply.
 
 use std::hint::black_box;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use crate::bench::six;
 const ENTITIES: u64 = 8;
 const READS: u64 = 200_000;
 const WINDOWS: usize = 6;
-/// Of a tile: its start, two words of counts, the sum, two words of squares, minimum, maximum.
+/// Words per tile: start, counts (two), sum, squares (two), minimum, maximum.
 const WORDS: usize = 8;
 
 pub(super) fn case(scale: u64) -> Result<Case, Mistakes> {
@@ -67,7 +67,7 @@ pub(super) fn case(scale: u64) -> Result<Case, Mistakes> {
     Ok(Case { case: "read", workload, value, limit })
 }
 
-/// Instants so dense up to `end` that every tile of every level has several.
+/// Event times up to `end`, dense enough that each tile of each level gets several.
 fn instants(end: Timestamp) -> Vec<Timestamp> {
     let mut times = Vec::new();
     let mut age = Span::seconds(30 * 86_400);
@@ -78,7 +78,7 @@ fn instants(end: Timestamp) -> Vec<Timestamp> {
     times
 }
 
-/// See the module.
+/// The baseline loop.
 fn merged(page: &[u64]) -> [[u64; WORDS]; WINDOWS] {
     let mut answers = [[0; WORDS]; WINDOWS];
     let mut running = [0u64; WORDS];

@@ -1,5 +1,10 @@
-//! The demonstration and its proof: generated records into a log, features out of a node, every value compared with
-//! the oracle. Knows no command line.
+//! Building blocks of demos and load tests: generates records and compares served values with the reference
+//! implementation.
+//!
+//! - `workload`, `producer`: generate and append records.
+//! - `session`: generates the reads of a client.
+//! - `verify`, `replies`: compare a node's state and recorded replies.
+//! - `chaos`, `kills`: fault schedules.
 
 pub mod play;
 pub mod replies;
@@ -12,13 +17,10 @@ use featuregrid_protocol::position::OffsetVector;
 use featuregrid_server::ingest::{Log, LogError, NewRecord};
 use featuregrid_simulations::workload::Produced;
 
-/// Records appended at once: a commit of the embedded log, a round of the producer.
+/// Records per append: one commit of the embedded log or one producer batch.
 pub const APPEND_RECORDS: usize = 4096;
 
-/// Appends all of them to the first source; the next offsets after them.
-///
-/// # Errors
-/// What the log says.
+/// Appends all records to the first source. Returns the next offset of each partition that got records.
 pub fn append(log: &dyn Log, records: &mut dyn Iterator<Item = Produced>) -> Result<OffsetVector, LogError> {
     let mut ends = OffsetVector::default();
     loop {

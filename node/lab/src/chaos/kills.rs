@@ -1,7 +1,7 @@
-//! How the lives of a node end, one after the other, and how much is appended meanwhile: decided purely. Knows no process.
+//! A deterministic schedule of how a node's incarnations are killed, and of how many records are appended meanwhile.
 //!
-//! Every way to die comes equally often, in rounds that are shuffled each by itself: so what one death leaves behind is
-//! found by a life that ends in another way.
+//! Each round contains every kill mode once, in random order, so that the state left by one mode is recovered by an
+//! incarnation that ends in another.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -9,34 +9,33 @@ use std::time::Duration;
 use featuregrid_server::crash::Point;
 use featuregrid_simulations::random::Random;
 
-/// Ranges of the grid: few enough that a small machine makes all of them durable each second.
+/// Few enough ranges that a small machine snapshots all of them every second.
 pub const RANGES: u32 = 64;
-/// How long a life lasts on average: 3 s until its predecessor's lease has run out, then claims, recovery and some work.
+/// Mean duration of an incarnation: 3 s until its predecessor's lease expires, then claims, recovery and some work.
 const LIFE: Duration = Duration::from_secs(6);
-/// Who is killed from outside dies within this time: before it has begun, while it recovers, or at work.
+/// An external kill happens within this time: during startup, recovery or normal operation.
 const RUNNING_MAX: Duration = Duration::from_secs(8);
-/// How often every range may have been made durable in a life before it ends: mostly it is to have answered by then.
+/// Upper bounds for the snapshots per range before a crash, chosen so that most incarnations serve reads first.
 const ROUNDS: [u32; 3] = [1, 3, 6];
 /// Records are appended this often.
 pub const STEP: Duration = Duration::from_millis(20);
 
-/// In which way a life ends: at a place, by itself, or wherever it is, from outside.
+/// A crash point, or `None` for an external kill at a random time.
 type Way = Option<Point>;
 
-/// Every way.
 const WAYS: [Way; 5] =
     [Some(Point::InUpload), Some(Point::UploadToCas), Some(Point::CasToCommit), Some(Point::InRecovery), None];
 
-/// How one life is to end.
+/// How an incarnation ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
-    /// At the passage of this number, by itself.
+    /// It aborts when it passes the crash point for the n-th time.
     At(Point, u64),
-    /// After this time, from outside.
+    /// It is killed externally after this time.
     After(Duration),
 }
 
-/// What is still to be died.
+/// The pending and completed kills.
 #[derive(Clone, Debug)]
 pub struct Schedule {
     random: Random,
@@ -46,7 +45,7 @@ pub struct Schedule {
 }
 
 impl Schedule {
-    /// At least so many deaths: whole rounds.
+    /// Schedules `kills` kills, rounded up to whole rounds.
     #[must_use]
     pub fn new(seed: u64, kills: u32) -> Self {
         let mut random = Random::new(seed).fork("kills");
@@ -60,7 +59,7 @@ impl Schedule {
         Self { random, open, died: WAYS.map(|way| (way, 0)).into(), missed: 0 }
     }
 
-    /// How the next life is to end; `None` once everything was died.
+    /// The trigger for the next incarnation; `None` when all kills are done.
     pub fn next_end(&mut self) -> Option<End> {
         let way = *self.open.front()?;
         let rounds = ROUNDS[self.random.below(ROUNDS.len() as u64) as usize];
@@ -72,7 +71,7 @@ impl Schedule {
         })
     }
 
-    /// The life ended as it was to, or had to be killed from outside because it did not: then its way comes again.
+    /// Records a kill. A missed crash point counts as an external kill and is scheduled again.
     pub fn ended(&mut self, as_asked: bool) {
         let Some(way) = self.open.pop_front() else { return };
         if !as_asked {
@@ -82,27 +81,27 @@ impl Schedule {
         *self.died.entry(way.filter(|_| as_asked)).or_default() += 1;
     }
 
-    /// Deaths to come.
+    /// Number of pending kills.
     #[must_use]
     pub fn open(&self) -> usize {
         self.open.len()
     }
 
-    /// Whether places are missed so often that something must be wrong.
+    /// Whether crash points are missed so often that something must be wrong.
     #[must_use]
     pub fn is_stuck(&self) -> bool {
         self.missed > 3 + self.died.values().sum::<u64>() as usize / 10
     }
 
-    /// Deaths so far, by the name of their way.
+    /// Number of kills so far, by the name of their mode.
     #[must_use]
     pub fn died(&self) -> BTreeMap<&'static str, u64> {
         self.died.iter().map(|(way, count)| (way.map_or("running", Point::name), *count)).collect()
     }
 }
 
-/// How many of the records that are left to append in the next [`STEP`]: an equal share for each life, and never all of
-/// them, however long a life lasts. The last share is for the life that nobody ends.
+/// How many of the remaining records to append in the next [`STEP`]. Each incarnation gets an equal share, and a long
+/// one does not use up all records. One share is reserved for the final incarnation, which is not killed.
 #[must_use]
 pub fn due(records: u64, lives: usize) -> u64 {
     let steps = (LIFE.as_millis() / STEP.as_millis()) as u64;
@@ -111,11 +110,10 @@ pub fn due(records: u64, lives: usize) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    //! Every way equally often, misses tried again, and records for as long as there are lives.
     use super::*;
 
     #[test]
-    fn every_way_to_die_comes_equally_often() {
+    fn every_kill_mode_occurs_equally_often() {
         for (kills, each) in [(1, 1), (5, 1), (20, 4), (21, 5), (200, 40)] {
             let mut schedule = Schedule::new(7, kills);
             while let Some(end) = schedule.next_end() {
@@ -131,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn a_place_that_was_missed_comes_again() {
+    fn missed_crash_point_is_retried() {
         let mut schedule = Schedule::new(7, 20);
         for life in 0.. {
             if schedule.next_end().is_none() {
@@ -150,10 +148,10 @@ mod tests {
     }
 
     #[test]
-    fn records_last_as_long_as_the_lives() {
+    fn records_last_for_all_incarnations() {
         let (mut left, events) = (400_000, 400_000);
         for lives in (1..=20).rev() {
-            // One that lasts five times as long as the others takes more, and leaves enough.
+            // An incarnation that runs five times as long takes more records, but leaves enough.
             for _ in 0..if lives == 10 { 1500 } else { 300 } {
                 left -= due(left, lives);
             }

@@ -1,28 +1,27 @@
-//! What befalls the processes of a grid, one thing after the other: decided purely. Knows no process.
+//! A deterministic schedule of faults for the processes of a cluster.
 //!
-//! Every trouble comes equally often, in rounds that are shuffled each by itself. One at a time: with two copies of everything a
-//! grid bears any of them without a failed read.
+//! Each round contains every fault once, in random order. Faults do not overlap, so a cluster with two replicas
+//! tolerates each without a failed read.
 
 use featuregrid_simulations::random::Random;
 use serde::Serialize;
 
-/// One of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Trouble {
-    /// A node more.
+    /// A node is added.
     Join,
-    /// A node less: it gives everything away, and ends.
+    /// A node transfers its ranges and leaves.
     Drain,
-    /// As a drain, and it comes back at once: what an upgrade does.
+    /// A node transfers its ranges and restarts, as in an upgrade.
     Restart,
-    /// kill -9; it comes back.
+    /// A node is killed with SIGKILL and restarted.
     Kill,
-    /// It stands still until others have taken over, and then goes on as if nothing had been.
+    /// A node is suspended until its ranges are taken over, and then resumed.
     Freeze,
 }
 
-/// What is still to come of this round.
+/// Holds the remaining faults of the current round.
 #[derive(Clone, Debug)]
 pub struct Schedule {
     random: Random,
@@ -30,13 +29,13 @@ pub struct Schedule {
 }
 
 impl Schedule {
-    /// Equal seeds make equal trouble.
+    /// The same seed gives the same schedule.
     #[must_use]
     pub fn new(seed: u64) -> Self {
         Self { random: Random::new(seed).fork("chaos"), round: Vec::new() }
     }
 
-    /// The next trouble, and the number of the node it befalls: one of these, or a new one that joins.
+    /// The next fault and its target: one of `nodes`, or a new number for a join.
     pub fn next(&mut self, nodes: &[usize]) -> (Trouble, usize) {
         use Trouble::{Drain, Freeze, Join, Kill, Restart};
         let trouble = self.round.pop().unwrap_or_else(|| {
@@ -45,11 +44,11 @@ impl Schedule {
                 let next = self.random.below(sorted.len() as u64) as usize;
                 self.round.push(sorted.swap_remove(next));
             }
-            // First, so that there are never fewer than in the beginning.
+            // Join first, so that the cluster never shrinks below its initial size.
             Join
         });
         let who = match trouble {
-            // One that left before may come back, so that a place is known again.
+            // Reuse the lowest free number, so that nodes that left rejoin under their old name.
             Join => (1..).find(|node| !nodes.contains(node)).unwrap_or(1),
             _ => nodes[self.random.below(nodes.len() as u64) as usize],
         };
@@ -59,13 +58,12 @@ impl Schedule {
 
 #[cfg(test)]
 mod tests {
-    //! Every trouble equally often, and never fewer nodes than in the beginning.
     use std::collections::BTreeMap;
 
     use super::*;
 
     #[test]
-    fn every_trouble_comes_equally_often() {
+    fn every_fault_occurs_equally_often() {
         let (mut schedule, mut nodes) = (Schedule::new(7), vec![1, 2, 3]);
         let (mut came, mut befell) = (BTreeMap::new(), BTreeMap::new());
         for _ in 0..100 {

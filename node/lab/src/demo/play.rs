@@ -1,4 +1,4 @@
-//! Records into a log: at once, or as they come due by the wall clock. Knows no node.
+//! A thread that appends generated records to a log, at full speed or in real time.
 
 use std::iter::Peekable;
 use std::sync::Arc;
@@ -12,19 +12,19 @@ use featuregrid_simulations::workload::{Produced, Records};
 
 use super::{APPEND_RECORDS, append};
 
-/// Records that are due are appended this often: a small part of the freshness people see.
+/// Interval between real-time appends; small compared with the freshness that the demo shows.
 const STEP: Duration = Duration::from_millis(5);
 
 /// When records are appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pace {
-    /// As fast as the log takes them.
+    /// As fast as the log accepts them.
     AtOnce,
     /// Each at its own CreateTime.
     InTime,
 }
 
-/// What was appended so far, and whether to go on: looked at from outside.
+/// Counters and stop flag, shared with the thread.
 #[derive(Debug, Default)]
 struct Progress {
     stop: AtomicBool,
@@ -32,28 +32,23 @@ struct Progress {
     bytes: AtomicU64,
 }
 
-/// A thread that appends records until they end or it is told to stop.
+/// A thread that appends records until they run out or it is stopped.
 pub struct Player {
     progress: Arc<Progress>,
     thread: Option<JoinHandle<Result<(), LogError>>>,
 }
 
-/// What a player did.
 #[derive(Debug)]
 pub struct Played {
     /// Records that were appended.
     pub records: u64,
     /// Bytes of their keys and payloads.
     pub bytes: u64,
-    /// Why it ended early, if the log was why.
+    /// The log error that ended the thread early, if any.
     pub done: Result<(), LogError>,
 }
 
 impl Player {
-    /// Starts it.
-    ///
-    /// # Errors
-    /// When the system has no thread left.
     pub fn start(records: Box<dyn Records>, pace: Pace, log: Arc<dyn Log>) -> std::io::Result<Self> {
         let progress = Arc::new(Progress::default());
         let own = Arc::clone(&progress);
@@ -73,13 +68,12 @@ impl Player {
         self.progress.records.load(Ordering::Relaxed)
     }
 
-    /// Whether it has ended.
     #[must_use]
     pub fn is_done(&self) -> bool {
         self.thread.as_ref().is_none_or(JoinHandle::is_finished)
     }
 
-    /// Ends it after the batch it is at; what it did by then.
+    /// Stops the thread after its current batch and returns the totals.
     #[must_use]
     pub fn stop(mut self) -> Played {
         let done = self.end().unwrap_or(Ok(()));
@@ -95,7 +89,7 @@ impl Player {
 
 impl Drop for Player {
     fn drop(&mut self) {
-        // What the log said is in the log lines already.
+        // The thread has already logged any error.
         let _ = self.end();
     }
 }

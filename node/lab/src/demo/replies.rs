@@ -1,5 +1,4 @@
-//! Replies of the wire against the oracle, each at the very offsets and instant that it says it is a function of. Knows no
-//! client.
+//! Compares gRPC replies with the reference implementation, at the offsets and evaluation time that each reply reports.
 
 use anyhow::Context;
 use featuregrid_oracle::{AsOf, Oracle};
@@ -12,35 +11,34 @@ use featuregrid_server::convert::encode;
 
 use super::verify::{Comparison, Mismatch};
 
-/// What is said of a value beside its status: how exact it is.
+/// The flags that are compared: those about exactness.
 const FLAGS: u32 = FeatureColumn::INEXACT_INPUT | FeatureColumn::ROUNDED;
 
-/// One entity's value as the wire has it.
+/// Formats an entity's value, status and flags from a reply.
 pub(crate) fn got(column: &FeatureColumn, entity: usize) -> String {
     let flags = column.flags_of(entity) & FLAGS;
     format!("{} {} {flags}", column.value(entity), column.status(entity).as_str_name())
 }
 
-/// The same as the oracle wants it.
+/// Formats a reading of the reference implementation in the same way.
 pub(crate) fn want(reading: &Reading, edge: Edge) -> String {
     let flags = encode::flags(reading, edge) & FLAGS;
     format!("{} {} {flags}", reading.value, reading.status.name())
 }
 
-/// A question and what was answered.
+/// A read request and its reply.
 #[derive(Clone, Debug)]
 pub struct Heard {
-    /// The question: entities and views.
     pub asked: GetFeaturesRequest,
-    /// The answer.
     pub reply: GetFeaturesResponse,
 }
 
 impl Heard {
-    /// Adds every value of the reply to a comparison; the oracle must hold the log up to its tokens.
+    /// Adds all values of the reply to `comparison`. The reference implementation must contain the log up to the
+    /// reply's tokens.
     ///
     /// # Errors
-    /// When the reply does not say of what it is a function.
+    /// The reply lacks a token or an evaluation time.
     pub fn compare(&self, oracle: &mut Oracle, comparison: &mut Comparison) -> anyhow::Result<()> {
         let Self { asked, reply } = self;
         for view in &reply.views {
@@ -50,7 +48,7 @@ impl Heard {
                 let token = view.tokens.get(at).and_then(|place| reply.tokens.get(*place as usize));
                 let token = token.context("the reply has no token")?;
                 let instant = view.effective_instants_micros.get(at).context("the reply has no evaluation time")?;
-                // What the clock chose is said by the reply alone.
+                // Without `as_of`, the node's clock chose the evaluation time, which only the reply contains.
                 let as_of = Timestamp(asked.as_of_micros.unwrap_or(*instant));
                 let mut key = Vec::new();
                 key::encode(entity.parts.iter().map(String::as_str), &mut key);

@@ -1,5 +1,5 @@
-//! One client that reads again and again and hands its last token back each time: what it asks, and whether a reply takes back
-//! what it has seen. Knows no connection.
+//! A client session with monotonic reads: generates requests that carry its latest token, and detects replies from
+//! older state.
 
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::{Span, Timestamp};
@@ -9,12 +9,12 @@ use featuregrid_simulations::random::Random;
 
 use super::workload::Workload;
 
-/// Entities of one read, if nothing else is said.
+/// Default number of entities per read.
 pub const ENTITIES: usize = 8;
-/// How far after the newest event it has seen a session reads: windows are full there, half empty, or empty but for the day's.
+/// Evaluation times relative to the newest event seen, at which windows are full, half empty, or all empty except the
+/// 24 h window.
 const AHEAD: [Span; 3] = [Span::TICK, Span::seconds(1800), Span::seconds(4 * 3600)];
 
-/// See the module.
 #[derive(Clone, Debug)]
 pub struct Session {
     workload: Workload,
@@ -25,19 +25,18 @@ pub struct Session {
 }
 
 impl Session {
-    /// Has seen nothing.
     #[must_use]
     pub fn new(workload: Workload, random: Random) -> Self {
         Self { workload, entities: ENTITIES, random, token: OffsetVector::default(), newest: None }
     }
 
-    /// Asks for so many entities at once.
+    /// Sets the number of entities per read.
     #[must_use]
     pub fn of(self, entities: usize) -> Self {
         Self { entities, ..self }
     }
 
-    /// The next question: some entities, at an instant about the newest event or now.
+    /// A request for random entities, evaluated after the newest event seen or at the current time.
     pub fn ask(&mut self) -> GetFeaturesRequest {
         let shown = self.workload.shown();
         let keys = u64::from(self.workload.keys());
@@ -46,7 +45,7 @@ impl Session {
             EntityKey { parts: vec![format!("{}{number}", shown.letter)], as_of_micros: None }
         });
         let entities = entities.collect();
-        // Now and then by the clock: the log may have gone on by days while no node answered.
+        // Sometimes use the node's clock: event time may have advanced by days while no node responded.
         let ahead = AHEAD.get(self.random.below(AHEAD.len() as u64 + 1) as usize);
         GetFeaturesRequest {
             entities,
@@ -57,7 +56,7 @@ impl Session {
         }
     }
 
-    /// Takes a reply; whether it is at least as new as what was seen before.
+    /// Records a reply and returns whether it is at least as new as all earlier ones.
     pub fn hear(&mut self, reply: &GetFeaturesResponse) -> bool {
         let before = self.token.clone();
         let mut goes_on = true;
@@ -67,7 +66,7 @@ impl Session {
             self.token.raise(&token);
         }
         let newest = reply.views.iter().flat_map(|view| &view.newest_events_micros).max();
-        // Who has no event says the least instant there is.
+        // Entities without events report `Timestamp::MIN`.
         let newest = newest.map(|micros| Timestamp(*micros)).filter(|newest| *newest > Timestamp::MIN);
         self.newest = self.newest.max(newest);
         goes_on
@@ -76,7 +75,6 @@ impl Session {
 
 #[cfg(test)]
 mod tests {
-    //! A token that falls is noticed, and the next question names the newest.
     use featuregrid_protocol::ids::PartitionId;
     use featuregrid_protocol::wire::v1::ViewColumn;
 
@@ -90,10 +88,10 @@ mod tests {
     }
 
     #[test]
-    fn a_reply_that_takes_something_back_is_noticed() {
+    fn token_regression_is_detected() {
         let mut session = Session::new(Workload::Payments, Random::new(3));
         assert_eq!(session.ask().as_of_micros, None);
-        // Two ranges of one reply may stand apart.
+        // Two ranges of one reply may be at different offsets.
         assert!(session.hear(&reply(&[[3, 9], [5, 7]], 1_000_000)));
         let asked: Vec<GetFeaturesRequest> = (0..40).map(|_| session.ask()).collect();
         let seen = encode::token(&OffsetVector([(PartitionId(0), 5), (PartitionId(1), 9)].into()));

@@ -1,5 +1,5 @@
-//! Every key and feature of a node against the oracle, at several instants, and the accounting against the oracle's and
-//! the generator's own. Knows no log but through its trait.
+//! Compares all keys and features of a node with the reference implementation at several evaluation times, and the
+//! node's counters with those of the reference implementation and the generator.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -25,25 +25,24 @@ use serde::Serialize;
 
 /// Keys read at once.
 const BATCH: usize = 512;
-/// Mismatches kept for people.
+/// Maximum number of mismatches that are reported.
 const SHOWN_MAX: usize = 20;
 /// How long one batch may wait for the state.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// One value that is not what it must be.
+/// A value that differs from the reference implementation.
 #[derive(Clone, Debug, Serialize)]
 pub struct Mismatch {
-    /// Feature view.
     pub view: String,
     /// Key parts, joined by commas.
     pub key: String,
-    /// Feature, or `instant` where the effective instant differs.
+    /// The feature name, or "instant" if the effective evaluation time differs.
     pub feature: String,
-    /// The instant asked for.
+    /// The requested evaluation time.
     pub as_of: String,
-    /// The oracle's.
+    /// The value of the reference implementation.
     pub want: String,
-    /// The node's.
+    /// The value of the node.
     pub got: String,
 }
 
@@ -54,7 +53,6 @@ impl fmt::Display for Mismatch {
     }
 }
 
-/// What was compared.
 #[derive(Clone, Debug, Default)]
 pub struct Comparison {
     /// Distinct keys.
@@ -63,12 +61,11 @@ pub struct Comparison {
     pub compared: u64,
     /// Values that differ.
     pub differing: u64,
-    /// The first of them.
+    /// The first mismatches.
     pub shown: Vec<Mismatch>,
 }
 
 impl Comparison {
-    /// One more value differs.
     pub fn differs(&mut self, mismatch: Mismatch) {
         self.differing += 1;
         if self.shown.len() < SHOWN_MAX {
@@ -77,18 +74,12 @@ impl Comparison {
     }
 }
 
-/// Reads the whole log of a node into an oracle, up to `v`.
-///
-/// # Errors
-/// When the log does not deliver.
+/// Loads a node's log up to `v` into the reference implementation.
 pub fn read_oracle(node: &Node, v: &OffsetVector) -> anyhow::Result<Oracle> {
     read_log(&*node.log, &node.plans.now(), v)
 }
 
-/// Reads a whole log into an oracle, up to `v`, under these definitions.
-///
-/// # Errors
-/// When the log does not deliver.
+/// Loads a log up to `v` into the reference implementation, with the given history of definitions.
 pub fn read_log(log: &dyn Log, history: &History, v: &OffsetVector) -> anyhow::Result<Oracle> {
     let mut oracle = Oracle::new();
     for activation in history.iter() {
@@ -125,7 +116,7 @@ pub fn read_log(log: &dyn Log, history: &History, v: &OffsetVector) -> anyhow::R
     Ok(oracle)
 }
 
-/// The instants compared, around T: beside the newest event, inside the slack, and after windows have begun to empty.
+/// The evaluation times to compare: at the newest event, inside the slack, and after windows have begun to empty.
 fn instants(t_max: Timestamp) -> Vec<Timestamp> {
     vec![
         t_max + Span::TICK,
@@ -137,10 +128,10 @@ fn instants(t_max: Timestamp) -> Vec<Timestamp> {
     ]
 }
 
-/// Compares everything at `v`, where the node stands.
+/// Compares all values at `v`, which must be the node's current offsets.
 ///
 /// # Errors
-/// When the node does not answer, or the oracle does not know what the node has.
+/// A read fails, or the reference implementation lacks the node's definitions or records.
 pub async fn compare(node: &Node, oracle: &mut Oracle, v: &OffsetVector) -> anyhow::Result<Comparison> {
     let index = node.plans.latest().index;
     let cut = oracle.cut(index, v)?;
@@ -202,7 +193,7 @@ struct Check<'a> {
 impl Check<'_> {
     fn reading(&mut self, feature: &str, want: &Reading, got: &Reading) {
         self.comparison.compared += 1;
-        // Bit for bit: 0.0 is not -0.0, and a value is nothing without its status and flags.
+        // Compare bit for bit (0.0 is not -0.0), including status and flags.
         let same = shown(want) == shown(got) && want.status == got.status;
         if !same {
             self.differs(feature, shown(want), shown(got));
@@ -243,10 +234,11 @@ fn shown(reading: &Reading) -> String {
     )
 }
 
-/// Whether the node's accounting holds, and equals the oracle's and the generator's; else what does not.
+/// Checks that the node's accounting holds and matches the reference implementation and the generator. The inner error
+/// describes the first discrepancy.
 ///
 /// # Errors
-/// When the oracle does not know the view.
+/// The reference implementation lacks a view.
 pub fn accounting(
     status: &Status,
     oracle: &mut Oracle,

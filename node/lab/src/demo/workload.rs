@@ -1,4 +1,4 @@
-//! What can be played: which records, under which definitions, and what of it is worth looking at. Knows no log.
+//! The simulated workloads: their records, their definitions, and the features that demos show.
 
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_simulations::workload::clicks::Clicks;
@@ -6,42 +6,40 @@ use featuregrid_simulations::workload::sensors::Sensors;
 use featuregrid_simulations::workload::w1::{self, Parameters, W1};
 use featuregrid_simulations::workload::{Even, Records};
 
-/// Users: few enough that everybody is seen again soon.
+/// Few enough users that each has frequent events.
 const USERS: u32 = 1000;
 /// Sensors: few enough that each has a reading in most windows.
 const SENSORS: u32 = 100;
-/// How much history is played where no rate is given: as long as the longest windows that matter here, and a day more.
+/// Time span of past records when no rate is given: the longest relevant window plus one day.
 pub const HISTORY: Span = Span::seconds(48 * 3600);
-/// How far behind its record an event's time may lie.
+/// Maximum lag of an event's time behind its record's timestamp.
 pub const DISORDER: Span = Span::seconds(2);
-/// Records of a play that ends when it is told to.
+/// The record count of a run that continues until it is stopped.
 pub const WITHOUT_END: u64 = 1_000_000_000;
 
-/// A kind of records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Workload {
     /// Payments by user (workload W1).
     Payments,
     /// Readings by sensor.
     Sensors,
-    /// What users do in a shop.
+    /// User activity in a shop.
     Clicks,
 }
 
-/// Which of its records.
+/// Parameters for generating the records of a workload.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Play {
-    /// Equal seeds play equal records.
+    /// The same seed gives the same records.
     pub seed: u64,
-    /// How many.
     pub events: u64,
     /// Partitions of the topic.
     pub partitions: u32,
-    /// When the first is appended.
+    /// Timestamp of the first record.
     pub start: Timestamp,
-    /// Over which time.
+    /// Time span of the records.
     pub span: Span,
-    /// How far behind its record an event's time may lie.
+    /// Maximum lag of an event's time behind its record's timestamp.
     pub disorder: Span,
 }
 
@@ -65,23 +63,21 @@ fn millis(at: Timestamp) -> Timestamp {
     at.floor(Span::millis(1))
 }
 
-/// What is shown of a workload while it is played.
+/// The view and features that demos show for a workload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Shown {
-    /// What one record is, and who.
+    /// Plural noun for the records, such as "payments".
     pub records: &'static str,
-    /// A feature view.
     pub view: &'static str,
-    /// Its join key.
+    /// The view's join key.
     pub key: &'static str,
-    /// Its entities are this letter and a number.
+    /// Entity keys are this character followed by a number.
     pub letter: char,
     /// Results of the view.
     pub features: [&'static str; 5],
 }
 
 impl Workload {
-    /// The definitions it is made for.
     #[must_use]
     pub fn definitions(self) -> &'static str {
         match self {
@@ -91,7 +87,7 @@ impl Workload {
         }
     }
 
-    /// The definitions for records that are in another topic.
+    /// The definitions with their topic replaced.
     #[must_use]
     pub fn definitions_of(self, topic: &str) -> String {
         self.definitions().replace(&format!("topic: {} ", self.topic()), &format!("topic: {topic} "))
@@ -107,7 +103,6 @@ impl Workload {
         }
     }
 
-    /// What is worth looking at.
     #[must_use]
     pub fn shown(self) -> Shown {
         match self {
@@ -135,7 +130,7 @@ impl Workload {
         }
     }
 
-    /// How many users or sensors a play has; those with the lowest numbers are the most active of a verification, too.
+    /// Number of users or sensors. The lowest-numbered ones are also the most active in a verification run.
     #[must_use]
     pub fn keys(self) -> u32 {
         match self {
@@ -149,7 +144,7 @@ impl Workload {
         Even { seed, events, partitions, keys: self.keys(), start, span, disorder }
     }
 
-    /// The records of a play, none of them late or malformed.
+    /// Generates records, none of them late or malformed.
     #[must_use]
     pub fn records(self, play: Play) -> Box<dyn Records> {
         let even = self.even(play);
@@ -160,7 +155,7 @@ impl Workload {
         }
     }
 
-    /// The records of a play, of payments also the late and malformed ones that every real topic has.
+    /// Generates records; payments include late and malformed ones, as in a real topic.
     #[must_use]
     pub fn messy(self, play: Play) -> Box<dyn Records> {
         match self {
@@ -169,7 +164,7 @@ impl Workload {
         }
     }
 
-    /// The records that a verification reads.
+    /// Generates the records of a verification run.
     #[must_use]
     pub fn reference(self, seed: u64, events: u64) -> Box<dyn Records> {
         let Parameters { partitions, start, span, disorder, .. } = Parameters::new(seed, events);
@@ -187,7 +182,6 @@ fn payments(even: &Even) -> Parameters {
 
 #[cfg(test)]
 mod tests {
-    //! Definitions take every record of their workload, and have what is shown of it.
     use std::collections::BTreeMap;
 
     use featuregrid_oracle::{Oracle, Record};
@@ -200,7 +194,7 @@ mod tests {
     const ALL: [Workload; 3] = [Workload::Payments, Workload::Sensors, Workload::Clicks];
 
     #[test]
-    fn every_record_is_taken() {
+    fn definitions_route_every_generated_record() {
         for workload in ALL {
             let plan = definition::compile(workload.definitions(), "demo", None, ControlIndex(0))
                 .unwrap_or_else(|mistakes| panic!("{mistakes}"));

@@ -1,10 +1,9 @@
-//! Load on a running grid, and what became of it: events and reads come at their own times, whatever the answers, and every reply is
-//! kept in mind. Knows no command line, and of the grid only what clients see.
+//! Open-loop load test of a running cluster through its client APIs. Appends events and sends reads at fixed rates,
+//! reports failures, latency and staleness, and compares replies with the reference implementation.
 //!
-//! ```text
-//! records, in time -> topic -> grid <- reads, in time      replies -> what failed, how long it took, how old it was -> oracle
-//!                               ^---- who owns what, looked at beside
-//! ```
+//! - `clients`: sends the reads and collects their results.
+//! - `owners`: counts ownership changes.
+//! - `definitions`: fetches the cluster's definitions.
 
 pub mod definitions;
 mod owners;
@@ -30,68 +29,60 @@ use crate::demo::play::{Pace, Player};
 use crate::demo::verify::{Comparison, read_log};
 use crate::demo::workload::{Play, Workload};
 
-/// What is loaded, and how.
 #[derive(Clone)]
 pub struct Settings {
-    /// Which records, and whose features are read.
     pub workload: Workload,
     /// `HOST:PORT` of some nodes.
     pub addresses: Vec<String>,
-    /// Records each second.
+    /// Records per second.
     pub events: u64,
-    /// Reads each second.
+    /// Reads per second.
     pub reads: u64,
-    /// Of how many entities each.
+    /// Entities per read.
     pub entities: usize,
-    /// How long.
     pub lasts: Duration,
-    /// Whether a client demands at least what it has seen before.
+    /// Whether each client sends its latest token as `at_least`.
     pub monotonic: bool,
-    /// How nodes are reached.
     pub dial: Dial,
-    /// How patient clients are.
     pub patience: Patience,
-    /// Equal seeds ask for equal things.
+    /// The same seed gives the same records and reads.
     pub seed: u64,
-    /// Kept up to date while it runs.
+    /// Updated while the test runs.
     pub counts: Arc<Counts>,
 }
 
-/// What became of reads so far.
 #[derive(Debug, Default)]
 pub struct Counts {
-    /// How many there were.
     pub reads: AtomicU64,
-    /// Those that got no answer, or too late.
+    /// Reads that failed or timed out.
     pub failed: AtomicU64,
 }
 
-/// What became of it.
 #[derive(Clone, Debug, Serialize)]
 pub struct Report {
     /// Records that were appended.
     pub events: u64,
-    /// See [`Reads`].
     #[serde(flatten)]
     pub reads: Reads,
     /// Ranges that got another owner.
     pub owner_changes: u64,
     /// See [`Machine::stolen_percent`].
     pub stolen_percent: f64,
-    /// Questions that went to a second node because the first took long.
+    /// Requests that were hedged because the first node was slow.
     pub hedged: u64,
-    /// Questions that went on to another node because one did not answer.
+    /// Requests that failed over to another node.
     pub moved_on: u64,
-    /// Values compared with the oracle, and how many of them differ; `None` where nothing was.
+    /// Values compared with the reference implementation; `None` if there were none.
     pub compared: Option<u64>,
-    /// See `compared`.
+    /// Values that differ; `None` if none were compared.
     pub differing: Option<u64>,
 }
 
-/// Loads a grid that reads `log`, and compares replies with the oracle if that is wanted.
+/// Runs the load test on a cluster that consumes `log`. With `verify`, compares replies with the reference
+/// implementation.
 ///
 /// # Errors
-/// When the log does not take or deliver records, or nobody answers in the end.
+/// The log cannot be written or read, or the final reads fail.
 pub async fn run(settings: Settings, log: Arc<dyn Log>, verify: bool) -> anyhow::Result<(Report, Comparison)> {
     let asked = Arc::clone(&log);
     let partitions = tokio::task::spawn_blocking(move || asked.partitions()).await.context("asking the brokers")??;
@@ -110,11 +101,11 @@ pub async fn run(settings: Settings, log: Arc<dyn Log>, verify: bool) -> anyhow:
 
     let ends_of = Arc::clone(&log);
     let ends = tokio::task::spawn_blocking(move || ends_of.ends(&partitions)).await.context("asking the brokers")??;
-    // Everybody's values once everything is there, whatever happened on the way.
+    // Read all entities at the end of the log, regardless of earlier failures.
     let last = readers.read_everybody(&ends).await?;
     let mut comparison = Comparison::default();
     if verify {
-        // They may have changed meanwhile.
+        // The definitions may have changed during the test.
         let history = definitions::of_grid(&settings.dial, &settings.addresses).await?;
         let (heard, last) = (heard.replies.clone(), last);
         comparison = tokio::task::spawn_blocking(move || {
@@ -141,7 +132,7 @@ pub async fn run(settings: Settings, log: Arc<dyn Log>, verify: bool) -> anyhow:
     Ok((report, comparison))
 }
 
-/// In milliseconds, for people.
+/// Milliseconds, rounded to one decimal place.
 fn millis(span: Span) -> f64 {
     (span.0 as f64 / 100.0).round() / 10.0
 }

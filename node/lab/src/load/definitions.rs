@@ -1,4 +1,4 @@
-//! The definitions that a running grid answers with and answered with before, as it tells them itself. Knows no file.
+//! Fetches the current and previous definitions from a running cluster.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,13 +14,10 @@ use featuregrid_protocol::wire::v1::{ActivationOffset, Definitions, GetDefinitio
 use featuregrid_server::tls::Dial;
 use tonic::transport::Endpoint;
 
-/// A node that takes longer is passed over.
+/// A node that takes longer is skipped.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// Every version, and since when it holds, from the first of these nodes that answers.
-///
-/// # Errors
-/// When none of them does.
+/// All versions with their activation offsets, from the first node that responds.
 pub async fn of_grid(dial: &Dial, addresses: &[String]) -> anyhow::Result<History> {
     let mut why = String::new();
     for address in addresses {

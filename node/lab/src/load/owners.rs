@@ -1,4 +1,4 @@
-//! Counts ranges that change hands, as some node hears of it. Knows no reason.
+//! Counts ownership changes of ranges by polling the cluster.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,10 +11,9 @@ use featuregrid_server::tls::Dial;
 use tokio::task::JoinHandle;
 use tonic::transport::{Channel, Endpoint};
 
-/// How often is looked.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 
-/// Watches until it is dropped.
+/// Polls until it is dropped.
 pub(super) struct Owners {
     changes: Arc<AtomicU64>,
     task: JoinHandle<()>,
@@ -27,7 +26,6 @@ impl Owners {
         Self { changes, task }
     }
 
-    /// How many there were.
     pub(super) fn changes(&self) -> u64 {
         self.changes.load(Ordering::Relaxed)
     }
@@ -45,7 +43,7 @@ async fn watch(dial: Dial, addresses: Vec<String>, changes: Arc<AtomicU64>) {
         Some(AdminClient::new(dial.lazily(&endpoint.connect_timeout(LOOK_EVERY))))
     });
     let mut nodes: Vec<AdminClient<Channel>> = nodes.collect();
-    // The highest epoch seen of each range, and whose it was.
+    // The highest epoch seen for each range, and its owner.
     let mut known: BTreeMap<String, (u64, String)> = BTreeMap::new();
     loop {
         tokio::time::sleep(LOOK_EVERY).await;

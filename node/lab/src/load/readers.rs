@@ -1,4 +1,4 @@
-//! Reads at their own times, each of a session that never goes back, and what became of them. Knows no log.
+//! The clients of a load test: send reads at scheduled times and collect latencies, failures and sample replies.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -23,35 +23,33 @@ use crate::demo::replies::Heard;
 use crate::demo::session::Session;
 use crate::demo::workload::Workload;
 
-/// Sessions that take turns: as many users as look at the same time.
+/// Number of sessions, used round-robin to model concurrent users.
 const SESSIONS: usize = 64;
-/// Replies that are kept for the oracle, drawn evenly from all of them.
+/// Size of the uniform sample of replies that is compared with the reference implementation.
 const REPLIES_MAX: usize = 1000;
-/// Reads that failed with less than this between them are of one cause.
+/// Failures closer together than this count as one outage.
 const APART: Duration = Duration::from_secs(1);
-/// Entities of one of the last reads.
+/// Entities per request in the final reads.
 const LAST_ENTITIES: usize = 100;
-/// The last reads are tried for so long: everything has been appended, and is to be there soon.
+/// How long the final reads are retried while the cluster catches up.
 const LAST_MAX: Duration = Duration::from_secs(60);
 
-/// What became of reads.
 #[derive(Clone, Debug, Serialize)]
 pub struct Reads {
-    /// How many there were.
     pub reads: u64,
-    /// Those that got no answer, or too late.
+    /// Reads that failed or timed out.
     pub failed: u64,
-    /// What was said instead, and how often.
+    /// Number of failures per error message.
     pub failures: BTreeMap<String, u64>,
-    /// From when a read was due to its reply.
+    /// From a read's scheduled time to its reply.
     pub(crate) latency_ms: Percentiles,
-    /// The longest time from a first read that failed until none did any more.
+    /// Duration of the longest outage.
     pub all_keys_after_ms: f64,
-    /// The oldest state that answered: for so long it may have lacked records.
+    /// The maximum staleness of any reply.
     pub staleness_ms: f64,
 }
 
-/// What was heard.
+/// Statistics and a sample of the replies.
 pub(super) struct HeardAll {
     pub(super) reads: Reads,
     pub(super) replies: Vec<Heard>,
@@ -63,7 +61,6 @@ struct Answered {
     answer: Result<Heard, Status>,
 }
 
-/// See the module.
 pub(super) struct Readers {
     client: Client,
     workload: Workload,
@@ -83,7 +80,7 @@ impl Readers {
         Self { client, workload, monotonic, sessions: (0..SESSIONS).map(session).collect(), random }
     }
 
-    /// Reads so often each second, for so long.
+    /// Sends `rate` reads per second for the given time.
     pub(super) async fn read(&self, rate: u64, lasts: Duration, counts: Arc<Counts>) -> anyhow::Result<HeardAll> {
         let (client, sessions, runtime) =
             (self.client.clone(), self.sessions.clone(), tokio::runtime::Handle::current());
@@ -111,7 +108,7 @@ impl Readers {
         reading.await.context("the readers")?
     }
 
-    /// Everybody's features, from state that holds everything before `ends`.
+    /// Reads the features of all entities from state that has reached `ends`.
     pub(super) async fn read_everybody(&self, ends: &OffsetVector) -> anyhow::Result<Vec<Heard>> {
         let shown = self.workload.shown();
         let keys: Vec<u32> = (1..=self.workload.keys()).collect();
@@ -145,19 +142,18 @@ async fn ask(client: Client, session: Arc<Mutex<Session>>, monotonic: bool, due:
     let answer = client.get_features(asked.clone()).await;
     let took = due.elapsed();
     let answer = answer.map(|reply| {
-        // Replies overtake each other, so an older one is no news.
+        // Concurrent replies can arrive out of order, so an older one is not a regression.
         let _ = session.lock().unwrap_or_else(PoisonError::into_inner).hear(&reply);
         Heard { asked, reply }
     });
     Answered { due, took, answer }
 }
 
-/// What is known so far.
 #[derive(Default)]
 struct Told {
     counts: Arc<Counts>,
     latencies: Vec<Duration>,
-    /// When reads were due that failed, and when that was known.
+    /// Scheduled time and completion time of each failed read.
     failed: Vec<(Instant, Instant)>,
     failures: BTreeMap<String, u64>,
     staleness: i64,
@@ -203,12 +199,12 @@ impl Told {
     }
 }
 
-/// The oldest state of a reply, microseconds.
+/// The maximum staleness in a reply, in microseconds.
 fn staleness(reply: &GetFeaturesResponse) -> i64 {
     reply.views.iter().flat_map(|view| &view.staleness_micros).copied().max().unwrap_or(0)
 }
 
-/// The longest run of failures, from when the first was due to when the last was known.
+/// The longest run of failures, from the scheduled time of the first to the completion of the last.
 fn longest(mut failed: Vec<(Instant, Instant)>) -> Duration {
     failed.sort_unstable();
     let (mut longest, mut run) = (Duration::ZERO, None::<(Instant, Instant)>);
@@ -224,7 +220,6 @@ fn longest(mut failed: Vec<(Instant, Instant)>) -> Duration {
 
 #[cfg(test)]
 mod tests {
-    //! Failures that are close are one outage.
     use super::*;
 
     #[test]

@@ -5,7 +5,6 @@ use std::fmt::Write as _;
 use featuregrid_protocol::plan::{Argument, Operator};
 use featuregrid_simulations::workload::w1::DEFINITIONS;
 
-/// A window type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Kind {
     /// Name in the documentation.
@@ -204,7 +203,6 @@ pub(super) fn definitions() -> String {
 
 #[cfg(test)]
 mod tests {
-    //! The definitions of all combinations compile.
     use featuregrid_protocol::definition::compile;
     use featuregrid_protocol::ids::ControlIndex;
 

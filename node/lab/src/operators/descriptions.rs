@@ -20,7 +20,6 @@ pub(super) struct Description {
     pub(super) exactness: &'static str,
 }
 
-/// Describes an operator.
 pub(super) fn describe(operator: Operator) -> Description {
     let of = |result, empty, exactness| Description { result, empty, exactness };
     match operator {

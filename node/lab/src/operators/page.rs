@@ -166,7 +166,6 @@ fn tiles() -> String {
 
 #[cfg(test)]
 mod tests {
-    //! The page in the repository is up to date.
 
     #[test]
     fn page_is_up_to_date() {

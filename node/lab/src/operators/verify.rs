@@ -1,5 +1,5 @@
-//! A node serves every cell over gRPC: with late events, in the middle of its log and at its end, before and after a
-//! restart; every value is compared with the oracle's. Knows no operator.
+//! Tests every combination of operator and window on a node over gRPC, with late events and a restart in the middle of
+//! the log. All values are compared with the reference implementation, before the restart and at the end.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,26 +30,25 @@ use crate::demo::{append, replies};
 
 /// The time the events are spread over: longer than every window but lifetime and those of the calendar.
 const SPAN: Span = Span::seconds(40 * 60);
-/// When they begin, 2026-05-31T21:30:00Z: in the middle of them an hour, a day, a week and a month end in Berlin.
+/// 2026-05-31T21:30:00Z, so that an hour, a day, a week and a month end in Berlin during the events.
 const START: Timestamp = Timestamp(1_780_263_000_000_000);
-/// How far events lie behind their neighbours: most of what is still not late.
+/// How far events are out of order: most of the allowed lateness.
 const DISORDER: Span = Span::seconds(50);
 /// Of 100,000 events, how many are late.
 const LATE: u32 = 3000;
 const USERS: u32 = 200;
 /// Entities of one request.
 const BATCH: usize = 100;
-/// Mismatches that are told.
+/// Maximum number of mismatches that are reported.
 const SHOWN_MAX: usize = 20;
-/// How long the node may take to show what is in the log.
+/// How long the node may take to catch up with the log.
 const VISIBLE_MAX: Duration = Duration::from_secs(300);
 /// Ranges of the node.
 const RANGES: u32 = 16;
 
-/// What was compared.
 #[derive(Clone, Debug, Default)]
 pub struct Verified {
-    /// Cells of which some value was present.
+    /// Combinations with at least one non-null value.
     pub tested: usize,
     /// Values compared.
     pub compared: u64,
@@ -59,14 +58,11 @@ pub struct Verified {
     pub late: u64,
     /// Restarts of the node.
     pub restarts: u64,
-    /// The first values that differ, for people.
+    /// Descriptions of the first mismatches.
     pub shown: Vec<String>,
 }
 
-/// Serves and compares.
-///
-/// # Errors
-/// When the node does not answer.
+/// Runs a node on `events` generated events and compares all its values.
 pub async fn verify(seed: u64, events: u64) -> anyhow::Result<Verified> {
     let folder = Folder::open(None)?;
     let data = Arc::new(DataDir::open(folder.path())?);
@@ -93,7 +89,7 @@ pub async fn verify(seed: u64, events: u64) -> anyhow::Result<Verified> {
         }
         verified.restarts = part;
     }
-    // A series has several results for its one cell.
+    // A series has several results for one combination.
     let names = Operator::ALL.into_iter().flat_map(features);
     verified.tested =
         names.filter(|name| present.keys().any(|result: &String| result == name || is_of(result, name))).count();
@@ -111,7 +107,7 @@ async fn start(data: &Arc<DataDir>, log: &Arc<dyn Log>) -> anyhow::Result<Arc<No
     Ok(Arc::new(Node::start(settings).await?))
 }
 
-/// Every key at instants around T: beside the newest event, inside the slack, and after windows have begun to empty.
+/// The evaluation times to compare: at the newest event, inside the slack, and after windows have begun to empty.
 fn instants(t_max: Timestamp) -> [Timestamp; 5] {
     [t_max + Span::TICK, t_max, t_max - Span(7_500_001), t_max + Span::seconds(61), t_max + Span::seconds(400)]
 }

@@ -1,5 +1,5 @@
-//! What is durable of every range, as the object store has it: for people who look at it while no node runs, or beside one. Writes
-//! nothing.
+//! Lists the snapshots of all ranges directly from the object store; `verify` checks their integrity. Read-only, and
+//! usable whether or not nodes are running.
 
 pub mod verify;
 
@@ -21,31 +21,29 @@ use tokio::task::JoinSet;
 use crate::object_store::object::ObjectStore;
 use crate::object_store::read::{SilentError, get, list};
 
-/// Why it is not known what is durable.
 #[derive(Debug, Error)]
 pub enum InventoryError {
-    /// Nobody answers.
+    /// The object store does not respond.
     #[error(transparent)]
     Silent(#[from] SilentError),
     /// A manifest does not decode.
     #[error("{0} in {1}: {2}; see node/RECOVERY.md")]
     Damaged(Key, String, CodecError),
-    /// There is no grid.
+    /// The store contains no manifests.
     #[error("{0} contains no snapshots; check the bucket and the prefix")]
     Empty(String),
 }
 
-/// One range.
+/// The stored snapshot of one range.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Kept {
-    /// Who has it, and which parts count.
     pub manifest: Manifest,
     /// How long ago the manifest was written, by the store's clock.
     pub age: Span,
 }
 
 impl Kept {
-    /// Up to where the range is durable.
+    /// The offsets up to which the range is snapshotted.
     #[must_use]
     pub fn v(&self) -> OffsetVector {
         offsets(&self.manifest.positions)
@@ -58,7 +56,7 @@ impl Kept {
     }
 }
 
-/// The ranges of a grid and how long ago the manifest of each was written, in order.
+/// All ranges in order, each with the age of its manifest.
 async fn ranges(store: &dyn ObjectStore) -> Result<Vec<(RangeId, Span)>, InventoryError> {
     let listed = list(store, Prefix::Manifests).await?;
     let range = |key: &Key| if let Key::Manifest(range) = key { Some(*range) } else { None };
@@ -68,10 +66,7 @@ async fn ranges(store: &dyn ObjectStore) -> Result<Vec<(RangeId, Span)>, Invento
     if ranges.is_empty() { Err(InventoryError::Empty(store.place())) } else { Ok(ranges) }
 }
 
-/// Every range of a grid, in order; one without news stands where its node's record says.
-///
-/// # Errors
-/// See [`InventoryError`].
+/// The snapshots of all ranges, in order. Idle ranges get the offsets recorded in their owner's lease.
 pub async fn inventory(store: &Arc<dyn ObjectStore>) -> Result<Vec<Kept>, InventoryError> {
     let read = async |store: Arc<dyn ObjectStore>, range, age| {
         manifest(&*store, range).await.map(|manifest| Kept { manifest, age })
@@ -92,7 +87,7 @@ pub async fn inventory(store: &Arc<dyn ObjectStore>) -> Result<Vec<Kept>, Invent
     Ok(all)
 }
 
-/// Looks at every range of a grid, so many side by side, and hands on what each came to, in any order.
+/// Runs `look` for every range, `at_once` at a time, and passes the results to `take` in completion order.
 async fn each_range<T: Send + 'static, L: Future<Output = Result<T, InventoryError>> + Send + 'static>(
     store: &Arc<dyn ObjectStore>,
     at_once: usize,

@@ -1,7 +1,7 @@
-//! Whether every part that a manifest names is whole: read piece by piece, checksum by checksum, in little memory. Writes
-//! nothing, and decides nothing about what is damaged.
+//! Verifies the checksums and order of all parts that manifests reference. Read-only; parts are read in pieces to bound
+//! memory.
 //!
-//! A node may run meanwhile: where a part is gone because a newer manifest names it no more, the range is looked at again.
+//! Nodes may run meanwhile. If a part is missing because the manifest was replaced, the range is checked again.
 
 use std::fmt;
 use std::ops::Range;
@@ -20,14 +20,12 @@ use super::{InventoryError, each_range, manifest};
 use crate::object_store::object::ObjectStore;
 use crate::object_store::read::{SilentError, get};
 
-/// Something that is not as it was written.
+/// A corrupt or missing part, or a corrupt manifest.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Damage {
-    /// Of which range.
     pub range: RangeId,
-    /// The part, and which of its bytes; the manifest, if none is named.
+    /// The part's name and the affected bytes; `None` for the manifest.
     pub part: Option<(String, Range<u64>)>,
-    /// What is wrong there.
     pub why: String,
 }
 
@@ -43,23 +41,22 @@ impl fmt::Display for Damage {
     }
 }
 
-/// What was looked at.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Verified {
     /// Ranges with a manifest.
     pub ranges: u64,
     /// Parts that the manifests name.
     pub parts: u64,
-    /// Bytes of them.
+    /// Total size of the parts.
     pub bytes: u64,
-    /// Places that are damaged.
+    /// Number of damaged locations.
     pub damaged: u64,
 }
 
-/// Looks at everything that is durable, and tells each damage as it is found.
+/// Verifies all snapshots and calls `tell` for each damage found.
 ///
 /// # Errors
-/// Where the store does not answer, or holds no grid.
+/// The store does not respond or contains no snapshots.
 pub async fn verify(store: &Arc<dyn ObjectStore>, tell: &mut dyn FnMut(&Damage)) -> Result<Verified, InventoryError> {
     let mut all = Verified::default();
     let look = async |store: Arc<dyn ObjectStore>, range, _| verify_range(&*store, range).await;
@@ -74,7 +71,7 @@ pub async fn verify(store: &Arc<dyn ObjectStore>, tell: &mut dyn FnMut(&Damage))
     Ok(all)
 }
 
-/// The parts of a range, and what is wrong with them or its manifest.
+/// Returns the parts of a range, and any damage to them or its manifest.
 async fn verify_range(store: &dyn ObjectStore, range: RangeId) -> Result<(Vec<Part>, Vec<Damage>), InventoryError> {
     let mut judged = None;
     loop {
@@ -86,7 +83,7 @@ async fn verify_range(store: &dyn ObjectStore, range: RangeId) -> Result<(Vec<Pa
             Err(error) => return Err(error),
         };
         match judged.take() {
-            // Still the one that names what is damaged.
+            // The manifest is unchanged, so the damage is real.
             Some((nonce, damages)) if nonce == found.nonce => return Ok((found.parts, damages)),
             _ => {}
         }
@@ -117,7 +114,6 @@ async fn verify_parts(store: &dyn ObjectStore, manifest: &Manifest) -> Result<Ve
     Ok(damages)
 }
 
-/// One part, looked at.
 struct Look<'l> {
     store: &'l dyn ObjectStore,
     range: RangeId,
@@ -140,11 +136,11 @@ impl Look<'_> {
         Ok(found.map(|object| object.bytes))
     }
 
-    /// Looks at all of it; its head, if that can be read.
+    /// Verifies the whole part. Returns its head if that is readable.
     async fn whole(&mut self) -> Result<Option<RangeHead>, SilentError> {
         let end = self.part.bytes;
         let tail = end.saturating_sub(FOOTER_BYTES)..end;
-        // One byte more than there may be: a longer object is another one.
+        // Request one extra byte to detect an object that is too long.
         let Some(footer) = self.bytes(tail.start..end + 1).await? else { return Ok(None) };
         let footer = match Footer::read(&footer, end) {
             Ok(footer) => footer,
@@ -170,7 +166,7 @@ impl Look<'_> {
         Ok(self.blocks(&index).await?.then_some(index.head))
     }
 
-    /// Looks at the blocks, some at a time; whether they could be read.
+    /// Verifies the blocks in batches. Returns `false` if the part is missing.
     async fn blocks(&mut self, index: &PartIndex) -> Result<bool, SilentError> {
         let (mut at, mut number, mut last) = (0, 0, None::<SnapshotPage>);
         loop {

@@ -1,4 +1,4 @@
-//! What a node would refuse is named, with its place, and nothing else is; whoever looks needs no whole part.
+//! Tests that verification reports exactly the damage that a node would reject, with its location.
 use featuregrid_actors::ports::{PutCondition, Requests, StoreRequest};
 use featuregrid_protocol::ids::{ControlIndex, Epoch, Nonce, PartitionId, ViewId};
 use featuregrid_protocol::position::{OffsetVector, PartitionPosition, Positions};
@@ -63,7 +63,7 @@ fn manifest(parts: &[(&str, usize, u64)]) -> Manifest {
 }
 
 #[tokio::test]
-async fn every_byte_counts() {
+async fn flipped_bit_is_reported_with_its_location() {
     let (store, whole) = (MemoryStore::default(), part(None, 70));
     for place in (0..whole.len()).step_by(whole.len() / 97).chain(whole.len() - 40..whole.len()).chain(0..8) {
         let mut damaged = whole.clone();
@@ -75,13 +75,13 @@ async fn every_byte_counts() {
         let [damage] = &damages[..] else { panic!("{place}: {damages:?}") };
         let (part, bytes) = damage.part.as_ref().unwrap();
         assert_eq!((part, &damage.why), (&name, &refused.to_string()));
-        // A damaged footer may say that everything else is.
+        // A damaged footer can make any other section appear damaged.
         assert!(bytes.contains(&(place as u64)) || place >= whole.len() - FOOTER_BYTES as usize, "{place}: {damage}");
     }
 }
 
 #[tokio::test]
-async fn parts_are_whole_there_and_in_order() {
+async fn missing_truncated_and_misordered_parts_are_reported() {
     let store = MemoryStore::default();
     let (base, delta, late) = (part(None, 70), part(Some(70), 90), part(Some(80), 95));
     for (name, bytes) in [("base", &base), ("delta", &delta), ("late", &late)] {
@@ -104,7 +104,7 @@ async fn parts_are_whole_there_and_in_order() {
 }
 
 #[tokio::test]
-async fn a_damaged_manifest_is_one_damage_and_a_whole_grid_is_summed_up() {
+async fn damaged_manifest_counts_once_in_the_totals() {
     let store = MemoryStore::default();
     let base = part(None, 70);
     put(&store, Key::Part(RangeId::WHOLE, "base".to_owned()), &base).await;

@@ -165,7 +165,7 @@ fn an_idle_key_shrinks_without_an_event_or_a_timer() {
 ///
 /// An admitted late event, seconds to days behind, changes only the windows that contain its event time.
 #[test]
-fn a_late_event_counts_where_it_lies_and_nowhere_else() {
+fn late_event_counts_only_in_windows_that_contain_it() {
     let mut events = vec![NOON + 30 * MINUTE];
     let mut text = format!("{COUNTS}event {} u1\n", at(events[0]));
     let behind = [1, SECOND, 59 * SECOND, MINUTE, 4 * MINUTE, 6 * MINUTE, 29 * MINUTE, 31 * MINUTE, 59 * MINUTE];
@@ -186,7 +186,7 @@ fn a_late_event_counts_where_it_lies_and_nowhere_else() {
 ///
 /// Days without events are empty for each type of day window, also after events of other keys and after new events of the key.
 #[test]
-fn days_without_events_leave_nothing_behind() {
+fn days_without_events_are_empty() {
     tell(
         "
         feature sum: { sum: amount, windows: [calendar day, calendar day last, { series: 1d, count: 3 }] }
@@ -260,7 +260,7 @@ fn a_crash_at_any_point_counts_nothing_twice() {
 /// An event more than `max_skew` ahead is a dead letter. It does not change the maximum event time, so later events are not
 /// late and no new day begins. An event that is less ahead counts from its event time on.
 #[test]
-fn an_event_from_the_future_moves_nothing() {
+fn future_event_does_not_advance_maximum_event_time() {
     tell(
         "
         feature count: { count: true, windows: [1h, calendar day, lifetime] }
@@ -284,7 +284,7 @@ fn an_event_from_the_future_moves_nothing() {
 /// A reply contains the evaluation time and the entity's newest event. Clients can read at either time, and reads without
 /// `as_of` include events ahead of the clock.
 #[test]
-fn now_is_said_and_both_meanings_of_it_can_be_asked() {
+fn reply_has_evaluation_time_and_newest_event_time() {
     tell(
         "
         feature count: { count: true, windows: [5m, lifetime] }
@@ -326,7 +326,7 @@ fn a_correction_does_not_leak_into_what_was_known() {
 ///
 /// A new feature over stored values equals one that was defined from the start. Others have the flag `partial_coverage`.
 #[test]
-fn a_feature_added_to_populated_keys_is_what_a_replay_makes_of_it() {
+fn feature_added_to_existing_keys_matches_a_replay() {
     let text = "
         feature spend: { sum: amount, windows: [1h] }
         event 11:20 u1 amount=1
@@ -355,13 +355,13 @@ fn a_feature_added_to_populated_keys_is_what_a_replay_makes_of_it() {
     );
 }
 
-/// The paper on Scale-OIJ: window joins that are partitioned by key use at most one thread per key, and lose throughput with
-/// allowed lateness, because they buffer events.
+/// The paper on Scale-OIJ: window joins that are partitioned by key use at most one thread per key, and lose throughput
+/// with allowed lateness, because they buffer events.
 ///
-/// The size of a key is limited by its windows, not by the number of events or keys, and late events need no buffer. (Here,
-/// too, one shard does the work of a key.)
+/// The size of a key is limited by its windows, not by the number of events or keys, and late events need no buffer.
+/// (In featuregrid, too, one shard does the work of a key.)
 #[test]
-fn one_key_and_much_lateness_hold_no_more_than_many() {
+fn entity_size_is_independent_of_event_and_key_count() {
     let told = |keys: i64, events: i64| {
         let mut text =
             "source allowed_lateness: 1h\nfeature sum: { sum: amount, windows: [5m, 1h, lifetime] }\n".to_owned();

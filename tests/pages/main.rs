@@ -1,8 +1,10 @@
 //! Runs the examples of the documentation: each `example` block of a page in `protocol/` is a script, and each of its
 //! lines must hold.
 //!
-//! A script passes record by record through the same decoder and shard that serve reads. `featuregrid eval` must return the
-//! same values where it can run the script, and the state must have the same bytes in any order of the partitions.
+//! A script passes record by record through the same decoder and shard that serve reads. `featuregrid eval` must return
+//! the same values where it can run the script, and the state must have the same bytes in any order of the partitions.
+//!
+//! `script` parses scripts and `runner` runs them; `conformance` and `sensors` contain further scripts.
 
 #![cfg(test)]
 
@@ -56,7 +58,7 @@ fn every_section_has_an_example_and_every_example_holds() {
         assert!(own.count() > 0, "`{section}` has no example");
     }
     let expectations: usize = page.examples.iter().map(Script::expectations).sum();
-    // A page whose examples are not found is not tested: far fewer expectations than today mean that.
+    // Guards against examples silently not being found.
     assert!(expectations > 300, "{expectations} expectations");
     let (mut mistakes, mut reproduced) = (String::new(), 0);
     for example in &page.examples {
@@ -163,7 +165,7 @@ fn eval_agrees(definitions: &str, example: &Script) -> usize {
 
 /// Otherwise a misspelt line or block would not run, and no test would fail.
 #[test]
-fn a_page_with_anything_else_is_refused() {
+fn unknown_statements_and_blocks_are_rejected() {
     let with = |line: &str| format!("```yaml\nproject: x\n```\n\n## A\n\n```example\n{line}\n```\n");
     assert!(Page::parse("page", &with("event 12:00 u1")).is_ok());
     for line in ["evnt 12:00 u1", "read 12:00 u1", "event noon u1", "read 12:00 u1 -> count_5m null"] {

@@ -1,11 +1,11 @@
-//! Sensor features: is a value usual, compared with the values before it?
+//! Tests of anomaly features, which compare a sensor value with a baseline of earlier values.
 
 use super::conformance::{NOON, SECOND, at, tell};
 
 /// The z-score compares a value with a baseline that does not contain it: before its event arrives, or with
 /// `exclude_current` in the read that the event triggers. In a baseline that contains it, the value is less unusual.
 #[test]
-fn a_value_is_compared_with_what_was_usual_before_it() {
+fn z_score_uses_baseline_without_current_value() {
     let text = "
         request amount: decimal(2)
         feature usual: { decayed_mean: amount, half_life: 1h }
@@ -30,7 +30,7 @@ fn a_value_is_compared_with_what_was_usual_before_it() {
 /// Aggregates of complete minutes, and readings more than 2.5 standard deviations from a mean with a half-life of ten
 /// minutes. Five wrong readings are anomalies. A new level is an anomaly at first, and normal later.
 #[test]
-fn anomalies_are_told_from_a_baseline_that_follows_the_sensor() {
+fn anomaly_baseline_adapts_to_a_new_level() {
     let reading = |second: i64| match second {
         600..605 => 60,
         720.. => 40 + second * 7 % 5,

@@ -1,4 +1,5 @@
-//! Nodes as processes of their own: a port for each, and none that outlives this program. Knows not why they end.
+//! Runs nodes as child processes that do not outlive this program, and reserves their ports. `local_cluster` manages a
+//! cluster of them.
 
 pub mod grid;
 
@@ -13,17 +14,15 @@ use anyhow::Context;
 use tokio::net::TcpSocket;
 use tokio::process::{Child, Command};
 
-/// Set to anything: a node dies, as by kill -9, when its standard input ends: with whoever holds the other end, however that died.
+/// If this variable is set, a node aborts when its standard input is closed, that is, when its parent exits for any
+/// reason.
 const ENDS_WITH_INPUT: &str = "FEATUREGRID_ENDS_WITH_INPUT";
 
-/// Keeps to what a parent asked for, if one did.
-///
-/// # Errors
-/// When the system has no thread left.
+/// If the parent set `ENDS_WITH_INPUT`, starts a thread that aborts this process when the parent exits.
 pub fn attend_parent() -> io::Result<()> {
     if std::env::var_os(ENDS_WITH_INPUT).is_some() {
         std::thread::Builder::new().name("parent".to_owned()).spawn(|| {
-            // However it ends: nobody is there any more.
+            // Both end of file and an error mean that the parent is gone.
             let _ = io::copy(&mut io::stdin(), &mut io::sink());
             std::process::abort();
         })?;
@@ -31,7 +30,7 @@ pub fn attend_parent() -> io::Result<()> {
     Ok(())
 }
 
-/// A port of this machine. As long as this lives, only who is told of it listens there, and no connection is given it.
+/// A reserved local port. The kernel does not assign it as an ephemeral port, but a node can bind it explicitly.
 pub struct Port {
     pub address: String,
     _socket: TcpSocket,
@@ -46,10 +45,10 @@ impl Port {
     }
 }
 
-/// Starts nodes that do not outlive it.
+/// Starts node processes that do not outlive it.
 pub struct Parent {
     program: PathBuf,
-    /// Standard input of every child: it ends with this process, and they with it.
+    /// Standard input of all children. The pipe closes when this process exits, which ends them.
     input: PipeReader,
     _alive: PipeWriter,
 }
@@ -61,7 +60,7 @@ impl Parent {
         Ok(Self { program, input, _alive: alive })
     }
 
-    /// One node, which writes what it says to the end of a file.
+    /// Starts a node whose stderr is appended to the file `said`.
     pub fn start(
         &self,
         flags: &[(&str, OsString)],
@@ -74,7 +73,7 @@ impl Parent {
         command.arg("serve").args(flags.iter().flat_map(|(name, value)| [OsString::from(name), value.clone()]));
         command.stdin(self.input.try_clone()?).stdout(Stdio::null()).stderr(said);
         command.env(ENDS_WITH_INPUT, "1").envs(environment.iter().map(|(name, value)| (name, value)));
-        // In a group of its own, so that a terminal's Ctrl-C is for this process alone, which decides how a node ends.
+        // A separate process group keeps Ctrl-C from reaching the node, so that this process controls how it ends.
         command.process_group(0).kill_on_drop(true);
         command.spawn().with_context(|| format!("starting {}", self.program.display()))
     }

@@ -1,4 +1,4 @@
-//! `featuregrid actor show`: where an entity lives and what is kept of it, from a running node.
+//! `featuregrid actor show`: the location and state of one entity on a running node.
 
 use std::collections::HashMap;
 use std::process::ExitCode;
@@ -34,7 +34,7 @@ pub(super) struct Show {
     output: Output,
 }
 
-/// View and keys of what was typed.
+/// Parses the positional arguments into a view and keys.
 fn wanted(what: &[String]) -> anyhow::Result<(String, HashMap<String, String>)> {
     let (mut view, mut keys) = (None, HashMap::new());
     for word in what {
@@ -130,7 +130,8 @@ fn show(what: &[String], reply: &GetActorResponse) {
             say!("  {} events are not in tiles yet{forever}", ladder.raw_rows);
             let level = |level: &featuregrid_protocol::wire::v1::ActorLevel| {
                 let hop = Span(level.hop_micros).to_string();
-                // The finest level of a view without short windows: only what late events may still change.
+                // In a view without short windows, the finest level only covers the time that late events can still
+                // change.
                 let span =
                     if level.span_micros == 0 { "slack".to_owned() } else { Span(level.span_micros).to_string() };
                 vec![format!("  {hop}"), span, level.tiles.to_string()]
@@ -150,11 +151,10 @@ fn show(what: &[String], reply: &GetActorResponse) {
 
 #[cfg(test)]
 mod tests {
-    //! A view may stand anywhere among the keys, or not at all.
     use super::*;
 
     #[test]
-    fn what_is_typed_is_told_apart() {
+    fn arguments_are_split_into_view_and_keys() {
         let typed = |words: &[&str]| wanted(&words.iter().map(|word| (*word).to_owned()).collect::<Vec<_>>());
         let (view, keys) = typed(&["user_spend", "user_id=u=1", "card=7"]).unwrap();
         assert_eq!((view.as_str(), keys["user_id"].as_str(), keys.len()), ("user_spend", "u=1", 2));

@@ -1,4 +1,4 @@
-//! `featuregrid apply` and `definitions`: new definitions for a running grid, and those it has. Knows how to say things, not how to do them.
+//! `featuregrid apply` and `featuregrid definitions`: change and print the definitions of a running cluster.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -41,7 +41,7 @@ pub(super) struct Definitions {
     output: Output,
 }
 
-/// Exit code 0 only if they are in force.
+/// The exit code is 0 only if the definitions became active.
 pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     let Arguments { definitions, address, wait, output } = arguments;
     let (file, definitions) = (definitions.display().to_string(), files::definitions(&definitions)?);

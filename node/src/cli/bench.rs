@@ -1,4 +1,5 @@
-//! `featuregrid bench`: figures with their limits, measured in the same run.
+//! `featuregrid bench`: runs benchmarks and prints their results. The larger subcommands are in `cluster`, `durable`,
+//! `memory` and `read`.
 
 mod durable;
 pub(super) mod grid;
@@ -241,7 +242,7 @@ async fn ingest(arguments: IngestArguments) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// A new topic with W1 in it.
+/// Creates a topic filled with W1 events and returns its name.
 pub(in crate::cli) async fn fill(brokers: &str, events: u64) -> anyhow::Result<String> {
     let topic = format!("featuregrid-bench-{:016x}", entropy::number());
     create_topic(brokers, &topic, PARTITIONS).await?;

@@ -1,4 +1,4 @@
-//! The way to a running node. Knows no call.
+//! gRPC connections from commands to a running node.
 
 use std::time::{Duration, Instant};
 
@@ -12,20 +12,20 @@ use tonic::transport::{Channel, Endpoint};
 
 use super::node::effective;
 
-/// Largest reply that is taken, bytes: a full read of a wide view.
+/// Large enough for a full read of a wide view.
 const REPLY_BYTES_MAX: usize = 64 << 20;
 
-/// The same for what operators ask.
+/// Like [`connect`], for the admin service.
 pub(super) async fn admin(address: &str, patience: Duration) -> anyhow::Result<AdminClient<Channel>> {
     Ok(AdminClient::new(channel(address, patience).await?).max_decoding_message_size(REPLY_BYTES_MAX))
 }
 
-/// Connects; a node that is still starting is tried again until `patience` ends.
+/// Connects to a node, retrying for `patience` in case it is still starting.
 pub(super) async fn connect(address: &str, patience: Duration) -> anyhow::Result<FeatureGridClient<Channel>> {
     Ok(FeatureGridClient::new(channel(address, patience).await?).max_decoding_message_size(REPLY_BYTES_MAX))
 }
 
-/// `NAME=VALUE`, one column of one value each; the node reads the text as the type that is declared.
+/// Parses each `NAME=VALUE` into a single-value column. The node converts the text to the declared type.
 pub(super) fn request_values(pairs: &[String]) -> anyhow::Result<Vec<RequestColumn>> {
     let mut columns = Vec::new();
     for pair in pairs {
@@ -37,9 +37,9 @@ pub(super) fn request_values(pairs: &[String]) -> anyhow::Result<Vec<RequestColu
     Ok(columns)
 }
 
-/// How nodes are reached: with the certificates that the configuration names, or the environment.
+/// A connector with the TLS certificates from the configuration file or the environment.
 pub(super) fn dial() -> anyhow::Result<Dial> {
-    // The rest may be that of a node.
+    // Use only the TLS settings: the rest of the configuration may be meant for a node.
     let tls = config::tls(&effective(None, &[])?)?.map(Tls::load).transpose();
     Ok(Dial::new(tls.context("cannot load the certificates of `tls`")?))
 }

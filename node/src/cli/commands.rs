@@ -1,4 +1,4 @@
-//! `featuregrid commands`: the reference page of all commands, written from the definitions of the command line.
+//! `featuregrid commands`: generates the command reference from the clap definitions.
 
 use std::fmt::Write as _;
 use std::process::ExitCode;
@@ -19,7 +19,7 @@ const GROUPS: [(&str, &[&str]); 6] = [
     ("Test and measure", &["load", "selftest", "bench", "sim"]),
     ("Use a shell", &["completions"]),
 ];
-/// The command whose flags others take too; they are listed there only.
+/// Flags that other commands share with this one are listed only in its section.
 const SERVE: &str = "serve";
 
 /// `featuregrid commands`
@@ -63,7 +63,7 @@ These flags belong to every command:
     page
 }
 
-/// A command, or each of its subcommands.
+/// Writes the section of a command, or one for each of its subcommands.
 fn section(page: &mut String, name: &str, command: &Command, serve: Option<&Command>) {
     if command.has_subcommands() {
         for part in command.get_subcommands().filter(|part| !part.is_hide_set()) {
@@ -108,7 +108,7 @@ fn table<'a>(page: &mut String, arguments: impl Iterator<Item = &'a Arg>) {
     }
 }
 
-/// `` `-o`, `--output` ``, or the place of an argument without a flag.
+/// `` `-o`, `--output` ``, or the value name of a positional argument.
 fn name_of(arg: &Arg) -> String {
     let Some(long) = arg.get_long() else {
         let name =
@@ -147,7 +147,6 @@ fn meaning(arg: &Arg) -> (String, String) {
 
 #[cfg(test)]
 mod tests {
-    //! The page in the repository is that of the program.
     use super::*;
 
     #[test]
@@ -157,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn every_command_has_its_place_on_the_page() {
+    fn every_command_is_listed_on_the_page() {
         let program = super::super::Arguments::command();
         let mut commands: Vec<&str> =
             program.get_subcommands().filter(|it| !it.is_hide_set()).map(Command::get_name).collect();

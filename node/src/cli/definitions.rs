@@ -1,4 +1,5 @@
-//! `featuregrid validate`, `plan` and `schema`: what definitions mean and cost, before anything runs. Knows no node.
+//! `featuregrid validate`, `plan` and `schema`: check definitions and report their memory cost without a node.
+//! `largest_entity` prints the size bound of an entity.
 
 mod largest;
 
@@ -124,7 +125,7 @@ fn refused(mistakes: &Mistakes, question: &str, output: Output) -> ExitCode {
     ExitCode::FAILURE
 }
 
-/// Of every view of either plan: name, bytes before, bytes after.
+/// Name and largest entity size before and after, for each view of either plan.
 fn memory<'p>(old: &'p Plan, new: &'p Plan) -> Vec<(&'p str, Option<u64>, Option<u64>)> {
     let gone = old.views.iter().filter(|view| new.view(&view.name).is_none());
     let mut views: Vec<&ViewPlan> = new.views.iter().chain(gone).collect();
@@ -171,7 +172,6 @@ fn show(plan: &Plan) {
 
 #[cfg(test)]
 mod tests {
-    //! What a summary says of the definitions of the acceptance.
     use super::*;
 
     const FRAUD: &str = include_str!("../../../tests/accept/fraud.yaml");
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn a_summary_prices_every_view() {
+    fn summary_reports_entity_size_of_each_view() {
         let plan = compiled(FRAUD, None);
         let summary = as_json(&plan);
         let view = &summary["views"][0];
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn a_summary_names_what_a_read_may_send() {
+    fn summary_lists_request_values() {
         let text =
             FRAUD.replacen("    features:\n", "    request: { amount: decimal(2), country: text }\n    features:\n", 1);
         let request = &as_json(&compiled(&text, None))["views"][0]["request"];

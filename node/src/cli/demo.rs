@@ -1,8 +1,9 @@
-//! `featuregrid demo`: records from a generator, features out of a node. Without a Kafka the log is a file.
+//! `featuregrid demo`: runs a node on generated records. Without Kafka, the log is a local file.
 //!
-//! Until Ctrl-C it shows live features each second; with `--verify` it reads a whole workload, compares every value of
-//! every key with the oracle, and ends; with `--kills` the node that reads it is killed over and over meanwhile. With `--nodes` it
-//! is a grid of processes.
+//! - `live`, `screen`: show features every second until Ctrl-C (the default).
+//! - `verify`: ingests a whole workload and compares all values with the reference implementation (`--verify`).
+//! - `kills`: does the same while the node is killed repeatedly (`--kills`).
+//! - `nodes`: runs a cluster of processes (`--nodes`).
 
 #[cfg(feature = "plants")]
 mod kills;
@@ -109,7 +110,7 @@ pub(super) struct Arguments {
 }
 
 impl Arguments {
-    /// Whether a picture is drawn, over and over.
+    /// Whether the demo redraws a table in the terminal.
     pub(super) fn draws(&self) -> bool {
         let style = Style::stdout();
         !self.verify && style.redraws && self.output != Some(Output::Json)
@@ -124,11 +125,11 @@ impl Arguments {
     }
 }
 
-/// Where it is played.
+/// The data directory, log and object store of a demo.
 struct Stage {
     data: Arc<DataDir>,
     log: Arc<dyn Log>,
-    /// The object store that was named, if one was.
+    /// The object store, if one was configured.
     objects: Option<Arc<dyn ObjectStore>>,
 }
 
@@ -177,7 +178,7 @@ async fn killed(_: &Arguments, _: Stage, _: u32) -> anyhow::Result<ExitCode> {
     bail!("--kills needs a build with --features plants")
 }
 
-/// The log, new or as it was left.
+/// Opens the log, creating it if necessary.
 async fn open(arguments: &Arguments, data: &DataDir) -> anyhow::Result<Arc<dyn Log>> {
     let Some(brokers) = &arguments.brokers else {
         let log = EmbeddedLog::open(&data.log(), 1)?;

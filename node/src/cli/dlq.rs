@@ -1,4 +1,4 @@
-//! `featuregrid dlq`: records that were not taken: which, why, and again.
+//! `featuregrid dlq`: lists, shows and replays dead-letter records.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use serde_json::json;
 use super::client;
 use super::output::{Output, say, table};
 
-/// Letters of a table: more than a person reads.
+/// Maximum number of records in table output.
 const TABLE_ROWS: u64 = 1000;
 /// Bytes of a payload that a table shows.
 const EXCERPT: usize = 60;

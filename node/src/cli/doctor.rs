@@ -1,5 +1,5 @@
-//! `featuregrid doctor`: whether a node would find what it needs, before there is one. Takes what `serve` takes, asks what it would ask, and
-//! leaves nothing behind.
+//! `featuregrid doctor`: checks the prerequisites of a node before it is started. Takes the flags of `serve` and leaves
+//! no data behind.
 
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -20,11 +20,10 @@ use serde_json::json;
 use super::output::{Output, say, table};
 use super::serve;
 
-/// Connections to clients, nodes, brokers and the store, and files of state: a node with fewer may be left without one.
+/// With a lower limit, a node may run out of file descriptors for its connections and state files.
 const FILES_MIN: u64 = 4096;
-/// Clocks that are told to the second may seem to be so far apart, and more is worth a word.
+/// The store reports its time in whole seconds, so only a larger skew causes a warning.
 const CLOCK_APART_MAX: Span = Span::seconds(2);
-/// Another node answers within this time, or it is said that it does not.
 const NODE_ANSWERS: Duration = Duration::from_secs(2);
 
 /// `featuregrid doctor`
@@ -38,7 +37,7 @@ pub(super) struct Doctor {
     output: Output,
 }
 
-/// What was looked at, and what was found.
+/// The result of one check.
 struct Finding {
     what: &'static str,
     verdict: Verdict,
@@ -48,9 +47,9 @@ struct Finding {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Verdict {
     Good,
-    /// A node would start, and somebody should know.
+    /// A node would start, but the operator should be warned.
     Doubtful,
-    /// It would not, or not for long.
+    /// A node would not start, or would fail soon.
     Bad,
 }
 
@@ -116,7 +115,7 @@ fn open_files() -> Finding {
     finding("open files", Verdict::Doubtful, found)
 }
 
-/// Whether a node could show itself and believe others.
+/// Checks that the node's certificate, key and trust roots can be loaded.
 fn certificates(config: &Config) -> Option<Finding> {
     const WHAT: &str = "certificates";
     Some(match Tls::of_node(config.tls.clone()?) {
@@ -125,7 +124,7 @@ fn certificates(config: &Config) -> Option<Finding> {
     })
 }
 
-/// Brokers, and the topics of the definitions.
+/// Checks the brokers and the topics of the definitions.
 async fn kafka(config: &Config, plan: Option<&Plan>) -> Option<Finding> {
     const WHAT: &str = "Kafka";
     let brokers = config.brokers.as_ref()?;
@@ -147,19 +146,19 @@ async fn kafka(config: &Config, plan: Option<&Plan>) -> Option<Finding> {
         let found = format!("missing topics: {}; the node waits until they are created", missing.join(", "));
         return Some(finding(WHAT, Verdict::Doubtful, found));
     }
-    // What is unwise about their settings is logged, as at a start.
+    // Logs warnings about risky topic settings, as at startup.
     if let Err(error) = check_topics(&cluster, plan).await {
         return Some(finding(WHAT, Verdict::Bad, error.to_string()));
     }
     Some(finding(WHAT, Verdict::Good, format!("{brokers} has {}", topics.join(", "))))
 }
 
-/// Whether the store can be written to and keeps conditions, and what time it is there.
+/// Checks that the store supports conditional writes, and compares its clock with the local one.
 async fn bucket(config: &Config) -> Vec<Finding> {
     const WHAT: &str = "object store";
     let folder = config.data.clone().unwrap_or_default();
     let settings = config.store(&folder);
-    // The node's own folder is not touched: it may be another's just now.
+    // Do not touch a local folder: a running node may be using it.
     if !matches!(settings.place, Place::Bucket { .. }) {
         return Vec::new();
     }
@@ -192,7 +191,7 @@ async fn bucket(config: &Config) -> Vec<Finding> {
     [tried].into_iter().chain(clock).collect()
 }
 
-/// Whether the seeds have addresses, and somebody is there.
+/// Checks that the seeds resolve and accept connections.
 async fn nodes(grid: &GridSettings) -> Vec<Finding> {
     const WHAT: &str = "other nodes";
     let mut findings = Vec::new();

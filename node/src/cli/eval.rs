@@ -1,8 +1,8 @@
-//! `featuregrid eval`: definitions tried on files before they are deployed. Knows no log: the lines of a source's file
-//! are one partition, and their order is the order of arrival.
+//! `featuregrid eval`: evaluates definitions on files. Each source's file is one partition, with its lines in arrival
+//! order.
 //!
-//! What is late, dead or a duplicate is decided line by line, exactly as it would be on a topic; then rows are applied
-//! in order of event time, each spine row's up to its `as_of`, through the shard that serves.
+//! Late, dead-letter and duplicate records are determined line by line, as on a topic. Rows are then applied to a real
+//! shard in event-time order, up to the `as_of` of each spine row.
 
 use std::collections::BTreeMap;
 use std::io::Write as _;
@@ -54,7 +54,7 @@ struct Evaluated<'a> {
     keys: &'a Map<String, Json>,
     features: Ordered<Box<RawValue>>,
     status: Ordered<&'static str>,
-    /// Of every result; most have none.
+    /// The flags of each result; usually empty.
     flags: Ordered<Vec<&'static str>>,
 }
 
@@ -71,7 +71,7 @@ impl<T: Serialize> Serialize for Ordered<T> {
 struct Asked {
     line: usize,
     keys: Map<String, Json>,
-    /// The same, letter by letter.
+    /// The same columns as verbatim JSON.
     written: BTreeMap<String, Box<RawValue>>,
     as_of: Timestamp,
 }
@@ -93,14 +93,13 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// What is printed.
 struct Answers {
     /// In the order of the spine.
     lines: Vec<String>,
     counters: PartitionCounters,
-    /// Rows, over all views.
+    /// Applied rows, over all views.
     applied: usize,
-    /// Likewise.
+    /// Duplicate rows, over all views.
     duplicate: u64,
 }
 
@@ -117,7 +116,7 @@ fn answers(arguments: &Arguments) -> anyhow::Result<Answers> {
     Ok(Answers { lines, counters, applied, duplicate })
 }
 
-/// Which file is which source's.
+/// Assigns each `--events` file to the partition of its source.
 fn files_of(plan: &Plan, events: &[String]) -> anyhow::Result<Vec<(PartitionId, PathBuf)>> {
     let alone = |source: SourceId| PartitionId::of(source, 0).context("more sources than can be numbered");
     if let ([file], [_]) = (events, plan.sources.as_slice())
@@ -142,7 +141,7 @@ fn files_of(plan: &Plan, events: &[String]) -> anyhow::Result<Vec<(PartitionId, 
     Ok(files)
 }
 
-/// What an event contributes.
+/// The rows of one event.
 struct Arrived {
     ts: Timestamp,
     line: usize,
@@ -150,7 +149,7 @@ struct Arrived {
     rows: RowBatch,
 }
 
-/// Appends the rows of a source's events, and counts where every line went.
+/// Appends the rows of a source's events and counts the outcome of each line.
 fn read_events(
     plan: &Arc<Plan>,
     partition: PartitionId,
@@ -160,7 +159,7 @@ fn read_events(
 ) -> anyhow::Result<()> {
     let source = plan.source(partition.source());
     let known_for = source.map_or(Span(0), SourcePlan::ids_known_for);
-    // A file does not say when its lines were appended, so none is from the future, and none is late by append time.
+    // Files have no append times, so no line is in the future or late by append time.
     let admit = source.is_some_and(|source| source.lateness_clock == LatenessClock::AppendTime);
     let mut known = KnownIds::default();
     let mut interpreter = Interpreter::new(Arc::clone(plan), partition, PartitionPosition::start(0));
@@ -170,7 +169,7 @@ fn read_events(
         let record = Record { offset: line as u64, log_timestamp: Timestamp::MAX, admit, payload };
         interpreter.record(&record);
         let Some(chunk) = interpreter.cut() else { continue };
-        // What repeats an id is decided in order of arrival, too: the first line counts, whatever its event time.
+        // Deduplicate in arrival order: the first line with an id counts, regardless of its event time.
         let mut rows = RowBatch::default();
         for row in &chunk.rows {
             let view = plan.views[usize::from(row.head.view)].id;
@@ -226,12 +225,12 @@ struct Applier<'a> {
     shard: Shard,
     arrived: &'a [Arrived],
     at: usize,
-    /// Per partition: rows applied, and the newest of them.
+    /// Next offset and maximum event time of each partition.
     stands: BTreeMap<PartitionId, (u64, Timestamp)>,
 }
 
 impl Applier<'_> {
-    /// Everything that happened before `until`.
+    /// Applies all events before `until`.
     fn advance(&mut self, until: Timestamp) {
         while let Some(first) = self.arrived.get(self.at).filter(|first| first.ts < until) {
             let partition = first.partition;
@@ -302,7 +301,7 @@ fn answer(plan: &Plan, shard: &mut Shard, asked: &Asked) -> anyhow::Result<Strin
     Ok(serde_json::to_string(&Evaluated { keys: &asked.keys, features, status, flags })?)
 }
 
-/// A join key as the reader takes it: text, or the digits of a number.
+/// A join key as the decoder accepts it: text, or the digits of a number.
 fn key_text(value: &Json) -> Option<String> {
     match value {
         Json::String(text) => Some(text.clone()),

@@ -68,7 +68,7 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     };
     let view = response.views.first().context("the reply is empty")?;
     let instant = Timestamp(*view.effective_instants_micros.first().context("the reply has no evaluation time")?);
-    // The largest number says that nobody knows.
+    // `i64::MAX` means unknown.
     let staleness_ms = view.staleness_micros.first().filter(|micros| **micros < i64::MAX).map(|micros| micros / 1000);
     let features = first_entity(&response);
     match arguments.output {
@@ -113,11 +113,10 @@ fn flags_text(flags: u32) -> String {
 
 #[cfg(test)]
 mod tests {
-    //! Every bit has its word.
     use super::*;
 
     #[test]
-    fn flags_are_words() {
+    fn flags_are_printed_by_name() {
         assert_eq!((flags_text(0), flags_text(5)), (String::new(), "rounded, partial coverage".to_owned()));
     }
 }

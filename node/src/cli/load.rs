@@ -1,4 +1,4 @@
-//! `featuregrid load`: events into a topic and reads of the grid that follows it, at fixed rates, and what became of them.
+//! `featuregrid load`: appends events and reads features at fixed rates, and reports the results.
 
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -17,9 +17,6 @@ use super::produce::{Produced, rate};
 use super::{ADDRESS, client, duration};
 
 /// `featuregrid load`
-///
-/// What is due is due at its own time, whatever became of what was before it, and its latency counts from then. Exits with 0 only if
-/// no read failed and no value differed.
 #[derive(Debug, clap::Args)]
 pub(super) struct Arguments {
     /// Simulated workload.

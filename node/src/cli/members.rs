@@ -1,4 +1,4 @@
-//! `featuregrid members`, `ranges`, `move`, `drain`: the grid as a whole, through any of its nodes.
+//! `featuregrid members`, `ranges`, `move` and `drain`: cluster administration through any node.
 
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -15,12 +15,11 @@ use tonic::{Code, Status};
 use super::output::{Output, say, table};
 use super::{client, duration};
 
-/// Whoever waits for something looks this often.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
-/// An owner that did not move a range is asked again after so long.
+/// A move request is repeated after this time if the range has not moved.
 const ASK_AGAIN: Duration = Duration::from_secs(1);
 
-/// Which node is asked, and how it is printed.
+/// The node to query and the output format.
 #[derive(Debug, clap::Args)]
 struct Asked {
     /// Address of any node of the cluster.
@@ -192,7 +191,7 @@ pub(super) async fn move_range(arguments: Move) -> anyhow::Result<ExitCode> {
     let late = Instant::now() + wait.unwrap_or_default();
     loop {
         let asked = client.move_range(MoveRangeRequest { range: range.clone(), node: node.clone() }).await;
-        // Its owner may be moving it just now, and refuse: it is asked again.
+        // The owner refuses while it is already transferring the range; retry in that case.
         let is_passing = |status: &Status| matches!(status.code(), Code::FailedPrecondition | Code::Unavailable);
         match &asked {
             Err(status) if wait.is_none() || !is_passing(status) => bail!("{}", status.message()),

@@ -1,4 +1,4 @@
-//! What every command that runs a node is told: flags over the configuration. Knows no command.
+//! Flags and startup steps shared by all commands that run a node.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -21,10 +21,9 @@ use featuregrid_server::object_store::selftest;
 use featuregrid_server::object_store::settings::Place;
 use featuregrid_server::tls::Tls;
 
-/// Missing topics are asked for again after this long.
 const TOPICS_AGAIN: Duration = Duration::from_millis(500);
 
-/// Definitions, log and shape. What is not given comes from the environment, the configuration file or the reference.
+/// Flags of a node. Unset ones come from the environment, the configuration file or the defaults.
 #[derive(Debug, clap::Args)]
 pub(super) struct NodeArguments {
     /// Configuration file [env: FEATUREGRID_CONFIG].
@@ -63,7 +62,7 @@ pub(super) struct NodeArguments {
 }
 
 impl NodeArguments {
-    /// What is in force, with `more` flags of the command.
+    /// The effective settings, including the command's own flags in `more`.
     pub(super) fn effective(&self, more: &[Given]) -> anyhow::Result<Effective> {
         let path = |path: &Option<PathBuf>| path.as_ref().map(|path| path.display().to_string());
         let settings = &self.kafka_settings;
@@ -86,18 +85,18 @@ impl NodeArguments {
         effective(self.config.as_deref(), &flags)
     }
 
-    /// The same, typed.
+    /// The effective settings as a typed configuration.
     pub(super) fn resolve(&self, more: &[Given]) -> anyhow::Result<Config> {
         Ok(Config::of(&self.effective(more)?)?)
     }
 }
 
-/// What is in force: these flags over the environment, over the configuration file, over the reference.
+/// Resolves the settings. Precedence: flags, environment, configuration file, defaults.
 pub(super) fn effective(config: Option<&Path>, flags: &[Given]) -> anyhow::Result<Effective> {
     let named = std::env::var_os("FEATUREGRID_CONFIG").filter(|name| !name.is_empty()).map(PathBuf::from);
     let file = config.map(Path::to_owned).or(named).as_deref().map(read).transpose()?;
     let file = file.as_ref().map(|(name, text)| (name.as_str(), text.as_str()));
-    // A variable that is no text can be none of ours.
+    // Variables that are not UTF-8 cannot be settings.
     let environment =
         std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
     Ok(Effective::resolve(file, environment, flags)?)
@@ -113,17 +112,16 @@ fn read(path: &Path) -> anyhow::Result<(String, String)> {
     Ok((name, text))
 }
 
-/// A node that may be started: its definitions are right and Kafka's settings go together. No folder was touched, so a
-/// mistake leaves nothing behind.
+/// A node whose definitions, Kafka settings and certificates are validated. Nothing is written to disk until it starts,
+/// so a configuration error leaves nothing behind.
 pub(super) struct Prepared<'c> {
     config: &'c Config,
-    /// How the definitions are named, their text, and what they mean.
+    /// The name of the definitions file.
     file: String,
     text: String,
     plan: Plan,
-    /// Kafka, if that is where the log is.
+    /// `None` with the embedded log.
     cluster: Option<Cluster>,
-    /// What the node shows and believes.
     pub(super) tls: Option<Arc<Tls>>,
 }
 
@@ -139,7 +137,7 @@ impl<'c> Prepared<'c> {
         Ok(Self { config, file: definitions.display().to_string(), text, plan, cluster, tls })
     }
 
-    /// Waits until every topic of the definitions is there: producers may create them later than we start.
+    /// Waits until all source topics exist: producers may create them after the node starts.
     pub(super) async fn wait_for_topics(&self) -> anyhow::Result<()> {
         let Some(cluster) = &self.cluster else { return Ok(()) };
         let topics: Vec<String> = self.plan.sources.iter().map(|source| source.topic.clone()).collect();
@@ -159,7 +157,7 @@ impl<'c> Prepared<'c> {
         }
     }
 
-    /// Starts it in a folder.
+    /// Starts the node with the given data folder.
     pub(super) async fn start(self, data: &Path) -> anyhow::Result<Node> {
         let Self { config, file, text, plan, cluster, tls } = self;
         let (data, store) = (Arc::new(DataDir::open(data)?), config.store(data));
@@ -169,7 +167,7 @@ impl<'c> Prepared<'c> {
         let mut objects = open(&store).await?;
         selftest::check(&objects).await?;
         tracing::info!(store = objects.place(), "the object store supports conditional writes");
-        // Half for copies of parts, half for passivated entities.
+        // Half for the snapshot cache, half for evicted entities.
         let disk = disk_budget(config.disk_budget, &data)? / 2;
         if disk > 0 && matches!(store.place, Place::Bucket { .. }) {
             objects = Arc::new(Kept::beside(objects, &data.parts(), disk)?);
@@ -208,7 +206,7 @@ impl<'c> Prepared<'c> {
     }
 }
 
-/// Bytes of the disk that may be taken.
+/// The disk budget in bytes.
 fn disk_budget(asked: DiskBudget, data: &DataDir) -> anyhow::Result<u64> {
     Ok(match asked {
         DiskBudget::Off => 0,

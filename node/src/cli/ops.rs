@@ -1,4 +1,4 @@
-//! `featuregrid ops`: what can be computed over which windows, and that each of it is.
+//! `featuregrid ops`: prints the reference of operators and windows, or verifies all their combinations.
 
 use std::process::ExitCode;
 

@@ -1,4 +1,4 @@
-//! Values as JSON and text. Knows no command.
+//! Prints command results as tables, text and JSON.
 
 use std::io::Write as _;
 
@@ -8,7 +8,7 @@ use serde_json::{Map, json};
 
 use super::style::Style;
 
-/// Prints a line to stdout. Whoever reads may have heard enough (`| head`): then the command ends without a word.
+/// Prints a line to stdout. Exits silently if the pipe is closed, as with `| head`.
 macro_rules! say {
     ($($text:tt)*) => { $crate::cli::output::print_line(format_args!($($text)*)) };
 }
@@ -25,7 +25,7 @@ pub(super) fn print_line(text: std::fmt::Arguments<'_>) {
     }
 }
 
-/// How a command prints what it found.
+/// The output format of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum Output {
     /// A table or plain text.
@@ -56,7 +56,7 @@ pub(super) fn first_entity(reply: &v1::GetFeaturesResponse) -> Vec<Shown<'_>> {
     shown.collect()
 }
 
-/// Their values as a JSON object.
+/// The feature values as a JSON object.
 pub(super) fn values_json(features: &[Shown<'_>]) -> serde_json::Value {
     let value = |shown: &Shown<'_>| serde_json::from_str(&shown.value).unwrap_or(json!(shown.value));
     let values: Map<String, serde_json::Value> =
@@ -64,7 +64,7 @@ pub(super) fn values_json(features: &[Shown<'_>]) -> serde_json::Value {
     values.into()
 }
 
-/// One object, as it is or a line for each field that has a value.
+/// Prints a report as JSON, or as one line per non-null field.
 pub(super) fn report(output: Output, report: &serde_json::Value) {
     match (output, report.as_object()) {
         (Output::Table, Some(fields)) => {
@@ -74,7 +74,7 @@ pub(super) fn report(output: Output, report: &serde_json::Value) {
     }
 }
 
-/// Rows under a heading, each column as wide as its widest cell; columns of numbers to the right, with their heading.
+/// Prints a table. Each column is as wide as its widest cell; numeric columns are right-aligned.
 pub(super) fn table(heading: &[&str], rows: &[Vec<String>]) {
     let style = Style::stdout();
     for (at, line) in lines(heading, rows).into_iter().enumerate() {
@@ -110,11 +110,10 @@ fn lines(heading: &[&str], rows: &[Vec<String>]) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    //! Columns stand under one another.
     use super::*;
 
     #[test]
-    fn numbers_stand_under_their_heading_on_the_right() {
+    fn numeric_columns_are_right_aligned() {
         let rows = [["payments 0", "7", "12"], ["p 1", "1234", "ok"], ["p 2", "-", "-"]];
         let rows = rows.map(|row| row.map(str::to_owned).to_vec());
         let wanted = ["partition   next  state", "payments 0     7  12", "p 1         1234  ok", "p 2            -  -"];

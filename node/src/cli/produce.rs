@@ -1,4 +1,4 @@
-//! `featuregrid produce`: simulated records into a real topic, as fast as it takes them or so many each second.
+//! `featuregrid produce`: appends simulated records to a Kafka topic, at full speed or at a fixed rate.
 
 use std::io::{IsTerminal as _, Write as _};
 use std::process::ExitCode;
@@ -18,16 +18,16 @@ use super::output::{Output, say};
 use super::style::thousands;
 use super::{duration, stopped};
 
-/// Records where neither a count nor a rate nor a duration is given.
+/// Default number of records if no count, rate or duration is given.
 const COUNT: u64 = 10_000;
-/// Records each second where only a duration is given.
+/// Default records per second if only a duration is given.
 const RATE: u64 = 100;
-/// The largest rate: beyond it a run without a rate is the honest one.
+/// The highest accepted rate. For more, run without a rate.
 const RATE_MAX: u64 = 1_000_000;
-/// Progress is shown this often, and looked for the end of the records.
+/// Interval of progress updates and completion checks.
 const TICK: Duration = Duration::from_millis(100);
 
-/// What is produced.
+/// Simulated workload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum Produced {
     /// Payments of users, as in `featuregrid demo fraud`.
@@ -49,9 +49,6 @@ impl Produced {
 }
 
 /// `featuregrid produce`
-///
-/// Without --rate and --duration the records are appended as fast as the brokers take them, and their event times are
-/// spread over the two days before now. With one of them they are appended in time, each dated when it is appended.
 #[derive(Debug, clap::Args)]
 pub(super) struct Arguments {
     /// Simulated workload.
@@ -93,7 +90,7 @@ pub(super) fn rate(text: &str) -> Result<u64, String> {
     number.ok().filter(|rate| (1..=RATE_MAX).contains(rate)).ok_or_else(wrong)
 }
 
-/// How many records, and how many of them each second: at once, where there is no rate.
+/// Derives the number of records and the rate per second. No rate means full speed.
 fn amount(count: Option<u64>, rate: Option<u64>, duration: Option<Duration>) -> (u64, Option<u64>) {
     let seconds = |duration: Duration| duration.as_secs_f64();
     match (count, rate, duration) {
@@ -180,7 +177,7 @@ fn report(output: Output, topic: &str, records: u64, bytes: u64, took: Duration)
     }
 }
 
-/// A line on standard error that is written over itself; nothing where nobody looks.
+/// A progress line on stderr, updated in place. Disabled unless stderr is a terminal.
 struct Progress {
     wanted: u64,
     terminal: bool,
@@ -204,7 +201,7 @@ impl Progress {
     fn write(&mut self, text: &str) {
         if self.terminal {
             let mut stderr = std::io::stderr();
-            // A terminal that went away needs no progress.
+            // Ignore errors: the terminal may have been closed.
             let _ = write!(stderr, "\r\x1b[K{text}").and_then(|()| stderr.flush());
         }
     }
@@ -212,7 +209,6 @@ impl Progress {
 
 #[cfg(test)]
 mod tests {
-    //! Two of count, rate and duration say the third.
     use super::*;
 
     #[test]
@@ -222,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn two_say_the_third() {
+    fn count_rate_and_duration_are_derived_from_each_other() {
         let minute = Some(Duration::from_secs(60));
         assert_eq!(amount(None, None, None), (COUNT, None));
         assert_eq!(amount(Some(300_000), None, None), (300_000, None));

@@ -1,4 +1,4 @@
-//! `featuregrid push`: one event in, and its entity's features before and after it.
+//! `featuregrid push`: appends one event and prints its entity's features before and after it.
 
 use std::io::Read as _;
 use std::process::ExitCode;

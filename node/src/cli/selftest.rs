@@ -1,4 +1,5 @@
-//! `featuregrid selftest`: whether what a node stands on keeps its promises.
+//! `featuregrid selftest`: checks the object store (this file), TLS (`tls`) and a running cluster (`cluster`, with a
+//! test record from `record`).
 
 mod grid;
 mod record;
@@ -97,11 +98,10 @@ fn as_json(tally: Tally) -> serde_json::Value {
 
 #[cfg(test)]
 mod tests {
-    //! One line for each condition.
     use super::*;
 
     #[test]
-    fn winners_are_told_by_round() {
+    fn summary_shows_winners_per_round() {
         let tally = Tally { rounds: 10, held: 10, astray: 0, fewest: 1, most: 1 };
         assert_eq!(told(tally), "winners_per_round=1 (10/10)");
         assert_eq!(told(Tally { held: 7, astray: 1, most: 4, ..tally }), "winners_per_round=1..4 (7/10) astray=1");

@@ -1,4 +1,4 @@
-//! `featuregrid sim`: the simulation's own commands, and `served`, which writes files. Knows no scenario.
+//! `featuregrid sim`: the simulator's subcommands, and `served`, which writes a simulated run to files.
 
 use std::path::PathBuf;
 use std::process::ExitCode;

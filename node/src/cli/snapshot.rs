@@ -1,4 +1,4 @@
-//! `featuregrid snapshot`: what of the state is durable, whether it is whole, and waiting until it is.
+//! `featuregrid snapshot`: lists snapshots (`ls`), checks their integrity (`verify`) and waits for them (`wait`).
 
 mod ls;
 mod verify;

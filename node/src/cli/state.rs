@@ -1,4 +1,5 @@
-//! `featuregrid state digest`: one hash over every canonical page, of a running node or of a node that reads the log now.
+//! `featuregrid state digest`: a hash over all canonical pages, from a running node or from a temporary node that reads
+//! the log.
 
 use std::path::PathBuf;
 use std::process::ExitCode;

@@ -1,4 +1,4 @@
-//! `featuregrid status`: what a running node has read and holds, and whether its accounting holds.
+//! `featuregrid status`: prints the ingest progress, state size and accounting of a running node.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -24,7 +24,7 @@ pub(super) struct Arguments {
     output: Output,
 }
 
-/// Exit code 0 only if the accounting holds and nothing stands still.
+/// Exit code 0 only if the accounting holds and no partition is halted.
 pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     let mut client = client::admin(&arguments.address, Duration::ZERO).await?;
     let state = match client.get_status(GetStatusRequest {}).await {
@@ -102,7 +102,6 @@ fn history_as_json(history: &HistoryStatus) -> serde_json::Value {
     })
 }
 
-/// What of the events is kept beyond the topic.
 fn kept(history: &HistoryStatus) -> String {
     let mut line = format!(
         "event history: {} events in {} files, {:.2} MiB; {} offsets not written yet",
@@ -124,7 +123,6 @@ fn recovery_as_json(recovery: &RecoveryStatus) -> serde_json::Value {
     })
 }
 
-/// How the node came back.
 fn recovered(recovery: &RecoveryStatus) -> String {
     let RecoveryStatus { from, ranges, bytes, replayed_records, millis, done } = recovery;
     let durable = match from.as_str() {
@@ -136,7 +134,6 @@ fn recovered(recovery: &RecoveryStatus) -> String {
     format!("recovered from {from}: {durable}{replayed_records} records of the log {time}")
 }
 
-/// What of the state a crash would not lose.
 fn durable(durability: &DurabilityStatus) -> String {
     let mut line = format!(
         "oldest snapshot {:.1} s ago: {} full, {} incremental, {} unchanged, {} failed; {:.2} MiB",
@@ -158,7 +155,7 @@ fn durable(durability: &DurabilityStatus) -> String {
     line
 }
 
-/// What the object store was asked for, and what that costs.
+/// The object store's requests, traffic and cost.
 fn cost(store: &StoreStatus) -> String {
     let requests: u64 = store.requests.iter().map(|it| it.count).sum();
     let mib = |bytes: f64| bytes / f64::from(1 << 20);
@@ -248,7 +245,6 @@ fn show(state: &GetStatusResponse) {
 
 #[cfg(test)]
 mod tests {
-    //! The line of the object store.
     use featuregrid_protocol::wire::v1::StoreRequests;
 
     use super::*;
@@ -283,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_said_how_the_node_came_back_and_what_waits() {
+    fn recovery_and_pending_uploads_are_reported() {
         let recovery = RecoveryStatus {
             from: "manifest".to_owned(),
             ranges: 250,

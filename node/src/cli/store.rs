@@ -1,4 +1,4 @@
-//! Flags that name an object store, for every command that opens one. Opens nothing.
+//! The object store flags, shared by all commands that open a store.
 
 use anyhow::Context;
 use featuregrid_server::config::{Config, Given};
@@ -6,8 +6,8 @@ use featuregrid_server::object_store::settings::StoreSettings;
 
 use super::node::effective;
 
-/// Where objects are, and how they are reached. What is not given comes from the environment, the configuration file or the
-/// reference (`featuregrid config show`).
+/// Location and access settings of an object store. Unset ones come from the environment, the configuration file or the
+/// defaults (`featuregrid config show`).
 #[derive(Debug, clap::Args)]
 pub(super) struct StoreArguments {
     /// Object store: s3://BUCKET/PREFIX or file:///FOLDER.
@@ -33,7 +33,7 @@ pub(super) struct StoreArguments {
 }
 
 impl StoreArguments {
-    /// As settings.
+    /// The flags that were set, as overrides of settings.
     pub(super) fn given(&self) -> Vec<Given> {
         let given = [
             ("store.url", "--store", &self.store),
@@ -48,18 +48,19 @@ impl StoreArguments {
         given.collect()
     }
 
-    /// The store that is meant, for a command that runs no node.
+    /// The configured store, for commands that require one.
     pub(super) fn settings(&self) -> anyhow::Result<StoreSettings> {
         required(self.named()?)
     }
 
-    /// The store that is meant, if one is.
+    /// The configured store, if any.
     pub(super) fn named(&self) -> anyhow::Result<Option<StoreSettings>> {
         settings(&self.given())
     }
 }
 
-/// The store of a URL that stands elsewhere than in --store; how it is reached is said by the environment alone.
+/// The store at a URL from a flag other than `--store`. Its access settings come from the environment or the
+/// configuration file.
 pub(super) fn named(url: &str, flag: &'static str) -> anyhow::Result<StoreSettings> {
     required(settings(&[Given { name: "store.url", flag, value: url.to_owned() }])?)
 }

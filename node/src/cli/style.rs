@@ -1,17 +1,16 @@
-//! Emphasis for people's terminals, and none for pipes, `NO_COLOR` or terminals that cannot. Knows no text.
+//! Terminal colours and number formatting. Colours are disabled for pipes, `NO_COLOR` and dumb terminals.
 
 use std::io::IsTerminal as _;
 
-/// How standard output may be written to.
+/// The capabilities of standard output.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Style {
     pub(super) colours: bool,
-    /// Whether what was printed can be printed over.
+    /// Whether output can be redrawn in place.
     pub(super) redraws: bool,
 }
 
 impl Style {
-    /// Of standard output.
     pub(super) fn stdout() -> Self {
         let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty());
         let capable = std::io::stdout().is_terminal() && variable("TERM").is_none_or(|term| term != "dumb");
@@ -54,7 +53,6 @@ pub(super) fn thousands(number: u64) -> String {
 
 #[cfg(test)]
 mod tests {
-    //! Numbers for people; plain text stays plain.
     use super::*;
 
     #[test]

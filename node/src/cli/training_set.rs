@@ -1,4 +1,4 @@
-//! `featuregrid training-set`: the rows of a spine with their features. Knows no window: the shard that serves answers.
+//! `featuregrid training-set`: adds point-in-time features to the rows of a spine.
 
 use std::path::PathBuf;
 use std::process::ExitCode;

@@ -1,4 +1,4 @@
-//! The processes of one grid, and what its nodes say of each other. Knows not why anybody ends.
+//! A cluster of local child processes: starts, stops, kills and freezes nodes, and waits for ownership to settle.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -23,16 +23,14 @@ use tonic::transport::{Channel, Endpoint};
 use super::{Parent, Port};
 use crate::bench::cpu;
 
-/// Ranges of the grid: few enough that a small machine makes all of them durable in seconds.
+/// Few enough ranges that a small machine snapshots all of them in seconds.
 pub const RANGES: u32 = 64;
-/// Nodes that hold each range.
+/// Replicas per range.
 const COPIES: usize = 2;
-/// How long anything may take that is waited for.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// How often is looked.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
-/// Where a node answers and where others hear it, life after life.
+/// The ports of a node; they stay the same across restarts.
 struct Place {
     listen: Port,
     gossip: Port,
@@ -44,26 +42,26 @@ impl Place {
     }
 }
 
-/// What all nodes of a grid share.
+/// The settings shared by all nodes.
 pub struct Common<'a> {
-    /// Where each of them has a folder.
+    /// The parent of the nodes' data folders.
     pub folder: &'a Path,
     pub definitions: &'a str,
     pub brokers: &'a str,
-    /// Flags of the object store; without any it is a folder, too.
+    /// Flags of the object store. If empty, a shared folder is used.
     pub store: Vec<Given>,
-    /// What everybody shows and believes, the nodes and who asks them.
+    /// TLS settings of nodes and clients.
     pub tls: Option<TlsSettings>,
 }
 
 pub struct Grid {
     parent: Parent,
-    /// What is the same for all of them.
+    /// Flags shared by all nodes.
     flags: Vec<(&'static str, OsString)>,
     key: String,
     dial: Dial,
     folder: PathBuf,
-    /// The object store, where none was named.
+    /// The shared folder, if no object store was configured.
     shared: Option<LocalStore>,
     places: BTreeMap<usize, Place>,
     running: BTreeMap<usize, Child>,
@@ -103,7 +101,7 @@ impl Grid {
         Ok(Self { parent, flags, key, dial, folder, shared, places, running: BTreeMap::new() })
     }
 
-    /// Starts a node, new or again.
+    /// Starts or restarts a node.
     pub fn start(&mut self, node: usize) -> anyhow::Result<()> {
         let place = match self.places.entry(node) {
             Entry::Occupied(place) => place.into_mut(),
@@ -122,17 +120,17 @@ impl Grid {
         Ok(())
     }
 
-    /// Who runs, by number.
+    /// The numbers of the running nodes.
     pub fn nodes(&self) -> Vec<usize> {
         self.running.keys().copied().collect()
     }
 
-    /// Where they answer.
+    /// The client addresses of the running nodes.
     pub fn addresses(&self) -> Vec<String> {
         self.running.keys().filter_map(|node| Some(self.places.get(node)?.listen.address.clone())).collect()
     }
 
-    /// Has a node give its place away: it is not to come back.
+    /// Drains a node for permanent removal.
     pub async fn drain(&self, node: usize) -> anyhow::Result<()> {
         let place = self.places.get(&node).context("there is no such node")?;
         let endpoint = Endpoint::from_shared(format!("http://{}", place.listen.address))?;
@@ -141,7 +139,7 @@ impl Grid {
         Ok(())
     }
 
-    /// Lets one hand everything over and end.
+    /// Stops a node with SIGTERM and waits until it has transferred its ranges and exited.
     pub async fn stop(&mut self, node: usize) -> anyhow::Result<()> {
         self.signal(node, Signal::TERM)?;
         let status = self.ended(node).await?;
@@ -156,8 +154,8 @@ impl Grid {
         self.ended(node).await.map(drop)
     }
 
-    /// Has one stand still. Where the store is a folder, at a moment at which it does not write there: it would keep the others from
-    /// writing, which no bucket does.
+    /// Suspends a node with SIGSTOP. With a shared folder as the store, this happens between writes: otherwise the node
+    /// would block all other writers, which cannot happen with a bucket.
     pub async fn freeze(&self, node: usize) -> anyhow::Result<()> {
         let process = self.process(node)?;
         let stop = move || {
@@ -170,7 +168,7 @@ impl Grid {
         tokio::task::spawn_blocking(stopped).await?.with_context(|| name(node))
     }
 
-    /// Lets one that was frozen go on, and waits until it has noticed that others took its place.
+    /// Resumes a frozen node and waits until it exits because it was replaced.
     pub async fn wake(&mut self, node: usize) -> anyhow::Result<()> {
         self.signal(node, Signal::CONT)?;
         self.ended(node).await.map(drop)
@@ -195,37 +193,37 @@ impl Grid {
         format!("{} ended unexpectedly; its log is in {}", name(node), self.folder.display())
     }
 
-    /// Waits until all who run take part, everything has an owner and as many copies as it should.
+    /// Waits until all running nodes are members, and every range has an owner and all its replicas.
     pub async fn settle(&self) -> anyhow::Result<Seen> {
         let (nodes, copies) = (self.running.len(), COPIES.min(self.running.len()) as u32);
         let is_whole = |seen: &Seen| seen.owned.len() == nodes && seen.is_owned() && seen.held >= RANGES * copies;
         self.until(None, is_whole).await.context("the cluster is not complete")
     }
 
-    /// Waits until others own everything.
+    /// Waits until all ranges are owned by nodes other than `node`.
     pub async fn until_without(&self, node: usize) -> anyhow::Result<Seen> {
         let without = |seen: &Seen| seen.is_owned() && !seen.owned.contains_key(&name(node));
         self.until(Some(node), without).await.context("no node takes over the ranges")
     }
 
-    /// Waits until a node that is gone is no longer counted upon.
+    /// Waits until `node` is no longer reported as alive.
     pub async fn until_noticed(&self, node: usize) -> anyhow::Result<Seen> {
         self.until(Some(node), |seen| !seen.owned.contains_key(&name(node)))
             .await
             .context("the lost node is not detected")
     }
 
-    /// Waits until everything is owned where it should be.
+    /// Waits until all owners match the placement.
     pub async fn until_placed(&self) -> anyhow::Result<Seen> {
         self.until(None, |seen| seen.is_owned() && seen.misplaced == 0).await.context("ranges are still moving")
     }
 
-    /// CPU time of all who run.
+    /// Total CPU time of the running nodes.
     pub fn cpu(&self) -> Duration {
         self.running.values().filter_map(Child::id).map(cpu::of).sum()
     }
 
-    /// Asks those who should answer, in turn.
+    /// Polls the running nodes except `but`, round-robin, until the condition holds.
     async fn until(&self, but: Option<usize>, holds: impl Fn(&Seen) -> bool) -> anyhow::Result<Seen> {
         let late = Instant::now() + PATIENCE;
         let asked = self.places.iter().filter(|(node, _)| self.running.contains_key(node) && Some(**node) != but);
@@ -257,13 +255,13 @@ pub fn name(node: usize) -> String {
     format!("node-{node}")
 }
 
-/// Who owns how much, as one node has heard.
+/// Range ownership as reported by one node.
 pub struct Seen {
-    /// By name, of those who take part.
+    /// Number of owned ranges per live member.
     owned: BTreeMap<String, u32>,
-    /// Copies that answer.
+    /// Number of serving replicas.
     held: u32,
-    /// Ranges that are to get another owner.
+    /// Number of ranges whose owner differs from the placement.
     misplaced: usize,
 }
 

@@ -1,4 +1,4 @@
-//! `featuregrid bench durable`: what durable state costs, and how soon a node is back.
+//! `featuregrid bench durable`: the cost of snapshots and the recovery time.
 
 use std::process::ExitCode;
 use std::time::Duration;

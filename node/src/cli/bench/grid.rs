@@ -1,5 +1,5 @@
-//! `featuregrid bench grid`: what several nodes cost, and how soon they notice and replace a lost one. Nodes, clients and load share
-//! this machine.
+//! `featuregrid bench grid`: the CPU cost and latency of clusters, and how fast they detect and replace a failed node.
+//! Nodes, clients and load share this machine.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -31,9 +31,9 @@ use crate::cli::members::all_ranges;
 use crate::cli::store::StoreArguments;
 use crate::cli::{INTERRUPTED, client, stopped};
 
-/// Events that are there when a grid begins.
+/// Number of events in the topic before a cluster starts.
 const HISTORY: u64 = 200_000;
-/// The largest grid.
+/// Size of the largest cluster.
 const NODES: usize = 3;
 
 /// `featuregrid bench grid`
@@ -104,7 +104,7 @@ struct Bench<'a> {
 }
 
 impl Bench<'_> {
-    /// A new grid that has read everything.
+    /// Starts a cluster and waits until it has caught up.
     async fn begin(&self, nodes: usize) -> anyhow::Result<Grid> {
         let below = |given: Given| match given.name {
             "store.url" => Given { value: format!("{}/{nodes}", given.value), ..given },
@@ -121,12 +121,12 @@ impl Bench<'_> {
         (1..=nodes).try_for_each(|node| grid.start(node))?;
         grid.settle().await?;
         grid.until_placed().await?;
-        // Everything is durable for the first time, which costs more than later.
+        // Wait for the initial snapshots, which cost more than later ones.
         tokio::time::sleep(self.lasts).await;
         Ok(grid)
     }
 
-    /// CPU time of all nodes for an event, without what they use when nothing comes; microseconds.
+    /// CPU microseconds of all nodes per event, minus their idle usage.
     async fn cpu_per_event(&self, grid: &Grid) -> anyhow::Result<f64> {
         let idle = idle(grid, self.lasts).await;
         let play =
@@ -140,7 +140,7 @@ impl Bench<'_> {
         Ok(used.as_secs_f64() * 1e6 / played.records.max(1) as f64)
     }
 
-    /// How long reads take at a node that holds the key, at one that has to ask another, and with the smart client.
+    /// Read latency at a node with a replica of the key, at a node that forwards the read, and with the routing client.
     async fn hops(&self, grid: &Grid) -> anyhow::Result<Value> {
         let addresses = grid.addresses();
         let placed = ranges(&addresses[0]).await?;
@@ -173,7 +173,7 @@ async fn idle(grid: &Grid, lasts: Duration) -> Duration {
     grid.cpu() - before
 }
 
-/// CPU time of all nodes for a read of one entity, without what they use when nothing comes; microseconds.
+/// CPU microseconds of all nodes per single-entity read, minus their idle usage.
 pub(in crate::cli) async fn cpu_per_read(grid: &Grid, client: &Client, lasts: Duration) -> anyhow::Result<f64> {
     let idle = idle(grid, lasts).await;
     let (before, begin, mut reads) = (grid.cpu(), Instant::now(), 0_u64);
@@ -185,7 +185,7 @@ pub(in crate::cli) async fn cpu_per_read(grid: &Grid, client: &Client, lasts: Du
     Ok(used.as_secs_f64() * 1e6 / reads.max(1) as f64)
 }
 
-/// One of W1's users.
+/// A read request for one of W1's users.
 pub(in crate::cli) fn question(number: u64) -> GetFeaturesRequest {
     let workload = Workload::Payments;
     let (shown, keys) = (workload.shown(), u64::from(workload.keys()));
@@ -208,7 +208,7 @@ async fn ranges(address: &str) -> anyhow::Result<BTreeMap<String, Range>> {
     Ok(ranges.into_iter().map(|it| (it.range.clone(), it)).collect())
 }
 
-/// A node more: how many ranges got another owner, beside how many had to.
+/// Adds a node, and compares the number of moved ranges with the minimum.
 async fn join(grid: &mut Grid) -> anyhow::Result<Value> {
     let address = grid.addresses().swap_remove(0);
     let (before, begin) = (ranges(&address).await?, Instant::now());
@@ -223,7 +223,7 @@ async fn join(grid: &mut Grid) -> anyhow::Result<Value> {
     }))
 }
 
-/// One node less, by kill -9: when the others know, and when they own everything.
+/// Kills a node with SIGKILL. Returns the times until the failure is detected and until all its ranges are taken over.
 async fn lose(grid: &mut Grid) -> anyhow::Result<(Duration, Duration)> {
     let begin = Instant::now();
     grid.kill(2).await?;

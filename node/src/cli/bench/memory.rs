@@ -1,4 +1,4 @@
-//! `featuregrid bench memory`: bytes of entities and of event ids. Knows no fold.
+//! `featuregrid bench memory`: the memory of entities and of event ids.
 
 use featuregrid_lab::bench::ids::{HORIZON, ids};
 use featuregrid_lab::bench::memory::{Memory, memory};
@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::print;
 use crate::cli::Report;
 
-/// What an entity of six windows may take: the figures of the window engine's design.
+/// Design targets for the size of an entity with six windows.
 const COUNT_AND_SUM_BYTES: usize = 1_700;
 const FULL_BYTES: usize = 5_000;
 

@@ -1,4 +1,4 @@
-//! `featuregrid bench read`: latency of reads, alone and while ingesting, beside Redis.
+//! `featuregrid bench read`: read latency with and without ingest, compared with Redis.
 
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -70,7 +70,7 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     };
     tokio::select! {
         report = read(plan) => print(arguments.report, &report?),
-        // Its Redis and its folder go with it.
+        // Dropping the benchmark stops its Redis server and removes its folder.
         () = stopped() => return Ok(INTERRUPTED.into()),
     }
     Ok(ExitCode::SUCCESS)

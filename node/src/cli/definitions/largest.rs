@@ -1,4 +1,4 @@
-//! The proof of how large an entity can get, part by part, beside what it was held against. Knows no file.
+//! Prints the upper bound of an entity's size, part by part, together with the limit.
 
 use featuregrid_protocol::limits::{ENTITY_BYTES_MAX, ID_BYTES_MAX, ID_OFFSETS_MAX};
 use featuregrid_protocol::plan::{LargestPage, Plan, ViewPlan};
@@ -6,7 +6,6 @@ use serde_json::{Value as Json, json};
 
 use crate::cli::output::table;
 
-/// Of one view.
 pub(super) fn as_json(plan: &Plan, view: &ViewPlan) -> Json {
     let (source, largest) = (plan.source_of(view), plan.largest_entity(view));
     let page = |page: &LargestPage| {
@@ -20,7 +19,7 @@ pub(super) fn as_json(plan: &Plan, view: &ViewPlan) -> Json {
             "bytes_per_position": page.position_bytes, "bytes": page.bytes(),
         })
     };
-    // They stand beside the entities, and are bounded for all of them together.
+    // Event ids are stored outside the entities and are bounded per partition.
     let ids = source.event_id.is_some().then(|| {
         let known_for = source.ids_known_for().to_string();
         json!({"bytes_per_id": ID_BYTES_MAX, "per_partition_max": ID_OFFSETS_MAX, "known_for": known_for})
@@ -31,7 +30,7 @@ pub(super) fn as_json(plan: &Plan, view: &ViewPlan) -> Json {
     })
 }
 
-/// Of every view.
+/// Prints a table for all views.
 pub(super) fn show(plan: &Plan) {
     let rows: Vec<Vec<String>> = plan.views.iter().flat_map(|view| rows(plan, view)).collect();
     table(&["view", "part of the largest entity", "maximum", "bytes each", "bytes"], &rows);
@@ -69,7 +68,6 @@ fn rows(plan: &Plan, view: &ViewPlan) -> Vec<Vec<String>> {
 
 #[cfg(test)]
 mod tests {
-    //! The parts add up to the sum, in both forms.
     use featuregrid_protocol::definition;
     use featuregrid_protocol::ids::ControlIndex;
 
@@ -78,7 +76,7 @@ mod tests {
     const PUSH: &str = include_str!("../../../../tests/accept/push.yaml");
 
     #[test]
-    fn the_parts_are_the_sum() {
+    fn parts_add_up_to_the_total() {
         let longer = PUSH.replacen("windows: [", "windows: [lifetime, 30d, ", 1);
         let old = definition::compile(PUSH, "push.yaml", None, ControlIndex(0)).unwrap();
         let new = definition::compile(&longer, "push.yaml", Some(&old), ControlIndex(1)).unwrap();

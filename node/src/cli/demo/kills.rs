@@ -1,10 +1,10 @@
-//! `featuregrid demo --verify --kills N`: a node that reads while it is killed over and over, clients that go on asking it, and a last
-//! life that must know everything. Decides neither when to kill ([`featuregrid_lab::chaos::kills`]) nor what is right.
+//! `featuregrid demo --verify --kills N`: kills a node repeatedly during ingest and reads, then verifies the state of a
+//! final incarnation. [`crate::demo::kills`] schedules the kills.
 //!
-//! ```text
-//! records --> topic --> node, a process, life after life <-- clients     all at once, until every death was died
-//!                  \--> node, here: the last life <-- clients, oracle    then
-//! ```
+//! 1. Until all kills are done, the node runs as a child process (`node_process`), while records are appended and
+//!    `clients` read.
+//! 2. The final incarnation runs in this process. Its state and sampled replies are compared with the reference
+//!    implementation.
 
 mod clients;
 mod lives;
@@ -57,7 +57,7 @@ pub(super) async fn run(arguments: &Arguments, stage: Stage, kills: u32) -> anyh
         .context("the record generator has no result")?
         .context("the record generator panicked")??;
 
-    // What nobody read yet is read by the last life, after a start like any other.
+    // The final incarnation starts normally and ingests the remaining records.
     let left = bulk(events) - records.expected().records;
     let (ends, records) = append_some(Arc::clone(&stage.log), records, left).await?;
     let begin = Instant::now();
@@ -93,7 +93,7 @@ fn add_deaths(report: &mut Value, schedule: &Schedule, told: &Told) {
     report["recovery_ms"] = json!({"p50": percentile(&told.recoveries, 50), "max": percentile(&told.recoveries, 100)});
 }
 
-/// Appends records for as long as deaths are open; what is left of them.
+/// Appends records while kills are pending, and returns the remaining records.
 async fn play(
     log: Arc<dyn Log>,
     mut records: Box<dyn Records>,
@@ -112,7 +112,7 @@ async fn play(
     }
 }
 
-/// Appends the next so many records; where the log ends then, if there were any.
+/// Appends the next `count` records. Returns the new end offsets of the affected partitions and the remaining records.
 async fn append_some(
     log: Arc<dyn Log>,
     mut records: Box<dyn Records>,

@@ -1,4 +1,4 @@
-//! The live demo: history, then records as they happen, and the features they make, each second.
+//! The live demo: loads past records, then appends records in real time and shows their features every second.
 
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -28,9 +28,9 @@ use crate::cli::output::Output;
 use crate::cli::style::{Style, thousands};
 use crate::cli::{ADDRESS, stopped};
 
-/// Records a second: lively for people, idle for a machine.
+/// Records per second: enough for visible changes at negligible load.
 const RATE: u64 = 200;
-/// Records of history.
+/// Default number of past records.
 const HISTORY: u64 = 20_000;
 /// Entities that are shown.
 const ENTITIES: u32 = 8;
@@ -80,7 +80,7 @@ pub(super) async fn run(arguments: &Arguments, stage: Stage) -> anyhow::Result<E
     Ok(ExitCode::SUCCESS)
 }
 
-/// A node that has read the history and answers.
+/// Starts a node, waits until it has ingested the past records, and starts its server.
 async fn begin(
     arguments: &Arguments,
     workload: Workload,

@@ -1,6 +1,5 @@
-//! `featuregrid demo --nodes N`: a grid of processes on this machine, over one topic and one bucket, with load on it. With
-//! `--chaos` nodes join, leave, die and freeze meanwhile. Decides neither what happens next ([`featuregrid_lab::chaos::schedule`]) nor what is
-//! right ([`featuregrid_lab::load`]).
+//! `featuregrid demo --nodes N`: a local cluster of processes on one topic and one bucket, under load from
+//! [`crate::load`]. With `--chaos`, nodes join, leave, are killed and freeze as [`crate::demo::chaos`] schedules.
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
@@ -23,17 +22,15 @@ use super::{Arguments, Stage};
 use crate::cli::output::{self, Output, say};
 use crate::cli::style::thousands;
 
-/// Of a grid that shares a small machine with its clients.
+/// The rates are low because the cluster may share a small machine with its clients.
 const EVENTS_PER_SECOND: u64 = 500;
-/// See above.
 const READS_PER_SECOND: u64 = 100;
-/// Without `--for`.
 const LASTS: Duration = Duration::from_secs(90);
-/// Between two troubles.
+/// Pause between two faults.
 const PAUSE: Duration = Duration::from_secs(2);
-/// No trouble begins when less than this is left: the last one is to be over before the load is.
+/// No fault starts with less than this time left, so that the last one ends before the load does.
 const TROUBLE_MAX: Duration = Duration::from_secs(20);
-/// Who freezes sleeps so long: others own its ranges when it wakes up.
+/// Long enough for other nodes to take over the ranges of a frozen node.
 const FROZEN: Duration = Duration::from_secs(8);
 
 pub(super) async fn run(arguments: &Arguments, stage: Stage, nodes: u16) -> anyhow::Result<ExitCode> {
@@ -83,12 +80,12 @@ pub(super) async fn run(arguments: &Arguments, stage: Stage, nodes: u16) -> anyh
     Ok(if held { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// What happened, and when.
+/// Injects faults, and records their counts and recovery times.
 struct Story {
     begin: Instant,
     counts: Arc<Counts>,
     befell: BTreeMap<Trouble, u64>,
-    /// From a death until living nodes owned everything.
+    /// Time from each failure until live nodes owned all ranges.
     recoveries: Vec<Duration>,
 }
 
@@ -140,7 +137,7 @@ impl Story {
         Ok(())
     }
 
-    /// Waits until others own what a node had.
+    /// Waits until the node's ranges have been taken over.
     async fn lost(&mut self, grid: &Grid, who: usize, how: &str) -> anyhow::Result<()> {
         let since = Instant::now();
         let seen = grid.until_without(who).await?;
@@ -149,7 +146,7 @@ impl Story {
         Ok(())
     }
 
-    /// What the load found, and this.
+    /// Adds fault counts and recovery times to the load report.
     fn report(mut self, mut report: Value, nodes: u16) -> Value {
         self.recoveries.sort_unstable();
         report["nodes"] = nodes.into();

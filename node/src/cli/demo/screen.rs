@@ -1,5 +1,4 @@
-//! The live demo as people see it: a table that is drawn over itself, or a JSON line each second. Knows no node: what is
-//! shown comes in.
+//! Output of the live demo: a table that is redrawn in place, or one JSON line per second.
 
 use std::fmt::Write as _;
 
@@ -11,16 +10,16 @@ use serde_json::{Map, json};
 use crate::cli::output::say;
 use crate::cli::style::{Style, thousands};
 
-/// Columns at which the picture is meant to be looked at.
+/// The terminal width that the table is laid out for.
 const COLUMNS: usize = 100;
 
-/// One second of the demo.
+/// The data shown for one second.
 pub(super) struct Second {
     /// Entities, and the values of the features that are shown; `None` where the view has no row.
     pub(super) rows: Vec<(String, Vec<Option<Value>>)>,
     /// Records appended since the second before.
     pub(super) rate: u64,
-    /// Records read, and what became of those that were not routed.
+    /// Records read, including late and dead-letter records.
     pub(super) records: u64,
     pub(super) late: u64,
     pub(super) dead_lettered: u64,
@@ -31,15 +30,14 @@ pub(super) struct Second {
     pub(super) freshness: Option<(f64, f64)>,
 }
 
-/// Draws seconds.
 pub(super) struct Screen {
     shown: Shown,
     style: Style,
-    /// JSON lines instead of a picture.
+    /// Print JSON lines instead of a table.
     lines: bool,
-    /// What to type in another terminal.
+    /// A command to try in another terminal.
     query: String,
-    /// Lines of the picture that stands there.
+    /// Number of lines currently on the screen.
     drawn: usize,
 }
 
@@ -54,7 +52,7 @@ impl Screen {
             return;
         }
         let picture = self.picture(second);
-        // Up to where the picture begins, and away with all below.
+        // Move the cursor to the top of the table and clear everything below.
         let home =
             if self.style.redraws && self.drawn > 0 { format!("\x1b[{}A\x1b[J", self.drawn) } else { String::new() };
         self.drawn = picture.lines().count();
@@ -124,7 +122,7 @@ fn text(value: Option<&Value>) -> String {
     match value {
         None | Some(Value::Null) => "-".to_owned(),
         Some(Value::Float(float)) => format!("{float:.2}"),
-        // All digits of its scale, so that points stand under one another.
+        // Print all digits of the scale, so that decimal points line up.
         Some(Value::Decimal { unscaled, scale }) => {
             let one = 10u128.checked_pow((*scale).into()).unwrap_or(u128::MAX);
             let (sign, digits) = (if *unscaled < 0 { "-" } else { "" }, unscaled.unsigned_abs());
@@ -136,7 +134,6 @@ fn text(value: Option<&Value>) -> String {
 
 #[cfg(test)]
 mod tests {
-    //! The picture fits its terminal and names what it shows; a line is JSON.
     use featuregrid_lab::demo::workload::Workload;
 
     use super::*;
@@ -169,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn every_picture_fits_a_hundred_columns() {
+    fn every_table_fits_a_hundred_columns() {
         for workload in [Workload::Payments, Workload::Sensors, Workload::Clicks] {
             let picture = screen(workload, false).picture(&second());
             let widest = picture.lines().map(|line| line.chars().count()).max();
@@ -181,13 +178,13 @@ mod tests {
     }
 
     #[test]
-    fn points_stand_under_one_another() {
+    fn decimals_are_padded_to_their_scale() {
         let decimal = |unscaled| text(Some(&Value::Decimal { unscaled, scale: 2 }));
         assert_eq!([decimal(99_230), decimal(-5), decimal(0)], ["992.30", "-0.05", "0.00"]);
     }
 
     #[test]
-    fn a_line_has_the_values_digit_by_digit() {
+    fn json_line_has_exact_values() {
         let line = screen(Workload::Payments, true).line(&second());
         let values = &line["features"]["u1"];
         assert_eq!((values["spend_1h"].to_string(), values["events_5m"].to_string()), ("1234.5".into(), "12".into()));

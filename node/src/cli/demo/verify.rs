@@ -1,5 +1,5 @@
-//! `featuregrid demo --verify`: a whole workload through a node, and every value against the oracle. Decides nothing: the
-//! comparison is [`featuregrid_lab::demo::verify`]'s.
+//! `featuregrid demo --verify`: ingests a whole workload and compares every value with the reference implementation,
+//! using [`crate::demo::verify`].
 
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -21,12 +21,12 @@ use serde_json::{Map, Value, json};
 use super::{Arguments, READ_MAX, Stage, start};
 use crate::cli::output::{self, Output, say};
 
-/// Records, unless another number is asked for.
+/// Default number of records.
 pub(super) const EVENTS: u64 = 100_000;
-/// Of them, how many arrive one by one, for the freshness figure.
+/// At most this many records are appended one by one, to measure freshness.
 const ONE_BY_ONE: u64 = 300;
 
-/// How many of so many records are appended before the node is looked at; the others follow one by one.
+/// How many of `events` records are appended in bulk; the rest follow one by one.
 pub(super) fn bulk(events: u64) -> u64 {
     events - (events / 10).min(ONE_BY_ONE)
 }
@@ -47,9 +47,9 @@ pub(super) async fn run(arguments: &Arguments, stage: Stage) -> anyhow::Result<E
     Ok(code)
 }
 
-/// What was found of a node that has read everything.
+/// The result of verifying a node that has ingested the whole log.
 pub(super) struct Verified {
-    /// The whole log.
+    /// The reference implementation, loaded with the whole log.
     #[cfg_attr(not(feature = "plants"), expect(dead_code, reason = "it judges what killed nodes replied"))]
     pub(super) oracle: Oracle,
     pub(super) comparison: verify::Comparison,
@@ -100,7 +100,7 @@ impl Verified {
         })
     }
 
-    /// Prints the first values that differ, then the report; success if nothing did.
+    /// Prints the first mismatches and the report. Succeeds if no value differs and the accounting holds.
     pub(super) fn print(&self, how: Option<Output>, report: &Value) -> ExitCode {
         if !self.comparison.shown.is_empty() {
             say!("view key feature as_of want got");
@@ -115,13 +115,13 @@ impl Verified {
     }
 }
 
-/// Of sorted durations, in milliseconds.
+/// A percentile of sorted durations, in milliseconds.
 pub(super) fn percentile(sorted: &[Duration], percent: usize) -> Option<f64> {
     let at = (sorted.len() * percent).div_ceil(100).saturating_sub(1);
     sorted.get(at).map(|took| took.as_micros() as f64 / 1000.0)
 }
 
-/// Appends the rest record by record, and reads each one's user until the record is visible: how long that took, sorted.
+/// Appends the remaining records one by one. Returns the sorted times until each was visible to a read.
 async fn append_one_by_one(node: &Node, records: &mut dyn Records) -> anyhow::Result<Vec<Duration>> {
     let mut took = Vec::new();
     for record in records {

@@ -1,4 +1,4 @@
-//! `featuregrid selftest grid`: whether every node of a running grid answers, and all say the same. Knows no definitions but the grid's.
+//! `featuregrid selftest grid`: checks that all nodes of a running cluster respond and return the same values.
 
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -33,13 +33,13 @@ pub(in crate::cli) struct Grid {
     wait: Duration,
 }
 
-/// What every node is asked: as of this instant, from state that has this.
+/// The evaluation time and minimum offsets of the read that is sent to every node.
 struct Question {
     as_of: Timestamp,
     at_least: Option<Token>,
 }
 
-/// Exit code 0 only if all of it holds.
+/// Exit code 0 only if all checks pass.
 pub(super) async fn run(arguments: Grid) -> anyhow::Result<ExitCode> {
     let Grid { address, push, wait } = arguments;
     let mut admin = client::admin(&address, wait).await?;
@@ -79,7 +79,7 @@ pub(super) async fn run(arguments: Grid) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Whether a node's own books are in order.
+/// Checks that the node's accounting holds and that no partition is halted.
 async fn sound(name: &str, address: &str) -> anyhow::Result<()> {
     let mut admin = client::admin(address, Duration::ZERO).await?;
     let status = admin
@@ -110,7 +110,7 @@ async fn append(address: &str, plan: &Plan, name: &str) -> anyhow::Result<Questi
     Ok(Question { as_of: Timestamp(reply.event_micros + 1), at_least: reply.token })
 }
 
-/// Every feature of the entity `selftest`, as a line each.
+/// Reads all features of the entity `selftest` and returns one line for each.
 async fn ask(address: &str, plan: &Plan, question: &Question) -> anyhow::Result<Vec<String>> {
     let mut client = client::connect(address, Duration::ZERO).await?;
     let mut said = Vec::new();

@@ -1,13 +1,13 @@
-//! A record that a source takes, and the key under which its entity is found. Knows only what the definitions say of its fields.
+//! Builds a valid test record, and the key of its entity, from the definition of a source.
 
 use featuregrid_protocol::plan::{FieldKind, FieldPlan, Key, SourcePlan, ViewPlan};
 use featuregrid_protocol::time::Timestamp;
 use serde_json::{Map, Value, json};
 
-/// The entity, wherever a text may name it.
+/// The value of all text fields, and thus the entity's key.
 const NAME: &str = "selftest";
 
-/// Each field has a value of its kind. A view whose `where` wants another does not take it.
+/// A record with a placeholder of the right type in each field. A view's `where` may still filter it out.
 pub(super) fn record(source: &SourcePlan, now: Timestamp) -> Value {
     let mut record = Value::Object(Map::new());
     for field in &source.fields {
@@ -42,7 +42,7 @@ fn value(field: &FieldPlan, now: Timestamp) -> Value {
     }
 }
 
-/// Lays a value at a path, outermost first.
+/// Sets the value at a path (outermost name first), creating objects as needed.
 fn put(record: &mut Value, path: &[String], value: Value) {
     let mut place = record;
     for name in path {
@@ -56,7 +56,6 @@ fn put(record: &mut Value, path: &[String], value: Value) {
 
 #[cfg(test)]
 mod tests {
-    //! What is made up is what the source wants.
     use featuregrid_protocol::definition;
     use featuregrid_protocol::ids::ControlIndex;
 

@@ -1,5 +1,5 @@
-//! `featuregrid selftest tls`: whether TLS keeps out whom it should and nobody else, and what it costs. Makes its own certificates, and
-//! grids on this machine for them.
+//! `featuregrid selftest tls`: checks that TLS rejects invalid clients and accepts valid ones, and measures its CPU
+//! cost. Uses generated certificates and local clusters.
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -20,19 +20,19 @@ use super::super::bench::fill;
 use super::super::bench::grid::{cpu_per_read, question};
 use super::super::output::say;
 
-/// Events of the topic: the features are those of W1.
+/// Number of W1 events in the topic.
 const EVENTS: u64 = 50_000;
-/// Enough for one to ask the other.
+/// The minimum for connections between nodes.
 const NODES: usize = 2;
-/// A node that says nothing for so long has not refused anybody.
+/// A request without a response within this time does not count as rejected.
 const ANSWERS: Duration = Duration::from_secs(5);
-/// Between two steps of a rotation: what was written is seen by then, whoever connects.
+/// Duration of a rotation step; long enough for new connections to use the new files.
 const STEP: Duration = Duration::from_secs(3);
-/// Between two reads meanwhile.
+/// Pause between reads during the rotation.
 const PACE: Duration = Duration::from_millis(20);
-/// What is looked for is refusals, and a busy machine is none.
+/// Generous timeouts, so that a busy machine is not mistaken for a rejection.
 const PATIENCE: Patience = Patience { deadline: Duration::from_secs(2), hedge_after: Duration::from_millis(250) };
-/// Reads on one client, before another one connects.
+/// Reads per client before a new client connects.
 const READS_OF_ONE: u64 = 25;
 
 /// `featuregrid selftest tls`
@@ -49,7 +49,7 @@ pub(in crate::cli) struct Arguments {
     report: Report,
 }
 
-/// Exit code 0 only if everybody was told why, and no read failed.
+/// Exit code 0 only if every invalid client got the expected reason and no read failed.
 pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     let folder = Folder::open(None)?;
     let tested = test(arguments, folder.path()).await;
@@ -132,8 +132,8 @@ fn tell(report: Report, found: &Value) {
     }
 }
 
-/// Replaces everybody's authority while clients come and read: first both are believed, then the new one signs, then it alone is
-/// believed. How many reads there were, and how many failed.
+/// Rotates the certificate authority while clients connect and read: trust both, sign with the new one, trust only the
+/// new one. Returns the numbers of all reads and of failed reads.
 async fn rotate(
     folder: &Path,
     [old, new]: [&Authority; 2],

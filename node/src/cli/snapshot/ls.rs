@@ -1,4 +1,4 @@
-//! `featuregrid snapshot ls`: a line for each range.
+//! `featuregrid snapshot ls`: prints the latest snapshot of each range.
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
@@ -42,7 +42,7 @@ fn kind(place: usize) -> &'static str {
 
 fn as_json(kept: &Kept) -> serde_json::Value {
     let manifest = &kept.manifest;
-    // As tokens have it: a partition of the first source is its own number.
+    // Partition ids as in tokens: for the first source, the id is the partition number.
     let v: BTreeMap<String, u64> =
         kept.v().0.into_iter().map(|(partition, next)| (partition.0.to_string(), next)).collect();
     let parts = manifest.parts.iter().enumerate();
@@ -73,7 +73,6 @@ fn row(kept: &Kept) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    //! A range as people and as programs read it.
     use featuregrid_protocol::ids::{ControlIndex, Epoch, Incarnation, NodeId, Nonce, PartitionId, SourceId};
     use featuregrid_protocol::manifest::{Manifest, Part};
     use featuregrid_protocol::position::{OffsetVector, PartitionPosition};

@@ -1,4 +1,4 @@
-//! `featuregrid snapshot verify`: whether what is durable is whole.
+//! `featuregrid snapshot verify`: checks the integrity of all snapshots.
 
 use std::process::ExitCode;
 

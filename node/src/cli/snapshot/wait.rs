@@ -1,4 +1,4 @@
-//! `featuregrid snapshot wait`: until a running node has made durable what the log holds now.
+//! `featuregrid snapshot wait`: waits until a running node has snapshotted everything that is in the log now.
 
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -21,7 +21,7 @@ pub(in crate::cli) struct Arguments {
     wait: Duration,
 }
 
-/// Exit code 0 only if everything became durable.
+/// Exit code 0 only if everything was snapshotted in time.
 pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     let Arguments { address, wait } = arguments;
     let begin = Instant::now();

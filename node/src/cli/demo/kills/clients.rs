@@ -1,4 +1,4 @@
-//! Clients of a node that comes and goes: each reads again and again, whoever answers or not. Knows not why it is gone.
+//! Clients that keep reading while the node is killed and restarted.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -14,32 +14,29 @@ use tokio::task::JoinSet;
 use tonic::Request;
 use tonic::transport::{Channel, Endpoint};
 
-/// Clients at once.
 const CLIENTS: usize = 4;
-/// From one reply to the next question: some hundred reads a second leave the machine to the node.
+/// Pause between reads. A few hundred reads per second leave most of the CPU to the node.
 const PAUSE: Duration = Duration::from_millis(10);
-/// After a failure: as clients that are patient and not polite.
+/// Delay after a failed read; there is no backoff.
 const AGAIN: Duration = Duration::from_millis(50);
-/// How long a reply is waited for.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// The last life has caught up when it is asked for a last answer.
+/// How long to wait for the final replies. The last incarnation has already caught up by then.
 const LAST_MAX: Duration = Duration::from_secs(60);
-/// Replies that are kept for the oracle, drawn evenly from all of them.
+/// Size of the uniform sample of replies that is compared with the reference implementation.
 const REPLIES_MAX: usize = 2000;
 
-/// What all of them were told.
+/// The combined results of all clients.
 #[derive(Default)]
 pub(super) struct Told {
-    /// Reads that were answered.
+    /// Successful reads.
     pub(super) reads: u64,
-    /// Reads that were not.
     pub(super) failed: u64,
     /// Replies that are older than what their session had seen.
     pub(super) regressions: u64,
-    /// From the start of each life that answered to its first answer; sorted in the end.
+    /// Time from the start of each incarnation to its first reply, if it sent one. Sorted at the end.
     pub(super) recoveries: Vec<Duration>,
     pub(super) replies: Vec<Heard>,
-    /// When the life began that has answered nobody yet.
+    /// Start time of the current incarnation, until its first reply.
     awaited: Option<Instant>,
 }
 
@@ -55,19 +52,19 @@ impl Told {
 
 pub(super) struct Clients {
     told: Arc<Mutex<Told>>,
-    /// Whether the next reply is the last that a client wants.
+    /// Makes each client stop after its next successful read.
     end: Arc<AtomicBool>,
     tasks: JoinSet<()>,
 }
 
 impl Clients {
-    /// Starts them; nobody need be there yet.
+    /// Starts the clients. The node does not have to be running yet.
     pub(super) fn start(node: &Endpoint, workload: Workload, seed: u64) -> Self {
         let (told, end, mut tasks) = (Arc::default(), Arc::default(), JoinSet::new());
         for client in 0..CLIENTS {
             let random = Random::new(seed).fork(&format!("client {client}"));
             let client = Client {
-                // Connects with the first question, and again whenever it has to.
+                // Connects on the first request and reconnects as needed.
                 node: FeatureGridClient::new(node.connect_lazy()),
                 session: Session::new(workload, random.fork("asked")),
                 random: random.fork("kept"),
@@ -79,15 +76,15 @@ impl Clients {
         Self { told, end, tasks }
     }
 
-    /// A new life begins now.
+    /// Records that a new incarnation starts now.
     pub(super) fn await_life(&self) {
         self.told.lock().unwrap_or_else(PoisonError::into_inner).awaited = Some(Instant::now());
     }
 
-    /// Lets each of them hear one more reply; what all were told.
+    /// Waits for one more reply per client and returns the results.
     ///
     /// # Errors
-    /// When nobody answers them any more.
+    /// The node does not reply in time.
     pub(super) async fn end(mut self) -> anyhow::Result<Told> {
         self.end.store(true, Ordering::Relaxed);
         let ended = async { while self.tasks.join_next().await.is_some() {} };
@@ -98,7 +95,6 @@ impl Clients {
     }
 }
 
-/// One of them, and what it shares with the others.
 struct Client {
     node: FeatureGridClient<Channel>,
     session: Session,
@@ -119,7 +115,7 @@ impl Client {
         }
     }
 
-    /// One question; whether it was answered.
+    /// Sends one read and returns whether it succeeded.
     async fn ask(&mut self) -> bool {
         let (asked, begin) = (self.session.ask(), Instant::now());
         let mut request = Request::new(asked.clone());
@@ -136,7 +132,7 @@ impl Client {
         };
         told.reads += 1;
         told.regressions += u64::from(!self.session.hear(&reply));
-        // What was asked before a life began was answered by the one before it.
+        // A request sent before the restart may have been served by the previous process.
         if let Some(since) = told.awaited.take_if(|since| *since <= begin) {
             told.recoveries.push(since.elapsed());
         }

@@ -1,5 +1,4 @@
-//! The lives of a node as processes of their own, one after the other: each is started at once and ends by force. Knows no
-//! client.
+//! Runs successive incarnations of a node as child processes. Each one crashes or is killed.
 
 use std::ffi::OsString;
 use std::fs::File;
@@ -17,9 +16,9 @@ use tonic::transport::Endpoint;
 
 use crate::cli::demo::Arguments;
 
-/// Who does not come to the place where it is to die is killed after this time, from outside.
+/// A process that has not reached its crash point after this time is killed.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// How often each range is made durable: so often that the places of a commit are passed in every life.
+/// Short enough that every incarnation passes the crash points of a commit.
 const SNAPSHOT_INTERVAL: &str = "1s";
 
 pub(super) struct Lives {
@@ -27,9 +26,9 @@ pub(super) struct Lives {
     flags: Vec<(&'static str, OsString)>,
     /// The node's folder.
     data: PathBuf,
-    /// The file with what all of them say.
+    /// The log file of all incarnations.
     said: PathBuf,
-    /// Where each of them answers.
+    /// The port on which every incarnation listens.
     port: Port,
 }
 
@@ -55,27 +54,24 @@ impl Lives {
         Ok(Self { parent: Parent::new()?, flags, data, said, port })
     }
 
-    /// Where each of them answers.
     pub(super) fn address(&self) -> &str {
         &self.port.address
     }
 
-    /// The same for clients.
     pub(super) fn endpoint(&self) -> anyhow::Result<Endpoint> {
         Ok(Endpoint::from_shared(format!("http://{}", self.port.address))?.tcp_nodelay(true))
     }
 
-    /// The node's folder, which is free while nobody lives.
+    /// The node's folder, which is unlocked between incarnations.
     pub(super) fn data(&self) -> &Path {
         &self.data
     }
 
-    /// The file with what all of them say.
     pub(super) fn said(&self) -> &Path {
         &self.said
     }
 
-    /// One life; whether it ended as it was to. If not, it had to be killed from outside.
+    /// Runs one incarnation and returns whether it ended as scheduled. If not, it was killed after a timeout.
     pub(super) async fn live(&self, end: End) -> anyhow::Result<bool> {
         let begin = Instant::now();
         let before = std::fs::metadata(&self.said).map_or(0, |said| said.len());
@@ -117,7 +113,7 @@ impl Lives {
         self.parent.start(&self.flags, &environment, &self.said)
     }
 
-    /// What was said after the first so many bytes.
+    /// The log output after the first `before` bytes.
     fn words_since(&self, before: u64) -> anyhow::Result<String> {
         let mut file = File::open(&self.said)?;
         file.seek(SeekFrom::Start(before))?;

@@ -84,7 +84,7 @@ mod tests {
             let view = &plan.views[0];
             let bytes = plan.largest_entity(view).bytes();
             let rows = rows(plan, view);
-            let sum = rows.iter().position(|row| row[1] == "sum").unwrap();
+            let sum = rows.iter().position(|row| row[1] == "total").unwrap();
             let parts = rows[..sum].iter().map(|row| row[4].parse::<u64>().unwrap());
             assert_eq!((parts.sum::<u64>(), rows[sum][4].parse()), (bytes, Ok(bytes)));
 

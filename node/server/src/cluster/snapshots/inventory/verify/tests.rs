@@ -94,12 +94,12 @@ async fn missing_truncated_and_misordered_parts_are_reported() {
     };
     assert_eq!(why(&[]).await, "");
     assert_eq!(why(&[base, delta, late]).await, "");
-    assert!(why(&[base, late]).await.contains("does not follow"));
-    assert!(why(&[delta]).await.contains("does not follow"));
-    assert!(why(&[("base", base.1, 71)]).await.contains("stands elsewhere"));
+    assert!(why(&[base, late]).await.contains("does not continue"));
+    assert!(why(&[delta]).await.contains("does not continue"));
+    assert!(why(&[("base", base.1, 71)]).await.contains("offsets differ"));
     assert_eq!(why(&[base, ("gone", 300, 90)]).await, "it is missing");
     for bytes in [base.1 - 1, base.1 + 1] {
-        assert!(why(&[("base", bytes, 70)]).await.contains("cut short"));
+        assert!(why(&[("base", bytes, 70)]).await.contains("truncated"));
     }
 }
 

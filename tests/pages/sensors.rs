@@ -62,7 +62,7 @@ fn anomaly_baseline_adapts_to_a_new_level() {
         let far = 2.5 * ((0..now).map(square).sum::<f64>() / weights).sqrt();
         let spikes = |seconds: i64| {
             let distances = ((now - seconds).max(0)..now).map(|second| (reading(second) as f64 - usual).abs());
-            assert!(distances.clone().all(|distance| (distance - far).abs() > 1e-4), "{now} tells nothing");
+            assert!(distances.clone().all(|distance| (distance - far).abs() > 1e-4), "{now}: too close to the limit");
             distances.filter(|distance| *distance > far).count()
         };
         let (seconds, minutes) = (spikes(10), spikes(300));

@@ -85,7 +85,7 @@ pub struct Report {
 /// The log cannot be written or read, or the final reads fail.
 pub async fn run(settings: Settings, log: Arc<dyn Log>, verify: bool) -> anyhow::Result<(Report, Comparison)> {
     let asked = Arc::clone(&log);
-    let partitions = tokio::task::spawn_blocking(move || asked.partitions()).await.context("asking the brokers")??;
+    let partitions = tokio::task::spawn_blocking(move || asked.partitions()).await.context("the broker request panicked")??;
     let Settings { workload, events, seed, ref counts, .. } = settings;
     let total = (events as f64 * settings.lasts.as_secs_f64()).ceil() as u64;
     let play = Play::present(seed, total.max(1), partitions.len() as u32, clock::wall(), events);
@@ -96,11 +96,11 @@ pub async fn run(settings: Settings, log: Arc<dyn Log>, verify: bool) -> anyhow:
     let machine = Machine::now();
     let heard = readers.read(settings.reads, settings.lasts, Arc::clone(counts)).await?;
     let stolen_percent = machine.stolen_percent();
-    let played = tokio::task::spawn_blocking(move || player.stop()).await.context("the record generator")?;
+    let played = tokio::task::spawn_blocking(move || player.stop()).await.context("the record generator panicked")?;
     played.done.context("appending records")?;
 
     let ends_of = Arc::clone(&log);
-    let ends = tokio::task::spawn_blocking(move || ends_of.ends(&partitions)).await.context("asking the brokers")??;
+    let ends = tokio::task::spawn_blocking(move || ends_of.ends(&partitions)).await.context("the broker request panicked")??;
     // Read all entities at the end of the log, regardless of earlier failures.
     let last = readers.read_everybody(&ends).await?;
     let mut comparison = Comparison::default();
@@ -115,7 +115,7 @@ pub async fn run(settings: Settings, log: Arc<dyn Log>, verify: bool) -> anyhow:
             anyhow::Ok(comparison)
         })
         .await
-        .context("comparing")??;
+        .context("the comparison panicked")??;
     }
     let asked = client.asked();
     let is_compared = comparison.compared > 0;

@@ -21,7 +21,7 @@ pub(super) struct Arguments {
 pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let mut script = Vec::new();
     clap_complete::generate(arguments.shell, &mut super::Arguments::command(), "featuregrid", &mut script);
-    let script = String::from_utf8(script).context("the script")?;
+    let script = String::from_utf8(script).context("the completion script is not UTF-8")?;
     say!("{}", script.trim_end());
     Ok(ExitCode::SUCCESS)
 }

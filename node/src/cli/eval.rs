@@ -118,7 +118,7 @@ fn answers(arguments: &Arguments) -> anyhow::Result<Answers> {
 
 /// Assigns each `--events` file to the partition of its source.
 fn files_of(plan: &Plan, events: &[String]) -> anyhow::Result<Vec<(PartitionId, PathBuf)>> {
-    let alone = |source: SourceId| PartitionId::of(source, 0).context("more sources than can be numbered");
+    let alone = |source: SourceId| PartitionId::of(source, 0).context("too many sources");
     if let ([file], [_]) = (events, plan.sources.as_slice())
         && !file.starts_with(&format!("{}=", plan.sources[0].name))
     {
@@ -127,14 +127,14 @@ fn files_of(plan: &Plan, events: &[String]) -> anyhow::Result<Vec<(PartitionId, 
     let mut files = Vec::new();
     for given in events {
         let Some((name, file)) = given.split_once('=') else {
-            bail!("--events {given}: several sources need SOURCE=FILE; they are: {}", plan.source_names());
+            bail!("--events {given}: several sources need SOURCE=FILE; available: {}", plan.source_names());
         };
         let Some(source) = plan.source_id(name) else {
-            bail!("--events {given}: `{name}` is no source; they are: {}", plan.source_names());
+            bail!("--events {given}: there is no source `{name}`; available: {}", plan.source_names());
         };
         let partition = alone(source)?;
         if files.iter().any(|(known, _)| *known == partition) {
-            bail!("--events {given}: `{name}` has a file already");
+            bail!("--events {given}: `{name}` already has a file");
         }
         files.push((partition, PathBuf::from(file)));
     }

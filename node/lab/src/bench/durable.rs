@@ -114,7 +114,7 @@ async fn log(folder: &Folder, events: u64, users: u32) -> anyhow::Result<Embedde
     let log = EmbeddedLog::open(&DataDir::open(folder.path())?.log(), 1)?;
     let parameters = Parameters { users, start: now() - HISTORY, span: HISTORY, ..Parameters::new(7, events) };
     let filled = log.clone();
-    spawn_blocking(move || append(&filled, &mut W1::new(parameters))).await.context("appending")??;
+    spawn_blocking(move || append(&filled, &mut W1::new(parameters))).await.context("appending panicked")??;
     Ok(log)
 }
 
@@ -181,7 +181,7 @@ impl Large {
                 let before = node.objects.used().total;
                 let (readers, lasts, runtime) = (Arc::clone(&readers), plan.lasts, tokio::runtime::Handle::current());
                 let round = spawn_blocking(move || readers.round(&runtime, &CASES[0], lasts)).await;
-                percentiles.push(round.context("reading")??.percentiles);
+                percentiles.push(round.context("a read panicked")??.percentiles);
                 if interval != NEVER {
                     minute = minute.with(node.objects.used().total.since(before));
                 }
@@ -218,7 +218,7 @@ impl Large {
         let parameters =
             Parameters { users: plan.entities, start: now(), span: Span::seconds(60), ..Parameters::new(9, events) };
         let missed = log.clone();
-        spawn_blocking(move || append(&missed, &mut W1::new(parameters))).await.context("appending")??;
+        spawn_blocking(move || append(&missed, &mut W1::new(parameters))).await.context("appending panicked")??;
         let begin = Instant::now();
         let (node, _folder) = start(plan, &log, "large", NEVER).await?;
         let started = begin.elapsed();

@@ -101,7 +101,7 @@ pub fn limit(brokers: &str, topic: &str) -> anyhow::Result<Used> {
                 events += 1;
             }
             Some(Err(KafkaError::PartitionEOF(_))) => open -= 1,
-            Some(Err(error)) => return Err(error).context("the read loop panicked"),
+            Some(Err(error)) => return Err(error).context("cannot poll the topic"),
             None => {
                 bail!("the brokers send no records: {} partitions have not reached their end offsets {ends:?}", open)
             }

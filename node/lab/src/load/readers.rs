@@ -105,7 +105,7 @@ impl Readers {
             })?;
             anyhow::Ok(told.end())
         });
-        reading.await.context("the readers")?
+        reading.await.context("the read loop panicked")?
     }
 
     /// Reads the features of all entities from state that has reached `ends`.
@@ -124,7 +124,7 @@ impl Readers {
             let reply = loop {
                 match self.client.get_features(asked.clone()).await {
                     Ok(reply) => break reply,
-                    Err(status) if Instant::now() >= late => return Err(status).context("the last reads"),
+                    Err(status) if Instant::now() >= late => return Err(status).context("the final reads failed"),
                     Err(_) => tokio::time::sleep(Duration::from_millis(100)).await,
                 }
             };

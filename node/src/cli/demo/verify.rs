@@ -50,7 +50,7 @@ pub(super) async fn run(arguments: &Arguments, stage: Stage) -> anyhow::Result<E
 /// The result of verifying a node that has ingested the whole log.
 pub(super) struct Verified {
     /// The reference implementation, loaded with the whole log.
-    #[cfg_attr(not(feature = "plants"), expect(dead_code, reason = "it judges what killed nodes replied"))]
+    #[cfg_attr(not(feature = "plants"), expect(dead_code, reason = "only used by --kills"))]
     pub(super) oracle: Oracle,
     pub(super) comparison: verify::Comparison,
     state: Status,

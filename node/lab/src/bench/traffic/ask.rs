@@ -56,7 +56,7 @@ impl Readers {
         let mut tasks = JoinSet::new();
         let (mut latencies, mut present, mut values) = (Vec::new(), 0, 0);
         let mut take = |done: Result<anyhow::Result<(Duration, usize)>, _>| -> anyhow::Result<()> {
-            let (latency, found) = done.context("a reader")??;
+            let (latency, found) = done.context("a read panicked")??;
             latencies.push(latency);
             present += found;
             values += case.entities * case.features;

@@ -110,7 +110,7 @@ fn case(
     let rows: Vec<Vec<Cell<'_>>> = payments.iter().map(cells).collect();
     let count = rounds * payments.len() as u64;
     let both = rows.iter().zip(payments).all(|(cells, payment)| compiled(&row(cells)) == by_hand(payment));
-    debug_assert!(both, "both answer the same: {text}");
+    debug_assert!(both, "compiled and hand-written results differ: {text}");
     let value = median(count, || (), |()| add_up(rounds, &rows, |cells| compiled(&row(cells))));
     let limit = median(count, || (), |()| add_up(rounds, payments, &by_hand));
     Case { case, workload: format!("`{text}` of a row of cells; limit: a closure over a struct"), value, limit }

@@ -1,7 +1,12 @@
-//! Accumulators: what a cell keeps of the rows of one tile, and what is computed from it. Knows no time.
+//! Accumulators: the aggregated state of one tile, and the feature values computed from it.
 //!
-//! Law: an accumulator is a function of the multiset of its inputs. Everything is an integer; the one rounding of a
-//! mean or a variance happens when it is answered ([`ratio`], `moments`).
+//! Invariant: an accumulator is a function of the multiset of its inputs. All state is integral; a mean or variance is
+//! rounded once, at read time.
+//!
+//! - `accumulator`, `cells`: fixed-size state, unpacked and packed into words.
+//! - `collection`: variable-size state (rows, distinct values, quantiles, categories).
+//! - `answer`, `collected`, `last_n`, `anomaly`, `decay`, `moments`: computation of feature values.
+//! - [`ratio`], `squares`, `wide`: exact arithmetic.
 
 mod accumulator;
 mod anomaly;

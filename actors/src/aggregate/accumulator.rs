@@ -1,4 +1,4 @@
-//! One measure over some rows, in the widest integers. Knows neither its place in memory nor its bytes.
+//! The aggregate of one measure over a set of rows, unpacked into full-width integers.
 
 use ethnum::{I256, U256};
 use featuregrid_protocol::row::Position;
@@ -6,12 +6,12 @@ use featuregrid_protocol::time::Timestamp;
 
 use super::squares::Squares;
 
-/// What a column keeps of a multiset of rows; what it does not keep is as for no rows.
+/// A column's aggregate of a multiset of rows. Fields that the column does not track keep their default.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Accumulator {
     /// Rows with a finite number; all rows where the measure has no value.
     pub n: u64,
-    /// Rows whose number is none of the domain.
+    /// Rows whose number is outside the domain.
     pub bad: u64,
     /// Exact sum of the unscaled numbers.
     pub sum: i128,
@@ -29,22 +29,19 @@ pub struct Accumulator {
     pub first_row: Option<Placed>,
     /// The last row in the total order.
     pub last_row: Option<Placed>,
-    /// The sum of the weights of rows within their half-life.
+    /// Sum of the rows' decay weights, each relative to its half-life period.
     pub weights: I256,
-    /// The sum of the numbers, each times that weight.
+    /// Weighted sum of the numbers.
     pub weighted: I256,
-    /// The sum of their squares, each times that weight.
+    /// Weighted sum of their squares.
     pub weighted_squares: U256,
 }
 
-/// A number and the place of its row in the total order.
+/// A number with its row's sort key: event time, then position in the source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Placed {
-    /// Its event time.
     pub ts: Timestamp,
-    /// Its place in the source.
     pub position: Position,
-    /// The number.
     pub number: i64,
 }
 

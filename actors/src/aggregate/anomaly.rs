@@ -1,8 +1,7 @@
-//! Which numbers are anomalies: further from the mean of a baseline than so many of its standard deviations. Knows no
-//! window.
+//! Counts anomalies: numbers more than `k` standard deviations from the mean of a baseline.
 //!
-//! Law: nothing is rounded. With the baseline's weight `W`, its sum `S` and its sum of squares `Q` a number `x` is an
-//! anomaly where `(W x - S)^2 > k^2 (W Q - S^2)`: integers decide it.
+//! The test uses integers and never rounds. With the baseline's weight `W`, sum `S` and sum of squares `Q`, a number
+//! `x` is an anomaly if `(W x - S)^2 > k^2 (W Q - S^2)`.
 
 use std::cmp::Ordering;
 
@@ -13,16 +12,15 @@ use super::collection::Quantiles;
 use super::moments::Moments;
 use super::wide::U512;
 
-/// How many of the numbers are; `None` where the baseline has fewer than two rows, or all of its are alike.
+/// Counts the anomalies in `numbers`; `None` if the baseline has fewer than two rows or zero variance.
 pub(super) fn count(numbers: &Quantiles, baseline: &Moments, sigmas: Sigmas) -> Option<u64> {
     let bound = Bound::new(baseline, sigmas)?;
-    // From either end on they are anomalies, until they are not.
+    // The anomalies are a prefix and a suffix of the sorted numbers.
     let below = numbers.ascending().take_while(|(number, _)| bound.side(*number).is_lt());
     let above = numbers.ascending().rev().take_while(|(number, _)| bound.side(*number).is_gt());
     Some(below.chain(above).map(|(_, n)| n).sum())
 }
 
-/// How far is too far.
 struct Bound<'m> {
     baseline: &'m Moments,
     /// The square of the distance times `W` and [`Sigmas::ONE`].
@@ -37,9 +35,9 @@ impl<'m> Bound<'m> {
         (baseline.rows > 1 && !spread.is_nothing()).then_some(Self { baseline, square })
     }
 
-    /// On which side of the mean a number is an anomaly; equal where it is none.
+    /// The side of the mean on which `number` is an anomaly; `Equal` if it is not an anomaly.
     fn side(&self, number: i64) -> Ordering {
-        // Below 2^136 x 2^63; together with the sum, and in parts, below 2^214.
+        // Below 2^136 x 2^63; below 2^214 after subtracting the sum and scaling.
         let distance = self.baseline.weight.as_i256() * I256::from(number) - self.baseline.sum;
         let magnitude = distance.unsigned_abs() * U256::from(Sigmas::ONE);
         match U512::product(magnitude, magnitude) > self.square {
@@ -51,7 +49,6 @@ impl<'m> Bound<'m> {
 
 #[cfg(test)]
 mod tests {
-    //! Distances by hand, and every number beside floats that are exact enough.
     use proptest::prelude::*;
 
     use super::*;
@@ -79,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_spread_says_nothing() {
+    fn baseline_without_variance_gives_none() {
         assert_eq!((of(&[5], &[], "1"), of(&[5], &[3], "1"), of(&[5], &[3, 3, 3], "1")), (None, None, None));
         assert_eq!(of(&[5], &[3, 3, 3, 4], "1"), Some(1));
     }
@@ -100,7 +97,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn the_distance_decides(
+        fn count_matches_float_computation(
             numbers in prop::collection::vec(-1000i64..1000, 0..100), baseline in prop::collection::vec(-1000i64..1000, 2..20),
             sigmas in 1u32..40_000,
         ) {
@@ -109,7 +106,7 @@ mod tests {
             let mean = baseline.iter().sum::<i64>() as f64 / n;
             let variance = baseline.iter().map(|number| (*number as f64 - mean).powi(2)).sum::<f64>() / n;
             let far = f64::from(sigmas.parts()) / f64::from(Sigmas::ONE) * variance.sqrt();
-            // What lies at the bound is told by integers alone.
+            // Floats are too imprecise close to the threshold.
             let is_near = |number: &i64| ((*number as f64 - mean).abs() - far).abs() < 1e-6;
             prop_assume!(variance > 0.0 && !numbers.iter().any(is_near));
             let wanted = numbers.iter().filter(|number| (**number as f64 - mean).abs() > far).count();

@@ -1,4 +1,4 @@
-//! From an accumulator to the value of a feature: operator, domain, status. Knows no window.
+//! Computes a feature's value and status from an accumulator.
 
 use featuregrid_protocol::expression::Type;
 use featuregrid_protocol::number::Domain;
@@ -11,25 +11,23 @@ use super::moments::Moments;
 use super::{Accumulator, Collection};
 use super::{decay, moments, ratio};
 
-/// How a feature answers: fixed when its plan is.
+/// How a feature's value is computed. Fixed by the plan.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Answer {
-    /// What is computed.
     pub operator: Operator,
-    /// What the measure's values are; whole numbers where it has none.
+    /// The type of the measure's values; integers if it has no value.
     pub items: Items,
-    /// How long the window is; `None` where it has no length.
+    /// The window length, if it has one.
     pub span: Option<Span>,
-    /// How rows lose their weight; `None` where they keep it.
     pub decay: Option<Decay>,
-    /// What stands in for null.
+    /// Replaces a null result.
     pub default: Option<Value>,
-    /// The column began at an activation.
+    /// Whether the column was added by an activation and lacks earlier rows.
     pub partial_coverage: bool,
 }
 
-/// The reading of `rows`, and of what was collected of them, at `instant`; empty sums are 0, and mean, min and max of
-/// nothing are null.
+/// Computes the feature from `rows` and their collection at the evaluation time. An empty sum is 0; an empty mean, min
+/// or max is null.
 #[must_use]
 pub(crate) fn answer(
     answer: &Answer,
@@ -44,7 +42,7 @@ pub(crate) fn answer(
     }
 }
 
-/// The reading of the `rows` that were collected, compared with those of a baseline.
+/// Computes an anomaly feature by comparing the collected `rows` with `baseline`.
 #[must_use]
 pub(crate) fn compared(answer: &Answer, rows: &Accumulator, collected: &Collection, baseline: &Accumulator) -> Reading {
     let moments = if answer.decay.is_some() { Moments::decayed(baseline) } else { Moments::of(baseline) };
@@ -63,7 +61,7 @@ fn read(answer: &Answer, value: Value, inexact_input: bool) -> Reading {
     }
 }
 
-/// Of what a few words keep; null where the operator reads a collection.
+/// Computes a value from fixed-size state; null if the operator needs a collection.
 #[inline]
 fn value(Answer { operator, items, span, decay, .. }: &Answer, rows: &Accumulator, instant: Timestamp) -> Value {
     let domain = items.domain();
@@ -94,7 +92,7 @@ fn value(Answer { operator, items, span, decay, .. }: &Answer, rows: &Accumulato
             variance(rows, *spread, domain).map_or(Value::Null, |variance| Value::Float(variance.sqrt()))
         }
         (Operator::MeanGap, 1) => Value::Null,
-        // The gaps between neighbours add up to the distance of the ends, in whatever order the rows came.
+        // The gaps between consecutive rows add up to `last - first`, regardless of arrival order.
         (Operator::MeanGap, n) => {
             Value::Float(mean(i128::from(rows.last.0) - i128::from(rows.first.0), n - 1, SECONDS))
         }
@@ -106,7 +104,7 @@ fn value(Answer { operator, items, span, decay, .. }: &Answer, rows: &Accumulato
     }
 }
 
-/// Of at least one row; of one there is none as a sample.
+/// Requires at least one row. The sample variance of a single row is `None`.
 fn variance(rows: &Accumulator, spread: Spread, domain: Domain) -> Option<f64> {
     let divisor = match spread {
         Spread::Population => rows.n,
@@ -116,7 +114,7 @@ fn variance(rows: &Accumulator, spread: Spread, domain: Domain) -> Option<f64> {
 }
 
 impl Answer {
-    /// The reading where no value can be given.
+    /// A null result with the given status.
     #[must_use]
     pub fn nothing(&self, status: Status) -> Reading {
         self.absent(status, false)
@@ -136,7 +134,7 @@ fn number(unscaled: i128, domain: Domain) -> Value {
     }
 }
 
-/// The value that a word of a cell stands for. The word of a text says nothing: its text is collected.
+/// Decodes a cell word. Null for texts, whose word is only a hash: the text is in a collection.
 pub(super) fn item(word: i64, items: Items) -> Value {
     match items {
         Items::Numbers(domain) => number(word.into(), domain),
@@ -145,8 +143,8 @@ pub(super) fn item(word: i64, items: Items) -> Value {
     }
 }
 
-/// A constant of the definitions as what answers `of` would have answered it: what is rounded is a float, all else stays as
-/// it is written.
+/// Converts a default from the definitions into a value of result type `of`. A number becomes a float if that type is
+/// float; other constants are unchanged.
 #[must_use]
 pub fn default(of: Type, constant: &Constant) -> Value {
     match constant {
@@ -164,14 +162,13 @@ fn mean(sum: i128, n: u64, domain: Domain) -> f64 {
     ratio::nearest(sum, u128::from(n) * 10u128.pow(u32::from(domain.scale())))
 }
 
-/// Rows a second.
+/// Rows per second.
 fn rate(n: u64, span: Span) -> f64 {
     ratio::nearest(i128::from(n) * i128::from(Span::seconds(1).0), span.0.unsigned_abs().into())
 }
 
 #[cfg(test)]
 mod tests {
-    //! The table of empties, and a mean that rounds once.
     use featuregrid_protocol::plan::Answers;
     use featuregrid_protocol::row::Position;
 
@@ -191,7 +188,7 @@ mod tests {
         (reading.value, reading.status)
     }
 
-    /// Operators that are answered from a few words.
+    /// The operators that need only fixed-size state.
     fn of_words() -> impl Iterator<Item = Operator> {
         let collects = |operator: &Operator| Collects::of(operator.keeps(plain(*operator).items)).next();
         let all = Operator::ALL.into_iter().filter(|operator| !operator.is_decayed());
@@ -221,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn what_needs_two_rows_is_null_for_one() {
+    fn two_row_operators_are_null_for_one_row() {
         let needs_two = of_words().filter(|operator| read(*operator, &rows(1, 1)).0 == Value::Null);
         let wanted = [Operator::Variance(Spread::Sample), Operator::Stddev(Spread::Sample), Operator::MeanGap];
         assert_eq!(needs_two.collect::<Vec<_>>(), wanted);
@@ -237,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn a_default_stands_in_for_null() {
+    fn default_replaces_null() {
         let constant = Constant::Number { unscaled: 3, domain: Domain::Decimal(1) };
         for operator in of_words() {
             let Answers::One(of) = operator.answers(plain(operator).items) else { continue };

@@ -1,6 +1,7 @@
-//! The cells of one tile as words: where each accumulator of each column stands, narrow or wide. Knows no tile and no page.
+//! The cells of one tile, packed into words in narrow or wide form. `layout` assigns the words, `count` adds rows and
+//! `merge` combines tiles.
 //!
-//! Words that are merged alike stand together, so that a merge is a few straight loops over the words of two tiles:
+//! Words with the same merge operation are adjacent, so a merge is a few simple loops over two tiles:
 //!
 //! ```text
 //!            narrow                             wide                     merged by
@@ -14,7 +15,7 @@
 //! rows       last; first mirrored: time, partition, offset, number       the later in the total order
 //! ```
 //!
-//! Words of zero are empty cells. Which form a page has is physical: it never shows in a value or in canonical bytes.
+//! An empty cell is all zeros. A page's form never affects values or the canonical encoding.
 
 mod count;
 mod layout;
@@ -30,7 +31,6 @@ pub(crate) use self::count::One;
 use self::layout::Layout;
 use super::{Accumulator, Placed, Squares};
 
-/// How wide the cells of a page are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Form {
     /// Counts of 32 bits, sums of 64, squares of 128.
@@ -39,7 +39,7 @@ pub(crate) enum Form {
     Wide,
 }
 
-/// What a column keeps of a measure.
+/// The statistics that a column tracks for its measure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Kept {
     /// Whether the measure has a value, which may be bad.
@@ -47,7 +47,7 @@ pub(crate) struct Kept {
     pub(crate) keeps: Keeps,
 }
 
-/// Where each column of a ladder stands within the cells of a tile.
+/// The layout of a ladder's columns within the cells of a tile, in both forms.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct CellShape {
     kept: Vec<Kept>,
@@ -56,23 +56,20 @@ pub(crate) struct CellShape {
 }
 
 impl CellShape {
-    /// For these columns.
     pub(crate) fn new(kept: Vec<Kept>) -> Self {
         let (narrow, wide) = (Layout::new(&kept, Form::Narrow), Layout::new(&kept, Form::Wide));
         Self { kept, narrow, wide }
     }
 
-    /// How many columns.
     pub(crate) fn columns(&self) -> usize {
         self.kept.len()
     }
 
-    /// What a column keeps.
     pub(crate) fn kept(&self, column: usize) -> Kept {
         self.kept[column]
     }
 
-    /// Words of the cells of one tile.
+    /// The size of one tile's cells, in words.
     #[inline]
     pub(crate) fn words(&self, form: Form) -> usize {
         self.layout(form).words()
@@ -86,13 +83,12 @@ impl CellShape {
         }
     }
 
-    /// How many rows of a column are counted.
+    /// The row count of a column.
     #[inline]
     pub(crate) fn n(&self, cells: &[u64], form: Form, column: usize) -> u64 {
         self.layout(form).places[column].n.read(cells)
     }
 
-    /// Reads a cell.
     pub(crate) fn load(&self, cells: &[u64], form: Form, column: usize) -> Accumulator {
         let place = &self.layout(form).places[column];
         let mut read = Accumulator { n: place.n.read(cells), ..Accumulator::default() };
@@ -128,8 +124,8 @@ impl CellShape {
         read
     }
 
-    /// Writes a cell: of `value` what the column keeps. In narrow form the caller has made sure that counts and sums fit
-    /// (`page`: weight and magnitude).
+    /// Writes the fields of `value` that the column tracks. In narrow form the caller guarantees that counts and sums
+    /// fit (see weight and magnitude in `page`).
     pub(crate) fn store(&self, cells: &mut [u64], form: Form, column: usize, value: &Accumulator) {
         let place = &self.layout(form).places[column];
         place.n.write(cells, value.n);
@@ -184,13 +180,13 @@ impl CellShape {
         self.layout(form).merge(cells, self.words(form), other);
     }
 
-    /// The same with all tiles of `tiles`, each a word and its cells.
+    /// Merges all `tiles` into `cells`. Each tile is a header word followed by its cells.
     pub(crate) fn merge_tiles(&self, cells: &mut [u64], form: Form, tiles: &[u64]) {
         self.layout(form).merge(cells, 1 + self.words(form), tiles);
     }
 }
 
-/// Bytes that a column takes of a tile in its narrow form.
+/// A column's bytes per tile in narrow form.
 #[must_use]
 pub fn narrow_bytes(has_value: bool, keeps: Keeps) -> usize {
     // A count is half a word: two equal columns fill whole ones.
@@ -198,21 +194,21 @@ pub fn narrow_bytes(has_value: bool, keeps: Keeps) -> usize {
     two.words(Form::Narrow) * size_of::<u64>() / 2
 }
 
-/// Words of a row with its place: time, partition, offset, number.
+/// Size of a stored row: time, partition, offset, number.
 const ROW_WORDS: usize = 4;
 
 /// Words of a sum of weights, of weighted numbers or of weighted squares: a weight has 25 bits, a square 127, and there are
 /// at most 2^64 rows.
 const WEIGHT_WORDS: usize = 4;
 
-/// The least word first.
+/// Least significant word first.
 #[inline]
 fn weight_words(sum: I256) -> [u64; WEIGHT_WORDS] {
     let (high, low) = sum.into_words();
     [low as u64, (low >> 64) as u64, high as u64, (high >> 64) as u64]
 }
 
-/// Words whose order is the total order, or its reverse; an empty cell's come before all of them.
+/// Encodes a row so that the words sort in the total order, or in reverse if `is_first`. An empty cell sorts first.
 #[inline]
 fn row_words(Placed { ts, position, number }: Placed, is_first: bool) -> [u64; ROW_WORDS] {
     let place = [bias(ts.0), u64::from(position.partition.0) + 1, position.offset];
@@ -226,7 +222,7 @@ fn placed(words: &[u64], is_first: bool) -> Placed {
     Placed { ts: Timestamp(unbias(time)), position, number: words[3] as i64 }
 }
 
-/// Takes the other row where it is later.
+/// Replaces `row` if `other` sorts after it.
 #[inline]
 fn later(row: &mut [u64], other: &[u64; ROW_WORDS]) {
     if other[..ROW_WORDS - 1] > row[..ROW_WORDS - 1] {
@@ -234,7 +230,7 @@ fn later(row: &mut [u64], other: &[u64; ROW_WORDS]) {
     }
 }
 
-/// Adds a number of `N` words, the least first.
+/// Adds a number of `N` words, least significant first.
 #[inline]
 fn add_words<const N: usize>(words: &mut [u64], other: &[u64; N]) {
     let mut carry = false;
@@ -247,7 +243,7 @@ fn add_words<const N: usize>(words: &mut [u64], other: &[u64; N]) {
 
 const SIGN: u64 = 1 << 63;
 
-/// A number as a word of the same order: 0 for the least of all, which is what an empty cell holds.
+/// Order-preserving encoding. The minimum maps to 0, the content of an empty cell.
 #[inline]
 fn bias(number: i64) -> u64 {
     number as u64 ^ SIGN
@@ -258,7 +254,7 @@ fn unbias(word: u64) -> i64 {
     (word ^ SIGN) as i64
 }
 
-/// A number as a word of the reverse order: the smallest number is the largest word.
+/// Order-reversing encoding: the smallest number maps to the largest word.
 #[inline]
 fn mirror(number: i64) -> u64 {
     !bias(number)

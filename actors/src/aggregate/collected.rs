@@ -1,4 +1,4 @@
-//! From a collection to the value of a feature. Knows no window and no default.
+//! Computes a feature's value from a collection.
 
 use featuregrid_protocol::plan::{Items, Operator};
 use featuregrid_protocol::value::{Counts, Value};
@@ -9,11 +9,11 @@ use super::collection::{Categories, Category, Collection};
 use super::moments::Moments;
 use super::ratio;
 
-/// There were more different values than are counted one by one: what is known all the same, or null.
+/// There were too many distinct values to count each one. Holds the partial result, or null.
 #[derive(Debug, PartialEq)]
 pub(super) struct Overflow(pub(super) Value);
 
-/// The value of `n` rows that were collected so.
+/// Applies `operator` to the collection of `n` rows.
 pub(super) fn value(operator: Operator, items: Items, n: u64, collected: &Collection) -> Result<Value, Overflow> {
     let of = |word, text: &Option<Box<str>>| match text {
         Some(text) => Value::Text(text.clone()),
@@ -45,7 +45,7 @@ pub(super) fn value(operator: Operator, items: Items, n: u64, collected: &Collec
     }
 }
 
-/// The value that stands beside a rank.
+/// Decodes the label of a ranked row.
 fn labelled(label: &str, items: Items) -> Value {
     match items {
         Items::Texts => Value::Text(label.into()),
@@ -53,7 +53,7 @@ fn labelled(label: &str, items: Items) -> Value {
     }
 }
 
-/// How many of `n` rows are anomalies beside a baseline, or which part of them; null where that tells nothing.
+/// The count or rate of anomalies among `n` rows; null if it is undefined for this baseline.
 pub(super) fn anomalies(operator: Operator, n: u64, collected: &Collection, baseline: &Moments) -> Value {
     let (Collection::Quantiles(numbers), Some(told)) = (collected, operator.baseline()) else { return Value::Null };
     match (operator, anomaly::count(numbers, baseline, told.sigmas)) {
@@ -90,14 +90,14 @@ fn categorical(
     })
 }
 
-/// Of at least one row; what each category has to say is added up in order of hash, so that every node adds the same.
+/// Requires at least one row. Terms are summed in hash order, so that all nodes get the same float.
 fn entropy(categories: &Categories, n: u64) -> f64 {
     let surprise = |category: &Category| {
         let part = part(category.n, n);
         part * libm::log(part)
     };
     let sum = categories.by_hash().iter().fold(0.0, |sum, category| sum - surprise(category));
-    // One category says nothing; its logarithm may be minus zero.
+    // A single category has zero entropy; avoid returning -0.0.
     if sum > 0.0 { sum } else { 0.0 }
 }
 

@@ -1,8 +1,8 @@
-//! What a column keeps of a tile where a few words are not enough: rows, different values, distributions, categories.
-//! Knows no tile and no page.
+//! Variable-size state of a column in a tile: `rows`, `distinct` values, `quantiles` and `categories`.
 //!
-//! Law: a collection is a function of the multiset of its items. Each is bounded by a rule that looks at its content alone,
-//! and bounding the union of two bounded ones is bounding the union: whatever was left out of a part is left out of the whole.
+//! Invariant: a collection is a function of the multiset of its items. Its size limit depends only on its content, and
+//! an item dropped from a part would also be dropped from the whole. So merging bounded collections equals bounding
+//! their union.
 
 mod categories;
 mod distinct;
@@ -25,35 +25,34 @@ use featuregrid_protocol::varint::{Bytes, Damaged, put, put_signed};
 pub(crate) struct Item<'a> {
     pub(crate) ts: Timestamp,
     pub(crate) position: Position,
-    /// The word that stands for it.
+    /// The value encoded as a word.
     pub(crate) word: i64,
-    /// Itself, where it is a text.
+    /// The value, if it is a text.
     pub(crate) text: Option<&'a str>,
 }
 
-/// What is collected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Collects {
-    /// So many earliest rows.
+    /// The earliest n rows.
     FirstRows(u8),
-    /// So many latest rows.
+    /// The latest n rows.
     LastRows(u8),
-    /// The latest row of each of so many different values.
+    /// The latest row of each of the last n distinct values.
     LastDistinct(u8),
     /// The row whose word is the smallest.
     LeastRow,
     /// The row whose word is the largest.
     GreatestRow,
-    /// Which different values there are.
+    /// The distinct values.
     Distinct,
-    /// How the numbers are distributed.
+    /// The distribution of the numbers.
     Quantiles,
-    /// How often each value is there.
+    /// The frequency of each value.
     Categories,
 }
 
 impl Collects {
-    /// What a column of these `keeps` collects, in an order of its own.
+    /// The collections that `keeps` requires, in a fixed order.
     pub(crate) fn of(keeps: Keeps) -> impl Iterator<Item = Self> {
         let [first, last, distinct] = keeps.rows();
         let rows = [(first, Self::FirstRows as fn(u8) -> Self), (last, Self::LastRows), (distinct, Self::LastDistinct)];
@@ -68,7 +67,6 @@ impl Collects {
         rows.chain(others.into_iter().filter(move |(what, _)| keeps.has(*what)).map(|(_, collects)| collects))
     }
 
-    /// The collection of no items.
     pub(crate) fn nothing(self) -> Collection {
         match self {
             Self::FirstRows(_) | Self::LastRows(_) | Self::LastDistinct(_) | Self::LeastRow | Self::GreatestRow => {
@@ -80,7 +78,7 @@ impl Collects {
         }
     }
 
-    /// Whether it has what the other asks for.
+    /// Whether both are the same variant, ignoring row limits.
     pub(crate) fn serves(self, asked: Self) -> bool {
         std::mem::discriminant(&self) == std::mem::discriminant(&asked)
     }
@@ -91,10 +89,9 @@ impl Collects {
 pub(crate) struct Collections(Vec<Collection>);
 
 impl Collections {
-    /// Of a ladder that collects nothing.
+    /// For a ladder without collections.
     pub(crate) const NONE: Self = Self(Vec::new());
 
-    /// Those that are there already.
     pub(crate) fn of(collections: Vec<Collection>) -> Self {
         Self(collections)
     }
@@ -124,7 +121,7 @@ pub(crate) fn merge(collections: &mut [Collection], other: &[Collection]) {
     collections.iter_mut().zip(other).for_each(|(collection, other)| collection.merge(other));
 }
 
-/// Items of one column, as far as they are kept.
+/// A bounded summary of one column's items.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Collection {
     Rows(Rows),
@@ -134,7 +131,6 @@ pub(crate) enum Collection {
 }
 
 impl Collection {
-    /// Adds one item.
     pub(crate) fn add(&mut self, item: &Item<'_>) {
         match self {
             Self::Rows(rows) => rows.add(item),
@@ -155,14 +151,14 @@ impl Collection {
         }
     }
 
-    /// The same where less is kept.
+    /// Reduces the row limit to that of `collects`.
     pub(crate) fn keep(&mut self, collects: Collects) {
         if let Self::Rows(rows) = self {
             rows.keep(collects);
         }
     }
 
-    /// Whether so many rows can have come to this.
+    /// Whether this collection can result from `n` rows.
     pub(crate) fn is_of(&self, n: u64) -> bool {
         match self {
             Self::Rows(rows) => rows.is_of(n),
@@ -192,7 +188,7 @@ impl Collection {
         }
     }
 
-    /// Reads what [`Collection::put`] writes.
+    /// Inverse of [`Collection::put`].
     pub(crate) fn take(collects: Collects, input: &mut Bytes<'_>) -> Result<Self, Damaged> {
         Ok(match collects {
             Collects::Distinct => Self::Distinct(Distinct::take(input)?),
@@ -203,8 +199,8 @@ impl Collection {
     }
 }
 
-/// A hash of a word under which different words are never taken for one another: the finalizer of splitmix64 (Steele,
-/// Lea, Flood: Fast Splittable Pseudorandom Number Generators, 2014), which can be undone.
+/// A bijective, hence collision-free, hash of a word: the finalizer of splitmix64 (Steele, Lea, Flood: Fast Splittable
+/// Pseudorandom Number Generators, 2014).
 pub(crate) fn mix(word: i64) -> u64 {
     let mut hash = word as u64;
     hash = (hash ^ hash >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -226,7 +222,7 @@ fn put_value(word: i64, text: Option<&str>, out: &mut Vec<u8>) {
     }
 }
 
-/// Reads what [`put_value`] writes.
+/// Inverse of [`put_value`].
 fn take_value(input: &mut Bytes<'_>) -> Result<(i64, Option<Box<str>>), Damaged> {
     match input.take(1)? {
         [0] => Ok((input.word()?, None)),
@@ -235,13 +231,12 @@ fn take_value(input: &mut Bytes<'_>) -> Result<(i64, Option<Box<str>>), Damaged>
     }
 }
 
-/// Appends a text.
 pub(crate) fn put_text(text: &str, out: &mut Vec<u8>) {
     put(out, text.len() as u128);
     out.extend_from_slice(text.as_bytes());
 }
 
-/// Reads what [`put_text`] writes.
+/// Inverse of [`put_text`].
 pub(crate) fn take_text<'a>(input: &mut Bytes<'a>) -> Result<&'a str, Damaged> {
     let length = input.count()?;
     let text = std::str::from_utf8(input.take(length)?).map_err(|_| Damaged("text is not UTF-8"))?;

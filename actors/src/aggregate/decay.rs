@@ -1,7 +1,7 @@
-//! Weights that halve with each half-life, and what is answered of weighted sums. Knows no cell and no window.
+//! Exponential decay: row weights, and the values computed from weighted sums.
 //!
-//! Law: everything is an integer until one division rounds. A row's weight depends on its own time alone, so cells are
-//! added in whatever order; halves are only taken of whole half-lives, and exactly, in units of the least that counts.
+//! All arithmetic is integral up to one final division. A row's weight depends only on its own time, so cells can be
+//! added in any order. Weights are halved only per whole half-life, and exactly, by scaling to the oldest retained one.
 
 use ethnum::{I256, U256};
 use featuregrid_protocol::limits::HALF_LIVES_KEPT;
@@ -11,15 +11,15 @@ use featuregrid_protocol::time::Timestamp;
 use super::moments::Moments;
 use super::{Accumulator, ratio};
 
-/// Digits of a weight, of 1 to almost 2.
+/// Fractional bits of a weight, which lies in [1, 2).
 const WEIGHT_BITS: u32 = 24;
-/// Steps that a half-life is cut into, as a power of two.
+/// A half-life is divided into 2^`STEP_BITS` steps.
 const STEP_BITS: u32 = 20;
-/// Digits of the powers that are multiplied: products of two stay below 2^126.
+/// Fractional bits of the table entries. The product of two stays below 2^126.
 const POWER_BITS: u32 = 62;
-/// Steps are looked up by four digits at once.
+/// A step is looked up four bits at a time.
 const NIBBLES: usize = STEP_BITS as usize / 4;
-/// Halvings of the oldest row that counts.
+/// The age of the oldest retained row, in half-lives.
 const HALVINGS: u32 = HALF_LIVES_KEPT as u32 - 1;
 
 /// `2^(digit x 16^nibble / 2^20)`, each at most a few units too small.
@@ -27,7 +27,7 @@ const POWERS: [[u64; 16]; NIBBLES] = powers();
 
 const fn powers() -> [[u64; 16]; NIBBLES] {
     let mut powers = [[1 << POWER_BITS; 16]; NIBBLES];
-    // Roots of two, one after the other, from the highest digit of a step to the lowest.
+    // Successive square roots of two, from the highest bit of a step to the lowest.
     let mut root: u128 = 2 << POWER_BITS;
     let mut bit = STEP_BITS as usize;
     while bit > 0 {
@@ -45,7 +45,7 @@ const fn powers() -> [[u64; 16]; NIBBLES] {
     powers
 }
 
-/// The product, a unit too small at most.
+/// Fixed-point product, rounded down.
 const fn times(left: u64, right: u64) -> u64 {
     ((left as u128 * right as u128) >> POWER_BITS) as u64
 }
@@ -57,7 +57,7 @@ fn power(step: u64) -> u64 {
     })
 }
 
-/// What a row weighs within its half-life: 2^24 at the beginning, almost 2^25 at the end.
+/// A row's weight within its half-life period: 2^24 at the start, almost 2^25 at the end.
 #[must_use]
 pub(crate) fn weight(Decay { half_life }: Decay, ts: Timestamp) -> u64 {
     let passed = ts.0.rem_euclid(half_life.0) as u128;
@@ -65,9 +65,10 @@ pub(crate) fn weight(Decay { half_life }: Decay, ts: Timestamp) -> u64 {
     power(step as u64) >> (POWER_BITS - WEIGHT_BITS)
 }
 
-/// Adds the sums of a half-life, `halvings` before the one under way, to `total`.
+/// Adds the sums of the period `halvings` half-lives before the current one to `total`.
 pub(crate) fn add(total: &mut Accumulator, cell: &Accumulator, halvings: u32) {
-    // A weight has 25 bits and a number 64: with 2^64 rows and all halvings 200. A square has 127: 2^57 rows are not too many.
+    // A weight has 25 bits and a number 64: 200 bits with 2^64 rows and all halvings. A square has 127, which leaves
+    // room for 2^57 rows.
     total.n = total.n.saturating_add(cell.n);
     total.bad = total.bad.saturating_add(cell.bad);
     if cell.n == 0 {
@@ -79,22 +80,22 @@ pub(crate) fn add(total: &mut Accumulator, cell: &Accumulator, halvings: u32) {
     total.weighted_squares = total.weighted_squares.saturating_add(squares);
 }
 
-/// How many rows at `t`, of the total of all half-lives.
+/// The decayed count at `t`, from the total over all half-lives.
 pub(super) fn count(total: &Accumulator, decay: Decay, t: Timestamp) -> f64 {
     signed(total.weights, U256::from(weight(decay, t)) << HALVINGS)
 }
 
-/// Their sum at `t`.
+/// The decayed sum at `t`.
 pub(super) fn sum(total: &Accumulator, decay: Decay, t: Timestamp, scale: u8) -> f64 {
     signed(total.weighted, (U256::from(weight(decay, t)) << HALVINGS) * ten_to(scale))
 }
 
-/// Their mean, which is the same at whatever `t`; of at least one row.
+/// The weighted mean, which is independent of the time. Requires at least one row.
 pub(super) fn mean(total: &Accumulator, scale: u8) -> f64 {
     signed(total.weighted, total.weights.unsigned_abs() * ten_to(scale))
 }
 
-/// The mean square of their distance from that mean; of at least one row.
+/// The weighted variance. Requires at least one row.
 pub(super) fn variance(total: &Accumulator, scale: u8) -> f64 {
     Moments::decayed(total).variance(scale)
 }
@@ -110,7 +111,6 @@ fn signed(numerator: I256, denominator: U256) -> f64 {
 
 #[cfg(test)]
 mod tests {
-    //! Every weight there is, and what is left after a time.
     use featuregrid_protocol::time::Span;
     use proptest::prelude::*;
 
@@ -124,7 +124,7 @@ mod tests {
         let lost = POWER_BITS - WEIGHT_BITS;
         for step in 1..1 << STEP_BITS {
             let power = power(step);
-            // What it is too small by does not reach the next weight.
+            // The truncation error does not change the weight.
             assert_eq!(power >> lost, (power + (1 << 9)) >> lost, "step {step}");
         }
         let of = |ts| weight(STEPS, Timestamp(ts));
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn a_power_is_hardly_too_small() {
+    fn power_matches_exp2() {
         for step in [1u64, 2, 15, 16, 0xfffff, 0x80000, 0x12345, 0xedcba] {
             let wanted = (step as f64 / 2f64.powi(20)).exp2();
             let is = power(step) as f64 / 2f64.powi(62);

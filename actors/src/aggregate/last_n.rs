@@ -1,14 +1,14 @@
-//! The few last rows of a window, folded where they are asked for. Knows no window and no operator.
+//! Aggregates the last n rows of a window at read time.
 //!
-//! The rows that a window collected are in the total order, whatever order they came in, and so few that whatever can be
-//! asked of rows is found from them at once: what a tile would have kept of them is made anew for each read.
+//! The collected rows are few and already in the total order, so each read rebuilds accumulator and collection from
+//! them.
 
 use super::accumulator::{Accumulator, Placed};
 use super::collection::{Collection, Collects};
 use super::squares::Squares;
 
-/// The last `n` of the rows that `collected` has, in the widest integers and as they would have been collected otherwise;
-/// `bad` rows were beside them, of which no place is known.
+/// Aggregates the last `n` rows of `collected` into an accumulator and, if requested, a collection. `bad` counts the
+/// window's rows with invalid numbers, whose positions are unknown.
 pub(crate) fn last_n(
     n: u8,
     collected: Option<&Collection>,

@@ -1,4 +1,4 @@
-//! Variance from count, sum and sum of squares: one exact rational, rounded once. Knows no window and no column.
+//! Variance from count, sum and sum of squares, computed as an exact ratio and rounded once.
 
 use ethnum::{I256, U256};
 
@@ -9,8 +9,8 @@ use super::{Accumulator, ratio};
 /// population, n - 1 for a sample, and not 0.
 #[must_use]
 pub(crate) fn variance(rows: &Accumulator, divisor: u64, scale: u8) -> f64 {
-    // With n < 2^64 and numbers below 2^63 in magnitude, both products stay below 2^254. The difference is never negative
-    // (Cauchy and Schwarz); bytes that say so were refused where they were read.
+    // With n < 2^64 and magnitudes below 2^63, both products stay below 2^254. The difference is never negative
+    // (Cauchy-Schwarz); decoding rejects state that violates this.
     let squares = U256::from_words(rows.squares.high.into(), rows.squares.low) * U256::from(rows.n);
     let sum = U256::from(rows.sum.unsigned_abs());
     let numerator = squares.saturating_sub(sum * sum);
@@ -19,7 +19,7 @@ pub(crate) fn variance(rows: &Accumulator, divisor: u64, scale: u8) -> f64 {
     ratio::wide(numerator, denominator)
 }
 
-/// What rows weigh together, and the sums of their numbers and of the squares of these, each times its weight.
+/// The total weight, weighted sum and weighted sum of squares of some rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Moments {
     pub(super) rows: u64,
@@ -29,13 +29,13 @@ pub(crate) struct Moments {
 }
 
 impl Moments {
-    /// Of rows that weigh one each.
+    /// Every row has weight 1.
     pub(crate) fn of(rows: &Accumulator) -> Self {
         let squares = U256::from_words(rows.squares.high.into(), rows.squares.low);
         Self { rows: rows.n, weight: rows.n.into(), sum: rows.sum.into(), squares }
     }
 
-    /// Of rows that lose their weight: of the total of their half-lives.
+    /// From the decayed total over all half-lives.
     pub(crate) fn decayed(total: &Accumulator) -> Self {
         let weight = total.weights.unsigned_abs();
         Self { rows: total.n, weight, sum: total.weighted, squares: total.weighted_squares }
@@ -48,7 +48,7 @@ impl Moments {
         U512::product(self.weight, self.squares).minus(U512::product(sum, sum))
     }
 
-    /// The mean square of the distance from the mean, of at least one row, of numbers of `scale` digits after the point.
+    /// The population variance of numbers with `scale` decimal places. Requires at least one row.
     pub(crate) fn variance(self, scale: u8) -> f64 {
         // Below 2^136 x 2^60.
         let divisor = self.weight * U256::from(10u128.pow(scale.into()));
@@ -58,7 +58,6 @@ impl Moments {
 
 #[cfg(test)]
 mod tests {
-    //! Variances known by hand, and agreement with a variance of integers.
     use proptest::prelude::*;
 
     use super::*;
@@ -89,7 +88,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn rows_of_one_weight_have_the_variance_of_rows_that_keep_it(
+        fn equal_weights_give_the_unweighted_variance(
             numbers in prop::collection::vec(any::<i64>(), 1..20), weight in 1u32..1 << 25, halvings in 0u32..48, scale in 0u8..19,
         ) {
             let plain = of(&numbers);

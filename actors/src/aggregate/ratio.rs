@@ -8,7 +8,7 @@ use super::wide::U512;
 
 /// Integers up to here are exact as f64.
 const EXACT: U256 = U256::new(1 << f64::MANTISSA_DIGITS);
-/// Quotient bits kept before the rounding: the mantissa and one more; all below is only zero or not.
+/// Quotient bits before rounding: the mantissa and a guard bit. Lower bits matter only as zero or non-zero.
 const KEPT: u32 = f64::MANTISSA_DIGITS + 1;
 
 /// `numerator / denominator`, correctly rounded. The denominator lies in 1 to 2^126, as every `n x 10^scale` does;
@@ -33,10 +33,10 @@ pub(crate) fn wide(numerator: U256, denominator: U256) -> f64 {
     }
 }
 
-/// One division of machine words, which most ratios are.
+/// Fast path for most ratios: one machine division.
 fn divide_words(numerator: u128, denominator: u64) -> f64 {
-    // The quotient is given two bits more than a mantissa at least, and a last bit that says whether there is a rest: then
-    // what rounds the quotient rounds the ratio. At most 55 bits and those of the denominator are shifted in.
+    // The quotient gets at least two bits more than a mantissa, and a sticky last bit for the remainder, so it rounds
+    // like the exact ratio. The shift is at most 55 bits plus the denominator's length.
     let wanted = KEPT + 1 + (u64::BITS - denominator.leading_zeros());
     let shift = wanted.saturating_sub(u128::BITS - numerator.leading_zeros());
     let numerator = numerator << shift;
@@ -45,7 +45,7 @@ fn divide_words(numerator: u128, denominator: u64) -> f64 {
     scale((quotient | u128::from(has_rest)) as f64, -(shift as i32))
 }
 
-/// The same of magnitudes below 2^511, as long as neither is 2^510 times the other.
+/// Like [`wide`], for magnitudes below 2^511 that differ by a factor of less than 2^510.
 #[must_use]
 pub(super) fn widest(numerator: U512, denominator: U512) -> f64 {
     let short = |number: U512| number.narrow().filter(|number| number.leading_zeros() > 0);
@@ -55,11 +55,11 @@ pub(super) fn widest(numerator: U512, denominator: U512) -> f64 {
     }
 }
 
-/// What is divided: magnitudes that leave their highest bit free, and are not 0.
+/// An operand of long division: non-zero, with the highest bit clear.
 trait Magnitude: Copy + PartialOrd {
     fn bits(self) -> u32;
     fn shifted(self, by: u32) -> Self;
-    /// The difference, which is not negative.
+    /// Requires `self >= other`.
     fn minus(self, other: Self) -> Self;
     fn is_nothing(self) -> bool;
 }
@@ -105,7 +105,7 @@ fn divide<M: Magnitude>(numerator: M, denominator: M) -> f64 {
     if numerator.is_nothing() {
         return 0.0;
     }
-    // Both are brought to the same length, so that the quotient's first bit is its first or second.
+    // Align both operands, so that the first or second quotient bit is set.
     let (long, short) = (numerator.bits(), denominator.bits());
     let (mut rest, denominator, mut exponent) = match long >= short {
         true => (numerator, denominator.shifted(long - short), (long - short) as i32),
@@ -127,8 +127,8 @@ fn divide<M: Magnitude>(numerator: M, denominator: M) -> f64 {
     }
 }
 
-/// `quotient x 2^exponent` and, where `has_more`, a little more, rounded to even; the quotient has one bit more than a
-/// mantissa.
+/// Rounds `quotient x 2^exponent` to nearest, ties to even. The quotient has one bit more than a mantissa; `has_more`
+/// is the sticky bit.
 fn round(quotient: u64, has_more: bool, exponent: i32) -> f64 {
     let mut mantissa = quotient >> 1;
     mantissa += match (quotient & 1, has_more) {

@@ -1,18 +1,17 @@
-//! Sums of squares of 64-bit numbers, exact for as many rows as a log can hold: 192 bits. Knows no statistic.
+//! Exact 192-bit sums of squares of 64-bit numbers.
 
 use ethnum::U256;
 
-/// A sum of squares: three words, the least first. Squares of at most 2^126, 2^64 of them.
+/// A sum of up to 2^64 squares, each at most 2^126.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Squares {
-    /// The words above 2^128; first, so that the order is that of the numbers.
+    /// Bits 128 and above. Declared first, so that the derived order is numeric.
     pub(crate) high: u64,
-    /// The two words below.
     pub(crate) low: u128,
 }
 
 impl Squares {
-    /// Of one number.
+    /// The square of `number`.
     #[inline]
     #[must_use]
     pub fn of(number: i64) -> Self {
@@ -20,7 +19,6 @@ impl Squares {
         Self { high: 0, low: magnitude * magnitude }
     }
 
-    /// So many times as much.
     #[must_use]
     pub fn times(self, count: u64) -> Self {
         debug_assert!(self.high == 0, "a square has two words");
@@ -37,7 +35,6 @@ impl Squares {
         Self { high: u64::try_from(*least.high()).unwrap_or(u64::MAX), low: *least.low() }
     }
 
-    /// The sum of both.
     #[inline]
     #[must_use]
     pub fn plus(self, other: Self) -> Self {

@@ -1,11 +1,10 @@
-//! Integers of 512 bits: products of two of 256, compared and subtracted. Knows no statistic.
+//! Unsigned 512-bit integers, for comparing and subtracting products of 256-bit integers.
 
 use ethnum::U256;
 
-/// An unsigned integer of 512 bits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct U512 {
-    /// First, so that the order is that of the numbers.
+    /// Declared first, so that the derived order is numeric.
     high: U256,
     low: U256,
 }
@@ -13,7 +12,6 @@ pub(crate) struct U512 {
 impl U512 {
     pub(crate) const BITS: u32 = 512;
 
-    /// Exactly.
     pub(crate) fn product(left: U256, right: U256) -> Self {
         let parts = |number: U256| (U256::from(*number.high()), U256::from(*number.low()));
         let ((left_high, left_low), (right_high, right_low)) = (parts(left), parts(right));
@@ -24,13 +22,13 @@ impl U512 {
         Self { high: left_high * right_high + (middle >> 128) + above + carry, low }
     }
 
-    /// So many times as much, of less than 2^448.
+    /// Requires `self < 2^448`.
     pub(crate) fn times(self, factor: u64) -> Self {
         let Self { high, low } = Self::product(self.low, factor.into());
         Self { high: high + self.high * U256::from(factor), low }
     }
 
-    /// The difference; nothing where it were negative.
+    /// Saturating subtraction.
     pub(crate) fn minus(self, other: Self) -> Self {
         if self <= other {
             return Self { high: U256::ZERO, low: U256::ZERO };
@@ -39,7 +37,7 @@ impl U512 {
         Self { high: self.high - other.high - U256::from(borrow as u8), low }
     }
 
-    /// `2^by` times as much; what leaves the highest bit is lost.
+    /// Shifts left, discarding overflowing bits.
     pub(crate) fn shifted(self, by: u32) -> Self {
         match by {
             0 => self,
@@ -48,7 +46,6 @@ impl U512 {
         }
     }
 
-    /// Zeros before the highest bit.
     pub(crate) fn leading_zeros(self) -> u32 {
         if self.high == 0 { 256 + self.low.leading_zeros() } else { self.high.leading_zeros() }
     }
@@ -57,7 +54,7 @@ impl U512 {
         self.high == 0 && self.low == 0
     }
 
-    /// The same of 256 bits, if it has no more.
+    /// Converts to 256 bits if the value fits.
     pub(crate) fn narrow(self) -> Option<U256> {
         (self.high == 0).then_some(self.low)
     }
@@ -65,7 +62,6 @@ impl U512 {
 
 #[cfg(test)]
 mod tests {
-    //! Products of four parts, and what is known of any integers.
     use proptest::prelude::*;
 
     use super::*;

@@ -1,4 +1,4 @@
-//! Adding rows to the cell of a column: one loop over the rows, whatever it keeps of their numbers. Knows no tile.
+//! Adds rows to a column's cell. One loop computes all numeric statistics.
 
 use ethnum::I256;
 use featuregrid_protocol::plan::Decay;
@@ -9,22 +9,20 @@ use super::layout::Place;
 use super::{CellShape, Form, WEIGHT_WORDS, add_words, bias, later, mirror, row_words, weight_words};
 use crate::aggregate::{Placed, Squares, decay};
 
-/// What one row is to one column.
+/// One row's input to one column.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct One {
-    /// Whether it counts.
+    /// Whether the row is counted.
     pub(crate) is_taken: bool,
-    /// Whether it has a number that is none of the domain: then it does not count.
+    /// Whether its number is outside the domain. Such a row is not counted.
     pub(crate) is_bad: bool,
-    /// Its number; 0 where it has none or is not taken.
+    /// 0 if the row has no number or is not counted.
     pub(crate) number: i64,
-    /// Its event time.
     pub(crate) ts: Timestamp,
-    /// Its place in the source.
     pub(crate) position: Position,
 }
 
-/// The numbers of rows together: all that a cell may keep of them.
+/// All numeric statistics of a batch of rows.
 #[derive(Clone, Copy, Debug, Default)]
 struct Numbers {
     n: u64,
@@ -69,7 +67,7 @@ impl Numbers {
         rows.fold(Self::default(), |sum, row| Self {
             n: sum.n + u64::from(row.is_taken),
             bad: sum.bad + u64::from(row.is_bad),
-            // What is not taken has the number 0, and extremes of an empty cell.
+            // An uncounted row contributes 0 to the sums and the empty value to the extremes.
             sum: sum.sum + i128::from(row.number),
             squares: sum.squares.plus(Squares::of(row.number)),
             min: sum.min.max(if row.is_taken { mirror(row.number) } else { 0 }),
@@ -101,7 +99,7 @@ impl Numbers {
     }
 }
 
-/// The least word first.
+/// Least significant word first.
 fn halves(number: u128) -> [u64; 2] {
     [number as u64, (number >> 64) as u64]
 }

@@ -1,15 +1,14 @@
-//! Which word holds which accumulator of which column, in one form. Knows no value.
+//! Assigns each accumulator of each column to words of a tile, for one cell form.
 
 use featuregrid_protocol::plan::{Decay, Keeps};
 
 use super::{Form, Kept, ROW_WORDS, WEIGHT_WORDS};
 
-/// Where everything stands.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Layout {
     /// By column.
     pub(super) places: Vec<Place>,
-    /// First word of the pairs: before it stand counts and sums.
+    /// First word of the pairs. Counts and sums precede it.
     pub(super) pairs: usize,
     /// First word of the triples.
     pub(super) triples: usize,
@@ -22,7 +21,7 @@ pub(super) struct Layout {
     words: usize,
 }
 
-/// First words of the accumulators of one column; `None` where it keeps none.
+/// The offset, in words, of each accumulator of one column; `None` if the column does not track it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Place {
     pub(super) n: Count,
@@ -38,11 +37,10 @@ pub(super) struct Place {
     pub(super) weights: Option<usize>,
     pub(super) weighted: Option<usize>,
     pub(super) weighted_squares: Option<usize>,
-    /// How rows lose their weight.
     pub(super) decay: Option<Decay>,
 }
 
-/// A count: half a word, or a whole one.
+/// The location of a count: half a word, or a whole one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Count {
     word: usize,
@@ -83,7 +81,7 @@ impl Layout {
         let of = |what: Keeps| kept.iter().filter(|kept| kept.keeps.has(what)).count();
         let counts = kept.len() + kept.iter().filter(|kept| kept.has_value).count();
         let (sums, squares) = (of(Keeps::SUM), of(Keeps::SQUARES));
-        // Sizes of the sections that follow each other.
+        // Section sizes, in layout order.
         let [counts, sums_words, pairs, triples] = match form {
             Form::Narrow => [counts.div_ceil(2), sums, 2 * squares, 0],
             Form::Wide => [counts, 0, 2 * sums, 3 * squares],

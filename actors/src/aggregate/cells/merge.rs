@@ -1,16 +1,16 @@
-//! Merging the cells of tiles that follow each other: for every few words that are merged alike one loop over the tiles, so
-//! that what runs stays in registers. Knows no column.
+//! Merges the cells of consecutive tiles. Each small group of words gets its own pass over the tiles, so that the
+//! running result stays in registers.
 
 use std::ops::Range;
 
 use super::layout::Layout;
 use super::{ROW_WORDS, WEIGHT_WORDS, add_words, later};
 
-/// Words of tiles that are gone over for the first few of theirs, then for the next: they stay in the nearest cache.
+/// Chunk size, chosen so that a chunk stays in the L1 cache across the passes.
 const NEAR: usize = 2048;
 
 impl Layout {
-    /// Merges tiles of `each` words, the last of which are their cells, into `cells`.
+    /// Merges `tiles` into `cells`. A tile has `each` words and ends with its cells.
     pub(super) fn merge(&self, cells: &mut [u64], each: usize, tiles: &[u64]) {
         let first = each - self.words();
         for words in tiles.chunks((NEAR / each).max(1) * each) {
@@ -37,13 +37,13 @@ impl Layout {
     }
 }
 
-/// Tiles that follow each other.
+/// Consecutive tiles.
 #[derive(Clone, Copy, Debug)]
 struct Tiles<'a> {
     words: &'a [u64],
-    /// Words of one.
+    /// Words per tile.
     each: usize,
-    /// The first of them that is of its cells.
+    /// Offset of the cells within a tile.
     first: usize,
 }
 
@@ -61,7 +61,7 @@ impl Tiles<'_> {
         *merged = running;
     }
 
-    /// Adds words up, as many as four side by side.
+    /// Sums the given words, up to four per pass.
     fn add_up(self, cells: &mut [u64], words: Range<usize>) {
         for at in words.clone().step_by(4) {
             match words.end - at {
@@ -73,7 +73,7 @@ impl Tiles<'_> {
         }
     }
 
-    /// Takes the larger of words, as many as four side by side.
+    /// Takes the maximum of the given words, up to four per pass.
     fn take_larger(self, cells: &mut [u64], words: Range<usize>) {
         for at in words.clone().step_by(4) {
             match words.end - at {
@@ -86,7 +86,7 @@ impl Tiles<'_> {
     }
 }
 
-/// Adds each word to its own.
+/// Element-wise addition.
 #[inline]
 fn add_each<const N: usize>(words: &mut [u64; N], others: &[u64; N]) {
     for (word, other) in words.iter_mut().zip(others) {
@@ -94,8 +94,8 @@ fn add_each<const N: usize>(words: &mut [u64; N], others: &[u64; N]) {
     }
 }
 
-/// Takes the larger of each word and its own. Extremes seldom move: one branch that is foreseen costs less than to choose
-/// each of them, for which a baseline processor has no vectors.
+/// Element-wise maximum. Extremes rarely change, so one well-predicted branch is cheaper than a maximum per word, for
+/// which the baseline CPU has no vector instruction.
 #[inline]
 fn larger_of_each<const N: usize>(words: &mut [u64; N], others: &[u64; N]) {
     if words.iter().zip(others).any(|(word, other)| other > word) {

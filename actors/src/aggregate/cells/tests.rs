@@ -1,4 +1,4 @@
-//! Narrow and wide cells hold what a plain look at the rows says, row by row and merged.
+//! Checks narrow and wide cells against a naive aggregation, after adding rows and after merging.
 
 use featuregrid_protocol::plan::Decay;
 use featuregrid_protocol::time::Span;
@@ -12,7 +12,7 @@ const DECAY: Decay = Decay { half_life: Span(1000) };
 /// A row of one of five columns: a number, or none, and its place in the total order.
 type Row = (usize, Option<i64>, (Timestamp, Position));
 
-/// Rows of one partition; few times, so that offsets decide.
+/// Rows of one partition. Timestamps often collide, so that offsets break ties.
 fn rows(partition: u32) -> impl Strategy<Value = Vec<Row>> {
     let number = prop_oneof![3 => (-(1i64 << 40)..1 << 40).prop_map(Some), 1 => Just(None)];
     let time = prop_oneof![any::<i64>(), 0i64..3];
@@ -35,7 +35,7 @@ fn kept() -> impl Strategy<Value = Vec<Kept>> {
     });
     let kept = (any::<bool>(), keeps).prop_map(|(has_value, keeps)| match has_value {
         true => Kept { has_value, keeps },
-        // Only times and weights are of rows without a value.
+        // Rows without a value support only times and weights.
         false => Kept { has_value, keeps: keeps.of_rows() },
     });
     prop::collection::vec(kept, 5)
@@ -62,7 +62,7 @@ fn one(kept: Kept, (_, number, (ts, position)): &Row, is_of_column: bool) -> One
     }
 }
 
-/// What a column keeps of all rows, by looking at them.
+/// Aggregates the rows one by one.
 fn naive<'r>(kept: Kept, rows: impl Iterator<Item = &'r Row>) -> Accumulator {
     let mut kept_of = Accumulator::default();
     for (_, number, (ts, position)) in rows {
@@ -113,7 +113,7 @@ fn naive<'r>(kept: Kept, rows: impl Iterator<Item = &'r Row>) -> Accumulator {
 
 proptest! {
     #[test]
-    fn both_forms_agree_with_a_plain_look(kept in kept(), left in rows(0), right in rows(1)) {
+    fn both_forms_match_naive_aggregation(kept in kept(), left in rows(0), right in rows(1)) {
         let shape = CellShape::new(kept.clone());
         let empty = || [Form::Narrow, Form::Wide].map(|form| (form, vec![0; shape.words(form)]));
         let (mut a, mut b) = (empty(), empty());
@@ -128,7 +128,7 @@ proptest! {
             for (form, cells) in &mut a {
                 prop_assert_eq!(shape.load(cells, *form, column), want, "{:?} {}", form, column);
                 prop_assert_eq!(shape.n(cells, *form, column), want.n);
-                // What is stored is what is loaded.
+                // Store and load round-trip.
                 shape.store(cells, *form, column, &Accumulator::default());
                 shape.store(cells, *form, column, &want);
                 prop_assert_eq!(shape.load(cells, *form, column), want);
@@ -137,7 +137,7 @@ proptest! {
     }
 
     #[test]
-    fn tiles_are_merged_at_once_as_one_by_one(kept in kept(), tiles in prop::collection::vec(rows(0), 0..9), times in 1usize..80) {
+    fn bulk_merge_equals_merging_one_by_one(kept in kept(), tiles in prop::collection::vec(rows(0), 0..9), times in 1usize..80) {
         let shape = CellShape::new(kept);
         for form in [Form::Narrow, Form::Wide] {
             let tile = |rows: &Vec<Row>| {
@@ -145,7 +145,7 @@ proptest! {
                 fill(&shape, rows, &mut filled);
                 filled[0].1.clone()
             };
-            // More than are gone over at once.
+            // More than one merge chunk.
             let tiles: Vec<Vec<u64>> = std::iter::repeat_n(&tiles, times).flatten().map(tile).collect();
             let (mut each, mut all) = (vec![0; shape.words(form)], vec![0; shape.words(form)]);
             tiles.iter().for_each(|tile| shape.merge(&mut each, form, tile));

@@ -1,7 +1,7 @@
-//! How often each value is there, of a bounded number of different ones. Knows no operator.
+//! Frequency counts for a bounded number of distinct values.
 //!
-//! Beyond the bound the values whose hashes are smallest are counted, and the rows of all others together: whatever the
-//! order, a value that is counted in the end was counted from its first row.
+//! Beyond the limit, the values with the smallest hashes are counted individually and the rest together. In any arrival
+//! order, a value that remains has been counted since its first row.
 
 use featuregrid_protocol::limits::CATEGORIES_MAX;
 use featuregrid_protocol::mutations;
@@ -14,11 +14,10 @@ use super::{Item, mix, put_value, take_value};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Category {
     hash: u64,
-    /// The word that stands for the value.
+    /// The value encoded as a word.
     pub(crate) word: i64,
-    /// The value, where it is a text.
+    /// The value, if it is a text.
     pub(crate) text: Option<Box<str>>,
-    /// Rows that have it.
     pub(crate) n: u64,
 }
 
@@ -27,7 +26,6 @@ fn hash_of(word: i64, text: Option<&str>) -> u64 {
     if text.is_some() { word as u64 } else { mix(word) }
 }
 
-/// Values with their counts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Categories {
     /// In order of hash.
@@ -46,7 +44,7 @@ impl Categories {
             Ok(at) => {
                 let category = &mut self.counted[at];
                 category.n += n;
-                // Of two texts of one hash the smaller is shown, whichever came first.
+                // On a hash collision keep the smaller text, so that arrival order does not matter.
                 if text < category.text.as_deref() {
                     category.text = text.map(Into::into);
                 }
@@ -70,19 +68,18 @@ impl Categories {
         }
     }
 
-    /// In order of hash.
     pub(crate) fn by_hash(&self) -> &[Category] {
         &self.counted
     }
 
-    /// The most frequent first; of two that are as frequent, that of the smaller hash.
+    /// Most frequent first; ties in hash order.
     pub(crate) fn by_frequency(&self) -> Vec<&Category> {
         let mut all: Vec<&Category> = self.counted.iter().collect();
         all.sort_by_key(|category| std::cmp::Reverse(category.n));
         all
     }
 
-    /// How many rows there are; `None` where they are more than can be.
+    /// The total row count; `None` on overflow.
     pub(super) fn rows(&self) -> Option<u64> {
         self.counted.iter().try_fold(self.other, |sum, category| sum.checked_add(category.n))
     }
@@ -92,7 +89,7 @@ impl Categories {
         self.counted.capacity() * size_of::<Category>() + texts.sum::<usize>()
     }
 
-    /// other, count, then how many, value
+    /// Format: `other`, number of categories, then count and value of each.
     pub(super) fn put(&self, out: &mut Vec<u8>) {
         put(out, self.other.into());
         put(out, self.counted.len() as u128);

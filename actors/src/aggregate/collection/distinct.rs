@@ -1,4 +1,4 @@
-//! Which different values there are: their hashes up to a bound, beyond it the registers of a HyperLogLog. Knows no text.
+//! Distinct counting: an exact set of hashes up to a limit, then a HyperLogLog.
 //!
 //! Registers and estimate: Ertl, New cardinality estimation algorithms for HyperLogLog sketches (arXiv:1702.01284),
 //! algorithm 6 with the functions sigma and tau; it needs no correction for small or large counts.
@@ -14,12 +14,11 @@ const REGISTERS: usize = 1 << INDEX_BITS;
 /// Bits of a hash that are left for the rank.
 const RANK_BITS: u32 = u64::BITS - INDEX_BITS;
 
-/// Different values, by their hashes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Distinct {
-    /// All of them, ascending.
+    /// All hashes, ascending.
     Exact(Vec<u64>),
-    /// Of more than [`DISTINCT_EXACT_MAX`]: the largest rank of each register.
+    /// Above [`DISTINCT_EXACT_MAX`] values: the largest rank per register.
     Registers(Box<[u8; REGISTERS]>),
 }
 
@@ -63,7 +62,7 @@ impl Distinct {
         }
     }
 
-    /// How many: exactly, or the nearest whole number of the estimate.
+    /// The exact count, or the rounded estimate.
     pub(crate) fn count(&self) -> u64 {
         match self {
             Self::Exact(hashes) => hashes.len() as u64,
@@ -85,7 +84,7 @@ impl Distinct {
         }
     }
 
-    /// 0, count, hashes (u64); or 1, registers
+    /// Format: 0, count, hashes (u64); or 1, registers.
     pub(super) fn put(&self, out: &mut Vec<u8>) {
         match self {
             Self::Exact(hashes) => {

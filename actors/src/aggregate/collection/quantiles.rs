@@ -1,23 +1,22 @@
-//! How numbers are distributed: how many are in each of a bounded number of buckets. Knows no domain.
+//! A quantile sketch: a histogram with a bounded number of buckets.
 //!
-//! At `s` bits of precision a bucket holds the magnitudes that agree in their highest `s + 1` bits, for each sign; so
-//! buckets of less precision are whole sums of those of more. The precision is the largest at which the buckets are few
-//! enough: a function of the numbers, and exact while they are few. (The buckets of HdrHistogram, and the uniform collapse
-//! of UDDSketch: Epicoco et al., 2020.)
+//! At `s` bits of precision a bucket holds the numbers of one sign whose magnitudes share the highest `s + 1` bits, so
+//! coarser buckets are unions of finer ones. The sketch uses the highest precision that fits the bucket limit. It
+//! therefore depends only on the numbers, and is exact while they are few. (Buckets as in HdrHistogram; uniform
+//! collapse as in UDDSketch: Epicoco et al., 2020.)
 
 use featuregrid_protocol::limits::BUCKETS_MAX;
 
 use featuregrid_protocol::varint::{Bytes, Damaged, put, put_signed};
 
-/// Every number has a bucket of its own.
+/// The precision at which every number has its own bucket.
 const EXACT: u8 = 63;
 
-/// Numbers in buckets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Quantiles {
     /// Bits of precision.
     precision: u8,
-    /// (the number of the bucket that is nearest to zero, how many are in the bucket), ascending.
+    /// (bucket bound nearest to zero, count), ascending.
     buckets: Vec<(i64, u64)>,
 }
 
@@ -27,7 +26,7 @@ impl Default for Quantiles {
     }
 }
 
-/// How many low bits of this magnitude do not count.
+/// The number of low bits of `magnitude` that are ignored.
 fn shift(magnitude: u64, precision: u8) -> u32 {
     (u64::BITS - magnitude.leading_zeros()).saturating_sub(u32::from(precision) + 1)
 }
@@ -40,7 +39,7 @@ fn bucket(number: i64, precision: u8) -> i64 {
     if number < 0 { (low as i64).wrapping_neg() } else { low as i64 }
 }
 
-/// How many buckets there are at a precision.
+/// The number of buckets at `precision`.
 fn count(buckets: &[(i64, u64)], precision: u8) -> usize {
     let mut last = None;
     buckets.iter().filter(|(low, _)| last.replace(bucket(*low, precision)) != Some(bucket(*low, precision))).count()
@@ -71,10 +70,11 @@ impl Quantiles {
         }
     }
 
-    /// Widens the buckets until they are few enough, and no more than that.
+    /// Lowers the precision just enough to fit the bucket limit.
     fn bound(&mut self) {
         if self.buckets.len() > BUCKETS_MAX {
-            // Fewer bits never make more buckets, and with none there are fewer than two for each bit of a number.
+            // Binary search: the bucket count is monotonic in the precision, and precision 0 always fits (fewer than
+            // two buckets per bit).
             let (mut enough, mut many) = (0, self.precision);
             while many - enough > 1 {
                 let middle = enough.midpoint(many);
@@ -95,7 +95,7 @@ impl Quantiles {
         });
     }
 
-    /// The middle of the bucket of the number of this rank, 1 the smallest; `None` where there are not so many.
+    /// The midpoint of the bucket that holds the 1-based `rank`; `None` if there are fewer numbers.
     pub(crate) fn at_rank(&self, rank: u64) -> Option<i64> {
         let mut before = 0;
         let low = self.buckets.iter().find_map(|(low, n)| {
@@ -105,7 +105,7 @@ impl Quantiles {
         Some(self.middle(low))
     }
 
-    /// The middles of the buckets, and how many numbers are in each.
+    /// Each bucket's midpoint and count.
     pub(crate) fn ascending(&self) -> impl DoubleEndedIterator<Item = (i64, u64)> {
         self.buckets.iter().map(|(low, n)| (self.middle(*low), *n))
     }
@@ -116,7 +116,7 @@ impl Quantiles {
         if low < 0 { low.saturating_sub(middle) } else { low.saturating_add(middle) }
     }
 
-    /// How many numbers there are; `None` where they are more than can be.
+    /// The total count; `None` on overflow.
     pub(super) fn rows(&self) -> Option<u64> {
         self.buckets.iter().try_fold(0u64, |sum, (_, n)| sum.checked_add(*n))
     }
@@ -125,7 +125,7 @@ impl Quantiles {
         self.buckets.capacity() * size_of::<(i64, u64)>()
     }
 
-    /// precision, count, then the bucket (signed) and how many are in it
+    /// Format: precision, number of buckets, then bound (signed) and count of each.
     pub(super) fn put(&self, out: &mut Vec<u8>) {
         out.push(self.precision);
         put(out, self.buckets.len() as u128);

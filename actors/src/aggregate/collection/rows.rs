@@ -1,4 +1,5 @@
-//! The rows at one end of the total order or of another, or the latest row of each of the latest values. Knows no operator.
+//! A bounded list of rows: the first or last in the total order, the least or greatest by value, or the latest row of
+//! each recent distinct value.
 
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::mutations;
@@ -14,17 +15,16 @@ use super::{Collects, Item, put_text, put_value, take_text, take_value};
 pub(crate) struct Row {
     ts: Timestamp,
     position: Position,
-    /// The word that stands for the value.
+    /// The value encoded as a word.
     pub(crate) word: i64,
-    /// The value, where it is a text.
+    /// The value, if it is a text.
     pub(crate) text: Option<Box<str>>,
 }
 
-/// Some rows of a column.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Rows {
     collects: Collects,
-    /// In their order.
+    /// Ascending.
     rows: Vec<Row>,
 }
 
@@ -33,7 +33,6 @@ impl Row {
         Self { ts: item.ts, position: item.position, word: item.word, text: item.text.map(Into::into) }
     }
 
-    /// What was collected.
     pub(crate) fn item(&self) -> Item<'_> {
         Item { ts: self.ts, position: self.position, word: self.word, text: self.text.as_deref() }
     }
@@ -44,7 +43,6 @@ impl Row {
 }
 
 impl Rows {
-    /// None yet; `collects` says which are kept.
     pub(super) fn new(collects: Collects) -> Self {
         Self { collects, rows: Vec::new() }
     }
@@ -57,12 +55,12 @@ impl Rows {
         }
     }
 
-    /// Whether it is the first rows that are kept, and not the last.
+    /// Whether the list keeps the first rows rather than the last.
     fn is_first(&self) -> bool {
         matches!(self.collects, Collects::FirstRows(_) | Collects::LeastRow)
     }
 
-    /// Whether rows are compared by their words before their places.
+    /// Whether rows are ordered by word first, then by time and position.
     fn is_ranked(&self) -> bool {
         matches!(self.collects, Collects::LeastRow | Collects::GreatestRow)
     }
@@ -75,7 +73,7 @@ impl Rows {
         self.order((row.word, row.ts, row.position))
     }
 
-    /// From the first of all, or from the last.
+    /// Ascending if the first rows are kept, otherwise descending.
     pub(crate) fn in_order(&self) -> impl Iterator<Item = &Row> {
         let (first, last) = if self.is_first() { (&self.rows[..], &[][..]) } else { (&[][..], &self.rows[..]) };
         first.iter().chain(last.iter().rev())
@@ -95,7 +93,7 @@ impl Rows {
         if matches!(self.collects, Collects::LastDistinct(_))
             && let Some(known) = self.rows.iter().position(|row| row.is_same(item.word, item.text))
         {
-            // The latest row of a value stands for it.
+            // Keep only the latest row of each value.
             if known < at {
                 self.rows[known..at].rotate_left(1);
                 self.rows[at - 1] = Row::of(item);
@@ -117,7 +115,7 @@ impl Rows {
         }
     }
 
-    /// The same where fewer of them are kept.
+    /// Reduces the row limit to that of `collects`.
     pub(crate) fn keep(&mut self, collects: Collects) {
         self.collects = collects;
         let most = self.most();
@@ -141,7 +139,7 @@ impl Rows {
         self.rows.capacity() * size_of::<Row>() + texts.sum::<usize>()
     }
 
-    /// count, then time (signed), partition, offset, and value, or rank and label
+    /// Format: count, then per row time (signed), partition, offset, and either value or rank and label.
     pub(super) fn put(&self, out: &mut Vec<u8>) {
         put(out, self.rows.len() as u128);
         for Row { ts, position, word, text } in &self.rows {
@@ -180,7 +178,7 @@ impl Rows {
     }
 }
 
-/// Appends a word (signed) and 0, or 1 and the text beside it, from which it does not follow.
+/// Appends the rank (signed), then 0, or 1 and the label. The rank cannot be derived from the label.
 fn put_ranked(word: i64, text: Option<&str>, out: &mut Vec<u8>) {
     put_signed(out, word.into());
     out.push(text.is_some().into());
@@ -189,7 +187,7 @@ fn put_ranked(word: i64, text: Option<&str>, out: &mut Vec<u8>) {
     }
 }
 
-/// Reads what [`put_ranked`] writes.
+/// Inverse of [`put_ranked`].
 fn take_ranked(input: &mut Bytes<'_>) -> Result<(i64, Option<Box<str>>), Damaged> {
     let word = input.word()?;
     match input.take(1)? {

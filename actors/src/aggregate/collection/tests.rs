@@ -1,4 +1,4 @@
-//! Whatever the order and the parts, a collection is what the multiset of its items says, and reads back from its bytes.
+//! Checks that collections depend only on the multiset of their items and round-trip through their encoding.
 
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::limits::{BUCKETS_MAX, CATEGORIES_MAX, DISTINCT_EXACT_MAX};
@@ -32,7 +32,8 @@ impl Event {
     }
 }
 
-/// Few values, many values, and numbers all over their type; texts or none; several events at one time.
+/// Events with few or many distinct values over the whole `i64` range, with or without texts, and with equal
+/// timestamps.
 fn events() -> impl Strategy<Value = Vec<Event>> {
     let number = prop_oneof![
         Just(0..5i64).prop_flat_map(|few| few),
@@ -66,7 +67,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(200))]
 
     #[test]
-    fn parts_and_orders_leave_no_trace(list in events(), parts in 1usize..6, seed: u64) {
+    fn result_is_independent_of_order_and_splitting(list in events(), parts in 1usize..6, seed: u64) {
         for collects in KINDS {
             let whole = collect(collects, &list);
             let mut shuffled = list.clone();
@@ -86,7 +87,7 @@ proptest! {
     }
 
     #[test]
-    fn rows_are_those_at_the_end(list in events()) {
+    fn row_lists_keep_the_first_or_last_rows(list in events()) {
         let mut sorted = list.clone();
         sorted.sort_by_key(|event| (event.ts, event.position));
         let words = |events: &mut dyn Iterator<Item = &Event>| events.map(|event| event.word).collect::<Vec<_>>();
@@ -100,7 +101,7 @@ proptest! {
         sorted.iter().rev().for_each(|event| if !latest.contains(&event.word) { latest.push(event.word) });
         latest.truncate(4);
         prop_assert_eq!(got(Collects::LastDistinct(4)), latest);
-        // What is kept of fewer is what fewer would have kept.
+        // Truncating equals collecting with the smaller limit.
         let mut fewer = collect(Collects::LastRows(5), &list);
         fewer.keep(Collects::LastRows(2));
         prop_assert_eq!(fewer, collect(Collects::LastRows(2), &list));
@@ -122,13 +123,13 @@ proptest! {
         }
         let octaves: std::collections::BTreeSet<_> =
             numbers.iter().map(|number| (number.signum(), number.unsigned_abs().leading_zeros())).collect();
-        // With so many octaves each of them has at least so many buckets, but for the last doubling.
+        // A lower bound on the buckets per octave, allowing for the last collapse.
         let buckets = (BUCKETS_MAX / octaves.len().max(1)).max(2).next_power_of_two() as u128 / 2;
         prop_assert!(distance * buckets <= u128::from(numbers[at].unsigned_abs()), "{got} for {}", numbers[at]);
     }
 
     #[test]
-    fn hostile_bytes_are_damaged_or_a_collection(bytes in prop::collection::vec(any::<u8>(), 0..64)) {
+    fn arbitrary_bytes_are_rejected_or_round_trip(bytes in prop::collection::vec(any::<u8>(), 0..64)) {
         for collects in KINDS {
             let mut input = Bytes(&bytes);
             if let Ok(collection) = Collection::take(collects, &mut input) {
@@ -141,9 +142,9 @@ proptest! {
 }
 
 proptest! {
-    /// What a plan says of collections is what they are: of many values, each with a text as long as can be.
+    /// The worst case: many values, each with a text of maximum length.
     #[test]
-    fn a_collection_is_not_larger_than_its_plan_says(list in events(), n in 1u8..=64, are_texts: bool) {
+    fn collection_size_is_within_the_planned_bound(list in events(), n in 1u8..=64, are_texts: bool) {
         let keeps = [
             Keeps::first_rows(n), Keeps::last_rows(n), Keeps::last_distinct(n), Keeps::DISTINCT, Keeps::QUANTILES, Keeps::CATEGORIES,
             Keeps::LEAST_ROW, Keeps::GREATEST_ROW,
@@ -179,7 +180,7 @@ fn different_values_are_counted_exactly_up_to_the_bound_and_closely_beyond() {
         let error = (count(n) as f64 - n as f64).abs() / n as f64;
         assert!(error < 0.1, "{n}: {}", count(n));
     }
-    // Over many counts the error is what the registers promise: 1.04 / sqrt(1024).
+    // The standard error of HyperLogLog is 1.04 / sqrt(1024).
     let squares = (1..200).map(|times: i64| {
         let mut distinct = Distinct::default();
         (0..3000).for_each(|number| distinct.add(number + times * 1_000_003));

@@ -1,10 +1,10 @@
-//! Against exact comparison in big integers: no f64 is nearer, and a tie went to the even one.
+//! Checks with big integers that the result is the nearest f64, with ties to even.
 
 use proptest::prelude::*;
 
 use super::*;
 
-/// A natural number in base 2^32, least first: naive on purpose.
+/// A deliberately naive natural number in base 2^32, least significant digit first.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Big(Vec<u32>);
 
@@ -63,7 +63,7 @@ fn scaled(value: f64) -> Big {
     Big::of(u128::from(bits & ((1 << 52) - 1) | 1 << 52)).double((exponent + 300) as u32)
 }
 
-/// `2 x numerator / denominator` against `low + high`: where the ratio lies beside the middle of two neighbours.
+/// Compares `numerator / denominator` with the midpoint of the adjacent floats `low` and `high`.
 fn beside_middle(numerator: u128, denominator: u128, low: f64, high: f64) -> Ordering {
     let twice = Big::of(numerator).double(301);
     let (low, high) = (scaled(low), scaled(high));
@@ -124,7 +124,7 @@ proptest! {
     }
 
     #[test]
-    fn words_are_divided_as_bits_are(numerator in 1u128.., denominator in 1u64.., down in 0u32..128, lower in 0u32..64) {
+    fn machine_division_matches_long_division(numerator in 1u128.., denominator in 1u64.., down in 0u32..128, lower in 0u32..64) {
         let (numerator, denominator) = ((numerator >> down).max(1), (denominator >> lower).max(1));
         let bit_by_bit = divide(U256::from(numerator), U256::from(denominator));
         prop_assert_eq!(divide_words(numerator, denominator), bit_by_bit);

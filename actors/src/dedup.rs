@@ -1,15 +1,12 @@
-//! Which event ids a range knows, so that a copy of an event counts once. Knows neither page nor plan.
+//! Deduplication: the recent event ids of a range. `list` stores those of one partition and view.
 //!
-//! Within one key of a view and one partition, the first offset of an id counts. An id is known as long as a record with
-//! the same event time would not be late: until the partition's prefix max has passed it by more than its source's
-//! `ids_known_for`; and to the next [`ID_OFFSETS_MAX`] offsets at most, so that a clock that stands still does not keep all of
-//! them. Which ids are known is therefore a function of the partition's prefix, and so is what is a duplicate.
+//! Per view, key and partition, the first offset of an id counts. The id is retained until the partition's maximum
+//! event time exceeds the event's time by more than the source's `ids_known_for`, and for at most [`ID_OFFSETS_MAX`]
+//! offsets, which bounds memory if event time does not advance. So duplicates are a function of the partition's prefix.
 //!
-//! Ids stand beside the pages of a range and not in them. A view has several ladders, which begin at different entries
-//! of the control log and may go again, and a duplicate is one for all of them; and the ids of a key that nobody
-//! mentions again go as soon as its partition has gone on. An id takes 48 to 100 bytes (40, and an index, both with room to
-//! grow), those within one horizon are there at a time: what a partition appends while its event time passes the allowed
-//! lateness.
+//! Ids are stored outside the pages for two reasons. A duplicate applies to all ladders of a view, which are added and
+//! removed independently. And the ids of an idle key must expire as its partition advances. An id takes 48 to 100 bytes
+//! (40 plus the index, with spare capacity); a partition holds those appended during one allowed lateness.
 
 mod list;
 
@@ -25,14 +22,14 @@ use featuregrid_protocol::time::{Span, Timestamp};
 
 use self::list::List;
 
-/// The event ids of some keys.
+/// The retained event ids of a range, by partition and view.
 #[derive(Debug, Default)]
 pub struct KnownIds {
     lists: BTreeMap<(PartitionId, ViewId), List>,
     bytes: usize,
 }
 
-/// How far back ids of a partition are known.
+/// The lower bounds of the retained ids of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Horizon {
     /// The oldest event time.
@@ -42,21 +39,21 @@ pub(crate) struct Horizon {
 }
 
 impl Horizon {
-    /// Of a record at `offset` that follows a prefix of this max; and of a prefix that ends before `offset`.
+    /// The horizon at `offset`, where `max` is the maximum event time before it.
     pub(crate) fn of(max: Timestamp, offset: Offset, known_for: Span) -> Self {
         let ts = if mutations::on(Plant::IdKeptTooShort) { max } else { max - known_for };
         Self { ts, offset: offset.saturating_sub(ID_OFFSETS_MAX) }
     }
 
-    /// Whether an id is known.
+    /// Whether the id is within the horizon.
     pub(crate) fn holds(&self, known: &KnownId) -> bool {
         known.ts >= self.ts && known.offset >= self.offset
     }
 }
 
 impl KnownIds {
-    /// Whether a row of `view` counts: it has no id, or is the first with its id, which is known from now on. Rows of a
-    /// partition come in order of offset.
+    /// Records the row's id and returns false for a duplicate. Rows without an id are always admitted. The rows of a
+    /// partition must arrive in offset order.
     pub fn admit(&mut self, partition: PartitionId, view: ViewId, row: &Row<'_>, known_for: Span) -> bool {
         let Some(id) = row.id else { return true };
         let mut horizon = Horizon::of(id.max_before, row.head.offset, known_for);
@@ -68,14 +65,13 @@ impl KnownIds {
         if list.is_some_and(|list| list.contains(&known, horizon)) {
             return false;
         }
-        // An event admitted although it is late is older than anything that is known.
+        // A late event that was accepted is already outside the horizon.
         if horizon.holds(&known) {
             self.insert(partition, view, known);
         }
         true
     }
 
-    /// From now on the id is known.
     pub(crate) fn insert(&mut self, partition: PartitionId, view: ViewId, known: KnownId) {
         let list = self.lists.entry((partition, view)).or_insert_with(|| {
             self.bytes += List::EMPTY_BYTES;
@@ -86,8 +82,8 @@ impl KnownIds {
         self.bytes += list.bytes() - before;
     }
 
-    /// Forgets ids of a partition that lie before `horizon`. One whose event is old but stands behind a younger one may
-    /// stay for a while; it is not known any more all the same.
+    /// Removes a partition's ids outside `horizon`. An expired id queued behind a newer one may stay in memory, but
+    /// lookups ignore it.
     pub(crate) fn forget(&mut self, partition: PartitionId, horizon: Horizon) {
         let mut empty = Vec::new();
         let all = (partition, ViewId(u64::MIN))..=(partition, ViewId(u64::MAX));
@@ -107,7 +103,7 @@ impl KnownIds {
         }
     }
 
-    /// The ids that are known, in order of offset for each partition and view; `horizon_of` a partition.
+    /// The ids within their partition's horizon, in offset order per partition and view.
     pub(crate) fn known(
         &self,
         horizon_of: impl Fn(PartitionId) -> Horizon,
@@ -118,12 +114,11 @@ impl KnownIds {
         })
     }
 
-    /// Whether there are none.
     pub(crate) fn is_empty(&self) -> bool {
         self.lists.is_empty()
     }
 
-    /// Bytes taken from the allocator.
+    /// Allocated bytes.
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.bytes

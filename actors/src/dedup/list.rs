@@ -1,8 +1,8 @@
-//! Ids in order of offset, and an index over them. Knows no partition and no rule.
+//! A queue of event ids in offset order, with a hash index.
 //!
-//! The oldest goes first, so that forgetting costs the same for each id, whatever the rate and however hot a key is. An
-//! id goes at the latest when the prefix max has passed what it was when the id came, by the allowed lateness, or when its
-//! partition has gone on by as many offsets as ids are known to.
+//! Ids expire from the front, so the cost per id is constant regardless of rate and key skew. An id is removed at the
+//! latest when the partition's maximum event time has advanced by the allowed lateness since its insertion, or when the
+//! offset limit is reached.
 
 use std::collections::VecDeque;
 
@@ -10,23 +10,23 @@ use hashbrown::HashTable;
 
 use super::{Horizon, KnownId};
 
-/// Below so many ids memory is not given back: there is little.
+/// Capacities up to this are not worth shrinking.
 const SMALL: usize = 64;
 
 #[derive(Debug, Default)]
 pub(super) struct List {
     known: VecDeque<KnownId>,
-    /// The number of the first of them; each has the next, and after the last comes 0.
+    /// Sequence number of the front entry. Wraps on overflow.
     first: u32,
-    /// Numbers by hash of the id.
+    /// Sequence numbers by id hash.
     index: HashTable<u32>,
 }
 
 impl List {
-    /// What a list takes before its first id, with its share of the map it stands in.
+    /// The size of an empty list, including its map entry.
     pub(super) const EMPTY_BYTES: usize = size_of::<Self>() + 16;
 
-    /// Whether the id of this key is here and within `horizon`.
+    /// Whether this id of this key is present and within `horizon`.
     pub(super) fn contains(&self, id: &KnownId, horizon: Horizon) -> bool {
         let is_it = |number: &u32| {
             let known = &self.known[number.wrapping_sub(self.first) as usize];
@@ -42,7 +42,7 @@ impl List {
         self.index.insert_unique(place(&id), number, |number| place(&known[number.wrapping_sub(first) as usize]));
     }
 
-    /// Forgets the oldest ids as long as they lie before `horizon`; whether there was one.
+    /// Pops ids outside `horizon` from the front. Returns whether any was removed.
     pub(super) fn forget(&mut self, horizon: Horizon) -> bool {
         let before = self.known.len();
         while let Some(oldest) = self.known.front().filter(|oldest| !horizon.holds(oldest)) {
@@ -69,21 +69,19 @@ impl List {
         self.known.is_empty()
     }
 
-    /// Bytes taken by its ids.
     pub(super) fn bytes(&self) -> usize {
         self.known.capacity() * size_of::<KnownId>() + self.index.allocation_size()
     }
 }
 
-/// Where the index looks first. Of both, because ids may be numbered anew for each key; keys of a range share their
-/// leading bits, which are turned away from those that the index begins with.
+/// Combines id and key, because ids may be unique only per key. The keys of a range share their leading bits, so these
+/// are rotated away from the bits that the table uses.
 fn place(id: &KnownId) -> u64 {
     id.hash as u64 ^ id.key.0.rotate_left(32)
 }
 
 #[cfg(test)]
 mod tests {
-    //! Ids and keys both tell places apart.
     use std::collections::BTreeSet;
 
     use featuregrid_protocol::key::KeyHash;
@@ -93,15 +91,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_id_of_many_keys_has_many_places() {
+    fn index_hash_spreads_both_ids_and_keys() {
         let known = |key: u64, id: u64| {
-            // All of one small range.
+            // All keys are in one small range.
             let key = KeyHash(xxh3_64(&key.to_le_bytes()) >> 5);
             KnownId { key, ts: Timestamp(0), offset: 0, hash: xxh3_128(&id.to_le_bytes()) }
         };
         let buckets = |ids: &[KnownId]| ids.iter().map(|id| place(id) % 1024).collect::<BTreeSet<_>>().len();
         for ids in [(0..1024).map(|n| known(n, 1)).collect::<Vec<_>>(), (0..1024).map(|n| known(1, n)).collect()] {
-            // A fair draw meets 1024 * (1 - 1/e) = 647 of them.
+            // A uniform hash hits 1024 * (1 - 1/e) = 647 buckets.
             assert!(buckets(&ids) > 600, "{}", buckets(&ids));
         }
     }

@@ -1,4 +1,4 @@
-//! What is a duplicate, against a scan of everything that was applied; memory comes back.
+//! Checks deduplication against a scan of all applied rows, and that its memory is bounded and released.
 
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::limits::ID_BYTES_MAX;
@@ -9,7 +9,7 @@ use super::*;
 
 const LATENESS: Span = Span(10);
 
-/// Where a record stands: partition, offset, prefix max before it.
+/// Partition, offset, and the partition's maximum event time before the record.
 type Place = (u32, Offset, i64);
 
 fn admit(ids: &mut KnownIds, (partition, offset, max): Place, view: u64, key: u64, ts: i64, hash: u128) -> bool {
@@ -28,7 +28,7 @@ fn admit(ids: &mut KnownIds, (partition, offset, max): Place, view: u64, key: u6
     ids.admit(PartitionId(partition), ViewId(view), &row, LATENESS)
 }
 
-/// How far offsets of a partition go on: mostly to the next one, sometimes almost or just out of reach.
+/// Offset increments: mostly 1, sometimes close to the offset limit.
 fn gaps() -> impl Strategy<Value = u64> {
     prop_oneof![30 => Just(1u64), 1 => ID_OFFSETS_MAX - 8..ID_OFFSETS_MAX + 2]
 }
@@ -60,7 +60,7 @@ proptest! {
                 ids.forget(PartitionId(partition), Horizon::of(Timestamp(max), next, LATENESS));
             }
         }
-        // In order of offset, and only what is known.
+        // Only retained ids are listed, in offset order.
         let now = |p: PartitionId| Horizon::of(Timestamp(max[p.0 as usize]), next[p.0 as usize], LATENESS);
         let known: Vec<_> = ids.known(now).collect();
         let mut want: Vec<_> = applied.into_iter().map(|(p, offset, v, key, ts, hash)| {
@@ -71,7 +71,7 @@ proptest! {
         });
         want.sort_by_key(|(p, v, _)| (*p, *v));
         prop_assert_eq!(known, want);
-        // What is installed is what was known.
+        // Restoring the listed ids gives the same set.
         let mut copy = KnownIds::default();
         ids.known(now).for_each(|(p, v, id)| copy.insert(p, v, id));
         prop_assert!(copy.known(now).eq(ids.known(now)));
@@ -82,7 +82,7 @@ proptest! {
     }
 }
 
-/// A million ids, a thousand of them known at a time.
+/// A million ids, of which a thousand are retained at a time.
 #[test]
 fn memory_is_bounded_by_the_horizon() {
     let mut ids = KnownIds::default();
@@ -109,9 +109,9 @@ fn memory_is_bounded_by_the_horizon() {
     assert!(ids.bytes() < 4_000, "{}", ids.bytes());
 }
 
-/// Event time stands still, and of a hundred thousand ids a thousand are within reach at a time.
+/// 100,000 ids with one event time, of which a thousand are within the offset limit at a time.
 #[test]
-fn memory_is_bounded_by_offsets_where_time_stands_still() {
+fn memory_is_bounded_by_offsets_if_event_time_is_frozen() {
     let mut ids = KnownIds::default();
     let mut most = 0;
     for event in 0..100_000 {

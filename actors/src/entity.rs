@@ -1,11 +1,15 @@
-//! The virtual actor: one page per view and ladder, turns, reads, the canonical encoding. Knows no other entity.
+//! The state of an entity: one page per view and ladder. An entity is identified by its view and canonical key bytes,
+//! independently of node and range.
 //!
-//! An entity is named by its view and its canonical key bytes: location transparent, so neither node nor range is part
-//! of the name.
+//! [`Page::turn`] applies one row without consulting a clock, an index or another entity. The physical state of a page
+//! (untiled rows, unfolded tiles, cell width) is not observable: every read and encoding first folds the page to T(v),
+//! the maximum event time at offsets v.
 //!
-//! A turn ([`Page::turn`]) applies one row and looks up nothing: neither clock nor index nor another entity. What a
-//! page physically looks like (rows not yet tiled, tiles not yet folded, narrow or wide cells) never shows: every read
-//! and every encoding folds the page to T(v) first.
+//! - `page`, `raw`, `tiles`, `rows`, `heap`: the memory layout.
+//! - `apply_row`, `fold`, `weight`: adding rows, coarsening tiles, preventing overflow.
+//! - `read`, `inspect`: window evaluation and diagnostics.
+//! - `canonical`, `cell`: the canonical encoding.
+//! - `remap`: conversion to a new plan.
 
 mod canonical;
 mod cell;

@@ -1,5 +1,5 @@
-//! The canonical bytes of a page: equal for equal (control index, v), whatever the route. Knows neither key nor T: the
-//! page was folded to T(v), and stands beside its key.
+//! The canonical encoding of a page folded to T(v). It is equal for equal control index and offsets, however the state
+//! was reached. It contains neither the key nor T.
 //!
 //! ```text
 //! version          1
@@ -102,7 +102,7 @@ fn put_rows<'a>(shape: &Shape, rows: impl Iterator<Item = (RawRow<'a>, &'a [Opti
     }
 }
 
-/// Columns whose numbers follow from nothing else, as that of a text does: which number of a raw row, which bit.
+/// (number index, column bit) of the columns whose number is stored and not derived from a text.
 fn values(shape: &Shape) -> impl Iterator<Item = (usize, u64)> + '_ {
     let told = shape.inputs.iter().enumerate().filter(|(_, input)| input.text.is_none() || input.is_ranked);
     told.filter_map(|(column, input)| Some((input.value?, 1 << column)))
@@ -115,10 +115,10 @@ fn put_cells(shape: &Shape, form: Form, cells: &[u64], collections: &[Collection
     collections.iter().for_each(|collection| collection.put(out));
 }
 
-/// Builds the page of canonical bytes, in memory of its own.
+/// Decodes canonical bytes into a standalone page.
 ///
 /// # Errors
-/// [`Damaged`] where the bytes are not what [`encode`] writes.
+/// [`Damaged`] if the bytes are not an output of [`encode`].
 pub(crate) fn decode(shape: &Shape, key: &[u8], bytes: &[u8]) -> Result<LoosePage, Damaged> {
     let mut input = Bytes(bytes);
     if input.take(1)? != [VERSION] {
@@ -160,7 +160,7 @@ pub(crate) fn decode(shape: &Shape, key: &[u8], bytes: &[u8]) -> Result<LoosePag
     Ok(memory)
 }
 
-/// What decides whether narrow cells are wide enough.
+/// Row count and magnitude of a page, which determine whether narrow cells suffice.
 #[derive(Debug, Default)]
 struct Total {
     weight: u64,
@@ -210,7 +210,7 @@ fn take_levels(input: &mut Bytes<'_>, page: &mut Page<'_, LoosePage>, total: &mu
     Ok(())
 }
 
-/// Reads the cells of a tile, or of lifetime; how many rows it has.
+/// Reads the cells of a tile, or the lifetime cells if `tile` is `None`. Returns the row count.
 fn take_cells(
     input: &mut Bytes<'_>,
     page: &mut Page<'_, LoosePage>,
@@ -255,7 +255,7 @@ fn take_cells(
     Ok(rows)
 }
 
-/// Reads what was collected of columns that count so many rows.
+/// Reads the collections and validates them against the columns' row `counts`.
 fn take_collections(shape: &Shape, input: &mut Bytes<'_>, counts: &[u64]) -> Result<Collections, Damaged> {
     let take = |Gather { column, collects }: &Gather| {
         let collection = Collection::take(*collects, input)?;
@@ -268,7 +268,7 @@ fn take_collections(shape: &Shape, input: &mut Bytes<'_>, counts: &[u64]) -> Res
     shape.gathers.iter().map(take).collect::<Result<_, _>>().map(Collections::of)
 }
 
-/// Reads the rows of a tile that begins at `start` and has `count` of them, as far as they are kept.
+/// Reads the `count` rows of the tile at `start`, unless there are too many to be stored.
 fn take_tile_rows(
     shape: &Shape,
     input: &mut Bytes<'_>,
@@ -309,7 +309,7 @@ fn take_raw(input: &mut Bytes<'_>, page: &mut Page<'_, LoosePage>, total: &mut T
     Ok(())
 }
 
-/// Reads the row behind `last` into `words`, and its texts.
+/// Reads the row after `last` into `words` and returns its texts.
 fn take_row(
     shape: &Shape,
     input: &mut Bytes<'_>,
@@ -341,7 +341,7 @@ fn take_row(
         words[shape.row_head_words() + value] = number as u64;
     }
     let texts = take_row_texts(shape, input, head.present & !head.bad, words)?;
-    // Those of a tile are added up one by one where it is cut.
+    // A tile's rows are summed individually when a window edge cuts the tile.
     let summed = shape.inputs.iter().filter(|input| shape.summed_measures >> input.measure & 1 == 1);
     for value in summed.filter_map(|input| input.value) {
         total.magnitude |= (words[shape.row_head_words() + value] as i64).unsigned_abs();
@@ -349,7 +349,7 @@ fn take_row(
     Ok(texts)
 }
 
-/// Reads the texts of a raw row, and writes those words that follow from them.
+/// Reads the texts of a raw row and fills in the words derived from them.
 fn take_row_texts(shape: &Shape, input: &mut Bytes<'_>, taken: u64, words: &mut [u64]) -> Result<RowTexts, Damaged> {
     let mut texts = Vec::with_capacity(shape.text_columns);
     for (column, of) in shape.inputs.iter().enumerate() {

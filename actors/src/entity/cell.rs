@@ -1,4 +1,4 @@
-//! The canonical bytes of one cell. Knows no tile and no page.
+//! The canonical encoding of one cell.
 //!
 //! ```text
 //! n                (nothing follows where the measure has no value and n is 0)
@@ -20,14 +20,14 @@ use featuregrid_protocol::time::Timestamp;
 use crate::aggregate::{Accumulator, Kept, Placed, Squares};
 use featuregrid_protocol::varint::{Bytes, Damaged, put, put_signed};
 
-/// Accumulators of numbers: one number says all of them.
+/// Accumulators of numbers. For a single row, one number determines them all.
 const NUMBERS: Keeps = Keeps::SUM.and(Keeps::SQUARES).and(Keeps::MIN).and(Keeps::MAX).and(ROWS);
-/// Accumulators of rows: one row says both.
+/// First and last row, which are equal for a single row.
 const ROWS: Keeps = Keeps::FIRST_ROW.and(Keeps::LAST_ROW);
 /// Accumulators of times, those of rows included.
 const TIMES: Keeps = Keeps::TIMES.and(ROWS);
 
-/// Appends what a column keeps.
+/// Appends the accumulators that the column tracks.
 pub(super) fn put_cell(kept: Kept, cell: &Accumulator, out: &mut Vec<u8>) {
     put(out, cell.n.into());
     if kept.has_value {
@@ -96,8 +96,7 @@ fn take_position(input: &mut Bytes<'_>) -> Result<Position, Damaged> {
     Ok(Position { partition: PartitionId(input.small()?), offset: input.small()? })
 }
 
-/// The one number of a cell that counts one row. A square tells no sign, so where nothing else is kept its root is taken:
-/// squares are all that is made of it again.
+/// The number of a single-row cell. If only the square is tracked, its root is used: the lost sign is never needed.
 fn only_number(keeps: Keeps, cell: &Accumulator) -> Option<i128> {
     let kept = [
         (Keeps::SUM, cell.sum),
@@ -116,7 +115,7 @@ fn only_time(keeps: Keeps, cell: &Accumulator) -> Option<Timestamp> {
     kept.into_iter().find(|(what, _)| keeps.has(*what)).map(|(_, time)| time).or(row)
 }
 
-/// Reads what [`put_cell`] writes.
+/// Inverse of [`put_cell`].
 pub(super) fn take_cell(Kept { has_value, keeps }: Kept, input: &mut Bytes<'_>) -> Result<Accumulator, Damaged> {
     let mut cell = Accumulator { n: input.small()?, ..Accumulator::default() };
     if has_value {
@@ -133,7 +132,7 @@ pub(super) fn take_cell(Kept { has_value, keeps }: Kept, input: &mut Bytes<'_>) 
     Ok(cell)
 }
 
-/// Weights that so many rows do not have are refused.
+/// Rejects weights that are impossible for the row count.
 fn take_weights(keeps: Keeps, input: &mut Bytes<'_>, cell: &mut Accumulator) -> Result<(), Damaged> {
     if keeps.has(Keeps::WEIGHTS) {
         let weights = input.unsigned()?;
@@ -226,10 +225,10 @@ fn take_many(keeps: Keeps, input: &mut Bytes<'_>, cell: &mut Accumulator) -> Res
     check(keeps, cell)
 }
 
-/// What no rows add up to is refused: a read could not make sense of it.
+/// Rejects a cell that no set of rows can produce, since reads assume consistency.
 fn check(keeps: Keeps, cell: &Accumulator) -> Result<(), Damaged> {
     let n = i128::from(cell.n);
-    // What is not kept bounds nothing.
+    // An untracked extreme imposes no bound.
     let low = if keeps.has(Keeps::MIN) { cell.min } else { i64::MIN };
     let high = if keeps.has(Keeps::MAX) { cell.max } else { i64::MAX };
     let are_rows_swapped = keeps.has(ROWS) && cell.first_row >= cell.last_row;
@@ -249,9 +248,9 @@ fn check(keeps: Keeps, cell: &Accumulator) -> Result<(), Damaged> {
     Ok(())
 }
 
-/// A number so large that as many rows of it add up to no less than the cell has, sum and squares alike.
+/// A magnitude such that `n` rows of it bound both the cell's sum and its sum of squares.
 pub(super) fn magnitude(keeps: Keeps, cell: &Accumulator) -> u64 {
-    // What is not added up never overflows.
+    // Only sums can overflow.
     if cell.n == 0 || !(keeps.has(Keeps::SUM) || keeps.has(Keeps::SQUARES)) {
         return 0;
     }

@@ -1,5 +1,5 @@
-//! Folding a page to T: tiles that have left their level move to the next, the last level prunes. Never changes a
-//! value that an answerable read can see.
+//! Folds a page to T: old tiles move to the next coarser level and are pruned from the last. Folding never changes the
+//! result of a valid read.
 
 use featuregrid_protocol::mutations;
 use featuregrid_protocol::mutations::Plant;
@@ -16,7 +16,7 @@ impl<M: Memory> Page<'_, M> {
         self.graduate(bounds, leaving);
         self.fold_tiles(bounds);
         if !self.shape.lifetime {
-            // Without lifetime a page that lost everything is forgotten; one that was not yet must look the same.
+            // Without lifetime cells a fully expired page is deleted. A page that escaped deletion must look the same.
             if self.newest_tiled() < bounds.prune() {
                 self.set_newest_tiled(Timestamp::MIN);
             }
@@ -25,7 +25,7 @@ impl<M: Memory> Page<'_, M> {
         self.shrink();
     }
 
-    /// Whether the oldest tile of some level has left it.
+    /// Whether any level has a tile that is too old for it.
     fn is_due(&self, bounds: &Bounds) -> bool {
         let mut first = 0;
         (0..self.shape.levels.len()).rev().any(|level| {
@@ -95,7 +95,8 @@ impl<M: Memory> Page<'_, M> {
         }
     }
 
-    /// Adds the cells that stand at `cells_at`, and their collections, to lifetime: they leave level 0, once.
+    /// Merges the cells at `cells_at` and their collections into the lifetime aggregate. Happens once per tile, when it
+    /// leaves level 0.
     fn keep(&mut self, cells_at: usize, collections: &[Collection]) {
         let (shape, form, words) = (self.shape, self.form(), self.tile_words() - 1);
         let lifetime = self.tiles_at() - words;

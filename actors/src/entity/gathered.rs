@@ -1,29 +1,29 @@
-//! What a page holds beside its words: the collections of its tiles and of lifetime, the rows of its tiles, the texts of
-//! its raw rows. Knows their order in the page, and no slab.
+//! The variable-size data of a page, stored outside its words: collections, the rows of tiles and the texts of raw
+//! rows.
 
 use super::raw::RawRow;
 use super::rows::TileRows;
 use crate::aggregate::{Collection, Collections, merge};
 use crate::window::Shape;
 
-/// The texts of one raw row, by column that has some.
+/// The texts of one raw row, one per text column.
 pub(crate) type RowTexts = Box<[Option<Box<str>>]>;
 
-/// Beside the words of one page; empty where its ladder collects nothing.
+/// The heap data of one page. Empty if its ladder needs none.
 #[derive(Debug, Default)]
 pub(crate) struct Gathered {
-    /// As in the header; only if the ladder keeps lifetime.
+    /// Empty unless the ladder has a lifetime aggregate.
     lifetime: Collections,
-    /// As the tiles of the page, oldest first.
+    /// One entry per tile, oldest first.
     tiles: Vec<Collections>,
-    /// As the tiles of the page, too; empty where the ladder keeps no rows.
+    /// One entry per tile; empty if the ladder keeps no rows.
     rows: Vec<TileRows>,
-    /// As the raw rows of the page, oldest first; empty where no column has texts.
+    /// One entry per raw row, oldest first; empty without text columns.
     texts: Vec<RowTexts>,
     bytes: usize,
 }
 
-/// Adds to collections and keeps count of their bytes.
+/// Applies `add` and updates the byte count.
 fn change(collections: &mut Collections, bytes: &mut usize, add: impl FnOnce(&mut [Collection])) {
     *bytes -= collections.bytes();
     add(collections);
@@ -31,7 +31,6 @@ fn change(collections: &mut Collections, bytes: &mut usize, add: impl FnOnce(&mu
 }
 
 impl Gathered {
-    /// Nothing, where there is nothing to gather.
     pub(crate) const NOTHING: &Self =
         &Self { lifetime: Collections::NONE, tiles: Vec::new(), rows: Vec::new(), texts: Vec::new(), bytes: 0 };
 
@@ -41,56 +40,46 @@ impl Gathered {
         self.bytes + lists + self.rows.capacity() * size_of::<TileRows>()
     }
 
-    /// Collections of lifetime.
     pub(super) fn lifetime(&self) -> &[Collection] {
         &self.lifetime
     }
 
-    /// Adds to lifetime.
     pub(super) fn add_to_lifetime(&mut self, add: impl FnOnce(&mut [Collection])) {
         change(&mut self.lifetime, &mut self.bytes, add);
     }
 
-    /// Collections of lifetime that were built elsewhere, or are still empty.
     pub(super) fn set_lifetime(&mut self, collections: Collections) {
         self.bytes = self.bytes + collections.bytes() - self.lifetime.bytes();
         self.lifetime = collections;
     }
 
-    /// Collections of tile `index`.
     pub(super) fn tile(&self, index: usize) -> &[Collection] {
         &self.tiles[index]
     }
 
-    /// Collections of tile `index` that were built elsewhere.
     pub(super) fn set_tile(&mut self, index: usize, collections: Collections) {
         self.bytes = self.bytes + collections.bytes() - self.tiles[index].bytes();
         self.tiles[index] = collections;
     }
 
-    /// Adds to tile `index`.
     pub(super) fn add_to_tile(&mut self, index: usize, add: impl FnOnce(&mut [Collection])) {
         change(&mut self.tiles[index], &mut self.bytes, add);
     }
 
-    /// A tile has come before tile `index`.
     pub(super) fn insert_tile(&mut self, index: usize, collections: Collections) {
         self.bytes += collections.bytes();
         self.tiles.insert(index, collections);
     }
 
-    /// Rows of tile `index`.
     pub(super) fn rows(&self, index: usize) -> &TileRows {
         &self.rows[index]
     }
 
-    /// Rows of tile `index` that were gathered elsewhere.
     pub(super) fn set_rows(&mut self, index: usize, rows: TileRows) {
         self.bytes = self.bytes + rows.bytes() - self.rows[index].bytes();
         self.rows[index] = rows;
     }
 
-    /// Adds a row to those of tile `index`.
     pub(super) fn add_row(&mut self, index: usize, shape: &Shape, row: RawRow<'_>, texts: &[Option<Box<str>>]) {
         let rows = &mut self.rows[index];
         let before = rows.bytes();
@@ -98,37 +87,36 @@ impl Gathered {
         self.bytes = self.bytes + rows.bytes() - before;
     }
 
-    /// A tile whose rows are kept has come before tile `index`.
+    /// Inserts an empty row list for a new tile at `index`.
     pub(super) fn insert_rows(&mut self, index: usize) {
         self.rows.insert(index, TileRows::default());
     }
 
-    /// Texts of raw row `index`; none where no column has texts.
+    /// Texts of raw row `index`; empty without text columns.
     pub(super) fn texts(&self, index: usize) -> &[Option<Box<str>>] {
         self.texts.get(index).map_or(&[], |texts| texts)
     }
 
-    /// A raw row has come before raw row `index`.
     pub(super) fn insert_texts(&mut self, index: usize, texts: RowTexts) {
         self.bytes += bytes_of(&texts);
         self.texts.insert(index, texts);
     }
 
-    /// The texts of the `count` oldest raw rows, which are raw no more.
+    /// Removes and returns the texts of the `count` oldest raw rows.
     pub(super) fn take_texts(&mut self, count: usize) -> Vec<RowTexts> {
         let leaving: Vec<RowTexts> = self.texts.drain(..count.min(self.texts.len())).collect();
         self.bytes -= leaving.iter().map(bytes_of).sum::<usize>();
         leaving
     }
 
-    /// The tiles are about to be folded: they are taken one after the other, the oldest first.
+    /// Moves the tiles' data out, to be folded oldest first.
     pub(super) fn start_fold(&mut self) -> Fold {
         let collections = std::mem::take(&mut self.tiles).into_iter();
         let rows = std::mem::take(&mut self.rows).into_iter();
         Fold { left: (collections, rows), collections: Vec::new(), rows: Vec::new() }
     }
 
-    /// The tiles that were left by a fold.
+    /// Stores the folded tiles and recounts the bytes.
     pub(super) fn finish_fold(&mut self, fold: Fold) {
         (self.tiles, self.rows) = (fold.collections, fold.rows);
         let texts: usize = self.texts.iter().map(bytes_of).sum();
@@ -143,7 +131,7 @@ pub(super) fn bytes_of(texts: &RowTexts) -> usize {
     size_of_val(&**texts) + texts.iter().flatten().map(|text| text.len()).sum::<usize>()
 }
 
-/// Tiles being folded, beside the words of theirs.
+/// The heap data of tiles during a fold.
 #[derive(Debug)]
 pub(super) struct Fold {
     left: (std::vec::IntoIter<Collections>, std::vec::IntoIter<TileRows>),
@@ -151,7 +139,7 @@ pub(super) struct Fold {
     rows: Vec<TileRows>,
 }
 
-/// What one tile has gathered, as far as its ladder gathers it.
+/// The heap data of one tile.
 #[derive(Debug, Default)]
 pub(super) struct Tile {
     collections: Option<Collections>,
@@ -159,7 +147,6 @@ pub(super) struct Tile {
 }
 
 impl Tile {
-    /// Its collections.
     pub(super) fn collections(&self) -> &[Collection] {
         self.collections.as_deref().unwrap_or_default()
     }
@@ -171,13 +158,13 @@ impl Fold {
         Tile { collections: self.left.0.next(), rows: self.left.1.next() }
     }
 
-    /// The tile taken last has a place of its own.
+    /// Appends `tile` as a separate tile.
     pub(super) fn keep(&mut self, tile: Tile) {
         self.collections.extend(tile.collections);
         self.rows.extend(tile.rows);
     }
 
-    /// The tile taken last joins the one that was kept last.
+    /// Merges `tile` into the last appended one.
     pub(super) fn join(&mut self, shape: &Shape, tile: Tile) {
         if let (Some(last), Some(later)) = (self.collections.last_mut(), tile.collections) {
             merge(last, &later);

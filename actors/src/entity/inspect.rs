@@ -1,4 +1,4 @@
-//! What a page holds, for people who look at one entity. Knows no value: those are answered by reads alone.
+//! Diagnostic information about the structure of a page. It contains no feature values.
 
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::row::Position;
@@ -14,14 +14,13 @@ pub struct LevelFacts {
     pub hop: Span,
     /// How far back the level is kept.
     pub span: Span,
-    /// Tiles that are there: only those with events are.
+    /// The number of tiles. Only tiles with events exist.
     pub tiles: usize,
 }
 
 /// The last record of one partition that was applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LastApplied {
-    /// Where it stands.
     pub position: Position,
     /// The newest event time of the partition's records.
     pub newest: Timestamp,
@@ -30,22 +29,22 @@ pub struct LastApplied {
 /// One page, folded to T.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PageFacts {
-    /// Bytes of memory it takes.
+    /// Memory use.
     pub bytes: usize,
     /// Rows that are not in tiles yet.
     pub raw_rows: usize,
     /// Finest first.
     pub levels: Vec<LevelFacts>,
-    /// Whether what leaves the finest level is also kept for ever.
+    /// Whether tiles that leave the finest level are also merged into a lifetime aggregate.
     pub lifetime: bool,
-    /// The newest event time; [`Timestamp::MIN`] where all are forgotten.
+    /// The newest event time; [`Timestamp::MIN`] if all events have expired.
     pub newest: Timestamp,
-    /// Ascending by partition; partitions without a visible event are forgotten.
+    /// Ascending by partition. Partitions whose events have all expired are omitted.
     pub positions: Vec<LastApplied>,
 }
 
 impl<M: Memory> Page<'_, M> {
-    /// What a folded page holds.
+    /// The page must be folded.
     pub(crate) fn inspect(&self) -> PageFacts {
         let levels = self.shape.levels.iter().enumerate();
         let entries = self.memory.words()[self.positions_at()..].chunks_exact(POSITION_WORDS);

@@ -1,5 +1,5 @@
-//! One page: everything an entity holds for one ladder, as flat words in memory that belongs to someone else, and beside
-//! them what is [`Gathered`], tile by tile. Knows its own layout, and neither index nor slab.
+//! A page: the state of one entity for one ladder. It consists of flat words in borrowed memory, plus variable-size
+//! data in [`Gathered`].
 //!
 //! ```text
 //! word 0        newest tiled event time (i64::MIN: none)
@@ -25,21 +25,17 @@ use super::tiles::Tiles;
 use crate::aggregate::Form;
 use crate::window::Shape;
 
-/// Memory of one page.
+/// The backing storage of one page.
 pub(crate) trait Memory {
-    /// All of it.
     fn words(&self) -> &[u64];
-    /// All of it, to be changed.
     fn words_mut(&mut self) -> &mut [u64];
-    /// Moves to at least `words` words. As many of the present words as fit keep their place from the front.
+    /// Resizes to at least `words` words, preserving the prefix that fits.
     fn resize(&mut self, words: usize);
-    /// What the page holds beside them.
     fn gathered(&self) -> &Gathered;
-    /// The same, to be changed.
     fn gathered_mut(&mut self) -> &mut Gathered;
 }
 
-/// Memory of a page of its own.
+/// Storage for a standalone page, outside the slab.
 #[derive(Debug, Default)]
 pub(crate) struct LoosePage {
     pub(crate) words: Vec<u64>,
@@ -74,11 +70,10 @@ pub(super) const WEIGHT: usize = 2;
 pub(super) const END: usize = 3;
 pub(super) const END_BITS: u64 = !(u32::MAX as u64);
 const LEVELS: usize = 4;
-/// Words of one position.
 pub(super) const POSITION_WORDS: usize = 3;
 pub(super) const WIDE: u64 = 1 << 48;
 
-/// A page under work.
+/// A mutable view of a page.
 #[derive(Debug)]
 pub(crate) struct Page<'a, M: Memory> {
     pub(super) shape: &'a Shape,
@@ -109,13 +104,13 @@ pub(crate) fn key_in(shape: &Shape, words: &[u64]) -> Vec<u8> {
     words[LEVELS + shape.level_words()..].iter().flat_map(|word| word.to_le_bytes()).take(len).collect()
 }
 
-/// The word that a turn will look at first among the raw rows, or one beside it.
+/// A word next to the newest raw row, for prefetching.
 #[inline]
 pub(crate) fn newest_raw_word(shape: &Shape, words: &[u64]) -> u64 {
     words[words.len().saturating_sub(tail_words(shape, words) + 1)]
 }
 
-/// How many words at the end of `words` are raw rows: they stay at the end where the page moves.
+/// The number of trailing words that hold raw rows. They must stay at the end when the page moves.
 pub(crate) fn tail_words(shape: &Shape, words: &[u64]) -> usize {
     usize::from(words[COUNTS] as u16) * shape.row_words()
 }
@@ -127,7 +122,7 @@ fn pack(chunk: &[u8]) -> u64 {
 }
 
 impl<'a, M: Memory> Page<'a, M> {
-    /// The page that stands in `memory`.
+    /// Opens the existing page in `memory`.
     pub(crate) fn open(shape: &'a Shape, memory: &'a mut M) -> Self {
         Self { shape, memory }
     }
@@ -152,12 +147,11 @@ impl<'a, M: Memory> Page<'a, M> {
         Self { shape, memory }
     }
 
-    /// Its key bytes.
     pub(crate) fn key(&self) -> Vec<u8> {
         key_in(self.shape, self.memory.words())
     }
 
-    /// The newest event time that is no raw row; [`Timestamp::MIN`] if none.
+    /// The newest event time, excluding raw rows; [`Timestamp::MIN`] if none.
     pub(crate) fn newest_tiled(&self) -> Timestamp {
         Timestamp(self.word(NEWEST_TILED) as i64)
     }
@@ -168,20 +162,20 @@ impl<'a, M: Memory> Page<'a, M> {
         raw.map_or(self.newest_tiled(), |raw| raw.max(self.newest_tiled()))
     }
 
-    /// The newest event time before an instant that no tiled event is at or after; [`Timestamp::MIN`] if none.
+    /// The newest event time before the evaluation time, which must be after all tiled events; [`Timestamp::MIN`] if
+    /// none.
     pub(crate) fn newest_before(&self, instant: Timestamp) -> Timestamp {
-        debug_assert!(self.newest_tiled() < instant, "tiles do not say when their events were");
+        debug_assert!(self.newest_tiled() < instant, "tiles do not store event times");
         let raw = (0..self.raw_len()).rev().map(|index| self.raw(index).ts()).find(|ts| *ts < instant);
         raw.map_or(self.newest_tiled(), |raw| raw.max(self.newest_tiled()))
     }
 
-    /// Nothing that any later read could see.
+    /// Whether the page holds no data that a read could observe.
     pub(crate) fn is_empty(&self) -> bool {
         let kept = self.shape.lifetime && self.shape.cells.n(self.lifetime(), self.form(), 0) > 0;
         self.raw_len() == 0 && self.tiles_len() == 0 && !kept
     }
 
-    /// How many raw rows.
     #[inline]
     pub(super) fn raw_len(&self) -> usize {
         usize::from(self.word(COUNTS) as u16)
@@ -255,13 +249,12 @@ impl<'a, M: Memory> Page<'a, M> {
         &self.memory.words()[self.lifetime_at()..][..self.lifetime_words()]
     }
 
-    /// The lifetime cells, to be changed.
     pub(super) fn lifetime_mut(&mut self) -> &mut [u64] {
         let (at, words) = (self.lifetime_at(), self.lifetime_words());
         &mut self.memory.words_mut()[at..][..words]
     }
 
-    /// Tiles of one level.
+    /// The number of tiles in `level`.
     #[inline]
     pub(super) fn level_len(&self, level: usize) -> usize {
         usize::from((self.word(LEVELS + level / 4) >> (level % 4 * 16)) as u16)
@@ -279,20 +272,18 @@ impl<'a, M: Memory> Page<'a, M> {
         (level + 1..self.shape.levels.len()).map(|coarser| self.level_len(coarser)).sum()
     }
 
-    /// All tiles.
     #[inline]
     pub(super) fn tiles_len(&self) -> usize {
-        // Sums four counts at once; a page has fewer tiles than fit sixteen bits.
+        // Sums four counts at once. The total fits in 16 bits.
         let words = &self.memory.words()[LEVELS..][..self.shape.level_words()];
         words.iter().map(|word| (word.wrapping_mul(0x0001_0001_0001_0001) >> 48) as usize).sum()
     }
 
-    /// How many tiles begin before an instant.
+    /// The number of tiles that start before `ts`.
     pub(super) fn tiles_before(&self, ts: Timestamp) -> usize {
         self.tiles().first_from(ts, 0..self.tiles_len())
     }
 
-    /// Words of a tile.
     #[inline]
     pub(super) fn tile_words(&self) -> usize {
         1 + self.shape.cells.words(self.form())
@@ -314,13 +305,12 @@ impl<'a, M: Memory> Page<'a, M> {
         (tiles.start(index), tiles.cells(index))
     }
 
-    /// Cells of tile `index`, to be changed.
     pub(super) fn tile_mut(&mut self, index: usize) -> &mut [u64] {
         let (at, words) = (self.tiles_at(), self.tile_words());
         &mut self.memory.words_mut()[at + index * words + 1..][..words - 1]
     }
 
-    /// Makes room for a tile at `index` of `level`, and leaves it empty.
+    /// Inserts an empty tile of `level` at `index`.
     pub(super) fn insert_tile(&mut self, level: usize, index: usize, start: Timestamp) {
         let words = self.tile_words();
         self.reserve(words);
@@ -374,7 +364,7 @@ impl<'a, M: Memory> Page<'a, M> {
         }
     }
 
-    /// Gives memory back where half of it is unused.
+    /// Releases memory if at least half is unused.
     pub(super) fn shrink(&mut self) {
         if self.used() * 2 <= self.memory.words().len() {
             self.relocate(self.used() + 2 * self.shape.row_words());
@@ -385,7 +375,7 @@ impl<'a, M: Memory> Page<'a, M> {
         let raw = self.raw_words();
         let old = self.memory.words().len();
         if needed < old {
-            // The raw rows stand at the end: they come forward before the end goes away.
+            // Raw rows are at the end, so move them before truncating.
             self.memory.words_mut().copy_within(old - raw..old, needed - raw);
             self.memory.resize(needed);
             let new = self.memory.words().len();
@@ -397,7 +387,7 @@ impl<'a, M: Memory> Page<'a, M> {
         }
     }
 
-    /// Remembers that `offset` of `partition` was applied, an event of `ts`.
+    /// Records that the event at `offset` of `partition`, with time `ts`, was applied.
     #[inline]
     pub(super) fn note(&mut self, partition: u32, offset: u64, ts: Timestamp) {
         let at = self.positions_at();
@@ -421,7 +411,7 @@ impl<'a, M: Memory> Page<'a, M> {
         self.set_positions_len(len + 1);
     }
 
-    /// Forgets positions whose newest event nobody can see any more.
+    /// Removes the positions whose newest event is before `boundary`.
     pub(super) fn forget_before(&mut self, boundary: Timestamp) {
         for index in (0..self.positions_len()).rev() {
             let at = self.positions_at() + index * POSITION_WORDS;

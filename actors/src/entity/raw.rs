@@ -1,4 +1,4 @@
-//! A raw row as words of a page. Knows no page.
+//! Raw rows: rows that a page stores individually before they are aggregated into tiles.
 //!
 //! Layout: ts, offset, then either one word of partition (high half), bad bits and presence bits by column, or three
 //! words of them; then one number for each column that has a value, 0 where the row has none.
@@ -11,10 +11,9 @@ use super::gathered::RowTexts;
 use crate::aggregate::{Collection, Form, Item, One};
 use crate::window::{Gather, Input, Shape};
 
-/// Where a row stands in the total order of its entity: event time, then place in the source.
+/// A row's sort key in the total order of its entity: event time, then position in the source.
 pub(crate) type Order = (Timestamp, Position);
 
-/// A raw row, borrowed.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RawRow<'a> {
     words: &'a [u64],
@@ -22,37 +21,33 @@ pub(crate) struct RawRow<'a> {
 }
 
 impl<'a> RawRow<'a> {
-    /// The row in `words`.
     #[inline]
     pub(crate) fn new(shape: &Shape, words: &'a [u64]) -> Self {
         Self { words, packed: shape.is_packed() }
     }
 
-    /// Itself.
     pub(crate) fn words(self) -> &'a [u64] {
         self.words
     }
 
-    /// Event time.
     #[inline]
     pub(crate) fn ts(self) -> Timestamp {
         Timestamp(self.words[0] as i64)
     }
 
-    /// Its place in the total order.
     #[inline]
     pub(crate) fn order(self) -> Order {
         let partition = if self.packed { self.words[2] >> 32 } else { self.words[2] };
         (self.ts(), Position { partition: PartitionId(partition as u32), offset: self.words[1] })
     }
 
-    /// Bit c: column c takes the row.
+    /// Bit c is set if the row is present in column c.
     #[inline]
     pub(crate) fn present(self) -> u64 {
         if self.packed { self.words[2] & 0xffff } else { self.words[3] }
     }
 
-    /// Bit c: column c counts it as bad.
+    /// Bit c is set if the row's number is invalid in column c.
     #[inline]
     pub(crate) fn bad(self) -> u64 {
         if self.packed { self.words[2] >> 16 & 0xffff } else { self.words[4] }
@@ -64,7 +59,7 @@ impl<'a> RawRow<'a> {
         self.words[if self.packed { 3 } else { 5 } + value] as i64
     }
 
-    /// Adds the row to the collections of every column that takes it; `texts` are its own.
+    /// Adds the row, with its `texts`, to the collections of the columns that count it.
     pub(crate) fn gather(self, shape: &Shape, texts: &[Option<Box<str>>], collections: &mut [Collection]) {
         let taken = self.present() & !self.bad();
         let (ts, position) = self.order();
@@ -78,7 +73,6 @@ impl<'a> RawRow<'a> {
         }
     }
 
-    /// What the row is to a column.
     #[inline]
     fn one(self, column: usize, value: Option<usize>) -> One {
         let (present, is_bad) = (self.present() >> column & 1 == 1, self.bad() >> column & 1 == 1);
@@ -88,7 +82,7 @@ impl<'a> RawRow<'a> {
     }
 }
 
-/// Raw rows as they stand one behind the other.
+/// Contiguous raw rows.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RawRows<'a> {
     shape: &'a Shape,
@@ -96,26 +90,23 @@ pub(crate) struct RawRows<'a> {
 }
 
 impl<'a> RawRows<'a> {
-    /// All that stand in `words`.
     #[inline]
     pub(crate) fn new(shape: &'a Shape, words: &'a [u64]) -> Self {
         Self { shape, words }
     }
 
-    /// One after the other.
     #[inline]
     pub(crate) fn iter(self) -> impl DoubleEndedIterator<Item = RawRow<'a>> + ExactSizeIterator + Clone {
         self.words.chunks_exact(self.shape.row_words()).map(move |words| RawRow::new(self.shape, words))
     }
 
-    /// The first `count`, and the others.
     #[inline]
     pub(crate) fn split_at(self, count: usize) -> (Self, Self) {
         let (first, others) = self.words.split_at(count * self.shape.row_words());
         (Self { words: first, ..self }, Self { words: others, ..self })
     }
 
-    /// Adds all of them to the cells of every column that takes them.
+    /// Adds the rows to the cells of the columns that count them.
     pub(crate) fn add_to(self, form: Form, cells: &mut [u64]) {
         for (column, input) in self.shape.inputs.iter().enumerate() {
             self.shape.cells.count(cells, form, column, self.iter().map(|row| row.one(column, input.value)));
@@ -123,14 +114,13 @@ impl<'a> RawRows<'a> {
     }
 }
 
-/// Fixed part of a raw row, by column.
+/// The fixed-size header of a raw row.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RawHead {
-    /// Place in the total order.
     pub(crate) order: Order,
-    /// Presence by column.
+    /// One bit per column.
     pub(crate) present: u64,
-    /// Bad by column.
+    /// One bit per column.
     pub(crate) bad: u64,
 }
 
@@ -150,18 +140,16 @@ impl RawHead {
     }
 }
 
-/// A row on its way into a page.
+/// A row to be applied to a page.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Arrival<'a> {
-    /// Where it comes from.
     pub(crate) partition: PartitionId,
-    /// What it holds.
     pub(crate) row: &'a Row<'a>,
-    /// Bit c: column c had begun when it was decoded.
+    /// Bit c is set if column c existed when the row was decoded.
     pub(crate) columns: u64,
 }
 
-/// Writes a row as `shape`'s columns see it.
+/// Writes a row in the column layout of `shape`.
 #[inline]
 pub(crate) fn write(shape: &Shape, Arrival { partition, row, columns }: Arrival<'_>, words: &mut [u64]) {
     let head = row.head;
@@ -174,7 +162,7 @@ pub(crate) fn write(shape: &Shape, Arrival { partition, row, columns }: Arrival<
         };
         taken & columns
     };
-    // Only where a measure has a value can a row be bad.
+    // A row can be bad only for measures that have a value.
     let (present, bad) = (by_column(head.present), by_column(head.present & head.bad & shape.value_measures));
     let with_number = head.present & !head.bad & shape.value_measures;
     let numbers = shape.row_head_words();
@@ -190,7 +178,7 @@ pub(crate) fn write(shape: &Shape, Arrival { partition, row, columns }: Arrival<
     RawHead { order: order(partition, row), present, bad }.write(shape, words);
 }
 
-/// The texts of a row by `shape`'s columns that have some.
+/// The row's texts, one per text column of `shape`.
 pub(crate) fn texts(shape: &Shape, Arrival { row, columns, .. }: Arrival<'_>) -> RowTexts {
     let with_text = row.head.present & !row.head.bad & shape.text_measures;
     let of = |(column, input): (usize, &Input)| {
@@ -202,13 +190,12 @@ pub(crate) fn texts(shape: &Shape, Arrival { row, columns, .. }: Arrival<'_>) ->
     shape.inputs.iter().enumerate().filter_map(of).collect()
 }
 
-/// Where `row` of `partition` stands in the total order.
 #[inline]
 pub(crate) fn order(partition: PartitionId, row: &Row<'_>) -> Order {
     (row.head.ts, Position { partition, offset: row.head.offset })
 }
 
-/// Bits of the largest number of a row that is added up, those of other ladders included where that is all of them.
+/// The bitwise OR of the magnitudes of the row's summed numbers.
 #[inline]
 pub(crate) fn magnitude(shape: &Shape, row: &Row<'_>) -> u64 {
     let with_number = row.head.present & !row.head.bad & shape.value_measures;

@@ -1,4 +1,4 @@
-//! A read of one page: feeds a pass from the newest row to the oldest tile. The page is folded before.
+//! Reads a folded page by feeding a window pass from the newest row to the oldest tile.
 
 use std::ops::Range;
 
@@ -11,7 +11,7 @@ use crate::aggregate::{Form, merge};
 use crate::window::{Extent, Group, Pass, Piece, Reach, Shape, Snapshots, Tail};
 
 impl<M: Memory> Page<'_, M> {
-    /// Evaluates every window of a group of the ladder's at `at` into `out`.
+    /// Evaluates all windows of `group` at `at` into `out`.
     pub(crate) fn read(&self, group: &Group, at: Timestamp, out: &mut Snapshots) {
         let shape: &Shape = self.shape;
         let form = self.form();
@@ -25,10 +25,10 @@ impl<M: Memory> Page<'_, M> {
         let mut end = self.tiles_len();
         for level in 0..shape.levels.len() {
             let first = end - self.level_len(level);
-            // Lifetime takes all of level 0.
+            // The lifetime aggregate needs all of level 0.
             let is_whole = level == 0 && shape.lifetime;
             while first < end {
-                // Where the rows of a tile are not kept no edge lies inside of it: its piece of time is crowded.
+                // A tile without stored rows contains no edge, because edges in crowded intervals are rounded.
                 let cut = (shape.exact && pass.cuts(tiles.start(end - 1))).then(|| gathered.rows(end - 1).kept(shape));
                 if let Some(rows) = cut.flatten() {
                     rows.rev().for_each(|row| feed(shape, form, row, &mut pass));
@@ -49,14 +49,14 @@ impl<M: Memory> Page<'_, M> {
                 end = from;
             }
             if is_whole {
-                // What has left level 0 stands in the header, all of it before any answerable instant.
+                // Tiles that left level 0 are in the lifetime cells. They precede every valid evaluation time.
                 pass.close_lifetime(shape, self.lifetime(), gathered.lifetime());
             }
         }
         pass.finish();
     }
 
-    /// Feeds the raw rows: all that lie between two edges at once.
+    /// Feeds the raw rows, in one batch per interval between two window edges.
     fn read_rows(&self, pass: &mut Pass<'_>) {
         let (gathers, gathered) = (!self.shape.gathers.is_empty(), self.memory.gathered());
         let mut left = self.raw_rows();
@@ -77,7 +77,7 @@ impl<M: Memory> Page<'_, M> {
         }
     }
 
-    /// Whether an event before an instant lies in the longest window there.
+    /// Whether an event at `ts`, before the evaluation time, lies in the longest window.
     pub(crate) fn finds(&self, ts: Timestamp, instant: Timestamp) -> bool {
         let begins = |tail: &Tail| {
             let crowded = tail.piece(instant).filter(|piece| self.is_crowded(piece));
@@ -86,7 +86,7 @@ impl<M: Memory> Page<'_, M> {
         self.shape.lifetime || self.shape.longest().is_some_and(|tail| begins(tail) <= ts)
     }
 
-    /// Whether a piece of time that is made of whole tiles has more rows than are kept one by one.
+    /// Whether a tile-aligned interval has too many rows to store them individually.
     fn is_crowded(&self, piece: &Range<Timestamp>) -> bool {
         let raw = (0..self.raw_len()).filter(|index| piece.contains(&self.raw(*index).ts())).count();
         let tiles = self.tiles_before(piece.start)..self.tiles_before(piece.end);
@@ -94,7 +94,7 @@ impl<M: Memory> Page<'_, M> {
         raw as u64 + tiled > EXACT_ROWS_MAX as u64
     }
 
-    /// Where the session is that a group is of, if it is of one: its rows say when they were, and so do its tiles.
+    /// The extent of the group's session, found from the times of rows and tiles. `None` for other windows.
     fn session(&self, group: &Group, at: Timestamp) -> Option<Extent> {
         let (session, is_last) = group.sight.session()?;
         let rows = (0..self.raw_len()).rev().map(|index| {
@@ -110,7 +110,7 @@ impl<M: Memory> Page<'_, M> {
     }
 }
 
-/// Feeds one row, unless it lies in no window that is left.
+/// Feeds one row if it lies in a remaining window.
 fn feed(shape: &Shape, form: Form, (row, texts): (RawRow<'_>, &[Option<Box<str>>]), pass: &mut Pass<'_>) {
     if pass.reach(row.ts()).is_within {
         RawRows::new(shape, row.words()).add_to(form, pass.running());

@@ -1,5 +1,5 @@
-//! A page under a new plan: kept columns move to their new places with what they collect, and so do rows; dropped ones
-//! vanish, new ones begin empty.
+//! Converts a page to a new plan. Retained columns move with their collections and rows, dropped columns are discarded,
+//! and new ones start empty.
 
 use super::gathered::RowTexts;
 use super::page::{LoosePage, Memory, POSITION_WORDS, Page, initial_words};
@@ -8,7 +8,7 @@ use super::rows::TileRows;
 use crate::aggregate::Collection;
 use crate::window::{Gather, Input, Shape};
 
-/// How the columns of one ladder come about: the old column of each new one, `None` where it begins now.
+/// For each new column of a ladder, its old index; `None` for an added column.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Remap(pub(crate) Vec<Option<usize>>);
 
@@ -22,7 +22,7 @@ impl Remap {
     }
 }
 
-/// The page of `old` as `new` lays it out, in memory of its own. Both ladders have the same levels.
+/// Returns a standalone copy of `old` in the layout `new`. Both ladders must have the same levels.
 pub(crate) fn remap<M: Memory>(old: &Page<'_, M>, new: &Shape, map: &Remap) -> LoosePage {
     let key = old.key();
     let mut memory = LoosePage { words: vec![0; initial_words(new, &key)], ..LoosePage::default() };
@@ -91,7 +91,7 @@ pub(crate) fn remap<M: Memory>(old: &Page<'_, M>, new: &Shape, map: &Remap) -> L
     memory
 }
 
-/// The rows of a tile, each as `new` lays it out; what were too many stay too many.
+/// Converts the stored rows of a tile, if any.
 fn move_rows((old, new): (&Shape, &Shape), map: &Remap, rows: &TileRows) -> TileRows {
     let Some(kept) = rows.kept(old) else { return TileRows::Many };
     let (mut moved, mut words) = (TileRows::default(), vec![0; new.row_words()]);
@@ -102,7 +102,7 @@ fn move_rows((old, new): (&Shape, &Shape), map: &Remap, rows: &TileRows) -> Tile
     moved
 }
 
-/// Writes a row of `old` as `new` lays it out; its texts.
+/// Writes a row in the new layout and returns its texts.
 fn move_row(
     (old, new): (&Shape, &Shape),
     map: &Remap,

@@ -1,7 +1,7 @@
-//! The rows of one tile as they came, where windows are cut inside of it. Knows no page and no clock.
+//! The individual rows of a tile, for exact windows whose edge lies inside it.
 //!
-//! Law: what is kept is a function of the tile's rows: all of them while they are at most [`EXACT_ROWS_MAX`], none beyond.
-//! So tiles that are joined keep what they would have kept as one.
+//! Invariant: a tile stores all its rows up to [`EXACT_ROWS_MAX`], and none beyond. So merged tiles store the same rows
+//! as a single tile would.
 
 use featuregrid_protocol::limits::EXACT_ROWS_MAX;
 
@@ -9,21 +9,20 @@ use super::gathered::{RowTexts, bytes_of};
 use super::raw::RawRow;
 use crate::window::Shape;
 
-/// The rows of a tile.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum TileRows {
-    /// All of them.
+    /// All rows of the tile.
     Few(Few),
-    /// More than are kept.
+    /// Too many rows to store.
     Many,
 }
 
 /// Rows in the total order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Few {
-    /// Those of raw rows, one behind the other.
+    /// Contiguous raw rows.
     words: Vec<u64>,
-    /// Row by row; empty where no column has texts.
+    /// One entry per row; empty without text columns.
     texts: Vec<RowTexts>,
     text_bytes: usize,
 }
@@ -35,7 +34,6 @@ impl Default for TileRows {
 }
 
 impl TileRows {
-    /// Adds one.
     pub(super) fn add(&mut self, shape: &Shape, row: RawRow<'_>, texts: &[Option<Box<str>>]) {
         match self {
             Self::Few(few) if few.len(shape) < EXACT_ROWS_MAX => few.add(shape, row, texts),
@@ -43,7 +41,7 @@ impl TileRows {
         }
     }
 
-    /// Adds those of the tile that follows.
+    /// Appends the rows of the following tile.
     pub(super) fn join(&mut self, shape: &Shape, later: Self) {
         match (&mut *self, later) {
             (Self::Few(few), Self::Few(later)) if few.len(shape) + later.len(shape) <= EXACT_ROWS_MAX => {
@@ -57,7 +55,7 @@ impl TileRows {
         }
     }
 
-    /// The oldest first, each with its texts; `None` where they are not kept.
+    /// The rows with their texts, oldest first; `None` if there are too many.
     pub(super) fn kept<'a>(
         &'a self,
         shape: &'a Shape,
@@ -85,7 +83,7 @@ impl Few {
 
     fn add(&mut self, shape: &Shape, row: RawRow<'_>, texts: &[Option<Box<str>>]) {
         let (len, each) = (self.len(shape), shape.row_words());
-        // Rows leave in the total order, so that it is usually the last.
+        // Rows are tiled in the total order, so the new one is usually last.
         let is_newer = |other: &&[u64]| RawRow::new(shape, other).order() > row.order();
         let at = len - self.words.rchunks_exact(each).take_while(is_newer).count();
         grow(&mut self.words, each);
@@ -101,7 +99,7 @@ impl Few {
     }
 }
 
-/// Makes room for one more row of so many items: for as many as there are, but never for more than are kept.
+/// Reserves one more row of `each` items, doubling the capacity up to the row limit.
 fn grow<T>(items: &mut Vec<T>, each: usize) {
     let len = items.len() / each;
     if items.capacity() < (len + 1) * each {

@@ -1,4 +1,4 @@
-//! A turn: one row into the raw head of a page, and now and then the oldest of them into tiles. Looks up nothing.
+//! Applies a row to a page: stores it as a raw row and periodically aggregates the oldest raw rows into tiles.
 
 use featuregrid_protocol::limits::RAW_ROWS_MAX;
 use featuregrid_protocol::mutations;
@@ -11,11 +11,10 @@ use super::raw::{self, Arrival, Order, RawRow, RawRows};
 use crate::aggregate::Collection;
 use crate::window::Bounds;
 
-/// Rows a page holds before it tiles those that are due: a turn then usually only writes one row, and a page that saw
-/// few events needs no tile at all.
+/// Raw rows that accumulate before tiling. Most updates then write only one row, and a page with few events needs no
+/// tiles.
 const ROWS_HELD: usize = RAW_ROWS_MAX + 16;
 
-/// A tile that rows are added to.
 #[derive(Clone, Copy, Debug)]
 struct Open {
     level: usize,
@@ -23,7 +22,8 @@ struct Open {
 }
 
 impl<M: Memory> Page<'_, M> {
-    /// Applies one row. `bounds` are those of T after the frame: what they tile now, the canonical page has tiled too.
+    /// Applies one row. `bounds` are those of T after the frame: any row that they tile is also tiled in the canonical
+    /// page.
     pub(crate) fn turn(&mut self, bounds: &Bounds, leaving: &mut Vec<u64>, arrival: Arrival<'_>) {
         let Arrival { partition, row, .. } = arrival;
         if !self.weigh(raw::magnitude(self.shape, row)) {
@@ -41,8 +41,8 @@ impl<M: Memory> Page<'_, M> {
         }
     }
 
-    /// Makes room for a row where the total order wants it, which is usually last: words for the caller to write, and its
-    /// index, before which its texts belong.
+    /// Inserts space for a row at its place in the total order, usually last. Returns the words to fill and the index
+    /// at which to insert its texts.
     #[inline]
     pub(super) fn insert_raw(&mut self, order: Order) -> (&mut [u64], usize) {
         let words = self.shape.row_words();
@@ -57,7 +57,7 @@ impl<M: Memory> Page<'_, M> {
         (&mut all[at + newer - words..at + newer], len - count)
     }
 
-    /// Moves the rows that are raw no more into tiles: those before the raw edge, and the oldest beyond the bound.
+    /// Moves raw rows into tiles: those before the raw edge, and the oldest beyond the row limit.
     pub(super) fn graduate(&mut self, bounds: &Bounds, leaving: &mut Vec<u64>) {
         let len = self.raw_len();
         let before = (0..len).position(|index| self.raw(index).ts() >= bounds.raw).unwrap_or(len);
@@ -74,7 +74,7 @@ impl<M: Memory> Page<'_, M> {
         all.copy_within(at..first, at + leave * words);
         self.set_raw_len(len - leave);
         let texts = if self.shape.text_columns > 0 { self.memory.gathered_mut().take_texts(leave) } else { Vec::new() };
-        // The oldest stands last. Rows may only join levels that are themselves folded, unless it is level 0.
+        // The oldest row is last. Levels above 0 must be folded before rows are added to them.
         let rows = RawRows::new(self.shape, leaving);
         let times = rows.iter().map(RawRow::ts);
         let (newest, oldest) = (times.clone().fold(self.newest_tiled(), Ord::max), times.clone().next_back());
@@ -88,12 +88,12 @@ impl<M: Memory> Page<'_, M> {
         }
     }
 
-    /// Adds rows to their tiles, all of one tile at once: those of the oldest first, which stands last.
+    /// Adds `rows` (newest first) to their tiles in one batch per tile, starting with the oldest.
     fn tile_rows(&mut self, bounds: &Bounds, rows: RawRows<'_>, texts: &[RowTexts]) {
         let (mut left, mut done) = (rows, 0);
         while let Some(oldest) = left.iter().next_back() {
             let (open, end) = self.tile_of(bounds, oldest.ts());
-            // The oldest belongs there even where time ends before the tile does.
+            // Always include the oldest row, since `end` may have saturated.
             let alike = 1 + left.iter().rev().skip(1).take_while(|row| row.ts() < end).count();
             let (newer, rows) = left.split_at(left.iter().len() - alike);
             self.add_to_tile(open, rows, texts.get(done..done + alike).unwrap_or_default());
@@ -101,7 +101,7 @@ impl<M: Memory> Page<'_, M> {
         }
     }
 
-    /// The tile of the oldest rows, if what they are of is kept at all, and up to when rows belong there.
+    /// The tile for time `oldest` (`None` if it is pruned) and the end of its interval.
     fn tile_of(&mut self, bounds: &Bounds, oldest: Timestamp) -> (Option<Open>, Timestamp) {
         let Some((level, start)) = bounds.place(self.shape, oldest) else { return (None, bounds.prune()) };
         let end = start + self.shape.levels[level].hop;
@@ -110,7 +110,7 @@ impl<M: Memory> Page<'_, M> {
         (Some(Open { level, index: self.find_or_insert(level, start) }), end)
     }
 
-    /// Adds rows, with their texts in reverse, to a tile, and to lifetime if that is where they belong too.
+    /// Adds rows to a tile and, unless it is in level 0, to the lifetime aggregate. `texts` are in reverse order.
     fn add_to_tile(&mut self, open: Option<Open>, rows: RawRows<'_>, texts: &[RowTexts]) {
         let (shape, form) = (self.shape, self.form());
         let with_texts =
@@ -135,7 +135,7 @@ impl<M: Memory> Page<'_, M> {
         }
     }
 
-    /// Index of the tile of `level` that begins at `start`; rows leave in order, so it is usually the newest.
+    /// Index of the tile of `level` at `start`. Rows are tiled in order, so it is usually the newest.
     fn find_or_insert(&mut self, level: usize, start: Timestamp) -> usize {
         let (first, len) = (self.level_start(level), self.level_len(level));
         let mut low = first;

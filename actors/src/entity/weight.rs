@@ -1,11 +1,12 @@
-//! The proof that no narrow cell overflows, so that adding to one never has to be undone: how many rows, and how large
-//! their numbers, a cell can hold at most. Physical: knows that it never shows in a value.
+//! Overflow prevention for narrow cells. A page tracks upper bounds of its row count (weight) and of its numbers
+//! (magnitude), and widens its cells before an addition can overflow. Neither bound affects values.
 
 use super::page::{COUNTS, END, END_BITS, Memory, Page, WEIGHT, WIDE};
 use crate::aggregate::Form;
 
 impl<M: Memory> Page<'_, M> {
-    /// Counts one row of numbers up to `magnitude` in advance; whether every narrow cell still surely fits.
+    /// Accounts for one more row with numbers up to `magnitude`. Returns whether narrow cells are still guaranteed to
+    /// fit.
     #[inline]
     pub(super) fn weigh(&mut self, magnitude: u64) -> bool {
         let words = self.memory.words_mut();
@@ -14,7 +15,7 @@ impl<M: Memory> Page<'_, M> {
         fits(words[WEIGHT], words[END] as u32)
     }
 
-    /// The page no longer surely fits: counts what is really there, and widens the cells unless that leaves ample room.
+    /// Recounts the rows after the bound was exceeded, and widens the cells unless twice as many would fit.
     #[cold]
     pub(super) fn reweigh(&mut self) {
         if self.form() == Form::Wide {
@@ -30,19 +31,19 @@ impl<M: Memory> Page<'_, M> {
         }
     }
 
-    /// Weight and magnitude of a page that was decoded.
+    /// Initializes the bounds of a decoded page.
     pub(super) fn set_weight(&mut self, weight: u64, magnitude: u64) {
         self.set_word(WEIGHT, weight);
         self.set_word(END, self.word(END) & END_BITS | u64::from(bits(magnitude)));
     }
 
-    /// The same rows, other columns.
+    /// Takes the bounds from a page with the same rows.
     pub(super) fn copy_weight<N: Memory>(&mut self, other: &Page<'_, N>) {
         self.set_word(WEIGHT, other.word(WEIGHT));
         self.set_word(END, self.word(END) & END_BITS | other.word(END) & !END_BITS);
     }
 
-    /// Whether every narrow cell surely fits.
+    /// Whether narrow cells are guaranteed to fit.
     pub(super) fn is_ample(&self) -> bool {
         fits(self.word(WEIGHT), self.word(END) as u32)
     }
@@ -75,13 +76,12 @@ impl<M: Memory> Page<'_, M> {
     }
 }
 
-/// Bits of a magnitude.
 #[inline]
 fn bits(magnitude: u64) -> u32 {
     u64::BITS - magnitude.leading_zeros()
 }
 
-/// Whether no n reaches 2^32, no sum 2^63 and no sum of squares 2^128 with so many rows of numbers of so many bits.
+/// Whether `weight` rows of `magnitude` bits keep counts below 2^32, sums below 2^63 and sums of squares below 2^128.
 #[inline]
 fn fits(weight: u64, magnitude: u32) -> bool {
     weight <= u64::from(u32::MAX) && bits(weight) + magnitude <= 63

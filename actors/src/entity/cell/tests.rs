@@ -1,4 +1,4 @@
-//! Cells read back from exactly what was written, and what no rows make is refused.
+//! Checks that cells round-trip and that inconsistent cells are rejected.
 
 use featuregrid_protocol::plan::Decay;
 use featuregrid_protocol::time::Span;
@@ -66,7 +66,7 @@ fn cell(keeps: Keeps, numbers: &[i64], times: &[i64]) -> Accumulator {
 
 proptest! {
     #[test]
-    fn a_cell_reads_back(keeps in keeps(), rows in prop::collection::vec((any::<i64>(), any::<i64>()), 0..6)) {
+    fn cell_round_trips(keeps in keeps(), rows in prop::collection::vec((any::<i64>(), any::<i64>()), 0..6)) {
         let (numbers, times): (Vec<i64>, Vec<i64>) = rows.into_iter().unzip();
         let kept = Kept { has_value: true, keeps };
         let cell = cell(keeps, &numbers, &times);
@@ -80,7 +80,7 @@ proptest! {
     }
 
     #[test]
-    fn what_reads_is_what_is_written(keeps in keeps(), bytes in prop::collection::vec(any::<u8>(), 0..40)) {
+    fn accepted_bytes_are_canonical(keeps in keeps(), bytes in prop::collection::vec(any::<u8>(), 0..40)) {
         let kept = Kept { has_value: true, keeps };
         let mut input = Bytes(&bytes);
         if let Ok(cell) = take_cell(kept, &mut input) {
@@ -92,7 +92,7 @@ proptest! {
 }
 
 #[test]
-fn a_spread_that_no_numbers_have_is_refused() {
+fn impossible_sum_of_squares_is_rejected() {
     let kept = Kept { has_value: true, keeps: Keeps::SUM.and(Keeps::SQUARES) };
     for (squares, reads) in [(12, true), (11, false)] {
         let mut out = Vec::new();

@@ -1,13 +1,12 @@
-//! Expressions compiled to closures over a row of typed cells. Knows no record, no field format and no clock.
+//! Compiles expressions to closures over a row of typed cells.
 //!
-//! Everything that can be decided once is: which closure, which cell, which digits, which literal. A row is then a slice
-//! of [`Cell`]s, each read once however many expressions use it, and numbers, truth values and the text of fields are
-//! passed without a copy. What an operation means stands in [`featuregrid_protocol::expression`].
+//! Operations, cell indexes, scales and literals are resolved at compile time. A row is a slice of [`Cell`]s, each
+//! decoded once however many expressions use it; field texts are borrowed. The semantics are defined in
+//! [`featuregrid_protocol::expression`].
 //!
-//! ```text
-//! condition    what a filter asks: whether it is certainly true
-//! shared       operands, null, choices      logic, exact, float, instant, text    a closure for each operation of a type
-//! ```
+//! - `logic`, `exact`, `float`, `timestamp`, `text`: the operations of each result type.
+//! - `shared`: operands, null handling and conditionals. `quotient`: rounded division.
+//! - `condition`: filters. `derived`: derived features.
 
 mod condition;
 mod derived;
@@ -36,26 +35,23 @@ pub enum Cell<'r> {
     /// Missing or null.
     #[default]
     Null,
-    /// A number, but no finite one of its type.
+    /// A number that its type cannot represent.
     Bad,
-    /// True or false.
     Bool(bool),
-    /// Of an exact type, unscaled.
+    /// An integer or unscaled decimal.
     Number(i128),
     /// Finite, and never minus zero.
     Float(f64),
-    /// Text.
     Text(&'r str),
-    /// An instant.
     Timestamp(Timestamp),
 }
 
-/// What expressions are computed over.
+/// The input of an expression.
 #[derive(Clone, Copy, Debug)]
 pub struct Row<'r> {
-    /// As [`Inputs`] numbers them.
+    /// Indexed as assigned by [`Inputs`].
     pub cells: &'r [Cell<'r>],
-    /// Of the event; of no meaning where there is none.
+    /// Meaningless if the row is not an event.
     pub event_time: Timestamp,
 }
 
@@ -64,7 +60,7 @@ pub struct Row<'r> {
 pub struct Inputs(Vec<(usize, Type)>);
 
 impl Inputs {
-    /// The cell of an input.
+    /// Returns the cell index of an input, assigning one if needed.
     pub fn cell(&mut self, input: usize, of: Type) -> usize {
         self.0.iter().position(|known| *known == (input, of)).unwrap_or_else(|| {
             self.0.push((input, of));
@@ -81,7 +77,7 @@ impl Inputs {
 
 /// A closure over a row.
 type Code<T> = Arc<dyn Fn(&Row<'_>) -> Result<T, Absent> + Send + Sync>;
-/// A closure that answers text, of the row where it can.
+/// A closure that returns text, borrowed from the row if possible.
 type TextCode = Arc<dyn for<'r> Fn(&Row<'r>) -> Result<std::borrow::Cow<'r, str>, Absent> + Send + Sync>;
 
 /// A compiled condition.
@@ -89,13 +85,13 @@ type TextCode = Arc<dyn for<'r> Fn(&Row<'r>) -> Result<std::borrow::Cow<'r, str>
 pub struct Filter(Condition);
 
 impl Filter {
-    /// Compiles an expression that is true or false.
+    /// Compiles a boolean expression.
     #[must_use]
     pub fn new(expression: &Expression, inputs: &mut Inputs) -> Self {
         Self(Condition::new(expression, inputs))
     }
 
-    /// Whether it is true; null is not.
+    /// Whether the condition is true. Null counts as false.
     #[must_use]
     pub fn holds(&self, row: &Row<'_>) -> bool {
         self.0.holds(row)
@@ -116,7 +112,6 @@ enum Run {
 }
 
 impl Program {
-    /// Compiles an expression.
     #[must_use]
     pub fn new(expression: &Expression, inputs: &mut Inputs) -> Self {
         Self(match expression.of {
@@ -128,7 +123,7 @@ impl Program {
         })
     }
 
-    /// What it answers is shown to `see`; a text lives no longer.
+    /// Evaluates the expression and passes the result to `see`. A text is valid only during that call.
     pub fn run<T>(&self, row: &Row<'_>, see: impl FnOnce(Cell<'_>) -> T) -> T {
         let absent = |absent| match absent {
             Absent::Null => Cell::Null,
@@ -146,7 +141,6 @@ impl Program {
         }
     }
 
-    /// Whether there is no value.
     fn is_absent(&self, row: &Row<'_>) -> bool {
         self.run(row, |cell| matches!(cell, Cell::Null | Cell::Bad))
     }

@@ -1,9 +1,8 @@
-//! Whether an expression is certainly true: what a filter asks, and `? :` of its condition. Knows no arithmetic.
+//! Conditions of filters and `? :`, which only need to know whether an expression is definitely true.
 //!
-//! Who asks only this needs no third truth value. What is null is neither certainly true nor certainly false, so `a && b`
-//! is certainly true where both are, certainly false where one is, and `!a` asks the other of `a`: nulls, negations and
-//! chains of one kind are gone once they are compiled. What is left is a list of tests, those of a field beside literals
-//! without a call.
+//! This needs no three-valued logic. Null is neither definitely true nor definitely false; `a && b` is definitely true
+//! if both are and definitely false if one is; `!a` swaps the two. So compilation removes nulls and negations and
+//! flattens chains. The result is a list of tests, in which comparisons of a field with a literal need no call.
 
 use featuregrid_protocol::expression::{CompareOp, Expression, Function, Kind, Literal};
 use featuregrid_protocol::mutations;
@@ -12,37 +11,36 @@ use featuregrid_protocol::mutations::Plant;
 use super::shared::Operand;
 use super::{Cell, Inputs, Row, logic};
 
-/// Tests of which one decides, or all must agree.
+/// A disjunction or conjunction of tests.
 #[derive(Clone)]
 pub(super) struct Condition {
-    /// What a test must say to decide; where none does, it is the other.
+    /// The test result that ends evaluation: true for a disjunction, false for a conjunction.
     decides: bool,
     tests: Vec<Test>,
 }
 
-/// What is asked of a row; a null says no.
+/// A predicate on a row. False for null.
 #[derive(Clone)]
 enum Test {
-    /// A number of the row lies between two, or else does not.
+    /// A number is inside, or outside, an inclusive range.
     Number {
         cell: usize,
         least: i128,
         most: i128,
         is_within: bool,
     },
-    /// A text of the row is this one, or else is not.
+    /// A text equals, or differs from, a literal.
     Text {
         cell: usize,
         text: Box<str>,
         is: bool,
     },
-    /// Anything else is true, or false.
+    /// Any other expression has the given truth value.
     Other(Operand<bool>, bool),
     Group(Condition),
 }
 
 impl Condition {
-    /// Whether an expression is certainly true.
     pub(super) fn new(expression: &Expression, inputs: &mut Inputs) -> Self {
         match test(expression, true, inputs) {
             Test::Group(condition) => condition,
@@ -52,7 +50,7 @@ impl Condition {
 
     pub(super) fn holds(&self, row: &Row<'_>) -> bool {
         for test in &self.tests {
-            // One question after the other: a table of jumps costs more than either of the two that most filters need.
+            // An `if` chain, because a jump table costs more than either of the two most common tests.
             let holds = if let Test::Text { cell, text, is } = test {
                 if let Cell::Text(value) = row.cells[*cell] { (*value == **text) == *is } else { false }
             } else if let Test::Number { cell, least, most, is_within } = test {
@@ -73,7 +71,7 @@ impl Condition {
 }
 
 impl Test {
-    /// What no field beside a literal says.
+    /// The slow path, for tests other than a field against a literal.
     #[inline(never)]
     fn holds(&self, row: &Row<'_>) -> bool {
         match self {
@@ -84,10 +82,10 @@ impl Test {
     }
 }
 
-/// Whether an expression is certainly `wanted`.
+/// Compiles the test that `expression` is definitely `wanted`.
 fn test(expression: &Expression, wanted: bool, inputs: &mut Inputs) -> Test {
     let found = match &expression.kind {
-        // The plant is about the third truth value.
+        // This mutation is in the three-valued code, so use that path.
         _ if mutations::on(Plant::NullDecides) => None,
         Kind::Call(Function::And, parts) => Some(group(!wanted, parts, wanted, inputs)),
         Kind::Call(Function::Or, parts) => Some(group(wanted, parts, wanted, inputs)),
@@ -99,7 +97,7 @@ fn test(expression: &Expression, wanted: bool, inputs: &mut Inputs) -> Test {
         Kind::Call(Function::In, sides) => sides.split_first().and_then(|(value, list)| {
             let tests = list.iter().map(|one| beside(CompareOp::Eq, value, one, wanted, inputs));
             let tests: Vec<Test> = tests.collect::<Option<_>>()?;
-            // What is null is neither in a list nor out of it; of an empty list nothing would see that.
+            // Null is neither in nor outside a list. An empty group would miss that.
             (!tests.is_empty()).then_some(Test::Group(Condition { decides: wanted, tests }))
         }),
         _ => None,
@@ -107,7 +105,7 @@ fn test(expression: &Expression, wanted: bool, inputs: &mut Inputs) -> Test {
     found.unwrap_or_else(|| Test::Other(Operand::new(expression, inputs, logic::compile), wanted))
 }
 
-/// Parts of which each is asked for `wanted`, and one that says `decides` decides; those of the same kind are taken apart.
+/// Tests each part for `wanted`, short-circuiting on `decides`. Nested groups of the same kind are flattened.
 fn group(decides: bool, parts: &[Expression], wanted: bool, inputs: &mut Inputs) -> Test {
     let mut tests = Vec::new();
     for part in parts {
@@ -119,7 +117,7 @@ fn group(decides: bool, parts: &[Expression], wanted: bool, inputs: &mut Inputs)
     Test::Group(Condition { decides, tests })
 }
 
-/// A field beside a literal: what most filters are made of.
+/// Compiles the comparison of a field with a literal, the most common test.
 fn beside(op: CompareOp, left: &Expression, right: &Expression, wanted: bool, inputs: &mut Inputs) -> Option<Test> {
     let (Kind::Input(input), Kind::Literal(literal)) = (&left.kind, &right.kind) else { return None };
     match (literal, op) {

@@ -1,5 +1,4 @@
-//! Derived features: an expression over results of the same view and values sent with the read. Knows no page and no
-//! window.
+//! Derived features: expressions over other results of the same view and over request values.
 
 use featuregrid_protocol::expression::Type;
 use featuregrid_protocol::plan::{Given, ViewPlan};
@@ -10,23 +9,22 @@ use featuregrid_protocol::value::{Reading, Status, Value};
 use super::{Cell, Inputs, Program, Row};
 use crate::aggregate;
 
-/// The derived features of a view, ready to run, each after those it uses.
+/// The compiled derived features of a view, in dependency order.
 #[derive(Debug)]
 pub struct Derivations(Vec<Derivation>);
 
 #[derive(Debug)]
 struct Derivation {
     program: Program,
-    /// What it reads, cell by cell.
+    /// The source of each cell.
     inputs: Vec<Given>,
-    /// Of what it answers.
+    /// The result type.
     of: Type,
-    /// What stands in for null.
+    /// Replaces a null result.
     default: Option<Value>,
 }
 
 impl Derivations {
-    /// Compiles those of a view.
     #[must_use]
     pub fn new(view: &ViewPlan) -> Self {
         let compiled = view.derived.iter().map(|derived| {
@@ -44,7 +42,7 @@ impl Derivations {
         Self(compiled.collect())
     }
 
-    /// What one of them answers, from the results before it and what was sent.
+    /// Evaluates one derived feature from the preceding results and the request values.
     ///
     /// # Panics
     /// If the view has no such derived feature.
@@ -103,7 +101,7 @@ impl Derivation {
 
 fn of_result(value: &Value) -> Cell<'_> {
     match value {
-        // Definitions refuse formulas over several values.
+        // The definitions reject formulas over lists and histograms.
         Value::Null | Value::List(_) | Value::Counts(_) => Cell::Null,
         Value::Bool(truth) => Cell::Bool(*truth),
         Value::Int(value) | Value::Decimal { unscaled: value, .. } => Cell::Number(*value),
@@ -122,7 +120,6 @@ fn of_request(sent: &Sent) -> Cell<'_> {
     }
 }
 
-/// An exact number of a type.
 fn number(unscaled: i128, of: Type) -> Value {
     match of.scale() {
         None | Some(0) => Value::Int(unscaled),

@@ -1,4 +1,4 @@
-//! Expressions that are exact numbers: unscaled integers of 128 bits, checked. Knows no float but as an argument.
+//! Compiles integer and decimal expressions, using checked arithmetic on unscaled `i128` values.
 
 use std::sync::Arc;
 
@@ -30,7 +30,7 @@ pub(super) fn compile(expression: &Expression, inputs: &mut Inputs) -> Code<i128
         (Function::Subtract, [left, right]) => two(left, right, inputs, |left, right| left.checked_sub(right)),
         (Function::Multiply, [left, right]) => two(left, right, inputs, product),
         (Function::Remainder, [left, right]) => {
-            // Of the smallest integer by -1 the remainder is 0, though the quotient does not fit.
+            // `i128::MIN % -1` is 0, although the quotient overflows.
             two(left, right, inputs, |left, right| (right != 0).then(|| left.wrapping_rem(right)))
         }
         (Function::Quotient, [left, right]) => {
@@ -82,7 +82,7 @@ fn operand(expression: &Expression, inputs: &mut Inputs) -> Operand<i128> {
     Operand::new(expression, inputs, compile)
 }
 
-/// Almost all numbers are words: their product needs no check.
+/// Most operands fit in 64 bits, and their product needs no overflow check.
 #[inline]
 fn product(left: i128, right: i128) -> Option<i128> {
     match (i64::try_from(left), i64::try_from(right)) {
@@ -105,7 +105,7 @@ fn two(
     })
 }
 
-/// To a whole number, by its own rule for floats and for exact numbers.
+/// Rounds to an integer with `of_float` or `of_exact`, depending on the type.
 fn whole(
     value: &Expression,
     inputs: &mut Inputs,
@@ -165,7 +165,7 @@ fn one(
     Arc::new(move |row| compute(value.of(row)?).ok_or(Absent::Bad))
 }
 
-/// `None` where the zone is none.
+/// `None` if the time zone is unknown.
 fn calendar(part: Part, name: &str, at: &Expression, inputs: &mut Inputs) -> Option<Code<i128>> {
     let name = if mutations::on(Plant::ZoneForgotten) { "UTC" } else { name };
     let (zone, at) = (zone::find(name)?, Operand::new(at, inputs, instant::compile));

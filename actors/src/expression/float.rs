@@ -1,4 +1,5 @@
-//! Expressions that are floats: IEEE 754 and `libm`, the same bits everywhere. No answer is infinite, `NaN` or minus zero.
+//! Compiles float expressions. IEEE 754 and `libm` give the same bits on every platform. A result is never infinite,
+//! `NaN` or negative zero.
 
 use std::sync::Arc;
 
@@ -75,7 +76,7 @@ fn convert(value: &Expression, inputs: &mut Inputs) -> Code<f64> {
     }
 }
 
-/// A value, without the sign of a zero.
+/// Rejects non-finite values and normalizes negative zero.
 fn finite(value: f64) -> Result<f64, Absent> {
     if value.is_finite() { Ok(value + 0.0) } else { Err(Absent::Bad) }
 }

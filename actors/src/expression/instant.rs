@@ -1,4 +1,4 @@
-//! Expressions that are instants. Knows no zone.
+//! Compiles timestamp expressions.
 
 use std::sync::Arc;
 

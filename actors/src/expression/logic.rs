@@ -1,4 +1,4 @@
-//! Expressions that are true or false. Knows no arithmetic.
+//! Compiles boolean expressions, with three-valued logic.
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
@@ -48,12 +48,12 @@ pub(super) fn compile(expression: &Expression, inputs: &mut Inputs) -> Code<bool
     }
 }
 
-/// What is no number is never bad.
+/// Maps a bad value to null: only numbers can be bad.
 fn truth<T>(value: Result<T, Absent>) -> Result<T, Absent> {
     value.map_err(|_| Absent::Null)
 }
 
-/// `&&` or `||`: the first part that is `decides` decides.
+/// `&&` or `||`: evaluation stops at the first part equal to `decides`.
 fn joined(parts: &[Expression], inputs: &mut Inputs, decides: bool) -> Code<bool> {
     let parts = operands(parts, inputs, compile);
     Arc::new(move |row| {
@@ -123,7 +123,7 @@ fn ordered<T: Plain>(
     by_op(op, move |row| both(left.of(row), right.of(row)).map(|(left, right)| order(&left, &right)))
 }
 
-/// One closure for each comparison, so that a row does not ask which it is.
+/// One closure per operator, to avoid a branch per row.
 fn by_op(op: CompareOp, order: impl Fn(&Row<'_>) -> Result<Ordering, Absent> + Send + Sync + 'static) -> Code<bool> {
     match op {
         CompareOp::Eq => Arc::new(move |row| truth(order(row).map(Ordering::is_eq))),

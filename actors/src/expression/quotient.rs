@@ -1,6 +1,6 @@
-//! Quotients of exact numbers, rounded once: to the nearest float, or half even to so many digits. Knows no type.
+//! Division of exact numbers with a single rounding: to the nearest float, or half-even to a given scale.
 //!
-//! Nearly every quotient that is rounded to digits fits the integers there are; the others take 256 bits.
+//! Most decimal quotients fit in 128 bits; the rest use 256.
 
 use std::cmp::Ordering;
 
@@ -10,7 +10,7 @@ use featuregrid_protocol::mutations::Plant;
 
 use crate::aggregate::ratio;
 
-/// Digits after the point of the sides of a quotient.
+/// The scales of dividend and divisor.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Digits {
     pub(super) left: u8,
@@ -42,7 +42,7 @@ pub(super) fn rounded(left: i128, right: i128, digits: Digits, to: u8) -> Option
         (Ok(above), Ok(below)) => (above / below, U256::from(above % below)),
         _ => (u128::try_from(above / below).ok()?, above % below),
     };
-    // The rest is below the divisor, which has at most 187 bits, so it can be doubled.
+    // The remainder is below the divisor, which has at most 187 bits, so it can be doubled.
     let up = match (rest << 1u32).cmp(&below) {
         Ordering::Less => false,
         _ if mutations::on(Plant::QuotientTruncated) => false,
@@ -54,7 +54,7 @@ pub(super) fn rounded(left: i128, right: i128, digits: Digits, to: u8) -> Option
     if is_negative { 0i128.checked_sub_unsigned(magnitude) } else { i128::try_from(magnitude).ok() }
 }
 
-/// Above and below the line, as integers.
+/// Numerator and denominator at a common scale.
 fn fraction(left: u128, right: u128, digits: Digits) -> (U256, U256) {
     let power = |digits: u8| U256::from(10u128.pow(digits.into()));
     let (left, right) = (U256::from(left), U256::from(right));
@@ -64,12 +64,12 @@ fn fraction(left: u128, right: u128, digits: Digits) -> (U256, U256) {
     }
 }
 
-/// A float with so many digits after the point, half even; `None` where it does not fit.
+/// Rounds a float half-even to `scale` decimal places; `None` on overflow.
 pub(super) fn of_float(value: f64, scale: u8) -> Option<i128> {
     let bits = value.to_bits();
     let (fraction, raised) = ((bits & ((1 << 52) - 1)) as i128, (bits >> 52 & 0x7ff) as i32);
     let magnitude = if raised == 0 { fraction } else { fraction | 1 << 52 };
-    // With its sign from here on: the smallest integer has no magnitude that fits.
+    // Apply the sign first: the magnitude of `i128::MIN` does not fit.
     let mantissa = if value < 0.0 { -magnitude } else { magnitude };
     let exponent = raised.max(1) - 1075;
     // At most 53 + 60 bits.
@@ -77,7 +77,7 @@ pub(super) fn of_float(value: f64, scale: u8) -> Option<i128> {
     Some(match u32::try_from(exponent) {
         Ok(_) if scaled == 0 => 0,
         Ok(up) => scaled.checked_mul(1i128.checked_shl(up).filter(|power| *power > 0)?)?,
-        // So far down that it is less than a half.
+        // The magnitude is below one half.
         Err(_) if exponent < -120 => 0,
         Err(_) => half_even(scaled, 1 << exponent.unsigned_abs()),
     })

@@ -1,7 +1,6 @@
-//! What expressions of every type have in common: inputs, null, choices, and how absent values travel. Knows no operation.
+//! Compilation common to all types: inputs, null, conditionals and the propagation of absent values.
 //!
-//! A closure that calls another costs more than most operations do. So an operation reads a field of the row, and a value
-//! that is the same for every row, without a call: they are its [`Operand`]s.
+//! A nested closure call costs more than most operations, so an [`Operand`] reads fields and constants without one.
 
 use std::sync::Arc;
 
@@ -11,9 +10,9 @@ use featuregrid_protocol::time::Timestamp;
 use super::condition::Condition;
 use super::{Cell, Code, Inputs, Row};
 
-/// A type whose values are copied.
+/// A `Copy` type that a cell can hold.
 pub(super) trait Plain: Copy + Send + Sync + 'static {
-    /// Out of a cell that has one.
+    /// `None` if the cell holds no value of this type.
     fn of(cell: Cell<'_>) -> Option<Self>;
 }
 
@@ -45,10 +44,9 @@ impl Plain for Timestamp {
     }
 }
 
-/// The row of what needs none.
+/// The row for evaluating constant expressions.
 const NONE: Row<'_> = Row { cells: &[], event_time: Timestamp::MIN };
 
-/// What an operation computes with.
 #[derive(Clone)]
 pub(super) enum Operand<T> {
     /// The same for every row.
@@ -60,7 +58,7 @@ pub(super) enum Operand<T> {
 }
 
 impl<T: Plain> Operand<T> {
-    /// A compiled expression; `compile` is that of its type.
+    /// Compiles an operand with the `compile` function of its type.
     pub(super) fn new(
         expression: &Expression,
         inputs: &mut Inputs,
@@ -75,7 +73,6 @@ impl<T: Plain> Operand<T> {
         if is_fixed { Self::Fixed(code(&NONE)) } else { Self::Code(code) }
     }
 
-    /// What it is for a row.
     #[inline]
     pub(super) fn of(&self, row: &Row<'_>) -> Result<T, Absent> {
         match self {
@@ -86,7 +83,7 @@ impl<T: Plain> Operand<T> {
     }
 }
 
-/// An input, a null, `? :` or `coalesce` of a type that is copied.
+/// Compiles an input, a null, `? :` or `coalesce`; `None` for other expressions.
 pub(super) fn compile<T: Plain>(
     expression: &Expression,
     inputs: &mut Inputs,
@@ -121,7 +118,6 @@ pub(super) fn compile<T: Plain>(
     })
 }
 
-/// Several operands of one type.
 pub(super) fn operands<T: Plain>(
     values: &[Expression],
     inputs: &mut Inputs,
@@ -130,7 +126,6 @@ pub(super) fn operands<T: Plain>(
     values.iter().map(|value| Operand::new(value, inputs, compile)).collect()
 }
 
-/// Several expressions, each compiled alike.
 pub(super) fn all<C>(values: &[Expression], inputs: &mut Inputs, compile: fn(&Expression, &mut Inputs) -> C) -> Vec<C> {
     values.iter().map(|value| compile(value, inputs)).collect()
 }
@@ -141,7 +136,7 @@ pub(super) fn absent(row: &Row<'_>, cell: usize) -> Absent {
     if row.cells[cell] == Cell::Bad { Absent::Bad } else { Absent::Null }
 }
 
-/// Both; with a null null, else with a bad number bad.
+/// Combines two results. Null takes precedence over bad.
 #[inline]
 pub(super) fn both<L, R>(left: Result<L, Absent>, right: Result<R, Absent>) -> Result<(L, R), Absent> {
     match (left, right) {
@@ -151,7 +146,7 @@ pub(super) fn both<L, R>(left: Result<L, Absent>, right: Result<R, Absent>) -> R
     }
 }
 
-/// One of several values, by the choice between two.
+/// Reduces the values with `choose`.
 pub(super) fn fold<T: Plain>(values: Vec<Operand<T>>, choose: fn(T, T) -> T) -> Code<T> {
     Arc::new(move |row| {
         let mut values = values.iter().map(|value| value.of(row));
@@ -160,7 +155,7 @@ pub(super) fn fold<T: Plain>(values: Vec<Operand<T>>, choose: fn(T, T) -> T) -> 
     })
 }
 
-/// How many of the bounds, which are literals, are not larger than a value.
+/// Counts the literal `bounds` that are at most `value`.
 pub(super) fn bucket<T: Plain + PartialOrd>(value: Operand<T>, bounds: Vec<Operand<T>>) -> Code<i128> {
     match bounds.iter().map(|bound| bound.of(&NONE)).collect::<Result<Vec<T>, Absent>>() {
         Ok(bounds) => Arc::new(move |row| {
@@ -171,7 +166,7 @@ pub(super) fn bucket<T: Plain + PartialOrd>(value: Operand<T>, bounds: Vec<Opera
     }
 }
 
-/// A checked expression is of the type it is compiled as, and calls functions of that type with as many arguments as they have.
+/// Unreachable for type-checked expressions, whose types and argument counts are correct.
 pub(super) fn unchecked(expression: &Expression) -> ! {
     unreachable!("only checked expressions can be compiled, not {expression:?}")
 }

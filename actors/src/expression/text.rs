@@ -1,5 +1,5 @@
-//! Expressions that are texts: those of the row are borrowed, others are made. Letters are ASCII's, because Unicode's
-//! tables change and state does not.
+//! Compiles text expressions, borrowing from the row if possible. Case conversion is ASCII-only, because state must not
+//! depend on the Unicode version.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use super::condition::Condition;
 use super::shared::{all, both, unchecked};
 use super::{Cell, Inputs, TextCode, exact, float, instant, logic};
 
-/// What `trim` takes away.
+/// The characters that `trim` removes.
 const SPACE: [char; 4] = [' ', '\t', '\n', '\r'];
 
 pub(super) fn compile(expression: &Expression, inputs: &mut Inputs) -> TextCode {
@@ -65,7 +65,7 @@ pub(super) fn compile(expression: &Expression, inputs: &mut Inputs) -> TextCode 
     }
 }
 
-/// Small or capital letters; a text that has none of the others stays as it is.
+/// Converts the case. Allocates only if a character changes.
 fn cased(value: &Expression, inputs: &mut Inputs, moves: fn(&u8) -> bool, moved: fn(&str) -> String) -> TextCode {
     let value = compile(value, inputs);
     Arc::new(move |row| {

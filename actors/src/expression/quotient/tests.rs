@@ -1,4 +1,4 @@
-//! The long division against the short one, and roundings worked out by hand.
+//! Checks wide against narrow division, and rounding against hand-computed results.
 
 use proptest::prelude::*;
 
@@ -19,7 +19,7 @@ fn roundings_by_hand() {
     ] {
         assert_eq!(rounded(left, right, whole, to), want, "{left} / {right}");
     }
-    // A tenth of a hundredth above the middle would be lost on the way through a float.
+    // A float would lose this tiny excess over the midpoint.
     let digits = Digits { left: 18, right: 0 };
     assert_eq!(rounded(125_000_000_000_000_000 + 1, 1, digits, 2), Some(13));
     for (value, scale, want) in [
@@ -43,18 +43,18 @@ proptest! {
     fn both_ways_to_a_rounded_quotient_agree(left: i64, right in 1i64.., shift in 0u32..62, to in 0u8..18) {
         let (left, right) = (i128::from(left), i128::from((right >> shift).max(1)));
         let whole = Digits { left: 0, right: 0 };
-        // The same quotient, of sides that need 256 bits.
+        // The same quotient, with operands that need 256 bits.
         let large = Digits { left: 18, right: 18 };
         let up = 10i128.pow(18);
         prop_assert_eq!(rounded(left * up, right * up, large, to), rounded(left, right, whole, to));
     }
 
     #[test]
-    fn long_division_is_division(left: u128, right in 1u128.., shift in 0u32..120) {
+    fn wide_division_matches_u128_division(left: u128, right in 1u128.., shift in 0u32..120) {
         let right = (right >> shift).max(1);
         let (above, below) = (U256::from(left), U256::from(right));
         prop_assert_eq!((above / below, above % below), (U256::from(left / right), U256::from(left % right)));
-        // What was multiplied comes back.
+        // Division inverts multiplication.
         prop_assert_eq!((above * below / below, above * below % below), (above, U256::ZERO));
     }
 

@@ -1,7 +1,14 @@
-//! Entities of several ranges: index, slabs, application of rows, digests. Knows no sender.
+//! A shard: the entities of several ranges.
 //!
-//! A shard is told what to apply and never asks whether it may: `feed::Receiver` has admitted the frame. Each range
-//! has its plan and its frontier, because one that is replayed may be behind the others.
+//! Frames are applied unchecked, because `feed::Receiver` has admitted them. Each range has its own plan and frontier,
+//! because a replaying range may lag behind.
+//!
+//! - `range`, `slab`, `router`, `frontier`, `layout`: data structures.
+//! - `apply`, `read`: applying frames and reading features.
+//! - `switch`, `translate`: plan changes.
+//! - `scan`, `mark`, `snapshot`, `install`: taking and restoring snapshots.
+//! - `bounded`, `eviction`: the memory limit and eviction to disk.
+//! - `digest`, `inspect`, `hot_keys`: diagnostics.
 
 mod apply;
 mod bounded;
@@ -61,11 +68,11 @@ pub use featuregrid_protocol::snapshot::RowCounts;
 #[derive(Debug)]
 pub struct Shard {
     layout: Arc<Layout>,
-    /// Every plan it was given: rows from before an activation arrive under the plan in force there.
+    /// All known plans. Rows from before an activation arrive under the older plan.
     plans: BTreeMap<ControlIndex, Arc<Plan>>,
     /// In ascending order of prefix.
     ranges: Vec<RangeState>,
-    /// Of [`Shard::ranges`], made anew before the first use after they changed.
+    /// Index over [`Shard::ranges`], rebuilt lazily after they change.
     router: Option<Router>,
     frontiers: Frontiers,
     slab: Slab,
@@ -73,25 +80,25 @@ pub struct Shard {
     scratch: Scratch,
 }
 
-/// Memory kept between calls, so that neither a turn nor a read allocates.
+/// Buffers reused between calls, so that neither updates nor reads allocate.
 #[derive(Debug, Default)]
 struct Scratch {
     leaving: Vec<u64>,
-    /// By group of the view that is read; only those that are [`Scratch::wanted`] were computed.
+    /// One per group of the view being read. Only those in [`Scratch::wanted`] are valid.
     snapshots: Vec<Snapshots>,
     wanted: Vec<bool>,
-    /// Where the pages of the entity that is read are, ladder by ladder.
+    /// The index bucket of each ladder's page, for the entity being read.
     buckets: SmallVec<[Option<usize>; 4]>,
-    /// By result of the view that is read; only what is needed was computed.
+    /// One per result of the view being read. Only the needed ones are valid.
     readings: Vec<Reading>,
     bounds: Vec<Bounds>,
-    /// Per range: whether the frame moves it.
+    /// Per range: whether the frame advances it.
     moving: Vec<bool>,
-    /// How rows of one plan reach the pages of another, and which two these are.
+    /// Cached row translations for the pair of plans in `translated`.
     translations: Vec<Option<(usize, Vec<Option<Translation>>)>>,
     translated: Option<(ControlIndex, ControlIndex)>,
     values: Values,
-    /// Rows since one was looked at for [`Shard::busy`].
+    /// Rows since the last hot-key sample.
     unseen: u32,
 }
 
@@ -111,12 +118,12 @@ impl Shard {
         }
     }
 
-    /// Tells of the plan of an older entry, because frames from before an activation may come.
+    /// Registers an older plan, for frames from before an activation.
     pub fn remember(&mut self, plan: Arc<Plan>) {
         self.plans.insert(plan.index, plan);
     }
 
-    /// Adds a range without state that stands at `positions`, under the newest plan. A range that was here is replaced.
+    /// Adds an empty range at `positions` under the newest plan, replacing any existing one.
     pub fn add_range(&mut self, range: RangeId, positions: Positions) {
         self.remove_range(range);
         let marks = Marks::at(&positions);
@@ -127,7 +134,7 @@ impl Shard {
         self.router = None;
     }
 
-    /// Forgets a range; whether it was here.
+    /// Removes a range and returns whether it was present.
     pub fn remove_range(&mut self, range: RangeId) -> bool {
         let Some(at) = self.find_range(range) else { return false };
         let mut state = self.ranges.remove(at);
@@ -138,18 +145,17 @@ impl Shard {
         true
     }
 
-    /// The ranges that are here, in ascending order of prefix.
+    /// The shard's ranges, in ascending order of prefix.
     pub fn ranges(&self) -> impl DoubleEndedIterator<Item = RangeId> + '_ {
         self.ranges.iter().map(|state| state.range)
     }
 
-    /// The range that holds a key, if it is here.
+    /// The shard's range that contains `hash`, if any.
     #[must_use]
     pub fn range_of(&self, hash: KeyHash) -> Option<RangeId> {
         self.find(hash).map(|at| self.ranges[at].range)
     }
 
-    /// Where a range stands.
     #[must_use]
     pub fn positions(&self, range: RangeId) -> Option<&Positions> {
         let state = &self.ranges[self.find_range(range)?];
@@ -162,7 +168,7 @@ impl Shard {
         self.find_range(range).map(|at| self.ranges[at].layout.plan.index)
     }
 
-    /// The newest plan it was given.
+    /// The newest plan.
     #[must_use]
     pub fn plan(&self) -> &Arc<Plan> {
         &self.layout.plan
@@ -184,13 +190,13 @@ impl Shard {
         self.slab.used_bytes() + self.ranges.iter().map(RangeState::index_bytes).sum::<usize>()
     }
 
-    /// Of [`Shard::bytes`], those of event ids.
+    /// The part of [`Shard::bytes`] used by event ids.
     #[must_use]
     pub fn id_bytes(&self) -> usize {
         self.ranges.iter().map(|state| state.ids.bytes()).sum()
     }
 
-    /// Bytes taken from the allocator: slots that are free included.
+    /// Allocated bytes, including free slots.
     #[must_use]
     pub fn reserved_bytes(&self) -> usize {
         self.slab.reserved_bytes() + self.ranges.iter().map(RangeState::index_bytes).sum::<usize>()
@@ -202,13 +208,12 @@ impl Shard {
         self.ranges.iter().map(RangeState::entities).sum()
     }
 
-    /// [`Shard::bytes`] for each of [`Shard::entities`].
     #[must_use]
     pub fn bytes_per_entity(&self) -> usize {
         self.bytes().div_ceil(self.entities().max(1))
     }
 
-    /// The keys that most rows of a range are of lately, the busiest first; none where no key stands out.
+    /// The recent hot keys of a range, hottest first. Empty if no key dominates.
     #[must_use]
     pub fn busy(&self, range: RangeId) -> Vec<BusyKey> {
         self.find_range(range).map_or_else(Vec::new, |at| self.ranges[at].busy.told())

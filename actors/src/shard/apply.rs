@@ -1,4 +1,4 @@
-//! Applying a frame: rows to pages, then the frontier. Knows no generation: the frame was admitted.
+//! Applies an admitted frame: advances the frontier and adds the rows to their pages.
 
 use std::sync::Arc;
 
@@ -15,23 +15,22 @@ use super::translate::{Values, translations};
 use super::{Scratch, Shard};
 use crate::entity::{Arrival, newest_raw_word};
 
-/// Rows whose pages are fetched from memory together.
+/// Rows whose pages are prefetched together.
 const BATCH: usize = 32;
 
-/// What a frame did.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Applied {
-    /// Rows that lay in the ranges, each counted once.
+    /// The number of rows that belonged to the ranges.
     pub rows: usize,
 }
 
 impl Shard {
-    /// Applies the rows of `frame` that lie in `ranges`, then moves the position of its partition to the frame's end
-    /// for every range of them that is here. `feed::Receiver` has admitted the frame for exactly these ranges. A frame of
-    /// an older index than a range's covers an interval before its activation: the plan of that index must be known.
+    /// Applies the rows of `frame` that lie in `ranges`, and advances those ranges to the frame's end. `feed::Receiver`
+    /// must have admitted the frame for exactly these ranges. If the frame precedes a range's activation, its older
+    /// plan must be registered.
     pub fn apply(&mut self, frame: &Frame, ranges: &RangeSet) -> Applied {
         self.mark(ranges);
-        // T after the frame may be used for its rows: what it tiles now, the page at the new v has tiled too.
+        // Advancing T first is safe: any row that it tiles is also tiled in the canonical page at the new offsets.
         self.frontiers.advance(frame);
         let mut last = None;
         for (state, _) in self.ranges.iter_mut().zip(&self.scratch.moving).filter(|(_, moving)| **moving) {
@@ -54,7 +53,7 @@ impl Shard {
         let moving = &mut self.scratch.moving;
         moving.clear();
         moving.resize(self.ranges.len(), false);
-        // Both are in ascending order, so one walk finds every range of the set.
+        // Both are sorted, so one merge pass finds every range of the set.
         let mut at = 0;
         for range in ranges.iter() {
             while at < self.ranges.len() && self.ranges[at].range < range {
@@ -70,7 +69,7 @@ impl Shard {
     fn apply_rows(&mut self, frame: &Frame) -> usize {
         self.router.get_or_insert_with(|| Router::new(self.ranges.iter().map(|state| state.range)));
         let mut rows = 0;
-        // Boundaries are computed once for all ranges of the same plan that stand at the same T.
+        // Bounds are shared by ranges with the same plan and frontier.
         let mut bounds_of: Option<(usize, *const super::layout::Layout)> = None;
         let mut ahead = frame.rows.iter();
         let mut homes = [const { None }; BATCH];
@@ -96,16 +95,15 @@ impl Shard {
             } else if let Some(plan) = self.plans.get(&frame.index) {
                 rows += usize::from(apply_older(plan, state, &mut self.slab, &mut self.scratch, frame, &row));
             } else {
-                // Going on would lose these rows for ever; a shard that ends is built again from the log.
+                // Continuing would lose these rows. After a panic the shard is rebuilt from the log.
                 unreachable!("rows of {}, for which this shard has no plan", frame.index);
             }
         }
         rows
     }
 
-    /// Finds the ranges of the next rows, and reads the words of their pages that a turn begins with. The reads do not
-    /// depend on each other, so the processor waits for all of them at once, where turns would wait for one after the
-    /// other; each loop waits for one step of the way to the page.
+    /// Finds the ranges of the next rows and prefetches their pages. The loads are independent, so their cache misses
+    /// overlap. Each loop resolves one level of indirection.
     fn fetch<'a>(&self, rows: impl Iterator<Item = Row<'a>>, homes: &mut [Option<Home>; BATCH]) {
         let mut pages = [const { None }; BATCH];
         for ((home, page), row) in homes.iter_mut().zip(&mut pages).zip(rows) {
@@ -134,11 +132,10 @@ impl Shard {
     }
 }
 
-/// Where a row belongs.
 #[derive(Clone, Copy, Debug)]
 struct Home {
     range: usize,
-    /// Where its page probably is in the view's first table.
+    /// The likely bucket of the row's page in the view's first table.
     hint: Option<usize>,
 }
 

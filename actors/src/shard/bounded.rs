@@ -1,5 +1,5 @@
-//! A shard in bounded memory: entities that nobody used lately are written elsewhere, and read again before a row or a read meets
-//! them. Neither shows in any value. Knows no file.
+//! A shard with a memory limit. Idle entities are evicted to a store and reloaded before a row or read needs them.
+//! Eviction never affects values.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -15,30 +15,29 @@ use featuregrid_protocol::snapshot::{seal_pages, unseal_pages};
 
 use super::{Progress, Record, Shard};
 
-/// Where passivated entities are. A record is written once under its number; numbers rise.
+/// Storage for evicted entities. Each record is written once, under an increasing number.
 ///
-/// Nothing has to outlive the shard: after any error it is built again from what is durable.
+/// It need not be durable: after any error the shard is restored from its snapshots.
 pub trait PassiveStore: Debug + Send {
-    /// Whether it has room for more.
     fn has_room(&mut self) -> bool;
 
-    /// Bytes of the records it has.
+    /// The total size of the stored records.
     fn bytes(&self) -> u64;
 
-    /// Takes records, and forgets others.
+    /// Stores `records` and deletes those in `gone`.
     ///
     /// # Errors
-    /// What the system says: nothing it holds can be relied on any more.
+    /// An I/O error, after which the store's content is unreliable.
     fn write(&mut self, records: &[(u64, Vec<u8>)], gone: &[u64]) -> io::Result<()>;
 
-    /// The records of these numbers, which ascend, in one look.
+    /// Reads a batch of records. `numbers` must be ascending.
     ///
     /// # Errors
-    /// The same, and where one is missing.
+    /// An I/O error or a missing record.
     fn read(&mut self, numbers: &[u64]) -> io::Result<Vec<Vec<u8>>>;
 }
 
-/// Records in memory: for simulations, where a disk costs time and shows nothing.
+/// An in-memory store for simulations, which do not need a disk.
 #[derive(Debug, Default)]
 pub struct InMemory(BTreeMap<u64, Vec<u8>>);
 
@@ -65,16 +64,14 @@ impl PassiveStore for InMemory {
     }
 }
 
-/// How much memory a shard may take, and where everything else goes.
+/// A shard's memory limit and the store to evict to.
 #[derive(Debug)]
 pub struct Bound {
-    /// Bytes of pages, index and event ids. Where the last two take more, nothing more can be done.
+    /// The limit for pages, index and event ids. Only pages can be evicted, so it may be exceeded.
     pub bytes: usize,
-    /// Where passivated entities go.
     pub store: Box<dyn PassiveStore>,
 }
 
-/// See the module.
 #[derive(Debug)]
 pub struct BoundedShard {
     shard: Shard,
@@ -83,39 +80,38 @@ pub struct BoundedShard {
 }
 
 impl BoundedShard {
-    /// A shard that nothing is passivated of yet.
+    /// `shard` must have no evicted entities.
     #[must_use]
     pub fn new(shard: Shard, bound: Option<Bound>) -> Self {
         Self { shard, bound }
     }
 
-    /// The shard, for what asks no page.
+    /// For operations that access no page.
     #[must_use]
     pub fn shard(&self) -> &Shard {
         &self.shard
     }
 
-    /// The shard, for what concerns only pages that are in memory, or ranges as a whole.
+    /// For operations on resident pages or whole ranges.
     pub fn shard_mut(&mut self) -> &mut Shard {
         &mut self.shard
     }
 
-    /// Bytes of what is passivated.
     #[must_use]
     pub fn passivated_bytes(&self) -> u64 {
         self.bound.as_ref().map_or(0, |bound| bound.store.bytes())
     }
 
-    /// The shard with the entities of these hashes in memory.
+    /// Reloads the entities with these hashes and returns the shard.
     ///
     /// # Errors
-    /// When the store does not give back what it took: the shard is to be built again.
+    /// A record is unreadable or damaged. The shard must be rebuilt.
     pub fn with(&mut self, hashes: impl Iterator<Item = KeyHash>) -> io::Result<&mut Shard> {
         let numbers = self.shard.missing(hashes);
         self.activate(&numbers)
     }
 
-    /// The shard with everything of a range in memory.
+    /// Reloads all entities of a range and returns the shard.
     ///
     /// # Errors
     /// As [`BoundedShard::with`].
@@ -124,10 +120,10 @@ impl BoundedShard {
         self.activate(&numbers)
     }
 
-    /// Passivates what nobody used lately, until memory is within its bound or the store has no room; the bytes it takes then.
+    /// Evicts idle entities until memory is within the limit or the store is full. Returns the bytes then in use.
     ///
     /// # Errors
-    /// When the store fails: the shard is to be built again.
+    /// The store failed. The shard must be rebuilt.
     pub fn settle(&mut self) -> io::Result<usize> {
         let mut bytes = self.shard.bytes();
         let Some(most) = self.bound.as_ref().map(|bound| bound.bytes) else { return Ok(bytes) };
@@ -141,7 +137,7 @@ impl BoundedShard {
         Ok(bytes)
     }
 
-    /// Passivates what nobody used lately, until so many bytes of pages are free; whether the store had room.
+    /// Evicts idle entities to free `bytes` of pages. Returns whether the store had room.
     ///
     /// # Errors
     /// As [`BoundedShard::settle`].
@@ -156,7 +152,7 @@ impl BoundedShard {
         Ok(true)
     }
 
-    /// As [`Shard::switch`]. A range whose pages change with the plan is in memory as a whole meanwhile, one after the other.
+    /// Like [`Shard::switch`]. Ranges whose pages change are fully reloaded, one at a time.
     ///
     /// # Errors
     /// As [`BoundedShard::settle`].
@@ -179,7 +175,7 @@ impl BoundedShard {
     /// # Errors
     /// As [`BoundedShard::with`].
     pub fn walk(&mut self, range: RangeId, words: usize) -> io::Result<Option<Progress>> {
-        // A slice of pages in memory takes about as long.
+        // This many records take about as long as a slice of resident pages.
         let numbers = self.shard.records_of_walk(range, ACTIVATED_MAX);
         if numbers.is_empty() {
             return Ok(self.shard.walk(range, words));

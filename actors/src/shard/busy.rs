@@ -1,25 +1,25 @@
-//! The keys of a range that most rows are of. Knows no page and no clock: shares of recent rows, not rates.
+//! Detects the hot keys of a range by their share of recent rows.
 //!
-//! Metwally, Agrawal, El Abbadi: Efficient Computation of Frequent and Top-k Elements in Data Streams (2005). Only some rows are
-//! looked at, and old ones fade, so that a key that was busy yesterday is not named today.
+//! Uses Space-Saving (Metwally, Agrawal, El Abbadi: Efficient Computation of Frequent and Top-k Elements in Data
+//! Streams, 2005) on a sample of the rows. Counts decay, so that formerly hot keys disappear.
 
 use serde::{Deserialize, Serialize};
 
-/// One in so many rows is looked at: the others cost nothing.
+/// One row in this many is sampled.
 pub(super) const ONE_IN: u32 = 32;
-/// Keys that are followed: whoever has more than an eighth of all rows is surely among them.
+/// Any key with more than an eighth of the samples is guaranteed to be tracked.
 const FOLLOWED: usize = 8;
-/// After so many rows looked at everything counts half: about a hundred thousand rows of the range.
+/// All counts are halved at this many samples, about 100,000 rows.
 const FADES_AFTER: u32 = 4096;
-/// With fewer, a share would be chance.
+/// With fewer samples, shares are not significant.
 const TOLD_FROM: u32 = 64;
 
-/// A key and its part of the rows that came lately.
+/// A key and its share of the recent rows.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BusyKey {
     /// Canonical key bytes.
     pub key: Vec<u8>,
-    /// Of a thousand rows of its range, at least so many are of this key.
+    /// A lower bound on the key's share of its range's sampled rows.
     pub per_mille: u32,
 }
 
@@ -27,11 +27,10 @@ pub struct BusyKey {
 struct Followed {
     key: Box<[u8]>,
     count: u32,
-    /// How many of these may have been of keys that had the place before.
+    /// The part of `count` inherited from keys that held this counter before.
     others: u32,
 }
 
-/// See the module.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct BusyKeys {
     followed: Vec<Followed>,
@@ -39,7 +38,6 @@ pub(crate) struct BusyKeys {
 }
 
 impl BusyKeys {
-    /// A row of this key was looked at.
     pub(super) fn saw(&mut self, key: &[u8]) {
         self.rows += 1;
         if let Some(known) = self.followed.iter_mut().find(|it| *it.key == *key) {
@@ -55,7 +53,7 @@ impl BusyKeys {
         }
     }
 
-    /// The busiest first; nobody where no key stands out.
+    /// The hot keys, hottest first. Empty if no key dominates.
     pub(super) fn told(&self) -> Vec<BusyKey> {
         let sure = |it: &Followed| (it.count - it.others) * 1000 / self.rows.max(TOLD_FROM);
         let stands_out = |per_mille: u32| per_mille >= 1000 / FOLLOWED as u32;
@@ -68,7 +66,6 @@ impl BusyKeys {
 
 #[cfg(test)]
 mod tests {
-    //! Who has many rows is named with no more than its share; where nobody has, nobody is.
     use proptest::prelude::*;
 
     use super::*;
@@ -80,14 +77,14 @@ mod tests {
     }
 
     #[test]
-    fn a_busy_key_is_named_and_forgotten() {
+    fn hot_key_is_reported_until_it_cools_down() {
         let even = (0..20_000).map(|turn| 1 + turn % 999);
         let half = even.clone().map(|key| if key % 2 == 0 { 0 } else { key });
         let told = saw(half.clone());
         assert_eq!(told.iter().map(|it| it.key.clone()).collect::<Vec<_>>(), [0_u16.to_be_bytes().to_vec()]);
         assert!((400..=510).contains(&told[0].per_mille), "{told:?}");
         assert_eq!(saw(half.chain(even)), []);
-        assert_eq!(saw([7; 10]), [], "too few to say anything");
+        assert_eq!(saw([7; 10]), [], "too few samples");
     }
 
     proptest! {

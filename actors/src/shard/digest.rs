@@ -1,7 +1,8 @@
-//! One number for all state: sha256 over canonical pages in order of (view, key hash, key, ladder). Equal whatever the
-//! number of ranges, their distribution and the order of consumption. Knows no v: whoever compares digests compares it.
+//! The state digest: SHA-256 over the canonical pages in order of (view, key hash, key, ladder). It is independent of
+//! the number of ranges, their placement and the consumption order. It excludes the offsets, which callers must compare
+//! separately.
 //!
-//! The event ids of a key hash are shown as a page, too: before its others, with no key and ladder [`IDS`].
+//! The event ids of a key hash form a pseudo-page before its other pages, with an empty key and ladder [`IDS`].
 
 use std::collections::BTreeMap;
 
@@ -13,19 +14,17 @@ use sha2::{Digest as _, Sha256};
 use super::Shard;
 use featuregrid_protocol::varint::{put, put_signed};
 
-/// What event ids are shown as; no ladder has this number.
+/// The reserved ladder number of the event id pseudo-page.
 pub const IDS: u16 = u16::MAX;
 
-/// A page as digests see it.
+/// A borrowed canonical page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PageBytes<'a> {
-    /// The view.
     pub view: ViewId,
-    /// Hash of the key.
     pub hash: KeyHash,
     /// Canonical key bytes.
     pub key: &'a [u8],
-    /// Which of the view's ladders.
+    /// Index into the view's ladders.
     pub ladder: u16,
     /// Canonical page bytes.
     pub bytes: &'a [u8],
@@ -34,13 +33,11 @@ pub struct PageBytes<'a> {
 /// The digest of some pages.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Digest {
-    /// sha256.
     pub sha256: [u8; 32],
-    /// How many pages.
     pub pages: u64,
 }
 
-/// A digest under way: pages come in order.
+/// Computes a digest from pages added in order.
 #[derive(Clone, Debug, Default)]
 pub struct DigestBuilder {
     hasher: Sha256,
@@ -48,7 +45,6 @@ pub struct DigestBuilder {
 }
 
 impl DigestBuilder {
-    /// Adds the next page.
     pub fn add(&mut self, page: &PageBytes<'_>) {
         self.hasher.update(page.view.0.to_le_bytes());
         self.hasher.update(page.hash.0.to_le_bytes());
@@ -60,7 +56,6 @@ impl DigestBuilder {
         self.pages += 1;
     }
 
-    /// The digest of what was added.
     #[must_use]
     pub fn finish(self) -> Digest {
         Digest { sha256: self.hasher.finalize().into(), pages: self.pages }
@@ -74,8 +69,8 @@ impl std::fmt::Display for Digest {
 }
 
 impl Shard {
-    /// The digest of everything here. Several shards are digested together by calling [`Shard::visit`] view by view
-    /// (in order of id) and range by range.
+    /// The digest of the whole shard. To digest several shards together, call [`Shard::visit`] by view (in id order),
+    /// then by range.
     pub fn digest(&mut self) -> Digest {
         let mut views: Vec<ViewId> = self.layout.views.iter().map(|view| view.id).collect();
         views.sort();
@@ -89,7 +84,7 @@ impl Shard {
         builder.finish()
     }
 
-    /// Shows the canonical pages of one view of one range, in order of (key hash, key, ladder).
+    /// Visits the canonical pages of one view of one range, in order of (key hash, key, ladder).
     pub fn visit(&mut self, view: ViewId, range: RangeId, show: &mut dyn FnMut(&PageBytes<'_>)) {
         let Some(at) = self.find_range(range) else { return };
         let Some(index) = self.ranges[at].layout.view(view) else { return };
@@ -107,7 +102,7 @@ impl Shard {
         ids.into_iter().for_each(|(hash, bytes)| show_ids(hash, &bytes, show));
     }
 
-    /// The ids of a view that are known, by key hash: partition, offset, event time (signed) and hash of each, in order of
+    /// Encodes a view's retained ids by key hash: partition, offset, event time (signed) and hash of each, in order of
     /// (partition, offset).
     fn ids_by_key(&self, at: usize, view: ViewId) -> BTreeMap<KeyHash, Vec<u8>> {
         let state = &self.ranges[at];

@@ -1,5 +1,5 @@
-//! Positions that ranges share. Ranges that stand together move together, so the cost of a frame does not grow with
-//! ranges x partitions. Knows no page.
+//! Partition positions shared between ranges. Ranges at equal positions share one frontier, so the cost of a frame does
+//! not grow with ranges x partitions.
 
 use featuregrid_protocol::frame::Frame;
 use featuregrid_protocol::ids::SourceId;
@@ -25,11 +25,11 @@ struct Frontier {
     positions: Positions,
     /// By source.
     clocks: Clocks,
-    /// Ranges that stand here; 0: free to be used again.
+    /// The number of ranges that use this frontier. At 0 the slot can be reused.
     members: usize,
-    /// Of the members, those the present frame moves.
+    /// The number of members that the current frame advances.
     moving: usize,
-    /// Where the moving ones go, if others stay.
+    /// The new frontier of the advanced members.
     fork: Option<usize>,
 }
 
@@ -38,7 +38,7 @@ struct Frontier {
 pub(crate) struct Frontiers(Vec<Frontier>);
 
 impl Frontiers {
-    /// One more range stands at `positions`.
+    /// Adds a range at `positions` and returns its frontier's index.
     pub(crate) fn join(&mut self, positions: Positions) -> usize {
         if let Some(at) = self.0.iter().position(|frontier| frontier.members > 0 && frontier.positions == positions) {
             self.0[at].members += 1;
@@ -48,7 +48,7 @@ impl Frontiers {
         self.put(frontier)
     }
 
-    /// One range stands here no longer.
+    /// Removes a range from frontier `at`.
     pub(crate) fn leave(&mut self, at: usize) {
         self.0[at].members -= 1;
     }
@@ -62,12 +62,12 @@ impl Frontiers {
         &self.0[at].clocks
     }
 
-    /// A member will be moved by the frame at hand.
+    /// Marks one member to be advanced by the current frame.
     pub(crate) fn mark(&mut self, at: usize) {
         self.0[at].moving += 1;
     }
 
-    /// Moves everything that was marked; [`Frontiers::moved`] then says where each marked range stands.
+    /// Advances all marked members. [`Frontiers::moved`] then returns their new frontiers.
     pub(crate) fn advance(&mut self, frame: &Frame) {
         for at in 0..self.0.len() {
             let frontier = &mut self.0[at];
@@ -93,13 +93,12 @@ impl Frontiers {
         }
     }
 
-    /// Where a marked range of frontier `at` stands now.
+    /// The new frontier of a marked range of frontier `at`.
     pub(crate) fn moved(&self, at: usize) -> usize {
         self.0[at].fork.unwrap_or(at)
     }
 
-    /// Ranges that caught up stand together again: (frontier given up, frontier to use instead). Asked for each
-    /// frontier that a frame moved.
+    /// Merges frontier `moved` into one with equal positions, if any. Returns (old index, new index).
     pub(crate) fn reunite(&mut self, moved: usize) -> Option<(usize, usize)> {
         let mine = &self.0[moved];
         let twin = self.0.iter().enumerate().position(|(at, other)| {

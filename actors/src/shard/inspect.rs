@@ -1,4 +1,4 @@
-//! One entity of one view, for people who look at it: what is there, and where. Knows no value.
+//! Diagnostic information about the state of one entity in one view.
 
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::key::KeyHash;
@@ -13,21 +13,20 @@ use crate::entity::{Page, PageFacts};
 /// One view of one entity.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ActorFacts {
-    /// The range it lies in.
     pub range: RangeId,
-    /// The control entry in force there.
+    /// The range's control index.
     pub index: ControlIndex,
-    /// Where the range stands.
+    /// The range's offsets.
     pub v: OffsetVector,
-    /// Whether it was passivated until it was looked at.
+    /// Whether the entity was evicted before this inspection.
     pub is_passive: bool,
-    /// Its pages, one for each ladder of the view: `None` where nothing of it is visible.
+    /// One page per ladder of the view; `None` if it is empty.
     pub ladders: Vec<Option<PageFacts>>,
 }
 
 impl Shard {
-    /// What is kept of the entity with these canonical key bytes for view `view` (an index into the plan of the key's
-    /// range); `None` where the range is not here or has no such view.
+    /// Describes the entity with canonical key `key` in `view`, an index into its range's plan. `None` if the range or
+    /// view is absent.
     pub fn inspect(&mut self, view: usize, key: &[u8]) -> Option<ActorFacts> {
         let hash = KeyHash::of(key);
         let at = self.find(hash)?;
@@ -43,7 +42,7 @@ impl Shard {
             ladders.push(entry.and_then(|entry| {
                 let mut memory = self.slab.lend(&mut entry.slot);
                 let page = Page::open(shape, &mut memory);
-                // A page of which nothing is left is the same as none; when it goes is nobody's business.
+                // Report an empty page as absent: the time of its removal must not be observable.
                 (!page.is_empty()).then(|| page.inspect())
             }));
         }

@@ -1,4 +1,4 @@
-//! A range from its parts: a base, and deltas laid over it in their order. Knows no object store.
+//! Restores a range from its snapshot parts: a base, then the deltas in order.
 
 use std::sync::Arc;
 
@@ -27,7 +27,6 @@ pub enum InstallError {
         "range {range}: a part has control index {found}, which this node does not know yet; read the control log first"
     )]
     Index {
-        /// Which range.
         range: RangeId,
         /// The part's index.
         found: ControlIndex,
@@ -37,11 +36,8 @@ pub enum InstallError {
         "range {range}: a part contains {view} ladder {ladder}, which the definitions do not have; restore the range from another snapshot or from the log"
     )]
     Unknown {
-        /// Which range.
         range: RangeId,
-        /// The view.
         view: ViewId,
-        /// The ladder.
         ladder: u16,
     },
     /// A key of another range.
@@ -49,7 +45,6 @@ pub enum InstallError {
         "range {range}: a part contains a key of another range; restore the range from another snapshot or from the log"
     )]
     ForeignKey {
-        /// Which range.
         range: RangeId,
     },
     /// The first part is a delta, or another one does not follow the part before it.
@@ -57,22 +52,19 @@ pub enum InstallError {
         "range {range}: part {number} does not continue the part before it; restore the range from another snapshot or from the log"
     )]
     Order {
-        /// Which range.
         range: RangeId,
         /// Counted from the base, 0.
         number: usize,
     },
-    /// Bytes that no release writes.
+    /// The part's bytes are invalid.
     #[error("range {range}: {damaged}")]
     Damaged {
-        /// Which range.
         range: RangeId,
-        /// What is wrong.
         damaged: Damaged,
     },
 }
 
-/// A page that was read, and where it goes.
+/// A decoded page with its ladder and key.
 pub(super) struct Placed {
     ladder: usize,
     hash: KeyHash,
@@ -81,11 +73,11 @@ pub(super) struct Placed {
 }
 
 impl Shard {
-    /// Takes over the state of a range from its parts, oldest first, each under the plan of its control index; a range that
-    /// was here is replaced.
+    /// Restores a range from its parts, oldest first, each under the plan of its control index. Replaces any existing
+    /// state.
     ///
     /// # Errors
-    /// See [`InstallError`]: then the range is not here.
+    /// After an [`InstallError`] the range is absent.
     pub fn install(
         &mut self,
         parts: &[RangeSnapshot],
@@ -104,7 +96,7 @@ impl Shard {
         installed
     }
 
-    /// A range without news stands at later positions: no row of it lies between.
+    /// Advances a range to later positions. The skipped interval must contain no row of the range.
     pub fn stand_at(&mut self, range: RangeId, positions: &Positions) {
         let Some(at) = self.find_range(range) else { return };
         let frontier = self.frontiers.join(positions.clone());
@@ -115,7 +107,7 @@ impl Shard {
         }
     }
 
-    /// Lays a part over what is here of its range: nothing, where it is a base.
+    /// Applies a part on top of the range's state, which is absent for a base.
     fn lay_over(
         &mut self,
         range: RangeId,
@@ -124,7 +116,7 @@ impl Shard {
         plan: Arc<Plan>,
     ) -> Result<(), InstallError> {
         let head = &part.head;
-        // What is in force before the part: up to there its event ids are known already.
+        // The offsets before this part. Event ids below them are already installed.
         let before = self.positions(range).map(offsets).unwrap_or_default();
         if head.range != range || !head.follows(self.index(range).map(|index| (&before, index))) {
             return Err(InstallError::Order { range, number });
@@ -165,7 +157,7 @@ impl Shard {
     }
 }
 
-/// Reads pages of a range and finds their ladders.
+/// Decodes and validates pages of a range and finds their ladders.
 pub(super) fn place(layout: &Layout, range: RangeId, pages: &[SnapshotPage]) -> Result<Vec<Placed>, InstallError> {
     let mut placed = Vec::with_capacity(pages.len());
     for page in pages {
@@ -183,7 +175,7 @@ pub(super) fn place(layout: &Layout, range: RangeId, pages: &[SnapshotPage]) -> 
     Ok(placed)
 }
 
-/// Puts a page where it belongs, in place of an older one.
+/// Inserts a page, replacing any older one.
 pub(super) fn put(state: &mut RangeState, slab: &mut Slab, placed: Placed, mark: Mark) {
     let Placed { ladder, hash, key, page } = placed;
     let (table, shape) = (&mut state.tables[ladder], &state.layout.shapes[ladder]);

@@ -1,4 +1,4 @@
-//! A plan prepared for a shard: the shapes of all ladders in one list, and how features answer. Knows no page.
+//! A plan prepared for execution in a shard: the shapes of all ladders, and how each feature is computed.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -12,60 +12,57 @@ use crate::aggregate::{self, Answer, Collects};
 use crate::expression::Derivations;
 use crate::window::{Bounds, Shape, Target};
 
-/// A plan, executable.
 #[derive(Debug)]
 pub(crate) struct Layout {
     pub(crate) plan: Arc<Plan>,
-    /// As in the plan.
+    /// In plan order.
     pub(crate) views: Vec<ViewLayout>,
     /// Ladders of all views, view by view.
     pub(crate) shapes: Vec<Shape>,
-    /// By shape: the view it is of, and its number there.
+    /// Per shape: its view and its ladder index within the view.
     pub(crate) places: Vec<(ViewId, u16)>,
 }
 
-/// One view.
 #[derive(Debug)]
 pub(crate) struct ViewLayout {
     pub(crate) id: ViewId,
-    /// Whose clock folds its pages.
+    /// The source whose maximum event time is used to fold the view's pages.
     pub(crate) source: SourceId,
     /// Its ladders in [`Layout::shapes`].
     pub(crate) ladders: Range<usize>,
     pub(crate) max_age: Option<Span>,
     pub(crate) features: Vec<FeatureLayout>,
-    /// Per result: what has to be computed for it in this order, itself last.
+    /// Per result: its dependencies in evaluation order, ending with itself.
     pub(crate) needs: Vec<Vec<usize>>,
-    /// Per result: whether it comes of sent values alone, so that nothing of the entity is said by it.
+    /// Per result: whether it depends only on request values.
     pub(crate) is_of_request_alone: Vec<bool>,
     /// The indices of all results.
     pub(crate) all: Arc<[usize]>,
     pub(crate) derivations: Derivations,
 }
 
-/// One feature.
 #[derive(Debug)]
 pub(crate) struct FeatureLayout {
     /// Index among the view's ladders.
     pub(crate) ladder: usize,
     pub(crate) column: usize,
     pub(crate) shift: Shift,
-    /// Its own window.
+    /// The feature's own window.
     pub(crate) own: Look,
-    /// What it is compared with.
+    /// The baseline window of an anomaly feature.
     pub(crate) baseline: Option<Look>,
     pub(crate) answer: Answer,
 }
 
-/// A window that a feature looks at.
+/// A window that a feature reads.
 #[derive(Debug)]
 pub(crate) struct Look {
     pub(crate) target: Target,
-    /// Where its group stands among those of all ladders of the view.
+    /// The index of its group among all groups of the view.
     pub(crate) group: usize,
-    /// Which collection of its ladder is read, if one is.
+    /// The index of the collection to read, if any.
     pub(crate) gather: Option<usize>,
-    /// How many of the rows count, if not all do, and what would have been collected of them.
+    /// For a last-n window: n, and the collection to build from those rows.
     pub(crate) last_n: Option<(u8, Option<Collects>)>,
 }
 
@@ -105,7 +102,7 @@ impl Layout {
         }
     }
 
-    /// The boundaries of one view's ladders, the first of them first.
+    /// The boundaries of one view's ladders, in order.
     pub(crate) fn bounds_of(&self, view: &ViewLayout, t_max: Timestamp, out: &mut Vec<Bounds>) {
         out.clear();
         self.extend_bounds(view, t_max, out);
@@ -121,7 +118,7 @@ impl Layout {
     }
 }
 
-/// A result derived from others needs them first, and they what they are derived from.
+/// The transitive dependencies of each result.
 fn needs(view: &ViewPlan) -> Vec<Vec<usize>> {
     let mut needs: Vec<Vec<usize>> = (0..view.features.len()).map(|feature| vec![feature]).collect();
     for derived in &view.derived {

@@ -1,7 +1,7 @@
-//! What an index remembers of a page beside where it is. Knows no page.
+//! Per-page flags in the index, for snapshots and eviction.
 
-/// In which generation of snapshots a page changed last, whether the present generation's walk has been at it (one bit,
-/// which every walk turns over), and whether anybody used it since room was last made.
+/// Packs the snapshot generation of a page's last change, a visited bit whose meaning flips with each scan, and a bit
+/// for use since the last eviction sweep.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Mark(u32);
 
@@ -10,18 +10,18 @@ const USED: u32 = 2;
 const GENERATION: u32 = 2;
 
 impl Mark {
-    /// Of a page that was restored: older than every generation.
+    /// The mark of a restored page, which is older than every generation.
     pub(crate) fn restored(generation: u32) -> Self {
         Self(generation & VISITED)
     }
 
-    /// Of a page that changes now and need not be visited (again).
+    /// The mark of a page that changes now. It counts as visited.
     #[inline]
     pub(crate) fn changed(generation: u32) -> Self {
         Self(generation << GENERATION | USED | generation & VISITED)
     }
 
-    /// In which it changed last.
+    /// The generation of the last change.
     pub(crate) fn generation(self) -> u32 {
         self.0 >> GENERATION
     }

@@ -1,8 +1,8 @@
-//! Entities whose pages are not in memory: which they are, who goes next, and how they come back. Knows no disk:
-//! [`super::BoundedShard`] has one.
+//! Eviction: the index of evicted entities, victim selection (clock algorithm) and reloading. [`super::BoundedShard`]
+//! does the I/O.
 //!
-//! All pages of the keys with one hash go and come together, as one record that never changes. Nothing here answers for a
-//! passivated entity: before a row or a read meets it, it is activated.
+//! All pages with the same key hash are evicted and reloaded together, as one immutable record. An evicted entity must
+//! be reloaded before a row or read accesses it.
 
 use std::sync::Arc;
 
@@ -20,37 +20,36 @@ use super::{InstallError, Shard};
 use crate::entity::Page;
 use crate::window::Bounds;
 
-/// One that was passivated.
 #[derive(Clone, Copy, Debug)]
 struct Passive {
     hash: u64,
-    /// Of its record.
+    /// The number of its record.
     number: u64,
-    /// Nothing is left of it once T is here.
+    /// The T at which all its data has expired.
     until: Timestamp,
-    /// Of the page that changed last.
+    /// The mark of its most recently changed page.
     mark: Mark,
     /// Its keys, counted once for each view.
     keys: u32,
 }
 
-/// Those of one range.
+/// The evicted entities of one range.
 #[derive(Debug, Default)]
 pub(crate) struct Passives {
     entities: HashTable<Passive>,
     keys: usize,
 }
 
-/// A passivated entity as it is written: every page of it.
+/// All pages of an evicted entity.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
-    /// Used once in a shard's life; numbers rise.
+    /// Unique within a shard instance, and increasing.
     pub number: u64,
-    /// Its pages, folded to the T of when it went.
+    /// Folded to T at the time of eviction.
     pub pages: Vec<SnapshotPage>,
 }
 
-/// Where the next idle entity is looked for.
+/// The position of the clock sweep.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Hand {
     range: usize,
@@ -58,12 +57,11 @@ pub(super) struct Hand {
     bucket: usize,
 }
 
-/// What a shard knows of its records.
 #[derive(Debug, Default)]
 pub(super) struct Records {
     hand: Hand,
     next: u64,
-    /// Nobody asks for these any more.
+    /// Records that can be deleted.
     gone: Vec<u64>,
 }
 
@@ -82,7 +80,7 @@ impl Passives {
         self.entities.is_empty()
     }
 
-    /// Records of those that changed in or after a generation.
+    /// The records of the entities that changed in or after `generation`.
     pub(super) fn changed_since(&self, generation: u32) -> Vec<u64> {
         let changed = self.entities.iter().filter(|passive| passive.mark.generation() >= generation);
         changed.map(|passive| passive.number).collect()
@@ -102,13 +100,13 @@ impl Passives {
 }
 
 impl Shard {
-    /// Passivates entities that nobody used lately until so many bytes of pages are free, or everything was looked at: their
-    /// records, to be kept until they are [`Shard::gone`].
+    /// Evicts idle entities until `bytes` of pages are freed or all were examined. The caller must store the returned
+    /// records until [`Shard::gone`] lists them.
     pub fn passivate(&mut self, bytes: usize) -> Vec<Record> {
         let mut records = Vec::new();
         let goal = self.slab.used_bytes().saturating_sub(bytes);
         let buckets = self.ranges.iter().flat_map(|state| &state.tables).map(HashTable::num_buckets).sum::<usize>();
-        // In the first round those that were used are only told to rest.
+        // Two rounds, because the first only clears the bit of recently used pages.
         let mut left = 2 * buckets;
         let mut bounds: (Option<usize>, Vec<Bounds>) = (None, Vec::new());
         while left > 0 && self.slab.used_bytes() > goal {
@@ -143,7 +141,7 @@ impl Shard {
         records
     }
 
-    /// Takes every page with this hash out of memory; `None` where nothing is left in them.
+    /// Removes all pages with this hash from memory; `None` if they are all empty.
     fn take_entity(&mut self, at: usize, hash: u64, bounds: &[Bounds]) -> Option<Record> {
         let state = &mut self.ranges[at];
         let layout = Arc::clone(&state.layout);
@@ -181,8 +179,8 @@ impl Shard {
         Some(Record { number: passive.number, pages })
     }
 
-    /// Records of the passivated ones among these, in ascending order: hand them to [`Shard::activate`] before anything asks
-    /// for these keys.
+    /// The record numbers of the evicted entities among `hashes`, ascending. Pass the records to [`Shard::activate`]
+    /// before accessing these keys.
     #[must_use]
     pub fn missing(&self, hashes: impl Iterator<Item = KeyHash>) -> Vec<u64> {
         let mut numbers = Vec::new();
@@ -199,7 +197,7 @@ impl Shard {
         numbers
     }
 
-    /// Records of everything that is passivated in a range, in ascending order.
+    /// The record numbers of all evicted entities of a range, ascending.
     #[must_use]
     pub fn missing_in(&self, range: RangeId) -> Vec<u64> {
         let passive = self.find_range(range).map(|at| self.ranges[at].passive.changed_since(0));
@@ -208,22 +206,21 @@ impl Shard {
         numbers
     }
 
-    /// Whether anything is passivated.
     #[must_use]
     pub fn has_passive(&self) -> bool {
         self.ranges.iter().any(|state| !state.passive.is_empty())
     }
 
-    /// Keys that are, counted once for each view.
+    /// The number of evicted keys, counted once per view.
     #[must_use]
     pub fn passivated(&self) -> usize {
         self.ranges.iter().map(|state| state.passive.keys()).sum()
     }
 
-    /// Takes entities back into memory.
+    /// Loads evicted entities back into memory.
     ///
     /// # Errors
-    /// See [`InstallError`]: a record is not what was written. The shard is not to be used any more.
+    /// A record is damaged. The shard must not be used afterwards.
     pub fn activate(&mut self, records: impl IntoIterator<Item = Record>) -> Result<(), InstallError> {
         for Record { number, pages } in records {
             let Some(hash) = pages.first().map(|page| KeyHash::of(&page.key)) else { continue };
@@ -231,7 +228,7 @@ impl Shard {
             let state = &mut self.ranges[at];
             let Some(passive) = state.passive.remove(hash, number) else { continue };
             self.records.gone.push(number);
-            // A walk that began since has the record.
+            // A scan that started after the eviction reads the record instead.
             let mark = passive.mark.visited(state.generation).used();
             let placed = place(&state.layout, state.range, &pages)?;
             placed.into_iter().for_each(|placed| put(state, &mut self.slab, placed, mark));
@@ -239,19 +236,19 @@ impl Shard {
         Ok(())
     }
 
-    /// Records that nobody will ask for any more. Each is named once.
+    /// Returns the records that can be deleted, each only once.
     pub fn gone(&mut self) -> Vec<u64> {
         let is_asked = |state: &RangeState| state.walk.as_ref().is_some_and(|walk| walk.wants_records());
-        // A walk may want what was activated after it began.
+        // A scan may still need the record of an entity that was reloaded after it started.
         if self.ranges.iter().any(is_asked) { Vec::new() } else { std::mem::take(&mut self.records.gone) }
     }
 
-    /// Records of a range that is let go.
+    /// Marks the records of a removed range for deletion.
     pub(super) fn forget_passive(&mut self, passive: &Passives) {
         self.records.gone.extend(passive.entities.iter().map(|passive| passive.number));
     }
 
-    /// Lets those go of which nothing is left at the range's T.
+    /// Drops the evicted entities that have expired at the range's T.
     pub(super) fn forget_expired(&mut self, at: usize) {
         let state = &mut self.ranges[at];
         // A source without events has no clock, and no pages.

@@ -1,4 +1,4 @@
-//! One range: an index for each ladder, the event ids it knows, and how much was applied. Knows neither frame nor clock.
+//! The state of one range: a page index per ladder, event ids and row counts.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,7 +23,6 @@ use crate::dedup::{Horizon, KnownIds};
 use crate::entity::{Arrival, Page, has_key, initial_words};
 use crate::window::{Bounds, Shape};
 
-/// Where the page of a key is.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Entry {
     pub(crate) hash: u64,
@@ -31,44 +30,43 @@ pub(crate) struct Entry {
     pub(crate) mark: Mark,
 }
 
-/// The index of one ladder of one range: of its own, so that growing it never stalls the others.
+/// The page index of one ladder of one range. Separate tables keep each rehash short.
 pub(crate) type Table = HashTable<Entry>;
 
-/// State of one range.
 #[derive(Debug)]
 pub(crate) struct RangeState {
     pub(crate) range: RangeId,
     pub(crate) layout: Arc<Layout>,
     /// Index into the shard's frontiers.
     pub(crate) frontier: usize,
-    /// As [`Layout::shapes`].
+    /// Parallel to [`Layout::shapes`].
     pub(crate) tables: Vec<Table>,
-    /// Entities that are in none of them.
+    /// Evicted entities, which are in no table.
     pub(crate) passive: Passives,
-    /// Event ids that are known, those of views that the plan has no more included.
+    /// Retained event ids, including those of removed views.
     pub(crate) ids: KnownIds,
     /// Rows by view of the layout.
     pub(crate) rows: Vec<RowCounts>,
-    /// Rows of views that the plan has no more.
+    /// Row counts of removed views.
     pub(crate) retired: BTreeMap<ViewId, RowCounts>,
-    /// Counts walks; see [`super::walk`].
+    /// Incremented by each snapshot scan; see [`super::walk`].
     pub(crate) generation: u32,
-    /// In which of them a row came last.
+    /// The generation in which the last row arrived.
     pub(crate) changed: u32,
     pub(crate) marks: Marks,
     pub(crate) walk: Option<Box<Walk>>,
-    /// No part of the state: two nodes may have seen different rows of it.
+    /// Not part of the canonical state: replicas may sample different rows.
     pub(crate) busy: BusyKeys,
 }
 
-/// All keys of a range share their leading bits, which is where the table looks first: mixes lower ones in.
+/// Mixes lower bits into the leading ones, which the table compares first but all keys of a range share.
 #[inline]
 pub(crate) fn spread(hash: u64) -> u64 {
     hash ^ hash << 24
 }
 
 impl RangeState {
-    /// A range without pages whose state is durable at `marks`, or begins there.
+    /// An empty range. `marks` holds its snapshot or start offsets.
     pub(crate) fn new(range: RangeId, layout: Arc<Layout>, frontier: usize, marks: Marks) -> Self {
         let tables = layout.shapes.iter().map(|_| Table::new()).collect();
         let rows = vec![RowCounts::default(); layout.views.len()];
@@ -94,14 +92,13 @@ impl RangeState {
         present.unwrap_or_else(|| self.retired.get(&view).copied().unwrap_or_default())
     }
 
-    /// Rows by view, views without any left out.
+    /// Row counts of the views that have rows.
     pub(crate) fn rows_by_view(&self) -> BTreeMap<ViewId, RowCounts> {
         let present = self.layout.views.iter().map(|view| view.id).zip(self.rows.iter().copied());
         let all = self.retired.iter().map(|(view, rows)| (*view, *rows)).chain(present);
         all.filter(|(_, rows)| *rows != RowCounts::default()).collect()
     }
 
-    /// Takes over rows by view.
     pub(crate) fn set_rows(&mut self, mut rows: BTreeMap<ViewId, RowCounts>) {
         for (view, counts) in self.layout.views.iter().zip(&mut self.rows) {
             *counts = rows.remove(&view.id).unwrap_or_default();
@@ -109,7 +106,7 @@ impl RangeState {
         self.retired = rows;
     }
 
-    /// The event ids that are known at `positions`, where the range stands.
+    /// The event ids retained at the range's current `positions`.
     pub(crate) fn known_ids(&self, positions: &Positions) -> impl Iterator<Item = (PartitionId, ViewId, KnownId)> {
         self.ids.known(|partition| horizon_of(&self.layout.plan, partition, positions))
     }
@@ -120,7 +117,7 @@ impl RangeState {
         }
     }
 
-    /// Gives back the index's memory where most of its pages have left.
+    /// Shrinks the tables that are less than a quarter full.
     pub(crate) fn shrink(&mut self) {
         for table in self.tables.iter_mut().filter(|table| table.len() < table.capacity() / 4) {
             table.shrink_to(table.len() * 2, |entry| spread(entry.hash));
@@ -136,7 +133,7 @@ impl RangeState {
         self.layout.views.iter().filter_map(pages).sum::<usize>() + self.passive.keys()
     }
 
-    /// One turn: a row to the page of its key in `ladder`. The hint is of [`guess`].
+    /// Applies a row to its key's page in `ladder`. `hint` comes from [`guess`].
     #[inline]
     pub(crate) fn turn(
         &mut self,
@@ -160,7 +157,7 @@ impl RangeState {
         }
     }
 
-    /// Folds every page of a ladder to `bounds` and forgets the empty ones.
+    /// Folds every page of a ladder to `bounds` and removes the empty ones.
     pub(crate) fn sweep(&mut self, ladder: usize, bounds: &Bounds, slab: &mut Slab, leaving: &mut Vec<u64>) {
         let shape = &self.layout.shapes[ladder];
         self.tables[ladder].retain(|entry| {
@@ -178,13 +175,13 @@ impl RangeState {
     }
 }
 
-/// How far behind its partition's prefix max an event of it may be, and its id is known.
+/// How far an event may lag behind its partition's maximum event time while its id is retained.
 pub(crate) fn ids_known_for(plan: &Plan, partition: PartitionId) -> Span {
-    // A partition is of a source of the plan it was read under, and sources stay.
+    // The source always exists, because later plans never remove one.
     plan.source(partition.source()).map_or(Span(0), SourcePlan::ids_known_for)
 }
 
-/// How far back ids of a partition are known at `positions`.
+/// A partition's deduplication horizon at `positions`.
 pub(crate) fn horizon_of(plan: &Plan, partition: PartitionId, positions: &Positions) -> Horizon {
     let (max, next) = positions.get(&partition).map_or((Timestamp::MIN, 0), |position| (position.max, position.next));
     Horizon::of(max, next, ids_known_for(plan, partition))
@@ -202,7 +199,7 @@ pub(crate) fn guess(table: &Table, hash: KeyHash) -> Option<usize> {
     table.find_bucket_index(spread(hash.0), |entry| entry.hash == hash.0)
 }
 
-/// The bucket of a key's page, which is made if it is new. A hint that no longer holds does no harm.
+/// The bucket of a key's page, which is created if missing. A stale hint is harmless.
 #[inline]
 fn find_or_create(
     table: &mut Table,

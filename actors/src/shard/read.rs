@@ -1,4 +1,4 @@
-//! Answering one view of one entity. Knows neither clock nor client.
+//! Reads the features of one view of one entity.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -42,17 +42,17 @@ impl Selection {
         Self { view, results: (0..plan.views[view].results().count()).collect() }
     }
 
-    /// Where `result` stands among the readings.
+    /// The index of `result` in the readings.
     #[must_use]
     pub fn place(&self, result: usize) -> Option<usize> {
         self.results.iter().position(|selected| *selected == result)
     }
 }
 
-/// A view of one entity at one instant.
+/// The results of one view of one entity at one evaluation time.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ViewReading {
-    /// The effective instant; the one asked for where it is out of range.
+    /// The effective evaluation time, or the requested one if that is out of range.
     pub instant: Timestamp,
     /// Whether it had to be rounded.
     pub edge: Edge,
@@ -60,28 +60,27 @@ pub struct ViewReading {
     pub readings: Vec<Reading>,
     /// The control index in force.
     pub index: ControlIndex,
-    /// The newest visible event that an answerable read can still see.
+    /// The time of the entity's newest unexpired event.
     pub newest_event: Option<Timestamp>,
     /// The range the entity lies in: its positions are the token.
     pub range: RangeId,
 }
 
 impl Shard {
-    /// Reads every result of view `view` (an index into the plan of the key's range) of the entity with these canonical
-    /// key bytes, with nothing sent; `None` where the range is not here or has no such view.
+    /// Reads all results of `view`, an index into the plan of the key's range, without request values. `key` is
+    /// canonical. `None` if the range or view is absent.
     pub fn read(&mut self, view: usize, key: &[u8], as_of: AsOf) -> Option<ViewReading> {
         self.read_with(view, key, as_of, SentRow::default())
     }
 
-    /// The same with values that were sent for the entity.
+    /// Like [`Shard::read`], with request values.
     pub fn read_with(&mut self, view: usize, key: &[u8], as_of: AsOf, sent: SentRow<'_>) -> Option<ViewReading> {
         let at = self.find(KeyHash::of(key))?;
         let all = Arc::clone(&self.ranges[at].layout.views.get(view)?.all);
         self.read_results(view, &all, key, as_of, sent)
     }
 
-    /// The same for some of the view's results, by their indices. No other is computed, unless one of these is derived
-    /// from it.
+    /// Like [`Shard::read_with`], but computes only `results` and their dependencies.
     pub fn read_results(
         &mut self,
         view: usize,
@@ -104,7 +103,7 @@ impl Shard {
         let asked_for = meant(as_of, seen, source.max_skew);
         let resolve = |asked_for| resolve(asked_for, seen, t_max, source.slack);
         let instant = resolve(asked_for);
-        // Without the event that triggers the read, a feature answers as one tick before.
+        // A feature that excludes the current event is evaluated one tick earlier.
         let before = resolve(asked_for - Span::TICK);
         self.want(&layout, plan, results);
         let found = instant.filter(|instant| self.evaluate(at, &layout, plan, instant.at, before));
@@ -138,8 +137,7 @@ impl Shard {
         })
     }
 
-    /// Looks at the words of pages that reads of these keys begin with. The looks do not depend on each other, so the
-    /// processor waits for all of them at once, where reads would wait for one after the other.
+    /// Prefetches the pages of these keys. The loads are independent, so their cache misses overlap.
     pub fn fetch_for_read<'k>(&self, keys: impl Iterator<Item = (usize, &'k [u8])>) {
         let page = |(view, key): (usize, &[u8])| {
             let hash = KeyHash::of(key);
@@ -154,7 +152,7 @@ impl Shard {
         std::hint::black_box(looks);
     }
 
-    /// Folds the entity's pages to T, remembers where they are and says what they have seen.
+    /// Folds the entity's pages to T, stores their buckets in the scratch buffer and returns their newest event times.
     pub(super) fn fold_entity(
         &mut self,
         at: usize,
@@ -172,7 +170,7 @@ impl Shard {
             let bucket = find(table, shape, &self.slab, hash, key);
             self.scratch.buckets.push(bucket);
             let Some(entry) = bucket.and_then(|bucket| table.get_bucket_mut(bucket)) else { continue };
-            // A snapshot under way has the page as it was at its own T, and this read folds it to the present one.
+            // A running snapshot scan needs the page at its own T, so it must encode the page before this fold.
             if let Some(walk) = &mut state.walk {
                 walk.before_turn(ladder, layout, entry, &mut self.slab);
             }
@@ -187,7 +185,7 @@ impl Shard {
         seen
     }
 
-    /// Marks the groups that these results look at.
+    /// Marks the window groups that these results need.
     fn want(&mut self, layout: &Layout, view: &ViewLayout, results: &[usize]) {
         let groups = layout.shapes[view.ladders.clone()].iter().map(|shape| shape.groups.len()).sum::<usize>();
         let Scratch { wanted, snapshots, .. } = &mut self.scratch;
@@ -203,8 +201,8 @@ impl Shard {
         }
     }
 
-    /// Evaluates the wanted groups of the entity folded last at one instant, those without the current event at what is
-    /// `before` it; whether some ladder has a row in its longest window.
+    /// Evaluates the marked groups of the entity folded last. Groups that exclude the current event use `before`.
+    /// Returns whether any ladder has a row in its longest window.
     fn evaluate(
         &mut self,
         at: usize,
@@ -220,7 +218,7 @@ impl Shard {
             let entry = bucket.and_then(|bucket| self.ranges[at].tables[ladder].get_bucket_mut(bucket));
             let mut memory = entry.map(|entry| self.slab.lend(&mut entry.slot));
             for (nth, (group, (out, is_wanted))) in shape.groups.iter().zip(groups.by_ref()).enumerate() {
-                // The first group tells whether the entity is found, whatever is wanted.
+                // The first group determines whether the entity is found, so it is evaluated even if unmarked.
                 let tells = nth == 0 && !found;
                 if !is_wanted && !tells {
                     continue;
@@ -244,8 +242,8 @@ impl Shard {
         found
     }
 
-    /// Whether the newest row that the view can be found by is older than its `max_age`. Behind a rounded instant only
-    /// tiles are known, so no age is judged there.
+    /// Whether the newest row in the view's longest windows is older than `max_age`. Always false for a rounded
+    /// evaluation time, where exact row times are unavailable.
     fn is_outside_max_age(&mut self, at: usize, layout: &Layout, view: &ViewLayout, instant: Instant) -> bool {
         let (Some(max_age), Edge::Exact) = (view.max_age, instant.edge) else { return false };
         let newest = view.ladders.clone().zip(&self.scratch.buckets).filter_map(|(ladder, bucket)| {
@@ -254,13 +252,13 @@ impl Shard {
             let mut memory = self.slab.lend(&mut entry.slot);
             let page = Page::open(shape, &mut memory);
             let newest = page.newest_before(instant.at);
-            // What has left the longest window may be forgotten at any time: it says nothing.
+            // Ignore rows outside the longest window: they may be pruned at any time.
             (newest > Timestamp::MIN && page.finds(newest, instant.at)).then_some(newest)
         });
         newest.max().is_some_and(|newest| instant.at - newest > max_age)
     }
 
-    /// A derived result, after all that it is derived from.
+    /// Computes a derived result after its dependencies.
     fn derive(
         &mut self,
         view: &ViewLayout,
@@ -310,7 +308,7 @@ impl Shard {
 }
 
 impl ViewLayout {
-    /// Whether the head of some feature is not the one meant.
+    /// Whether the evaluation time of any feature was rounded.
     fn edge(&self, instant: Instant, before: Option<Instant>) -> Edge {
         let is_rounded = before.is_some_and(|before| before.edge == Edge::Rounded)
             && self.features.iter().any(|feature| feature.shift == Shift::Current);
@@ -318,7 +316,7 @@ impl ViewLayout {
     }
 }
 
-/// What a window holds of a column: of all its rows, or of the last few.
+/// A column's aggregate over a window, or over its last n rows.
 #[inline]
 fn held<'s>(
     shape: &Shape,
@@ -340,13 +338,13 @@ fn held<'s>(
     }
 }
 
-/// Stands where nothing was computed; only what is needed is looked at.
+/// A placeholder for results that are not needed. Never read.
 fn not_computed() -> Reading {
     let (value, status) = (Value::Null, Status::NotFound);
     Reading { value, status, inexact_input: false, partial_coverage: false, rounded: false }
 }
 
-/// An old value is still the value; that a default stands in is not to be hidden.
+/// Flags a reading as too old but keeps its value. Other statuses, such as `Defaulted`, take precedence.
 fn age(reading: &mut Reading) {
     if let Status::Present | Status::NullValue = reading.status {
         reading.status = Status::OutsideMaxAge;

@@ -1,21 +1,20 @@
-//! Which range holds a hash, in one step. Knows nothing of what a range is beyond its prefix.
+//! A lookup table from key hash to range.
 
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::range::RangeId;
 
-/// Leading bits that are looked up; finer ranges than this share a place and are searched. 16 KB at most.
+/// Leading hash bits that index the table, which limits it to 16 KB. Finer ranges share an entry and need a search.
 const BITS_MAX: u8 = 12;
 const NONE: u32 = u32::MAX;
 const SEVERAL: u32 = u32::MAX - 1;
 
-/// What a lookup says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Route {
     /// No range holds it.
     Nowhere,
-    /// This one, by index in ascending order of prefix.
+    /// The range's index, in ascending order of prefix.
     To(usize),
-    /// Look for it: finer ranges share the place.
+    /// Finer ranges share this entry, so the caller must search.
     Search,
 }
 
@@ -33,7 +32,7 @@ impl Default for Router {
 }
 
 impl Router {
-    /// For these ranges, in ascending order of prefix, which do not overlap.
+    /// `ranges` must be disjoint and sorted by prefix.
     pub(crate) fn new(ranges: impl Iterator<Item = RangeId> + Clone) -> Self {
         let bits = ranges.clone().map(|range| range.bits).max().unwrap_or(0).min(BITS_MAX);
         let mut places = vec![NONE; 1 << bits];
@@ -48,7 +47,6 @@ impl Router {
         Self { bits, places }
     }
 
-    /// Where `hash` belongs.
     #[inline]
     pub(crate) fn route(&self, hash: KeyHash) -> Route {
         match self.places[place(hash.0, self.bits)] {
@@ -66,14 +64,13 @@ fn place(hash: u64, bits: u8) -> usize {
 
 #[cfg(test)]
 mod tests {
-    //! The table agrees with asking every range.
     use proptest::prelude::*;
 
     use super::*;
 
     proptest! {
         #[test]
-        fn routes_agree_with_asking_every_range(
+        fn lookup_matches_linear_search(
             splits in prop::collection::vec((any::<prop::sample::Index>(), any::<bool>()), 0..40), deep: bool, hashes: [u64; 20],
         ) {
             let mut ranges = vec![RangeId::WHOLE];

@@ -1,31 +1,30 @@
-//! Pages in slots of size classes. Knows no page: a slot is words, and what its page has gathered beside them.
+//! A slab allocator for pages. A slot holds a page's words and refers to its heap data.
 //!
-//! Eight classes to a doubling, so that a slot wastes at most an eighth; slots of one class stand side by side in
-//! chunks, so that a page costs no allocation of its own.
+//! There are eight size classes per doubling, so a slot wastes at most an eighth. Slots of one class share chunks, so a
+//! page needs no allocation of its own.
 
 use crate::entity::{Gathered, LoosePage, Memory};
 
-/// Smallest slot, words.
+/// The smallest slot, in words.
 const SMALLEST: usize = 16;
-/// Classes to a doubling.
+/// Size classes per doubling.
 const STEPS: usize = 8;
 /// Words of a chunk; a larger slot has a chunk of its own. Small enough that a rarely used class costs little, large
 /// enough that chunks are few.
 const CHUNK: usize = 8192;
-/// Up to here a page that outgrows its slot gets an eighth more than it asks for: small pages grow row by row.
+/// Below this many words a growing page gets an eighth extra, because small pages grow row by row.
 const GENEROUS_UNTIL: usize = 2048;
 
-/// Where a page is.
+/// The location of a page in the slab.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Slot {
     class: u16,
     index: u16,
     chunk: u32,
-    /// Where what is gathered stands; [`NONE`] where nothing is.
+    /// Index of the page's heap data, or [`NONE`].
     gathered: u32,
 }
 
-/// Nothing is gathered.
 const NONE: u32 = u32::MAX;
 
 #[derive(Debug, Default)]
@@ -34,12 +33,11 @@ struct Class {
     free: Vec<Slot>,
 }
 
-/// Slots of every class.
 #[derive(Debug, Default)]
 pub(crate) struct Slab {
     classes: Vec<Class>,
     gathered: Vec<Gathered>,
-    /// Places in `gathered` that no slot has.
+    /// Unused indexes in `gathered`.
     free_gathered: Vec<u32>,
     gathered_bytes: usize,
     used_words: usize,
@@ -59,7 +57,7 @@ fn words_of(class: usize) -> usize {
 }
 
 impl Slab {
-    /// A slot of at least `words` words; what it holds is left over.
+    /// Allocates a slot of at least `words` words. It may contain stale data.
     pub(crate) fn allocate(&mut self, words: usize) -> Slot {
         let class = class_of(words);
         if class >= self.classes.len() {
@@ -80,7 +78,6 @@ impl Slab {
         slot(0)
     }
 
-    /// Gives a slot back.
     pub(crate) fn free(&mut self, slot: Slot) {
         self.used_words -= words_of(slot.class.into());
         if let Some(gathered) = self.gathered.get_mut(slot.gathered as usize) {
@@ -90,7 +87,6 @@ impl Slab {
         self.classes[usize::from(slot.class)].free.push(Slot { gathered: NONE, ..slot });
     }
 
-    /// A place for what a page gathers.
     fn gather(&mut self) -> u32 {
         self.free_gathered.pop().unwrap_or_else(|| {
             self.gathered.push(Gathered::default());
@@ -98,14 +94,13 @@ impl Slab {
         })
     }
 
-    /// The words of a slot.
     #[inline]
     pub(crate) fn words(&self, slot: Slot) -> &[u64] {
         let words = words_of(slot.class.into());
         &self.classes[usize::from(slot.class)].chunks[slot.chunk as usize][usize::from(slot.index) * words..][..words]
     }
 
-    /// A slot holding a page, of which so many words stand at the end.
+    /// Moves a page into a new slot, keeping its last `tail` words at the end.
     pub(crate) fn store(&mut self, LoosePage { words, gathered }: LoosePage, tail: usize) -> Slot {
         let mut slot = self.allocate(words.len());
         let mut lent = self.lend(&mut slot);
@@ -120,7 +115,7 @@ impl Slab {
         slot
     }
 
-    /// A slot to work in. `slot` is changed when the page moves.
+    /// Borrows a slot mutably. `slot` is updated if the page moves.
     #[inline]
     pub(crate) fn lend<'a>(&'a mut self, slot: &'a mut Slot) -> Lent<'a> {
         let chunk = self.take(*slot);
@@ -129,13 +124,13 @@ impl Slab {
         Lent { slab: self, slot, chunk, from, to, gathered_bytes }
     }
 
-    /// Bytes of slots in use, and of what their pages have gathered.
+    /// Bytes of the slots in use, including heap data.
     pub(crate) fn used_bytes(&self) -> usize {
         let gathering = self.gathered.len() - self.free_gathered.len();
         self.used_words * size_of::<u64>() + self.gathered_bytes + gathering * size_of::<Gathered>()
     }
 
-    /// Bytes of all slots, and of what pages have gathered.
+    /// Bytes of all slots, including heap data.
     pub(crate) fn reserved_bytes(&self) -> usize {
         let gathered = self.gathered_bytes + self.gathered.capacity() * size_of::<Gathered>();
         self.reserved_words * size_of::<u64>() + gathered
@@ -156,7 +151,7 @@ fn span(slot: Slot) -> (usize, usize) {
     (from, from + words)
 }
 
-/// A slot under work: its chunk is taken out of the slab until this is dropped, so that every access is one step.
+/// A borrowed slot. Its chunk is moved out of the slab until drop, so that each access needs only one indirection.
 #[derive(Debug)]
 pub(crate) struct Lent<'a> {
     slab: &'a mut Slab,
@@ -164,7 +159,7 @@ pub(crate) struct Lent<'a> {
     chunk: Box<[u64]>,
     from: usize,
     to: usize,
-    /// Of what was gathered when it was lent.
+    /// The size of the heap data when the slot was borrowed.
     gathered_bytes: usize,
 }
 
@@ -193,7 +188,7 @@ impl Memory for Lent<'_> {
         chunk[from..from + kept].copy_from_slice(&self.chunk[self.from..self.from + kept]);
         let before = std::mem::replace(&mut self.chunk, chunk);
         self.slab.put(old, before);
-        // What is gathered stays where it is.
+        // The heap data does not move.
         self.slab.free(Slot { gathered: NONE, ..old });
         *self.slot = Slot { gathered: old.gathered, ..new };
         (self.from, self.to) = (from, to);
@@ -224,7 +219,6 @@ impl Drop for Lent<'_> {
 
 #[cfg(test)]
 mod tests {
-    //! Classes are fine and reachable; slots are reused.
     use super::*;
 
     #[test]

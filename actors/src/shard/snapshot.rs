@@ -1,4 +1,4 @@
-//! The whole state of a range at one v, or what changed of it since another. Knows no object store.
+//! The snapshot of a range: its full state at given offsets, or the changes since earlier ones.
 
 use std::io;
 use std::sync::Arc;
@@ -16,17 +16,17 @@ use super::slab::{Slab, Slot};
 use crate::entity::{Page, encode, key_in};
 use crate::window::Bounds;
 
-/// A range at (control index, positions): canonical, so equal on every node that gets there.
+/// A range at (control index, positions). Canonical, so equal on all replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RangeSnapshot {
     /// Everything but the pages.
     pub head: RangeHead,
-    /// In [`SnapshotPage::order`]. Those of a delta are laid over those of the parts before it.
+    /// In [`SnapshotPage::order`]. A delta's pages replace those of earlier parts.
     pub pages: Vec<SnapshotPage>,
 }
 
 impl RangeSnapshot {
-    /// Its bytes as a part.
+    /// Encodes the snapshot as a part.
     ///
     /// # Errors
     /// When memory for compression runs out.
@@ -36,16 +36,13 @@ impl RangeSnapshot {
         writer.finish(&self.head)
     }
 
-    /// A snapshot of a part's bytes; its pages are checked when they are installed.
-    ///
-    /// # Errors
-    /// See [`PartError`].
+    /// Decodes a part. Its pages are validated when they are installed.
     pub fn decode(bytes: &[u8]) -> Result<Self, PartError> {
         read_part(bytes).map(|(head, pages)| Self { head, pages })
     }
 }
 
-/// A page as it is at `bounds`, by the key it is of; `None` where nothing is left in it.
+/// Folds a page to `bounds` and encodes it; `None` if it is then empty.
 pub(super) fn canonical(
     (layout, ladder): (&Layout, usize),
     bounds: &Bounds,
@@ -66,11 +63,11 @@ pub(super) fn canonical(
 }
 
 impl Shard {
-    /// The state of a range at once, folded to its T(v); `None` if it is not here.
+    /// Takes a full snapshot of a range in one step; `None` if the range is absent.
     pub fn snapshot(&mut self, range: RangeId) -> Option<RangeSnapshot> {
         let at = self.find_range(range)?;
         debug_assert!(self.ranges[at].passive.is_empty(), "everything is in memory");
-        // A walk under way keeps what it has found.
+        // Complete any running scan and set it aside, to preserve its result.
         self.hurry_walk(at);
         let under_way = self.ranges[at].walk.take();
         self.begin_walk(range, None)?;
@@ -80,7 +77,7 @@ impl Shard {
         walked.map(super::Walked::into_snapshot)
     }
 
-    /// Folds the pages of one view of the range at `at` and shows them in order of (key hash, key, ladder).
+    /// Folds the pages of one view of the range at `at` and visits them in order of (key hash, key, ladder).
     pub(super) fn visit_at(&mut self, at: usize, view: usize, show: &mut dyn FnMut(&PageBytes<'_>)) {
         debug_assert!(self.ranges[at].passive.is_empty(), "everything is in memory");
         self.hurry_walk(at);
@@ -93,7 +90,7 @@ impl Shard {
             self.ranges[at].sweep(ladder, bounds, &mut self.slab, leaving);
             entries.extend(self.ranges[at].tables[ladder].iter().map(|entry| (*entry, ladder)));
         }
-        // Equal hashes are rare: their keys are looked at only then.
+        // Compare keys only on a hash collision, which is rare.
         entries.sort_unstable_by(|(a, left), (b, right)| {
             let key = |entry: &Entry, ladder: usize| key_in(&layout.shapes[ladder], self.slab.words(entry.slot));
             a.hash.cmp(&b.hash).then_with(|| key(a, *left).cmp(&key(b, *right))).then(left.cmp(right))

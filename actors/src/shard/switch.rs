@@ -1,9 +1,9 @@
-//! Activation: pages change from the columns of one plan to those of the next. Knows no control log.
+//! Activates a new plan by converting pages to its columns.
 //!
-//! A ladder lives on where its levels, its lifetime, whether it keeps rows and the beginning of these are the same; its
-//! columns live on where measure and beginning are. Everything else begins empty, which is what `since` says in replies. Event ids
-//! live on whatever becomes of ladders: a duplicate is one for all of them. The plan
-//! never raises the slack of a living ladder: what was folded away cannot come back.
+//! A ladder is retained if its levels, lifetime flag, exactness and row column are unchanged. A column is retained if
+//! its measure and `since` are. All others start empty, which replies report as partial coverage. Event ids are always
+//! retained, because they apply to all ladders. A plan never raises the slack of a retained ladder, since folding is
+//! irreversible.
 
 use std::sync::Arc;
 
@@ -21,11 +21,11 @@ use super::slab::Slab;
 use crate::entity::{Page, Remap, remap, tail_words};
 
 impl Shard {
-    /// Activates `plan` at `at` for every range that stands at an older index, and for ranges added from now on.
+    /// Activates `plan` at `at` for all ranges with an older index, and for ranges added later.
     ///
-    /// A range that already stands past `at` was folded there without a lease, and its columns lack rows that the plan
-    /// counts: it is let go and returned, to be restored from what is durable (protocol B, rule 6).
-    #[must_use = "a range that was let go is not to be fed any more"]
+    /// A range that is already past `at` advanced without a lease, and its columns lack rows that the plan counts. It
+    /// is removed and returned, and must be restored from its snapshot (protocol B, rule 6).
+    #[must_use = "a removed range must no longer be fed"]
     pub fn switch(&mut self, plan: Arc<Plan>, at: &OffsetVector) -> Vec<RangeId> {
         let past = self.begin_switch(plan, at);
         let ranges: Vec<RangeId> = self.ranges().collect();
@@ -35,11 +35,11 @@ impl Shard {
         past
     }
 
-    /// The same, but for the ranges that go on: they are left to [`Shard::switch_range`].
+    /// Like [`Shard::switch`], but leaves converting the remaining ranges to [`Shard::switch_range`].
     pub(super) fn begin_switch(&mut self, plan: Arc<Plan>, at: &OffsetVector) -> Vec<RangeId> {
         self.remember(Arc::clone(&plan));
         let past: Vec<RangeId> = self.ranges().filter(|range| self.is_past(*range, plan.index, at)).collect();
-        // Whoever feeds the shard says it, so it may be said twice, and late.
+        // Every feeder of the shard sends the activation, so it may be repeated or late.
         if plan.index > self.layout.plan.index {
             self.layout = Arc::new(Layout::new(plan));
         }
@@ -73,7 +73,7 @@ impl Shard {
         is_older && !mutations::on(Plant::B7NoRestore) && self.positions(range).is_some_and(ahead)
     }
 
-    /// Activates `plan` for one range that stands at an older index: it was replayed up to the activation.
+    /// Activates `plan` for one range with an older index that was replayed up to the activation.
     pub fn switch_range(&mut self, range: RangeId, plan: Arc<Plan>) {
         self.remember(Arc::clone(&plan));
         let layout = self.layout_of(plan);
@@ -101,7 +101,7 @@ fn switch_state(state: &mut RangeState, slab: &mut Slab, new: Arc<Layout>) {
     let mut next = RangeState::new(state.range, Arc::clone(&new), state.frontier, state.marks.clone());
     (next.generation, next.changed, next.walk) = (state.generation, state.changed, state.walk.take());
     next.ids = std::mem::take(&mut state.ids);
-    // Where pages change, everything is in memory.
+    // If pages change, the caller has reloaded all evicted entities.
     next.passive = std::mem::take(&mut state.passive);
     next.set_rows(state.rows_by_view());
     for (view, layout) in new.plan.views.iter().zip(&new.views) {
@@ -117,14 +117,14 @@ fn switch_state(state: &mut RangeState, slab: &mut Slab, new: Arc<Layout>) {
     *state = next;
 }
 
-/// The ladder of `old` that lives on as ladder `index` of `new`, and where its columns come from.
+/// The ladder of `old` that becomes ladder `index` of `new`, and its column mapping.
 fn ancestor(old: &ViewPlan, new: &ViewPlan, index: usize) -> Option<(usize, Remap)> {
     let identity = |view: &ViewPlan, ladder: &LadderPlan| {
         let rows = ladder.columns.first().map(|column| (view.measures[column.measure].id, column.since));
         (ladder.levels.clone(), ladder.lifetime, ladder.exact, rows)
     };
     let wanted = identity(new, &new.ladders[index]);
-    // Two ladders can be equal in all this only by mistake; then their order decides.
+    // Identical ladders should not occur; if they do, match them in order.
     let rank = new.ladders[..index].iter().filter(|ladder| identity(new, ladder) == wanted).count();
     let mut equal = (0..old.ladders.len()).filter(|ladder| identity(old, &old.ladders[*ladder]) == wanted);
     let from = equal.nth(rank)?;

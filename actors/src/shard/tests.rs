@@ -1,4 +1,5 @@
-//! Shards against a naive reading of the same events, and against themselves by other routes.
+//! Shard tests: against a naive evaluation of the same events, and between shards that reach the same offsets
+//! differently.
 
 mod activation;
 mod canonical;

@@ -1,31 +1,31 @@
-//! Rows that were decoded under an older plan, as the pages of a newer one take them. Knows no page.
+//! Translates rows decoded under an older plan for the pages of a newer one.
 //!
-//! From a decision on, pages hold the columns of the new plan only, while the interval before its activation is still
-//! decoded under the plan in force there. Such a row has an input for a column exactly if the column began (`since`) at
-//! or before the row's own index; then its measure stood in that plan too, under the same id.
+//! After a decision, pages have only the new plan's columns, while records before the activation are still decoded
+//! under the old plan. Such a row feeds a column exactly if the column's `since` is at most the row's control index.
+//! The old plan then has the same measure under the same id.
 
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::plan::{LadderPlan, Plan, ViewPlan};
 use featuregrid_protocol::row::{Row, RowHead, TextBuffer};
 
-/// The values of a row on its way from one plan to another.
+/// Buffers for the values of a translated row.
 #[derive(Debug, Default)]
 pub(crate) struct Values {
     pub(crate) numbers: Vec<i64>,
     pub(crate) texts: TextBuffer,
 }
 
-/// From one view's measures to one ladder's: which measure of the newer plan takes which of the older.
+/// Maps the measures of an old view to those of one new ladder.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Translation {
     /// (older measure, newer measure), ascending in the newer.
     measures: Vec<(usize, usize)>,
-    /// Bit c: column c of the ladder had begun.
+    /// Bit c is set if column c already existed under the old plan.
     pub(crate) columns: u64,
 }
 
 impl Translation {
-    /// How rows of `index` reach `ladder`; `None` if the ladder keeps nothing of that time.
+    /// The translation for rows of control index `index`; `None` if the ladder was added later.
     pub(crate) fn new(old: &ViewPlan, index: ControlIndex, new: &ViewPlan, ladder: &LadderPlan) -> Option<Self> {
         let kept = ladder.columns.first().is_some_and(|rows| rows.since <= index);
         let known = |measure: usize| old.measures.iter().position(|other| other.id == new.measures[measure].id);
@@ -38,7 +38,7 @@ impl Translation {
         kept.then_some(Self { measures, columns })
     }
 
-    /// The row as the ladder takes it; its numbers and texts are put into `values`.
+    /// Returns the translated header and writes the numbers and texts to `values`.
     pub(crate) fn row(&self, old: &ViewPlan, row: &Row<'_>, values: &mut Values) -> RowHead {
         let bit = |bits: u64, measure: usize| bits >> measure & 1;
         let has_number = |measure: usize| {
@@ -66,8 +66,7 @@ impl Translation {
     }
 }
 
-/// Every ladder of `new`, view by view, for the views of `old` in their order: which view it is now, and how its rows
-/// reach each of its ladders.
+/// For each view of `old`: its index in `new` and a translation per ladder, or `None` if it was removed.
 pub(crate) fn translations(old: &Plan, new: &Plan) -> Vec<Option<(usize, Vec<Option<Translation>>)>> {
     let of_view = |view: &ViewPlan| {
         let at = new.views.iter().position(|other| other.id == view.id)?;
@@ -80,7 +79,6 @@ pub(crate) fn translations(old: &Plan, new: &Plan) -> Vec<Option<(usize, Vec<Opt
 
 #[cfg(test)]
 mod tests {
-    //! Measures are found by id, and a column takes nothing from before it began.
     use featuregrid_protocol::expression::{Expression, Type};
     use featuregrid_protocol::ids::{ColumnId, Offset, SourceId, ViewId};
     use featuregrid_protocol::key::KeyHash;

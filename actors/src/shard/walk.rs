@@ -1,10 +1,10 @@
-//! A snapshot of a range at one v while folding goes on: pages are encoded in slices, and one that is about to change
-//! before its slice came is encoded first. Knows no clock, no store and no part: the host says how long a slice is.
+//! The snapshot scan: captures a range at fixed offsets while rows are still applied. Pages are encoded in slices, and
+//! an unvisited page is encoded just before it changes.
 //!
-//! Each walk begins a *generation*. A page carries the generation of its last change, so a delta holds what changed in or
-//! after the generation that began where the last committed manifest stands: marks remember where each one began. A
-//! commit that never landed therefore costs nothing but a larger next delta, and what a standby folded before its promotion is in
-//! the first delta after it (trace C3).
+//! Each scan starts a *generation*, whose start offsets are recorded. A page carries the generation of its last change.
+//! A delta holds the pages changed in or after the generation that started at the last committed manifest. So a failed
+//! commit only enlarges the next delta, and the rows that a standby applied before its promotion are in its first delta
+//! (trace C3).
 
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::mutations;
@@ -20,22 +20,22 @@ use super::slab::Slab;
 use super::snapshot::{RangeSnapshot, canonical};
 use crate::window::Bounds;
 
-/// Marks kept beside the oldest that may still be needed: commits that failed in a row and are told apart. With more,
-/// the next delta is larger.
+/// Generation starts retained besides the oldest. After more consecutive failed commits, the next delta may be larger
+/// than necessary.
 const MARKS_MAX: usize = 16;
 
-/// Where a range stood when its generations began, oldest first; never empty.
+/// The start offsets of a range's generations, oldest first. Never empty.
 #[derive(Clone, Debug)]
 pub(crate) struct Marks(Vec<(u32, OffsetVector)>);
 
 impl Marks {
-    /// Of a range whose state stands at `positions` and is durable there, or empty.
+    /// For a range that is restored, or empty, at `positions`.
     pub(crate) fn at(positions: &Positions) -> Self {
         Self(vec![(FIRST, offsets(positions))])
     }
 
-    /// The newest generation that began at or before `v`, and where. The ones before it are needed no more: what is
-    /// committed never falls.
+    /// Returns the newest generation that started at or before `v`. Drops older ones, because committed offsets never
+    /// decrease.
     fn settle(&mut self, v: &OffsetVector) -> Option<(u32, OffsetVector)> {
         let found = self.0.iter().rposition(|(_, at)| v.covers(at))?;
         self.0.drain(..found);
@@ -50,39 +50,36 @@ impl Marks {
     }
 }
 
-/// The generation that begins with a range.
 pub(crate) const FIRST: u32 = 1;
 
-/// A walk under way.
+/// A running snapshot scan.
 #[derive(Debug)]
 pub(crate) struct Walk {
     head: RangeHead,
     generation: u32,
-    /// Pages that changed in or after this generation belong to it.
+    /// The scan includes pages changed in or after this generation.
     from: u32,
-    /// By ladder, at the walk's T(v).
+    /// Per ladder, at the scan's T(v).
     bounds: Vec<Bounds>,
-    /// By ladder: pages it has not been at.
+    /// Unvisited pages per ladder.
     left: Vec<usize>,
     ladder: usize,
     bucket: usize,
     pages: Vec<(KeyHash, SnapshotPage)>,
-    /// Records of passivated entities that belong to it and were not handed in yet.
+    /// Records of evicted entities that the scan still needs.
     records: Vec<u64>,
     bytes: usize,
     leaving: Vec<u64>,
 }
 
-/// How far a walk is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Progress {
-    /// There is more.
     More,
-    /// Everything was encoded: take it.
+    /// The result is ready to be taken.
     Done,
 }
 
-/// What a walk brought.
+/// The result of a scan, with unsorted pages.
 #[derive(Debug)]
 pub struct Walked {
     head: RangeHead,
@@ -90,19 +87,18 @@ pub struct Walked {
 }
 
 impl Walked {
-    /// Bytes of its pages, about.
+    /// The approximate size of the pages.
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.pages.iter().map(|(_, page)| page.key.len() + page.bytes.len()).sum()
     }
 
-    /// What it says of its range.
     #[must_use]
     pub fn head(&self) -> &RangeHead {
         &self.head
     }
 
-    /// Its pages in order. Sorting takes long where there are many: not for the shard's own thread.
+    /// Sorts the pages. This can be slow, so do not call it on the shard's thread.
     #[must_use]
     pub fn into_snapshot(mut self) -> RangeSnapshot {
         self.pages.sort_unstable_by(|(a, left), (b, right)| {
@@ -113,9 +109,9 @@ impl Walked {
 }
 
 impl Shard {
-    /// Begins a walk over a range at the v where it stands now: over everything, or over what changed after `since`, the v
-    /// of the committed manifest. Where it is not known any more what changed since then, it is everything. `None` if the range is not here, or is
-    /// walked already.
+    /// Starts a scan of a range at its current offsets. With `since`, the committed manifest's offsets, it is
+    /// incremental, unless the changes since then are no longer known. `None` if the range is absent or already being
+    /// scanned.
     pub fn begin_walk(&mut self, range: RangeId, since: Option<&OffsetVector>) -> Option<&RangeHead> {
         let at = self.find_range(range)?;
         if self.ranges[at].walk.is_some() {
@@ -130,7 +126,7 @@ impl Shard {
         Some(&state.walk.insert(Box::new(walk)).head)
     }
 
-    /// Goes on with the walk over a range, for about so many words of its pages.
+    /// Continues a range's scan for about `words` words of pages.
     pub fn walk(&mut self, range: RangeId, words: usize) -> Option<Progress> {
         let at = self.find_range(range)?;
         let state = &mut self.ranges[at];
@@ -140,15 +136,14 @@ impl Shard {
         Some(progress)
     }
 
-    /// Of the passivated entities that belong to the walk over a range, the numbers of up to `most` records: they are to be handed
-    /// in with [`Shard::give_walk`].
+    /// Takes up to `most` numbers of evicted records that the scan needs. Pass their pages to [`Shard::give_walk`].
     pub(super) fn records_of_walk(&mut self, range: RangeId, most: usize) -> Vec<u64> {
         let walk = self.find_range(range).and_then(|at| self.ranges[at].walk.as_mut());
         walk.map(|walk| walk.records.split_off(walk.records.len().saturating_sub(most))).unwrap_or_default()
     }
 
-    /// Hands in pages of such records. They are as old as their entities were then, which a part may say of what has not changed
-    /// since.
+    /// Adds the pages of evicted records to the scan. They are folded only to the time of eviction, which a part allows
+    /// for unchanged pages.
     pub(super) fn give_walk(&mut self, range: RangeId, pages: impl Iterator<Item = SnapshotPage>) {
         let Some(walk) = self.find_range(range).and_then(|at| self.ranges[at].walk.as_mut()) else { return };
         for page in pages {
@@ -157,22 +152,22 @@ impl Shard {
         }
     }
 
-    /// What the walk over a range brought, once it is done.
+    /// Takes the result of a finished scan.
     pub fn take_walk(&mut self, range: RangeId) -> Option<Walked> {
         let at = self.find_range(range)?;
         let walk = self.ranges[at].walk.take_if(|walk| walk.is_done())?;
         Some(Walked { head: walk.head, pages: walk.pages })
     }
 
-    /// Ends the walk over a range, if there is one; what it found is forgotten.
+    /// Discards a range's scan, if any.
     pub fn give_up_walk(&mut self, range: RangeId) {
         let Some(at) = self.find_range(range) else { return };
-        // Every page is to be visited once by each walk.
+        // The visited bits require each scan to visit every page.
         self.hurry_walk(at);
         self.ranges[at].walk = None;
     }
 
-    /// Whether any row came to a range after `v`; `None` where that is not known any more, or the range is not here.
+    /// Whether a range received rows after `v`; `None` if that is no longer known or the range is absent.
     #[must_use]
     pub fn has_changed_since(&self, range: RangeId, v: &OffsetVector) -> Option<bool> {
         let state = &self.ranges[self.find_range(range)?];
@@ -180,14 +175,13 @@ impl Shard {
         Some(state.changed >= newest.0)
     }
 
-    /// Bytes that walks hold of pages they have encoded.
+    /// Bytes of encoded pages held by running scans.
     #[must_use]
     pub fn walk_bytes(&self) -> usize {
         self.ranges.iter().filter_map(|state| state.walk.as_ref()).map(|walk| walk.bytes).sum()
     }
 
-    /// Encodes at once what a walk over the range at `at` has not been at: its pages are about to change in other ways than
-    /// by turns.
+    /// Visits all remaining pages of the scan of the range at `at`. Required before pages change other than by a row.
     pub(super) fn hurry_walk(&mut self, at: usize) {
         let state = &mut self.ranges[at];
         if let Some(walk) = &mut state.walk {
@@ -229,15 +223,15 @@ impl Walk {
         self.ladder >= self.left.len() && self.records.is_empty()
     }
 
-    /// Whether it waits for records of passivated entities.
+    /// Whether the scan still needs records of evicted entities.
     pub(super) fn wants_records(&self) -> bool {
         !self.records.is_empty()
     }
 
-    /// A turn is about to change a page.
+    /// Visits a page that is about to change, unless it was already visited.
     #[inline]
     pub(crate) fn before_turn(&mut self, ladder: usize, layout: &Layout, entry: &mut Entry, slab: &mut Slab) {
-        // With none left, ladders may be of a later plan and marks of a later walk.
+        // If no pages are left, the ladders may belong to a later plan and the marks to a later scan.
         let is_left = self.left.get(ladder).is_some_and(|left| *left > 0);
         if is_left && !entry.mark.is_visited(self.generation) {
             self.visit(ladder, layout, entry, slab);
@@ -246,16 +240,16 @@ impl Walk {
     }
 
     fn slice(&mut self, layout: &Layout, tables: &mut [Table], slab: &mut Slab, words: usize) -> Progress {
-        // A place that is only looked at counts as a word, a page that is encoded as many as it has in memory: that is what takes time.
+        // The cost is one word per bucket, plus the in-memory size of each encoded page.
         let mut spent = 0;
-        // A walk that is done may meet the tables of a later plan.
+        // A finished scan may be given the tables of a later plan.
         while let (Some(left), Some(table)) = (self.left.get(self.ladder), tables.get_mut(self.ladder)) {
             if *left == 0 {
                 (self.ladder, self.bucket) = (self.ladder + 1, 0);
                 continue;
             }
             if self.bucket >= table.num_buckets() {
-                // The table grew under the walk, and its pages have other places.
+                // The table grew during the scan and its entries moved.
                 self.bucket = 0;
             }
             if let Ok(mut occupied) = table.get_bucket_entry(self.bucket)
@@ -280,7 +274,7 @@ impl Walk {
         if self.is_done() { Progress::Done } else { Progress::More }
     }
 
-    /// Encodes a page as it is at the walk's v, if it belongs to the walk; whether nothing is left in it.
+    /// Encodes a page if it belongs to the scan. Returns true if folding left it empty.
     fn visit(&mut self, ladder: usize, layout: &Layout, entry: &mut Entry, slab: &mut Slab) -> bool {
         let is_asked = entry.mark.generation() >= self.from;
         entry.mark = entry.mark.visited(self.generation);
@@ -297,7 +291,7 @@ impl Walk {
     }
 }
 
-/// The event ids that are known at `positions`, of records at or after `since`.
+/// The event ids retained at `positions`, of records at or after `since`.
 fn ids(state: &RangeState, positions: &Positions, since: Option<&OffsetVector>) -> Vec<IdList> {
     let mut ids: Vec<IdList> = Vec::new();
     for (partition, view, known) in state.known_ids(positions) {

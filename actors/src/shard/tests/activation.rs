@@ -1,4 +1,4 @@
-//! Activation: columns live on, begin and end at exact offsets, whatever the route.
+//! Checks that an activation retains, adds and removes columns at exact offsets, under any schedule.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use super::values::compare;
 use crate::shard::{RangeSnapshot, Shard};
 use crate::window::AsOf;
 
-/// Lifetime and exact, or not.
+/// (lifetime, exact).
 pub(super) type Kind = (bool, bool);
 
 fn ladder(levels: &[(i64, i64)], (lifetime, exact): Kind, columns: Vec<Column>) -> (LadderPlan, Vec<(Span, Span)>) {
@@ -76,13 +76,14 @@ proptest! {
             let (mut shard, set) = shard(&old, 1);
             for (index, (partition, from, to)) in before.iter().enumerate() {
                 if route == 2 && index == before.len() / 2 {
-                    // Pages follow the new plan from the decision on; rows before the activation are still of the old.
+                    // Pages use the new plan from the decision on, while rows before the activation still use the old
+                    // one.
                     prop_assert!(shard.switch(Arc::clone(&new), &vector(&at)).is_empty());
                 }
                 shard.apply(&log.frame(&old, *partition, *from, *to), &set);
             }
             if route == 1 {
-                // The same by way of the store, and range by range.
+                // Switch a single range after restoring it from a snapshot.
                 let range = RangeId::WHOLE;
                 let snapshot = shard.snapshot(range).unwrap();
                 shard = Shard::new(Arc::clone(&new));
@@ -114,9 +115,9 @@ proptest! {
     }
 }
 
-/// A view whose rows mean something else (another filter) begins anew; what was removed is given back.
+/// A view with another filter starts empty, and removed state is freed.
 #[test]
-fn nothing_lives_on_under_other_rows() {
+fn changed_row_filter_discards_all_pages() {
     let (old, new) = plans((true, true));
     let log = Log::new(&super::support::six_events());
     let (mut shard, set) = shard(&old, 4);
@@ -138,9 +139,9 @@ fn nothing_lives_on_under_other_rows() {
     assert_eq!(shard.rows(super::support::VIEW), rows, "the accounting outlives the view");
 }
 
-/// The state of a node that folded on without a lease is not taken for that of the plan it did not know.
+/// State that advanced past an activation without a lease is invalid under the new plan.
 #[test]
-fn a_range_past_the_activation_is_let_go() {
+fn range_past_the_activation_is_removed() {
     let (old, new) = plans((false, false));
     let log = Log::new(&super::support::six_events());
     let (mut shard, set) = shard(&old, 4);
@@ -149,7 +150,7 @@ fn a_range_past_the_activation_is_let_go() {
     let at = |next| OffsetVector([(PartitionId(0), next)].into());
     assert_eq!(shard.switch(Arc::clone(&new), &at(2)), ranges);
     assert_eq!((shard.ranges().count(), shard.entities()), (0, 0));
-    // One that comes from elsewhere at the new index stands where it stands.
+    // A range added at the new index is unaffected.
     shard.add_range(ranges[0], Positions::from([(PartitionId(0), PartitionPosition::start(9))]));
     assert!(shard.switch(new, &at(2)).is_empty());
 }
@@ -158,7 +159,7 @@ fn vector(at: &BTreeMap<u32, u64>) -> OffsetVector {
     OffsetVector(at.iter().map(|(partition, next)| (PartitionId(*partition), *next)).collect())
 }
 
-/// Further than anybody stands.
+/// Offsets beyond those of any range.
 pub(super) fn far() -> OffsetVector {
     OffsetVector((0..8).map(|partition| (PartitionId(partition), u64::MAX)).collect())
 }

@@ -1,4 +1,4 @@
-//! The canonical form: no trace of routes, restores from bytes, survives hostile ones.
+//! Checks that the canonical form is independent of the schedule, round-trips, and rejects corrupt bytes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::entity::{Page, decode, encode};
 use crate::shard::{InstallError, RangeSnapshot, Shard};
 use crate::window::{AsOf, Shape};
 
-/// Applies a schedule; `stir` reads, snapshots and digests on the way, which must leave no trace.
+/// Applies a schedule. `stir` interleaves reads and digests, which must not affect the result.
 fn play(shard: &mut Shard, ranges: &RangeSet, plan: &Plan, log: &Log, schedule: &Schedule, stir: bool) {
     for (at, (partition, from, to)) in schedule.cuts(log).into_iter().enumerate() {
         shard.apply(&log.frame(plan, partition, from, to), ranges);
@@ -39,7 +39,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(200))]
 
     #[test]
-    fn routes_leave_no_trace(
+    fn state_is_independent_of_schedule_and_ranges(
         plan in plans(), list in events(), one in schedules(), other in schedules(), ranges in 0u32..5, split in 1u32..9,
     ) {
         let log = Log::new(&list);
@@ -48,7 +48,7 @@ proptest! {
         let (mut finer, finer_ranges) = shard(&plan, 1 << split);
         play(&mut left, &left_ranges, &plan, &log, &one, false);
         play(&mut right, &right_ranges, &plan, &log, &other, true);
-        // Whole partitions one after the other, in pieces of pieces.
+        // One whole partition at a time, with a different number of ranges.
         play(&mut finer, &finer_ranges, &plan, &log, &Schedule(vec![]), false);
         prop_assert_eq!(left.digest(), right.digest());
         prop_assert_eq!(left.digest(), finer.digest());
@@ -58,7 +58,7 @@ proptest! {
     }
 
     #[test]
-    fn a_restored_range_goes_on_identically(
+    fn restored_range_continues_identically(
         plan in plans(), list in events(), schedule in schedules(), stop: prop::sample::Index, ranges in 0u32..4,
     ) {
         let log = Log::new(&list);
@@ -89,9 +89,9 @@ proptest! {
         prop_assert_eq!(through.id_bytes() > 0, restored.id_bytes() > 0);
     }
 
-    /// Ranges that fall behind, catch up, leave and come back end where the others are.
+    /// Ranges that lag, catch up, or are removed and restored reach the same state.
     #[test]
-    fn ranges_move_alone_and_together(
+    fn lagging_ranges_reach_the_same_state(
         plan in plans(), list in events(), schedule in schedules(), behind in prop::collection::vec(any::<bool>(), 8),
     ) {
         let log = Log::new(&list);
@@ -121,7 +121,7 @@ proptest! {
         prop_assert_eq!((parts.bytes(), parts.entities()), (0, 0));
     }
 
-    /// What decodes is what would have been written: there is one form of every page.
+    /// Every page has exactly one encoding.
     #[test]
     fn hostile_pages_are_refused_or_canonical(
         plan in plans(), list in events(), flips in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..4),
@@ -161,7 +161,7 @@ proptest! {
         bytes[at] ^= flip;
         prop_assert!(RangeSnapshot::decode(&bytes).is_err());
         prop_assert!(RangeSnapshot::decode(&noise).is_err());
-        // With checksums that fit, pages are still not trusted.
+        // Pages are validated even if the checksums match.
         let mut forged = snapshots(&mut shard).remove(0);
         if let Some(page) = forged.pages.first_mut() {
             page.bytes = noise;
@@ -172,7 +172,7 @@ proptest! {
 }
 
 #[test]
-fn what_cannot_be_installed_says_why() {
+fn invalid_parts_give_specific_errors() {
     let plan = super::support::two_level_plan(0);
     let (mut shard, _) = shard(&plan, 2);
     let range = shard.ranges().next().unwrap();
@@ -216,7 +216,7 @@ fn the_bytes_of_a_page_are_fixed() {
 
 /// The pages of a ladder with lifetime, or of one that keeps rows.
 fn pages_of_six_events(exact: bool) -> Vec<String> {
-    // What count, sum, mean, min and max ask for.
+    // The statistics needed for count, sum, mean, min and max.
     let mut plan = super::support::two_level_plan(0).as_ref().clone();
     let numbers = Keeps::SUM.and(Keeps::MIN).and(Keeps::MAX);
     let view = &mut plan.views[0];

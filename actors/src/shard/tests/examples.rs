@@ -1,4 +1,4 @@
-//! Single rules at their edges, written out.
+//! Hand-written examples for the boundary cases of window rules.
 
 use std::sync::Arc;
 
@@ -88,7 +88,7 @@ fn a_window_begins_after_its_event_and_ends_on_a_hop() {
     assert_eq!((early.instant.0, early.readings[0].status), (noon - 300 * SECOND - 1, Status::OutOfRange));
 }
 
-/// A `max_age` of a minute: an old value says so, and is the value still.
+/// With a `max_age` of one minute, an older value is flagged but still returned.
 #[test]
 fn values_of_an_old_event_are_outside_max_age() {
     let mut plan = Plan::clone(&two_level_plan(0));
@@ -106,15 +106,15 @@ fn values_of_an_old_event_are_outside_max_age() {
         (old.readings[LIFETIME].status, old.readings[LIFETIME].value.clone()),
         (Status::OutsideMaxAge, Value::Int(1))
     );
-    // The second event tiles the first; an instant between them still knows when the first was.
+    // The second event tiles the first, whose time must remain available to reads between the two.
     shard.apply(&log.frame(&plan, 0, 1, 2), &set);
     assert_eq!(status(&mut shard, first + 90 * SECOND), Status::OutsideMaxAge);
     assert_eq!(status(&mut shard, first + 90 * SECOND + 1), Status::Present);
 }
 
-/// More events of one instant than stay raw: any instant at or before them is rounded.
+/// More events with one timestamp than stay raw: evaluation times up to it are rounded.
 #[test]
-fn what_is_tiled_blurs_instants_before_it() {
+fn evaluation_time_before_a_tiled_event_is_rounded() {
     let plan = two_level_plan(0);
     let (mut shard, set) = shard(&plan, 1);
     let ts = 100 * SECOND + 7;
@@ -132,7 +132,7 @@ fn what_is_tiled_blurs_instants_before_it() {
     assert_eq!(after.newest_event, Some(Timestamp(ts)));
 }
 
-/// Sums beyond i64 and numbers at its ends: the page becomes wide, no value notices.
+/// Sums beyond `i64` widen the page without affecting values.
 #[test]
 fn sums_outgrow_narrow_cells_exactly() {
     let plan = two_level_plan(0);
@@ -155,7 +155,7 @@ fn sums_outgrow_narrow_cells_exactly() {
     assert_eq!(shard.rows(VIEW).applied, 500);
 }
 
-/// Rows may come again and again for years: what is bounded by rows so far is counted anew, not widened for ever.
+/// The weight grows with every row ever applied, so it must be recounted before the page is widened.
 #[test]
 fn old_rows_do_not_widen_a_page() {
     let ladder = LadderPlan {
@@ -187,7 +187,7 @@ fn old_rows_do_not_widen_a_page() {
 }
 
 #[test]
-fn replies_say_what_they_cover() {
+fn readings_flag_partial_coverage_and_inexact_input() {
     let mut late = two_level_plan(0).as_ref().clone();
     late.views[0].ladders[0].columns[1] = Column { since: ControlIndex(3), ..late.views[0].ladders[0].columns[1] };
     let plan = std::sync::Arc::new(late);
@@ -206,7 +206,7 @@ fn replies_say_what_they_cover() {
                 Operator::MeanGap | Operator::Variance(Spread::Sample) | Operator::Stddev(Spread::Sample)
             );
             let has_no_length = feature.operator == Operator::Rate && feature.window.span().is_none();
-            // The measure has nothing to compare rows by, and one event says nothing of what is usual.
+            // The measure has no rank, and one event is too few for a baseline.
             let is_alone = feature.operator.is_ranked() || feature.operator.baseline().is_some();
             let wanted = if needs_two || has_no_length || is_alone { Status::NullValue } else { Status::Present };
             assert_eq!(reading.status, wanted, "{:?}", feature.operator);

@@ -1,4 +1,4 @@
-//! Event ids outlive what becomes of views and ladders, and no longer than their horizon.
+//! Checks that event ids survive changes of views and ladders, and expire at their horizon.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use super::support::{Event, Log, SECOND, VIEW, key_bytes, shard, two_level_plan}
 use crate::shard::{InstallError, RangeSnapshot, RowCounts, Shard};
 use crate::window::AsOf;
 
-/// An event of partition 0 at so many tenths of a second.
+/// An event of partition 0, with its time in tenths of a second.
 fn event(offset: u64, tenths: i64, id: u8) -> Event {
     Event {
         partition: 0,
@@ -46,7 +46,7 @@ fn ids_outlive_their_view() {
         let (mut shard, set) = shard(&first, 1);
         shard.apply(&log.frame(&first, 0, 0, 1), &set);
         if early {
-            // From the decision on; what lies before the activation is still decoded under entry 0.
+            // Switch at the decision. Records before the activation are still decoded under entry 0.
             assert!(shard.switch(Arc::clone(&without), &far()).is_empty());
         }
         shard.apply(&log.frame(&first, 0, 1, 2), &set);
@@ -58,12 +58,12 @@ fn ids_outlive_their_view() {
         assert_eq!(shard.rows(VIEW), count(2, 2), "offset 2 is of no view, 3 is new, 4 repeats 0");
         ends.push(shard.snapshot(RangeId::WHOLE).unwrap());
     }
-    // What the pages hold began anew with the view, at entry 2 or, where the view was taken away early, there too.
+    // In both cases the pages restarted empty at entry 2.
     assert_eq!(ends[0], ends[1]);
 }
 
 #[test]
-fn ids_go_with_their_horizon_whether_or_not_their_key_is_mentioned() {
+fn ids_of_idle_keys_expire() {
     let plan = two_level_plan(0);
     let (mut shard, set) = shard(&plan, 4);
     let mut other = event(1, 10, 8);
@@ -75,16 +75,16 @@ fn ids_go_with_their_horizon_whether_or_not_their_key_is_mentioned() {
     let digest = shard.digest();
     assert_eq!(digest.pages, 2, "a page and its ids");
     shard.apply(&log.frame(&plan, 0, 1, 2), &set);
-    // Exactly the allowed lateness behind: still known.
+    // An id exactly the allowed lateness behind is still retained.
     assert_eq!(shard.digest(), digest);
     assert!(shard.id_bytes() > 0);
     shard.apply(&log.frame(&plan, 0, 2, 3), &set);
     assert_eq!((shard.digest().pages, shard.id_bytes()), (1, 0));
 }
 
-/// Whatever the frames, the ranges and the restarts: what is known is decided at each record.
+/// Expiry is evaluated per record, independently of frames, ranges and restarts.
 #[test]
-fn ids_go_with_their_offset_where_time_stands_still() {
+fn ids_expire_by_offset_if_event_time_is_frozen() {
     let plan = two_level_plan(0);
     let last = ID_OFFSETS_MAX;
     let log =
@@ -107,7 +107,7 @@ fn ids_go_with_their_offset_where_time_stands_still() {
 }
 
 #[test]
-fn what_was_restored_knows_what_was_known() {
+fn restored_range_detects_duplicates() {
     let plan = two_level_plan(0);
     let (mut before, set) = shard(&plan, 1);
     let log = Log::new(&[event(0, 0, 7), event(1, 5, 8), event(2, 5, 7), event(3, 6, 9)]);
@@ -121,7 +121,7 @@ fn what_was_restored_knows_what_was_known() {
     let reading = shard.read(0, &key_bytes(1), AsOf::At(Timestamp(SECOND))).unwrap();
     assert_eq!(reading.readings[0].value.to_string(), "3");
 
-    // An id that is not known any more was never in a snapshot.
+    // A snapshot that contains an expired id is damaged.
     let mut stale = snapshot;
     stale.head.ids[0].known[0].ts = Timestamp(-SECOND);
     assert!(matches!(

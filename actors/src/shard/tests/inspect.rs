@@ -1,4 +1,4 @@
-//! What is shown of one entity: what was applied to it, where it stands, and nothing of others.
+//! Checks the diagnostics of a single entity.
 
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::key::KeyHash;
@@ -22,7 +22,7 @@ fn an_entity_shows_its_tiles_and_the_last_records_applied() {
         numbers: [0; 6],
         id: None,
     };
-    // Ten of user 1, then others that only move T.
+    // Ten events of user 1, then events of user 2 that advance T.
     let list: Vec<Event> = (0..30).map(|offset| event(offset, if offset < 10 { Some(1) } else { Some(2) })).collect();
     shard.apply(&Log::new(&list).frame(&plan, 0, 0, 30), &set);
 
@@ -39,7 +39,7 @@ fn an_entity_shows_its_tiles_and_the_last_records_applied() {
     assert_eq!(page.levels.iter().map(|level| level.tiles).sum::<usize>(), 10);
     assert!(page.bytes > 0 && page.bytes <= shard.bytes());
 
-    // Looking makes nobody: neither an entity nor a view that is not there.
+    // Inspecting an absent entity or view does not create it.
     let entities = shard.entities();
     assert_eq!(shard.inspect(0, &key_bytes(9)).unwrap().ladders, [None]);
     assert_eq!(shard.inspect(7, &key_bytes(1)), None);

@@ -24,7 +24,7 @@ pub(super) fn w1() -> Arc<Plan> {
     let windows = levels.iter().map(|level| (level.span, level.hop)).collect();
     let mut two_amounts = measures();
     two_amounts[3].value = two_amounts[2].value.clone();
-    // What W1's features ask for: count, sum, mean, min, max.
+    // The statistics for W1's features: count, sum, mean, min, max.
     let numbers = Keeps::SUM.and(Keeps::MIN).and(Keeps::MAX);
     let columns = columns([0, 1, 2, 3]).into_iter().map(|column| Column { keeps: numbers, ..column }).collect();
     let ladder = LadderPlan { levels, lifetime: false, exact: false, columns };
@@ -57,16 +57,16 @@ fn one_hot_key_over_thirty_days() {
         most = most.max(shard.bytes_per_entity());
     }
     assert!(most <= 24_576, "{most} bytes");
-    // Known before any event is there: not less than that, and not so much more that it says nothing.
+    // The planned size is an upper bound, and a reasonably tight one.
     let bound = plan.largest_entity(&plan.views[0]).bytes() as usize;
     assert!(most <= bound && bound <= most * 3 / 2, "{most} of {bound} bytes");
     shard.digest();
     assert!(shard.bytes_per_entity() <= most);
 }
 
-/// One key, an event every 20 minutes over 70 days of a month and the one before: a tile of every hour.
+/// One key with an event every 20 minutes for 70 days. The previous-month window needs one tile per hour.
 #[test]
-fn the_last_month_of_a_place_is_a_tile_of_every_hour() {
+fn calendar_month_uses_hourly_tiles() {
     let calendar = Calendar::new(Unit::Month, "Europe/Berlin").unwrap();
     let last_month = Window::Calendar { calendar, is_complete: true };
     let tail = last_month.tail().unwrap();
@@ -102,9 +102,9 @@ fn the_last_month_of_a_place_is_a_tile_of_every_hour() {
     assert!(most <= bound * 9 / 8 && bound <= most * 3 / 2, "{most} of {bound} bytes");
 }
 
-/// One key, a hundred events a second for twenty minutes, texts among them: every tile has nearly as many rows as are kept.
+/// One key with 100 events per second for 20 minutes, with texts. Tiles are close to the row limit.
 #[test]
-fn tiles_that_keep_their_rows() {
+fn exact_tiles_stay_within_the_planned_size() {
     let levels = vec![
         Level { hop: Span::seconds(1), span: Span::seconds(60) },
         Level { hop: Span::seconds(2), span: Span::seconds(300) },
@@ -138,7 +138,7 @@ fn tiles_that_keep_their_rows() {
     let bound = plan.largest_entity(&plan.views[0]).bytes() as usize;
     // Half of the tiles hold a hundred rows, and texts are much shorter than they may be.
     assert!(most <= bound && bound <= most * 6, "{most} of {bound} bytes");
-    // Some five minutes of rows: neither fewer nor those that are over.
+    // About five minutes of rows are retained.
     assert!(most > 30_000 * 56, "{most} bytes");
     shard.digest();
     assert!(shard.bytes_per_entity() <= most);
@@ -161,9 +161,9 @@ fn keeps() -> impl Strategy<Value = Keeps> {
 }
 
 proptest! {
-    /// What a plan says of pages is what pages are.
+    /// The plan's size formula matches the page layout.
     #[test]
-    fn the_largest_entity_is_that_of_the_layout(
+    fn planned_entity_size_matches_the_page_layout(
         kept in prop::collection::vec((any::<bool>(), keeps()), 1..40), levels in 1usize..9,
         lifetime: bool, exact: bool,
     ) {

@@ -1,4 +1,4 @@
-//! What a read must answer, straight from the events: nothing is folded, everything is recomputed. Knows no page.
+//! Computes the expected result of a read directly from the events, without pages or tiles.
 
 use std::collections::BTreeMap;
 
@@ -31,7 +31,7 @@ pub(super) fn t_max(log: &Log, v: &Vector) -> Timestamp {
     v.iter().map(|(partition, next)| log.max_before(*partition, *next)).max().unwrap_or(Timestamp::MIN)
 }
 
-/// `begins` says from which offset on a column counts: (ladder, column, partition) -> offset.
+/// `begins` maps (ladder, column, partition) to the first offset that the column counts.
 pub(super) fn read(
     plan: &Plan,
     log: &Log,
@@ -86,7 +86,7 @@ pub(super) fn read(
         (Shift::Back(back), _) => instant - back,
         _ => instant,
     };
-    // More rows than are kept one by one lie about the tail.
+    // Whether the hop that contains the window's start has too many rows to store them individually.
     let is_crowded = |ladder: usize, window: Window, shift: Shift| {
         let Window::Exact { span, hop } = window else { return false };
         let begin = (seen_from(shift) - span).floor(hop);
@@ -119,7 +119,7 @@ pub(super) fn read(
             }
         }
     };
-    // A session may have begun before events count: one more there could be of it.
+    // Whether an event just before the lookback limit could belong to the session.
     let is_cut = |feature: &Feature, window: Window| match window {
         Window::Session { session: Session { gap, within, hop }, .. } => {
             let (start, end) = edges(feature.ladder, window, feature.shift);
@@ -161,7 +161,7 @@ pub(super) fn read(
             .filter(|e| e.present >> original & 1 == 1);
         let is_bad = |event: &&&Event| measure.value.is_some() && event.bad >> original & 1 == 1;
         let (bad, mut good): (Vec<&&Event>, Vec<&&Event>) = rows.partition(is_bad);
-        // They stand in the total order.
+        // The rows are in the total order.
         good.drain(..feature.window.last_n().map_or(0, |n| good.len().saturating_sub(n.into())));
         let items = measure.items();
         let times: Vec<Timestamp> = good.iter().map(|event| event.ts).collect();
@@ -201,7 +201,7 @@ pub(super) fn read(
     Expected { instant, edge, readings: readings.collect() }
 }
 
-/// Where a unit began, of a place whose clocks are never set, from October 1969 to April 1970.
+/// The start of a calendar unit in a fixed-offset zone, from October 1969 to April 1970.
 fn began(calendar: Calendar, t: Timestamp) -> Timestamp {
     let hour = Span::seconds(3600);
     let day = Span(24 * hour.0);
@@ -217,7 +217,7 @@ fn began(calendar: Calendar, t: Timestamp) -> Timestamp {
         // The first Monday of 1970 was the fifth.
         Unit::Week => (there - Span(4 * day.0)).floor(Span(7 * day.0)) + Span(4 * day.0),
         Unit::Month => {
-            // Of October 1969 to April 1970: on which day from 1970 on it begins, and how many it has.
+            // October 1969 to April 1970: (first day since the epoch, length in days).
             let months = [(-92, 31), (-61, 30), (-31, 31), (0, 31), (31, 28), (59, 31), (90, 30)];
             let months = months.map(|(first, days)| (first * day.0, days * day.0));
             let of_it = |(first, length): &(i64, i64)| (*first..first + length).contains(&there.0);
@@ -227,7 +227,7 @@ fn began(calendar: Calendar, t: Timestamp) -> Timestamp {
     began - ahead
 }
 
-/// From session to session, of rows in the order of time.
+/// The bounds of the open or last closed session, from rows in time order.
 fn walk(
     session: Session,
     is_last: bool,
@@ -272,7 +272,7 @@ fn look(feature: &Feature, end: Timestamp, times: &[Timestamp]) -> Value {
     }
 }
 
-/// Row by row, halved as often as a half-life has begun since. Weights and roundings have their own tests.
+/// Computes a decayed feature row by row. Weights and rounding are tested separately.
 fn decayed(feature: &Feature, end: Timestamp, items: Items, rows: &[&&Event], measure: usize) -> Value {
     let Some(decay) = feature.window.decay() else { return Value::Null };
     let total = weighed(Some(decay), end, rows, measure);
@@ -287,7 +287,7 @@ fn decayed(feature: &Feature, end: Timestamp, items: Items, rows: &[&&Event], me
     answer(&plain, &total, None, end).value
 }
 
-/// What rows that decay, or do not, add up to at the end of a window.
+/// The totals of the rows at the window's end, with decay weights if given.
 fn weighed(decay: Option<Decay>, end: Timestamp, rows: &[&&Event], measure: usize) -> Accumulator {
     let mut total = Accumulator { n: rows.len() as u64, ..Accumulator::default() };
     for event in rows {
@@ -305,8 +305,7 @@ fn weighed(decay: Option<Decay>, end: Timestamp, rows: &[&&Event], measure: usiz
     total
 }
 
-/// Of rows that are collected one by one, in whatever order they are told: the collections have their own tests, and so
-/// has what is compared with a baseline.
+/// Computes a feature by collecting the rows one by one. Collections and baseline comparison are tested separately.
 fn collected(
     feature: &Feature,
     items: Items,
@@ -331,7 +330,7 @@ fn collected(
     }
 }
 
-/// Of numbers in the total order.
+/// `numbers` must be in the total order.
 fn compute(operator: Operator, items: Items, numbers: &[i128]) -> Value {
     let domain = items.domain();
     let number = |unscaled| match items {
@@ -341,7 +340,7 @@ fn compute(operator: Operator, items: Items, numbers: &[i128]) -> Value {
         Items::Texts => unreachable!("texts are collected"),
     };
     let (sum, n) = (numbers.iter().sum::<i128>(), numbers.len() as u64);
-    // The rounding has its own tests against big integers; here only what is divided by what.
+    // Rounding is tested separately against big integers; this checks only the operands.
     let variance = |divisor| {
         let squares = numbers.iter().map(|number| Squares::of(*number as i64)).fold(Squares::default(), Squares::plus);
         moments::variance(&Accumulator { n, sum, squares, ..Accumulator::default() }, divisor, domain.scale())

@@ -1,4 +1,4 @@
-//! Nobody notices that entities were not in memory: neither rows nor reads, digests, snapshots and activations.
+//! Checks that eviction does not affect updates, reads, digests, snapshots or activations.
 
 use std::iter::once;
 use std::sync::Arc;
@@ -18,22 +18,20 @@ use super::support::{
 use crate::shard::{Bound, BoundedShard, InMemory, Progress, RangeSnapshot, Shard};
 use crate::window::AsOf;
 
-/// What happens between two frames.
+/// An operation between two frames.
 #[derive(Clone, Copy, Debug)]
 enum Act {
-    /// Makes room for so many bytes.
     Passivate { bytes: usize },
-    /// Reads an entity.
     Read { key: u8 },
-    /// Begins a snapshot of a range, over everything or over what changed.
+    /// Starts a full or incremental snapshot scan.
     Begin { base: bool },
-    /// Goes on with it.
+    /// Continues the scan.
     Slice { words: usize },
-    /// Ends it.
+    /// Finishes the scan.
     End,
-    /// Looks at everything.
+    /// Compares the whole state.
     Digest,
-    /// Lets a range go and takes it back from its parts, where these are all of it.
+    /// Restores the range from its parts, if they are up to date.
     Restart,
 }
 
@@ -50,15 +48,15 @@ fn acts() -> impl Strategy<Value = Vec<Vec<Act>>> {
     prop::collection::vec(prop::collection::vec(act, 0..5), 40)
 }
 
-/// A shard that passivates, and one that does not.
+/// A shard that evicts, and a reference shard that does not.
 struct Pair {
     bounded: BoundedShard,
     through: Shard,
     set: RangeSet,
     range: RangeId,
-    /// What is durable of the range.
+    /// The range's committed snapshot parts.
     parts: Vec<RangeSnapshot>,
-    /// What the snapshot under way must bring.
+    /// The expected result of the running scan.
     truth: Option<RangeSnapshot>,
 }
 
@@ -108,7 +106,7 @@ impl Pair {
         Ok(())
     }
 
-    /// A base, and the deltas after it, are the state where the last of them began.
+    /// Checks that base and deltas restore the state at the start of the last scan.
     fn end(&mut self) -> Result<(), TestCaseError> {
         let Some(truth) = self.truth.take() else { return Ok(()) };
         while self.bounded.walk(self.range, 100).unwrap() == Some(Progress::More) {}
@@ -145,7 +143,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(200))]
 
     #[test]
-    fn nobody_notices(
+    fn eviction_is_not_observable(
         plan in plans(), list in events(), schedule in schedules(), acts in acts(), split in 0u32..3, which: usize,
     ) {
         let log = Log::new(&list);
@@ -161,12 +159,12 @@ proptest! {
     }
 
     #[test]
-    fn a_plan_finds_them(
+    fn activation_converts_evicted_entities(
         list in events(), schedule in schedules(), kind: activation::Kind, split in 0u32..3, bytes in 1usize..6000, same: bool,
         which: usize, when: prop::sample::Index,
     ) {
         let (old, changed) = activation::plans(kind);
-        // A plan that says nothing new leaves them where they are.
+        // An unchanged plan reloads no entities.
         let again = Plan { index: changed.index, ..(*old).clone() };
         let new = if same { Arc::new(again) } else { changed };
         let log = Log::new(&list);
@@ -192,7 +190,7 @@ proptest! {
 }
 
 #[test]
-fn memory_is_bounded_and_what_expired_is_forgotten() {
+fn eviction_frees_memory_and_expired_records_are_dropped() {
     // The longest window is 20 s.
     let (plan, _) = activation::plans((false, false));
     let mut list = six_events();
@@ -216,10 +214,9 @@ fn memory_is_bounded_and_what_expired_is_forgotten() {
     pair.compare().unwrap();
 }
 
-/// Words of texts are large, and where they are added up their sum needs a wide cell: also in a page that came back before its rows
-/// were tiled.
+/// Text hashes are large, so their sum needs a wide cell, also in a page that is reloaded before its rows are tiled.
 #[test]
-fn texts_are_as_large_when_they_come_back() {
+fn reloaded_page_keeps_the_magnitude_of_text_hashes() {
     let levels = vec![Level { hop: Span::seconds(1), span: Span::seconds(60) }];
     let windows = levels.iter().map(|level| (level.span, level.hop)).collect();
     let ladder = LadderPlan { levels, lifetime: false, exact: false, columns: columns([0, 4]) };

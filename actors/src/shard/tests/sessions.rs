@@ -1,4 +1,4 @@
-//! Sessions at their edges, written out: what a late event joins, a gap and a tick around it, and times before 1970.
+//! Boundary cases of session windows: late events that join sessions, gaps of exactly the limit, and times before 1970.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use crate::window::AsOf;
 
 const SESSION: Session = Session { gap: Span::seconds(30), within: Span::seconds(600), hop: Span::seconds(5) };
 
-/// How many events and since when, of the session under way and of the last closed one, and the sum of the former.
+/// Count and time since the first event of the open and the last closed session, and the sum of the open one.
 fn sessions() -> Arc<Plan> {
     let levels = vec![Level { hop: SESSION.hop, span: SESSION.within }];
     let ladder = LadderPlan { levels, lifetime: false, exact: false, columns: columns([0, 3]) };
@@ -33,11 +33,11 @@ fn sessions() -> Arc<Plan> {
         feature(Operator::TimeSinceFirst, 0, true),
     ];
     assert!(view.ladders[0].columns[0].keeps.has(Keeps::TIMES));
-    // So much slack that every instant beside the events is answered, and raw rows for ten seconds.
+    // Enough slack for all evaluation times used here. Rows stay raw for ten seconds.
     plan(0, source(Span::seconds(300), Span::seconds(300)), vec![view])
 }
 
-/// Events of one key in the order of their arrival, each worth its offset and one more.
+/// Events of one key in arrival order. Each has the value offset + 1.
 fn events(times: &[i64]) -> Vec<Event> {
     let event = |(offset, ts): (u64, &i64)| Event {
         partition: 0,
@@ -52,7 +52,7 @@ fn events(times: &[i64]) -> Vec<Event> {
     (0..).zip(times).map(event).collect()
 }
 
-/// (events, ticks since the first) of the session under way and of the last closed one, after these came.
+/// Applies the events and returns (count, ticks since the first event) of the open and the last closed session.
 fn read(times: &[i64], at: i64) -> [Option<(i128, i128)>; 2] {
     let (plan, list) = (sessions(), events(times));
     let log = Log::new(&list);
@@ -77,7 +77,7 @@ fn read(times: &[i64], at: i64) -> [Option<(i128, i128)>; 2] {
     [told(0), told(3)]
 }
 
-/// When the epoch the examples are told from is: now, then, and so that events lie on both sides of it.
+/// Base times of the examples: after, before and across the Unix epoch.
 const EPOCHS: [i64; 5] = [0, 1_767_268_800 * SECOND, -40 * SECOND, -1_000_000_000 * SECOND, -3];
 
 #[test]
@@ -85,32 +85,32 @@ fn sessions_bridged_by_late_events() {
     for epoch in EPOCHS {
         let s = |seconds: i64| epoch + seconds * SECOND;
         let since = |ticks: i64| i128::from(ticks * SECOND);
-        // Two sessions, until one between them comes: it is the third to arrive.
+        // A third, late event joins two sessions.
         assert_eq!(read(&[s(0), s(50)], s(51)), [Some((1, since(1))), Some((1, since(30)))]);
         assert_eq!(read(&[s(0), s(50), s(25)], s(51)), [Some((3, since(51))), None]);
-        // In whatever order.
+        // Arrival order does not matter.
         for order in [[0, 25, 50], [25, 0, 50], [25, 50, 0], [50, 25, 0], [50, 0, 25]] {
             assert_eq!(read(&order.map(s), s(51)), [Some((3, since(51))), None], "{order:?}");
         }
-        // One that comes when all of them have become tiles, and are closed: two of three sessions are joined.
+        // A late event joins two sessions that are already closed and tiled.
         let closed = [s(0), s(50), s(130)];
         assert_eq!(read(&closed, s(131)), [Some((1, since(1))), Some((1, since(30)))]);
         assert_eq!(read(&[&closed[..], &[s(25)]].concat(), s(131)), [Some((1, since(1))), Some((3, since(80)))]);
-        // One joins nothing, but lengthens a session at its beginning, or at its end.
+        // A late event extends a session at its start or end.
         assert_eq!(read(&[s(100), s(80)], s(101)), [Some((2, since(21))), None]);
         assert_eq!(read(&[s(100), s(50), s(60)], s(101)), [Some((1, since(1))), Some((2, since(40)))]);
     }
 }
 
 #[test]
-fn a_gap_and_a_tick_around_it() {
+fn session_splits_one_tick_after_the_gap() {
     let gap = SESSION.gap.0;
     for epoch in EPOCHS {
         let count = |times: &[i64], at: i64| {
             let times: Vec<i64> = times.iter().map(|ts| epoch + ts).collect();
             read(&times, epoch + at).map(|session| session.map_or(0, |(count, _)| count))
         };
-        // Two events: of one session at the gap, of two a tick further.
+        // Events exactly one gap apart share a session; one tick more splits it.
         assert_eq!(count(&[0, gap - 1], gap), [2, 0]);
         assert_eq!(count(&[0, gap], gap + 1), [2, 0]);
         assert_eq!(count(&[0, gap + 1], gap + 2), [1, 1]);
@@ -120,7 +120,7 @@ fn a_gap_and_a_tick_around_it() {
         assert_eq!(count(&[0, 2 * gap, gap], 2 * gap + 1), [3, 0]);
         assert_eq!(count(&[0, 2 * gap + 1, gap], 2 * gap + 2), [1, 2]);
         assert_eq!(count(&[0, 2 * gap + 1, gap + 1], 2 * gap + 2), [2, 1]);
-        // An instant: under way until a gap has passed, closed a tick later; an event at it is not there yet.
+        // A session is open for one gap and closes a tick later. An event at the evaluation time is excluded.
         assert_eq!(count(&[0], 0), [0, 0]);
         assert_eq!(count(&[0], 1), [1, 0]);
         assert_eq!(count(&[0], gap), [1, 0]);
@@ -131,7 +131,7 @@ fn a_gap_and_a_tick_around_it() {
 }
 
 #[test]
-fn a_session_that_reaches_too_far_says_so() {
+fn truncated_session_has_partial_coverage() {
     let plan = sessions();
     let list = events(&(0..30).map(|nth| nth * 29 * SECOND).collect::<Vec<_>>());
     let log = Log::new(&list);
@@ -144,7 +144,7 @@ fn a_session_that_reaches_too_far_says_so() {
         let Value::Int(count) = reading.value else { panic!("{reading:?}") };
         told.push((count, reading.partial_coverage));
     }
-    // The 21st comes at 580 s, the 22nd at 609: then 5 s is where events begin to count, and the first is not there.
+    // The 21st event is at 580 s and the 22nd at 609 s. The lookback then starts at 5 s and excludes the first.
     let whole = told.iter().take_while(|(_, is_cut)| !is_cut).count();
     assert_eq!(told[whole - 1], (20, false));
     assert_eq!(told[20..22], [(21, true), (21, true)]);

@@ -1,5 +1,5 @@
-//! Shards as actors, under their supervisor: frames, reads, snapshots and deaths meet in whatever order one thread takes them, and
-//! every answer is that of a plain shard at its token. Where threads and sockets come in, other tests begin.
+//! Interleaves frames, reads, snapshots and crashes of supervised shard actors on one thread. Every reply must match a
+//! plain shard at the reply's token.
 
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -26,14 +26,13 @@ use crate::window::AsOf;
 /// Ranges of each of two shards.
 const RANGES: usize = 2;
 
-/// What somebody was told.
 #[derive(Clone, Debug, PartialEq)]
 enum Told {
     Reading { key: Vec<u8>, as_of: AsOf, reading: ViewReading, token: OffsetVector },
     Snapshot(RangeId, Box<RangeSnapshot>),
 }
 
-/// Where the present life of a shard is reached.
+/// The handle of a shard's current instance.
 type Slot = Arc<Mutex<Option<ShardHandle>>>;
 
 struct World {
@@ -78,7 +77,7 @@ impl World {
         &self.ranges[shard * RANGES..][..RANGES]
     }
 
-    /// Feeds one life of a shard from the beginning to the end of the log.
+    /// Feeds the whole log to one shard instance.
     async fn feed_life(&self, shard: usize, handle: &ShardHandle, pauses: &[u8]) -> Result<(), Gone> {
         for range in self.ranges_of(shard) {
             let history = Arc::new(History::new(Arc::clone(&self.plan)));
@@ -93,7 +92,7 @@ impl World {
                 yield_now().await;
             }
         }
-        // Whoever answers this has applied everything.
+        // The reply implies that all frames were applied.
         handle.status().await.map(drop)
     }
 
@@ -134,11 +133,11 @@ impl World {
         }
     }
 
-    /// Readers, whoever takes snapshots, and a murderer.
+    /// Issues reads and snapshots, and kills shards.
     async fn disturb(&self, acts: &[(u8, u8)]) {
         for (what, number) in acts {
             match what % 16 {
-                // More would end the supervisor's patience.
+                // Stay within the supervisor's restart limit.
                 0 if self.kills.fetch_add(1, Ordering::Relaxed) < CHILD_RESTARTS_MAX => {
                     self.handle(usize::from(number % 2)).cell().kill();
                 }
@@ -149,7 +148,7 @@ impl World {
         }
     }
 
-    /// A plain shard that was told everything before these offsets, partition by partition.
+    /// A plain shard with the log applied up to `token`.
     fn at(&self, token: &OffsetVector) -> Shard {
         let (mut plain, set) = shard(&self.plan, self.ranges.len() as u32);
         for (partition, to) in &token.0 {
@@ -163,7 +162,7 @@ async fn run(world: &World, pauses: &[u8], acts: [&[(u8, u8)]; 2]) {
     let children = world.slots.iter().map(|slot| child(&world.plan, slot)).collect();
     let (supervisor, _gave_up) = Supervisor::start(children).await.unwrap();
     tokio::join!(world.feed(0, pauses), world.feed(1, pauses), world.disturb(acts[0]), world.disturb(acts[1]));
-    // Whoever was killed last stands up again, too.
+    // Refill any shard that was killed after its feed finished.
     tokio::join!(world.feed(0, pauses), world.feed(1, pauses));
     for number in 0..world.ranges.len() as u8 {
         world.snapshot(number).await;
@@ -179,7 +178,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(100))]
 
     #[test]
-    fn every_answer_is_that_of_a_plain_shard(
+    fn actor_replies_match_a_plain_shard(
         plan in plans(), list in events(), schedule in schedules(), pauses in prop::collection::vec(any::<u8>(), 1..20),
         (one, other) in (acts(), acts()),
     ) {

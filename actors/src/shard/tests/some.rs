@@ -1,4 +1,4 @@
-//! Some results of a view are what they are among all of them, whichever others are asked for.
+//! Checks that reading a subset of a view's results gives the same values as reading all.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ const fn seconds(seconds: i64) -> Span {
     Span::seconds(seconds)
 }
 
-/// One feature of each group of two ladders, and what is derived from the first and the last of them.
+/// One feature per window group of two ladders, and one derived from the first and the last.
 fn groups() -> Arc<Plan> {
     let near = Level { hop: seconds(1), span: seconds(10) };
     let far = Level { hop: seconds(5), span: seconds(60) };
@@ -53,7 +53,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn every_selection_answers_what_the_whole_does(
+    fn every_selection_matches_the_full_read(
         list in events(), schedule in schedules(), pick: prop::sample::Index, after in 0i64..3,
     ) {
         let (log, plan) = (Log::new(&list), groups());
@@ -69,7 +69,7 @@ proptest! {
             let whole = shard.read(0, &own, AsOf::At(at)).unwrap();
             let results = plan.views[0].results().count();
             for selection in 0..1usize << results {
-                // What a read of another entity leaves behind is nobody's.
+                // Scratch data from another entity's read must not leak.
                 shard.read(0, &other, AsOf::At(at + Span(1)));
                 let some: Vec<usize> = (0..results).filter(|result| selection >> result & 1 == 1).collect();
                 let got = shard.read_results(0, &some, &own, AsOf::At(at), SentRow::default()).unwrap();

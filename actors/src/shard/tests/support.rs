@@ -1,4 +1,4 @@
-//! Plans, logs and frames for tests. Knows nothing of how a shard answers.
+//! Plans, logs and frames for the shard tests.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -32,18 +32,16 @@ pub(super) struct Event {
     pub(super) partition: u32,
     pub(super) offset: Offset,
     pub(super) ts: Timestamp,
-    /// `None`: a record of no key, which still moves T.
+    /// `None` for a record without a key, which still advances T.
     pub(super) key: Option<u8>,
     /// By measure; bit 0 always.
     pub(super) present: u64,
     pub(super) bad: u64,
     /// By measure, whether present or not.
     pub(super) numbers: [i64; 6],
-    /// Event id.
     pub(super) id: Option<u8>,
 }
 
-/// Of every source here.
 const ALLOWED_LATENESS: Span = Span::seconds(1);
 
 pub(super) fn key_bytes(name: u8) -> Vec<u8> {
@@ -79,12 +77,12 @@ pub(super) fn columns(measures: impl IntoIterator<Item = usize>) -> Vec<Column> 
     measures.into_iter().map(|measure| Column { measure, keeps: Keeps::ALL, since: ControlIndex(0) }).collect()
 }
 
-/// The text that an event's number stands for, where its measure has texts.
+/// The text for an event's number in a text measure.
 pub(super) fn text_of(number: i64) -> String {
     format!("category {number}")
 }
 
-/// Whether an operator can read these.
+/// Whether the operator accepts this value type.
 pub(super) fn reads(operator: Operator, items: Option<Items>) -> bool {
     match (operator.argument(), items) {
         (Argument::Rows, _) | (Argument::Any, Some(_)) => true,
@@ -114,7 +112,7 @@ pub(super) fn view(ladders: Vec<LadderPlan>, windows: &[Vec<(Span, Span)>], meas
                     let own = decay.map_or_else(|| windows.clone(), |decay| vec![Window::Decay(decay)]);
                     return own.into_iter().map(|window| (operator, window)).collect();
                 }
-                // Beside the next window, or beside what decays.
+                // The baseline is the next window, or the decay window.
                 let next = windows.iter().cycle().skip(1).copied();
                 let baselines = next.map(|window| decay.map_or(window, Window::Decay));
                 windows.iter().zip(baselines).map(|(window, baseline)| (operator.against(baseline), *window)).collect()
@@ -141,7 +139,7 @@ pub(super) fn view(ladders: Vec<LadderPlan>, windows: &[Vec<(Span, Span)>], meas
     }
 }
 
-/// Windows of a rolling one's hop that its ladder answers, too: under way, complete, and as long as the rolling one.
+/// Tumbling and complete windows that the ladder of a rolling window can also serve.
 fn stepping(span: Span, hop: Span) -> Vec<Window> {
     let hops = span.0 / hop.0;
     let series = (0..hops.min(3)).map(|nth| Window::Complete { span: hop, every: hop, ago: Span(nth * hop.0) });
@@ -151,7 +149,7 @@ fn stepping(span: Span, hop: Span) -> Vec<Window> {
     series.chain(long).chain([Window::Tumbling { span: hop }]).collect()
 }
 
-/// Counts, largest numbers, times and lists over stepping windows.
+/// Adds count, max, time and list features over stepping windows.
 fn with_stepping(mut view: ViewPlan) -> ViewPlan {
     let of = [(Operator::Count, 0), (Operator::Max, 1), (Operator::TimeSinceLast, 0), (Operator::LastN(3), 1)];
     let again = view.features.iter().filter(|feature| of.contains(&(feature.operator, feature.column)));
@@ -167,7 +165,7 @@ fn with_stepping(mut view: ViewPlan) -> ViewPlan {
     view
 }
 
-/// The same over sessions as far back as rolling windows reach, of a gap as long as a tile and of a longer one.
+/// Adds session features with each rolling window's lookback, for a gap of one hop and a longer one.
 fn with_sessions(mut view: ViewPlan) -> ViewPlan {
     let of = [(Operator::Count, 0), (Operator::Max, 1), (Operator::TimeSinceFirst, 0), (Operator::LastN(3), 1)];
     let again = view.features.iter().filter(|feature| of.contains(&(feature.operator, feature.column)));
@@ -186,7 +184,7 @@ fn with_sessions(mut view: ViewPlan) -> ViewPlan {
     view
 }
 
-/// Few words and collections over so many last rows, as far back as lifetime or a rolling window reaches.
+/// Adds last-n features within the lifetime and each rolling window.
 fn with_last_n(mut view: ViewPlan) -> ViewPlan {
     let spread = Operator::Variance(Spread::Population);
     let of_rows = [Operator::Count, Operator::MeanGap, Operator::TimeSinceFirst].map(|operator| (operator, 0));
@@ -208,7 +206,7 @@ fn with_last_n(mut view: ViewPlan) -> ViewPlan {
     view
 }
 
-/// The same over a unit of the calendar, in ladders with a level that it can be told from.
+/// Adds calendar features to the ladders that can serve them.
 fn with_calendar(mut view: ViewPlan, windows: &[Option<Window>]) -> ViewPlan {
     let of = [(Operator::Count, 0), (Operator::Max, 1), (Operator::TimeSinceLast, 0)];
     for (ladder, plan) in view.ladders.iter().enumerate() {
@@ -229,7 +227,7 @@ fn with_calendar(mut view: ViewPlan, windows: &[Option<Window>]) -> ViewPlan {
     view
 }
 
-/// Units of places that have kept their clocks as they were long before 1970: naive arithmetic finds them.
+/// Calendar windows in fixed-offset zones, which naive arithmetic can compute.
 fn calendars() -> impl Strategy<Value = Option<Window>> {
     let place = prop::sample::select(&["UTC", "Asia/Tokyo"][..]);
     let window = (prop::sample::select(&Unit::ALL[..]), place, any::<bool>()).prop_map(|(unit, place, is_complete)| {
@@ -238,7 +236,7 @@ fn calendars() -> impl Strategy<Value = Option<Window>> {
     prop::option::weighted(0.3, window)
 }
 
-/// Some of its features again, without the current event, and back in time as far as their ladder reaches.
+/// Adds variants of some features that exclude the current event or are shifted back in time.
 fn with_shifted(mut view: ViewPlan) -> ViewPlan {
     // One of each window is enough to count rows, and one with values.
     let is_enough = |feature: &&Feature| {
@@ -250,14 +248,14 @@ fn with_shifted(mut view: ViewPlan) -> ViewPlan {
     let shifted = again.flat_map(|feature| {
         let current = Feature { shift: Shift::Current, ..feature.clone() };
         let back = match feature.window {
-            // Its baseline reaches as far as the ladder does.
+            // The baseline already spans the whole ladder.
             _ if feature.operator.baseline().is_some() => None,
             Window::Rolling { span, hop } if span.0 > 1 => {
                 let back = Span(span.0 / 2);
                 let window = Window::Rolling { span: Span(span.0 - back.0), hop };
                 Some(Feature { window, shift: Shift::Back(back), ..feature.clone() })
             }
-            // Half a hop further back than it is: of the same series, and never seen from the same place.
+            // A half-hop shift puts a window of the same series into another group.
             Window::Complete { span, every, ago } if ago.0 > 0 => {
                 let window = Window::Complete { span, every, ago: Span(ago.0 - every.0) };
                 Some(Feature { window, shift: Shift::Back(Span(every.0 / 2)), ..feature.clone() })
@@ -306,7 +304,8 @@ pub(super) fn plans() -> impl Strategy<Value = Arc<Plan>> {
                 {
                     of_ladder.push((Span(span.0 - hop.0 - 1), hop));
                 }
-                // As the compiler plans: a window with a coarser hop is told by a finer level that is longer by the difference.
+                // As in the compiler, a finer level that is longer by the difference serves a window with a coarser
+                // hop.
                 let coarser = levels.iter().filter(|level| level.span.0 >= 3 * level.hop.0);
                 of_ladder.extend(coarser.map(|level| (Span(level.span.0 - level.hop.0), Span(2 * level.hop.0))));
                 windows.push(of_ladder);
@@ -367,7 +366,7 @@ pub(super) fn events() -> impl Strategy<Value = Vec<Event>> {
             let (present, bad) =
                 (1 | taken & 0b111110, u64::from(bits >> 4 & bits & 0b1100) | taken & taken >> 1 & 0b10000);
             let bad = bad & present;
-            // Whole seconds now and then, so that edges are met.
+            // Some times are whole seconds, to hit window edges.
             let ts = clocks[at] - back;
             let ts = Timestamp(if bits >> 6 == 0 { ts - ts.rem_euclid(SECOND) } else { ts });
             let numbers = numbers.map(|number| if extreme { number } else { number % 1000 });
@@ -378,11 +377,10 @@ pub(super) fn events() -> impl Strategy<Value = Vec<Event>> {
     })
 }
 
-/// A log: what frames are cut from.
 #[derive(Clone, Debug)]
 pub(super) struct Log {
     pub(super) partitions: BTreeMap<u32, Vec<Event>>,
-    /// (partition, offset) of what repeats an id.
+    /// (partition, offset) of each duplicate.
     duplicates: BTreeSet<(u32, Offset)>,
 }
 
@@ -401,7 +399,7 @@ impl Log {
         self.duplicates.contains(&(event.partition, event.offset))
     }
 
-    /// What a view does with everything.
+    /// The expected row counts of a view after the whole log.
     pub(super) fn rows(&self) -> RowCounts {
         let rows = self.partitions.values().flatten().filter(|event| event.key.is_some()).count() as u64;
         let duplicate = self.duplicates.len() as u64;
@@ -413,7 +411,7 @@ impl Log {
         events.iter().filter(|event| event.offset < offset).map(|event| event.ts).max().unwrap_or(Timestamp::MIN)
     }
 
-    /// The frame `[from, to)`, with rows for the measures `of` (old measure of each new one).
+    /// The frame `[from, to)`, with rows for the measures of `plan`.
     pub(super) fn frame(&self, plan: &Plan, partition: u32, from: Offset, to: Offset) -> Frame {
         let mut rows = RowBatch::default();
         let mut deltas = PartitionCounters::default();
@@ -450,8 +448,8 @@ impl Log {
     }
 }
 
-/// The first of an id counts, until the prefix max has passed it by more than the allowed lateness, or offsets by more
-/// than ids are known for.
+/// An id is retained until the partition's maximum event time exceeds its time by more than the allowed lateness, or
+/// the offset limit is reached.
 fn duplicates(events: &[Event]) -> Vec<(u32, Offset)> {
     let (mut applied, mut duplicates): (Vec<&Event>, Vec<_>) = Default::default();
     let mut max = Timestamp::MIN;
@@ -553,7 +551,7 @@ pub(super) fn two_level_plan(index: u64) -> Arc<Plan> {
     plan(index, source(Span::seconds(10), Span::seconds(5)), vec![view(vec![ladder], &[windows], measures())])
 }
 
-/// Two keys over two minutes: something is raw, something in each level, something only in lifetime.
+/// Two keys over two minutes, with raw rows, tiles in each level, and data only in the lifetime aggregate.
 pub(super) fn six_events() -> Vec<Event> {
     let event = |partition, offset, seconds: i64, key, number: i64| Event {
         partition,

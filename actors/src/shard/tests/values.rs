@@ -1,4 +1,4 @@
-//! Every value, status and instant of random logs under random plans, against the naive reading.
+//! Compares values, statuses and evaluation times with the naive evaluation, for random logs and plans.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use super::support::{
 use crate::shard::Shard;
 use crate::window::AsOf;
 
-/// Every instant at which something may change, around one event.
+/// The evaluation times at which one event can change a result.
 fn instants(plan: &Plan, t_max: Timestamp, event: &Event) -> Vec<AsOf> {
     let slack = plan.sources[0].slack;
     let mut at = vec![
@@ -73,7 +73,7 @@ pub(super) fn compare(
     Ok(())
 }
 
-/// Applies the whole schedule; after some frames reads around some events. Returns v.
+/// Applies the whole schedule, and after some frames compares reads near the picked events.
 fn run(
     shard: &mut Shard,
     ranges: &featuregrid_protocol::range::RangeSet,
@@ -105,8 +105,8 @@ fn run(
     Ok(())
 }
 
-/// The plan with every so-many-th of its features, and columns that keep what these ask for: a naive reading of each looks
-/// at all events, and more plans are worth more than more features.
+/// Reduces the plan to a sample of its features and the statistics they need. The naive evaluation is slow, and more
+/// plans find more bugs than more features.
 fn some_of(plan: &Plan, first: usize) -> Arc<Plan> {
     const MOST: usize = 40;
 
@@ -158,12 +158,12 @@ fn crowd(steps: &[(u32, i64, i64)]) -> Vec<Event> {
 }
 
 proptest! {
-    // Hundreds of events of one key are looked at anew for each value.
+    // Few cases, because each value rescans hundreds of events.
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     /// Many events of one key within a few seconds: more than stay raw.
     #[test]
-    fn dense_keys_round_only_where_tiled_events_blur(
+    fn dense_keys_are_rounded_only_before_tiled_events(
         plan in plans(), steps in prop::collection::vec((0u32..3, 0i64..200_000, 0i64..2 * SECOND), 60..300),
         schedule in schedules(), picks: [prop::sample::Index; 4],
     ) {
@@ -178,9 +178,9 @@ proptest! {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(12))]
 
-    /// So many events of one key that some windows cannot be cut about them, and others can.
+    /// Enough events that some exact windows are rounded and some are not.
     #[test]
-    fn crowded_tails_are_rounded_and_say_so(
+    fn crowded_tails_are_rounded_and_flagged(
         steps in prop::collection::vec((0u32..3, 0i64..14_000, 0i64..SECOND), 400..800), slack in 0i64..8,
         schedule in schedules(), picks: [prop::sample::Index; 1],
     ) {
@@ -191,7 +191,7 @@ proptest! {
         let mut view = view(vec![ladder], &[windows.to_vec()], measures());
         let of = [Operator::Count, Operator::Max, Operator::LastN(3)];
         view.features.retain(|feature| of.contains(&feature.operator));
-        // Columns that keep what these ask for.
+        // Reduce the columns to the statistics that these features need.
         let plan = some_of(&plan(0, source(Span(slack * SECOND), Span(0)), vec![view]), 0);
         let list = crowd(&steps);
         let log = Log::new(&list);

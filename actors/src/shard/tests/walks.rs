@@ -1,5 +1,5 @@
-//! A walk brings the state at the v where it began, whatever happens to its pages meanwhile; a base and the deltas that were
-//! committed after it are the state, whichever walks were lost.
+//! Checks that a snapshot scan captures the state at its start despite concurrent changes, and that base and committed
+//! deltas restore the state even if some commits fail.
 
 use std::sync::Arc;
 
@@ -12,22 +12,22 @@ use super::support::{Log, Schedule, events, key_bytes, plans, schedules, shard};
 use crate::shard::{Progress, RangeSnapshot, Shard};
 use crate::window::AsOf;
 
-/// What happens between two frames.
+/// An operation between two frames.
 #[derive(Clone, Copy, Debug)]
 enum Act {
-    /// Begins a walk, over everything or over what changed.
+    /// Starts a full or incremental scan.
     Begin { base: bool },
-    /// Goes on with it.
+    /// Continues the scan.
     Slice { words: usize },
-    /// Ends it; whether the manifest's write lands.
+    /// Finishes the scan. `lands` is whether the manifest write succeeds.
     End { lands: bool },
     /// Reads an entity, which folds its pages.
     Read { key: u8 },
-    /// Looks at everything, which folds pages, too.
+    /// Computes the digest, which also folds pages.
     Digest,
-    /// Takes all of it at once beside the walk.
+    /// Takes a one-step snapshot during the scan.
     Snapshot,
-    /// Starts again from what was committed.
+    /// Restores from the committed parts.
     Restart,
 }
 
@@ -44,11 +44,11 @@ fn acts() -> impl Strategy<Value = Vec<Vec<Act>>> {
     prop::collection::vec(prop::collection::vec(act, 0..4), 40)
 }
 
-/// One range and what the store has of it.
+/// A range and its committed parts.
 struct Kept {
     range: RangeId,
     parts: Vec<RangeSnapshot>,
-    /// Which state the walk under way must bring.
+    /// The expected result of the running scan.
     truth: Option<RangeSnapshot>,
 }
 
@@ -82,7 +82,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(150))]
 
     #[test]
-    fn walks_bring_the_state_where_they_began(
+    fn scan_captures_the_state_at_its_start(
         plan in plans(), list in events(), schedule in schedules(), acts in acts(), split in 0u32..3, which: prop::sample::Index,
     ) {
         let log = Log::new(&list);
@@ -128,9 +128,9 @@ proptest! {
         prop_assert_eq!(walked.digest(), through.digest());
     }
 
-    /// What is quiet has no rows of its own, whatever the others get.
+    /// A range counts as changed only if it received rows itself.
     #[test]
-    fn quiet_ranges_are_known(plan in plans(), list in events(), schedule in schedules()) {
+    fn range_without_rows_is_unchanged(plan in plans(), list in events(), schedule in schedules()) {
         let log = Log::new(&list);
         let (mut shard, set) = shard(&plan, 4);
         let begins: Vec<_> = set.iter().map(|range| (range, offsets(shard.positions(range).unwrap()))).collect();
@@ -147,7 +147,7 @@ proptest! {
 }
 
 #[test]
-fn a_walk_looks_at_no_more_than_its_slice() {
+fn scan_respects_the_slice_budget() {
     let plan = super::support::two_level_plan(0);
     let list: Vec<_> = (0..200).flat_map(|_| super::support::six_events()).collect();
     let log = Log::new(&list);

@@ -1,8 +1,13 @@
-//! The tile ladder: which rows a window sees at an instant, with bounded memory. Knows no key.
+//! The tile ladder, which evaluates windows in bounded memory.
 //!
-//! Law: what stands where is a function of (rows, T). Of the rows of an entity the newest (not older than
-//! T - slack_exact, at most 64 in total order) are raw; every other lies in the tile of the first level whose
-//! boundary it has not passed. Boundaries and the raw edge only move forwards, so the order of arrival leaves no trace.
+//! Invariant: the location of each row is a function of the rows and T, the source's maximum event time. An entity's
+//! newest rows (at most 64, not older than T - slack_exact) are raw. Every other row is in a tile of the first level
+//! whose boundary it has not passed. Boundaries only move forward, so arrival order has no effect.
+//!
+//! - `shape`, `bounds`: a ladder's layout, and its boundaries at T.
+//! - `evaluation_time`: the effective time of a read.
+//! - `group`, `pass`: evaluation of several windows in one pass.
+//! - `session`, `units`: the edges of session and calendar windows.
 
 mod bounds;
 mod group;

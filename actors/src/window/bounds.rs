@@ -1,12 +1,12 @@
-//! Where the levels of a ladder end at T. Knows no tile.
+//! The level boundaries of a ladder at T.
 
 use featuregrid_protocol::time::{Span, Timestamp};
 use smallvec::SmallVec;
 
 use super::Shape;
 
-/// Level-0 tiles that may be overdue before a page is folded for them alone: a fold moves the whole page, so it waits
-/// for several; a read or snapshot never sees them.
+/// Overdue level-0 tiles that trigger a fold on update. A fold moves the whole page, so it is batched. Reads and
+/// snapshots always fold first.
 const OVERDUE_TILES: i64 = 8;
 
 /// The boundaries of one ladder at one T.
@@ -21,7 +21,6 @@ pub(crate) struct Bounds {
 }
 
 impl Bounds {
-    /// At `t_max`.
     pub(crate) fn at(shape: &Shape, t_max: Timestamp) -> Self {
         let levels: SmallVec<[Timestamp; 4]> =
             shape.levels.iter().map(|level| level.boundary(t_max, shape.slack)).collect();
@@ -29,7 +28,7 @@ impl Bounds {
         Self { raw: t_max - shape.slack_exact, overdue: levels[0] - overdue, levels }
     }
 
-    /// What no answerable read can see starts before this, lifetime apart.
+    /// Data before this time affects no valid read, except through the lifetime aggregate.
     pub(crate) fn prune(&self) -> Timestamp {
         self.levels[self.levels.len() - 1]
     }

@@ -1,4 +1,4 @@
-//! Windows that one pass from newest to oldest answers together. Knows no column and no page.
+//! Groups of windows that are evaluated in one pass from newest to oldest.
 
 use std::ops::Range;
 
@@ -10,17 +10,17 @@ use featuregrid_protocol::time::{Span, Timestamp};
 
 use super::units::Units;
 
-/// Windows that are seen from one place.
+/// Windows with the same anchor.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Group {
-    /// What they have in common.
     pub(crate) sight: Sight,
-    /// Distinct.
+    /// Without duplicates.
     pub(crate) windows: Vec<Tail>,
 }
 
 impl Group {
-    /// Where its windows end, seen `from` there; of panes the newest. Where a session ends is told by rows.
+    /// The end of the windows (of the newest, for panes) at reference time `from`. A session's end is found from its
+    /// rows instead.
     pub(crate) fn end(&self, from: Timestamp) -> Timestamp {
         match (self.sight.head, self.windows.first()) {
             (Head::Hop { hop, .. }, _) => from.floor(hop),
@@ -34,16 +34,16 @@ impl Group {
 /// Where a window begins.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Tail {
-    /// At `floor_hop(from - span)`, where `from` is what the group is seen from.
+    /// At `floor_hop(from - span)`, where `from` is the group's reference time.
     Level(Level),
-    /// At `from - span`, or on the hop where too many rows lie about it.
+    /// At `from - span`, rounded down if that hop has too many rows.
     Exact(Level),
-    /// Where the unit under way began, or the one before.
+    /// At the start of the current calendar unit, or of the previous one.
     Calendar { units: Units, is_complete: bool },
 }
 
 impl Tail {
-    /// The instant.
+    /// The window's start at reference time `from`.
     pub(crate) fn edge(&self, from: Timestamp) -> Timestamp {
         match self {
             Self::Level(Level { hop, span }) => (from - *span).floor(*hop),
@@ -54,7 +54,7 @@ impl Tail {
         }
     }
 
-    /// What its edge is a multiple of.
+    /// The granularity of the edge.
     pub(crate) fn hop(&self) -> Span {
         match self {
             Self::Level(level) | Self::Exact(level) => level.hop,
@@ -62,7 +62,8 @@ impl Tail {
         }
     }
 
-    /// The piece of time whose rows decide whether its edge is rounded down to where that begins; `None` where it never is.
+    /// For an exact window, the hop that contains its edge. If the hop has too many rows, the edge is rounded to its
+    /// start.
     pub(crate) fn piece(&self, from: Timestamp) -> Option<Range<Timestamp>> {
         let Self::Exact(Level { hop, span }) = self else { return None };
         let begin = (from - *span).floor(*hop);
@@ -70,10 +71,10 @@ impl Tail {
     }
 }
 
-/// Where windows are seen from, and where they end.
+/// The reference time and end that the windows of a group share.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Sight {
-    /// Whether the instant is the one a tick before that of the read.
+    /// Whether the group is evaluated one tick before the read's evaluation time.
     pub(crate) is_before: bool,
     head: Head,
 }
@@ -81,25 +82,25 @@ pub(crate) struct Sight {
 /// Where the windows of a group end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Head {
-    /// All of them at the instant.
+    /// At the evaluation time.
     Instant,
-    /// All of them at a multiple of the one hop they have, seen from so far back.
+    /// At the last multiple of `hop`, after shifting by `back`.
     Hop { hop: Span, back: Span },
-    /// One where the next begins, or further on: each is a hop long. They are seen from so far back.
+    /// Disjoint windows of one `hop` each, shifted by `back`.
     Panes { hop: Span, back: Span },
-    /// All of them where the unit under way began.
+    /// At the start of the current calendar unit.
     Calendar(Calendar),
-    /// Of the one session, and whether it is the last closed one. Its tail is how far back rows are of any session.
+    /// The open or the last closed session. The group's tail is the lookback limit.
     Session { session: Session, is_last: bool },
-    /// One where the next begins, each a half-life long, the newest one at the instant.
+    /// Adjacent windows of one half-life each. The newest ends at the evaluation time.
     HalfLives(Span),
 }
 
 impl Sight {
-    /// Of the instant itself.
+    /// Unshifted, and ending at the evaluation time.
     pub(super) const INSTANT: Self = Self { is_before: false, head: Head::Instant };
 
-    /// Where a window is seen from, and its tail there; no tail is everything before the head.
+    /// The anchor and tail of a window. Without a tail its start is unbounded.
     pub(super) fn of(window: Window, shift: Shift) -> (Self, Option<Tail>) {
         let (is_before, back) = match shift {
             Shift::Nothing => (false, None),
@@ -110,7 +111,7 @@ impl Sight {
             (Window::Complete { span, every, ago }, _) => {
                 let back = back.unwrap_or_default() + ago;
                 if span == every {
-                    // Panes of a series are whole hops apart, so those with one rest never overlap.
+                    // Panes of a series are whole hops apart, so those with the same remainder never overlap.
                     let rest = Span(back.0 % every.0);
                     let tail = Level { hop: every, span: Span(back.0 - rest.0) + span };
                     (Head::Panes { hop: every, back: rest }, Some(Tail::Level(tail)))
@@ -138,7 +139,7 @@ impl Sight {
         (Self { is_before, head }, tail)
     }
 
-    /// Where its windows are seen from at an instant.
+    /// The evaluation time minus the group's shift.
     pub(crate) fn seen_from(self, instant: Timestamp) -> Timestamp {
         match self.head {
             Head::Instant | Head::Calendar(_) | Head::Session { .. } | Head::HalfLives(_) => instant,
@@ -146,7 +147,7 @@ impl Sight {
         }
     }
 
-    /// Which session its one window is, and whether the last closed one.
+    /// For a session window: its definition, and whether it selects the last closed session.
     pub(crate) fn session(self) -> Option<(Session, bool)> {
         match self.head {
             Head::Session { session, is_last } => Some((session, is_last)),
@@ -154,7 +155,7 @@ impl Sight {
         }
     }
 
-    /// How long each is, where its windows lie one before the other, so that nothing is in two of them.
+    /// The length of each window, if the windows are disjoint panes.
     pub(crate) fn panes(self) -> Option<Span> {
         match self.head {
             Head::Panes { hop, .. } | Head::HalfLives(hop) => Some(hop),
@@ -162,12 +163,12 @@ impl Sight {
         }
     }
 
-    /// Whether its windows are half-lives, which are answered together.
+    /// Whether the windows are half-life periods, which combine into one result.
     pub(crate) fn is_decaying(self) -> bool {
         matches!(self.head, Head::HalfLives(_))
     }
 
-    /// Windows that every group seen from here has: all half-lives that count, the newest first.
+    /// The windows that the anchor implies: all retained half-lives, newest first.
     pub(super) fn windows(self) -> Vec<Tail> {
         let Head::HalfLives(hop) = self.head else { return Vec::new() };
         (0..HALF_LIVES_KEPT).map(|ago| Tail::Level(Level { hop, span: Span(hop.0.saturating_mul(ago)) })).collect()

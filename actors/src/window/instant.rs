@@ -1,41 +1,41 @@
-//! The effective instant of a read. Knows no clock: the receiving node picked one for the whole request.
+//! Determines the effective evaluation time of a read. The receiving node reads its clock once per request.
 
 use featuregrid_protocol::limits::INSTANT_STEP;
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::value::Edge;
 use serde::{Deserialize, Serialize};
 
-/// The instant a read asks for.
+/// The requested evaluation time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AsOf {
-    /// This instant, whatever the entity has seen.
+    /// This time, regardless of the entity's events.
     At(Timestamp),
-    /// "Now" as the receiving node's clock says: an event that is ahead of it, by at most `max_skew`, counts.
+    /// The receiving node's clock, advanced past the entity's newest event if that is at most `max_skew` ahead.
     Now {
         /// The clock, read once per request.
         clock: Timestamp,
     },
 }
 
-/// What a read is evaluated at.
+/// The effective evaluation time of a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Instant {
     /// Rows before this may count.
     pub at: Timestamp,
-    /// Whether it is the one meant.
+    /// Whether the requested time was rounded.
     pub edge: Edge,
 }
 
-/// What the entity's pages say about time.
+/// The newest event times of an entity's pages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Seen {
     /// The newest visible event.
     pub newest: Option<Timestamp>,
-    /// The newest event that is no raw row any more.
+    /// The newest event that is no longer a raw row.
     pub newest_tiled: Option<Timestamp>,
 }
 
-/// The instant that a read means.
+/// Resolves `as_of` to a timestamp, before rounding.
 #[must_use]
 pub fn meant(as_of: AsOf, seen: Seen, max_skew: Span) -> Timestamp {
     match (as_of, seen.newest) {
@@ -45,7 +45,7 @@ pub fn meant(as_of: AsOf, seen: Seen, max_skew: Span) -> Timestamp {
     }
 }
 
-/// What that instant is evaluated at, or `None` where it is out of range: before T - slack.
+/// Rounds `at` down if a tiled event is at or after it. `None` if it is out of range, before T - slack.
 #[must_use]
 pub fn resolve(at: Timestamp, seen: Seen, t_max: Timestamp, slack: Span) -> Option<Instant> {
     if at < t_max - slack {
@@ -59,7 +59,6 @@ pub fn resolve(at: Timestamp, seen: Seen, t_max: Timestamp, slack: Span) -> Opti
 
 #[cfg(test)]
 mod tests {
-    //! Which evaluation time a read gets, for each kind of `as_of` and each state.
     use super::*;
 
     const SECOND: i64 = 1_000_000;
@@ -84,13 +83,13 @@ mod tests {
     }
 
     #[test]
-    fn instants_before_the_slack_are_out_of_range() {
+    fn times_before_the_slack_are_out_of_range() {
         assert_eq!(read(AsOf::At(at(940)), 900, None, 1000), Some((at(940), Edge::Exact)));
         assert_eq!(read(AsOf::At(Timestamp(at(940).0 - 1)), 900, None, 1000), None);
     }
 
     #[test]
-    fn only_a_tiled_event_at_or_after_the_instant_blurs_it() {
+    fn time_is_rounded_only_at_or_before_a_tiled_event() {
         assert_eq!(read(AsOf::At(at(993)), 999, Some(992), 1000), Some((at(993), Edge::Exact)));
         assert_eq!(read(AsOf::At(at(993)), 999, Some(993), 1000), Some((at(990), Edge::Rounded)));
     }

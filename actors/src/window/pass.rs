@@ -1,8 +1,7 @@
-//! One pass from newest to oldest that answers every window of a group at once. Knows no page: rows and tiles are fed to it.
+//! Evaluates all windows of a group in one pass over rows and tiles, from newest to oldest.
 //!
-//! Windows with one head are nested suffixes of time. What is fed is accumulated once; when the pass goes by the tail
-//! edge of a window, the running cells are that window's answer. Panes have nothing in common: behind each the running
-//! cells begin anew.
+//! Windows with the same end are nested, so each input is accumulated once. When the pass crosses a window's tail edge,
+//! the running cells are that window's result. Panes are disjoint, so the running cells are reset after each.
 
 use std::ops::Range;
 
@@ -14,25 +13,25 @@ use super::group::Group;
 use super::{Extent, Shape};
 use crate::aggregate::{Accumulator, Collection, Collections, Form, decay, merge};
 
-/// Memory of passes, kept between reads: the cells of each window, of lifetime, and those that run. They have the form
-/// of the page, whose weight covers the sum of all its rows.
+/// The results of a pass, in buffers reused between reads: the cells of each window, the lifetime cells and the running
+/// cells. They use the page's form, since its weight bounds the sum of all its rows.
 #[derive(Debug)]
 pub(crate) struct Snapshots {
     words: Vec<u64>,
     /// Words of the cells of one window.
     each: usize,
     form: Form,
-    /// Where the windows are seen from.
+    /// The group's reference time.
     from: Timestamp,
-    /// Where they end; of panes the newest.
+    /// The end of the windows; for panes, of the newest.
     end: Timestamp,
     /// Windows by tail edge, newest first: (edge, index).
     edges: Vec<(Timestamp, usize)>,
-    /// By window: whether its tail was rounded because of the rows about it.
+    /// Per window: whether its tail was rounded because its hop has too many rows.
     rounded: Vec<bool>,
-    /// Whether they are a session that may have begun earlier.
+    /// Whether the window is a session that may have started before the lookback limit.
     is_cut: bool,
-    /// Collections of each window, of lifetime, and those that run; none where the ladder has none.
+    /// The collections, in the same order as the cells. Empty if the ladder has none.
     collections: Vec<Collections>,
 }
 
@@ -53,18 +52,17 @@ impl Default for Snapshots {
 }
 
 impl Snapshots {
-    /// How many rows a window's answer has; `None` is lifetime.
+    /// The row count of a window; `None` selects the lifetime.
     pub(crate) fn rows(&self, shape: &Shape, window: Option<usize>) -> u64 {
         let at = window.unwrap_or(self.edges.len()) * self.each;
         shape.cells.n(&self.words[at..at + self.each], self.form, 0)
     }
 
-    /// Whether its window is a session that may have begun before events count.
     pub(crate) fn is_cut(&self) -> bool {
         self.is_cut
     }
 
-    /// Where a window ends: nothing at or after it was counted. `None` is lifetime.
+    /// The exclusive end of a window; `None` selects the lifetime.
     pub(crate) fn head(&self, group: &Group, window: Option<usize>) -> Timestamp {
         match (group.sight.panes(), window) {
             (Some(length), Some(window)) if !group.sight.is_decaying() => {
@@ -74,18 +72,18 @@ impl Snapshots {
         }
     }
 
-    /// Whether a window begins further back than it should; lifetime never does.
+    /// Whether a window's start was rounded down. Never true for the lifetime.
     pub(crate) fn is_rounded(&self, window: Option<usize>) -> bool {
         window.is_some_and(|window| self.rounded[window])
     }
 
-    /// The cell of `column` in a window's answer; `None` is lifetime.
+    /// The cell of `column` in a window's result; `None` selects the lifetime.
     pub(crate) fn cell(&self, shape: &Shape, window: Option<usize>, column: usize) -> Accumulator {
         let at = window.unwrap_or(self.edges.len()) * self.each;
         shape.cells.load(&self.words[at..at + self.each], self.form, column)
     }
 
-    /// What a column has in all half-lives of a group together, each halved as often as one has begun since.
+    /// A column's total over all half-life periods, each weighted by its age.
     pub(crate) fn decayed(&self, shape: &Shape, column: usize) -> Accumulator {
         let mut total = Accumulator::default();
         for halvings in 0..self.edges.len() {
@@ -94,34 +92,33 @@ impl Snapshots {
         total
     }
 
-    /// A collection in a window's answer; `None` is lifetime.
+    /// A collection of a window's result; `None` selects the lifetime.
     pub(crate) fn collection(&self, window: Option<usize>, gather: usize) -> Option<&Collection> {
         self.collections.get(window.unwrap_or(self.edges.len()))?.get(gather)
     }
 }
 
-/// Where something lies that a pass meets.
+/// The interval between two window edges that contains a given time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Reach {
-    /// Whether in the window under way, and not after its head.
+    /// Whether the time is inside the current window, rather than at or after its end.
     pub(crate) is_within: bool,
-    /// What stands before it, but not before this, lies where it lies.
+    /// The inclusive start of the interval.
     pub(crate) down_to: Timestamp,
 }
 
-/// A pass under way.
 #[derive(Debug)]
 pub(crate) struct Pass<'a> {
     out: &'a mut Snapshots,
-    /// How long each window is, where nothing is in two of them.
+    /// The length of each window, if the windows are disjoint panes.
     panes: Option<Span>,
-    /// Where the window under way ends; of panes the newest that was not passed.
+    /// The end of the current window.
     head: Timestamp,
     next: usize,
 }
 
 impl<'a> Pass<'a> {
-    /// Starts a pass for the session that a group is of, over cells of `form`.
+    /// Starts a pass for a session window, over cells of `form`.
     pub(crate) fn over(out: &'a mut Snapshots, shape: &Shape, group: &Group, form: Form, session: Extent) -> Self {
         let mut pass = Self::start(out, shape, group, form, session.end, |_| false);
         pass.out.edges.clear();
@@ -132,8 +129,8 @@ impl<'a> Pass<'a> {
         pass
     }
 
-    /// Starts a pass for a group of windows at an instant, over cells of `form`. Which pieces of time have too many rows
-    /// to be cut is known to who feeds it.
+    /// Starts a pass for `group` at `at`, over cells of `form`. `is_crowded` reports whether an interval has too many
+    /// rows for an exact edge.
     pub(crate) fn start(
         out: &'a mut Snapshots,
         shape: &Shape,
@@ -167,7 +164,7 @@ impl<'a> Pass<'a> {
         Self { out, panes: group.sight.panes(), head, next: 0 }
     }
 
-    /// Where what stands at `ts` lies; moves past the tail edges behind it.
+    /// Moves back to `ts`, closing the windows that start after it, and returns its interval.
     #[inline]
     pub(crate) fn reach(&mut self, ts: Timestamp) -> Reach {
         let mut edge = self.edge();
@@ -184,12 +181,12 @@ impl<'a> Pass<'a> {
         self.out.edges.get(self.next).map_or(Timestamp::MIN, |(edge, _)| *edge)
     }
 
-    /// Whether the next tail edge lies behind `start`, so that what begins there may lie on both sides of it.
+    /// Whether the next tail edge is after `start`, so that a tile starting there may straddle it.
     pub(crate) fn cuts(&self, start: Timestamp) -> bool {
         start < self.edge()
     }
 
-    /// What runs is the answer of the window under way, if there is one left.
+    /// Stores the running state as the current window's result and moves to the next window.
     fn leave(&mut self) {
         let Some((_, window)) = self.out.edges.get(self.next).copied() else { return };
         self.next += 1;
@@ -219,7 +216,7 @@ impl<'a> Pass<'a> {
         self.out.collections.last_mut().map_or(&mut [], |running| running)
     }
 
-    /// What was fed so far is what lifetime holds beside the `kept` cells and collections of the header.
+    /// Sets the lifetime result to the running state plus the page's lifetime cells and collections.
     pub(crate) fn close_lifetime(&mut self, shape: &Shape, kept: &[u64], collections: &[Collection]) {
         let lifetime = self.out.edges.len();
         self.close(lifetime);
@@ -230,14 +227,14 @@ impl<'a> Pass<'a> {
         }
     }
 
-    /// Everything was fed: the windows still open hold all of it.
+    /// Closes the remaining windows with the running state.
     pub(crate) fn finish(mut self) {
         while !self.is_past_all() {
             self.leave();
         }
     }
 
-    /// What runs is an answer, and goes on.
+    /// Stores the running state as a result.
     fn close(&mut self, row: usize) {
         self.close_words(row);
         if let Some((running, answers)) = self.out.collections.split_last_mut() {
@@ -245,12 +242,12 @@ impl<'a> Pass<'a> {
         }
     }
 
-    /// What runs is an answer, and begins anew.
+    /// Stores the running state as a result and resets it.
     fn close_pane(&mut self, row: usize) {
         self.close_words(row);
         self.running().fill(0);
         if let Some((running, answers)) = self.out.collections.split_last_mut() {
-            // In the place of the answer stood empty ones.
+            // The result slot held empty collections.
             std::mem::swap(running, &mut answers[row]);
         }
     }
@@ -261,7 +258,7 @@ impl<'a> Pass<'a> {
     }
 }
 
-/// An end, which is not in the window.
+/// The exclusive end of a window, unless a mutation makes it inclusive.
 fn ended(head: Timestamp) -> Timestamp {
     if mutations::on(Plant::HeadInclusive) { head + Span::TICK } else { head }
 }

@@ -1,16 +1,16 @@
-//! Where a session begins and ends: found from the newest event back, among rows and tiles. Knows no page.
+//! Finds the bounds of a session by scanning rows and tiles from the newest event back.
 //!
-//! Invariant: a tile that is no longer than the gap lies in one session, so when its first and its last event were is all
-//! that a session is told by. Which events there are decides, and never the order in which they came: one that joins two
-//! sessions only changes what is found.
+//! Invariant: a tile no longer than the gap lies in one session, so the times of its first and last event suffice.
+//! Sessions are found at read time from the set of events, so arrival order does not matter, even if a late event joins
+//! two sessions.
 
 use featuregrid_protocol::plan::Session;
 use featuregrid_protocol::time::Timestamp;
 
-/// Events that are of one session: a raw row, or a tile.
+/// A raw row or a tile. All its events belong to one session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Piece {
-    /// Where a pass meets it: the time of a row, the beginning of a tile.
+    /// Its position in a pass: a row's time or a tile's start.
     pub(crate) place: Timestamp,
     /// Its first event.
     pub(crate) first: Timestamp,
@@ -18,26 +18,24 @@ pub(crate) struct Piece {
     pub(crate) last: Timestamp,
 }
 
-/// A session among pieces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Extent {
-    /// The place of its oldest piece.
+    /// The position of the session's oldest piece.
     pub(crate) tail: Timestamp,
-    /// All of its pieces, and no newer ones, have places before this.
+    /// An exclusive upper bound on the positions of its pieces, which excludes newer sessions.
     pub(crate) head: Timestamp,
-    /// Where it ends: one that is closed a gap after its last event, one under way at the instant.
+    /// One gap after the last event for a closed session; the evaluation time for an open one.
     pub(crate) end: Timestamp,
-    /// Whether it may have begun earlier: an event beside where events begin to count would be of it.
+    /// Whether an event just before the lookback limit would belong to the session.
     pub(crate) is_cut: bool,
 }
 
 impl Extent {
-    /// Of no session at an instant.
     fn nothing(at: Timestamp) -> Self {
         Self { tail: at, head: at, end: at, is_cut: false }
     }
 
-    /// Of the session under way at an instant, or of the last closed one, among pieces, the newest first.
+    /// Finds the session open at `at`, or the last closed one. `pieces` must be newest first.
     pub(crate) fn find(session: Session, is_last: bool, at: Timestamp, pieces: impl Iterator<Item = Piece>) -> Self {
         let furthest = session.furthest(at);
         let before = pieces.skip_while(|piece| piece.place >= at);
@@ -49,7 +47,7 @@ impl Extent {
             while let Some(older) = pieces.next_if(|older| oldest.first - older.last <= session.gap) {
                 oldest = older;
             }
-            // All but the newest are closed: what follows them came after more than the gap.
+            // Only the newest session can be open: each older one is followed by more than a gap.
             let is_closed = at - newest.last > session.gap;
             match (is_last, is_closed) {
                 (false, false) => return Self { tail: oldest.place, head, end: at, is_cut: is_cut(&oldest) },
@@ -67,7 +65,6 @@ impl Extent {
 
 #[cfg(test)]
 mod tests {
-    //! Against all sessions of all events, whatever tiles the events lie in.
     use featuregrid_protocol::time::Span;
     use proptest::prelude::*;
 
@@ -75,7 +72,7 @@ mod tests {
 
     const SESSION: Session = Session { gap: Span(30), within: Span(300), hop: Span(10) };
 
-    /// Tiles of so many ticks of the events before one, rows of the others.
+    /// Events before `raw_from` become tiles of `hop` ticks; the rest become rows.
     fn pieces(times: &[i64], raw_from: i64, hop: i64) -> Vec<Piece> {
         let mut pieces: Vec<Piece> = Vec::new();
         for ts in times.iter().map(|ts| Timestamp(*ts)) {
@@ -91,12 +88,12 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_found_holds_the_events_of_the_session(
+        fn extent_covers_exactly_the_session(
             mut times in prop::collection::vec(-400i64..400, 0..40), at in -400i64..500, raw_from in -400i64..400,
             hop in prop::sample::select(&[1i64, 5, 10][..]), is_last: bool,
         ) {
             times.sort_unstable();
-            // Instants are so that no tile has events on both sides of them.
+            // Round the evaluation time so that no tile has events on both sides of it.
             let at = if times.iter().any(|ts| (at..raw_from).contains(ts)) { at.div_euclid(10) * 10 } else { at };
             let pieces = pieces(&times, raw_from, hop);
             let furthest = (at - 300).div_euclid(10) * 10;

@@ -1,4 +1,4 @@
-//! A ladder of the plan, prepared for execution: word layouts, windows, which measures feed which columns. Knows no page.
+//! A ladder of the plan, prepared for execution: word layouts, window groups and the mapping from measures to columns.
 
 use featuregrid_protocol::limits::INSTANT_STEP;
 use featuregrid_protocol::plan::{Column, Keeps, LadderPlan, Level, Shift, SourcePlan, ViewPlan, Window};
@@ -7,81 +7,77 @@ use featuregrid_protocol::time::{Span, Timestamp};
 use super::group::{Group, Sight, Tail};
 use crate::aggregate::{CellShape, Collections, Collects, Kept};
 
-/// Columns whose presence and bad bits fit one word beside the partition.
+/// Up to this many columns, the presence and bad bits share a word with the partition.
 const PACKED_COLUMNS_MAX: usize = 16;
 
-/// One ladder, executable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Shape {
     /// Finest first.
     pub(crate) levels: Vec<Level>,
-    /// Whether what leaves level 0 is also kept for ever.
+    /// Whether tiles that leave level 0 are also merged into a lifetime aggregate.
     pub(crate) lifetime: bool,
-    /// Whether tiles keep their rows, for windows that are cut inside of them.
+    /// Whether tiles store their rows, for exact window edges.
     pub(crate) exact: bool,
-    /// How far behind T a read may ask.
+    /// How far before T the evaluation time may be.
     pub(crate) slack: Span,
     /// How far behind T rows stay raw.
     pub(crate) slack_exact: Span,
     /// The cells of a tile.
     pub(crate) cells: CellShape,
-    /// What feeds each column.
+    /// One per column.
     pub(crate) inputs: Vec<Input>,
-    /// What is collected beside the cells.
+    /// The collections of each tile.
     pub(crate) gathers: Vec<Gather>,
     /// How many columns have texts.
     pub(crate) text_columns: usize,
-    /// Measures of the view that have texts.
+    /// Bit mask of the view's measures that have texts.
     pub(crate) text_measures: u64,
-    /// Measures of the view whose numbers some column adds up: how large they are decides how wide a cell is.
+    /// Bit mask of the measures that some column sums. Their magnitude determines the cell width.
     pub(crate) summed_measures: u64,
-    /// Whether column c is measure c throughout: then the bits of a row need no sorting.
+    /// Whether column c is measure c for all c, so that a row's bits need no permutation.
     pub(crate) is_straight: bool,
-    /// Measures of the view that have a value: numbers of a row stand in their order.
+    /// Bit mask of the measures that have a value. A row's numbers are in this order.
     pub(crate) value_measures: u64,
     /// How many columns have a value.
     pub(crate) value_columns: usize,
-    /// The features' windows by where they are seen from. The first group is that of the instant, with the longest window
-    /// in it.
+    /// The features' windows, grouped by anchor. The first group ends at the evaluation time and contains the longest
+    /// window.
     pub(crate) groups: Vec<Group>,
     /// The longest one's index in the first group; `None` where only lifetime is kept.
     pub(crate) longest: Option<usize>,
 }
 
-/// What feeds a column.
+/// The measure that feeds a column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Input {
     /// The measure's bit.
     pub(crate) measure: u32,
-    /// Which number of a raw row it is, if the measure has a value.
+    /// Index among a raw row's numbers, if the measure has a value.
     pub(crate) value: Option<usize>,
-    /// Which text of a raw row it is, if the measure has texts.
+    /// Index among a raw row's texts, if the measure has texts.
     pub(crate) text: Option<usize>,
-    /// Whether the number is one of its own beside the text, which does not follow from it.
+    /// Whether the number is a separate rank rather than the hash of the text.
     pub(crate) is_ranked: bool,
 }
 
-/// What is collected of a column.
+/// One collection of one column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Gather {
-    /// Of which column.
     pub(crate) column: usize,
-    /// What.
     pub(crate) collects: Collects,
 }
 
-/// What a feature looks at in its ladder.
+/// The location of a feature's window in its ladder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Target {
     /// Index into [`Shape::groups`].
     pub(crate) group: usize,
-    /// Index into the group's windows; `None` is everything before its head.
+    /// Index into the group's windows; `None` for the lifetime.
     pub(crate) window: Option<usize>,
 }
 
 impl Shape {
-    /// Of ladder `ladder` of `view`. A ladder without level or column cannot be planned; one with neither is given the
-    /// level every ladder has.
+    /// The shape of `ladder` in `view`. The planner guarantees at least one level and one column.
     pub(crate) fn new(source: &SourcePlan, view: &ViewPlan, ladder: usize) -> Self {
         let plan: &LadderPlan = &view.ladders[ladder];
         debug_assert!(
@@ -153,7 +149,7 @@ impl Shape {
         }
     }
 
-    /// What a feature of the ladder with this window looks at: it has put the window there.
+    /// Locates a window, which must belong to a feature of this ladder.
     pub(crate) fn target(&self, window: Window, shift: Shift) -> Target {
         let (sight, window) = Sight::of(window, shift);
         let group = self.groups.iter().position(|group| group.sight == sight).unwrap_or_default();
@@ -161,7 +157,7 @@ impl Shape {
         Target { group, window }
     }
 
-    /// Where the collection stands that a feature of a column reads.
+    /// The index of the column's collection of the given kind.
     pub(crate) fn gather(&self, column: usize, asked: Collects) -> Option<usize> {
         self.gathers.iter().position(|gather| gather.column == column && gather.collects.serves(asked))
     }
@@ -176,7 +172,7 @@ impl Shape {
         self.longest.map(|index| &self.groups[0].windows[index])
     }
 
-    /// The T at which nothing is left of a page whose newest event is this, at the latest; never where it keeps lifetime.
+    /// A T by which a page with this newest event has fully expired; never if it has a lifetime aggregate.
     pub(crate) fn forgets_at(&self, newest: Timestamp) -> Timestamp {
         match self.levels.last() {
             Some(last) if !self.lifetime => newest + last.span + self.slack + last.hop + INSTANT_STEP + Span::TICK,

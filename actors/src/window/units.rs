@@ -1,4 +1,4 @@
-//! Where units of the calendar begin. Knows no event; the zones are those that are built in.
+//! Computes the start of calendar units (hour, day, week, month) in the built-in time zones.
 
 use featuregrid_protocol::plan::{Calendar, Unit};
 use featuregrid_protocol::time::{Span, Timestamp, zone};
@@ -16,28 +16,28 @@ pub(crate) struct Units {
 }
 
 impl Units {
-    /// Of a plan that was compiled with the zone; without it, UTC.
+    /// Falls back to UTC for an unknown zone, which a compiled plan does not contain.
     pub(super) fn new(calendar: Calendar) -> Self {
         Self { calendar, zone: zone::find(calendar.zone.name()).unwrap_or(TimeZone::UTC) }
     }
 
-    /// What its boundaries are multiples of.
+    /// The granularity of the unit boundaries.
     pub(super) fn hop(&self) -> Span {
         self.calendar.hop
     }
 
-    /// Where the unit that `t` lies in began.
+    /// The start of the unit that contains `t`.
     pub(super) fn start(&self, t: Timestamp) -> Timestamp {
         let earliest = (t - self.calendar.reach()).floor(self.calendar.hop);
         self.first(t).map_or(earliest, |first| first.floor(self.calendar.hop).max(earliest))
     }
 
-    /// Where the unit before it began.
+    /// The start of the previous unit.
     pub(super) fn start_before(&self, t: Timestamp) -> Timestamp {
         self.start(self.start(t) - Span::TICK)
     }
 
-    /// The first instant of the unit, by the zone's own clocks; `None` beyond the years that have a name.
+    /// The unrounded start of the unit in the zone; `None` outside the supported years.
     fn first(&self, t: Timestamp) -> Option<Timestamp> {
         let instant = Instant::from_microsecond(t.0).ok()?;
         let date = self.zone.to_datetime(instant).date();

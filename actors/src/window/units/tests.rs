@@ -1,8 +1,8 @@
-//! Where units begin, as the calendars and clocks of the places say; taken from `zdump` and the wall, not from the code.
+//! Checks unit boundaries against independent values from `zdump` and printed calendars.
 
 use super::*;
 
-/// (unit, zone, instant, where the unit of the instant began, where the one before began)
+/// (unit, zone, time, start of its unit, start of the previous unit)
 const KNOWN: [(Unit, &str, &str, &str, &str); 25] = [
     (Unit::Day, "UTC", "2026-01-02T00:00:00Z", "2026-01-02T00:00:00Z", "2026-01-01T00:00:00Z"),
     // Clocks are set forwards, then back: 23 hours and 25.
@@ -24,22 +24,22 @@ const KNOWN: [(Unit, &str, &str, &str, &str); 25] = [
     (Unit::Month, "UTC", "2024-03-01T00:00:00Z", "2024-03-01T00:00:00Z", "2024-02-01T00:00:00Z"),
     (Unit::Day, "America/New_York", "2024-03-01T04:59:59Z", "2024-02-29T05:00:00Z", "2024-02-28T05:00:00Z"),
     (Unit::Month, "Asia/Kathmandu", "2026-01-31T18:14:59Z", "2025-12-31T18:15:00Z", "2025-11-30T18:15:00Z"),
-    // Weeks go on over the ends of years, begin on Mondays, and did so before 1970.
+    // Weeks span year ends and start on Monday, also before 1970.
     (Unit::Week, "UTC", "2027-01-03T23:59:59Z", "2026-12-28T00:00:00Z", "2026-12-21T00:00:00Z"),
     (Unit::Week, "UTC", "1969-12-31T23:59:59.999999Z", "1969-12-29T00:00:00Z", "1969-12-22T00:00:00Z"),
     (Unit::Month, "UTC", "1969-12-31T23:59:59.999999Z", "1969-12-01T00:00:00Z", "1969-11-01T00:00:00Z"),
     (Unit::Day, "America/New_York", "1969-12-31T04:59:59.999999Z", "1969-12-30T05:00:00Z", "1969-12-29T05:00:00Z"),
     (Unit::Hour, "UTC", "1969-12-31T23:59:59.999999Z", "1969-12-31T23:00:00Z", "1969-12-31T22:00:00Z"),
     (Unit::Hour, "Asia/Kolkata", "2026-01-01T12:29:59Z", "2026-01-01T11:30:00Z", "2026-01-01T10:30:00Z"),
-    // Set back by half an hour at 15:00: the hour is that of the clocks as they are set at the instant.
+    // Clocks go back half an hour at 15:00. The hour follows the offset in force at the given time.
     (Unit::Hour, "Australia/Lord_Howe", "2026-04-04T15:10:00Z", "2026-04-04T14:30:00Z", "2026-04-04T14:00:00Z"),
     (Unit::Hour, "Australia/Lord_Howe", "2026-04-04T14:59:59Z", "2026-04-04T14:00:00Z", "2026-04-04T13:00:00Z"),
-    // Noon was where the sun stood: midnight was 53 minutes and 28 seconds before that of Greenwich, and is rounded down.
+    // Local mean time: midnight was 53 min 28 s before Greenwich's, and is rounded down.
     (Unit::Day, "Europe/Berlin", "1850-06-01T12:00:00Z", "1850-05-31T23:00:00Z", "1850-05-30T23:00:00Z"),
 ];
 
 #[test]
-fn units_begin_where_the_wall_says() {
+fn unit_starts_match_known_dates() {
     for (unit, place, t, want, before) in KNOWN {
         let [t, want, before] = [t, want, before].map(|text| Timestamp::parse(text).unwrap());
         let units = Units::new(Calendar::new(unit, place).unwrap());
@@ -48,9 +48,9 @@ fn units_begin_where_the_wall_says() {
     }
 }
 
-/// Since 1970, everywhere: a boundary that is rounded, or a unit that is longer than it is taken to be, is one of these.
+/// Lists all zones that have had a rounded boundary or an overlong unit since 1970.
 #[test]
-fn the_exceptions_are_known() {
+fn only_known_zones_have_inexact_boundaries() {
     const ROUNDED: [&str; 2] = ["Africa/Monrovia", "Pacific/Kiritimati"];
     const LONGER: [&str; 1] = ["Antarctica/Vostok"];
     let [since, until] = [0, 1_798_761_600].map(|second| Instant::from_second(second).unwrap());
@@ -59,7 +59,7 @@ fn the_exceptions_are_known() {
         for (unit, lengths) in [(Unit::Day, &[24][..]), (Unit::Week, &[7 * 24]), (Unit::Month, &[28 * 24, 31 * 24])] {
             let units = Units::new(Calendar::new(unit, &name).unwrap());
             for change in units.zone.following(since).take_while(|change| change.timestamp() < until) {
-                // Where the unit in which clocks are set began and, wherever in it that is, where the next one did.
+                // Check the start of the unit that contains the transition, and of the next one.
                 let at = Timestamp(change.timestamp().as_microsecond());
                 for hours in lengths.iter().flat_map(|hours| [0, *hours, hours + 4]) {
                     let next = units.first(at + Span::seconds(hours * 3600)).unwrap();
@@ -77,9 +77,9 @@ fn the_exceptions_are_known() {
     assert_eq!((rounded, longer), (ROUNDED.map(str::to_owned).to_vec(), LONGER.map(str::to_owned).to_vec()));
 }
 
-/// Beyond the years that have a name a unit is as long as it may be; nothing panics.
+/// Outside the supported years a unit has its maximum length.
 #[test]
-fn the_ends_of_time_have_units() {
+fn extreme_timestamps_do_not_panic() {
     for unit in Unit::ALL {
         let calendar = Calendar::new(unit, "America/New_York").unwrap();
         let units = Units::new(calendar);

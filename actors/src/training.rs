@@ -1,14 +1,13 @@
-//! Training sets: what a read of an entity answers at any instant of the past, from the events as the log kept them.
-//! Knows no file, and no rule of values: the shard that serves answers here, too.
+//! Training sets: computes the results of past reads from logged events, with the same shard code as serving.
 //!
-//! ```text
-//! Questions (spine) -> History (records of every partition, in order of offset) -> one ViewReading for each question
-//! ```
+//! - `queries`: the reads that the spine requests.
+//! - `history`: decodes the records of all partitions, in offset order.
+//! - `rows`, `visibility`: the retained rows, and the partition positions visible to each query.
+//! - `replay`: replays one entity at a time through a shard and evaluates its queries.
 //!
-//! One shard holds one entity at a time. *As known* it is handed, for each question, the frames that lie below the
-//! question's offset vector, so that T, what is tiled, what is rounded and what is refused are those of the node that
-//! was asked. *As happened* it is handed every event before the instant, whenever it came, and T stands just before the
-//! instant: nothing is out of range, and nothing is rounded.
+//! *As known*, the shard gets the rows below each query's offsets, so T, tiling, rounding and rejections match those of
+//! the serving node. *As happened*, it gets all events before the evaluation time, regardless of arrival, and T is just
+//! before that time, so no read is out of range or rounded.
 
 mod history;
 mod questions;

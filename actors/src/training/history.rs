@@ -1,5 +1,4 @@
-//! Records of every partition, read once in order of offset by the reader that serves. Keeps the rows of the entities
-//! that are asked for. Knows no file.
+//! Decodes the records of all partitions with the serving decoder and retains the rows of the requested entities.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +16,7 @@ use super::visibility::{Marks, Stand};
 use crate::decode::{Fields, Interpreter, Outcome, Record};
 use crate::dedup::{Horizon, KnownIds};
 
-/// Why a history cannot be read, or questions about it not be answered.
+/// An error in reading the history or evaluating its queries.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum HistoryError {
     /// A partition of a source that the definitions do not have.
@@ -26,21 +25,17 @@ pub enum HistoryError {
     /// Records of a partition must come in the order of the log.
     #[error("{partition}: offset {offset} follows {next_less_one}; sort the records of each partition by offset, without duplicates", next_less_one = next.saturating_sub(1))]
     OutOfOrder {
-        /// The partition.
         partition: PartitionId,
-        /// The record's offset.
         offset: Offset,
-        /// The least offset that may come.
+        /// The smallest acceptable offset.
         next: Offset,
     },
-    /// Somebody asks what was known at an instant, and the record does not say when it became visible.
+    /// An as-known query by time needs the record's visibility time, which is missing.
     #[error(
         "{partition} offset {offset}: `applied_at` is missing, and `--known as-known` needs it; add it to the events or a `token` to every row of the spine, or use `--known as-happened`"
     )]
     NoAppliedAt {
-        /// The partition.
         partition: PartitionId,
-        /// The record's offset.
         offset: Offset,
     },
     /// A partition is applied in order of offset, so later records are visible later.
@@ -48,32 +43,27 @@ pub enum HistoryError {
         "{partition} offset {offset}: `applied_at` is {applied_at}, before that of the previous record ({before}); records of a partition are applied in order of offset"
     )]
     AppliedOutOfOrder {
-        /// The partition.
         partition: PartitionId,
-        /// The record's offset.
         offset: Offset,
-        /// When it was applied.
         applied_at: Timestamp,
-        /// When the record in front of it was.
+        /// The visibility time of the previous record.
         before: Timestamp,
     },
     /// A token names offsets of a partition without any event.
     #[error("a token contains {partition} up to offset {offset}, but there are no events of that partition; add them")]
     UnknownPartition {
-        /// The partition.
         partition: PartitionId,
         /// The largest offset that a token names.
         offset: Offset,
     },
-    /// More than may be held.
+    /// The memory budget is exceeded.
     #[error("the events of the requested keys need more than {budget} bytes; request fewer keys at a time")]
     TooLarge {
-        /// How much may be held.
+        /// In bytes.
         budget: usize,
     },
 }
 
-/// One partition, being read.
 #[derive(Debug)]
 struct Partition {
     interpreter: Interpreter,
@@ -81,7 +71,7 @@ struct Partition {
     known_for: Span,
 }
 
-/// What the log kept.
+/// The queries of a training set and the rows needed to evaluate them.
 #[derive(Debug)]
 pub struct History {
     pub(super) questions: Questions,
@@ -89,15 +79,14 @@ pub struct History {
     partitions: BTreeMap<PartitionId, Partition>,
     known: KnownIds,
     rows: Rows,
-    /// Of the rows being kept, the entities; here to be used again.
+    /// Reused buffer: the entity of each row of the current chunk.
     found: Vec<Option<u32>>,
     duplicates: u64,
     budget: usize,
 }
 
 impl History {
-    /// Nothing read yet. Only what these questions are about will be kept, and with them it takes at most about `budget`
-    /// bytes.
+    /// An empty history that retains only the queried entities. Queries and rows may use about `budget` bytes.
     #[must_use]
     pub fn new(questions: Questions, budget: usize) -> Self {
         Self {
@@ -112,13 +101,12 @@ impl History {
         }
     }
 
-    /// The questions.
     #[must_use]
     pub fn questions(&self) -> &Questions {
         &self.questions
     }
 
-    /// There is such a partition, also if no record of it comes: whoever knew something of it knew nothing that counts.
+    /// Registers a partition, so that tokens may name it even if it has no records.
     ///
     /// # Errors
     /// [`HistoryError::UnknownSource`] and [`HistoryError::TooLarge`].
@@ -126,11 +114,10 @@ impl History {
         if self.partitions.contains_key(&partition) { Ok(()) } else { self.open(partition) }
     }
 
-    /// The next record of a partition, and when it became visible, if that is known.
+    /// Adds the next record of a partition, with its visibility time if known.
     ///
     /// # Errors
-    /// Every [`HistoryError`] but [`HistoryError::UnknownPartition`]; the record was not taken, and the history is of
-    /// no further use.
+    /// Any [`HistoryError`] except [`HistoryError::UnknownPartition`]. The history is unusable afterwards.
     pub fn record(
         &mut self,
         partition: PartitionId,
@@ -140,7 +127,7 @@ impl History {
         self.read(partition, record.offset, applied_at, |interpreter| interpreter.record(record))
     }
 
-    /// The same for a record whose fields were read already.
+    /// Like [`History::record`], for an already parsed record.
     ///
     /// # Errors
     /// As [`History::record`].
@@ -202,7 +189,7 @@ impl History {
         self.check()
     }
 
-    /// Keeps what was read of a partition since the last time.
+    /// Deduplicates and stores the requested rows decoded since the last call.
     fn keep(&mut self, id: PartitionId) -> Result<(), HistoryError> {
         let Some(partition) = self.partitions.get_mut(&id) else { return Ok(()) };
         let Some(chunk) = partition.interpreter.cut() else { return Ok(()) };
@@ -221,14 +208,13 @@ impl History {
         self.check()
     }
 
-    /// Whether all that is held may be.
     fn check(&self) -> Result<(), HistoryError> {
         let marks: usize = self.partitions.values().map(|partition| partition.marks.bytes()).sum();
         let bytes = self.questions.bytes() + marks + self.rows.bytes() + self.known.bytes();
         if bytes > self.budget { Err(HistoryError::TooLarge { budget: self.budget }) } else { Ok(()) }
     }
 
-    /// No record comes any more: everything is kept, and every mark is passed.
+    /// Flushes all partitions and resolves the remaining checkpoints. No record may follow.
     pub(super) fn finish(&mut self) -> Result<(), HistoryError> {
         let ids: Vec<PartitionId> = self.partitions.keys().copied().collect();
         for id in ids {
@@ -253,24 +239,23 @@ impl History {
         &self.rows
     }
 
-    /// The marks of every partition.
     pub(super) fn marks(&self) -> impl Iterator<Item = (PartitionId, &Marks)> {
         self.partitions.iter().map(|(id, partition)| (*id, &partition.marks))
     }
 
-    /// How many events of the entities asked for count; final once questions were answered.
+    /// The number of retained rows. Final after the queries were evaluated.
     #[must_use]
     pub fn rows(&self) -> usize {
         self.rows.len()
     }
 
-    /// How many rows of these entities repeat the event id of another.
+    /// The number of duplicate rows of the requested entities.
     #[must_use]
     pub fn duplicates(&self) -> u64 {
         self.duplicates
     }
 
-    /// Where every record read went.
+    /// The record counters, summed over all partitions.
     #[must_use]
     pub fn counters(&self) -> PartitionCounters {
         let mut counters = PartitionCounters::default();

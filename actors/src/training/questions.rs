@@ -1,4 +1,4 @@
-//! What is asked: (view, key, instant, what was known). Knows no event.
+//! The queries of a training set: view, key, evaluation time and visibility cutoff.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,22 +17,22 @@ use crate::shard::ViewReading;
 /// Which events count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Known {
-    /// Those that were visible when the question was asked: what was, or would have been, served.
+    /// Events that were visible at the time of the query, as in serving.
     AsKnown,
-    /// All that happened before the instant.
+    /// All events before the evaluation time.
     AsHappened,
 }
 
-/// What was visible when a question was asked. Only matters as known.
+/// The events visible to a query. Used only in as-known mode.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Knowledge {
-    /// What had been applied by this instant of the node's clock.
+    /// Events applied by this time on the node's clock.
     At(Timestamp),
-    /// What lies below these offsets: the token of a reply.
+    /// Events below these offsets, the token of a reply.
     Token(OffsetVector),
 }
 
-/// A question, its parts by number.
+/// A query, with entity and token interned.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Question {
     pub(super) entity: u32,
@@ -40,7 +40,7 @@ pub(super) struct Question {
     pub(super) knowledge: Mark,
 }
 
-/// A [`Knowledge`], by number.
+/// A [`Knowledge`] with its token interned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Mark {
     Nothing,
@@ -57,21 +57,20 @@ pub(super) struct Entity {
     pub(super) key: Box<[u8]>,
 }
 
-/// Where an entity is found. Its place stands beside its number, so that only what is probably it is looked at.
+/// An entry of the entity index. It stores the hash, so that only likely matches need a key comparison.
 #[derive(Clone, Copy, Debug)]
 struct Slot {
     place: u64,
     entity: u32,
 }
 
-/// Who asks: what is sent with each question, by its number, and what becomes of the reading.
+/// Supplies the request values of each query and receives its result.
 pub trait Asker {
-    /// The request values of the question's view; by default none.
+    /// The request values for the query's view; none by default.
     fn sent(&self, _question: usize) -> SentColumns {
         SentColumns::default()
     }
 
-    /// Takes what a question was answered.
     fn answered(&mut self, question: usize, reading: ViewReading);
 }
 
@@ -81,7 +80,7 @@ impl<F: FnMut(usize, ViewReading)> Asker for F {
     }
 }
 
-/// Everything that a training set asks, before any event is read: only events of its keys are kept.
+/// All queries of a training set. They are collected first, so that only events of their keys are retained.
 #[derive(Debug)]
 pub struct Questions {
     pub(super) plan: Arc<Plan>,
@@ -94,22 +93,21 @@ pub struct Questions {
     apart: usize,
 }
 
-/// What an ordered map takes of memory for one offset of a token, about.
+/// Approximate memory per offset of a token.
 const OFFSET_BYTES: usize = 24;
 
 impl Questions {
-    /// None yet, about the views of a plan.
     #[must_use]
     pub fn new(plan: Arc<Plan>, known: Known) -> Self {
         let (list, entities, index, tokens) = (Vec::new(), Vec::new(), HashTable::new(), Vec::new());
         Self { plan, known, list, entities, index, tokens, apart: 0 }
     }
 
-    /// Asks for view `view` (an index into the plan's) of the entity with these canonical key bytes. Questions are
-    /// numbered from 0 in the order they are asked.
+    /// Adds a query for `view`, an index into the plan, and the canonical `key`. Queries are numbered from 0 in
+    /// insertion order.
     ///
     /// # Panics
-    /// If the plan has no such view, or far more entities are asked for than memory holds.
+    /// If the plan has no such view, or the number of entities exceeds 32 bits.
     pub fn ask(&mut self, view: usize, key: &[u8], as_of: Timestamp, knowledge: &Knowledge) {
         assert!(view < self.plan.views.len(), "a question is about a view of the plan");
         let entity = self.entity(view as u16, key);
@@ -117,7 +115,7 @@ impl Questions {
             (Known::AsHappened, _) => Mark::Nothing,
             (Known::AsKnown, Knowledge::At(instant)) => Mark::At(*instant),
             (Known::AsKnown, Knowledge::Token(token)) => {
-                // The views of one row are asked with one token.
+                // The views of one spine row share a token.
                 if self.tokens.last() != Some(token) {
                     self.apart += size_of::<OffsetVector>() + token.0.len() * OFFSET_BYTES;
                     self.tokens.push(token.clone());
@@ -128,19 +126,17 @@ impl Questions {
         self.list.push(Question { entity, as_of, knowledge });
     }
 
-    /// How many were asked.
     #[must_use]
     pub fn len(&self) -> usize {
         self.list.len()
     }
 
-    /// Whether nothing was asked.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.list.is_empty()
     }
 
-    /// No event of a source that happened before this instant counts for any of them; `None` where every event might.
+    /// The earliest event time of `source` that can affect any query; `None` if unbounded.
     #[must_use]
     pub fn needs_from(&self, source: SourceId) -> Option<Timestamp> {
         let reach =
@@ -156,16 +152,16 @@ impl Questions {
         Some(from)
     }
 
-    /// Bytes they take, about.
+    /// Approximate memory use.
     #[must_use]
     pub fn bytes(&self) -> usize {
-        // Beside a question stands a number for the order it is answered in, and its instant where it has one.
+        // Each query also needs a sort index and possibly a visibility time.
         let question = size_of::<Question>() + size_of::<u32>() + size_of::<Timestamp>();
         let entity = size_of::<Entity>() + size_of::<Slot>() + 2 * size_of::<u32>();
         self.list.len() * question + self.entities.len() * entity + self.apart
     }
 
-    /// How many entities they are about, counted once for each view.
+    /// The number of queried entities, counted once per view.
     #[must_use]
     pub fn entities(&self) -> usize {
         self.entities.len()
@@ -185,7 +181,7 @@ impl Questions {
         slot.entity
     }
 
-    /// The number of an entity that is asked for.
+    /// The index of a queried entity.
     fn find(&self, view: u16, hash: KeyHash, key: &[u8]) -> Option<u32> {
         let place = place(view, hash);
         let is_it = |slot: &Slot| slot.place == place && self.is(slot.entity, view, hash, key);
@@ -198,8 +194,8 @@ impl Questions {
         entity.hash == hash && entity.view == view && *entity.key == *key
     }
 
-    /// The numbers of the entities of some rows, of those that are asked for. First all places are looked up and then all
-    /// keys, so that a processor waits for many lines of memory at a time.
+    /// Finds each row's entity, if it is queried. Looks up all hashes before comparing keys, so that cache misses
+    /// overlap.
     pub(super) fn find_all(&self, rows: &RowBatch, found: &mut Vec<Option<u32>>) {
         found.clear();
         found.extend(rows.heads().iter().map(|head| {
@@ -214,7 +210,7 @@ impl Questions {
         }
     }
 
-    /// The offsets at which somebody's knowledge of a partition ends, ascending.
+    /// The distinct token offsets for a partition, ascending.
     pub(super) fn offsets(&self, partition: PartitionId) -> Vec<Offset> {
         let mut offsets: Vec<Offset> = self.tokens.iter().map(|token| token.get(partition)).collect();
         offsets.sort_unstable();
@@ -222,7 +218,7 @@ impl Questions {
         offsets
     }
 
-    /// The instants at which somebody's knowledge ends, ascending.
+    /// The distinct visibility times, ascending.
     pub(super) fn instants(&self) -> Vec<Timestamp> {
         let at = |question: &Question| if let Mark::At(instant) = question.knowledge { Some(instant) } else { None };
         let mut instants: Vec<Timestamp> = self.list.iter().filter_map(at).collect();
@@ -231,7 +227,7 @@ impl Questions {
         instants
     }
 
-    /// The partitions of which somebody knew something, with the first such offset vector's number.
+    /// The largest token offset of each partition for which it is above 0.
     pub(super) fn partitions(&self) -> BTreeMap<PartitionId, Offset> {
         let mut partitions = BTreeMap::new();
         for (partition, offset) in self.tokens.iter().flat_map(|token| &token.0).filter(|(_, offset)| **offset > 0) {
@@ -242,7 +238,7 @@ impl Questions {
     }
 }
 
-/// Keys of several views share a hash.
+/// Mixes in the view, because a key has the same hash in all views.
 #[inline]
 fn place(view: u16, hash: KeyHash) -> u64 {
     hash.0 ^ u64::from(view).wrapping_mul(0x9E37_79B9_7F4A_7C15)

@@ -1,5 +1,4 @@
-//! The rows of the entities asked for, in buckets of neighbouring entities: whoever goes through the entities finds the rows
-//! of one bucket close together. Knows no question.
+//! Stores the rows of the queried entities in buckets of consecutive entities, for locality during replay.
 
 use std::ops::Range;
 
@@ -7,13 +6,12 @@ use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::row::Texts;
 use featuregrid_protocol::time::Timestamp;
 
-/// As many as there are, where there are enough entities: so few that the ends of all of them stay in a processor's cache
-/// while rows are appended here and there.
+/// Small enough that the tails of all buckets stay in the CPU cache while rows are appended.
 const BUCKETS_MAX: usize = 256;
-/// Rows of one piece of a bucket: growing copies little, so what is held is what is taken.
+/// Rows per chunk of a bucket. Chunks keep reallocation and unused capacity small.
 const PIECE: usize = 1 << 10;
 
-/// A row that counts, of an entity that is asked for.
+/// An accepted row of a queried entity.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Held {
     pub(super) ts: Timestamp,
@@ -22,7 +20,7 @@ pub(super) struct Held {
     pub(super) bad: u64,
     pub(super) partition: PartitionId,
     pub(super) entity: u32,
-    /// Which piece of its bucket has its numbers and texts, and where.
+    /// The chunk that holds the row's numbers and texts. Their offsets follow.
     piece: u32,
     numbers: u32,
     texts: u32,
@@ -38,7 +36,6 @@ impl Held {
     }
 }
 
-/// Some of them.
 #[derive(Debug, Default)]
 struct Piece {
     held: Vec<Held>,
@@ -46,16 +43,14 @@ struct Piece {
     texts: String,
 }
 
-/// Those of some neighbours.
+/// The rows of consecutive entities.
 #[derive(Debug)]
 pub(super) struct Bucket {
-    /// Of which entities.
     pub(super) entities: Range<usize>,
     pieces: Vec<Piece>,
     len: usize,
 }
 
-/// All of them.
 #[derive(Debug)]
 pub(super) struct Rows {
     buckets: Vec<Bucket>,
@@ -67,7 +62,6 @@ pub(super) struct Rows {
 }
 
 impl Rows {
-    /// None yet, of so many entities.
     pub(super) fn new(entities: usize) -> Self {
         let each = entities.div_ceil(BUCKETS_MAX).max(1);
         let bucket =
@@ -76,11 +70,10 @@ impl Rows {
         Self { buckets, each, len: 0, numbers: 0, text_bytes: 0 }
     }
 
-    /// Appends a row.
     pub(super) fn push(&mut self, held: Held, numbers: &[i64], texts: Texts<'_>) {
         let bucket = &mut self.buckets[held.entity as usize / self.each];
         if bucket.len.is_multiple_of(PIECE) {
-            // A bucket that has filled a piece will probably fill another.
+            // A bucket that has filled a chunk will probably fill another.
             let like = bucket.pieces.last().map(|full| (full.held.len(), full.numbers.len(), full.texts.len()));
             let (held, numbers, texts) = like.unwrap_or_default();
             bucket.pieces.push(Piece {
@@ -102,28 +95,25 @@ impl Rows {
         self.text_bytes += texts.packed().len();
     }
 
-    /// How many.
     pub(super) fn len(&self) -> usize {
         self.len
     }
 
-    /// Bytes of all of them, and of the numbers they are sorted by.
+    /// Memory use, including the sort indexes.
     pub(super) fn bytes(&self) -> usize {
         self.len * (size_of::<Held>() + size_of::<u32>()) + self.numbers * size_of::<i64>() + self.text_bytes
     }
 
-    /// Those of all entities, in their order.
+    /// In entity order.
     pub(super) fn buckets(&self) -> &[Bucket] {
         &self.buckets
     }
 
-    /// The numbers of a row.
     pub(super) fn numbers(&self, held: &Held) -> &[i64] {
         let from = held.numbers as usize;
         &self.piece(held).numbers[from..from + usize::from(held.number_len)]
     }
 
-    /// The texts of a row.
     pub(super) fn texts(&self, held: &Held) -> Texts<'_> {
         let from = held.texts as usize;
         Texts::of(&self.piece(held).texts[from..from + usize::from(held.text_len)])
@@ -140,7 +130,7 @@ impl Bucket {
         self.pieces.iter().flat_map(|piece| &piece.held)
     }
 
-    /// One of them, by its place in this order.
+    /// The row at index `at`, in append order.
     pub(super) fn get(&self, at: usize) -> Held {
         self.pieces[at / PIECE].held[at % PIECE]
     }
@@ -148,13 +138,12 @@ impl Bucket {
 
 #[cfg(test)]
 mod tests {
-    //! Rows keep their order, their numbers and their texts over the edges of pieces and buckets.
     use featuregrid_protocol::row::TextBuffer;
 
     use super::*;
 
     #[test]
-    fn rows_are_found_again() {
+    fn rows_keep_order_and_values_across_chunks_and_buckets() {
         for entities in [1, 2, BUCKETS_MAX - 1, BUCKETS_MAX, BUCKETS_MAX + 1, 3 * BUCKETS_MAX + 7] {
             let mut rows = Rows::new(entities);
             let count = 3 * PIECE.max(entities) + 3;

@@ -1,5 +1,5 @@
-//! What of one partition was visible at each mark: noted while its records pass, so that nothing else of them is kept.
-//! Knows no row.
+//! Records a partition's position at each queried offset and visibility time while its records are read, so that they
+//! need not be retained.
 
 use std::sync::Arc;
 
@@ -8,31 +8,30 @@ use featuregrid_protocol::mutations;
 use featuregrid_protocol::mutations::Plant;
 use featuregrid_protocol::time::{Span, Timestamp};
 
-/// Where a reader of a partition stood.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Stand {
-    /// What lies below was visible.
+    /// The first offset that was not visible.
     pub(super) next: Offset,
-    /// The prefix max there.
+    /// The partition's maximum event time before `next`.
     pub(super) max: Timestamp,
 }
 
-/// The marks of one partition.
+/// The queried offsets and visibility times of one partition, with its position at each.
 #[derive(Debug)]
 pub(super) struct Marks {
     /// Ascending.
     offsets: Vec<Offset>,
     /// Ascending; the same for all partitions.
     instants: Arc<[Timestamp]>,
-    /// The prefix max at each of the first offsets.
+    /// The maximum event time at each offset reached so far.
     max_at: Vec<Timestamp>,
-    /// Where the partition stood at each of the first instants.
+    /// The position at each time reached so far.
     stood_at: Vec<Stand>,
     /// When the last record became visible.
     applied_at: Timestamp,
 }
 
-/// A record became visible before one in front of it.
+/// A record became visible before its predecessor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Unordered {
     pub(super) before: Timestamp,
@@ -43,7 +42,7 @@ impl Marks {
         Self { offsets, instants, max_at: Vec::new(), stood_at: Vec::new(), applied_at: Timestamp::MIN }
     }
 
-    /// Bytes that it takes once every mark is passed, what is shared left out.
+    /// The final memory use, excluding the shared times.
     pub(super) fn bytes(&self) -> usize {
         self.offsets.len() * size_of::<(Offset, Timestamp)>() + self.instants.len() * size_of::<Stand>()
     }
@@ -53,7 +52,7 @@ impl Marks {
         !self.instants.is_empty()
     }
 
-    /// A record at `offset` comes next, visible from `applied_at` on; before it the partition stands at `stand`.
+    /// Observes the record at `offset`, visible from `applied_at`. `stand` is the position before it.
     pub(super) fn pass(&mut self, stand: Stand, offset: Offset, applied_at: Timestamp) -> Result<(), Unordered> {
         while self.offsets.get(self.max_at.len()).is_some_and(|mark| *mark <= offset) {
             self.max_at.push(stand.max);
@@ -69,20 +68,20 @@ impl Marks {
         Ok(())
     }
 
-    /// No record comes any more.
+    /// Assigns the final position to all remaining checkpoints.
     pub(super) fn finish(&mut self, stand: Stand) {
         self.max_at.resize(self.offsets.len(), stand.max);
         self.stood_at.resize(self.instants.len(), stand);
     }
 
-    /// Where a reader stood whose token says `next`, one of the marks.
+    /// The position at `next`, which must be a queried offset.
     pub(super) fn at_offset(&self, next: Offset) -> Stand {
         let mark = self.offsets.binary_search(&next).ok();
         let max = mark.and_then(|mark| self.max_at.get(mark)).copied().unwrap_or(Timestamp::MIN);
         Stand { next, max }
     }
 
-    /// Where the node stood at an instant, by its number among the marks.
+    /// The position at the visibility time with this index.
     pub(super) fn at_instant(&self, instant: usize) -> Stand {
         self.stood_at.get(instant).copied().unwrap_or(Stand { next: 0, max: Timestamp::MIN })
     }
@@ -90,11 +89,10 @@ impl Marks {
 
 #[cfg(test)]
 mod tests {
-    //! What was visible, at marks before, between and after records.
     use super::*;
 
     #[test]
-    fn marks_say_where_a_reader_stood() {
+    fn checkpoints_record_the_visible_position() {
         let instants: Arc<[Timestamp]> = [5, 10, 15, 99].map(Timestamp).into();
         let mut marks = Marks::new(vec![0, 3, 4, 9], instants);
         let stand = |next, max| Stand { next, max: Timestamp(max) };

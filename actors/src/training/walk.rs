@@ -1,5 +1,4 @@
-//! One entity after the other through the shard that serves: its events up to each question, then the question.
-//! Knows no record.
+//! Evaluates training queries by replaying one entity at a time through a shard, up to each of its queries.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -20,10 +19,10 @@ use crate::shard::Shard;
 use crate::window::AsOf;
 
 impl History {
-    /// Answers every question, entity by entity.
+    /// Evaluates all queries, entity by entity.
     ///
     /// # Errors
-    /// [`HistoryError::UnknownPartition`] and [`HistoryError::TooLarge`]; nothing was answered.
+    /// [`HistoryError::UnknownPartition`] or [`HistoryError::TooLarge`], before any result is delivered.
     pub fn answer(&mut self, mut asker: impl Asker) -> Result<(), HistoryError> {
         self.finish()?;
         let this = &*self;
@@ -46,9 +45,8 @@ impl History {
         Ok(())
     }
 
-    /// Events in the order they happened, each question after those before its instant. T stands one tick before the
-    /// instant, so that both the instant and the tick before it, where a feature without the current event looks, are
-    /// answerable whatever the slack.
+    /// Replays events in event time order. T is one tick before each evaluation time, so that features with and without
+    /// the current event are in range for any slack.
     fn happened(
         &self,
         entity: &Entity,
@@ -75,8 +73,8 @@ impl History {
         }
     }
 
-    /// Events as they became visible, each question after those below its offset vector. One that knows less than the
-    /// one before it, of another copy or after a restart, begins anew.
+    /// Replays events in offset order, up to each query's offsets. Starts over if an offset is below the previous
+    /// query's, as with tokens from another replica or after a restart.
     fn known(
         &self,
         entity: &Entity,
@@ -88,7 +86,7 @@ impl History {
         held.sort_unstable_by_key(|row| (row.partition, row.offset));
         let mut knowing: Vec<(u32, Vec<(PartitionId, Stand)>)> =
             questions.into_iter().map(|question| (question, self.stands(self.question(question).knowledge))).collect();
-        // What knows more stands behind what knows less, wherever the two can be compared.
+        // Sorting by the sum of offsets orders all comparable vectors correctly.
         knowing.sort_by_key(|(_, stands)| stands.iter().map(|(_, stand)| u128::from(stand.next)).sum::<u128>());
         bench.begin();
         let mut stood: Vec<Offset> = Vec::new();
@@ -115,9 +113,9 @@ impl History {
         self.questions.list[number as usize]
     }
 
-    /// Where every partition stood, for whoever knew this; always all of them, in one order.
+    /// The positions of all partitions at a cutoff, in a fixed order.
     fn stands(&self, knowledge: Mark) -> Vec<(PartitionId, Stand)> {
-        // The instants are the same for all partitions, and many: one search is enough.
+        // All partitions share the times, so search only once.
         let instant = match knowledge {
             Mark::At(instant) => self.instants.binary_search(&instant).ok(),
             Mark::Nothing | Mark::Token(_) => None,
@@ -134,7 +132,7 @@ impl History {
     }
 }
 
-/// Numbers of things by the entity they belong to, in their order.
+/// Item indexes grouped by entity, in their original order.
 struct Grouped {
     first: usize,
     starts: Vec<u32>,
@@ -170,7 +168,7 @@ impl Grouped {
     }
 }
 
-/// The shard, holding one entity at a time.
+/// A shard that holds one entity at a time.
 struct Bench {
     shard: Shard,
     ranges: RangeSet,
@@ -195,12 +193,11 @@ impl Bench {
         Self { shard: Shard::new(Arc::clone(plan)), ranges: RangeSet::from_iter([RangeId::WHOLE]), frame }
     }
 
-    /// Forgets everything.
     fn begin(&mut self) {
         self.shard.add_range(RangeId::WHOLE, Positions::new());
     }
 
-    /// Rows of one partition, which stands at `stand` with them.
+    /// Applies rows of one partition and advances it to `stand`.
     fn apply(&mut self, history: &History, entity: &Entity, rows: &[Held], partition: PartitionId, stand: Stand) {
         let Entity { view, hash, ref key } = *entity;
         self.frame.partition = partition;
@@ -217,7 +214,7 @@ impl Bench {
     }
 
     fn read(&mut self, entity: &Entity, question: u32, as_of: Timestamp, asker: &mut impl Asker) {
-        // The one range holds every key, and questions are about views of the plan.
+        // Always succeeds: the single range holds every key, and queries name views of the plan.
         let sent = asker.sent(question as usize);
         let (view, as_of) = (usize::from(entity.view), AsOf::At(as_of));
         if let Some(reading) = self.shard.read_with(view, &entity.key, as_of, sent.row(0)) {

@@ -1,4 +1,4 @@
-//! What is kept, and what is refused.
+//! Checks which rows a training history retains and which input it rejects.
 use featuregrid_protocol::definition;
 use featuregrid_protocol::ids::{ControlIndex, SourceId};
 use featuregrid_protocol::key;
@@ -55,7 +55,7 @@ fn counts(mut history: History) -> Vec<Value> {
 }
 
 #[test]
-fn only_what_is_asked_for_is_kept_each_id_once() {
+fn only_requested_rows_are_retained_without_duplicates() {
     let mut history = asks(Known::AsHappened, &[Knowledge::At(Timestamp(0))]);
     for (offset, user) in (0..).zip(["u1", "u1", "u2", "u1"]) {
         event(&mut history, user, offset, None).unwrap();
@@ -66,7 +66,7 @@ fn only_what_is_asked_for_is_kept_each_id_once() {
 }
 
 #[test]
-fn who_knew_less_after_who_knew_more_is_answered_all_the_same() {
+fn incomparable_tokens_are_evaluated_correctly() {
     let other = PartitionId::of(SourceId(0), 1).unwrap();
     let token = |p0, p1| Knowledge::Token(featuregrid_protocol::position::OffsetVector([(P0, p0), (other, p1)].into()));
     let mut history = asks(Known::AsKnown, &[token(5, 0), token(0, 3), token(5, 3), token(0, 0), token(2, 2)]);
@@ -80,7 +80,7 @@ fn who_knew_less_after_who_knew_more_is_answered_all_the_same() {
 }
 
 #[test]
-fn what_cannot_be_told_is_refused() {
+fn invalid_input_and_exceeded_budget_are_rejected() {
     let at = [Knowledge::At(Timestamp(10))];
     assert_eq!(
         event(&mut asks(Known::AsKnown, &at), "u1", 3, None),

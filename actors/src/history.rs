@@ -1,7 +1,8 @@
-//! What goes into the event history, and when it was known. Knows no file format, no store and no clock.
+//! Determines the content of the event history: `segment` selects the events of one file, and `visibility` tracks when
+//! they became visible.
 //!
-//! The history is the log again, read behind the state: by the rules of the same [`reader`](crate::decode), never further than
-//! state is visible, so that it holds exactly the events that state has.
+//! The history reads the log a second time, with the same [`reader`](crate::reader) rules and never beyond the visible
+//! offsets, so it holds exactly the events of the state.
 
 mod passage;
 mod visibility;

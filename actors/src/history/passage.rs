@@ -1,4 +1,4 @@
-//! One interval of a partition on its way into one file: which records are events, and where the file ends. Knows no column.
+//! Selects the events of one history file and determines where the file ends.
 
 use std::sync::Arc;
 
@@ -10,30 +10,29 @@ use featuregrid_protocol::time::Timestamp;
 
 use crate::decode::{Fields, Interpreter, Record};
 
-/// See the module. One plan is in force over all of it.
+/// The interval of a partition that becomes one history file. A single plan applies to all of it.
 #[derive(Debug)]
 pub struct Passage {
     index: ControlIndex,
     interpreter: Interpreter,
     from: Link,
-    /// All but its offset and its prefix max, which the interpreter knows.
+    /// The end of the interval. Its offset and maximum event time are tracked by the interpreter instead.
     to: Link,
     events: u64,
 }
 
-/// What became of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// It is an event, and was shown.
+    /// The record is an event and was passed to the callback.
     Kept,
-    /// It is none.
+    /// The record is not an event.
     Passed,
-    /// The log's clock is in a later day: the file ends before the record, which was not taken.
+    /// The record was logged on a later day. It is not consumed, and the file ends before it.
     NextDay,
 }
 
 impl Passage {
-    /// Begins where the file before ended.
+    /// Starts at the end of the previous file.
     #[must_use]
     pub fn new(plan: Arc<Plan>, partition: PartitionId, from: Link) -> Self {
         let start = PartitionPosition { next: from.next, max: from.max, counters: PartitionCounters::default() };
@@ -41,15 +40,15 @@ impl Passage {
         Self { index, interpreter: Interpreter::without_views(plan, partition, start), from, to: from, events: 0 }
     }
 
-    /// Takes the next record, which became visible at `applied_at`; `keep` sees it, and since when it counts as known, if it
-    /// is an event.
+    /// Processes the next record, which became visible at `applied_at`. If it is an event, calls `keep` with its fields
+    /// and visibility time.
     pub fn record(
         &mut self,
         record: &Record<'_>,
         applied_at: Timestamp,
         keep: impl FnOnce(&Fields<'_>, Timestamp),
     ) -> Step {
-        // A producer's clock may run ahead for years; nothing was logged after it was visible.
+        // A producer's clock may be years ahead, but a record cannot be logged after it became visible.
         let logged = record.log_timestamp.min(applied_at).max(self.to.logged);
         if Day::of(logged) > Day::of(self.from.logged) {
             self.interpreter.advance_to(record.offset);
@@ -57,7 +56,7 @@ impl Passage {
             return Step::NextDay;
         }
         self.to.logged = logged;
-        // A partition is applied in order of offset, whatever a clock says that was set back.
+        // Records are applied in offset order, so keep this time monotonic even if the clock is set back.
         let applied = applied_at.max(self.to.applied);
         match self.interpreter.record_and_show(record, |event| keep(event, applied)) {
             Some(outcome) if outcome.is_accepted() => {
@@ -69,21 +68,21 @@ impl Passage {
         }
     }
 
-    /// There is nothing before `next` any more.
+    /// Skips to `next`: no records remain before it.
     pub fn advance_to(&mut self, next: Offset) {
         self.interpreter.advance_to(next);
     }
 
-    /// The first offset that was not passed.
+    /// The first unprocessed offset.
     #[must_use]
     pub fn next(&self) -> Offset {
         self.interpreter.position().next
     }
 
-    /// What the file says of itself if it ends here.
+    /// Ends the file and returns its metadata.
     #[must_use]
     pub fn end(mut self) -> Contents {
-        // Its counters are those of the last cut.
+        // The counters are updated only by a cut.
         self.interpreter.cut();
         let PartitionPosition { next, max, counters } = self.interpreter.position();
         let PartitionCounters { records, late, dead_lettered, tombstones, .. } = *counters;

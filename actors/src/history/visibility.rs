@@ -1,4 +1,4 @@
-//! When offsets of one partition became visible, as it was seen now and then. Knows no clock: it is told.
+//! Tracks when the offsets of a partition became visible, from periodic samples.
 
 use std::collections::VecDeque;
 
@@ -6,18 +6,18 @@ use featuregrid_protocol::ids::Offset;
 use featuregrid_protocol::limits::VISIBILITY_SAMPLES_MAX;
 use featuregrid_protocol::time::Timestamp;
 
-/// Looks at one partition: before which offset everything was visible, and when.
+/// Samples of (first offset not yet visible, time).
 #[derive(Clone, Debug, Default)]
 pub struct Visibility(VecDeque<(Offset, Timestamp)>);
 
 impl Visibility {
-    /// Everything before `next` is visible at `now`.
+    /// Records that all offsets before `next` are visible at `now`.
     pub fn note(&mut self, next: Offset, now: Timestamp) {
         if next <= self.next() {
             return;
         }
         if self.0.len() >= VISIBILITY_SAMPLES_MAX {
-            // Every other look goes: what it saw counts as seen by the next one, later and never earlier than it was.
+            // Drop every second sample. Its offsets get the next sample's time, which is never too early.
             let mut is_kept = false;
             self.0.retain(|_| {
                 is_kept = !is_kept;
@@ -27,7 +27,7 @@ impl Visibility {
         self.0.push_back((next, now));
     }
 
-    /// Before this offset everything is visible.
+    /// The first offset that is not visible.
     #[must_use]
     pub fn next(&self) -> Offset {
         self.0.back().map_or(0, |(next, _)| *next)
@@ -40,9 +40,9 @@ impl Visibility {
         self.0.get(look).map(|(_, now)| *now)
     }
 
-    /// Nobody will ask for what lies before `next`.
+    /// Discards the samples for offsets before `next`.
     pub fn forget(&mut self, next: Offset) {
-        // The last look stays: it says how far everything is visible.
+        // Keep the last sample: it holds the visible offset.
         while self.0.len() > 1 && self.0.front().is_some_and(|(seen, _)| *seen <= next) {
             self.0.pop_front();
         }
@@ -51,11 +51,10 @@ impl Visibility {
 
 #[cfg(test)]
 mod tests {
-    //! The first look that saw an offset counts; with too many looks it may be a later one, never an earlier one.
     use super::*;
 
     #[test]
-    fn the_first_look_counts() {
+    fn first_sample_covering_an_offset_gives_its_time() {
         let mut seen = Visibility::default();
         assert_eq!((seen.next(), seen.applied_at(0)), (0, None));
         for (next, now) in [(3, 100), (3, 200), (7, 300)] {
@@ -68,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn looks_are_bounded_and_never_too_early() {
+    fn samples_are_bounded_and_never_too_early() {
         let mut seen = Visibility::default();
         let looks = 3 * VISIBILITY_SAMPLES_MAX as u64;
         for look in 1..=looks {

@@ -1,14 +1,14 @@
-//! The ractor shell around the cores: one loop each that receives, calls the core and performs effects. The only part
-//! of this floor that knows a runtime; nothing here decides what a value is.
+//! Runs shards as ractor actors. This is the only module of the crate that uses an async runtime. Its parts are the
+//! actor (`shard`), its `handle`, its `message` types and the `supervisor`.
 //!
 //! ```text
-//!   reader thread --(permit, Rows)--> [shard actor: Shard] <--(permit, Read)-- a request
-//!                                          |  supervised
-//!                                     [supervisor] --restarted--> whoever feeds it subscribes again from its v
+//!   reader thread --(permit, frame)--> [shard actor] <--(permit, read)-- a request
+//!                                           |  supervised
+//!                                      [supervisor] --restarted--> the feed resubscribes from the shard's offsets
 //! ```
 //!
-//! ractor mailboxes are unbounded, so nobody casts without a permit: [`SHARD_ROW_BATCHES_MAX`] row batches and
-//! [`SHARD_READ_BATCHES_MAX`] read batches are in flight to one shard at most.
+//! ractor mailboxes are unbounded, so senders first acquire a permit: at most [`SHARD_ROW_BATCHES_MAX`] row batches and
+//! [`SHARD_READ_BATCHES_MAX`] read batches are in flight per shard.
 //!
 //! [`SHARD_ROW_BATCHES_MAX`]: featuregrid_protocol::limits::SHARD_ROW_BATCHES_MAX
 //! [`SHARD_READ_BATCHES_MAX`]: featuregrid_protocol::limits::SHARD_READ_BATCHES_MAX

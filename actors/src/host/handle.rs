@@ -1,4 +1,4 @@
-//! The way to a shard actor: a permit first, then the cast. Knows no placement and no core.
+//! The handle for sending messages to a shard actor, with permits for backpressure.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -18,12 +18,12 @@ use super::message::{Changed, Installed, Outcome, RangePages, Read, Rows, ShardM
 use crate::shard::Walked;
 use crate::snapshot::RebuildError;
 
-/// The shard ended; its supervisor starts a successor, whose handle is another one.
+/// The shard actor has stopped. The supervisor starts a replacement with a new handle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("the shard is restarting; try again")]
 pub struct Gone;
 
-/// One life of a shard actor.
+/// A handle to one instance of a shard actor. It is invalid after a restart.
 #[derive(Clone, Debug)]
 pub struct ShardHandle {
     actor: ActorRef<ShardMessage>,
@@ -42,7 +42,7 @@ impl ShardHandle {
         }
     }
 
-    /// Hands over a frame; waits for a permit. When it returns, the frame is in the mailbox, in order.
+    /// Waits for a permit and enqueues the frame. Frames are applied in order.
     ///
     /// # Errors
     /// [`Gone`]: the frame was not applied here.
@@ -51,97 +51,65 @@ impl ShardHandle {
         self.actor.cast(ShardMessage::Rows(rows, permit)).map_err(|_| Gone)
     }
 
-    /// The same without waiting, where a permit is free.
-    ///
-    /// # Errors
-    /// [`Gone`].
+    /// Enqueues the frame if a permit is free, and returns whether it did.
     pub fn try_apply(&self, rows: &Arc<Rows>) -> Result<bool, Gone> {
         let Ok(permit) = Arc::clone(&self.rows).try_acquire_owned() else { return Ok(false) };
         self.actor.cast(ShardMessage::Rows(Arc::clone(rows), permit)).map_err(|_| Gone)?;
         Ok(true)
     }
 
-    /// Takes every permit for frames, as a shard does that is stuck: until they are dropped, no frame gets in.
-    ///
-    /// # Errors
-    /// [`Gone`].
+    /// Simulates a stuck shard by holding all frame permits until the result is dropped.
     #[cfg(feature = "plants")]
     pub async fn stall(&self) -> Result<OwnedSemaphorePermit, Gone> {
         Arc::clone(&self.rows).acquire_many_owned(SHARD_ROW_BATCHES_MAX as u32).await.map_err(|_| Gone)
     }
 
-    /// Reads; waits for a permit and the answer.
-    ///
-    /// # Errors
-    /// [`Gone`].
+    /// Waits for a permit, then for the results.
     pub async fn read(&self, read: Read) -> Result<Vec<(usize, Outcome)>, Gone> {
         self.ask(|permit, reply| ShardMessage::Read(read, permit, reply)).await
     }
 
-    /// The canonical pages of a view of a range.
-    ///
-    /// # Errors
-    /// [`Gone`].
+    /// The canonical pages of one view in a range.
     pub async fn pages(&self, view: ViewId, range: RangeId) -> Result<Option<RangePages>, Gone> {
         self.ask(|permit, reply| ShardMessage::Pages(view, range, permit, reply)).await
     }
 
-    /// What is kept of one view of one entity; `None` where it is not here.
-    ///
-    /// # Errors
-    /// [`Gone`].
+    /// Diagnostics for one view of an entity; `None` if the shard lacks the range or view.
     pub async fn inspect(&self, view: usize, key: Arc<[u8]>) -> Result<Option<ActorFacts>, Gone> {
         self.ask(|permit, reply| ShardMessage::Inspect(view, key, permit, reply)).await
     }
 
-    /// Hands over what is durable of a range. There are few of these, and nobody reads the range before, so they take no permit.
+    /// Restores a range from its snapshot. Takes no permit: it is rare, and the range is not read before.
     ///
     /// # Errors
-    /// [`Gone`]; the inner one says why the range does not stand up.
+    /// The inner error is the reason why the range cannot be restored.
     pub async fn install(&self, installed: Installed) -> Result<Result<(), RebuildError>, Gone> {
         self.tell(|reply| ShardMessage::Install(Box::new(installed), reply)).await
     }
 
-    /// Forgets a range, after everything handed over before; once no reader feeds it any more. There are few of these, so they
-    /// take no permit.
-    ///
-    /// # Errors
-    /// [`Gone`].
+    /// Removes a range after all queued messages. No reader may still feed it. Rare, so it takes no permit.
     pub fn remove(&self, range: RangeId) -> Result<(), Gone> {
         self.actor.cast(ShardMessage::Remove(range)).map_err(|_| Gone)
     }
 
-    /// A snapshot of a range at the v where it stands when the shard hears of this: of everything, or of what changed since
-    /// `since`. `None` where the range is not here, or is being walked already. Takes as long as there are pages, in slices
-    /// between everything else; few are under way at once, so they take no permit.
-    ///
-    /// # Errors
-    /// [`Gone`].
+    /// Takes a snapshot of a range at its offsets when the message is processed: a full one, or the changes since
+    /// `since`. `None` if the range is absent or already being scanned. The scan runs in slices between other messages.
+    /// Few run concurrently, so it takes no permit.
     pub async fn walk(&self, range: RangeId, since: Option<OffsetVector>) -> Result<Option<Walked>, Gone> {
         self.tell(|reply| ShardMessage::Walk(range, since, reply)).await
     }
 
-    /// Whether any row came to a range since these offsets; `None` where that is not known.
-    ///
-    /// # Errors
-    /// [`Gone`].
+    /// Whether a range received rows since these offsets; `None` if unknown.
     pub async fn changed(&self, range: RangeId, since: OffsetVector) -> Result<Option<Changed>, Gone> {
         self.tell(|reply| ShardMessage::Changed(range, since, reply)).await
     }
 
-    /// What the shard holds, after everything handed over before.
-    ///
-    /// # Errors
-    /// [`Gone`].
+    /// The shard's status after all queued messages.
     pub async fn status(&self) -> Result<ShardStatus, Gone> {
         self.ask(ShardMessage::Status).await
     }
 
-    /// Activates a plan after everything handed over before. There are few of these, and each waits for a decision of
-    /// the control log, so they take no permit.
-    ///
-    /// # Errors
-    /// [`Gone`].
+    /// Activates a plan after all queued messages. Takes no permit: each activation first needs a control log decision.
     pub fn switch(&self, plan: Arc<Plan>, at: OffsetVector) -> Result<(), Gone> {
         self.actor.cast(ShardMessage::Switch(plan, at)).map_err(|_| Gone)
     }
@@ -156,7 +124,7 @@ impl ShardHandle {
         self.rows.available_permits() == SHARD_ROW_BATCHES_MAX
     }
 
-    /// Whether both lead to the same life of the same shard.
+    /// Whether both handles refer to the same actor instance.
     #[must_use]
     pub fn is_same_life(&self, other: &Self) -> bool {
         self.actor.get_id() == other.actor.get_id()

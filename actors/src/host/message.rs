@@ -1,4 +1,4 @@
-//! What a shard actor is told and what it answers. Knows no wire.
+//! The requests and replies of a shard actor.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,14 +21,13 @@ use crate::shard::{ActorFacts, BusyKey, RowCounts, Selection, ViewReading, Walke
 use crate::snapshot::RebuildError;
 use crate::window::AsOf;
 
-/// An admitted frame on its way to the shards of a node.
+/// An admitted frame, shared by the shards of a node.
 #[derive(Debug)]
 pub struct Rows {
-    /// What to apply.
     pub frame: Frame,
-    /// The ranges it moves.
+    /// The ranges that it advances.
     pub ranges: Arc<RangeSet>,
-    /// When it was handed over, by its sender's clock; no shard looks at it.
+    /// The dispatch time on the sender's clock. Not used by shards.
     pub handed: Monotonic,
     /// Shards that have not applied it yet.
     waiting: AtomicUsize,
@@ -41,52 +40,51 @@ impl Rows {
         Self { frame, ranges, handed, waiting: AtomicUsize::new(shards) }
     }
 
-    /// One shard has applied it; whether it was the last, so that the frame is visible everywhere.
+    /// Records that one shard applied the frame. Returns true for the last one, when the frame is fully visible.
     pub(super) fn applied(&self) -> bool {
         self.waiting.fetch_sub(1, Ordering::AcqRel) == 1
     }
 }
 
-/// One view of one entity.
+/// A read of one view of one entity.
 #[derive(Clone, Debug)]
 pub struct Item {
-    /// The asker's number for it.
+    /// The caller's index for this item, returned with its outcome.
     pub slot: usize,
     /// Index into [`Read::selections`].
     pub selection: usize,
     /// Canonical key bytes.
     pub key: Arc<[u8]>,
-    /// At which instant.
+    /// The evaluation time.
     pub as_of: AsOf,
-    /// Which row of [`Read::sent`] is the entity's.
+    /// The entity's row in [`Read::sent`].
     pub row: usize,
 }
 
-/// Some reads, answered in one turn: of one state, also where one entity is read at several instants.
+/// A batch of reads, all answered from the same state, even at different evaluation times.
 #[derive(Clone, Debug)]
 pub struct Read {
     /// The plan by which views and results are numbered.
     pub index: ControlIndex,
-    /// Which results of which views.
+    /// The requested views and results.
     pub selections: Arc<[Selection]>,
-    /// What was sent with the read, for each of the selections; nothing, where the list ends before.
+    /// The request values per selection. Missing entries count as empty.
     pub sent: Arc<[SentColumns]>,
-    /// What to read.
     pub items: Arc<[Item]>,
-    /// Only from state at or after this.
+    /// The offsets that the state must have reached.
     pub at_least: Arc<OffsetVector>,
 }
 
-/// What became of one item.
+/// The outcome of one item.
 #[derive(Clone, Debug)]
 pub enum Outcome {
-    /// Its values, and the offsets they are a function of.
+    /// The values, and the offsets at which they were computed.
     Reading(ViewReading, Arc<OffsetVector>),
-    /// The state is not at the offsets demanded yet.
+    /// The state has not reached the required offsets.
     Behind,
-    /// The key's range is not here, or its plan has no such view.
+    /// The shard lacks the key's range, or the range's plan lacks the view.
     Elsewhere,
-    /// The shard follows another plan: the numbers mean something else.
+    /// The shard uses another plan, so the request's indexes are invalid.
     Redefined,
 }
 
@@ -97,7 +95,7 @@ pub struct OwnedPage {
     pub hash: KeyHash,
     /// Canonical key bytes.
     pub key: Vec<u8>,
-    /// Which of the view's ladders.
+    /// Index into the view's ladders.
     pub ladder: u16,
     /// Canonical page bytes.
     pub bytes: Vec<u8>,
@@ -106,78 +104,70 @@ pub struct OwnedPage {
 /// The canonical pages of one view of one range.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RangePages {
-    /// Where the range stands.
     pub positions: Positions,
     /// In order of (key hash, key, ladder).
     pub pages: Vec<OwnedPage>,
 }
 
-/// What a shard holds.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ShardStatus {
-    /// Where each range stands.
     pub ranges: BTreeMap<RangeId, Positions>,
     /// Rows by view.
     pub rows: BTreeMap<ViewId, RowCounts>,
     /// Keys that have a page, counted once for each view.
     pub entities: usize,
-    /// Of these, the ones that are not in memory.
+    /// The number of those that are evicted to disk.
     pub passivated: usize,
-    /// Bytes of what is not in memory.
+    /// Bytes evicted to disk.
     pub passivated_bytes: u64,
     /// Bytes of pages and index in memory.
     pub bytes: usize,
-    /// Keys that most rows of their range are of lately; ranges without any are left out.
+    /// The recent hot keys of each range that has any.
     pub busy: BTreeMap<RangeId, Vec<BusyKey>>,
 }
 
-/// What is durable of a range.
+/// The snapshot from which a range is restored.
 #[derive(Debug)]
 pub struct Installed {
-    /// Which.
     pub range: RangeId,
-    /// What is durable; `None` where nobody ever had the range.
+    /// `None` if the range never had an owner.
     pub manifest: Option<Arc<Manifest>>,
     /// The parts that the manifest names, in its order.
     pub parts: Vec<Arc<[u8]>>,
-    /// Every plan, and from where it holds.
+    /// All plans with their activation offsets.
     pub history: Arc<History>,
-    /// Where the range stands: as the manifest says, and at the beginning of partitions that it does not know.
+    /// The manifest's positions, plus the start of each partition that it lacks.
     pub positions: Positions,
 }
 
-/// Whether a range has news.
+/// Whether a range received rows since given offsets, and its current positions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Changed {
-    /// Whether any row came.
     pub has_rows: bool,
-    /// Where the range stands.
     pub positions: Positions,
 }
 
-/// What a shard actor is told.
 pub enum ShardMessage {
     /// Apply a frame.
     Rows(Arc<Rows>, OwnedSemaphorePermit),
-    /// Read; outcomes come with the askers' numbers.
+    /// Read a batch. Each outcome is paired with its item's slot.
     Read(Read, OwnedSemaphorePermit, oneshot::Sender<Vec<(usize, Outcome)>>),
     /// Activate a plan at these offsets.
     Switch(Arc<Plan>, OffsetVector),
-    /// Show the canonical pages of a view of a range; `None` where it is not here.
+    /// Return the canonical pages of one view in a range; `None` if the range is absent.
     Pages(ViewId, RangeId, OwnedSemaphorePermit, oneshot::Sender<Option<RangePages>>),
-    /// Show one view of one entity; `None` where it is not here.
+    /// Return diagnostics for one view of an entity; `None` if the range or view is absent.
     Inspect(usize, Arc<[u8]>, OwnedSemaphorePermit, oneshot::Sender<Option<ActorFacts>>),
-    /// Take over a range from what is durable of it, under these activations; it follows the newest plan then.
+    /// Restore a range from its snapshot and switch it to the newest plan.
     Install(Box<Installed>, oneshot::Sender<Result<(), RebuildError>>),
-    /// Forget a range, after everything handed over before.
+    /// Remove a range.
     Remove(RangeId),
-    /// Take a snapshot of a range: of everything, or of what changed since these offsets. `None` where the range is not
-    /// here, or is being walked already.
+    /// Take a full snapshot of a range, or the changes since these offsets. `None` if the range is absent or already
+    /// being scanned.
     Walk(RangeId, Option<OffsetVector>, oneshot::Sender<Option<Walked>>),
-    /// Go on with the walk over a range.
+    /// Run the next slice of a range's snapshot scan.
     Slice(RangeId),
-    /// Whether any row came to a range since these offsets; `None` where that is not known.
+    /// Whether a range received rows since these offsets; `None` if unknown.
     Changed(RangeId, OffsetVector, oneshot::Sender<Option<Changed>>),
-    /// Say what is held.
     Status(OwnedSemaphorePermit, oneshot::Sender<ShardStatus>),
 }

@@ -1,4 +1,4 @@
-//! A shard as an actor: one message, one call of the core. Knows neither log nor client.
+//! The shard actor, which turns each message into a call on its shard.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -20,32 +20,28 @@ use super::message::{Changed, Installed, Outcome, OwnedPage, RangePages, Read, R
 use crate::shard::{ActorFacts, Bound, BoundedShard, Progress, Selection, Shard, Walked};
 use crate::snapshot::{RebuildError, rebuild};
 
-/// Pages looked at before they are read: as many misses as a processor waits for at once.
+/// Pages prefetched together: about the number of cache misses that a CPU can have in flight.
 const FETCHED: usize = 16;
 
-/// Called around the fold of each frame, to observe it: must call the fold once, which says whether every shard has the
-/// frame now. Must be quick and must not block.
+/// Instrumentation hook that wraps the application of each frame. It must call the closure once, be fast and not block.
+/// The closure returns whether all shards have now applied the frame.
 pub type Folding = Arc<dyn Fn(&Rows, &mut dyn FnMut() -> bool) + Send + Sync>;
 
-/// Called around each slice of a snapshot, to observe it: must call the slice once. Must be quick and must not block.
+/// Instrumentation hook that wraps each snapshot slice. It must call the closure once, be fast and not block.
 pub type Slicing = Arc<dyn Fn(&mut dyn FnMut()) + Send + Sync>;
 
-/// What a shard begins with; its ranges are installed afterwards.
+/// The start arguments of a shard actor. Ranges are installed later.
 pub struct ShardArguments {
     /// The plan in force.
     pub plan: Arc<Plan>,
-    /// How much memory it may take; without bound where there is no place for anything else.
+    /// The memory limit; `None` if there is no store to evict to.
     pub bound: Option<Bound>,
-    /// See [`Folding`].
     pub folding: Folding,
-    /// See [`Slicing`].
     pub slicing: Slicing,
 }
 
-/// See the module.
 pub struct ShardActor;
 
-/// The core and what surrounds it.
 pub struct ShardState {
     shard: BoundedShard,
     folding: Folding,
@@ -95,7 +91,7 @@ impl Actor for ShardActor {
         message: ShardMessage,
         state: &mut ShardState,
     ) -> Result<(), ActorProcessingErr> {
-        // An asker that went away does not want the answer: send errors are nobody's loss.
+        // Send errors are ignored: the caller no longer waits for the reply.
         match message {
             ShardMessage::Rows(rows, permit) => {
                 state.apply(&rows)?;
@@ -109,7 +105,7 @@ impl Actor for ShardActor {
             ShardMessage::Switch(plan, at) => {
                 let past = state.shard.switch(&plan, &at)?;
                 if let Some(range) = past.first() {
-                    // Built again from the log, the shard meets the activation where it is.
+                    // Fail, so that the restarted shard replays the log and activates the plan at the right offsets.
                     return Err(format!(
                         "range {range} was read past an activation of definitions that it did not know"
                     )
@@ -144,7 +140,7 @@ impl Actor for ShardActor {
             }
             ShardMessage::Slice(range) => {
                 if state.slice(range)? {
-                    // Behind everything that came meanwhile.
+                    // Requeue behind the messages that arrived meanwhile.
                     myself.cast(ShardMessage::Slice(range))?;
                 }
             }
@@ -180,13 +176,13 @@ impl ShardState {
         Ok(())
     }
 
-    /// After anything that took memory: entities that nobody used lately make room.
+    /// Evicts idle entities if needed and publishes the memory use. Call after any operation that allocates.
     fn settle(&mut self) -> io::Result<()> {
         self.bytes.store(self.shard.settle()?, Ordering::Relaxed);
         Ok(())
     }
 
-    /// One slice of a walk; whether there is more.
+    /// Runs one slice of a snapshot scan. Returns whether more remain.
     fn slice(&mut self, range: RangeId) -> io::Result<bool> {
         let mut progress = Ok(None);
         (self.slicing)(&mut || progress = self.shard.walk(range, SLICE_WORDS));
@@ -214,7 +210,7 @@ impl ShardState {
             return Ok(read.items.iter().map(|item| (item.slot, Outcome::Redefined)).collect());
         }
         let shard = self.shard.with(read.items.iter().map(|item| KeyHash::of(&item.key)))?;
-        // Keys of one range share a token, and askers sort by range: computed once per run of them.
+        // Keys of one range share a token and callers sort by range, so it is computed once per run.
         let mut token: Option<(RangeId, Arc<OffsetVector>)> = None;
         let mut outcomes = Vec::with_capacity(read.items.len());
         for (at, item) in read.items.iter().enumerate() {
@@ -238,7 +234,7 @@ impl ShardState {
             token = Some((range, v));
             outcomes.push((item.slot, outcome));
         }
-        // Reading takes memory only where it activates.
+        // A read adds memory only if it reloads evicted entities.
         if self.shard.shard().has_passive() {
             self.settle()?;
         }

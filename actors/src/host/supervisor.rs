@@ -1,4 +1,4 @@
-//! Restarts what ends without being asked to, a bounded number of times. Knows not what it supervises.
+//! A supervisor that restarts stopped actors a bounded number of times.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -8,35 +8,33 @@ use featuregrid_protocol::limits::CHILD_RESTARTS_MAX;
 use ractor::{Actor, ActorCell, ActorId, ActorProcessingErr, ActorRef, SpawnErr, SupervisionEvent};
 use tokio::sync::oneshot;
 
-/// Starts one life of a child under the supervisor it is given.
+/// Starts an instance of a child under the given supervisor.
 pub type Start =
     Box<dyn Fn(ActorCell) -> Pin<Box<dyn Future<Output = Result<ActorCell, SpawnErr>> + Send>> + Send + Sync>;
 
-/// One supervised actor.
 pub struct Child {
-    /// For people.
+    /// Used in log and error messages.
     pub name: String,
-    /// Called for the first life and for every further one.
+    /// Called for the first start and each restart.
     pub start: Start,
 }
 
-/// See the module.
 pub struct Supervisor;
 
-/// Who runs, and how often each had to be started again.
+/// The running children and their restart counts.
 pub struct State {
     children: Vec<(Child, u32)>,
     running: BTreeMap<ActorId, usize>,
-    /// Told why when a child ends for good.
+    /// Receives the reason when a child exceeds the restart limit.
     gave_up: Option<oneshot::Sender<String>>,
 }
 
-/// A message that nobody sends: a supervisor only hears of its children.
+/// Never sent: the supervisor handles only supervision events.
 pub struct Nothing;
 
 impl Supervisor {
-    /// Starts all children in order. The receiver hears why when one of them ended more often than
-    /// [`CHILD_RESTARTS_MAX`] allows; the node should then end, too.
+    /// Starts all children in order. If one exceeds [`CHILD_RESTARTS_MAX`], the receiver gets the reason and the node
+    /// should stop.
     ///
     /// # Errors
     /// When a child does not start.
@@ -84,7 +82,7 @@ impl Actor for Supervisor {
             let why = format!("{} failed {restarts} times; last error: {why}", child.name);
             tracing::error!(child = child.name, "an actor failed too often: the node stops");
             if let Some(gave_up) = state.gave_up.take() {
-                let _ = gave_up.send(why); // nobody listens any more: the node is ending
+                let _ = gave_up.send(why); // the receiver is gone if the node is shutting down
             }
             return Ok(());
         }

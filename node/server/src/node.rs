@@ -1,4 +1,6 @@
-//! The one place where everything meets, readable as the way of an event: log, reader, shards, grid. Knows no wire.
+//! Builds, starts and stops a [`Node`]: log, log readers, shards and read router.
+//!
+//! `actors` starts the supervised shards and readers, `observed` instruments the shards, `plant` injects a stall.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -52,48 +54,47 @@ use crate::state::recovery::Recovery;
 use crate::telemetry::Metrics;
 use crate::telemetry::freshness::Freshness;
 
-/// How often each range is made durable, unless another interval is set.
+/// Default interval between two snapshots of a range.
 pub const SNAPSHOT_INTERVAL: Span = Span::seconds(60);
 
-/// A node that leaves a grid is given so long to hand its ranges over.
+/// Time limit for a leaving node to transfer its ranges.
 pub const LEAVE_MAX: Duration = Duration::from_secs(30);
 
-/// A node that has said goodbye answers for so long: until the others have heard it.
+/// How long a node keeps serving after it announced its departure, so that peers stop routing to it first.
 const FAREWELL: Duration = Duration::from_millis(250);
 
-/// What a node is started with.
 pub struct Settings {
-    /// The other nodes; `None` where this is the only one.
+    /// `None` for a single node.
     pub neighbours: Option<Arc<Neighbours>>,
     /// Text of the definitions.
     pub definitions: String,
-    /// How messages name them.
+    /// Name of the definitions file in error messages.
     pub file: String,
-    /// What is read, once it is known which sources there are.
+    /// Opens the log once the sources are known.
     pub log: Box<OpenLog>,
-    /// Where everything is kept that is this node's alone.
+    /// The node's local data directory.
     pub data: Arc<DataDir>,
-    /// Where nodes of one grid meet; a folder in `data` where there is no other.
+    /// The cluster's object store. Defaults to a folder in `data`.
     pub objects: Option<Arc<dyn ObjectStore>>,
-    /// Number of ranges of a new grid, a power of two.
+    /// Number of ranges of a new cluster, a power of two.
     pub ranges: u32,
     /// Bytes of entity state at which reading pauses.
     pub memory_budget: usize,
-    /// Bytes of the disk in `data` for entities that nobody used lately; with 0 all of them stay in memory.
+    /// Bytes of disk space in `data` for evicted entities; 0 disables eviction.
     pub passivated: u64,
-    /// Read one partition to its end before the next is begun.
+    /// Read each partition to its end before starting the next.
     pub one_after_the_other: bool,
-    /// The topic that takes dead letters; without one a file does.
+    /// The dead-letter topic. Without one, dead letters go to a file.
     pub dead_letters: Option<LetterTopicName>,
-    /// How often each range is made durable.
+    /// Interval between two snapshots of a range.
     pub snapshot_interval: Span,
-    /// How the event history is kept, if it is.
+    /// `None` disables the event history.
     pub history: Option<Keeping>,
 }
 
 impl Settings {
-    /// A new grid of so many ranges that keeps everything in `data` and has no bound of memory; fields say what is to be
-    /// otherwise. `file` is how messages name the definitions.
+    /// Settings for a single node that stores everything in `data` and has no memory limit. `file` names the
+    /// definitions in error messages.
     #[must_use]
     pub fn new(definitions: impl Into<String>, file: &str, log: Box<OpenLog>, data: Arc<DataDir>, ranges: u32) -> Self {
         Self {
@@ -117,102 +118,81 @@ impl Settings {
 /// An existing topic for dead letters.
 #[derive(Clone, Debug)]
 pub struct LetterTopicName {
-    /// Where it is.
     pub cluster: Cluster,
-    /// Its name.
     pub name: String,
 }
 
-/// Why a node does not start.
 #[derive(Debug, Error)]
 pub enum StartError {
-    /// The log.
     #[error(transparent)]
     Log(#[from] LogError),
-    /// The folder.
     #[error(transparent)]
     Data(#[from] DataDirError),
-    /// Where partitions begin, or which topics were read.
+    /// Start offsets or topic ids could not be read or recorded.
     #[error(transparent)]
     Once(#[from] OnceError),
-    /// The object store.
     #[error(transparent)]
     Store(#[from] SilentError),
-    /// Dead letters.
     #[error(transparent)]
     DeadLetters(#[from] DeadLetterError),
-    /// Definitions, lease, claims.
+    /// Loading the definitions, acquiring the lease or claiming ranges failed.
     #[error(transparent)]
     Keeper(#[from] KeeperError),
-    /// Threads and folders.
+    /// A thread or folder could not be created.
     #[error("{0}: {1}")]
     System(&'static str, std::io::Error),
-    /// Actors.
     #[error("actors: {0}")]
     Actors(#[from] ractor::SpawnErr),
 }
 
-/// A node did not get as far as it was waited for: the reason.
+/// The node did not reach the awaited offsets; holds the reason.
 #[derive(Debug, Error)]
 #[error("the node did not read its log to the end: {0}")]
 pub struct BehindError(String);
 
 /// A running node.
 pub struct Node {
-    /// Whom to ask.
     pub grid: Arc<Grid>,
-    /// What is read.
     pub log: Arc<dyn Log>,
-    /// How far reading is.
     pub progress: Arc<Progress>,
-    /// Which definitions are in force, and were.
+    /// Current and earlier definitions.
     pub plans: Arc<Plans>,
     /// How old events are when they become visible.
     pub freshness: Arc<Freshness>,
-    /// This life of this node.
     pub me: Incarnation,
-    /// What it has counted.
     pub metrics: Arc<Metrics>,
     /// Bytes of entity state at which reading pauses.
     pub memory_budget: usize,
     /// Control log, leases, manifests.
     pub objects: Arc<dyn ObjectStore>,
-    /// Records that were not taken.
     pub letters: Arc<dyn Letters>,
-    /// Remembers which of them were replayed.
+    /// Records which dead letters were replayed.
     pub letter_file: Arc<LetterFile>,
     gave_up: Mutex<Option<oneshot::Receiver<String>>>,
     stop: Arc<AtomicBool>,
-    /// Reading threads that run.
+    /// Number of running reader threads.
     reading: Arc<AtomicUsize>,
     supervisor: ActorRef<Nothing>,
     _watch: Watch,
-    /// What stands of the ranges, and what it was restored from.
     pub recovery: Arc<Recovery>,
-    /// Makes state durable.
     pub snapshots: Snapshots,
-    /// What is owned, and durable.
     pub ledger: Ledger,
-    /// Writes the event history, if the node keeps one.
+    /// `None` if the event history is disabled.
     pub historian: Option<Historian>,
-    /// The other nodes, if this one is of a grid.
+    /// `None` for a single node.
     pub neighbours: Option<Arc<Neighbours>>,
     telling: Option<tokio::task::JoinHandle<()>>,
-    /// Moves copies, if the node is of a grid.
     _copies: Option<Copies>,
-    /// Keeps what dates the state.
+    /// Persists the log end samples from which staleness is computed.
     _dating: log_ends::Keeping,
-    /// Dropped last: the lease outlives what it allows.
+    /// Dropped last: the lease must outlive all work that depends on it.
     keeper: Option<Keeper>,
     _data: Arc<DataDir>,
 }
 
 impl Node {
-    /// Begins a life. Ranges stand up from what is durable of them, those first that are asked for; then the log is read from
-    /// there on. [`Self::reaches`] tells when it is done, [`Self::take_gave_up`] when that cannot be.
-    ///
-    /// # Errors
-    /// See [`StartError`].
+    /// Starts a new incarnation. Ranges are restored from their snapshots, those with waiting reads first; then the log
+    /// is replayed. Use [`Self::reaches`] to wait for completion and [`Self::take_gave_up`] to detect failure.
     pub async fn start(settings: Settings) -> Result<Self, StartError> {
         let Settings {
             neighbours,
@@ -393,21 +373,21 @@ impl Node {
         self.keeper.as_ref().is_some_and(Keeper::is_leased)
     }
 
-    /// In which epochs ranges are owned, here or, as far as is heard, elsewhere: 0 while a first owner is awaited.
+    /// The latest known epoch of each range, from local ownership or heartbeats; 0 until a range has its first owner.
     pub fn epochs(&self, ranges: impl Iterator<Item = RangeId> + Clone) -> Vec<u64> {
         let owned = self.ledger.owned().epochs(ranges.clone());
         let Some(neighbours) = &self.neighbours else { return owned };
         owned.into_iter().zip(neighbours.epochs(ranges)).map(|(own, heard)| own.max(heard)).collect()
     }
 
-    /// Waits until every range is owned here: only then its effects count, and it becomes durable.
+    /// Waits until this node owns every range. Only owned ranges are snapshotted.
     pub async fn owns_all(&self) {
         while self.ledger.owned().count() < self.grid.ranges() as usize {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     }
 
-    /// Up to where state is durable, whichever range an event went to; `None` while some range has no owner.
+    /// The offsets up to which all ranges are snapshotted; `None` while some range has no owner.
     #[must_use]
     pub fn durable(&self) -> Option<OffsetVector> {
         if let Some(neighbours) = &self.neighbours {
@@ -417,7 +397,7 @@ impl Node {
         (owned.len() == self.grid.ranges() as usize).then(|| durable(&owned, &self.progress))
     }
 
-    /// Returns once the state of every range is durable at or after `v`, whoever owns it, without waiting for its turn.
+    /// Requests immediate snapshots on all nodes and waits until every range is snapshotted at or after `v`.
     pub async fn make_durable(&self, v: &OffsetVector) {
         while !self.durable().is_some_and(|durable| durable.covers(v)) {
             self.ledger.hurry();
@@ -428,7 +408,7 @@ impl Node {
         }
     }
 
-    /// Where the log ends now.
+    /// The current end offsets of the log.
     ///
     /// # Errors
     /// [`LogError::Unavailable`].
@@ -442,8 +422,8 @@ impl Node {
         self.progress.partitions()
     }
 
-    /// Waits until every range stands at or after `v`; whether it does before the deadline. A halted partition ends the
-    /// wait at once.
+    /// Waits until every range has reached `v`. Returns `false` at the deadline, or as soon as a partition halts or
+    /// recovery fails.
     pub async fn reaches(&self, v: &OffsetVector, deadline: Instant) -> bool {
         loop {
             if !self.is_behind(v).await {
@@ -457,10 +437,7 @@ impl Node {
         }
     }
 
-    /// As [`Self::reaches`], for whoever cannot go on otherwise.
-    ///
-    /// # Errors
-    /// [`BehindError`].
+    /// Like [`Self::reaches`], but returns the reason for a failure as an error.
     pub async fn catch_up(&self, v: &OffsetVector, deadline: Instant) -> Result<(), BehindError> {
         if self.reaches(v, deadline).await {
             return Ok(());
@@ -468,7 +445,7 @@ impl Node {
         Err(BehindError(self.progress.any_halted().unwrap_or_else(|| "timeout".to_owned())))
     }
 
-    /// Waits until the state holds all of `v` that it ever will: a halted partition is not waited for.
+    /// Waits until every range has reached `v`, ignoring halted partitions.
     pub async fn rebuilt(&self, v: &OffsetVector) {
         let mut v = v.clone();
         loop {
@@ -480,13 +457,13 @@ impl Node {
         }
     }
 
-    /// Whether some range stands before `v`, or not at all yet.
+    /// Whether some range has not reached `v` or is not restored yet.
     async fn is_behind(&self, v: &OffsetVector) -> bool {
         if !self.recovery.is_complete() {
             return true;
         }
         let statuses = self.grid.statuses().await;
-        // Before its first frame a partition that was found later stands where it begins.
+        // A newly discovered partition is at its start offset until its first frame.
         let next = |positions: &Positions, partition: &PartitionId| {
             positions.get(partition).map_or_else(|| self.progress.begin(*partition), |position| position.next)
         };
@@ -494,13 +471,13 @@ impl Node {
         ranges.any(|positions| v.0.iter().any(|(partition, offset)| next(positions, partition) < *offset))
     }
 
-    /// Ends, with the reason, when the node cannot go on; to be taken once.
+    /// Resolves with the reason when the node fails fatally. Only the first call's future ever resolves.
     pub fn take_gave_up(&self) -> impl Future<Output = Option<String>> + use<> {
         let gave_up = self.gave_up.lock().unwrap_or_else(PoisonError::into_inner).take();
         let (recovery, ledger, is_of_grid) =
             (Arc::clone(&self.recovery), self.ledger.clone(), self.neighbours.is_some());
         let over = async move {
-            // A node alone has nobody who could answer in its place.
+            // A single node keeps serving after losing its lease: no other node could replace it.
             if is_of_grid { ledger.over().await } else { std::future::pending().await }
         };
         async move {
@@ -513,7 +490,7 @@ impl Node {
         }
     }
 
-    /// Hands every range over to other nodes, as far as there are any, and goes on answering until they do.
+    /// Transfers all ranges to other nodes, if there are any, and keeps serving until they do.
     pub async fn leave(&self) {
         let Some(neighbours) = &self.neighbours else { return };
         neighbours.pause();
@@ -531,9 +508,9 @@ impl Node {
         }
     }
 
-    /// Says goodbye, stops reading, then the shards, then gives the lease up.
+    /// Announces departure, stops the readers, then the shards, then releases the lease.
     pub async fn stop(mut self) {
-        // First of all, while it still answers: the others ask it nothing more.
+        // Announce first, while still serving, so that peers stop routing reads here.
         if let Some(telling) = self.telling.take() {
             telling.abort();
         }
@@ -543,7 +520,7 @@ impl Node {
         }
         self.stop.store(true, Ordering::Relaxed);
         let patience = Some(ractor::concurrency::Duration::from_secs(5));
-        // Readers look at the signal within a poll. Stopping the supervisor stops what it supervises.
+        // Readers check the flag after each poll. Stopping the supervisor stops its children.
         let late = Instant::now() + Duration::from_secs(5);
         while self.reading.load(Ordering::Relaxed) > 0 && Instant::now() < late {
             tokio::time::sleep(Duration::from_millis(1)).await;
@@ -555,8 +532,8 @@ impl Node {
         if tokio::task::spawn_blocking(move || drop(keeper)).await.is_err() {
             tracing::warn!("the lease was not released");
         }
-        // A thread or a task that ends last may hold the file still: the next life in this folder is to find it closed.
-        // The historian asks the store, and cannot once the runtime ends.
+        // A thread or task may still hold the dead-letter file, which the next incarnation must find closed. The
+        // history writer uses the object store, so it must end before the runtime does.
         let (file, historian) = (Arc::downgrade(&self.letter_file), self.historian.as_ref().map(Historian::thread));
         drop(self);
         let lasts = || file.strong_count() > 0 || historian.as_ref().is_some_and(|it| it.strong_count() > 0);
@@ -577,8 +554,8 @@ fn bounds(log: &dyn Log, partitions: &[PartitionId]) -> Result<(OffsetVector, Of
     Ok((earliest, ends))
 }
 
-/// Where each partition begins: as the control log says, or at the earliest offset its log had when it was found; which is
-/// now where it was not known yet.
+/// The start offset of each partition: from the control log, or else its earliest offset when it was first discovered,
+/// which may be now.
 async fn beginnings(begins: &Begins, v0: &OffsetVector, earliest: &OffsetVector) -> Result<OffsetVector, OnceError> {
     let mut all = OffsetVector::default();
     for (partition, earliest) in &earliest.0 {
@@ -591,7 +568,7 @@ async fn beginnings(begins: &Begins, v0: &OffsetVector, earliest: &OffsetVector)
     Ok(all)
 }
 
-/// The folder in `data`.
+/// Opens the local object store in `data`.
 fn own_objects(data: &DataDir) -> Result<LocalStore, StartError> {
     LocalStore::open(&data.objects()).map_err(|error| StartError::System("object store", error))
 }

@@ -1,4 +1,4 @@
-//! A whole node over a file: crashes, restarts, changed definitions and a full memory change no value.
+//! Tests of a whole node on the embedded log: crashes, restarts, changed definitions and full memory change no value.
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
@@ -66,7 +66,7 @@ impl World {
         Node::start(self.settings(definitions)).await.unwrap()
     }
 
-    /// Everything appended is applied: the digest there.
+    /// Waits until everything appended is applied, and returns the digest.
     async fn digest(&self, node: &Node) -> NodeDigest {
         assert!(node.reaches(&self.log.ends(), Instant::now() + PATIENCE).await, "{:?}", node.progress.any_halted());
         digest(node, Instant::now() + PATIENCE).await.unwrap()
@@ -82,7 +82,7 @@ impl World {
     }
 }
 
-/// Why a partition halts, once it does.
+/// Waits until the partition halts, and returns the reason.
 async fn halts(node: &Node, partition: PartitionId) -> String {
     let halted = async {
         loop {
@@ -119,7 +119,7 @@ async fn a_killed_shard_comes_back_to_the_same_state() {
     for at in [0, 3, 3] {
         let killed = node.grid.handles().swap_remove(at);
         killed.cell().kill();
-        // Readers meanwhile wait for what was shown, or hear that they must; they never see less.
+        // Reads during the restart wait; they never see older state than before.
         let answer = node.grid.read(read_u1(OffsetVector::default(), Instant::now() + PATIENCE)).await;
         let (_, token) = &answer.unwrap()[0][0];
         assert!(token.covers(&before.v));
@@ -163,7 +163,7 @@ async fn changed_definitions_are_activated_at_the_start() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn definitions_change_while_events_come() {
+async fn definitions_change_during_ingest() {
     let folder = tempfile::tempdir().unwrap();
     let mut world = World::new(&folder);
     world.append(3000);
@@ -196,7 +196,7 @@ async fn definitions_change_while_events_come() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_folder_has_one_epoch_after_another() {
+async fn epochs_increase_with_each_restart() {
     let folder = tempfile::tempdir().unwrap();
     let mut world = World::new(&folder);
     world.append(10);
@@ -258,7 +258,7 @@ async fn state_may_be_larger_than_memory() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_reader_may_demand_its_own_writes() {
+async fn at_least_gives_read_your_writes() {
     let folder = tempfile::tempdir().unwrap();
     let mut world = World::new(&folder);
     world.append(100);
@@ -278,7 +278,7 @@ async fn a_reader_may_demand_its_own_writes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_log_that_lost_its_beginning_halts_its_partitions_by_name() {
+async fn partitions_halt_when_retention_deleted_their_start() {
     struct Cut(EmbeddedLog);
     impl Log for Cut {
         fn name(&self, partition: PartitionId) -> &str {
@@ -315,7 +315,7 @@ async fn a_log_that_lost_its_beginning_halts_its_partitions_by_name() {
     }
     assert!(!node.reaches(&world.log.ends(), Instant::now() + PATIENCE).await);
     assert_eq!(status(&node).await.totals.records, 0, "nothing resets");
-    // Nobody waits for what will never come; whoever asks for it by name hears that it is not there.
+    // Reads do not wait for a halted partition; a read whose `at_least` requires it fails.
     let answers = node.grid.read(read_u1(OffsetVector::default(), Instant::now() + PATIENCE)).await.unwrap();
     assert!(answers[0][0].0.readings.iter().all(|reading| reading.status == Status::NotFound));
     let refused = node.grid.read(read_u1(world.log.ends(), Instant::now() + Duration::from_millis(50))).await;
@@ -324,11 +324,11 @@ async fn a_log_that_lost_its_beginning_halts_its_partitions_by_name() {
     node.stop().await;
 }
 
-/// An embedded log that shows its partitions one after the other, as a topic does that is given more of them.
+/// An embedded log that reveals its partitions gradually, like a topic that gains partitions.
 struct Growing {
     log: EmbeddedLog,
     shown: Arc<AtomicUsize>,
-    /// What retention took of every partition but the first two.
+    /// The earliest retained offset of every partition but the first two.
     cut: Arc<AtomicU64>,
 }
 
@@ -357,7 +357,7 @@ impl Log for Growing {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_partition_begins_where_its_log_did_when_it_was_found() {
+async fn partition_starts_at_its_earliest_offset_when_discovered() {
     let folder = tempfile::tempdir().unwrap();
     let mut world = World::new(&folder);
     world.append(10_000);
@@ -380,7 +380,7 @@ async fn a_partition_begins_where_its_log_did_when_it_was_found() {
     }
     assert!(node.reaches(&node.log_ends().unwrap(), Instant::now() + PATIENCE).await);
     assert_eq!(records(status(&node).await), [ends[0], ends[1], ends[2] - 700]);
-    // A shard that begins anew begins there, too.
+    // A restarted shard uses the same start offset.
     node.grid.handles().swap_remove(0).cell().kill();
     tokio::time::sleep(Duration::from_millis(50)).await;
     assert!(node.reaches(&node.log_ends().unwrap(), Instant::now() + PATIENCE).await);
@@ -395,7 +395,7 @@ async fn a_partition_begins_where_its_log_did_when_it_was_found() {
     let first = digest(&node, Instant::now() + PATIENCE).await.unwrap();
     node.stop().await;
 
-    // A replay begins where the first reading did, whatever the log holds by then.
+    // A replay uses the original start offset, whatever the log retains by then.
     cut.store(500, Ordering::Relaxed);
     let node = Node::start(growing()).await.unwrap();
     assert!(node.reaches(&node.log_ends().unwrap(), Instant::now() + PATIENCE).await);
@@ -432,7 +432,7 @@ async fn a_partition_that_joins_later_is_read_from_its_beginning() {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     let grown = world.digest(&node).await;
-    // A shard that begins anew is fed from the beginning of the new partitions, too.
+    // A restarted shard is also fed from the start of the new partitions.
     node.grid.handles().swap_remove(1).cell().kill();
     world.append(1000);
     assert_ne!(world.digest(&node).await, grown);
@@ -460,7 +460,7 @@ async fn a_stalled_shard_pauses_consumption_and_loses_nothing() {
     }
     assert!(node.progress.is_paused());
     assert!(!node.reaches(&world.log.ends(), Instant::now() + Duration::from_millis(300)).await);
-    // Reads go on, of the stalled shard's keys, too.
+    // Reads continue, including those of the stalled shard's keys.
     for user in 0..20 {
         let mut key = Vec::new();
         key::encode([format!("u{user}").as_str()], &mut key);
@@ -528,7 +528,7 @@ impl featuregrid_server::ingest::LogReader for FragileReader {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_reading_thread_that_panics_goes_on_where_the_shards_stand() {
+async fn reader_resumes_from_shard_positions_after_a_panic() {
     let folder = tempfile::tempdir().unwrap();
     let mut world = World::new(&folder);
     world.append(20_000);
@@ -568,12 +568,12 @@ feature_views:
 ";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_source_that_joins_later_begins_where_its_log_does() {
+async fn added_source_starts_at_its_earliest_offset() {
     let folder = tempfile::tempdir().unwrap();
     let mut world = World::new(&folder);
     world.append(5_000);
     world.start(DEFINITIONS).await.stop().await;
-    // Its name comes before the other's, and its id after it all the same.
+    // Its name sorts before the first source's, but it gets the higher id.
     let both = DEFINITIONS.replacen("feature_views:", CLICKS.trim_start_matches('\n'), 1);
     let log = world.log.with_sources(2).unwrap();
     let clicks = |minute: i64| NewRecord {

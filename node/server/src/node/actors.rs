@@ -1,5 +1,5 @@
-//! Shards first, then the readers that feed them, all under one supervisor. Shards are restored while the node serves already;
-//! readers wait for the last range. Knows no wire.
+//! Starts the shards, then the readers that feed them, under one supervisor. The node already serves while shards are
+//! restored; readers wait for the last range.
 
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -24,36 +24,35 @@ use crate::state::recovery::Recovery;
 /// Shards of a node: four for each core, so that batches fill and cores do not wait for one another.
 const SHARDS_PER_CORE: usize = 4;
 
-/// Of the memory budget, the share in hundredths at which shards passivate: reading, which pauses at all of it, goes on.
+/// Percentage of the memory budget at which shards evict entities. Reading pauses only at 100.
 const PASSIVATED_PERCENT: usize = 75;
 
-/// What runs.
 pub(super) struct Started {
     pub(super) grid: Arc<Grid>,
     /// How many readers there are.
     pub(super) readers: usize,
     pub(super) supervisor: ActorRef<Nothing>,
-    /// Hears why, when the node cannot go on.
+    /// Receives the reason when the supervisor gives up.
     pub(super) gave_up: oneshot::Receiver<String>,
 }
 
-/// What every life of every actor needs.
+/// Everything needed to start or restart a shard or reader.
 #[derive(Clone)]
 pub(super) struct Needs {
     pub(super) around: Surroundings,
     pub(super) ledger: Ledger,
-    /// How many there are.
+    /// Number of ranges in the cluster.
     pub(super) ranges: u32,
     pub(super) holdings: Arc<Holdings>,
     pub(super) elsewhere: Option<Arc<dyn Elsewhere>>,
     pub(super) observed: Arc<Observed>,
     pub(super) listeners: Listeners,
     pub(super) recovery: Arc<Recovery>,
-    /// Where shards passivate to, all of them together.
+    /// Disk space for evicted entities, shared by all shards.
     pub(super) passive: Option<PassiveFolder>,
 }
 
-/// Shards that are being started for the first time, and the grid that is made of them.
+/// The shards of the initial start, and the read router built from them.
 #[derive(Clone, Default)]
 struct Firsts {
     handles: Arc<Mutex<Vec<ShardHandle>>>,
@@ -63,10 +62,6 @@ struct Firsts {
 type Spawning = Pin<Box<dyn Future<Output = Result<ActorCell, SpawnErr>> + Send>>;
 
 impl Needs {
-    /// Starts everything.
-    ///
-    /// # Errors
-    /// When an actor does not start.
     pub(super) async fn start(self) -> Result<Started, StartError> {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let shards = self.shards();
@@ -101,7 +96,7 @@ impl Needs {
         (SHARDS_PER_CORE * cores).min(self.ranges as usize)
     }
 
-    /// A shard's part of memory and disk; `None` where everything stays in memory, as it does where the disk is full.
+    /// A shard's share of memory and disk; `None` if eviction is disabled or its file cannot be created.
     fn bound(&self) -> Option<Bound> {
         let PassiveFolder { path, bytes } = self.passive.clone()?;
         let shards = self.shards();
@@ -114,7 +109,7 @@ impl Needs {
         opened.ok().map(|store| Bound { bytes, store })
     }
 
-    /// One life of a shard.
+    /// Starts or restarts a shard.
     async fn shard(
         &self,
         at: usize,
@@ -148,7 +143,7 @@ impl Needs {
         Ok(cell)
     }
 
-    /// Puts those of a shard's ranges in place that the node holds: where each stands.
+    /// Restores those of a shard's ranges that this node replicates, and returns their positions.
     async fn restore(&self, handle: &ShardHandle, set: &[RangeId]) -> Result<Vec<Stand>, RestoreError> {
         let progress = &self.around.progress;
         let begins =
@@ -156,14 +151,14 @@ impl Needs {
         let fed = self.holdings.fed();
         let set: Vec<RangeId> = set.iter().copied().filter(|range| fed.contains(*range)).collect();
         let restored = restore(handle, &self.ledger, &self.around.plans, &begins, &set, &self.recovery).await;
-        // Of a shard that ended its next life restores what was left.
+        // If the shard stopped instead, its restart restores the remaining ranges.
         if let Err(error @ (RestoreError::Rebuild(_) | RestoreError::Stored(_))) = &restored {
             self.recovery.fail(error.to_string());
         }
         restored
     }
 
-    /// One life of a reader. The first reader starts after the last shard.
+    /// Starts or restarts a reader. The first reader starts after the last shard.
     async fn reader(
         &self,
         reader: usize,

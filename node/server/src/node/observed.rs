@@ -1,5 +1,4 @@
-//! What is seen of shards while they work: how long folds and slices take, what became visible, whether they make progress.
-//! Decides nothing.
+//! Instrumentation of shards: the duration of folds and snapshot slices, the visible offsets, and the liveness check.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -16,19 +15,17 @@ use crate::state::progress::Progress;
 use crate::telemetry::freshness::Freshness;
 use crate::telemetry::{Metrics, Stage};
 
-/// What shards report to.
 pub(super) struct Observed {
     pub(super) freshness: Arc<Freshness>,
     pub(super) metrics: Arc<Metrics>,
     pub(super) frames: AtomicU64,
-    /// Offsets that frames have moved over.
+    /// Number of offsets covered by applied frames.
     pub(super) applied: AtomicU64,
     /// Offsets that some read may have seen.
     shown: Mutex<OffsetVector>,
 }
 
 impl Observed {
-    /// Nothing yet.
     pub(super) fn new(freshness: Arc<Freshness>, metrics: Arc<Metrics>) -> Self {
         Self { freshness, metrics, frames: AtomicU64::new(0), applied: AtomicU64::new(0), shown: Mutex::default() }
     }
@@ -38,7 +35,7 @@ impl Observed {
         self.shown.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Folds, and notes how long it took; frames without rows come ten times a second and are no news.
+    /// Runs the fold and records its duration. Empty frames arrive ten times a second and are not measured.
     fn fold(&self, rows: &Rows, fold: &mut dyn FnMut() -> bool) -> bool {
         let frame = &rows.frame;
         if frame.rows.is_empty() {
@@ -62,7 +59,7 @@ impl Observed {
     }
 }
 
-/// What happens around the fold of a frame in a shard.
+/// The hook that wraps each fold of a frame in a shard.
 pub(super) fn folding(observed: &Arc<Observed>, grid: &Arc<OnceLock<Arc<Grid>>>) -> Folding {
     let (observed, grid) = (Arc::clone(observed), Arc::clone(grid));
     Arc::new(move |rows: &Rows, fold: &mut dyn FnMut() -> bool| {
@@ -71,7 +68,7 @@ pub(super) fn folding(observed: &Arc<Observed>, grid: &Arc<OnceLock<Arc<Grid>>>)
             observed.frames.fetch_add(1, Ordering::Relaxed);
             let mut shown = observed.shown.lock().unwrap_or_else(PoisonError::into_inner);
             let next = shown.0.entry(rows.frame.partition).or_default();
-            // What was shown before, and comes again for ranges that are behind, is no news.
+            // Offsets that are replayed for lagging ranges are not counted again.
             if rows.frame.to > *next {
                 *next = rows.frame.to;
                 drop(shown);
@@ -85,7 +82,7 @@ pub(super) fn folding(observed: &Arc<Observed>, grid: &Arc<OnceLock<Arc<Grid>>>)
     })
 }
 
-/// What happens around a slice of a snapshot in a shard: whoever is behind it waits so long.
+/// The hook that times each snapshot slice, during which the shard's other messages wait.
 pub(super) fn slicing(observed: &Arc<Observed>) -> Slicing {
     let observed = Arc::clone(observed);
     Arc::new(move |slice: &mut dyn FnMut()| {
@@ -95,14 +92,14 @@ pub(super) fn slicing(observed: &Arc<Observed>) -> Slicing {
     })
 }
 
-/// Whether readers and shards make progress.
+/// A check of whether readers and shards make progress.
 pub(super) fn vital(grid: &Arc<Grid>, progress: &Arc<Progress>, observed: &Arc<Observed>) -> Vital {
     let (grid, progress, observed) = (Arc::clone(grid), Arc::clone(progress), Arc::clone(observed));
     let seen = AtomicU64::new(0);
     Box::new(move || {
         let frames = observed.frames.load(Ordering::Relaxed);
         let moved = seen.swap(frames, Ordering::Relaxed) != frames;
-        // Until every range stands, standing still is all that readers can do.
+        // Readers cannot make progress until every range is restored.
         let reads = progress.take_turned() || !grid.recovery().is_complete();
         (reads, moved || grid.handles().iter().all(ShardHandle::is_idle))
     })

@@ -1,5 +1,4 @@
-//! The plant that breaks no rule: a shard that takes no rows for a while. Knows no reader: what readers do about it is
-//! what is looked at.
+//! A mutation that violates no invariant: one shard accepts no rows for a while. It tests the readers' backpressure.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -10,7 +9,7 @@ use featuregrid_protocol::mutations::{Plant, on};
 use super::Observed;
 use crate::routing::Grid;
 
-/// Long enough that permits, and what the client fetches ahead, run out at full speed.
+/// Long enough to exhaust the permits and fill the consumer's prefetch queue at full speed.
 const STALL: Duration = Duration::from_secs(3);
 
 /// Stalls the first shard once, as soon as frames flow.

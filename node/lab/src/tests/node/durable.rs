@@ -1,11 +1,11 @@
-//! What is durable is enough: a node, and a shard, go on from there, whatever the log has forgotten; damage is named.
+//! Tests that nodes and shards recover from snapshots without the older records, and that a damaged part is reported.
 use std::path::PathBuf;
 
 use featuregrid_server::ingest::{Bounds, LogReader};
 
 use super::*;
 
-/// A log that forgot everything before some offsets.
+/// A log whose records before the given offsets were deleted.
 struct Forgetful {
     log: EmbeddedLog,
     kept: OffsetVector,
@@ -37,17 +37,17 @@ impl Log for Forgetful {
 }
 
 impl World {
-    /// As [`World::start`], with a log that begins where it ends now.
+    /// Settings with a log that has deleted all current records.
     pub(super) fn forgetting(&self, definitions: &str) -> Settings {
         let forgetful = Forgetful { log: self.log.clone(), kept: self.log.ends() };
         Settings { log: always(forgetful), ..self.settings(definitions) }
     }
 
-    /// Everything appended is durable.
+    /// Waits until everything appended is snapshotted.
     pub(super) async fn durable(&self, node: &Node) {
         let ends = self.log.ends();
         assert!(node.reaches(&ends, Instant::now() + PATIENCE).await);
-        tokio::time::timeout(PATIENCE, node.make_durable(&ends)).await.expect("everything becomes durable");
+        tokio::time::timeout(PATIENCE, node.make_durable(&ends)).await.expect("everything is snapshotted");
     }
 
     fn parts(&self) -> Vec<PathBuf> {
@@ -64,14 +64,14 @@ impl World {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_needs_no_record_that_is_durable() {
+async fn restart_needs_no_snapshotted_records() {
     let folder = tempfile::tempdir().unwrap();
     let mut world = World::new(&folder);
     world.append(9_000);
     let node = world.start(DEFINITIONS).await;
     world.durable(&node).await;
     for _ in 0..3 {
-        // Some ranges get rows, some do not: deltas, and manifests that move on alone.
+        // Ranges with new rows write deltas; the others only advance their offsets.
         world.append(120);
         world.durable(&node).await;
     }
@@ -94,7 +94,7 @@ async fn a_node_needs_no_record_that_is_durable() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_killed_shard_goes_on_from_what_is_durable() {
+async fn killed_shard_resumes_from_its_snapshot() {
     let folder = tempfile::tempdir().unwrap();
     let mut world = World::new(&folder);
     world.append(6_000);
@@ -109,7 +109,7 @@ async fn a_killed_shard_goes_on_from_what_is_durable() {
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     assert_eq!(world.digest(&node).await, before);
-    // What a restarted shard makes durable is whole, too.
+    // Snapshots of a restarted shard are complete too.
     world.durable(&node).await;
     node.stop().await;
     let again = Node::start(world.forgetting(DEFINITIONS)).await.unwrap();
@@ -118,7 +118,7 @@ async fn a_killed_shard_goes_on_from_what_is_durable() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_damaged_part_is_named_and_ends_the_node() {
+async fn damaged_part_is_reported_and_stops_the_node() {
     let folder = tempfile::tempdir().unwrap();
     let mut world = World::new(&folder);
     world.append(3_000);
@@ -143,7 +143,7 @@ async fn a_damaged_part_is_named_and_ends_the_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn definitions_change_over_what_is_durable() {
+async fn changed_definitions_apply_to_restored_snapshots() {
     let folder = tempfile::tempdir().unwrap();
     let mut world = World::new(&folder);
     world.append(4_000);

@@ -1,4 +1,5 @@
-//! A node keeps the history of its events: whole over crashes, by the rules of state, and honest about what a topic forgot.
+//! Tests of the event history: it is complete across restarts, accepts the same events as the state, and records gaps
+//! caused by retention.
 use featuregrid_protocol::history::Contents;
 use featuregrid_server::history::{Keeping, Library};
 use featuregrid_server::object_store::settings::{Place, StoreSettings};
@@ -12,13 +13,13 @@ impl World {
         Settings { history: Some(HOURLY), ..self.settings(DEFINITIONS) }
     }
 
-    /// Everything appended stands in the history.
+    /// Waits until everything appended is in the history.
     async fn kept(&self, node: &Node) {
         assert!(node.reaches(&self.log.ends(), Instant::now() + PATIENCE).await);
         let (historian, late) = (node.historian.as_ref().unwrap(), Instant::now() + PATIENCE);
         loop {
             let lag = historian.facts().lag;
-            // Every partition was looked at, and nothing of it waits.
+            // Every partition was checked and has no lag.
             if lag.len() == self.log.ends().0.len() && lag.values().all(|lag| *lag == 0) {
                 return;
             }
@@ -28,7 +29,7 @@ impl World {
         }
     }
 
-    /// What each file says of itself.
+    /// The metadata of each history file.
     async fn files(&self) -> Vec<Contents> {
         let place = Place::Folder(self.data.objects());
         let settings = StoreSettings { place, bucketed: Default::default(), prices: None };
@@ -50,7 +51,7 @@ async fn the_history_has_the_events_that_state_has() {
         let node = Node::start(world.keeping()).await.unwrap();
         world.kept(&node).await;
         world.append(1_000);
-        // The rest is written by the next life.
+        // The next incarnation writes the rest.
         world.digest(&node).await;
         node.stop().await;
     }
@@ -63,11 +64,11 @@ async fn the_history_has_the_events_that_state_has() {
         (sum(|it| it.records), sum(|it| it.late), sum(|it| it.tombstones)),
         (15_000, totals.late, totals.tombstones)
     );
-    // What only a view refuses is an event all the same.
+    // A record that only a view rejects is still an event.
     assert_eq!(sum(|it| it.events + it.dead_lettered), totals.routed + totals.unmatched + totals.dead_lettered);
     assert!(totals.late > 0 && files.iter().all(|file| !file.is_missing));
     for (partition, position) in status(&node).await.partitions.iter().map(|it| (it.partition, &it.position)) {
-        // The prefix is that of state: whatever comes next is late here iff it is there.
+        // The position equals that of the state, so both judge the lateness of later records alike.
         let ends = files.iter().map(|file| file.to).filter(|to| to.next == position.next && to.max == position.max);
         assert!(ends.count() > 0, "{partition} ends elsewhere");
     }
@@ -75,7 +76,7 @@ async fn the_history_has_the_events_that_state_has() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_topic_forgot_is_named() {
+async fn records_deleted_by_retention_are_recorded_as_missing() {
     let folder = tempfile::tempdir().unwrap();
     let mut world = World::new(&folder);
     world.append(3_000);
@@ -84,7 +85,7 @@ async fn what_a_topic_forgot_is_named() {
     world.append(2_000);
     world.durable(&node).await;
     node.stop().await;
-    // The topic now begins where state is durable, and the history ends before.
+    // The topic now starts at the snapshot offsets, after the end of the history.
     let forgetful = world.forgetting(DEFINITIONS);
     world.append(1_000);
     let node = Node::start(Settings { history: Some(HOURLY), ..forgetful }).await.unwrap();

@@ -1,10 +1,10 @@
-//! Brings copies of ranges to a node of a grid, and lets go of them, as placement and ownership want it. Decides neither.
+//! Adds and drops this node's replicas as placement and ownership require. `catch_up` replays the log for new replicas.
 //!
 //! ```text
-//! wanted -> restore (object store) -> catch up (a reading thread of their own) -> join (the node's readers) -> answer
-//! unwanted, and everybody who should hold it does -> others hear that it goes -> readers forget it -> the shard does
+//! add:  restore (object store) -> catch up (dedicated reader thread) -> join the node's readers -> serve
+//! drop: all placed nodes serve the range -> stop advertising it -> detach from readers -> remove from the shard
 //! ```
-//! A copy that is behind holds up nobody: until it has caught up its reads go where they went before.
+//! A lagging replica delays no reads: other nodes serve them until it has caught up.
 
 mod catch_up;
 
@@ -26,19 +26,17 @@ use crate::ingest::reader::Listeners;
 use crate::ingest::surroundings::{Command, Stand, Surroundings};
 use crate::routing::{Elsewhere, Grid, Phase};
 
-/// How often is looked what is wanted.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
-/// Copies are fetched once they were wanted for so long: a node that only flickers moves no state.
+/// Placement must be stable for this long before replicas are restored, so that a flapping node moves no state.
 const SETTLED_AFTER: Duration = Duration::from_secs(1);
-/// A copy that goes answers for so long after it was last said to be here: until everybody has heard that, however a notice is late.
+/// How long a replica keeps serving after it was last advertised. Allows for delayed heartbeats.
 const FAREWELL: Duration = Duration::from_millis(500);
-/// What did not come is tried again after so long.
 const AGAIN_AFTER: Duration = Duration::from_secs(5);
 
 /// Offsets that some read of this node may have seen.
 pub type Shown = Arc<dyn Fn() -> OffsetVector + Send + Sync>;
 
-/// Why copies did not come. Nothing is lost: those who have them go on.
+/// Failure to add replicas. No data is lost: the existing replicas keep serving.
 #[derive(Debug, Error)]
 enum BringError {
     #[error(transparent)]
@@ -49,37 +47,30 @@ enum BringError {
     Gone,
 }
 
-/// What it takes to move copies.
 #[derive(Clone)]
 pub struct Needs {
-    /// Where copies are put.
     pub grid: Arc<Grid>,
-    /// What is read, by whom.
     pub around: Surroundings,
-    /// What is owned and placed here.
     pub ledger: Ledger,
-    /// The node's readers.
     pub listeners: Listeners,
-    /// Who holds the rest.
     pub neighbours: Arc<Neighbours>,
-    /// See [`Shown`].
     pub shown: Shown,
 }
 
-/// Copies that are fed, and from where on they may answer.
+/// Replicas that the readers feed, and the offsets they must reach before they serve.
 struct Joining {
     ranges: RangeSet,
     from: OffsetVector,
 }
 
-/// Copies that go, and since when.
+/// Draining replicas, and when they started to drain.
 type Going = Option<(RangeSet, Instant)>;
 
-/// Moves copies until it is dropped.
+/// The task that adds and drops replicas. Stops on drop.
 pub struct Copies(JoinHandle<()>);
 
 impl Copies {
-    /// Begins with what the node began with, which answers from `ends` on.
+    /// Starts the task. The node's initial replicas serve once they reach `ends`.
     #[must_use]
     pub fn start(needs: Needs, ends: OffsetVector) -> Self {
         Self(tokio::spawn(run(needs, ends)))
@@ -114,7 +105,7 @@ async fn run(needs: Needs, ends: OffsetVector) {
         }
         let next = if urgent.is_empty() && since.elapsed() >= SETTLED_AFTER { wanted } else { urgent };
         if coming.is_empty() && !next.is_empty() && Instant::now() >= again {
-            // Who answers meanwhile needs the machine for that.
+            // While other nodes serve these ranges, restore at low priority and leave the CPU to reads.
             let others_answer = next.iter().all(|range| !needs.neighbours.holders(range).is_empty());
             let runtime = if others_answer { background::handle() } else { Handle::current() };
             coming.spawn_on(needs.clone().bring(next), &runtime);
@@ -124,7 +115,7 @@ async fn run(needs: Needs, ends: OffsetVector) {
 }
 
 impl Needs {
-    /// Ranges that are not here: those that nobody else may have in the end, and all that are wanted.
+    /// Absent ranges: the urgent ones (owned by or moving to this node), and all that this node should hold.
     fn missing(&self) -> (RangeSet, RangeSet) {
         let away = self.grid.holdings().at(|phase| phase == Phase::Away);
         let (owned, moving) = (self.ledger.owned().ranges(), self.ledger.moving().wanted().followed);
@@ -134,7 +125,7 @@ impl Needs {
         (away.iter().filter(is_urgent).collect(), away.iter().filter(is_wanted).collect())
     }
 
-    /// Copies that have caught up with what was seen here answer from now on.
+    /// Marks replicas as serving once they reach the offsets already visible on this node.
     async fn settle(&self, joining: &mut Vec<Joining>) {
         if !self.grid.recovery().is_complete() {
             return;
@@ -145,7 +136,7 @@ impl Needs {
             let is_there = |(_, positions): &&(RangeId, _)| offsets(positions).covers(from);
             let there: RangeSet = standing.iter().filter(is_there).map(|(range, _)| *range).collect();
             self.grid.holdings().enter(&there, Phase::Here);
-            // Their shard ended when they had just come: they come again.
+            // Their shard restarted just after they were restored, so they are restored again.
             let lost = ranges.iter().filter(|range| standing.iter().all(|(standing, _)| standing != range)).collect();
             self.grid.holdings().enter(&lost, Phase::Away);
             *ranges = ranges.iter().filter(|range| !there.contains(*range) && !lost.contains(*range)).collect();
@@ -176,7 +167,7 @@ impl Needs {
         }
     }
 
-    /// What is durable of them, and everything since.
+    /// Restores the ranges from their snapshots and replays the log.
     async fn fetch(&self, ranges: &RangeSet) -> Result<Vec<Stand>, BringError> {
         let progress = &self.around.progress;
         let begins =
@@ -200,7 +191,7 @@ impl Needs {
         Ok(Stand::group(standing))
     }
 
-    /// Copies that are wanted elsewhere only, and are there.
+    /// Local replicas whose ranges are placed only on other nodes, all of which already serve them.
     fn unwanted(&self) -> RangeSet {
         let (placement, owned) = (self.ledger.placement(), self.ledger.owned().ranges());
         let (me, moving) = (self.neighbours.node(), self.ledger.moving().wanted().followed);
@@ -212,14 +203,14 @@ impl Needs {
         self.grid.holdings().at(|phase| phase >= Phase::Here).iter().filter(is_unwanted).collect()
     }
 
-    /// Lets go of copies that are not wanted, some at a time: first others hear of it. A node that leaves answers as long as it can.
+    /// Drains, then drops unwanted replicas, one batch at a time. A leaving node keeps serving as long as it can.
     async fn let_go(&self, going: &mut Going) {
         if self.neighbours.is_leaving() {
             return;
         }
         let (holdings, unwanted) = (self.grid.holdings(), self.unwanted());
         let Some((ranges, since)) = going.take() else {
-            // Readers know where to go on as long as they feed something.
+            // Keep at least one range: readers derive their position from the ranges they feed.
             if !unwanted.is_empty() && unwanted.len() < holdings.fed().len() {
                 holdings.enter(&unwanted, Phase::Going);
                 *going = Some((unwanted, Instant::now()));
@@ -239,7 +230,7 @@ impl Needs {
         }
     }
 
-    /// Returns once no reader feeds these: only then may they be moved by anybody else.
+    /// Waits until no reader feeds these ranges. Only then may anything else advance them.
     async fn feed_no_more(&self, ranges: &RangeSet) {
         let token = Arc::new(());
         self.listeners.tell_all(|| Command::Left(ranges.clone(), Arc::clone(&token)));
@@ -250,7 +241,7 @@ impl Needs {
 
     fn forget(&self, ranges: &RangeSet) {
         for range in ranges.iter() {
-            // A shard that ended has forgotten it.
+            // A stopped shard no longer holds the range.
             let _ = self.grid.shard_of(range).remove(range);
         }
         self.grid.holdings().enter(ranges, Phase::Away);

@@ -1,5 +1,5 @@
-//! Ranges that stand where they were durable read the log by themselves until they are close behind the node's readers. Knows no
-//! store. Dead letters are not written again, and what was counted is not counted again.
+//! Replays the log for restored ranges on a dedicated thread until they are close behind the node's readers. Dead
+//! letters are not written again, and records are not counted again.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,12 +16,11 @@ use crate::ingest::worker::{Ears, Worker};
 use crate::routing::Grid;
 use crate::state::progress::Progress;
 
-/// Close is: what the readers had seen so long ago.
+/// Maximum lag behind the node's readers at which ranges count as caught up.
 const CLOSE: Duration = Duration::from_millis(500);
-/// How often is looked how far they are.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
-/// Ends the thread, also where nobody waits for it any more.
+/// Stops the thread on drop, including when the future is cancelled.
 struct Ends(Arc<AtomicBool>);
 
 impl Drop for Ends {
@@ -30,10 +29,10 @@ impl Drop for Ends {
     }
 }
 
-/// Returns once the ranges, which stand in their shards, are close.
+/// Returns once the ranges, already restored in their shards, have caught up.
 ///
 /// # Errors
-/// What keeps them from it: a log that has forgotten what they need, mostly.
+/// Usually because retention has deleted records that they need.
 pub(super) async fn catch_up(
     around: &Surroundings,
     grid: &Arc<Grid>,
@@ -56,7 +55,7 @@ pub(super) async fn catch_up(
         ..around.clone()
     };
     let mut reading = tokio::task::spawn_blocking(move || {
-        // Nobody tells it anything: what changes meanwhile is noticed when the ranges join.
+        // This worker receives no commands: changes in the meantime are handled when the ranges join.
         let ((_told, commands), (_said, heard)) = (sync_channel(0), sync_channel(0));
         let worker = Worker::new(own, shards, Ears { commands, heard }, groups).map_err(|error| error.to_string())?;
         worker.run().map_err(|error| error.to_string())

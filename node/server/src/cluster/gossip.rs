@@ -1,5 +1,7 @@
-//! Who else is there: SWIM membership (Das, Gupta and Motivala, 2002) by foca, on a thread of its own, every datagram sealed.
-//! Knows no range and no claim: what it says is hearsay, and costs time where it is wrong.
+//! SWIM membership (Das, Gupta and Motivala, 2002) using foca, with encrypted datagrams. Gossip affects latency only:
+//! ownership is decided in the object store.
+//!
+//! `keyring` encrypts, `seat` identifies a member, `thread` runs the event loop.
 
 mod keyring;
 mod seat;
@@ -17,12 +19,12 @@ pub use self::keyring::{KeyError, Keyring};
 pub use self::seat::Seat;
 use self::thread::Talker;
 
-/// Seeds are looked up again this often: pods come and go behind one name.
+/// Seeds are resolved repeatedly, because the pods behind a name change.
 const SEEDS_EVERY: Duration = Duration::from_secs(5);
-/// The same while nobody is known.
+/// The interval while no seed resolves to another node.
 const SEEDS_EVERY_ALONE: Duration = Duration::from_millis(500);
 
-/// How soon a silent node is held to be dead, and how patient that is with stalls.
+/// Failure detection timing: a trade-off between fast detection and tolerance of stalls.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Profile {
     /// About a second; a process that stalls as long is suspected wrongly, which costs little.
@@ -32,41 +34,35 @@ pub enum Profile {
     Mid,
 }
 
-/// Told of everybody that is heard of, whenever that changes.
+/// Called with all known members whenever the list changes.
 pub type Listener = Box<dyn Fn(Vec<(Seat, Liveness)>) + Send>;
 
-/// What gossip is begun with.
 pub struct Beginning {
-    /// Where datagrams come and go.
     pub socket: UdpSocket,
-    /// This node.
     pub me: Seat,
-    /// The grid: datagrams of others are dropped.
+    /// The cluster's genesis nonce. Datagrams of other clusters are dropped.
     pub grid: Nonce,
-    /// Seals them.
     pub keyring: Arc<Keyring>,
-    /// `HOST:PORT` of nodes that may know others; a name may stand for many.
+    /// `HOST:PORT` of the seed nodes; a name may resolve to several addresses.
     pub seeds: Vec<String>,
-    /// How patient it is.
     pub profile: Profile,
-    /// Who is told.
     pub listener: Listener,
 }
 
-/// Addresses behind the seeds' names.
+/// Resolved addresses of the seeds.
 type Seeds = Arc<Mutex<Vec<SocketAddr>>>;
 
-/// Gossips until it is dropped; then says goodbye.
+/// Runs gossip until dropped, then announces departure.
 pub struct Gossip {
     talker: Option<Talker>,
     looking: JoinHandle<()>,
 }
 
 impl Gossip {
-    /// Begins. To be called within a tokio runtime.
+    /// Must be called within a tokio runtime.
     ///
     /// # Errors
-    /// When the system has no thread left.
+    /// The thread cannot be spawned.
     pub fn start(beginning: Beginning) -> std::io::Result<Self> {
         let found = Seeds::default();
         let (names, own) = (beginning.seeds.clone(), beginning.me.address);
@@ -82,7 +78,7 @@ impl Drop for Gossip {
     }
 }
 
-/// Looks the seeds' names up, again and again.
+/// Resolves the seeds periodically.
 async fn look_up(names: Vec<String>, own: SocketAddr, found: Seeds) {
     loop {
         let mut addresses = Vec::new();

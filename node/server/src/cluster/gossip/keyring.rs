@@ -1,4 +1,4 @@
-//! The keys of a grid: the first seals, all of them open, so that a key is changed node by node. Knows no message.
+//! The cluster's encryption keys. The first key encrypts and any key decrypts, so keys can be rotated node by node.
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
@@ -11,23 +11,19 @@ use crate::entropy;
 
 /// Random, so that no two messages share one even after a restart.
 const NONCE_BYTES: usize = 24;
-/// What sealing adds to a message.
+/// Encryption overhead per message: nonce and tag.
 pub(super) const SEAL_BYTES: usize = NONCE_BYTES + 16;
 
-/// Why a text is no keys.
+/// An invalid key; holds its position, starting at 1.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("key {0} is not 32 bytes in base64; make one with: head -c 32 /dev/urandom | base64")]
 pub struct KeyError(usize);
 
-/// See the module.
 #[derive(Clone)]
 pub struct Keyring(Vec<XChaCha20Poly1305>);
 
 impl Keyring {
-    /// Keys in base64, separated by commas.
-    ///
-    /// # Errors
-    /// See [`KeyError`].
+    /// Parses comma-separated base64 keys.
     pub fn parse(text: &str) -> Result<Self, KeyError> {
         let key = |(at, key): (usize, &str)| {
             let bytes = BASE64_STANDARD.decode(key.trim()).map_err(|_| KeyError(at + 1))?;
@@ -36,19 +32,19 @@ impl Keyring {
         text.split(',').enumerate().map(key).collect::<Result<_, _>>().map(Self)
     }
 
-    /// A new key, as [`Self::parse`] takes it.
+    /// Generates a key in the format of [`Self::parse`].
     #[must_use]
     pub fn new_key() -> String {
         BASE64_STANDARD.encode([entropy::bytes(), entropy::bytes()].concat())
     }
 
-    /// No key: whoever reaches the port is believed.
+    /// No encryption or authentication: any sender that reaches the port is trusted.
     #[must_use]
     pub fn insecure() -> Self {
         Self(Vec::new())
     }
 
-    /// A message that only this grid reads.
+    /// Encrypts a message and binds it to the cluster.
     #[must_use]
     pub fn seal(&self, grid: Nonce, message: &[u8]) -> Vec<u8> {
         let about = grid.0.to_le_bytes();
@@ -61,7 +57,7 @@ impl Keyring {
         [&nonce[..], &sealed].concat()
     }
 
-    /// What was sealed; `None` for anything else.
+    /// Decrypts a message; `None` unless it was sealed for this cluster with one of the keys.
     #[must_use]
     pub fn open(&self, grid: Nonce, sealed: &[u8]) -> Option<Vec<u8>> {
         let about = grid.0.to_le_bytes();
@@ -75,11 +71,10 @@ impl Keyring {
 
 #[cfg(test)]
 mod tests {
-    //! Only the grid's own keys open, whichever of them sealed.
     use super::*;
 
     #[test]
-    fn keys_are_changed_one_by_one() {
+    fn keys_can_be_rotated_node_by_node() {
         let [old, new] = [[1; 32], [2; 32]].map(|key| BASE64_STANDARD.encode(key));
         let keyring = |text: &str| Keyring::parse(text).unwrap();
         let (before, both, after) = (keyring(&old), keyring(&format!("{new}, {old}")), keyring(&new));
@@ -98,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_is_none_is_said() {
+    fn invalid_key_is_reported() {
         let good = BASE64_STANDARD.encode([1; 32]);
         assert_eq!(Keyring::parse(&format!("{good},short")).err(), Some(KeyError(2)));
         assert!(Keyring::parse("").err().unwrap().to_string().contains("/dev/urandom"));

@@ -1,18 +1,16 @@
-//! A node as gossip names it. Knows nothing of what the node does.
+//! The identity of a member in gossip.
 
 use std::net::SocketAddr;
 
 use featuregrid_protocol::ids::Incarnation;
 use serde::{Deserialize, Serialize};
 
-/// One life of a node, and where it is heard: datagrams and streams come to one port number.
+/// An incarnation and its address. Gossip and gRPC use the same port number.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Seat {
-    /// Which life.
     pub life: Incarnation,
-    /// Where.
     pub address: SocketAddr,
-    /// Rises when the life was taken for dead and contradicts.
+    /// Incremented each time the member rejoins after it was declared down.
     pub denials: u32,
 }
 

@@ -1,4 +1,4 @@
-//! Nodes find each other through one seed, and notice who goes.
+//! Tests of discovery through one seed and of departure detection.
 use std::collections::BTreeMap;
 use std::time::Instant;
 
@@ -38,7 +38,7 @@ async fn until(heard: &Heard, wanted: &[(u32, Liveness)]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nodes_find_each_other_and_notice_who_goes() {
+async fn nodes_discover_each_other_and_detect_departures() {
     use Liveness::{Alive, Down};
     let (first, heard, seed) = talk(1, 7, "nowhere.invalid:1");
     let seed = seed.to_string();

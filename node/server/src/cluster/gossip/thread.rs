@@ -1,4 +1,4 @@
-//! The loop around foca: datagrams in, timers when they are due, datagrams out. Decides nothing.
+//! The gossip thread: feeds datagrams and timers to foca and sends its output.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -18,18 +18,17 @@ use super::keyring::SEAL_BYTES;
 use super::{Beginning, Profile, Seat, Seeds};
 use crate::entropy;
 
-/// Fits every network that is not broken.
+/// Below the MTU of common networks.
 const DATAGRAM_BYTES: usize = 1400;
-/// The loop looks this often whether it is to stop.
+/// Maximum time between checks of the stop flag.
 const WAIT_MAX: Duration = Duration::from_millis(50);
-/// Seeds are greeted this often: it heals a grid that fell apart.
+/// Interval of announcements to the seeds, which heal a partitioned cluster.
 const GREET_EVERY: Duration = Duration::from_secs(5);
-/// The same while nobody is known.
+/// The interval while no other member is known.
 const GREET_EVERY_ALONE: Duration = Duration::from_millis(200);
-/// The dead are remembered for so long.
+/// How long members that are down are remembered.
 const REMEMBER_DEAD: Duration = Duration::from_secs(300);
 
-/// The thread.
 pub(super) struct Talker {
     stop: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
@@ -84,7 +83,7 @@ struct Loop {
     seeds: Seeds,
     foca: Foca<Seat, PostcardCodec, StdRng, NoCustomBroadcast>,
     runtime: AccumulatingRuntime<Seat>,
-    /// By when they are due; what is due together keeps its order.
+    /// Ordered by due time, then by insertion.
     timers: BTreeMap<(Instant, u64), Timer<Seat>>,
     count: u64,
     greet: Instant,
@@ -126,19 +125,19 @@ impl Loop {
             self.beginning.socket.set_read_timeout(Some(wait)).and_then(|()| self.beginning.socket.recv(buffer));
         match received {
             Ok(length) => {
-                // What does not open is of another grid, or of nobody.
+                // A datagram that fails to decrypt is not from this cluster.
                 if let Some(message) = self.beginning.keyring.open(self.beginning.grid, &buffer[..length]) {
                     let done = self.foca.handle_data(&message, &mut self.runtime);
                     self.carry_out(done);
                 }
             }
             Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {}
-            // A datagram that found nobody comes back as an error of the next call.
+            // An undeliverable datagram surfaces as an error of the next call.
             Err(error) => tracing::trace!(%error, "gossip"),
         }
     }
 
-    /// Says hello to the seeds, so that a grid that fell apart, or never met, comes together.
+    /// Announces this node to the seeds, so that a new or partitioned cluster merges.
     fn greet(&mut self) {
         if self.greet > Instant::now() {
             return;
@@ -159,7 +158,7 @@ impl Loop {
         }
         while let Some((to, message)) = self.runtime.to_send() {
             let sealed = self.beginning.keyring.seal(self.beginning.grid, &message);
-            // A datagram may be lost; this one is.
+            // The protocol tolerates lost datagrams.
             let _ = self.beginning.socket.send_to(&sealed, to.address);
         }
         while let Some((after, timer)) = self.runtime.to_schedule() {
@@ -169,7 +168,7 @@ impl Loop {
         while self.runtime.to_notify().is_some() {}
     }
 
-    /// Says who is there, if that is news.
+    /// Notifies the listener if the member list has changed.
     fn tell(&mut self) {
         let liveness = |state| match state {
             State::Alive => Liveness::Alive,

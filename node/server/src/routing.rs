@@ -1,11 +1,12 @@
-//! From keys to shards and back: which shard holds a key, and one answer of many. Knows no wire and no log.
+//! The read router: sends each key to its shard or to another node and merges the answers.
 //!
-//! Every read names the least offsets it accepts; the grid adds its own: what the log held when the node started, and
-//! after a shard's restart what that shard had shown before. So nobody sees a state older than one that was shown. A
-//! partition that has halted is the exception: nobody waits for what it will never hold, and the reads of all other
-//! partitions go on. Who says how old the state may be gets it as it stands, if it is no older.
+//! A read specifies the minimum offsets it accepts. The router adds its own floor: the log ends at node start and,
+//! after a shard restart, the offsets visible before it. Clients therefore never see state go backwards. Halted
+//! partitions are exempt, so that they do not block reads. A read with `max_staleness` ignores the floor and accepts
+//! any state that is recent enough.
 //!
-//! What this node has no copy of, another one answers: [`elsewhere`] asks it.
+//! [`elsewhere`] forwards reads of ranges without a local replica, `question` has the messages for that, and `holdings`
+//! tracks the state of local replicas.
 
 mod elsewhere;
 mod holdings;
@@ -38,65 +39,61 @@ use crate::state::plans::Plans;
 use crate::state::progress::Progress;
 use crate::state::recovery::Recovery;
 
-/// A shard that is being restarted, or hears of new definitions, is asked again this often.
+/// Retry interval while a shard restarts or switches definitions.
 pub const ASK_AGAIN: Duration = Duration::from_millis(10);
-/// A read that waits looks this often whether what it waits for has halted.
+/// How often a waiting read checks whether its partitions have halted.
 const LOOK_AGAIN: Duration = Duration::from_millis(200);
 
-/// Why a read has no answer. It may be repeated.
+/// Why a read failed. All of these can be retried.
 #[derive(Clone, Debug, PartialEq, Eq, Error, Serialize, Deserialize)]
 pub enum ReadError {
-    /// The offsets demanded were not reached in time.
+    /// The requested offsets were not reached in time.
     #[error(
         "the state did not reach the offsets of `at_least` within the deadline; try again later, or with lower offsets"
     )]
     Behind,
-    /// It is older than the asker takes.
+    /// The state is older than the client accepts.
     #[error(
         "the state is older than `max_staleness` and did not catch up within the deadline; try again later, or with a higher limit"
     )]
     Stale,
-    /// The node still reads what the log held when it started, or restarts a shard.
+    /// The node is still in its initial replay, or a shard is restarting.
     #[error("the node is still rebuilding its state from the log; try again")]
     Rebuilding,
-    /// Nobody who answers holds the key.
+    /// No reachable node holds the key.
     #[error("no node that holds the key answers; try again")]
     Elsewhere,
-    /// Views and results have other numbers now.
+    /// The definitions changed, so views and results are numbered differently.
     #[error("the definitions changed during the read; try again")]
     Redefined,
 }
 
-/// An entity at an instant.
+/// An entity key and an evaluation time.
 #[derive(Clone, Debug)]
 pub struct Asked {
     /// Canonical key bytes.
     pub key: Arc<[u8]>,
-    /// The instant.
     pub as_of: AsOf,
 }
 
-/// Views of entities. One entity at several instants is read in one turn, so its answers are of one state.
+/// A read of views for several entities. All evaluation times of one entity are read from the same state.
 #[derive(Clone, Debug)]
 pub struct GridRead {
     /// The definitions by which views and results are numbered.
     pub index: ControlIndex,
-    /// Which results of which views.
     pub selections: Arc<[Selection]>,
-    /// What was sent, for each of the selections: a row for each entity. Nothing, where the list ends before.
+    /// Request values per selection, one row per entity. Selections beyond the end of the list have none.
     pub sent: Arc<[SentColumns]>,
-    /// Whom, and when.
     pub entities: Vec<Asked>,
-    /// Only from state at or after this.
+    /// Minimum offsets of the state.
     pub at_least: OffsetVector,
-    /// Until when to wait for it.
     pub deadline: Instant,
 }
 
-/// What the grid asks of the state of one shard.
+/// The requirement that a read places on a shard's state.
 #[derive(Clone, Copy)]
 enum Accepts {
-    /// No less than was shown before.
+    /// At least the offsets that were visible before.
     Shown,
     /// No older than this.
     Fresh(Span),
@@ -105,32 +102,26 @@ enum Accepts {
 /// One view of one entity, and the offsets it is a function of.
 pub type Answer = (ViewReading, Arc<OffsetVector>);
 
-/// What a grid is made of beside its shards.
+/// The router's dependencies other than its shards.
 pub struct Parts {
-    /// The definitions that answer.
     pub plans: Arc<Plans>,
-    /// Which ranges are held.
     pub holdings: Arc<Holdings>,
-    /// Who holds the others; `None` where there is nobody else.
+    /// `None` for a single node.
     pub elsewhere: Option<Arc<dyn Elsewhere>>,
-    /// Which partitions have halted.
     pub progress: Arc<Progress>,
-    /// Which ranges stand already.
     pub recovery: Arc<Recovery>,
 }
 
-/// The shards of a node, and the way to those of others.
+/// Routes reads to local shards and to other nodes.
 pub struct Grid {
     plans: Arc<Plans>,
     bits: u8,
     holdings: Arc<Holdings>,
     elsewhere: Option<Arc<dyn Elsewhere>>,
     shards: Vec<Slot>,
-    /// Which partitions have halted.
     progress: Arc<Progress>,
-    /// Which ranges stand already.
     recovery: Arc<Recovery>,
-    /// A frame became visible.
+    /// Notified when a frame becomes visible.
     pub visible: Notify,
 }
 
@@ -141,8 +132,7 @@ struct Slot {
 }
 
 impl Grid {
-    /// Shards that are home to an equal share of all ranges each, in order; they hold those of them that the node holds, or will
-    /// once they are restored.
+    /// Each shard is assigned an equal, contiguous share of all ranges, and holds those that this node replicates.
     #[must_use]
     pub fn new(parts: Parts, shards: Vec<ShardHandle>) -> Self {
         let slot = |handle| Slot { handle: RwLock::new(handle), floor: RwLock::default() };
@@ -152,19 +142,16 @@ impl Grid {
         Self { plans, bits, holdings, elsewhere, shards, progress, recovery, visible: Notify::new() }
     }
 
-    /// Which ranges this node holds.
     #[must_use]
     pub fn holdings(&self) -> &Holdings {
         &self.holdings
     }
 
-    /// Which partitions there are, and how far reading is.
     #[must_use]
     pub fn progress(&self) -> &Progress {
         &self.progress
     }
 
-    /// Which ranges stand already.
     #[must_use]
     pub fn recovery(&self) -> &Recovery {
         &self.recovery
@@ -181,7 +168,7 @@ impl Grid {
         split
     }
 
-    /// The definitions that answer.
+    /// The current definitions.
     #[must_use]
     pub fn plan(&self) -> Arc<Plan> {
         self.plans.latest()
@@ -193,26 +180,25 @@ impl Grid {
         1 << self.bits
     }
 
-    /// The present handles.
     #[must_use]
     pub fn handles(&self) -> Vec<ShardHandle> {
         self.shards.iter().map(|slot| slot.handle.read().unwrap_or_else(PoisonError::into_inner).clone()).collect()
     }
 
-    /// A shard has a new life, and must not be read before it is where the old one was.
+    /// Installs a restarted shard. Reads wait until it has reached the offsets that were visible before.
     pub fn restarted(&self, at: usize, handle: ShardHandle, shown: OffsetVector) {
         self.raise_floor(at, &shown);
         *self.shards[at].handle.write().unwrap_or_else(PoisonError::into_inner) = handle;
     }
 
-    /// The shard that holds a range, in its present life.
+    /// The current handle of the shard for a range.
     #[must_use]
     pub fn shard_of(&self, range: RangeId) -> ShardHandle {
         let slot = &self.shards[shard_of(range, 1 << self.bits, self.shards.len())];
         slot.handle.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// No read accepts less from now on.
+    /// Raises the minimum offsets of all future reads.
     pub fn raise_floors(&self, least: &OffsetVector) {
         for at in 0..self.shards.len() {
             self.raise_floor(at, least);
@@ -226,7 +212,7 @@ impl Grid {
         *floor = Arc::new(raised);
     }
 
-    /// The least offsets a read of a shard accepts, of partitions that go on.
+    /// The minimum offsets for reads of a shard, without halted partitions.
     fn floor(&self, at: usize) -> Arc<OffsetVector> {
         let floor = Arc::clone(&self.shards[at].floor.read().unwrap_or_else(PoisonError::into_inner));
         if self.progress.any_halted().is_none() {
@@ -237,18 +223,12 @@ impl Grid {
         Arc::new(OffsetVector(of_others.map(|(partition, offset)| (*partition, *offset)).collect()))
     }
 
-    /// Reads; the answers are in the order of entities, then of views.
-    ///
-    /// # Errors
-    /// See [`ReadError`].
+    /// Returns answers ordered by entity, then by view.
     pub async fn read(&self, read: GridRead) -> Result<Vec<Vec<Answer>>, ReadError> {
         self.read_from(read, Accepts::Shown).await
     }
 
-    /// The same from state that is at most so old, even where a newer one was shown before.
-    ///
-    /// # Errors
-    /// See [`ReadError`].
+    /// Like [`Self::read`], but accepts state up to `max_staleness` old, even if newer state was visible before.
     pub async fn read_fresh(&self, read: GridRead, max_staleness: Span) -> Result<Vec<Vec<Answer>>, ReadError> {
         self.read_from(read, Accepts::Fresh(max_staleness)).await
     }
@@ -300,7 +280,7 @@ impl Grid {
         Ok(rows)
     }
 
-    /// What to ask of which shard, in order of range.
+    /// Groups the items of a read by shard, in range order.
     fn items(&self, read: &GridRead) -> BTreeMap<usize, Vec<Item>> {
         let views = read.selections.len();
         let mut items: BTreeMap<usize, Vec<Item>> = BTreeMap::new();
@@ -318,7 +298,8 @@ impl Grid {
         items
     }
 
-    /// Asks all shards at once; returns what has to be asked again, and whether some shard was gone or is not whole yet.
+    /// Queries the shards concurrently. Returns the items to retry, and whether some shard was restarting or not fully
+    /// restored.
     async fn ask(
         &self,
         read: &GridRead,
@@ -333,7 +314,7 @@ impl Grid {
                 at_least.raise(&self.floor(at));
             }
             let handle = self.shards[at].handle.read().unwrap_or_else(PoisonError::into_inner).clone();
-            // Before the shard is asked: a range may come to stand between its answer and another look.
+            // Check before querying the shard: a range could be restored between its reply and a later check.
             let awaited: Vec<bool> = items.iter().map(|item| self.awaits(item)).collect();
             let items: Arc<[Item]> = items.into();
             let (selections, at_least) = (Arc::clone(&read.selections), Arc::new(at_least));
@@ -373,7 +354,7 @@ impl Grid {
         Ok((again, gone))
     }
 
-    /// Whether the range of an item is still to come.
+    /// Whether the item's range has yet to be restored.
     fn awaits(&self, item: &Item) -> bool {
         !self.recovery.is_complete() && self.recovery.awaits(RangeId::of(KeyHash::of(&item.key), self.bits))
     }
@@ -398,7 +379,7 @@ impl Grid {
         }
     }
 
-    /// What every shard holds of ranges that readers feed; waits for shards that are being restarted.
+    /// The status of each shard, limited to ranges that readers feed. Waits for restarting shards.
     pub async fn statuses(&self) -> Vec<ShardStatus> {
         let mut statuses = self.all_statuses().await;
         for status in &mut statuses {
@@ -407,13 +388,13 @@ impl Grid {
         statuses
     }
 
-    /// Where those of some ranges stand that are here.
+    /// The positions of those of `ranges` that the shards hold.
     pub async fn standing(&self, ranges: &RangeSet) -> Vec<(RangeId, Positions)> {
         let all = self.all_statuses().await.into_iter().flat_map(|status| status.ranges);
         all.filter(|(range, _)| ranges.contains(*range)).collect()
     }
 
-    /// The shards that are home to some ranges, and to which.
+    /// Groups ranges by their shard.
     #[must_use]
     pub fn homes(&self, ranges: &RangeSet) -> Vec<(ShardHandle, Vec<RangeId>)> {
         let mut homes: BTreeMap<usize, Vec<RangeId>> = BTreeMap::new();

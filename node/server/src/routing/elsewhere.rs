@@ -1,5 +1,5 @@
-//! What this node does not hold: other nodes are asked, the owner first, and the next one as soon as that takes long. Knows no wire
-//! and no membership.
+//! Forwards reads of ranges without a local replica: to the owner first, with a hedged request to the next replica if
+//! it is slow.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::Pin;
@@ -18,27 +18,26 @@ use futures_util::stream::FuturesUnordered;
 use super::question::Wanted;
 use super::{ASK_AGAIN, Accepts, Answer, Asked, Grid, GridRead, Question, ReadError, Reply};
 
-/// A node that has not answered after so long may have stopped: the next one is asked as well, and first from then on.
+/// After this long without a reply, the next node is queried too, and is preferred from then on.
 const HEDGE_AFTER: Duration = Duration::from_millis(50);
-/// Entities of one question: its answer fits into a message, and nodes share the work of a large read.
+/// Entities per request, so that the reply fits into a message and nodes share the work of a large read.
 const ENTITIES_MAX: usize = 256;
-/// What has no deadline of its own is given so long.
+/// Timeout of requests that have no deadline.
 const INSPECT_MAX: Duration = Duration::from_secs(5);
 
-/// Something that is on its way.
 pub type Pending<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
-/// The other nodes of a grid.
+/// Read access to the other nodes of the cluster.
 pub trait Elsewhere: Send + Sync {
-    /// Who else is said to answer for a range, the best first.
+    /// The other nodes that advertise a serving replica of the range, in order of preference.
     fn holders(&self, range: RangeId) -> Vec<NodeId>;
-    /// Who has stopped to answer: [`Self::holders`] puts them last. [`Self::ask`] says who answers.
+    /// Unresponsive nodes, which [`Self::holders`] puts last. [`Self::ask`] records replies here.
     fn hearing(&self) -> MutexGuard<'_, Hearing<NodeId>>;
-    /// Asks one of them; `None` where it does not answer until then.
+    /// Sends a request; `None` if there is no reply by the deadline.
     fn ask(&self, node: NodeId, question: Arc<Question>, deadline: Instant) -> Pending<Option<Reply>>;
 }
 
-/// Asks one after the other until one answers.
+/// Queries the nodes in order, with hedging, until one replies.
 async fn ask(
     elsewhere: Arc<dyn Elsewhere>,
     holders: Vec<NodeId>,
@@ -57,7 +56,7 @@ async fn ask(
         match tokio::time::timeout_at(until.into(), asked.next()).await {
             Ok(Some(Some(Reply::Refused(why)))) => refused = why,
             Ok(Some(Some(reply))) => return Ok(reply),
-            // It is gone; the next one is asked at once.
+            // The node is unreachable; try the next one immediately.
             Ok(_) => {}
             Err(_) if Instant::now() >= deadline => return Err(refused),
             Err(_) => {
@@ -79,7 +78,7 @@ impl Accepts {
 }
 
 impl GridRead {
-    /// The same of these of its entities.
+    /// This read, restricted to the given entities.
     fn part(&self, rows: &[usize]) -> Self {
         Self {
             index: self.index,
@@ -92,8 +91,8 @@ impl GridRead {
     }
 }
 
-/// Who is asked for which rows. Rows that the same nodes hold are one question, whoever of them owns which: the owner of most is asked
-/// first.
+/// Batches rows into requests. Rows with the same replica set share a request, which goes first to the node that owns
+/// most of them.
 fn questions(mut groups: BTreeMap<Vec<NodeId>, Vec<usize>>) -> Vec<(Vec<NodeId>, Vec<usize>)> {
     let mut questions: Vec<(Vec<NodeId>, Vec<usize>)> = Vec::new();
     while let Some(largest) = groups.iter().max_by_key(|(_, rows)| rows.len()).map(|(holders, _)| holders.clone()) {
@@ -113,13 +112,13 @@ fn questions(mut groups: BTreeMap<Vec<NodeId>, Vec<usize>>) -> Vec<(Vec<NodeId>,
 }
 
 impl Grid {
-    /// Who is to be asked for a range; nobody where it is here, or nowhere.
+    /// The nodes to query for a range; empty if it is served locally or by no node.
     fn holders(&self, elsewhere: &Arc<dyn Elsewhere>, range: RangeId) -> Vec<NodeId> {
         if self.holdings.answers(range) { Vec::new() } else { elsewhere.holders(range) }
     }
 
-    /// Reads here what is here, and the rest where it is, all at once. Ranges change hands meanwhile, so who cannot answer is no
-    /// error before the deadline.
+    /// Reads local and remote keys concurrently. Ranges may be moving, so a missing replica is retried until the
+    /// deadline.
     pub(super) async fn read_everywhere(
         &self,
         elsewhere: &Arc<dyn Elsewhere>,
@@ -166,7 +165,7 @@ impl Grid {
             }
             Ok(answered)
         };
-        // Who fails first ends both: ranges may have changed hands, and are looked for again.
+        // The first error cancels both: ranges may have moved and must be located again.
         let (answered_here, answered) = tokio::try_join!(answer_here, answer_elsewhere)?;
         let mut answers: Vec<Option<Vec<Answer>>> = vec![None; read.entities.len()];
         for (rows, read) in answered.into_iter().chain([(here, answered_here)]) {
@@ -175,7 +174,7 @@ impl Grid {
         answers.into_iter().collect::<Option<_>>().ok_or(ReadError::Elsewhere)
     }
 
-    /// What is kept of one entity now, in a view as the definitions of `index` number them.
+    /// The current state of one entity in a view, numbered as in the definitions of `index`.
     ///
     /// # Errors
     /// [`ReadError::Elsewhere`], [`ReadError::Redefined`], and [`ReadError::Rebuilding`] while its shard is restarted.
@@ -213,7 +212,8 @@ impl Grid {
         busy
     }
 
-    /// The canonical pages of a view of a range, whoever holds it; `None` where nobody can show them at one v now.
+    /// The canonical pages of a view of a range, local or remote; `None` if they cannot be read at a single offset
+    /// vector.
     pub async fn pages(&self, view: ViewId, range: RangeId) -> Option<RangePages> {
         let holders = self.elsewhere.as_ref().map(|elsewhere| (elsewhere, self.holders(elsewhere, range)));
         let Some((elsewhere, holders)) = holders.filter(|(_, holders)| !holders.is_empty()) else {

@@ -1,30 +1,27 @@
-//! Which ranges a node has copies of, and how far each is on its way in. Moves none: whoever does says so here.
+//! The state of this node's replica of each range.
 
 use std::sync::atomic::{AtomicU8, Ordering};
 
 use featuregrid_protocol::range::{RangeId, RangeSet};
 
-/// How much of a copy is here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Phase {
-    /// Nothing.
     Away,
-    /// It is being restored and catches up by itself: no reader feeds it yet.
+    /// Being restored and replayed on its own; the node's readers do not feed it yet.
     Coming,
-    /// Readers feed it, and others may know more.
+    /// Fed by the node's readers, but possibly behind other replicas.
     Joining,
-    /// All of it: it answers.
+    /// Up to date and serving reads.
     Here,
-    /// The same, but others are told no more that it is here.
+    /// Still serving, but no longer advertised.
     Going,
 }
 
-/// See the module.
 #[derive(Debug)]
 pub struct Holdings(Vec<(RangeId, AtomicU8)>);
 
 impl Holdings {
-    /// Of a node of a grid with so many ranges, which begins with these at this phase.
+    /// A table of `ranges` ranges, with those in `held` in the given state and the rest absent.
     #[must_use]
     pub fn new(ranges: u32, held: &RangeSet, phase: Phase) -> Self {
         let first = |range: &RangeId| if held.contains(*range) { phase } else { Phase::Away };
@@ -32,19 +29,17 @@ impl Holdings {
         Self(all.map(|range| (range, AtomicU8::new(first(&range) as u8))).collect())
     }
 
-    /// How many bits each range has.
+    /// Prefix length of each range, in bits.
     pub(super) fn bits(&self) -> u8 {
         self.0.len().trailing_zeros() as u8
     }
 
-    /// How far a range is.
     #[must_use]
     pub fn phase(&self, range: RangeId) -> Phase {
         let phase = self.0.get(range.index()).map_or(0, |(_, phase)| phase.load(Ordering::Acquire));
         [Phase::Away, Phase::Coming, Phase::Joining, Phase::Here, Phase::Going][usize::from(phase) % 5]
     }
 
-    /// Some ranges are so far now.
     pub fn enter(&self, ranges: &RangeSet, phase: Phase) {
         for range in ranges.iter() {
             if let Some((_, of)) = self.0.get(range.index()) {
@@ -59,13 +54,13 @@ impl Holdings {
         self.phase(range) >= Phase::Here
     }
 
-    /// Every range at these phases.
+    /// The ranges whose state matches the predicate.
     #[must_use]
     pub fn at(&self, phases: impl Fn(Phase) -> bool) -> RangeSet {
         self.0.iter().map(|(range, _)| *range).filter(|range| phases(self.phase(*range))).collect()
     }
 
-    /// Those that readers feed.
+    /// The ranges that readers feed.
     #[must_use]
     pub fn fed(&self) -> RangeSet {
         self.at(|phase| phase >= Phase::Joining)
@@ -74,11 +69,10 @@ impl Holdings {
 
 #[cfg(test)]
 mod tests {
-    //! A range is where it was last said to be.
     use super::*;
 
     #[test]
-    fn ranges_come_and_go() {
+    fn table_tracks_replica_states() {
         let all = RangeId::split_evenly(8);
         let (some, other): (RangeSet, RangeSet) = (all[2..4].iter().copied().collect(), [all[7]].into_iter().collect());
         let holdings = Holdings::new(8, &some, Phase::Here);

@@ -1,5 +1,4 @@
-//! What nodes ask each other about state, and the answers, as they travel. Asked of one node and answered by it alone: there is no
-//! second hop.
+//! Read requests and replies between nodes. The receiver answers from local state and never forwards a request.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,10 +17,10 @@ use serde::{Deserialize, Serialize};
 
 use super::{Accepts, Answer, Asked, Grid, GridRead, ReadError};
 
-/// Pages of one answer: well below what a message may take, also where one page is large.
+/// Page bytes per reply: well below the message limit, even with one large page.
 const PAGES_BYTES_MAX: usize = 1 << 20;
 
-/// A read, as it travels.
+/// The wire form of a read.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Wanted {
     selections: Vec<(usize, Vec<usize>)>,
@@ -32,50 +31,42 @@ pub struct Wanted {
     within: Span,
 }
 
-/// See the module. Views, and results of views, are numbered as the definitions of `index` have them.
+/// Views and their results are numbered as in the definitions of `index`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Question {
     /// Views of entities.
     Read {
-        /// See the enum.
         index: ControlIndex,
-        /// Which, of whom.
         wanted: Wanted,
     },
-    /// What is kept of one view of one entity.
+    /// The state of one entity in one view.
     Inspect {
-        /// See the enum.
         index: ControlIndex,
         /// The view's number.
         view: usize,
         /// Canonical key bytes.
         key: Vec<u8>,
     },
-    /// Canonical pages of a range, without so many of the first.
+    /// Canonical pages of a range.
     Pages {
-        /// Of which view.
         view: ViewId,
-        /// Of which range.
         range: RangeId,
-        /// How many are known.
+        /// Number of pages already received.
         skip: usize,
     },
-    /// The busiest keys of what it holds.
+    /// The busiest keys of the node's ranges.
     Busy,
 }
 
-/// See [`Question`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Reply {
-    /// Entity by entity, and view by view, each with the number of the offsets it is a function of.
+    /// Readings ordered by entity, then by view, each with the index of its offset vector.
     Readings(Vec<OffsetVector>, Vec<(ViewReading, usize)>),
-    /// The entity.
     Facts(ActorFacts),
     /// Some pages, and whether there are more.
     Pages(RangePages, bool),
     /// By range; ranges without any are left out.
     Busy(BTreeMap<RangeId, Vec<BusyKey>>),
-    /// Nothing, and why.
     Refused(ReadError),
 }
 
@@ -92,7 +83,7 @@ impl Stored for Reply {
 }
 
 impl Wanted {
-    /// The part of a read that is about these of its entities.
+    /// The part of a read that covers the given entities.
     pub(super) fn of(read: &GridRead, rows: &[usize], accepts: Accepts) -> Self {
         let selection = |it: &Selection| (it.view, it.results.to_vec());
         let entity = |row: &usize| (read.entities[*row].key.to_vec(), read.entities[*row].as_of);
@@ -124,7 +115,7 @@ impl Reply {
     fn readings(answers: Vec<Vec<Answer>>) -> Self {
         let (mut tokens, mut readings) = (Vec::<Arc<OffsetVector>>::new(), Vec::new());
         for (reading, token) in answers.into_iter().flatten() {
-            // Neighbours are of one range, mostly.
+            // Adjacent readings are usually of the same range.
             let at = tokens.iter().rposition(|known| *known == token).unwrap_or_else(|| {
                 tokens.push(token);
                 tokens.len() - 1
@@ -134,7 +125,7 @@ impl Reply {
         Self::Readings(tokens.iter().map(|token| (**token).clone()).collect(), readings)
     }
 
-    /// Answers of so many views for each entity.
+    /// Unpacks the readings into `views` answers per entity.
     pub(super) fn answers(self, views: usize) -> Result<Vec<Vec<Answer>>, ReadError> {
         let (tokens, readings) = match self {
             Self::Readings(tokens, readings) => (tokens, readings),
@@ -149,7 +140,7 @@ impl Reply {
 }
 
 impl Grid {
-    /// Answers another node from what is here.
+    /// Answers another node's request from local state.
     pub async fn answer(&self, question: Question) -> Reply {
         let answered = match question {
             Question::Read { index, wanted } => {

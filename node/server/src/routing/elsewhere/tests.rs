@@ -1,4 +1,4 @@
-//! Who does not answer is not waited for, nor asked first again, and the first answer counts; who holds the same is asked once.
+//! Tests of hedging, of the ordering of slow nodes, and of request batching.
 
 use std::sync::Mutex;
 
@@ -47,7 +47,7 @@ async fn asked_of(four: &Arc<Four>, holders: &[u32]) -> (bool, Option<ReadError>
 }
 
 #[tokio::test]
-async fn the_next_is_asked_when_one_does_not_answer() {
+async fn next_node_is_queried_when_one_does_not_reply() {
     assert_eq!(asked(&[0, 2]).await, (true, None, vec![0]));
     assert_eq!(asked(&[1, 0]).await, (true, None, vec![1, 0]));
     assert_eq!(asked(&[2, 0]).await, (true, None, vec![2, 0]));
@@ -57,7 +57,7 @@ async fn the_next_is_asked_when_one_does_not_answer() {
 }
 
 #[tokio::test]
-async fn who_lets_others_wait_is_asked_last() {
+async fn slow_node_is_queried_last() {
     let four = Arc::default();
     let order = |four: &Arc<Four>| {
         let mut nodes = [0, 1, 2, 3].map(NodeId);
@@ -65,13 +65,13 @@ async fn who_lets_others_wait_is_asked_last() {
         nodes.map(|node| node.0)
     };
     assert!(asked_of(&four, &[1, 3, 0]).await.0);
-    assert_eq!(order(&four), [0, 1, 2, 3], "who is gone or refuses does so at once");
+    assert_eq!(order(&four), [0, 1, 2, 3], "a node that fails immediately is not slow");
     assert!(asked_of(&four, &[2, 0]).await.0);
     assert_eq!(order(&four), [0, 1, 3, 2]);
 }
 
 #[test]
-fn rows_that_the_same_nodes_hold_are_one_question() {
+fn rows_with_the_same_replicas_share_a_request() {
     let nodes = |nodes: &[u32]| nodes.iter().copied().map(NodeId).collect::<Vec<_>>();
     let groups = |sizes: [usize; 3]| {
         let holders = [nodes(&[1, 2]), nodes(&[2, 1]), nodes(&[2])];

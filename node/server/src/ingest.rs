@@ -1,8 +1,10 @@
-//! Where records come from: one trait over Kafka and the embedded log. Knows partitions, offsets and bytes; what a
-//! record means is `actors::reader`'s to decide.
+//! The event log interface, implemented by `kafka` and `embedded`, and the code that consumes it.
 //!
-//! Offsets are sparse (transaction markers, compaction), so a reader is told where its partition ends instead of
-//! counting. Nothing resets silently: a start that the log no longer holds is a named error, and halts the partition.
+//! `reader` supervises a `worker` thread, which runs one feed per partition (`partition`, `walk`, `replay`). `barrier`
+//! stops the workers for a definitions change, `watch` monitors topics, and `progress` and `rebuild` track offsets.
+//!
+//! Offsets are sparse (transaction markers, compaction), so the log reports the end of a partition explicitly. Offsets
+//! are never reset: an offset that the log no longer holds is an error and halts the partition.
 
 pub mod barrier;
 pub mod begins;
@@ -35,29 +37,26 @@ use featuregrid_protocol::row::Position;
 use featuregrid_protocol::time::Timestamp;
 use thiserror::Error;
 
-/// Records handed on by one poll at most: the loop looks at its stop signal and budget this often.
+/// Maximum records per poll. The worker checks its stop flag and memory budget between polls.
 pub const POLL_RECORDS_MAX: usize = 1024;
 
 /// Which offsets a partition holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Bounds {
-    /// The first that is still there.
+    /// The first retained offset.
     pub earliest: Offset,
-    /// The next after the last that may be read.
+    /// The offset after the last readable record.
     pub end: Offset,
 }
 
-/// Why a log does not deliver.
 #[derive(Debug, Error)]
 pub enum LogError {
-    /// What stood at the position was deleted. The partition halts; its state is intact up to there.
+    /// Retention deleted the next record. The partition halts; its state is intact up to there.
     #[error(
         "{partition} of `{topic}`: offset {wanted} is needed, but retention has deleted the records before {earliest}; the state cannot be rebuilt from this log, so restore the records, or start a new cluster with another --store (without one, another --data)"
     )]
     Retention {
-        /// The log's name.
         topic: String,
-        /// Which partition.
         partition: PartitionId,
         /// Next offset to read.
         wanted: Offset,
@@ -69,9 +68,7 @@ pub enum LogError {
         "{partition} of `{topic}` was truncated: offset {wanted} was already read, but the log ends at {end}; the topic has lost records, so start a new cluster with another --store (without one, another --data)"
     )]
     Truncated {
-        /// The log's name.
         topic: String,
-        /// Which partition.
         partition: PartitionId,
         /// Next offset to read.
         wanted: Offset,
@@ -83,40 +80,37 @@ pub enum LogError {
         "{partition} of `{topic}`: the topic was deleted and created again (its id was {was} and is {is}), so its offsets belong to other records; start a new cluster with another --store (without one, another --data), or rename the new topic and restore the old one"
     )]
     Recreated {
-        /// The log's name.
         topic: String,
-        /// Which partition.
         partition: PartitionId,
-        /// The identity that was read.
+        /// The recorded topic id.
         was: String,
-        /// The identity that is there.
+        /// The current topic id.
         is: String,
     },
-    /// A record is larger than its topic takes. None of the records after it was appended, some before it may have been.
+    /// A record exceeds the topic's size limit. No later record was appended; earlier ones may have been.
     #[error("a record is too large for `{topic}`; increase `max.message.bytes` of the topic")]
     TooLarge {
-        /// The topic's name.
         topic: String,
     },
-    /// Nobody answers, or says no. Nothing was changed; the caller may try again.
+    /// The log is unreachable or rejected the request. Nothing was changed; the caller may retry.
     #[error("{what}: {why}")]
     Unavailable {
-        /// What was asked.
+        /// The operation.
         what: String,
-        /// What the client library said.
+        /// The client library's error message.
         why: String,
     },
 }
 
 impl LogError {
-    /// [`Self::Recreated`], identities as Kafka's own tools print them.
+    /// Builds [`Self::Recreated`], with ids formatted as Kafka's tools print them.
     #[must_use]
     pub fn recreated(topic: &str, partition: PartitionId, was: TopicId, is: TopicId) -> Self {
         let show = |id: TopicId| BASE64_URL_SAFE_NO_PAD.encode(id.0);
         Self::Recreated { topic: topic.to_owned(), partition, was: show(was), is: show(is) }
     }
 
-    /// The partition that cannot go on, if the error halts one.
+    /// The partition that this error halts, if any.
     #[must_use]
     pub fn halted(&self) -> Option<PartitionId> {
         match self {
@@ -128,7 +122,7 @@ impl LogError {
     }
 }
 
-/// What a record has beside what readers look at; asked for only where it is kept as a dead letter.
+/// A record's key and headers, needed only for dead letters.
 #[derive(Clone, Copy)]
 pub struct Origin<'a> {
     key: Option<&'a [u8]>,
@@ -145,19 +139,16 @@ pub trait Headers {
 }
 
 impl<'a> Origin<'a> {
-    /// Of a record with this key and these headers.
     #[must_use]
     pub fn new(key: Option<&'a [u8]>, headers: Option<&'a dyn Headers>) -> Self {
         Self { key, headers }
     }
 
-    /// The record's key.
     #[must_use]
     pub fn key(&self) -> Option<&'a [u8]> {
         self.key
     }
 
-    /// The record's headers.
     #[must_use]
     pub fn headers(&self) -> Vec<Header> {
         self.headers.map(Headers::list).unwrap_or_default()
@@ -170,25 +161,23 @@ impl std::fmt::Debug for Origin<'_> {
     }
 }
 
-/// What a poll found.
 #[derive(Debug)]
 pub enum LogEvent<'a> {
     /// The next record of a partition, borrowed from the client's memory.
     Record(PartitionId, Record<'a>, Origin<'a>),
-    /// Everything before this offset was handed on.
+    /// All records before this offset were delivered.
     End(PartitionId, Offset),
 }
 
 /// A record to append.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewRecord {
-    /// Whose record it is.
     pub source: SourceId,
     /// Decides the partition, as Kafka's own producers do (murmur2); without a key, the payload does.
     pub key: Option<Vec<u8>>,
     /// CreateTime.
     pub timestamp: Timestamp,
-    /// Whether it bypasses lateness: a dead letter that somebody replays.
+    /// Whether it bypasses the lateness check, as a replayed dead letter does.
     pub admit: bool,
     /// `None` is a tombstone.
     pub payload: Option<Vec<u8>>,
@@ -203,24 +192,22 @@ impl NewRecord {
     }
 }
 
-/// Which topic a source's log is, beyond its name.
+/// The name and id of a source's topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
-    /// Whose log.
     pub source: SourceId,
-    /// The topic's name.
     pub name: String,
-    /// What a re-created topic of that name does not share.
+    /// Changes when the topic is re-created.
     pub id: TopicId,
 }
 
-/// The topics of a project's sources, or what stands in for them.
+/// The topics of a project's sources, or an embedded substitute.
 pub trait Log: Send + Sync {
-    /// The name of a partition's topic, or of what stands in for it.
+    /// The name of a partition's topic or log file.
     fn name(&self, partition: PartitionId) -> &str;
-    /// The identity of a partition's topic, where the client tells one; the default id where it does not.
+    /// The id of a partition's topic; the default id if it is unknown.
     fn topic(&self, partition: PartitionId) -> TopicId;
-    /// The identities of all topics that are there now, where the client can ask for them.
+    /// The current ids of all topics, if the log supports ids.
     ///
     /// # Errors
     /// [`LogError::Unavailable`].
@@ -245,7 +232,7 @@ pub trait Log: Send + Sync {
         let end = |partition: &PartitionId| Ok((*partition, self.bounds(*partition)?.end));
         partitions.iter().map(end).collect::<Result<_, LogError>>().map(OffsetVector)
     }
-    /// Tells tools that watch how far consumers lag that everything before these offsets is durable. No state depends on it.
+    /// Publishes the snapshotted offsets for tools that monitor consumer lag. No state depends on them.
     ///
     /// # Errors
     /// [`LogError::Unavailable`].
@@ -258,7 +245,7 @@ pub trait Log: Send + Sync {
     /// # Errors
     /// Any [`LogError`].
     fn open(&self, from: &[(PartitionId, Offset)]) -> Result<Box<dyn LogReader>, LogError>;
-    /// Appends records and waits until all of them are durable: where each stands, in their order.
+    /// Appends records, waits until all are durable, and returns their positions in input order.
     ///
     /// # Errors
     /// [`LogError::Unavailable`]: some of them may have been appended.
@@ -268,23 +255,23 @@ pub trait Log: Send + Sync {
 /// Opens the log of a plan's sources.
 pub type OpenLog = dyn Fn(&Plan) -> Result<Arc<dyn Log>, LogError> + Send + Sync;
 
-/// Ends a reader without waiting for it: a Kafka client takes a tenth of a second to say goodbye, and nobody reads meanwhile.
+/// Drops a consumer on another thread: closing a Kafka client takes 100 ms, which would stall reading.
 pub(crate) fn part(reader: Box<dyn LogReader>) {
-    // Where there is no thread left it ends here.
+    // If no thread can be spawned, the consumer is dropped here.
     drop(std::thread::Builder::new().name("log-end".to_owned()).spawn(move || drop(reader)));
 }
 
-/// A position in some partitions of a log.
+/// A consumer of some partitions of a log.
 pub trait LogReader: Send {
-    /// Reads these partitions from these offsets on, and no others. Those that stand there already go on undisturbed.
+    /// Replaces the assignment. Partitions already at the given offset are not interrupted.
     ///
     /// # Errors
-    /// Any [`LogError`]; to be repeated.
+    /// Any [`LogError`]; the call must be retried.
     fn assign(&mut self, from: &[(PartitionId, Offset)]) -> Result<(), LogError>;
-    /// Hands on what is there, at most [`POLL_RECORDS_MAX`] records; waits at most `wait` for the first.
+    /// Delivers up to [`POLL_RECORDS_MAX`] available records; waits at most `wait` for the first.
     ///
     /// # Errors
-    /// An error that names a partition halts it: the reader has stopped it and goes on with the others.
+    /// An error that names a partition halts it; the consumer continues with the other partitions.
     fn poll(&mut self, wait: Duration, sink: &mut dyn FnMut(LogEvent<'_>)) -> Result<(), LogError>;
     /// Stops or resumes fetching, without losing what was fetched.
     ///

@@ -1,4 +1,4 @@
-//! Every range gets every row once: where what is durable differs from range to range, and where another node reads.
+//! Tests that every range gets every row exactly once, with differing snapshot offsets and with remote readers.
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
@@ -27,7 +27,7 @@ fn records() -> Vec<Produced> {
     W1::new(Parameters { users: 60, ..Parameters::new(5, 20_000) }).filter(of_partition).take(RECORDS).collect()
 }
 
-/// Hands over so many records from where the walk stands.
+/// Feeds the decoder with records up to `until`.
 fn read(walk: &mut Walk, records: &[Produced], until: Offset) {
     for offset in walk.next()..until {
         let Produced { log_timestamp, payload, .. } = &records[offset as usize];
@@ -37,7 +37,7 @@ fn read(walk: &mut Walk, records: &[Produced], until: Offset) {
     walk.cut();
 }
 
-/// Lets a node read that far, if it reads.
+/// Advances a node's decoder to `until`, if it has one.
 fn read_on(feed: &mut PartitionFeed, now: Timestamp, records: &[Produced], until: Offset, wants: &mut Vec<Want>) {
     if let Some(walk) = feed.walk() {
         read(walk, records, until);
@@ -54,7 +54,7 @@ fn count(rows: &RowBatch, range: RangeId, from: Offset) -> usize {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
     #[test]
-    fn ranges_that_stand_apart_are_read_once_for_all(
+    fn ranges_at_different_offsets_share_one_log_pass(
         stands in proptest::collection::vec(0..RECORDS as Offset, 1..8),
         polls in proptest::collection::vec(1..400_u64, 1..12),
     ) {
@@ -107,7 +107,7 @@ proptest! {
     }
 }
 
-/// One of some nodes that hold everything.
+/// A node that replicates all ranges.
 struct Holder {
     feed: PartitionFeed,
     wants: Vec<Want>,
@@ -127,7 +127,7 @@ impl Holder {
         Self { feed, wants, replays: BTreeMap::new(), next: 0, rows: 0, opened: 0 }
     }
 
-    /// Applies what came; what is for other nodes.
+    /// Performs the pending actions and returns the messages for other nodes.
     fn perform(&mut self, now: Timestamp, records: &[Produced]) -> Vec<(NodeId, Between)> {
         let (mut said, mut wants) = (Vec::new(), VecDeque::from(std::mem::take(&mut self.wants)));
         while let Some(want) = wants.pop_front() {
@@ -165,16 +165,16 @@ struct Nodes {
     end: Offset,
 }
 
-/// What happens in a turn.
+/// The conditions during one step.
 #[derive(Clone, Copy, Debug)]
 struct Course {
-    /// Who is to read for all.
+    /// The node that placement selects as reader.
     placed: u32,
-    /// Everybody else leaves.
+    /// All other nodes are leaving.
     leave: bool,
-    /// What nodes say is lost.
+    /// All messages between nodes are lost.
     is_cut: bool,
-    /// The log tells nothing to any but the first.
+    /// Only the first node receives records from the log.
     is_slow: bool,
 }
 
@@ -210,7 +210,7 @@ impl Nodes {
                 read_on(&mut holder.feed, now, records, *end, &mut holder.wants);
             }
         }
-        // What one says makes the others speak.
+        // Messages trigger replies, so deliver several rounds.
         for _ in 0..8 {
             let said: Vec<_> = holders.iter_mut().flat_map(|holder| holder.perform(now, records)).collect();
             for (to, said) in said.into_iter().filter(|_| !course.is_cut) {
@@ -228,7 +228,7 @@ impl Nodes {
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(96))]
-    /// Whoever is to read, whatever is lost and however slow the log is, no row is missed and none comes twice.
+    /// No row is missed or duplicated under any reader changes, message loss or log delays.
     #[test]
     fn readers_change_and_messages_are_lost(
         courses in proptest::collection::vec((1..=3_u32, any::<[bool; 3]>(), 1..120_i64), 1..8),
@@ -264,9 +264,10 @@ fn a_partition_is_read_once_for_two_nodes_and_by_both_when_they_are_apart() {
     assert_eq!(other.opened, 2, "at the start, and when nothing came");
 }
 
-/// The first reads for both and is about to leave: the second is to read, and its client takes a second to begin.
+/// The first node reads for both and is about to leave. The second takes over, but its consumer needs a second to
+/// start.
 #[test]
-fn who_is_to_read_listens_until_it_does() {
+fn new_reader_stays_subscribed_until_its_consumer_starts() {
     let mut nodes = Nodes::new(2);
     (0..150).for_each(|_| nodes.turn(Course::calm(1)));
     assert!(nodes.holders[1].feed.is_fed());
@@ -279,9 +280,9 @@ fn who_is_to_read_listens_until_it_does() {
     assert_eq!((one.rows, other.opened), (other.rows, 2));
 }
 
-/// The third has joined and is to read for all: whoever listened to the first does so until it listens to the third.
+/// The third node joins and becomes the reader. Subscribers switch to it directly from the first.
 #[test]
-fn nobody_else_reads_because_a_node_has_joined() {
+fn node_join_starts_no_additional_reader() {
     let mut nodes = Nodes::new(3);
     (0..150).for_each(|_| nodes.turn(Course::calm(1)));
     assert_eq!(nodes.reading(), 1);

@@ -1,4 +1,4 @@
-//! Stops every reading thread of a node between two turns, and says how far they had come. Knows not why.
+//! A barrier that stops all reader threads of a node between two iterations and reports their offsets.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
@@ -6,10 +6,9 @@ use std::time::Duration;
 
 use featuregrid_protocol::position::OffsetVector;
 
-/// A thread that stands still comes back so often, to show that it lives.
+/// A stopped thread wakes at this interval to report liveness.
 const TURN: Duration = Duration::from_millis(20);
 
-/// See the module.
 #[derive(Debug, Default)]
 pub struct Barrier {
     state: Mutex<State>,
@@ -20,11 +19,11 @@ pub struct Barrier {
 struct State {
     is_closed: bool,
     joined: u64,
-    /// By thread: the next offsets after all that it read and its shards applied, while it stands still.
+    /// Per thread, while it is stopped: the next offsets after everything it has read or its shards have applied.
     threads: BTreeMap<u64, Option<OffsetVector>>,
 }
 
-/// A thread's part in a barrier, until it is dropped.
+/// A thread's registration with the barrier. Deregisters on drop.
 #[derive(Debug)]
 pub struct Pass {
     barrier: Arc<Barrier>,
@@ -36,7 +35,7 @@ impl Barrier {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A thread takes part from now on.
+    /// Registers a thread.
     #[must_use]
     pub fn join(self: &Arc<Self>) -> Pass {
         let mut state = self.lock();
@@ -46,12 +45,12 @@ impl Barrier {
         Pass { barrier: Arc::clone(self), thread }
     }
 
-    /// No thread begins another turn.
+    /// Stops each thread before its next iteration.
     pub fn close(&self) {
         self.lock().is_closed = true;
     }
 
-    /// Once every thread stands still: the next offsets after all that any of them read or had applied.
+    /// The highest next offsets that any thread has read or applied; `None` until all threads have stopped.
     #[must_use]
     pub fn reached(&self) -> Option<OffsetVector> {
         let (state, mut reached) = (self.lock(), OffsetVector::default());
@@ -61,7 +60,7 @@ impl Barrier {
         state.is_closed.then_some(reached)
     }
 
-    /// Threads go on.
+    /// Resumes the threads.
     pub fn open(&self) {
         let mut state = self.lock();
         state.is_closed = false;
@@ -71,14 +70,15 @@ impl Barrier {
 }
 
 impl Pass {
-    /// Whether the thread has to leave this turn out; then it has waited a moment. `reached` says how far it is.
+    /// If the barrier is closed, records `reached`, waits briefly and returns `true`: the thread must skip this
+    /// iteration.
     pub fn is_stopped(&self, reached: impl FnOnce() -> OffsetVector) -> bool {
         let mut state = self.barrier.lock();
         if !state.is_closed {
             return false;
         }
         state.threads.entry(self.thread).or_default().get_or_insert_with(reached);
-        // Woken or not: the next turn looks again.
+        // The next iteration checks again, whatever ended the wait.
         drop(self.barrier.opened.wait_timeout(state, TURN));
         true
     }
@@ -92,7 +92,6 @@ impl Drop for Pass {
 
 #[cfg(test)]
 mod tests {
-    //! Everybody stands, or nothing is said.
     use featuregrid_protocol::ids::PartitionId;
 
     use super::*;
@@ -102,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn everybody_stands_before_anything_is_said() {
+    fn offsets_are_reported_only_when_all_threads_stopped() {
         let barrier = Arc::new(Barrier::default());
         let (one, other) = (barrier.join(), barrier.join());
         assert!(!one.is_stopped(|| unreachable!("it is open")));
@@ -112,7 +111,7 @@ mod tests {
         assert_eq!(barrier.reached(), None);
         assert!(other.is_stopped(|| at(0, 9)));
         assert_eq!(barrier.reached(), Some(at(0, 9)));
-        // Who comes later stands where it begins; who ends is not waited for.
+        // A thread that joins later is waited for until it exits.
         let late = barrier.join();
         assert_eq!(barrier.reached(), None);
         drop(late);
@@ -120,6 +119,6 @@ mod tests {
         barrier.open();
         assert!(!one.is_stopped(|| unreachable!("it is open")));
         barrier.close();
-        assert_eq!(barrier.reached(), None, "what was said before does not count");
+        assert_eq!(barrier.reached(), None, "earlier reports are discarded");
     }
 }

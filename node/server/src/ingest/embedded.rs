@@ -1,4 +1,4 @@
-//! The log as a file: a few partitions in redb, for the demo, tests and installs without Kafka. Knows no plan.
+//! An event log in a redb file, for the demo, tests and installations without Kafka.
 //!
 //! Layout (version 1): table `meta` holds `version`, `partitions` (of each source) and `topic` (16 random bytes); table
 //! `p<N>` of the first source, `s<M>p<N>` of others, maps an offset to a record: log timestamp (i64 little-endian, microseconds), flags (bit 0 payload present, bit 1 admitted,
@@ -21,7 +21,7 @@ use super::{Bounds, Log, LogError, LogEvent, LogReader, NewRecord, OpenLog, Orig
 /// Partitions of a new log: as many as the reference workload, and enough readers for a small machine.
 pub const PARTITIONS: u32 = 4;
 const VERSION: u64 = 1;
-/// Memory for pages of the file: a log is written and read in order, so little helps.
+/// Page cache size. Access is sequential, so a small cache suffices.
 const CACHE_BYTES: usize = 64 << 20;
 const HEADER: usize = 13;
 const HAS_PAYLOAD: u8 = 1;
@@ -47,11 +47,11 @@ pub struct EmbeddedLog {
 struct Shared {
     name: String,
     topic: TopicId,
-    /// Of each source.
+    /// Partitions per source.
     partitions: u32,
     database: Database,
-    /// Held while a transaction is written: offsets are handed out there. Taken before `ends`, which readers look at, so
-    /// that nobody waits for a disk to read what is there.
+    /// Held during a write transaction, which assigns offsets. Locked before `ends` and separate from it, so that
+    /// consumers never wait for a disk write.
     appending: Mutex<()>,
     /// Next offset per partition, changed after the commit; readers that caught up wait here.
     ends: Mutex<BTreeMap<PartitionId, Offset>>,
@@ -59,7 +59,7 @@ struct Shared {
 }
 
 impl EmbeddedLog {
-    /// Opens the file for so many sources, or creates it with [`PARTITIONS`] partitions for each.
+    /// Opens the file, or creates it with [`PARTITIONS`] partitions for each of `sources` sources.
     ///
     /// # Errors
     /// [`LogError::Unavailable`] if the file is damaged, of a newer version, or open elsewhere.
@@ -84,7 +84,7 @@ impl EmbeddedLog {
 }
 
 impl EmbeddedLog {
-    /// The same file with partitions for so many sources.
+    /// The same log, extended to `sources` sources.
     ///
     /// # Errors
     /// [`LogError::Unavailable`] if the file cannot be written.
@@ -101,7 +101,7 @@ impl EmbeddedLog {
         Ok(self.clone())
     }
 
-    /// Opens itself for any plan.
+    /// Returns a function that opens this log for any plan.
     #[must_use]
     pub fn for_plans(self) -> Box<OpenLog> {
         Box::new(move |plan| Ok(Arc::new(self.with_sources(plan.sources.len())?)))
@@ -115,7 +115,7 @@ impl EmbeddedLog {
 }
 
 impl Shared {
-    /// Writes in one durable transaction; `ends` move after it.
+    /// Writes in one durable transaction, then advances `ends`.
     fn write(&self, records: &[NewRecord]) -> Result<Vec<Position>, redb::Error> {
         let _appending = self.appending.lock().unwrap_or_else(PoisonError::into_inner);
         let ends = self.ends.lock().unwrap_or_else(PoisonError::into_inner).clone();
@@ -162,7 +162,7 @@ impl Shared {
     }
 }
 
-/// Identity and shape of the log, written when the file is new.
+/// Returns the topic id and partition count, initializing them in a new file.
 fn genesis(database: &Database) -> Result<(TopicId, u32), redb::Error> {
     let transaction = database.begin_write()?;
     let shape = {
@@ -238,7 +238,7 @@ impl Log for EmbeddedLog {
 
 struct EmbeddedReader {
     shared: Arc<Shared>,
-    /// Partition, next offset, and the end last told.
+    /// Partition, next offset, and the last reported end.
     next: Vec<(PartitionId, Offset, Option<Offset>)>,
     turn: usize,
     paused: bool,
@@ -317,7 +317,7 @@ impl LogReader for EmbeddedReader {
         let ends = self.shared.ends.lock().unwrap_or_else(PoisonError::into_inner);
         let news = self.next.iter().any(|(partition, next, _)| ends.get(partition).is_some_and(|end| end > next));
         if !news || self.paused {
-            // Woken by an append, by time, or for nothing: the caller polls again anyway.
+            // The caller polls again, whatever ended the wait.
             drop(self.shared.grown.wait_timeout(ends, wait));
         }
         Ok(())

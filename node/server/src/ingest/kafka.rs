@@ -1,5 +1,8 @@
-//! The log as a Kafka topic, through librdkafka: partitions assigned by hand, committed records only, and no reset of
-//! offsets. Joins no consumer group; what it commits is for tools that watch lag.
+//! The event log on Kafka, through librdkafka: manual partition assignment, committed records only, no offset reset. It
+//! joins no consumer group and commits offsets only for lag monitoring.
+//!
+//! Configuration: `cluster`, `settings`. Records: `reader`, `batch`, `producer`. Offsets: `bounds`, `group`. Topics:
+//! `topic`, `identity`, `native`. Startup checks: `described`, `advice`, `append_time`.
 
 mod advice;
 mod append_time;
@@ -41,11 +44,11 @@ pub use self::settings::{KafkaSettings, SettingsError};
 pub use self::topic::{create_topic, missing_topics};
 use super::{Bounds, Header, Identity, Log, LogError, LogReader, NewRecord, OpenLog};
 
-/// How long a question to the brokers may take: a broker that restarts answers within it.
+/// Timeout of broker requests; long enough for a broker restart.
 const ASK: Duration = Duration::from_secs(15);
 
-/// So long after the brokers were asked an append asks them again: what a new partition may wait for its first record,
-/// and far less than the five minutes that Kafka's own producers allow themselves.
+/// How long appends cache the partition list, and so how long a new partition may wait for its first record. Kafka's
+/// own producers default to five minutes.
 const PARTITIONS_AGE_MAX: Duration = Duration::from_secs(2);
 
 /// A header that lets a replayed dead letter pass the lateness check.
@@ -60,13 +63,13 @@ pub struct KafkaLog {
     cluster: Cluster,
     topics: Topics,
     client: BaseConsumer,
-    /// As the brokers told them first.
+    /// The first id seen for each topic.
     identities: Mutex<BTreeMap<SourceId, TopicId>>,
-    /// As the brokers told them last.
+    /// The latest partition lists, with the time they were fetched.
     partitions: Mutex<BTreeMap<SourceId, (Instant, Vec<PartitionId>)>>,
     /// Made by the first append.
     producer: OnceLock<Producer>,
-    /// Which group is told what is durable.
+    /// The consumer group to which snapshotted offsets are committed.
     group: Option<Group>,
 }
 
@@ -78,12 +81,11 @@ pub(crate) struct Letter<'a> {
     pub(crate) headers: Vec<Header>,
 }
 
-/// Which source a topic is; no two sources read one.
+/// The topic of each source. No two sources share a topic.
 #[derive(Clone, Debug)]
 pub struct Topics(Arc<[(SourceId, String)]>);
 
 impl Topics {
-    /// Of every source of a plan.
     #[must_use]
     pub fn of(plan: &Plan) -> Self {
         let source = |(at, source): (usize, &SourcePlan)| (SourceId(at as u16), source.topic.clone());
@@ -116,7 +118,7 @@ impl Topics {
 }
 
 impl KafkaLog {
-    /// Connects; the first question finds out whether anybody answers.
+    /// Creates the client. Unreachable brokers are detected only by the first request.
     ///
     /// # Errors
     /// [`LogError::Unavailable`] if the settings are refused.
@@ -152,7 +154,7 @@ impl KafkaLog {
         Ok(partitions)
     }
 
-    /// The same for an append, which need not ask each time: what was told a moment ago is true enough to place a record.
+    /// The partitions of a topic, cached: a recent list is good enough to place a record.
     fn recent_partitions_of(&self, source: SourceId, name: &str) -> Result<Vec<PartitionId>, LogError> {
         let known = self.partitions.lock().unwrap_or_else(PoisonError::into_inner).get(&source).cloned();
         match known.filter(|(asked, _)| asked.elapsed() < PARTITIONS_AGE_MAX) {
@@ -195,7 +197,7 @@ impl KafkaLog {
         Ok(self.producer.get_or_init(|| made))
     }
 
-    /// Opens the topics of any plan, for a node that tells this group what is durable.
+    /// Returns a function that opens the topics of any plan and commits snapshotted offsets to `group`.
     #[must_use]
     pub fn for_plans(cluster: impl Into<Cluster>, group: GroupName) -> Box<OpenLog> {
         let cluster = cluster.into();
@@ -223,7 +225,7 @@ impl Log for KafkaLog {
         let mut known = self.identities.lock().unwrap_or_else(PoisonError::into_inner);
         let mut identities = Vec::new();
         for (source, name) in self.topics.0.iter() {
-            // A topic that is gone is missed by whoever reads it; brokers before 2.8 tell no identity.
+            // Consumers detect a deleted topic. Brokers before 2.8 have no topic ids.
             let told = found.get(name).copied().flatten().filter(|id| *id != TopicId::default());
             if let Some(id) = told {
                 known.entry(*source).or_insert(id);

@@ -1,4 +1,4 @@
-//! What is kept of a record that was not taken. Knows no store.
+//! Builds the dead letter for a rejected record.
 
 use featuregrid_actors::decode::{Outcome, Record};
 use featuregrid_protocol::ids::PartitionId;
@@ -10,7 +10,7 @@ use super::{Header, Origin};
 /// Bytes of a key, and of all headers, that a dead letter keeps; larger ones are left in the log.
 const BESIDE_BYTES_MAX: usize = 1 << 20;
 
-/// The letter of a record with this outcome, if it gets one.
+/// The dead letter for a record with this outcome, if it needs one.
 pub(super) fn letter(
     partition: PartitionId,
     record: &Record<'_>,
@@ -43,7 +43,6 @@ pub(super) fn letter(
 
 #[cfg(test)]
 mod tests {
-    //! The policy decides about late records and about no other.
     use featuregrid_actors::decode::DeadReason;
     use featuregrid_protocol::time::Timestamp;
 

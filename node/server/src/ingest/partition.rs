@@ -1,13 +1,13 @@
-//! The feed of one partition on one node: the receiver of what its ranges take, and, while somebody wants rows from here, the walk
-//! over the log and its sender. Knows no thread and no clock; what it cannot do itself it asks for ([`Want`]).
+//! The feed of one partition on one node: the receiver for local ranges and, while there are subscribers, a decoder and
+//! a sender. It does no I/O and returns each required action as a [`Want`].
 //!
 //! ```text
-//! log -> walk -> sender -+-> receiver -> shards            this node reads the partition, for itself and for others
-//!                        +-> other nodes
-//! other node --------------> receiver -> shards            somebody else does
+//! log -> decoder -> sender -+-> receiver -> shards      this node reads the partition
+//!                           +-> other nodes
+//! other node -----------------> receiver -> shards      another node reads it
 //! ```
-//! The feed's machines speak to each other in effects. What stays on the node is carried across at once and in order, so that a
-//! chunk leaves as a frame for the shards in the same call that takes it.
+//! Local messages between sender and receiver are delivered immediately and in order, so a chunk becomes a frame for
+//! the shards within one call.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -27,41 +27,37 @@ use featuregrid_protocol::time::Timestamp;
 
 use super::walk::Walk;
 
-/// What the partition wants of its surroundings, in order.
+/// An action for the worker. Actions must be performed in order.
 #[derive(Debug)]
 pub enum Want {
     /// Apply the frame to these ranges, before the next frame of this partition.
     Apply(Frame, Arc<RangeSet>),
-    /// Say this to another node, or lose it.
+    /// Send a message to another node, best effort.
     Say(NodeId, Between),
-    /// Read the log from where the walk stands now; chunks handed out and not handed in are void.
+    /// Read the log from the decoder's position; discard chunks that were not yet passed back.
     Read,
-    /// Read the log no longer: nobody wants rows from here.
+    /// Stop reading the log: there are no subscribers.
     Rest,
-    /// Open a second walk over the log.
+    /// Open a second consumer and decoder for a replay.
     OpenReplay {
-        /// Its name.
         id: ReplayId,
-        /// Where it starts.
         from: PartitionPosition,
         /// Its last chunk ends exactly here.
         until: Offset,
     },
     /// Decode one chunk of a replay and hand it to [`PartitionFeed::replayed`].
     PullReplay(ReplayId),
-    /// The replay is over.
     CloseReplay(ReplayId),
-    /// Nothing more can be applied; a human must look.
+    /// Halt the partition; an operator must intervene.
     Halt(String),
 }
 
-/// What reads the partition here.
+/// Exists while this node reads the partition.
 struct Reading {
     walk: Walk,
     sender: Sender,
 }
 
-/// See the module.
 pub struct PartitionFeed {
     me: Incarnation,
     origin: Origin,
@@ -69,15 +65,16 @@ pub struct PartitionFeed {
     reading: Option<Reading>,
     receiver: Receiver,
     choice: Choice,
-    /// This node is to read for itself, and listens to another until its own walk brings something: a client takes a while to begin.
+    /// This node is switching to reading the partition itself. A consumer takes a while to start, so the remote
+    /// subscription stays until the first local chunk.
     begins: bool,
     from_sender: VecDeque<SenderEffect>,
     from_receiver: VecDeque<ReceiverEffect>,
 }
 
 impl PartitionFeed {
-    /// A feed of a life `me` for ranges that stand at these triples. It reads the log itself, from where the first of them stand on,
-    /// and takes the others up as it gets there: what is durable differs from range to range, and the log is read once for all.
+    /// Creates a feed for ranges at the given positions. Snapshot offsets differ between ranges, so it reads the log
+    /// once from the lowest position and adds the other ranges as it reaches them.
     #[must_use]
     pub fn new(
         me: Incarnation,
@@ -103,7 +100,7 @@ impl PartitionFeed {
         feed
     }
 
-    /// Where the walk over the log goes on, if there is one.
+    /// The decoder's next offset, if this node reads the partition.
     #[must_use]
     pub fn next(&self) -> Option<Offset> {
         self.reading.as_ref().map(|reading| reading.walk.next())
@@ -121,7 +118,8 @@ impl PartitionFeed {
         self.next().unwrap_or(0).max(self.receiver.next_offset())
     }
 
-    /// Definitions came into force: the walk switches where they begin, which is nowhere before [`Self::reached`].
+    /// Activates new definitions. The decoder switches at their activation offset, which is never before
+    /// [`Self::reached`].
     pub fn activate(&mut self, now: Timestamp, history: &Arc<History>, wants: &mut Vec<Want>) {
         self.history = Arc::clone(history);
         let (latest, mut out) = (history.latest(), Vec::new());
@@ -133,19 +131,19 @@ impl PartitionFeed {
         self.with_receiver(now, wants, |receiver, out| receiver.on_control(now, out));
     }
 
-    /// The walk, if there is one, to hand records to.
+    /// The decoder, if this node reads the partition.
     pub fn walk(&mut self) -> Option<&mut Walk> {
         self.reading.as_mut().map(|reading| &mut reading.walk)
     }
 
-    /// What the walk has made of them since the last call; to be handed back through [`Self::chunk`].
+    /// The chunks decoded since the last call. They must be passed back through [`Self::chunk`].
     pub fn decoded(&mut self) -> Vec<Chunk> {
         let Some(walk) = self.walk() else { return Vec::new() };
         walk.cut();
         walk.take()
     }
 
-    /// Takes a chunk of the walk, in order, once its dead letters are written.
+    /// Takes a decoded chunk, in order, once its dead letters are written.
     pub fn chunk(&mut self, now: Timestamp, chunk: Chunk, wants: &mut Vec<Want>) {
         self.with_sender(now, wants, |sender, out| sender.on_chunk(now, chunk, out));
         if std::mem::take(&mut self.begins) {
@@ -163,7 +161,7 @@ impl PartitionFeed {
         self.with_sender(now, wants, |sender, out| sender.on_replay_lost(now, id, earliest, out));
     }
 
-    /// Another node says something.
+    /// Handles a feed message from another node.
     pub fn hear(&mut self, now: Timestamp, said: Between, wants: &mut Vec<Want>) {
         match said {
             Between::ToReader(message) => self.on_to_reader(now, message, wants),
@@ -171,14 +169,14 @@ impl PartitionFeed {
                 tracing::warn!(partition = %self.origin.partition, "received a damaged frame from another node");
             }
             Between::ToReceiver { to, message } if to == self.me => self.on_to_receiver(now, message, wants),
-            // To an earlier life: it subscribed, and this one has names of its own.
+            // Addressed to an earlier incarnation, whose subscription ids do not apply to this one.
             Between::ToReceiver { .. } => {}
         }
         self.settle(now, wants);
     }
 
-    /// To be called every [`IDLE_FRAME_EVERY`](featuregrid_protocol::limits::IDLE_FRAME_EVERY). One of the candidates should read the
-    /// partition for everybody; the log ended at `end` when it was last looked at.
+    /// Must be called every [`IDLE_FRAME_EVERY`](featuregrid_protocol::limits::IDLE_FRAME_EVERY). Selects the
+    /// partition's reader among `candidates`. `end` is the last known end offset.
     pub fn tick(&mut self, now: Timestamp, candidates: &[Candidate], end: Offset, wants: &mut Vec<Want>) {
         self.with_sender(now, wants, |sender, out| sender.on_tick(now, out));
         let asked = self.receiver.reader().unwrap_or(self.me.node);
@@ -200,7 +198,7 @@ impl PartitionFeed {
         }
     }
 
-    /// Frames are to come from this node.
+    /// Subscribes to frames from `reader`.
     fn listen_to(&mut self, now: Timestamp, reader: NodeId, wants: &mut Vec<Want>) {
         let (partition, was) = (self.origin.partition, self.receiver.reader().unwrap_or(self.me.node));
         if was != reader {
@@ -209,7 +207,7 @@ impl PartitionFeed {
         self.with_receiver(now, wants, |receiver, out| receiver.on_reader(now, reader, out));
     }
 
-    /// Whether this node's own walk brings what comes next; begins one where there is none.
+    /// Whether the local decoder can supply the next rows. Starts one if there is none.
     fn reads_on(&mut self, end: Offset, wants: &mut Vec<Want>) -> bool {
         let Some(frontier) = self.receiver.frontier().map(|position| position.next) else { return true };
         let Some(reading) = &self.reading else {
@@ -220,19 +218,19 @@ impl PartitionFeed {
         reading.sender.ring_chunks() > 0 || frontier >= end
     }
 
-    /// The state of `set` was lost and begins anew at `position`.
+    /// Restarts `set` at `position` after its state was lost.
     pub fn restart(&mut self, now: Timestamp, set: &RangeSet, position: PartitionPosition, wants: &mut Vec<Want>) {
         self.with_receiver(now, wants, |receiver, out| receiver.add_ranges(now, set, position, out));
     }
 
-    /// Ranges that are not followed yet stand at `position`; the others of `set` stay where they are.
+    /// Adds the ranges of `set` at `position`, except those already followed.
     pub fn join(&mut self, now: Timestamp, set: &RangeSet, position: PartitionPosition, wants: &mut Vec<Want>) {
         let is_followed = |range: &RangeId| self.receiver.groups().any(|(_, set, _)| set.contains(*range));
         let new: RangeSet = set.iter().filter(|range| !is_followed(range)).collect();
         self.restart(now, &new, position, wants);
     }
 
-    /// Nobody wants these any more.
+    /// Stops following these ranges.
     pub fn leave(&mut self, now: Timestamp, set: &RangeSet, wants: &mut Vec<Want>) {
         self.with_receiver(now, wants, |receiver, out| receiver.drop_ranges(now, set, out));
     }
@@ -262,7 +260,7 @@ impl PartitionFeed {
         self.settle(now, wants);
     }
 
-    /// Carries effects across until none is left.
+    /// Performs sender and receiver effects until none is left.
     fn settle(&mut self, now: Timestamp, wants: &mut Vec<Want>) {
         loop {
             if let Some(effect) = self.from_sender.pop_front() {
@@ -319,9 +317,9 @@ impl PartitionFeed {
         match effect {
             ReceiverEffect::Send { to, message } if to == self.me.node => self.on_to_reader(now, message, wants),
             ReceiverEffect::Send { to, message } => wants.push(Want::Say(to, Between::ToReader(message))),
-            // Every node follows the control log anyway: `activate` says when it is there.
+            // Every node follows the control log anyway; `activate` is called when the entry arrives.
             ReceiverEffect::FetchControl { .. } => {}
-            // All readers speak of leader 0: none sees a newer one.
+            // All readers use leader epoch 0, so a newer one is unexpected.
             ReceiverEffect::CheckTruncation { leader, .. } => {
                 wants.push(Want::Halt(format!("{partition}: unknown leader epoch {leader}")));
             }
@@ -344,7 +342,7 @@ impl PartitionFeed {
         }
     }
 
-    /// Whoever is asked, reads.
+    /// A node starts reading the partition for any subscriber.
     fn on_to_reader(&mut self, now: Timestamp, message: ToReader, wants: &mut Vec<Want>) {
         if let (None, ToReader::Subscribe(subscribe)) = (&self.reading, &message) {
             self.reading = self.read_for(Some(subscribe).filter(|subscribe| subscribe.subscriber != self.me));
@@ -356,7 +354,7 @@ impl PartitionFeed {
         self.from_sender.extend(out);
     }
 
-    /// Begins where another node stands that wants rows; for this one, with the first of its ranges.
+    /// Starts at the remote subscriber's position, or else at the lowest position of the local ranges.
     fn read_for(&self, other: Option<&Subscribe>) -> Option<Reading> {
         let own = || self.receiver.groups().map(|(_, _, at)| at).filter(|_| other.is_none());
         let start = own().min_by_key(|position| position.next).or(other.map(|other| &other.position))?.clone();

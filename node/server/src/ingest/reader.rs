@@ -1,5 +1,5 @@
-//! A reading thread as a supervised actor: when the thread ends, the actor fails, and its supervisor starts another
-//! one from where the shards stand. Knows nothing of what is read.
+//! Wraps a reader thread in a supervised actor. If the thread fails, the supervisor starts a new one from the shards'
+//! positions.
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -20,18 +20,18 @@ use super::worker::{Ears, Worker};
 use crate::routing::Grid;
 use crate::state::progress::Progress;
 
-/// Commands on their way to one thread: more than all restarts a supervisor allows.
+/// Capacity of a thread's command queue: more than the number of restarts a supervisor allows.
 const COMMANDS_MAX: usize = 256;
-/// What other nodes said and one thread has not heard yet: a few turns' worth. More is lost, and comes again.
+/// Capacity of a thread's feed message queue, enough for a few iterations. Excess messages are dropped and resent.
 const HEARD_MAX: usize = 1024;
 
-/// A thread that waits for its node looks this often whether that is ending.
+/// How often a thread that waits for recovery checks the stop flag.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
-/// Shards, and where ranges stand in each partition.
+/// The shards, and the positions of their ranges in each partition.
 pub type Standing = (Vec<ShardHandle>, BTreeMap<PartitionId, Groups>);
 
-/// Where the threads of a node listen.
+/// The senders to all reader threads of a node.
 #[derive(Clone, Default)]
 pub struct Listeners(Arc<Mutex<BTreeMap<usize, Listener>>>);
 
@@ -41,26 +41,25 @@ struct Listener {
 }
 
 impl Listeners {
-    /// Tells every thread that a shard has a new life.
+    /// Notifies every thread of a shard restart.
     pub fn restarted(&self, at: usize, handle: &ShardHandle, stands: &[Stand]) {
         let listeners = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         for listener in listeners.values() {
             let (handle, stands) = (handle.clone(), stands.to_vec());
-            // A thread that ended begins again from where the shards stand: it misses nothing.
+            // A restarted thread reads the shards' positions, so it misses nothing.
             let _ = listener.commands.try_send(Command::Restarted { at, handle, stands });
         }
     }
 
-    /// Tells one thread something.
     pub fn tell(&self, reader: usize, command: Command) {
         let listeners = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(listener) = listeners.get(&reader) {
-            // As above: a thread that begins anew looks at everything that was found or has halted.
+            // A restarted thread picks up all discovered and halted partitions itself.
             let _ = listener.commands.try_send(command);
         }
     }
 
-    /// Another node says something to whoever feeds a partition, which is at this place among all.
+    /// Routes a feed message to the thread of the partition with this discovery index.
     pub fn pass(&self, place: usize, said: Between) {
         let listeners = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(listener) = listeners.get(&(place % listeners.len().max(1))) {
@@ -68,7 +67,6 @@ impl Listeners {
         }
     }
 
-    /// Tells every thread something.
     pub fn tell_all(&self, command: impl Fn() -> Command) {
         let listeners = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         for listener in listeners.values() {
@@ -83,25 +81,21 @@ impl Listeners {
     }
 }
 
-/// What every life of a reader begins with.
+/// Arguments for starting or restarting a reader.
 #[derive(Clone)]
 pub struct ReaderArguments {
-    /// Its number.
+    /// The index of this reader.
     pub reader: usize,
-    /// Of how many.
+    /// The total number of readers.
     pub readers: usize,
-    /// See [`Surroundings`].
     pub around: Surroundings,
-    /// Whom it feeds.
     pub grid: Arc<Grid>,
-    /// Where it listens.
     pub listeners: Listeners,
 }
 
-/// See the module.
 pub struct Reader;
 
-/// The thread ended, and why.
+/// The result of the reader thread.
 pub struct Ended(Result<(), String>);
 
 impl Reader {
@@ -122,7 +116,7 @@ impl Actor for Reader {
 
     async fn pre_start(&self, myself: ActorRef<Ended>, arguments: ReaderArguments) -> Result<(), ActorProcessingErr> {
         let ReaderArguments { reader, readers, around, grid, listeners } = arguments;
-        // Listening first: a shard that restarts after its status was taken is heard of, and a partition found later.
+        // Register first, so that no shard restart or new partition is missed after the positions are read.
         let ears = listeners.listen(reader);
         let partitions = around.progress.of_reader(reader, readers);
         let reading = Arc::clone(&around.reading);
@@ -146,13 +140,13 @@ impl Actor for Reader {
     }
 
     async fn handle(&self, _: ActorRef<Ended>, ended: Ended, (): &mut ()) -> Result<(), ActorProcessingErr> {
-        // A thread that was told to stop leaves its actor to the supervisor, which is told next.
+        // After a requested stop, the supervisor stops this actor.
         ended.0.map_err(Into::into)
     }
 }
 
-/// Waits until every range stands; `None` where the node ends before that. A partition whose log has forgotten what they
-/// need halts.
+/// Waits until every range is restored; `None` if the node stops first. Halts partitions whose required records were
+/// deleted by retention.
 async fn begin(around: &Surroundings, grid: &Grid, partitions: &[PartitionId]) -> Option<Standing> {
     loop {
         match tokio::time::timeout(LOOK_EVERY, grid.recovery().complete()).await {
@@ -161,11 +155,11 @@ async fn begin(around: &Surroundings, grid: &Grid, partitions: &[PartitionId]) -
             Err(_) => {}
         }
     }
-    // The others catch up by themselves, and join when they have.
+    // Ranges that are not fed yet catch up separately and join later.
     let (shards, groups) = stand(grid, &around.progress, partitions, &grid.holdings().fed()).await;
     for (partition, groups) in &groups {
         let wanted = groups.iter().map(|(position, _)| position.next).min();
-        // A log that does not answer now is asked by the thread again.
+        // If the log is unavailable now, the worker retries.
         let earliest = around.log.bounds(*partition).map(|bounds| bounds.earliest);
         if let (Some(wanted), Ok(earliest)) = (wanted, earliest)
             && earliest > wanted
@@ -178,7 +172,7 @@ async fn begin(around: &Surroundings, grid: &Grid, partitions: &[PartitionId]) -
     Some((shards, groups))
 }
 
-/// The shards, and where some ranges stand in these partitions.
+/// The shards, and the positions of `ranges` in these partitions.
 pub async fn stand(grid: &Grid, progress: &Progress, partitions: &[PartitionId], ranges: &RangeSet) -> Standing {
     loop {
         let shards = grid.handles();
@@ -199,7 +193,7 @@ pub async fn stand(grid: &Grid, progress: &Progress, partitions: &[PartitionId],
             let begin = progress.start(*partition);
             let of_partition = groups.entry(*partition).or_default();
             for (range, positions) in &standing {
-                // A partition that was found while the node ran stands at its beginning until a frame moves it.
+                // A newly discovered partition is at its start offset until its first frame.
                 let position = positions.get(partition).unwrap_or(&begin).clone();
                 match of_partition.iter_mut().find(|(known, _)| *known == position) {
                     Some((_, set)) => set.insert(*range),

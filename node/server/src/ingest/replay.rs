@@ -1,6 +1,6 @@
-//! Second walks over the log, for ranges that are behind. Knows no protocol: opened, pulled and closed as told.
+//! Replays of the log for lagging ranges, each with its own consumer. The feed opens, pulls and closes them.
 //!
-//! Dead letters are not written again: the walk that passed here first wrote them.
+//! Dead letters are not written again: the first pass wrote them.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -14,7 +14,7 @@ use super::surroundings::Surroundings;
 use super::walk::Walk;
 use super::{LogError, LogEvent, LogReader, part};
 
-/// One poll waits this long: the live walk of the same thread goes on in between.
+/// Poll timeout. Short, because the same thread also reads the live log.
 const WAIT: Duration = Duration::from_millis(5);
 
 struct Replay {
@@ -25,7 +25,7 @@ struct Replay {
     wanted: bool,
 }
 
-/// A chunk, or the offset at which the log begins, after what was needed.
+/// A chunk, or the log's earliest offset if the required records were deleted.
 pub(super) type Pulled = (PartitionId, ReplayId, Result<Chunk, Offset>);
 
 /// The replays of one thread.
@@ -71,7 +71,7 @@ impl Replays {
         }
     }
 
-    /// Chunks that were asked for and are there now.
+    /// Returns the requested chunks that are ready.
     pub(super) fn pull(&mut self, around: &Surroundings) -> Vec<Pulled> {
         let mut pulled = std::mem::take(&mut self.lost);
         let mut failed = Vec::new();
@@ -116,7 +116,7 @@ impl Replay {
             LogEvent::Record(_, record, _) if record.offset < until => {
                 walk.record(&record);
             }
-            // Whatever lies between the last record and here is a hole.
+            // There are no records between the last one and `until`.
             LogEvent::Record(..) => walk.advance_to(until),
             LogEvent::End(_, end) => walk.advance_to(end.min(until)),
         })?;

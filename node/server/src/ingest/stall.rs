@@ -1,27 +1,26 @@
-//! Why a reading thread has paused consumption, and the lines that say so. Knows no client: whoever pauses it asks here.
+//! Tracks and logs why a reader thread has paused consumption.
 //!
-//! There are two reasons, which may hold at once: entity state has reached the memory budget, or a shard takes no more
-//! rows. Consumption goes on when neither holds.
+//! Two reasons can apply at once: entity state has reached the memory budget, or a shard accepts no more rows.
+//! Consumption resumes when neither applies.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use crate::state::progress::Progress;
 
-/// A shard that takes no frame for this long is not merely slower than the log for a moment: a frame costs it less than
-/// a millisecond, and it may have as many before this one as it has permits.
+/// A shard that accepts no frame for this long is overloaded: a frame takes less than a millisecond, and at most one
+/// per permit is queued.
 pub(super) const PAUSE_AFTER: Duration = Duration::from_millis(100);
-/// A paused thread looks at its stop signal this often.
+/// How often a paused thread checks its stop flag.
 pub(super) const STALLED_TURN: Duration = Duration::from_millis(100);
 
-/// Why consumption pauses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Reason {
     Memory { bytes: usize, budget: usize },
     Shard(usize),
 }
 
-/// Of one thread.
+/// The pause state of one thread.
 pub(super) struct Pauses {
     progress: Arc<Progress>,
     memory: bool,
@@ -34,18 +33,16 @@ impl Pauses {
         Self { progress, memory: false, shard: false, since: Instant::now() }
     }
 
-    /// Whether the memory budget holds consumption up.
     pub(super) fn is_memory_full(&self) -> bool {
         self.memory
     }
 
-    /// Whether anything does.
     pub(super) fn is_paused(&self) -> bool {
         self.memory || self.shard
     }
 
-    /// A reason began to hold, or holds no longer: whether the client is to be paused (or resumed) now. `partitions` are
-    /// this thread's.
+    /// Sets or clears a reason, and returns whether the consumer must now be paused or resumed. `partitions` is for the
+    /// log message.
     pub(super) fn change(&mut self, reason: Reason, holds: bool, partitions: &str) -> bool {
         let before = self.is_paused();
         match reason {
@@ -90,7 +87,7 @@ impl Pauses {
     }
 }
 
-/// A thread that ends holds nothing up any more.
+/// An exited thread no longer counts as paused.
 impl Drop for Pauses {
     fn drop(&mut self) {
         if self.is_paused() {
@@ -101,11 +98,10 @@ impl Drop for Pauses {
 
 #[cfg(test)]
 mod tests {
-    //! Two reasons, one pause.
     use super::*;
 
     #[test]
-    fn consumption_goes_on_when_no_reason_is_left() {
+    fn consumption_resumes_when_no_reason_is_left() {
         let progress = Arc::new(Progress::default());
         let memory = Reason::Memory { bytes: 2, budget: 1 };
         let mut pauses = Pauses::new(Arc::clone(&progress));

@@ -1,4 +1,4 @@
-//! What every reading thread of a node shares, and what it may be told. Knows no loop.
+//! The context shared by a node's reader threads, and the commands they accept.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
@@ -19,17 +19,15 @@ use crate::state::progress::Progress;
 use crate::telemetry::Metrics;
 use crate::telemetry::freshness::Freshness;
 
-/// Ranges that stand together; at the beginning of partitions that are not named.
+/// Ranges with identical positions. Partitions without an entry are at their start offset.
 #[derive(Clone, Debug)]
 pub struct Stand {
-    /// Which.
     pub ranges: RangeSet,
-    /// Where.
     pub positions: Positions,
 }
 
 impl Stand {
-    /// Ranges that stand together, together.
+    /// Groups ranges by their positions.
     #[must_use]
     pub fn group(standing: impl IntoIterator<Item = (RangeId, Positions)>) -> Vec<Self> {
         let mut stands: Vec<Self> = Vec::new();
@@ -43,60 +41,49 @@ impl Stand {
     }
 }
 
-/// What a thread is told.
 pub enum Command {
-    /// Shard `at` was restarted as `handle`; its ranges stand as what is durable of them.
+    /// Shard `at` was restarted as `handle`, with its ranges restored from snapshots.
     Restarted {
-        /// Which shard.
         at: usize,
-        /// Its new life.
         handle: ShardHandle,
-        /// Its ranges, and where they stand.
         stands: Vec<Stand>,
     },
-    /// A partition joined its topic. It is read from where it begins, for all of these ranges.
+    /// A partition was added to its topic. It is read from its start offset for all of `ranges`.
     Discovered {
-        /// Which.
         partition: PartitionId,
         /// Every range that the node holds.
         ranges: RangeSet,
     },
-    /// Ranges have caught up and stand close behind the readers.
+    /// Ranges have caught up and are close behind the readers.
     Joined(Vec<Stand>),
-    /// Ranges are held no longer. Who has dropped the token feeds them no more.
+    /// Ranges are no longer held. A thread drops the token once it has stopped feeding them.
     Left(RangeSet, Arc<()>),
     /// A partition has halted, for a reason its reader cannot see.
     Halted(PartitionId),
 }
 
-/// The other nodes, as readers know them.
+/// The cluster as seen by the log readers.
 pub trait OtherReaders: Send + Sync {
-    /// Who may read partitions for everybody, this node included.
+    /// The nodes eligible to read partitions for the cluster, including this one.
     fn candidates(&self) -> Vec<Candidate>;
-    /// Says something to the other side of a feed, or loses it.
+    /// Sends a feed message, best effort.
     fn say(&self, to: NodeId, said: Between);
 }
 
-/// What all reading threads of a node share.
 #[derive(Clone)]
 pub struct Surroundings {
-    /// The node's life.
     pub me: Incarnation,
-    /// What is read.
     pub log: Arc<dyn Log>,
-    /// Which plan is in force where.
     pub plans: Arc<Plans>,
-    /// With whom reading is shared; `None` where every partition is read here.
+    /// `None` if this node reads every partition itself.
     pub others: Option<Arc<dyn OtherReaders>>,
     /// Stops the threads while definitions are about to change.
     pub barrier: Arc<Barrier>,
-    /// Where dead letters go; `None` where nobody keeps them.
+    /// `None` if dead letters are not written.
     pub letters: Option<Arc<LetterWriter>>,
-    /// How far everybody is.
     pub progress: Arc<Progress>,
-    /// Where everybody counts.
     pub metrics: Arc<Metrics>,
-    /// Whether the history was read.
+    /// Indicates whether the initial replay has finished.
     pub freshness: Arc<Freshness>,
     /// Bytes of entity state at which reading pauses.
     pub memory_budget: usize,
@@ -110,5 +97,5 @@ pub struct Surroundings {
     pub one_after_the_other: bool,
 }
 
-/// Where the ranges of a partition stand.
+/// The ranges, grouped by their position in one partition.
 pub type Groups = Vec<(PartitionPosition, RangeSet)>;

@@ -1,4 +1,4 @@
-//! A walk over the records of a partition, from any triple on: records in, chunks out. Knows no subscriber and no log.
+//! Decodes the records of one partition into chunks, starting at any position.
 
 use std::sync::Arc;
 
@@ -8,22 +8,21 @@ use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId};
 use featuregrid_protocol::plan::LatePolicy;
 use featuregrid_protocol::position::PartitionPosition;
 
-/// See the module; switches plans where the control log says so.
+/// Switches plans at the activation offsets of the control log.
 #[derive(Debug)]
 pub struct Walk {
     history: Arc<History>,
     partition: PartitionId,
     interpreter: Interpreter,
     next_switch: Option<(Offset, ControlIndex)>,
-    /// Where ranges stand that are ahead, the nearest last: a chunk ends exactly at each, so that they join there.
+    /// Offsets of ranges that are ahead, the nearest last. A chunk ends exactly at each, so that they can join there.
     stands: Vec<Offset>,
-    /// The nearest of both.
+    /// The nearer of the next plan switch and the next such offset.
     next_end: Offset,
     ready: Vec<Chunk>,
 }
 
 impl Walk {
-    /// Begins at a whole triple.
     #[must_use]
     pub fn new(history: Arc<History>, partition: PartitionId, start: PartitionPosition) -> Self {
         let plan = Arc::clone(history.plan_at(partition, start.next));
@@ -33,7 +32,7 @@ impl Walk {
         Self { history, partition, interpreter, next_switch, stands: Vec::new(), next_end, ready: Vec::new() }
     }
 
-    /// More activations are known; none of them begins before what was read.
+    /// Adopts newer activations. None of them may start before the current offset.
     pub fn know(&mut self, history: Arc<History>) {
         let next = self.next();
         if history.index_at(self.partition, next) != self.history.index_at(self.partition, next) {
@@ -65,13 +64,13 @@ impl Walk {
         outcome
     }
 
-    /// What becomes of late records where the walk stands.
+    /// The late policy at the current offset.
     #[must_use]
     pub fn late_policy(&self) -> LatePolicy {
         self.interpreter.late_policy()
     }
 
-    /// There is nothing before `next` any more.
+    /// Skips to `next`; there are no more records before it.
     pub fn advance_to(&mut self, next: Offset) {
         self.pass_ends(next);
         self.interpreter.advance_to(next);
@@ -93,7 +92,7 @@ impl Walk {
         self.interpreter.position().next
     }
 
-    /// Where it stands; the accounting is that of everything before the last cut.
+    /// The current position. Its counters cover the records before the last cut.
     #[must_use]
     pub fn position(&self) -> &PartitionPosition {
         self.interpreter.position()

@@ -1,9 +1,8 @@
-//! Looks at the topics again and again: where do they end, are they still the ones that were read, and have they new
-//! partitions? Reads no record; readers are told, and status shows it.
+//! Polls topic metadata for end offsets, re-created topics and new partitions, and notifies the readers.
 //!
-//! A re-created topic gives the client no error where it holds more records than were read: its records would be taken
-//! for those of the old one. So identities are compared, at the start and as often as [`LOG_LOOK_EVERY`]; the reader of a
-//! Kafka topic notices in between, before it takes a record of the new one, where the brokers fetch by identity.
+//! A re-created topic causes no client error if it holds more records than were read; its records would be mistaken for
+//! the old ones. Topic ids are therefore compared at startup and every [`LOG_LOOK_EVERY`]. If the brokers fetch by
+//! topic id, the Kafka consumer also detects the change before it delivers a new record.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -23,14 +22,13 @@ use crate::object_store::once::OnceError;
 use crate::routing::Holdings;
 use crate::state::progress::Progress;
 
-/// A log that does not answer is mentioned this often.
+/// Minimum interval between warnings about an unavailable log.
 const COMPLAIN_EVERY: Duration = Duration::from_secs(30);
 
-/// Compares the topics that are there with those that were read; a new one is remembered, another one of the same name
-/// halts its partitions.
+/// Compares current topic ids with the recorded ones. Records new topics and halts the partitions of re-created ones.
 ///
 /// # Errors
-/// When what is remembered cannot be written.
+/// A topic id cannot be recorded.
 pub async fn identify(
     known: &mut KnownTopics,
     found: Vec<Identity>,
@@ -47,36 +45,27 @@ pub async fn identify(
     Ok(halted)
 }
 
-/// A partition that was halted here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Halted(featuregrid_protocol::ids::PartitionId);
 
-/// What is looked at, and who is told.
 pub struct Watched {
-    /// Which topics, and where to ask.
     pub log: Arc<dyn Log>,
-    /// The topics that were read.
     pub known: KnownTopics,
-    /// Where new partitions begin.
     pub begins: Begins,
-    /// Where halted partitions are shown, and new ones join.
     pub progress: Arc<Progress>,
-    /// The readers.
     pub listeners: Listeners,
     /// How many readers there are.
     pub readers: usize,
-    /// Which ranges the node holds.
     pub holdings: Arc<Holdings>,
 }
 
-/// Watches until it is dropped.
+/// Stops the watcher thread on drop.
 pub struct Watch {
     stop: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
 }
 
 impl Watched {
-    /// Looks once.
     async fn look(&mut self) -> Result<(), String> {
         let (at, known) = (clock::monotonic(), self.progress.partitions());
         let going_on = known.iter().copied().filter(|partition| self.progress.halted(*partition).is_none());
@@ -100,7 +89,7 @@ impl Watched {
             self.listeners.tell(place % self.readers, Command::Discovered { partition, ranges });
         }
         let ends = ends.map_err(|error| error.to_string())?;
-        // The same topics still, and no partition more: so these were the ends of everything there was.
+        // The sample is complete only if no partition was added meanwhile.
         if self.progress.partitions() == known {
             ends.0.iter().for_each(|(partition, end)| self.progress.set_log_end(*partition, *end));
             self.progress.looked(Look { at, ends });
@@ -108,10 +97,10 @@ impl Watched {
         Ok(())
     }
 
-    /// Looks again and again on a thread of its own.
+    /// Starts polling on a dedicated thread.
     ///
     /// # Errors
-    /// When the system has no thread left.
+    /// The thread cannot be spawned.
     pub fn start(mut self) -> std::io::Result<Watch> {
         let stop = Arc::new(AtomicBool::new(false));
         let own = Arc::clone(&stop);
@@ -138,7 +127,7 @@ impl Watched {
 impl Drop for Watch {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
-        // Not joined: a question to brokers that do not answer may last, and holds nothing that anybody needs.
+        // Not joined: a request to unreachable brokers can take long, and the thread holds no needed resource.
         if let Some(thread) = self.thread.take() {
             thread.thread().unpark();
         }
@@ -147,14 +136,13 @@ impl Drop for Watch {
 
 #[cfg(test)]
 mod tests {
-    //! A topic that is met again is the same or halts; identities read as Kafka's tools print them.
     use featuregrid_protocol::ids::{PartitionId, SourceId, TopicId};
 
     use super::*;
     use crate::object_store::local::LocalStore;
 
     #[tokio::test]
-    async fn another_topic_of_the_same_name_halts_its_partitions_alone() {
+    async fn recreated_topic_halts_only_its_partitions() {
         let folder = tempfile::tempdir().unwrap();
         let open = || KnownTopics::of(Arc::new(LocalStore::open(folder.path()).unwrap()));
         let other = PartitionId::of(SourceId(1), 0).unwrap();

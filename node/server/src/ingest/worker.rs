@@ -1,8 +1,8 @@
-//! The loop of one reading thread: poll, interpret, write dead letters, hand frames to shards and other nodes. Knows no plan and
-//! no protocol: [`PartitionFeed`] decides, this performs.
+//! The loop of one reader thread: polls, decodes, writes dead letters, and performs the actions of each
+//! [`PartitionFeed`], such as delivering frames to shards and other nodes.
 //!
-//! Nothing here is dropped or overtaken: a frame with late or dead records waits for their ticket, and every later
-//! frame of its partition behind it; a shard without a free permit stops the loop, and with it the fetching.
+//! Nothing is dropped or reordered. A frame with dead letters waits until they are written, and so do all later frames
+//! of its partition. A shard without a free permit blocks the loop, and with it fetching.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -34,24 +34,23 @@ use crate::telemetry::{Cause, PartitionMeter, Stage, Tally};
 
 /// Chunks of a partition that may wait for dead letters to be written: a few commits' worth at full speed.
 const WAITING_CHUNKS_MAX: usize = 64;
-/// A poll waits this long for a first record; ticks and commands are looked at in between.
+/// Poll timeout. Ticks and commands are handled between polls.
 const POLL_WAIT: Duration = Duration::from_millis(20);
-/// The same where other nodes may say something meanwhile.
+/// Poll timeout in a cluster, where feed messages may arrive meanwhile.
 const POLL_WAIT_SHARED: Duration = Duration::from_millis(10);
-/// The same while chunks wait for their dead letters.
+/// Poll timeout while chunks wait for their dead letters or a replay runs.
 const POLL_WAIT_SHORT: Duration = Duration::from_millis(1);
-/// Messages of other nodes that are taken in one turn.
+/// Maximum feed messages handled per iteration.
 const HEARD_MAX: usize = 256;
-/// A log that does not answer is mentioned this often.
+/// Minimum interval between warnings about an unavailable log.
 const COMPLAIN_EVERY: Duration = Duration::from_secs(10);
-/// Reading goes on once state is below this share of the budget.
+/// Reading resumes once state is below this share of the budget.
 const RESUME_PERCENT: usize = 90;
 
-/// Where a reading thread listens.
+/// The input queues of a reader thread.
 pub struct Ears {
-    /// To its node.
     pub commands: Receiver<Command>,
-    /// To other nodes. Any of it may be lost.
+    /// Feed messages from other nodes. Any of them may be lost.
     pub heard: Receiver<Between>,
 }
 
@@ -59,12 +58,12 @@ pub struct Ears {
 pub struct Worker {
     around: Surroundings,
     pass: Pass,
-    /// What is read by, and known to the shards.
+    /// The activations that this thread decodes with and has sent to the shards.
     plans: Arc<History>,
     shards: Vec<Option<ShardHandle>>,
     ears: Ears,
     reader: Box<dyn LogReader>,
-    /// Other partitions are to be read than the reader does, or from elsewhere.
+    /// The consumer's partitions or offsets are out of date.
     is_moved: bool,
     feeds: BTreeMap<PartitionId, Lane>,
     /// Partitions that are not read yet, with the end each shall reach before the next is begun.
@@ -73,20 +72,19 @@ pub struct Worker {
     ticked: Instant,
     complained: Option<Instant>,
     pauses: Pauses,
-    /// Since when memory is full, as far as that is counted.
+    /// While memory is full: the time up to which the wait was added to the metrics.
     full_since: Option<Monotonic>,
 }
 
-/// One partition.
 struct Lane {
     feed: PartitionFeed,
     meter: Option<Arc<PartitionMeter>>,
-    /// Records before it are counted.
+    /// Records before this offset are already counted.
     counted: Offset,
-    /// Records before it are on the way back to where the log ended at the start.
+    /// Records before this offset belong to the initial replay.
     behind: Offset,
     tally: Tally,
-    /// Decoded, in order; each may go once its ticket is written.
+    /// Decoded chunks in order. Each is released once its dead letters are written.
     decoded: VecDeque<(Chunk, Ticket)>,
     halted: bool,
 }
@@ -94,16 +92,16 @@ struct Lane {
 /// Why a reading thread ended.
 #[derive(Debug, thiserror::Error)]
 pub enum WorkerError {
-    /// The log refused to be opened.
+    /// The log could not be opened.
     #[error(transparent)]
     Log(#[from] LogError),
-    /// Dead letters cannot be kept, so nothing may move past them.
+    /// Dead letters cannot be written, so no partition may advance past them.
     #[error("dead letters: {0}")]
     Letters(String),
 }
 
 impl Worker {
-    /// A thread for these partitions, whose ranges stand as the groups say.
+    /// Creates a worker for these partitions, starting at the positions of their range groups.
     ///
     /// # Errors
     /// [`WorkerError::Log`].
@@ -151,10 +149,7 @@ impl Worker {
         Ok(worker)
     }
 
-    /// Runs until it is told to stop.
-    ///
-    /// # Errors
-    /// [`WorkerError`]; whoever supervises starts another one from where the shards stand.
+    /// Runs until the stop flag is set. After an error, the supervisor starts a new worker from the shards' positions.
     pub fn run(mut self) -> Result<(), WorkerError> {
         while !self.around.stop.load(Ordering::Relaxed) {
             self.around.progress.set_turned();
@@ -207,7 +202,7 @@ impl Worker {
         self.feeds.values().all(|lane| lane.halted || lane.feed.next().is_none())
     }
 
-    /// Listens to other nodes, unless there is no room for what they send. A thread that polls no log waits here.
+    /// Handles feed messages from other nodes, unless consumption is paused. A thread that polls no log waits here.
     fn hear(&mut self) {
         let (is_idle, mut said) = (self.is_idle(), Vec::new());
         if self.pauses.is_paused() {
@@ -229,7 +224,7 @@ impl Worker {
         }
     }
 
-    /// Whether definitions are about to change, and this turn is to be left out.
+    /// Whether this iteration must be skipped because definitions are about to change.
     fn is_stopped(&self) -> bool {
         let begin = clock::monotonic();
         let reached = || self.feeds.iter().map(|(partition, lane)| (*partition, lane.feed.reached())).collect();
@@ -240,7 +235,7 @@ impl Worker {
         is_stopped
     }
 
-    /// Goes on under the definitions that came into force, if any did. Shards hear of them first: no frame of theirs comes before.
+    /// Switches to newly activated definitions. Shards are notified first, so that no frame precedes its definitions.
     fn follow_plans(&mut self) {
         let plans = self.around.plans.now();
         if Arc::ptr_eq(&plans, &self.plans) {
@@ -259,7 +254,7 @@ impl Worker {
         self.plans = plans;
     }
 
-    /// Reads the log where the walks stand: all partitions, or the first of those that come one after the other.
+    /// Assigns partitions at their decoders' offsets: all of them, or only the current one in sequential mode.
     fn assign(&mut self) -> Result<(), LogError> {
         let first = self.later.front().map(|(partition, _)| *partition);
         let wanted = |partition: &PartitionId| first.is_none_or(|first| first == *partition);
@@ -300,7 +295,7 @@ impl Worker {
         self.full_since = self.pauses.is_memory_full().then_some(now);
     }
 
-    /// Pauses consumption for a reason, or lets go of it.
+    /// Sets or clears a reason to pause consumption.
     fn pause(&mut self, reason: Reason, holds: bool) {
         let partitions: Vec<String> = self.feeds.keys().map(PartitionId::to_string).collect();
         if self.pauses.change(reason, holds, &partitions.join(" "))
@@ -310,7 +305,7 @@ impl Worker {
         }
     }
 
-    /// Polls once, interprets what came, and queues it behind its dead letters.
+    /// Polls once, decodes the records, and queues the chunks behind their dead letters.
     fn read(&mut self) -> Result<(), WorkerError> {
         if self.is_moved
             && let Err(error) = self.assign()
@@ -362,7 +357,7 @@ impl Worker {
         self.around.progress.rebuild.read(replayed);
         if let Some((at, wall)) = begun {
             self.around.metrics.spent(Stage::Decode, clock::monotonic() - at);
-            // The history waited in the log for its own reasons, and a log without timestamps says nothing.
+            // Queue time is meaningless during the initial replay and for records without timestamps.
             if self.around.freshness.is_live() && newest < Timestamp::MAX {
                 self.around.metrics.spent(Stage::Queue, wall - newest);
             }
@@ -386,7 +381,7 @@ impl Worker {
         polled.or_else(|error| self.complain(error))
     }
 
-    /// A partition that cannot go on halts; a log that does not answer is asked again.
+    /// Halts the partition on a fatal error; other errors are logged and retried.
     fn complain(&mut self, error: LogError) -> Result<(), WorkerError> {
         if let Some(partition) = error.halted() {
             self.around.progress.halt(partition, &error.to_string());
@@ -400,7 +395,7 @@ impl Worker {
         Ok(())
     }
 
-    /// Lets go of every chunk whose dead letters are on disk.
+    /// Releases every chunk whose dead letters are written.
     fn release(&mut self) -> Result<(), WorkerError> {
         for partition in self.feeds.keys().copied().collect::<Vec<_>>() {
             while let Some(chunk) = self.next_released(partition)? {
@@ -461,7 +456,7 @@ impl Worker {
         let (mut wants, groups) = (Vec::new(), vec![(begin, ranges)]);
         self.feeds.insert(partition, Lane::new(&self.around, &self.plans, partition, groups, now(), &mut wants));
         if !self.later.is_empty() {
-            self.later.push_back((partition, 0)); // after all that were there at the start, together
+            self.later.push_back((partition, 0)); // read together, after all initial partitions
         }
         self.perform(partition, wants);
     }
@@ -474,7 +469,7 @@ impl Worker {
     }
 
     fn restarted(&mut self, at: usize, handle: ShardHandle, stands: &[Stand]) {
-        // This thread may have begun with that life already: its ranges then stand where it has brought them.
+        // If this thread started with the restarted shard, it already tracks those ranges.
         if self.shards[at].as_ref().is_some_and(|known| known.is_same_life(&handle)) {
             return;
         }
@@ -483,7 +478,7 @@ impl Worker {
         self.stand(stands, PartitionFeed::restart);
     }
 
-    /// Has ranges fed from where they stand, in every partition.
+    /// Starts feeding ranges from their positions, in every partition.
     fn stand(
         &mut self,
         stands: &[Stand],
@@ -534,7 +529,7 @@ impl Worker {
         }
     }
 
-    /// Every shard gets every frame: also those without a row for them move over it.
+    /// Every shard gets every frame, so that shards without rows in it advance too.
     fn apply(&mut self, rows: Arc<Rows>) {
         for at in 0..self.shards.len() {
             let Some(handle) = &self.shards[at] else { continue };
@@ -548,15 +543,15 @@ impl Worker {
                 }
                 Err(gone) => Err(gone),
             };
-            // Its successor comes with a command; until then its ranges get nothing.
+            // A command delivers the restarted shard; until then its ranges get no frames.
             if done == Err(Gone) {
                 self.shards[at] = None;
             }
         }
     }
 
-    /// Hands a frame to a shard that has no free permit. A moment's wait keeps the pace; a longer one pauses consumption,
-    /// so that nothing is fetched that nobody takes.
+    /// Delivers a frame to a shard that has no free permit. A long wait pauses consumption, so that fetched records do
+    /// not pile up.
     fn wait_for_shard(&mut self, at: usize, handle: &ShardHandle, rows: &Arc<Rows>) -> Result<(), Gone> {
         if let Some(done) = self.try_for(PAUSE_AFTER, handle, rows) {
             return done;
@@ -601,7 +596,8 @@ impl Lane {
         }
     }
 
-    /// Counts from where the walk stands, if there is one. Whoever keeps no dead letters reads what others have read.
+    /// Starts counting at the decoder's offset. Workers without a dead-letter writer only replay records, and count
+    /// nothing.
     fn begin(&mut self, around: &Surroundings, partition: PartitionId) {
         let walk = self.feed.walk().filter(|_| around.letters.is_some());
         self.meter = walk.and_then(|walk| around.metrics.partition(partition, walk.next(), &walk.position().counters));
@@ -617,7 +613,7 @@ impl Lane {
     }
 }
 
-/// Tells a shard what came into force; it may know. One that ended hears it in its next life.
+/// Sends activations to a shard; idempotent. A stopped shard gets them after its restart.
 fn tell<'a>(shard: &ShardHandle, activations: impl Iterator<Item = &'a Activation>) {
     for Activation { at, plan, .. } in activations {
         let _ = shard.switch(Arc::clone(plan), at.clone());

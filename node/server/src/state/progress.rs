@@ -1,4 +1,4 @@
-//! How far the readers are, for status, waiting and metrics. Knows no state of entities.
+//! Ingest progress per partition, for status, waiting and metrics.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -12,27 +12,26 @@ use featuregrid_protocol::time::Span;
 use super::rebuild::Rebuild;
 use crate::clock;
 
-/// Of all partitions of all sources.
 #[derive(Debug, Default)]
 pub struct Progress {
     known: RwLock<Known>,
-    /// Where the log ended whenever it was looked at.
+    /// Samples of the log's end offsets over time.
     ends: RwLock<Ends>,
-    /// How far the way back from what was durable is.
+    /// Progress of the initial replay.
     pub rebuild: Rebuild,
-    /// Some partition has halted: looked at by every read.
+    /// Whether any partition has halted. Checked by every read.
     halted: AtomicBool,
     /// Reading threads that have paused consumption.
     paused: AtomicUsize,
     pauses: AtomicU64,
-    /// Some loop of a reader turned since it was last asked.
+    /// Whether some reader's loop has iterated since the last check.
     turned: AtomicBool,
 }
 
 /// Partitions found so far. They only grow in number.
 #[derive(Debug, Default)]
 struct Known {
-    /// As they were found: the place of a partition in it, and so its reader, never changes.
+    /// In discovery order. A partition's index here, and thus its reader, never changes.
     order: Vec<PartitionId>,
     partitions: BTreeMap<PartitionId, Arc<PartitionProgress>>,
 }
@@ -41,7 +40,7 @@ struct Known {
 struct PartitionProgress {
     /// The first offset that belongs to the state.
     begin: Offset,
-    /// Its place in `order`.
+    /// Its index in `order`.
     place: usize,
     log_end: AtomicU64,
     /// Another node reads it, and sends the rows.
@@ -50,7 +49,7 @@ struct PartitionProgress {
 }
 
 impl Progress {
-    /// Nothing read yet of these partitions, each of which begins at its offset.
+    /// Takes the partitions with their start offsets.
     #[must_use]
     pub fn new(begins: impl IntoIterator<Item = (PartitionId, Offset)>) -> Self {
         let progress = Self::default();
@@ -60,7 +59,7 @@ impl Progress {
         progress
     }
 
-    /// A partition was found that begins here; its place among all of them, unless it was known before.
+    /// Registers a partition and returns its discovery index; `None` if it was already known.
     pub fn add(&self, partition: PartitionId, begin: Offset) -> Option<usize> {
         let mut known = self.known.write().unwrap_or_else(PoisonError::into_inner);
         if known.partitions.contains_key(&partition) {
@@ -79,13 +78,12 @@ impl Progress {
         self.known.read().unwrap_or_else(PoisonError::into_inner).partitions.keys().copied().collect()
     }
 
-    /// The place of a partition among all of them.
+    /// The discovery index of a partition.
     #[must_use]
     pub fn place(&self, partition: PartitionId) -> Option<usize> {
         self.of(partition).map(|progress| progress.place)
     }
 
-    /// Whether the partition was found before.
     #[must_use]
     pub fn knows(&self, partition: PartitionId) -> bool {
         self.of(partition).is_some()
@@ -97,13 +95,13 @@ impl Progress {
         self.of(partition).map_or(0, |progress| progress.begin)
     }
 
-    /// Where the partition stands before its first frame.
+    /// The partition's position before its first frame.
     #[must_use]
     pub fn start(&self, partition: PartitionId) -> PartitionPosition {
         PartitionPosition::start(self.begin(partition))
     }
 
-    /// Those that one of so many readers reads.
+    /// The partitions assigned to reader number `reader` of `readers`.
     #[must_use]
     pub fn of_reader(&self, reader: usize, readers: usize) -> Vec<PartitionId> {
         let known = self.known.read().unwrap_or_else(PoisonError::into_inner);
@@ -114,21 +112,21 @@ impl Progress {
         self.known.read().unwrap_or_else(PoisonError::into_inner).partitions.get(&partition).cloned()
     }
 
-    /// The log was looked at, and is still the one that is read. No state is up to date with a partition that has halted.
+    /// Records a sample of log ends, after the topic ids were verified. Halted partitions get an unreachable end, so
+    /// that no state counts as up to date with them.
     pub fn looked(&self, mut look: Look) {
         let halted = self.partitions().into_iter().filter(|partition| self.halted(*partition).is_some());
         look.ends.0.extend(halted.map(|partition| (partition, Offset::MAX)));
         self.ends.write().unwrap_or_else(PoisonError::into_inner).take(look);
     }
 
-    /// What is known of the log's ends, oldest first.
+    /// The samples of log ends, oldest first.
     #[must_use]
     pub fn looks(&self) -> Vec<Look> {
         self.ends.read().unwrap_or_else(PoisonError::into_inner).looks().to_vec()
     }
 
-    /// How old a state at `v` may be that is made of a source: for so long the log may have held records that it lacks. `None`
-    /// where that is not known.
+    /// An upper bound on how long the source's log has held records that a state at `v` lacks; `None` if unknown.
     #[must_use]
     pub fn staleness(&self, source: SourceId, v: &OffsetVector) -> Option<Span> {
         let known = self.known.read().unwrap_or_else(PoisonError::into_inner);
@@ -136,20 +134,19 @@ impl Progress {
         self.ends.read().unwrap_or_else(PoisonError::into_inner).staleness(clock::monotonic(), partitions, v)
     }
 
-    /// The log ends here, as a reader or somebody else has seen.
+    /// Raises the known end offset of a partition.
     pub fn set_log_end(&self, partition: PartitionId, end: Offset) {
         if let Some(progress) = self.of(partition) {
             progress.log_end.fetch_max(end, Ordering::Relaxed);
         }
     }
 
-    /// Where the log ended when that was last seen.
+    /// The last known end offset.
     #[must_use]
     pub fn log_end(&self, partition: PartitionId) -> Offset {
         self.of(partition).map_or(0, |progress| progress.log_end.load(Ordering::Relaxed))
     }
 
-    /// Another node reads the partition for this one, or none does.
     pub fn set_fed(&self, partition: PartitionId, is_fed: bool) {
         if let Some(progress) = self.of(partition) {
             progress.is_fed.store(is_fed, Ordering::Relaxed);
@@ -162,7 +159,7 @@ impl Progress {
         self.of(partition).is_some_and(|progress| progress.is_fed.load(Ordering::Relaxed))
     }
 
-    /// The partition cannot go on. Logged here, once.
+    /// Marks the partition as halted and logs the reason once.
     pub fn halt(&self, partition: PartitionId, why: &str) {
         let Some(progress) = self.of(partition) else { return };
         let mut halted = progress.halted.lock().unwrap_or_else(PoisonError::into_inner);
@@ -190,7 +187,7 @@ impl Progress {
         self.partitions().into_iter().find_map(|partition| self.halted(partition))
     }
 
-    /// One more reading thread has paused consumption, or one less. Logged by it, because it knows why.
+    /// Counts a reader thread as paused or resumed. The caller logs the reason.
     pub fn set_paused(&self, paused: bool) {
         if paused {
             self.pauses.fetch_add(1, Ordering::Relaxed);
@@ -206,12 +203,12 @@ impl Progress {
         self.paused.load(Ordering::Relaxed) > 0
     }
 
-    /// A reader's loop turned.
+    /// Records an iteration of a reader's loop.
     pub fn set_turned(&self) {
         self.turned.store(true, Ordering::Relaxed);
     }
 
-    /// Whether a reader's loop turned since the last call.
+    /// Whether a reader's loop has iterated since the last call.
     #[must_use]
     pub fn take_turned(&self) -> bool {
         self.turned.swap(false, Ordering::Relaxed)

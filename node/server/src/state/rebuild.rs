@@ -1,5 +1,4 @@
-//! The way from what was durable to where the log ended when the node began: how many records were read on it, and how long it
-//! took. Knows no log and no store: it is told.
+//! Tracks the initial replay, from the snapshots to the log ends at node start: records read and time taken.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,16 +8,15 @@ use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::Span;
 
-/// See the module.
 #[derive(Debug, Default)]
 pub struct Rebuild {
-    /// When the node began, and where the log ended then.
+    /// The node's start time and the log ends at that time.
     begun: OnceLock<(Monotonic, OffsetVector)>,
     records: AtomicU64,
     took: OnceLock<Span>,
 }
 
-/// [`Rebuild`] at an instant.
+/// A point-in-time copy of [`Rebuild`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RebuildFacts {
     /// Records of the log that were read.
@@ -30,40 +28,38 @@ pub struct RebuildFacts {
 }
 
 impl Rebuild {
-    /// The node began at this instant, and its log ended here.
+    /// Records the node's start time and the log ends at that time.
     pub fn begin(&self, at: Monotonic, ends: OffsetVector) {
-        // A node begins once.
         let _ = self.begun.set((at, ends));
     }
 
-    /// Records of a partition before this offset are on the way.
+    /// Records before this offset belong to the initial replay.
     #[must_use]
     pub fn until(&self, partition: PartitionId) -> Offset {
         self.begun.get().map_or(0, |(_, ends)| ends.get(partition))
     }
 
-    /// Whether the log held a record that belongs to the state, which begins here.
+    /// Whether the log held any record at or after the start offsets.
     #[must_use]
     pub fn had_records(&self, begin: impl Fn(PartitionId) -> Offset) -> bool {
         self.begun.get().is_some_and(|(_, ends)| ends.0.iter().any(|(partition, end)| *end > begin(*partition)))
     }
 
-    /// So many records on the way were read. Whatever is read again after the end, for a shard that failed, is not of it.
+    /// Counts replayed records. Later replays, after a shard failure, are not counted.
     pub fn read(&self, records: u64) {
         if records > 0 && self.took.get().is_none() {
             self.records.fetch_add(records, Ordering::Relaxed);
         }
     }
 
-    /// Everything is applied.
+    /// Marks the replay as complete.
     pub fn end(&self, now: Monotonic) {
         if let Some((begun, _)) = self.begun.get() {
-            // The first end counts.
+            // Only the first call counts.
             let _ = self.took.set(now - *begun);
         }
     }
 
-    /// How it goes.
     #[must_use]
     pub fn facts(&self, now: Monotonic) -> RebuildFacts {
         let so_far = || self.begun.get().map_or(Span(0), |(begun, _)| now - *begun);
@@ -77,11 +73,10 @@ impl Rebuild {
 
 #[cfg(test)]
 mod tests {
-    //! Only what lies on the way counts, and only until its end.
     use super::*;
 
     #[test]
-    fn what_is_read_after_the_end_is_not_of_it() {
+    fn records_read_after_completion_are_not_counted() {
         let rebuild = Rebuild::default();
         assert_eq!((rebuild.until(PartitionId(0)), rebuild.facts(Monotonic(9))), (0, RebuildFacts::default()));
         rebuild.begin(Monotonic(10), OffsetVector([(PartitionId(0), 70)].into()));

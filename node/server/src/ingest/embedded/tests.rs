@@ -1,4 +1,4 @@
-//! Records read back in order and by partition; ends are told; the file outlives the process.
+//! Tests of the embedded log: ordering, partitioning, end events and persistence.
 use std::path::Path;
 
 use super::*;
@@ -17,7 +17,7 @@ fn append(user: u32) -> NewRecord {
 /// Offset, timestamp, payload.
 type Row = (Offset, i64, Option<Vec<u8>>);
 
-/// Everything from `from` on, per partition, and the ends told.
+/// All records from `from` on, per partition, and the number of end events.
 fn drain(log: &EmbeddedLog, from: Offset) -> (BTreeMap<PartitionId, Vec<Row>>, usize) {
     let start: Vec<_> = log.partitions().unwrap().into_iter().map(|partition| (partition, from)).collect();
     let mut reader = log.open(&start).unwrap();
@@ -69,7 +69,7 @@ fn records_read_back_after_a_restart() {
 }
 
 #[test]
-fn a_reader_is_woken_by_an_append_and_told_the_end_once() {
+fn consumer_sees_appends_and_each_end_once() {
     let folder = tempfile::tempdir().unwrap();
     let log = open(folder.path());
     let mut reader =
@@ -90,11 +90,11 @@ fn a_reader_is_woken_by_an_append_and_told_the_end_once() {
 }
 
 #[test]
-fn what_is_there_is_read_while_more_is_written() {
+fn append_in_progress_does_not_block_reads() {
     let folder = tempfile::tempdir().unwrap();
     let log = open(folder.path());
     log.append(&(0..10).map(append).collect::<Vec<_>>()).unwrap();
-    // As an append whose disk takes long.
+    // Simulates an append on a slow disk.
     let _appending = log.shared.appending.lock().unwrap();
     let (read, _) = drain(&log, 0);
     assert_eq!(read.values().map(Vec::len).sum::<usize>(), 10);

@@ -1,4 +1,4 @@
-//! Warns at the start about topic settings that endanger lateness or completeness. It refuses nothing.
+//! Warns at startup about topic settings that can make records late or lose them.
 
 use std::collections::BTreeMap;
 
@@ -79,7 +79,6 @@ fn advice(source: &SourcePlan, longest: Span, settings: &Settings) -> Vec<(&'sta
 
 #[cfg(test)]
 mod tests {
-    //! Each dangerous setting is reported, and no other.
     use featuregrid_protocol::definition;
     use featuregrid_protocol::ids::ControlIndex;
 
@@ -103,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn each_danger_is_named() {
+    fn each_dangerous_setting_is_reported() {
         let open = ("message.timestamp.after.max.ms", "9223372036854775807");
         assert_eq!(settings_named(&[open]), ["message.timestamp.after.max.ms"]);
         let old = ("message.timestamp.difference.max.ms", "60000");
@@ -112,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn short_retention_is_reported_for_restarts_and_for_new_grids() {
+    fn short_retention_is_reported_for_restarts_and_new_clusters() {
         let plan = definition::compile(DEFINITIONS, "w1", None, ControlIndex(0)).unwrap();
         let told = |kept: i64, longest: Span| {
             let settings = [("message.timestamp.type", "LogAppendTime"), ("retention.ms", &kept.to_string())];

@@ -1,6 +1,6 @@
-//! Whether topics whose sources judge lateness by append time have one. Knows no record, and nothing of other settings.
+//! Checks that sources that judge lateness by append time read topics with `LogAppendTime`.
 //!
-//! Where producers date the records, a producer whose clock is behind or ahead would decide what is late.
+//! Otherwise a producer with a wrong clock would determine which records are late.
 
 use featuregrid_protocol::plan::{LatenessClock, Plan, SourcePlan};
 use thiserror::Error;
@@ -12,33 +12,30 @@ const NEEDED: &str = "LogAppendTime";
 /// Why a source cannot judge lateness by append time. Nothing was started.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum AppendTimeError {
-    /// Its topic's records are dated by their producers.
+    /// Producers set the topic's timestamps.
     #[error(
         "source `{name}` has `lateness_clock: append_time`, but producers set the timestamps of topic `{topic}` ({TIMESTAMP_TYPE}={found}); set {TIMESTAMP_TYPE}={NEEDED} on the topic, or remove `lateness_clock`"
     )]
     DatedByProducers {
         /// The source.
         name: String,
-        /// Its topic.
         topic: String,
-        /// What the topic says.
+        /// The topic's timestamp type.
         found: String,
     },
-    /// The topic did not say.
+    /// The topic's timestamp type could not be read.
     #[error(
         "source `{name}` has `lateness_clock: append_time`, which needs {TIMESTAMP_TYPE}={NEEDED} on topic `{topic}`, but its configuration cannot be read: {why}; allow this user to describe it, or remove `lateness_clock`"
     )]
     Unknown {
         /// The source.
         name: String,
-        /// Its topic.
         topic: String,
-        /// What went wrong.
         why: String,
     },
 }
 
-/// Looks at the topics of sources whose lateness is by append time; `described` is in the order of the plan's sources.
+/// Checks the topics of sources that judge lateness by append time; `described` is in the order of the plan's sources.
 pub(super) fn check_append_time(plan: &Plan, described: &[Described]) -> Result<(), AppendTimeError> {
     let mut sources = plan.sources.iter().zip(described);
     sources.try_for_each(|(source, described)| match source.lateness_clock {
@@ -66,7 +63,6 @@ fn unknown(source: &SourcePlan, why: String) -> AppendTimeError {
 
 #[cfg(test)]
 mod tests {
-    //! Only a topic that says so passes; each refusal says what to set.
     use featuregrid_protocol::definition;
     use featuregrid_protocol::ids::ControlIndex;
 
@@ -75,7 +71,7 @@ mod tests {
     use crate::testing::DEFINITIONS;
 
     #[test]
-    fn a_topic_must_date_its_records_itself() {
+    fn append_time_requires_log_append_time() {
         let plan = definition::compile(DEFINITIONS, "w1", None, ControlIndex(0)).unwrap();
         let source = &plan.sources[0];
         let dated = |by: &str| Ok([(TIMESTAMP_TYPE.to_owned(), by.to_owned())].into());
@@ -90,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_that_needs_none_may_keep_silent() {
+    fn unreadable_settings_are_accepted_for_event_time() {
         let mut plan = definition::compile(DEFINITIONS, "w1", None, ControlIndex(0)).unwrap();
         let silent = [Err("no right to".to_owned())];
         assert_eq!(check_append_time(&plan, &silent), Ok(()));

@@ -1,13 +1,14 @@
-//! Many messages with one call into librdkafka, which the safe binding does not offer: it makes an event, a shared
-//! pointer and a timestamp of its own for each message. Knows no offset rule: what came is handed on as it is.
+//! Consumes many messages per call into librdkafka. The safe binding lacks this, and creates an event, a shared pointer
+//! and a timestamp for each message.
 //!
-//! Measured beside the binding's `poll` by `featuregrid bench ingest` (stage `poll`): see the changelog for the figures.
+//! `featuregrid bench ingest` (stage `poll`) compares both; the changelog has the figures.
 //!
-//! The library's own log lines come through a queue of their own, and are read after a batch was taken and before it is
-//! handed on: whatever the library learnt before it fetched a message is known before the message is looked at.
+//! librdkafka's log lines arrive on a separate queue, which is drained after a batch is taken and before it is
+//! delivered. Anything logged before a message was fetched is therefore seen before that message.
 //!
-//! Beside `native`, the other file of the node with `unsafe`. What makes it sound: the queues are the consumer's own and are destroyed before
-//! it; a message is borrowed only inside the call of the sink, and destroyed after it, also when the sink panics.
+//! This file and `native` contain the node's `unsafe` code. Soundness: the queues belong to the consumer and are
+//! destroyed before it; a message is borrowed only during the call of the sink and destroyed afterwards, even if the
+//! sink panics.
 
 #![expect(unsafe_code, reason = "librdkafka's batch call has no safe binding")]
 
@@ -31,16 +32,16 @@ pub(super) struct Message<'a> {
     pub(super) offset: i64,
     pub(super) key: Option<&'a [u8]>,
     pub(super) payload: Option<&'a [u8]>,
-    /// Milliseconds since 1970, if the broker says.
+    /// Milliseconds since 1970, if available.
     pub(super) timestamp: Option<i64>,
     pub(super) headers: RawHeaders<'a>,
     /// Whether it carries the header that admits it in spite of lateness.
     pub(super) admit: bool,
 }
 
-/// Takes what a poll found.
+/// Receives the results of a poll.
 pub(super) trait Poll {
-    /// A log line of the library: how bad it is (syslog's levels), and its text.
+    /// A librdkafka log line with its syslog level.
     fn line(&mut self, level: i32, text: &str);
     /// Topic, partition, and the message or why there is none.
     fn found(&mut self, topic: &CStr, partition: i32, found: Result<Message<'_>, Absent>);
@@ -49,8 +50,8 @@ pub(super) trait Poll {
 /// Why there is no message.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Absent {
-    /// The partition is read up to this offset, markers and aborted records included. The client's own position is not
-    /// to be asked: after a batch it stands one further (librdkafka 2.12).
+    /// The partition is read up to this offset, including markers and aborted records. Do not use the client's own
+    /// position: after a batch it is one too high (librdkafka 2.12).
     End(i64),
     /// The client's error.
     Error(RDKafkaErrorCode),
@@ -75,9 +76,9 @@ impl BatchQueue {
         let queue = ptr::NonNull::new(unsafe { sys::rd_kafka_queue_get_consumer(consumer.client().native_ptr()) })?;
         // SAFETY: as above.
         let lines = ptr::NonNull::new(unsafe { sys::rd_kafka_queue_new(consumer.client().native_ptr()) })?;
-        // What the library said while the client was made stands among the messages already, and is told by whoever takes
-        // those; without this, to standard error.
-        // SAFETY: the client is valid, and the function asks nothing of it.
+        // Lines logged during client creation are already in the message queue. Without a logger, consuming it would
+        // print them to standard error.
+        // SAFETY: the client is valid, and the callback does not access it.
         unsafe { sys::rd_kafka_set_logger(consumer.client().native_ptr(), Some(tell_line)) };
         // SAFETY: client and queue are valid; the client holds a reference to the queue of its own.
         unsafe { sys::rd_kafka_set_log_queue(consumer.client().native_ptr(), lines.as_ptr()) };
@@ -85,7 +86,7 @@ impl BatchQueue {
         Some(Self { queue, lines, messages, _consumer: consumer })
     }
 
-    /// Hands on the library's log lines so far: how bad each is (syslog's levels), and its text.
+    /// Drains the log queue, passing on each line's syslog level and text.
     fn read_lines(&self, lines: &mut dyn FnMut(i32, &str)) {
         loop {
             // SAFETY: the queue is ours; the event is destroyed below.
@@ -94,7 +95,7 @@ impl BatchQueue {
                 return;
             }
             let (mut fac, mut text, mut level) = (ptr::null(), ptr::null(), 0);
-            // SAFETY: the event is valid, and the results are ours; it answers -1 where it is no log line.
+            // SAFETY: the event and the out-pointers are valid; the call returns -1 for other event types.
             let told = unsafe { sys::rd_kafka_event_log(event, &raw mut fac, &raw mut text, &raw mut level) };
             if told == 0 && !text.is_null() {
                 // SAFETY: the text ends with a zero and lives as long as its event.
@@ -105,7 +106,7 @@ impl BatchQueue {
         }
     }
 
-    /// Puts what is there behind the first `from` messages, without waiting; how many.
+    /// Appends available messages after the first `from`, without waiting, and returns their count.
     fn take(&mut self, from: usize) -> usize {
         let room = &mut self.messages[from..];
         // SAFETY: the array has room for as many pointers as are asked for.
@@ -113,8 +114,8 @@ impl BatchQueue {
         usize::try_from(count).unwrap_or(0)
     }
 
-    /// Takes what is there, at most [`POLL_RECORDS_MAX`] messages or errors; waits at most `wait` for the first. Hands on
-    /// the log lines up to here, then each message or error with its topic and partition.
+    /// Takes up to [`POLL_RECORDS_MAX`] messages or errors; waits at most `wait` for the first. Delivers pending log
+    /// lines, then each message or error with its topic and partition.
     pub(super) fn poll(&mut self, wait: Duration, mut to: impl Poll) {
         let mut count = self.take(0);
         if count == 0 {
@@ -146,10 +147,10 @@ impl Drop for BatchQueue {
     }
 }
 
-/// Levels up to here are told to whoever reads our log: syslog's warnings, and worse.
+/// The syslog warning level. Lower values are more severe.
 const WARNING: i32 = 4;
 
-/// A log line of the library as one of ours.
+/// Forwards a librdkafka log line to `tracing`.
 pub(super) fn tell(level: i32, line: &str) {
     if level <= WARNING {
         tracing::warn!(line, "librdkafka");
@@ -158,13 +159,13 @@ pub(super) fn tell(level: i32, line: &str) {
     }
 }
 
-/// The same for the library itself, which calls it with texts that end with a zero.
+/// The log callback for librdkafka, which passes NUL-terminated strings.
 unsafe extern "C" fn tell_line(_: *const sys::rd_kafka_t, level: c_int, _: *const c_char, text: *const c_char) {
-    // SAFETY: as the library promises.
+    // SAFETY: librdkafka passes a valid NUL-terminated string.
     tell(level, &unsafe { CStr::from_ptr(text) }.to_string_lossy());
 }
 
-/// Messages that are to be destroyed.
+/// Destroys the messages on drop.
 struct Taken<'a>(&'a [*mut sys::rd_kafka_message_t]);
 
 impl Drop for Taken<'_> {
@@ -195,7 +196,7 @@ unsafe fn read<'a>(pointer: *mut sys::rd_kafka_message_t) -> (&'a CStr, i32, Res
         return (topic, message.partition, Err(absent));
     }
     let bytes = |pointer: *mut std::ffi::c_void, length| {
-        // SAFETY: librdkafka says where a key or payload begins and how long it is; null is none.
+        // SAFETY: librdkafka provides a valid pointer and length; null means absent.
         (!pointer.is_null()).then(|| unsafe { slice::from_raw_parts(pointer.cast::<u8>(), length) })
     };
     let (key, payload) = (bytes(message.key, message.key_len), bytes(message.payload, message.len));
@@ -253,7 +254,7 @@ impl Headers for RawHeaders<'_> {
             }
             // SAFETY: a name ends with a zero and lives as long as the list.
             let name = unsafe { CStr::from_ptr(name) }.to_string_lossy().into_owned();
-            // SAFETY: librdkafka says where a value begins and how long it is; null is none.
+            // SAFETY: librdkafka provides a valid pointer and length; null means absent.
             let value = (!value.is_null()).then(|| unsafe { slice::from_raw_parts(value.cast::<u8>(), size) }.to_vec());
             headers.push((name, value));
         }

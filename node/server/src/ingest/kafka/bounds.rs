@@ -1,4 +1,4 @@
-//! Asks where partitions begin and end. Knows no record.
+//! Fetches the earliest and end offsets of partitions.
 
 use std::time::{Duration, Instant};
 
@@ -11,11 +11,11 @@ use rdkafka::topic_partition_list::TopicPartitionList;
 use super::{ASK, Topics, unavailable};
 use crate::ingest::{Bounds, LogError};
 
-/// Between two questions for a leader that is being chosen.
+/// Retry delay during a leader election.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// What the leader of a partition says; blocks meanwhile. A topic that was just created, or a broker that went away, has
-/// its leaders elsewhere than the client believes: it then asks for them, and them, for as long as one question may take.
+/// Fetches a partition's bounds from its leader; blocks. After topic creation or a broker failure the client's metadata
+/// is stale, so this refreshes it and retries until the request timeout.
 ///
 /// # Errors
 /// [`LogError::Unavailable`].
@@ -38,7 +38,7 @@ pub(super) fn bounds(client: &BaseConsumer, topic: &str, partition: PartitionId)
     }
 }
 
-/// Where many partitions end, for one request to each leader; blocks meanwhile.
+/// Fetches the end offsets of many partitions with one request per leader; blocks.
 ///
 /// # Errors
 /// [`LogError::Unavailable`], also while a leader is being chosen.
@@ -53,7 +53,7 @@ pub(super) fn ends(
     let ask = || -> Result<OffsetVector, KafkaError> {
         let mut asked = TopicPartitionList::with_capacity(partitions.len());
         for partition in partitions {
-            // Kafka's word for "the latest" stands where a time would.
+            // Kafka's "latest" marker takes the place of a timestamp.
             asked.add_partition_offset(topics.name(*partition), partition.number() as i32, rdkafka::Offset::End)?;
         }
         let found = client.offsets_for_times(asked, ASK)?;

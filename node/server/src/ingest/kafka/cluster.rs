@@ -1,5 +1,4 @@
-//! A Kafka cluster and how its clients are set up: what featuregrid prefers, what the user set, what must be so. Knows
-//! no topic.
+//! Client configuration for a Kafka cluster, in three layers: defaults, user settings and mandatory settings.
 
 use rdkafka::ClientConfig;
 use rdkafka::consumer::BaseConsumer;
@@ -15,10 +14,7 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// A cluster behind these bootstrap servers; makes one client of each kind to see that the settings go together.
-    ///
-    /// # Errors
-    /// See [`SettingsError`].
+    /// Validates the settings by creating a consumer and a producer.
     pub fn new(brokers: &str, settings: KafkaSettings) -> Result<Self, SettingsError> {
         settings.check()?;
         let cluster = Self { brokers: brokers.to_owned(), settings };
@@ -49,7 +45,7 @@ impl Cluster {
         let mut config = ClientConfig::new();
         config
             .set("client.id", "featuregrid")
-            // The library insists on a group name; with manual assignment nobody joins it.
+            // librdkafka requires a group id; with manual assignment the group is never joined.
             .set("group.id", "featuregrid")
             // A full prefetch queue otherwise puts the fetcher to sleep for a second: a third of the throughput.
             .set("fetch.queue.backoff.ms", "5");
@@ -80,7 +76,7 @@ impl Cluster {
     }
 }
 
-/// A cluster without settings of the user's.
+/// A cluster without user settings.
 impl From<&str> for Cluster {
     fn from(brokers: &str) -> Self {
         Self { brokers: brokers.to_owned(), settings: KafkaSettings::default() }

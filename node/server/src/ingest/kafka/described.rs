@@ -1,4 +1,4 @@
-//! What topics say of their own settings, asked once at the start and looked at twice. Knows no setting.
+//! Fetches the configuration of topics at startup and runs the checks on it.
 
 use std::collections::BTreeMap;
 
@@ -9,19 +9,16 @@ use rdkafka::client::DefaultClientContext;
 use super::append_time::{AppendTimeError, check_append_time};
 use super::{ASK, Cluster, advice};
 
-/// Who dates a topic's records: its producers, or the brokers that append them.
+/// Selects whether producers or brokers set record timestamps.
 pub(super) const TIMESTAMP_TYPE: &str = "message.timestamp.type";
 
 /// The settings of a topic by name.
 pub(super) type Settings = BTreeMap<String, String>;
 
-/// The settings of a topic, or why it does not say.
+/// The settings of a topic, or why they could not be read.
 pub(super) type Described = Result<Settings, String>;
 
-/// Refuses topics that are not what their source needs, and warns of settings that endanger what is promised.
-///
-/// # Errors
-/// See [`AppendTimeError`].
+/// Rejects topics that do not meet their source's requirements, and warns about risky settings.
 pub async fn check_topics(cluster: &Cluster, plan: &Plan) -> Result<(), AppendTimeError> {
     let described = match describe(cluster, &plan.sources).await {
         Ok(described) => described,
@@ -32,13 +29,13 @@ pub async fn check_topics(cluster: &Cluster, plan: &Plan) -> Result<(), AppendTi
     Ok(())
 }
 
-/// What the topics of `sources` say, in their order.
+/// Fetches the topic settings of `sources`, in their order.
 async fn describe(cluster: &Cluster, sources: &[SourcePlan]) -> anyhow::Result<Vec<Described>> {
     let admin: AdminClient<DefaultClientContext> = cluster.client().create()?;
     let topics: Vec<ResourceSpecifier<'_>> =
         sources.iter().map(|source| ResourceSpecifier::Topic(&source.topic)).collect();
     let options = AdminOptions::new().request_timeout(Some(ASK));
-    // In the order they are asked for: librdkafka sees to it.
+    // librdkafka returns results in request order.
     let answers = admin.describe_configs(&topics, &options).await?;
     Ok(answers.into_iter().map(|answer| answer.map(settings).map_err(|code| code.to_string())).collect())
 }

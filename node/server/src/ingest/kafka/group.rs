@@ -1,4 +1,4 @@
-//! Offsets of a consumer group that nobody is in: what tools that watch lag read. featuregrid never reads them.
+//! Commits offsets to a consumer group without members, for lag monitoring tools. featuregrid never reads them.
 
 use std::sync::OnceLock;
 
@@ -11,15 +11,14 @@ use super::{Cluster, Topics, unavailable};
 use crate::clock;
 use crate::ingest::LogError;
 
-/// Which group tells how far state is durable.
+/// The consumer group to which snapshotted offsets are committed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum GroupName {
     /// `featuregrid-PROJECT`
     #[default]
     OfProject,
-    /// Another one.
     Named(String),
-    /// None.
+    /// No offsets are committed.
     Off,
 }
 
@@ -31,7 +30,7 @@ pub(super) struct Group {
 }
 
 impl Group {
-    /// The group of a project, if it is to have one.
+    /// `None` if the group is disabled.
     pub(super) fn of(name: &GroupName, project: &str) -> Option<Self> {
         let name = match name {
             GroupName::OfProject => format!("featuregrid-{project}"),
@@ -41,7 +40,7 @@ impl Group {
         Some(Self { name, client: OnceLock::new() })
     }
 
-    /// Commits these offsets by hand, and when that was beside each; blocks until the group's broker has answered.
+    /// Commits the offsets with the current time as metadata; blocks until the group coordinator replies.
     ///
     /// # Errors
     /// [`LogError::Unavailable`].

@@ -1,14 +1,14 @@
-//! The identity of a topic as the client learns it, which it says in a line of its log alone. Knows no queue.
+//! Parses topic id changes from librdkafka's log, the only place where a consumer reports them.
 //!
-//! Should a later release of the library say it in other words, nothing is learnt here, and the watch over topics finds a
-//! re-created one as it does elsewhere, a moment later; a test with a real broker holds the words.
+//! If a later release changes the wording, the topic watcher still detects a re-created topic, slightly later. A test
+//! against a real broker checks the wording.
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD_NO_PAD;
 use featuregrid_protocol::ids::TopicId;
 use rdkafka::ClientConfig;
 
-/// Lets a client say it: lines about metadata, of which there are a few each time that is asked for.
+/// Enables metadata debug logging, which emits a few lines per metadata request.
 pub(super) fn let_tell(config: &mut ClientConfig) {
     let debug = match config.get("debug") {
         Some(asked) if !asked.is_empty() => format!("{asked},metadata"),
@@ -17,14 +17,13 @@ pub(super) fn let_tell(config: &mut ClientConfig) {
     config.set("debug", debug);
 }
 
-/// What a client learnt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Learnt<'t> {
     pub(super) topic: &'t str,
     pub(super) is: TopicId,
 }
 
-/// `... Topic NAME changed id from ID to ID`; the first one it learns it learns in place of no id.
+/// Parses `... Topic NAME changed id from ID to ID`. The first id is logged as a change from the zero id.
 pub(super) fn learnt(line: &str) -> Option<Learnt<'_>> {
     let (topic, ids) = line.split_once(" changed id from ")?;
     let (_, topic) = topic.rsplit_once("Topic ")?;
@@ -35,7 +34,7 @@ pub(super) fn learnt(line: &str) -> Option<Learnt<'_>> {
 
 #[cfg(test)]
 mod tests {
-    //! The line of librdkafka 2.12, and lines like it.
+    //! Uses the log format of librdkafka 2.12.
     use super::*;
 
     #[test]
@@ -45,7 +44,7 @@ mod tests {
         assert_eq!(
             learnt(&line.replace("my Topic-1", "payments")),
             None,
-            "the line has more than sixteen bytes; write one JSON object per line"
+            "the id has more than sixteen bytes"
         );
         id.0[15] = 8;
         let line = line.replace("EjRWeJq83vABAgMEBQYH//", "EjRWeJq83vABAgMEBQYHCA").replace("my Topic-1", "payments");
@@ -54,7 +53,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_user_wants_to_see_stays() {
+    fn user_debug_setting_is_preserved() {
         let mut config = ClientConfig::new();
         config.set("debug", "broker,topic");
         let_tell(&mut config);

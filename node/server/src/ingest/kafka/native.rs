@@ -1,8 +1,7 @@
-//! What librdkafka knows and its safe binding does not ask: the names of its settings, and the identities of topics.
-//! Knows no rule about either.
+//! librdkafka calls that the safe binding lacks: the list of setting names, and topic ids.
 //!
-//! Beside `batch`, the other file of the node with `unsafe`. What makes it sound: every handle is made and destroyed in
-//! one call, owned by a guard, and nothing borrowed from one outlives it.
+//! This file and `batch` contain the node's `unsafe` code. Soundness: every handle is created and destroyed within one
+//! call, is owned by a guard, and outlives everything borrowed from it.
 
 #![expect(unsafe_code, reason = "librdkafka's list of settings and DescribeTopics have no safe binding")]
 
@@ -17,7 +16,7 @@ use rdkafka::bindings as sys;
 use rdkafka::client::{Client, ClientContext};
 use rdkafka::error::{IsError, KafkaError, RDKafkaErrorCode};
 
-/// Runs its function once, when it goes.
+/// Runs its function on drop.
 struct Guard<F: FnMut()>(F);
 
 impl<F: FnMut()> Drop for Guard<F> {
@@ -42,9 +41,9 @@ pub(super) fn setting_names() -> Vec<String> {
     if text.is_null() {
         return Vec::new();
     }
-    // SAFETY: the text was allocated by open_memstream for whoever called it; freed once, after its last use.
+    // SAFETY: the caller of open_memstream owns the buffer; freed once, after its last use.
     let _text = Guard(|| unsafe { libc::free(text.cast()) });
-    // SAFETY: open_memstream says where the text begins and how long it is.
+    // SAFETY: open_memstream has set the buffer's pointer and length.
     let table = unsafe { slice::from_raw_parts(text.cast::<u8>(), length) };
     first_column(&String::from_utf8_lossy(table))
 }
@@ -55,8 +54,7 @@ fn first_column(table: &str) -> Vec<String> {
     cells.filter(|cell| is_name(cell)).map(str::to_owned).collect()
 }
 
-/// The identity of each topic: what a re-created topic of the same name does not share. The default identity where the
-/// brokers have none, which those before 2.8 do; none where there is no such topic.
+/// The id of each topic: the default id for brokers before 2.8, which have none; `None` if the topic does not exist.
 pub(super) fn topic_ids<C: ClientContext>(
     client: &Client<C>,
     topics: &[&str],
@@ -76,7 +74,7 @@ pub(super) fn topic_ids<C: ClientContext>(
     let options = unsafe { sys::rd_kafka_AdminOptions_new(handle, op) };
     // SAFETY: made above, destroyed once.
     let _options = Guard(|| unsafe { sys::rd_kafka_AdminOptions_destroy(options) });
-    // SAFETY: the options are valid; no text is asked for.
+    // SAFETY: the options are valid; no error text is requested.
     unsafe { sys::rd_kafka_AdminOptions_set_request_timeout(options, millis, ptr::null_mut(), 0) };
     // SAFETY: the client lives longer than this call.
     let queue = unsafe { sys::rd_kafka_queue_new(handle) };
@@ -97,7 +95,7 @@ pub(super) fn topic_ids<C: ClientContext>(
     if error.is_error() {
         return Err(KafkaError::AdminOp(error.into()));
     }
-    // SAFETY: the event is valid; the call answers null where it is no result of DescribeTopics.
+    // SAFETY: the event is valid; the call returns null for other event types.
     let result = unsafe { sys::rd_kafka_event_DescribeTopics_result(event) };
     if result.is_null() {
         return Err(timed_out());
@@ -107,7 +105,7 @@ pub(super) fn topic_ids<C: ClientContext>(
     let found = unsafe { sys::rd_kafka_DescribeTopics_result_topics(result, &raw mut count) };
     let mut identities = BTreeMap::new();
     for at in 0..count {
-        // SAFETY: the call answered with `count` descriptions, which live as long as the event.
+        // SAFETY: the call returned `count` descriptions, which live as long as the event.
         let (name, identity) = unsafe { describe(*found.add(at)) };
         identities.insert(name, identity?);
     }

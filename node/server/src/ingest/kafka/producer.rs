@@ -1,5 +1,4 @@
-//! Appends to topics, idempotently, and says where each record stands. Knows no batching rule of its own: librdkafka
-//! fills its batches while callers wait for theirs.
+//! An idempotent producer that returns the offset of each record. Batching is left to librdkafka.
 
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -13,7 +12,7 @@ use rdkafka::producer::{BaseRecord, Producer as _, ProducerContext, ThreadedProd
 /// How long an append may take: millions of records to a busy broker.
 const APPEND_MAX: Duration = Duration::from_secs(120);
 
-/// How long the brokers may take to say which partitions a topic has now.
+/// Timeout for refreshing a topic's partition list.
 const METADATA_MAX: Duration = Duration::from_secs(10);
 
 /// A header, borrowed.
@@ -29,7 +28,7 @@ pub(super) struct Outgoing<'a> {
     pub(super) headers: &'a [HeaderRef<'a>],
 }
 
-/// What became of the records of one call.
+/// Delivery results of one append.
 #[derive(Default)]
 struct Waiting {
     state: Mutex<State>,
@@ -70,7 +69,6 @@ impl ProducerContext for Deliveries {
     }
 }
 
-/// One idempotent producer.
 pub(super) struct Producer(ThreadedProducer<Deliveries>);
 
 impl Producer {
@@ -86,7 +84,7 @@ impl Producer {
         }
         for (at, record) in records.iter().enumerate() {
             if let Err(error) = self.send(topic, record, Box::new(Delivery { at, call: Arc::clone(&call) })) {
-                // What was not handed in is delivered to nobody.
+                // Records that were not enqueued get no delivery report.
                 let mut state = call.state.lock().unwrap_or_else(PoisonError::into_inner);
                 state.open -= records.len() - at;
                 state.failed = Some(error);
@@ -131,7 +129,7 @@ impl Producer {
                     waiting = back;
                     std::thread::park_timeout(Duration::from_millis(2));
                 }
-                // The topic has more partitions than when the producer last asked.
+                // The topic has gained partitions since the last metadata refresh.
                 Err((KafkaError::MessageProduction(RDKafkaErrorCode::UnknownPartition), back))
                     if Instant::now() < late =>
                 {

@@ -1,8 +1,8 @@
-//! Reads partitions of topics, each from an offset of its own, with one consumer. Knows which offset comes next; asks
-//! nobody, the client least of all.
+//! A Kafka consumer of manually assigned partitions. It tracks the next offsets itself and never uses the client's
+//! position.
 //!
-//! A fetch names the identity of its topic, as the client learnt it last (since Kafka 3.1). So a record of a re-created
-//! topic can only come after the client has learnt the new identity, which it says in its log and nowhere else.
+//! Since Kafka 3.1, a fetch carries the latest topic id known to the client. A record of a re-created topic can
+//! therefore only arrive after the client has seen the new id, which it reports only in its log.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ffi::CStr;
@@ -26,21 +26,20 @@ use crate::ingest::{Bounds, LogError, LogEvent, LogReader, Origin};
 /// The next offset of partitions.
 type Places = BTreeMap<PartitionId, Offset>;
 
-/// See the module.
 pub(super) struct KafkaReader {
     topics: Topics,
     queue: BatchQueue,
     consumer: Arc<BaseConsumer>,
-    /// Of every partition that goes on.
+    /// Excludes halted partitions.
     next: Places,
     paused: bool,
-    /// The topics that are to be read.
+    /// The expected topic ids.
     identities: BTreeMap<SourceId, TopicId>,
-    /// Partitions that have halted, and have not been told.
+    /// Errors of halted partitions that have not been returned yet.
     halted: VecDeque<LogError>,
 }
 
-/// What a poll is handed on to.
+/// Processes the results of one poll.
 struct Handed<'h, 's> {
     topics: &'h Topics,
     identities: &'h BTreeMap<SourceId, TopicId>,
@@ -89,21 +88,21 @@ impl KafkaReader {
         list
     }
 
-    /// Of these places, those that the others do not have.
+    /// The entries of `these` that are not in `others`.
     fn only_in(&self, these: &Places, others: &Places) -> Option<TopicPartitionList> {
         let list = self.list(these.iter().filter(|(partition, next)| others.get(partition) != Some(next)));
         (list.count() > 0).then_some(list)
     }
 
-    /// Begins anew where every partition stands; nowhere while it is paused.
+    /// Reassigns every partition at its next offset, or unassigns all while paused.
     ///
-    /// librdkafka's own pause would resume where it believes the reader to stand, which after a batch that met the end of
-    /// a partition is one too far (2.12): the next record would be lost.
+    /// librdkafka's own pause resumes at the client's position, which is one too high after a batch that reached the
+    /// end of a partition (2.12). The next record would be lost.
     fn assign_all(&self) -> Result<(), KafkaError> {
         if self.paused { self.consumer.unassign() } else { self.consumer.assign(&self.assignment()) }
     }
 
-    /// The library does not say whose offset is gone: the one that its partition no longer holds.
+    /// Finds the partition whose offset is out of range, which librdkafka does not report.
     fn find_reset(&mut self) -> LogError {
         for (partition, wanted) in self.next.clone() {
             let topic = self.topics.name(partition).to_owned();
@@ -124,7 +123,7 @@ impl KafkaReader {
             }
             return halt;
         }
-        // The log moved between the refusal and the question; asking again settles it.
+        // The bounds changed between the failed fetch and this check; fetch again.
         match self.assign_all() {
             Ok(()) => LogError::Unavailable { what: self.topics.names(), why: "an offset was out of range".to_owned() },
             Err(error) => unavailable(|| format!("assignment of {}", self.topics.names()))(error),
@@ -140,10 +139,10 @@ impl LogReader for KafkaReader {
         if self.paused {
             return Ok(());
         }
-        // The library stops a partition before it begins elsewhere.
+        // A partition must be unassigned before it is assigned at another offset.
         let gone = gone.map_or(Ok(()), |gone| self.consumer.incremental_unassign(&gone));
         let done = gone.and_then(|()| new.map_or(Ok(()), |new| self.consumer.incremental_assign(&new)));
-        // Half of it may be done.
+        // The incremental change may have been applied partially.
         let done = done.or_else(|_| self.assign_all());
         done.map_err(unavailable(|| format!("assignment of {}", self.topics.names())))
     }
@@ -203,7 +202,7 @@ impl Poll for &mut Handed<'_, '_> {
                 *next = (*next).max(end.max(0) as Offset);
                 (self.sink)(LogEvent::End(partition, *next));
             }
-            // Of a partition that halted; fetched before it did.
+            // Fetched before the partition halted.
             (Ok(_) | Err(Absent::End(_)), None) => {}
             (Err(Absent::Error(code)), _) => self.failed = Some(code),
         }

@@ -1,5 +1,4 @@
-//! librdkafka's own settings, under their own names: what a user may set, and what featuregrid keeps for itself, with
-//! the reason. Knows no topic and opens no connection.
+//! Parses and validates user settings for librdkafka, and lists those that featuregrid reserves.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,12 +11,11 @@ use thiserror::Error;
 
 use super::native;
 
-/// Settings that say who connects and how, for consumers and producers alike; librdkafka ignores those that do not
-/// concern the client it makes.
+/// User settings for both consumers and producers; librdkafka ignores those that do not apply to a client.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct KafkaSettings(BTreeMap<String, String>);
 
-/// Why a setting is not taken. Nothing was started.
+/// Why a setting was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum SettingsError {
     /// No `=`, or nothing before it.
@@ -29,7 +27,6 @@ pub enum SettingsError {
     /// No such name.
     #[error("librdkafka has no setting `{name}`; {advice}")]
     Unknown {
-        /// What was given.
         name: String,
         /// The nearest name, or where they are listed.
         advice: String,
@@ -37,17 +34,16 @@ pub enum SettingsError {
     /// Featuregrid depends on its value.
     #[error("`{name}` cannot be set: {why}")]
     Own {
-        /// Which.
         name: String,
         /// What depends on it.
         why: &'static str,
     },
-    /// librdkafka does not take the value, or not with the others.
+    /// librdkafka rejects the value or the combination.
     #[error("Kafka settings: {why}{hint}")]
     Refused {
-        /// librdkafka's words.
+        /// librdkafka's error message.
         why: String,
-        /// What this build could not do.
+        /// Names a capability that this build lacks, if any.
         hint: &'static str,
     },
 }
@@ -62,7 +58,7 @@ const OWN_PRODUCER: &str =
     "producers are idempotent and wait for all replicas, so that an acknowledged record is in the log exactly once";
 const OWN_PARTITION: &str = "records are partitioned as by the Java producer (murmur2 of the key)";
 
-/// What featuregrid sets itself, aliases included.
+/// Settings that featuregrid reserves, including aliases.
 const OWN: &[(&str, &str)] = &[
     ("bootstrap.servers", OWN_BROKERS),
     ("metadata.broker.list", OWN_BROKERS),
@@ -87,17 +83,14 @@ const OWN: &[(&str, &str)] = &[
     ("sticky.partitioning.linger.ms", OWN_PARTITION),
 ];
 
-/// What is shown of a secret.
+/// Displayed in place of a secret.
 pub(crate) const HIDDEN: &str = "(hidden)";
 
-/// Parts of names whose values are shown to nobody.
+/// Substrings that mark a setting's value as secret.
 const SECRET: &[&str] = &["password", "secret", "pem", "jaas", "token", "sasl.oauthbearer.config"];
 
 impl KafkaSettings {
-    /// Settings written as `NAME=VALUE`; the value may hold further `=`.
-    ///
-    /// # Errors
-    /// See [`SettingsError`]: those of [`Self::check`], too.
+    /// Parses and checks `NAME=VALUE` pairs; the value may contain `=`.
     pub fn parse<'t>(pairs: impl IntoIterator<Item = &'t str>) -> Result<Self, SettingsError> {
         let mut settings = BTreeMap::new();
         for pair in pairs {
@@ -115,16 +108,13 @@ impl KafkaSettings {
         Ok(settings)
     }
 
-    /// Settings by name, for example of a configuration file; to be checked.
+    /// Wraps settings without validation; see [`Self::check`].
     #[must_use]
     pub fn of(settings: BTreeMap<String, String>) -> Self {
         Self(settings)
     }
 
-    /// Whether librdkafka knows every name and takes every value, and none is featuregrid's own.
-    ///
-    /// # Errors
-    /// See [`SettingsError`].
+    /// Checks that librdkafka accepts every name and value, and that none is reserved.
     pub fn check(&self) -> Result<(), SettingsError> {
         for (name, value) in &self.0 {
             if let Some((_, why)) = OWN.iter().find(|(own, _)| own == name) {
@@ -140,13 +130,12 @@ impl KafkaSettings {
         Ok(())
     }
 
-    /// Whether the value of a setting of this name is shown to nobody.
     #[must_use]
     pub fn is_secret(name: &str) -> bool {
         SECRET.iter().any(|part| name.contains(part))
     }
 
-    /// Every setting by its name, secrets as they are.
+    /// All settings, with secrets in clear text.
     pub(crate) fn into_pairs(self) -> impl Iterator<Item = (String, String)> {
         self.0.into_iter()
     }
@@ -156,7 +145,6 @@ impl KafkaSettings {
         self.0.iter().map(|(name, value)| (name.as_str(), if Self::is_secret(name) { HIDDEN } else { value.as_str() }))
     }
 
-    /// Sets all of them.
     pub(super) fn apply(&self, config: &mut ClientConfig) {
         for (name, value) in &self.0 {
             config.set(name, value);
@@ -170,10 +158,10 @@ impl fmt::Debug for KafkaSettings {
     }
 }
 
-/// What librdkafka said of a client's settings.
+/// Converts a configuration error of librdkafka.
 pub(super) fn refused(error: &KafkaError) -> SettingsError {
     let why = match error {
-        // Its own words name the setting; the binding would add the value, which may be a secret.
+        // The binding's message would include the value, which may be a secret.
         KafkaError::ClientConfig(_, words, name, _) => format!("{name}: {words}"),
         KafkaError::ClientCreation(words) => words.clone(),
         other => other.to_string(),
@@ -187,7 +175,7 @@ pub(super) fn refused(error: &KafkaError) -> SettingsError {
     SettingsError::Refused { why, hint }
 }
 
-/// What is no setting may still hold a secret: only its beginning is shown.
+/// Truncates a malformed setting, which may contain a secret.
 fn redacted(pair: &str) -> String {
     let shown: String = pair.chars().take(24).collect();
     if shown.len() < pair.len() { format!("{shown}...") } else { shown }

@@ -1,4 +1,4 @@
-//! Creates topics, and says which are missing. Knows no record.
+//! Creates topics and finds missing ones.
 
 use std::time::{Duration, Instant};
 
@@ -13,11 +13,11 @@ use super::Cluster;
 /// How long a new topic may take to be known everywhere.
 const APPEAR_MAX: Duration = Duration::from_secs(60);
 
-/// Creates a topic with the brokers' own settings, but kept for ever, and waits until its partitions can be asked for;
-/// whether it was created now.
+/// Creates a topic with broker defaults and unlimited retention, and waits until its partitions have leaders. Returns
+/// `false` if it already exists.
 ///
 /// # Errors
-/// When the brokers say no, or nobody answers.
+/// The brokers reject the request or are unreachable.
 pub async fn create_topic(cluster: impl Into<Cluster>, topic: &str, partitions: u32) -> anyhow::Result<bool> {
     let cluster = cluster.into();
     let brokers = cluster.brokers();
@@ -32,7 +32,7 @@ pub async fn create_topic(cluster: impl Into<Cluster>, topic: &str, partitions: 
         Some(Err((_, code))) => bail!("creating `{topic}` at {brokers}: {code}"),
         None => bail!("creating `{topic}` at {brokers}: no answer"),
     }
-    // The controller has it; other parts of the cluster, and of a busy broker, hear of it a little later.
+    // Metadata takes a moment to propagate from the controller.
     let late = Instant::now() + APPEAR_MAX;
     while !is_known(&admin, topic, partitions) {
         if Instant::now() >= late {
@@ -43,12 +43,12 @@ pub async fn create_topic(cluster: impl Into<Cluster>, topic: &str, partitions: 
     Ok(true)
 }
 
-/// Which of these topics are not there, or have a partition without a leader; asks the brokers, and blocks meanwhile.
+/// The topics that do not exist or have a partition without a leader; blocks.
 ///
 /// # Errors
-/// When nobody answers.
+/// The brokers are unreachable.
 pub fn missing_topics(cluster: &Cluster, topics: &[String]) -> anyhow::Result<Vec<String>> {
-    // A consumer, because it creates no topic by asking for it.
+    // A consumer's metadata request does not auto-create the topic.
     let client: BaseConsumer = cluster.consumer().create().context("Kafka client")?;
     let ask = |topic: &String| {
         let metadata = client.fetch_metadata(Some(topic), super::ASK);

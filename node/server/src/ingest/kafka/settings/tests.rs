@@ -1,4 +1,4 @@
-//! Names that librdkafka knows are taken; others get a suggestion; our own get a reason; secrets stay secret.
+//! Tests of valid, unknown, reserved and secret settings.
 use super::*;
 
 fn error(pairs: &[&str]) -> String {
@@ -6,7 +6,7 @@ fn error(pairs: &[&str]) -> String {
 }
 
 #[test]
-fn its_own_names_are_taken_for_consumers_and_producers() {
+fn consumer_and_producer_settings_are_accepted() {
     let given = ["client.id=fraud-grid", "fetch.max.bytes=1048576", "compression.type = zstd", "sasl.password=a=b"];
     let settings = KafkaSettings::parse(given).unwrap();
     let mut config = ClientConfig::new();
@@ -21,14 +21,14 @@ fn unknown_names_are_refused_with_the_nearest_one() {
     assert_eq!(error(&["sasl.usrname=x"]), "librdkafka has no setting `sasl.usrname`; did you mean `sasl.username`?");
     assert!(error(&["security.protocal=SSL"]).ends_with("did you mean `security.protocol`?"));
     assert!(error(&["sasl.mecanism=PLAIN"]).ends_with("did you mean `sasl.mechanism`?"));
-    // A name of the topic's part, and one that is only an alias.
+    // A topic-level setting, and an alias.
     assert!(error(&["compresion.type=lz4"]).ends_with("did you mean `compression.type`?"));
     assert!(error(&["mesage.timeout.ms=1"]).ends_with("did you mean `message.timeout.ms`?"));
     assert!(error(&["zzz=1"]).contains("CONFIGURATION.md"));
 }
 
 #[test]
-fn what_featuregrid_depends_on_is_refused_with_the_reason() {
+fn reserved_settings_are_rejected_with_a_reason() {
     for (name, why) in OWN {
         let refused = error(&[&format!("{name}=1")]);
         assert_eq!(refused, format!("`{name}` cannot be set: {why}"));
@@ -38,7 +38,7 @@ fn what_featuregrid_depends_on_is_refused_with_the_reason() {
 }
 
 #[test]
-fn a_value_that_librdkafka_refuses_is_told_in_its_words() {
+fn invalid_settings_are_rejected_with_a_message() {
     assert!(error(&["fetch.wait.max.ms=soon"]).contains("fetch.wait.max.ms"));
     assert!(error(&["security.protocol=TELNET"]).contains("security.protocol"));
     assert_eq!(
@@ -50,7 +50,7 @@ fn a_value_that_librdkafka_refuses_is_told_in_its_words() {
 
 #[cfg(not(feature = "tls"))]
 #[test]
-fn a_build_without_tls_says_so() {
+fn build_without_tls_names_the_missing_feature() {
     assert!(error(&["ssl.ca.location=/tmp/ca.pem"]).ends_with("build it with --features tls"));
 }
 

@@ -1,8 +1,12 @@
-//! The shell around the steward: performs what protocols B and C ask for, on a thread of its own. Decides nothing.
+//! The ownership task: a thread that runs the ownership engine (PROTOCOLS B and C) and performs its effects.
 //!
-//! A life begins before anything is read: lease, control log, activation of changed definitions. From then on the thread claims
-//! every range as soon as nobody else may act for it, keeps the lease for as long as readers, shards and disk make
-//! progress, makes states durable and reads them back, and gives the lease up at the end. The store is asked on the runtime, so that a slow answer delays no other.
+//! Before any record is read, it acquires the lease, reads the control log and activates changed definitions. It then
+//! claims ranges once their previous owners can no longer act, renews the lease while readers, shards and disk make
+//! progress, commits and restores snapshots, and finally releases the lease. Store requests run on the runtime, so a
+//! slow one delays no other.
+//!
+//! `shell` is the event loop and `company` its view of the cluster. `applying` tracks a pending definitions change and
+//! `moving` the transfers in progress.
 
 mod applying;
 mod company;
@@ -38,105 +42,98 @@ use crate::ingest::barrier::Barrier;
 use crate::object_store::object::ObjectStore;
 use crate::state::plans::Plans;
 
-/// Inputs that wait for the thread: as many replies as ranges can have asked for at once. With more, askers wait.
+/// Capacity of the input queue: enough for the replies to all concurrent range requests. Senders block when it is full.
 const INPUTS_MAX: usize = 1 << 14;
-/// A life that has not begun after this long never will: waiting out a predecessor takes 3 s, claims well below 10.
+/// Startup timeout. Waiting for the previous process's lease takes 3 s, and claims take well below 10 s.
 const BEGIN_MAX: Duration = Duration::from_secs(60);
 
-/// Why a life did not begin. The store is as it was, or one entry of the control log further.
+/// Why an incarnation did not start. The store is unchanged, except for at most one new control log entry.
 #[derive(Debug, Error)]
 pub enum KeeperError {
     /// The definitions do not compile under those in force.
     #[error(transparent)]
     Definitions(#[from] Mistakes),
-    /// The log does not say where it begins.
+    /// The log's earliest offsets could not be read.
     #[error(transparent)]
     Log(#[from] LogError),
     /// Something stored does not decode.
     #[error("stored object {0}: {1}; restore it from a copy of the object store, or start with a new one")]
     Damaged(String, String),
-    /// The life ended before it began.
+    /// The lease was lost during startup.
     #[error(
         "another process has taken over the lease of this node ({0:?}); stop that process, then start this one again"
     )]
     Ended(Lapse),
-    /// The steward did not take the proposal.
+    /// The engine rejected the proposal.
     #[error("changed definitions: {0}")]
     Propose(#[from] ProposeError),
-    /// Too slow, or stuck.
+    /// Startup timed out in the given step.
     #[error(
         "the node did not start within a minute; last step: {0}; check the object store, and the disk for space and speed"
     )]
     Late(String),
-    /// No thread left.
     #[error("lease thread: {0}")]
     Thread(#[from] std::io::Error),
 }
 
-/// Where the log begins, in the partitions of a plan's sources.
+/// Returns the earliest offsets of the partitions of a plan's sources.
 pub type Earliest = dyn Fn(&Plan) -> Result<OffsetVector, LogError> + Send + Sync;
 
-/// What a life is to begin with.
 #[derive(Clone)]
 pub struct Beginning {
-    /// Which node of the grid begins.
     pub node: NodeId,
-    /// The others.
     pub company: Arc<dyn Company>,
-    /// How many nodes are to hold each range.
+    /// Number of replicas per range.
     pub copies: usize,
-    /// Where the log begins, in the partitions of a plan's sources.
     pub earliest: Arc<Earliest>,
-    /// Stops what reads while definitions are about to change.
+    /// Stops the log readers during a definitions change.
     pub barrier: Arc<Barrier>,
-    /// Number of ranges, should the grid be new.
+    /// Number of ranges if the cluster is new.
     pub ranges: u32,
-    /// The definitions wanted.
+    /// The text of the requested definitions.
     pub definitions: String,
-    /// How messages name them.
+    /// Name of the definitions file in error messages.
     pub file: String,
 }
 
-/// A life that has begun.
+/// The result of starting an incarnation.
 #[derive(Clone, Debug)]
 pub struct Begun {
-    /// Which.
     pub me: Incarnation,
-    /// Every plan and from where it holds, now and in future; the newest is that of the wanted definitions.
+    /// All plans with their activation offsets; updated on later activations.
     pub plans: Arc<Plans>,
-    /// Where the log began when each partition joined the grid.
+    /// The start offset of each partition, from the control log.
     pub v0: OffsetVector,
-    /// How many ranges the grid has.
+    /// Number of ranges in the cluster.
     pub ranges: u32,
-    /// Those that the node is to hold. Who had them may act for some seconds yet, so they are owned here later; what is durable of
-    /// them may be read at once.
+    /// The ranges to replicate here. Their snapshots can be read immediately; ownership may follow seconds later, once
+    /// the previous owners can no longer act.
     pub held: RangeSet,
 }
 
-/// Whether readers and shards make progress: asked before the lease is renewed.
+/// Reports whether readers and shards make progress. Checked before the lease is renewed.
 pub type Vital = Box<dyn Fn() -> (bool, bool) + Send + Sync>;
 
-/// Why it is not known what is durable of a range.
+/// Why the snapshot of a range could not be loaded.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum StoredError {
     /// It does not decode.
     #[error("stored object {0}: {1}; restore it from a copy of the object store, or start with a new one")]
     Damaged(String, String),
-    /// The keeper has ended, and with it the lease.
+    /// The ownership task has stopped, and the lease with it.
     #[error("the lease of this node has ended")]
     Ended,
 }
 
-/// The manifests of ranges that are owned here, as they were committed last; each stands where the node's record has moved
-/// it since.
+/// The last committed manifests of the owned ranges, with offsets advanced as recorded in the lease.
 #[derive(Clone, Debug, Default)]
 pub struct Owned {
     manifests: Arc<RwLock<BTreeMap<RangeId, Arc<Manifest>>>>,
-    /// Ranges that came, and that went.
+    /// Counts of ranges acquired and ranges lost.
     moves: Arc<[AtomicU64; 2]>,
 }
 
-/// What the keeper's thread shows to everybody.
+/// State that the ownership task publishes to other threads.
 #[derive(Clone)]
 struct Shown {
     owned: Owned,
@@ -153,44 +150,41 @@ impl Shown {
         }
     }
 
-    /// The life cannot go on; the first reason is the one that counts.
+    /// Marks the incarnation as ended. Only the first reason is kept.
     fn end(&self, why: String) {
         self.over.send_if_modified(|over| over.is_none() && over.replace(why).is_none());
     }
 }
 
 impl Owned {
-    /// Of one range.
+    /// The manifest of a range, if it is owned.
     #[must_use]
     pub fn of(&self, range: RangeId) -> Option<Arc<Manifest>> {
         self.manifests.read().unwrap_or_else(PoisonError::into_inner).get(&range).map(Arc::clone)
     }
 
-    /// In which epochs these ranges are owned here, in their order: 0 while a former owner may act.
+    /// The epoch of each range, in input order; 0 for ranges not owned here.
     pub fn epochs(&self, ranges: impl Iterator<Item = RangeId>) -> Vec<u64> {
         let owned = self.manifests.read().unwrap_or_else(PoisonError::into_inner);
         ranges.map(|range| owned.get(&range).map_or(0, |manifest| manifest.epoch.0)).collect()
     }
 
-    /// How many ranges came to be owned here, and how many are no longer.
+    /// Counts of ranges acquired and ranges lost.
     #[must_use]
     pub fn moves(&self) -> [u64; 2] {
         [0, 1].map(|way| self.moves[way].load(Ordering::Relaxed))
     }
 
-    /// How many there are.
     #[must_use]
     pub fn count(&self) -> usize {
         self.manifests.read().unwrap_or_else(PoisonError::into_inner).len()
     }
 
-    /// Which.
     #[must_use]
     pub fn ranges(&self) -> BTreeSet<RangeId> {
         self.manifests.read().unwrap_or_else(PoisonError::into_inner).keys().copied().collect()
     }
 
-    /// Of all of them.
     #[must_use]
     pub fn all(&self) -> BTreeMap<RangeId, Arc<Manifest>> {
         self.manifests.read().unwrap_or_else(PoisonError::into_inner).clone()
@@ -210,33 +204,32 @@ impl Owned {
     }
 }
 
-/// Why a state is not durable.
+/// Why a snapshot or an offset advance was not committed.
 #[derive(Debug, Error)]
 pub enum DurableError {
     /// Nothing was written.
     #[error(transparent)]
     Refused(#[from] CommitError),
-    /// The node's record stands as it was.
+    /// The offsets recorded in the lease are unchanged.
     #[error(transparent)]
     NotRecorded(#[from] StandError),
-    /// Somebody else's manifest stands: the range is not owned here any more.
+    /// Another node has replaced the manifest and owns the range.
     #[error("range {0} is now owned by another node")]
     Lost(RangeId),
-    /// The keeper has ended, and with it the lease.
+    /// The ownership task has stopped, and the lease with it.
     #[error("the lease of this node has ended")]
     Ended,
 }
 
-/// The newest durable state of a range.
+/// The latest snapshot of a range.
 #[derive(Debug)]
 pub struct Stored {
-    /// `None`: nobody ever had the range.
+    /// `None` if the range never had an owner.
     pub manifest: Option<Arc<Manifest>>,
     /// The parts it names, in its order.
     pub parts: Vec<Arc<[u8]>>,
 }
 
-/// What the keeper's thread is told.
 enum Input {
     Reply(StoreReply),
     Commit { range: RangeId, snapshot: Box<Snapshot>, done: oneshot::Sender<Result<(), DurableError>> },
@@ -250,7 +243,7 @@ enum Input {
     Stop,
 }
 
-/// Asks the keeper's thread for something.
+/// A handle for requests to the ownership task.
 #[derive(Clone)]
 pub struct Ledger {
     inputs: SyncSender<Input>,
@@ -260,18 +253,18 @@ pub struct Ledger {
 }
 
 impl Ledger {
-    /// Whether the lease allowed writes at the last tick: while it does not, there is no use in trying.
+    /// Whether the lease allowed writes at the last tick.
     #[must_use]
     pub fn is_leased(&self) -> bool {
         self.leased.load(Ordering::Relaxed)
     }
 
-    /// Somebody waits until everything is durable: no range waits for its turn.
+    /// Requests an immediate snapshot of all owned ranges.
     pub fn hurry(&self) {
         self.hurry.store(true, Ordering::Relaxed);
     }
 
-    /// Whether somebody waits since the last call.
+    /// Whether immediate snapshots were requested since the last call.
     #[must_use]
     pub fn take_hurry(&self) -> bool {
         self.hurry.swap(false, Ordering::Relaxed)
@@ -283,7 +276,6 @@ impl Ledger {
         &self.shown.owned
     }
 
-    /// What planned moves want of the node.
     #[must_use]
     pub fn moving(&self) -> &Moving {
         &self.shown.moving
@@ -295,33 +287,31 @@ impl Ledger {
         Arc::clone(&self.shown.placement.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Ends, with the reason, when the life cannot go on.
+    /// Resolves with the reason when the lease is lost.
     pub async fn over(&self) -> String {
         let mut over = self.shown.over.subscribe();
-        // The sender lives as long as this does.
+        // `self` holds the sender, so the channel stays open.
         let why = over.wait_for(Option::is_some).await.map(|why| why.clone());
         why.ok().flatten().unwrap_or_default()
     }
 
-    /// Another life said something to one of this node. Lost where the keeper is busy: what matters is repeated.
+    /// Delivers a message from another incarnation. Dropped if the queue is full; the protocols retry.
     pub fn heard(&self, from: Incarnation, to: Incarnation, message: Message) {
         let _ = self.inputs.try_send(Input::Heard { from, to, message });
     }
 
-    /// Where the copy of a moving range stands.
+    /// Reports the offsets of the local replica of a range in transfer.
     pub fn applied(&self, range: RangeId, v: OffsetVector) {
         let _ = self.inputs.try_send(Input::Applied { range, v });
     }
 
-    /// The state of a range whose effects have stopped: its successor begins with it. What is refused is asked for again.
+    /// Submits the final snapshot of a range in transfer, from which the new owner starts. It is requested again if
+    /// rejected.
     pub fn cut(&self, range: RangeId, snapshot: Snapshot) {
         let _ = self.inputs.try_send(Input::Cut { range, snapshot: Box::new(snapshot) });
     }
 
-    /// Begins to move a range that is owned here.
-    ///
-    /// # Errors
-    /// See [`MoveError`].
+    /// Starts transferring an owned range.
     pub async fn give(&self, range: RangeId, to: Incarnation) -> Result<(), MoveError> {
         let (done, given) = oneshot::channel();
         let refused = MoveError::NotOwner(range);
@@ -329,20 +319,15 @@ impl Ledger {
         given.await.unwrap_or(Err(refused))
     }
 
-    /// Brings definitions into force on the whole grid, which compile under those before them: since when they hold.
-    ///
-    /// # Errors
-    /// See [`ApplyError`].
+    /// Activates definitions in the whole cluster and returns their activation offsets. They must compile against the
+    /// current ones.
     pub async fn apply(&self, definitions: String, within: Duration) -> Result<Applied, ApplyError> {
         let (done, applied) = oneshot::channel();
         self.inputs.send(Input::Apply { definitions, within, done }).map_err(|_| ApplyError::Ended)?;
         applied.await.unwrap_or(Err(ApplyError::Ended))
     }
 
-    /// Makes a state of an owned range durable; returns once that is certain, however long the store does not answer.
-    ///
-    /// # Errors
-    /// See [`DurableError`].
+    /// Commits a snapshot of an owned range. Waits until the outcome is known, however long the store is unavailable.
     pub async fn commit(&self, range: RangeId, snapshot: Snapshot) -> Result<(), DurableError> {
         let (done, certain) = oneshot::channel();
         let input = Input::Commit { range, snapshot: Box::new(snapshot), done };
@@ -350,20 +335,15 @@ impl Ledger {
         certain.await.unwrap_or(Err(DurableError::Ended))
     }
 
-    /// Moves ranges without news on, all at once and with no write but the lease's next renewal: those that did.
-    ///
-    /// # Errors
-    /// See [`DurableError`].
+    /// Advances the offsets of idle ranges in one batch, as part of the next lease renewal. Returns the ranges that
+    /// advanced.
     pub async fn stand(&self, stands: Vec<(RangeId, Positions)>) -> Result<Vec<RangeId>, DurableError> {
         let (done, certain) = oneshot::channel();
         self.inputs.send(Input::Stand { stands, done }).map_err(|_| DurableError::Ended)?;
         certain.await.unwrap_or(Err(DurableError::Ended))
     }
 
-    /// Reads the newest durable state of a range, whoever owns it.
-    ///
-    /// # Errors
-    /// See [`StoredError`].
+    /// Loads the latest snapshot of a range, regardless of its owner.
     pub async fn restore(&self, range: RangeId) -> Result<Stored, StoredError> {
         let (done, stored) = oneshot::channel();
         self.inputs.send(Input::Restore { range, done }).map_err(|_| StoredError::Ended)?;
@@ -378,11 +358,7 @@ pub struct Keeper {
     thread: Option<JoinHandle<()>>,
 }
 
-/// Begins a life, and keeps it on a thread of its own: returns what is in force. To be called
-/// within a tokio runtime.
-///
-/// # Errors
-/// See [`KeeperError`].
+/// Starts an incarnation and its ownership thread. Must be called within a tokio runtime.
 pub async fn begin(store: Arc<dyn ObjectStore>, beginning: Beginning) -> Result<(Begun, Keeper), KeeperError> {
     let runtime = tokio::runtime::Handle::current();
     let (vital, leased) = (Arc::new(OnceLock::new()), Arc::new(AtomicBool::new(true)));
@@ -402,7 +378,7 @@ pub async fn begin(store: Arc<dyn ObjectStore>, beginning: Beginning) -> Result<
         let began = Shell::begin(store, runtime, (inputs, received), shown_to_all, &beginning);
         let mut shell = match began {
             Ok((shell, begun)) => {
-                // Who does not want the life any more has dropped the keeper, which says so, too.
+                // A caller that gave up has dropped the task, which also sends `Stop`.
                 let _ = told.send(Ok(begun));
                 shell
             }
@@ -423,14 +399,13 @@ pub async fn begin(store: Arc<dyn ObjectStore>, beginning: Beginning) -> Result<
 }
 
 impl Keeper {
-    /// From now on the lease is renewed only while this says that there is progress.
+    /// From now on, the lease is renewed only while this check reports progress.
     pub fn attend(&self, vital: Vital) {
         if self.vital.set(vital).is_err() {
             tracing::error!("the lease already has a health check");
         }
     }
 
-    /// Makes states durable and reads them back.
     #[must_use]
     pub fn ledger(&self) -> &Ledger {
         &self.ledger
@@ -445,7 +420,7 @@ impl Keeper {
 
 impl Drop for Keeper {
     fn drop(&mut self) {
-        // A thread that has ended hears nothing, and need not.
+        // Fails only if the thread has already exited.
         let _ = self.ledger.inputs.send(Input::Stop);
         if let Some(thread) = self.thread.take()
             && thread.join().is_err()

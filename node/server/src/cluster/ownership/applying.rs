@@ -1,4 +1,4 @@
-//! Definitions on their way into force while the grid runs, and who waits for them. Decides nothing: the steward does.
+//! A pending definitions change in a running cluster, and its result.
 
 use std::time::{Duration, Instant};
 
@@ -11,27 +11,26 @@ use featuregrid_protocol::time::Span;
 use thiserror::Error;
 use tokio::sync::oneshot;
 
-/// Definitions that came into force.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Applied {
-    /// Their number.
+    /// Their control log index.
     pub index: ControlIndex,
-    /// The first offsets that they hold for, by partition; 0 where none is named.
+    /// The activation offsets; 0 for partitions without an entry.
     pub at: OffsetVector,
-    /// How long this node read nothing for it.
+    /// How long this node's readers were paused.
     pub stood: Span,
 }
 
-/// Why definitions are not in force.
+/// Why definitions were not activated.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ApplyError {
-    /// The node takes none now.
+    /// The engine rejected the proposal.
     #[error(transparent)]
     Refused(#[from] ProposeError),
-    /// They were compiled for a grid that is another one now.
+    /// Other definitions were activated first.
     #[error("other definitions were activated at the same time; check what they changed, then apply yours again")]
     Superseded,
-    /// Some node did not say how far it is, or the store did not answer.
+    /// A node did not report its offsets, or the store was unavailable.
     #[error(
         "the definitions were not activated in time: {0}; check `featuregrid members` and the object store, then apply them again"
     )]
@@ -41,11 +40,10 @@ pub enum ApplyError {
     Ended,
 }
 
-/// See the module.
 pub(super) struct Applying {
     pub(super) definitions: String,
     until: Instant,
-    /// What kept them from it when they were tried last.
+    /// Why the last attempt failed.
     why: String,
     done: oneshot::Sender<Result<Applied, ApplyError>>,
 }
@@ -60,12 +58,12 @@ impl Applying {
         Self { definitions, until: Instant::now() + within, why, done }
     }
 
-    /// Whether they are to be given up.
+    /// Whether the deadline has passed or the caller has gone.
     pub(super) fn is_late(&self) -> bool {
         self.done.is_closed() || Instant::now() >= self.until
     }
 
-    /// The steward tried, and may try again.
+    /// Records the outcome of an attempt; the engine may retry.
     pub(super) fn tried(&mut self, conclusion: &Conclusion) {
         match conclusion {
             Conclusion::Decided(Decision::Active(_)) | Conclusion::Superseded => {}
@@ -79,11 +77,10 @@ impl Applying {
     }
 
     pub(super) fn end(self, how: Result<Applied, ApplyError>) {
-        // Who asked and went away does not want the answer.
+        // The caller may have gone.
         let _ = self.done.send(how);
     }
 
-    /// They were not in force in time.
     pub(super) fn late(self) {
         let why = ApplyError::Late(self.why.clone());
         self.end(Err(why));

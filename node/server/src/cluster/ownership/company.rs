@@ -1,4 +1,4 @@
-//! What the keeper has to do with other nodes: who is there, and a way to say something. Knows no wire.
+//! The view of the cluster that the ownership task needs: members, their claims, and message delivery.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -8,28 +8,27 @@ use featuregrid_protocol::ids::{Incarnation, Nonce};
 
 use super::Ledger;
 
-/// The other nodes of a grid.
 pub trait Company: Send + Sync {
-    /// Who is to hear what others say to this node; before its life begins.
+    /// Sets the recipient of incoming messages. Called before the incarnation starts.
     fn tell(&self, ledger: Ledger);
-    /// The life has begun, in the grid whose genesis has this number: from now on the others may know.
+    /// Announces this incarnation to the cluster with the given genesis nonce.
     ///
     /// # Errors
-    /// Why nobody will.
+    /// Gossip cannot be started.
     fn join(&self, me: Incarnation, grid: Nonce) -> std::io::Result<()>;
-    /// Whether there was time to hear of the others: who knows nobody would claim everything.
+    /// Whether initial peer discovery has finished. A node that claims ranges before that would claim all of them.
     fn is_settled(&self) -> bool;
-    /// All that are heard of, this node included.
+    /// All known members, including this node.
     fn members(&self) -> Vec<Member>;
-    /// Who is said to own what.
+    /// Range ownership as advertised in heartbeats.
     fn claims(&self) -> Claims;
-    /// Whether another node answers reads already: then the definitions in force stay.
+    /// Whether another node already serves reads. If so, a starting node keeps the cluster's definitions.
     fn serves(&self) -> bool;
-    /// Says something to another life, or loses it.
+    /// Sends a message, best effort.
     fn send(&self, to: Incarnation, message: Message);
 }
 
-/// No others: the whole grid is one node.
+/// A cluster of one node.
 #[derive(Debug, Default)]
 pub struct Alone(Mutex<Option<Incarnation>>);
 
@@ -60,6 +59,6 @@ impl Company for Alone {
         false
     }
 
-    // Messages to lives that have ended are lost, as always.
+    // Any recipient is an earlier incarnation, which has ended.
     fn send(&self, _: Incarnation, _: Message) {}
 }

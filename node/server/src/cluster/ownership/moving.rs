@@ -1,5 +1,5 @@
-//! What planned moves want of a node: to say where some copies stand, and the state of some ranges at a cut; and for how long
-//! they kept ranges from having effects. Moves nothing.
+//! Tracks range transfers in progress: the offsets and final snapshots they need from this node, and how long they
+//! pause a range's effects.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -9,32 +9,29 @@ use featuregrid_actors::ports::Monotonic;
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::time::Span;
 
-/// See the module.
 #[derive(Debug, Default)]
 pub struct Moving {
     wanted: Mutex<Wanted>,
-    /// Ranges that nobody acts for, and since when.
+    /// Ranges with paused effects, and when each pause began.
     stopped: Mutex<BTreeMap<RangeId, Monotonic>>,
     longest: AtomicI64,
 }
 
-/// What is wanted at an instant.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Wanted {
-    /// Where do these stand?
+    /// Ranges whose offsets must be reported.
     pub followed: BTreeSet<RangeId>,
-    /// What is the state of these? Their effects have stopped.
+    /// Ranges that need a final snapshot; their effects are paused.
     pub cuts: BTreeSet<RangeId>,
 }
 
 impl Moving {
-    /// Now.
     #[must_use]
     pub fn wanted(&self) -> Wanted {
         self.wanted.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// The longest time so far for which a range that was to leave this node had nobody to act for it.
+    /// The longest pause of any outgoing transfer so far.
     #[must_use]
     pub fn longest_pause(&self) -> Span {
         Span(self.longest.load(Ordering::Relaxed))
@@ -44,18 +41,18 @@ impl Moving {
         self.wanted.lock().unwrap_or_else(PoisonError::into_inner).followed = ranges;
     }
 
-    /// Effects of a range have stopped here, and go on nowhere yet: its state at the cut is wanted.
+    /// Records that a range's effects are paused, and requests its final snapshot.
     pub(super) fn stop(&self, now: Monotonic, range: RangeId) {
         self.wanted.lock().unwrap_or_else(PoisonError::into_inner).cuts.insert(range);
         self.stopped.lock().unwrap_or_else(PoisonError::into_inner).insert(range, now);
     }
 
-    /// The state at the cut is not wanted any more.
+    /// Withdraws the request for the final snapshot.
     pub(super) fn end_cut(&self, range: RangeId) {
         self.wanted.lock().unwrap_or_else(PoisonError::into_inner).cuts.remove(&range);
     }
 
-    /// Effects go on, here or elsewhere: after how long, if they had stopped.
+    /// Records that effects have resumed, on any node. Returns the length of the pause, if there was one.
     pub(super) fn go_on(&self, now: Monotonic, range: RangeId) -> Option<Span> {
         self.end_cut(range);
         let since = self.stopped.lock().unwrap_or_else(PoisonError::into_inner).remove(&range)?;

@@ -1,4 +1,4 @@
-//! The thread: one steward, what it asks for, and who waits for its answers. Decides nothing.
+//! The event loop of the ownership task: feeds inputs to the engine, performs its effects and replies to callers.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -29,17 +29,17 @@ use crate::object_store::object::ObjectStore;
 use crate::state::plans::Plans;
 use crate::{clock, entropy};
 
-/// The steward wants to be called this often at least.
+/// Maximum interval between engine ticks.
 const TICK: Duration = Duration::from_millis(20);
-/// Giving the lease up is a courtesy to the next life: it saves 3 s.
+/// Timeout for releasing the lease. Releasing is optional: it saves the next incarnation 3 s.
 const LEAVE_MAX: Duration = Duration::from_secs(2);
-/// Small objects that are asked for at once: all ranges of a large node are claimed within a second, and no server is
-/// overrun.
+/// Concurrent requests for small objects: enough to claim all ranges of a large node within a second without
+/// overloading the store.
 const SMALL_MAX: usize = 64;
-/// Data objects that move at once: enough to fill a network, few enough for memory. They never keep a lease waiting.
+/// Concurrent part transfers: enough to fill the network with bounded memory. A separate limit, so that parts never
+/// delay the lease.
 const LARGE_MAX: usize = 8;
 
-/// A steward and the store it asks.
 pub(super) struct Shell {
     steward: Steward,
     store: Arc<dyn ObjectStore>,
@@ -53,23 +53,23 @@ pub(super) struct Shell {
     me: Option<Incarnation>,
     plans: Option<Arc<Plans>>,
     barrier: Arc<Barrier>,
-    /// The entry that stops the node, and since when; its coordinator wants to know how far everybody is.
+    /// The control entry for which the readers are paused, and since when. Its coordinator awaits their offsets.
     held: Option<(ControlIndex, Monotonic)>,
     applying: Option<Applying>,
-    /// The text in force.
+    /// The text of the active definitions.
     definitions: String,
     v0: OffsetVector,
-    /// Genesis' number: no other grid has it.
+    /// The genesis nonce, which identifies the cluster.
     grid: Nonce,
     company: Arc<dyn Company>,
     adviser: Adviser,
-    /// Whether the others know of this life, so that it may wish for something.
+    /// Whether peer discovery has finished, so that the rebalancer may run.
     is_in_company: bool,
     /// Whether readers and shards have begun.
     is_reading: bool,
     shown: Shown,
     commits: BTreeMap<RangeId, oneshot::Sender<Result<(), DurableError>>>,
-    /// Who waits for the node's record.
+    /// The caller waiting for idle ranges to be recorded in the lease.
     recording: Option<oneshot::Sender<Result<Vec<RangeId>, DurableError>>>,
     restores: BTreeMap<RangeId, Vec<oneshot::Sender<Result<Stored, StoredError>>>>,
     ended: Option<Lapse>,
@@ -77,7 +77,7 @@ pub(super) struct Shell {
 }
 
 impl Shell {
-    /// Begins a life: what is in force, and the shell to go on with.
+    /// Starts an incarnation.
     pub(super) fn begin(
         store: Arc<dyn ObjectStore>,
         runtime: Handle,
@@ -85,7 +85,7 @@ impl Shell {
         shown: Shown,
         beginning: &Beginning,
     ) -> Result<(Self, Begun), KeeperError> {
-        // Wanted definitions are judged before anything is written.
+        // Validate the requested definitions before writing anything.
         let plan = definition::compile(&beginning.definitions, &beginning.file, None, ControlIndex(0))?;
         let genesis = ControlChange::Genesis {
             ranges: beginning.ranges,
@@ -139,11 +139,11 @@ impl Shell {
         Ok((shell, Begun { me, plans, v0, ranges, held }))
     }
 
-    /// Keeps the lease until it is told to stop, or the lease is lost.
+    /// Runs until a stop is requested or the lease is lost.
     pub(super) fn keep(&mut self, vital: &OnceLock<Vital>, leased: &AtomicBool) {
         self.is_reading = true;
         while !self.stopped && self.ended.is_none() {
-            // Before anything is read, standing still is progress.
+            // Until a liveness check is set, assume progress.
             let (reads, folds) = vital.get().map_or((true, true), |vital| vital());
             if reads {
                 self.steward.progressed(Progress::Reader);
@@ -156,11 +156,10 @@ impl Shell {
             }
             leased.store(self.steward.is_leased(clock::monotonic()), Ordering::Relaxed);
         }
-        // Nobody decides for a life that is over; what it reads on is its own.
+        // The lease is lost, so no activation decision will arrive. Open the barrier so that readers continue.
         self.barrier.open();
     }
 
-    /// Gives the lease up.
     pub(super) fn leave(&mut self) {
         let late = Instant::now() + LEAVE_MAX;
         self.push(|shell, now| shell.steward.leave(now));
@@ -177,12 +176,12 @@ impl Shell {
         self.effects.extend(effects);
     }
 
-    /// Takes what came in, waiting so long for a first input; then one tick, and everything that follows at once.
+    /// Handles queued inputs, waiting up to `wait` for the first, then ticks the engine and performs its effects.
     fn turn(&mut self, wait: Duration) -> Result<(), KeeperError> {
         let mut input = self.received.recv_timeout(wait).ok();
         while let Some(next) = input {
             self.take(next);
-            // What the steward says is performed before it is told more.
+            // Perform the engine's effects before giving it the next input.
             self.perform_all()?;
             input = self.received.try_recv().ok();
         }
@@ -196,7 +195,7 @@ impl Shell {
         self.perform_all()
     }
 
-    /// Wishes for what is placed here, and looks after who has gone.
+    /// Runs the rebalancer when it is due, and publishes the placement and the ranges in transfer.
     fn care(&mut self) {
         let now = clock::monotonic();
         if self.is_in_company && self.adviser.is_due(now) {
@@ -211,25 +210,25 @@ impl Shell {
         }
     }
 
-    /// Says how far the node is, once it stands still for definitions that are about to change.
+    /// Reports this node's offsets once all readers have stopped for a definitions change.
     fn report(&mut self) {
         if let Some((index, _)) = self.held
             && let Some(reached) = self.barrier.reached()
         {
-            // Where nothing was read yet, what stands further is in the manifests.
+            // For partitions not read yet, the manifests supply any higher offsets.
             let mut frontier = self.v0.clone();
             frontier.raise(&reached);
             self.push(|shell, now| shell.steward.held(now, index, frontier));
         }
     }
 
-    /// Goes on after an entry was decided: how long the node stood.
+    /// Resumes the readers after an entry was decided, and returns the length of the pause.
     fn go_on(&mut self) -> Span {
         self.barrier.open();
         self.held.take().map_or(Span(0), |(_, since)| clock::monotonic() - since)
     }
 
-    /// Whether the range is on its way here or away, so that it matters where its copy stands.
+    /// Whether the range is in a transfer that needs the offsets of the local replica.
     fn moves(&self, range: RangeId) -> bool {
         let giving = self.steward.tenure(range).and_then(|tenure| tenure.giving());
         giving.is_some_and(|giver| giver.phase() == GiverPhase::Preparing) || self.steward.role(range) == Role::Standby
@@ -243,7 +242,7 @@ impl Shell {
     }
 
     fn turn_until(&mut self, late: Instant, what: &str, done: impl Fn(&Self) -> bool) -> Result<(), KeeperError> {
-        // While nothing is read or folded, standing still is progress.
+        // Readers and shards have not started yet, so assume progress.
         while !done(self) {
             self.steward.progressed(Progress::Reader);
             self.steward.progressed(Progress::Fold);
@@ -258,7 +257,7 @@ impl Shell {
         Ok(())
     }
 
-    /// Brings changed definitions into force: the same barrier as under load, with nothing sent or applied yet.
+    /// Activates changed definitions at startup, with the same barrier as under load.
     fn activate(&mut self, late: Instant, beginning: &Beginning) -> Result<(), KeeperError> {
         if self.company.serves() {
             let (file, index) = (&beginning.file, self.plans.as_ref().map(|plans| plans.latest().index));
@@ -280,7 +279,7 @@ impl Shell {
         });
         let _span = tracing::info_span!("activation", index = %next, file = beginning.file).entered();
         tracing::info!("activating changed definitions");
-        // A coordinator wants every range to have an owner that can report.
+        // The coordinator needs every range to have an owner that can report.
         self.turn_until(late, "claiming ranges", Self::has_its_share)?;
         let change = ControlChange::Definitions { definitions: beginning.definitions.clone(), begins };
         let effects = self.steward.propose(clock::monotonic(), change, false)?;
@@ -288,8 +287,8 @@ impl Shell {
         self.turn_until(late, "activating definitions", |shell| shell.definitions == beginning.definitions)
     }
 
-    /// What the node is to hold, once ranges are placed. Who is to hold nothing holds the first: a reader begins only where some
-    /// range stands.
+    /// The ranges to replicate, once all are placed. A node without any takes the first, because a reader needs a range
+    /// to derive its start position.
     fn held(&self, me: Incarnation) -> Option<RangeSet> {
         let (ranges, placement) = (self.steward.ranges(), self.adviser.placement());
         ranges.iter().all(|range| placement.owner(*range).is_some()).then(|| {
@@ -313,7 +312,7 @@ impl Shell {
                 self.steward.progressed(Progress::Disk);
                 self.push(|shell, now| shell.steward.reply(now, &reply));
             }
-            // Who asked and went away does not want the answer, here and below.
+            // Send errors are ignored here and below: the caller may have gone.
             Input::Commit { range, snapshot, done } => {
                 match self.steward.commit(clock::monotonic(), range, *snapshot) {
                     Ok(effects) => {
@@ -429,7 +428,7 @@ impl Shell {
                 tracing::debug!(%range, %epoch, ?to, "the range is owned by another node");
                 self.shown.moving.end_cut(range);
                 if self.steward.tenure(range).is_none_or(|tenure| tenure.giving().is_none()) {
-                    // Lost in the middle of a move: nobody will say that it has moved.
+                    // Ownership was lost during a transfer, so no `Moved` effect will follow.
                     self.shown.moving.go_on(clock::monotonic(), range);
                 }
                 self.shown.owned.remove(range);
@@ -445,20 +444,20 @@ impl Shell {
                 let paused_ms = self.shown.moving.go_on(clock::monotonic(), range).map(|paused| paused.0 / 1000);
                 tracing::info!(%range, %to, paused_ms, "the range has moved");
             }
-            // Every node has a copy of every range.
+            // The replica manager follows placement and transfers, not these effects.
             Effect::Run | Effect::StandBy { .. } | Effect::LeaveStandby { .. } | Effect::Forget { .. } => {}
         }
         Ok(())
     }
 
-    /// What is durable of a range is for everybody to see.
+    /// Publishes the current manifest of a range.
     fn show(&self, range: RangeId) {
         if let Some(manifest) = self.steward.manifest(range) {
             self.shown.owned.set(Arc::new(manifest.clone()));
         }
     }
 
-    /// Asks the store on the runtime; the reply comes in like everything else.
+    /// Runs a store request on the runtime. The reply arrives as an input.
     fn ask(&self, request: StoreRequest) {
         let is_large = matches!(
             &request,
@@ -470,12 +469,12 @@ impl Shell {
             let deadline = Duration::from_micros(request.deadline().0.unsigned_abs());
             let nothing = request.unanswered();
             let performed = async {
-                // A semaphore that is never closed always has a permit in the end.
+                // The semaphore is never closed.
                 let _permit = permits.acquire().await;
                 store.perform(request).await
             };
             let reply = tokio::time::timeout(deadline, performed).await.unwrap_or(nothing);
-            // A keeper that has ended awaits no reply.
+            // Fails only if the task has stopped.
             let _ = inputs.send(Input::Reply(reply));
         });
     }
@@ -505,7 +504,7 @@ impl Shell {
             None => self.plans = Some(Arc::new(Plans::new(plan, text))),
         }
         text.clone_into(&mut self.definitions);
-        // Known before anything is read on.
+        // Publish the plan before the readers resume.
         let stood = self.go_on();
         tracing::info!(index = %entry.index, stood_ms = stood.0 / 1000, "definitions are active");
         if let Some(applying) = self.applying.take_if(|applying| applying.definitions == *text) {

@@ -1,10 +1,11 @@
-//! The other nodes of a grid: who they are, what they own, and a way to talk to each. Decides nothing: hearsay goes to the
-//! keeper's adviser, messages to its steward.
+//! The cluster members and communication with them.
 //!
 //! ```text
-//! gossip (UDP) -> who lives       streams (TCP, same port number) -> notices: name, zone, what is owned and held; the steward's
-//!                                 messages; rows of partitions that another node reads; questions about state that is elsewhere
+//! gossip (UDP)                   liveness
+//! gRPC (TCP, same port number)   heartbeats, ownership messages, feed frames, forwarded reads
 //! ```
+//! `hearsay` holds the membership state, `message` the message types, `links` the outgoing streams, `asking` the client
+//! for forwarded reads, and `server` the receiving side.
 
 mod asking;
 mod hearsay;
@@ -41,58 +42,55 @@ use crate::listening::Bound;
 use crate::routing::{Elsewhere, Grid, Pending, Phase, Question, Reply};
 use crate::tls::{Dial, Tls};
 
-/// Everybody hears this often what a node owns, and whether it leaves.
 const NOTICE_EVERY: Duration = Duration::from_millis(200);
-/// A node that hears of nobody for so long begins alone.
+/// A node that discovers no peer within this time starts alone.
 const SETTLED_AFTER: Duration = Duration::from_millis(1500);
-/// The usual port of a node among nodes, where an address that is heard is asked for.
+/// Bind address of the probe socket that finds the local address towards a seed.
 const ANY: &str = "0.0.0.0:0";
 
-/// Takes what other nodes say about partitions of the log.
+/// Handles feed messages from other nodes.
 pub type Feeding = Box<dyn Fn(Between) + Send + Sync>;
 
-/// Why a node has no part in a grid.
+/// Why a node cannot join a cluster.
 #[derive(Debug, Error)]
 pub enum PeerError {
-    /// The address is taken or not ours.
+    /// The address is in use or not local.
     #[error("listening for other nodes on {0}: {1}; choose another --gossip")]
     Listen(String, std::io::Error),
-    /// Nobody knows under which address the others reach it.
+    /// The address to advertise cannot be determined.
     #[error("{0} means all addresses of this machine; set --advertise to the one at which other nodes reach it")]
     NoAddress(SocketAddr),
 }
 
-/// How a node takes part in a grid.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GridSettings {
-    /// What people call it, and what makes it the same node after a restart; not set, host name and port.
+    /// The node's name, which identifies it across restarts. Defaults to host name and port.
     pub name: Option<String>,
-    /// Copies of one range are in different zones.
+    /// Replicas of a range are placed in different zones.
     pub zone: String,
-    /// Its share beside that of others.
+    /// The node's relative share of ranges.
     pub weight: u32,
     /// How many nodes hold each range.
     pub copies: usize,
     /// `HOST:PORT` of datagrams and streams between nodes.
     pub listen: String,
-    /// Under which host others reach it; not set, that of `listen`, or the one that leads to the first seed.
+    /// The host at which other nodes reach this one. Defaults to that of `listen`, or the local address towards the
+    /// first seed.
     pub advertise: Option<String>,
-    /// `HOST:PORT` of nodes that may know others.
+    /// `HOST:PORT` of the seed nodes.
     pub seeds: Vec<String>,
-    /// The grid's keys; `None` is: whoever reaches the port is believed.
+    /// The cluster's keys. With `None`, any sender that reaches the port is trusted.
     pub keys: Option<String>,
-    /// How patient gossip is.
     pub profile: Profile,
 }
 
-/// What a node says of itself beside what it owns.
+/// The serving state that this node advertises in heartbeats.
 #[derive(Clone, Debug, Default)]
 struct Own {
     serves: bool,
     address: String,
 }
 
-/// See the module.
 pub struct Neighbours {
     settings: GridSettings,
     name: String,
@@ -100,17 +98,17 @@ pub struct Neighbours {
     keyring: Arc<Keyring>,
     hearsay: Arc<Hearsay>,
     links: Links,
-    /// Of their own, so that nothing else waits behind rows.
+    /// Separate streams, so that other messages do not queue behind rows.
     feeds: Links,
     feeding: Arc<OnceLock<Feeding>>,
     asking: Arc<Asking>,
     /// Set once the node has shards.
     grid: Arc<OnceLock<Weak<Grid>>>,
     own: Arc<Mutex<Own>>,
-    /// Taken when the life begins.
+    /// Taken when the incarnation joins.
     socket: Mutex<Option<UdpSocket>>,
     ledger: Arc<OnceLock<Ledger>>,
-    /// The life, and when it joined.
+    /// The incarnation, and when it joined.
     joined: OnceLock<(Incarnation, Instant)>,
     gossip: Mutex<Option<Gossip>>,
     runtime: tokio::runtime::Handle,
@@ -118,11 +116,8 @@ pub struct Neighbours {
 }
 
 impl Neighbours {
-    /// Listens, with certificates only to those who show theirs; the others hear of this node once its life has begun. To be called
-    /// within a tokio runtime.
-    ///
-    /// # Errors
-    /// See [`PeerError`].
+    /// Binds the peer port. With `tls`, peers must present a certificate. The node is announced only once its
+    /// incarnation has started. Must be called within a tokio runtime.
     pub async fn listen(
         settings: GridSettings,
         keyring: Keyring,
@@ -166,28 +161,27 @@ impl Neighbours {
         }))
     }
 
-    /// Which node it is: the same as long as it has this name.
+    /// This node's id, derived from its name.
     #[must_use]
     pub fn node(&self) -> NodeId {
         node_of(&self.name)
     }
 
-    /// Reads are answered here from now on.
+    /// Advertises that this node serves reads at `address`.
     pub fn set_serving(&self, address: SocketAddr) {
-        // Clients elsewhere cannot use "every address of this machine".
+        // Remote clients cannot use an unspecified address.
         let ip = if address.ip().is_unspecified() { self.address.ip() } else { address.ip() };
         let mut own = self.own.lock().unwrap_or_else(PoisonError::into_inner);
         (own.serves, own.address) = (true, SocketAddr::new(ip, address.port()).to_string());
     }
 
-    /// What others ask is answered from here.
+    /// Sets the router that answers forwarded reads.
     pub fn answer_from(&self, grid: &Arc<Grid>) {
         if self.grid.set(Arc::downgrade(grid)).is_err() {
             tracing::error!("two nodes use the same port");
         }
     }
 
-    /// What others say about partitions of the log is told here.
     pub fn feed(&self, feeding: Feeding) {
         if self.feeding.set(feeding).is_err() {
             tracing::error!("two nodes use the same port");
@@ -200,70 +194,70 @@ impl Neighbours {
         self.settings.copies
     }
 
-    /// Whether this node is giving everything away.
     #[must_use]
     pub fn is_leaving(&self) -> bool {
         self.hearsay.intent() != Intent::Stay
     }
 
-    /// This node is about to end. Its place stays free for a while, unless an operator wanted it to give that away.
+    /// Announces that this node is about to stop. Its placement stays reserved for a while, unless an operator has
+    /// asked it to leave.
     pub fn pause(&self) {
         if self.hearsay.intent() == Intent::Stay {
             self.hearsay.intend(Intent::Pause);
         }
-        // It may be gone before the next notice is due.
+        // The node may exit before the next heartbeat is due.
         if let Some((me, _)) = self.joined.get() {
             self.tell_all(*me);
         }
     }
 
-    /// Whether other nodes that stay answer for all of these.
+    /// Whether all these ranges are served by other nodes that are not leaving.
     #[must_use]
     pub fn is_held_elsewhere(&self, ranges: &RangeSet) -> bool {
         self.hearsay.is_held_elsewhere(ranges)
     }
 
-    /// All nodes that are heard of, this one included, by name.
+    /// All known members, including this node, sorted by name.
     #[must_use]
     pub fn all(&self) -> Vec<Neighbour> {
         self.hearsay.all()
     }
 
-    /// Who is said to own what.
+    /// Range ownership as advertised in heartbeats.
     #[must_use]
     pub fn claims_heard(&self) -> Claims {
         self.hearsay.claims()
     }
 
-    /// In which epochs these are said to be owned, in their order.
+    /// The advertised epoch of each range, in input order.
     pub fn epochs(&self, ranges: impl Iterator<Item = RangeId>) -> Vec<u64> {
         self.hearsay.epochs(ranges)
     }
 
-    /// Up to where state is durable, whichever of so many ranges an event went to; `None` while some have no owner.
+    /// The offsets up to which all ranges are snapshotted; `None` while some have no owner.
     #[must_use]
     pub fn durable(&self, ranges: u32) -> Option<OffsetVector> {
         self.hearsay.durable(ranges)
     }
 
-    /// Whether this node speaks for all where one is enough.
+    /// Whether this is the live node with the lowest id, which does the work that only one node should do.
     #[must_use]
     pub fn is_first(&self) -> bool {
         self.hearsay.is_first()
     }
 
-    /// The others are to make durable what they own, now.
+    /// Requests immediate snapshots from the other nodes.
     pub fn hurry(&self) {
         self.hearsay.seats().iter().for_each(|seat| self.links.say(seat.life.node, Word::Hurry));
     }
 
-    /// Whether somebody could take over from a node.
+    /// Whether some node can take over from `leaving`.
     #[must_use]
     pub fn has_heirs(&self, leaving: NodeId) -> bool {
         self.all().iter().any(|it| it.member.node() != leaving && it.is_there() && it.member.intent == Intent::Stay)
     }
 
-    /// Says goodbye: nobody has to find out that this node is gone.
+    /// Announces departure, so that peers need not wait for failure detection.
     pub async fn part(&self) {
         let gossip = self.gossip.lock().unwrap_or_else(PoisonError::into_inner).take();
         if tokio::task::spawn_blocking(move || drop(gossip)).await.is_err() {
@@ -271,7 +265,7 @@ impl Neighbours {
         }
     }
 
-    /// An operator wants this of a node.
+    /// Sets a node's intent on behalf of an operator.
     pub fn ask_to_intend(&self, node: NodeId, intent: Intent) {
         if node == self.node() { self.hearsay.intend(intent) } else { self.links.say(node, Word::Intend(intent)) }
     }
@@ -304,7 +298,7 @@ impl Neighbours {
         }
     }
 
-    /// Tells everybody, this node included, what is to be known of it.
+    /// Sends a heartbeat to all members and records it locally.
     fn tell_all(&self, me: Incarnation) {
         let notice = self.notice(me);
         self.hearsay.notice(notice.clone());
@@ -342,7 +336,7 @@ impl Company for Neighbours {
             listener: Box::new(move |seats| hearsay.heard(seats)),
         })?;
         *self.gossip.lock().unwrap_or_else(PoisonError::into_inner) = Some(gossip);
-        // It was taken out above, so this is the first time.
+        // The socket can be taken only once, so this is the first call.
         let _ = self.joined.set((me, Instant::now()));
         Ok(())
     }
@@ -396,7 +390,7 @@ impl Elsewhere for Neighbours {
     }
 }
 
-/// Keeps telling the others for as long as `neighbours` is used elsewhere.
+/// Sends heartbeats until the task is aborted.
 pub async fn keep_telling(neighbours: Arc<Neighbours>) {
     loop {
         tokio::time::sleep(NOTICE_EVERY).await;
@@ -406,7 +400,7 @@ pub async fn keep_telling(neighbours: Arc<Neighbours>) {
     }
 }
 
-/// Names are what people type; 32 bits of their hash keep a million grids of a hundred nodes apart from a double.
+/// A 32-bit hash of the name. About one in a million clusters of a hundred nodes has a collision.
 #[must_use]
 pub fn node_of(name: &str) -> NodeId {
     NodeId((xxh3_64(name.as_bytes()) >> 32) as u32)
@@ -416,7 +410,7 @@ fn host_name() -> String {
     rustix::system::uname().nodename().to_string_lossy().into_owned()
 }
 
-/// The address that others use.
+/// The address to advertise to other nodes.
 async fn reached_at(settings: &GridSettings, bound: SocketAddr) -> Result<SocketAddr, PeerError> {
     let with = |ip: IpAddr| SocketAddr::new(ip, bound.port());
     if let Some(host) = &settings.advertise {
@@ -427,7 +421,7 @@ async fn reached_at(settings: &GridSettings, bound: SocketAddr) -> Result<Socket
     if !bound.ip().is_unspecified() {
         return Ok(bound);
     }
-    // Nothing is sent: the system says which way a datagram would take.
+    // Connecting a UDP socket sends nothing; it only selects the route.
     for seed in &settings.seeds {
         let socket = UdpSocket::bind(ANY).and_then(|socket| socket.connect(seed).and_then(|()| socket.local_addr()));
         if let Ok(own) = socket {

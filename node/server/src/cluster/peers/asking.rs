@@ -1,4 +1,4 @@
-//! Questions to other nodes and their answers, sealed like everything between nodes. Knows no state.
+//! The client for reads forwarded to other nodes. Requests and replies are encrypted with the cluster's keys.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -17,14 +17,12 @@ use crate::cluster::gossip::Keyring;
 use crate::routing::{Question, Reply};
 use crate::tls::Dial;
 
-/// A node that takes no connection for so long is asked nothing.
 const CONNECT_MAX: Duration = Duration::from_millis(500);
-/// A connection on which nothing comes back is given up after twice this: its node stopped without a word.
+/// Keepalive interval and timeout: an unresponsive connection is closed after twice this.
 const ALIVE_EVERY: Duration = Duration::from_secs(1);
-/// What a sealed message may take at most, with room for its seal.
+/// Maximum size of a message, including encryption overhead.
 pub(super) const MESSAGE_BYTES_MAX: usize = OBJECT_BYTES_MAX + (64 << 10);
 
-/// See the module.
 pub(super) struct Asking {
     hearsay: Arc<Hearsay>,
     keyring: Arc<Keyring>,
@@ -37,7 +35,7 @@ impl Asking {
         Self { hearsay, keyring, dial, channels: Mutex::default() }
     }
 
-    /// Asks a node; `None` where no answer comes until then.
+    /// Sends a request; `None` if it fails or the deadline passes.
     pub(super) async fn ask(&self, node: NodeId, question: &Question, deadline: Instant) -> Option<Reply> {
         let answered = tokio::time::timeout_at(deadline.into(), self.try_ask(node, question)).await.ok()?;
         answered
@@ -56,7 +54,7 @@ impl Asking {
         Ok(codec::decode::<Reply>(&opened)?)
     }
 
-    /// The connection to a node, which is made with the first question and again when it broke.
+    /// The client for a node. It connects on first use and reconnects after failures.
     fn client(&self, node: NodeId) -> anyhow::Result<PeerClient<Channel>> {
         let address =
             self.hearsay.seat(node).ok_or_else(|| anyhow::anyhow!("the node is not a cluster member"))?.address;

@@ -1,4 +1,4 @@
-//! What is heard of the grid's nodes, for everybody who asks. Knows no socket.
+//! The membership state, built from gossip and heartbeats.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
@@ -13,24 +13,23 @@ use super::message::Notice;
 use crate::cluster::gossip::Seat;
 use crate::telemetry::names::MEMBER_STATES;
 
-/// A node, as people are told of it.
+/// A member as displayed to users.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Neighbour {
-    /// What placement is told.
+    /// The input to placement.
     pub member: Member,
-    /// What people call it.
     pub name: String,
     /// Where other nodes reach it.
     pub seat: Seat,
-    /// Whether it answers reads, and where.
+    /// Whether it serves reads.
     pub serves: bool,
-    /// See `serves`.
+    /// The address at which it serves reads.
     pub address: String,
-    /// Its definitions.
+    /// The control index of its active definitions.
     pub index: ControlIndex,
     /// How many ranges it owns.
     pub owned: usize,
-    /// How many it answers for.
+    /// How many ranges it serves.
     pub held: usize,
 }
 
@@ -46,7 +45,7 @@ impl Neighbour {
         }]
     }
 
-    /// Whether it is held to live.
+    /// Whether it is alive or only suspected.
     #[must_use]
     pub fn is_there(&self) -> bool {
         self.member.liveness < Liveness::Down
@@ -56,15 +55,15 @@ impl Neighbour {
 #[derive(Debug, Default)]
 struct Heard {
     me: Option<(Seat, Nonce)>,
-    /// What this node has in mind.
+    /// This node's own intent.
     intent: Intent,
-    /// The others, as gossip has them.
+    /// The other members, from gossip.
     seats: BTreeMap<NodeId, (Seat, Liveness)>,
     notices: BTreeMap<NodeId, Notice>,
     claims: Claims,
 }
 
-/// A node that is there, and has said what it is.
+/// A member known from both gossip and a heartbeat.
 struct Present<'h> {
     seat: &'h Seat,
     liveness: Liveness,
@@ -80,7 +79,7 @@ impl Present<'_> {
 }
 
 impl Heard {
-    /// This node and the others, by name.
+    /// All such members, including this node, sorted by name.
     fn present<'h>(&'h self) -> Vec<Present<'h>> {
         let me = self.me.iter().map(|(seat, _)| (seat, Liveness::Alive));
         let seats = self.seats.values().map(|(seat, liveness)| (seat, *liveness)).chain(me);
@@ -93,7 +92,8 @@ impl Heard {
         all
     }
 
-    /// What a node owned when it was last heard, without what others have claimed since: a node that is lost says nothing any more.
+    /// The ranges owned according to a heartbeat, minus those claimed by other nodes since: a failed node sends no
+    /// update.
     fn owned<'h>(&'h self, notice: &'h Notice) -> impl Iterator<Item = RangeId> + 'h {
         let ranges = notice.owned.iter().map(|(range, _)| *range);
         ranges.filter(|range| self.claims.owner(*range) == Some(notice.from))
@@ -106,7 +106,7 @@ impl Heard {
         let mut holders: Vec<(Liveness, bool, NodeId)> = Vec::new();
         for notice in self.notices.values().filter(|notice| Some(notice.from.node) != me && notice.held.contains(range))
         {
-            // What an earlier life held says nothing.
+            // Ignore heartbeats of an earlier incarnation.
             let seat = self.seats.get(&notice.from.node).filter(|(seat, _)| seat.life == notice.from);
             if let Some((_, liveness)) = seat.filter(|(_, liveness)| *liveness < Liveness::Down) {
                 holders.push((*liveness, owner != Some(notice.from), notice.from.node));
@@ -117,11 +117,10 @@ impl Heard {
     }
 }
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(super) struct Hearsay {
     heard: RwLock<Heard>,
-    /// Who has stopped to answer, which gossip notices half a second later.
+    /// Nodes that have stopped replying. Gossip detects them half a second later.
     hearing: Mutex<Hearing<NodeId>>,
 }
 
@@ -134,17 +133,17 @@ impl Hearsay {
         self.heard.write().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// This node's life has begun, in this grid.
+    /// Records this node's identity and cluster.
     pub(super) fn join(&self, me: Seat, grid: Nonce) {
         self.write().me = Some((me, grid));
     }
 
-    /// This life and its grid, once it has begun.
+    /// This incarnation and its cluster's nonce, once it has joined.
     pub(super) fn me(&self) -> Option<(Incarnation, Nonce)> {
         self.read().me.as_ref().map(|(seat, grid)| (seat.life, *grid))
     }
 
-    /// Gossip says who is there; of several lives of a node the newest counts.
+    /// Replaces the member list with that from gossip, keeping the newest incarnation of each node.
     pub(super) fn heard(&self, all: Vec<(Seat, Liveness)>) {
         let mut heard = self.write();
         heard.seats.clear();
@@ -156,12 +155,11 @@ impl Hearsay {
         }
     }
 
-    /// Who answers questions.
     pub(super) fn hearing(&self) -> MutexGuard<'_, Hearing<NodeId>> {
         self.hearing.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A node says what it is. One that speaks may answer, too.
+    /// Records a heartbeat, which also marks its sender as responsive.
     pub(super) fn notice(&self, notice: Notice) {
         self.hearing().answered(&notice.from.node);
         let mut heard = self.write();
@@ -172,50 +170,47 @@ impl Hearsay {
         }
     }
 
-    /// This node has something else in mind.
     pub(super) fn intend(&self, intent: Intent) {
         self.write().intent = intent;
     }
 
-    /// What this node has in mind.
     pub(super) fn intent(&self) -> Intent {
         self.read().intent
     }
 
-    /// Others that are not held to be dead.
+    /// The other members that are not down.
     pub(super) fn seats(&self) -> Vec<Seat> {
         let heard = self.read();
         heard.seats.values().filter(|(_, liveness)| *liveness < Liveness::Down).map(|(seat, _)| seat.clone()).collect()
     }
 
-    /// Where a node is reached.
     pub(super) fn seat(&self, node: NodeId) -> Option<Seat> {
         self.read().seats.get(&node).map(|(seat, _)| seat.clone())
     }
 
-    /// Other nodes that answer for a range: those that are well first, of them the owner.
+    /// The other nodes that serve a range: healthy ones first, and among them the owner.
     pub(super) fn holders(&self, range: RangeId) -> Vec<NodeId> {
         let mut holders = self.read().holders(range);
         self.hearing().order(&mut holders);
         holders
     }
 
-    /// Whether other nodes that stay answer for all of these.
+    /// Whether all these ranges are served by other nodes that are not leaving.
     pub(super) fn is_held_elsewhere(&self, ranges: &RangeSet) -> bool {
         let heard = self.read();
         let stays = |node: &NodeId| heard.notices.get(node).is_some_and(|notice| notice.intent == Intent::Stay);
         ranges.iter().all(|range| heard.holders(range).iter().any(stays))
     }
 
-    /// Whether there are others and each of them has said what it is.
+    /// Whether there are peers and each has sent a heartbeat.
     pub(super) fn knows_everybody(&self) -> bool {
         let (seats, heard) = (self.seats(), self.read());
         !seats.is_empty()
             && seats.iter().all(|seat| heard.notices.get(&seat.life.node).is_some_and(|it| it.from == seat.life))
     }
 
-    /// Up to where state is durable, whichever of so many ranges an event went to; `None` while nobody is heard to own some of them.
-    /// A range that changed its owner since a notice stands further than the notice says.
+    /// The offsets up to which all ranges are snapshotted; `None` while some have no known owner. This is a lower
+    /// bound: a range that changed owner since a heartbeat may be further ahead.
     pub(super) fn durable(&self, ranges: u32) -> Option<OffsetVector> {
         let heard = self.read();
         let owners = || heard.notices.values().filter(|notice| heard.owned(notice).next().is_some());
@@ -230,7 +225,7 @@ impl Hearsay {
         Some(durable.fold(first, least))
     }
 
-    /// Whether this node speaks for all where one is enough.
+    /// Whether this node has the lowest id among the members that are not down.
     pub(super) fn is_first(&self) -> bool {
         let heard = self.read();
         let me = heard.me.as_ref().map(|(seat, _)| seat.life.node);
@@ -238,7 +233,7 @@ impl Hearsay {
         others.map(|(node, _)| Some(*node)).all(|node| me <= node)
     }
 
-    /// In which epochs these are said to be owned, in their order.
+    /// The advertised epoch of each range, in input order.
     pub(super) fn epochs(&self, ranges: impl Iterator<Item = RangeId>) -> Vec<u64> {
         let heard = self.read();
         ranges.map(|range| heard.claims.epoch(range).0).collect()
@@ -252,7 +247,7 @@ impl Hearsay {
         self.read().present().into_iter().map(|present| present.member()).collect()
     }
 
-    /// Who may read partitions of the log for everybody: nobody who begins, leaves or is silent.
+    /// The nodes eligible to read partitions for the cluster: serving, alive and not leaving.
     pub(super) fn readers(&self) -> Vec<Candidate> {
         let heard = self.read();
         let reads =
@@ -260,7 +255,7 @@ impl Hearsay {
         heard.present().into_iter().filter(reads).map(|it| it.member().candidate(false)).collect()
     }
 
-    /// Everybody of whom both is known: that it is there, and what it is.
+    /// All members known from both gossip and a heartbeat.
     pub(super) fn all(&self) -> Vec<Neighbour> {
         let heard = self.read();
         let neighbour = |present: Present<'_>| Neighbour {

@@ -1,4 +1,4 @@
-//! One stream to each other node, made when there is something to say. What does not get through is lost: nobody waits.
+//! One outgoing stream per peer, opened on first use. Sending never blocks; undeliverable messages are dropped.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -19,11 +19,9 @@ use super::message::{Said, Word};
 use crate::cluster::gossip::Keyring;
 use crate::tls::Dial;
 
-/// Messages that wait for one node; more than that are lost.
+/// Queue capacity per peer. Excess messages are dropped.
 const WAITING_MAX: usize = 1024;
-/// A node that does not take a connection is dead or far away.
 const CONNECT_MAX: Duration = Duration::from_secs(1);
-/// A stream that broke is made again after this long.
 const AGAIN: Duration = Duration::from_millis(100);
 
 struct Line {
@@ -31,7 +29,6 @@ struct Line {
     waiting: Sender<Sealed>,
 }
 
-/// See the module.
 pub(super) struct Links {
     runtime: Handle,
     hearsay: Arc<Hearsay>,
@@ -45,7 +42,7 @@ impl Links {
         Self { runtime, hearsay, keyring, dial, lines: Mutex::default() }
     }
 
-    /// Says something to a node, or loses it.
+    /// Sends a message, best effort.
     pub(super) fn say(&self, to: NodeId, word: Word) {
         let (Some((from, grid)), Some(seat)) = (self.hearsay.me(), self.hearsay.seat(to)) else { return };
         let body = match codec::encode(&Said { from, word }) {
@@ -69,7 +66,7 @@ impl Links {
     }
 }
 
-/// Carries messages to one address until nobody has any more.
+/// Forwards queued messages to one address, reconnecting as needed, until the queue is closed.
 async fn carry(dial: Dial, address: SocketAddr, mut waiting: Receiver<Sealed>) {
     while let Some(first) = waiting.recv().await {
         if let Err(error) = stream(&dial, address, first, &mut waiting).await {

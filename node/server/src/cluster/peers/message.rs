@@ -1,4 +1,4 @@
-//! What nodes say to each other over their streams, in the one codec. Any of it may be lost, doubled or late.
+//! Messages on the streams between nodes. Any of them may be lost, duplicated or delayed.
 
 use featuregrid_actors::feed::Between;
 use featuregrid_actors::ownership::Message;
@@ -9,7 +9,7 @@ use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::range::{RangeId, RangeSet};
 use serde::{Deserialize, Serialize};
 
-/// What a node is and has, repeated all the time.
+/// A node's description and ranges, sent periodically.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Notice {
     pub(super) from: Incarnation,
@@ -22,30 +22,28 @@ pub(super) struct Notice {
     pub(super) index: ControlIndex,
     pub(super) address: String,
     pub(super) owned: Vec<(RangeId, Epoch)>,
-    /// Up to where all that it owns is durable.
+    /// The offsets up to which all its owned ranges are snapshotted.
     pub(super) durable: OffsetVector,
-    /// Ranges that it answers for.
+    /// The ranges it serves.
     pub(super) held: RangeSet,
 }
 
-/// One message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Word {
-    /// See [`Notice`].
     Notice(Notice),
-    /// Protocols B and C, for one life.
+    /// Protocols B and C, addressed to one incarnation.
     Steward { to: Incarnation, message: Message },
-    /// An operator wants this of the node.
+    /// An operator sets the node's intent.
     Intend(Intent),
-    /// Somebody waits until everything is durable.
+    /// Requests an immediate snapshot of all owned ranges.
     Hurry,
-    /// An operator wants a range of the node to be there.
+    /// An operator requests the transfer of a range.
     Give { range: RangeId, to: Incarnation },
     /// Protocol A.
     Feed(Between),
 }
 
-/// And who says it.
+/// A message with its sender.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Said {
     pub(super) from: Incarnation,

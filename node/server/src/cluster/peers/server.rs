@@ -1,4 +1,4 @@
-//! Hears other nodes: what does not open with the grid's key is nobody's. Decides nothing.
+//! The gRPC server for other nodes. It rejects messages that are not encrypted with a key of the cluster.
 
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
@@ -19,7 +19,7 @@ use crate::listening::{Bound, GIVEN_UP_MAX, Listening};
 use crate::routing::{Grid, Question};
 use crate::tls::Tls;
 
-/// See the module; listens until it is dropped.
+/// Listens until it is dropped.
 pub(super) struct PeerServer {
     _listening: Listening,
 }
@@ -36,7 +36,7 @@ impl PeerServer {
     }
 }
 
-/// Whom to tell, and who answers.
+/// Dispatches incoming messages and forwarded reads.
 pub(super) struct Ear {
     pub(super) keyring: Arc<Keyring>,
     pub(super) hearsay: Arc<Hearsay>,
@@ -50,7 +50,7 @@ impl Peer for Ear {
     async fn speak(&self, request: Request<Streaming<Sealed>>) -> Result<Response<Heard>, Status> {
         let mut stream = request.into_inner();
         while let Some(Sealed { body }) = stream.message().await? {
-            // Before the life has begun nobody knows which grid is ours.
+            // The cluster's nonce is unknown until the incarnation has joined.
             let Some((_, grid)) = self.hearsay.me() else { continue };
             let Some(message) = self.keyring.open(grid, &body) else {
                 return Err(Status::permission_denied(

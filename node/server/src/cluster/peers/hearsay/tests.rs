@@ -1,4 +1,4 @@
-//! What a lost node said last is not held against those that took its place; who has stopped to answer is asked last until it speaks.
+//! Tests of stale heartbeats from failed nodes and of the ordering of unresponsive nodes.
 use featuregrid_protocol::ids::{Epoch, Offset, PartitionId};
 
 use super::*;
@@ -7,7 +7,7 @@ fn life(node: u32) -> Incarnation {
     Incarnation { node: NodeId(node), boot: 1 }
 }
 
-/// Says that it owns these ranges, of four, in this epoch, and that they are durable up to there.
+/// A heartbeat that claims these ranges, out of four, with the given epoch and snapshot offset.
 fn notice(node: u32, owned: &[usize], epoch: u64, durable: Offset) -> Notice {
     let ranges = RangeId::split_evenly(4);
     Notice {
@@ -26,18 +26,18 @@ fn notice(node: u32, owned: &[usize], epoch: u64, durable: Offset) -> Notice {
 }
 
 #[test]
-fn a_lost_node_does_not_keep_the_grid_from_being_durable() {
+fn failed_node_does_not_hold_back_durable_offsets() {
     let hearsay = Hearsay::default();
     let durable = || hearsay.durable(4).map(|durable| durable.get(PartitionId(0)));
     hearsay.notice(notice(1, &[0, 1], 1, 70));
-    assert_eq!(durable(), None, "nobody is heard to own the others");
+    assert_eq!(durable(), None, "the other ranges have no known owner");
     hearsay.notice(notice(2, &[2, 3], 1, 50));
     assert_eq!(durable(), Some(50));
     // The second is lost, and the first has taken one of its ranges so far.
     let seat = |node| Seat { life: life(node), address: ([127, 0, 0, 1], 1).into(), denials: 0 };
     hearsay.heard(vec![(seat(1), Liveness::Alive), (seat(2), Liveness::Down)]);
     hearsay.notice(notice(1, &[0, 1, 2], 2, 80));
-    assert_eq!(durable(), Some(50), "the other range stands where it stood");
+    assert_eq!(durable(), Some(50), "the other range has not advanced");
     hearsay.notice(notice(1, &[0, 1, 2, 3], 2, 90));
     assert_eq!(durable(), Some(90));
     let owned: Vec<_> = hearsay.all().iter().map(|neighbour| (neighbour.state(), neighbour.owned)).collect();
@@ -45,7 +45,7 @@ fn a_lost_node_does_not_keep_the_grid_from_being_durable() {
 }
 
 #[test]
-fn who_has_stopped_to_answer_is_asked_last_until_it_speaks() {
+fn unresponsive_node_is_queried_last_until_its_next_heartbeat() {
     let (hearsay, range) = (Hearsay::default(), RangeId::split_evenly(4)[0]);
     let seat = |node| Seat { life: life(node), address: ([127, 0, 0, 1], 1).into(), denials: 0 };
     hearsay.heard(vec![(seat(1), Liveness::Alive), (seat(2), Liveness::Alive)]);

@@ -1,10 +1,12 @@
-//! Makes what shards hold durable, range by range, while they go on. Decides nothing: [`Cadence`] says which range is due,
-//! the shard walks it in slices, the keeper writes part and manifest.
+//! Snapshots owned ranges while the shards keep processing rows. [`Cadence`] selects the next range, its shard scans it
+//! in slices, and the ownership task writes part and manifest.
 //!
 //! ```text
-//! due -> walk (shard, in slices) -> part (encoded beside it) -> upload -> manifest by CAS -> offsets for lag tools
-//! without news -> all such ranges at once -> the node's record, with the lease's next renewal
+//! changed range -> scan (in slices) -> encode (background) -> upload -> manifest by CAS -> offsets for lag tools
+//! idle ranges   -> offsets recorded in one batch, with the next lease renewal
 //! ```
+//! `debt` bounds pending uploads, `record` advances idle ranges, `handover` supports transfers, `lag` publishes
+//! offsets, and `restore` and `recovery` load snapshots.
 
 mod debt;
 mod handover;
@@ -33,15 +35,15 @@ use super::ownership::{DurableError, Ledger};
 use crate::routing::{Grid, Phase};
 use crate::{background, clock};
 
-/// How often is looked which range is due: well below the shortest interval.
+/// Scheduling interval, well below the shortest snapshot interval.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
-/// A store that refuses is mentioned this often.
+/// Minimum interval between warnings about failed snapshots.
 const COMPLAIN_EVERY: Span = Span::seconds(30);
 
-/// Says how many records of the log were applied since the node began.
+/// Returns the number of records applied since the node started.
 pub type Applied = Box<dyn Fn() -> u64 + Send + Sync>;
 
-/// Why a range was not made durable this time.
+/// Why a snapshot attempt failed.
 #[derive(Debug, Error)]
 enum FailedError {
     #[error("the shard is restarting")]
@@ -56,7 +58,7 @@ enum FailedError {
     Durable(#[from] DurableError),
 }
 
-/// What was done, for status and metrics.
+/// Snapshot counters for status and metrics.
 #[derive(Debug, Default)]
 pub struct Durability {
     bases: AtomicU64,
@@ -66,19 +68,19 @@ pub struct Durability {
     bytes: AtomicU64,
     /// Parts that were encoded and are not committed.
     debt: Debt,
-    /// Age of the oldest durable state, microseconds, when last looked.
+    /// Age of the oldest snapshot at the last check, in microseconds.
     oldest: AtomicI64,
     alarm: AtomicBool,
 }
 
-/// [`Durability`] at an instant.
+/// A point-in-time copy of [`Durability`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DurabilityFacts {
     /// Bases committed.
     pub bases: u64,
     /// Deltas committed.
     pub deltas: u64,
-    /// Times a range moved on in the node's record.
+    /// Times an idle range was advanced through the lease.
     pub quiet: u64,
     /// Attempts that failed.
     pub failed: u64,
@@ -86,14 +88,13 @@ pub struct DurabilityFacts {
     pub bytes: u64,
     /// Bytes of parts that wait for the store.
     pub debt: u64,
-    /// Age of the oldest durable state.
+    /// Age of the oldest snapshot.
     pub oldest: Span,
     /// Whether that is too old.
     pub alarm: bool,
 }
 
 impl Durability {
-    /// Now.
     #[must_use]
     pub fn facts(&self) -> DurabilityFacts {
         let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
@@ -110,25 +111,23 @@ impl Durability {
     }
 }
 
-/// Everything that an attempt needs.
 #[derive(Clone)]
 struct Shared {
     grid: Arc<Grid>,
     ledger: Ledger,
     durability: Arc<Durability>,
-    /// The node's record has no room: ranges without news are committed like all others.
+    /// The offsets of idle ranges do not fit into the lease, so they are committed like other ranges.
     is_record_full: Arc<AtomicBool>,
 }
 
-/// What a range's turn came to.
 enum Turn {
-    /// Its state is durable.
+    /// A part was committed.
     Durable,
-    /// There is nothing to write: the node's record moves it on.
+    /// The range has no new rows; it is advanced through the lease.
     Quiet,
 }
 
-/// Makes ranges durable until it is dropped.
+/// The snapshot tasks. They stop on drop.
 pub struct Snapshots {
     cadence: Arc<Mutex<Cadence>>,
     durability: Arc<Durability>,
@@ -136,8 +135,8 @@ pub struct Snapshots {
 }
 
 impl Snapshots {
-    /// Each range of the node once in `interval`, from when it stands and is owned. `applied` counts the records of the log
-    /// that were applied so far.
+    /// Snapshots each range once per `interval` after it is restored and owned. `applied` counts the records applied so
+    /// far.
     #[must_use]
     pub fn start(grid: Arc<Grid>, ledger: Ledger, interval: Span, applied: Applied) -> Self {
         let durability = Arc::new(Durability::default());
@@ -149,13 +148,11 @@ impl Snapshots {
         Self { cadence, durability, tasks: [task, recording, handing] }
     }
 
-    /// What was done.
     #[must_use]
     pub fn durability(&self) -> DurabilityFacts {
         self.durability.facts()
     }
 
-    /// Each range once in another interval from now on.
     pub fn set_interval(&self, interval: Span) {
         self.cadence.lock().unwrap_or_else(PoisonError::into_inner).set_interval(clock::monotonic(), interval);
     }
@@ -181,7 +178,7 @@ async fn run(shared: Shared, cadence: Arc<Mutex<Cadence>>, applied: Applied) {
             Some(ended) = attempts.join_next() => {
                 let Ok((range, done)) = ended else { continue };
                 let now = clock::monotonic();
-                // What was given away meanwhile, or is about to be, its new owner makes durable.
+                // A range that was or is being transferred is snapshotted by its new owner.
                 let is_gone = shared.ledger.owned().of(range).is_none()
                     || matches!(done, Err(FailedError::Durable(DurableError::Lost(_))));
                 let is_leaving =
@@ -195,7 +192,7 @@ async fn run(shared: Shared, cadence: Arc<Mutex<Cadence>>, applied: Applied) {
                 }
                 let mut cadence = cadence.lock().unwrap_or_else(PoisonError::into_inner);
                 if is_gone {
-                    // Should it be back already, it is new again.
+                    // If it is already owned again, it is scheduled as a new range.
                     known.remove(&range);
                     cadence.disown(range);
                 }
@@ -210,7 +207,7 @@ async fn run(shared: Shared, cadence: Arc<Mutex<Cadence>>, applied: Applied) {
         if shared.ledger.take_hurry() {
             cadence.hurry(now);
         }
-        // What was taken over is owned before it is here.
+        // After a takeover, a range can be owned before it is restored.
         let mut owned = shared.ledger.owned().ranges();
         owned.retain(|range| shared.grid.holdings().phase(*range) >= Phase::Joining);
         if owned != known {
@@ -218,7 +215,7 @@ async fn run(shared: Shared, cadence: Arc<Mutex<Cadence>>, applied: Applied) {
             cadence.own(now, applied, owned.difference(&known).copied().collect::<Vec<_>>().into_iter());
             known = owned;
         }
-        // Without a lease nothing can be committed: no page is encoded in vain.
+        // Without a lease nothing can be committed, so do not encode.
         while shared.ledger.is_leased()
             && let Some(range) = cadence.begin(now, applied)
         {
@@ -249,7 +246,7 @@ impl Shared {
         let since = (!base_is_due(&manifest.parts)).then_some(v);
         let walked = shard.walk(range, since).await.map_err(|_| FailedError::Gone)?.ok_or(FailedError::Gone)?;
         let is_delta = walked.head().since.is_some();
-        // Pages and ids grow a little by what says how long they are, and then shrink.
+        // An upper bound: length prefixes enlarge pages and ids before compression.
         let ids: usize = walked.head().ids.iter().map(|list| list.known.len() * ID_BYTES_MAX as usize).sum();
         let most = walked.bytes() / 4 * 5 + ids + BLOCK_BYTES;
         let mut room = self.durability.debt.room_for(most).await.ok_or(FailedError::Gone)?;

@@ -1,4 +1,4 @@
-//! Up to where state is durable, over all ranges; and tells the log so, for tools that watch lag and for nobody else. Knows no consumer group.
+//! Computes the offsets up to which all ranges are snapshotted, and commits them to the log for lag monitoring only.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -7,17 +7,17 @@ use featuregrid_protocol::position::OffsetVector;
 
 use super::Node;
 
-/// What became durable is told at most so often: tools look every few seconds.
+/// Minimum interval between commits; monitoring tools poll every few seconds.
 const TELL_EVERY: Duration = Duration::from_secs(2);
-/// A log that does not take it is mentioned this often; nothing depends on it.
+/// Minimum interval between warnings about failed commits. Long, because no state depends on them.
 const COMPLAIN_EVERY: Duration = Duration::from_secs(600);
 
-/// Tells it for as long as the node runs.
+/// Commits the snapshot offsets periodically; never returns.
 pub async fn tell_durable(node: &Node) {
     let (mut told, mut complained) = (OffsetVector::default(), None::<Instant>);
     loop {
         tokio::time::sleep(TELL_EVERY).await;
-        // Of several nodes one tells it: else offsets would fall with who spoke last.
+        // Only one node commits; otherwise the offsets could go backwards.
         if node.neighbours.as_ref().is_some_and(|neighbours| !neighbours.is_first()) {
             continue;
         }

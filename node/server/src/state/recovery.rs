@@ -1,5 +1,4 @@
-//! Which ranges of a beginning node stand already, and which comes next: one that somebody asks for goes before all others,
-//! so that what is hot is back first. Knows neither store nor shard.
+//! Tracks which ranges a starting node has restored, and picks the next. Ranges with waiting reads go first.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -8,11 +7,10 @@ use std::sync::{Mutex, PoisonError};
 use featuregrid_protocol::range::RangeId;
 use tokio::sync::watch;
 
-/// See the module.
 #[derive(Debug)]
 pub struct Recovery {
     awaited: Mutex<Awaited>,
-    /// `None` until every range stands, or one cannot.
+    /// `None` until every range is restored or one has failed.
     ended: watch::Sender<Option<Result<(), String>>>,
     ranges: AtomicU64,
     bytes: AtomicU64,
@@ -20,14 +18,14 @@ pub struct Recovery {
 
 #[derive(Debug, Default)]
 struct Awaited {
-    /// Those that do not stand yet.
+    /// Ranges not restored yet.
     all: BTreeSet<RangeId>,
-    /// Those of them that somebody asked for.
+    /// Those of them that a read has requested.
     hot: BTreeSet<RangeId>,
 }
 
 impl Recovery {
-    /// Of a node that is to hold these ranges.
+    /// Tracks the recovery of these ranges.
     #[must_use]
     pub fn of(ranges: impl IntoIterator<Item = RangeId>) -> Self {
         let all: BTreeSet<RangeId> = ranges.into_iter().collect();
@@ -36,7 +34,7 @@ impl Recovery {
         Self { awaited, ended, ranges, bytes }
     }
 
-    /// Whether a range is still to come; by this question it comes sooner.
+    /// Whether a range has yet to be restored. If so, it is prioritized.
     pub fn awaits(&self, range: RangeId) -> bool {
         let mut awaited = self.awaited.lock().unwrap_or_else(PoisonError::into_inner);
         let awaits = awaited.all.contains(&range);
@@ -46,14 +44,14 @@ impl Recovery {
         awaits
     }
 
-    /// Takes the next range out of those that a shard has left.
+    /// Removes and returns the next range to restore from `left`.
     pub(crate) fn next_of(&self, left: &mut Vec<RangeId>) -> Option<RangeId> {
         let awaited = self.awaited.lock().unwrap_or_else(PoisonError::into_inner);
         let hot = left.iter().position(|range| awaited.hot.contains(range));
         (!left.is_empty()).then(|| left.remove(hot.unwrap_or(0)))
     }
 
-    /// A range stands, from so many bytes of parts.
+    /// Records that a range was restored from `bytes` bytes of parts.
     pub(crate) fn stands(&self, range: RangeId, bytes: u64) {
         if bytes > 0 {
             self.ranges.fetch_add(1, Ordering::Relaxed);
@@ -67,30 +65,27 @@ impl Recovery {
         }
     }
 
-    /// A range cannot stand: the node is not to go on.
+    /// Records that a range cannot be restored, which is fatal for the node.
     pub fn fail(&self, why: String) {
         self.ended.send_if_modified(|ended| ended.is_none() && ended.replace(Err(why)).is_none());
     }
 
-    /// Whether every range stands.
+    /// Whether every range is restored.
     #[must_use]
     pub fn is_complete(&self) -> bool {
         matches!(&*self.ended.borrow(), Some(Ok(())))
     }
 
-    /// Why it ended without that, if it did.
+    /// Why recovery failed, if it did.
     #[must_use]
     pub fn failure(&self) -> Option<String> {
         self.ended.borrow().as_ref().and_then(|ended| ended.clone().err())
     }
 
-    /// Waits until every range stands.
-    ///
-    /// # Errors
-    /// Why one cannot.
+    /// Waits until every range is restored, or returns why recovery failed.
     pub async fn complete(&self) -> Result<(), String> {
         let mut ended = self.ended.subscribe();
-        // The sender lives as long as this does.
+        // `self` holds the sender, so the channel stays open.
         let ended = ended.wait_for(Option::is_some).await.map(|ended| ended.clone());
         ended.ok().flatten().unwrap_or(Ok(()))
     }
@@ -110,11 +105,10 @@ impl Recovery {
 
 #[cfg(test)]
 mod tests {
-    //! What is asked for comes next; the end is told once.
     use super::*;
 
     #[tokio::test]
-    async fn what_is_asked_for_comes_first() {
+    async fn requested_ranges_are_restored_first() {
         let ranges = RangeId::split_evenly(4);
         let recovery = Recovery::of(ranges.clone());
         let mut left = ranges.clone();
@@ -132,7 +126,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn one_range_that_cannot_stand_ends_it() {
+    async fn one_failed_range_fails_recovery() {
         let recovery = Recovery::of(RangeId::split_evenly(2));
         recovery.fail("damaged".to_owned());
         assert_eq!(recovery.complete().await, Err("damaged".to_owned()));

@@ -1,4 +1,4 @@
-//! Parts that are encoded and wait for the store: how many bytes, and never more than a bound. Knows no store.
+//! Counts and bounds the bytes of encoded parts that wait for upload.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -6,17 +6,16 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use featuregrid_protocol::limits::SNAPSHOT_DEBT_BYTES_MAX;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// Room is handed out in pieces of so many bytes: a semaphore counts in 32 bits.
+/// Bytes per semaphore permit, because permit counts are 32-bit.
 const PIECE: usize = 4 << 10;
 
-/// See the module.
 #[derive(Clone, Debug)]
 pub(super) struct Debt {
     room: Arc<Semaphore>,
     bytes: Arc<AtomicU64>,
 }
 
-/// Room for one part, until it is durable or given up.
+/// Capacity reserved for one part until it is committed or abandoned.
 #[derive(Debug)]
 pub(super) struct Room {
     permit: OwnedSemaphorePermit,
@@ -31,14 +30,14 @@ impl Default for Debt {
 }
 
 impl Debt {
-    /// Waits for room for a part that will have at most so many bytes; one that may need all of it waits until no other is there.
+    /// Waits for capacity for a part of at most `bytes`. A part that may exceed the whole limit waits until no other is
+    /// pending.
     pub(super) async fn room_for(&self, bytes: usize) -> Option<Room> {
         let pieces = pieces(bytes).min(SNAPSHOT_DEBT_BYTES_MAX / PIECE);
         let permit = Arc::clone(&self.room).acquire_many_owned(pieces as u32).await.ok()?;
         Some(Room { permit, bytes: Arc::clone(&self.bytes), taken: 0 })
     }
 
-    /// Bytes that wait now.
     #[must_use]
     pub(super) fn bytes(&self) -> u64 {
         self.bytes.load(Ordering::Relaxed)
@@ -46,7 +45,7 @@ impl Debt {
 }
 
 impl Room {
-    /// The part is encoded, in so many bytes: what it does not need is free again.
+    /// Records the encoded size and releases the unused capacity.
     pub(super) fn fill(&mut self, bytes: usize) {
         let spare = self.permit.num_permits().saturating_sub(pieces(bytes));
         drop(self.permit.split(spare));
@@ -67,11 +66,10 @@ fn pieces(bytes: usize) -> usize {
 
 #[cfg(test)]
 mod tests {
-    //! What waits never exceeds the bound, and all room comes back.
     use super::*;
 
     #[tokio::test]
-    async fn parts_wait_for_room_and_give_it_back() {
+    async fn reservations_wait_for_capacity_and_release_it() {
         let debt = Debt::default();
         let mut half = debt.room_for(SNAPSHOT_DEBT_BYTES_MAX / 2).await.unwrap();
         tokio::select! {

@@ -1,5 +1,5 @@
-//! Hands moving ranges over: says where their copies stand, and gives the state at a cut, which the successor begins with.
-//! Decides nothing: the steward says which.
+//! Supports range transfers: reports the offsets of local replicas and takes the final snapshot from which the new
+//! owner starts.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -14,10 +14,10 @@ use super::{FailedError, LOOK_EVERY, Shared};
 use crate::background;
 use crate::cluster::ownership::DurableError;
 
-/// A range that is being walked for another snapshot is asked again after this long.
+/// Retry delay while the range is being scanned for another snapshot.
 const AGAIN: Duration = Duration::from_millis(5);
 
-/// Hands over until it is aborted.
+/// Runs until it is aborted.
 pub(super) async fn run(shared: Shared) {
     let cutting: Arc<Mutex<BTreeSet<RangeId>>> = Arc::default();
     let mut ticks = tokio::time::interval(LOOK_EVERY);

@@ -1,5 +1,5 @@
-//! Moves ranges without news on, once an interval and all of them at once: the node's record takes no request of its own.
-//! Decides nothing: shards say to which ranges no row came, the steward where they may stand.
+//! Advances the offsets of idle ranges once per interval, in one batch. They are stored in the lease, so this costs no
+//! extra request.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -12,7 +12,7 @@ use super::{LOOK_EVERY, Shared};
 use crate::clock;
 use crate::cluster::ownership::DurableError;
 
-/// Records until it is aborted.
+/// Runs until it is aborted.
 pub(super) async fn run(shared: Shared, cadence: Arc<Mutex<Cadence>>) {
     let mut ticks = tokio::time::interval(LOOK_EVERY);
     loop {
@@ -23,7 +23,7 @@ pub(super) async fn run(shared: Shared, cadence: Arc<Mutex<Cadence>>) {
         }
         let moved = shared.record().await;
         if let Err(error) = &moved {
-            // A lease that is not renewed has its own alarm, and a shard that restarts its own line.
+            // Lease failures and shard restarts are reported separately.
             tracing::debug!(%error, "cannot advance the offsets of unchanged ranges; trying again");
         }
         let mut cadence = cadence.lock().unwrap_or_else(PoisonError::into_inner);
@@ -32,11 +32,11 @@ pub(super) async fn run(shared: Shared, cadence: Arc<Mutex<Cadence>>) {
 }
 
 impl Shared {
-    /// Every range to which no row came since its parts: those that moved on.
+    /// Records every range without rows since its last part, and returns those that advanced.
     async fn record(&self) -> Result<Vec<RangeId>, DurableError> {
         let mut stands = Vec::new();
         for (range, manifest) in self.ledger.owned().all() {
-            // A shard that is being restarted has nothing to say; its ranges stay where they stand.
+            // The ranges of a restarting shard do not advance.
             if let Ok(Some(changed)) = self.grid.shard_of(range).changed(range, manifest.parts_v()).await
                 && !changed.has_rows
             {

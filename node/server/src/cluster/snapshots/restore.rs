@@ -1,5 +1,5 @@
-//! Ranges stand up in a shard from what is durable of them, a few at a time, so that memory holds no more of the store than is
-//! being decoded. Decides nothing: the keeper reads, the shard rebuilds, [`Recovery`] says which is next.
+//! Restores ranges into a shard from their snapshots, a few at a time to bound memory. The ownership task loads the
+//! parts, the shard decodes them, and [`Recovery`] sets the order.
 
 use featuregrid_actors::host::{Installed, ShardHandle};
 use featuregrid_actors::snapshot::RebuildError;
@@ -13,16 +13,16 @@ use crate::ingest::surroundings::Stand;
 use crate::state::plans::Plans;
 use crate::state::recovery::Recovery;
 
-/// Ranges of one shard that are read while another is decoded.
+/// Ranges per shard that are fetched while another is decoded.
 const AHEAD: usize = 3;
 
-/// Why a range does not stand up. What is durable was not changed.
+/// Why a range was not restored. Its snapshot is unchanged.
 #[derive(Debug, Error)]
 pub enum RestoreError {
-    /// What is durable cannot be used.
+    /// The snapshot is unusable.
     #[error("snapshot: {0}")]
     Rebuild(#[from] RebuildError),
-    /// What is durable cannot be read.
+    /// The snapshot cannot be loaded.
     #[error("snapshot: {0}")]
     Stored(#[from] StoredError),
     /// The shard ended meanwhile.
@@ -30,10 +30,8 @@ pub enum RestoreError {
     Gone,
 }
 
-/// Restores `ranges` into a shard: where they stand then, grouped. `begins` are the starts of every partition.
-///
-/// # Errors
-/// See [`RestoreError`].
+/// Restores `ranges` into a shard and returns them grouped by position. `begins` has the start position of every
+/// partition.
 pub async fn restore(
     shard: &ShardHandle,
     ledger: &Ledger,
@@ -60,7 +58,7 @@ pub async fn restore(
             positions.entry(*partition).or_insert_with(|| begin.clone());
         }
         tracing::debug!(%range, parts = stored.parts.len(), v = ?offsets(&positions), "restoring");
-        // Who made it durable may have heard of newer definitions first.
+        // The snapshot may use definitions that this node has not activated yet.
         let index = stored.manifest.as_ref().map(|manifest| manifest.index).unwrap_or_default();
         let (history, positions_then) = (plans.with(index).await, positions.clone());
         let installed =

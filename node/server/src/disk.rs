@@ -1,13 +1,16 @@
-//! What a node keeps on its disk: one folder, one process. Knows no meaning of what it stores.
+//! Storage: the node's data directory, locked by one process, and the object store.
 //!
 //! ```text
 //! DIR/LOCK               held while a process uses the folder
-//! DIR/log.redb           the embedded log, where there is no Kafka
-//! DIR/dead_letters.redb  records that were not taken, with the reason
-//! DIR/parts.redb         copies of what is durable, where the object store is elsewhere
-//! (without a name)       passivated entities, for as long as the process runs
-//! DIR/objects/           the object store, unless another is named: control log, where partitions begin, lease, manifests
+//! DIR/log.redb           the embedded log, without Kafka
+//! DIR/dead_letters.redb  dead-letter records
+//! DIR/parts.redb         the snapshot cache, with a remote object store
+//! (unnamed files)        evicted entities, for the lifetime of the process
+//! DIR/objects/           the default object store: control log, start offsets, leases, manifests
 //! ```
+//! `object` defines the store interface; `local`, `s3` and `memory` implement it; `meter` and `kept` wrap it;
+//! `settings` and `open` configure it; `selftest` checks it. `begins`, `topics` and `log_ends` store log metadata.
+//! `dead_letters` stores rejected records and `passive` evicted entities.
 
 pub mod passive;
 #[cfg(test)]
@@ -20,7 +23,7 @@ use std::path::{Path, PathBuf};
 
 use thiserror::Error;
 
-/// Where in a node's folder the object store is, should no other be named.
+/// The subfolder of the default object store.
 pub const OBJECTS: &str = "objects";
 
 /// A node's folder, locked for this process.
@@ -31,7 +34,7 @@ pub struct DataDir {
     _lock: File,
 }
 
-/// A folder that was named, or one that is removed at the end.
+/// A user-specified folder, or a temporary one that is removed on drop.
 #[derive(Debug)]
 pub struct Folder {
     path: PathBuf,
@@ -53,16 +56,12 @@ impl Folder {
         Ok(Self { path, passes: true })
     }
 
-    /// Keeps the folder if this went wrong: what is in it may say why.
-    ///
-    /// # Errors
-    /// What went wrong.
+    /// Passes `done` through. On an error the folder is kept for diagnosis.
     pub fn after<T, E>(mut self, done: Result<T, E>) -> Result<T, E> {
         self.passes &= done.is_ok();
         done
     }
 
-    /// Where it is.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
@@ -85,12 +84,9 @@ pub enum DataDirError {
     /// Another process works in it.
     #[error("{0}: this folder is in use by another featuregrid process; stop it, or choose another --data")]
     InUse(String),
-    /// The disk says no.
     #[error("{path}: {error}; choose a folder with write permission")]
     Disk {
-        /// The folder.
         path: String,
-        /// What the system said.
         error: io::Error,
     },
 }
@@ -111,7 +107,6 @@ impl DataDir {
         }
     }
 
-    /// The folder.
     #[must_use]
     pub fn folder(&self) -> &Path {
         &self.path
@@ -123,28 +118,23 @@ impl DataDir {
         self.path.join(name)
     }
 
-    /// Where the embedded log stands.
     #[must_use]
     pub fn log(&self) -> PathBuf {
         self.path("log.redb")
     }
 
-    /// Where dead letters stand.
     #[must_use]
     pub fn dead_letters(&self) -> PathBuf {
         self.path("dead_letters.redb")
     }
 
-    /// Bytes of the disk that are free, and those that copies of an earlier life take.
-    ///
-    /// # Errors
-    /// When the disk does not say.
+    /// Free disk space plus the size of the existing snapshot cache, in bytes.
     pub fn room(&self) -> io::Result<u64> {
         let copies = std::fs::metadata(self.parts()).map_or(0, |file| file.blocks() * 512);
         Ok(free_bytes(&self.path)? + copies)
     }
 
-    /// Where copies of parts stand.
+    /// The path of the snapshot cache.
     #[must_use]
     pub fn parts(&self) -> PathBuf {
         self.path("parts.redb")
@@ -165,7 +155,6 @@ fn free_bytes(path: &Path) -> io::Result<u64> {
 
 #[cfg(test)]
 mod tests {
-    //! One process, one folder.
     use super::*;
 
     #[test]

@@ -1,7 +1,7 @@
-//! Passivated entities of one shard, in a redb file that is there for as long as the shard. Knows no page.
+//! Stores the evicted entities of one shard in a temporary redb file.
 //!
-//! What it holds can be had again from what is durable and the log, so nothing waits for the disk: the file has no name, begins
-//! empty, and is never synced. Whatever goes wrong with it ends the shard, and the next one has another file.
+//! Its content can be rebuilt from snapshots and the log, so the file is unlinked, starts empty and is never synced.
+//! Any error stops the shard, which restarts with a new file.
 
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -16,39 +16,34 @@ use crate::clock;
 use crate::telemetry::{Metrics, Stage};
 
 const RECORDS: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("records");
-/// Memory for pages of the file: the system has the rest of it.
+/// Size of redb's page cache; the OS caches the rest.
 const CACHE_BYTES: usize = 8 << 20;
-/// What passivated entities leave free of a disk: others write there, too.
+/// Disk space that eviction leaves free for other writers.
 const FREE_BYTES_MIN: u64 = 1 << 30;
 
-/// Where shards passivate to.
+/// Where shards store evicted entities.
 #[derive(Clone, Debug)]
 pub struct PassiveFolder {
-    /// The folder.
     pub path: PathBuf,
     /// Bytes of records that each shard may keep there.
     pub bytes: u64,
 }
 
-/// See the module.
 #[derive(Debug)]
 struct PassiveFile {
     database: Database,
     folder: PassiveFolder,
     metrics: Arc<Metrics>,
-    /// Of the records that are there.
+    /// Total size of the stored records.
     bytes: u64,
 }
 
 impl PassiveFolder {
-    /// An empty file there.
-    ///
-    /// # Errors
-    /// What the disk says.
+    /// Creates an empty eviction file.
     pub fn open(&self, metrics: Arc<Metrics>) -> io::Result<Box<dyn PassiveStore>> {
         let path = self.path.join(format!("passive-{}", crate::object_store::local::hex(&crate::entropy::bytes())));
         let file = OpenOptions::new().read(true).write(true).create_new(true).open(&path)?;
-        // The space is free again when the file is closed, however that comes about.
+        // Unlink it now, so that the space is freed however the process exits.
         std::fs::remove_file(&path)?;
         Ok(Box::new(PassiveFile::new(Unsynced(file), self.clone(), metrics)?))
     }
@@ -83,7 +78,7 @@ impl PassiveStore for PassiveFile {
     }
 }
 
-/// Writes and removes in one transaction; how many bytes there are then.
+/// Writes and removes records in one transaction, and returns the new total size.
 fn change(database: &Database, before: u64, records: &[(u64, Vec<u8>)], gone: &[u64]) -> Result<u64, redb::Error> {
     let mut bytes = before;
     let writing = database.begin_write()?;
@@ -107,7 +102,7 @@ fn look(database: &Database, numbers: &[u64]) -> Result<Vec<Option<Vec<u8>>>, re
     numbers.iter().map(read).collect()
 }
 
-/// A file whose writes may wait in the system's memory.
+/// A redb backend that never syncs.
 #[derive(Debug)]
 struct Unsynced(File);
 
@@ -135,7 +130,6 @@ impl StorageBackend for Unsynced {
 
 #[cfg(test)]
 mod tests {
-    //! Records come back as they were, or not at all; what is gone makes room.
     use featuregrid_protocol::definition;
     use featuregrid_protocol::ids::ControlIndex;
 
@@ -152,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_that_refuses_is_an_error_and_no_wrong_record() {
+    fn disk_failure_returns_an_error_and_no_wrong_record() {
         let (metrics, mut failed) = (metrics(), 0);
         for seed in 0..200 {
             let disk = SimDisk::new(seed);
@@ -174,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn records_come_back_and_make_room() {
+    fn records_read_back_and_removal_frees_space() {
         let folder = tempfile::tempdir().unwrap();
         let at = PassiveFolder { path: folder.path().to_owned(), bytes: 3000 };
         let mut file = at.open(metrics()).unwrap();

@@ -1,5 +1,5 @@
-//! A disk under redb that fails: it loses, tears and reorders what was not synced when the power goes, at any input or output,
-//! also while the file is being opened again; or it refuses one of them. Knows no file format.
+//! A simulated disk for redb tests. A power cut at any I/O call, even during reopening, loses, tears and reorders
+//! unsynced writes. Single calls can also fail.
 
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -8,10 +8,9 @@ use redb::StorageBackend;
 
 use crate::testing::TestRng;
 
-/// What goes wrong.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fault {
-    /// The power goes: nothing is answered until [`SimDisk::restart`].
+    /// A power cut: every call fails until [`SimDisk::restart`].
     Power,
     /// One call is refused.
     Refusal(io::ErrorKind),
@@ -24,13 +23,13 @@ pub(crate) struct SimDisk(Arc<Mutex<Disk>>);
 #[derive(Debug)]
 struct Disk {
     random: TestRng,
-    /// As it is read.
+    /// The content that reads see.
     now: Vec<u8>,
-    /// As it is after a power cut, whatever becomes of the rest.
+    /// The content that survives any power cut.
     synced: Vec<u8>,
-    /// The rest.
+    /// Changes since the last sync.
     unsynced: Vec<Change>,
-    /// After how many calls something goes wrong.
+    /// The pending fault, and the number of calls before it.
     fault: Option<(u64, Fault)>,
     is_dark: bool,
 }
@@ -63,21 +62,21 @@ impl SimDisk {
         Self(Arc::new(Mutex::new(Disk { random, now, synced, unsynced, fault: None, is_dark: false })))
     }
 
-    /// After `calls` more calls, something goes wrong.
+    /// Injects a fault after `calls` more calls.
     pub(crate) fn fail_after(&self, calls: u64, fault: Fault) {
         self.disk().fault = Some((calls, fault));
     }
 
-    /// Nothing goes wrong any more.
+    /// Cancels the pending fault.
     pub(crate) fn heal(&self) {
         self.disk().fault = None;
     }
 
-    /// The power is back, or was away for a moment: some of what was not synced is there, in pieces.
+    /// Simulates a restart after a power cut: a random subset of unsynced writes survives, possibly torn.
     pub(crate) fn restart(&self) {
         let mut disk = self.disk();
         let Disk { random, synced, unsynced, .. } = &mut *disk;
-        // How long the file is, is told by one of its lengths; what was written is there in any order.
+        // The file gets any one of its lengths, and writes are applied in random order.
         let (lengths, mut writes): (Vec<_>, Vec<_>) =
             unsynced.drain(..).partition(|change| matches!(change, Change::Length(_)));
         if let Some(length) = lengths.get(random.below(lengths.len() as u64 + 1) as usize) {
@@ -104,7 +103,7 @@ impl SimDisk {
         Ok(())
     }
 
-    /// Some byte is another one, whatever is synced.
+    /// Flips a random bit, durably.
     pub(crate) fn rot(&self) {
         let mut disk = self.disk();
         let length = disk.now.len() as u64;
@@ -119,7 +118,7 @@ impl SimDisk {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// One call: the disk, unless something goes wrong.
+    /// Counts an I/O call and fails it if a fault is due.
     fn call(&self) -> io::Result<MutexGuard<'_, Disk>> {
         let mut disk = self.disk();
         match &mut disk.fault {
@@ -139,7 +138,7 @@ impl SimDisk {
         let was_dark = self.disk().is_dark;
         let called = self.call().map(drop);
         let mut disk = self.disk();
-        // Of what was under way when the power went, something may be there, too.
+        // A write in progress during the power cut may also survive.
         if called.is_ok() || disk.is_dark && !was_dark {
             change.apply(&mut disk.now);
             disk.unsynced.push(change);

@@ -1,5 +1,5 @@
-//! Where partitions begin that no control entry names: objects that are written once, by whoever finds the partition.
-//! Knows no log: it is told where one begins now.
+//! Start offsets of partitions that no control entry lists. The first node that discovers a partition writes its
+//! offset, once.
 
 use std::sync::Arc;
 
@@ -10,22 +10,16 @@ use featuregrid_protocol::ids::{Offset, PartitionId};
 use crate::object_store::object::ObjectStore;
 use crate::object_store::once::{OnceError, settle};
 
-/// See the module.
 #[derive(Clone, Debug)]
 pub struct Begins(Arc<dyn ObjectStore>);
 
 impl Begins {
-    /// Those that a store holds.
     #[must_use]
     pub fn of(store: Arc<dyn ObjectStore>) -> Self {
         Self(store)
     }
 
-    /// Where a partition begins: as it was settled when it was found; now, at the earliest offset of its log, if this is
-    /// the first that is heard of it.
-    ///
-    /// # Errors
-    /// See [`OnceError`]. None of its records was read.
+    /// Returns the recorded start offset of a partition, recording `earliest` if there is none.
     pub async fn settle(&self, partition: PartitionId, earliest: Offset) -> Result<Offset, OnceError> {
         let record = PartitionBegin { partition, begin: earliest };
         settle(&*self.0, Key::Begin(partition), &record).await.map(|found| found.begin)
@@ -34,12 +28,11 @@ impl Begins {
 
 #[cfg(test)]
 mod tests {
-    //! The first offset that is heard of stays, whoever asks later.
     use super::*;
     use crate::object_store::local::LocalStore;
 
     #[tokio::test]
-    async fn a_partition_begins_once() {
+    async fn first_recorded_start_offset_wins() {
         let folder = tempfile::tempdir().unwrap();
         let begins = Begins::of(Arc::new(LocalStore::open(folder.path()).unwrap()));
         assert_eq!(begins.settle(PartitionId(3), 70).await.unwrap(), 70);

@@ -1,5 +1,5 @@
-//! Records that were not taken, with the reason: late ones, and dead ones. Knows no policy and no place: a file keeps
-//! them, or a topic.
+//! Dead letters: late or unusable records, with the reason. `file` and `topic` store them, and `writer` batches the
+//! writes.
 
 pub(crate) mod counted;
 pub mod file;
@@ -14,53 +14,41 @@ use thiserror::Error;
 
 use crate::ingest::{Header, LogError};
 
-/// Letters cannot be written or read. The records are still in the log; their partitions must not move past them.
+/// Dead letters cannot be written or read. The records are still in the log; their partitions must not advance past
+/// them.
 #[derive(Debug, Error)]
 pub enum DeadLetterError {
-    /// The file.
     #[error("dead letters in {path}: {error}; check disk space and permissions, then restart")]
     File {
-        /// Which file.
         path: String,
-        /// What the store said.
         error: redb::Error,
     },
-    /// The topic.
     #[error("dead letters: {0}; check settings and permissions of the topic, then restart")]
     Topic(#[from] LogError),
 }
 
-/// One record that was not taken.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeadLetter {
-    /// Where it stands in the log.
     pub partition: PartitionId,
-    /// Where it stands in the partition.
     pub offset: Offset,
-    /// `late`, or the name of the reason it is dead.
+    /// `late`, or the name of the rejection reason.
     pub reason: Cow<'static, str>,
     /// The record's timestamp in the log.
     pub timestamp: Timestamp,
-    /// The record's key.
     pub key: Option<Vec<u8>>,
-    /// The record's headers.
     pub headers: Vec<Header>,
-    /// Its bytes; `None` where they were too large for the place.
+    /// `None` if the payload was too large for the dead-letter store.
     pub payload: Option<Vec<u8>>,
 }
 
-/// Where letters are kept.
 pub trait Letters: Send + Sync {
-    /// Keeps letters durably. One that is written again changes nothing, or stands there twice with the same name
-    /// (partition, offset).
+    /// Stores dead letters durably. Writing one again either has no effect or adds a duplicate with the same partition
+    /// and offset.
     ///
     /// # Errors
-    /// [`DeadLetterError`]: then some of them may have been kept.
+    /// Some of them may have been stored.
     fn write(&self, letters: &[DeadLetter]) -> Result<(), DeadLetterError>;
 
-    /// Hands on every letter once, until `take` has enough and says false.
-    ///
-    /// # Errors
-    /// [`DeadLetterError`].
+    /// Passes each dead letter to `take` once, until it returns `false`.
     fn each(&self, take: &mut dyn FnMut(DeadLetter) -> bool) -> Result<(), DeadLetterError>;
 }

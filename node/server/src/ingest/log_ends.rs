@@ -1,5 +1,5 @@
-//! Keeps in the object store where the log ended when, so that the next life knows how old the state is that it restores. Nothing
-//! but what readers are told of its age depends on it.
+//! Persists timestamped samples of the log's end offsets, so that the next incarnation knows the age of the state it
+//! restores. Only the reported staleness depends on them.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -18,15 +18,13 @@ use crate::object_store::read::{SilentError, get};
 use crate::state::progress::Progress;
 use crate::{clock, entropy};
 
-/// State that is restored is taken for at most so much older than it is: one small write a minute.
+/// Write interval. The age of restored state is overestimated by at most this much.
 const KEEP_EVERY: Duration = Duration::from_secs(60);
-/// A store that has not decided by then is asked again with the next one.
+/// After this timeout, the write is left to the next interval.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// The looks of earlier lives, by this process's clock. A record that does not decode says nothing: state is then of unknown age.
-///
-/// # Errors
-/// [`SilentError`].
+/// Loads the samples of earlier incarnations, converted to this process's monotonic clock. If they do not decode, the
+/// age of the state is unknown.
 pub async fn known(store: &dyn ObjectStore) -> Result<Vec<Look>, SilentError> {
     let Some(object) = get(store, &Key::LogEnds, None).await? else { return Ok(Vec::new()) };
     let kept = codec::decode(&object.bytes).unwrap_or_else(|error| {
@@ -35,18 +33,18 @@ pub async fn known(store: &dyn ObjectStore) -> Result<Vec<Look>, SilentError> {
     });
     let (wall, now) = (clock::wall(), clock::monotonic());
     let look = |(at, ends): (Timestamp, _)| {
-        // Clocks that went back since make nothing newer than now.
+        // If the clock has gone back, clamp the sample to now.
         let age = Span((wall - at).0.max(0));
         Look { at: Monotonic(now.0.saturating_sub(age.0)), ends }
     };
     Ok(kept.looks.into_iter().map(look).collect())
 }
 
-/// Keeps the looks of a life until it is dropped.
+/// Writes the samples periodically until it is dropped.
 pub struct Keeping(JoinHandle<()>);
 
 impl Keeping {
-    /// Begins at once.
+    /// The first write starts immediately.
     #[must_use]
     pub fn start(store: Arc<dyn ObjectStore>, progress: Arc<Progress>) -> Self {
         Self(tokio::spawn(keep(store, progress)))
@@ -72,7 +70,8 @@ async fn keep(store: Arc<dyn ObjectStore>, progress: Arc<Progress>) {
                 return;
             }
         };
-        // A first try may meet the record of an earlier life, or of another node: then that is what is replaced.
+        // The first attempt may conflict with the object of an earlier incarnation or another node; the second replaces
+        // it.
         for _ in 0..2 {
             let condition = version.take().map_or(PutCondition::Absent, PutCondition::Matches);
             let write = Write::new(Key::LogEnds, Arc::clone(&body), condition);
@@ -91,7 +90,6 @@ async fn keep(store: Arc<dyn ObjectStore>, progress: Arc<Progress>) {
 
 #[cfg(test)]
 mod tests {
-    //! What one life has seen, the next one knows, and by its own clock.
     use featuregrid_protocol::ids::{PartitionId, SourceId};
     use featuregrid_protocol::position::OffsetVector;
 
@@ -99,7 +97,7 @@ mod tests {
     use crate::object_store::memory::MemoryStore;
 
     #[tokio::test]
-    async fn the_next_life_dates_what_it_restores() {
+    async fn next_incarnation_knows_the_age_of_restored_state() {
         let store: Arc<dyn ObjectStore> = Arc::new(MemoryStore::default());
         assert_eq!(known(&*store).await.unwrap(), []);
         let at = |next| OffsetVector([(PartitionId(0), next)].into());

@@ -1,5 +1,4 @@
-//! Which topics the grid's state was made of: an object for each, written when it is first read. Knows no log client: it is
-//! told what there is.
+//! Records the id of each topic from which the cluster's state was built, in a write-once object per topic.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,7 +10,7 @@ use featuregrid_protocol::topics::KnownTopic;
 use crate::object_store::object::ObjectStore;
 use crate::object_store::once::{OnceError, settle};
 
-/// What was read, and what of it is known here already.
+/// The recorded topic ids, with a local cache.
 #[derive(Debug)]
 pub struct KnownTopics {
     store: Arc<dyn ObjectStore>,
@@ -19,17 +18,12 @@ pub struct KnownTopics {
 }
 
 impl KnownTopics {
-    /// Those that a store holds.
     #[must_use]
     pub fn of(store: Arc<dyn ObjectStore>) -> Self {
         Self { store, known: BTreeMap::new() }
     }
 
-    /// A topic of this name and identity is there: the identity that was read under the name, if it is another one. A
-    /// name that is met for the first time is remembered.
-    ///
-    /// # Errors
-    /// See [`OnceError`].
+    /// Returns the recorded id of the topic if it differs from `id`. Records `id` if the name is new.
     pub async fn meet(&mut self, name: &str, id: TopicId) -> Result<Option<TopicId>, OnceError> {
         let known = match self.known.get(name) {
             Some(known) => *known,
@@ -46,7 +40,6 @@ impl KnownTopics {
 
 #[cfg(test)]
 mod tests {
-    //! The first identity of a name stays; damage is noticed.
     use super::*;
     use crate::object_store::local::LocalStore;
 

@@ -1,5 +1,4 @@
-//! A conditional write, driven until it is known what became of it: the shell around [`Write`]. Knows nothing of what is
-//! written.
+//! Drives a conditional [`Write`] against the store until its outcome is known.
 
 use std::time::{Duration, Instant};
 
@@ -9,10 +8,9 @@ use featuregrid_actors::ports::write::{Verdict, Write};
 use super::object::ObjectStore;
 use crate::clock;
 
-/// How often a write that waits is looked at.
 const LOOK_EVERY: Duration = Duration::from_millis(5);
 
-/// Sends a write until it is decided; `None` where the store did not let it be decided before `late`: then it may still land.
+/// Retries a write until its outcome is known. Returns `None` at the deadline; the write may then still take effect.
 pub async fn decided(
     store: &dyn ObjectStore,
     requests: &mut Requests,

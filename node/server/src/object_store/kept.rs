@@ -1,9 +1,9 @@
-//! Parts of snapshots stay on the node's own disk, too: a node that restarts with it reads none of them from the store.
-//! Knows of a part only whether it is whole.
+//! A local disk cache of snapshot parts, so that a restarting node need not download them. `file` manages the cache
+//! file and `pieces` defines its format.
 //!
-//! A part never changes and its name is drawn at random, so whatever copy is found is the right one. The copy is made behind
-//! the answer, by a thread of its own, and the store alone is the truth: what is wrong with the copies costs a request. What
-//! is damaged in the store is not copied, so that mending it there is enough.
+//! Parts are immutable and randomly named, so a cached part is never stale. A background thread writes the cache after
+//! the reply. The store remains the source of truth: a cache failure costs only a request. Parts that are damaged in
+//! the store are not cached, so repairing them there is enough.
 
 mod file;
 mod pieces;
@@ -24,33 +24,32 @@ use super::meter::Used;
 use super::object::{BoxFuture, ObjectStore};
 use crate::clock;
 
-/// Copies that wait to be written: more than one round of snapshots has.
+/// Capacity of the write queue: more than the parts of one snapshot round.
 const WAITING_MAX: usize = 1024;
-/// Bytes of them: what a cold start reads faster than the disk writes. What comes on top is not copied.
+/// Capacity in bytes, for a cold start that downloads faster than the disk writes. Excess parts are not cached.
 const WAITING_BYTES_MAX: u64 = 256 << 20;
-/// What is to be copied, and whether it was written here: then it is whole.
+/// A part to cache, and whether this node wrote it, in which case it needs no validation.
 type Coming = (Part, bool);
 
-/// Copies written together.
+/// Parts written per transaction.
 const TOGETHER: usize = 64;
 
-/// What the copies were good for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct KeptFacts {
     /// Bytes of parts that are on the disk.
     pub bytes: u64,
-    /// Reads of parts that it answered.
+    /// Part reads served from the cache.
     pub hits: u64,
     /// Reads of parts that went to the store.
     pub misses: u64,
 }
 
-/// A store whose parts are kept on this machine as well.
+/// An object store wrapper that caches parts on local disk.
 #[derive(Debug)]
 pub struct Kept {
     inner: Arc<dyn ObjectStore>,
     file: Arc<PartFile>,
-    /// There until it is dropped.
+    /// `None` only during drop.
     copies: Option<SyncSender<Coming>>,
     writer: Option<JoinHandle<()>>,
     waiting: Arc<AtomicU64>,
@@ -59,7 +58,7 @@ pub struct Kept {
 }
 
 impl Kept {
-    /// Keeps up to `budget` bytes of parts of `inner` in the file at `path`; what an earlier life left there is used.
+    /// Caches up to `budget` bytes of parts of `inner` in the file at `path`, reusing its existing contents.
     ///
     /// # Errors
     /// When no thread can be started.
@@ -74,7 +73,7 @@ impl Kept {
         Ok(Self { inner, file, copies: Some(copies), writer: Some(writer), waiting, hits, misses })
     }
 
-    /// A copy is to be made, unless too many wait.
+    /// Queues a part for caching, unless the queue is full.
     fn keep(&self, (key, body): Part, is_own: bool) {
         let bytes = body.len() as u64;
         if self.waiting.fetch_add(bytes, Ordering::Relaxed) + bytes > WAITING_BYTES_MAX
@@ -98,7 +97,7 @@ impl Kept {
     }
 }
 
-/// Whoever comes next finds a file that nobody uses.
+/// Joins the writer, so that the file is closed before it is opened again.
 impl Drop for Kept {
     fn drop(&mut self) {
         self.copies = None;
@@ -157,7 +156,7 @@ impl ObjectStore for Kept {
     }
 }
 
-/// Writes copies until nobody makes any more.
+/// Writes queued parts until the channel is closed.
 fn write(file: &PartFile, coming: &Receiver<Coming>, waiting: &AtomicU64) {
     while let Ok(first) = coming.recv() {
         let copies: Vec<Coming> = std::iter::once(first).chain(coming.try_iter().take(TOGETHER - 1)).collect();

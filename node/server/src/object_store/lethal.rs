@@ -1,5 +1,5 @@
-//! A store at which its process dies, or stands still, when it is asked to ([`crash`]): while a part is on its way, before its manifest
-//! is sent, before anybody has heard that this stands, or before a range is given away. Only in builds with the feature `plants`. Knows no server.
+//! A store wrapper with [`crash`] points: during a part upload, before and after the manifest write, and before a range
+//! is released. Only in builds with the mutation feature.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -15,20 +15,18 @@ use super::meter::Used;
 use super::object::{BoxFuture, ObjectStore};
 use crate::crash::{self, Point};
 
-/// For so many turns of the runtime a part has been on its way when its process dies. A few KB are with the system after the
-/// second or third; a server takes hundreds to answer.
+/// Polls of an upload before the crash. A few KB reach the kernel after two or three; a server's reply takes hundreds.
 const TURNS: u32 = 8;
 
-/// See the module.
 #[derive(Debug)]
 pub struct Lethal {
     inner: Arc<dyn ObjectStore>,
-    /// Ranges whose newest part no manifest names yet: the next one does. Manifests of other ranges are claims.
+    /// Ranges with an uploaded part, which their next manifest commits. Manifests of other ranges are claims.
     uploaded: Mutex<BTreeSet<RangeId>>,
 }
 
 impl Lethal {
-    /// As `inner`, while nobody asks for a death.
+    /// Behaves like `inner` unless a crash is requested.
     #[must_use]
     pub fn new(inner: Arc<dyn ObjectStore>) -> Self {
         Self { inner, uploaded: Mutex::default() }
@@ -58,7 +56,8 @@ impl ObjectStore for Lethal {
             }
             _ => None,
         };
-        // What was sent before may have been answered before, and is read now.
+        // Checked at send time: an earlier request may have completed before the freeze, even if its reply is read
+        // after it.
         let is_late = crash::has_frozen();
         let answer = self.inner.perform(request);
         Box::pin(async move {
@@ -91,12 +90,12 @@ impl ObjectStore for Lethal {
     }
 }
 
-/// Whether a manifest gives its range away.
+/// Whether a manifest releases its range.
 fn is_release(manifest: &[u8]) -> bool {
     codec::decode::<Manifest>(manifest).is_ok_and(|manifest| manifest.released_to.is_some())
 }
 
-/// Dies while the request is on its way. Who is answered before that lives on, and dies with the next one.
+/// Crashes while the request is in flight. If the reply arrives first, the next upload crashes instead.
 async fn outrun(mut answer: BoxFuture<'_, StoreReply>) -> StoreReply {
     for _ in 0..TURNS {
         if let Poll::Ready(reply) = std::future::poll_fn(|context| Poll::Ready(answer.as_mut().poll(context))).await {

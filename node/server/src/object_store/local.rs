@@ -1,11 +1,11 @@
-//! The object store as a folder: whole objects, conditional writes under one lock, on disk before they are answered.
-//! Performs what `actors::ports` asks for; decides nothing.
+//! An object store in a local folder. Conditional writes run under one lock and are synced before they are
+//! acknowledged.
 //!
-//! A write goes to a file of its own, is synced, and takes its place by a rename; so an object is whole or absent after
-//! any crash. Processes of one machine may share a folder: the lock is theirs together, and one that is stopped while it writes
-//! keeps the others from writing. An etag is the hash of the content (writes of equal bytes are told apart by the nonce inside
-//! them); for data, which is large and never written twice, it is what the disk says of the file, so that reading a part does not
-//! mean reading all.
+//! A write goes to a temporary file, which is synced and renamed, so an object is complete or absent after any crash.
+//! Processes on one machine may share a folder; one that is suspended during a write blocks the writes of all.
+//!
+//! An etag is the hash of the content, which contains a nonce to distinguish otherwise equal writes. Data objects are
+//! large and written once; their etag comes from file metadata, so that a range read need not read the whole file.
 
 use std::fs::{self, File, Metadata, OpenOptions};
 use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
@@ -25,7 +25,7 @@ use sha2::{Digest, Sha256};
 
 use super::object::{BoxFuture, ObjectStore};
 
-/// Held by whoever writes; no key is spelt like it.
+/// The writers' lock file. No key has this name.
 const LOCK: &str = "LOCK";
 
 /// A folder of objects. Clones are the same store.
@@ -41,20 +41,14 @@ struct Folder {
 }
 
 impl LocalStore {
-    /// Creates the folder where it is missing.
-    ///
-    /// # Errors
-    /// When the disk says no.
+    /// Creates the folder if it is missing.
     pub fn open(root: &Path) -> io::Result<Self> {
         fs::create_dir_all(root)?;
         let lock = OpenOptions::new().create(true).truncate(false).write(true).open(root.join(LOCK))?;
         Ok(Self(Arc::new(Folder { root: root.to_owned(), writing: Mutex::new(lock) })))
     }
 
-    /// Does something while nobody writes, in this process or another.
-    ///
-    /// # Errors
-    /// What went wrong with it, or with the lock.
+    /// Runs `act` under the write lock, which excludes writers in all processes.
     pub fn between_writes<T>(&self, act: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
         self.0.locked(act)
     }
@@ -137,7 +131,7 @@ impl Folder {
                 }
             }
         });
-        // What fails before the write has changed nothing.
+        // A failure before the write has changed nothing.
         written.unwrap_or_else(|error| {
             tracing::error!(%key, %error, "cannot read from the object store");
             PutOutcome::Retry
@@ -155,7 +149,7 @@ impl Folder {
         }
     }
 
-    /// Does something while nobody else writes, in this process or another.
+    /// Runs `act` under the write lock, which excludes writers in all processes.
     fn locked<T>(&self, act: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
         let file = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
         file.lock()?;
@@ -181,7 +175,7 @@ pub fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// The version of what stands at a path.
+/// The etag of the object at a path.
 fn version(path: &Path, key: &Key) -> io::Result<Option<Etag>> {
     let Some(mut file) = existing(path)? else { return Ok(None) };
     let metadata = file.metadata()?;
@@ -191,7 +185,7 @@ fn version(path: &Path, key: &Key) -> io::Result<Option<Etag>> {
     Ok(Some(hash(&all(&mut file, &metadata, OBJECT_BYTES_MAX)?)))
 }
 
-/// An object, or as many of the bytes asked for as it has; its version is that of the whole.
+/// Reads an object or a byte range of it. The etag is always that of the whole object.
 fn read(root: &Path, key: &Key, range: Option<Range<u64>>) -> io::Result<Option<Object>> {
     let Some(mut file) = existing(&root.join(key.path()))? else { return Ok(None) };
     let metadata = file.metadata()?;
@@ -230,16 +224,16 @@ fn all(file: &mut File, metadata: &Metadata, most: usize) -> io::Result<Vec<u8>>
     Ok(bytes)
 }
 
-/// Puts a file in place, whole and on disk.
+/// Replaces a file atomically and durably.
 pub(super) fn replace(path: &Path, body: &[u8]) -> io::Result<()> {
     let folder = path.parent().unwrap_or(Path::new("."));
     fs::create_dir_all(folder)?;
-    // Under the lock one name is enough; no key ends like this, so a listing skips what a crash left.
+    // Under the lock one temporary name is enough. No key has this extension, so listings skip leftovers of a crash.
     let part = path.with_extension("writing");
     let mut file = File::create(&part)?;
     let written = file.write_all(body).and_then(|()| file.sync_all());
     if let Err(error) = written.and_then(|()| fs::rename(&part, path)) {
-        // On a full disk the half would keep what the next try needs; that it cannot be removed is no news then.
+        // On a full disk, the partial file would take the space that a retry needs. Removal is best effort.
         drop(fs::remove_file(&part));
         return Err(error);
     }

@@ -1,5 +1,4 @@
-//! The object store in memory: what tests and simulations give the real shells of a node. Knows no fault, and is gone with
-//! its process.
+//! An in-memory object store without faults, for tests and simulations.
 
 use std::sync::{Mutex, PoisonError};
 
@@ -9,7 +8,6 @@ use featuregrid_actors::ports::{StoreReply, StoreRequest};
 use super::object::{BoxFuture, ObjectStore};
 use crate::clock;
 
-/// Objects in memory.
 #[derive(Debug, Default)]
 pub struct MemoryStore(Mutex<Objects>);
 

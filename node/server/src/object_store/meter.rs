@@ -1,5 +1,4 @@
-//! What the object store was asked for, as counters: by kind and outcome, in bytes, and as a bill counts requests. Knows no
-//! sum of money, but by which list it is to be reckoned.
+//! Counts object store requests by kind and outcome, in bytes, and by billing class.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -13,10 +12,9 @@ use super::prices::Prices;
 use crate::clock;
 use crate::telemetry::names::ANSWERS;
 
-/// Marks are this far apart at least: what is asked for now is told by the time since the one before the last.
+/// Minimum interval between marks. Recent usage is measured since the second-to-last mark.
 pub const MARK_EVERY: Duration = Duration::from_secs(60);
 
-/// As which kind of request a bill has it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Billed {
     /// PUT, POST, LIST.
@@ -37,17 +35,17 @@ pub struct Meter {
     bytes_written: AtomicU64,
     billed_writes: AtomicU64,
     billed_reads: AtomicU64,
-    /// How much it was at the last two marks, the older one first.
+    /// The totals at the last two marks, the older one first.
     marks: Mutex<[Amount; 2]>,
     clock_ahead: Mutex<Option<Span>>,
 }
 
-/// How much of everything.
+/// Usage over a period.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Amount {
-    /// In this time.
+    /// The length of the period.
     pub time: Duration,
-    /// Requests of the port.
+    /// Logical requests, without retries.
     pub requests: u64,
     /// Bytes read and written.
     pub bytes: u64,
@@ -58,13 +56,13 @@ pub struct Amount {
 }
 
 impl Amount {
-    /// A count of it as it would be in a minute.
+    /// Scales a count over this period to one minute.
     #[must_use]
     pub fn per_minute(&self, count: u64) -> f64 {
         count as f64 * 60.0 / self.time.as_secs_f64().max(1.0)
     }
 
-    /// Both together.
+    /// The sum of both.
     #[must_use]
     pub fn with(self, other: Self) -> Self {
         Self {
@@ -76,7 +74,7 @@ impl Amount {
         }
     }
 
-    /// What came after a mark.
+    /// The usage since a mark.
     #[must_use]
     pub fn since(self, mark: Self) -> Self {
         Self {
@@ -89,22 +87,21 @@ impl Amount {
     }
 }
 
-/// What was asked for so far.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Used {
-    /// All of it.
     pub total: Amount,
-    /// Of the last minute or two: what begins a node is forgotten then.
+    /// The last one to two minutes, which eventually excludes node startup.
     pub recent: Amount,
-    /// By which list it costs money, if it does.
+    /// The price list, if requests cost money.
     pub prices: Option<Prices>,
-    /// Requests of the port, by [`ANSWERS`].
+    /// Logical requests, indexed like [`ANSWERS`].
     pub answers: [u64; ANSWERS.len()],
-    /// Bytes that came with objects.
+    /// Object bytes received.
     pub bytes_read: u64,
-    /// Bytes of objects that were sent, landed or not.
+    /// Object bytes sent, whether or not the write succeeded.
     pub bytes_written: u64,
-    /// How far the server's clock was ahead of this machine's when it last listed objects, to the second; if it says what time it is.
+    /// How far the server's clock was ahead of the local one at the last listing, to the second; `None` if it reports
+    /// no time.
     pub clock_ahead: Option<Span>,
 }
 
@@ -115,7 +112,6 @@ impl Default for Meter {
 }
 
 impl Meter {
-    /// Nothing counted yet, of a store with or without a price.
     #[must_use]
     pub fn new(prices: Option<Prices>) -> Self {
         Self {
@@ -131,14 +127,14 @@ impl Meter {
         }
     }
 
-    /// The server answered a listing, and said what time it was for it.
+    /// Records the server time from a listing response.
     pub fn answered_at(&self, server: Timestamp) {
-        // It leaves out parts of a second: half of one is the best guess.
+        // The time is truncated to seconds, so add half a second.
         let ahead = server + Span::millis(500) - clock::wall();
         *self.clock_ahead.lock().unwrap_or_else(PoisonError::into_inner) = Some(ahead);
     }
 
-    /// A request was sent to a server that asks for money.
+    /// Counts a billable request on the wire.
     pub fn sent(&self, billed: Billed) {
         match billed {
             Billed::Write => self.billed_writes.fetch_add(1, Ordering::Relaxed),
@@ -177,7 +173,7 @@ impl Meter {
         }
     }
 
-    /// The older mark, after a new one was made if it is time.
+    /// Sets a new mark if one is due, and returns the older mark.
     fn marked(&self, total: Amount) -> Amount {
         let mut marks = self.marks.lock().unwrap_or_else(PoisonError::into_inner);
         let [older, newer] = &mut *marks;
@@ -187,7 +183,6 @@ impl Meter {
         *older
     }
 
-    /// So far.
     #[must_use]
     pub fn used(&self) -> Used {
         let now = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
@@ -212,7 +207,6 @@ pub struct Metered {
 }
 
 impl Metered {
-    /// Counts what `inner` is asked for.
     #[must_use]
     pub fn new(inner: Arc<dyn ObjectStore>, meter: Arc<Meter>) -> Self {
         Self { inner, meter }
@@ -243,7 +237,6 @@ impl ObjectStore for Metered {
 
 #[cfg(test)]
 mod tests {
-    //! Every answer is counted once, under its name.
     use featuregrid_actors::ports::{Prefix, PutCondition, Requests};
 
     use super::*;
@@ -284,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn the_beginning_is_forgotten() {
+    fn recent_usage_excludes_startup() {
         let meter = Meter::default();
         let at = |minutes, requests| Amount { time: MARK_EVERY * minutes, requests, ..Amount::default() };
         let recent = |total: Amount| total.since(meter.marked(total));

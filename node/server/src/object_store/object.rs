@@ -1,8 +1,7 @@
-//! The object store as the node's shells see it: a request in, one reply out, whichever store it is. Knows no store, and
-//! leaves what a reply means to the machines of `actors` that asked.
+//! The object store interface. The state machines in `actors` interpret the replies.
 //!
-//! Every implementation keeps the contract of [`featuregrid_actors::ports`]: one reply for each request, within its deadline,
-//! with an outcome that is never better known than it is.
+//! Every implementation keeps the contract of [`featuregrid_actors::ports`]: one reply per request, within its
+//! deadline, and a definite outcome only if it is certain.
 
 use std::fmt::Debug;
 use std::pin::Pin;
@@ -12,23 +11,21 @@ use featuregrid_actors::ports::{StoreReply, StoreRequest};
 use super::kept::KeptFacts;
 use super::meter::Used;
 
-/// What an asynchronous call of a trait object returns.
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
-/// Somewhere to keep objects.
 pub trait ObjectStore: Send + Sync + Debug {
-    /// Performs one request. To be called within a tokio runtime; dropping the future does not take a write back.
+    /// Performs one request. Must be called within a tokio runtime. Dropping the future does not cancel a write.
     fn perform(&self, request: StoreRequest) -> BoxFuture<'_, StoreReply>;
 
-    /// Where it is, for people: `file:///var/lib/featuregrid/objects`, `s3://bucket/prefix`.
+    /// The location for messages: `file:///var/lib/featuregrid/objects`, `s3://bucket/prefix`.
     fn place(&self) -> String;
 
-    /// What it was asked for so far, where that is counted.
+    /// Usage so far, if the store is metered.
     fn used(&self) -> Used {
         Used::default()
     }
 
-    /// What is kept of it on this machine's own disk, where something is.
+    /// Statistics of the snapshot cache, if there is one.
     fn kept(&self) -> KeptFacts {
         KeptFacts::default()
     }

@@ -1,4 +1,4 @@
-//! Records that are written once, by whoever is first, and read by everybody after. Knows nothing of what they say.
+//! Write-once records: the first writer wins, and later writers get its value.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -12,13 +12,12 @@ use super::decided::decided;
 use super::object::ObjectStore;
 use crate::entropy;
 
-/// How long a store may take to decide such a write: a start waits for it, a watch tries again.
+/// After this timeout, node startup fails, whereas the topic watcher retries.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Why it is not known what such a record says.
 #[derive(Debug, Error)]
 pub enum OnceError {
-    /// The store does not answer; asking again finds out what is there.
+    /// The store did not reply in time; a retry finds out what is stored.
     #[error("{0}: {1} did not answer in time; check the object store, and the disk for space and speed")]
     Undecided(Key, String),
     /// It does not decode.
@@ -26,10 +25,7 @@ pub enum OnceError {
     Damaged(Key, String, CodecError),
 }
 
-/// What stands under `key`: `record`, if this is the first that is heard of it.
-///
-/// # Errors
-/// See [`OnceError`].
+/// Writes `record` unless `key` exists, and returns the stored value.
 pub async fn settle<T: Stored + Clone>(store: &dyn ObjectStore, key: Key, record: &T) -> Result<T, OnceError> {
     let damaged = |error| OnceError::Damaged(key.clone(), store.place(), error);
     let body: Arc<[u8]> = codec::encode(record).map_err(damaged)?.into();

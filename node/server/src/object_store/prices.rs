@@ -1,10 +1,9 @@
-//! What requests to an object store cost, at list prices: the one table of them. Knows no bill, no discount and no free tier.
+//! List prices of object store requests, without discounts or free tiers.
 
 use std::time::Duration;
 
 use super::meter::{Amount, MARK_EVERY, Used};
 
-/// Whose list prices.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Prices {
     /// S3 Standard in us-east-1, as Amazon lists it (2026). DELETE is free, and so are bytes between S3 and machines of its
@@ -12,11 +11,11 @@ pub enum Prices {
     UsEast1,
 }
 
-/// A month of bills, which S3 takes as 30 days.
+/// A billing month of 30 days.
 const MONTH: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 
 impl Prices {
-    /// For people.
+    /// The display name.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -31,15 +30,15 @@ impl Prices {
         }
     }
 
-    /// Dollars for so many requests.
+    /// The cost of these requests in dollars.
     #[must_use]
     pub fn dollars(self, amount: &Amount) -> f64 {
         let (writes, reads) = self.per_thousand();
         (amount.billed_writes as f64 * writes + amount.billed_reads as f64 * reads) / 1000.0
     }
 
-    /// Dollars for a month that goes on like the last minutes; `None` while these hold the beginning of the node, which
-    /// says nothing about a month.
+    /// Projects recent usage to dollars per month; `None` while it still includes node startup, which is not
+    /// representative.
     #[must_use]
     pub fn monthly(self, used: &Used) -> Option<f64> {
         let seconds = used.recent.time.as_secs_f64();
@@ -54,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_month_is_what_it_is_at_list_prices() {
+    fn monthly_cost_follows_list_prices() {
         let recent = Amount { time: MARK_EVERY, billed_writes: 120, billed_reads: 60, ..Amount::default() };
         assert!((Prices::UsEast1.dollars(&recent) - 0.000_624).abs() < 1e-9);
         let used = Used { recent, total: Amount { time: MARK_EVERY * 5, ..recent }, ..Used::default() };

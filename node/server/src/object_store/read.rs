@@ -1,5 +1,4 @@
-//! Reads outside of the machines of `actors`: one question, or one that is asked again until the store answers or has not for
-//! too long. Knows nothing of what is read.
+//! Object store reads outside the state machines of `actors`, as a single attempt or with retries.
 
 use std::ops::Range;
 use std::time::{Duration, Instant};
@@ -13,10 +12,9 @@ use thiserror::Error;
 use super::object::ObjectStore;
 use crate::entropy;
 
-/// How long a store may be silent: it restarts within that.
+/// Long enough for the store to restart.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// The store did not answer.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error(
     "{place} has not answered a request for {what} within 30 s; check the object store and the network, then try again"
@@ -26,8 +24,8 @@ pub struct SilentError {
     what: String,
 }
 
-/// Asks once for an object, or for some of its bytes as far as it has them: `Some(None)` where there is none, `None` where the
-/// store does not say.
+/// One attempt to read an object or a byte range: `Some(None)` if it does not exist, `None` if the store is
+/// unavailable.
 pub async fn try_get(store: &dyn ObjectStore, key: &Key, bytes: Option<Range<u64>>) -> Option<Option<Object>> {
     match store.perform(StoreRequest::Get { id: id(), key: key.clone(), bytes }).await {
         StoreReply::Get { outcome: GetOutcome::Found(object), .. } => Some(Some(object)),
@@ -36,7 +34,7 @@ pub async fn try_get(store: &dyn ObjectStore, key: &Key, bytes: Option<Range<u64
     }
 }
 
-/// Asks once for every object below a prefix; `None` where the store does not say.
+/// One attempt to list a prefix; `None` if the store is unavailable.
 pub async fn try_list(store: &dyn ObjectStore, prefix: Prefix) -> Option<Vec<Listed>> {
     match store.perform(StoreRequest::List { id: id(), prefix }).await {
         StoreReply::List { outcome: ListOutcome::Objects(listed), .. } => Some(listed),
@@ -44,18 +42,12 @@ pub async fn try_list(store: &dyn ObjectStore, prefix: Prefix) -> Option<Vec<Lis
     }
 }
 
-/// An object, or some of its bytes as far as it has them; `None` where there is none.
-///
-/// # Errors
-/// [`SilentError`].
+/// Reads an object or a byte range, with retries; `None` if it does not exist.
 pub async fn get(store: &dyn ObjectStore, key: &Key, bytes: Option<Range<u64>>) -> Result<Option<Object>, SilentError> {
     answer(store, key, || try_get(store, key, bytes.clone())).await
 }
 
-/// Every object below a prefix.
-///
-/// # Errors
-/// [`SilentError`].
+/// Lists a prefix, with retries.
 pub async fn list(store: &dyn ObjectStore, prefix: Prefix) -> Result<Vec<Listed>, SilentError> {
     answer(store, prefix.path(), || try_list(store, prefix)).await
 }

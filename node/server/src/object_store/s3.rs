@@ -1,9 +1,11 @@
-//! The object store in a bucket of S3, or of whoever speaks its protocol: each request of the port as calls of the SDK.
-//! Decides nothing about leases, manifests or parts, and keeps nothing.
+//! The object store on S3 or a compatible server.
 //!
-//! **Conditional writes are sent once.** The SDK's own retries are off for every call: after a lost answer it would send
-//! a write again and report its own success as a 412. Reads, listings and removals, which do no harm twice, are tried
-//! again here, with jitter, for as long as the request's deadline allows ([`retry`]).
+//! **Conditional writes are sent once.** The SDK's retries are disabled for every call: after a lost response it would
+//! resend a write and report its own success as a 412. Reads, listings and deletes are idempotent and are retried here,
+//! with jitter, until the request's deadline ([`retry`]).
+//!
+//! `connect` builds the client; `read`, `write` and `multipart` make the calls; `failure` classifies errors and
+//! `complaints` logs them; `wire` has the SDK interceptors.
 
 mod complaints;
 mod connect;
@@ -28,7 +30,6 @@ use super::meter::Meter;
 use super::object::{BoxFuture, ObjectStore};
 use super::settings::{Encryption, Place};
 
-/// A bucket, and where in it.
 #[derive(Clone, Debug)]
 pub(super) struct S3Store {
     client: Client,
@@ -36,7 +37,7 @@ pub(super) struct S3Store {
     /// Empty, or ends with a slash.
     prefix: String,
     encryption: Encryption,
-    /// Whether somebody else already vouches for the body on its way (TLS): then its hash need not be signed too.
+    /// Whether TLS protects the body, so that its hash need not be signed.
     is_private: bool,
     complaints: Arc<Complaints>,
     meter: Arc<Meter>,

@@ -1,8 +1,8 @@
-//! Whether a store keeps the conditions on which ownership rests: many writers at once, of whom exactly one may win. Decides
-//! nothing about nodes; whoever starts one asks this first.
+//! Checks that a store enforces the conditional writes on which ownership depends: of several concurrent writers
+//! exactly one must win. Runs before a node starts.
 //!
-//! A writer counts as a winner when it was told that its write landed, as a lease or a manifest would be. In a round that holds there is
-//! one, and what is read back is what it wrote, as the version it was told.
+//! A writer wins if its write is acknowledged. A round passes if there is one winner, and its bytes and etag are read
+//! back.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -20,42 +20,40 @@ use super::object::ObjectStore;
 use super::read::get;
 use crate::entropy;
 
-/// A round that takes longer is one of a store that is down.
+/// If a round takes longer, the store is considered down.
 const ROUND_MAX: Duration = Duration::from_secs(30);
-/// What could not be removed after this many tries is left to the collector of garbage.
+/// Objects that remain after this many attempts are left to garbage collection.
 const REMOVE_TRIES: usize = 5;
 
-/// How hard a store is tried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Trial {
-    /// Writers at once.
+    /// Concurrent writers.
     pub writers: u32,
     /// Rounds for each condition.
     pub rounds: u32,
 }
 
 impl Trial {
-    /// What every node does before it begins: a store that ignores conditions shows it in the first round.
+    /// Used at node startup. A store that ignores conditions fails in the first round.
     pub const AT_BOOT: Self = Self { writers: 4, rounds: 3 };
 }
 
 /// The rounds of one condition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
-    /// Rounds played.
     pub rounds: u32,
-    /// Rounds with one winner, whose write is what is there.
+    /// Rounds with one winner whose write was read back.
     pub held: u32,
-    /// Rounds with one winner, but something else is there.
+    /// Rounds with one winner whose write was not read back.
     pub astray: u32,
-    /// Winners of the round that had fewest.
+    /// The lowest number of winners in a round.
     pub fewest: u32,
-    /// Winners of the round that had most.
+    /// The highest number of winners in a round.
     pub most: u32,
 }
 
 impl Tally {
-    /// Whether every round held.
+    /// Whether every round passed.
     #[must_use]
     pub fn holds(&self) -> bool {
         self.held == self.rounds
@@ -70,12 +68,11 @@ impl Tally {
     }
 }
 
-/// What was found.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Findings {
-    /// Where every writer wanted to create the object.
+    /// Rounds in which all writers try to create the object.
     pub absent: Tally,
-    /// Where every writer wanted to replace the same version.
+    /// Rounds in which all writers try to replace the same version.
     pub etag: Tally,
 }
 
@@ -87,33 +84,27 @@ impl Findings {
     }
 }
 
-/// Why a node does not begin with a store.
 #[derive(Debug, Error)]
 pub enum SelftestError {
-    /// Conditions are not kept.
+    /// The store does not enforce conditions.
     #[error(
         "{place} ignores the conditions of conditional writes: {what}. Two nodes could own the same range; use a store that supports If-None-Match and If-Match, such as S3, without a cache or proxy that ignores them"
     )]
     Careless {
-        /// The store.
         place: String,
-        /// What it did.
+        /// The observed violation.
         what: String,
     },
-    /// Nothing was found out.
+    /// The store did not respond in time.
     #[error(
         "{place}: the result of a test write was unknown after 30 s; check the object store and the network, then start again"
     )]
     Silent {
-        /// The store.
         place: String,
     },
 }
 
-/// Refuses a store that does not keep conditions.
-///
-/// # Errors
-/// See [`SelftestError`].
+/// Fails if the store does not enforce conditions.
 pub async fn check(store: &Arc<dyn ObjectStore>) -> Result<(), SelftestError> {
     let Trial { writers, .. } = Trial::AT_BOOT;
     let Findings { absent, etag } = run(store, Trial::AT_BOOT).await?;
@@ -134,7 +125,7 @@ pub async fn check(store: &Arc<dyn ObjectStore>) -> Result<(), SelftestError> {
     }
 }
 
-/// Plays the rounds of a trial, and removes what they wrote.
+/// Runs all rounds and deletes the test objects.
 ///
 /// # Errors
 /// [`SelftestError::Silent`].
@@ -153,7 +144,7 @@ pub async fn run(store: &Arc<dyn ObjectStore>, trial: Trial) -> Result<Findings,
     found.ok_or_else(|| SelftestError::Silent { place: store.place() })
 }
 
-/// The name of an object that is written to try a store. It stands among data that no manifest refers to.
+/// The key of a test object: a part that no manifest references.
 pub(super) fn trial(name: &str) -> Key {
     Key::Part(RangeId::WHOLE, name.to_owned())
 }
@@ -161,14 +152,14 @@ pub(super) fn trial(name: &str) -> Key {
 struct Game {
     store: Arc<dyn ObjectStore>,
     trial: Trial,
-    /// Names its objects.
+    /// Makes the object names unique.
     nonce: u64,
-    /// What may be there and is to be removed.
+    /// Objects that may still need deleting.
     left: Vec<Key>,
     requests: Requests,
 }
 
-/// A writer that was told that it won: as which version, and what it wrote.
+/// The etag and body of an acknowledged write.
 type Winner = (Etag, Arc<[u8]>);
 
 impl Game {
@@ -186,7 +177,7 @@ impl Game {
         let first = Write::new(key.clone(), b"begin"[..].into(), PutCondition::Absent);
         decided(&*self.store, &mut self.requests, first, Instant::now() + ROUND_MAX).await?;
         for round in 0..self.trial.rounds {
-            // Not the version of the last winner: in a store that is careless there may be none, or several.
+            // Read the current version: a faulty store may have had no winner, or several.
             let condition = match get(&*self.store, &key, None).await.ok()? {
                 Some(found) => PutCondition::Matches(found.etag),
                 None => PutCondition::Absent,
@@ -198,14 +189,14 @@ impl Game {
         Some(findings)
     }
 
-    /// An object of this trial alone. The collector of garbage removes it, should this process not live to do so.
+    /// A key unique to this run. Garbage collection deletes the object if this process dies first.
     fn key(&mut self, name: &str) -> Key {
         let key = trial(&format!("selftest-{}-{name}", Key::part_name(Nonce(self.nonce))));
         self.left.push(key.clone());
         key
     }
 
-    /// Who won among writers that begin together.
+    /// Starts the writers simultaneously and returns the winners.
     async fn race(&mut self, key: &Key, condition: &PutCondition, round: u32) -> Option<Vec<Winner>> {
         let (mut writers, late) = (JoinSet::new(), Instant::now() + ROUND_MAX);
         let begin = Arc::new(Barrier::new(self.trial.writers as usize));
@@ -240,7 +231,7 @@ impl Game {
     }
 }
 
-/// Whether what is there is the one winner's.
+/// Whether there is exactly one winner and `found` is its write.
 fn is_of(winners: &[Winner], found: Option<&Object>) -> bool {
     matches!((winners, found), ([(etag, body)], Some(found)) if found.etag == *etag && found.bytes == *body)
 }

@@ -1,4 +1,4 @@
-//! Which object store a node uses, as settings say it. Opens nothing.
+//! Object store settings: location, S3 options and price list.
 
 use std::path::PathBuf;
 
@@ -6,21 +6,18 @@ use thiserror::Error;
 
 use super::prices::Prices;
 
-/// Where objects are kept.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Place {
     /// A folder of this machine.
     Folder(PathBuf),
     /// Below a prefix of a bucket; the prefix is empty or ends with a slash.
     Bucket {
-        /// The bucket's name.
         bucket: String,
-        /// What every name begins with.
         prefix: String,
     },
 }
 
-/// Why a text names no store.
+/// An invalid store URL.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("`{text}` is not an object store: {why}; write s3://BUCKET/PREFIX or file:///FOLDER")]
 pub struct PlaceError {
@@ -29,10 +26,7 @@ pub struct PlaceError {
 }
 
 impl Place {
-    /// Reads `s3://BUCKET/PREFIX` or `file:///FOLDER`.
-    ///
-    /// # Errors
-    /// See [`PlaceError`].
+    /// Parses `s3://BUCKET/PREFIX` or `file:///FOLDER`.
     pub fn parse(text: &str) -> Result<Self, PlaceError> {
         let refused = |why| Err(PlaceError { text: text.to_owned(), why });
         if let Some(path) = text.strip_prefix("file://") {
@@ -47,7 +41,7 @@ impl Place {
         if !(3..=63).contains(&bucket.len()) || !bucket.chars().all(spelt) {
             return refused("a bucket's name has 3 to 63 of the characters a-z, 0-9, `.` and `-`");
         }
-        // Each of these would be spelt differently by some server, proxy or tool.
+        // Some servers, proxies or tools would encode other characters differently.
         let usual = |c: char| {
             c.is_ascii_alphanumeric() || matches!(c, '/' | '!' | '-' | '_' | '.' | '*' | '\'' | '(' | ')' | '=')
         };
@@ -61,7 +55,7 @@ impl Place {
         Ok(Self::Bucket { bucket: bucket.to_owned(), prefix })
     }
 
-    /// A store of its own within this one.
+    /// A separate store nested in this one.
     #[must_use]
     pub fn below(&self, name: &str) -> Self {
         match self {
@@ -86,46 +80,41 @@ impl std::fmt::Display for Place {
 /// How a bucket encrypts what is written.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Encryption {
-    /// As the bucket does by itself.
+    /// The bucket's default.
     #[default]
     Bucket,
-    /// With keys of S3.
+    /// S3-managed keys.
     Aes256,
-    /// With a key of KMS; the account's own one for S3 where none is named.
+    /// A KMS key; the account's default key for S3 if none is given.
     Kms(Option<String>),
 }
 
-/// How a bucket is reached.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Bucketed {
-    /// Another server than AWS's.
+    /// The URL of an S3-compatible server other than AWS.
     pub endpoint: Option<String>,
-    /// As the environment says where it is not named.
+    /// Defaults to the region from the environment.
     pub region: Option<String>,
-    /// Whether the bucket's name stands in the path; where it is not said, exactly if there is an endpoint.
+    /// Whether to use path-style addressing. Defaults to `true` exactly if there is an endpoint.
     pub path_style: Option<bool>,
-    /// What is asked of the server for each object.
     pub encryption: Encryption,
 }
 
 /// A store and how to reach it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoreSettings {
-    /// Where.
     pub place: Place,
-    /// What only a bucket has.
     pub bucketed: Bucketed,
-    /// By which list a bucket's requests are reckoned.
+    /// The price list for cost estimates of a bucket.
     pub prices: Option<Prices>,
 }
 
 #[cfg(test)]
 mod tests {
-    //! Places read back; what no server would take is refused.
     use super::*;
 
     #[test]
-    fn places_read_back() {
+    fn locations_round_trip() {
         for text in ["s3://grid", "s3://grid/a/b=c", "file:///var/lib/x"] {
             assert_eq!(Place::parse(text).unwrap().to_string(), text);
         }
@@ -135,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_place_is_refused() {
+    fn invalid_locations_are_rejected() {
         for text in [
             "grid",
             "s3://",

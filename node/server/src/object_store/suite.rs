@@ -1,4 +1,4 @@
-//! What every object store must do, whatever it is made of: one suite for all of them. Knows no store.
+//! The conformance suite that every object store implementation must pass.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -18,13 +18,13 @@ use super::selftest::{Trial, run, trial};
 
 const ID: RequestId = RequestId { life: 1, lane: 2, count: 3 };
 
-/// A store, and a way to put a name there that is not the grid's.
+/// A store, and a function that creates a foreign object in it.
 pub(super) struct Tried<'a> {
     pub(super) store: Arc<dyn ObjectStore>,
     pub(super) intrude: Option<&'a (dyn Fn(&str) + Sync)>,
 }
 
-/// All of it, in an empty store; leaves it empty but for intruders.
+/// Runs the suite on an empty store. Only foreign objects remain afterwards.
 pub(super) async fn holds(tried: &Tried<'_>) {
     let store = &tried.store;
     conditions(&**store).await;
@@ -70,7 +70,7 @@ async fn delete(store: &dyn ObjectStore, key: &Key) {
     assert_eq!(reply, StoreReply::Delete { id: ID, outcome: DeleteOutcome::Done }, "{key}");
 }
 
-/// A write lands exactly under its condition; what it was told is what is read.
+/// A write succeeds exactly if its condition holds, and reads return the acknowledged etag.
 async fn conditions(store: &dyn ObjectStore) {
     let manifest = Key::Manifest(RangeId { prefix: 0, bits: 8 });
     let other = Key::Lease(Incarnation { node: NodeId(2), boot: 5 });
@@ -99,7 +99,7 @@ async fn conditions(store: &dyn ObjectStore) {
     }
 }
 
-/// A range is as much as there is, as the version of the whole.
+/// Range reads are clamped to the object and return the etag of the whole object.
 async fn ranges(store: &dyn ObjectStore) {
     for key in [Key::Control(ControlIndex(3)), trial("0123")] {
         let etag = create(store, &key, *b"abcdef").await;
@@ -126,7 +126,7 @@ async fn ranges(store: &dyn ObjectStore) {
     }
 }
 
-/// Names of one prefix, in order, with lengths and ages; what is not spelt like a key is skipped.
+/// Listings are sorted, include sizes and ages, and skip names that are not keys.
 async fn listings(tried: &Tried<'_>) {
     let store = &*tried.store;
     let keys: Vec<Key> =
@@ -163,7 +163,7 @@ async fn listings(tried: &Tried<'_>) {
     }
 }
 
-/// Objects of many requests are one object: whole, under a condition, readable in parts.
+/// Multipart objects are atomic, conditional and readable by range.
 async fn large(store: &dyn ObjectStore) {
     const MIB: usize = 1 << 20;
     let body: Arc<[u8]> = (0..40 * MIB / 4).flat_map(|n| (n as u32).wrapping_mul(0x9E37_79B9).to_le_bytes()).collect();
@@ -192,7 +192,7 @@ async fn large(store: &dyn ObjectStore) {
     delete(store, &key).await;
 }
 
-/// Of many writers one wins, whatever they write: small objects and large ones.
+/// Exactly one concurrent writer wins, for small and large objects.
 async fn winners(store: &Arc<dyn ObjectStore>) {
     let found = run(store, Trial { writers: 16, rounds: 20 }).await.unwrap();
     assert!(found.hold(), "{found:?}");
@@ -201,7 +201,7 @@ async fn winners(store: &Arc<dyn ObjectStore>) {
         let (store, key) = (Arc::clone(store), key.clone());
         writers.spawn(async move {
             let body: Arc<[u8]> = vec![writer; 17 << 20].into();
-            // Somebody else is writing: what did not land is sent again, as its contract says.
+            // `Retry` signals a concurrent write; the contract requires resending.
             loop {
                 match put(&*store, &key, Arc::clone(&body), PutCondition::Absent).await {
                     PutOutcome::Retry => tokio::time::sleep(std::time::Duration::from_millis(20)).await,
@@ -244,7 +244,7 @@ mod stores {
     }
 
     #[tokio::test]
-    async fn a_folder_is_shared_by_those_who_open_it() {
+    async fn stores_sharing_a_folder_have_one_winner_per_write() {
         let folder = tempfile::tempdir().unwrap();
         let open = || Arc::new(LocalStore::open(folder.path()).unwrap()) as Arc<dyn ObjectStore>;
         let stores = [open(), open()];

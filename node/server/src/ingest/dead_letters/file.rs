@@ -1,4 +1,4 @@
-//! Dead letters in a file, and which of them were replayed. Knows no topic.
+//! Dead letters in a redb file, and which of them were replayed.
 //!
 //! Layout (version 1): table `letters` maps (partition, offset) to a bincode record in the envelope of the codec; table
 //! `replayed` holds (partition, offset). A record that is read again writes the same row again, so replays change nothing.
@@ -14,12 +14,12 @@ use serde::{Deserialize, Serialize};
 use super::{DeadLetter, DeadLetterError, Letters};
 use crate::ingest::Header;
 
-/// Memory for pages of the file: it is written in order and read by people.
+/// Page cache size. The file is written sequentially and rarely read.
 const CACHE_BYTES: usize = 16 << 20;
 const LETTERS: TableDefinition<'_, (u32, u64), &[u8]> = TableDefinition::new("letters");
 const REPLAYED: TableDefinition<'_, (u32, u64), ()> = TableDefinition::new("replayed");
 
-/// All of a letter but its place and its payload, which follow it in the row.
+/// A dead letter without its position (the row key) and its payload (which follows in the row).
 #[derive(Debug, Serialize, Deserialize)]
 struct Head {
     reason: String,
@@ -35,7 +35,6 @@ impl Stored for Head {
     const NAME: &'static str = "dead letter";
 }
 
-/// The file of dead letters.
 #[derive(Debug)]
 pub struct LetterFile {
     path: String,
@@ -63,7 +62,7 @@ impl LetterFile {
         }
     }
 
-    /// Whether a letter was replayed, from here or from a topic.
+    /// Whether a dead letter was replayed, from this file or from a topic.
     ///
     /// # Errors
     /// [`DeadLetterError::File`].
@@ -75,7 +74,7 @@ impl LetterFile {
         find().map_err(|error| self.wrong(error))
     }
 
-    /// Remembers that letters were replayed.
+    /// Marks dead letters as replayed.
     ///
     /// # Errors
     /// [`DeadLetterError::File`].
@@ -164,7 +163,6 @@ fn damaged(error: CodecError) -> redb::Error {
 
 #[cfg(test)]
 mod tests {
-    //! Letters read back whole, a replay writes them once, and who was replayed is remembered.
     use super::*;
 
     #[test]

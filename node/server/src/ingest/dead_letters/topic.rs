@@ -1,8 +1,8 @@
-//! Dead letters in a Kafka topic, in the form that Kafka Connect gives them: the record as it was, and headers
-//! `__connect.errors.*` that say where it stood and why it was not taken. Knows no reader.
+//! Dead letters in a Kafka topic, in Kafka Connect's format: the original record plus `__connect.errors.*` headers with
+//! its position and the reason.
 //!
-//! At least once: a record that is read again after a crash is written again, under the same topic, partition and
-//! offset, by which readers tell copies. Header names: Kafka's `DeadLetterQueueReporter`.
+//! Delivery is at least once: after a crash a record is written again, and consumers can deduplicate by its original
+//! topic, partition and offset. The header names are those of Kafka's `DeadLetterQueueReporter`.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -26,13 +26,12 @@ const EXCEPTION: &str = "exception.class.name";
 const MESSAGE: &str = "exception.message";
 /// The reason's own name, without Connect's vocabulary.
 const CODE: &str = "featuregrid.error.code";
-/// Stands in for a payload that the letter's topic refuses for its size: how many bytes it has.
+/// The size of a payload that was omitted because it is too large for the dead-letter topic.
 const OMITTED: &str = "featuregrid.payload.omitted.bytes";
 
-/// A poll while letters are read.
+/// Poll timeout when reading dead letters.
 const WAIT: Duration = Duration::from_millis(100);
 
-/// A topic of dead letters.
 pub struct LetterTopic {
     log: KafkaLog,
     /// Source names and topics, by id.
@@ -40,7 +39,7 @@ pub struct LetterTopic {
 }
 
 impl LetterTopic {
-    /// The topic `name`, which exists, for the letters of a plan's sources.
+    /// Opens the existing topic `name` for the dead letters of a plan's sources.
     ///
     /// # Errors
     /// [`DeadLetterError::Topic`] if the settings are refused.
@@ -56,7 +55,7 @@ impl LetterTopic {
         let (stage, message) = explain(&letter.reason);
         let mut headers = letter.headers.clone();
         let mut add = |name: String, value: String| {
-            // A header that is there stays: a letter of a letter still says where the first one came from.
+            // Keep existing headers, so that a record rejected twice still names its original position.
             if !headers.iter().any(|(known, _)| *known == name) {
                 headers.push((name, Some(value.into_bytes())));
             }
@@ -104,7 +103,7 @@ impl Letters for LetterTopic {
             Err(LogError::TooLarge { .. }) => {}
             done => return Ok(done?),
         }
-        // Some record is larger than this topic takes; its topic still has it.
+        // Some record is too large for this topic. Its payload remains in the source topic.
         for letter in letters {
             match self.send(letter, false) {
                 Err(LogError::TooLarge { .. }) => self.send(letter, true)?,
@@ -151,7 +150,7 @@ impl Letters for LetterTopic {
 }
 
 impl LetterTopic {
-    /// Where the record stood, and the reason; `None` where somebody else wrote it.
+    /// The original position and the reason; `None` for records from other producers.
     fn parse(&self, headers: &[Header]) -> Option<(PartitionId, Offset, String)> {
         let text = |name: &str| {
             let (_, value) = headers.iter().find(|(known, _)| known == name)?;

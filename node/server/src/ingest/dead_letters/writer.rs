@@ -1,5 +1,5 @@
-//! Writes dead letters behind the readers, many at once: a commit costs the same for one as for a hundred. Knows no
-//! partition; a reader waits for its own ticket before it lets the interval go.
+//! Writes dead letters in batches on a separate thread, since a commit costs the same for one as for a hundred. A
+//! reader waits for its ticket before it releases the chunk.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
@@ -7,12 +7,12 @@ use std::thread::JoinHandle;
 
 use super::{DeadLetter, Letters};
 
-/// Letters that wait to be written; then readers wait, too. About a second of a bad topic.
+/// Queue capacity; readers block when it is full. About one second of a topic of bad records.
 const WAITING_MAX: usize = 16_384;
-/// The same in bytes of payload: a letter can be as large as a record.
+/// Queue capacity in payload bytes: a dead letter can be as large as a record.
 const WAITING_BYTES_MAX: usize = 64 << 20;
 
-/// Everything up to this number was handed in by then.
+/// The sequence number of a submission. Submissions are written in order.
 pub type Ticket = u64;
 
 #[derive(Default)]
@@ -37,7 +37,7 @@ impl Shared {
     }
 }
 
-/// The way to the writing thread.
+/// A handle to the writer thread.
 pub struct LetterWriter {
     shared: Arc<Shared>,
     thread: Option<JoinHandle<()>>,
@@ -55,7 +55,7 @@ impl LetterWriter {
         Ok(Self { shared, thread: Some(thread) })
     }
 
-    /// Hands letters in; the ticket is due once they are on disk.
+    /// Queues dead letters and returns a ticket to wait on.
     ///
     /// # Errors
     /// Why the file cannot be written any more.
@@ -76,13 +76,13 @@ impl LetterWriter {
         Ok(ticket)
     }
 
-    /// Whether the letters of a ticket are on disk.
+    /// Whether the dead letters of a ticket are durable.
     #[must_use]
     pub fn is_written(&self, ticket: Ticket) -> bool {
         self.shared.written.load(Ordering::Acquire) >= ticket
     }
 
-    /// Waits until the letters of a ticket are on disk.
+    /// Waits until the dead letters of a ticket are durable.
     ///
     /// # Errors
     /// Why the file cannot be written any more.
@@ -142,7 +142,6 @@ fn run(shared: &Shared, place: &dyn Letters) {
 
 #[cfg(test)]
 mod tests {
-    //! A ticket is due exactly when its letters are on disk.
     use featuregrid_protocol::ids::PartitionId;
     use featuregrid_protocol::time::Timestamp;
 
@@ -150,7 +149,7 @@ mod tests {
     use crate::ingest::dead_letters::file::LetterFile;
 
     #[test]
-    fn tickets_follow_the_disk() {
+    fn ticket_completes_after_its_dead_letters_are_written() {
         let folder = tempfile::tempdir().unwrap();
         let file = Arc::new(LetterFile::open(&folder.path().join("letters")).unwrap());
         let writer = LetterWriter::start(Arc::clone(&file) as Arc<dyn Letters>).unwrap();

@@ -1,7 +1,7 @@
-//! Copies of parts in a file of a bounded size, the oldest out first. Knows neither store nor thread.
+//! The size-bounded file of the snapshot cache. The oldest parts are evicted first.
 //!
-//! Nothing here is the truth. A wrong checksum, an error of redb, a panic over a file that others altered: the file is
-//! discarded and begins anew, and whoever asked asks the store. A disk that takes no more ends nothing but the taking.
+//! On any damage (a wrong checksum, a redb error or panic) the file is replaced by an empty one, and reads fall back to
+//! the store. A full disk only suspends caching.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -17,34 +17,32 @@ use super::pieces::{self, Damage, Held};
 
 /// Memory for pages of the file: each part is read once.
 const CACHE_BYTES: usize = 8 << 20;
-/// After a failed write nothing is taken for so long.
+/// How long caching is suspended after a failed write.
 pub(super) const REST: Span = Span::seconds(60);
 
-/// A part to be kept.
 pub(super) type Part = (Key, Arc<[u8]>);
-/// Opens the file as it is or, asked to, an empty one in its place.
+/// Opens the file; with `true`, replaces it with an empty one first.
 type Open = Box<dyn Fn(bool) -> Result<Database, redb::Error> + Send + Sync>;
 
-/// See the module.
 pub(super) struct PartFile {
     open: Open,
     budget: u64,
     state: RwLock<State>,
 }
 
-/// What the file holds, as far as it may be found.
+/// The index of the readable parts.
 #[derive(Default)]
 struct State {
     /// `None` where none can be opened.
     database: Option<Database>,
-    /// Counts what was opened, so that one is discarded once.
+    /// Incremented on each open, so that a damaged file is discarded only once.
     life: u64,
     held: BTreeMap<Key, Held>,
     /// By number: the oldest first.
     ages: BTreeMap<u64, Key>,
     bytes: u64,
     next: u64,
-    /// Goes with the next write.
+    /// Parts to delete with the next write.
     forgotten: Vec<Held>,
     /// When a write failed, until one succeeds.
     failed: Option<Monotonic>,
@@ -57,7 +55,7 @@ impl std::fmt::Debug for PartFile {
 }
 
 impl PartFile {
-    /// The file at `path`, with what is there.
+    /// Opens the file at `path`, keeping its contents.
     pub(super) fn at(path: &Path, budget: u64) -> Self {
         let path = path.to_owned();
         let open = move |anew: bool| {
@@ -69,7 +67,7 @@ impl PartFile {
         Self::new(Box::new(open), budget)
     }
 
-    /// The file that `open` opens, with what is there.
+    /// Opens the file through `open`, keeping its contents.
     pub(super) fn new(open: Open, budget: u64) -> Self {
         let file = Self { open, budget, state: RwLock::default() };
         file.reopen(&mut file.change());
@@ -81,17 +79,16 @@ impl PartFile {
         self.look().bytes
     }
 
-    /// Whether a part is held.
     pub(super) fn holds(&self, key: &Key) -> bool {
         self.look().held.contains_key(key)
     }
 
-    /// A part is asked for no more.
+    /// Removes a part from the index; the next write deletes it.
     pub(super) fn forget(&self, key: &Key) {
         self.change().forget(key);
     }
 
-    /// The bytes of a part within `range`, as far as it has them, or all; `None` where it is not held.
+    /// The bytes of a part, limited to `range` if given; `None` if it is not cached.
     pub(super) fn read(&self, key: &Key, range: Option<Range<u64>>) -> Option<Arc<[u8]>> {
         let state = self.look();
         let (held, database) = (*state.held.get(key)?, state.database.as_ref()?);
@@ -109,7 +106,7 @@ impl PartFile {
         }
     }
 
-    /// Takes copies, and lets the oldest go where the budget asks for it. To be called by one thread alone.
+    /// Adds parts, evicting the oldest to stay within the budget. Must be called by only one thread.
     pub(super) fn write(&self, now: Monotonic, copies: &[Part]) {
         let mut state = self.change();
         if state.failed.is_some_and(|failed| now - failed < REST) {
@@ -121,7 +118,7 @@ impl PartFile {
         let new = state.make_room(copies, self.budget);
         let (gone, life) = (std::mem::take(&mut state.forgotten), state.life);
         drop(state);
-        // Parts are read while it is written: what is to go is found no more, and what comes is not found yet.
+        // Reads continue during the write: evicted parts have left the index, and new ones are not in it yet.
         let state = self.look();
         let written = match &state.database {
             Some(database) => guarded(|| pieces::write(database, &gone, &new)),
@@ -149,7 +146,7 @@ impl PartFile {
         }
     }
 
-    /// The file is damaged, if it is still the one that was looked at.
+    /// Replaces a damaged file, unless it was reopened meanwhile.
     fn discard(&self, life: u64, error: &str) {
         let mut state = self.change();
         if state.life == life {
@@ -183,7 +180,7 @@ impl PartFile {
             drop(database);
             Ok::<_, Damage>(())
         };
-        // What is broken may fail to close in any way; it is not used again.
+        // Closing a damaged database may fail or panic; it is not used again.
         let _ = guarded(close);
         let (database, held) = guarded(|| {
             let database = (self.open)(anew)?;
@@ -205,7 +202,7 @@ impl PartFile {
 }
 
 impl State {
-    /// Chooses what is taken of `copies`, and forgets the oldest parts as far as these need their room.
+    /// Selects the parts to add and evicts the oldest to make room for them.
     fn make_room<'c>(&mut self, copies: &'c [Part], budget: u64) -> Vec<(Held, &'c Key, &'c Arc<[u8]>)> {
         let (mut new, mut coming) = (Vec::new(), 0);
         for (key, body) in copies {
@@ -240,8 +237,8 @@ impl State {
     }
 }
 
-/// As redb opens such a file: it looks at every page first, because it trusts them afterwards. Parts are read in a moment
-/// anyway, and then from the system's memory.
+/// Checks every page on open, because redb trusts them afterwards. This also warms the OS page cache for the restore
+/// that follows.
 pub(super) fn builder() -> Builder {
     let mut builder = Builder::new();
     builder.set_cache_size(CACHE_BYTES).set_check_integrity_on_open(true);

@@ -1,11 +1,11 @@
-//! How parts stand in a redb file: in pieces, each with a checksum. Knows neither budget nor what to do about damage.
+//! The format of the snapshot cache: parts are stored in a redb file as checksummed pieces.
 //!
 //! ```text
 //! parts    number -> bytes u64, path, checksum       numbers ascend: the smallest is the oldest
 //! pieces   (number, piece) -> bytes, checksum
 //! ```
-//! redb checks its pages only when it opens the file, so a checksum goes with everything; it covers the part's path and the
-//! place of the piece, so that a right piece in a wrong place is wrong.
+//! redb checks its pages only on open, so every row has a checksum. It covers the part's path and the piece's position,
+//! which detects misplaced pieces.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -16,24 +16,23 @@ use thiserror::Error;
 
 const PARTS: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("parts");
 const PIECES: TableDefinition<'_, (u64, u32), &[u8]> = TableDefinition::new("pieces");
-/// Bytes of a piece: with its checksum and what redb adds it fills 256 KiB, which redb gives out as a whole.
+/// With its checksum and redb's overhead, a piece fills one 256 KiB allocation.
 const PIECE_BYTES: u64 = (256 << 10) - 128;
 const CHECKSUM_BYTES: usize = size_of::<u32>();
-/// Stands for the place of a piece in the checksum of a part's own line.
+/// The piece number used in the checksum of a row of `parts`.
 const NO_PIECE: u32 = u32::MAX;
 
-/// What is wrong with a file.
 #[derive(Debug, Error)]
 pub(super) enum Damage {
     /// redb or the disk.
     #[error(transparent)]
     Redb(#[from] redb::Error),
-    /// What it holds.
+    /// The content is invalid.
     #[error("{0}")]
     Content(&'static str),
 }
 
-/// Where a part stands in the file.
+/// The number and size of a cached part.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Held {
     pub(super) number: u64,
@@ -88,7 +87,7 @@ pub(super) fn read(database: &Database, key: &Key, held: Held, range: Range<u64>
     Ok(all)
 }
 
-/// Removes some parts and adds others, all or nothing; on the disk when it returns.
+/// Removes and adds parts in one durable transaction.
 pub(super) fn write(database: &Database, gone: &[Held], new: &[(Held, &Key, &Arc<[u8]>)]) -> Result<(), redb::Error> {
     let writing = database.begin_write()?;
     {

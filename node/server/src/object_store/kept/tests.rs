@@ -1,4 +1,5 @@
-//! Copies are right or gone: over power cuts at any moment, refusals, rotten bytes, and the whole way round a store.
+//! Tests that cached parts are correct or absent under power cuts, I/O errors and bit rot, and end-to-end tests with a
+//! store.
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 
@@ -32,7 +33,7 @@ fn part(number: u64) -> Part {
     (Key::Part(RangeId::WHOLE, format!("{number:016x}")), body.into())
 }
 
-/// Every part is found right or not at all; how many are found.
+/// Asserts that each part is correct or absent, and returns how many are present.
 fn found(file: &PartFile, until: u64, random: &mut TestRng) -> usize {
     let right = |number: &u64| {
         let (key, body) = part(*number);
@@ -80,7 +81,7 @@ fn copies_are_right_or_gone_after_any_power_cut() {
 }
 
 #[test]
-fn a_disk_that_refuses_ends_the_taking_for_a_while() {
+fn write_error_suspends_caching_temporarily() {
     for seed in 0..300 {
         let (disk, mut random) = (SimDisk::new(seed), TestRng::new(seed).fork("test"));
         let file = file(&disk);
@@ -99,7 +100,7 @@ fn a_disk_that_refuses_ends_the_taking_for_a_while() {
 }
 
 #[test]
-fn rotten_bytes_are_never_shown() {
+fn corrupted_bytes_are_never_returned() {
     let (mut discarded, mut random) = (0, TestRng::new(1));
     for seed in 0..300 {
         let disk = SimDisk::new(seed);
@@ -117,7 +118,7 @@ fn rotten_bytes_are_never_shown() {
 }
 
 #[test]
-fn the_oldest_make_room() {
+fn oldest_parts_are_evicted_first() {
     let file = file(&SimDisk::new(1));
     let body: Arc<[u8]> = vec![7; 100_000].into();
     let key = |number: u64| part(number).0;
@@ -129,7 +130,7 @@ fn the_oldest_make_room() {
     file.forget(&key(3));
     assert_eq!((file.bytes(), file.read(&key(3), None)), (200_000, None));
     file.write(Monotonic(0), &[(key(5), vec![7; BUDGET as usize + 1].into()), (key(6), body)]);
-    assert!(!file.holds(&key(5)) && file.holds(&key(2)) && file.holds(&key(6)), "what never fits moves nobody");
+    assert!(!file.holds(&key(5)) && file.holds(&key(2)) && file.holds(&key(6)), "an oversized part evicts none");
 }
 
 /// Waits until every copy was written.
@@ -154,7 +155,7 @@ async fn a_restart_reads_no_part_from_the_store() {
     settled(&first).await;
     let facts = first.kept();
     drop(first);
-    // Another store in which nothing is: what is answered comes from the disk.
+    // The store is empty, so every reply comes from the cache.
     let second = Kept::beside(Arc::new(MemoryStore::default()), &path, 1 << 30).unwrap();
     for (key, body) in &parts {
         let reply = second.perform(StoreRequest::Get { id, key: key.clone(), bytes: None }).await;
@@ -162,7 +163,7 @@ async fn a_restart_reads_no_part_from_the_store() {
         assert_eq!(object.bytes, *body);
     }
     assert_eq!(second.kept(), KeptFacts { hits: 20, ..facts });
-    // What was removed is gone here, too, and what is not a part is the store's alone.
+    // Deleted parts leave the cache, and other objects are never cached.
     let (key, _) = parts.first_key_value().unwrap();
     second.perform(StoreRequest::Delete { id, key: key.clone() }).await;
     for key in [key.clone(), Key::Manifest(RangeId::WHOLE)] {
@@ -172,7 +173,7 @@ async fn a_restart_reads_no_part_from_the_store() {
 }
 
 #[tokio::test]
-async fn what_is_damaged_in_the_store_is_not_copied() {
+async fn damaged_part_in_the_store_is_not_cached() {
     let folder = tempfile::tempdir().unwrap();
     let store: Arc<dyn ObjectStore> = Arc::new(MemoryStore::default());
     let id = RequestId { life: 1, lane: 1, count: 1 };

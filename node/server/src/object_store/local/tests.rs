@@ -1,4 +1,4 @@
-//! Conditions hold, also among many writers at once; listings know only whole objects.
+//! Tests of conditional writes, also with concurrent writers, and of listings.
 use std::sync::Arc;
 
 use featuregrid_actors::ports::{RequestId, StoreReply, StoreRequest};
@@ -48,7 +48,7 @@ fn conditions_hold_and_objects_read_back() {
 }
 
 #[test]
-fn of_many_writers_one_wins_each_version() {
+fn one_concurrent_writer_wins_each_version() {
     let folder = tempfile::tempdir().unwrap();
     let store = Arc::new(LocalStore::open(folder.path()).unwrap());
     let key = Key::Control(ControlIndex(0));

@@ -1,19 +1,19 @@
-//! What a store in trouble adds to the log: a line now and then, not one for each request. Knows no request.
+//! Rate-limited logging of object store failures.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use super::Failure;
 
-/// An outage is mentioned this often; metrics count every request of it.
+/// Minimum interval between log lines. Metrics count every failed request.
 const EVERY: Duration = Duration::from_secs(5);
 
-/// When there was a line last, and what went unsaid since.
+/// The time of the last log line, and the number of failures suppressed since.
 #[derive(Debug, Default)]
 pub(super) struct Complaints(Mutex<(Option<Instant>, u64)>);
 
 impl Complaints {
-    /// Says what went wrong with an object or a place, unless something was said just now. An error where only people can help.
+    /// Logs a failure unless one was logged recently: as a warning if it is transient, otherwise as an error.
     pub(super) fn say(&self, place: &str, failure: &Failure, what: &str) {
         let Some(unsaid) = self.unsaid(Instant::now()) else { return };
         if failure.is_passing() {
@@ -23,7 +23,7 @@ impl Complaints {
         }
     }
 
-    /// How many complaints went unsaid, if it is time for one.
+    /// If a log line is due, the number of failures suppressed since the last one.
     fn unsaid(&self, now: Instant) -> Option<u64> {
         let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let (said, unsaid) = &mut *state;
@@ -38,11 +38,10 @@ impl Complaints {
 
 #[cfg(test)]
 mod tests {
-    //! A line now and then, with the number of those that were not written.
     use super::*;
 
     #[test]
-    fn an_outage_is_mentioned_now_and_then() {
+    fn failures_are_logged_at_most_once_per_interval() {
         let (complaints, begin) = (Complaints::default(), Instant::now());
         let said = |seconds| complaints.unsaid(begin + Duration::from_secs(seconds));
         assert_eq!([0, 1, 2, 5, 9, 10].map(said), [Some(0), None, None, Some(2), None, Some(1)]);

@@ -1,5 +1,4 @@
-//! From settings to a bucket that answers: credentials, region, server, and what is said when one of them is wrong. Keeps
-//! nothing open.
+//! Builds the S3 client from credentials, region and endpoint, probes the bucket, and explains configuration errors.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,16 +22,16 @@ use crate::object_store::open::OpenStoreError;
 use crate::object_store::selftest::trial;
 use crate::object_store::settings::{Bucketed, Place};
 
-/// A connection that takes longer would miss a lease's deadline anyway; another may not.
+/// A slower connection would miss a lease deadline anyway; a new attempt may not.
 const CONNECT_MAX: Duration = Duration::from_millis(800);
-/// Below what S3 and usual proxies keep idle connections: a request on one that was closed is an unknown write.
+/// Below the idle timeout of S3 and common proxies: a write on a closed connection has an unknown outcome.
 const IDLE_MAX: Duration = Duration::from_secs(15);
-/// A store that does not answer at all for this long is down or elsewhere.
+/// A store that does not respond for this long is down or misconfigured.
 const PATIENCE: Duration = Duration::from_secs(20);
-/// The region that requests are signed for where there is only an endpoint: what servers other than AWS's expect.
+/// The signing region if only an endpoint is set; servers other than AWS expect it.
 const REGION: &str = "us-east-1";
 
-/// Reaches a bucket and tries what a node will do there: list, create, remove.
+/// Connects to a bucket and probes list, create and delete.
 pub(in crate::object_store) async fn connect(
     bucket: &str,
     prefix: &str,
@@ -42,7 +41,7 @@ pub(in crate::object_store) async fn connect(
     reach(&load(bucketed).await, bucket, prefix, bucketed, meter, PATIENCE).await
 }
 
-/// The same, with the SDK's settings at hand.
+/// Like [`connect`], with a given SDK configuration.
 pub(super) async fn reach(
     sdk: &SdkConfig,
     bucket: &str,
@@ -65,10 +64,11 @@ pub(super) async fn reach(
     }
     let mut config = aws_sdk_s3::config::Builder::from(sdk)
         .force_path_style(bucketed.path_style.unwrap_or(endpoint.is_some()))
-        // Everything of ours has checksums that name what is damaged; the SDK's would look like an outage that never ends.
+        // Our formats have their own checksums, which identify the damage. An SDK checksum error would look like a
+        // permanent outage.
         .response_checksum_validation(ResponseChecksumValidation::WhenRequired)
         .interceptor(Counts(Arc::clone(&meter)));
-    // One that only the profile names stays as it is.
+    // An endpoint set only in the AWS profile is left unchanged.
     if let Some(endpoint) = &bucketed.endpoint {
         config = config.endpoint_url(endpoint);
     }
@@ -95,7 +95,7 @@ pub(super) async fn load(bucketed: &Bucketed) -> SdkConfig {
         .http_client(client)
         .retry_config(RetryConfig::disabled())
         .timeout_config(TimeoutConfig::builder().connect_timeout(CONNECT_MAX).build())
-        // Deadlines bound slow transfers; a second watch would end them for other reasons.
+        // Deadlines already bound slow transfers.
         .stalled_stream_protection(StalledStreamProtectionConfig::disabled());
     if let Some(endpoint) = &bucketed.endpoint {
         loader = loader.endpoint_url(endpoint);
@@ -113,7 +113,7 @@ pub(super) async fn load(bucketed: &Bucketed) -> SdkConfig {
 }
 
 impl S3Store {
-    /// What a node does all day, once: so that what is missing is said before anything depends on it.
+    /// Lists, creates and deletes once, so that missing permissions are reported at startup.
     async fn probe(&self, patience: Duration) -> Result<(), Failure> {
         let deadline = Instant::now() + patience;
         retry::until(deadline, || self.page("", None, 1)).await?;
@@ -121,7 +121,7 @@ impl S3Store {
         retry::until(deadline, || async {
             let written = self.put_whole(&key, self.body(&b"probe"[..].into()), &PutCondition::Absent).await;
             match written {
-                // An earlier try of this loop landed.
+                // An earlier attempt of this loop succeeded.
                 Err(failure) if failure.status == Some(412) => Ok(()),
                 written => written.map(drop),
             }
@@ -131,7 +131,7 @@ impl S3Store {
     }
 }
 
-/// A sentence for each way in which buckets are usually wrong.
+/// Maps common bucket failures to specific errors.
 fn explained(place: String, server: String, failure: Failure) -> OpenStoreError {
     let why = failure.to_string();
     match (failure.code.as_str(), failure.status) {
@@ -157,11 +157,10 @@ fn explained(place: String, server: String, failure: Failure) -> OpenStoreError 
 
 #[cfg(test)]
 mod tests {
-    //! What is wrong is told apart.
     use super::*;
 
     #[test]
-    fn what_is_wrong_with_a_bucket_is_told_apart() {
+    fn bucket_failures_map_to_specific_errors() {
         let said = |status: u16, code: &str| {
             let failure =
                 Failure { was_sent: true, status: Some(status), code: code.to_owned(), message: "m".to_owned() };

@@ -1,5 +1,4 @@
-//! What went wrong with a call, in the port's terms: what a conditional write may have done, whether trying again can
-//! help. Sends nothing.
+//! Classifies failed S3 calls: the possible outcome of a conditional write, and whether a retry can help.
 
 use aws_sdk_s3::config::http::HttpResponse;
 use aws_sdk_s3::error::{ProvideErrorMetadata, SdkError};
@@ -12,11 +11,10 @@ use thiserror::Error;
 pub(in crate::object_store) struct Failure {
     /// Whether it may have reached the server.
     pub(super) was_sent: bool,
-    /// What the server answered, if it did.
+    /// The HTTP status, if there was a response.
     pub(super) status: Option<u16>,
-    /// The server's word for it, for example `NoSuchKey`; may be empty.
+    /// The S3 error code, for example `NoSuchKey`; may be empty.
     pub(super) code: String,
-    /// For people.
     pub(super) message: String,
 }
 
@@ -33,7 +31,7 @@ where
     }
 }
 
-/// An error and its causes in one line: the SDK's own words for most are only "dispatch failure".
+/// An error and its causes in one line. The SDK's own message is often just "dispatch failure".
 pub(super) fn causes(error: &dyn std::error::Error) -> String {
     let mut words = error.to_string();
     let mut cause = error.source();
@@ -48,7 +46,7 @@ pub(super) fn causes(error: &dyn std::error::Error) -> String {
 }
 
 impl Failure {
-    /// No answer came, or one that says nothing: for example a body that ended early.
+    /// A missing or unusable response, for example a truncated body.
     pub(super) fn passing(message: impl Into<String>) -> Self {
         Self { was_sent: true, status: None, code: String::new(), message: message.into() }
     }
@@ -65,27 +63,27 @@ impl Failure {
     }
 
     fn is_busy(&self) -> bool {
-        // 409 is somebody else's call at the same moment, 501 a server that will never know what was asked.
+        // 409 is a concurrent request; 501 is an unsupported operation, which is permanent.
         self.status.is_none_or(|status| matches!(status, 408 | 409 | 429) || status >= 500 && status != 501)
     }
 
-    /// Whether the server says that there is no such object; a missing bucket is another matter.
+    /// Whether the object does not exist, as opposed to its bucket or upload.
     pub(super) fn is_absent(&self) -> bool {
         self.status == Some(404) && !matches!(self.code.as_str(), "NoSuchBucket" | "NoSuchUpload")
     }
 
-    /// Whether the object has none of the bytes asked for.
+    /// Whether the requested range starts after the end of the object.
     pub(super) fn is_beyond_the_end(&self) -> bool {
         self.status == Some(416) || self.code == "InvalidRange"
     }
 
-    /// What a conditional write became that was answered like this. The completion of an upload may fail under status 200, by
-    /// its code alone.
+    /// The outcome of a conditional write that failed this way. Completing an upload can fail with status 200 and only
+    /// an error code.
     pub(super) fn of_write(&self, condition: &PutCondition) -> PutOutcome {
         match (self.status, self.code.as_str()) {
             _ if !self.was_sent => PutOutcome::Retry,
             (Some(412), _) | (Some(200..300), "PreconditionFailed") => PutOutcome::Lost,
-            // A version was asked for, and there is none at all.
+            // The condition requires a version, but the object does not exist.
             (Some(404), _) if self.is_absent() && matches!(condition, PutCondition::Matches(_)) => PutOutcome::Lost,
             (Some(409), _) | (Some(200..300), "ConditionalRequestConflict") => PutOutcome::Retry,
             _ => PutOutcome::Unknown,
@@ -95,7 +93,6 @@ impl Failure {
 
 #[cfg(test)]
 mod tests {
-    //! The four outcomes stay apart.
     use featuregrid_actors::ports::Etag;
 
     use super::*;
@@ -105,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_is_lost_only_where_the_server_says_so() {
+    fn write_is_lost_only_on_a_failed_precondition() {
         let matches = PutCondition::Matches(Etag("a".to_owned()));
         let cases = [
             (failure(412, "PreconditionFailed"), PutOutcome::Lost, PutOutcome::Lost),
@@ -128,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn what_people_must_mend_is_not_tried_again() {
+    fn permanent_failures_are_not_retried() {
         assert!(
             [
                 failure(500, ""),

@@ -1,5 +1,5 @@
-//! A large object, uploaded in parts: created, sent several parts at once, completed under its condition. The object appears
-//! with the completion or not at all; whatever else happens, the parts are taken back.
+//! Multipart upload of a large object: create, send parts concurrently, complete conditionally. The object appears
+//! atomically on completion; otherwise the upload is aborted.
 
 use std::time::Duration;
 
@@ -16,12 +16,11 @@ use super::{Failure, S3Store, retry};
 
 /// Bytes of a part. S3 takes 5 MiB to 5 GiB and 10,000 parts: enough for the largest object by far.
 const PART: usize = 8 << 20;
-/// Parts on their way at once: about what fills a link of 10 Gb/s from one S3 prefix, and a bound to memory held.
+/// Concurrent parts: about enough to fill a 10 Gb/s link to one S3 prefix, with bounded memory.
 const AT_ONCE: usize = 4;
-/// Taking parts back is tried for this long; a rule of the bucket may remove what is left after that.
+/// How long an abort is retried. A bucket lifecycle rule can remove any remaining parts.
 const ABORT_MAX: Duration = Duration::from_secs(5);
 
-/// An object that is to be uploaded.
 pub(super) struct Upload {
     pub(super) store: S3Store,
     pub(super) name: String,
@@ -30,7 +29,6 @@ pub(super) struct Upload {
 }
 
 impl Upload {
-    /// Uploads, and says what became of it.
     pub(super) async fn run(self, until: Instant) -> PutOutcome {
         let id = match retry::until(until, || self.create()).await {
             Ok(id) => id,
@@ -44,14 +42,14 @@ impl Upload {
             },
             Err(failure) => self.did_not_land(&failure),
         };
-        // After a completion of which nothing is known, this settles that it does not land later.
+        // If the outcome of the completion is unknown, aborting ensures that it cannot take effect later.
         if !matches!(outcome, PutOutcome::Done(_)) {
             self.abort(&id).await;
         }
         outcome
     }
 
-    /// Before the completion was sent, nothing can have landed.
+    /// Before the completion is sent, the object cannot have been written.
     fn did_not_land(&self, failure: &Failure) -> PutOutcome {
         self.store.complaints.say(&self.name, failure, "a multipart upload was aborted");
         PutOutcome::Retry
@@ -60,7 +58,7 @@ impl Upload {
     async fn create(&self) -> Result<String, Failure> {
         let (encryption, kms) = self.store.encryption.header();
         let asked = self.store.client.create_multipart_upload().bucket(&self.store.bucket).key(&self.name);
-        // Named here, so that the completion compares the sums of its parts: the server knows what we sent.
+        // Declared here, so that the completion verifies the checksums of the parts.
         let asked = asked.checksum_algorithm(ChecksumAlgorithm::Crc32);
         let asked = asked.set_server_side_encryption(encryption).set_ssekms_key_id(kms);
         let created = asked.send().await?;
@@ -105,7 +103,7 @@ impl Upload {
             asked.upload_id(id).send().await.map(drop).map_err(Failure::from)
         };
         match retry::until(Instant::now() + ABORT_MAX, once).await {
-            // Completed, or taken back before.
+            // Already completed or aborted.
             Err(failure) if failure.status == Some(404) => {}
             Err(failure) => {
                 self.store.complaints.say(&self.name, &failure, "cannot delete the parts of an aborted upload")

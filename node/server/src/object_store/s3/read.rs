@@ -1,4 +1,4 @@
-//! Reads, listings and removals, one try each. Knows no deadline of its own.
+//! S3 reads, listings and deletes.
 
 use std::ops::Range;
 
@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use super::wire::ServerTime;
 use super::{Failure, S3Store, retry};
 
-/// Names a page has at most: the most that S3 gives.
+/// Keys per page: the S3 maximum.
 const PAGE: i32 = 1000;
 
 /// An etag without the quotes that only some servers write.
@@ -40,7 +40,7 @@ impl S3Store {
         }
     }
 
-    /// No byte of an object, but its version.
+    /// Fetches only the etag of an object, with an empty body.
     async fn none_of(&self, key: &Key) -> Result<GetOutcome, Failure> {
         let asked = self.client.head_object().bucket(&self.bucket).key(self.name(key));
         match asked.send().await.map_err(Failure::from) {
@@ -53,7 +53,7 @@ impl S3Store {
         }
     }
 
-    /// All names below a prefix that are the grid's.
+    /// Lists the objects below a prefix, skipping names that are not featuregrid keys.
     pub(super) async fn list(&self, prefix: Prefix, until: Instant) -> Result<ListOutcome, Failure> {
         let (mut all, mut token): (Vec<Listed>, Option<String>) = (Vec::new(), None);
         let below = prefix.path();
@@ -70,12 +70,12 @@ impl S3Store {
                 break;
             }
         }
-        // Servers order by bytes, as we do; some do not.
+        // Not all servers return keys in byte order.
         all.sort_by_cached_key(|listed| listed.key.path());
         Ok(ListOutcome::Objects(all))
     }
 
-    /// One page of names, and what time it was for the server.
+    /// One page of a listing, and the server's time.
     pub(super) async fn page(
         &self,
         below: &str,
@@ -93,7 +93,6 @@ impl S3Store {
         Ok((page, now))
     }
 
-    /// Removes an object.
     pub(super) async fn delete(&self, key: &Key) -> Result<DeleteOutcome, Failure> {
         let asked = self.client.delete_object().bucket(&self.bucket).key(self.name(key));
         match asked.send().await.map_err(Failure::from) {
@@ -104,14 +103,14 @@ impl S3Store {
     }
 }
 
-/// How old an object is by the server's clock; a server that does not say has no old objects.
+/// The age of an object by the server's clock; zero if the server reports no time.
 fn age(now: Option<DateTime>, written: Option<&DateTime>) -> Span {
     let micros = |time: &DateTime| time.as_nanos() / 1000;
     let age = now.as_ref().zip(written).map_or(0, |(now, written)| micros(now) - micros(written));
     Span(age.clamp(0, i128::from(i64::MAX)) as i64)
 }
 
-/// The body, whole and not too large.
+/// Collects the body, checking that it is complete and within the size limit.
 async fn collected(key: &Key, bytes: Option<&Range<u64>>, output: GetObjectOutput) -> Result<Object, Failure> {
     let most = if key.is_data() { PART_BYTES_MAX } else { OBJECT_BYTES_MAX };
     let etag = etag(output.e_tag())?;
@@ -121,7 +120,7 @@ async fn collected(key: &Key, bytes: Option<&Range<u64>>, output: GetObjectOutpu
             "{key}: the size is unknown or larger than {most} bytes ({announced:?})"
         )));
     }
-    // A server may answer with the whole object, whatever range was asked for.
+    // A server may ignore the range and return the whole object.
     let is_whole = output.content_range().is_none();
     let body = output.body.collect().await.map_err(|error| Failure::passing(error.to_string()))?.into_bytes();
     if announced != Some(body.len()) {
@@ -139,7 +138,6 @@ async fn collected(key: &Key, bytes: Option<&Range<u64>>, output: GetObjectOutpu
 
 #[cfg(test)]
 mod tests {
-    //! Ages are never negative; etags are bare.
     use super::*;
 
     #[test]

@@ -1,4 +1,4 @@
-//! Calls that do no harm twice, tried until a deadline. Knows no call.
+//! Retries idempotent calls until a deadline.
 
 use std::time::Duration;
 
@@ -7,13 +7,13 @@ use tokio::time::Instant;
 use super::Failure;
 use crate::entropy;
 
-/// First pause at most: a few tries fit below the deadline of a lease.
+/// Upper bound of the first backoff, so that several attempts fit within a lease deadline.
 const FIRST: Duration = Duration::from_millis(20);
-/// Longest pause at most, so that a store that is back is noticed.
+/// Upper bound of any backoff, so that recovery of the store is noticed soon.
 const LONGEST: Duration = Duration::from_secs(2);
 
-/// Tries until it succeeds, fails for good, or the deadline leaves no room for another pause. A try that hangs is given up
-/// after half of the time that is left: a new connection often answers where an old one does not.
+/// Retries until success, a permanent failure, or the deadline. An attempt times out after half the remaining time: a
+/// new connection often responds when an old one hangs.
 pub(super) async fn until<T, F>(deadline: Instant, mut attempt: impl FnMut() -> F) -> Result<T, Failure>
 where
     F: Future<Output = Result<T, Failure>>,
@@ -36,7 +36,7 @@ where
     Err(Failure::passing("no answer"))
 }
 
-/// Anywhere up to a bound that doubles ("full jitter"): those who failed together do not return together.
+/// Exponential backoff with full jitter, so that callers that failed together do not retry together.
 fn pause(tries: u32, random: u64) -> Duration {
     let bound = FIRST.saturating_mul(2_u32.saturating_pow(tries)).min(LONGEST);
     let micros = bound.as_micros() as u64;
@@ -45,7 +45,6 @@ fn pause(tries: u32, random: u64) -> Duration {
 
 #[cfg(test)]
 mod tests {
-    //! Passing failures are tried again until the deadline, lasting ones are not.
     use std::cell::Cell;
 
     use super::*;
@@ -58,7 +57,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn passing_failures_are_tried_again() {
+    async fn transient_failures_are_retried() {
         let tries = Cell::new(0);
         let counted = |fails: u32, failure: fn() -> Failure| {
             tries.set(tries.get() + 1);

@@ -1,4 +1,4 @@
-//! Against a real S3 server, and one that ignores conditions. Each test has a server of its own.
+//! Tests against a real S3 server and one that ignores conditions. Each test starts its own server.
 
 use std::io::{BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
@@ -92,14 +92,14 @@ async fn a_damaged_object_is_no_outage() {
     store.perform(StoreRequest::Put { id, key: key.clone(), body: b"whole"[..].into(), condition }).await;
     let path = server.folder.path().join("data").join(BUCKET).join("some/where").join(key.path());
     std::fs::write(path, b"whale").unwrap();
-    // Whoever asked knows what is wrong with it.
+    // The damaged bytes are returned; the caller detects the damage.
     let reply = store.perform(StoreRequest::Get { id: requests.next_id(), key, bytes: None }).await;
     let StoreReply::Get { outcome: GetOutcome::Found(object), .. } = reply else { panic!("{reply:?}") };
     assert_eq!(*object.bytes, *b"whale");
 }
 
 #[tokio::test]
-async fn what_is_wrong_with_a_bucket_is_said() {
+async fn bucket_misconfiguration_is_reported() {
     let server = Server::start();
     let wrong = |error: Result<S3Store, OpenStoreError>| error.unwrap_err().to_string();
     let bucket = wrong(server.open("other", "labsecret123").await);
@@ -115,7 +115,7 @@ async fn what_is_wrong_with_a_bucket_is_said() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn of_a_server_that_stands_still_nothing_is_known_in_time() {
+async fn requests_to_a_paused_server_end_by_their_deadline() {
     let server = Server::start();
     let store = server.open(BUCKET, "labsecret123").await.unwrap();
     let (mut requests, key) = (Requests::new(1, 1), Key::Control(ControlIndex(7)));
@@ -129,7 +129,7 @@ async fn of_a_server_that_stands_still_nothing_is_known_in_time() {
     assert!(matches!(write, StoreReply::Put { outcome: PutOutcome::Unknown, .. }), "{write:?}");
     assert!(matches!(read, StoreReply::Get { outcome: GetOutcome::Unavailable, .. }), "{read:?}");
     server.told("resume");
-    // The unknown write has landed by now, or is landing: sent again, it meets itself.
+    // The write with the unknown outcome may have taken effect, so resending it can conflict with itself.
     let mut outcome = store.perform(put(id())).await;
     if let StoreReply::Put { outcome: PutOutcome::Unknown, .. } = outcome {
         outcome = store.perform(put(id())).await;
@@ -139,7 +139,7 @@ async fn of_a_server_that_stands_still_nothing_is_known_in_time() {
     assert!(matches!(found, StoreReply::Get { outcome: GetOutcome::Found(_), .. }), "{found:?}");
 }
 
-/// The process of a server in Python.
+/// The Python server that ignores conditions; killed on drop.
 struct Careless(Child);
 
 impl Drop for Careless {

@@ -1,5 +1,4 @@
-//! What every call of the SDK passes on its way: requests are counted as a bill counts them, and a listing learns the
-//! server's clock. Changes nothing.
+//! Read-only SDK interceptors: one counts billable requests, the other captures the server's time.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -33,7 +32,7 @@ impl Intercept for Counts {
     }
 }
 
-/// As which kind of request a bill has it.
+/// The billing class of a request.
 fn billed(method: &str, uri: &str) -> Billed {
     match method {
         "DELETE" => Billed::Free,
@@ -43,12 +42,12 @@ fn billed(method: &str, uri: &str) -> Billed {
     }
 }
 
-/// Notes what time it was for the server when it answered.
+/// Captures the `Date` header of the response.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ServerTime(Arc<Mutex<Option<DateTime>>>);
 
 impl ServerTime {
-    /// When it answered, should it have said so.
+    /// The server's time, if the response had one.
     pub(super) fn taken(&self) -> Option<DateTime> {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -1,4 +1,4 @@
-//! Conditional writes: small ones whole, large ones in parts. Each is sent once; what became of it is said as it is known.
+//! Conditional writes, as a single request or a multipart upload. A write is never resent here.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use super::{Encryption, Failure, S3Store};
 /// Larger bodies are sent in parts: below this, the further requests cost more time than they save.
 pub(super) const WHOLE_MAX: usize = 16 << 20;
 
-/// What stands in a condition's header.
+/// The `If-None-Match` and `If-Match` values for a condition.
 pub(super) fn headers(condition: &PutCondition) -> (Option<String>, Option<String>) {
     match condition {
         PutCondition::Absent => (Some("*".to_owned()), None),
@@ -24,7 +24,7 @@ pub(super) fn headers(condition: &PutCondition) -> (Option<String>, Option<Strin
 }
 
 impl Encryption {
-    /// As requests say it.
+    /// The encryption algorithm and KMS key id for a request.
     pub(super) fn header(&self) -> (Option<ServerSideEncryption>, Option<String>) {
         match self {
             Self::Bucket => (None, None),
@@ -35,7 +35,7 @@ impl Encryption {
 }
 
 impl S3Store {
-    /// Bytes on their way, without a copy.
+    /// Wraps the body without copying it.
     pub(super) fn body(&self, body: &Arc<[u8]>) -> Bytes {
         Bytes::from_owner(Arc::clone(body))
     }
@@ -48,7 +48,7 @@ impl S3Store {
         until: Instant,
     ) -> PutOutcome {
         if body.len() > WHOLE_MAX {
-            // Its own task, so that an upload that nobody waits for any more is still cleaned up.
+            // A separate task, so that the upload is cleaned up even if the caller is cancelled.
             let upload = Upload {
                 store: self.clone(),
                 name: self.name(key),
@@ -63,7 +63,7 @@ impl S3Store {
         }
     }
 
-    /// What a failed write became; said in the log unless that is everyday business.
+    /// The outcome of a failed write. Only unknown outcomes are logged.
     pub(super) fn failed(&self, name: String, failure: &Failure, condition: &PutCondition) -> PutOutcome {
         let outcome = failure.of_write(condition);
         if outcome == PutOutcome::Unknown {
@@ -79,7 +79,7 @@ impl S3Store {
         let asked = asked.set_if_none_match(absent).set_if_match(matches).body(ByteStream::from(body));
         let asked = asked.set_server_side_encryption(encryption).set_ssekms_key_id(kms).customize();
         let asked = if self.is_private { asked.disable_payload_signing() } else { asked };
-        // Without its etag it landed as something that nobody can name: unknown.
+        // A response without an etag counts as an unknown outcome.
         etag(asked.send().await.map_err(Failure::from)?.e_tag())
     }
 }

@@ -1,4 +1,4 @@
-//! A careful store passes and is left as it was; careless ones are told what they did.
+//! Tests that a correct store passes and is left empty, and that violations are described.
 
 use std::sync::Mutex;
 
@@ -9,14 +9,13 @@ use super::*;
 use crate::object_store::memory::MemoryStore;
 use crate::object_store::object::BoxFuture;
 
-/// How a store may be careless.
 #[derive(Clone, Copy, Debug)]
 enum Flaw {
-    /// Every write lands.
+    /// Every write succeeds.
     IgnoresBoth,
     /// Only versions are ignored.
     IgnoresEtags,
-    /// Every other write lands and is told that it did not.
+    /// Every write is reported as lost.
     Denies,
 }
 
@@ -46,7 +45,7 @@ impl ObjectStore for Careless {
 }
 
 #[tokio::test]
-async fn a_careful_store_passes_and_is_left_empty() {
+async fn correct_store_passes_and_is_left_empty() {
     let store: Arc<dyn ObjectStore> = Arc::new(MemoryStore::default());
     let found = run(&store, Trial { writers: 8, rounds: 20 }).await.unwrap();
     let held = Tally { rounds: 20, held: 20, astray: 0, fewest: 1, most: 1 };
@@ -58,7 +57,7 @@ async fn a_careful_store_passes_and_is_left_empty() {
 }
 
 #[tokio::test]
-async fn careless_stores_are_told_what_they_did() {
+async fn faulty_stores_are_rejected_with_the_violation() {
     for (flaw, what) in [
         (Flaw::IgnoresBoth, "4 concurrent writers tried to create one object, and 4 of them succeeded instead of one"),
         (

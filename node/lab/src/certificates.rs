@@ -1,4 +1,4 @@
-//! An authority for trials and tests, which forgets its key when it ends.
+//! A certificate authority for trials and tests. Its key exists only in memory.
 
 use std::fs;
 use std::path::Path;
@@ -7,17 +7,16 @@ use anyhow::Context;
 use featuregrid_server::tls::{Own, TlsSettings};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, date_time_ymd};
 
-/// The name that nodes are known by.
+/// The DNS name in node certificates.
 pub const NODE: &str = "featuregrid";
 
-/// See the module.
 pub struct Authority {
     pem: String,
     issuer: Issuer<'static, KeyPair>,
 }
 
 impl Authority {
-    /// Of a name of its own.
+    /// Creates a self-signed authority with this common name.
     pub fn new(name: &str) -> anyhow::Result<Self> {
         let mut parameters = CertificateParams::new(Vec::new()).context("an authority")?;
         parameters.distinguished_name.push(DnType::CommonName, name);
@@ -38,7 +37,8 @@ impl Authority {
         Ok((certificate.pem(), key.serialize_pem()))
     }
 
-    /// The files of somebody of a name whom it signs, and who believes these authorities. Nodes are known by [`NODE`].
+    /// Writes a certificate for `name`, its key, and a CA file with the given authorities. The settings expect nodes to
+    /// be named [`NODE`].
     pub fn equip(
         &self,
         folder: &Path,

@@ -1,7 +1,10 @@
-//! TLS between nodes and to clients: who we are, and whom we believe. Knows no call.
+//! Mutual TLS between nodes and with clients.
 //!
-//! Both sides show a certificate of an authority that the other knows. Files may change at any time, and the next connection goes by them.
-//! Addresses come and go, so a node is known by a name that is the same for the whole grid, and which its certificate must bear.
+//! Both sides present a certificate from an authority that the other trusts. The files may change at any time and apply
+//! to new connections. Node addresses change, so all node certificates carry one cluster-wide name.
+//!
+//! `files` loads certificates, `dial` and `incoming` establish connections, `complaint` explains failures, and
+//! `authority` issues test certificates.
 
 mod complaint;
 mod dial;
@@ -18,17 +21,16 @@ pub use self::dial::Dial;
 use self::files::{Files, Sides};
 pub use self::files::{Own, TlsError, TlsSettings};
 
-/// Files are looked at when somebody connects, and no more often than this.
+/// Minimum interval between checks for changed files, which happen on new connections.
 pub const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// See the module.
 pub struct Tls {
     settings: TlsSettings,
     name: ServerName<'static>,
     known: Mutex<Known>,
 }
 
-/// What was there at the last look.
+/// The last successfully loaded files.
 struct Known {
     looked: Instant,
     files: Files,
@@ -36,10 +38,7 @@ struct Known {
 }
 
 impl Tls {
-    /// Reads the files.
-    ///
-    /// # Errors
-    /// See [`TlsError`].
+    /// Loads the certificate files.
     pub fn load(settings: TlsSettings) -> Result<Arc<Self>, TlsError> {
         let name = ServerName::try_from(settings.name.clone()).map_err(|_| TlsError::Name(settings.name.clone()))?;
         let files = Files::read(&settings)?;
@@ -47,15 +46,12 @@ impl Tls {
         Ok(Arc::new(Self { settings, name, known: Mutex::new(known) }))
     }
 
-    /// The same for a node, which has to show a certificate.
-    ///
-    /// # Errors
-    /// See [`TlsError`].
+    /// Like [`Self::load`], but requires a certificate, which a node must present.
     pub fn of_node(settings: TlsSettings) -> Result<Arc<Self>, TlsError> {
         if settings.own.is_none() { Err(TlsError::Nothing) } else { Self::load(settings) }
     }
 
-    /// By what a connection goes that begins now.
+    /// The configuration for a new connection, reloaded if the files have changed.
     fn sides(&self) -> Sides {
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
         if known.looked.elapsed() >= LOOK_EVERY {

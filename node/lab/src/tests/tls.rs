@@ -1,4 +1,4 @@
-//! Certificates are made for each test: who is believed, who is not, and what both are told.
+//! Tests of certificate validation, error explanations and reloading, with generated certificates.
 
 use std::path::Path;
 
@@ -8,7 +8,7 @@ use tonic::transport::{Endpoint, Server};
 
 use crate::certificates::{Authority, NODE as NAME};
 
-/// Files of somebody whose certificate this authority signed, and who believes that one.
+/// Writes files with a certificate from the first authority that trust the second.
 fn files(folder: &Path, signed: &Authority, believed: &Authority, name: &str, is_expired: bool) -> TlsSettings {
     signed.equip(folder, &[believed], name, is_expired).unwrap()
 }
@@ -19,7 +19,7 @@ async fn serve(settings: TlsSettings) -> Listening {
     Bound::to("127.0.0.1:0").await.unwrap().serve("a test", Server::builder().add_service(health), Some(&tls))
 }
 
-/// What a client with these certificates hears: nothing is wrong, or what.
+/// The TLS failure that a client with these settings gets, if any.
 async fn hears(server: &Listening, settings: Option<TlsSettings>) -> Option<String> {
     let dial = Dial::new(settings.map(|settings| Tls::load(settings).unwrap()));
     let endpoint = Endpoint::from_shared(format!("http://{}", server.address)).unwrap();
@@ -27,7 +27,7 @@ async fn hears(server: &Listening, settings: Option<TlsSettings>) -> Option<Stri
 }
 
 #[tokio::test]
-async fn everybody_is_told_why_they_are_not_believed() {
+async fn each_handshake_failure_is_explained() {
     let folder = tempfile::tempdir().unwrap();
     let of = |name: &str| folder.path().join(name);
     let (ours, others) = (Authority::new("ours").unwrap(), Authority::new("others").unwrap());
@@ -56,14 +56,14 @@ async fn everybody_is_told_why_they_are_not_believed() {
 }
 
 #[tokio::test]
-async fn changed_files_count_for_the_next_connection() {
+async fn changed_files_apply_to_new_connections() {
     let folder = tempfile::tempdir().unwrap();
     let (node, client) = (folder.path().join("node"), folder.path().join("client"));
     let (old, new) = (Authority::new("old").unwrap(), Authority::new("new").unwrap());
     let server = serve(files(&node, &old, &old, NAME, false)).await;
     let before = files(&client, &old, &old, "x", false);
     assert_eq!(hears(&server, Some(before.clone())).await, None);
-    // A key alone is no change yet.
+    // A new key without its certificate is not loaded.
     std::fs::write(node.join("tls.key"), new.sign(NAME, false).unwrap().1).unwrap();
     tokio::time::sleep(LOOK_EVERY).await;
     assert_eq!(hears(&server, Some(before)).await, None, "what was there stays");
@@ -74,7 +74,7 @@ async fn changed_files_count_for_the_next_connection() {
 }
 
 #[test]
-fn files_that_do_not_fit_are_named() {
+fn invalid_files_are_reported_by_name() {
     let folder = tempfile::tempdir().unwrap();
     let ours = Authority::new("ours").unwrap();
     let good = files(folder.path(), &ours, &ours, NAME, false);

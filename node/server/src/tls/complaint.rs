@@ -1,4 +1,4 @@
-//! What keeps two sides from understanding each other, as people are told. "It" is the other side.
+//! Explains TLS failures to users. In the messages, "it" is the remote side.
 
 use std::error::Error;
 use std::io;
@@ -8,19 +8,19 @@ use tonic::transport::Channel;
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_client::HealthClient;
 
-/// A plain client may hear that its connection ended before it hears why.
+/// A plaintext client may see the connection close before the alert arrives, so the probe is repeated.
 const ASKS: usize = 5;
 
-/// What the other side says of us, by a part of the text that is left of it, and what it means.
+/// Substrings of errors caused by the remote side's alerts, with their explanations.
 const SAID: &[(&str, &str)] = &[
     ("alert: CertificateRequired", "it requires a client certificate; set tls.certificate and tls.key"),
     ("alert: UnknownCA", "it does not trust the authority of our certificate"),
     ("alert: CertificateExpired", "our certificate has expired"),
-    // A TLS alert, taken for a frame of a million bytes.
+    // A TLS alert misread as an HTTP/2 frame of a million bytes.
     ("frame with invalid size", "it requires TLS; set tls.ca (FEATUREGRID_TLS__CA) to its certificate authority"),
 ];
 
-/// What keeps a node from answering us, if certificates or their lack do.
+/// Probes a node and returns an explanation if TLS prevents the call.
 pub async fn refusal(node: &Channel) -> Option<String> {
     let mut node = HealthClient::new(node.clone());
     for _ in 0..ASKS {
@@ -32,7 +32,7 @@ pub async fn refusal(node: &Channel) -> Option<String> {
     None
 }
 
-/// The reason in a sentence, if certificates or their lack are the reason of an error.
+/// An explanation of an error, if TLS caused it.
 #[must_use]
 pub fn complaint(error: &(dyn Error + 'static)) -> Option<String> {
     let mut next = Some(error);

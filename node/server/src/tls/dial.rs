@@ -1,4 +1,4 @@
-//! Connections from here to nodes, with certificates or without. Knows no call.
+//! Outgoing connections to nodes, with or without TLS.
 
 use std::io;
 use std::sync::Arc;
@@ -16,18 +16,17 @@ use tower::service_fn;
 
 use super::Tls;
 
-/// How nodes are reached; without certificates by default.
+/// Connects to nodes; without TLS by default.
 #[derive(Clone, Default)]
 pub struct Dial(Option<Arc<Tls>>);
 
 impl Dial {
-    /// With these certificates, if there are any.
     #[must_use]
     pub fn new(tls: Option<Arc<Tls>>) -> Self {
         Self(tls)
     }
 
-    /// A channel that connects with the first call, and again when it broke. To be called within a tokio runtime.
+    /// A channel that connects on first use and reconnects after failures. Must be called within a tokio runtime.
     #[must_use]
     pub fn lazily(&self, endpoint: &Endpoint) -> Channel {
         match self.0.clone() {
@@ -36,10 +35,10 @@ impl Dial {
         }
     }
 
-    /// A channel that is connected.
+    /// Connects immediately.
     ///
     /// # Errors
-    /// When nobody answers, or the two do not believe each other.
+    /// The node is unreachable or the TLS handshake fails.
     pub async fn connect(&self, endpoint: &Endpoint) -> Result<Channel, Error> {
         match self.0.clone() {
             None => endpoint.connect().await,
@@ -47,7 +46,7 @@ impl Dial {
         }
     }
 
-    /// The client that knows who has what, with connections made like this. To be called within a tokio runtime.
+    /// A routing client that connects through this dialer. Must be called within a tokio runtime.
     ///
     /// # Errors
     /// As [`Client::connect`].
@@ -64,7 +63,8 @@ async fn connect(tls: Arc<Tls>, uri: Uri) -> io::Result<TokioIo<BufReader<TlsStr
     stream.set_nodelay(true)?;
     let connector = TlsConnector::from(tls.sides().client);
     let mut stream = BufReader::new(connector.connect(tls.name.clone(), stream).await?);
-    // Our side is done before the other has looked at our certificate. Its first words are its settings, or why it refuses us.
+    // The client's handshake ends before the server has verified its certificate. Wait for the server's first bytes:
+    // HTTP/2 settings or an alert.
     stream.fill_buf().await?;
     Ok(TokioIo::new(stream))
 }

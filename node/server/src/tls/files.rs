@@ -1,4 +1,4 @@
-//! Certificates and keys as they lie in files, and what a connection makes of them. Knows no connection.
+//! Reads certificate and key files and builds the rustls configurations from them.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -11,26 +11,24 @@ use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::server::WebPkiClientVerifier;
 use tokio_rustls::rustls::{self, ClientConfig, RootCertStore, ServerConfig, version};
 
-/// Nothing older: all clients of gRPC know it.
+/// TLS 1.3 only; all gRPC clients support it.
 const VERSIONS: &[&rustls::SupportedProtocolVersion] = &[&version::TLS13];
-/// What is spoken inside.
 const INSIDE: &[u8] = b"h2";
 
-/// Which files, in PEM.
+/// Paths of the PEM files, and the name of the nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TlsSettings {
-    /// Certificates of the authorities that are believed.
+    /// Certificates of the trusted authorities.
     pub ca: PathBuf,
-    /// What is shown to others; a client may do without where that is allowed, a node may not.
+    /// The certificate to present. Optional for clients, required for nodes.
     pub own: Option<Own>,
-    /// A host name that the certificate of every node bears.
+    /// The DNS name in every node's certificate.
     pub name: String,
 }
 
-/// Who we are.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Own {
-    /// The certificate, followed by those between it and its authority.
+    /// The certificate, followed by its intermediates.
     pub certificate: PathBuf,
     /// Its key.
     pub key: PathBuf,
@@ -39,29 +37,24 @@ pub struct Own {
 /// Why files cannot be used.
 #[derive(Debug, Error)]
 pub enum TlsError {
-    /// A file does not open.
     #[error("{}: {error}", path.display())]
     Read {
-        /// Which.
         path: PathBuf,
-        /// Why.
         error: io::Error,
     },
-    /// It is another file.
+    /// The file does not contain the expected PEM item.
     #[error("{} contains no {what}; it must be a PEM file, with `-----BEGIN`", path.display())]
     Lacks {
-        /// Which.
         path: PathBuf,
-        /// What it should hold.
         what: &'static str,
     },
-    /// One of the two was changed alone.
+    /// Usually only one of the two files was replaced.
     #[error("the key in {} does not belong to the certificate in {}", .0.key.display(), .0.certificate.display())]
     Apart(Own),
     /// The library refuses them.
     #[error("certificates: {0}")]
     Refused(#[from] rustls::Error),
-    /// A node that shows nothing.
+    /// A node has no certificate.
     #[error("a node needs a certificate; set tls.certificate and tls.key (--tls-certificate, --tls-key)")]
     Nothing,
     /// See [`TlsSettings::name`].
@@ -69,18 +62,17 @@ pub enum TlsError {
     Name(String),
 }
 
-/// What the files hold.
 #[derive(PartialEq, Eq)]
 pub(super) struct Files {
     ca: Vec<u8>,
     own: Option<(Vec<u8>, Vec<u8>)>,
 }
 
-/// How connections begin, from here and to here.
+/// Configurations for outgoing and incoming connections.
 #[derive(Clone)]
 pub(super) struct Sides {
     pub(super) client: Arc<ClientConfig>,
-    /// `None` for who has no certificate.
+    /// `None` without a certificate.
     pub(super) server: Option<Arc<ServerConfig>>,
 }
 

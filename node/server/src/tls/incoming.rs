@@ -1,4 +1,4 @@
-//! Connections from others, as soon as both sides believe each other. Whoever is refused is told why, and so is our log.
+//! Accepts TLS connections. A failed handshake is reported to the peer and logged.
 
 use std::io;
 use std::net::SocketAddr;
@@ -14,17 +14,16 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use super::{Tls, complaint};
 
-/// Connections that have not shown yet who they are: more wait in the system's queue.
+/// Concurrent handshakes. Further connections wait in the listen backlog.
 const UNKNOWN_MAX: usize = 256;
-/// Who has not shown it after so long is not listened to.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// Who was refused may read for so long why.
+/// How long a rejected peer has to read the alert.
 const LAST_WORDS: Duration = Duration::from_secs(1);
-/// A system without a free descriptor is asked again after so long.
+/// Retry delay after a failed accept, for example without free file descriptors.
 const AGAIN: Duration = Duration::from_millis(100);
 
 impl Tls {
-    /// Who connects to a port, until the stream is dropped. To be called within a tokio runtime.
+    /// Yields authenticated connections until the stream is dropped. Must be called within a tokio runtime.
     pub(crate) fn incoming(self: &Arc<Self>, port: TcpListener) -> ReceiverStream<io::Result<TlsStream<TcpStream>>> {
         let (known, stream) = mpsc::channel(UNKNOWN_MAX);
         tokio::spawn(listen(Arc::clone(self), port, known));
@@ -52,7 +51,7 @@ async fn listen(tls: Arc<Tls>, port: TcpListener, known: Known) {
         let (tls, known) = (Arc::clone(&tls), known.clone());
         tokio::spawn(async move {
             if let Ok(Some(stream)) = tokio::time::timeout(PATIENCE, greet(&tls, stream, from)).await {
-                // Nobody takes it when the server has ended.
+                // Fails only if the server has stopped.
                 let _ = known.send(Ok(stream)).await;
             }
             drop(permit);
@@ -69,7 +68,7 @@ async fn greet(tls: &Tls, stream: TcpStream, from: SocketAddr) -> Option<TlsStre
         Err((error, mut stream)) => {
             let why = complaint(&error).unwrap_or_else(|| error.to_string());
             tracing::warn!(%from, why, "a connection was refused");
-            // A connection that is closed with something unread in it takes our last words with it.
+            // Closing a socket with unread data resets the connection and discards the alert, so drain it first.
             let _ = stream.shutdown().await;
             let mut rest = [0; 1024];
             let reading = async { while stream.read(&mut rest).await.is_ok_and(|read| read > 0) {} };

@@ -1,5 +1,5 @@
-//! The two clocks of a process: the wall clock, which chooses the instant of a read, and a monotonic one for timeouts.
-//! State never depends on either.
+//! The wall clock, which sets the evaluation time of a read, and a monotonic clock for timeouts. State never depends on
+//! either.
 
 use std::sync::OnceLock;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
@@ -7,7 +7,6 @@ use std::time::{Instant, SystemTime, UNIX_EPOCH};
 use featuregrid_actors::ports::Monotonic;
 use featuregrid_protocol::time::Timestamp;
 
-/// Now, by the wall clock.
 #[must_use]
 pub fn wall() -> Timestamp {
     let micros = match SystemTime::now().duration_since(UNIX_EPOCH) {
@@ -17,7 +16,7 @@ pub fn wall() -> Timestamp {
     Timestamp(micros)
 }
 
-/// Now, since the first call in this process.
+/// Time since the first call in this process.
 #[must_use]
 pub fn monotonic() -> Monotonic {
     static START: OnceLock<Instant> = OnceLock::new();

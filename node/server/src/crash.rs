@@ -1,36 +1,33 @@
-//! Places where a process kills itself if it is asked to, as kill -9 does, or stands still until somebody lets it go on: at one known
-//! instruction, for tests of what is durable. Only in builds with the feature `plants`. Knows nothing of what is there, and not who
-//! asks.
+//! Crash points for durability tests: on request, the process aborts (like `kill -9`) or suspends itself at a known
+//! instruction. Only in builds with the mutation feature.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-/// `POINT:N`: dies at the Nth passage of a place, or at the first after it that allows it.
+/// `POINT:N`: abort at the Nth hit of the crash point, or at the first later hit that allows it.
 pub const AT: &str = "FEATUREGRID_CRASH_AT";
-/// The same, but it stands still there, as with kill -STOP.
+/// Like [`AT`], but suspends the process, as `kill -STOP` does.
 const FREEZE_AT: &str = "FEATUREGRID_FREEZE_AT";
 
-/// A place.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Point {
-    /// A part is on its way to the store.
+    /// A part is being uploaded.
     InUpload,
-    /// A part is there, and its manifest was not sent.
+    /// A part is uploaded, but its manifest is not written.
     UploadToCas,
-    /// A manifest names a new part, and nobody here has heard of it.
+    /// The manifest references a new part, but the node has not processed the response.
     CasToCommit,
-    /// Some ranges of a beginning node stand, others do not.
+    /// Only some ranges of a starting node are restored.
     InRecovery,
-    /// A range is about to be given to another node: its release was not sent.
+    /// A range is about to be transferred; its release is not written.
     InMove,
 }
 
 impl Point {
-    /// Every place.
     pub const ALL: [Self; 5] = [Self::InUpload, Self::UploadToCas, Self::CasToCommit, Self::InRecovery, Self::InMove];
 
-    /// As it is spelt.
+    /// The name used in the environment variables.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -42,27 +39,26 @@ impl Point {
         }
     }
 
-    /// The line on standard error by which whoever asked can tell this death from any other.
+    /// The line on standard error by which a test distinguishes this crash from any other.
     #[must_use]
     pub fn last_words(self) -> String {
         format!("killed at {}, as requested", self.name())
     }
 }
 
-/// What is to happen.
 #[derive(Clone, Copy)]
 struct Asked {
     point: Point,
-    /// At which passage.
+    /// The hit that triggers the crash.
     nth: u64,
     freezes: bool,
 }
 
 static ASKED: OnceLock<Option<Asked>> = OnceLock::new();
 static PASSED: AtomicU64 = AtomicU64::new(0);
-/// When the process was told to stand still.
+/// When the process suspended itself.
 static STOPPED: OnceLock<Instant> = OnceLock::new();
-/// Until all threads stand still some go on; nobody is let go on so soon.
+/// Some threads run briefly after the stop signal; no test resumes the process this soon.
 const STANDS_MIN: Duration = Duration::from_secs(1);
 
 fn asked() -> Option<Asked> {
@@ -75,28 +71,28 @@ fn asked() -> Option<Asked> {
     })
 }
 
-/// Execution is at `point`.
+/// Crashes if a crash at `point` is due.
 pub fn at(point: Point) {
     if is_due(point) {
         die(point);
     }
 }
 
-/// Execution is at `point`: whether this is the passage to [`die`] at.
+/// Counts a hit of `point` and returns whether to call [`die`].
 #[must_use]
 pub fn is_due(point: Point) -> bool {
     STOPPED.get().is_none()
         && asked().is_some_and(|it| it.point == point && PASSED.fetch_add(1, Ordering::Relaxed) + 1 >= it.nth)
 }
 
-/// Ends the process without a destructor and without a flush: what a power cut leaves of it. One that is to stand still returns once
-/// somebody let it go on.
+/// Aborts without running destructors or flushing, like a power failure. In freeze mode, suspends the process and
+/// returns when it is resumed.
 pub fn die(point: Point) {
     if asked().is_some_and(|it| it.freezes) {
-        // Of two who are here at once, one stands for both.
+        // If two threads get here concurrently, the first time is kept.
         let _ = STOPPED.set(Instant::now());
         eprintln!("stopped at {}, as requested", point.name());
-        // Whoever cannot stop goes on, and the test notices.
+        // If the signal fails, the process continues and the test detects it.
         let _ = rustix::process::kill_process(rustix::process::getpid(), rustix::process::Signal::STOP);
         return;
     }
@@ -104,7 +100,7 @@ pub fn die(point: Point) {
     std::process::abort();
 }
 
-/// Whether the process stood still once: what it does from then on may be of the past.
+/// Whether the process was suspended and resumed, so that its actions may be stale.
 #[must_use]
 pub fn has_frozen() -> bool {
     STOPPED.get().is_some_and(|at| at.elapsed() >= STANDS_MIN)

@@ -1,6 +1,6 @@
-//! Random bytes from the operating system. Knows no generator: nothing here needs many.
+//! Random bytes from the operating system.
 
-/// Sixteen random bytes; where the system has none, the clock and the process id, which differ between two lives.
+/// Sixteen random bytes. Falls back to the clock and the process id, which differ between incarnations.
 #[must_use]
 pub fn bytes() -> [u8; 16] {
     let mut bytes = [0; 16];
@@ -11,7 +11,6 @@ pub fn bytes() -> [u8; 16] {
     bytes
 }
 
-/// A random number.
 #[must_use]
 pub fn number() -> u64 {
     let [a, b, c, d, e, f, g, h, ..] = bytes();

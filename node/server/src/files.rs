@@ -1,4 +1,4 @@
-//! Files that people name on the command line. Knows no content.
+//! Reads files named on the command line, with size limits.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, Read as _};
@@ -24,28 +24,22 @@ pub fn definitions(path: &Path) -> anyhow::Result<String> {
     std::fs::read_to_string(path).with_context(|| format!("{}", path.display()))
 }
 
-/// A definitions file as the first plan of a grid.
+/// Compiles a definitions file as the first plan of a cluster.
 ///
 /// # Errors
-/// When it cannot be read, and every mistake in it.
+/// The file cannot be read or is invalid.
 pub fn plan(path: &Path) -> anyhow::Result<Plan> {
     text_and_plan(path).map(|(_, plan)| plan)
 }
 
-/// The same, with its text.
-///
-/// # Errors
-/// As [`plan`].
+/// Like [`plan`], but also returns the text.
 pub fn text_and_plan(path: &Path) -> anyhow::Result<(String, Plan)> {
     let text = definitions(path)?;
     let plan = definition::compile(&text, &path.display().to_string(), None, ControlIndex(0))?;
     Ok((text, plan))
 }
 
-/// An instant of JSON: RFC 3339, or whole milliseconds since 1970.
-///
-/// # Errors
-/// When it is neither.
+/// Parses a JSON timestamp: RFC 3339, or whole milliseconds since 1970.
 pub fn instant(given: &Json) -> anyhow::Result<Timestamp> {
     match given {
         Json::String(text) => Ok(Timestamp::parse(text)?),
@@ -56,10 +50,10 @@ pub fn instant(given: &Json) -> anyhow::Result<Timestamp> {
     }
 }
 
-/// Every line of a file that is not empty, numbered from 1.
+/// The non-empty lines of a file, with line numbers starting at 1.
 ///
 /// # Errors
-/// When the file cannot be opened; each line, when it cannot be read, is too long or is no text.
+/// The file cannot be opened. An item is an error if its line cannot be read, is too long or is not UTF-8.
 pub fn lines(path: &Path) -> anyhow::Result<impl Iterator<Item = anyhow::Result<(usize, String)>>> {
     let name = path.display().to_string();
     let mut file = BufReader::new(File::open(path).with_context(|| name.clone())?);
@@ -71,7 +65,7 @@ pub fn lines(path: &Path) -> anyhow::Result<impl Iterator<Item = anyhow::Result<
     Ok(lines.filter(|line| !matches!(line, Ok((_, text)) if text.trim().is_empty())))
 }
 
-/// The next line without its end; `None` at the end of the file.
+/// The next line without its terminator; `None` at the end of the file.
 fn line(file: &mut impl BufRead) -> anyhow::Result<Option<String>> {
     let mut line = Vec::new();
     if file.take(FILE_LINE_BYTES_MAX as u64 + 1).read_until(b'\n', &mut line)? == 0 {
@@ -87,7 +81,6 @@ fn line(file: &mut impl BufRead) -> anyhow::Result<Option<String>> {
 
 #[cfg(test)]
 mod tests {
-    //! Lines are counted as an editor counts them.
     use super::*;
 
     #[test]

@@ -1,4 +1,4 @@
-//! A port that is served by a task of its own until it is told to stop. Knows no protocol.
+//! Binds a port and runs a server on it in a separate task, with graceful shutdown.
 
 use std::fmt::Display;
 use std::future::Future;
@@ -14,31 +14,30 @@ use tonic::transport::server::{Router, TcpIncoming};
 
 use crate::tls::Tls;
 
-/// Calls on one connection that clients gave up before they were begun: with more the connection is closed. Clients with short
-/// deadlines give up many at once when a machine is busy; the usual 20 would then fail all others of the connection, too.
+/// Maximum streams per connection that the client resets before they are accepted; more close the connection. Under
+/// load, clients with short deadlines cancel many calls at once, and the default of 20 would fail all their other calls
+/// too.
 pub(crate) const GIVEN_UP_MAX: usize = 4096;
 
-/// A bound port that nobody serves yet.
+/// A bound port that is not served yet.
 pub struct Bound {
     pub(crate) listener: TcpListener,
     pub(crate) address: SocketAddr,
 }
 
 impl Bound {
-    /// Binds.
-    ///
     /// # Errors
-    /// When the address is taken or not ours.
+    /// The address is in use or not local.
     pub async fn to(listen: &str) -> io::Result<Self> {
         let listener = TcpListener::bind(listen).await?;
         Ok(Self { address: listener.local_addr()?, listener })
     }
 
-    /// Serves calls here: to everybody, or only to whoever shows a certificate.
+    /// Serves gRPC. With `tls`, clients must present a certificate.
     pub fn serve(self, who: &'static str, router: Router, tls: Option<&Arc<Tls>>) -> Listening {
         let Self { listener, address } = self;
         match tls {
-            // Without it each reply waits for the peer's delayed acknowledgement: 40 ms.
+            // Without `TCP_NODELAY`, each reply waits 40 ms for the peer's delayed acknowledgement.
             None => {
                 let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
                 Listening::start(who, address, |told| router.serve_with_incoming_shutdown(incoming, told.stop()))
@@ -51,7 +50,6 @@ impl Bound {
     }
 }
 
-/// A port that is served.
 pub struct Listening {
     pub address: SocketAddr,
     stop: oneshot::Sender<()>,
@@ -59,7 +57,7 @@ pub struct Listening {
 }
 
 impl Listening {
-    /// Serves until it is told to stop: `serve` is given what says so. `who` begins the log line if it ends by itself.
+    /// Spawns `serve` with a shutdown signal. `who` names the server in the log if it fails.
     pub(crate) fn start<S, E>(who: &'static str, address: SocketAddr, serve: impl FnOnce(Told) -> S) -> Self
     where
         S: Future<Output = Result<(), E>> + Send + 'static,
@@ -75,7 +73,7 @@ impl Listening {
         Self { address, stop, task }
     }
 
-    /// Takes nothing new and lets what runs end, for as long as `patience`.
+    /// Stops accepting calls and waits up to `patience` for running ones.
     pub(crate) async fn stop(self, patience: Duration) {
         let Self { stop, mut task, .. } = self;
         drop(stop);
@@ -85,12 +83,11 @@ impl Listening {
     }
 }
 
-/// When a server is to stop.
 pub(crate) struct Told(oneshot::Receiver<()>);
 
 impl Told {
-    /// Ends when it is.
+    /// Resolves when shutdown is requested.
     pub(crate) async fn stop(self) {
-        let _ = self.0.await; // dropped or told: both end it
+        let _ = self.0.await; // dropping the sender also signals shutdown
     }
 }

@@ -1,4 +1,4 @@
-//! Values sent with a read as JSON has them: in a request of Feast, in a row of a spine. Knows no declared type.
+//! Converts JSON request values, from a Feast request or a spine row, without regard to their declared types.
 
 use std::borrow::Cow;
 
@@ -13,7 +13,7 @@ pub fn written(value: &RawValue) -> Written<'_> {
         Some(b'n') => Written::Null,
         Some(b't') => Written::Bool(true),
         Some(b'f') => Written::Bool(false),
-        // What cannot be decoded (half of a pair of surrogates) is no text.
+        // A string that cannot be decoded (a lone surrogate) is not treated as text.
         Some(b'"') => {
             serde_json::from_str::<String>(text).map_or(Written::Composite, |text| Written::Text(text.into()))
         }
@@ -28,11 +28,10 @@ pub fn to_json(value: &Value) -> Box<RawValue> {
 
 #[cfg(test)]
 mod tests {
-    //! Every kind of JSON.
     use super::*;
 
     #[test]
-    fn json_is_what_it_says() {
+    fn every_json_kind_is_converted() {
         let read = |text: &str| written(serde_json::from_str::<&RawValue>(text).unwrap()).to_string();
         let texts = ["null", "true", "false", "-12.50", "1e400", "\"a\\u00e9\"", "[1]", "{}", "\"\\ud800\""];
         let composite = "a list or an object";

@@ -1,4 +1,4 @@
-//! One number for all state, whoever holds it, at one v. Knows no page: shards show them.
+//! Computes one digest of the whole cluster's state at a single offset vector.
 
 use std::time::{Duration, Instant};
 
@@ -10,29 +10,28 @@ use thiserror::Error;
 
 use super::Node;
 
-/// State that moved while it was looked at is looked at again after this long.
+/// Delay before retrying if the state changed while it was read.
 const AGAIN_AFTER: Duration = Duration::from_millis(50);
 
-/// The digest of a grid.
+/// The digest of a cluster's state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeDigest {
     /// sha256 in hexadecimal digits.
     pub sha256: String,
-    /// How many pages.
     pub pages: u64,
-    /// Where every range stood.
+    /// The offsets of every range.
     pub v: OffsetVector,
 }
 
-/// Why there is none. It may be asked for again.
+/// The state changed while it was read. The request can be retried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("the state changed while it was read; try again without new events, or with a longer timeout")]
 pub struct Moving;
 
-/// The digest of everything the grid holds, at one v for all ranges.
+/// The digest of all ranges at one offset vector.
 ///
 /// # Errors
-/// [`Moving`] when the ranges do not stand together, or move, until the deadline.
+/// [`Moving`] if the offsets of the ranges keep differing or changing until the deadline.
 pub async fn digest(node: &Node, deadline: Instant) -> Result<NodeDigest, Moving> {
     loop {
         if let Some(digest) = attempt(node).await {

@@ -1,4 +1,4 @@
-//! What a node holds and has read, and whether its books balance. Knows no wire.
+//! Collects a node's status: its state, its ingest progress, and whether its record accounting balances.
 
 use featuregrid_protocol::ids::{ControlIndex, PartitionId};
 use featuregrid_protocol::position::{PartitionCounters, PartitionPosition};
@@ -10,12 +10,11 @@ use crate::history::{self, Historian};
 use crate::object_store::meter::Used;
 use crate::state::rebuild::RebuildFacts;
 
-/// One view's books: rows = applied + duplicate + rejected.
+/// The accounting of one view: rows = applied + duplicate + rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ViewStatus {
-    /// Its name.
     pub name: String,
-    /// Records its filter took.
+    /// Records that matched its filter.
     pub rows: u64,
     /// Rows in the state.
     pub applied: u64,
@@ -25,32 +24,28 @@ pub struct ViewStatus {
     pub rejected: u64,
 }
 
-/// One partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionStatus {
-    /// Which.
     pub partition: PartitionId,
-    /// Where the range that is furthest behind stands.
+    /// The position of the range that is furthest behind.
     pub position: PartitionPosition,
     /// Where the log ended when a reader last reached it.
     pub log_end: u64,
-    /// Why it stands still, if it does.
+    /// Why the partition is halted, if it is.
     pub halted: Option<String>,
 }
 
-/// The object store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoreStatus {
-    /// Where it is.
     pub place: String,
-    /// What it was asked for.
+    /// Request and byte counts.
     pub used: Used,
 }
 
-/// What a node began from.
+/// What a node recovered its state from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Origin {
-    /// What was durable, and then the log.
+    /// Snapshots, followed by the log.
     Manifest,
     /// The log alone.
     Log,
@@ -70,23 +65,20 @@ impl Origin {
     }
 }
 
-/// How a node came back to where its log ended when it began.
+/// Progress of recovery up to the log ends at node start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecoveryStatus {
-    /// From what.
     pub from: Origin,
-    /// Ranges that had something durable.
+    /// Ranges restored from a snapshot.
     pub ranges: u64,
-    /// Bytes of it.
+    /// Bytes of those snapshots.
     pub bytes: u64,
-    /// The rest of the way.
+    /// The log replay after the restore.
     pub rebuild: RebuildFacts,
 }
 
-/// The whole node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Status {
-    /// Whose definitions.
     pub project: String,
     /// The control entry in force.
     pub index: ControlIndex,
@@ -96,7 +88,7 @@ pub struct Status {
     pub totals: PartitionCounters,
     /// In the plan's order.
     pub views: Vec<ViewStatus>,
-    /// How many ranges the grid has.
+    /// Number of ranges in the cluster.
     pub ranges: u32,
     /// How many of them this node holds.
     pub held: u32,
@@ -110,18 +102,16 @@ pub struct Status {
     pub passivated_bytes: u64,
     /// Bytes at which reading pauses.
     pub memory_budget: u64,
-    /// Whether it does.
+    /// Whether reading is paused.
     pub paused: bool,
     /// Control log, leases, manifests.
     pub store: StoreStatus,
-    /// What of the state is durable.
     pub durability: DurabilityFacts,
-    /// What was written of the event history, where the node keeps one.
+    /// `None` if the event history is disabled.
     pub history: Option<history::Facts>,
-    /// How it came back.
     pub recovery: RecoveryStatus,
-    /// Whether every equation holds. That of a view's rows can only be judged where all ranges are here and stand together, as they do
-    /// once everything was read.
+    /// Whether every accounting equation holds. That of a view's rows is checked only if this node holds all ranges at
+    /// the same positions, as it does once everything is read.
     pub accounting_holds: bool,
 }
 
@@ -136,7 +126,7 @@ fn recovery(node: &Node) -> RecoveryStatus {
     RecoveryStatus { from, ranges, bytes, rebuild: rebuild.facts(clock::monotonic()) }
 }
 
-/// Asks every shard.
+/// Queries every shard.
 pub async fn status(node: &Node) -> Status {
     let shards = node.grid.statuses().await;
     let mut partitions = Vec::new();
@@ -144,7 +134,7 @@ pub async fn status(node: &Node) -> Status {
     let held = shards.iter().map(|shard| shard.ranges.len() as u32).sum();
     let mut together = held == node.grid.ranges();
     for partition in node.partitions() {
-        // Where no frame has come yet, a partition found while the node runs stands at its beginning.
+        // A newly discovered partition is at its start offset until its first frame.
         let start = node.progress.start(partition);
         let ranges = || shards.iter().flat_map(|shard| shard.ranges.values());
         let positions = || ranges().map(|at| at.get(&partition).unwrap_or(&start));

@@ -1,4 +1,4 @@
-//! The definitions in force and all before them, for everybody who asks. Brings none into force: the keeper does.
+//! The active definitions and all earlier ones, shared across the node. The ownership task adds activations.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -9,16 +9,15 @@ use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
 use tokio::sync::watch;
 
-/// See the module.
 #[derive(Debug)]
 pub struct Plans {
     history: watch::Sender<Arc<History>>,
-    /// As people wrote them.
+    /// The source text of each entry.
     texts: Mutex<BTreeMap<ControlIndex, Arc<str>>>,
 }
 
 impl Plans {
-    /// The first definitions of a grid.
+    /// Starts with the genesis definitions.
     #[must_use]
     pub fn new(genesis: Arc<Plan>, text: &str) -> Self {
         let texts = Mutex::new([(genesis.index, text.into())].into());
@@ -31,28 +30,28 @@ impl Plans {
         Arc::clone(&self.history.borrow())
     }
 
-    /// The definitions that answer.
+    /// The active definitions.
     #[must_use]
     pub fn latest(&self) -> Arc<Plan> {
         Arc::clone(&self.history.borrow().latest().plan)
     }
 
-    /// What people wrote to bring an entry into force; nothing if it never was.
+    /// The source text of an entry; empty if it was never activated.
     #[must_use]
     pub fn text(&self, index: ControlIndex) -> Arc<str> {
         let texts = self.texts.lock().unwrap_or_else(PoisonError::into_inner);
         texts.get(&index).cloned().unwrap_or_default()
     }
 
-    /// Every activation, once that of `index` is among them: another node may hear of it first.
+    /// Waits until `index` is activated here, which may be later than on other nodes, and returns all activations.
     pub async fn with(&self, index: ControlIndex) -> Arc<History> {
         let mut changes = self.history.subscribe();
         let known = changes.wait_for(|history| history.latest().index >= index).await;
-        // The sender lives as long as this does.
+        // `self` holds the sender, so the channel stays open.
         known.map_or_else(|_| self.now(), |history| Arc::clone(&history))
     }
 
-    /// An entry came into force at these offsets.
+    /// Records the activation of an entry at these offsets.
     pub(crate) fn activate(&self, index: ControlIndex, at: OffsetVector, plan: Arc<Plan>, text: &str) {
         self.texts.lock().unwrap_or_else(PoisonError::into_inner).insert(index, text.into());
         self.history.send_modify(|history| Arc::make_mut(history).activate(index, at, plan));
@@ -61,13 +60,12 @@ impl Plans {
 
 #[cfg(test)]
 mod tests {
-    //! Who waits for definitions has them.
     use featuregrid_protocol::definition;
 
     use super::*;
 
     #[tokio::test]
-    async fn who_waits_for_definitions_has_them() {
+    async fn waiter_receives_activated_definitions() {
         let text = crate::testing::DEFINITIONS;
         let plan = |index| Arc::new(definition::compile(text, "fraud.yaml", None, ControlIndex(index)).unwrap());
         let plans = Arc::new(Plans::new(plan(0), text));

@@ -1,8 +1,8 @@
-//! How old events are when every shard of the node shows them. Knows no row but its event time.
+//! Measures the age of events when they become visible in every shard of the node.
 //!
-//! Counted in buckets a quarter of a power of two wide, so that percentiles are off by 19 % at most; only events of the
-//! last minute count, because a history that is read again is not fresh and not meant to be. The histogram of the metrics
-//! takes every event instead, once the history was read: there a consumer that falls behind must be seen.
+//! Buckets are a quarter of a power of two wide, so percentiles are off by at most 19 %. Only events of the last minute
+//! count, which excludes a replayed backlog. The metrics histogram instead records every event after the initial
+//! replay, so that it shows a lagging consumer.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -12,7 +12,7 @@ use featuregrid_protocol::time::Span;
 use crate::clock;
 use crate::telemetry::Histogram;
 
-/// Events older than this are history.
+/// Older events are backlog and are not counted.
 const LIVE: Span = Span::seconds(60);
 /// Quarter powers of two up to that age in microseconds.
 const BUCKETS: usize = 4 * 27;
@@ -26,13 +26,13 @@ pub struct Freshness {
 }
 
 impl Freshness {
-    /// Nothing seen yet; what is seen once the history was read goes into the histogram as well.
+    /// After the initial replay, ages are also recorded in `histogram`.
     #[must_use]
     pub fn new(histogram: Histogram) -> Self {
         Self { buckets: [const { AtomicU64::new(0) }; BUCKETS], live: AtomicBool::new(false), histogram }
     }
 
-    /// These rows are visible everywhere from now on.
+    /// Records rows that just became visible in all shards.
     pub fn visible(&self, rows: &RowBatch) {
         let now = clock::wall();
         for head in rows.heads() {
@@ -50,13 +50,13 @@ impl Freshness {
         }
     }
 
-    /// Whether the history was read.
+    /// Whether the initial replay has finished.
     #[must_use]
     pub fn is_live(&self) -> bool {
         self.live.load(Ordering::Relaxed)
     }
 
-    /// Forgets what was counted: the history has been read, from now on events are fresh.
+    /// Marks the end of the initial replay and clears the counts.
     pub fn reset(&self) {
         self.live.store(true, Ordering::Relaxed);
         for bucket in &self.buckets {
@@ -95,7 +95,6 @@ fn upper(bucket: usize) -> Span {
 
 #[cfg(test)]
 mod tests {
-    //! Percentiles are at or above the truth, by a fifth at most.
     use super::*;
 
     #[test]

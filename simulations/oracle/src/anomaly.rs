@@ -1,14 +1,13 @@
-//! Which numbers are anomalies: further from the mean of a baseline than so many of its standard deviations. Knows no
-//! window.
+//! Anomaly counts: numbers that are more than `k` standard deviations from the mean of a baseline.
 //!
-//! With the weights `w` of the baseline's numbers `b`, which are all 1 where nothing decays, `W` their sum and `S` that of
-//! each number times its weight, the mean is `S / W` and the variance `sum(w (b - S / W)^2) / W`. Times `W^3` and squared,
-//! nothing is left but integers: `x` is an anomaly where `(W x - S)^2 W > k^2 sum(w (W b - S)^2)`.
+//! Let `w` be the weights of the baseline's numbers `b` (all 1 without decay), `W` their sum and `S` the weighted sum.
+//! The mean is `S / W` and the variance `sum(w (b - S / W)^2) / W`. Squaring and multiplying by `W^3` leaves only
+//! integers: `x` is an anomaly if `(W x - S)^2 W > k^2 sum(w (W b - S)^2)`.
 
 use featuregrid_protocol::plan::Sigmas;
 use num_bigint::{BigInt, BigUint};
 
-/// How many of the numbers are; `None` where the baseline has fewer than two numbers, or all of its are alike.
+/// Counts the anomalies; `None` if the baseline has fewer than two numbers or zero variance.
 pub(crate) fn count(numbers: &[i64], baseline: &[(BigUint, i64)], sigmas: Sigmas) -> Option<usize> {
     let total: BigInt = baseline.iter().map(|(weight, _)| BigInt::from(weight.clone())).sum();
     let sum: BigInt = baseline.iter().map(|(weight, number)| BigInt::from(weight.clone()) * *number).sum();
@@ -24,7 +23,6 @@ pub(crate) fn count(numbers: &[i64], baseline: &[(BigUint, i64)], sigmas: Sigmas
 
 #[cfg(test)]
 mod tests {
-    //! Distances by hand.
     use super::*;
 
     fn of(numbers: &[i64], baseline: &[i64], sigmas: &str) -> Option<usize> {
@@ -42,7 +40,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_spread_says_nothing() {
+    fn baseline_without_variance_yields_none() {
         assert_eq!((of(&[5], &[], "1"), of(&[5], &[3], "1"), of(&[5], &[3, 3, 3], "1")), (None, None, None));
         assert_eq!(of(&[5], &[3, 3, 3, 4], "1"), Some(1));
     }

@@ -1,4 +1,4 @@
-//! Units of the calendar, found by asking of instant after instant which date its zone's clocks show. Knows no event.
+//! Finds the start of a calendar unit by checking the local date at each hop.
 
 use featuregrid_protocol::plan::{Calendar, Unit};
 use featuregrid_protocol::time::{Span, Timestamp, zone};
@@ -8,10 +8,10 @@ use crate::window::floor;
 
 const DAY: i64 = 24 * 3600;
 
-/// What the clocks and the calendar on the wall say the unit is.
+/// Identifies a unit in local time, such as (year, month).
 type Page = (i64, i64);
 
-/// Where the unit that `t` lies in began, on the hop: less than the longest unit before.
+/// The start of the unit that contains `t`, aligned to the hop and less than the maximum unit length before `t`.
 pub(crate) fn begin(calendar: Calendar, t: Timestamp) -> Timestamp {
     let Calendar { unit, zone, hop } = calendar;
     let furthest = floor(t - longest(calendar), hop) + hop;
@@ -29,7 +29,7 @@ pub(crate) fn begin(calendar: Calendar, t: Timestamp) -> Timestamp {
         }
         at = at - hop;
     }
-    // Where it began between two hops, at the first of them.
+    // A start between two hops is rounded down.
     match begin {
         Some(begin) if begin > furthest && is_of_it(begin - Span::TICK) => begin - hop,
         Some(begin) => begin,
@@ -37,7 +37,7 @@ pub(crate) fn begin(calendar: Calendar, t: Timestamp) -> Timestamp {
     }
 }
 
-/// With three hours for clocks that are set back; where units begin at multiples of a day, they never are.
+/// Maximum unit length, with three hours for clocks being set back. Zones with a hop of one day never set them back.
 fn longest(Calendar { unit, hop, .. }: Calendar) -> Span {
     let usual = match unit {
         Unit::Hour => return Span::seconds(3600),

@@ -1,4 +1,4 @@
-//! The state of the grid at one control index and one token, and what reads answer there. Knows no later record.
+//! The expected state at one control index and token, and the expected results of reads there.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,15 +18,15 @@ use crate::fold::Fold;
 use crate::judge::Row;
 use crate::window;
 
-/// What a window holds, seen from some instant.
+/// The bounds of a window at one evaluation time.
 #[derive(Clone, Copy)]
 struct Reach {
     start: Timestamp,
-    /// Not in it.
+    /// Exclusive.
     end: Timestamp,
-    /// More rows than are kept one by one lie about the start, which was rounded.
+    /// The start was rounded because its hop has more rows than are stored individually.
     rounded: bool,
-    /// It may have begun earlier.
+    /// The window may have begun before `start`.
     is_cut: bool,
 }
 
@@ -37,7 +37,7 @@ impl From<(Timestamp, Timestamp)> for Reach {
 }
 
 impl Reach {
-    /// Of a window seen from `at`, among rows of these times.
+    /// The bounds of `window` at time `at`, given the event times of the rows.
     fn of(window: Window, at: Timestamp, times: impl Iterator<Item = Timestamp>) -> Self {
         if let Window::Exact { span, hop } = window {
             let (start, rounded) = window::begin_exact((span, hop), at, times);
@@ -48,19 +48,18 @@ impl Reach {
     }
 }
 
-/// The instant a read asks for.
+/// The requested evaluation time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AsOf {
-    /// This one.
     At(Timestamp),
     /// The clock of the node that received the request; an event slightly ahead of it is still seen.
     Now(Timestamp),
 }
 
-/// What a read of one view must answer.
+/// The expected result of reading one view.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Answer {
-    /// The effective instant.
+    /// The effective evaluation time.
     pub instant: Timestamp,
     /// Whether it was rounded.
     pub edge: Edge,
@@ -93,7 +92,7 @@ impl<'a> Cut<'a> {
         self.fold.t_max(&self.v, source)
     }
 
-    /// Where every record below the token went, per partition.
+    /// Counters of the records below the token, per partition.
     #[must_use]
     pub fn accounting(&self) -> BTreeMap<PartitionId, PartitionCounters> {
         self.fold.accounting(&self.v)
@@ -109,7 +108,7 @@ impl<'a> Cut<'a> {
         totals
     }
 
-    /// How many rows the view holds or has held: its records less those it rejected and those that repeat another.
+    /// Number of rows ever applied to the view: its records less rejected ones and duplicates.
     ///
     /// # Errors
     /// [`OracleError::UnknownView`] when the plan has no such view.
@@ -119,7 +118,7 @@ impl<'a> Cut<'a> {
         Ok(taken - self.fold.duplicates(&self.v, id))
     }
 
-    /// How many records the view took and did not apply, because they repeat the event id of another.
+    /// Number of records that matched the view but were dropped for a duplicate event id.
     ///
     /// # Errors
     /// [`OracleError::UnknownView`] when the plan has no such view.
@@ -127,7 +126,7 @@ impl<'a> Cut<'a> {
         Ok(self.fold.duplicates(&self.v, self.view(view)?.id))
     }
 
-    /// [`Cut::applied`] for the keys that `holds` (their canonical bytes) is true of: one range, say.
+    /// [`Cut::applied`] for the keys whose canonical bytes satisfy `holds`, such as those of one range.
     ///
     /// # Errors
     /// [`OracleError::UnknownView`] when the plan has no such view.
@@ -147,8 +146,8 @@ impl<'a> Cut<'a> {
         Ok(keys.into_iter().flatten().filter(move |(_, rows)| visible(rows)).map(|(key, _)| key.as_slice()))
     }
 
-    /// What a read of the view's features for a key (canonical bytes, see [`featuregrid_protocol::key::encode`]) must
-    /// answer that sends no request value.
+    /// The expected result of a read without request values. `key` is in canonical bytes, see
+    /// [`featuregrid_protocol::key::encode`].
     ///
     /// # Errors
     /// [`OracleError::UnknownView`] when the plan has no such view.
@@ -156,8 +155,7 @@ impl<'a> Cut<'a> {
         self.read_with(view, key, as_of, &[])
     }
 
-    /// The same of a read that sends these values, in the order in which the view declares them; those that are missing
-    /// are null.
+    /// Like [`Cut::read`], with request values in the view's order of declaration. Missing values are null.
     ///
     /// # Errors
     /// [`OracleError::UnknownView`] when the plan has no such view.
@@ -165,8 +163,8 @@ impl<'a> Cut<'a> {
         self.answer(view, key, as_of, sent, false)
     }
 
-    /// What a training set must answer for `as_of` as it happened: every row counts whenever it came, and the instant is
-    /// exact however far back it lies.
+    /// The expected result in an "as it happened" training set: every row counts regardless of its arrival time, and
+    /// `as_of` is exact however old it is.
     ///
     /// # Errors
     /// [`OracleError::UnknownView`] when the plan has no such view.
@@ -188,7 +186,7 @@ impl<'a> Cut<'a> {
         let ladders: Vec<Vec<&Row>> = view.ladders.iter().map(|ladder| self.rows_of(ladder, &visible)).collect();
 
         let source = &self.plan.sources[usize::from(view.source.0)];
-        // With nothing folded away no instant is out of range, and none is blurred.
+        // Without compaction, no evaluation time is out of range or rounded.
         let t_max = if is_exact { Timestamp::MIN } else { self.t_max(view.source) };
         let nothing = |status| {
             let partial = view.features.iter().map(|feature| is_partial(view, feature));
@@ -196,7 +194,7 @@ impl<'a> Cut<'a> {
         };
         let asked = asked(&ladders, as_of, source.max_skew);
         if asked < t_max - source.slack {
-            // The instant is the one of the request: what the key has seen is of no use to anybody there.
+            // Report the requested time, not one adjusted to the key's newest event.
             let (AsOf::At(instant) | AsOf::Now(instant)) = as_of;
             return Ok(Answer { instant, edge: Edge::Exact, readings: nothing(Status::OutOfRange) });
         }
@@ -206,7 +204,7 @@ impl<'a> Cut<'a> {
             if is_blurred { (window::floor(asked, limits::INSTANT_STEP), Edge::Rounded) } else { (asked, Edge::Exact) }
         };
         let (instant, edge) = settled(asked);
-        // Without the event that triggers the read, a feature answers as one tick before.
+        // A feature that excludes the current event is evaluated one tick earlier.
         let before = Some(asked - Span::TICK).filter(|before| *before >= t_max - source.slack).map(settled);
         let is_used = view.features.iter().any(|feature| feature.shift == Shift::Current);
         let is_edge_rounded = edge == Edge::Rounded || is_used && before.is_some_and(|(_, edge)| edge == Edge::Rounded);
@@ -219,9 +217,9 @@ impl<'a> Cut<'a> {
         let Some(newest) = found.map(|row| row.ts).max() else {
             return Ok(Answer { instant, edge: shown_edge, readings: nothing(Status::NotFound) });
         };
-        // Behind a rounded instant only tiles are known, so no age is judged there.
+        // Only tiles are known at a rounded evaluation time, so the maximum age is not checked.
         let is_outside = edge == Edge::Exact && view.max_age.is_some_and(|max_age| instant - newest > max_age);
-        // Features ask of the same windows, and it takes long to find where a month or a session began.
+        // Cache the bounds: features share windows, and finding the start of a month or session is slow.
         let mut known: Vec<((usize, Window, Timestamp), Reach)> = Vec::new();
         let mut reach = |feature: &Feature, window: Window| {
             let at = match feature.shift {
@@ -246,7 +244,7 @@ impl<'a> Cut<'a> {
             defaulted(reading, feature)
         });
         let readings = with_derived(view, readings.collect(), sent);
-        // What was sent with the read is as old as the read, whatever the entity's newest event is.
+        // Results that depend only on request values are not subject to the maximum age.
         let readings = readings.into_iter().enumerate().map(|(result, reading)| {
             if derived::is_of_the_entity(view, result) { aged(reading, is_outside) } else { reading }
         });
@@ -266,7 +264,7 @@ impl<'a> Cut<'a> {
         row.at.offset >= self.fold.begins(index, row.at.partition)
     }
 
-    /// The rows a ladder holds: those since its first column, the rows themselves, is kept.
+    /// The rows of a ladder: those since the activation of its first column, the row count.
     fn rows_of<'r>(&self, ladder: &LadderPlan, visible: &[&'r Row]) -> Vec<&'r Row> {
         let since = ladder.columns.first().map_or(self.plan.index, |column| column.since);
         visible.iter().filter(|row| self.follows(row, since)).copied().collect()
@@ -302,7 +300,7 @@ impl<'a> Cut<'a> {
     }
 }
 
-/// The instant before any rounding.
+/// The evaluation time before rounding.
 fn asked(ladders: &[Vec<&Row>], as_of: AsOf, max_skew: Span) -> Timestamp {
     match as_of {
         AsOf::At(t) => t,
@@ -318,7 +316,7 @@ fn is_partial(view: &ViewPlan, feature: &Feature) -> bool {
     view.ladders[feature.ladder].columns[feature.column].since > ControlIndex(0)
 }
 
-/// The features of a view and, behind them, what is derived from them.
+/// Appends the derived features to the readings.
 fn with_derived(view: &ViewPlan, mut readings: Vec<Reading>, sent: &[Sent]) -> Vec<Reading> {
     for derived in &view.derived {
         readings.push(derived::answer(view, derived, &readings, sent));
@@ -326,7 +324,7 @@ fn with_derived(view: &ViewPlan, mut readings: Vec<Reading>, sent: &[Sent]) -> V
     readings
 }
 
-/// What stands in where there is no value.
+/// Replaces a null value with the feature's default.
 fn defaulted(reading: Reading, feature: &Feature) -> Reading {
     match &feature.default {
         Some(default) if reading.status == Status::NullValue => {
@@ -336,7 +334,7 @@ fn defaulted(reading: Reading, feature: &Feature) -> Reading {
     }
 }
 
-/// An old value is still the value; that a default stands in, or that there was too much to tell, is not to be hidden.
+/// Marks an old reading and keeps its value. The statuses for defaults and overflow take precedence.
 fn aged(reading: Reading, is_outside: bool) -> Reading {
     match reading.status {
         Status::Present | Status::NullValue if is_outside => Reading { status: Status::OutsideMaxAge, ..reading },
@@ -349,7 +347,7 @@ fn nothing(status: Status, partial_coverage: bool) -> Reading {
     Reading { value: Value::Null, status, inexact_input: false, partial_coverage, rounded: false }
 }
 
-/// Where the longest window of a ladder begins, seen from `t`: a row in none shorter is still found there.
+/// The start of a ladder's longest window at `t`. A key is found if it has a row in that window.
 fn longest_tail(ladder: &LadderPlan, rows: &[&Row], t: Timestamp) -> Timestamp {
     match ladder.levels.last() {
         Some(level) if ladder.exact => window::begin_exact((level.span, level.hop), t, rows.iter().map(|row| row.ts)).0,
@@ -358,8 +356,8 @@ fn longest_tail(ladder: &LadderPlan, rows: &[&Row], t: Timestamp) -> Timestamp {
     }
 }
 
-/// The newest event time that is no longer raw: raw are the newest rows in total order that are not older than
-/// `raw_since`, at most so many.
+/// The newest event time that is no longer raw. The newest [`limits::RAW_ROWS_MAX`] rows in the total order are raw,
+/// unless they are older than `raw_since`.
 fn newest_tiled(rows: &[&Row], raw_since: Timestamp) -> Option<Timestamp> {
     let mut newest_first: Vec<&&Row> = rows.iter().collect();
     newest_first.sort_by_key(|row| std::cmp::Reverse((row.ts, row.at)));

@@ -1,4 +1,4 @@
-//! What is left of rows that lose half of their weight with each half-life. Knows no operator and no measure.
+//! Exponentially decayed sums, means and variances: a row loses half of its weight per half-life.
 //!
 //! Time is cut into half-lives that begin at multiples of one. Within its own a row of `ts` has the weight
 //! `w(ts) = floor(2^24 x 2^(f / 2^20))` with `f = floor((ts mod half_life) x 2^20 / half_life)`, so that it doubles from
@@ -18,34 +18,34 @@ use crate::statistics::nearest;
 /// Halvings of the oldest row that is counted.
 const HALVINGS: i64 = limits::HALF_LIVES_KEPT - 1;
 
-/// A row: when, and its number; 1 where rows are counted.
+/// Event time and number of a row; the number is 1 for counts.
 pub(crate) type Weighted = (Timestamp, i64);
 
-/// The numbers at `t`, each by its weight, of `scale` digits after the point.
+/// The weighted sum at `t` of numbers with `scale` decimal places.
 pub(crate) fn sum(decay: Decay, t: Timestamp, rows: &[Weighted], scale: u8) -> f64 {
     let (_, weighted) = totals(decay, t, rows);
     nearest(&weighted, &((weight(decay, t) << HALVINGS) * BigUint::from(10u8).pow(scale.into())))
 }
 
-/// Their mean; `None` of nothing.
+/// The weighted mean; `None` without rows.
 pub(crate) fn mean(decay: Decay, t: Timestamp, rows: &[Weighted], scale: u8) -> Option<f64> {
     let (weights, weighted) = totals(decay, t, rows);
-    // How much is left at `t` is the same for both.
+    // The factor for `t` cancels out.
     (!rows.is_empty()).then(|| nearest(&weighted, &(weights * BigUint::from(10u8).pow(scale.into()))))
 }
 
-/// The mean square of their distance from that mean; `None` of nothing.
+/// The weighted variance; `None` without rows.
 pub(crate) fn variance(decay: Decay, t: Timestamp, rows: &[Weighted], scale: u8) -> Option<f64> {
     let (weights, weighted) = totals(decay, t, rows);
     let weights = BigInt::from(weights);
-    // All weights times the distance of each from the mean, so that everything stays whole.
+    // Multiply each distance from the mean by the total weight to stay in integers.
     let square = |number: i64| (&weights * number - &weighted).pow(2);
     let squares: BigInt = rows.iter().map(|(ts, number)| BigInt::from(left(decay, t, *ts)) * square(*number)).sum();
     let power = BigUint::from(10u8).pow(2 * u32::from(scale));
     (!rows.is_empty()).then(|| nearest(&squares, &(weights.magnitude().pow(3) * power)))
 }
 
-/// All weights, and all numbers times their weight.
+/// The total weight and the weighted sum.
 fn totals(decay: Decay, t: Timestamp, rows: &[Weighted]) -> (BigUint, BigInt) {
     let (mut weights, mut weighted) = (BigUint::ZERO, BigInt::ZERO);
     for (ts, number) in rows {
@@ -56,7 +56,7 @@ fn totals(decay: Decay, t: Timestamp, rows: &[Weighted]) -> (BigUint, BigInt) {
     (weights, weighted)
 }
 
-/// What is left at `t` of a row of `ts`, in units of the least that counts.
+/// The weight at `t` of a row with event time `ts`, in units of the smallest counted weight.
 pub(crate) fn left(decay: Decay, t: Timestamp, ts: Timestamp) -> BigUint {
     let half_lives = |of: Timestamp| i128::from(of.0).div_euclid(decay.half_life.0.into());
     weight(decay, ts) << (i128::from(HALVINGS) - half_lives(t) + half_lives(ts))
@@ -72,10 +72,10 @@ fn weight(decay: Decay, ts: Timestamp) -> BigUint {
     power >> (DIGITS - 24)
 }
 
-/// Digits of powers: so many more than those of a weight that what is rounded off on the way is never seen.
+/// Binary precision of powers; so much higher than that of a weight that intermediate rounding has no effect.
 const DIGITS: u32 = 128;
 
-/// `2^(2^(digit - 20))` for each digit of a step, the last first: the root of the root of the root ... of two.
+/// `2^(2^(digit - 20))` for each binary digit of a step, least significant first: repeated square roots of two.
 static ROOTS: LazyLock<Vec<BigUint>> = LazyLock::new(|| {
     let first = (BigUint::from(2u8) << (2 * DIGITS)).sqrt();
     let mut roots: Vec<BigUint> = successors(Some(first), |root| Some((root << DIGITS).sqrt())).take(20).collect();
@@ -85,7 +85,6 @@ static ROOTS: LazyLock<Vec<BigUint>> = LazyLock::new(|| {
 
 #[cfg(test)]
 mod tests {
-    //! Halves by hand, and weights within what is promised of them.
     use featuregrid_protocol::time::Span;
     use proptest::prelude::*;
 
@@ -118,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_count_by_what_is_left() {
+    fn numbers_are_weighted_by_decay() {
         let rows = [(Timestamp(0), 600), (Timestamp(HOUR), -100)];
         let t = Timestamp(2 * HOUR);
         assert_eq!(sum(HOURLY, t, &rows, 2), 1.0);
@@ -133,7 +132,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_left_is_what_is_promised(ts in -1_000_000_000_000i64..1_000_000_000_000, age in 0..40 * HOUR) {
+        fn decayed_weight_is_within_error_bound(ts in -1_000_000_000_000i64..1_000_000_000_000, age in 0..40 * HOUR) {
             let left = count(ts + age, &[ts]);
             let wanted = (-(age as f64) / HOUR as f64).exp2();
             prop_assert!((left / wanted - 1.0).abs() < 8e-7, "{left} {wanted}");

@@ -1,7 +1,6 @@
-//! Derived features: an expression over what the other features of the view answered, and over what was sent with the
-//! read. Knows no row and no window.
+//! Derived features: expressions over the other features of the view and the request values.
 //!
-//! An input that overflowed is null as any other; but a null that comes of it says so, and no default hides it.
+//! An input that overflowed counts as null. A resulting null has the overflow status and is not replaced by a default.
 
 use featuregrid_protocol::expression::Type;
 use featuregrid_protocol::plan::{Derived, Operator, ViewPlan};
@@ -12,9 +11,9 @@ use featuregrid_protocol::value::{self, Reading, Status};
 use crate::expression::{Value, evaluate};
 use crate::feature;
 
-/// What a derived feature answers; `readings` are the results before it.
+/// Evaluates a derived feature; `readings` are the preceding results.
 pub(crate) fn answer(view: &ViewPlan, derived: &Derived, readings: &[Reading], sent: &[Sent]) -> Reading {
-    // Its inputs are all results of the view and, behind them, all values that can be sent.
+    // Inputs are numbered with the view's results first, then the request values.
     let results = view.features.len() + view.derived.len();
     let named = derived.formula.inputs();
     let inputs: Vec<&Reading> =
@@ -49,7 +48,7 @@ pub(crate) fn answer(view: &ViewPlan, derived: &Derived, readings: &[Reading], s
     }
 }
 
-/// Whether some feature has a part in a result: what comes of sent values alone says nothing of the entity.
+/// Whether a result depends on a feature, and not only on request values.
 pub(crate) fn is_of_the_entity(view: &ViewPlan, result: usize) -> bool {
     let Some(derived) = result.checked_sub(view.features.len()) else { return true };
     let results = view.features.len() + view.derived.len();

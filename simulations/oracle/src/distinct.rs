@@ -1,9 +1,9 @@
-//! How many different numbers there are. Knows no row and no domain.
+//! Distinct counts.
 //!
-//! Exactly, while there are at most [`limits::DISTINCT_EXACT_MAX`] of them. Beyond, what `HyperLogLog` estimates with 1024
-//! registers: the 10 highest bits of a number's hash ([`mix`]) name its register, and the register keeps the largest
-//! place, from 1, of the first one among the other 54 bits (55 where there is none). The estimate is the "improved raw
-//! estimator" of Ertl (arXiv 1702.01284, algorithm 6), rounded to the nearest whole number.
+//! The count is exact up to [`limits::DISTINCT_EXACT_MAX`]. Beyond that it is a `HyperLogLog` estimate with 1024
+//! registers: the 10 highest bits of a number's hash ([`mix`]) select the register, which keeps the largest 1-based
+//! position of the first set bit among the other 54 bits (55 if none is set). The estimate is the "improved raw
+//! estimator" of Ertl (arXiv 1702.01284, algorithm 6), rounded to the nearest integer.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,6 @@ use featuregrid_protocol::limits;
 
 use crate::item::mix;
 
-/// How many registers there are.
 const REGISTERS: usize = 1024;
 /// Bits of a hash that do not name a register.
 const BITS: usize = 54;
@@ -80,11 +79,10 @@ fn tau(mut x: f64) -> f64 {
 
 #[cfg(test)]
 mod tests {
-    //! The series by what they sum, and estimates computed apart.
     use super::*;
 
     #[test]
-    fn the_constant_is_the_one_printed() {
+    fn alpha_equals_published_value() {
         assert_eq!("0.721347520444481703679962340320".parse(), Ok(ALPHA));
     }
 
@@ -103,7 +101,7 @@ mod tests {
     fn numbers_are_counted_exactly_and_then_estimated() {
         assert_eq!([count([]), count([5, 5, 5]), count([i64::MIN, i64::MAX, 0])], [0, 1, 3]);
         assert_eq!([count(0..128), count((0..128).chain(0..128))], [128, 128]);
-        // By another program.
+        // Computed by an independent program.
         let ups = [129, 200, 1000, 5000, 100_000].map(|n| count(0..n));
         assert_eq!(ups, [129, 203, 1021, 4953, 99_830]);
         let downs = [129, 200, 1000, 5000, 100_000].map(|n| count(-n..0));
@@ -113,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn registers_that_are_full_are_taken_for_very_many() {
+    fn full_registers_yield_huge_estimate() {
         let full = estimate(&[BITS + 1; REGISTERS]);
         assert!(full.is_infinite(), "{full}");
         assert_eq!(estimate(&[0; REGISTERS]), 0.0);

@@ -1,4 +1,5 @@
-//! Examples with answers worked out by hand; none was taken from the product.
+//! Tests with results computed by hand, none taken from the product. This file has the helpers, `plans` the
+//! definitions, and each other module tests one topic.
 
 mod accounting;
 mod activation;
@@ -26,17 +27,16 @@ use crate::{Answer, AsOf, Oracle, Record};
 /// 2026-01-01T12:00:00Z, a multiple of every hop used here.
 const NOON: Timestamp = Timestamp(1_767_268_800_000_000);
 
-/// Noon and so many microseconds.
+/// Noon plus `micros`.
 fn noon(micros: i64) -> Timestamp {
     NOON + Span(micros)
 }
 
-/// So many seconds as microseconds.
+/// Converts seconds to microseconds.
 fn seconds(seconds: i64) -> i64 {
     seconds * 1_000_000
 }
 
-/// A log under test.
 struct Log(Oracle);
 
 impl Log {
@@ -46,21 +46,21 @@ impl Log {
         Self(oracle)
     }
 
-    /// A payload whose log timestamp is its partition's clock: noon and so many microseconds.
+    /// Appends a payload with the log timestamp noon plus `log_micros`.
     fn payload(&mut self, partition: u32, offset: Offset, log_micros: i64, payload: &str) {
         let payload = Some(payload.as_bytes().to_vec());
         let record = Record { offset, log_timestamp: noon(log_micros), admit: false, payload };
         self.0.push(PartitionId(partition), record).unwrap();
     }
 
-    /// An event of `user` at noon and so many microseconds, written at that time.
+    /// Appends an event of `user` whose event time and log timestamp are noon plus `micros`.
     fn event(&mut self, partition: u32, offset: Offset, user: &str, micros: i64, amount: &str) {
         let ts = noon(micros);
         let payload = format!(r#"{{"user_id":"{user}","amount":{amount},"ts":"{ts}"}}"#);
         self.payload(partition, offset, micros, &payload);
     }
 
-    /// An event of `u` at noon and so many microseconds that says this.
+    /// Appends an event of user `u` at noon plus `micros` with these JSON members.
     fn says(&mut self, micros: i64, members: &str) {
         let payload = format!(r#"{{"user_id":"u","ts":"{}",{members}}}"#, noon(micros));
         self.payload(0, micros as Offset, micros, &payload);
@@ -72,7 +72,7 @@ impl Log {
         self.0.cut(ControlIndex(index), &vector(v)).unwrap().read("spend", &bytes, as_of).unwrap()
     }
 
-    /// The same of a read that sends these values.
+    /// Reads with request values.
     fn read_with(&mut self, index: u64, v: &[Offset], user: &str, as_of: AsOf, sent: &[Sent]) -> Vec<Reading> {
         let mut bytes = Vec::new();
         key::encode([user], &mut bytes);
@@ -80,7 +80,7 @@ impl Log {
         cut.read_with("spend", &bytes, as_of, sent).unwrap().readings
     }
 
-    /// The first feature, read at noon and so many microseconds after everything pushed.
+    /// Reads the first feature at noon plus `micros`, at the end of the log.
     fn first(&mut self, user: &str, micros: i64) -> Reading {
         self.read(0, &[1000, 1000, 1000, 1000], user, AsOf::At(noon(micros))).readings.remove(0)
     }

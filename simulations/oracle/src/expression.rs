@@ -1,7 +1,6 @@
-//! What an expression answers: a walk over its tree, with integers of any size and texts that are copied. Knows no record
-//! and no reading.
+//! A tree-walking expression evaluator with big integers (`number`) and owned strings.
 //!
-//! Nothing is compiled, cached or skipped: every argument is computed, whatever the others are.
+//! Nothing is compiled, cached or short-circuited.
 
 mod number;
 
@@ -18,19 +17,15 @@ use crate::instant;
 /// A value of any type.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Value {
-    /// None.
     Null,
-    /// None, because no finite number came of what was there.
+    /// The computation did not yield a finite number.
     Bad,
-    /// True or false.
     Bool(bool),
     /// Of an exact type, unscaled.
     Number(i128),
     /// Finite, and never minus zero.
     Float(f64),
-    /// Text.
     Text(String),
-    /// An instant.
     Timestamp(Timestamp),
 }
 
@@ -62,7 +57,7 @@ fn written(literal: &Literal) -> Value {
 fn apply(function: &Function, mut values: Vec<Value>, types: &[Type], of: Type) -> Value {
     let is = |value: &Value, wanted: bool| *value == Value::Bool(wanted);
     let is_absent = |value: &Value| matches!(value, Value::Null | Value::Bad);
-    // Those that look at absent values themselves.
+    // Functions that handle absent values themselves.
     match function {
         Function::And if values.iter().any(|value| is(value, false)) => return Value::Bool(false),
         Function::And if values.iter().all(|value| is(value, true)) => return Value::Bool(true),
@@ -78,7 +73,7 @@ fn apply(function: &Function, mut values: Vec<Value>, types: &[Type], of: Type) 
         }
         _ => {}
     }
-    // All others: with a null it is null, with a bad number bad; and what is no number is never bad.
+    // The other functions propagate null, then bad. A non-numeric result is null instead of bad.
     let is_number = of.is_number();
     if values.contains(&Value::Null) || (!is_number && values.contains(&Value::Bad)) {
         return Value::Null;
@@ -89,7 +84,7 @@ fn apply(function: &Function, mut values: Vec<Value>, types: &[Type], of: Type) 
     computed(function, &values, types, of).unwrap_or(if is_number { Value::Bad } else { Value::Null })
 }
 
-/// With every argument there; `None` where nothing comes of them.
+/// Applies a function to arguments that are all present; `None` if the result is undefined.
 fn computed(function: &Function, values: &[Value], types: &[Type], of: Type) -> Option<Value> {
     let truth = |value| Some(Value::Bool(value));
     match (function, values) {
@@ -170,7 +165,7 @@ fn exact(function: &Function, values: &[Value], types: &[Type], of: Type) -> Opt
     })
 }
 
-/// Functions of floats, as IEEE 754 or `libm` says.
+/// Float functions, as defined by IEEE 754 or `libm`.
 fn floats(function: &Function, values: &[Value]) -> Option<f64> {
     let floats: Option<Vec<f64>> = values
         .iter()
@@ -224,7 +219,7 @@ fn convert(value: &Value, from: Type, to: Type) -> Option<Value> {
     }
 }
 
-/// The first of the values than which no other lies further on that side.
+/// The first minimum or maximum, depending on `side`.
 fn furthest(values: &[Value], side: Ordering) -> Option<Value> {
     let (first, rest) = values.split_first()?;
     let further = |found, value| if order(value, found) == Some(side) { value } else { found };
@@ -243,13 +238,13 @@ fn order(left: &Value, right: &Value) -> Option<Ordering> {
     }
 }
 
-/// With some letters moved.
+/// Shifts the code points in `which` by `by`.
 fn letters(text: &str, which: std::ops::RangeInclusive<char>, by: i32) -> String {
     let moved = |c: char| char::from_u32((c as u32).wrapping_add_signed(by)).unwrap_or(c);
     text.chars().map(|c| if which.contains(&c) { moved(c) } else { c }).collect()
 }
 
-/// Every byte where a part begins in a text.
+/// All byte offsets at which `part` occurs in `text`.
 fn places<'t>(text: &'t str, part: &'t str) -> impl Iterator<Item = usize> + 't {
     (0..=text.len()).filter(move |at| text.as_bytes()[*at..].starts_with(part.as_bytes()))
 }

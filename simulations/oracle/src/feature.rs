@@ -1,37 +1,37 @@
-//! One feature over the inputs of its column: what every operator answers. Knows no key, no token and no ladder.
+//! Evaluates every operator over the inputs of one column.
 //!
-//! A row is *in the measure* where the measure's filter holds and its value is not null. Its value is a number of a
-//! domain, a truth or a text, or it is bad: no finite number of the domain, or a text of more than
-//! [`limits::TEXT_BYTES_MAX`](featuregrid_protocol::limits::TEXT_BYTES_MAX) bytes. Bad rows are in no answer, and a window
-//! that holds one says *inexact input*. The other rows of the window, `n` of them, stand in the total order (event time,
-//! source, partition, offset).
+//! A row is *in the measure* if the measure's filter holds and its value is not null. The value is a number of a
+//! domain, a boolean or a text, or it is bad: not a finite number of the domain, or a text of more than
+//! [`limits::TEXT_BYTES_MAX`](featuregrid_protocol::limits::TEXT_BYTES_MAX) bytes. Bad rows are skipped, and a window
+//! that contains one is flagged as *inexact input*. The other `n` rows of the window are sorted in the total order
+//! (event time, source, partition, offset).
 //!
-//! | operator | answers | of nothing |
+//! | operator | result | without rows |
 //! |---|---|---|
-//! | `count`, `rate` | n; n a second over the length of the window | 0 |
-//! | `sum` | of the numbers | 0 |
-//! | `decayed_count`, `decayed_sum` | each by its weight ([`decay`]) | 0 |
-//! | `decayed_mean`, `decayed_variance`, `decayed_stddev` | each by its weight | null |
-//! | `mean`, `variance`, `stddev` | exact ratios, rounded once ([`statistics`](crate::statistics)); the root of one | null |
-//! | `min`, `max` | the smallest number, the largest | null |
-//! | `first`, `last` | the value of the earliest row, of the latest | null |
-//! | `first_n`, `last_n`, `last_n_distinct` | values of several rows ([`list`]) | an empty list |
+//! | `count`, `rate` | n; n per second over the length of the window | 0 |
+//! | `sum` | sum of the numbers | 0 |
+//! | `decayed_count`, `decayed_sum` | weighted by [`decay`] | 0 |
+//! | `decayed_mean`, `decayed_variance`, `decayed_stddev` | weighted by decay | null |
+//! | `mean`, `variance`, `stddev` | exact ratios, rounded once ([`statistics`](crate::statistics)); root of the variance | null |
+//! | `min`, `max` | smallest, largest number | null |
+//! | `first`, `last` | value of the earliest, latest row | null |
+//! | `first_n`, `last_n`, `last_n_distinct` | values of several rows ([`list`]) | empty list |
 //! | `any`, `all` | whether one is true; whether none is false | null |
-//! | `percentile`, `median` | [`percentile`]; the one of 50 | null |
-//! | `distinct_count` | how many different ones ([`distinct`]); of truths and texts, how many different numbers stand for them | 0 |
-//! | `mode` | the first of the [categories](crate::category) in their order | null |
-//! | `mode_share` | the part of n that has it | null |
-//! | `top_k`, `top_k_share` | the first k of the categories; the part of n that each has | an empty list |
-//! | `histogram` | all of them with their counts | no counts |
-//! | `entropy` | how evenly n is spread over them | null |
-//! | `anomaly_count` | how many of the numbers, as percentiles know them, are [anomalies](crate::anomaly) beside the baseline | 0 |
-//! | `anomaly_rate` | which part of n that is | null |
-//! | `time_since_first`, `time_since_last` | seconds from the earliest row, from the latest, to the end of the window | null |
-//! | `inter_arrival_mean` | seconds from one row to the next | null |
+//! | `percentile`, `median` | [`percentile`]; the 50th percentile | null |
+//! | `distinct_count` | [`distinct`]; booleans and texts are first mapped to numbers | 0 |
+//! | `mode` | the first of the sorted [categories](crate::category) | null |
+//! | `mode_share` | its share of n | null |
+//! | `top_k`, `top_k_share` | the first k categories; their shares of n | empty list |
+//! | `histogram` | all categories with their counts | no counts |
+//! | `entropy` | entropy of the categories | null |
+//! | `anomaly_count` | [anomalies](crate::anomaly) against the baseline; numbers are bucketed as for percentiles | 0 |
+//! | `anomaly_rate` | their share of n | null |
+//! | `time_since_first`, `time_since_last` | seconds from the earliest, latest row to the end of the window | null |
+//! | `inter_arrival_mean` | mean seconds between consecutive rows | null |
 //!
-//! A null is NULL_VALUE, everything else PRESENT; so a list and counts are never null. Where some rows are of categories
-//! that are not counted one by one, the status is OVERFLOW: a histogram says how many rows they are (`other`), and what
-//! else needs categories is null. A default stands in for NULL_VALUE alone.
+//! A null has the status NULL_VALUE, everything else PRESENT; lists and counts are never null. If some categories are
+//! not counted individually, the status is OVERFLOW: a histogram reports their rows as `other`, and the other category
+//! operators are null. A default replaces only NULL_VALUE.
 
 use featuregrid_protocol::number::Domain;
 use featuregrid_protocol::plan::{Constant, Items, Operator, Spread, Window};
@@ -46,7 +46,7 @@ use crate::judge::Input;
 use crate::statistics::{mean, nearest, variance};
 use crate::{anomaly, decay, distinct, list, percentile};
 
-/// A default as the operator would have answered it: a ratio is a float, all else stays what it is.
+/// Converts a default to the operator's result type: a float for ratios, otherwise unchanged.
 pub(crate) fn default(operator: Operator, constant: &Constant) -> Value {
     use Operator::{AnomalyRate, Entropy, Mean, MeanGap, ModeShare, Rate, Stddev, Variance};
     use Operator::{DecayedCount, DecayedMean, DecayedStddev, DecayedSum, DecayedVariance};
@@ -66,22 +66,22 @@ pub(crate) fn default(operator: Operator, constant: &Constant) -> Value {
 /// An input and its place in the total order.
 pub(crate) type Placed = (Timestamp, Position, Input);
 
-/// What is asked of the inputs of a window.
+/// The parameters for evaluating one feature.
 pub(crate) struct Question {
     pub(crate) operator: Operator,
-    /// Of the measure.
+    /// The measure's value type.
     pub(crate) items: Items,
     pub(crate) window: Window,
-    /// Where it ends.
+    /// End of the window.
     pub(crate) end: Timestamp,
-    /// Where its baseline ends, and the inputs that lie in that; of an operator without one none.
+    /// End and inputs of the baseline window; no inputs if the operator has no baseline.
     pub(crate) baseline: (Timestamp, Vec<Placed>),
     pub(crate) partial_coverage: bool,
-    /// Whether the window begins further back than it should.
+    /// Whether the start of the window was rounded down.
     pub(crate) rounded: bool,
 }
 
-/// What the inputs that lie in the window make.
+/// Evaluates the feature over the inputs in its window.
 pub(crate) fn answer(question: &Question, mut inputs: Vec<Placed>) -> Reading {
     let is_bad = |(.., input): &Placed| *input == Input::Bad;
     let inexact_input = inputs.iter().chain(&question.baseline.1).any(is_bad);
@@ -91,18 +91,17 @@ pub(crate) fn answer(question: &Question, mut inputs: Vec<Placed>) -> Reading {
     Reading { value, status, inexact_input, partial_coverage, rounded }
 }
 
-/// Leaves the rows of a window that count, in the total order: bad ones never do, and of many only the last where the
-/// window says so.
+/// Drops bad rows, sorts the rest in the total order, and applies the limit of a last-n window.
 fn count(inputs: &mut Vec<Placed>, window: Window) {
     inputs.retain(|(.., input)| *input != Input::Bad);
-    // No two rows have one place.
+    // Sort keys are unique.
     inputs.sort_by_key(|(ts, at, _)| (*ts, *at));
     if let Some(n) = window.last_n() {
         *inputs = inputs.split_off(inputs.len().saturating_sub(n.into()));
     }
 }
 
-/// Of rows without bad ones, in the total order.
+/// `rows` must be in the total order and contain no bad rows.
 fn answered(question: &Question, rows: &[Placed]) -> (Value, Status) {
     let item = |(.., input): &'_ Placed| match input {
         Input::Value(item) | Input::Ranked(_, item) => Some(item.clone()),
@@ -235,7 +234,7 @@ fn of_rows(question: &Question, rows: &[Placed], items: &[Item]) -> Option<Value
     }
 }
 
-/// The numbers of the baseline, and what each weighs.
+/// Weights and numbers of the baseline.
 fn weighed(question: &Question) -> Vec<(BigUint, i64)> {
     let (end, mut inputs) = question.baseline.clone();
     question.operator.baseline().iter().for_each(|baseline| count(&mut inputs, baseline.window));

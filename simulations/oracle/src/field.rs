@@ -1,4 +1,4 @@
-//! Declared fields of a decoded record, as expressions and keys want them. Knows no view and no window.
+//! Typed access to the declared fields of a decoded record, for expressions and keys.
 
 use featuregrid_protocol::expression::{Expression, Type};
 use featuregrid_protocol::number::Domain;
@@ -10,7 +10,7 @@ use crate::instant;
 use crate::json::Json;
 use crate::number::{self, Number};
 
-/// A field holds something its declaration does not allow: the view that looks at it rejects the record.
+/// A field's value does not match its declared type. Views that use the field reject the record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct WrongType;
 
@@ -54,7 +54,7 @@ impl<'a> Fields<'a> {
         if read == Number::Nonsense { Err(WrongType) } else { Ok(Some(read)) }
     }
 
-    /// One part of a key: text, or a number letter by letter as written.
+    /// One part of a key: text, or a number verbatim.
     pub(crate) fn key_part(&self, slot: Slot) -> Result<Option<&str>, WrongType> {
         match self.value(slot) {
             Json::Number(text) => Ok(Some(text)),
@@ -62,7 +62,7 @@ impl<'a> Fields<'a> {
         }
     }
 
-    /// What an expression answers. Every field it names is looked at first, so that the order of its parts means nothing.
+    /// Evaluates an expression. All its fields are type-checked first, so the order of evaluation does not matter.
     pub(crate) fn evaluate(&self, expression: &Expression, event_time: Timestamp) -> Result<Value, WrongType> {
         for (slot, of) in expression.inputs() {
             self.typed(slot, of)?;
@@ -71,7 +71,7 @@ impl<'a> Fields<'a> {
         Ok(evaluate(expression, &input, event_time))
     }
 
-    /// A field as one of a type; [`Value::Null`] where it is missing.
+    /// A field's value as type `of`; [`Value::Null`] if it is missing.
     fn typed(&self, slot: Slot, of: Type) -> Result<Value, WrongType> {
         let value = match (of, of.domain()) {
             (_, Some(domain)) => self.number(slot, domain)?.map(|number| match number {
@@ -89,7 +89,7 @@ impl<'a> Fields<'a> {
     }
 }
 
-/// The id of an event: text, or a number letter by letter as written; `None` where there is none.
+/// The event id, if any: text, or a number verbatim.
 pub(crate) fn id(json: &Json<'_>) -> Result<Option<String>, WrongType> {
     match json {
         Json::Null => Ok(None),

@@ -1,7 +1,6 @@
-//! The log judged record by record under one cut of the control log. Knows no read.
+//! Folds the log record by record under a prefix of the control log.
 //!
-//! Judging a prefix once is enough, because a verdict depends on nothing that comes later; rows are kept as they are
-//! and never merged.
+//! Each record is classified once, because its outcome does not depend on later records. Rows are never merged.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,7 +18,6 @@ use crate::log::Record;
 /// The rows of one view by canonical key bytes, in no particular order.
 pub(crate) type Keys = BTreeMap<Vec<u8>, Vec<Row>>;
 
-/// A judged log.
 #[derive(Debug)]
 pub(crate) struct Fold {
     /// Every ACTIVE entry up to the cut.
@@ -28,17 +26,16 @@ pub(crate) struct Fold {
     views: BTreeMap<ViewId, Keys>,
 }
 
-/// The judged prefix of a partition.
+/// The classified prefix of a partition.
 #[derive(Debug, Default)]
 struct Prefix {
-    /// How many records of the log were looked at.
+    /// Number of records processed.
     looked_at: usize,
     steps: Vec<Step>,
-    /// What became of a record in every view that took it.
+    /// The outcome of each record in every view that it matched.
     taken: Vec<(Offset, ViewId, Fate)>,
 }
 
-/// What a view did with a record it took.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fate {
     Applied,
@@ -46,12 +43,11 @@ enum Fate {
     Rejected,
 }
 
-/// One judged record.
 #[derive(Debug)]
 struct Step {
     offset: Offset,
     verdict: Verdict,
-    /// The prefix max with it.
+    /// The partition's maximum event time, including this record.
     max: Timestamp,
 }
 
@@ -60,19 +56,20 @@ impl Fold {
         Self { control, prefixes: BTreeMap::new(), views: BTreeMap::new() }
     }
 
-    /// Judges what lies below `until` and was not judged before.
+    /// Classifies the unprocessed records below `until`.
     pub(crate) fn advance(&mut self, partition: PartitionId, records: &[Record], until: Offset) {
         let prefix = self.prefixes.entry(partition).or_default();
         while let Some(record) = records.get(prefix.looked_at).filter(|record| record.offset < until) {
             prefix.looked_at += 1;
-            // Before genesis there was no log.
+            // Records before genesis are ignored.
             let Some(plan) = in_force(&self.control, partition, record.offset) else { continue };
             let max_before = prefix.steps.last().map_or(Timestamp::MIN, |step| step.max);
             let judged = judge(plan, partition, record, max_before);
             let max = judged.moves_prefix.map_or(max_before, |ts| ts.max(max_before));
             prefix.steps.push(Step { offset: record.offset, verdict: judged.verdict, max });
             let source = &plan.sources[usize::from(partition.source().0)];
-            // By then no copy is in time: a prefix max is at most the skew ahead of the append time it came with.
+            // After this span every duplicate is late: the maximum event time is at most the skew ahead of the append
+            // time.
             let known_for = match source.lateness_clock {
                 LatenessClock::EventTime => source.allowed_lateness,
                 LatenessClock::AppendTime => source.allowed_lateness + source.max_skew,
@@ -112,7 +109,7 @@ impl Fold {
         own.map(max).max().unwrap_or(Timestamp::MIN)
     }
 
-    /// Where every record below the token went.
+    /// Counters of the records below the token.
     pub(crate) fn accounting(&self, v: &OffsetVector) -> BTreeMap<PartitionId, PartitionCounters> {
         let count = |(partition, prefix): (&PartitionId, &Prefix)| {
             let until = v.get(*partition);
@@ -137,7 +134,7 @@ impl Fold {
         self.prefixes.iter().map(count).collect()
     }
 
-    /// Rows of a view below the token that were there already.
+    /// Number of duplicate rows of a view below the token.
     pub(crate) fn duplicates(&self, v: &OffsetVector, view: ViewId) -> u64 {
         let count = |(partition, prefix): (&PartitionId, &Prefix)| {
             let below = prefix.taken.iter().filter(|(offset, ..)| *offset < v.get(*partition));
@@ -147,9 +144,8 @@ impl Fold {
     }
 }
 
-/// Whether `row` repeats one of the rows its key holds: the same id on the same partition, as long as the partition's
-/// largest event time before `row` has not passed the first one's by more than ids are known for, and `row` does not
-/// follow it by more offsets than that.
+/// Whether an earlier row of the key has the same id and partition, is at most `known_for` behind the partition's
+/// maximum event time before `row`, and is at most [`limits::ID_OFFSETS_MAX`] offsets before it.
 fn is_duplicate(row: &Row, rows: &[Row], max_before: Timestamp, known_for: Span) -> bool {
     let Some(id) = &row.id else { return false };
     rows.iter().any(|first| {
@@ -159,7 +155,7 @@ fn is_duplicate(row: &Row, rows: &[Row], max_before: Timestamp, known_for: Span)
     })
 }
 
-/// The plan that decides about a record: the newest entry that begins at or before it.
+/// The plan that applies to a record: that of the newest entry that begins at or before it.
 fn in_force(
     control: &BTreeMap<ControlIndex, Activation>,
     partition: PartitionId,

@@ -1,10 +1,10 @@
-//! Event timestamps from JSON, counted day by day. Knows no clock and no lateness.
+//! Parses event timestamps from JSON, with naive date arithmetic.
 
 use featuregrid_protocol::time::Timestamp;
 
 use crate::json::Json;
 
-/// The instant a value names: RFC 3339 text, or whole milliseconds since 1970; `None` where it names none.
+/// Parses RFC 3339 text or whole milliseconds since 1970.
 pub(crate) fn read(json: &Json<'_>) -> Option<Timestamp> {
     match json {
         Json::Number(text) => {
@@ -18,12 +18,12 @@ pub(crate) fn read(json: &Json<'_>) -> Option<Timestamp> {
     }
 }
 
-/// The instant of RFC 3339 text: the usual shape is read here; what else counts is a question of meaning.
+/// Parses RFC 3339 text. The common format is parsed independently; [`Timestamp::parse`] defines the other ones.
 pub(crate) fn of_text(text: &str) -> Option<Timestamp> {
     usual(text.as_bytes()).or_else(|| Timestamp::parse(text).ok())
 }
 
-/// (year, month, day) so many days after 1970-01-01.
+/// The (year, month, day) that is `days` after 1970-01-01.
 pub(crate) fn date(mut days: i64) -> (i64, i64, i64) {
     let (mut year, mut month) = (1970, 1);
     while days < 0 {
@@ -108,7 +108,7 @@ fn days_of(year: i64, month: i64) -> i64 {
 
 #[cfg(test)]
 mod tests {
-    //! Instants with numbers known from elsewhere (`date -u -d`), and agreement on every usual text.
+    //! Expected values come from `date -u -d`.
     use proptest::prelude::*;
 
     use super::*;
@@ -143,7 +143,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn usual_texts_mean_what_the_words_say(
+        fn common_format_agrees_with_protocol_parser(
             (year, month, day) in (1i64..9999, 0i64..14, 0i64..33),
             (hour, minute, second) in (0i64..25, 0i64..61, 0i64..60),
             fraction in "(\\.[0-9]{1,9})?", zone in "Z|[+-][01][0-9]:[0-5][0-9]",

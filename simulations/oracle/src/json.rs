@@ -1,24 +1,23 @@
-//! JSON with numbers as their own text. Knows no field.
+//! JSON values whose numbers keep their source text.
 //!
-//! A path is walked level by level through `serde_json`'s raw values: every level is scanned again for the level below
-//! it, which is slow and leaves no number that was ever a float.
+//! Paths are resolved level by level through `serde_json`'s raw values. Rescanning each level is slow, but no number
+//! passes through a float.
 
 use std::borrow::Cow;
 use std::fmt;
 
 use serde_json::value::RawValue;
 
-/// A JSON value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Json<'a> {
     Null,
     Bool(bool),
-    /// Letter by letter as written.
+    /// Verbatim.
     Number(&'a str),
     Text(Cow<'a, str>),
-    /// No field reads one.
+    /// Fields cannot read arrays.
     Array,
-    /// Its members in order, doubled names included, each value as written.
+    /// Members in order, including duplicate names, with unparsed values.
     Object(Vec<(Cow<'a, str>, &'a str)>),
 }
 
@@ -31,7 +30,7 @@ impl<'a> Json<'a> {
         is_object.then(|| Json::value(raw.get()))
     }
 
-    /// The value at a path; a missing step is null, and of doubled names the last counts.
+    /// The value at a path, or null if it is missing. The last of duplicate names wins.
     pub(crate) fn at(&self, path: &[String]) -> Json<'a> {
         let Some((name, rest)) = path.split_first() else { return self.clone() };
         let Json::Object(members) = self else { return Json::Null };
@@ -41,7 +40,7 @@ impl<'a> Json<'a> {
         }
     }
 
-    /// A value by its first letter; `text` is valid JSON.
+    /// `text` must be valid JSON.
     fn value(text: &'a str) -> Self {
         match text.as_bytes().first() {
             Some(b'n') | None => Json::Null,
@@ -57,8 +56,8 @@ impl<'a> Json<'a> {
     }
 }
 
-/// Whether each `\ud800` to `\udbff` is followed by one of `\udc00` to `\udfff`, and none of those stands alone. In valid
-/// JSON a backslash stands in strings only.
+/// Whether high (`\ud800` to `\udbff`) and low (`\udc00` to `\udfff`) surrogates occur only in pairs. In valid JSON,
+/// backslashes occur only in strings.
 fn surrogates_are_paired(text: &str) -> bool {
     let mut rest = text;
     let mut is_high_before = false;
@@ -123,7 +122,6 @@ impl<'de> serde::Deserialize<'de> for Members<'de> {
 
 #[cfg(test)]
 mod tests {
-    //! What is an object, and what its paths name.
     use super::*;
 
     fn path(text: &str) -> Vec<String> {
@@ -153,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_one_object_is_undecodable() {
+    fn payload_other_than_one_object_is_undecodable() {
         let bad: [&[u8]; 11] = [
             b"",
             b"{",
@@ -173,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn depth_is_no_reason_to_refuse() {
+    fn deep_nesting_is_accepted() {
         let deep = format!("{{\"a\":{}{}}}", "[".repeat(100_000), "]".repeat(100_000));
         assert_eq!(Json::object(deep.as_bytes()).unwrap().at(&path("a")), Json::Array);
     }

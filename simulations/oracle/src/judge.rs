@@ -1,5 +1,5 @@
-//! Where one record goes: the checks in their order, then what it contributes to every view. Knows no other record but
-//! through the prefix max it is handed.
+//! Classifies one record and computes its row for each view. Earlier records matter only through the partition's
+//! maximum event time.
 
 use featuregrid_protocol::expression::Expression;
 use featuregrid_protocol::ids::{ColumnId, PartitionId, ViewId};
@@ -16,7 +16,6 @@ use crate::item::Item;
 use crate::json::Json;
 use crate::log::Record;
 
-/// What became of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     Tombstone,
@@ -26,13 +25,12 @@ pub(crate) enum Verdict {
     Routed,
 }
 
-/// A record's whole effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Judged {
     pub(crate) verdict: Verdict,
-    /// The event time, where the record passed the checks that depend on the source alone.
+    /// The event time, if the record passed the source-level checks.
     pub(crate) moves_prefix: Option<Timestamp>,
-    /// Every view whose filter took the record; `None` where the view rejects it.
+    /// Every view whose filter matched; `None` if the view rejects the record.
     pub(crate) views: Vec<(ViewId, Option<Keyed>)>,
 }
 
@@ -43,19 +41,18 @@ pub(crate) struct Keyed {
     pub(crate) row: Row,
 }
 
-/// What a record contributes to one key of one view.
+/// A record's contribution to one key of one view.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Row {
     pub(crate) ts: Timestamp,
     pub(crate) at: Position,
     /// The event id, if the record has one.
     pub(crate) id: Option<String>,
-    /// The measures that take it.
+    /// Inputs of the measures that match the row.
     pub(crate) measures: Vec<(ColumnId, Input)>,
 }
 
 impl Row {
-    /// What it contributes to a measure.
     pub(crate) fn input(&self, column: ColumnId) -> Option<&Input> {
         self.measures.iter().find(|(id, _)| *id == column).map(|(_, input)| input)
     }
@@ -66,16 +63,15 @@ impl Row {
 pub(crate) enum Input {
     /// Counted, without a value.
     Counted,
-    /// A value of the measure.
     Value(Item),
-    /// A value, and by what its row is compared.
+    /// Rank and value.
     Ranked(i64, Item),
-    /// There is something, but no finite number of the domain, or a text that is too long.
+    /// Not a finite number of the domain, or a text that is too long.
     Bad,
 }
 
 impl Input {
-    /// What the measure's expression made of a record; `None` where it is null.
+    /// Converts the result of a measure's expression; `None` if it is null.
     fn of(value: Value) -> Option<Self> {
         match value {
             Value::Null => None,
@@ -89,7 +85,7 @@ impl Input {
 }
 
 impl Input {
-    /// A value and by what its row is compared; `None` where either is null.
+    /// `None` if rank or value is null.
     fn ranked(rank: Value, value: Value) -> Option<Self> {
         Some(match (Self::of(rank)?, Self::of(value)?) {
             (Self::Value(Item::Number(rank)), Self::Value(value)) => Self::Ranked(rank, value),
@@ -98,7 +94,7 @@ impl Input {
     }
 }
 
-/// Judges a record that follows a prefix whose largest event time is `prefix_max`, under the plan in force at it.
+/// Classifies a record under the plan in force. `prefix_max` is the partition's maximum event time before it.
 pub(crate) fn judge(plan: &Plan, partition: PartitionId, record: &Record, prefix_max: Timestamp) -> Judged {
     let refused = |verdict| Judged { verdict, moves_prefix: None, views: Vec::new() };
     let Some(source) = plan.sources.get(usize::from(partition.source().0)) else {
@@ -143,7 +139,7 @@ pub(crate) fn judge(plan: &Plan, partition: PartitionId, record: &Record, prefix
     Judged { verdict, moves_prefix: Some(ts), views }
 }
 
-/// The row of a view, or `None` where its filter does not take the record.
+/// The row of a view, or `None` if its filter does not match.
 fn row(
     view: &ViewPlan,
     fields: &Fields<'_>,

@@ -1,20 +1,19 @@
-//! What every value must be: a slow, obviously correct fold over the whole log. Depends on nothing of the actors.
+//! The reference implementation: a slow, obviously correct fold over the whole log. It does not depend on `actors`.
 //!
-//! It shares the *meaning* of definitions with the product (a [`Plan`] says which fields, filters and windows a text
-//! names) and nothing of its working: it keeps every record, reads JSON, numbers and instants by itself, judges
-//! lateness record by record, keeps no tiles, and answers by looking at every row of the key. Planted bugs of the
-//! product therefore cannot reach it.
+//! It shares only the *meaning* of definitions with the product (a [`Plan`] lists fields, filters and windows). It
+//! keeps every record, parses JSON, numbers and timestamps itself, checks lateness record by record, has no tiles, and
+//! answers reads by scanning all rows of the key. Mutations of the product therefore cannot affect it.
 //!
 //! Reading order: [`log`], [`judge`] (with [`json`], [`instant`], [`number`], [`field`], [`item`]), [`fold`], [`cut`]
-//! (with [`window`], [`session`], [`derived`], [`expression`]), [`feature`] (with [`statistics`], [`decay`], [`percentile`],
-//! [`anomaly`], [`distinct`], [`list`], [`category`]).
+//! (with [`window`], [`session`], [`derived`], [`expression`]), [`feature`] (with [`statistics`], [`decay`],
+//! [`percentile`], [`anomaly`], [`distinct`], [`list`], [`category`]).
 //!
-//! | question | answer |
+//! | result | method |
 //! |---|---|
-//! | what is the state of the grid at (control index, token)? | [`Oracle::cut`] |
-//! | what must this read answer there? | [`Cut::read`] |
-//! | which keys have rows there? | [`Cut::keys`] |
-//! | where did every record go? | [`Cut::accounting`] |
+//! | the state at a control index and token | [`Oracle::cut`] |
+//! | the expected result of a read | [`Cut::read`] |
+//! | the keys that have rows | [`Cut::keys`] |
+//! | the record counters | [`Cut::accounting`] |
 
 mod log;
 mod json;
@@ -54,38 +53,34 @@ pub use log::Record;
 
 use fold::Fold;
 
-/// Why the oracle cannot take a record or answer a question; its state is unchanged.
+/// A record or query was rejected; the state is unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum OracleError {
     /// Records of a partition must arrive in the order of the log.
     #[error("offset {offset} of {partition} follows offset {last}; push each record of a partition once, in order")]
     OutOfOrder {
-        /// The partition.
         partition: PartitionId,
-        /// The record pushed.
         offset: Offset,
         /// The record before it.
         last: Offset,
     },
-    /// Genesis, or the entry asked for, was never activated.
+    /// Genesis or the requested entry was never activated.
     #[error("control index {0} is not active; call activate with its offsets and plan first")]
     UnknownIndex(ControlIndex),
     /// The plan has no such view.
     #[error("control index {index} has no feature view `{view}`")]
     UnknownView {
-        /// The index asked for.
         index: ControlIndex,
-        /// The view asked for.
         view: String,
     },
 }
 
-/// Every record of a log, every activation, and what follows from them.
+/// Stores all records and activations, and computes the expected state from them.
 #[derive(Debug, Default)]
 pub struct Oracle {
     partitions: BTreeMap<PartitionId, Vec<Record>>,
     control: BTreeMap<ControlIndex, Activation>,
-    /// Per control index asked for: the log judged as if no later entry existed.
+    /// Per requested control index: the log folded as if no later entry existed.
     folds: BTreeMap<ControlIndex, Fold>,
 }
 
@@ -116,7 +111,7 @@ impl Oracle {
         Ok(())
     }
 
-    /// Entry `index` is ACTIVE from `at` on; the first one (genesis) also says where the log begins.
+    /// Makes entry `index` ACTIVE from `at` on. The first entry (genesis) also sets the start of the log.
     pub fn activate(&mut self, index: ControlIndex, at: OffsetVector, plan: impl Into<Arc<Plan>>) {
         self.control.insert(index, Activation { at, plan: plan.into() });
         self.folds.retain(|folded, _| *folded < index);
@@ -127,7 +122,7 @@ impl Oracle {
         self.control.iter().map(|(index, activation)| (*index, &activation.plan))
     }
 
-    /// F(control log cut at `index`, `v`): the state of the grid there.
+    /// The expected state F(control log cut at `index`, `v`).
     ///
     /// # Errors
     /// [`OracleError::UnknownIndex`] when the entry is not active.

@@ -1,4 +1,4 @@
-//! A record as the log holds it. Knows no field.
+//! An undecoded log record.
 
 use featuregrid_protocol::ids::Offset;
 use featuregrid_protocol::time::Timestamp;
@@ -6,9 +6,8 @@ use featuregrid_protocol::time::Timestamp;
 /// One record of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
-    /// Its place in the partition.
     pub offset: Offset,
-    /// CreateTime, or append time where the topic says so.
+    /// CreateTime or append time, depending on the topic's configuration.
     pub log_timestamp: Timestamp,
     /// The header `featuregrid-admit`: lateness does not apply.
     pub admit: bool,

@@ -1,13 +1,13 @@
-//! Decimals from their own text, by moving digits of a string. Knows no field.
+//! Parses decimals by shifting the digits of their text.
 
-/// What a text is as a number with `scale` digits after the point.
+/// The result of parsing a text with `scale` decimal places.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Number {
     /// value x 10^scale, half even.
     Unscaled(i64),
-    /// A number, but no finite one that an i64 holds.
+    /// Not finite, or out of the range of i64.
     Bad,
-    /// No number.
+    /// Not a number.
     Nonsense,
 }
 
@@ -57,7 +57,7 @@ pub(crate) fn read(text: &str, scale: u8) -> Number {
     i64::try_from(signed).map_or(Number::Bad, Number::Unscaled)
 }
 
-/// An exponent, clamped where no text is long enough to make up for it.
+/// Parses an exponent, clamped to a magnitude that no mantissa can compensate.
 fn read_exponent(text: &str) -> Option<i128> {
     let (negative, digits) = match text.as_bytes().first() {
         Some(b'-') => (true, &text[1..]),
@@ -74,7 +74,7 @@ fn read_exponent(text: &str) -> Option<i128> {
 
 #[cfg(test)]
 mod tests {
-    //! Every line worked out by hand.
+    //! Expected values are computed by hand.
     use super::Number::{Bad, Nonsense, Unscaled};
     use super::*;
 
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn words_and_nonsense() {
+    fn non_finite_is_bad_and_other_text_is_malformed() {
         for bad in ["NaN", "-nan", "Inf", "+INFINITY", "-Infinity"] {
             assert_eq!(read(bad, 2), Bad, "{bad}");
         }

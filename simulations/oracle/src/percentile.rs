@@ -1,23 +1,22 @@
-//! Percentiles by the nearest rank. Knows no domain.
+//! Nearest-rank percentiles.
 //!
-//! The numbers of a window stand in ascending order; the percentile is the one at place `ceil(p / 100 x n)`, the first
-//! place being 1. It is answered as the middle of the bucket that it lies in, and how wide buckets are depends on all
-//! numbers of the window together:
+//! The percentile is the number at the 1-based rank `ceil(p / 100 x n)` in ascending order. The result is the middle of
+//! its bucket. Bucket widths depend on all numbers of the window:
 //!
-//! - With `s` bits of precision a number whose magnitude `m` is less than `2^(s + 1)` has a bucket of its own. Of a larger
-//!   one the `s + 1` highest bits count: with `e = floor(log2 m)` and `shift = e - s`, its bucket holds every magnitude with
-//!   the same `m >> shift`. A number and its negative are never in one bucket.
-//! - `s` is the largest of 63, 62, ..., 0 with which the numbers lie in at most [`limits::BUCKETS_MAX`] different buckets.
-//!   So few different numbers are answered exactly: with 63 every number has a bucket of its own.
-//! - The middle is `low + (width - 1) / 2`, rounded down, where `low` is the smallest magnitude of the bucket and `width`
-//!   how many it holds, with the sign put back. What no i64 holds becomes the nearest that one does.
+//! - With `s` bits of precision, a number whose magnitude `m` is less than `2^(s + 1)` has its own bucket. Otherwise
+//!   the `s + 1` highest bits count: with `e = floor(log2 m)` and `shift = e - s`, the bucket holds every magnitude
+//!   with the same `m >> shift`. A number and its negative never share a bucket.
+//! - `s` is the largest of 63, 62, ..., 0 that yields at most [`limits::BUCKETS_MAX`] buckets. Up to that many distinct
+//!   numbers, results are exact.
+//! - The middle is `low + (width - 1) / 2`, rounded down, where `low` is the smallest magnitude of the bucket and
+//!   `width` its size. The sign is restored and the result clamped to i64.
 
 use featuregrid_protocol::limits;
 use featuregrid_protocol::plan::Percent;
 
 use crate::number::{self, Number};
 
-/// `None` of nothing.
+/// `None` without numbers.
 pub(crate) fn of(numbers: &[i64], percent: Percent) -> Option<i64> {
     let known = known(numbers);
     known.get(rank(percent, known.len()).checked_sub(1)?).copied()
@@ -29,16 +28,16 @@ pub(crate) fn known(numbers: &[i64]) -> Vec<i64> {
     sorted.sort_unstable();
     let fits = |bits: &u32| {
         let mut buckets: Vec<Bucket> = sorted.iter().map(|number| Bucket::of(*number, *bits)).collect();
-        // Those of one bucket stand together.
+        // Equal buckets are adjacent.
         buckets.dedup();
         buckets.len() <= limits::BUCKETS_MAX
     };
-    // Without a bit of precision there is a bucket for each power of two: few enough.
+    // With zero bits there is one bucket per power of two, which always fits.
     let bits = (1..64).rev().find(fits).unwrap_or(0);
     sorted.into_iter().map(|number| Bucket::of(number, bits).middle()).collect()
 }
 
-/// The place among `n`, from 1.
+/// The 1-based rank among `n` numbers.
 fn rank(percent: Percent, n: usize) -> usize {
     let Number::Unscaled(parts) = number::read(&percent.to_string(), 4) else {
         unreachable!("{percent} is a number with four digits after the point")
@@ -48,13 +47,12 @@ fn rank(percent: Percent, n: usize) -> usize {
     rank as usize
 }
 
-/// Numbers that are not told apart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Bucket {
     is_negative: bool,
     /// The smallest magnitude in it.
     low: u128,
-    /// How many there are.
+    /// Number of magnitudes in the bucket.
     width: u128,
 }
 
@@ -74,13 +72,12 @@ impl Bucket {
 
 #[cfg(test)]
 mod tests {
-    //! Buckets by hand, and what they promise of any number.
     use proptest::prelude::*;
 
     use super::*;
 
     #[test]
-    fn a_bucket_holds_what_shares_its_highest_bits() {
+    fn numbers_with_equal_high_bits_share_a_bucket() {
         let bucket = |number, bits| {
             let Bucket { is_negative, low, width } = Bucket::of(number, bits);
             (is_negative, low, width)
@@ -107,7 +104,7 @@ mod tests {
             let Bucket { low, width, .. } = Bucket::of(number, bits);
             let magnitude = u128::from(number.unsigned_abs());
             prop_assert!(low <= magnitude && magnitude < low + width);
-            // Doubled until so many bits tell them apart, and no further.
+            // The smallest power of two that fits the precision.
             let mut least = 1;
             while magnitude / least >= 1 << (bits + 1) {
                 least *= 2;

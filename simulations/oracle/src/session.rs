@@ -1,16 +1,16 @@
-//! Sessions: all of them are found, and the one that is meant is taken. Knows no operator.
+//! Session windows: splits the rows into sessions and selects one.
 //!
-//! Of the rows of `floor_hop(t - within) <= ts < t`, two neighbours in time are of one session iff they are at most `gap`
-//! apart. The session of the newest row is under way at `t` iff that row is at most `gap` before `t`; every other one is
-//! closed. A closed session ends `gap` after its newest row, and nothing lies between the two. One is *cut* iff a row just
-//! before `floor_hop(t - within)` would be of it.
+//! Among the rows with `floor_hop(t - within) <= ts < t`, consecutive rows share a session iff they are at most `gap`
+//! apart. The session of the newest row is open at `t` iff that row is at most `gap` before `t`; all other sessions are
+//! closed. A closed session ends `gap` after its newest row. A session is *truncated* iff a row just before
+//! `floor_hop(t - within)` would belong to it.
 
 use featuregrid_protocol::plan::Session;
 use featuregrid_protocol::time::{Span, Timestamp};
 
 use crate::window::floor;
 
-/// From when to when the session under way reaches, seen from `t`, or the last closed one; nothing where there is none.
+/// Bounds at `t` of the open session, or of the last closed one if `is_last`; empty if there is none.
 pub(crate) fn edges(
     session: Session,
     is_last: bool,
@@ -33,7 +33,7 @@ pub(crate) fn edges(
     }
 }
 
-/// Whether a session with these edges, seen from `t`, may have begun before rows count.
+/// Whether a session with these bounds may have begun before the lookback limit at `t`.
 pub(crate) fn is_cut(session: Session, t: Timestamp, (start, end): (Timestamp, Timestamp)) -> bool {
     let uncounted = floor(t - session.within, session.hop) - Span::TICK;
     start < end && start - uncounted <= session.gap
@@ -41,7 +41,6 @@ pub(crate) fn is_cut(session: Session, t: Timestamp, (start, end): (Timestamp, T
 
 #[cfg(test)]
 mod tests {
-    //! Edges, beside the instants at which they move.
     use super::*;
 
     fn found(is_last: bool, t: i64, times: &[i64]) -> Option<(i64, i64)> {
@@ -59,7 +58,7 @@ mod tests {
     }
 
     #[test]
-    fn the_gap_itself_is_still_of_the_session() {
+    fn rows_exactly_one_gap_apart_share_a_session() {
         assert_eq!(found(false, 31, &[0, 30]), Some((0, 31)));
         assert_eq!(found(false, 32, &[0, 31]), Some((31, 32)));
         assert_eq!(found(false, 60, &[0, 30]), Some((0, 60)));
@@ -67,25 +66,25 @@ mod tests {
     }
 
     #[test]
-    fn rows_at_the_instant_or_later_do_not_count() {
+    fn rows_at_or_after_evaluation_time_do_not_count() {
         assert_eq!(found(false, 30, &[0, 30, 60]), Some((0, 30)));
         assert_eq!(found(false, 0, &[0, 30, 60]), None);
     }
 
     #[test]
-    fn a_session_is_cut_where_one_more_row_would_be_of_it() {
+    fn session_near_lookback_limit_is_truncated() {
         let session = Session { gap: Span(30), within: Span(100), hop: Span(10) };
         let cut = |t: i64, times: &[i64]| {
             is_cut(session, Timestamp(t), edges(session, false, Timestamp(t), times.iter().map(|ts| Timestamp(*ts))))
         };
-        // At 109 rows from 0 on count, at 110 those from 10 on: one at -1 or at 9 is of it.
+        // Rows count from 0 at time 109, and from 10 at time 110. A row at -1 or 9 would belong to the session.
         assert!(cut(109, &[29, 59, 89]) && cut(110, &[29, 59, 89]));
         assert!(!cut(109, &[30, 60, 90]) && cut(110, &[30, 60, 90]));
         assert!(!cut(110, &[40, 60, 90]) && !cut(150, &[30, 60, 90]));
     }
 
     #[test]
-    fn what_lies_too_far_back_is_forgotten_by_whole_hops() {
+    fn old_rows_expire_by_whole_hops() {
         let times = [0, 9, 10, 19, 40, 60, 80, 110];
         assert_eq!(found(false, 100, &times), Some((0, 100)));
         assert_eq!(found(false, 109, &times), Some((0, 109)));

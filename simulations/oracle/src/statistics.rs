@@ -1,5 +1,4 @@
-//! A rational as the nearest f64, ties to even, by one division of big integers; and the statistics that are such
-//! rationals. Knows no window.
+//! Mean and variance as exact rationals, rounded to the nearest f64 (ties to even) by one big-integer division.
 
 use num_bigint::{BigInt, BigUint, Sign};
 
@@ -11,13 +10,12 @@ pub(crate) fn mean(sum: i128, count: u64, scale: u8) -> Option<f64> {
     (count > 0).then(|| nearest(&sum.into(), &(BigUint::from(count) * power(scale))))
 }
 
-/// The mean square of the distance from the mean, where the sum of squares is divided by `n - less`; `None` where that is
-/// nothing.
+/// The sum of squared distances from the mean, divided by `n - less`; `None` unless that divisor is positive.
 pub(crate) fn variance(numbers: &[i64], less: usize, scale: u8) -> Option<f64> {
     let divisor = numbers.len().checked_sub(less).filter(|divisor| *divisor > 0)?;
     let n = BigInt::from(numbers.len());
     let sum: BigInt = numbers.iter().map(|number| BigInt::from(*number)).sum();
-    // n times the distance of each number from the mean, so that everything stays whole.
+    // Multiply each distance from the mean by n to stay in integers.
     let distances = numbers.iter().map(|number| BigInt::from(*number) * &n - &sum);
     let squares: BigInt = distances.map(|distance| &distance * &distance).sum();
     let denominator = BigUint::from(numbers.len()).pow(2) * divisor * power(scale).pow(2);
@@ -34,7 +32,7 @@ pub(crate) fn nearest(numerator: &BigInt, denominator: &BigUint) -> f64 {
     if *magnitude == BigUint::ZERO {
         return 0.0;
     }
-    // Shifted until the quotient has at least two bits more than an f64; the rest of the division is only zero or not.
+    // Shift until the quotient has at least two bits more than an f64; the remainder is only a sticky bit.
     let shift = (BITS + 2 + denominator.bits()).saturating_sub(magnitude.bits());
     let shifted = magnitude << shift;
     let (quotient, rest) = (&shifted / denominator, &shifted % denominator);
@@ -51,7 +49,6 @@ pub(crate) fn nearest(numerator: &BigInt, denominator: &BigUint) -> f64 {
 
 #[cfg(test)]
 mod tests {
-    //! Means known by hand, and the defining property: no other float is nearer.
     use proptest::prelude::*;
 
     use super::*;

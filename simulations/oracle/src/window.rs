@@ -1,4 +1,4 @@
-//! Which instants a window holds. Knows no operator, and of rows only when they were.
+//! The time bounds of each kind of window.
 
 use featuregrid_protocol::limits;
 use featuregrid_protocol::plan::{Decay, Level, Window};
@@ -6,15 +6,15 @@ use featuregrid_protocol::time::{Span, Timestamp};
 
 use crate::{calendar, session};
 
-/// From when to when a window reaches, seen from `t`; its end is not in it. `times` are those of all rows there are.
+/// Start and exclusive end of a window at `t`. `times` are the event times of all rows.
 pub(crate) fn edges(window: Window, t: Timestamp, times: impl Iterator<Item = Timestamp>) -> (Timestamp, Timestamp) {
     match window {
-        // Which rows are the last ones is told of those that lie in it.
+        // The last n rows are selected later, among the rows within these bounds.
         Window::Lifetime | Window::LastN { within: None, .. } => (Timestamp::MIN, t),
         Window::LastN { within: Some(Level { hop, span }), .. } => (floor(t - span, hop), t),
         Window::Rolling { span, hop } => (floor(t - span, hop), t),
         Window::Exact { .. } => unreachable!("{window:?} depends on rows"),
-        // The half-life under way, and those before it.
+        // The current half-life and the preceding ones.
         Window::Decay(Decay { half_life }) => {
             let before = Span(half_life.0 * (limits::HALF_LIVES_KEPT - 1));
             (floor(t, half_life) - before, t)
@@ -30,7 +30,7 @@ pub(crate) fn edges(window: Window, t: Timestamp, times: impl Iterator<Item = Ti
     }
 }
 
-/// Whether a window with these edges, seen from `t`, may reach further back than rows count.
+/// Whether a window with these bounds may have begun before the lookback limit at `t`.
 pub(crate) fn is_cut(window: Window, t: Timestamp, edges: (Timestamp, Timestamp)) -> bool {
     match window {
         Window::Session { session, .. } => session::is_cut(session, t, edges),
@@ -38,7 +38,7 @@ pub(crate) fn is_cut(window: Window, t: Timestamp, edges: (Timestamp, Timestamp)
     }
 }
 
-/// The same for one that lies so far back: a rolling one then ends on its hop.
+/// Bounds of a window that is offset by `back`. A rolling window then ends on its hop.
 pub(crate) fn edges_back(window: Window, back: Span, t: Timestamp) -> (Timestamp, Timestamp) {
     let from = t - back;
     match window {
@@ -59,8 +59,8 @@ pub(crate) fn edges_back(window: Window, back: Span, t: Timestamp) -> (Timestamp
     }
 }
 
-/// From when an exact window reaches, and whether that is rounded: as many rows of the view as are not kept one by one lie
-/// between the multiples of the hop before and after where it should begin, whichever measures take them.
+/// The start of an exact window, and whether it is rounded. It is rounded if the hop that contains it has more than
+/// [`limits::EXACT_ROWS_MAX`] rows of the view, regardless of measure.
 pub(crate) fn begin_exact(
     (span, hop): (Span, Span),
     t: Timestamp,

@@ -1,8 +1,8 @@
-//! Where units begin, as the calendars and clocks of the places say; taken from `zdump` and the wall, not from the code.
+//! Known starts of calendar units, taken from `zdump` and calendars, not from the code.
 
 use super::*;
 
-/// (unit, zone, instant, where the unit of the instant began, where the one before began)
+/// (unit, zone, time, start of its unit, start of the previous unit)
 const KNOWN: [(Unit, &str, &str, &str, &str); 25] = [
     (Unit::Day, "UTC", "2026-01-02T00:00:00Z", "2026-01-02T00:00:00Z", "2026-01-01T00:00:00Z"),
     // Clocks are set forwards, then back: 23 hours and 25.
@@ -24,22 +24,22 @@ const KNOWN: [(Unit, &str, &str, &str, &str); 25] = [
     (Unit::Month, "UTC", "2024-03-01T00:00:00Z", "2024-03-01T00:00:00Z", "2024-02-01T00:00:00Z"),
     (Unit::Day, "America/New_York", "2024-03-01T04:59:59Z", "2024-02-29T05:00:00Z", "2024-02-28T05:00:00Z"),
     (Unit::Month, "Asia/Kathmandu", "2026-01-31T18:14:59Z", "2025-12-31T18:15:00Z", "2025-11-30T18:15:00Z"),
-    // Weeks go on over the ends of years, begin on Mondays, and did so before 1970.
+    // Weeks span year ends and begin on Mondays, also before 1970.
     (Unit::Week, "UTC", "2027-01-03T23:59:59Z", "2026-12-28T00:00:00Z", "2026-12-21T00:00:00Z"),
     (Unit::Week, "UTC", "1969-12-31T23:59:59.999999Z", "1969-12-29T00:00:00Z", "1969-12-22T00:00:00Z"),
     (Unit::Month, "UTC", "1969-12-31T23:59:59.999999Z", "1969-12-01T00:00:00Z", "1969-11-01T00:00:00Z"),
     (Unit::Day, "America/New_York", "1969-12-31T04:59:59.999999Z", "1969-12-30T05:00:00Z", "1969-12-29T05:00:00Z"),
     (Unit::Hour, "UTC", "1969-12-31T23:59:59.999999Z", "1969-12-31T23:00:00Z", "1969-12-31T22:00:00Z"),
     (Unit::Hour, "Asia/Kolkata", "2026-01-01T12:29:59Z", "2026-01-01T11:30:00Z", "2026-01-01T10:30:00Z"),
-    // Set back by half an hour at 15:00: the hour is that of the clocks as they are set at the instant.
+    // Set back by half an hour at 15:00: the hour follows the UTC offset in force at the given time.
     (Unit::Hour, "Australia/Lord_Howe", "2026-04-04T15:10:00Z", "2026-04-04T14:30:00Z", "2026-04-04T14:00:00Z"),
     (Unit::Hour, "Australia/Lord_Howe", "2026-04-04T14:59:59Z", "2026-04-04T14:00:00Z", "2026-04-04T13:00:00Z"),
-    // Noon was where the sun stood: midnight was 53 minutes and 28 seconds before that of Greenwich, and is rounded down.
+    // Local mean time: midnight was 53 minutes and 28 seconds before Greenwich midnight, and is rounded down.
     (Unit::Day, "Europe/Berlin", "1850-06-01T12:00:00Z", "1850-05-31T23:00:00Z", "1850-05-30T23:00:00Z"),
 ];
 
 #[test]
-fn units_begin_where_the_wall_says() {
+fn units_begin_at_known_local_times() {
     for (unit, place, t, want, before) in KNOWN {
         let [t, want, before] = [t, want, before].map(|text| Timestamp::parse(text).unwrap());
         let calendar = Calendar::new(unit, place).unwrap();

@@ -1,4 +1,4 @@
-//! Where records go: every check in its order, lateness by the own prefix, and the sums that must hold.
+//! Tests of record accounting: the order of checks, lateness per partition, and balanced counters.
 
 use featuregrid_protocol::ids::{ControlIndex, PartitionId, SourceId, ViewId};
 use featuregrid_protocol::plan::LatenessClock;
@@ -17,7 +17,7 @@ fn counters(log: &mut Log, v: &[u64], partition: u32) -> PartitionCounters {
 }
 
 #[test]
-fn lateness_is_of_the_own_prefix() {
+fn lateness_depends_on_own_partition() {
     let mut log = Log::new(edge());
     log.event(0, 0, "u", seconds(100), "1");
     log.event(0, 1, "u", seconds(40), "1"); // exactly allowed_lateness behind
@@ -32,7 +32,7 @@ fn lateness_is_of_the_own_prefix() {
 }
 
 #[test]
-fn by_append_time_lateness_is_of_the_own_record() {
+fn lateness_by_append_time_depends_on_own_record() {
     let mut plan = edge();
     plan.sources[0].lateness_clock = LatenessClock::AppendTime;
     let mut log = Log::new(plan);
@@ -51,12 +51,12 @@ fn by_append_time_lateness_is_of_the_own_record() {
 }
 
 #[test]
-fn what_moves_the_prefix() {
+fn only_valid_timestamps_advance_max_event_time() {
     let event = |micros: i64, rest: &str| format!(r#"{{"ts":"{}",{rest}}}"#, noon(micros));
     let good = r#""user_id":"u","amount":1"#;
     let probe = event(0, good);
-    // A record of a wrong type or a null key is dead and moves the prefix; one that is late, in the future, without a
-    // timestamp or not JSON moves nothing.
+    // A record with a wrong type or a null key is dead-lettered and advances the maximum event time. One that is late,
+    // in the future, without a timestamp or not JSON does not advance it.
     for (middle, moves) in [
         (event(seconds(100), r#""user_id":"u","amount":true"#), true),
         (event(seconds(100), r#""user_id":null,"amount":1"#), true),
@@ -117,7 +117,7 @@ fn every_record_is_counted_once() {
         purchase(r#""user_id":{},"amount":1"#),                      // dead: wrong type of key
         format!(r#"{{"ts":"{NOON}","type":"view","user_id":"u"}}"#), // unmatched
         format!(r#"{{"ts":"{NOON}","type":null,"user_id":"u"}}"#),   // unmatched
-        format!(r#"{{"ts":"{NOON}","type":5,"user_id":"u"}}"#),      // dead: the filter cannot tell
+        format!(r#"{{"ts":"{NOON}","type":5,"user_id":"u"}}"#),      // dead: wrong type in the filter
         purchase(&format!(r#""user_id":"{}""#, "k".repeat(1025))),   // dead: key too long
     ];
     // Offsets have holes.
@@ -138,7 +138,8 @@ fn every_record_is_counted_once() {
     assert_eq!(counters(&mut log, &[101], 0), want);
     assert_eq!(log.0.cut(ControlIndex(0), &vector(&[101])).unwrap().applied("spend"), Ok(2));
 
-    // Beside a view that takes all but the unusable keys, three of the four dead and both unmatched are routed.
+    // With a second view that rejects only unusable keys, two of the four dead letters and both unmatched records are
+    // routed.
     plan.views.push(other);
     log.0.activate(ControlIndex(0), vector(&[]), plan);
     (want.dead_lettered, want.unmatched, want.routed) = (2, 0, 6);
@@ -147,7 +148,7 @@ fn every_record_is_counted_once() {
 }
 
 #[test]
-fn records_come_once_and_in_order() {
+fn repeated_offset_and_unknown_index_are_errors() {
     let mut log = Log::new(edge());
     log.event(0, 5, "u", 0, "1");
     let again = Record { offset: 5, log_timestamp: NOON + Span(1), admit: false, payload: None };

@@ -1,5 +1,4 @@
-//! What a change of definitions does to values: columns count from their activation on, and every cut of the control
-//! log has its own truth.
+//! Tests of definitions changes: columns count from their activation, and each control index has its own state.
 
 use featuregrid_protocol::ids::{ColumnId, ControlIndex};
 use featuregrid_protocol::plan::{Column, Keeps, Operator, Plan};
@@ -43,9 +42,9 @@ fn a_new_measure_counts_from_its_activation() {
 }
 
 #[test]
-fn an_activation_learnt_late_judges_again() {
+fn late_activation_reclassifies_records() {
     let mut log = Log::new(counts());
-    // The amount is of a wrong type: no matter to entry 0, a rejection to entry 1.
+    // The amount has a wrong type: entry 0 ignores it, entry 1 rejects the record.
     log.event(0, 0, "u", 0, "true");
     log.event(0, 1, "u", 1, "true");
     let as_of = AsOf::At(noon(10));
@@ -59,7 +58,7 @@ fn an_activation_learnt_late_judges_again() {
 }
 
 #[test]
-fn a_row_keeps_the_shape_it_was_made_in() {
+fn readded_measure_counts_from_its_new_activation() {
     // Entry 1 counts purchases instead of summing amounts; entry 2 sums amounts again, from its own activation on.
     let purchases = |index| {
         let mut measure = rows();

@@ -1,4 +1,4 @@
-//! What stands in for null, and values that are old.
+//! Tests of default values and the maximum age.
 
 use featuregrid_protocol::number::Domain;
 use featuregrid_protocol::plan::{Constant, Operator};
@@ -36,7 +36,7 @@ fn at(log: &mut Log, micros: i64) -> Vec<Reading> {
 }
 
 #[test]
-fn a_default_stands_in_for_null_and_for_nothing_else() {
+fn default_replaces_only_null() {
     let mut log = log(None, true);
     log.event(0, 0, "u", 0, "2.50");
     assert_eq!(at(&mut log, 0), vec![none(Status::NotFound); 6]);
@@ -51,7 +51,7 @@ fn a_default_stands_in_for_null_and_for_nothing_else() {
 }
 
 #[test]
-fn a_value_older_than_max_age_says_so_and_stays() {
+fn value_older_than_max_age_is_flagged_and_returned() {
     let mut log = log(Some(30), false);
     log.event(0, 0, "u", 0, "2.50");
     assert_eq!(at(&mut log, seconds(30))[1], decimal(250));
@@ -59,7 +59,7 @@ fn a_value_older_than_max_age_says_so_and_stays() {
     assert_eq!(at(&mut log, seconds(30) + 1)[..2], [super::count(1), decimal(250)].map(old));
     assert_eq!(at(&mut log, seconds(1000))[2], old(none(Status::NullValue)));
     assert_eq!(at(&mut log, seconds(3660))[1], none(Status::NotFound));
-    // A newer event makes all of them young, and an instant before it does not see it.
+    // A newer event makes all features fresh, but not at evaluation times before it.
     log.event(1, 0, "u", seconds(40), "1");
     assert_eq!(at(&mut log, seconds(41))[1], decimal(350));
     assert_eq!(at(&mut log, seconds(40))[1], old(decimal(250)));
@@ -76,7 +76,7 @@ fn a_default_is_not_hidden_by_age() {
 }
 
 #[test]
-fn behind_a_rounded_instant_no_age_is_judged() {
+fn max_age_is_not_checked_at_rounded_time() {
     let mut log = log(Some(30), false);
     log.event(0, 0, "u", 0, "2.50");
     log.event(0, 1, "u", seconds(100), "1");

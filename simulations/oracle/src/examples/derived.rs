@@ -1,4 +1,4 @@
-//! What is computed from other results.
+//! Tests of derived features.
 
 use featuregrid_protocol::expression::{Type, read};
 use featuregrid_protocol::number::Domain;
@@ -10,8 +10,7 @@ use featuregrid_protocol::value::{Reading, Status, Value};
 use super::plans::{amount, plan, rows};
 use super::{AsOf, Log, none, noon, present, seconds};
 
-/// Behind a count of 5 minutes, and a count and a mean of an hour (the latter of 5 minutes): the share of the one in the
-/// other; ten times that, less the mean; and its inverse.
+/// Three derived features over a 5-minute count, a 1-hour count and a 5-minute mean.
 fn log(default: Option<i64>, max_age: Option<i64>) -> Log {
     let list = [(Operator::Count, 0, 300), (Operator::Count, 0, 3600), (Operator::Mean, 1, 300)];
     let mut plan = plan(&[(0, &list)], vec![rows(), amount()]);
@@ -35,7 +34,7 @@ fn float(value: f64) -> Reading {
 }
 
 #[test]
-fn shares_of_what_the_windows_hold() {
+fn derived_features_follow_window_values() {
     let mut log = log(None, None);
     assert_eq!(derived(&mut log, 0), vec![none(Status::NotFound); 3]);
     log.event(0, 0, "u", 0, "1.50");
@@ -49,7 +48,7 @@ fn shares_of_what_the_windows_hold() {
 }
 
 #[test]
-fn what_a_default_went_into_is_defaulted() {
+fn result_of_defaulted_input_is_defaulted() {
     let mut log = log(Some(4), Some(30));
     log.event(0, 0, "u", 0, "1.50");
     let old = |reading| Reading { status: Status::OutsideMaxAge, ..reading };
@@ -57,8 +56,7 @@ fn what_a_default_went_into_is_defaulted() {
     assert_eq!(derived(&mut log, seconds(2000)), [old(float(0.0)), with_default, old(none(Status::NullValue))]);
 }
 
-/// Behind a count and a mean of an hour: how often the sent amount is the mean (else 2), that and the count, whether the
-/// sent country is Germany (else -1), and the hour of the sent instant.
+/// Four derived features over a 1-hour count and mean and the request values amount, country and time.
 fn of_request() -> Plan {
     let mut plan = plan(&[(0, &[(Operator::Count, 0, 3600), (Operator::Mean, 1, 3600)])], vec![rows(), amount()]);
     let names = [
@@ -94,7 +92,7 @@ fn of_request() -> Plan {
 }
 
 #[test]
-fn what_is_sent_is_one_more_input() {
+fn request_values_are_inputs() {
     let mut log = Log::new(of_request());
     log.event(0, 0, "u", 0, "1.50");
     log.event(0, 1, "u", seconds(1), "2.50");
@@ -114,7 +112,7 @@ fn what_is_sent_is_one_more_input() {
 }
 
 #[test]
-fn what_is_sent_alone_says_nothing_of_the_entity() {
+fn request_only_result_ignores_entity_status() {
     let mut log = Log::new(of_request());
     log.event(0, 0, "u", 0, "1.50");
     let mut read =

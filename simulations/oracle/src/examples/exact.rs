@@ -1,4 +1,4 @@
-//! Windows that are cut at the tick, and what becomes of them where there are too many rows.
+//! Tests of exact windows, and of their rounding when there are too many rows.
 
 use featuregrid_protocol::limits::EXACT_ROWS_MAX;
 use featuregrid_protocol::plan::{Feature, Measure, Operator, Plan, Shift, Window};
@@ -11,7 +11,7 @@ use crate::AsOf;
 
 const SPAN: Span = Span::seconds(300);
 
-/// Features of five minutes whose hop would be five seconds, without the current event where that is said.
+/// A plan with exact five-minute windows and a hop of five seconds.
 fn exact(list: &[(Operator, usize, Shift)], measures: Vec<Measure>) -> Plan {
     let mut plan = plan(&[(0, &[(Operator::Count, 0, 300)])], measures);
     let view = &mut plan.views[0];
@@ -53,11 +53,11 @@ fn a_row_leaves_after_the_tick_at_which_it_is_as_old_as_the_window() {
 }
 
 #[test]
-fn more_rows_than_are_kept_about_the_tail_round_it() {
+fn too_many_rows_in_tail_hop_round_the_start() {
     let most = EXACT_ROWS_MAX as i64;
     let list = [(Operator::Count, 0, Shift::Nothing), (Operator::Sum, 1, Shift::Nothing)];
     let mut log = Log::new(exact(&list, vec![rows(), amount()]));
-    // A row of the view is a row, whether it has an amount or not; those of five seconds lie apart from their neighbours.
+    // Rows count towards the limit with or without an amount. The limit applies per five-second hop.
     let amount = |nth: i64| if nth == 0 { "1" } else { "null" };
     (0..most).for_each(|nth| log.event(0, nth as u64, "u", seconds(5) + nth, amount(nth)));
     log.event(1, 0, "u", seconds(5) - 1, "2");
@@ -72,19 +72,19 @@ fn more_rows_than_are_kept_about_the_tail_round_it() {
     assert_eq!(at(&mut log, seconds(5)), [count(all + 1), decimal(500)]);
     assert_eq!(at(&mut log, seconds(5) + 1), [count(all), decimal(400)]);
     assert_eq!(at(&mut log, seconds(10) - 1), [count(1), decimal(400)]);
-    // One more, in whatever partition and place: the five seconds go at once, and what is read says so.
+    // One more row in any partition: the whole hop expires at once, and readings are flagged as rounded.
     log.event(2, 0, "u", seconds(9), "8");
     assert_eq!(at(&mut log, seconds(5)), [count(all + 2), decimal(1300)].map(rounded));
     assert_eq!(at(&mut log, seconds(5) + 1), [count(all + 2), decimal(1300)].map(rounded));
     assert_eq!(at(&mut log, seconds(10) - 1), [count(all + 2), decimal(1300)].map(rounded));
-    // Before and behind them nothing has changed.
+    // The neighbouring hops are unaffected.
     assert_eq!(at(&mut log, seconds(5) - 1), [count(all + 3), decimal(1500)]);
     assert_eq!(at(&mut log, seconds(10)), [count(1), decimal(400)]);
     assert_eq!(at(&mut log, seconds(10) + 1), vec![none(Status::NotFound); 2]);
 }
 
 #[test]
-fn what_is_rounded_is_found() {
+fn key_is_found_until_rounded_tail_expires() {
     let mut log = Log::new(exact(&[(Operator::Count, 0, Shift::Nothing)], vec![rows()]));
     let all = EXACT_ROWS_MAX as i64 + 1;
     (0..all).for_each(|nth| log.event(0, nth as u64, "u", nth, "1"));

@@ -1,4 +1,4 @@
-//! Duplicates by event id: the first offset of a partition counts, as long as a copy would not be late.
+//! Tests of deduplication by event id: the first offset in a partition wins, as long as a duplicate would not be late.
 
 use featuregrid_protocol::ids::{ControlIndex, PartitionId};
 use featuregrid_protocol::limits::ID_OFFSETS_MAX;
@@ -22,7 +22,7 @@ fn event(log: &mut Log, partition: u32, offset: u64, micros: i64, id: &str) {
     log.payload(partition, offset, micros, &payload);
 }
 
-/// (rows, applied, duplicate, rejected) of the view below the token; applied is also what lifetime counts.
+/// (rows, applied, duplicate, rejected) of the view below the token; applied equals the lifetime count.
 fn books(log: &mut Log, index: u64, v: &[u64]) -> [u64; 4] {
     let cut = log.0.cut(ControlIndex(index), &vector(v)).unwrap();
     let counters = cut.totals().views.values().next().copied().unwrap_or_default();
@@ -37,7 +37,7 @@ fn the_first_offset_counts() {
     let mut log = Log::new(counts());
     event(&mut log, 0, 0, 5, r#""a""#);
     event(&mut log, 0, 1, 6, r#""b""#);
-    // A copy with another time is a copy: what counts is the first.
+    // A different event time does not matter: the first record wins.
     event(&mut log, 0, 2, 3, r#""a""#);
     assert_eq!(books(&mut log, 0, &[2]), [2, 2, 0, 0]);
     assert_eq!(books(&mut log, 0, &[3]), [3, 2, 1, 0]);
@@ -74,7 +74,7 @@ fn an_id_of_a_wrong_type_is_rejected() {
     for (offset, id) in (0..).zip(["true", "{}", r#"["a"]"#, r#""a""#]) {
         log.payload(0, offset, 0, &payload("purchase", id));
     }
-    // A view that does not want the record does not look at its id.
+    // The id is not checked if the view's filter does not match.
     log.payload(0, 4, 0, &payload("visit", "true"));
     assert_eq!(books(&mut log, 0, &[5]), [4, 1, 0, 3]);
     let totals = log.0.cut(ControlIndex(0), &vector(&[5])).unwrap().totals();
@@ -109,7 +109,7 @@ fn an_id_is_kept_as_long_as_its_copy_would_not_be_late() {
     event(&mut log, 0, 3, seconds(60) + 1, r#""c""#);
     event(&mut log, 0, 4, 0, r#""a""#);
     event(&mut log, 0, 5, seconds(61), r#""a""#);
-    // It is the first of its time again.
+    // That new event can be duplicated in turn.
     event(&mut log, 0, 6, seconds(61), r#""a""#);
     assert_eq!(books(&mut log, 0, &[3]), [3, 2, 1, 0]);
     assert_eq!(books(&mut log, 0, &[7]), [6, 4, 2, 0]);
@@ -118,32 +118,32 @@ fn an_id_is_kept_as_long_as_its_copy_would_not_be_late() {
 }
 
 #[test]
-fn the_prefix_before_the_copy_decides() {
+fn id_expiry_uses_max_event_time_before_the_record() {
     let mut log = Log::new(counts());
     event(&mut log, 0, 0, 0, r#""a""#);
-    // Its own time would forget the id it repeats; but it comes while the id is known.
+    // This record's own event time would expire the id, but the id is checked first.
     event(&mut log, 0, 1, seconds(100), r#""a""#);
     event(&mut log, 0, 2, seconds(100), r#""a""#);
     assert_eq!(books(&mut log, 0, &[3]), [3, 2, 1, 0]);
-    // The clock of another partition forgets nothing.
+    // Event times of another partition do not expire ids.
     event(&mut log, 1, 0, seconds(200), r#""b""#);
     event(&mut log, 0, 3, seconds(101), r#""a""#);
     assert_eq!(books(&mut log, 0, &[4, 1]), [5, 3, 2, 0]);
 }
 
 #[test]
-fn an_id_is_known_for_so_many_offsets_though_time_stands_still() {
+fn id_expires_after_max_offsets_at_constant_time() {
     let mut log = Log::new(counts());
     let far = ID_OFFSETS_MAX;
     event(&mut log, 0, 5, 0, r#""a""#);
     event(&mut log, 0, 6, 0, r#""b""#);
-    // The last offset that "a" is known to; it is "a" of offset 5 that is known, not the copy.
+    // The last offset at which "a" is remembered. The distance counts from offset 5, not from the duplicate.
     event(&mut log, 0, 5 + far, 0, r#""a""#);
     event(&mut log, 0, 6 + far, 0, r#""a""#);
-    // From now on it is this one.
+    // The distance now counts from the second applied "a".
     event(&mut log, 0, 7 + far, 0, r#""b""#);
     event(&mut log, 0, 6 + 2 * far, 0, r#""a""#);
-    // Offsets of another partition are nobody's distance.
+    // Offsets of another partition do not count.
     event(&mut log, 1, 7 + 3 * far, 0, r#""c""#);
     assert_eq!(books(&mut log, 0, &[6 + far]), [3, 2, 1, 0]);
     assert_eq!(books(&mut log, 0, &[7 + far]), [4, 3, 1, 0]);
@@ -160,7 +160,7 @@ fn by_append_time_an_id_is_known_until_no_copy_can_be_in_time() {
         log.payload(0, offset, appended, &format!(r#"{{"user_id":"u","id":"{id}","ts":"{}"}}"#, noon(ts)));
     };
     at(&mut log, 0, 0, 0, "a");
-    // A clock five minutes ahead, all that is allowed, makes nothing late and forgets nothing that may come.
+    // An event at the maximum skew of five minutes makes nothing late and expires no id that is still needed.
     at(&mut log, 1, 0, seconds(300), "b");
     at(&mut log, 2, seconds(60), 0, "a");
     at(&mut log, 3, seconds(60) + 1, 0, "a");
@@ -168,7 +168,7 @@ fn by_append_time_an_id_is_known_until_no_copy_can_be_in_time() {
     assert_eq!(books(&mut log, 0, &[5]), [4, 3, 1, 0]);
     let totals = log.0.cut(ControlIndex(0), &vector(&[5])).unwrap().totals();
     assert_eq!((totals.records, totals.late, totals.routed), (5, 1, 4));
-    // Six minutes behind the prefix max it is still known, one tick more and it is not.
+    // An id is remembered until exactly six minutes behind the partition's maximum event time.
     at(&mut log, 5, seconds(61), seconds(360), "d");
     at(&mut log, 6, seconds(61), seconds(70), "a");
     at(&mut log, 7, seconds(61), seconds(360) + 1, "e");
@@ -177,7 +177,7 @@ fn by_append_time_an_id_is_known_until_no_copy_can_be_in_time() {
 }
 
 #[test]
-fn an_admitted_record_is_as_old_as_it_is() {
+fn old_admitted_records_are_not_deduplicated() {
     let mut log = Log::new(counts());
     event(&mut log, 0, 0, seconds(1000), r#""a""#);
     let payload = format!(r#"{{"user_id":"u","id":"x","ts":"{}"}}"#, noon(0));
@@ -190,7 +190,7 @@ fn an_admitted_record_is_as_old_as_it_is() {
 }
 
 #[test]
-fn a_duplicate_is_one_for_every_ladder_and_under_every_entry() {
+fn deduplication_spans_ladders_and_activations() {
     let with = |index: u64, ladders: &[u64], ids: bool| {
         let windows: Vec<_> = ladders.iter().map(|since| (*since, &[(Operator::Count, 0, 300)][..])).collect();
         let mut plan = plan(&windows, vec![rows()]);

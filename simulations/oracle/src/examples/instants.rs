@@ -1,4 +1,4 @@
-//! Which instant a read is evaluated at.
+//! Tests of the effective evaluation time of a read.
 
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::value::{Edge, Status};
@@ -12,7 +12,7 @@ fn instant_of(log: &mut Log, v: u64, as_of: AsOf) -> (Timestamp, Edge) {
 }
 
 #[test]
-fn between_raw_events_the_instant_is_exact() {
+fn evaluation_time_is_exact_between_raw_events() {
     let mut log = Log::new(edge());
     log.event(0, 0, "u", 0, "1");
     log.event(0, 1, "u", 7, "1");
@@ -22,7 +22,7 @@ fn between_raw_events_the_instant_is_exact() {
 }
 
 #[test]
-fn an_event_older_than_ten_seconds_blurs_the_instants_before_it() {
+fn evaluation_time_before_tiled_event_is_rounded() {
     let mut log = Log::new(edge());
     log.event(0, 0, "u", seconds(3), "1");
     // Exactly ten seconds behind T is still raw; one tick more is not.
@@ -40,7 +40,7 @@ fn the_sixty_fifth_newest_event_is_tiled() {
         log.event(0, offset, "u", offset as i64, "1");
     }
     assert_eq!(instant_of(&mut log, 64, AsOf::At(noon(0))), (noon(0), Edge::Exact));
-    // A newcomer that is the oldest of 65 is itself the tiled one, whatever the order of arrival.
+    // The oldest of 65 events is tiled, even if it arrives last.
     log.event(0, 64, "u", -1, "1");
     assert_eq!(instant_of(&mut log, 65, AsOf::At(noon(0))), (noon(0), Edge::Exact));
     assert_eq!(instant_of(&mut log, 65, AsOf::At(noon(-1))), (noon(seconds(-5)), Edge::Rounded));
@@ -56,7 +56,7 @@ fn now_sees_an_event_slightly_ahead_of_the_clock() {
     log.event(0, 0, "u", seconds(300), "1");
     assert_eq!(instant_of(&mut log, 1, AsOf::Now(noon(0))), (noon(seconds(300) + 1), Edge::Exact));
     assert_eq!(log.read(0, &[1], "u", AsOf::Now(noon(0))).readings[0], count(1));
-    // More than max_skew ahead it is the clock that is believed, and the clock is before T - slack.
+    // If the event is more than max_skew ahead, the clock is used, and it is before T - slack.
     assert_eq!(log.read(0, &[1], "u", AsOf::Now(noon(-1))).readings[0], none(Status::OutOfRange));
     assert_eq!(instant_of(&mut log, 1, AsOf::Now(noon(seconds(400)))), (noon(seconds(400)), Edge::Exact));
 }
@@ -69,12 +69,12 @@ fn older_than_the_slack_is_out_of_range() {
     let read = |log: &mut Log, as_of| log.read(0, &[1, 1], "u", as_of).readings.remove(0);
     assert_eq!(read(&mut log, AsOf::At(noon(0))), count(1));
     assert_eq!(read(&mut log, AsOf::At(noon(-1))), none(Status::OutOfRange));
-    // T is of the token, not of the log.
+    // T depends on the token, not on the end of the log.
     assert_eq!(log.read(0, &[0, 1], "u", AsOf::At(noon(-1))).readings[0].status, Status::Present);
 }
 
 #[test]
-fn what_happened_is_exact_however_far_back() {
+fn read_as_happened_is_exact_at_any_age() {
     let mut log = Log::new(edge());
     log.event(0, 0, "u", 7, "1");
     log.event(0, 1, "u", seconds(900), "1");

@@ -1,4 +1,4 @@
-//! Windows of so many last rows: of the measure, in the total order, and as far back as is said.
+//! Tests of last-n windows: the last rows of a measure in the total order, with an optional time limit.
 
 use featuregrid_protocol::plan::{Feature, Level, Operator, Plan, Window};
 use featuregrid_protocol::time::Span;
@@ -7,7 +7,7 @@ use featuregrid_protocol::value::{Reading, Status, Value};
 use super::plans::{amount, plan, rows};
 use super::{AsOf, Log, count, decimal, none, noon, present, seconds};
 
-/// Operators of a measure over the last three rows, wherever they lie or within so many seconds.
+/// A plan over the last three rows, optionally `within` a number of seconds.
 fn last_three(list: &[(Operator, usize)], within: Option<i64>) -> Plan {
     let lifetime: Vec<(Operator, usize, i64)> = list.iter().map(|(of, measure)| (*of, *measure, 0)).collect();
     let mut plan = plan(&[(0, &lifetime)], vec![rows(), amount()]);
@@ -37,7 +37,7 @@ fn the_last_three_rows_of_a_measure() {
     log.event(0, 2, "u", seconds(20), "null");
     log.event(0, 3, "u", seconds(30), "2");
     log.event(0, 4, "u", seconds(40), "4");
-    // A row without an amount is a row of the view, and none of the amounts: of these three are older.
+    // A row without an amount counts for the view but not for the amount measure, whose three rows reach further back.
     let of_three = [
         count(3),
         count(3),
@@ -48,18 +48,18 @@ fn the_last_three_rows_of_a_measure() {
         seconds_of(i128::from(seconds(30)) + 1),
     ];
     assert_eq!(read(&mut log, seconds(40) + 1), of_three);
-    // They stay as long as no other comes.
+    // Rows stay until newer ones arrive.
     assert_eq!(read(&mut log, seconds(86_400))[..5], of_three[..5]);
-    // One that comes late and happened earlier takes its place in the order: here, none.
+    // An out-of-order row is sorted by event time; this one is too old to count.
     log.event(1, 0, "u", seconds(5), "100");
     assert_eq!(read(&mut log, seconds(40) + 1), of_three);
-    // Of one instant the partition decides.
+    // The partition breaks ties in event time.
     log.event(1, 1, "u", seconds(40), "8");
     assert_eq!(read(&mut log, seconds(40) + 1)[2..5], [decimal(1400), decimal(800), decimal(200)]);
 }
 
 #[test]
-fn no_further_back_than_is_said() {
+fn rows_older_than_within_are_excluded() {
     let mut log = Log::new(last_three(&[(Operator::Sum, 1)], Some(60)));
     for (offset, (second, amount)) in [(0, "1"), (30, "2"), (32, "4"), (34, "8")].into_iter().enumerate() {
         log.event(0, offset as u64, "u", seconds(second), amount);
@@ -72,7 +72,7 @@ fn no_further_back_than_is_said() {
 }
 
 #[test]
-fn bad_numbers_are_none_of_the_last_and_are_said() {
+fn bad_numbers_are_skipped_and_flagged() {
     let mut log = Log::new(last_three(&[(Operator::Sum, 1)], None));
     for (offset, amount) in ["1", "2", "4", "1e30", "8"].into_iter().enumerate() {
         log.event(0, offset as u64, "u", offset as i64, amount);

@@ -1,4 +1,4 @@
-//! Truths and texts, lists of values, and how often each value is there.
+//! Tests of boolean and text measures, list operators and frequency operators.
 
 use std::f64::consts::LN_2;
 
@@ -10,12 +10,12 @@ use featuregrid_protocol::value::{Counts, Reading, Status, Value};
 use super::plans::{amount, kind, plan, rows, vip};
 use super::{AsOf, Log, count, none, noon, present, seconds};
 
-/// What these operators make of a measure in five minutes.
+/// A log with these operators over a measure in a five-minute window.
 fn log<const N: usize>(measure: Measure, operators: [Operator; N]) -> Log {
     Log::new(plan(&[(0, &operators.map(|operator| (operator, 1, 300)))], vec![rows(), measure]))
 }
 
-/// At noon and a second, after everything pushed.
+/// Reads at one second after noon, at the end of the log.
 fn read_all(log: &mut Log) -> Vec<Reading> {
     log.read(0, &[1_000_000, 1_000_000], "u", AsOf::At(noon(seconds(1)))).readings
 }
@@ -28,7 +28,6 @@ fn texts<const N: usize>(texts: [&str; N]) -> Reading {
     present(Value::List(texts.map(text).into()))
 }
 
-/// Of hundredths.
 fn cents(unscaled: i128) -> Value {
     Value::Decimal { unscaled, scale: 2 }
 }
@@ -68,7 +67,7 @@ fn lists_of_the_first_and_the_last() {
 }
 
 #[test]
-fn events_of_one_instant_stand_in_order_of_partition_and_offset() {
+fn simultaneous_events_are_ordered_by_partition_and_offset() {
     use Operator::{First, FirstN, Last, LastNDistinct};
     let mut log = log(kind(), [First, Last, FirstN(9), LastNDistinct(9)]);
     for (partition, offset, kind) in [(1, 0, "x"), (1, 7, "y"), (0, 9, "z"), (0, 10, "y")] {
@@ -79,7 +78,7 @@ fn events_of_one_instant_stand_in_order_of_partition_and_offset() {
 }
 
 #[test]
-fn the_rows_of_the_smallest_and_the_largest() {
+fn min_by_and_max_by_select_by_rank() {
     use Operator::{MaxBy, MinBy};
     let by_amount = Measure { rank: amount().value.map(|(amount, _)| amount), ..kind() };
     let mut log = log(by_amount, [MinBy, MaxBy]);
@@ -100,14 +99,14 @@ fn the_rows_of_the_smallest_and_the_largest() {
     late(20, -1, "earlier", "2");
     late(21, 3, "later", "7");
     assert_eq!(read_all(&mut log), [present(text("earlier")), present(text("later"))]);
-    // What is no number, or no text, is bad; the rest stands.
+    // An invalid rank or value is skipped and flagged.
     log.says(30, r#""type":"g","amount":1e400"#);
     let inexact = |value| Reading { inexact_input: true, ..present(value) };
     assert_eq!(read_all(&mut log), [inexact(text("earlier")), inexact(text("later"))]);
 }
 
 #[test]
-fn of_nothing_lists_are_empty_and_single_values_null() {
+fn empty_window_yields_empty_lists_and_nulls() {
     use Operator::{
         All, Any, DistinctCount, Entropy, First, FirstN, Histogram, LastN, LastNDistinct, Mode, ModeShare, TopK,
         TopKShare,
@@ -136,7 +135,7 @@ fn of_nothing_lists_are_empty_and_single_values_null() {
 }
 
 #[test]
-fn truths() {
+fn operators_work_on_booleans() {
     use Operator::{All, Any, Count, First, Histogram, Last, LastN, LastNDistinct, Mode};
     let operators = [Any, All, First, Last, LastN(2), LastNDistinct(3), Mode, Histogram, Count];
     let mut log = log(vip(), operators);
@@ -152,7 +151,7 @@ fn truths() {
     log.says(1, r#""vip":true"#);
     log.says(2, r#""vip":null"#);
     let both = list(&[true, false]);
-    // As often the one as the other: the hash of 0 is 0, and no other is.
+    // On a tie false comes first, because only 0 has the hash 0.
     let histogram = counts(&[(of(false), 1), (of(true), 1)], 0);
     let want = [of(true), no.clone(), no.clone(), of(true), both.clone(), both, no, histogram, Value::Int(2)];
     assert_eq!(read_all(&mut log), want.map(present));
@@ -166,7 +165,7 @@ fn truths() {
 fn a_text_of_more_than_128_bytes_is_bad() {
     use Operator::{Count, FirstN, Histogram, Last, ModeShare};
     let mut log = log(kind(), [Count, FirstN(9), Histogram, ModeShare, Last]);
-    // The second is of 64 letters.
+    // The second text has 64 characters.
     let kept = ["x".repeat(128), "\u{e9}".repeat(64)];
     log.says(0, &format!(r#""type":"{}""#, kept[0]));
     log.says(1, &format!(r#""type":"{}""#, kept[1]));
@@ -181,10 +180,10 @@ fn a_text_of_more_than_128_bytes_is_bad() {
 }
 
 #[test]
-fn equally_frequent_categories_stand_in_order_of_hash() {
+fn equally_frequent_categories_are_ordered_by_hash() {
     use Operator::{Histogram, Mode, ModeShare, TopK, TopKShare};
     let mut log = log(amount(), [Mode, ModeShare, TopK(3), TopK(64), TopKShare(2), Histogram]);
-    // The hashes of 100, 200, ..., 600, computed apart, ascend in this order: 100, 400, 600, 200, 500, 300.
+    // The hashes of 100, 200, ..., 600, computed independently, ascend in this order: 100, 400, 600, 200, 500, 300.
     amounts(&mut log, 0, [100, 200, 300, 400, 500, 600]);
     let list = |unscaled: &[i128]| present(Value::List(unscaled.iter().copied().map(cents).collect()));
     let floats = |floats: &[f64]| present(Value::List(floats.iter().copied().map(Value::Float).collect()));
@@ -199,7 +198,7 @@ fn equally_frequent_categories_stand_in_order_of_hash() {
     ];
     assert_eq!(read_all(&mut log), want);
 
-    // One and two more; a number that is none is in no share.
+    // A bad number does not count towards any share.
     amounts(&mut log, 6, [500, 300, 300]);
     log.says(9, r#""amount":1e400"#);
     let each = [(300, 3), (500, 2), (100, 1), (400, 1), (600, 1), (200, 1)];
@@ -242,7 +241,7 @@ fn the_65th_category_is_too_many() {
     assert_eq!((all.values.len(), &all.values[..2], all.other), (64, &[(cents(7), 2), (cents(0), 1)][..], 0));
     assert!(readings.iter().all(|reading| reading.status == Status::Present));
 
-    // Of 0 to 64, the hash of 18 is the largest (computed apart): its rows are the other ones, however many.
+    // Of 0 to 64, 18 has the largest hash (computed independently), so its rows count as `other`.
     amounts(&mut log, 65, [64, 18, 18]);
     let readings = read_all(&mut log);
     let Value::Counts(all) = &readings[2].value else { panic!("{readings:?}") };
@@ -255,7 +254,7 @@ fn the_65th_category_is_too_many() {
 }
 
 #[test]
-fn what_overflows_is_not_hidden() {
+fn overflow_is_not_hidden_by_default_or_age() {
     let mut plan = plan(
         &[(0, &[(Operator::Mode, 1, 300), (Operator::Entropy, 1, 300), (Operator::Histogram, 1, 300)])],
         vec![rows(), amount()],
@@ -275,14 +274,14 @@ fn what_overflows_is_not_hidden() {
     let derived = [none(Status::Overflow), present(Value::Float(3.0))];
     let readings = at(100);
     assert_eq!((&readings[..2], &readings[3..]), (&[null.clone(), null.clone()][..], &derived[..]));
-    // Old: what is null for that reason stays so.
+    // Overflow takes precedence over the maximum age.
     let readings = at(seconds(2));
     assert_eq!((&readings[..2], readings[2].status), (&[null.clone(), null][..], Status::Overflow));
     assert_eq!((readings[3].status, readings[4].status), (Status::Overflow, Status::OutsideMaxAge), "{readings:?}");
 }
 
 #[test]
-fn defaults_and_formulas_of_texts_and_truths() {
+fn defaults_and_formulas_work_on_texts_and_booleans() {
     let mut plan = plan(&[(0, &[(Operator::Last, 1, 300), (Operator::Any, 2, 300)])], vec![rows(), kind(), vip()]);
     let view = &mut plan.views[0];
     view.features[0].default = Some(Constant::Text("unknown".into()));

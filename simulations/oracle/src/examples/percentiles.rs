@@ -1,4 +1,4 @@
-//! Percentiles and distinct counts: exact while there are few different numbers, and what is answered beyond.
+//! Tests of percentiles and distinct counts: exact for few distinct numbers, approximate beyond.
 
 use featuregrid_protocol::expression::{Type, read};
 use featuregrid_protocol::ids::ColumnId;
@@ -19,7 +19,7 @@ fn percentile(percent: &str) -> Operator {
     Operator::Percentile(Percent::read(percent).unwrap())
 }
 
-/// After everything pushed, in hundredths.
+/// Reads at the end of the log, in hundredths.
 fn read_all(log: &mut Log) -> Vec<i128> {
     let readings = log.read(0, &[1_000_000], "u", AsOf::At(noon(seconds(1)))).readings;
     let value = |reading: &Reading| match reading.value {
@@ -39,7 +39,7 @@ fn amounts(log: &mut Log, from: i64, hundredths: impl IntoIterator<Item = i64>) 
 #[test]
 fn the_nearest_rank() {
     let mut log = log(["0.0001", "9.9999", "10", "10.0001", "50", "90", "95", "99.9999"]);
-    // Not in order; and so often that ranks are seen to be of rows.
+    // Unsorted input; the repeated value shows that ranks count rows.
     amounts(&mut log, 0, [70, -30, 100, 20, 60, 10, 90, 40, 80, 50]);
     assert_eq!(read_all(&mut log), [-30, -30, -30, 10, 50, 90, 100, 100]);
     amounts(&mut log, 10, [7; 90]);
@@ -51,7 +51,7 @@ fn the_257th_number_makes_buckets() {
     let mut log = log(["0.0001", "50", "99", "99.6", "99.9"]);
     amounts(&mut log, 0, 1..257);
     assert_eq!(read_all(&mut log), [1, 128, 254, 255, 256]);
-    // Those that are there already make none.
+    // Repeated numbers add no buckets.
     amounts(&mut log, 256, 1..257);
     assert_eq!(read_all(&mut log), [1, 128, 254, 255, 256]);
     // With 8 bits of precision 257 numbers have 257 buckets; with 7 the last two share one, whose middle is 256.
@@ -64,8 +64,8 @@ fn numbers_below_zero_have_buckets_of_their_own() {
     let mut log = log(["0.0001", "1", "50", "99", "99.9999"]);
     amounts(&mut log, 0, -128..128);
     assert_eq!(read_all(&mut log), [-128, -126, -1, 125, 127]);
-    // 257 numbers. With 6 bits, 64 to 127 stand alone and so do 128 and -128: as many. With 5, two of 64 to 127 share a
-    // bucket, and 128 shares one with 129, 130 and 131: its middle is 129.
+    // 257 numbers. With 6 bits, each still has its own bucket. With 5, the numbers 64 to 127 share buckets in pairs,
+    // and 128 shares one with 129, 130 and 131, whose middle is 129.
     amounts(&mut log, 256, [128]);
     assert_eq!(read_all(&mut log), [-129, -126, 0, 126, 129]);
 }
@@ -104,13 +104,13 @@ fn different_numbers_are_counted_to_128_and_then_estimated() {
     };
     assert_eq!(read(0, -128..0), [count(128), count(128)]);
     assert_eq!(read(128, -128..0), [count(128), count(256)]);
-    // An estimate by another program.
+    // Estimated by an independent program.
     assert_eq!(read(256, -129..-128), [count(128), count(257)]);
     assert_eq!(read(257, -200..-129), [count(195), count(328)]);
 }
 
 #[test]
-fn of_texts_hashes_are_counted_and_of_truths_both() {
+fn distinct_count_works_on_texts_and_booleans() {
     let hash =
         read("hash(type, 9223372036854775807)", &[("", Type::Text), ("", Type::Text), ("type", Type::Text)], true);
     let hash = Measure {

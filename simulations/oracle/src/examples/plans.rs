@@ -1,4 +1,4 @@
-//! Plans by hand, in the shape the definitions of the examples compile to. Knows no compiler.
+//! Hand-written plans for the tests, in the shape that the compiler would produce.
 
 use featuregrid_protocol::expression::{CompareOp, Expression, Function, Literal, Type};
 use featuregrid_protocol::ids::{ColumnId, ControlIndex, SourceId, ViewId};

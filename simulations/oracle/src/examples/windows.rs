@@ -1,4 +1,4 @@
-//! Which events a window holds, and what operators make of them.
+//! Tests of window bounds and of the basic operators.
 
 use featuregrid_protocol::plan::{Feature, LadderPlan, Level, Operator, Plan, Shift, Window};
 use featuregrid_protocol::time::Span;
@@ -8,7 +8,7 @@ use super::plans::{amount, edge, is, plan, rows};
 use super::{Log, count, decimal, none, present, seconds};
 
 #[test]
-fn one_event_seen_from_five_instants() {
+fn event_enters_and_leaves_window() {
     let mut log = Log::new(edge());
     log.event(0, 0, "u1", 0, "10");
     let five_minutes = seconds(300);
@@ -70,22 +70,22 @@ fn the_event_that_triggers_a_read_is_left_out() {
     // Both are raw: not more than ten seconds behind T.
     log.event(0, 2, "v", seconds(10), "1");
     assert_eq!(read(&mut log, 0), (Edge::Exact, vec![(Value::Null, Status::NotFound); 4]));
-    // The view has a row before the instant, and the shifted features have none.
+    // The view has a row before the evaluation time, but the shifted features have none.
     assert_eq!(read(&mut log, 1), (Edge::Exact, present([1, 1, 0, 0])));
     assert_eq!(read(&mut log, 2), (Edge::Exact, present([1, 1, 1, 1])));
     assert_eq!(read(&mut log, seconds(3) + 1), (Edge::Exact, present([2, 2, 1, 1])));
     assert_eq!(read(&mut log, seconds(3) + 2), (Edge::Exact, present([2, 2, 2, 2])));
-    // The tail goes with it: the events leave a tick later.
+    // The tail is shifted too: events expire a tick later.
     assert_eq!(read(&mut log, seconds(305)), (Edge::Exact, present([0, 2, 2, 2])));
     assert_eq!(read(&mut log, seconds(305) + 1), (Edge::Exact, present([0, 2, 0, 2])));
-    // Once the event is tiled, the instant before it is rounded, and said to be.
+    // Once the event is tiled, the evaluation time before it is rounded and flagged.
     log.event(0, 3, "v", seconds(13) + 1, "1");
     assert_eq!(read(&mut log, seconds(3) + 1), (Edge::Rounded, present([2, 2, 0, 0])));
     assert_eq!(read(&mut log, seconds(3) + 2), (Edge::Exact, present([2, 2, 2, 2])));
 }
 
 #[test]
-fn the_last_instant_that_can_be_answered_has_none_before_it() {
+fn shifted_feature_is_out_of_range_at_oldest_time() {
     let counts = &[(Operator::Count, 0, 300)];
     let mut log = Log::new(with_shifted(plan(&[(0, counts)], vec![rows()]), Shift::Current));
     log.event(0, 0, "u", 0, "1");
@@ -103,7 +103,7 @@ fn the_last_instant_that_can_be_answered_has_none_before_it() {
 }
 
 #[test]
-fn a_window_that_lies_back_has_two_edges_on_its_hop() {
+fn offset_window_aligns_both_edges_to_hop() {
     let mut plan =
         with_shifted(plan(&[(0, &[(Operator::Count, 0, 300)])], vec![rows()]), Shift::Back(Span(seconds(600))));
     // Five minutes, ten minutes ago, at a hop of five seconds.
@@ -125,7 +125,7 @@ fn a_window_that_lies_back_has_two_edges_on_its_hop() {
 }
 
 #[test]
-fn nothing_and_bad_numbers() {
+fn null_and_bad_numbers_are_skipped() {
     use Operator::{Count, Max, Mean, Min, Sum};
     let list = [Count, Sum, Mean, Min, Max].map(|operator| (operator, 1, 300));
     let mut log = Log::new(plan(&[(0, &list)], vec![rows(), amount()]));
@@ -142,7 +142,7 @@ fn nothing_and_bad_numbers() {
 }
 
 #[test]
-fn lifetime_finds_what_every_window_forgot() {
+fn lifetime_includes_expired_events() {
     let mut log = Log::new(plan(&[(0, &[(Operator::Count, 0, 300), (Operator::Sum, 1, 0)])], vec![rows(), amount()]));
     log.event(0, 0, "u", 0, "1.5");
     log.event(0, 1, "u", seconds(86_400), "2");
@@ -202,7 +202,7 @@ fn tumbling_windows_begin_and_end_on_multiples_of_their_length() {
 }
 
 #[test]
-fn hopping_windows_become_complete_every_so_often() {
+fn hopping_windows_complete_at_each_step() {
     let hopping =
         |ago| Window::Complete { span: Span(seconds(600)), every: Span(seconds(300)), ago: Span(seconds(ago)) };
     let back = Shift::Back(Span(seconds(299)));
@@ -226,7 +226,7 @@ fn hopping_windows_become_complete_every_so_often() {
 }
 
 #[test]
-fn a_tumbling_window_alone_finds_what_lies_in_it() {
+fn key_is_found_only_within_tumbling_window() {
     let mut plan = counts_over(&[(Window::Tumbling { span: Span(seconds(300)) }, Shift::Nothing)]);
     plan.views[0].ladders[0].levels[1].span = Span(0);
     let mut log = Log::new(plan);

@@ -1,4 +1,4 @@
-//! Exact numbers as integers of any size, and the floats nearest to them. Knows no expression.
+//! Big-integer arithmetic for exact numbers, and conversion to and from floats.
 
 use featuregrid_protocol::expression::Type;
 use num_bigint::BigInt;
@@ -41,18 +41,18 @@ pub(super) fn nearest(value: BigInt, divisor: BigInt) -> Option<f64> {
     if value == zero {
         return Some(0.0);
     }
-    // The quotient x 2^shift has 64 bits or 65; what is lost below them only says whether there is more.
+    // The quotient x 2^shift has at least 64 bits; the remainder only sets a sticky bit.
     let shift = 65 + divisor.bits() as i64 - value.bits() as i64;
     let (above, below) =
         if shift >= 0 { (value << shift as u64, divisor) } else { (value, divisor << shift.unsigned_abs()) };
     let whole = u128::try_from(&above / &below).ok()?;
     let rest = u128::from(above % below != zero);
-    // More than 55 bits with a last one that stands for all that is lost: the conversion rounds as the quotient would.
+    // With more than 55 bits and a sticky bit, the conversion rounds like the exact quotient.
     let magnitude = (whole | rest) as f64 * 2f64.powi(i32::try_from(-shift).ok()?);
     finite(if is_negative { -magnitude } else { magnitude })
 }
 
-/// A float as a number with so many digits after the point, half even.
+/// Rounds a float to `scale` decimal places, half even.
 pub(super) fn of_float(value: f64, scale: u8) -> Option<i128> {
     // Every float is an integer x 2^-1074.
     let (mantissa, exponent) = parts(value);
@@ -68,8 +68,8 @@ fn parts(value: f64) -> (i64, i32) {
     (if value < 0.0 { -magnitude } else { magnitude }, raised.max(1) - 1075)
 }
 
-/// No float is infinite, `NaN` or minus zero.
+/// Rejects infinity and `NaN`, and normalizes negative zero.
 pub(super) fn finite(value: f64) -> Option<f64> {
-    // Adding zero makes the one zero with a sign the one without.
+    // Adding zero turns negative zero into zero.
     value.is_finite().then_some(value + 0.0)
 }

@@ -1,5 +1,5 @@
-//! `featuregrid sim`: list, run, replay, plants, windows, model. The only part of the simulation that touches threads, files and the
-//! real clock; what it starts is deterministic.
+//! The `featuregrid sim` command, with the subcommands `model` and `windows` in their own modules. Only this part of
+//! the simulator uses threads, files and the real clock; the runs are deterministic.
 
 mod model;
 mod windows;
@@ -28,7 +28,7 @@ pub struct Command {
     what: Subcommands,
 }
 
-/// What can be asked of the simulation.
+/// The subcommands of `sim`.
 #[derive(Debug, Subcommand)]
 pub enum Subcommands {
     /// List the scenarios and the known bugs that each detects.
@@ -81,7 +81,7 @@ pub enum Subcommands {
     },
 }
 
-/// Over which seeds, and how it is printed.
+/// Seed range, parallelism and output format.
 #[derive(Debug, clap::Args)]
 pub struct How {
     /// Range of seeds A..B, without B.
@@ -219,7 +219,7 @@ fn run_seeds(name: &str, how: &How, plant: Option<&str>, save: Option<&Path>) ->
     Ok(summary.violations == 0 && summary.rows_lost == 0 && summary.differing == 0)
 }
 
-/// The violated invariant, its time, and the one line that shows it again.
+/// Prints the violated invariant, its time, and the command that reproduces it.
 fn describe(plan: &RunPlan, run: &RunReport, plant: Option<&str>) {
     let Some(violation) = &run.violation else { return };
     let plant = plant.map(|name| format!(" --plant {name}")).unwrap_or_default();
@@ -276,7 +276,7 @@ fn golden(file: Option<&Path>) -> Result<bool, CliError> {
     Ok(true)
 }
 
-/// Seeds tried for a plant's own scenario: scripted ones need one, so this is room for the scenario's own variety.
+/// Default seeds for a mutation's scenario. One should suffice; the rest cover the scenario's variation.
 const OWN_SEEDS: (u64, u64) = (0, 20);
 
 fn plants(how: &How) -> Result<bool, CliError> {
@@ -308,7 +308,7 @@ fn plants(how: &How) -> Result<bool, CliError> {
     Ok(uncaught.is_empty())
 }
 
-/// What a scenario noticed first, and where.
+/// Describes the first violation that a scenario finds.
 fn first_caught(scenario: Scenario, seeds: (u64, u64)) -> Option<String> {
     (seeds.0..seeds.1).find_map(|seed| {
         let violation = run_plan(&(scenario.expand)(seed), None).violation?;
@@ -316,8 +316,8 @@ fn first_caught(scenario: Scenario, seeds: (u64, u64)) -> Option<String> {
     })
 }
 
-/// How many random seeds it takes to catch a planted bug: from every seed of the range on (which goes round), the
-/// distance to the next that catches it; half of all starts need no more than the median.
+/// Measures how many random seeds it takes to detect a mutation: the median distance from each seed of the range to the
+/// next detecting seed, wrapping around.
 fn plant_median(name: &str, how: &How) -> Result<bool, CliError> {
     choose(Some(find_plant(name)?))?;
     let seeds = how.seeds.unwrap_or((0, 1_000));

@@ -1,4 +1,4 @@
-//! `featuregrid sim model`: every course of ownership within a size, and the shortest that breaks a rule. Knows no machine.
+//! `featuregrid sim model`: runs the ownership model checker and prints the shortest trace that violates an invariant.
 
 use featuregrid_protocol::time::Span;
 use serde_json::json;
@@ -6,7 +6,7 @@ use serde_json::json;
 use super::{CliError, Format, choose, find_plant};
 use crate::model::{Size, explore};
 
-/// How much may happen in one course.
+/// Bounds of the model.
 #[derive(Debug, clap::Args)]
 pub struct Arguments {
     /// Number of faults: lost or late requests, replies and messages, pauses, disconnections, false alarms.

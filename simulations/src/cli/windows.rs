@@ -1,4 +1,4 @@
-//! `featuregrid sim windows`: the comparison of random definitions, printed. Knows no case.
+//! `featuregrid sim windows`: runs the differential test of random definitions and prints its report.
 
 use clap::builder::RangedU64ValueParser;
 
@@ -6,9 +6,9 @@ use super::{CliError, Format, choose, find_plant, parse_number};
 use crate::windows::case::{Case, Difference};
 use crate::windows::{Report, compare, one};
 
-/// Differing values of one case that are printed; the count is of all.
+/// Maximum number of differences printed per case; all are counted.
 const SHOWN_MAX: usize = 5;
-/// Values compared until a planted bug counts as not caught.
+/// Number of values compared before a mutation counts as undetected.
 const PLANTED_VALUES: u64 = 300_000;
 
 #[derive(Debug, clap::Args)]
@@ -48,14 +48,14 @@ pub(super) fn run(arguments: &Arguments) -> Result<bool, CliError> {
     Ok(report.differing == 0)
 }
 
-/// Where a planted bug was noticed first.
+/// Describes the first case that detects the enabled mutation.
 pub(super) fn caught(seed: u64) -> Option<String> {
     let report = compare(seed, PLANTED_VALUES);
     let first = report.differences.first()?;
     Some(format!("windows seed {seed} case {}", first.case.number))
 }
 
-/// The values, each case behind the line that shows it again.
+/// Prints the differences of each case after the command that reproduces it.
 fn show(differences: &[Difference], plant: Option<&str>) {
     let plant = plant.map(|name| format!(" --plant {name}")).unwrap_or_default();
     for of_case in differences.chunk_by(|a, b| a.case == b.case) {
@@ -69,7 +69,7 @@ fn show(differences: &[Difference], plant: Option<&str>) {
     }
 }
 
-/// What was drawn, a table for each histogram.
+/// Formats the coverage histograms as tables.
 fn tables(report: &Report) -> String {
     let mut lines = Vec::new();
     for (name, histogram) in report.drawn.histograms() {
@@ -89,7 +89,6 @@ fn tables(report: &Report) -> String {
 
 #[cfg(test)]
 mod tests {
-    //! What was drawn is printed with its name and count.
     use super::*;
 
     #[test]

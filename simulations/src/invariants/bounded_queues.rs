@@ -3,7 +3,6 @@
 use super::{Fact, Invariant};
 use crate::environment::heap::Micros;
 
-/// See the module.
 #[derive(Debug)]
 pub(super) struct BoundedQueues;
 

@@ -1,4 +1,4 @@
-//! One decision per entry of the control log, which every node obeys; activation offsets never fall.
+//! Each control log entry has one decision, which every node applies. Activation offsets never decrease.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,6 @@ use featuregrid_protocol::position::OffsetVector;
 use super::{Fact, Invariant};
 use crate::environment::heap::Micros;
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(super) struct DecisionsAgree {
     decided: BTreeMap<ControlIndex, Decision>,

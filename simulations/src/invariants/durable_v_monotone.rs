@@ -1,12 +1,11 @@
-//! What is durable of a range never falls, on any partition, whoever owns it: neither by a manifest, nor where one no longer
-//! counts what a node's record said. The log may have forgotten everything before.
+//! The durable offsets of a range never decrease, under any owner: neither through a manifest nor when a lease record
+//! stops applying. The log may already have deleted the earlier records.
 
 use featuregrid_protocol::position;
 
 use super::{Fact, Invariant};
 use crate::environment::heap::Micros;
 
-/// See the module.
 #[derive(Debug)]
 pub(crate) struct DurableVMonotone;
 

@@ -5,10 +5,9 @@ use featuregrid_protocol::limits::HOLD_MAX;
 use super::{Fact, Invariant};
 use crate::environment::heap::Micros;
 
-/// Room for a node's slow clock, its turns, and the round trips that create and read a decision.
+/// Allowance for a slow clock, the node's tick interval, and the round trips that create and read a decision.
 const ROOM: Micros = 2_500_000;
 
-/// See the module.
 #[derive(Debug)]
 pub(super) struct HoldBounded;
 

@@ -1,10 +1,9 @@
-//! Some time after the last fault everything is well: each range has an owner that holds its lease, every copy stands at
-//! the end of the log under the newest definitions, and no partition was given up while nothing was wrong with it.
+//! The cluster recovers after the last fault: each range has an owner with a valid lease, every replica is at the end
+//! of the log under the newest definitions, and no intact partition is halted.
 
 use super::{Fact, Invariant};
 use crate::environment::heap::Micros;
 
-/// See the module.
 #[derive(Debug)]
 pub(super) struct Liveness;
 

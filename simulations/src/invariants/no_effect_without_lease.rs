@@ -1,10 +1,9 @@
-//! An owner has effects only while the manifest in the store names it, in its epoch: from the moment a successor's claim
-//! or its own release landed, there is none.
+//! An owner has effects only while the stored manifest names it and its epoch: none after a successor's claim or its
+//! own release is written.
 
 use super::{Fact, Invariant};
 use crate::environment::heap::Micros;
 
-/// See the module.
 #[derive(Debug)]
 pub(crate) struct NoEffectWithoutLease;
 

@@ -1,9 +1,8 @@
-//! A range has applied exactly the rows that lie before its offset vector: none is lost, none is there twice.
+//! A range has applied exactly the rows before its offset vector, each once.
 
 use super::{Fact, Invariant};
 use crate::environment::heap::Micros;
 
-/// See the module.
 #[derive(Debug)]
 pub(super) struct NoRowsLost;
 

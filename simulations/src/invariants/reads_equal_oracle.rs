@@ -1,10 +1,9 @@
-//! Every read, at every token, equals the oracle's: instant, edge, and each feature's value and status. Not within a
-//! tolerance, and not only at the end.
+//! Every read, at every token, exactly equals that of the reference implementation: evaluation time, edge, and each
+//! feature's value and status.
 
 use super::{Fact, Invariant};
 use crate::environment::heap::Micros;
 
-/// See the module.
 #[derive(Debug)]
 pub(super) struct ReadsEqualOracle;
 

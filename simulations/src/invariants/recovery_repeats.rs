@@ -1,5 +1,4 @@
-//! A range that stands up again from what was durable before is the same again, however often that is cut off by another
-//! crash, on whatever node.
+//! Restoring the same snapshot yields the same state on any node, however often a crash interrupts it.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +9,6 @@ use featuregrid_protocol::range::RangeId;
 use super::{Fact, Invariant};
 use crate::environment::heap::Micros;
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(super) struct RecoveryRepeats {
     seen: BTreeMap<(RangeId, Nonce, ControlIndex, OffsetVector), [u8; 32]>,

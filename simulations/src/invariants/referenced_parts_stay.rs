@@ -1,9 +1,8 @@
-//! Garbage is what no manifest refers to: neither the one that stands, nor one on its way that may still land.
+//! A part is deleted only if neither the current manifest nor one in flight refers to it.
 
 use super::{Fact, Invariant};
 use crate::environment::heap::Micros;
 
-/// See the module.
 #[derive(Debug)]
 pub(super) struct ReferencedPartsStay;
 

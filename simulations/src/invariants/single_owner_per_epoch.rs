@@ -1,4 +1,4 @@
-//! An epoch of a range belongs to one life of one node, in manifests and in outputs; a life is one process.
+//! An epoch of a range belongs to one incarnation, in manifests and in outputs. An incarnation is one process.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,6 @@ use featuregrid_protocol::range::RangeId;
 use super::{Fact, Invariant};
 use crate::environment::heap::Micros;
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(super) struct SingleOwnerPerEpoch {
     owners: BTreeMap<(RangeId, Epoch), Incarnation>,

@@ -1,10 +1,8 @@
-//! Every manifest that ever stands can be restored alone: its parts exist, decode, and stand at the manifest's own
-//! positions under its index.
+//! Every stored manifest can be restored on its own: its parts exist, decode, and match its positions and index.
 
 use super::{Fact, Invariant};
 use crate::environment::heap::Micros;
 
-/// See the module.
 #[derive(Debug)]
 pub(super) struct SnapshotRestorable;
 

@@ -1,5 +1,5 @@
-//! Law 1: the state of a range at (control index, offset vector) is the same canonical bytes wherever and however a
-//! node got there: live, replayed, restored, as owner or as standby. Its accounting equals the oracle's.
+//! Law 1: the state of a range at (control index, offset vector) has the same canonical bytes on every node, whether
+//! live, replayed or restored, as owner or standby. Its counters equal those of the reference implementation.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,6 @@ use featuregrid_protocol::range::RangeId;
 use super::{Fact, Invariant};
 use crate::environment::heap::Micros;
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(super) struct StateIsFunctionOfLogs {
     seen: BTreeMap<(RangeId, ControlIndex, OffsetVector), (u64, String)>,

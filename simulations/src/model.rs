@@ -1,17 +1,19 @@
-//! Every course that ownership and hand-over of one range can take between two nodes, within a [`Size`]. Where the simulated
-//! world draws one course after the other, nothing is drawn here: each state is visited, and no more are left.
+//! A model checker for ownership and transfer of one range between two nodes. It visits every state within a [`Size`].
 //!
-//! What decides is the product's own [`Steward`](featuregrid_actors::ownership::engine::Steward), one for each process; the store keeps the
-//! conditions of the port. Time moves in steps, on one node by a tenth more than on the other (clocks 5 % apart each way). At one
-//! instant everything in flight may arrive in any order, and a few things may go wrong: a request or its answer is lost or late, a
-//! write lands after it was given up, a message is lost or late, a process stands still for a while or for ever, does not reach the
-//! store, or is taken for dead. Another process may follow on its node.
+//! Each process runs the product's [`Steward`](featuregrid_actors::steward::Steward), and the store enforces the port's
+//! write conditions. Time advances in steps, 10 % faster on one node (5 % drift each way). Within a step, everything in
+//! flight may arrive in any order, and a bounded number of faults may occur: a request, reply or message is lost or
+//! late; a write is applied after it timed out; a process pauses, possibly forever, loses access to the store, or is
+//! reported as dead. Another process may then start on its node.
 //!
-//! In every state at most one process may have effects, the one that the manifest names; epochs rise by one; what is durable never
-//! falls; a manifest names only parts that are there; and unless something more goes wrong, the range can be served again.
+//! Checked in every state: only the process named by the manifest may have effects; epochs rise by one; durable offsets
+//! never decrease; a manifest names only existing parts; and without further faults the range can be served again.
 //!
-//! Not examined: the control log, how a life begins, what a part holds, several ranges, a pause between asking for the right to have
-//! an effect and having it, and what happens within one step of time in another order than that of messages.
+//! Not checked: the control log, boot, the contents of parts, multiple ranges, a pause between checking the lease and
+//! having an effect, and orderings within a time step other than that of messages.
+//!
+//! Parts: `world`, `process` and `store` (state); `step` and `choices` (transitions); `likeness` and `shared` (state
+//! identity); `rules`; `search`.
 
 mod choices;
 mod likeness;
@@ -34,18 +36,17 @@ use serde::Serialize;
 /// The only range.
 const RANGE: RangeId = RangeId { prefix: 0, bits: 0 };
 
-/// What may happen in one course. The number of states grows about tenfold with each trouble.
+/// Bounds of one trace. The number of states grows about tenfold with each fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Size {
-    /// Things that go wrong.
     pub troubles: u8,
     /// Planned moves.
     pub moves: u8,
-    /// Times that something becomes durable: by a commit, or by the record of a lease.
+    /// Advances of the durable offsets, by a commit or a lease record.
     pub news: u8,
-    /// Processes: the first two are those of the nodes, each other follows one of them.
+    /// The first two processes run on the two nodes; each further one replaces an earlier one.
     pub processes: usize,
-    /// A step of time on the node with the slow clock. Whatever is shorter happens at one instant.
+    /// The time step on the node with the slow clock. Shorter durations are not distinguished.
     pub tick: Span,
 }
 
@@ -55,15 +56,15 @@ impl Size {
     }
 }
 
-/// What a course achieved.
+/// A notable outcome of a transition, counted for coverage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Mark {
-    /// Somebody claimed the range of a life that was taken for dead.
+    /// The range of an incarnation reported as dead was claimed.
     Takeover,
-    /// Somebody claimed the range that was released to it.
+    /// A released range was claimed by the transfer target.
     Move,
-    /// Somebody claimed a range that was released to another.
+    /// A released range was claimed by an incarnation other than the target.
     ClaimBack,
     /// A manifest of an older epoch was refused.
     ZombieRefused,
@@ -79,31 +80,28 @@ impl Mark {
     }
 }
 
-/// A rule that is broken.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Violation {
-    /// Which, and how.
+    /// A description of the violation.
     pub found: String,
-    /// Everything that happened until then: no shorter course leads there.
+    /// A shortest trace that leads to it.
     pub course: Vec<String>,
 }
 
-/// What was visited.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Report {
-    /// States, each counted once.
+    /// Number of distinct states.
     pub states: usize,
-    /// Ways from one to another.
+    /// Number of transitions.
     pub steps: u64,
-    /// How many of them achieved what.
+    /// Transitions per outcome.
     pub marks: BTreeMap<Mark, u64>,
-    /// Whether no state was left out.
+    /// Whether all states were visited.
     pub is_complete: bool,
-    /// Why it ended before.
     pub violation: Option<Violation>,
 }
 
-/// Visits every state of this size, but hardly more than so many.
+/// Visits every state within the bounds, but stops soon after `states_max` states.
 #[must_use]
 pub fn explore(size: Size, states_max: usize) -> Report {
     search::search(size, states_max)

@@ -1,7 +1,7 @@
-//! What may happen next in a state. Knows not what follows from it.
+//! Enumerates the enabled steps of a state.
 //!
-//! Everything in flight may arrive in any order. What goes wrong costs one of the few troubles that a course may have; what
-//! ends a trouble is free, and may come at any time or never.
+//! Everything in flight may arrive in any order. A fault consumes the trace's fault budget. Ending a fault is free and
+//! may happen at any time or never.
 
 use featuregrid_actors::ports::{Key, StoreRequest};
 
@@ -11,7 +11,6 @@ use super::step::{Step, Who};
 use super::world::World;
 
 impl World {
-    /// Everything that may happen now.
     pub(super) fn steps(&self) -> Vec<Step> {
         if let Some(step) = self.renewal() {
             return vec![step];
@@ -63,7 +62,7 @@ impl World {
         }
     }
 
-    /// Whether a step is one of the few that may go wrong.
+    /// Whether a step consumes the fault budget.
     pub(super) fn is_trouble(&self, step: Step) -> bool {
         match step {
             Step::Land(who, _) | Step::Accuse(_, who) => self.processes[who].is_alive(),
@@ -73,8 +72,8 @@ impl World {
         }
     }
 
-    /// A renewal that nothing can go wrong with any more, and that nobody else looks at: whether it comes before or after what
-    /// else happens at this instant makes no difference, so it comes first.
+    /// Partial-order reduction: a lease renewal that cannot fail and that no other process observes commutes with all
+    /// concurrent steps, so it is taken first.
     fn renewal(&self) -> Option<Step> {
         let is_watched = |who: Who| {
             let here = &self.processes[who];

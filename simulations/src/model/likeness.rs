@@ -1,9 +1,9 @@
-//! When two states are the same. Knows no machine: it reads what all of them print of themselves for debugging, and leaves out
-//! what nothing decides by.
+//! State fingerprints, computed from normalized `Debug` output. The normalizer matches type and field names as strings,
+//! so it must be updated when they are renamed.
 //!
-//! Left out are the instant, because only distances count; how long ago something was, once nothing waits for longer; and how
-//! names (nonces, versions, ids of requests) were drawn, because they are only compared. Whatever else a machine comes to keep
-//! tells states apart without a line here.
+//! Times become distances from now, capped at the longest relevant timeout. Identifiers (nonces, versions, request ids)
+//! are renumbered, because they are only compared for equality. Any new field of a state machine distinguishes states
+//! automatically.
 
 use std::fmt::{self, Debug, Write as _};
 
@@ -15,19 +15,19 @@ use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::time::Span;
 use xxhash_rust::xxh3::{Xxh3, xxh3_64, xxh3_128};
 
-/// What a part of a state looks like.
+/// The fingerprint of one part of a state.
 #[derive(Clone, Debug)]
 pub(super) struct Likeness {
     text: u128,
-    /// In the order in which they appear, which is all that the text says of them; other parts may have the same.
+    /// Hashed identifiers in order of first appearance; the text has only their indices. Other parts may share them.
     names: Vec<u64>,
 }
 
 impl Likeness {
-    /// Of something that goes by this clock.
+    /// Fingerprints `part`, with times relative to `now`.
     pub(super) fn of(now: Monotonic, part: &impl Debug) -> Self {
         let mut reader = Reader { now, ..Reader::default() };
-        // Text takes everything.
+        // Writing to a string cannot fail.
         let _ = write!(reader, "{part:?}");
         Self {
             text: xxh3_128(reader.text.as_bytes()),
@@ -35,7 +35,7 @@ impl Likeness {
         }
     }
 
-    /// Equal for states that are the same, and but for a chance of one in 2^64 for no others.
+    /// Equal for equivalent states; other states collide with a probability of 2^-64.
     pub(super) fn digest<'a>(parts: impl Iterator<Item = &'a Self>) -> u128 {
         let (mut digest, mut names) = (Xxh3::new(), Vec::new());
         for part in parts {
@@ -52,7 +52,7 @@ impl Likeness {
     }
 }
 
-/// Takes what is printed, piece by piece as `derive(Debug)` writes it.
+/// Normalizes output piece by piece, as `derive(Debug)` writes it.
 #[derive(Debug, Default)]
 struct Reader {
     now: Monotonic,
@@ -61,19 +61,19 @@ struct Reader {
     /// The field whose value is being printed.
     field: String,
     last: String,
-    /// What is being taken instead of printed, and how deep inside of it we are.
+    /// Kind and nesting depth of the value being captured.
     taking: Option<(What, usize)>,
     taken: String,
 }
 
-/// What is not printed as it is.
+/// The kinds of values that are normalized.
 #[derive(Clone, Copy, Debug)]
 enum What {
     Instant,
     Name,
-    /// Where names to come are drawn from: each will be new.
+    /// An identifier generator; omitted, because it always yields fresh identifiers.
     Source,
-    /// An object: what it says counts, with its own names.
+    /// A stored object; decoded and normalized in turn.
     Bytes,
 }
 
@@ -115,7 +115,7 @@ impl Reader {
         }
     }
 
-    /// From now, as far as anything depends on it.
+    /// The distance from now, capped where it no longer affects behaviour.
     fn distance(&self, at: Monotonic) -> i64 {
         let longest = match self.field.as_str() {
             _ if [i64::MIN, i64::MAX].contains(&at.0) => return at.0,
@@ -151,7 +151,7 @@ impl fmt::Write for Reader {
         if piece == ": " {
             std::mem::swap(&mut self.field, &mut self.last);
         }
-        // Counters of renewals and of machines: nothing asks how many there were.
+        // Counters of renewals and of state machines do not affect behaviour.
         let counts = self.last == ": " && matches!(self.field.as_str(), "sequence" | "lanes");
         self.last.clear();
         self.last.push_str(piece);
@@ -164,7 +164,6 @@ impl fmt::Write for Reader {
 
 #[cfg(test)]
 mod tests {
-    //! Names and instants do not tell states apart; which names are equal, and how far apart instants are, does.
     use featuregrid_actors::ports::{Etag, Nonces, Requests};
 
     use super::*;
@@ -174,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_decides_counts() {
+    fn digest_ignores_absolute_times_and_identifiers() {
         let [a, b, c] = ["a", "b", "c"].map(|name| Etag(name.to_owned()));
         assert_eq!(digest(0, &(&a, &b, &a)), digest(0, &(&b, &c, &b)));
         assert_ne!(digest(0, &(&a, &b, &a)), digest(0, &(&a, &b, &b)));

@@ -1,5 +1,4 @@
-//! The shell around one steward: a clock, what is on its way to and from it, and a state of which only the offset is left.
-//! Knows neither the other processes nor the truth.
+//! A modelled process: an ownership engine with its clock, requests and messages in flight, and an offset as its state.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -19,32 +18,31 @@ use super::RANGE;
 use super::shared::Shared;
 use super::store::Store;
 
-/// A request whose sender waits for it.
+/// A store request that awaits its reply.
 #[derive(Clone, Debug)]
 pub(super) struct Flight {
     pub(super) request: StoreRequest,
-    /// Once it was performed.
+    /// Set once the store has performed the request.
     pub(super) reply: Option<StoreReply>,
     pub(super) patience: Patience,
 }
 
-/// How long an answer may take: less than two steps of time, because of the deadline of requests.
+/// The delay of a reply. The request deadline limits it to less than two time steps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Patience {
-    /// It comes before time passes.
+    /// The reply arrives in this time step.
     Usual,
-    /// Time passes once.
+    /// The reply may arrive in the next time step.
     Long,
-    /// It has.
+    /// The delay has elapsed.
     Over,
 }
 
-/// A message on its way here.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Letter {
     pub(super) from: Incarnation,
     pub(super) message: Message,
-    /// Whether time may pass before it arrives, as often as it likes.
+    /// Whether any number of time steps may pass before delivery.
     pub(super) is_slow: bool,
 }
 
@@ -60,16 +58,16 @@ pub(super) struct Process {
     pub(super) outbox: Vec<(Incarnation, Message)>,
     /// The next offset of the only partition.
     applied: u64,
-    /// Whether effects have stopped for a cut that was not handed in yet.
+    /// Whether effects have stopped for a cut that has not been submitted yet.
     pub(super) is_cutting: bool,
-    /// Whom it takes for dead.
+    /// Incarnations that this process considers dead.
     pub(super) accused: Vec<Incarnation>,
 }
 
 impl Process {
     pub(super) fn new(node: NodeId, seed: u64) -> Self {
         let genesis = ControlChange::Genesis { ranges: 1, v0: at(0), definitions: String::new() };
-        // Nobody looks for garbage: how long ago that was would tell states apart.
+        // Disable garbage collection: the time since its last run would distinguish states.
         let never = Pace { every: Span(i64::MAX), age: GARBAGE_AGE };
         Self {
             node,
@@ -98,7 +96,7 @@ impl Process {
         self.steward.ended().is_some()
     }
 
-    /// Whether it does anything at this instant.
+    /// Whether the process is neither paused nor ended.
     pub(super) fn is_alive(&self) -> bool {
         self.is_awake && !self.has_ended()
     }
@@ -109,14 +107,13 @@ impl Process {
         !self.is_alive() || !self.is_cutting && flights && self.letters.iter().all(|letter| letter.is_slow)
     }
 
-    /// Time passes.
     pub(super) fn pass(&mut self, span: Span, is_wished: bool, store: &mut Shared<Store>) -> Result<(), String> {
         self.now = self.now + span;
         self.flights.iter_mut().for_each(|flight| flight.patience = Patience::Over);
         if self.is_alive() { self.look(is_wished, store) } else { Ok(()) }
     }
 
-    /// Looks at the clock, and at what placement and the detector say.
+    /// Passes the time, the desired placement and the failure detector's results to the engine.
     pub(super) fn look(&mut self, is_wished: bool, store: &mut Shared<Store>) -> Result<(), String> {
         for what in [Progress::Reader, Progress::Fold, Progress::Disk] {
             self.steward.progressed(what);
@@ -130,7 +127,7 @@ impl Process {
         Ok(())
     }
 
-    /// Makes one record more durable, whether it was the turn of that one or not; says whether that began.
+    /// Commits one more record, regardless of the snapshot schedule. Returns whether the commit started.
     pub(super) fn commit(&mut self, store: &mut Shared<Store>) -> Result<bool, String> {
         match self.steward.commit(self.now, RANGE, snapshot(self.applied + 1)) {
             Ok(effects) => {
@@ -145,7 +142,7 @@ impl Process {
         }
     }
 
-    /// One record came, and none for this range; says whether that is to be written.
+    /// Advances past a record that has no row for this range. Returns whether the offset will be written to the lease.
     pub(super) fn stand(&mut self) -> bool {
         let stands = [(RANGE, positions(self.applied + 1))];
         let begins = self.steward.stand(self.now, &stands).is_ok();
@@ -153,7 +150,7 @@ impl Process {
         begins
     }
 
-    /// Hands in the state at the cut, or catches up first.
+    /// Submits the state at the cut, or catches up first.
     pub(super) fn cut(&mut self, store: &mut Shared<Store>) -> Result<(), String> {
         match self.steward.cut(self.now, RANGE, snapshot(self.applied)) {
             Ok(effects) => {
@@ -168,7 +165,7 @@ impl Process {
         }
     }
 
-    /// An input of the steward, and what it wants done.
+    /// Passes an input to the engine and performs its effects.
     pub(super) fn turn(
         &mut self,
         store: &mut Shared<Store>,
@@ -204,7 +201,7 @@ impl Process {
         Ok(())
     }
 
-    /// Nobody is left who waits, but what was sent may still land.
+    /// Ends the process. Writes in flight may still be applied.
     fn end(&mut self) {
         let may_land = |flight: &Flight| flight.reply.is_none() && matches!(flight.request, StoreRequest::Put { .. });
         self.flights.retain(may_land);
@@ -213,7 +210,7 @@ impl Process {
     }
 }
 
-/// Only what is about ownership takes its time and fails: how a life begins, the control log and parts are not examined here.
+/// Only lease and manifest requests can be delayed or fail. Boot, the control log and parts are not checked.
 fn decides_ownership(request: &StoreRequest) -> bool {
     match request {
         StoreRequest::Get { key, .. } | StoreRequest::Put { key, .. } => {

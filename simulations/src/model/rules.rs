@@ -1,14 +1,10 @@
-//! What must hold in every state: the invariants of the simulated world that need no memory, and one that only this world can
-//! see. Knows not how a state came about.
+//! The invariants of the model: the simulator's stateless ones, and mutual exclusion of effects.
 
 use super::process::Process;
 use super::{RANGE, store::Store};
 use crate::invariants::{DurableVMonotone, EpochsRiseByOne, Fact, Invariant, NoEffectWithoutLease};
 
-/// Whether a fact breaks an invariant.
-///
-/// # Errors
-/// Which, and how.
+/// Checks a fact against the stateless invariants.
 pub(super) fn check(fact: &Fact<'_>) -> Result<(), String> {
     let invariants: [&mut dyn Invariant; 3] = [&mut EpochsRiseByOne, &mut DurableVMonotone, &mut NoEffectWithoutLease];
     for invariant in invariants {
@@ -17,10 +13,8 @@ pub(super) fn check(fact: &Fact<'_>) -> Result<(), String> {
     Ok(())
 }
 
-/// Whoever may have an effect at this instant is the only one, and the owner. Who stands still may go on in this very instant.
-///
-/// # Errors
-/// Who else.
+/// Checks that only the owner may have effects, and returns whether it may. Paused processes count, because they may
+/// resume at any moment.
 pub(super) fn check_effects<'a>(store: &Store, processes: impl Iterator<Item = &'a Process>) -> Result<bool, String> {
     let standing = store.manifest();
     let mut acting = None;

@@ -1,4 +1,4 @@
-//! Visits every state that can be reached, nearest first and each once. Knows no rule and no machine.
+//! Breadth-first search over all reachable states.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -6,10 +6,10 @@ use super::step::Step;
 use super::world::World;
 use super::{Report, Size, Violation};
 
-/// How each state was reached first: from which other one, and by what.
+/// For each state, the predecessor and step by which it was first reached.
 type Ways = Vec<(u32, Step)>;
 
-/// Ends when nothing is new, when a rule is broken, or when so many states were seen.
+/// Stops when all states are visited, an invariant is violated, or `states_max` is exceeded.
 pub(super) fn search(size: Size, states_max: usize) -> Report {
     let mut report = Report::default();
     let begin = match World::new(size) {
@@ -18,7 +18,7 @@ pub(super) fn search(size: Size, states_max: usize) -> Report {
     };
     let mut seen: BTreeMap<u128, u32> = [(begin.digest(), 0)].into();
     let (mut ways, mut served): (Ways, _) = (vec![(0, Step::Pass)], vec![begin.is_served]);
-    // Where each state may go without anything more going wrong.
+    // The fault-free transitions.
     let mut calm: Vec<(u32, u32)> = Vec::new();
     let mut open = VecDeque::from([(0, begin)]);
     while let Some((from, world)) = open.pop_front() {
@@ -67,11 +67,11 @@ fn course(ways: &Ways, mut state: u32) -> Vec<Step> {
     steps
 }
 
-/// The nearest state from which no calm way leads to one where the range is served.
+/// The nearest state without a fault-free path to a state in which the range is served.
 fn hopeless(calm: &[(u32, u32)], mut hopeful: Vec<bool>) -> Option<u32> {
     let mut spreads = true;
     while std::mem::take(&mut spreads) {
-        // Most ways lead to younger states, so a few rounds are enough.
+        // Most transitions lead to later states, so a few rounds in reverse order suffice.
         for (from, to) in calm.iter().rev() {
             if hopeful[*to as usize] && !hopeful[*from as usize] {
                 hopeful[*from as usize] = true;

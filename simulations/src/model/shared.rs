@@ -1,4 +1,4 @@
-//! A part of a state that most steps leave alone: states share it, and what it looks like is found out once. Knows no part.
+//! A copy-on-write part of a state, with a cached fingerprint.
 
 use std::cell::OnceCell;
 use std::fmt::Debug;
@@ -17,14 +17,14 @@ impl<T: Clone + Debug> Shared<T> {
         Self(Rc::new((part, OnceCell::new())))
     }
 
-    /// To be changed: in this state only.
+    /// Unshares the part and clears its fingerprint.
     pub(super) fn change(&mut self) -> &mut T {
         let (part, likeness) = Rc::make_mut(&mut self.0);
         *likeness = OnceCell::new();
         part
     }
 
-    /// What it looks like at this instant of its clock.
+    /// The fingerprint, with times relative to `now`.
     pub(super) fn likeness(&self, now: Monotonic) -> &Likeness {
         self.0.1.get_or_init(|| Likeness::of(now, &self.0.0))
     }

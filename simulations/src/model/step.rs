@@ -1,54 +1,49 @@
-//! What may happen, one variant each: a trace is a list of these. Knows no state.
+//! The transitions of the model. A trace is a list of them.
 
 use std::fmt;
 
-/// Which process, in the order in which they began.
+/// Processes are numbered in start order.
 pub(super) type Who = usize;
 
-/// Something that happens at one instant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Step {
-    /// Time passes, and everybody who is awake looks at the clock.
+    /// Time advances, and every running process is polled.
     Pass,
-    /// The store performs a request and its sender hears of it; or hears only now of what was performed before.
+    /// A reply is delivered; the store first performs the request if it has not yet.
     Answer(Who, usize),
-    /// The store performs a request; its sender hears of it later.
+    /// The store performs a request; the reply is delivered later.
     Land(Who, usize),
-    /// A request takes so long that time passes before.
+    /// A request is delayed by one time step.
     Delay(Who, usize),
     /// A request never arrives.
     Lose(Who, usize),
-    /// A write lands, and its sender never hears of it.
+    /// A write is applied, but its reply is lost.
     Unanswered(Who, usize),
-    /// A write is given up by its sender, and may land later.
+    /// A write times out and may be applied later.
     GiveUp(Who, usize),
-    /// One that was given up lands.
+    /// A timed-out write is applied.
     LandLate(usize),
-    /// A message arrives.
     Hear(Who, usize),
-    /// A message does not.
     Miss(Who, usize),
-    /// A message arrives much later.
     Linger(Who, usize),
-    /// A process stands still, perhaps for ever: that is what a crash looks like from outside.
+    /// A process pauses, possibly forever, which also models a crash.
     Suspend(Who),
-    /// It goes on as if nothing had happened.
     Resume(Who),
-    /// A process does not reach the store any more.
+    /// A process loses access to the store.
     CutOff(Who),
-    /// It does again.
+    /// A process regains access to the store.
     Reconnect(Who),
-    /// The first takes the second for dead.
+    /// The first process considers the second dead.
     Accuse(Who, Who),
     /// Another process begins on the node of this one.
     Succeed(Who),
-    /// The owner makes newer state durable.
+    /// The owner commits a snapshot.
     Commit(Who),
-    /// The owner has no news, and its lease says how far.
+    /// The owner advances the idle range's offsets in its lease.
     Stand(Who),
-    /// The owner begins to give its range to another.
+    /// The owner starts to transfer the range.
     Give(Who, Who),
-    /// Effects have stopped, and the state at the cut is handed in.
+    /// Effects have stopped, and the state at the cut is submitted.
     Cut(Who),
 }
 
@@ -67,8 +62,8 @@ impl fmt::Display for Step {
             Self::Hear(who, which) => write!(f, "{}: message {which} arrives", name(who)),
             Self::Miss(who, which) => write!(f, "{}: message {which} is lost", name(who)),
             Self::Linger(who, which) => write!(f, "{}: message {which} takes long", name(who)),
-            Self::Suspend(who) => write!(f, "{} stands still", name(who)),
-            Self::Resume(who) => write!(f, "{} goes on", name(who)),
+            Self::Suspend(who) => write!(f, "{} pauses", name(who)),
+            Self::Resume(who) => write!(f, "{} resumes", name(who)),
             Self::CutOff(who) => write!(f, "{} does not reach the store any more", name(who)),
             Self::Reconnect(who) => write!(f, "{} reaches the store again", name(who)),
             Self::Accuse(by, whom) => write!(f, "{} takes {} for dead", name(by), name(whom)),

@@ -1,4 +1,4 @@
-//! The object store: the conditions of the port, and what may never land. Knows no process.
+//! The model's object store: performs conditional writes and checks the invariants after each.
 
 use featuregrid_actors::ports::objects::Objects;
 use featuregrid_actors::ports::{Key, Monotonic, PutOutcome, StoreReply, StoreRequest};
@@ -19,12 +19,12 @@ impl Store {
         self.0.object(key).and_then(|object| codec::decode(&object.bytes).ok())
     }
 
-    /// The range's, as it was written.
+    /// The stored manifest of the range.
     pub(super) fn manifest(&self) -> Option<Manifest> {
         self.read(&Key::Manifest(RANGE))
     }
 
-    /// Up to where the range is durable: by its manifest, or by the record of its owner's lease.
+    /// The range's durable offsets, from its manifest and the record in its owner's lease.
     fn durable(&self) -> Option<OffsetVector> {
         let mut manifest = self.manifest()?;
         if let Some(lease) = manifest.owner.and_then(|owner| self.read::<Lease>(&Key::Lease(owner))) {
@@ -59,20 +59,20 @@ impl Store {
 }
 
 impl Shared<Store> {
-    /// Performs a request; says what that was for the range.
+    /// Performs a request; returns the reply and its coverage mark.
     ///
     /// # Errors
-    /// The rule that is broken by what landed.
+    /// The write violates an invariant.
     pub(super) fn perform(&mut self, request: &StoreRequest) -> Result<(StoreReply, Option<Mark>), String> {
         match request {
             StoreRequest::Put { .. } | StoreRequest::Delete { .. } => self.change().perform(request),
-            // Reading leaves it as it is, and shared.
+            // Reads leave the store shared.
             StoreRequest::Get { .. } | StoreRequest::List { .. } => Store::clone(self).perform(request),
         }
     }
 }
 
-/// What decides anything: leases and manifests. Parts that no manifest names do not.
+/// Prints only leases and manifests, because unreferenced parts must not distinguish states.
 impl std::fmt::Debug for Store {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let named = |key: &Key| matches!(key, Key::Lease(_) | Key::Manifest(_));

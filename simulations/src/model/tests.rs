@@ -1,4 +1,4 @@
-//! Small sizes, whole: what is reached, and that no rule is broken on any way.
+//! Exhaustive runs with small bounds: the expected outcomes are reached and no invariant is violated.
 use super::*;
 
 const SMALL: Size = Size { troubles: 0, moves: 0, news: 0, processes: 2, tick: Span::millis(700) };
@@ -10,16 +10,16 @@ fn whole(size: Size) -> Report {
 }
 
 #[test]
-fn nothing_happens_by_itself() {
+fn owner_is_stable_without_faults_or_moves() {
     assert!(whole(SMALL).marks.is_empty());
 }
 
 #[test]
-fn a_range_moves_while_it_becomes_durable() {
+fn range_moves_during_commit() {
     assert!(whole(Size { moves: 1, news: 1, ..SMALL }).marks[&Mark::Move] > 1);
 }
 
 #[test]
-fn whatever_goes_wrong_once_a_successor_is_alone() {
+fn takeover_is_exclusive_under_any_single_fault() {
     assert!(whole(Size { troubles: 1, ..SMALL }).marks[&Mark::Takeover] > 1);
 }

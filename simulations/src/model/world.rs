@@ -1,4 +1,4 @@
-//! One state of the world, and what follows when something happens in it. Knows no other state.
+//! One state of the model and its transition function.
 
 use featuregrid_actors::ports::{Monotonic, StoreReply, StoreRequest};
 use featuregrid_protocol::ids::NodeId;
@@ -12,15 +12,15 @@ use super::{Mark, Size, rules};
 
 #[derive(Clone, Debug)]
 pub(super) struct World {
-    /// What may still be done.
+    /// The remaining budget.
     pub(super) size: Size,
     pub(super) store: Shared<Store>,
     pub(super) processes: Vec<Shared<Process>>,
-    /// Writes that nobody waits for, and that may still land.
+    /// Timed-out writes that may still be applied.
     pub(super) given_up: Shared<Vec<StoreRequest>>,
-    /// What the last step achieved.
+    /// Outcomes of the last step.
     pub(super) marks: Vec<Mark>,
-    /// Whether somebody may have effects.
+    /// Whether any process may have effects.
     pub(super) is_served: bool,
 }
 
@@ -37,7 +37,7 @@ impl World {
         };
         for node in [NodeId(0), NodeId(1)] {
             world.begin(node)?;
-            // More than enough for either.
+            // More than enough steps for a node to start.
             for _ in 0..100 {
                 let usual = |step: &Step| matches!(step, Step::Answer(..) | Step::Pass);
                 if let Some(step) = world.steps().into_iter().rfind(usual) {
@@ -49,10 +49,10 @@ impl World {
         Ok(world)
     }
 
-    /// Something happens.
+    /// Applies a step.
     ///
     /// # Errors
-    /// The rule that is broken by it.
+    /// The step violates an invariant.
     pub(super) fn take(&mut self, step: Step) -> Result<(), String> {
         self.size.troubles -= u8::from(self.is_trouble(step));
         self.marks.clear();
@@ -126,7 +126,7 @@ impl World {
                 self.size.moves -= 1;
                 let to = self.processes[whom].steward.incarnation().unwrap_or_default();
                 let give = |process: &mut Process, store: &mut Shared<Store>| {
-                    // One that is refused changes nothing.
+                    // A refused transfer changes nothing.
                     process.turn(store, |steward, now| steward.give(now, super::RANGE, to).unwrap_or_default())
                 };
                 self.with(who, give)?;
@@ -137,7 +137,7 @@ impl World {
         Ok(())
     }
 
-    /// Another process, with a seed of its own.
+    /// Starts a process with its own seed.
     fn begin(&mut self, node: NodeId) -> Result<(), String> {
         let who = self.processes.len();
         self.processes.push(Shared::new(Process::new(node, who as u64)));
@@ -149,7 +149,7 @@ impl World {
         self.with(who, |process, store| process.look(is_wished, store))
     }
 
-    /// Placement leaves the range on its node, until somebody takes that for dead.
+    /// Placement leaves the range on its node until the owner is considered dead.
     fn is_wished(&self, who: Who) -> bool {
         let (here, manifest) = (&self.processes[who], self.store.manifest());
         let home = manifest.and_then(|manifest| manifest.owner.or(manifest.released_to));
@@ -166,7 +166,7 @@ impl World {
         self.with(who, |process, store| process.turn(store, |steward, now| steward.reply(now, reply)))
     }
 
-    /// Lends the store to a process, and carries what it has to say to the others.
+    /// Runs `act` on a process and the store, then sends the process's outgoing messages.
     fn with<T>(
         &mut self,
         who: Who,
@@ -178,7 +178,7 @@ impl World {
         for (to, message) in std::mem::take(&mut process.outbox) {
             let letter = Letter { from, message, is_slow: false };
             let there = self.processes.iter_mut().find(|there| there.steward.incarnation() == Some(to));
-            // One that says the same as another on its way adds nothing.
+            // A duplicate of a message in flight adds no behaviour.
             if let Some(there) = there.filter(|there| !there.has_ended() && !there.letters.contains(&letter)) {
                 there.change().letters.push(letter);
             }
@@ -186,7 +186,7 @@ impl World {
         Ok(done)
     }
 
-    /// Equal for states that are the same.
+    /// Equal for equivalent states.
     pub(super) fn digest(&self) -> u128 {
         let size = Likeness::of(Monotonic(0), &self.size);
         let parts = [&size, self.store.likeness(Monotonic(0)), self.given_up.likeness(Monotonic(0))];

@@ -1,7 +1,8 @@
-//! Named scenarios: each expands a seed to an explicit plan. Knows no world; a plan says everything.
+//! Named scenarios, each of which expands a seed to an explicit plan.
 //!
-//! [`random`] draws faults from the seed. The others are scripted, one for each trace of PROTOCOLS.md and for each
-//! further planted bug, where the seed varies only what the trace does not depend on, and for what happens to every grid in operation.
+//! [`random`] draws faults from the seed. `activation`, `feed`, `ownership` and `values` are scripted with `script`:
+//! one scenario per trace of PROTOCOLS.md and per further mutation, in which the seed varies only irrelevant details.
+//! `operation` covers routine operation.
 
 mod activation;
 mod feed;
@@ -16,14 +17,13 @@ use featuregrid_protocol::mutations::Plant;
 use crate::plan::{Cluster, Fault, FaultKind, RunPlan, Workload};
 use crate::random::Random;
 
-/// One scenario.
 #[derive(Clone, Copy, Debug)]
 pub struct Scenario {
     /// Its name on the command line.
     pub name: &'static str,
     /// One line for `sim list`.
     pub about: &'static str,
-    /// The planted bugs it must catch.
+    /// The mutations that it must detect.
     pub plants: &'static [Plant],
     /// A seed's plan.
     pub expand: fn(u64) -> RunPlan,
@@ -35,25 +35,24 @@ pub fn all() -> Vec<Scenario> {
     [random::ALL, operation::ALL, feed::ALL, activation::ALL, ownership::ALL, values::ALL].concat()
 }
 
-/// The scenario of this name.
 #[must_use]
 pub fn find(name: &str) -> Option<Scenario> {
     all().into_iter().find(|scenario| scenario.name == name)
 }
 
-/// The scenario that must catch `plant`.
+/// The scenario that must detect a mutation.
 #[must_use]
 pub fn of_plant(plant: Plant) -> Option<Scenario> {
     all().into_iter().find(|scenario| scenario.plants.contains(&plant))
 }
 
-/// The random scenario that a bare seed means.
+/// The random scenario for a seed.
 #[must_use]
 pub fn random_of(seed: u64) -> Scenario {
     random::ALL[(seed % random::ALL.len() as u64) as usize]
 }
 
-/// What `all` runs for a seed: random and scripted ones in turn.
+/// The scenario that `all` runs for a seed: random and scripted ones alternate.
 #[must_use]
 pub fn of_seed(seed: u64) -> Scenario {
     let all = all();
@@ -65,14 +64,13 @@ pub fn of_seed(seed: u64) -> Scenario {
     }
 }
 
-/// A plan in the making.
 #[derive(Debug)]
 pub struct Draft {
     plan: RunPlan,
 }
 
 impl Draft {
-    /// A healthy grid whose knobs vary with the seed.
+    /// A fault-free cluster whose settings vary with the seed.
     #[must_use]
     pub fn new(scenario: &'static str, seed: u64) -> Self {
         let mut random = Random::new(seed).fork(scenario).fork("shape");
@@ -154,7 +152,7 @@ impl Draft {
         self.plan.safety_ms
     }
 
-    /// The plan, for what a script pins.
+    /// The plan, so that scripts can override settings.
     pub fn plan(&mut self) -> &mut RunPlan {
         &mut self.plan
     }

@@ -1,4 +1,4 @@
-//! The traces of protocol B: when definitions change.
+//! Scenarios for the traces of protocol B (definitions changes).
 
 use featuregrid_protocol::mutations::Plant;
 
@@ -83,8 +83,8 @@ fn b2(seed: u64) -> RunPlan {
     draft.finish()
 }
 
-/// Node 2 owns nothing and reads everything. It stands still while the log is quiet and an entry is activated; it wakes
-/// when records come that the new readers cannot fetch yet.
+/// Node 2 owns nothing and reads all partitions. It is frozen while the log is idle and an entry is activated, and
+/// resumes when records arrive that the new readers cannot fetch yet.
 fn b3(seed: u64) -> RunPlan {
     let mut draft = Draft::script("b3_zombie_reader", seed, [0, 1, 0, 1], [2, 2]);
     draft.plan().cluster.standbys = 0;
@@ -98,7 +98,7 @@ fn b3(seed: u64) -> RunPlan {
     draft.finish()
 }
 
-/// Node 1's reports are lost for a while, so the hold is long; node 3 joins meanwhile, and believes to be alone.
+/// Node 1's reports are lost for a while, which prolongs the hold. Node 3 joins meanwhile and knows no peers yet.
 fn b4(seed: u64) -> RunPlan {
     let mut draft = Draft::script("b4_joiner_under_hold", seed, [0, 1, 2, 0], [0, 1]);
     let joiner = draft.spare();
@@ -109,7 +109,7 @@ fn b4(seed: u64) -> RunPlan {
     draft.finish()
 }
 
-/// Nodes 0 and 2 neither get frames nor reach the log until the end.
+/// Nodes 0 and 2 receive no frames and cannot fetch from the log.
 fn starve(draft: &mut Draft, at_ms: u32, for_ms: u32) {
     for node in [0, 2] {
         draft.to(at_ms, for_ms, MessageClass::Frame, node, NetTreat::Drop);
@@ -119,11 +119,11 @@ fn starve(draft: &mut Draft, at_ms: u32, for_ms: u32) {
     }
 }
 
-/// Frames reach only node 1, which commits and dies. The survivors own its ranges with copies that are behind when the
-/// next entry is activated; node 3 joins, and restores what the dead owner left.
+/// Frames reach only node 1, which commits and dies. The survivors own its ranges with lagging replicas when the next
+/// entry is activated. Node 3 joins and restores the dead owner's snapshots.
 fn b5(seed: u64) -> RunPlan {
     let mut draft = Draft::script("b5_dead_owner_ahead", seed, [1, 1, 0, 2], [1, 1]);
-    // Every survivor has a copy, so nobody restores one, and learns of the manifests, before the entry.
+    // Every survivor has a replica, so none reads the manifests for a restore before the entry.
     draft.plan().cluster.standbys = 2;
     draft.plan().cluster.snapshot_ms = 1_500;
     let joiner = draft.spare();
@@ -145,8 +145,8 @@ fn b6(seed: u64) -> RunPlan {
     draft.finish()
 }
 
-/// Node 2 can reach neither the store nor the others. It reads and folds on, by itself, past the A of an entry that the
-/// others activate.
+/// Node 2 can reach neither the store nor its peers. It keeps applying records past the activation offsets of an entry
+/// that its peers activate.
 fn b7(seed: u64) -> RunPlan {
     let mut draft = Draft::script("b7_leased_again", seed, [0, 1, 2, 0], [0, 1]);
     draft.plan().safety_ms = 30_000;
@@ -167,8 +167,8 @@ fn b8(seed: u64) -> RunPlan {
     draft.finish()
 }
 
-/// Node 1 reads and owns nothing. What it reads reaches nobody, so A lies where it has read to; then it dies, and the
-/// others report less.
+/// Node 1 reads the log and owns nothing. Its frames are lost, so it alone determines the activation offsets. Then it
+/// dies, and the other nodes report lower offsets.
 fn b9(seed: u64) -> RunPlan {
     let mut draft = Draft::script("b9_activation_never_falls", seed, [0, 2, 0, 2], [1, 1]);
     draft.plan().cluster.standbys = 0;

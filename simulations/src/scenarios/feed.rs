@@ -1,4 +1,4 @@
-//! The traces of protocol A: what a frame covers.
+//! Scenarios for the traces of protocol A (the replication feed).
 
 use featuregrid_protocol::mutations::Plant;
 
@@ -52,8 +52,8 @@ pub(super) const ALL: &[Scenario] = &[
     },
 ];
 
-/// The log is quiet, so every manifest stands at its end; the first rows after that are sent to node 1 once at once and
-/// once after its restart, and what the reader sends anew is lost until then.
+/// The log is idle, so every manifest is at its end. The next rows reach node 1 immediately and again after its
+/// restart; newer frames are lost until then.
 fn a1(seed: u64) -> RunPlan {
     let mut draft = Draft::script("a1_old_frame_after_restart", seed, [1, 0, 2, 2], [0, 2]);
     draft.plan().cluster.standbys = 0;
@@ -68,7 +68,7 @@ fn a1(seed: u64) -> RunPlan {
     draft.finish()
 }
 
-/// Node 1 dies; its successor's manifests lie around the beginning of the readers' rings.
+/// Node 1 dies; the offsets of its manifests are near the start of the readers' rings.
 fn a2(seed: u64) -> RunPlan {
     let mut draft = Draft::script("a2_decoded_before_included", seed, [1, 1, 0, 2], [0, 2]);
     draft.plan().cluster.standbys = 0;
@@ -113,7 +113,7 @@ fn a5(seed: u64) -> RunPlan {
     draft.finish()
 }
 
-/// Heartbeats to the readers are lost, so that their map stays as it was.
+/// Ranges move, so that a reader's ownership map becomes stale.
 fn a6(seed: u64) -> RunPlan {
     let mut draft = Draft::script("a6_reader_believes_a_map", seed, [0, 1, 2, 0], [0, 1]);
     for (step, range) in [1, 2, 3].into_iter().enumerate() {

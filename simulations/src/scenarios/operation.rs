@@ -1,11 +1,12 @@
-//! What operators and networks do to a grid: partitions, drains, upgrades, moves of everything. No seed's plan repeats another's.
+//! Scenarios of routine operation: network partitions, drains, upgrades and resharding. Each seed yields a different
+//! plan.
 
 use super::{Draft, Scenario};
 use crate::environment::store::{StoreRule, StoreTreat, WriteClass};
 use crate::plan::{FaultKind, RunPlan};
 use crate::random::Random;
 
-/// From the gentlest to the roughest.
+/// In order of increasing severity.
 pub(super) const ALL: &[Scenario] = &[
     Scenario {
         name: "hot_key",
@@ -97,7 +98,7 @@ fn rolling_upgrade(seed: u64) -> RunPlan {
     for node in 0..draft.nodes() {
         let at = 4_000 + node * each;
         drain(&mut draft, at, node);
-        // Some are stopped before everything is away.
+        // Some nodes are stopped before the drain completes.
         let stops = at + random.between(500, 5_000) as u32;
         draft.at(stops, FaultKind::Crash { node, for_ms: random.between(200, 2_500) as u32 });
         for range in (node..draft.ranges()).step_by(draft.nodes() as usize) {
@@ -114,7 +115,7 @@ fn crash_during_handoff(seed: u64) -> RunPlan {
         let (from, range) = (node(&draft, &mut random), random.below(u64::from(draft.ranges())) as u32);
         let to = (from + 1) % draft.nodes();
         draft.at(at - 3_000, FaultKind::Move { range, to: from });
-        // Long enough that somebody can die meanwhile.
+        // Delay the transfer so that a node can die during it.
         let class = if random.chance(500) { WriteClass::Release } else { WriteClass::Claim };
         let treat = if random.chance(500) { StoreTreat::DelayMs(900) } else { StoreTreat::UnknownLandsMs(900) };
         let rule = StoreRule { node: None, class, skip: 0, count: 2, treat };
@@ -165,7 +166,7 @@ fn split_brain(seed: u64) -> RunPlan {
     draft.finish()
 }
 
-/// Somebody wants everything to leave a node; the others get it in turn.
+/// Moves all ranges round-robin to the other nodes.
 fn drain(draft: &mut Draft, at: u32, leaves: u32) {
     for range in 0..draft.ranges() {
         let to = (leaves + 1 + range % (draft.nodes() - 1)) % draft.nodes();

@@ -1,4 +1,4 @@
-//! The traces of protocol C: who owns a range.
+//! Scenarios for the traces of protocol C (range ownership).
 
 use featuregrid_protocol::mutations::Plant;
 
@@ -82,7 +82,7 @@ fn c1(seed: u64) -> RunPlan {
     let mut draft = Draft::script("c1_unknown_release", seed, [0, 1, 2, 0], [0, 1]);
     draft.write(7_000, None, WriteClass::Release, 2, StoreTreat::UnknownLandsMs(1_600));
     let at = draft.about(8_000, "move");
-    // Nobody wants the move any more when its outcome shows.
+    // The move is cancelled before its outcome is known.
     for (range, from, to, at) in [(0, 0, 1, at), (2, 2, 0, at + 6_000)] {
         draft.at(at, FaultKind::Move { range, to });
         draft.at(at + 600, FaultKind::Move { range, to: from });
@@ -100,7 +100,7 @@ fn c2(seed: u64) -> RunPlan {
     draft.finish()
 }
 
-/// Owners die while their standbys are level; their successors commit, and die too.
+/// Owners die while their standbys are up to date; their successors commit, and die too.
 fn c3(seed: u64) -> RunPlan {
     let mut draft = Draft::script("c3_first_delta", seed, [1, 1, 1, 1], [0, 2]);
     draft.plan().cluster.snapshot_ms = 2_500;
@@ -110,8 +110,8 @@ fn c3(seed: u64) -> RunPlan {
     draft.finish()
 }
 
-/// Node 1 owns sixteen ranges of which few have news at a time, and records often where the others stand; the log forgets
-/// what is durable.
+/// Node 1 owns sixteen mostly idle ranges and often records their offsets in its lease. The log deletes records below
+/// the durable offsets.
 fn quiet(name: &'static str, seed: u64) -> Draft {
     let mut draft = Draft::script(name, seed, [1, 1, 1, 1], [0, 2]);
     (4..16).for_each(|range| draft.at(0, FaultKind::Move { range, to: 1 }));
@@ -121,7 +121,7 @@ fn quiet(name: &'static str, seed: u64) -> Draft {
     draft
 }
 
-/// New definitions ask every manifest for their index; those writes land late.
+/// New definitions require writing their index to every manifest; those writes are applied late.
 fn c4(seed: u64) -> RunPlan {
     let mut draft = quiet("c4_record_and_commit", seed);
     let apply = draft.about(8_000, "apply");
@@ -130,7 +130,8 @@ fn c4(seed: u64) -> RunPlan {
     draft.finish()
 }
 
-/// Node 1 is not heard, so its lease is watched, while it renews it and moves ranges on; then it dies, and is fenced.
+/// Node 1's heartbeats are lost, so its lease is watched while it renews it and advances idle ranges. Then it dies and
+/// is fenced.
 fn c5(seed: u64) -> RunPlan {
     let mut draft = quiet("c5_record_until_the_fence", seed);
     let silence = draft.about(8_000, "silence");
@@ -180,7 +181,7 @@ fn c9(seed: u64) -> RunPlan {
     draft.finish()
 }
 
-/// The survivors of node 1 each believe to be the only ones.
+/// After node 1 dies, the two survivors cannot reach each other.
 fn rivals(seed: u64) -> RunPlan {
     let mut draft = Draft::script("rival_claims", seed, [1, 1, 1, 1], [0, 2]);
     let crash = draft.about(8_000, "crash");
@@ -191,7 +192,7 @@ fn rivals(seed: u64) -> RunPlan {
     draft.finish()
 }
 
-/// Heartbeats of node 1 are lost, and then its renewals, while everything else of it works.
+/// Node 1's heartbeats are lost, then its lease renewals, while it otherwise keeps working.
 fn takeover(seed: u64) -> RunPlan {
     let mut draft = Draft::script("takeover_of_the_living", seed, [1, 1, 1, 1], [0, 2]);
     draft.plan().cluster.turn_ms = 10;

@@ -56,7 +56,7 @@ pub const ALL: &[Scenario] = &[
     Scenario { name: "everything", about: "all faults at once", plants: &[], expand: everything },
 ];
 
-/// Writes that are singled out; releases twice, because a lost one costs most.
+/// Write classes that faults target. Releases are listed twice, because losing one costs most.
 const WRITES: [WriteClass; 8] = [
     WriteClass::Release,
     WriteClass::Release,
@@ -157,7 +157,7 @@ fn everything(seed: u64) -> RunPlan {
     swarm("everything", seed, &[], all)
 }
 
-/// Short, and made durable often; in most seeds some ranges have no news.
+/// Short runs with frequent snapshots; in most seeds some ranges are idle.
 fn durable(seed: u64) -> RunPlan {
     let mut draft = Draft::new("durable", seed);
     let mut random = draft.random("state");
@@ -193,7 +193,7 @@ fn swarm_over(mut draft: Draft, always: &[Kind], sometimes: &[Kind]) -> RunPlan 
     draft.finish()
 }
 
-/// Strews faults of one kind over the run.
+/// Schedules faults of one kind at random times.
 fn strew(draft: &mut Draft, random: &mut Random, kind: Kind) {
     let times = match kind {
         Kind::Clocks | Kind::Join | Kind::LoneLeader | Kind::Sleeper | Kind::ShortRetention => 1,
@@ -253,7 +253,7 @@ fn strew(draft: &mut Draft, random: &mut Random, kind: Kind) {
                 let range = random.below(u64::from(draft.ranges())) as u32;
                 draft.at(at, FaultKind::Move { range, to: node });
                 if random.chance(400) {
-                    // Somebody changes their mind while it moves.
+                    // Change the target during the move.
                     let to = random.below(u64::from(draft.nodes())) as u32;
                     draft.at(at + random.between(200, 1_500) as u32, FaultKind::Move { range, to });
                 }
@@ -269,7 +269,7 @@ fn strew(draft: &mut Draft, random: &mut Random, kind: Kind) {
                 _ => draft.at(at, FaultKind::FetchStall { node, partition: random.below(2) as u32, for_ms }),
             },
             Kind::Relapse => {
-                // Once more while it stands up, and once more again.
+                // Crash twice more, during recovery.
                 let mut crash = at;
                 for _ in 0..3 {
                     draft.at(crash, FaultKind::Crash { node, for_ms: 50 });
@@ -294,8 +294,8 @@ fn strew(draft: &mut Draft, random: &mut Random, kind: Kind) {
     }
 }
 
-/// One node alone gets rows, makes them durable, and dies; definitions change while the others are behind, and somebody
-/// restores what it left.
+/// Only one node receives rows; it snapshots them and dies. Definitions change while the other nodes lag, and then its
+/// snapshots are restored.
 fn lone_leader(draft: &mut Draft, random: &mut Random, leader: u32) {
     let at = random.between(5_000, i64::from(draft.safety_ms()) - 16_000) as u32;
     let for_ms = random.between(8_000, 13_000) as u32;
@@ -327,7 +327,7 @@ fn lone_leader(draft: &mut Draft, random: &mut Random, leader: u32) {
     }
 }
 
-/// A reader stands still while the log is quiet and definitions change, and wakes when records come.
+/// A reader is frozen while the log is idle and definitions change, and resumes when records arrive.
 fn sleeper(draft: &mut Draft, random: &mut Random, node: u32) {
     let at = random.between(5_000, i64::from(draft.safety_ms()) - 12_000) as u32;
     let sleep = random.between(6_000, 9_000) as u32;

@@ -1,16 +1,16 @@
-//! Words in which traces are written down: a small grid whose placement is pinned, and single faults. Knows no trace.
+//! Helpers for scripted scenarios: a small cluster with fixed placement, and individual faults.
 
 use super::Draft;
 use crate::environment::net::{MessageClass, NetRule, NetTreat};
 use crate::environment::store::{StoreRule, StoreTreat, WriteClass};
 use crate::plan::FaultKind;
 
-/// Longer than any run: what never ends by itself.
+/// A duration or count that exceeds any run.
 pub(super) const ALWAYS: u32 = 1_000_000;
 
 impl Draft {
-    /// A small grid for a trace: three nodes, two partitions, four ranges; `owners` says where each range begins, and
-    /// `readers` where each partition is read.
+    /// A cluster of three nodes, two partitions and four ranges. `owners` has the initial owner of each range,
+    /// `readers` the reader of each partition.
     pub(super) fn script(name: &'static str, seed: u64, owners: [u32; 4], readers: [u32; 2]) -> Self {
         let mut draft = Self::new(name, seed);
         let plan = draft.plan();
@@ -18,7 +18,7 @@ impl Draft {
         plan.cluster.standbys = 1;
         plan.cluster.suspect_ms = 700;
         plan.safety_ms = 26_000;
-        // Who is to have everything has a share that keeps it there; the others can still hold copies.
+        // A node that owns all ranges gets a weight that keeps them there; the other nodes can still hold replicas.
         let has_all = |node: u32| owners.iter().all(|owner| *owner == node);
         plan.cluster.weights = (0..3).map(|node| if has_all(node) { 1_000 } else { 1 }).collect();
         for (range, to) in (0..).zip(owners) {
@@ -30,12 +30,12 @@ impl Draft {
         draft
     }
 
-    /// Messages of a class to a node are treated.
+    /// Injects a fault into the messages of a class to a node.
     pub(super) fn to(&mut self, at_ms: u32, for_ms: u32, class: MessageClass, to: u32, treat: NetTreat) {
         self.message(at_ms, for_ms, class, None, Some(to), treat);
     }
 
-    /// Messages of a class from a node are treated.
+    /// Injects a fault into the messages of a class from a node.
     pub(super) fn from(&mut self, at_ms: u32, for_ms: u32, class: MessageClass, from: u32, treat: NetTreat) {
         self.message(at_ms, for_ms, class, Some(from), None, treat);
     }
@@ -53,19 +53,19 @@ impl Draft {
         self.at(at_ms, FaultKind::Message { rule, for_ms });
     }
 
-    /// The next `count` writes of a class by a node are treated.
+    /// Injects a fault into the next `count` writes of a class.
     pub(super) fn write(&mut self, at_ms: u32, node: Option<u32>, class: WriteClass, count: u32, treat: StoreTreat) {
         let rule = StoreRule { node, class, skip: 0, count, treat };
         self.at(at_ms, FaultKind::Write { rule, for_ms: ALWAYS });
     }
 
-    /// Nothing passes between two nodes, either way.
+    /// Disconnects two nodes in both directions.
     pub(super) fn apart(&mut self, at_ms: u32, for_ms: u32, one: u32, other: u32) {
         self.at(at_ms, FaultKind::Cut { from: one, to: other, for_ms });
         self.at(at_ms, FaultKind::Cut { from: other, to: one, for_ms });
     }
 
-    /// A time that differs a little from seed to seed.
+    /// Adds up to 300 ms of seeded jitter.
     pub(super) fn about(&self, at_ms: u32, consumer: &str) -> u32 {
         at_ms + self.random(consumer).below(300) as u32
     }

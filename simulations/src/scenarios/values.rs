@@ -1,11 +1,11 @@
-//! What values depend on: windows, edges, ties, lateness, rounding, snapshots. No node fails here.
+//! Scenarios for value semantics, without node failures: windows, edges, ties, lateness, rounding, snapshots.
 
 use featuregrid_protocol::mutations::Plant;
 
 use super::{Draft, Scenario};
 use crate::plan::{FaultKind, RunPlan};
 
-/// One scenario per rule of meaning.
+/// One scenario per semantic rule.
 pub(super) const ALL: &[Scenario] = &[
     Scenario {
         name: "tail_edges",

@@ -1,12 +1,12 @@
-//! Random definitions over random logs, the product's record path against the oracle, until enough values were compared.
-//! Knows no network and no faults: the simulated world adds those.
+//! A differential test: runs random definitions over random logs through the product's record path and the reference
+//! implementation, without network or faults.
 //!
 //! ```text
-//! seed, number -> case: extent -> plans that follow one another, a log -> delivery: partitions ahead of others, changes of
-//!                 definitions, state through its bytes -> reads at chosen instants -> the oracle's answers
+//! seed, number -> case: parameters -> successive plans, a log -> delivery: lagging partitions, definitions changes,
+//!                 snapshot round trips -> reads at chosen times -> comparison with the reference implementation
 //! ```
-//! Reading order: [`log`] (with [`payloads`]), [`plans`], [`product`], [`case`], [`training`], [`tally`]; [`golden`] stands beside them. Every record's fate,
-//! every partition's accounting and every value must be equal at any offsets and under every definitions.
+//! Reading order: [`log`] (with [`payloads`]), [`plans`], [`product`], [`case`], [`training`], [`tally`]; [`golden`] is
+//! independent. Record outcomes, partition counters and values must be equal at all offsets and under all definitions.
 
 pub mod log;
 pub mod payloads;
@@ -29,35 +29,32 @@ use serde::Serialize;
 use case::{Case, Difference};
 use tally::{Counted, Tally};
 
-/// Cases that may differ before a run ends: more say the same.
+/// A run stops after this many differing cases.
 const DIFFERING_CASES_MAX: usize = 20;
-/// Every so many cases, training sets are asked for what was served too.
+/// One in this many cases also compares training sets with the served values.
 const TRAINED_EVERY: u64 = 16;
 
-/// What a run came to; the keys of `--report json`.
+/// The result of a run; the fields are the keys of `--report json`.
 #[derive(Clone, Debug, Serialize)]
 pub struct Report {
-    /// Of the run.
     pub seed: u64,
-    /// How many cases there were.
     pub cases: u64,
-    /// Values that were compared, where there was something to tell of at an instant that can be told of.
+    /// Compared values whose key was found and whose evaluation time was in range.
     pub compared: u64,
-    /// Values that were compared and are not there: no row in the longest window, or an instant too far back.
+    /// Compared values that were not found or out of range.
     pub absent: u64,
-    /// Of both, how many differ; anything else of a case's state that differs counts as one.
+    /// Differing values of both kinds. Any other difference in a case's state counts as one.
     pub differing: u64,
-    /// Over everything drawn and read, in order: the same for every build.
+    /// Hash of all inputs and reads, in order; the same for every build.
     pub trace_hash: String,
-    /// What was met.
+    /// Coverage histograms.
     pub drawn: Tally,
-    /// What differs.
     #[serde(skip)]
     pub differences: Vec<Difference>,
 }
 
-/// Runs the cases of a seed until so many values were compared, or too many cases differ: on all cores, and counted in
-/// their order, so a run is the same on every machine.
+/// Runs the cases of a seed on all cores until `values` values were compared or too many cases differ. Results are
+/// counted in case order, so a run is the same on every machine.
 #[must_use]
 #[expect(clippy::disallowed_methods, reason = "a case sees no other, and shares nothing but the count")]
 pub fn compare(seed: u64, values: u64) -> Report {
@@ -86,15 +83,14 @@ pub fn one(case: Case) -> Report {
     Report { cases: 1, ..run.finish() }
 }
 
-/// What the product says must be what the oracle says.
+/// Checks a result of the product against the reference implementation.
 ///
 /// # Errors
-/// Both, where they differ.
+/// Both results, if they differ.
 pub fn agree<T: PartialEq + Debug>(got: T, want: T, context: impl FnOnce() -> String) -> Result<(), String> {
     if got == want { Ok(()) } else { Err(format!("{}\n  got {got:?}\n want {want:?}", context())) }
 }
 
-/// What became of one case.
 struct Outcome {
     tally: Tally,
     compared: u64,
@@ -127,14 +123,14 @@ impl Outcome {
     }
 }
 
-/// The cases that count, in their order.
+/// Accumulates outcomes in case order.
 struct Run {
     seed: u64,
     /// How many values are to be compared.
     values: u64,
-    /// The next one that counts.
+    /// Number of the next case to count.
     cases: u64,
-    /// Those that ended before it.
+    /// Cases that finished out of order.
     early: BTreeMap<u64, Outcome>,
     differing_cases: usize,
     compared: u64,

@@ -1,5 +1,5 @@
-//! One case: definitions, a log, a delivery and reads, all drawn from a seed and the case's number, so that it can be run
-//! alone. Knows no other case.
+//! One test case: definitions, log, delivery and reads, all drawn from the seed and case number, so that it can be run
+//! alone.
 
 use std::fmt::Debug;
 
@@ -21,37 +21,33 @@ use super::tally::{Counted, Tally};
 use super::trace::Trace;
 use crate::random::Random;
 
-/// Records that may be read before their rows are sent: more do not fit a frame.
+/// Maximum number of records read before their rows are sent; more do not fit a frame.
 const WAITING_MAX: u64 = 200;
-/// Event times that instants of reads are chosen beside.
+/// Number of recent event times near which reads are placed.
 const SEEN: usize = 16;
 
-/// A case of a seed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Case {
-    /// Of the whole run.
     pub seed: u64,
-    /// Which of its cases.
     pub number: u64,
 }
 
-/// A value that is not what the oracle says; or, without a view, something else of the state.
+/// A value or other state that differs from the reference implementation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Difference {
-    /// Where it was met.
     pub case: Case,
     /// `view key feature as_of want got`.
     pub line: String,
 }
 
 impl Case {
-    /// Where all of its randomness comes from.
+    /// The root of the case's random streams.
     #[must_use]
     pub fn root(self) -> Random {
         Random::new(self.seed).fork(&format!("case {}", self.number))
     }
 
-    /// Runs it. What it met is in the tally even if it ended with differences; the hash is of what was drawn and read.
+    /// Runs the case and returns its trace hash and differences. Coverage is counted even if there are differences.
     pub(super) fn run(self, tally: &mut Tally, counted: &mut Counted) -> (u64, Vec<Difference>) {
         let mut run = Run::new(self);
         tally.drawn(&run.extent, &run.plans[0]);
@@ -63,7 +59,7 @@ impl Case {
     }
 }
 
-/// Why a case does not go on.
+/// The differences or errors that end a case.
 struct Stop(Vec<String>);
 
 impl From<OracleError> for Stop {
@@ -72,7 +68,6 @@ impl From<OracleError> for Stop {
     }
 }
 
-/// A case under way.
 struct Run {
     extent: Extent,
     plans: Vec<std::sync::Arc<Plan>>,
@@ -84,7 +79,7 @@ struct Run {
     index: usize,
     reads: Random,
     delivery: Random,
-    /// Records read of each partition and not sent, and a partition that sends nothing for a while.
+    /// Records read but not yet sent, per partition.
     waiting: Vec<u64>,
     held: Option<usize>,
     seen: Vec<Timestamp>,
@@ -172,7 +167,7 @@ impl Run {
         self.waiting.fill(0);
     }
 
-    /// Compares where every record went, and some values.
+    /// Compares the record counters and a sample of values.
     fn look(&mut self, tally: &mut Tally, counted: &mut Counted, is_last: bool) -> Result<(), Stop> {
         let k = ControlIndex(self.index as u64);
         let totals = self.oracle.cut(k, &self.product.read_to())?.totals();
@@ -201,7 +196,7 @@ impl Run {
             while keys.len() > self.extent.keys {
                 keys.swap_remove(random.below(keys.len() as u64) as usize);
             }
-            // Now and then one without events.
+            // Occasionally add a key without events.
             keys.extend(random.chance(100).then_some(&b"\x01\0?"[..]));
             for key in keys {
                 let (chosen, as_of) = instant(&cut, plan, &self.seen, random);
@@ -220,7 +215,7 @@ impl Run {
     }
 }
 
-/// An instant of a read, and how it was chosen.
+/// Draws an evaluation time, with the name of the strategy used.
 fn instant(cut: &Cut<'_>, view: &ViewPlan, seen: &[Timestamp], random: &mut Random) -> (&'static str, AsOf) {
     let source = cut.plan().source_of(view);
     let t = cut.t_max(view.source);
@@ -232,7 +227,7 @@ fn instant(cut: &Cut<'_>, view: &ViewPlan, seen: &[Timestamp], random: &mut Rand
     let tick = Span(random.between(-1, 1));
     let told = |at: Timestamp| Some(at).filter(|at| *at >= oldest);
     let (name, at) = match random.below(8) {
-        // Where nothing happens the clock runs ahead of T, and a node's own may be behind it.
+        // The clock runs ahead of T on an idle source, and a node's clock may lag behind T.
         0 => {
             return (
                 "now",
@@ -257,7 +252,7 @@ fn instant(cut: &Cut<'_>, view: &ViewPlan, seen: &[Timestamp], random: &mut Rand
     at.map_or(usual, |at| (name, AsOf::At(at)))
 }
 
-/// Something of the state that is no value.
+/// Compares state other than feature values.
 fn same<T: PartialEq + Debug>(what: &str, got: T, want: T) -> Result<(), Stop> {
     if got == want { Ok(()) } else { Err(Stop(vec![format!("{what}: want {want:?} got {got:?}")])) }
 }

@@ -1,17 +1,16 @@
-//! Golden files: definitions, records, and the pages and values that they came to once and for ever. Knows no file: texts
-//! are handed in and out.
+//! Golden files: definitions and records, with the pages and values that every release must compute from them.
 //!
 //! ```text
-//! one JSON object a line, in this order
-//! {"golden": 1}                                                    the version of this form
+//! one JSON object per line, in this order
+//! {"golden": 1}                                                    format version
 //! {"definitions": "..."}
-//! {"partition", "offset", "log_timestamp", "payload"}              records, in the order they are read
-//! {"view", "ladder", "key", "page"}                                canonical pages in hexadecimal digits, once all are read
-//! {"snapshot"}                                                     the whole range, as it is stored
-//! {"view", "key", "as_of", "instant", "edge", "results"}           what reads answer there
+//! {"partition", "offset", "log_timestamp", "payload"}              records, in read order
+//! {"view", "ladder", "key", "page"}                                canonical pages after all records, in hexadecimal
+//! {"snapshot"}                                                     the whole range, as stored
+//! {"view", "key", "as_of", "instant", "edge", "results"}           read results
 //! ```
 //!
-//! A file says everything that it is made of, so that a new generator or new definitions leave it as it is.
+//! A file contains all its inputs, so changes to the generator or the definitions do not invalidate it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,49 +30,43 @@ use thiserror::Error;
 
 use crate::random::Random;
 
-/// What the next golden file computes.
+/// The definitions of newly written golden files.
 pub const DEFINITIONS: &str = include_str!("golden.yaml");
 
 const VERSION: u32 = 1;
-/// The last of them follow one another closely, so that reads ask between them.
+/// Chosen so that the last records are close together and reads fall between them.
 const RECORDS: u64 = 236;
 const PARTITIONS: u32 = 2;
 /// The evening before a day of 23 hours.
 const START: Timestamp = Timestamp(1_774_720_800_000_000);
-/// How far behind T reads ask, in microseconds: at the newest events, where tiles are, and at the end of the slack.
+/// Read times in microseconds before T: at the newest events, among the tiles, and at the end of the slack.
 const BACK: [i64; 3] = [-1, 7_000_000, 590_000_000];
 
-/// Why a golden file does not hold.
 #[derive(Debug, Error)]
 pub enum GoldenError {
-    /// It is not what this release writes or reads.
+    /// A line is not in this release's format.
     #[error("line {line}: {text} is not a line of a golden file of version {VERSION}: {error}")]
     Line {
-        /// Which line, from 1.
+        /// 1-based.
         line: usize,
-        /// Its beginning.
+        /// The start of the line.
         text: String,
-        /// What is wrong.
         error: String,
     },
-    /// The same records come to something else.
+    /// The same records yield a different page or value.
     #[error(
         "line {line} has\n  {want}\nbut this release writes\n  {got}\na stored page or a value has changed: fix it, or add a new version of the format"
     )]
     Differs {
-        /// Which line, from 1.
+        /// 1-based.
         line: usize,
-        /// The file's.
         want: String,
-        /// This release's.
         got: String,
     },
-    /// What was stored then cannot be taken over now.
     #[error("the stored snapshot cannot be restored: {0}; a release must read the snapshots of previous releases")]
     Restore(String),
 }
 
-/// One line.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged, deny_unknown_fields)]
 enum Line {
@@ -122,11 +115,11 @@ pub fn write() -> Result<String, GoldenError> {
     Ok(shown.collect())
 }
 
-/// Reads the records of a golden file again, and restores what was stored: pages and values must be the file's. How many
-/// lines it has. What is stored need not be the same bytes: another release of zstd may compress otherwise.
+/// Replays the records of a golden file and restores its snapshot; both must yield the file's pages and values. Returns
+/// the number of lines. Snapshot bytes are not compared, because another zstd release may compress differently.
 ///
 /// # Errors
-/// The first line that does not hold.
+/// The first line that does not match.
 pub fn check(text: &str) -> Result<usize, GoldenError> {
     let mut lines = Vec::new();
     for (number, line) in (1..).zip(text.lines()) {
@@ -183,7 +176,7 @@ fn bytes_of(hex: &str) -> Option<Vec<u8>> {
     pairs.map(|pair| pair.and_then(|pair| u8::from_str_radix(pair, 16).ok())).collect()
 }
 
-/// Two users with two devices each; most events in time, some late, repeated, odd or of one instant.
+/// Records of two users with two devices each: most on time, some late, duplicated, malformed or simultaneous.
 fn records() -> Vec<Line> {
     let mut random = Random::new(1);
     let mut next = [0u64; PARTITIONS as usize];
@@ -212,7 +205,7 @@ fn records() -> Vec<Line> {
 
 fn payload(random: &mut Random, user: u64, clock: Timestamp) -> Option<String> {
     let back = [0, 2_000_000, 500_000_000, 900_000_000][[0, 1, 1, 1, 1, 1, 2, 2, 2, 3][random.below(10) as usize]];
-    // Whole seconds, so that some share an instant.
+    // Whole seconds, so that some events share a timestamp.
     let ts = (clock - Span(random.between(0, back))).floor(Span::seconds(1));
     let amount = match random.below(30) {
         0 => "null".to_owned(),
@@ -228,14 +221,13 @@ fn payload(random: &mut Random, user: u64, clock: Timestamp) -> Option<String> {
     ))
 }
 
-/// What reads the records.
 struct Node {
     plan: Arc<Plan>,
     shard: Shard,
 }
 
 impl Node {
-    /// Once it has read all of them, partition by partition in turn.
+    /// Creates a node that has applied all records in `lines`.
     fn new(lines: &[Line]) -> Result<Self, GoldenError> {
         let definitions = lines.iter().find_map(|line| match line {
             Line::Definitions { definitions } => Some(definitions.as_str()),
@@ -267,7 +259,7 @@ impl Node {
         Ok(Self { plan, shard })
     }
 
-    /// Begins again with nothing but these bytes.
+    /// Replaces the state with a snapshot.
     fn restore(&mut self, bytes: &[u8]) -> Result<(), GoldenError> {
         let snapshot = RangeSnapshot::decode(bytes).map_err(|error| GoldenError::Restore(error.to_string()))?;
         self.shard = Shard::new(Arc::clone(&self.plan));
@@ -297,7 +289,7 @@ impl Node {
         lines
     }
 
-    /// Every view of everybody at a few instants.
+    /// Reads every view for every key at a few times.
     fn reads(&mut self) -> Vec<Line> {
         let positions = self.shard.positions(RangeId::WHOLE).cloned().unwrap_or_default();
         let t = positions.values().map(|position| position.max).max().unwrap_or(Timestamp::MIN);
@@ -337,11 +329,10 @@ impl Node {
 
 #[cfg(test)]
 mod tests {
-    //! What is written holds, and what is changed does not.
     use super::*;
 
     #[test]
-    fn a_file_holds_until_it_is_changed() {
+    fn written_file_passes_and_modified_file_fails() {
         let text = write().unwrap();
         assert_eq!(check(&text).unwrap(), text.lines().count());
         assert_eq!(text, write().unwrap());

@@ -1,5 +1,4 @@
-//! The log of one case: records of partitions that lag behind one another, a clock that leaps, events as late as windows
-//! are long. Knows neither what is right nor who reads it.
+//! Generates the log of one case, with lagging partitions, clock jumps, and events delayed by whole window lengths.
 
 use featuregrid_oracle::Record;
 use featuregrid_protocol::ids::{PartitionId, SourceId};
@@ -10,10 +9,11 @@ use featuregrid_protocol::time::{Span, Timestamp};
 use super::payloads::{Payloads, Variety};
 use crate::random::Random;
 
-/// Of the first source; others have one.
+/// Partitions of the first source; other sources have one.
 const PARTITIONS: u32 = 3;
 
-/// Shortly before days begin somewhere: that follow one of 23 or 25 hours, a leap day, or the end of 1969.
+/// Start times, mostly just before the local end of a special day: one of 23 or 25 hours, a leap day, or the last of a
+/// month or year.
 const BEGINS: [&str; 8] = [
     "2026-01-01T12:00:00Z",
     "2026-03-29T21:57:00Z",
@@ -25,7 +25,7 @@ const BEGINS: [&str; 8] = [
     "1969-12-31T23:57:00Z",
 ];
 
-/// How long the windows of a case are at most, by name, and how far its clock leaps, in microseconds.
+/// Time scales: name, maximum window length, and maximum clock jumps in microseconds.
 const SCALES: [(&str, Span, [i64; 3]); 4] = [
     ("seconds", Span::seconds(60), [2_000, 900_000, 20_000_000]),
     ("minutes", Span::seconds(2 * 3_600), [2_000, 5_000_000, 300_000_000]),
@@ -33,30 +33,28 @@ const SCALES: [(&str, Span, [i64; 3]); 4] = [
     ("days", Span::seconds(64 * 86_400), [900_000, 3_600_000_000, 5 * 86_400_000_000]),
 ];
 
-/// How long a log is, in records and in time, and how often it is looked at.
+/// Size and time scale of a case's log, and how often results are compared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Extent {
-    /// How many different values there are.
     pub variety: Variety,
-    /// What its windows and leaps are counted in.
+    /// Name of the time scale.
     pub scale: &'static str,
-    /// No window is longer, but those of a calendar and lifetime.
+    /// Maximum window length, except for calendar and lifetime windows.
     pub longest: Span,
-    /// How many records there are.
     pub records: u64,
-    /// Of the time from one record to the next, at most.
+    /// Upper bounds of the time between records, microseconds; one is drawn per record.
     pub leaps: [i64; 3],
-    /// How far behind the clock events lie, at most.
+    /// Maximum lag of events behind the clock.
     pub behind: Span,
-    /// How far behind the others a partition's clock is, at most.
+    /// Maximum lag of a partition's clock.
     pub lag: Span,
-    /// Of 1000 records, how many are another's copy.
+    /// Per mille of records that are duplicates.
     pub copies: u32,
-    /// After how many of 1000 records values are compared.
+    /// Per mille of records after which values are compared.
     pub looks: u32,
-    /// Of how many entities of a view.
+    /// Number of entities compared per view.
     pub keys: usize,
-    /// After how many of 1000 records state goes through its bytes.
+    /// Per mille of records after which the state is snapshotted and restored.
     pub restores: u32,
 }
 
@@ -75,7 +73,7 @@ impl Extent {
         keys: 1,
         restores: 8,
     };
-    /// A log with so many values of one key within seconds that not all of them are told apart.
+    /// A log with enough values per key within seconds to make results approximate.
     const MANY: Self = Self {
         variety: Variety::Many,
         records: 2_000,
@@ -87,7 +85,6 @@ impl Extent {
         ..Self::FEW
     };
 
-    /// Any.
     #[must_use]
     pub fn draw(random: &mut Random) -> Self {
         if random.chance(80) {
@@ -107,11 +104,9 @@ impl Extent {
 /// One step of a log: a record of a partition.
 #[derive(Clone, Debug)]
 pub struct Step {
-    /// Its partition.
     pub partition: PartitionId,
-    /// What the log keeps.
     pub record: Record,
-    /// The event time that was drawn for it, whatever its payload made of it.
+    /// The drawn event time, even if the payload does not encode it validly.
     pub drawn: Timestamp,
 }
 
@@ -125,7 +120,7 @@ pub fn partitions(plan: &Plan) -> Vec<PartitionId> {
         .collect()
 }
 
-/// Records with a clock that leaps, holes between offsets, and payloads of every shape.
+/// Generates records with clock jumps, offset gaps and payloads of every shape.
 #[must_use]
 pub fn steps(root: &Random, extent: &Extent, partitions: &[PartitionId]) -> Vec<Step> {
     let (mut random, mut holes, mut lags) = (root.fork("log"), root.fork("holes"), root.fork("lags"));
@@ -145,7 +140,7 @@ pub fn steps(root: &Random, extent: &Extent, partitions: &[PartitionId]) -> Vec<
         if let Some((first, copy, of)) =
             sent.iter().rev().nth(random.below(8) as usize).filter(|_| random.chance(extent.copies))
         {
-            // Sent again, mostly to the same partition; sometimes after its horizon.
+            // Resend a record, mostly to the same partition, sometimes after its id has expired.
             partition = if extent.lag > Span(0) || random.chance(700) { *first } else { partition };
             (payload, drawn) = (copy.clone(), *of);
         }

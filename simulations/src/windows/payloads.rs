@@ -1,4 +1,4 @@
-//! Payloads of every odd shape. Knows neither what is right nor who reads them.
+//! Generates valid, unusual and malformed JSON payloads.
 
 use featuregrid_protocol::time::{Span, Timestamp};
 
@@ -60,7 +60,7 @@ const IDS: &[&str] =
     &[r#""a""#, r#""a""#, r#""\u0061""#, r#""b""#, r#""c""#, r#""7""#, "7", "7.0", r#""""#, "null", "true", r#"["a"]"#];
 const VIPS: &[&str] = &["true", "false", "null"];
 const WRONG_VIPS: &[&str] = &[r#""true""#, "1"];
-/// Few different texts, two as long as they may be and two that are longer.
+/// A few texts, including two of the maximum length and two that exceed it.
 const SHOPS: &[&str] = &[
     "a",
     "a",
@@ -79,7 +79,7 @@ const SHOPS: &[&str] = &[
     "x*129",
     "\u{e9}*65",
 ];
-/// Members that no field names; all but the last few are JSON.
+/// Members that no field uses; the later ones are invalid JSON.
 const UNUSED: &[&str] = &[
     r#""x":null"#,
     r#""x":1e999"#,
@@ -102,7 +102,6 @@ const UNUSED: &[&str] = &[
     r#""x":1,"#,
 ];
 
-/// A source of them.
 #[derive(Debug)]
 pub struct Payloads {
     random: Random,
@@ -113,17 +112,15 @@ pub struct Payloads {
     pub last: Timestamp,
 }
 
-/// How many different values there are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Variety {
-    /// So few that all are told apart, for many users.
+    /// Few enough values for exact results, over many users.
     Few,
-    /// More than are told apart, small ones more often than large ones, and mostly for one user.
+    /// Enough values for approximate results, skewed towards small ones, mostly for one user.
     Many,
 }
 
 impl Payloads {
-    /// Events of which lie up to so far behind the clock.
     #[must_use]
     pub fn new(random: Random, variety: Variety, behind: Span) -> Self {
         Self { random, variety, behind, last: Timestamp::MIN }
@@ -144,7 +141,7 @@ impl Payloads {
         let mut inner = vec![format!(r#""user":{user}"#), format!(r#""amount":{amount}"#), format!(r#""vip":{vip}"#)];
         inner.push(format!(r#""shop":{shop}"#));
         inner.retain(|_| !self.random.chance(40));
-        // Mostly an id of its own, so that events are left.
+        // Mostly unique ids, so that most events survive deduplication.
         let id = match self.shape(10) {
             0 => None,
             1 => Some(self.pick(&IDS[..7])),
@@ -168,7 +165,7 @@ impl Payloads {
             members.push(unused);
         }
         if self.random.chance(60) {
-            // Doubled names: the last counts, whatever the first held.
+            // Duplicate member names: the last one wins.
             let again = members[self.random.below(members.len() as u64) as usize].clone();
             members.push(again);
             members.push([r#""payload":{"user":"ann"}"#, r#""kind":"purchase""#][self.random.below(2) as usize].into());
@@ -194,12 +191,12 @@ impl Payloads {
         Some(text)
     }
 
-    /// Whether a shape may be drawn that is often refused: of many values most are to be taken.
+    /// Whether to allow a shape that is often rejected. Rare at high cardinality, where most records must be accepted.
     fn is_odd(&mut self) -> bool {
         self.random.chance(if self.variety == Variety::Few { 500 } else { 100 })
     }
 
-    /// One of so many shapes; the last is the plain one.
+    /// Draws one of `of` shapes; the last is the plain one.
     fn shape(&mut self, of: u64) -> u64 {
         if self.is_odd() { self.random.below(of) } else { of - 1 }
     }
@@ -234,7 +231,7 @@ impl Payloads {
         }
     }
 
-    /// A number of less than so many bits, small ones more often.
+    /// A number of fewer than `bits` bits, skewed towards small ones.
     fn skewed(&mut self, bits: u64) -> u64 {
         let bits = self.random.below(bits);
         self.random.below(1 << bits)
@@ -277,7 +274,7 @@ impl Payloads {
     }
 }
 
-/// An instant at which windows begin and end, or a tick beside it.
+/// A time within one tick of a window edge.
 pub(super) fn beside_an_edge(ts: Timestamp, random: &mut Random) -> Timestamp {
     const STEPS_MS: [i64; 9] = [500, 1_000, 5_000, 10_000, 20_000, 60_000, 900_000, 3_600_000, 86_400_000];
     let step = random.pick(&STEPS_MS).map_or(Span::TICK, |step| Span::millis(*step));

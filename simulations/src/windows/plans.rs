@@ -1,4 +1,4 @@
-//! Sequences of plans as definitions that change would make them. Knows no YAML.
+//! Generates random sequences of plans, as successive definitions changes would produce them.
 
 use std::sync::Arc;
 
@@ -16,9 +16,9 @@ use featuregrid_protocol::time::{Span, Timestamp};
 use super::log::Extent;
 use crate::random::Random;
 
-/// Tiles that every zone's units can be told from.
+/// A hop that aligns with the calendar units of every time zone.
 const QUARTER: Span = Span::seconds(900);
-/// What filters and values are drawn from. A number may be anything, so that values out of every domain are met.
+/// The fields that filters and values use. Numbers are unrestricted, so that every domain is exceeded.
 const FIELDS: [(&str, Type); 5] = [
     ("user", Type::Text),
     ("amount", Type::Decimal(2)),
@@ -44,7 +44,7 @@ const NUMBERS: [&str; 10] = [
     "vip ? amount : 1 / 3 > 0 ? 2.5 : amount",
     "decimal(amount / size(kind), 4)",
     "size(shop)",
-    // As which texts are different is told.
+    // Distinct texts are counted through this expression.
     "hash(shop, 9223372036854775807)",
 ];
 const TRUTHS: [&str; 4] = ["vip", "vip", "amount >= 2", "is_null(shop) || shop < 'shop 2'"];
@@ -54,7 +54,7 @@ const SIGMAS: [&str; 7] = ["0.0001", "0.5", "1", "1.4142", "2", "2.5", "1000"];
 /// How many values a list holds.
 const LENGTHS: [&str; 6] = ["1", "2", "3", "5", "20", "64"];
 
-/// What reads may send.
+/// The request values that views may declare.
 const SENT: [(&str, FieldKind); 5] = [
     ("amount", FieldKind::Number(Domain::Decimal(2))),
     ("items", FieldKind::Number(Domain::Int)),
@@ -96,7 +96,7 @@ pub fn draw(random: &mut Random, extent: &Extent) -> Vec<Arc<Plan>> {
     for index in 0..3 {
         plan.index = ControlIndex(index);
         if index > 0 && random.chance(200) {
-            // Ids begin and end where definitions say so.
+            // A definitions change may enable or disable event ids.
             let id = &mut plan.sources[0].event_id;
             *id = if id.is_some() { None } else { Some(vec!["id".into()]) };
         }
@@ -144,7 +144,7 @@ fn source(at: u64, extent: &Extent, random: &mut Random) -> SourcePlan {
     }
 }
 
-/// The least, or as far as events of the log lie behind, which is up to twice its longest window.
+/// Draws an allowed lateness from `least` up to twice the longest window.
 fn lateness(least: Span, extent: &Extent, random: &mut Random) -> Span {
     match random.below(3) {
         0 => least,
@@ -163,7 +163,7 @@ fn filter(random: &mut Random) -> Option<Expression> {
     random.pick(&FILTERS).filter(|_| random.chance(600)).map(|text| of_fields(text))
 }
 
-/// Measures get ids by their meaning; a new one joins every ladder that exists, from `index` on.
+/// Adds measures, with ids derived from their expressions. Each is added to all existing ladders from `index` on.
 fn add_measures(view: &mut ViewPlan, index: ControlIndex, random: &mut Random) {
     for _ in 0..random.below(3) {
         let filter = filter(random);
@@ -194,7 +194,7 @@ fn add_measures(view: &mut ViewPlan, index: ControlIndex, random: &mut Random) {
     }
 }
 
-/// What a measure takes of values of a type.
+/// The item type of a measure with values of this type.
 fn items(of: Type) -> Items {
     match of {
         Type::Bool => Items::Truths,
@@ -207,7 +207,7 @@ fn items(of: Type) -> Items {
     }
 }
 
-/// Whether definitions could ask for it of a measure.
+/// Whether definitions may apply the operator to the measure.
 fn fits(operator: Operator, measure: &Measure) -> bool {
     let items = measure.value.as_ref().map(|(_, items)| *items);
     if operator.is_ranked() != measure.rank.is_some() {
@@ -222,7 +222,7 @@ fn fits(operator: Operator, measure: &Measure) -> bool {
     }
 }
 
-/// Every operator that fits, those with a parameter with any.
+/// Every applicable operator without decay, with a random parameter if it takes one.
 fn operators<'m>(measure: &'m Measure, random: &'m mut Random) -> impl Iterator<Item = Operator> + 'm {
     let fitting = Operator::ALL.into_iter().filter(|operator| fits(*operator, measure) && !operator.is_decayed());
     fitting.map(|operator| {
@@ -237,32 +237,32 @@ fn operators<'m>(measure: &'m Measure, random: &'m mut Random) -> impl Iterator<
     })
 }
 
-/// What a column of a measure keeps: everything, or what a few operators need.
+/// Draws the aggregates of a column: all, or those that a few operators need.
 fn keeps(measure: &Measure, random: &mut Random) -> Keeps {
     let most = if random.chance(500) { 1000 } else { 400 };
     let needed: Vec<Keeps> = operators(measure, random).map(|operator| operator.keeps(measure.items())).collect();
     let asked = needed.into_iter().filter(|_| random.chance(most)).fold(Keeps::NOTHING, Keeps::and);
-    // Rows may be the last few, too, where nothing is read of them.
+    // A last-n window needs its rows even if no operator reads their values.
     asked.and(Keeps::last_rows(if random.chance(300) { random.between(1, 6) as u8 } else { 0 }))
 }
 
-/// What a ladder could keep of a measure whose rows lose their weight.
+/// Draws decayed aggregates that the ladder supports for a measure.
 fn decayed(ladder: &LadderPlan, measure: &Measure, random: &mut Random) -> Option<Keeps> {
     let hops = ladder.levels.iter().flat_map(|level| (1..=3).map(move |times| Span(level.hop.0 * times)));
     let decays = hops.map(|half_life| Decay { half_life });
     let able: Vec<Decay> = decays.filter(|of| ladder.answers(Window::Decay(*of), Shift::Nothing)).collect();
-    // Nobody compares what decays.
+    // Ranked measures have no decayed operators.
     let decay = random.pick(&able).copied().filter(|_| measure.rank.is_none())?;
     let is_kept = random.chance(700);
     let weighted =
         if fits(Operator::DecayedSum, measure) && random.chance(800) { Keeps::WEIGHTED } else { Keeps::NOTHING };
     let squares = if weighted == Keeps::WEIGHTED && random.chance(700) { Keeps::WEIGHTED_SQUARES } else { weighted };
-    // Of a baseline that decays.
+    // Needed for a decaying baseline.
     let numbers = if squares == Keeps::WEIGHTED_SQUARES && random.chance(500) { Keeps::QUANTILES } else { squares };
     is_kept.then(|| Keeps::WEIGHTS.and(weighted).and(squares).and(numbers).decaying(Some(decay)))
 }
 
-/// A later feature asks for what no column of its measure keeps; and what nobody asks for any more is not kept.
+/// Adds columns as a new feature would, and drops aggregates as a removed feature would.
 fn change_columns(view: &mut ViewPlan, index: ControlIndex, random: &mut Random) {
     for ladder in &mut view.ladders {
         let measure = random.below(view.measures.len() as u64) as usize;
@@ -322,9 +322,9 @@ fn add_ladder(view: &mut ViewPlan, index: ControlIndex, extent: &Extent, random:
     }
 }
 
-/// Some levels, none with a window that is longer.
+/// Draws levels for windows of up to `longest`.
 fn levels_up_to(longest: Span, random: &mut Random) -> Vec<Level> {
-    // Each divides those after it, and the first few divide the step of blurred instants.
+    // Each hop divides the later ones, and the first few divide the rounding step of evaluation times.
     const HOPS_MS: [i64; 10] =
         [500, 1_000, 5_000, 10_000, 20_000, 60_000, 900_000, 1_800_000, 6 * 3_600_000, 86_400_000];
     let first = random.below(3) as usize;
@@ -335,7 +335,7 @@ fn levels_up_to(longest: Span, random: &mut Random) -> Vec<Level> {
         }
         let before = levels.last().map_or(Span(0), |level: &Level| level.span);
         let most = (longest.0 / hop.0).clamp(1, 40);
-        // Only the first may hold nothing but the slack.
+        // Only the first level may have a span of zero, covering just the slack.
         let least =
             (before.0.div_euclid(hop.0) + i64::from(before.0.rem_euclid(hop.0) != 0)).max((at - first).min(1) as i64);
         let span = Span(hop.0 * random.between(least, least.max(most)));
@@ -344,7 +344,7 @@ fn levels_up_to(longest: Span, random: &mut Random) -> Vec<Level> {
     levels
 }
 
-/// What a read may send: some of a value of each type, in any order.
+/// Declares a random subset of the request values, in random order.
 fn declare(view: &mut ViewPlan, random: &mut Random) {
     view.request.clear();
     let mut left: Vec<(&str, FieldKind)> = SENT.to_vec();
@@ -354,7 +354,7 @@ fn declare(view: &mut ViewPlan, random: &mut Random) {
     }
 }
 
-/// A few formulas over any results, those of formulas before included, and over what can be sent.
+/// Adds a few derived features over earlier results and request values.
 fn derive(view: &mut ViewPlan, random: &mut Random) {
     view.derived.clear();
     let mut names = Names::default();
@@ -362,13 +362,13 @@ fn derive(view: &mut ViewPlan, random: &mut Random) {
     let (count, sent): (u64, Vec<String>) =
         (random.below(5), view.request.iter().map(|value| format!("request.{}", value.name)).collect());
     for at in 0..count {
-        // Results that are not there yet are named by nobody; what is sent stands behind all of them.
+        // Later results get unnamed placeholders, because request values are numbered after all results.
         let behind = names.all.len()..view.features.len() + count as usize;
         let mut inputs: Vec<(&str, Type)> = names.all.iter().map(|(name, of)| (name.as_str(), *of)).collect();
         inputs.extend(behind.map(|_| ("", Type::Int)));
         inputs.extend(sent.iter().map(String::as_str).zip(view.request.iter().map(|value| value.kind.into())));
         let mut drawn = if random.chance(700) { names.clone() } else { Names::default() };
-        // Results are many: so often that both are met in one formula.
+        // Repeat the request values, so that formulas mix them with the far more numerous results.
         for _ in 0..=drawn.numbers.len() / (2 * view.request.len()).max(1) {
             drawn.numbers.extend(view.request.iter().map(|value| of_request(value, random)));
         }
@@ -396,7 +396,7 @@ fn of_request(value: &RequestValue, random: &mut Random) -> String {
     }
 }
 
-/// What one entity's read sends: any of the declared values, some of them null.
+/// Draws the request values of one read, some of them null.
 pub fn send(view: &ViewPlan, random: &mut Random) -> Vec<Sent> {
     let value = |value: &RequestValue| match value.kind {
         _ if random.chance(200) => Sent::Null,
@@ -412,16 +412,16 @@ pub fn send(view: &ViewPlan, random: &mut Random) -> Vec<Sent> {
     view.request.iter().map(value).collect()
 }
 
-/// What a feature answers.
+/// The result type of a feature.
 fn answers(view: &ViewPlan, feature: &Feature) -> Answers {
     let column = view.ladders[feature.ladder].columns[feature.column];
     feature.operator.answers(view.measures[column.measure].items())
 }
 
-/// What formulas are made of.
+/// The inputs available to formulas.
 #[derive(Clone, Default)]
 struct Names {
-    /// Every result in its place; no formula names one of several values.
+    /// All results in order. Formulas do not use lists or counts.
     all: Vec<(String, Type)>,
     numbers: Vec<String>,
     truths: Vec<String>,
@@ -475,7 +475,7 @@ impl Names {
     }
 }
 
-/// Some of the operators that every column answers, in every window; some with a default.
+/// Adds a random subset of the supported operators for each column and window, some with a default.
 fn name_features(view: &mut ViewPlan, random: &mut Random) {
     view.features.clear();
     for (ladder, plan) in view.ladders.iter().enumerate() {
@@ -493,7 +493,7 @@ fn name_features(view: &mut ViewPlan, random: &mut Random) {
         }
         let windows = windows(plan, random);
         for (window, shift) in windows.iter().copied() {
-            // A baseline is seen from where its feature is.
+            // A baseline has the same shift as its feature.
             let beside: Vec<Window> =
                 windows.iter().filter(|(_, other)| *other == shift).map(|(window, _)| *window).collect();
             for (column, kept) in plan.columns.iter().enumerate() {
@@ -504,7 +504,7 @@ fn name_features(view: &mut ViewPlan, random: &mut Random) {
                     let is_asked = is_asked && !(operator.is_ranked() && window.last_n().is_some());
                     is_asked && kept.keeps.has(operator.keeps_over(measure.items(), window))
                 };
-                // What decays is no window of its own, and seen from where any window is that does not lie back.
+                // A decaying baseline is not among these windows, and supports any shift except an offset.
                 let decay = kept.keeps.decay().filter(|_| !matches!(shift, Shift::Back(_))).map(Window::Decay);
                 let operators: Vec<Operator> = operators(measure, random).collect();
                 for operator in operators {
@@ -526,7 +526,7 @@ fn name_features(view: &mut ViewPlan, random: &mut Random) {
     }
 }
 
-/// Something that a feature itself could have answered; several values are never null.
+/// Draws a default of the feature's result type. Lists and counts are never null and have none.
 fn default(answers: Answers, random: &mut Random) -> Option<Constant> {
     let Answers::One(of) = answers else { return None };
     let domain = match of {
@@ -541,12 +541,12 @@ fn default(answers: Answers, random: &mut Random) -> Option<Constant> {
     Some(Constant::Number { unscaled: random.between(-1000, 1000), domain })
 }
 
-/// Every window of a ladder; some without the current event, and some that lie back as far as the ladder reaches.
+/// Draws windows that a ladder supports, some without the current event and some with an offset.
 fn windows(plan: &LadderPlan, random: &mut Random) -> Vec<(Window, Shift)> {
     let mut windows = Vec::new();
     for Level { hop, span } in plan.levels.iter().copied().filter(|level| level.span > Span(0)) {
         if plan.exact {
-            // Of any length from the hop to what its level reaches.
+            // Any length from the hop to the level's span.
             let shorter = Span(random.between(hop.0, span.0));
             let exact = [span, shorter].map(|span| Window::Exact { span, hop });
             windows.push((exact[0], Shift::Nothing));
@@ -577,7 +577,7 @@ fn windows(plan: &LadderPlan, random: &mut Random) -> Vec<(Window, Shift)> {
             }
         }
     }
-    // Where tiles say when their rows were, sessions are told from them.
+    // Sessions require tiles that store the times of their rows.
     let tells = plan.columns.first().is_some_and(|rows| rows.keeps.has(Keeps::TIMES));
     for Level { hop, span } in plan.levels.iter().copied().filter(|level| tells && level.span >= level.hop) {
         let gap = Span(random.between(hop.0, span.0.min(hop.0 * 3)));
@@ -592,7 +592,7 @@ fn windows(plan: &LadderPlan, random: &mut Random) -> Vec<(Window, Shift)> {
         windows.extend(drawn.filter(|(window, shift)| plan.answers(*window, *shift)));
     }
     if plan.levels.len() == 1 && !plan.lifetime && !plan.exact {
-        // All that a ladder of one level without a window answers.
+        // The only window that a single level with a span of zero supports.
         windows.push((Window::Tumbling { span: plan.levels[0].hop }, Shift::Nothing));
     }
     if plan.lifetime {
@@ -610,7 +610,7 @@ fn windows(plan: &LadderPlan, random: &mut Random) -> Vec<(Window, Shift)> {
     windows
 }
 
-/// A unit of the calendar of some place.
+/// Draws a calendar window in a random time zone.
 fn calendar(random: &mut Random) -> Window {
     const PLACES: [&str; 6] =
         ["UTC", "Europe/Berlin", "America/New_York", "Asia/Kolkata", "Asia/Kathmandu", "Pacific/Auckland"];

@@ -17,11 +17,10 @@ use featuregrid_protocol::time::Timestamp;
 
 use crate::random::Random;
 
-/// All of it on one node.
 #[derive(Debug)]
 pub struct Product {
     interpreters: BTreeMap<PartitionId, Interpreter>,
-    /// What the interpreters said, views apart.
+    /// Record outcomes, without the per-view counters.
     outcomes: PartitionCounters,
     shard: BoundedShard,
     ranges: RangeSet,
@@ -29,12 +28,12 @@ pub struct Product {
     applied: usize,
 }
 
-/// Every so many chunks some entities are passivated.
+/// Number of chunks between evictions.
 const PASSIVATE_EVERY: usize = 4;
-/// Bytes of pages that are: some of them, in most cases.
+/// Bytes per eviction; usually a subset of the pages.
 const PASSIVATED_BYTES: usize = 4096;
 
-/// A shard that keeps what nobody used lately elsewhere.
+/// A shard that evicts to an in-memory store.
 fn bounded(plan: Arc<Plan>) -> BoundedShard {
     BoundedShard::new(Shard::new(plan), Some(Bound { bytes: usize::MAX, store: Box::new(InMemory::default()) }))
 }
@@ -55,7 +54,7 @@ impl Product {
         Self { interpreters, outcomes: PartitionCounters::default(), shard, ranges, applied: 0 }
     }
 
-    /// Reads a record; whoever waits for its rows has to wait for a cut.
+    /// Decodes a record; its rows are applied at the next cut.
     pub fn record(&mut self, partition: PartitionId, record: &Record) {
         let Record { offset, log_timestamp, admit, ref payload } = *record;
         let record = decode::Record { offset, log_timestamp, admit, payload: payload.as_deref() };
@@ -110,7 +109,7 @@ impl Product {
         }
     }
 
-    /// Everybody applies what was read and changes to `plan`; where it begins is returned.
+    /// Applies all decoded records and switches to `plan`. Returns the activation offsets.
     pub fn switch(&mut self, plan: Arc<Plan>) -> OffsetVector {
         let at = self.read_to();
         let partitions: Vec<PartitionId> = self.interpreters.keys().copied().collect();
@@ -120,7 +119,7 @@ impl Product {
             }
         }
         let past = self.shard.switch(&plan, &at);
-        assert!(past.is_ok_and(|past| past.is_empty()), "nobody stands past what was read");
+        assert!(past.is_ok_and(|past| past.is_empty()), "no range is past the decoded offsets");
         at
     }
 
@@ -131,10 +130,10 @@ impl Product {
         OffsetVector(self.interpreters.iter().map(next).collect())
     }
 
-    /// A node that begins with nothing but the bytes of this one's state: of all of it, or of one range.
+    /// Snapshots one range or all, and restores them from the encoded bytes.
     ///
     /// # Errors
-    /// What the bytes are refused for, or that they say something else.
+    /// A snapshot is rejected, or the restored state encodes differently.
     pub fn restore(&mut self, random: &mut Random) -> Result<(), String> {
         let all: Vec<RangeId> = self.ranges.iter().collect();
         let chosen = if random.chance(500) { all.clone() } else { random.pick(&all).copied().into_iter().collect() };
@@ -159,7 +158,7 @@ impl Product {
         Ok(())
     }
 
-    /// What became of every record read; without the views.
+    /// Outcomes of all decoded records.
     #[must_use]
     pub fn outcomes(&self) -> Fates {
         Fates::from(&self.outcomes)
@@ -171,7 +170,7 @@ impl Product {
         position::offsets(self.positions())
     }
 
-    /// Of partitions with records.
+    /// Counters of the partitions that have records.
     #[must_use]
     pub fn accounting(&self) -> BTreeMap<PartitionId, PartitionCounters> {
         let read = self.positions().iter().filter(|(_, position)| position.counters.records > 0);
@@ -200,14 +199,13 @@ impl Product {
         positions
     }
 
-    /// Of a view: (applied, duplicate).
+    /// The (applied, duplicate) row counts of a view.
     #[must_use]
     pub fn rows(&self, view: ViewId) -> (u64, u64) {
         let rows = self.shard.shard().rows(view);
         (rows.applied, rows.duplicate)
     }
 
-    /// What a read of a view answers.
     pub fn read(&mut self, view: usize, key: &[u8], as_of: AsOf, sent: SentRow<'_>) -> Answer {
         let as_of = match as_of {
             AsOf::At(t) => window::AsOf::At(t),
@@ -219,7 +217,7 @@ impl Product {
     }
 }
 
-/// Where records went: (late, dead, tombstones, unmatched, routed).
+/// Record counts: (late, dead-lettered, tombstones, unmatched, routed).
 #[derive(Debug, PartialEq, Eq)]
 pub struct Fates([u64; 5]);
 

@@ -1,5 +1,4 @@
-//! What was drawn and what was read, counted, so that agreement about nothing is not taken for agreement. Knows no
-//! difference.
+//! Coverage counters for generated inputs and reads, which show that the comparison is not vacuous.
 
 use std::collections::BTreeMap;
 
@@ -17,38 +16,38 @@ use super::training;
 /// Counts by name.
 pub type Histogram = BTreeMap<String, u64>;
 
-/// All of them; the keys of `drawn` in a report.
+/// All histograms; the fields are the keys of `drawn` in a report.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Tally {
-    /// By operator and what it reads: values that a window answered.
+    /// Found values by operator and input type.
     pub operators: Histogram,
-    /// By kind: the same.
+    /// Found values by kind of window.
     pub windows: Histogram,
-    /// How long windows are: the same.
+    /// Found values by window length.
     pub window_lengths: Histogram,
-    /// From where windows are seen: the same.
+    /// Found values by window shift.
     pub shifts: Histogram,
-    /// Values by status, those that nothing was there for included.
+    /// All values by status.
     pub statuses: Histogram,
-    /// Values that say more of themselves.
+    /// Values by flag.
     pub flags: Histogram,
-    /// Reads by how their instant was chosen.
+    /// Reads by the strategy that chose their evaluation time.
     pub instants: Histogram,
-    /// Cases by what their windows are counted in.
+    /// Cases by time scale.
     pub scales: Histogram,
-    /// Cases by their records.
+    /// Cases by number of records.
     pub sizes: Histogram,
-    /// Sources by how late an event may be.
+    /// Sources by allowed lateness.
     pub lateness: Histogram,
-    /// Cases by how far behind the others a partition may be.
+    /// Cases by maximum partition lag.
     pub lags: Histogram,
-    /// Records by where they went.
+    /// Records by outcome.
     pub fates: Histogram,
-    /// What else happened.
+    /// Other events.
     pub events: Histogram,
 }
 
-/// The values of one case, counted by what is there before any name is written.
+/// The read counters of one case, keyed by static strings to avoid formatting.
 #[derive(Debug, Default)]
 pub(super) struct Counted {
     by_operator: BTreeMap<(&'static str, &'static str), u64>,
@@ -58,17 +57,17 @@ pub(super) struct Counted {
     by_status: BTreeMap<&'static str, u64>,
     by_flag: BTreeMap<&'static str, u64>,
     by_instant: BTreeMap<&'static str, u64>,
-    /// Values that a window answered, and those that nothing was there for.
+    /// Values that were found and in range; `absent` counts the rest.
     pub(super) compared: u64,
     pub(super) absent: u64,
 }
 
-/// Whether there were rows to tell of at an instant that can be told of.
+/// Whether the key was found and the evaluation time was in range.
 fn is_there(status: Status) -> bool {
     !matches!(status, Status::NotFound | Status::OutOfRange)
 }
 
-/// What a measure's values are.
+/// The name of a measure's input type.
 fn read_by(measure: &Measure) -> &'static str {
     match measure.value {
         None => "rows",
@@ -115,7 +114,6 @@ fn size(records: u64) -> &'static str {
 }
 
 impl Counted {
-    /// A read and its answer.
     pub(super) fn add(&mut self, chosen: &'static str, view: &ViewPlan, answer: &Answer) {
         *self.by_instant.entry(chosen).or_default() += 1;
         if answer.edge == Edge::Rounded {
@@ -147,7 +145,7 @@ impl Counted {
             *self.by_shift.entry(shift).or_default() += 1;
             if let (Operator::DistinctCount, Value::Int(different)) = (feature.operator, &reading.value) {
                 self.flag("estimated count", u64::from(*different > DISTINCT_EXACT_MAX as i128));
-                // An estimate: so many more that there certainly are more.
+                // The count is an estimate, so allow a margin.
                 let certain = BUCKETS_MAX + BUCKETS_MAX / 4;
                 many.extend((*different > certain as i128).then_some((column.measure, feature.window)));
             }
@@ -168,7 +166,6 @@ impl Counted {
 }
 
 impl Tally {
-    /// What a case was drawn with.
     pub(super) fn drawn(&mut self, extent: &Extent, plan: &Plan) {
         count(&mut self.scales, extent.scale, 1);
         count(&mut self.sizes, size(extent.records), 1);
@@ -180,7 +177,6 @@ impl Tally {
         }
     }
 
-    /// What a case read.
     pub(super) fn read(&mut self, counted: &Counted) {
         for ((operator, reads), times) in &counted.by_operator {
             count(&mut self.operators, &format!("{operator} of {reads}"), *times);
@@ -198,7 +194,6 @@ impl Tally {
         }
     }
 
-    /// Where the records of a case went.
     pub(super) fn went(&mut self, counters: &PartitionCounters) {
         let PartitionCounters { late, dead_lettered, tombstones, unmatched, routed, .. } = *counters;
         let fates = [
@@ -211,12 +206,10 @@ impl Tally {
         fates.into_iter().for_each(|(name, times)| count(&mut self.fates, name, times));
     }
 
-    /// Something that happened so often.
     pub(super) fn happened(&mut self, what: &'static str, times: u64) {
         count(&mut self.events, what, times);
     }
 
-    /// Rows of training sets.
     pub(super) fn trained(&mut self, training: &training::Tally) {
         let training::Tally { known, happened, differ, out_of_range, rounded } = *training;
         let counts = [
@@ -229,7 +222,7 @@ impl Tally {
         counts.into_iter().for_each(|(name, times)| self.happened(name, times));
     }
 
-    /// Everything that another one has, too.
+    /// Adds the counts of `other`.
     pub(super) fn add(&mut self, other: &Self) {
         let mine = [
             &mut self.operators,

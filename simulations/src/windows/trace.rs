@@ -1,4 +1,4 @@
-//! The hash of everything that a run drew and read, in order. Knows no meaning of it.
+//! The hash of a case's inputs and reads, in order. It includes `Debug` output, so it depends on Rust names.
 
 use std::fmt::{self, Write as _};
 
@@ -8,17 +8,14 @@ use xxhash_rust::xxh3::Xxh3;
 
 use super::log::Step;
 
-/// A hash under way.
 #[derive(Clone, Default)]
 pub(super) struct Trace(Xxh3);
 
 impl Trace {
-    /// Definitions.
     pub(super) fn plan(&mut self, plan: &Plan) {
         self.text(format_args!("{plan:?}"));
     }
 
-    /// A record.
     pub(super) fn step(&mut self, step: &Step) {
         let Step { partition, ref record, drawn } = *step;
         self.numbers([u64::from(partition.0), record.offset, record.log_timestamp.0 as u64, drawn.0 as u64]);
@@ -27,7 +24,6 @@ impl Trace {
         self.0.update(payload);
     }
 
-    /// What was asked and what was answered.
     pub(super) fn read(&mut self, key: &[u8], asked: fmt::Arguments<'_>, answer: &Answer) {
         self.numbers([key.len() as u64]);
         self.0.update(key);
@@ -40,7 +36,6 @@ impl Trace {
         }
     }
 
-    /// Numbers that came of it.
     pub(super) fn numbers<const N: usize>(&mut self, numbers: [u64; N]) {
         numbers.iter().for_each(|number| self.0.update(&number.to_le_bytes()));
     }
@@ -49,7 +44,7 @@ impl Trace {
         self.0.digest()
     }
 
-    /// Its bytes and an end, without a copy of it.
+    /// Hashes the text and a terminator without allocating.
     fn text(&mut self, text: fmt::Arguments<'_>) {
         let _ = self.write_fmt(text);
         self.0.update(&[0xff]);

@@ -1,4 +1,4 @@
-//! Training sets against what was served at each token, and against the oracle at instants of the past. Knows no file.
+//! Compares training sets with the values served at each token, and with the reference implementation at past times.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,7 +18,6 @@ use super::log::{Extent, Step, partitions, steps};
 use super::product::Product;
 use super::{agree, plans};
 
-/// A read that was answered.
 struct Served {
     view: usize,
     key: Vec<u8>,
@@ -29,22 +28,20 @@ struct Served {
     answer: Answer,
 }
 
-/// What was compared.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
-    /// Rows as they were known, by token and by clock.
+    /// Rows compared "as known", by token and by clock.
     pub known: u64,
-    /// Rows as it happened.
+    /// Rows compared "as it happened".
     pub happened: u64,
-    /// As it happened is not as it was known.
+    /// Rows for which the two modes differ.
     pub differ: u64,
-    /// Known to be too old.
     pub out_of_range: u64,
-    /// With a rounded instant.
+    /// Rows with a rounded evaluation time.
     pub rounded: u64,
 }
 
-/// A log, the partition that each record was cut behind at some clock, and what was served between.
+/// The records with the times at which they were applied, and the reads served in between.
 struct Run {
     log: Vec<(Step, Timestamp)>,
     served: Vec<Served>,
@@ -75,7 +72,7 @@ fn run(case: Case, plan: &Arc<Plan>, partitions: &[PartitionId]) -> Run {
             }
             let Some(key) = random.pick(&keys).cloned() else { continue };
             let t = product.t_max(plan.views[view].source);
-            // Between ten seconds and the slack behind T, rows are tiled and instants rounded.
+            // From ten seconds behind T up to the slack, rows are tiled and evaluation times rounded.
             let (from, to) = [(0, 1_000_000), (-2_000_000, 0), (-15_000_000, -10_000_000), (-25_000_000, 0)]
                 [random.below(4) as usize];
             let as_of = t + Span(random.between(from, to));
@@ -93,7 +90,7 @@ fn history(plan: &Arc<Plan>, run: &Run, known: Known, knows: impl Fn(&Served) ->
     }
     let mut history = History::new(questions, usize::MAX);
     let mut sorted: Vec<&(Step, Timestamp)> = run.log.iter().collect();
-    // A history comes in files: partition by partition.
+    // History files are read partition by partition.
     sorted.sort_by_key(|(step, _)| step.partition);
     for (Step { partition, record, .. }, applied_at) in sorted {
         let Record { offset, log_timestamp, admit, ref payload } = *record;
@@ -113,7 +110,7 @@ fn answers(history: &mut History) -> Result<Vec<Answer>, String> {
     Ok(answers.into_values().collect())
 }
 
-/// A case: every read that was served, asked of training sets.
+/// Repeats every served read of a case against training sets.
 ///
 /// # Errors
 /// The first difference.

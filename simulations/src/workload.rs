@@ -1,5 +1,6 @@
-//! Records for demos, tests and benches, as pure functions of a seed, with their own account of where each must go.
-//! Knows no log client, no rule of the reader and no definition but the text it belongs to.
+//! Seeded record generators for demos, tests and benchmarks, each of which counts the expected outcomes of its records.
+//!
+//! [`w1`], [`clicks`] and [`sensors`] are the workloads; `even`, `text` and [`zipf`] are their helpers.
 
 pub mod clicks;
 mod even;
@@ -18,7 +19,6 @@ pub use self::even::Even;
 pub struct Produced {
     /// The partition its key lands in.
     pub partition: PartitionId,
-    /// The record's key.
     pub key: Vec<u8>,
     /// CreateTime.
     pub log_timestamp: Timestamp,
@@ -26,27 +26,25 @@ pub struct Produced {
     pub payload: Option<Vec<u8>>,
 }
 
-/// Where the records produced so far must go: counted by what was put into each, never by judging it.
+/// Expected outcomes of the records generated so far, known by construction and not by decoding them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Expected {
-    /// All of them.
     pub records: u64,
-    /// Shifted back behind what their partition had already seen.
+    /// Dated too far behind the partition's maximum event time.
     pub late: u64,
     /// Malformed in one way or another.
     pub dead_lettered: u64,
     /// Null payloads.
     pub tombstones: u64,
-    /// Without a view that takes them.
+    /// Matched by no view.
     pub unmatched: u64,
-    /// The rest.
     pub routed: u64,
-    /// Malformed in a way that only a view can tell: among the dead, and rejected by the view.
+    /// Malformed records that only a view detects; also counted as dead letters.
     pub rejected: u64,
 }
 
 /// Records in the order they are appended.
 pub trait Records: Iterator<Item = Produced> + Send {
-    /// Where those produced so far must go.
+    /// Expected outcomes of the records generated so far.
     fn expected(&self) -> Expected;
 }

@@ -1,5 +1,5 @@
-//! What people do in a shop: views, clicks, carts, purchases and searches, in the shape of a general event envelope
-//! (metadata, payload, context). Knows no definition.
+//! A clickstream workload: views, clicks, carts, purchases and searches in a generic event envelope (metadata, payload,
+//! context).
 
 use std::io::Write as _;
 
@@ -13,7 +13,7 @@ use crate::random::Random;
 const BYTES: usize = 420;
 const ITEMS: u32 = 500;
 const CATEGORIES: [&str; 8] = ["books", "garden", "games", "kitchen", "music", "shoes", "tools", "toys"];
-/// What happens, each kind as often as it stands here.
+/// Event types, repeated according to their weight.
 const KINDS: [&str; 20] = [
     "view",
     "view",
@@ -50,7 +50,6 @@ pub struct Clicks {
 }
 
 impl Clicks {
-    /// The events of `even`.
     #[must_use]
     pub fn new(even: Even) -> Self {
         let root = Random::new(even.seed);

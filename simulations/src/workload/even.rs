@@ -1,4 +1,4 @@
-//! What workloads without any mess share: records spread evenly over a time. Knows no payload.
+//! Parameters and timeline of the workloads whose records are all valid and evenly spaced.
 
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::partitioner;
@@ -7,7 +7,6 @@ use featuregrid_protocol::time::{Span, Timestamp};
 use super::{Expected, Produced};
 use crate::random::Random;
 
-/// What may be turned.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Even {
     /// Equal parameters make equal records.
@@ -34,7 +33,7 @@ pub(super) struct Timeline {
     records: u64,
 }
 
-/// When a record is appended, and when what it tells of happened.
+/// Log timestamp and event time of a record.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Moment {
     created: Timestamp,
@@ -50,7 +49,7 @@ impl Timeline {
         self.even.keys.max(1)
     }
 
-    /// The next record's, both on whole milliseconds; nothing after the last.
+    /// The times of the next record, in whole milliseconds; `None` after the last.
     pub(super) fn next(&mut self) -> Option<Moment> {
         let Even { events, start, span, disorder, .. } = &self.even;
         if self.records >= *events {
@@ -67,7 +66,7 @@ impl Timeline {
         Produced { partition, key, log_timestamp: moment.created, payload: Some(payload) }
     }
 
-    /// Every record is taken: none is late, malformed or without a view.
+    /// Every record is routed: none is late, malformed or unmatched.
     pub(super) fn expected(&self) -> Expected {
         Expected { records: self.records, routed: self.records, ..Expected::default() }
     }

@@ -1,4 +1,4 @@
-//! Readings of sensors: temperatures that follow the day, with noise and now and then one far off. Knows no definition.
+//! A sensor workload: temperatures with a daily cycle, noise and occasional outliers.
 
 use std::io::Write as _;
 
@@ -10,7 +10,6 @@ use crate::random::Random;
 /// Room for the longest reading.
 const BYTES: usize = 256;
 const DAY_MILLIS: i64 = 86_400_000;
-/// Of 1000 readings, how many are far off.
 const FAR_OFF_PER_MILLE: u32 = 5;
 const LOCATIONS: [&str; 6] = ["hall-1", "hall-2", "hall-3", "roof", "cellar", "yard"];
 
@@ -23,7 +22,6 @@ pub struct Sensors {
 }
 
 impl Sensors {
-    /// The readings of `even`.
     #[must_use]
     pub fn new(even: Even) -> Self {
         let root = Random::new(even.seed);
@@ -36,7 +34,7 @@ impl Sensors {
         let of_day = moment.event.0.div_euclid(1000).rem_euclid(DAY_MILLIS);
         let from_midnight = of_day.min(DAY_MILLIS - of_day);
         let day = from_midnight * 600 / (DAY_MILLIS / 2) - 300;
-        // Two dice: small deviations are common.
+        // The sum of two draws makes small deviations more likely.
         let noise = self.content.between(-25, 25) + self.content.between(-25, 25);
         let far_off = if self.content.chance(FAR_OFF_PER_MILLE) { 1500 } else { 0 };
         level + day + noise + far_off
@@ -55,7 +53,7 @@ impl Sensors {
         out.extend_from_slice(br#"","timestamp":""#);
         instant(&mut out, moment.event);
         let (degrees, hundredths) = (temperature.div_euclid(100), temperature.rem_euclid(100));
-        // Writing to memory cannot fail. No temperature here is below zero, so that the digits are what they seem.
+        // Writing to memory cannot fail. Temperatures are never negative, so the split into digits is correct.
         let _ = write!(
             out,
             r#"","sensor_id":"s{sensor}","temperature":{degrees}.{hundredths:02},"humidity":{}.{},"pressure":{}.{},"#,

@@ -1,8 +1,8 @@
-//! Numbers and instants as text, written by hand because a bench prefills millions. Knows no record.
+//! Formats numbers and timestamps by hand, because benchmarks generate millions of records.
 
 use featuregrid_protocol::time::Timestamp;
 
-/// A number with at least so many digits.
+/// Writes a number, zero-padded to `digits`.
 pub(super) fn number(out: &mut Vec<u8>, mut value: u64, digits: usize) {
     let mut text = [b'0'; 20];
     let mut at = text.len();
@@ -55,11 +55,10 @@ fn date(days: u64) -> (u64, u64, u64) {
 
 #[cfg(test)]
 mod tests {
-    //! Instants are written as they are read.
     use super::*;
 
     #[test]
-    fn instants_read_back() {
+    fn timestamps_round_trip() {
         for days in (0..2_900_000).step_by(61) {
             let ts = Timestamp(days * 86_400_000_000 + days * 29_000 % 86_400_000_000);
             let mut text = Vec::new();

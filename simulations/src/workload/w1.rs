@@ -1,4 +1,4 @@
-//! W1, the reference workload: payments by user, the input of every ingest figure. Knows neither reader nor log.
+//! W1, the reference workload of all ingest benchmarks: payments by user. `payload` writes the JSON.
 //!
 //! Records of about 300 bytes in the shape of a general event envelope (metadata, payload, context), keyed by user over
 //! four partitions. Event times advance evenly over the span and are then moved back by up to `disorder`; the record's
@@ -20,12 +20,11 @@ use payload::{Event, Malformed};
 /// The definitions the workload is made for: one view by user, thirty features.
 pub const DEFINITIONS: &str = include_str!("../../../tests/accept/fraud.yaml");
 
-/// As [`DEFINITIONS`] says.
+/// Must match [`DEFINITIONS`].
 const ALLOWED_LATENESS: Span = Span::seconds(60);
-/// Further back than lateness and disorder together, so that no late record is late by a hair.
+/// More than lateness plus disorder, so that no late record is borderline.
 const LATE_BY: Span = Span::seconds(120);
 
-/// What may be turned.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Parameters {
     /// Equal parameters make equal records.
@@ -51,7 +50,7 @@ pub struct Parameters {
 }
 
 impl Parameters {
-    /// W1 as it is specified, with so many events.
+    /// The standard W1 parameters.
     #[must_use]
     pub fn new(seed: u64, events: u64) -> Self {
         Self {
@@ -79,14 +78,13 @@ pub struct W1 {
     fate_stream: Random,
     content_stream: Random,
     expected: Expected,
-    /// Late records that no partition has allowed yet.
+    /// Late records that were drawn but could not be placed in a partition yet.
     owed: u64,
     malformed: usize,
-    /// Per partition, the largest event time that was sent in good order.
+    /// The maximum accepted event time of each partition.
     newest: Vec<Timestamp>,
 }
 
-/// What a record shall become.
 enum Fate {
     Good,
     Malformed(Malformed),
@@ -94,7 +92,6 @@ enum Fate {
 }
 
 impl W1 {
-    /// The records of `parameters`.
     #[must_use]
     pub fn new(parameters: Parameters) -> Self {
         let root = Random::new(parameters.seed);
@@ -112,7 +109,7 @@ impl W1 {
         }
     }
 
-    /// Where the records produced so far must go.
+    /// Expected outcomes of the records generated so far.
     #[must_use]
     pub fn expected(&self) -> Expected {
         self.expected
@@ -139,7 +136,8 @@ impl W1 {
         *start + Span::millis((passed / 1000) as i64)
     }
 
-    /// The event time of a good record: in disorder, or late where one is owed and certain to be.
+    /// The event time of a valid record. It is shifted back if a late record is pending and this one would certainly be
+    /// late.
     fn event_time(&mut self, partition: PartitionId, disordered: Timestamp) -> Timestamp {
         let newest = &mut self.newest[partition.0 as usize];
         let shifted = disordered - LATE_BY;

@@ -1,4 +1,4 @@
-//! Zipf-distributed ranks in constant time, by an alias table of integers. Knows no user.
+//! Draws Zipf-distributed ranks in constant time, with an integer alias table.
 //!
 //! For the exponent of W1 only additions, multiplications and divisions of floats are used, which are rounded alike
 //! everywhere; `powf` is not, so other exponents are for measurements alone.
@@ -73,7 +73,6 @@ fn weight(rank: u32) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    //! The shares that follow from the definition.
     use super::*;
 
     #[test]

@@ -1,4 +1,4 @@
-//! The JSON of one event, written by hand because a bench prefills millions. Knows no partition and no order.
+//! Writes the JSON of one W1 event by hand, because benchmarks generate millions.
 
 use featuregrid_protocol::time::{Span, Timestamp};
 
@@ -16,24 +16,20 @@ const BYTES: usize = 384;
 /// Beyond every skew a source allows by default.
 const FUTURE: Span = Span::seconds(3600);
 
-/// A way to be of no use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Malformed {
     /// The payload ends in the middle.
     Truncated,
-    /// There is no event timestamp.
     NoTimestamp,
-    /// The event timestamp is words.
+    /// The event timestamp is free text.
     UnreadableTimestamp,
     /// Dated an hour ahead of its record.
     Future,
-    /// An array where an object must stand.
+    /// The payload is an array.
     NotAnObject,
-    /// The amount is a truth value.
     AmountIsBool,
-    /// The amount is words.
+    /// The amount is non-numeric text.
     AmountIsWords,
-    /// The key is null.
     NullKey,
 }
 
@@ -49,7 +45,7 @@ impl Malformed {
         Self::NotAnObject,
     ];
 
-    /// Whether the record itself is in order, and only a view that looks at the field can tell.
+    /// Whether the record passes the source-level checks and is rejected only by a view.
     pub(super) fn is_found_by_the_view(self) -> bool {
         matches!(self, Self::AmountIsBool | Self::AmountIsWords | Self::NullKey)
     }
@@ -63,7 +59,6 @@ pub(super) fn user(user: u32) -> Vec<u8> {
     text
 }
 
-/// What an event holds.
 pub(super) struct Event {
     /// Event time, on a whole millisecond.
     pub(super) ts: Timestamp,
@@ -81,7 +76,7 @@ impl Event {
         Self { ts, user, id: random.next(), parts: random.next(), cents: root * root / 100_000 + 1 }
     }
 
-    /// The event as it should be.
+    /// The valid payload.
     pub(super) fn json(&self, key: &[u8]) -> Vec<u8> {
         let mut out = Vec::with_capacity(BYTES);
         self.metadata(&mut out, Some(self.ts));
@@ -90,7 +85,6 @@ impl Event {
         out
     }
 
-    /// The event, spoilt.
     pub(super) fn malformed(&self, key: &[u8], kind: Malformed) -> Vec<u8> {
         let mut out = Vec::with_capacity(BYTES);
         match kind {
@@ -198,7 +192,6 @@ impl Event {
 
 #[cfg(test)]
 mod tests {
-    //! Amounts are written as people write them.
     use super::*;
 
     #[test]

@@ -1,4 +1,4 @@
-//! W1 is what it says: reproducible, of the declared size and shares, and its own account agrees with the oracle's.
+//! W1 is reproducible, has the declared size and shares, and its expected counts match the reference implementation.
 
 use std::collections::BTreeMap;
 
@@ -46,7 +46,7 @@ fn check(parameters: Parameters) -> Expected {
 }
 
 #[test]
-fn the_oracle_agrees_with_the_account() {
+fn expected_counts_match_reference() {
     let expected = check(Parameters::new(7, 100_000));
     assert_eq!(expected.records, 100_000);
     assert!((900..1100).contains(&expected.late), "{expected:?}");
@@ -55,7 +55,7 @@ fn the_oracle_agrees_with_the_account() {
 }
 
 #[test]
-fn sparse_and_odd_settings_keep_their_account() {
+fn expected_counts_hold_for_extreme_parameters() {
     // Minutes between the records of a partition: a late one waits until its partition allows it.
     check(Parameters { late: 20_000, ..Parameters::new(1, 2_000) });
     check(Parameters { users: 1, span: Span::seconds(30 * 86_400), ..Parameters::new(2, 20_000) });
@@ -66,7 +66,7 @@ fn sparse_and_odd_settings_keep_their_account() {
 }
 
 #[test]
-fn the_definitions_are_the_thirty_features_it_is_made_for() {
+fn definitions_match_workload_constants() {
     let plan = plan();
     assert_eq!(plan.views.iter().map(|view| view.features.len()).collect::<Vec<_>>(), [30]);
     assert_eq!(plan.sources[0].allowed_lateness, ALLOWED_LATENESS);

@@ -1,5 +1,9 @@
-//! The deterministic world: one heap of events, one seed, and everything the nodes touch. Knows no rule of the grid; what
-//! must hold stands in [`crate::invariants`].
+//! The simulator's event loop and environment, driven by one event queue and one seed. The checks are in
+//! [`crate::invariants`].
+//!
+//! - Environment: [`heap`], [`clock`], [`log`], [`store`], [`net`], [`faults`].
+//! - Participants: [`node`], [`message`], [`library`], [`producer`], [`clients`].
+//! - Observation: [`watch`], [`judge`], [`looks`], [`durable`].
 
 pub mod clock;
 pub mod durable;
@@ -53,62 +57,55 @@ pub fn run(plan: &RunPlan, trace: Option<&mut String>) -> RunReport {
     World::new(plan, trace).run()
 }
 
-/// What happens to somebody.
 #[derive(Debug)]
 enum Event {
-    /// A node's turn.
     Turn { node: NodeId, process: u64 },
     /// A message arrives.
     Deliver { to: NodeId, message: Arc<Message> },
-    /// A request reaches the store's objects; the reply may follow.
+    /// The store performs a request; a reply may follow.
     Land { node: NodeId, process: u64, request: StoreRequest, answers: Option<Micros> },
     /// A reply of the store arrives.
     Reply { node: NodeId, process: u64, reply: StoreReply },
-    /// Somebody writes a record.
+    /// The producer appends a record.
     Produce,
-    /// Somebody reads.
+    /// A client sends a read.
     Read,
-    /// Somebody looks at a state.
+    /// A random replica is checked.
     Look,
-    /// The log forgets what has been durable for a while.
+    /// The log deletes records that were snapshotted a while ago.
     Forget,
     /// A fault of the plan begins.
     Fault(usize),
     /// A fault of the plan ends.
     FaultEnd(usize),
-    /// A node starts.
     Start { node: NodeId },
 }
 
-/// What a node's machine does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Power {
-    /// Runs.
     On,
     /// There is no process.
     Off,
-    /// Stands still; what is sent to it waits.
+    /// Paused; incoming messages are queued.
     Frozen,
-    /// Stands still; what is sent to it is lost.
+    /// Paused; incoming messages are lost.
     Suspended,
 }
 
-/// One machine.
 struct Machine {
     power: Power,
     clock: Clock,
-    /// Counts processes: replies to an older one find nobody.
+    /// Number of the current process; replies to earlier ones are dropped.
     process: u64,
     node: Option<Node>,
-    /// What waits while it is frozen.
+    /// Events deferred while the machine is paused.
     asleep: Vec<Event>,
     stalled: BTreeSet<PartitionId>,
-    /// Total time it stood still: a hold may be longer by that.
+    /// Total time paused or disconnected from the store; extends the bound on holds.
     still: Micros,
     still_since: Option<Micros>,
 }
 
-/// Everything.
 struct World<'p, 't> {
     plan: &'p RunPlan,
     heap: Heap<Event>,
@@ -123,20 +120,20 @@ struct World<'p, 't> {
     producer: Producer,
     clients: Clients,
     watch: Watch<'t>,
-    /// Who owns what, and up to where it is durable.
+    /// Owners and durable offsets of the ranges.
     durable: Durable,
     entries: BTreeMap<ControlIndex, ControlEntry>,
-    /// Which text is applied next.
+    /// Index of the next definitions to apply.
     text: usize,
-    /// Nobody writes before this.
+    /// No records are produced before this time.
     quiet_until: Micros,
-    /// Until when the log forgets whatever is durable.
+    /// End of the short retention.
     forgetful_until: Micros,
-    /// What was durable when it last looked.
+    /// The durable offsets at the last retention run.
     forgettable: OffsetVector,
     /// Faults are over.
     healed: bool,
-    /// Total time the store was out: a hold may be longer by that.
+    /// Total duration of store outages; extends the bound on holds.
     outage: Micros,
     outage_since: Option<Micros>,
 }
@@ -254,7 +251,7 @@ impl<'p, 't> World<'p, 't> {
                 match machine.power {
                     Power::On => self.with_node(node, |node, around| node.on_store(around, &reply)),
                     Power::Off => {}
-                    // A reply that nobody takes in time is a timeout for whoever wakes, so it waits in both.
+                    // Defer the reply in both states: a real request would still complete, at least with a timeout.
                     Power::Frozen | Power::Suspended => machine.asleep.push(Event::Reply { node, process, reply }),
                 }
             }
@@ -288,7 +285,7 @@ impl<'p, 't> World<'p, 't> {
         self.heap.push(now, Event::Turn { node, process });
     }
 
-    /// Lets a node act, and performs what it wants done.
+    /// Calls a node and performs the resulting actions.
     fn with_node(&mut self, id: NodeId, act: impl FnOnce(&mut Node, &mut Around<'_>)) {
         let now = self.heap.now();
         let machine = &mut self.machines[id.0 as usize];
@@ -369,7 +366,7 @@ impl<'p, 't> World<'p, 't> {
             let what = if matches!(request, StoreRequest::Get { .. }) { "reads" } else { "writes" };
             self.watch.note(now, node.0, what, id.count, || format!("{key}: {fate:?}"));
             if matches!((key, fate.says), (Key::Decision(_), Some(_))) {
-                // While the store keeps a decision to itself nobody can end a hold.
+                // No hold can end while the store withholds the decision.
                 self.outage += fate.lands.unwrap_or(fate.answers) - now;
             }
         }
@@ -425,7 +422,7 @@ impl<'p, 't> World<'p, 't> {
         }
     }
 
-    /// An object stands: what that means to bystanders.
+    /// Reports a successful write to the observers.
     fn written(&mut self, key: &Key, class: WriteClass, body: &[u8]) {
         let now = self.heap.now();
         match key {
@@ -453,7 +450,7 @@ impl<'p, 't> World<'p, 't> {
                     format!("{range} {} {:?} {:?} at {} {v:?}", manifest.epoch, class, manifest.owner, manifest.index)
                 });
                 let before = self.durable.write_manifest(manifest.clone());
-                // Whoever wanted it there is content.
+                // A requested move is complete once its target owns the range.
                 self.wishes
                     .ranges
                     .retain(|wished, to| wished != range || manifest.owner.map(|it| it.node) != Some(*to));
@@ -473,7 +470,7 @@ impl<'p, 't> World<'p, 't> {
                 let Ok(lease) = codec::decode::<Lease>(body) else { return };
                 let moved = self.durable.write_record(*life, lease.record);
                 moved.iter().for_each(|range| self.show_durable(*range));
-                // One of them stands for all: each is restored in the end.
+                // Check one range as a sample; each is restored eventually.
                 let pick = self.random.below(moved.len().max(1) as u64) as usize;
                 if let Some(stands) = moved.get(pick).and_then(|range| self.durable.stands(*range)) {
                     self.look_at_manifest(&stands);
@@ -483,7 +480,7 @@ impl<'p, 't> World<'p, 't> {
         }
     }
 
-    /// An object is gone.
+    /// Reports a deletion to the observers.
     fn removed(&mut self, key: &Key) {
         self.watch.mark("parts_removed");
         let Key::Part(range, part) = key else { return };
@@ -494,7 +491,7 @@ impl<'p, 't> World<'p, 't> {
 
     fn in_force(&mut self, entry: &ControlEntry, at: OffsetVector) {
         let previous = self.judge.latest().cloned();
-        // A text of the library compiles after every other: its own test says so.
+        // A unit test checks that each text compiles after every other.
         if let Ok(plan) = self.library.plan(entry.change.definitions(), previous.as_deref(), entry.index) {
             self.judge.activate(at, plan);
         }
@@ -519,7 +516,7 @@ impl<'p, 't> World<'p, 't> {
         }
     }
 
-    /// How much longer than usual a hold may be that began then.
+    /// The extra time allowed for a hold that began at `since`.
     fn excuse(&self, node: NodeId, since: Micros) -> Micros {
         let now = self.heap.now();
         let machine = &self.machines[node.0 as usize];

@@ -1,5 +1,4 @@
-//! What happens next: a heap of events in order of (time, sequence), so that equal times keep the order they were
-//! planned in. Knows nothing of what the events mean.
+//! The event queue, ordered by (time, sequence) so that simultaneous events keep their insertion order.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -7,7 +6,6 @@ use std::collections::BinaryHeap;
 /// Simulated microseconds since the run began.
 pub type Micros = i64;
 
-/// Events by time, then by the order they were pushed in.
 #[derive(Debug)]
 pub struct Heap<E> {
     entries: BinaryHeap<Reverse<Entry<E>>>,
@@ -55,7 +53,7 @@ impl<E> Heap<E> {
         self.now
     }
 
-    /// Plans `event`; a time that has passed means now.
+    /// Schedules `event`; a time in the past means now.
     pub fn push(&mut self, at: Micros, event: E) {
         self.sequence += 1;
         self.entries.push(Reverse(Entry { at: at.max(self.now), sequence: self.sequence, event }));
@@ -72,13 +70,11 @@ impl<E> Heap<E> {
         Some(entry.event)
     }
 
-    /// Events planned.
     #[must_use]
     pub fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// Whether nothing is planned.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
@@ -87,7 +83,6 @@ impl<E> Heap<E> {
 
 #[cfg(test)]
 mod tests {
-    //! Equal times keep their order; time never runs backwards.
     use super::*;
 
     #[test]

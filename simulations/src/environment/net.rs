@@ -1,4 +1,4 @@
-//! The network between nodes: when, how often and whether a message arrives. Knows no message: the world keeps them.
+//! The simulated network: decides whether, when and how often a message is delivered.
 
 use featuregrid_protocol::ids::NodeId;
 use serde::{Deserialize, Serialize};
@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::heap::Micros;
 use crate::random::Random;
 
-/// What a message is, as far as a rule of a scenario can tell.
+/// The message classes that scenario rules can match.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum MessageClass {
@@ -16,11 +16,11 @@ pub enum MessageClass {
     Subscribed,
     /// Rows.
     Frame,
-    /// What a receiver says back: progress, gaps.
+    /// A receiver's ack or nack.
     Receipt,
     /// A control entry's report.
     Report,
-    /// Proof of life, and hints.
+    /// Liveness signal and ownership hint.
     Heartbeat,
     /// A step of a planned move.
     Move,
@@ -28,7 +28,7 @@ pub enum MessageClass {
     Read,
 }
 
-/// How the network behaves as a whole, per mille of messages.
+/// Network-wide fault rates, per mille of messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NetWeather {
@@ -54,37 +54,32 @@ pub struct NetRule {
     /// Only of this class.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub class: Option<MessageClass>,
-    /// The first so many that match are left alone.
+    /// Number of matching messages to skip first.
     #[serde(default)]
     pub skip: u32,
-    /// So many after those are treated.
+    /// Number of messages affected after those.
     pub count: u32,
-    /// How.
     pub treat: NetTreat,
 }
 
-/// What a rule does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum NetTreat {
     /// Never arrives.
     Drop,
-    /// Arrives so many milliseconds later.
+    /// Delayed by this many milliseconds.
     DelayMs(u32),
-    /// Arrives at once, and again so many milliseconds later.
+    /// Delivered normally, and again after this many milliseconds.
     AgainMs(u32),
 }
 
 /// A directed cut between two nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Cut {
-    /// From whom.
     pub from: NodeId,
-    /// To whom.
     pub to: NodeId,
 }
 
-/// The network's state.
 #[derive(Debug)]
 pub struct SimNet {
     random: Random,
@@ -96,13 +91,12 @@ pub struct SimNet {
 }
 
 impl SimNet {
-    /// A calm network.
+    /// A network without faults.
     #[must_use]
     pub fn new(random: Random) -> Self {
         Self { random, weather: NetWeather::default(), cuts: Vec::new(), rules: Vec::new(), sent: 0, lost: 0 }
     }
 
-    /// Changes how it behaves from now on.
     pub fn set_weather(&mut self, weather: NetWeather) {
         self.weather = weather;
     }
@@ -197,7 +191,6 @@ impl SimNet {
 
 #[cfg(test)]
 mod tests {
-    //! Cuts are one-way; rules count.
     use super::*;
 
     #[test]

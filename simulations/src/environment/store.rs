@@ -1,5 +1,5 @@
-//! The object store: conditional writes with their four outcomes, delays and outages. A write whose outcome is unknown
-//! may have landed, never land, or land seconds later. Knows nothing of who writes what, but the kind of an object.
+//! The simulated object store: conditional writes with four outcomes, delays and outages. A write with an unknown
+//! outcome may be applied immediately, seconds later or never.
 
 use std::collections::BTreeSet;
 
@@ -16,37 +16,37 @@ use serde::{Deserialize, Serialize};
 use super::heap::Micros;
 use crate::random::Random;
 
-/// What a write is about, as far as a rule of a scenario can tell.
+/// The write classes that scenario rules can match.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum WriteClass {
-    /// A manifest with a higher epoch than the one that stands.
+    /// A manifest with a higher epoch than the stored one.
     Claim,
     /// A manifest without an owner.
     Release,
     /// Any other manifest.
     Commit,
-    /// A lease of its holder.
+    /// A lease written by its holder.
     Lease,
     /// A lease that a successor fences.
     Fence,
     /// An entry of the control log.
     Entry,
-    /// What became of it.
+    /// The decision on an entry.
     Decision,
     /// Immutable data.
     Part,
 }
 
-/// How the store behaves as a whole, per mille of requests.
+/// Store-wide fault rates, per mille of requests.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct StoreWeather {
-    /// Nothing is answered; nothing lands.
+    /// No request is performed or answered.
     pub outage: bool,
-    /// Writes that land, at once or late, and answer nothing.
+    /// Writes that are applied, immediately or late, without a reply.
     pub unknown_applied: u32,
-    /// Writes that never land and answer nothing.
+    /// Writes that are neither applied nor answered.
     pub unknown_lost: u32,
     /// Writes answered by 409.
     pub conflict: u32,
@@ -64,50 +64,44 @@ pub struct StoreRule {
     pub node: Option<u32>,
     /// Only of this class.
     pub class: WriteClass,
-    /// The first so many that match are left alone.
+    /// Number of matching writes to skip first.
     #[serde(default)]
     pub skip: u32,
-    /// So many after those are treated.
+    /// Number of writes affected after those.
     pub count: u32,
-    /// How.
     pub treat: StoreTreat,
 }
 
-/// What a rule does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum StoreTreat {
-    /// Answers nothing, and lands so many milliseconds later.
+    /// No reply; applied after this many milliseconds.
     UnknownLandsMs(u32),
-    /// Answers nothing and never lands.
+    /// No reply; never applied.
     UnknownLost,
     /// 409.
     Conflict,
-    /// Lands and answers so many milliseconds later.
+    /// Applied and answered after this many milliseconds.
     DelayMs(u32),
 }
 
-/// What will happen to one request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Fate {
-    /// When it reaches the objects, if ever.
+    /// When the request is performed, if ever.
     pub lands: Option<Micros>,
     /// When the reply arrives.
     pub answers: Micros,
-    /// What the reply says; `None`: what happened.
+    /// A failure that replaces the real reply.
     pub says: Option<Says>,
 }
 
-/// A reply that does not tell what happened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Says {
-    /// Timeout.
     Nothing,
     /// 409.
     Conflict,
 }
 
-/// The store's state.
 #[derive(Debug)]
 pub struct SimStore {
     random: Random,
@@ -121,7 +115,7 @@ pub struct SimStore {
 }
 
 impl SimStore {
-    /// An empty, well store.
+    /// An empty store without faults.
     #[must_use]
     pub fn new(random: Random) -> Self {
         Self {
@@ -134,12 +128,10 @@ impl SimStore {
         }
     }
 
-    /// Changes how it behaves from now on.
     pub fn set_weather(&mut self, weather: StoreWeather) {
         self.weather = weather;
     }
 
-    /// How it behaves.
     #[must_use]
     pub fn weather(&self) -> StoreWeather {
         self.weather
@@ -155,7 +147,7 @@ impl SimStore {
         self.rules.retain(|(other, _)| *other != name);
     }
 
-    /// Whether a node cannot reach it from now on.
+    /// Disconnects or reconnects a node.
     pub fn cut_off(&mut self, node: NodeId, is_cut_off: bool) {
         if is_cut_off {
             self.cut_off.insert(node);
@@ -164,7 +156,7 @@ impl SimStore {
         }
     }
 
-    /// Ends every fault; what is on its way still lands.
+    /// Ends all faults; requests in flight are still performed.
     pub fn heal(&mut self) {
         self.weather = StoreWeather::default();
         self.rules.clear();
@@ -177,12 +169,11 @@ impl SimStore {
         self.objects.object(key)
     }
 
-    /// Every object.
     pub fn objects(&self) -> impl Iterator<Item = (&Key, &Object)> {
         self.objects.iter()
     }
 
-    /// Decides what will happen to a request made at `now`.
+    /// Draws the timing and failure of a request made at `now`.
     pub fn fate(&mut self, now: Micros, node: NodeId, request: &StoreRequest) -> Fate {
         let deadline = now + request.deadline().0;
         let usual = now + self.random.between(1_000, 8_000);
@@ -206,7 +197,7 @@ impl SimStore {
                     StoreTreat::DelayMs(ms) => plain(usual + i64::from(ms) * 1_000),
                 };
             }
-            // A broken connection says as little as a timeout, but sooner.
+            // A broken connection leaves the outcome unknown like a timeout, but fails sooner.
             let broken = |fate: Fate, errors: &mut Random| Fate {
                 answers: if errors.chance(500) { usual + back } else { fate.answers },
                 ..fate
@@ -228,12 +219,11 @@ impl SimStore {
         plain(usual + extra)
     }
 
-    /// Performs a request that reaches the objects at `now`; the reply says what happened.
+    /// Performs a request and returns its real reply.
     pub fn land(&mut self, now: Micros, request: &StoreRequest) -> StoreReply {
         self.objects.perform(Monotonic(now), request)
     }
 
-    /// The reply to a request that tells nothing of what happened.
     #[must_use]
     pub fn say(request: &StoreRequest, says: Says) -> StoreReply {
         match request {
@@ -247,12 +237,11 @@ impl SimStore {
         }
     }
 
-    /// What a write is about.
     #[must_use]
     pub fn class(&self, key: &Key, body: &[u8]) -> WriteClass {
         match key {
             Key::Control(_) => WriteClass::Entry,
-            // Beginnings, topics, ends and the event history are written by shells, not by what is simulated.
+            // Start offsets, topics, log ends and the event history are written only by code that is not simulated.
             Key::Decision(_) | Key::Begin(_) | Key::Topic(_) | Key::LogEnds | Key::Bookmark(_) => WriteClass::Decision,
             Key::Part(..) | Key::History(_) => WriteClass::Part,
             Key::Lease(_) => match codec::decode::<Lease>(body) {

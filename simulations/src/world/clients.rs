@@ -1,5 +1,5 @@
-//! Who reads: any key at any node, at now or at a near instant, often with the token of an earlier answer. Knows no
-//! placement, so most reads arrive at a node that does not own the key.
+//! Simulated clients. They read random keys at random nodes, now or at a nearby time, often with the token of an
+//! earlier reply. They ignore placement, so most reads reach a node that does not own the key.
 
 use featuregrid_oracle::AsOf;
 use featuregrid_protocol::ids::NodeId;
@@ -44,9 +44,9 @@ impl Clients {
         let wall = Timestamp(EPOCH.0 + now);
         let as_of = match self.random.below(10) {
             0..5 => AsOf::Now(wall),
-            // Whole seconds meet the edges of windows and tiles.
+            // Whole seconds hit the edges of windows and tiles.
             5 => AsOf::At(Timestamp(wall.0 / 1_000_000 * 1_000_000 + self.random.between(-2, 2) * 1_000_000)),
-            // Tenths of seconds meet events.
+            // Tenths of seconds hit event times.
             6 => AsOf::At(Timestamp(wall.0 / 100_000 * 100_000 - self.random.between(0, 15) * 100_000)),
             7..9 => AsOf::At(Timestamp(wall.0 + self.random.between(-4_000_000, 3_000_000))),
             _ => AsOf::At(Timestamp(wall.0 + self.random.between(5_000_000, 70_000_000))),
@@ -58,7 +58,7 @@ impl Clients {
 
     fn user(&mut self) -> u64 {
         let keys = u64::from(self.workload.keys.max(1));
-        // Now and then one that nobody wrote about.
+        // The minimum of two draws favours the hot users.
         self.random.below(keys + 1).min(self.random.below(keys))
     }
 
@@ -69,7 +69,6 @@ impl Clients {
 }
 
 impl World<'_, '_> {
-    /// A client reads.
     pub(super) fn client_read(&mut self) {
         let now = self.heap.now();
         let on = |machine: &super::Machine| matches!(machine.power, Power::On);
@@ -82,7 +81,7 @@ impl World<'_, '_> {
         self.heap.push(now + pause, Event::Read);
     }
 
-    /// A read was answered.
+    /// Records the token of a reply and checks the reply.
     pub(super) fn judge_read(&mut self, answer: &ReadAnswer) {
         let client = answer.read.id as usize % self.clients.tokens.len();
         self.clients.tokens[client].raise(&answer.v);
@@ -90,7 +89,7 @@ impl World<'_, '_> {
         self.compare(answer);
     }
 
-    /// The oracle says what an answer must be.
+    /// Compares a reply with the reference implementation.
     pub(super) fn compare(&mut self, answer: &ReadAnswer) {
         let now = self.heap.now();
         let ReadAnswer { read, node, v, reading } = answer;

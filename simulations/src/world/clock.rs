@@ -1,4 +1,4 @@
-//! A node's clock: runs at its own rate, up to 5 % off the world's. Knows no other node's.
+//! A node's clock, which drifts by up to 5 % from simulated time.
 
 use featuregrid_actors::ports::Monotonic;
 use featuregrid_protocol::time::{Span, Timestamp};
@@ -6,7 +6,6 @@ use featuregrid_protocol::time::{Span, Timestamp};
 use super::EPOCH;
 use crate::environment::heap::Micros;
 
-/// One node's clocks.
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
     ppm: i64,
@@ -26,19 +25,18 @@ impl Clock {
         (self.local, self.since, self.ppm) = (self.local_at(now), now, i64::from(ppm));
     }
 
-    /// Its monotonic clock.
     #[must_use]
     pub fn monotonic(&self, now: Micros) -> Monotonic {
         Monotonic(self.local_at(now))
     }
 
-    /// The same for machines that take time as a timestamp of which only differences count.
+    /// The monotonic clock as a timestamp, for state machines that only use differences.
     #[must_use]
     pub fn feed_time(&self, now: Micros) -> Timestamp {
         Timestamp(self.local_at(now))
     }
 
-    /// Its wall clock: set right at the start, and off by what its rate has made since.
+    /// The wall clock: simulated time plus the drift since the last rate change.
     #[must_use]
     pub fn wall(&self, now: Micros) -> Timestamp {
         EPOCH + Span(now + (now - self.since) * self.ppm / 1_000_000)
@@ -51,11 +49,10 @@ impl Clock {
 
 #[cfg(test)]
 mod tests {
-    //! A fast clock gains; changing its rate never makes it jump.
     use super::*;
 
     #[test]
-    fn a_rate_change_is_no_jump() {
+    fn rate_change_keeps_monotonic_clock_continuous() {
         let mut clock = Clock::new(100, 50_000);
         assert_eq!(clock.monotonic(1_000_000), Monotonic(100 + 1_050_000));
         clock.set_rate(1_000_000, -50_000);

@@ -1,5 +1,5 @@
-//! What anybody could read from the store about ownership and durability: manifests, the records of leases that move them on,
-//! and manifests on their way. Knows no node.
+//! Tracks ownership and durable offsets in the store: manifests, the lease records that advance them, and manifests in
+//! flight.
 
 use std::collections::BTreeMap;
 
@@ -14,12 +14,11 @@ use featuregrid_protocol::range::RangeId;
 use super::World;
 use crate::invariants::Fact;
 
-/// The manifests that stand, and what belongs to them.
 #[derive(Debug, Default)]
 pub(super) struct Durable {
     manifests: BTreeMap<RangeId, Manifest>,
     records: BTreeMap<Incarnation, NodeRecord>,
-    /// Up to where each range is durable, as it was shown last.
+    /// The durable offsets last reported to the invariants.
     shown: BTreeMap<RangeId, OffsetVector>,
     /// Manifests that were sent and have not arrived.
     in_flight: BTreeMap<RequestId, (PutCondition, Manifest)>,
@@ -31,7 +30,7 @@ impl Durable {
         self.manifests.get(&range)
     }
 
-    /// The manifest of a range, moved on by its owner's record.
+    /// The manifest of a range, advanced by its owner's lease record.
     pub(super) fn stands(&self, range: RangeId) -> Option<Manifest> {
         let mut manifest = self.manifests.get(&range)?.clone();
         let record = manifest.owner.and_then(|owner| self.records.get(&owner));
@@ -39,17 +38,17 @@ impl Durable {
         Some(manifest)
     }
 
-    /// Up to where a range is durable.
+    /// The durable offsets of a range.
     pub(super) fn v(&self, range: RangeId) -> OffsetVector {
         self.shown.get(&range).cloned().unwrap_or_default()
     }
 
-    /// A manifest landed: what stood there before.
+    /// Records a written manifest and returns the previous one.
     pub(super) fn write_manifest(&mut self, manifest: Manifest) -> Option<Manifest> {
         self.manifests.insert(manifest.range, manifest)
     }
 
-    /// A lease landed: the ranges of which its record says something else than before.
+    /// Records a written lease and returns the ranges whose offsets may have changed.
     pub(super) fn write_record(&mut self, life: Incarnation, record: NodeRecord) -> Vec<RangeId> {
         let before = self.records.insert(life, record.clone()).unwrap_or_default();
         if before == record {
@@ -61,7 +60,7 @@ impl Durable {
         ranges
     }
 
-    /// A write has left, and will arrive.
+    /// Tracks a write that was sent and will reach the store.
     pub(super) fn leaves(&mut self, request: &StoreRequest) {
         if let StoreRequest::Put { id, key: Key::Manifest(_), body, condition } = request
             && let Ok(manifest) = codec::decode::<Manifest>(body)
@@ -70,12 +69,11 @@ impl Durable {
         }
     }
 
-    /// It has.
     pub(super) fn arrives(&mut self, request: &StoreRequest) {
         self.in_flight.remove(&request.id());
     }
 
-    /// The manifest that stands as this version, and those on their way that would replace it.
+    /// The current manifest, and those in flight whose condition matches the current version.
     pub(super) fn live_or_in_flight(&self, range: RangeId, standing: Option<&Etag>) -> Vec<&Manifest> {
         let may_land = |condition: &PutCondition| match condition {
             PutCondition::Absent => standing.is_none(),
@@ -87,7 +85,7 @@ impl Durable {
 }
 
 impl World<'_, '_> {
-    /// A manifest or a record landed: up to where a range is durable now.
+    /// Reports the durable offsets of a range to the invariants.
     pub(super) fn show_durable(&mut self, range: RangeId) {
         let Some(stands) = self.durable.stands(range) else { return };
         let after = offsets(&stands.positions);

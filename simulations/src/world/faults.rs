@@ -1,4 +1,4 @@
-//! Faults of a plan: what each does to the world, and how everything is well again. Knows no node's inside.
+//! Starts and ends the faults of a plan, and waits for recovery after the last one.
 
 use featuregrid_protocol::ids::{Incarnation, NodeId, PartitionId};
 use featuregrid_protocol::position::OffsetVector;
@@ -11,11 +11,10 @@ use crate::environment::store::StoreWeather;
 use crate::invariants::Fact;
 use crate::plan::FaultKind;
 
-/// How long a log with short retention keeps what is durable.
+/// How long a log with short retention keeps records below the durable offsets.
 const FORGET_AFTER: Micros = 1_000_000;
 
 impl World<'_, '_> {
-    /// A fault begins.
     pub(super) fn begin_fault(&mut self, at: usize) {
         let (now, kind) = (self.heap.now(), &self.plan.faults[at].kind);
         *self.watch.report.faults.entry(kind.name()).or_default() += 1;
@@ -101,7 +100,7 @@ impl World<'_, '_> {
         }
     }
 
-    /// A fault ends; what was healed before has ended already.
+    /// Ends a fault, unless all faults were already healed.
     pub(super) fn end_fault(&mut self, at: usize) {
         if self.healed {
             return;
@@ -193,7 +192,7 @@ impl World<'_, '_> {
         }
     }
 
-    /// Up to where every range is durable.
+    /// The minimum durable offsets over all ranges.
     fn least_durable(&self) -> OffsetVector {
         let ranges = RangeId::split_evenly(self.plan.cluster.ranges);
         let least = |partition| ranges.iter().map(|range| self.durable.v(*range).get(partition)).min().unwrap_or(0);
@@ -206,7 +205,7 @@ impl World<'_, '_> {
         }
     }
 
-    /// The log forgets what was durable a moment ago: whoever restored it then has begun to read what follows.
+    /// Deletes the records that were durable one interval ago. A node that restored then has started to read by now.
     pub(super) fn forget_in_time(&mut self) {
         let now = self.heap.now();
         self.forget();
@@ -235,7 +234,7 @@ impl World<'_, '_> {
         self.watch.note(now, 0, "healed", 0, String::new);
     }
 
-    /// After the last fault: runs until everything is well, at most as long as the plan allows.
+    /// Runs after the last fault until the cluster has recovered or the plan's time limit is reached.
     pub(super) fn live(&mut self, since: Micros) {
         let until = since + i64::from(self.plan.liveness_ms) * 1_000;
         let mut missing = Vec::new();
@@ -254,7 +253,7 @@ impl World<'_, '_> {
         self.watch.observe(now, &Fact::End { missing: &missing });
     }
 
-    /// What is not well yet.
+    /// The unmet liveness conditions.
     fn missing(&self) -> Vec<String> {
         let mut missing = Vec::new();
         let newest = self.judge.latest().map(|plan| plan.index);

@@ -1,4 +1,4 @@
-//! The oracle beside the world: told of every record and activation, asked about every answer. Knows no node.
+//! Feeds all records and activations to the reference implementation and queries it for expected results.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,21 +12,17 @@ use featuregrid_protocol::range::RangeId;
 
 use super::log::LogRecord;
 
-/// The oracle and what it was told.
 #[derive(Debug, Default)]
 pub struct Judge {
     oracle: Oracle,
     plans: BTreeMap<ControlIndex, Arc<Plan>>,
 }
 
-/// What the oracle says about a range at one (control index, offset vector).
+/// Expected counters per partition and applied rows per view, for a range at one control index and offset vector.
 pub type RangeTruth = (BTreeMap<PartitionId, PartitionCounters>, Vec<(Arc<str>, u64)>);
 
 impl Judge {
-    /// A record was appended.
-    ///
-    /// # Errors
-    /// See [`OracleError`].
+    /// Records an appended log record.
     pub fn record(&mut self, partition: PartitionId, record: &LogRecord) -> Result<(), OracleError> {
         let payload = record.payload.as_ref().map(|payload| payload.to_vec());
         let LogRecord { offset, timestamp: log_timestamp, admit, .. } = *record;
@@ -51,10 +47,7 @@ impl Judge {
         self.plans.get(&index)
     }
 
-    /// What a read must answer.
-    ///
-    /// # Errors
-    /// See [`OracleError`].
+    /// The expected result of a read.
     pub fn read(
         &mut self,
         index: ControlIndex,
@@ -66,10 +59,7 @@ impl Judge {
         self.oracle.cut(index, v)?.read(view, key, as_of)
     }
 
-    /// What the accounting and the applied rows of a range must be.
-    ///
-    /// # Errors
-    /// See [`OracleError`].
+    /// The expected counters and applied rows of a range.
     pub fn range(&mut self, index: ControlIndex, v: &OffsetVector, range: RangeId) -> Result<RangeTruth, OracleError> {
         let cut = self.oracle.cut(index, v)?;
         let mut rows = Vec::new();

@@ -1,4 +1,4 @@
-//! Definitions of the simulated grid, and their plans: compiled once per run, whoever asks. Knows no control log.
+//! The definitions of the simulated cluster, and a cache that compiles each plan once per run.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,10 +23,7 @@ pub struct Library {
 }
 
 impl Library {
-    /// The plan of a text as entry `index` after `previous`.
-    ///
-    /// # Errors
-    /// The text's mistakes.
+    /// Compiles a text as entry `index` after `previous`.
     pub fn plan(&mut self, text: &str, previous: Option<&Plan>, index: ControlIndex) -> Result<Arc<Plan>, String> {
         let key = (xxh3_64(text.as_bytes()), index, previous.map(|plan| plan.index));
         if let Some(plan) = self.plans.get(&key) {
@@ -39,11 +36,10 @@ impl Library {
 
 #[cfg(test)]
 mod tests {
-    //! Every text compiles after every other.
     use super::*;
 
     #[test]
-    fn every_text_follows_every_other() {
+    fn every_text_compiles_after_every_other() {
         let mut library = Library::default();
         for before in TEXTS {
             let first = library.plan(before, None, ControlIndex(0)).unwrap();

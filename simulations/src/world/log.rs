@@ -1,5 +1,4 @@
-//! The source's log: partitions of records with sparse offsets, leader epochs and retention. Knows nothing of who
-//! reads it; fetch delays belong to the world.
+//! A simulated Kafka topic: partitions with sparse offsets, leader epochs and retention.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,7 +6,6 @@ use std::sync::Arc;
 use featuregrid_protocol::ids::{LeaderEpoch, Offset, PartitionId, TopicId};
 use featuregrid_protocol::time::Timestamp;
 
-/// One record as it stands in the log.
 #[derive(Clone, Debug)]
 pub struct LogRecord {
     /// Its offset; the next record's is larger by one or more.
@@ -20,10 +18,9 @@ pub struct LogRecord {
     pub payload: Option<Arc<[u8]>>,
 }
 
-/// What a fetch answers.
 #[derive(Clone, Debug)]
 pub enum Fetched<'a> {
-    /// Records from the offset asked for, and the offset to ask for next (holes included).
+    /// Records from the requested offset on.
     Records {
         /// In order of offset.
         records: &'a [LogRecord],
@@ -32,7 +29,7 @@ pub enum Fetched<'a> {
         /// The leader that answered.
         leader_epoch: LeaderEpoch,
     },
-    /// The log no longer begins that early: retention has passed.
+    /// Retention has deleted the requested offset.
     OutOfRange {
         /// Its first offset now.
         earliest: Offset,
@@ -41,7 +38,6 @@ pub enum Fetched<'a> {
     Unknown,
 }
 
-/// One partition.
 #[derive(Clone, Debug, Default)]
 pub struct Partition {
     records: Vec<LogRecord>,
@@ -65,7 +61,7 @@ impl Partition {
         self.next
     }
 
-    /// Everything ever appended, retention or not: what the oracle folds.
+    /// All records ever appended, including deleted ones; the input of the reference implementation.
     #[must_use]
     pub fn history(&self) -> &[LogRecord] {
         &self.records
@@ -86,19 +82,17 @@ impl SimLog {
         Self { topic, partitions: (0..partitions).map(|p| (PartitionId(p), Partition::default())).collect() }
     }
 
-    /// The topic's identity.
     #[must_use]
     pub fn topic(&self) -> TopicId {
         self.topic
     }
 
-    /// Every partition.
     #[must_use]
     pub fn partitions(&self) -> &BTreeMap<PartitionId, Partition> {
         &self.partitions
     }
 
-    /// Adds an empty partition, as an operator who raises the count does.
+    /// Adds an empty partition.
     pub fn add_partition(&mut self) -> PartitionId {
         let partition = PartitionId(self.partitions.len() as u32);
         self.partitions.insert(partition, Partition::default());
@@ -164,13 +158,12 @@ impl SimLog {
 
 #[cfg(test)]
 mod tests {
-    //! Holes are stepped over, and retention is said, never skipped.
     use super::*;
 
     const P: PartitionId = PartitionId(0);
 
     #[test]
-    fn a_fetch_steps_over_holes_and_names_retention() {
+    fn fetch_skips_gaps_and_reports_retention() {
         let mut log = SimLog::new(TopicId([1; 16]), 1);
         for hole in [0, 2, 0] {
             log.append(P, hole, Timestamp(0), None);

@@ -1,5 +1,4 @@
-//! Looks at states: the canonical bytes of a range on a node now and then, every manifest that lands, and everything at
-//! the end. Knows no reader of them.
+//! State inspections: a random replica periodically, every written manifest, and all replicas at the end of a run.
 
 use std::sync::Arc;
 
@@ -20,11 +19,10 @@ use super::{EPOCH, Event, Power, World};
 use crate::environment::heap::Micros;
 use crate::invariants::Fact;
 
-/// Somebody looks this often.
 const LOOK_EVERY: Micros = 350_000;
 
 impl World<'_, '_> {
-    /// Looks at some range of some node.
+    /// Inspects a random replica and schedules the next inspection.
     pub(super) fn look(&mut self) {
         let now = self.heap.now();
         let node = NodeId(self.random.below(self.machines.len() as u64) as u32);
@@ -42,7 +40,6 @@ impl World<'_, '_> {
         self.heap.push(now + LOOK_EVERY, Event::Look);
     }
 
-    /// Looks at every copy.
     pub(super) fn look_at_everything(&mut self) {
         for node in (0..self.machines.len() as u32).map(NodeId) {
             let host = self.machines[node.0 as usize].node.as_ref();
@@ -54,7 +51,7 @@ impl World<'_, '_> {
         }
     }
 
-    /// Compares a copy's state, and what it answers for some of its keys.
+    /// Checks a replica's state and reads some of its keys.
     fn look_at(&mut self, node: NodeId, range: RangeId, keys: usize) {
         let Some(host) = self.machines[node.0 as usize].node.as_mut() else { return };
         let me = host.me;
@@ -70,7 +67,7 @@ impl World<'_, '_> {
         }
     }
 
-    /// Reads what no client asked for.
+    /// Reads a key directly from the shard and checks the result.
     fn probe(&mut self, node: NodeId, snapshot: &RangeSnapshot, page: &SnapshotPage, at: Timestamp) {
         let Some(host) = self.machines[node.0 as usize].node.as_mut() else { return };
         let plan = self.judge.plan(snapshot.head.index);
@@ -121,7 +118,7 @@ impl World<'_, '_> {
         self.watch.observe(now, &fact);
     }
 
-    /// A range stood up: its pages are shown as they are. A walk over it would be the first, and the node's own is to be that.
+    /// Reports the page digest of a restored range. Takes no snapshot, because the node's own scan must be the first.
     pub(super) fn look_at_recovered(&mut self, node: NodeId, range: RangeId, version: Nonce) {
         let Some(host) = self.machines[node.0 as usize].node.as_mut() else { return };
         let me = host.me;
@@ -136,7 +133,7 @@ impl World<'_, '_> {
         self.watch.observe(self.heap.now(), &Fact::Recovered { node: me, range, version, index, v: &v, state });
     }
 
-    /// A manifest landed: it is restored into an empty shard, and compared like any other state.
+    /// Restores a manifest into an empty shard and checks the state.
     pub(super) fn look_at_manifest(&mut self, manifest: &Manifest) {
         let now = self.heap.now();
         if manifest.parts.is_empty() {

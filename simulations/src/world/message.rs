@@ -1,5 +1,4 @@
-//! What nodes of the simulated grid send each other. The grid's own messages, and what stands in for gossip and the
-//! read path. Knows no delivery.
+//! Messages between simulated nodes: the product's own, and substitutes for gossip and the read path.
 
 use featuregrid_actors::feed::Opinion;
 use featuregrid_actors::feed::messages::{ToReader, ToReceiver};
@@ -12,68 +11,53 @@ use featuregrid_protocol::range::RangeId;
 
 use crate::environment::net::MessageClass;
 
-/// One message.
 #[derive(Clone, Debug)]
 pub enum Message {
-    /// Protocols B and C, for one life.
+    /// Protocols B and C, addressed to one incarnation.
     Steward {
-        /// Who says it.
         from: Incarnation,
-        /// Whom it is for.
         to: Incarnation,
-        /// What.
         message: ownership::Message,
     },
-    /// Protocol A, to whoever reads the partition there.
+    /// Protocol A, to the node's reader of the partition.
     ToReader(ToReader),
-    /// Protocol A, for one life.
+    /// Protocol A, addressed to one incarnation.
     ToReceiver {
-        /// Whom it is for.
         to: Incarnation,
-        /// What.
         message: ToReceiver,
     },
-    /// Proof of life, and a hint of who owns what.
+    /// Liveness signal and ownership hint.
     Heartbeat {
-        /// Who lives.
         from: Incarnation,
-        /// What it owns.
         owned: Vec<(RangeId, Epoch)>,
     },
-    /// A read that came to the wrong node.
+    /// A forwarded read.
     Read {
-        /// Who asks.
         from: NodeId,
-        /// The read.
         read: Read,
     },
-    /// Its answer.
+    /// The reply to a forwarded read.
     Answer {
-        /// The answer.
         answer: ReadAnswer,
     },
-    /// "What do you find at this offset?"
+    /// Asks a second reader to cross-check a position.
     AskSecondReader {
-        /// Who asks.
         from: NodeId,
-        /// Which partition.
         partition: PartitionId,
-        /// Where the asker stands.
+        /// The requester's position.
         at: PartitionPosition,
-        /// For people.
+        /// For the trace only.
         frame_to: Offset,
     },
-    /// What was found.
+    /// The result of a cross-check.
     SecondReader {
-        /// Which partition.
         partition: PartitionId,
-        /// The opinion.
         opinion: Opinion,
     },
 }
 
 impl Message {
-    /// What it is, as far as the network can tell.
+    /// The class that network rules match on.
     #[must_use]
     pub fn class(&self) -> MessageClass {
         match self {
@@ -93,30 +77,22 @@ impl Message {
     }
 }
 
-/// What a client wants to know.
 #[derive(Clone, Debug)]
 pub struct Read {
-    /// Names the read.
     pub id: u64,
-    /// The view's name.
     pub view: String,
     /// Canonical key bytes.
     pub key: Vec<u8>,
-    /// At which instant.
     pub as_of: AsOf,
-    /// Not older than this.
+    /// The token that the state must cover.
     pub at_least: OffsetVector,
 }
 
-/// What it is told.
 #[derive(Clone, Debug)]
 pub struct ReadAnswer {
-    /// The read.
     pub read: Read,
-    /// Who answered.
     pub node: Incarnation,
-    /// At which token.
+    /// The token of the state that was read.
     pub v: OffsetVector,
-    /// The values.
     pub reading: ViewReading,
 }

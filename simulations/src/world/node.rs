@@ -1,5 +1,7 @@
-//! One node: a thin shell around the product's own decisions. It receives, calls a core, and performs what the core
-//! returns; it decides nothing a core decides. What stands in for gossip is in [`peers`].
+//! A simulated node: a thin shell that passes inputs to the product's state machines and performs their effects.
+//!
+//! Parts: `duties` (ownership effects), `copies` (replicas), `feeding`, `reading` and `walk` (replication feed),
+//! `reads`, and [`peers`] (a substitute for gossip).
 
 mod copies;
 mod duties;
@@ -35,19 +37,19 @@ use crate::environment::heap::Micros;
 use crate::plan::Cluster;
 use crate::random::Random;
 
-/// Runs last seconds where grids last months.
+/// Fast garbage collection, because runs last only seconds.
 const GARBAGE: Pace = Pace { every: Span::millis(900), age: Span::millis(1_500) };
 
-/// What an operator wants, and everybody knows.
+/// Operator requests, visible to all nodes.
 #[derive(Clone, Debug, Default)]
 pub struct Wishes {
-    /// Ranges that are on their way to where somebody wants them.
+    /// Targets of pending range moves.
     pub ranges: BTreeMap<RangeId, NodeId>,
-    /// Readers that are to be somewhere else than placement says.
+    /// Readers that override placement.
     pub readers: BTreeMap<PartitionId, NodeId>,
 }
 
-/// What the world hands to a node with every call.
+/// The environment passed to a node with every call.
 pub struct Around<'a> {
     /// The world's time, for the trace only.
     pub now: Micros,
@@ -57,44 +59,39 @@ pub struct Around<'a> {
     pub feed: Timestamp,
     /// The node's wall clock.
     pub wall: Timestamp,
-    /// The source.
     pub log: &'a SimLog,
     /// Compiled definitions.
     pub library: &'a mut Library,
-    /// Knobs.
     pub cluster: &'a Cluster,
-    /// What an operator wants.
     pub wishes: &'a Wishes,
     /// Partitions whose log this node cannot reach.
     pub stalled: &'a BTreeSet<PartitionId>,
-    /// What is to be done.
+    /// Collects the node's actions.
     pub acts: &'a mut Vec<Act>,
 }
 
-/// What a node wants done, or says of itself.
+/// An action that a node requests, or an event that it reports.
 #[derive(Clone, Debug)]
 pub enum Act {
-    /// Send a message.
     Send(NodeId, Message),
-    /// Ask the store.
     Store(StoreRequest),
     /// An output happened.
     Output(RangeId, Epoch),
-    /// A decision was obeyed.
+    /// A decision was applied.
     Obeyed(ControlIndex, Decision),
     /// A hold ended that began at this time.
     Held(ControlIndex, Micros),
-    /// A range stood up from this version of its manifest.
+    /// A range was restored from this version of its manifest.
     Recovered(RangeId, Nonce),
-    /// A partition was given up.
+    /// A partition was halted.
     Halted(String),
-    /// A place was reached so many times.
+    /// Adds to a coverage counter.
     Mark(&'static str, u64),
     /// A read was answered.
     Answer(Box<ReadAnswer>),
-    /// A queue has this length, of at most so many.
+    /// Name, length and bound of a queue.
     Queue(&'static str, usize, usize),
-    /// For the trace.
+    /// A trace line. Its kind and the length of its text are part of the trace hash.
     Note(&'static str, String),
     /// The process gives up and starts again.
     Restart,
@@ -102,9 +99,8 @@ pub enum Act {
 
 /// A node's process: everything in it is lost in a crash.
 pub struct Node {
-    /// Which node.
     pub id: NodeId,
-    /// The life it acts as, or acted as last.
+    /// The current or most recent incarnation.
     pub me: Incarnation,
     random: Random,
     /// Protocols B and C.
@@ -112,18 +108,17 @@ pub struct Node {
     genesis: ControlChange,
     /// The activations known; `None` before genesis was read.
     pub history: Option<History>,
-    /// State.
     pub shard: Option<Shard>,
     /// Protocol A, receiving side.
     pub receivers: BTreeMap<PartitionId, Receiver>,
     readings: BTreeMap<PartitionId, Reading>,
     copies: BTreeMap<RangeId, Copy>,
-    /// When ranges without news move on next.
+    /// When the offsets of idle ranges are next advanced.
     record_due: Monotonic,
     peers: Peers,
     running: bool,
     held: Option<(ControlIndex, Micros)>,
-    /// Definitions somebody wants applied here, until they are.
+    /// Definitions waiting to be proposed.
     wanted: VecDeque<String>,
     waiting: VecDeque<Waiting>,
 }
@@ -159,18 +154,16 @@ impl Node {
         self.running
     }
 
-    /// Somebody applies definitions here.
+    /// Queues definitions to be proposed by this node.
     pub fn apply(&mut self, definitions: String) {
         self.wanted.push_back(definitions);
     }
 
-    /// The store answered.
     pub fn on_store(&mut self, around: &mut Around<'_>, reply: &StoreReply) {
         let effects = self.steward.reply(around.mono, reply);
         self.perform(around, effects);
     }
 
-    /// A message arrived.
     pub fn on_message(&mut self, around: &mut Around<'_>, message: Message) {
         match message {
             Message::Steward { from, to, message } => {
@@ -189,7 +182,7 @@ impl Node {
         }
     }
 
-    /// The node's turn: time passes, the log is read, duties are looked after.
+    /// One tick: advances timers, reads the log and runs periodic tasks.
     pub fn on_turn(&mut self, around: &mut Around<'_>) {
         for progress in [Progress::Reader, Progress::Fold, Progress::Disk] {
             self.steward.progressed(progress);
@@ -209,7 +202,7 @@ impl Node {
         self.turn_reads(around);
     }
 
-    /// A life is over; the process goes on, with what it folded as provisional state.
+    /// Starts a new incarnation after the lease was lost. The process keeps its state provisionally.
     fn begin_again(&mut self, around: &mut Around<'_>) {
         around.acts.push(Act::Mark("lapses", 1));
         self.steward = Steward::new(self.id, self.random.next(), Some(self.genesis.clone())).collecting(GARBAGE);
@@ -223,7 +216,7 @@ impl Node {
         self.perform(around, effects);
     }
 
-    /// Every effect that is allowed now, happens now: what the world sees of an owner.
+    /// Emits an output for every range that may have effects now, so that the invariants can check ownership.
     fn show_outputs(&mut self, around: &mut Around<'_>) {
         for range in self.copies.keys() {
             if self.steward.may_have_effects(around.mono, *range)
@@ -247,7 +240,7 @@ impl Node {
         }
     }
 
-    /// Where the ranges held here stand, for whoever looks.
+    /// The applied offsets of a local replica.
     #[must_use]
     pub fn token(&self, range: RangeId) -> Option<OffsetVector> {
         self.shard.as_ref()?.positions(range).map(featuregrid_protocol::position::offsets)

@@ -1,5 +1,5 @@
-//! Who writes events: disordered, sometimes late, malformed, in the future or null, over a few keys of which some are
-//! hot; now and then one is sent again. Knows no reader.
+//! The simulated producer. Its events cover a few keys, some hot, and are out of order and sometimes late, malformed,
+//! in the future, null or duplicated.
 
 use std::collections::VecDeque;
 use std::fmt::Write as _;
@@ -17,10 +17,9 @@ use crate::random::Random;
 
 /// Records that may be sent again: those of about a second, the allowed lateness.
 const RECENT: usize = 100;
-/// Users of one spell.
+/// Number of active users per activity period.
 const AT_A_TIME: u64 = 2;
 
-/// The writers of the topic.
 #[derive(Debug)]
 pub struct Producer {
     random: Random,
@@ -28,7 +27,7 @@ pub struct Producer {
     repeats: Repeats,
 }
 
-/// What was sent lately.
+/// Recent records and ids, for generating duplicates.
 #[derive(Debug)]
 struct Repeats {
     random: Random,
@@ -39,7 +38,7 @@ struct Repeats {
 }
 
 impl Repeats {
-    /// A record that is sent again, mostly a young one; after a new leader was found it may go elsewhere.
+    /// Draws a record to resend, mostly a recent one. It may go to another partition, as after a leader change.
     fn again(&mut self, partition: PartitionId) -> Option<(PartitionId, Arc<[u8]>)> {
         if !self.random.chance(self.per_mille) {
             return None;
@@ -49,7 +48,7 @@ impl Repeats {
         Some((if self.random.chance(800) { *first } else { partition }, Arc::clone(payload)))
     }
 
-    /// The member of a payload that holds its event id; sometimes one that was used before, none, or nonsense.
+    /// The JSON member with the event id; sometimes reused, missing or invalid.
     fn id(&mut self, odd: u32) -> String {
         self.ids += 1;
         match self.random.below(1_000) as u32 {
@@ -63,7 +62,7 @@ impl Repeats {
         }
     }
 
-    /// A hole after which some of the records of the last second are out of an id's reach, and some are not.
+    /// Draws an offset gap that expires some, but not all, ids of the last second.
     fn leap(&mut self, per_mille: u32) -> u64 {
         if self.random.chance(per_mille) { ID_OFFSETS_MAX - self.random.below(40) } else { 0 }
     }
@@ -77,7 +76,6 @@ impl Repeats {
 }
 
 impl Producer {
-    /// Writers with their own randomness.
     #[must_use]
     pub fn new(random: Random, workload: Workload) -> Self {
         let repeats =
@@ -85,13 +83,13 @@ impl Producer {
         Self { random, workload, repeats }
     }
 
-    /// Until the next record, at this load.
+    /// Draws the time until the next record.
     pub fn pause(&mut self) -> Micros {
         let mean = 1_000_000 / i64::from(self.workload.events_per_s.max(1));
         self.random.between(mean / 4, mean * 7 / 4)
     }
 
-    /// Appends one record; where it went.
+    /// Appends one record and returns its partition.
     pub fn append(&mut self, now: Micros, log: &mut SimLog) -> Option<PartitionId> {
         let partitions = log.partitions().len() as u64;
         let user = self.user(now);
@@ -116,7 +114,7 @@ impl Producer {
         Some(partition)
     }
 
-    /// A few users are hot: the smaller of two draws. In spells others are hot after a while, and nobody else is there.
+    /// The minimum of two draws makes a few users hot. With activity periods, only the current period's users appear.
     fn user(&mut self, now: Micros) -> u64 {
         let keys = u64::from(self.workload.keys.max(1));
         let drawn = self.random.below(keys).min(self.random.below(keys));
@@ -126,7 +124,7 @@ impl Producer {
         }
     }
 
-    /// Which spell it is.
+    /// The index of the current activity period, if periods are enabled.
     fn spell(&self, now: Micros) -> Option<u64> {
         (now / 1_000).unsigned_abs().checked_div(u64::from(self.workload.spell_ms))
     }

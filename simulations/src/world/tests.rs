@@ -1,4 +1,4 @@
-//! The world repeats itself exactly, and the grid holds in a few runs of every random scenario.
+//! The simulator is deterministic, and the invariants hold in a run of every scenario.
 use crate::scenarios;
 
 #[test]
@@ -15,7 +15,7 @@ fn the_same_seed_gives_the_same_trace() {
 }
 
 #[test]
-fn a_plan_survives_its_own_json() {
+fn plan_round_trips_through_json() {
     for scenario in scenarios::all() {
         let plan = (scenario.expand)(3);
         let text = serde_json::to_string(&plan).unwrap();
@@ -24,7 +24,7 @@ fn a_plan_survives_its_own_json() {
 }
 
 #[test]
-fn the_grid_holds_in_every_scenario() {
+fn invariants_hold_in_every_scenario() {
     for scenario in scenarios::all() {
         let run = super::run(&(scenario.expand)(0), None);
         assert_eq!(run.violation, None, "{}", scenario.name);
@@ -32,19 +32,20 @@ fn the_grid_holds_in_every_scenario() {
     }
 }
 
-/// Seeds that broke an earlier wording, each with what it showed.
+/// Seeds that found bugs in earlier versions of the protocols.
 #[test]
-fn seeds_that_broke_it_once_hold() {
+fn regression_seeds_pass() {
     for (name, seed) in [
         // A node without a lease folded past an activation it did not know, learned of it, and showed new columns
         // without the rows between.
         ("b7_leased_again", 807),
         ("everything", 1278),
         ("zombies", 1796),
-        // A commit was undecided until garbage had been looked for: neither the manifest that was read nor the writes on their way
+        // A commit was undecided during garbage collection: neither the manifest that was read nor the writes in flight
         // named its part.
         ("durable", 1416),
-        // A range was given away, and whoever got it died before others had heard of that: they went on believing in the giver.
+        // The target of a transfer died before the other nodes learned of the transfer, so they kept treating the
+        // source as the owner.
         ("durable", 1013),
     ] {
         let run = super::run(&(scenarios::find(name).unwrap().expand)(seed), None);

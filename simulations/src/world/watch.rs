@@ -1,5 +1,5 @@
-//! The bystander: shows facts to every invariant, counts marks, keeps the trace and its hash. The first violation ends
-//! a run.
+//! The observer of a run: passes facts to the invariants, counts coverage marks, and records the trace and its hash.
+//! The first violation ends the run.
 
 use std::fmt::Write as _;
 
@@ -9,9 +9,7 @@ use crate::environment::heap::Micros;
 use crate::invariants::{self, Fact, Invariant};
 use crate::report::{RunReport, Violation};
 
-/// What a run has shown so far.
 pub struct Watch<'t> {
-    /// The report in the making.
     pub report: RunReport,
     invariants: Vec<Box<dyn Invariant>>,
     hasher: Xxh3,
@@ -19,25 +17,24 @@ pub struct Watch<'t> {
 }
 
 impl<'t> Watch<'t> {
-    /// A fresh bystander; `trace` takes a line per event.
+    /// `trace` receives one line per event.
     #[must_use]
     pub fn new(trace: Option<&'t mut String>) -> Self {
         Self { report: RunReport::default(), invariants: invariants::all(), hasher: Xxh3::new(), trace }
     }
 
-    /// A place was reached.
+    /// Increments a coverage counter.
     pub fn mark(&mut self, name: &'static str) {
         self.mark_many(name, 1);
     }
 
-    /// A place was reached so many times.
     pub fn mark_many(&mut self, name: &'static str, times: u64) {
         if times > 0 {
             *self.report.marks.entry(name).or_default() += times;
         }
     }
 
-    /// Shows a fact to every invariant.
+    /// Passes a fact to every invariant.
     pub fn observe(&mut self, at: Micros, fact: &Fact<'_>) {
         if self.report.violation.is_some() {
             return;
@@ -59,7 +56,7 @@ impl<'t> Watch<'t> {
         }
     }
 
-    /// Something happened: part of the trace's hash, and a line of the trace if one is kept.
+    /// Adds an event to the trace hash, and to the trace if one is recorded. `text` is not hashed.
     pub fn note(&mut self, at: Micros, node: u32, kind: &'static str, detail: u64, text: impl FnOnce() -> String) {
         let mut bytes = [0u8; 20];
         bytes[..8].copy_from_slice(&at.to_le_bytes());
@@ -72,7 +69,6 @@ impl<'t> Watch<'t> {
         }
     }
 
-    /// Whether an invariant broke.
     #[must_use]
     pub fn is_over(&self) -> bool {
         self.report.violation.is_some()

@@ -1,5 +1,4 @@
-//! Copies of ranges on a node: restored, followed, made durable, let go. Knows no rule of ownership; the steward says
-//! what each copy is.
+//! The replicas of a simulated node: restoring, following, snapshotting and dropping them.
 
 use std::sync::Arc;
 
@@ -16,24 +15,23 @@ use featuregrid_protocol::time::Span;
 
 use super::{Act, Around, Node};
 
-/// A restore that brought nothing usable is tried again after so long.
+/// Delay before retrying a restore whose result was unusable.
 const RESTORE_AGAIN: Span = Span::millis(400);
 
-/// One copy of a range.
 #[derive(Clone, Debug)]
 pub(super) struct Copy {
-    /// When it was asked for, while its state is not here.
+    /// When the pending restore was requested.
     restoring: Option<Monotonic>,
-    /// When to make it durable next.
+    /// When the next snapshot is due.
     due: Monotonic,
-    /// The steward waits for its cut.
+    /// The ownership engine waits for the snapshot at the cut.
     cutting: bool,
     /// Its pages are being encoded.
     walking: bool,
 }
 
 impl Node {
-    /// Asks for the copies placement and the steward want, lets others go, and makes owned ones durable.
+    /// Restores the replicas that placement or ownership require, drops the rest, and snapshots owned ranges.
     pub(super) fn look_after_copies(&mut self, around: &mut Around<'_>) {
         for range in self.steward.ranges() {
             let placed = self.is_placed(range);
@@ -63,7 +61,7 @@ impl Node {
         }
     }
 
-    /// Makes sure that a copy is here or on its way.
+    /// Starts a restore unless the replica is present or being restored.
     pub(super) fn want_copy(&mut self, around: &mut Around<'_>, range: RangeId) {
         let fresh = Copy { restoring: None, due: around.mono, cutting: false, walking: false };
         let copy = self.copies.entry(range).or_insert(fresh);
@@ -77,7 +75,7 @@ impl Node {
         self.perform(around, effects);
     }
 
-    /// The newest durable state came.
+    /// Installs a restored snapshot.
     pub(super) fn on_restored(
         &mut self,
         around: &mut Around<'_>,
@@ -88,7 +86,7 @@ impl Node {
         let (Some(history), Some(copy)) = (&self.history, self.copies.get_mut(&range)) else { return };
         let newest = history.latest().index;
         if let Some(index) = manifest.map(|manifest| manifest.index).filter(|index| *index > newest) {
-            // The state is ahead of what this node knows of the control log: it learns first, and asks again.
+            // The snapshot has a control index unknown to this node: fetch the control log, then retry.
             copy.restoring = Some(Monotonic(around.mono.0 - RESTORE_AGAIN.0 * 9));
             let effects = self.steward.saw_index(around.mono, index);
             self.perform(around, effects);
@@ -128,7 +126,6 @@ impl Node {
         }
     }
 
-    /// Lets a copy go.
     pub(super) fn drop_copy(&mut self, around: &mut Around<'_>, range: RangeId) {
         self.copies.remove(&range);
         self.unfollow(around, range);
@@ -137,7 +134,7 @@ impl Node {
         }
     }
 
-    /// The steward wants the state at the cut of a planned move.
+    /// Starts the snapshot at the cut of a transfer.
     pub(super) fn begin_cut(&mut self, around: &mut Around<'_>, range: RangeId) {
         if let Some(copy) = self.copies.get_mut(&range) {
             copy.cutting = true;
@@ -145,7 +142,7 @@ impl Node {
         self.cut(around, range);
     }
 
-    /// The move ended, one way or the other.
+    /// Called when a transfer has completed or was aborted.
     pub(super) fn end_cut(&mut self, range: RangeId) {
         if let Some(copy) = self.copies.get_mut(&range) {
             copy.cutting = false;
@@ -164,7 +161,7 @@ impl Node {
         }
     }
 
-    /// The state at once: what changed since the manifest, or all of it.
+    /// Takes a delta or base snapshot synchronously.
     fn snapshot(&mut self, range: RangeId) -> Option<Snapshot> {
         let since = self.since(range);
         let shard = self.shard.as_mut()?;
@@ -175,20 +172,20 @@ impl Node {
         Snapshot::of(&state).ok()
     }
 
-    /// Since when changes are asked for; `None` where a base is due.
+    /// The start offsets of the next delta; `None` if a base is due.
     fn since(&self, range: RangeId) -> Option<OffsetVector> {
         let manifest = self.steward.manifest(range).filter(|manifest| !base_is_due(&manifest.parts))?;
         Some(manifest.parts_v())
     }
 
-    /// Whether no row came to a range since its parts.
+    /// Whether the range is unchanged since its last part.
     fn is_quiet(&self, range: RangeId) -> bool {
         let parts_v = self.steward.manifest(range).map(Manifest::parts_v);
         let changed = parts_v.and_then(|v| self.shard.as_ref()?.has_changed_since(range, &v));
         changed == Some(false)
     }
 
-    /// Ranges without news move on in the node's record.
+    /// Advances the offsets of idle ranges in the lease record.
     fn record(&mut self, around: &mut Around<'_>, owned: Vec<RangeId>) {
         let Some(shard) = &self.shard else { return };
         let quiet = owned.into_iter().filter(|range| self.is_quiet(*range));
@@ -199,7 +196,7 @@ impl Node {
         }
     }
 
-    /// Goes on with a walk; what it brought is committed.
+    /// Continues a snapshot scan and commits it when complete.
     fn walk(&mut self, around: &mut Around<'_>, range: RangeId) {
         let words = self.random.between(1, 400) as usize;
         let Some(shard) = &mut self.shard else { return };
@@ -248,7 +245,7 @@ impl Node {
         }
     }
 
-    /// State folded without a lease is worth nothing.
+    /// Drops all state, because state built without a lease cannot be trusted.
     pub(super) fn drop_everything(&mut self) {
         self.shard = None;
         self.copies.clear();

@@ -1,4 +1,4 @@
-//! Performs what the steward returns, in order. Knows no protocol.
+//! Performs the effects of the ownership engine, in order.
 
 use std::sync::Arc;
 
@@ -135,7 +135,7 @@ impl Node {
         }
         let past = self.shard.as_mut().map(|shard| shard.switch(plan, &at)).unwrap_or_default();
         for range in past {
-            // Who took part in the barrier reported where it stood, and was held there.
+            // A node that took part in the barrier was held at its reported offsets, so it cannot be past them.
             if self.steward.is_running() && self.steward.is_leased(around.mono) {
                 around
                     .acts
@@ -148,7 +148,7 @@ impl Node {
         self.release(around, entry.index);
     }
 
-    /// A hold for this entry is over, or was none.
+    /// Ends the hold for this entry, if there is one.
     fn release(&mut self, around: &mut Around<'_>, index: ControlIndex) {
         if let Some((held, since)) = self.held
             && held <= index

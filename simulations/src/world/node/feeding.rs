@@ -1,5 +1,4 @@
-//! Protocol A on a node: which reader each partition's receiver listens to, frames into state, and the readers that run
-//! here. Knows no rule of the feed.
+//! Protocol A on a simulated node: connects receivers to readers, applies frames, and runs the local readers.
 
 use std::sync::Arc;
 
@@ -18,7 +17,7 @@ use super::{Act, Around, Node};
 use crate::world::log::Partition;
 use crate::world::message::Message;
 
-/// What the receivers ask of a history.
+/// Gives receivers the control index in force at an offset.
 struct Indexes<'a>(&'a History);
 
 impl InForce for Indexes<'_> {
@@ -32,7 +31,7 @@ impl InForce for Indexes<'_> {
 }
 
 impl Node {
-    /// Follows a copy from where its state stands.
+    /// Subscribes a replica from its current positions.
     pub(super) fn follow(&mut self, around: &mut Around<'_>, range: RangeId) {
         self.discover(around);
         let partitions: Vec<PartitionId> = self.receivers.keys().copied().collect();
@@ -45,7 +44,7 @@ impl Node {
         }
     }
 
-    /// Follows a range no longer.
+    /// Unsubscribes a range.
     pub(super) fn unfollow(&mut self, around: &mut Around<'_>, range: RangeId) {
         let partitions: Vec<PartitionId> = self.receivers.keys().copied().collect();
         for partition in partitions {
@@ -53,7 +52,7 @@ impl Node {
         }
     }
 
-    /// Partitions that the topic has, and this node did not know.
+    /// Creates receivers for new partitions.
     fn discover(&mut self, around: &mut Around<'_>) {
         let known: Vec<PartitionId> = around.log.partitions().keys().copied().collect();
         for partition in known {
@@ -76,7 +75,7 @@ impl Node {
         }
     }
 
-    /// Time passes for receivers and readers.
+    /// Ticks receivers and readers.
     pub(super) fn turn_feed(&mut self, around: &mut Around<'_>) {
         if self.shard.is_some() {
             self.discover(around);
@@ -94,7 +93,7 @@ impl Node {
         }
     }
 
-    /// Frames of a partition are to come from there.
+    /// Sets the node from which a partition's frames are received.
     pub(super) fn listen_to(&mut self, around: &mut Around<'_>, partition: PartitionId, reader: NodeId) {
         self.with_receiver(around, partition, |receiver, around, out| {
             if receiver.reader() != Some(reader) {
@@ -103,7 +102,7 @@ impl Node {
         });
     }
 
-    /// What trace A6 lets readers consult: who owns what, as far as heard.
+    /// Gives readers the possibly stale ownership map, for the mutation of trace A6.
     #[cfg(feature = "plants")]
     pub(super) fn believe_map(&mut self, around: &Around<'_>) {
         if !featuregrid_protocol::mutations::on(featuregrid_protocol::mutations::Plant::A6StaleMap) {
@@ -135,7 +134,7 @@ impl Node {
         }
     }
 
-    /// A receiver somewhere speaks to the reader of a partition here; whoever is asked, reads.
+    /// Handles a receiver's message. A subscription starts the partition's reader if necessary.
     pub(super) fn on_to_reader(&mut self, around: &mut Around<'_>, message: ToReader) {
         let (Some(history), true) = (&self.history, self.running) else { return };
         let partition = message.partition();
@@ -159,7 +158,7 @@ impl Node {
         self.send_out(around, out);
     }
 
-    /// A reader speaks to a receiver here.
+    /// Handles a reader's message to a local receiver.
     pub(super) fn on_to_receiver(&mut self, around: &mut Around<'_>, to: Incarnation, message: &ToReceiver) {
         let Some(history) = &self.history else { return };
         let partition = message.partition();
@@ -223,7 +222,7 @@ impl Node {
         }
     }
 
-    /// Somebody wants to know what a reader here finds at its offset.
+    /// Handles a cross-check request by decoding the log up to the requested offset.
     pub(super) fn on_ask_second(
         &self,
         around: &mut Around<'_>,
@@ -232,7 +231,7 @@ impl Node {
         at: &PartitionPosition,
     ) {
         let Some(history) = &self.history else { return };
-        // Where a copy here, or the log's begin, is not after the place in question.
+        // Start at the nearest local position that is not after the offset, or at the start of the log.
         let here = self.receivers.get(&partition).into_iter().flat_map(|receiver| receiver.groups());
         let known = here.map(|(_, _, position)| position).filter(|position| position.next <= at.next);
         let earliest = around.log.partitions().get(&partition).map_or(0, |log| log.earliest());
@@ -255,7 +254,7 @@ impl Node {
         around.acts.push(Act::Send(from, Message::SecondReader { partition, opinion }));
     }
 
-    /// The second reader's opinion.
+    /// Handles the result of a cross-check.
     pub(super) fn on_second(&mut self, around: &mut Around<'_>, partition: PartitionId, opinion: &Opinion) {
         self.with_receiver(around, partition, |receiver, _, out| receiver.on_second_reader(opinion, out));
     }
@@ -277,7 +276,7 @@ impl Node {
         }
     }
 
-    /// What was held goes on.
+    /// Releases held readers and receivers.
     pub(super) fn end_hold(&mut self, around: &mut Around<'_>) {
         let mut out = Outgoing::new();
         if let Some(history) = &self.history {

@@ -1,5 +1,5 @@
-//! Who is alive and who has what, as a node hears it: heartbeats, with silence as suspicion. Stands in for gossip: whatever it says
-//! may be wrong, and costs only time (law 5). What it means the product's own [`Adviser`] decides.
+//! A substitute for gossip: heartbeats carry ownership hints, and missing heartbeats cause suspicion. Errors here cost
+//! only time (law 5). The product's [`Adviser`] acts on the result.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,17 +16,16 @@ use super::{Act, Around, Node};
 use crate::plan::Cluster;
 use crate::world::message::Message;
 
-/// A node says that it lives this often.
 const HEARTBEAT_EVERY: Span = Span::millis(200);
-/// Between suspicion and being held to be dead.
+/// Time from suspect to down.
 const DOWN_AFTER_SUSPECT: Span = Span::millis(800);
-/// Nobody speaks any more of who was silent for so long.
+/// A node without heartbeats for this long is no longer a member.
 const FORGOTTEN_AFTER: Span = Span::seconds(10);
 
-/// What a node believes of the others.
+/// A node's view of its peers.
 #[derive(Clone, Debug)]
 pub(super) struct Peers {
-    /// The newest life of every node, and when it was heard last.
+    /// The newest incarnation of each node and the time of its last heartbeat.
     heard: BTreeMap<NodeId, (Incarnation, Monotonic)>,
     claims: Claims,
     adviser: Adviser,
@@ -39,7 +38,7 @@ impl Peers {
         Self { heard: BTreeMap::new(), claims: Claims::default(), adviser, beat: Monotonic::MIN }
     }
 
-    /// A heartbeat arrived; one of an older life says nothing of who lives.
+    /// Handles a heartbeat. One from an older incarnation does not count towards liveness.
     pub(super) fn heard(&mut self, now: Monotonic, from: Incarnation, owned: Vec<(RangeId, Epoch)>) {
         let known = self.heard.entry(from.node).or_insert((from, now));
         if from >= known.0 {
@@ -48,14 +47,14 @@ impl Peers {
         self.claims.heard(from, owned);
     }
 
-    /// Who is said to own a range.
+    /// The owner of a range according to heartbeats.
     pub(super) fn owner(&self, range: RangeId) -> Option<NodeId> {
         self.claims.owner(range).map(|life| life.node)
     }
 }
 
 impl Node {
-    /// Everybody that is spoken of, this node included.
+    /// All known members, including this node.
     fn members(&self, around: &Around<'_>) -> Vec<Member> {
         let suspect = Span::millis(i64::from(around.cluster.suspect_ms));
         let liveness = |heard: Monotonic| match around.mono - heard {
@@ -82,7 +81,7 @@ impl Node {
         living.map(|member| member.node()).collect()
     }
 
-    /// Whether a copy of a range should be here, as looked after last.
+    /// Whether the latest placement puts a replica of the range on this node.
     pub(super) fn is_placed(&self, range: RangeId) -> bool {
         self.peers.adviser.placement().copies(range).contains(&self.id)
     }
@@ -97,7 +96,7 @@ impl Node {
         wish.or_else(|| reader_of(partition, &candidates)).unwrap_or(self.id)
     }
 
-    /// Says that it lives and what it owns, and does what the adviser makes of what others say.
+    /// Sends heartbeats and runs the rebalancer.
     pub(super) fn look_after_peers(&mut self, around: &mut Around<'_>) {
         if self.peers.beat <= around.mono {
             self.peers.beat = around.mono + HEARTBEAT_EVERY;
@@ -120,7 +119,7 @@ impl Node {
         self.look_after_readers(around);
     }
 
-    /// Tells every receiver where its reader should be.
+    /// Updates the reader of every receiver.
     fn look_after_readers(&mut self, around: &mut Around<'_>) {
         #[cfg(feature = "plants")]
         self.believe_map(around);
@@ -131,12 +130,12 @@ impl Node {
         }
     }
 
-    /// An operator has ranges moved, and asks again until they are there.
+    /// Starts the transfers that the operator requested; they are retried until complete.
     fn give_as_wished(&mut self, around: &mut Around<'_>, members: &[Member]) {
         let (wishes, me) = (around.wishes, self.id);
         for (range, to) in wishes.ranges.iter().filter(|(_, to)| **to != me) {
             let to = members.iter().find(|member| member.node() == *to && member.liveness == Liveness::Alive);
-            // Whoever does not own it, or gives it away already, refuses.
+            // The engine refuses if it does not own the range or is already transferring it.
             if let Some(to) = to
                 && let Ok(effects) = self.steward.give(around.mono, *range, to.life)
             {
@@ -151,7 +150,7 @@ impl Node {
         self.steward.ranges().into_iter().filter_map(owned)
     }
 
-    /// Who is said to own what.
+    /// The ranges of each node according to heartbeats.
     #[cfg(feature = "plants")]
     pub(super) fn map(&self, around: &Around<'_>) -> BTreeMap<NodeId, RangeSet> {
         let nodes = around.cluster.nodes + around.cluster.spare_nodes;

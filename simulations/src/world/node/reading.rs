@@ -1,4 +1,4 @@
-//! The reader of one partition on a node: the live walk, its sender and the replays. Knows no receiver's state.
+//! The reader of one partition on a simulated node: live decoder, sender and replays.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -13,37 +13,33 @@ use featuregrid_protocol::time::Timestamp;
 use super::walk::{Lost, Walk};
 use crate::world::log::SimLog;
 
-/// The reader role of one partition.
 #[derive(Debug)]
 pub(super) struct Reading {
     partition: PartitionId,
-    /// Its decisions.
     pub(super) sender: Sender,
     live: Walk,
     replays: BTreeMap<ReplayId, (Walk, Offset)>,
     pulls: VecDeque<ReplayId>,
-    /// When somebody last subscribed or spoke.
+    /// When the last message from a receiver arrived.
     heard: Timestamp,
-    /// What was told of the sender's counts.
+    /// The sender's counters as last reported.
     told: Statistics,
 }
 
-/// What a reader wants sent.
 pub(super) type Outgoing = Vec<(Incarnation, ToReceiver)>;
 
-/// What a node hands to its reader with every call.
+/// The environment passed to a reader with every call.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Surroundings<'a> {
     /// The node's monotonic clock.
     pub(super) now: Timestamp,
-    /// The log.
     pub(super) log: &'a SimLog,
     /// The activations the node knows.
     pub(super) history: &'a History,
 }
 
 impl Reading {
-    /// Begins at a subscriber's triple.
+    /// Starts at a subscriber's position.
     pub(super) fn new(
         me: Incarnation,
         partition: PartitionId,
@@ -69,7 +65,6 @@ impl Reading {
         }
     }
 
-    /// A receiver spoke.
     pub(super) fn on_message(&mut self, around: Surroundings<'_>, message: ToReader, out: &mut Outgoing) {
         self.heard = around.now;
         let mut effects = Vec::new();
@@ -77,13 +72,13 @@ impl Reading {
         self.perform(around, effects, out);
     }
 
-    /// Reads on, serves replays, and proves that nothing was lost.
+    /// Reads new records, ticks the sender and serves replays.
     pub(super) fn on_turn(&mut self, around: Surroundings<'_>, records: usize, out: &mut Outgoing) {
         let mut effects = Vec::new();
         let mut chunks = Vec::new();
         if let Ok(leader) = self.live.step(around.log, around.history, records, Offset::MAX, &mut chunks) {
             if leader > self.sender.origin().leader {
-                // Nothing is ever lost in this log: what the leaders have in common is all there is.
+                // The simulated log loses no records on a leader change, so the common prefix is the whole log.
                 let end = around.log.partitions().get(&self.partition).map_or(0, |log| log.end());
                 self.sender.on_leader_change(leader, end, &mut effects);
             }
@@ -99,7 +94,7 @@ impl Reading {
         }
     }
 
-    /// Tells the sender of a hold, its end or an activation.
+    /// Notifies the sender of a hold, a release or an activation, and performs its effects.
     pub(super) fn tell(
         &mut self,
         around: Surroundings<'_>,
@@ -111,7 +106,7 @@ impl Reading {
         self.perform(around, effects, out);
     }
 
-    /// What the sender did since this was asked last: (name, how often).
+    /// The increase of the sender's counters since the last call, by name.
     pub(super) fn news(&mut self) -> [(&'static str, u64); 4] {
         let (before, now) = (self.told, *self.sender.statistics());
         self.told = now;
@@ -123,13 +118,14 @@ impl Reading {
         ]
     }
 
-    /// Whether nobody has been heard for long, so that the role can end.
+    /// Whether the reader has no subscriptions and no recent messages, so that it can stop.
     #[must_use]
     pub(super) fn is_idle(&self, now: Timestamp) -> bool {
         self.sender.subscriptions() == 0 && now - self.heard > featuregrid_protocol::time::Span::seconds(5)
     }
 
-    /// Whether the log has forgotten what would come next: only a subscriber that is further on can say where to begin again.
+    /// Whether retention has deleted the next record. The reader can then only restart at a subscriber's later
+    /// position.
     #[must_use]
     pub(super) fn is_lost(&self, log: &SimLog) -> bool {
         log.partitions().get(&self.partition).is_some_and(|log| log.earliest() > self.live.position().next)

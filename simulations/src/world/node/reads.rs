@@ -1,4 +1,4 @@
-//! The read path of a node: answers what is here, waits for a token, passes on what is elsewhere. Knows no client.
+//! The read path of a simulated node: answers from local replicas, waits for tokens, and forwards other reads.
 
 use featuregrid_actors::window;
 use featuregrid_oracle::AsOf;
@@ -11,7 +11,7 @@ use crate::world::message::{Message, Read, ReadAnswer};
 
 /// Reads that wait for a token, per node.
 const WAITING_MAX: usize = 64;
-/// A read waits so long for its token.
+/// Maximum time that a read waits for its token.
 const WAIT: Span = Span::millis(800);
 
 /// A read that waits until the state covers its token.
@@ -50,7 +50,7 @@ impl Node {
         }
     }
 
-    /// Reads that wait are tried again.
+    /// Retries the waiting reads.
     pub(super) fn turn_reads(&mut self, around: &mut Around<'_>) {
         for _ in 0..self.waiting.len() {
             let Some(waiting) = self.waiting.pop_front() else { break };

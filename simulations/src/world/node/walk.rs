@@ -1,5 +1,4 @@
-//! A walk over one partition's log: fetches, interprets, and switches plans where an activation says so. Knows no
-//! subscriber; live reading and replays walk alike.
+//! Fetches and decodes one partition, switching plans at activation offsets. Used for live reading and replays.
 
 use featuregrid_actors::decode::{Chunk, Interpreter, Record};
 use featuregrid_actors::ownership::control::History;
@@ -8,14 +7,13 @@ use featuregrid_protocol::position::PartitionPosition;
 
 use crate::world::log::{Fetched, SimLog};
 
-/// Why a walk cannot go on.
+/// Retention has deleted the next record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Lost {
     /// First offset the log still has.
     pub(super) earliest: Offset,
 }
 
-/// One walk.
 #[derive(Debug)]
 pub(super) struct Walk {
     interpreter: Interpreter,
@@ -23,23 +21,22 @@ pub(super) struct Walk {
 }
 
 impl Walk {
-    /// Begins at a whole triple.
     pub(super) fn new(history: &History, partition: PartitionId, start: PartitionPosition) -> Self {
         let plan = history.plan_at(partition, start.next);
         let index = plan.index;
         Self { interpreter: Interpreter::new(plan.clone(), partition, start), index }
     }
 
-    /// Where it stands; the counters are those of the last cut.
+    /// The current position; the counters are those of the last cut.
     #[must_use]
     pub(super) fn position(&self) -> &PartitionPosition {
         self.interpreter.position()
     }
 
-    /// Reads at most `records` records below `until`, and cuts what was read; which leader answered.
+    /// Decodes at most `records` records below `until` into `chunks`, and returns the leader epoch.
     ///
     /// # Errors
-    /// [`Lost`] when the log no longer has what comes next.
+    /// [`Lost`] if retention has deleted the next record.
     pub(super) fn step(
         &mut self,
         log: &SimLog,

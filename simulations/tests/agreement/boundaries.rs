@@ -1,5 +1,5 @@
-//! Days of 23 and 25 hours, leap days, ends of months and years, and what was before 1970: definitions of units of the calendar
-//! over events on both sides of where one ends, read at those very instants. Knows no random number.
+//! Calendar windows with events and reads on both sides of fixed boundaries: days of 23 and 25 hours, leap days, ends
+//! of months and years, and dates before 1970.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use featuregrid_protocol::value::Value;
 use featuregrid_simulations::windows::agree;
 use featuregrid_simulations::windows::product::Product;
 
-/// (zone, where a unit of it ends, units that do, in hours how long the day before it was, and the one after it)
+/// (zone, boundary, units that end there, hours of the day before, hours of the day after)
 const BOUNDARIES: [(&str, &str, &[&str], i64, i64); 14] = [
     // Clocks are set forwards, and back.
     ("Europe/Berlin", "2026-03-28T23:00:00Z", &["hour", "day"], 24, 23),
@@ -24,7 +24,7 @@ const BOUNDARIES: [(&str, &str, &[&str], i64, i64); 14] = [
     ("Europe/Berlin", "2026-10-25T23:00:00Z", &["hour", "day", "week"], 25, 24),
     ("America/Sao_Paulo", "2018-11-05T02:00:00Z", &["hour", "day", "week"], 23, 24),
     ("Antarctica/Casey", "2020-03-08T16:00:00Z", &["hour", "day", "week"], 27, 24),
-    // The 29th of February is there, and is not.
+    // Leap years and a common year.
     ("UTC", "2024-02-29T00:00:00Z", &["hour", "day"], 24, 24),
     ("America/New_York", "2024-03-01T05:00:00Z", &["hour", "day", "month"], 24, 24),
     ("Asia/Kolkata", "2026-02-28T18:30:00Z", &["hour", "day", "month"], 24, 24),
@@ -49,7 +49,7 @@ fn definitions(zone: &str) -> String {
          entity: user\n    source: s\n    features:\n",
     );
     for (unit, which) in UNITS.into_iter().flat_map(|unit| ["current", "last"].map(|which| (unit, which))) {
-        // Quarters of an hour of two months are more tiles than an entity may have.
+        // Two months of quarter hours exceed the tile limit of an entity.
         if (zone, unit, which) == ("Asia/Kathmandu", "month", "last") {
             continue;
         }
@@ -70,7 +70,7 @@ fn definitions(zone: &str) -> String {
     text
 }
 
-/// How many values were compared.
+/// Returns the number of values compared.
 pub(crate) fn check_all() -> Result<usize, String> {
     BOUNDARIES.iter().try_fold(0, |compared, boundary| Ok(compared + check(boundary)?))
 }
@@ -84,7 +84,7 @@ fn check(&(zone, at, ending, before, after): &(&str, &str, &[&str], i64, i64)) -
     let mut product = Product::new(Arc::clone(&plan), &[partition]);
     let mut key = Vec::new();
     key::encode(["u"], &mut key);
-    // A tick on each side of where the days beside it begin and end, and an event in each hour.
+    // Events within a tick of each edge of the two adjacent days, and one in each hour.
     let edges = [-before * HOUR, 0, after * HOUR].into_iter().flat_map(|edge| [edge - 1, edge, edge + 1]);
     let mut times: Vec<i64> = edges.chain((-40..30).map(|hour| hour * HOUR + HOUR / 2)).collect();
     times.sort_unstable();
@@ -105,7 +105,7 @@ fn check(&(zone, at, ending, before, after): &(&str, &str, &[&str], i64, i64)) -
             compared += want.readings.len();
             agree(product.read(0, &key, as_of, SentRow::default()), want, || format!("{zone} {at}: {as_of:?}"))?;
         }
-        // What the wall says of the counts a tick after the event, which is of the new unit if it is at the boundary.
+        // Check the counts a tick after the event against the table. An event at the boundary belongs to the new unit.
         let answer = product.read(0, &key, AsOf::At(ts + Span::TICK), SentRow::default());
         let count = |unit: &str, which: &str| {
             let result = plan.views[0].result_index(&format!("count_{unit}_{which}"));

@@ -1,7 +1,7 @@
-//! Random expressions over random rows: the closures of the product against the walk of the oracle. Knows no record.
+//! Compares the product's compiled expressions with the reference evaluator, on random expressions and rows.
 //!
-//! Expressions are drawn as text, so that parser and checker are part of it; what they refuse (a product with too many
-//! digits) is counted and drawn again.
+//! Expressions are generated as text, to cover parser and type checker too. Rejected ones (a product with too many
+//! digits) are counted and skipped.
 
 use std::collections::BTreeMap;
 
@@ -29,7 +29,6 @@ const TEXTS: [&str; 9] = ["", "a", "Ab c", " é ", "12.5", "-7", "NaN", "2026-03
 const EXPRESSIONS: u64 = 30_000;
 const ROWS: u64 = 8;
 
-/// One of several.
 fn one<'l>(random: &mut Random, list: &[&'l str]) -> &'l str {
     list[random.below(list.len() as u64) as usize]
 }
@@ -175,7 +174,7 @@ fn value(random: &mut Random, of: Type) -> Value {
         Type::Bool => Value::Bool(random.chance(500)),
         Type::Text => Value::Text(one(random, &TEXTS).to_owned()),
         Type::Timestamp => match random.below(3) {
-            // Around the ends of summer time in Europe and America.
+            // Near the start of summer time in Europe.
             0 => Value::Timestamp(Timestamp(1_774_746_000_000_000 + random.between(-7_200, 7_200) * 1_000_000)),
             1 => Value::Timestamp(Timestamp(random.between(-62_135_596_800_000_000, 253_402_214_400_000_000))),
             _ => Value::Timestamp(Timestamp(random.between(0, 2_000_000_000_000_000))),
@@ -198,7 +197,7 @@ fn value(random: &mut Random, of: Type) -> Value {
     }
 }
 
-/// The same as the product has it; a float that is none of its values is null.
+/// Converts to the product's representation.
 fn cell(value: &Value) -> Cell<'_> {
     match value {
         Value::Null => Cell::Null,
@@ -223,7 +222,7 @@ fn owned(cell: Cell<'_>) -> Value {
     }
 }
 
-/// Every operation of an expression by name, without what it carries.
+/// Counts the operations of an expression by name.
 fn operations(expression: &Expression, drawn: &mut BTreeMap<String, u64>) {
     expression.visit(&mut |part| {
         if let Kind::Call(function, _) = &part.kind {
@@ -246,7 +245,7 @@ fn answer(value: &Value) -> &'static str {
 }
 
 #[test]
-fn closures_answer_what_the_walk_answers() {
+fn compiled_expressions_match_reference() {
     let mut random = Random::new(7);
     let (mut drawn, mut answers, mut refused) = (BTreeMap::new(), BTreeMap::new(), 0u64);
     for at in 0..EXPRESSIONS {

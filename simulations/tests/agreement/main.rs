@@ -1,5 +1,6 @@
-//! The record path of the product (reader, frames, shard) against the oracle, on payloads of every odd shape, under
-//! changing definitions; and what that comparison is worth. Knows no network and no faults: the simulation adds those.
+//! Compares the product's record path (decoder, frames, shard) with the reference implementation, on unusual payloads
+//! and under changing definitions, and checks the coverage of that comparison. `boundaries` covers calendar windows and
+//! `expressions` the expression language.
 
 #![expect(clippy::expect_used, reason = "what cannot happen in this test fails it")]
 
@@ -11,7 +12,7 @@ use std::sync::Mutex;
 use featuregrid_simulations::windows::case::Case;
 use featuregrid_simulations::windows::{Report, compare, one};
 
-/// A plant is chosen for the whole process: whoever runs the product is alone.
+/// Serializes the tests, because a mutation is enabled for the whole process.
 static ALONE: Mutex<()> = Mutex::new(());
 
 fn differences(report: &Report) -> String {
@@ -20,7 +21,7 @@ fn differences(report: &Report) -> String {
 }
 
 #[test]
-fn the_product_and_the_oracle_agree() {
+fn product_matches_reference() {
     let _alone = ALONE.lock().expect("no other test failed");
     let report = compare(3, 1_000_000);
     assert_eq!(report.differing, 0, "{}", differences(&report));
@@ -28,8 +29,8 @@ fn the_product_and_the_oracle_agree() {
     for (name, histogram) in drawn.histograms() {
         println!("{name} {histogram:#?}");
     }
-    // Those that read rows over all, numbers, truths and texts; 16 over numbers, two over truths, fourteen over any of the
-    // three; but different texts are counted as numbers. And what is derived.
+    // 6 operators over all four input types, 16 over numbers, 2 over booleans and 14 over any value type; less one,
+    // because distinct texts are counted as numbers; plus derived features.
     assert_eq!(drawn.operators.len(), 6 * 4 + 16 + 2 + 14 * 3 - 1 + 1, "{:?}", drawn.operators);
     assert!(drawn.operators.values().all(|times| *times > 400), "{:?}", drawn.operators);
     let often = [
@@ -60,19 +61,19 @@ fn calendars_agree_beside_their_boundaries() {
 }
 
 #[test]
-fn a_seed_says_everything() {
+fn seed_determines_the_run() {
     let _alone = ALONE.lock().expect("no other test failed");
     let (first, again, other) = (compare(5, 20_000), compare(5, 20_000), compare(6, 20_000));
     assert_eq!((first.compared, &first.trace_hash), (again.compared, &again.trace_hash));
     assert_ne!(first.trace_hash, other.trace_hash);
-    // A case alone is the case that was one of many.
+    // A case behaves the same alone as within a run.
     let alone: Vec<Report> = (0..first.cases).map(|number| one(Case { seed: 5, number })).collect();
     assert_eq!(alone.iter().map(|case| case.compared).sum::<u64>(), first.compared);
 }
 
 #[cfg(feature = "plants")]
 mod plants {
-    //! Wrong rules of the record path, each of which must make the two differ.
+    //! Each mutation of the record path must cause a difference.
     use featuregrid_protocol::mutations::{Plant, choose};
 
     use super::*;
@@ -100,7 +101,7 @@ mod plants {
     ];
 
     #[test]
-    fn every_wrong_rule_is_caught_by_a_case_that_shows_it_alone() {
+    fn every_mutation_is_detected_by_a_reproducible_case() {
         let _alone = ALONE.lock().expect("no other test failed");
         for plant in CAUGHT {
             choose(Some(*plant));

@@ -1,6 +1,6 @@
-//! Level 2 of the simulation begins here: the shards' own actors, with their permits, mailboxes and supervisor, on one thread and
-//! without a clock. A seed decides what is fed, read, copied or killed next, and the oracle judges every answer. Knows no network and
-//! no disk; level 1 has those, and plain cores in place of actors.
+//! Level 2 of the simulation: the real shard actors, with permits, mailboxes and supervisor, on one thread and without
+//! a clock. A seed schedules feeding, reads, snapshots and kills (`world`), and every result is compared with the
+//! reference implementation. Network and storage are covered by level 1, which runs without actors.
 
 #![expect(clippy::expect_used, reason = "what cannot happen in this test fails it")]
 
@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 use world::{Told, World};
 
-/// Steps of one course.
+/// Steps per run.
 const STEPS: usize = 12_000;
 
 fn run(seed: u64) -> Told {
@@ -25,7 +25,7 @@ fn run(seed: u64) -> Told {
 }
 
 #[test]
-fn actors_that_die_answer_what_the_oracle_says() {
+fn reads_match_reference_while_actors_are_killed() {
     let mut marks: BTreeMap<&str, u64> = BTreeMap::new();
     for seed in 0..8 {
         for (name, times) in run(seed).marks {
@@ -50,7 +50,7 @@ fn actors_that_die_answer_what_the_oracle_says() {
 }
 
 #[test]
-fn a_seed_is_one_course() {
+fn seed_determines_the_run() {
     assert_eq!(run(17), run(17));
     assert_ne!(run(17).trace, run(18).trace);
 }

@@ -1,4 +1,4 @@
-//! Two supervised shards of two ranges each, a log, and what is durable. Knows no rule of the grid.
+//! The test environment: two supervised shards of two ranges each, a log, and stored snapshots.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -33,7 +33,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 const PARTITIONS: u32 = 3;
 const RANGES: u32 = 4;
 const SHARDS: usize = 2;
-/// Bytes of a shard before it passivates.
+/// Bytes per shard above which entities are evicted.
 const MEMORY: usize = 64 << 10;
 const WORKLOAD: Workload = Workload {
     events_per_s: 100,
@@ -47,29 +47,27 @@ const WORKLOAD: Workload = Workload {
     spell_ms: 0,
 };
 
-/// The life that a shard has now.
+/// The handle of a shard's current incarnation.
 type Life = Arc<Mutex<Option<ShardHandle>>>;
 
-/// What brings a range its rows: a reading of every partition for this range alone.
+/// Feeds one range, with its own decoder for each partition.
 struct Feed {
     shard: usize,
-    /// Which life has the range, and where each partition goes on.
+    /// The shard incarnation that holds the range, and the decoders.
     fed: Option<(ShardHandle, BTreeMap<PartitionId, Interpreter>)>,
-    /// What is durable.
+    /// The last snapshot.
     stored: Option<(Manifest, Vec<Arc<[u8]>>)>,
     walk: Option<JoinHandle<Result<Option<Walked>, Gone>>>,
 }
 
-/// What a course came to.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Told {
-    /// How often something happened.
+    /// Coverage counters.
     pub(crate) marks: BTreeMap<&'static str, u64>,
-    /// Of every answer, in order.
+    /// Hash of all read results, in order.
     pub(crate) trace: u64,
 }
 
-/// See the module.
 pub(crate) struct World {
     random: Random,
     now: i64,
@@ -129,7 +127,7 @@ impl World {
         }
     }
 
-    /// Something happens, and the actors get some turns.
+    /// Performs a random step and yields to the actors.
     pub(crate) async fn step(&mut self) {
         let ranges: Vec<RangeId> = self.feeds.keys().copied().collect();
         let range = *self.random.pick(&ranges).expect("there are ranges");
@@ -161,7 +159,7 @@ impl World {
             assert!(is_answered, "u{user} is not answered in the end");
         }
         for shard in 0..SHARDS {
-            let status = self.life(shard).status().await.expect("it lives");
+            let status = self.life(shard).status().await.expect("the shard is running");
             *self.told.marks.entry("passivated").or_default() += status.passivated as u64;
             for (range, positions) in &status.ranges {
                 let truth = self.judge.range(self.plan.index, &offsets(positions), *range).expect("it is known").0;
@@ -197,7 +195,7 @@ impl World {
         OffsetVector(fed.into_iter().flat_map(|(_, readings)| readings.iter().map(next)).collect())
     }
 
-    /// Some records of each partition, for one range; a new life gets what is durable first.
+    /// Feeds a range some records of each partition. A restarted shard first gets the last snapshot.
     async fn feed(&mut self, range: RangeId) {
         let life = self.life(self.feeds[&range].shard);
         if self.feeds[&range].fed.as_ref().is_none_or(|(fed, _)| !fed.is_same_life(&life)) {
@@ -252,9 +250,9 @@ impl World {
             history: Arc::clone(&self.history),
             positions: positions.clone(),
         };
-        // Whoever dies meanwhile is asked again in its next life.
+        // If the shard dies meanwhile, the next feed retries with its new incarnation.
         let Ok(stands) = life.install(installed).await else { return };
-        stands.expect("what was stored stands up");
+        stands.expect("the snapshot is restored");
         let reading =
             |(partition, position)| (partition, Interpreter::new(Arc::clone(&self.plan), partition, position));
         feed.fed = Some((life, positions.into_iter().map(reading).collect()));
@@ -263,7 +261,7 @@ impl World {
         }
     }
 
-    /// Begins a copy of a range, or keeps the one that was begun.
+    /// Starts a snapshot of a range, or stores the one in progress.
     async fn copy(&mut self, range: RangeId) {
         let Some(feed) = self.feeds.get_mut(&range) else { return };
         let Some(walk) = feed.walk.take() else {
@@ -278,7 +276,7 @@ impl World {
         let Ok(Ok(Some(walked))) = walk.await else { return };
         let snapshot = walked.into_snapshot();
         let (head, bytes) = (&snapshot.head, snapshot.encode().expect("it is encoded"));
-        // A life that began again may stand behind what an earlier one has stored: that is no news (PROTOCOLS C3).
+        // A restarted shard may be behind the stored snapshot; its snapshot is then discarded (PROTOCOLS C3).
         let stored_v = feed.stored.as_ref().map(|(manifest, _)| manifest.parts_v()).unwrap_or_default();
         if !offsets(&head.positions).covers(&stored_v) {
             self.mark("copies_behind");
@@ -330,7 +328,7 @@ impl World {
         self.ask(view, &name, as_of, at_least).await;
     }
 
-    /// Whether there was an answer; it is what the oracle says at the offsets it names.
+    /// Reads a key and checks the result against the reference implementation. Returns whether there was a result.
     async fn ask(&mut self, view: &'static str, name: &str, as_of: AsOf, at_least: OffsetVector) -> bool {
         let mut bytes = Vec::new();
         key::encode([name], &mut bytes);
@@ -355,7 +353,7 @@ impl World {
         };
         match &outcomes[..] {
             [(0, Outcome::Reading(got, v))] => {
-                let want = self.judge.read(got.index, v, view, &bytes, as_of).expect("the oracle knows it");
+                let want = self.judge.read(got.index, v, view, &bytes, as_of).expect("the index and view exist");
                 assert!(v.covers(&at_least), "{view} {name}: {v:?} is older than {at_least:?}");
                 let got = (got.instant, got.edge, &got.readings);
                 assert_eq!(got, (want.instant, want.edge, &want.readings), "{view} {name} {as_of:?} {v:?}");

@@ -1,11 +1,13 @@
-//! A deterministic world in which the product's own decisions run under faults. Knows no real clock, socket or disk.
+//! A deterministic simulator that runs the product's decision logic under faults. Only [`cli`] may use the real clock,
+//! threads or files.
 //!
 //! ```text
 //! seed -> scenario -> plan (JSON) -> world: heap, log, store, net, clocks, nodes -> facts -> invariants -> report
 //! ```
-//! Reading order: [`plan`], [`scenarios`], [`world`], [`invariants`], [`report`], [`cli`]. [`workload`] makes the records of
-//! the ingest figures, [`served`] what training sets are compared with, [`windows`] random definitions and what they answer.
-//! [`model`] draws nothing: it visits every course that ownership can take.
+//! Reading order: [`plan`], [`scenarios`], [`world`], [`invariants`], [`report`], [`cli`]. [`workload`] generates
+//! records for the ingest benchmarks, [`served`] the served values that training sets are compared with. [`windows`]
+//! tests random definitions against the reference implementation. [`model`] is an exhaustive model checker for
+//! ownership.
 
 pub mod cli;
 pub mod environment;

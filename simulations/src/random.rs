@@ -1,5 +1,4 @@
-//! Randomness from one seed, one stream per consumer: switching one consumer off does not shift what others draw.
-//! Knows no operating system's entropy.
+//! Seeded random numbers with one stream per consumer, so that disabling a consumer does not affect the other streams.
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -16,13 +15,12 @@ impl Random {
         Self { state: seed }
     }
 
-    /// A stream of its own for `consumer`; neither stream moves the other.
+    /// An independent stream for `consumer`.
     #[must_use]
     pub fn fork(&self, consumer: &str) -> Self {
         Self { state: xxh3_64_with_seed(consumer.as_bytes(), self.state) }
     }
 
-    /// Any number.
     #[expect(clippy::should_implement_trait, reason = "a stream never ends: it is no iterator")]
     pub fn next(&mut self) -> u64 {
         self.state = self.state.wrapping_add(0x9E37_79B9_7F4A_7C15);
@@ -47,7 +45,7 @@ impl Random {
         per_mille > 0 && self.below(1000) < u64::from(per_mille)
     }
 
-    /// One of `items`; they must not be empty.
+    /// One of `items`; `None` if there are none.
     pub fn pick<'a, T>(&mut self, items: &'a [T]) -> Option<&'a T> {
         items.get(self.below(items.len() as u64) as usize)
     }
@@ -55,11 +53,10 @@ impl Random {
 
 #[cfg(test)]
 mod tests {
-    //! Streams are reproducible and independent of each other.
     use super::*;
 
     #[test]
-    fn drawing_from_one_stream_leaves_the_others() {
+    fn streams_are_reproducible_and_independent() {
         let root = Random::new(7);
         let mut net = root.fork("net");
         net.next();

@@ -1,4 +1,4 @@
-//! What a run or many runs came to: counts, marks and the trace's hash. Knows no invariant.
+//! Results of one or many runs: counters, coverage marks and the trace hash.
 
 use std::collections::BTreeMap;
 
@@ -7,22 +7,19 @@ use serde::Serialize;
 /// The first invariant that broke, and when.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Violation {
-    /// Its name.
     pub invariant: &'static str,
     /// Simulated milliseconds since the run began.
     pub at_ms: u64,
-    /// What was found.
+    /// A description of the violation.
     pub found: String,
 }
 
-/// What one run came to.
 #[derive(Clone, Debug, Default)]
 pub struct RunReport {
-    /// What broke, if anything.
     pub violation: Option<Violation>,
     /// Rows that an owner's state lacks or has twice, as counted by the accounting.
     pub rows_lost: u64,
-    /// Readings that differ from the oracle's.
+    /// Readings that differ from the reference implementation.
     pub differing: u64,
     /// Simulated milliseconds.
     pub simulated_ms: u64,
@@ -32,55 +29,50 @@ pub struct RunReport {
     pub reads: u64,
     /// Faults begun, by kind.
     pub faults: BTreeMap<&'static str, u64>,
-    /// Places reached, by name.
+    /// Coverage counters, by name.
     pub marks: BTreeMap<&'static str, u64>,
     /// Hash of everything that happened, in order.
     pub trace_hash: u64,
 }
 
-/// What many runs came to; the keys of `--report json`.
+/// Totals of many runs; the fields are the keys of `--report json`.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Summary {
     /// Runs.
     pub seeds: u64,
     /// Runs in which an invariant broke.
     pub violations: u64,
-    /// Sum over the runs.
     pub rows_lost: u64,
-    /// Sum over the runs.
     pub differing: u64,
-    /// Sum over the runs.
     pub simulated_hours: f64,
     /// Processor time of the runs, as wall time of busy threads.
     pub core_hours: f64,
-    /// What happened per simulated time.
     pub density: Density,
     /// Faults begun, by kind.
     pub faults: BTreeMap<&'static str, u64>,
-    /// What became of conditional writes.
     pub cas: Cas,
-    /// Places reached, by name.
+    /// Coverage counters, by name.
     pub marks: BTreeMap<&'static str, u64>,
     /// Hash over the runs' hashes in order of seed.
     pub trace_hash: String,
 }
 
-/// Conditional writes by what became of them; in the last two cases the writer was told nothing.
+/// Conditional writes by outcome. In the last two cases the writer received no reply.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
 pub struct Cas {
-    /// Landed.
+    /// Applied.
     pub done: u64,
-    /// 412: something else stood there.
+    /// 412: the precondition failed.
     pub lost: u64,
-    /// 409: somebody else was writing.
+    /// 409: a concurrent write.
     pub conflict409: u64,
-    /// Landed, at once or late.
+    /// Applied, immediately or late.
     pub unknown_applied: u64,
-    /// Did not land, and never will.
+    /// Never applied.
     pub unknown_lost: u64,
 }
 
-/// What happened per simulated time; low figures mean that a run was idle.
+/// Activity per simulated time; low rates mean that a run was idle.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
 pub struct Density {
     /// Records per second.
@@ -104,7 +96,6 @@ pub struct Adder {
 }
 
 impl Adder {
-    /// Counts one run.
     pub fn add(&mut self, run: &RunReport) {
         let summary = &mut self.summary;
         summary.seeds += 1;
@@ -123,7 +114,6 @@ impl Adder {
         self.hash = xxhash_rust::xxh3::xxh3_64_with_seed(&run.trace_hash.to_le_bytes(), self.hash);
     }
 
-    /// The sum.
     #[must_use]
     pub fn finish(mut self, core_seconds: f64) -> Summary {
         let hours = self.simulated_ms as f64 / 3_600_000.0;

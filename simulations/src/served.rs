@@ -1,6 +1,5 @@
-//! One simulated node that logs what it serves: partitions that lag behind one another, late and repeated events, a crash
-//! now and then after which it goes on from its last snapshot. Knows no file and no training set: it is what they are
-//! compared with.
+//! A simulated node that records the reads it serves, for comparison with training sets. Its partitions lag, events are
+//! late or duplicated, and it occasionally crashes and resumes from its last snapshot.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -21,7 +20,6 @@ use featuregrid_protocol::{definition, key};
 
 use crate::random::Random;
 
-/// What the node computes.
 pub const DEFINITIONS: &str = include_str!("served/definitions.yaml");
 
 const PARTITIONS: u32 = 3;
@@ -30,78 +28,70 @@ const RECORDS: u64 = 6_000;
 const START: Timestamp = Timestamp(1_767_225_600_000_000);
 /// Steps between snapshots.
 const SNAPSHOT_EVERY: u64 = 150;
-/// Records that one step applies of one partition, at most.
+/// Maximum number of records applied per step.
 const STRIDE: u64 = 12;
 
 /// A record of the log, and when the node first made it visible.
 #[derive(Clone, Debug)]
 pub struct Recorded {
-    /// Its partition.
     pub partition: PartitionId,
-    /// What the log keeps.
     pub record: Record,
     /// By the node's clock.
     pub applied_at: Timestamp,
 }
 
-/// A read of every view for one user and card, and what it was answered.
+/// A read of every view for one user and card, with its results.
 #[derive(Clone, Debug)]
 pub struct Asked {
-    /// Who.
     pub user: String,
-    /// Which of their cards.
     pub card: String,
-    /// The instant asked for.
     pub as_of: Timestamp,
     /// The node's clock.
     pub asked_at: Timestamp,
-    /// What the node had applied.
+    /// The offsets that the node had applied.
     pub token: OffsetVector,
-    /// What it answered, by view.
+    /// The served results, by view.
     pub served: Vec<View>,
-    /// What it should have answered, had everything come in time: the oracle's answer from the whole log.
+    /// The results had all events arrived in time, from the reference implementation over the whole log.
     pub happened: Vec<View>,
 }
 
 /// The answer of one view.
 #[derive(Clone, Debug, PartialEq)]
 pub struct View {
-    /// Whether an instant was rounded.
+    /// Whether the evaluation time was rounded.
     pub edge: Edge,
     /// By result.
     pub readings: Vec<Reading>,
 }
 
-/// A run.
 #[derive(Debug)]
 pub struct Served {
-    /// What the node computed.
     pub plan: Arc<Plan>,
-    /// In the order they were appended.
+    /// In append order.
     pub log: Vec<Recorded>,
-    /// In the order they were asked.
+    /// In request order.
     pub asked: Vec<Asked>,
     /// Crashes of the node.
     pub restarts: u64,
-    /// Events that corrected what had been served: of the key, and before an instant it was asked for.
+    /// Events that arrived after a read of their key with a later evaluation time.
     pub late_corrections: u64,
     /// Records that were too late to count.
     pub late: u64,
 }
 
-/// Counts of answers that are out of the usual, so that a run proves it met them.
+/// Counts of unusual results, which show that a run covered them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Marks {
-    /// Reads with a rounded instant.
+    /// Reads with a rounded evaluation time.
     pub rounded: u64,
     /// Reads that were refused as too old.
     pub out_of_range: u64,
-    /// Reads whose answer is another one as it happened.
+    /// Reads whose "as it happened" result differs from the served one.
     pub corrected: u64,
 }
 
 impl Served {
-    /// What was met.
     #[must_use]
     pub fn marks(&self) -> Marks {
         let count = |is: &dyn Fn(&Asked) -> bool| self.asked.iter().filter(|asked| is(asked)).count() as u64;
@@ -116,10 +106,10 @@ impl Served {
     }
 }
 
-/// Runs a node through one seed.
+/// Runs a node with one seed.
 ///
 /// # Errors
-/// When the definitions do not compile, which they do.
+/// The built-in definitions do not compile.
 pub fn run(seed: u64) -> Result<Served, Mistakes> {
     let plan = Arc::new(definition::compile(DEFINITIONS, "served", None, ControlIndex(0))?);
     let root = Random::new(seed);
@@ -130,7 +120,7 @@ pub fn run(seed: u64) -> Result<Served, Mistakes> {
     for step in 1..=RECORDS {
         let clock = producer.produce();
         let partition = PartitionId(pace.below(PARTITIONS.into()) as u32);
-        // Partition 2 is slow, so that T runs ahead of what is visible of it.
+        // Partition 2 is slow, so that T runs ahead of its applied records.
         if partition.0 != 2 || pace.chance(400) {
             node.consume(partition, clock, 1 + pace.below(STRIDE), &mut producer.log);
         }
@@ -147,7 +137,7 @@ pub fn run(seed: u64) -> Result<Served, Mistakes> {
             asked.push(node.ask(user, card, as_of, clock));
         }
     }
-    // What nobody had read yet becomes visible in the end.
+    // Apply the remaining records.
     let clock = producer.clock;
     (0..PARTITIONS).for_each(|number| node.consume(PartitionId(number), clock, RECORDS, &mut producer.log));
     let log = producer.log;
@@ -182,13 +172,13 @@ fn key_of(view: &str, plan: &Plan, asked: &Asked) -> Vec<u8> {
     bytes
 }
 
-/// A few users do most.
+/// Draws a user from a skewed distribution.
 fn user(random: &mut Random) -> u64 {
     let among = 1 + random.below(USERS);
     random.below(among)
 }
 
-/// Appends records: most in time, some out of order, late or twice.
+/// Appends records: most on time, some out of order, late or duplicated.
 struct Producer {
     random: Random,
     clock: Timestamp,
@@ -240,7 +230,7 @@ fn payload(random: &mut Random, user: u64, clock: Timestamp) -> Vec<u8> {
     text.into_bytes()
 }
 
-/// The product's record path, and what of it outlives a crash.
+/// The product's record path and its last snapshot.
 struct Node {
     plan: Arc<Plan>,
     interpreters: BTreeMap<PartitionId, Interpreter>,
@@ -249,7 +239,7 @@ struct Node {
     durable: Option<Vec<u8>>,
     restarts: u64,
     late_corrections: u64,
-    /// The last instant that a key was asked for, by view.
+    /// The latest evaluation time read, per view and key.
     asked: BTreeMap<(u16, Vec<u8>), Timestamp>,
 }
 
@@ -329,7 +319,6 @@ impl Node {
 
 #[cfg(test)]
 mod tests {
-    //! A run meets what it is for, and is the same twice.
     use super::*;
 
     #[test]

@@ -1,14 +1,14 @@
-//! Protocol B: the control log and its activation barrier. Knows no store client and no sender.
+//! Protocol B: the control log and its activation barrier.
 //!
-//! An entry `n` takes effect everywhere at one offset vector A, or nowhere:
+//! An entry `n` takes effect on all nodes at one offset vector A, or on none:
 //!
 //! ```text
 //! coordinator: reads manifests -> creates n -> lists leases -> waits for reports -> reads manifests -> creates n.decision
-//! every node:  sees n -> holds at its frontier, reports it -> sees n.decision -> switches at A, or goes on
-//!                                    after 2 s: creates n.decision ABORTED, and obeys whichever decision exists
+//! every node:  reads n -> holds at its frontier, reports it -> reads n.decision -> switches at A, or resumes
+//!                                    after 2 s: creates n.decision ABORTED, and follows whichever decision exists
 //! ```
-//! [`history`] is what a node knows of past activations, [`participant`] what every node does, [`coordinator`] what
-//! the one does that proposes an entry.
+//! [`history`] records past activations, [`participant`] runs on every node, and [`coordinator`] runs on the node that
+//! proposes an entry.
 
 pub mod coordinator;
 pub mod history;

@@ -1,9 +1,9 @@
-//! What the one node does that proposes an entry: creates it, gathers what everybody has sent or applied, decides A.
-//! Knows no other proposal: create-if-absent settles which one has the number.
+//! The coordinator of a control entry: creates it, collects the offsets that all nodes have sent or applied, and
+//! decides the activation offsets A. Create-if-absent settles which of several concurrent proposals gets the index.
 //!
-//! Invariant: no offset at or after A was sent or applied under the old index by anybody whose work counts. Reports cover
-//! those who live; manifests cover what the dead left durable (trace B5); an owner who neither reported nor began under
-//! the hold could still commit more, so then the number is aborted.
+//! Invariant: no node with the right to write has sent or applied an offset at or after A under the old index. Reports
+//! cover live nodes; manifests cover the durable state of failed nodes (trace B5). An owner that neither reported nor
+//! started during the hold could still commit more, so in that case the entry is aborted.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,54 +22,51 @@ use crate::ports::gather::{Gather, Gathered};
 use crate::ports::write::{Verdict, Write};
 use crate::ports::{Key, Monotonic, Prefix, PutCondition, Requests, StoreReply};
 
-/// What a proposal starts from.
 #[derive(Clone, Debug)]
 pub struct Proposal {
     /// The entry; its index is the first free one.
     pub entry: ControlEntry,
-    /// The newest entry in force, and since when.
+    /// The latest active entry and its activation offsets.
     pub active: (ControlIndex, OffsetVector),
-    /// Every range of the grid.
+    /// All ranges of the cluster.
     pub ranges: Vec<RangeId>,
-    /// Whether an operator takes responsibility for manifests with an older index, as of a halted partition.
+    /// Operator override: accept manifests with an older index, for example because a partition is halted.
     pub overridden: bool,
 }
 
-/// One proposal on its way.
+/// Drives one proposal to its outcome.
 #[derive(Clone, Debug)]
 pub struct Coordinator {
     proposal: Proposal,
     requests: Requests,
     phase: Phase,
-    /// Lives whose lease was listed after the entry was created, whatever its state.
+    /// Incarnations with a lease, in any state, in the listing made after the entry was created.
     listed: BTreeSet<Incarnation>,
-    /// Those of them that have to report.
+    /// The subset of `listed` that must report.
     expected: BTreeSet<Incarnation>,
     reports: BTreeMap<Incarnation, OffsetVector>,
 }
 
 #[derive(Clone, Debug)]
 enum Phase {
-    /// Do all manifests store the index in force?
+    /// Checks that all manifests store the active index.
     Checking(Gather),
-    /// Takes the number.
+    /// Creates the entry.
     Creating(Write),
-    /// Who has to report? Listed after the entry was created, so that whoever is missing reads the entry first (B4).
+    /// Lists the nodes that must report. The entry already exists, so an unlisted node reads it at startup (B4).
     Listing { leases: Gather, since: Monotonic },
-    /// Waits for them.
+    /// Waits for the reports.
     Collecting { since: Monotonic },
-    /// What did those leave who do not report?
+    /// Reads the manifests, which cover the nodes that do not report.
     Reading(Gather),
-    /// Who joined meanwhile? Listed after the manifests were read, so that every owner read there is listed.
+    /// Finds nodes that joined meanwhile. Runs after the manifests were read, so that every owner in them is listed.
     Relisting { manifests: BTreeMap<RangeId, Manifest>, leases: Gather },
-    /// Decides, or obeys whoever was first.
+    /// Writes the decision, or adopts an existing one.
     Deciding { write: Write, decision: Decision },
-    /// Ended.
     Concluded(Conclusion),
 }
 
 impl Coordinator {
-    /// Begins.
     #[must_use]
     pub fn new(proposal: Proposal, requests: Requests) -> Self {
         let manifests = Gather::keys(proposal.ranges.iter().copied().map(Key::Manifest));
@@ -83,13 +80,11 @@ impl Coordinator {
         }
     }
 
-    /// The number it works on.
     #[must_use]
     pub fn index(&self) -> ControlIndex {
         self.proposal.entry.index
     }
 
-    /// How it ended.
     #[must_use]
     pub fn conclusion(&self) -> Option<&Conclusion> {
         match &self.phase {
@@ -98,7 +93,8 @@ impl Coordinator {
         }
     }
 
-    /// A held node says what it sent or applied. Its first word counts: it does not move while it is held.
+    /// Records the offsets that a held node has sent or applied. Only its first report counts, since it cannot advance
+    /// during the hold.
     pub fn report(
         &mut self,
         now: Monotonic,
@@ -113,7 +109,7 @@ impl Coordinator {
         }
     }
 
-    /// Takes a reply of the store; whether it was awaited.
+    /// Handles a store reply. Returns whether it belongs to a pending request.
     pub fn reply(&mut self, now: Monotonic, reply: &StoreReply, out: &mut Vec<Effect>) -> bool {
         let awaited = match &mut self.phase {
             Phase::Creating(write) | Phase::Deciding { write, .. } => write.accept(now, reply),
@@ -127,7 +123,6 @@ impl Coordinator {
         awaited
     }
 
-    /// Does what is due.
     pub fn advance(&mut self, now: Monotonic, out: &mut Vec<Effect>) {
         while let Some(next) = self.step(now, out) {
             self.phase = next;
@@ -147,7 +142,7 @@ impl Coordinator {
         }
     }
 
-    /// The phase that follows, if this one is complete.
+    /// The next phase, if the current one is complete.
     fn step(&mut self, now: Monotonic, out: &mut Vec<Effect>) -> Option<Phase> {
         match &self.phase {
             Phase::Checking(manifests) => self.checked(manifests.done()?, out),
@@ -162,7 +157,7 @@ impl Coordinator {
             Phase::Collecting { .. } if self.expected.iter().all(|life| self.reports.contains_key(life)) => {
                 Some(Phase::Reading(Gather::keys(self.proposal.ranges.iter().copied().map(Key::Manifest))))
             }
-            // Whoever is missing is dead or cut off; every node may abort now, and so do we.
+            // The missing nodes are down or unreachable. Any node may abort now.
             Phase::Collecting { since } if now - *since >= HOLD_MAX => self.decide(Decision::Aborted, out),
             Phase::Collecting { .. } => None,
             Phase::Reading(manifests) => {
@@ -179,7 +174,7 @@ impl Coordinator {
             Phase::Deciding { write, decision } => {
                 let decision = match write.verdict()? {
                     Verdict::Done { .. } => decision.clone(),
-                    // What stands there counts, whoever wrote it.
+                    // Another node decided first; the stored decision is final.
                     Verdict::Lost { found } => decoded(&Key::Decision(self.index()), found.as_ref()?, out)?,
                 };
                 self.tell_all(out);
@@ -189,7 +184,8 @@ impl Coordinator {
         }
     }
 
-    /// Nobody may be more than one activation behind: else n is not prepared.
+    /// Creates the entry only if all manifests store the active index: no range may fall more than one activation
+    /// behind.
     fn checked(&self, manifests: &Gathered, out: &mut Vec<Effect>) -> Option<Phase> {
         let manifests = manifests_of(manifests, out);
         let behind = manifests.and_then(|manifests| {
@@ -208,7 +204,7 @@ impl Coordinator {
             let Key::Lease(life) = key else { continue };
             self.listed.insert(*life);
             let lease: Option<Lease> = object.as_ref().and_then(|object| decoded(key, object, out));
-            // A lease that does not decode may be anybody's right to act: it is waited for, and n aborted in the end.
+            // An undecodable lease may be active. Wait for its report, and abort on timeout.
             if lease.is_none_or(|lease| lease.state == LeaseState::Active) {
                 self.expected.insert(*life);
             }
@@ -239,14 +235,14 @@ impl Coordinator {
         Some(Phase::Deciding { write: Write::new(key, body, PutCondition::Absent), decision })
     }
 
-    /// Saves the others a part of their polling.
+    /// Notifies the participants, so that they need not wait for their next poll.
     fn tell_all(&self, out: &mut Vec<Effect>) {
         let message = Message::Look { index: self.index() };
         out.extend(self.expected.iter().map(|life| Effect::Send { to: *life, message: message.clone() }));
     }
 }
 
-/// Every manifest there is; `None` if one does not decode.
+/// Decodes all existing manifests; `None` if one is undecodable.
 fn manifests_of(gathered: &Gathered, out: &mut Vec<Effect>) -> Option<BTreeMap<RangeId, Manifest>> {
     let mut manifests = BTreeMap::new();
     for (key, object) in gathered {

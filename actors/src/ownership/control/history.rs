@@ -1,4 +1,4 @@
-//! Which control index is in force at which offset. Knows no store and no hold; it is told what was decided.
+//! The history of activations: which control index is in force at which offset.
 //!
 //! Invariant: activation offsets never fall from one activation to the next (trace B9), so the index in force rises
 //! along every partition.
@@ -9,18 +9,16 @@ use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
 
-/// An entry that came into force.
+/// An activated control entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Activation {
-    /// Its number.
     pub index: ControlIndex,
-    /// From these offsets on; a partition that is not named switches at 0.
+    /// The activation offsets; a partition that is not listed switches at 0.
     pub at: OffsetVector,
-    /// What it means.
     pub plan: Arc<Plan>,
 }
 
-/// Every activation a node knows, genesis first.
+/// All activations known to a node, genesis first.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct History {
     activations: Vec<Activation>,
@@ -34,8 +32,8 @@ impl History {
         Self { activations: vec![Activation { index, at: OffsetVector::default(), plan: genesis }] }
     }
 
-    /// Entry `index` came into force; aborted numbers are simply never told. One that is already known, or older than
-    /// the newest, changes nothing.
+    /// Records the activation of entry `index`, unless it is at or before the latest one. Aborted entries are never
+    /// recorded.
     pub fn activate(&mut self, index: ControlIndex, at: OffsetVector, plan: Arc<Plan>) {
         let latest = self.latest();
         if index <= latest.index {
@@ -70,15 +68,15 @@ impl History {
         Some((switch, self.index_at(partition, switch)))
     }
 
-    /// The one index in force for the whole of `[from, to)`, or `None` if an activation splits it. An empty interval
-    /// is judged by `from`: it asserts what comes next.
+    /// The index in force for all of `[from, to)`, or `None` if an activation splits the interval. An empty interval
+    /// has the index at `from`.
     #[must_use]
     pub fn index_over(&self, partition: PartitionId, from: Offset, to: Offset) -> Option<ControlIndex> {
         let index = self.index_at(partition, from);
         self.next_switch(partition, from).is_none_or(|(switch, _)| switch >= to).then_some(index)
     }
 
-    /// The newest activation: what reads answer with.
+    /// The latest activation; reads use its plan.
     #[must_use]
     pub fn latest(&self) -> &Activation {
         // There is always genesis.

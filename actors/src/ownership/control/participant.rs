@@ -1,7 +1,7 @@
-//! What every node does about the control log: watches for the next entry, holds while one is undecided, obeys its
-//! decision. Knows no plan and no sender: the shell stops and switches.
+//! Follows the control log on every node: polls for the next entry, holds while it is undecided, and applies its
+//! decision. The caller stops the data path and switches plans.
 //!
-//! Invariant: only the object `n.decision` ends a hold (trace B1), and every node that ends it read the same one.
+//! Invariant: only the object `n.decision` ends a hold (trace B1), so all nodes end it with the same decision.
 
 use featuregrid_protocol::codec::{self, CodecError};
 use featuregrid_protocol::control::{ControlChange, ControlEntry, Decision};
@@ -14,15 +14,15 @@ use crate::ownership::{Effect, Message};
 use crate::ports::write::{Verdict, Write};
 use crate::ports::{GetOutcome, Key, Monotonic, Object, PutCondition, RequestId, Requests, StoreReply, StoreRequest};
 
-/// One life's view of the control log.
+/// One incarnation's view of the control log.
 #[derive(Clone, Debug)]
 pub struct Participant {
     me: Incarnation,
     requests: Requests,
-    /// What to create if the grid has no genesis yet.
+    /// The entry to create if the control log is empty.
     genesis: Option<ControlEntry>,
     creating: Option<Write>,
-    /// The first entry whose decision is not known.
+    /// The first entry without a known decision.
     next: ControlIndex,
     active: Option<(ControlIndex, OffsetVector)>,
     grid: Option<(u32, OffsetVector)>,
@@ -34,11 +34,11 @@ pub struct Participant {
 
 #[derive(Clone, Debug)]
 enum State {
-    /// Entry `next` was not seen.
+    /// Entry `next` has not been found yet.
     Watching,
-    /// It was; its decision was not looked for yet.
+    /// The entry was found; its decision has not been read yet.
     Seen(ControlEntry),
-    /// It is undecided.
+    /// The entry is undecided.
     Holding(Box<Hold>),
 }
 
@@ -46,19 +46,19 @@ enum State {
 struct Hold {
     entry: ControlEntry,
     since: Monotonic,
-    /// What the node may not pass, once the shell says that it has stopped.
+    /// The offsets that the node must not pass; set once the data path has stopped.
     frontier: Option<OffsetVector>,
-    /// What it tells the coordinator.
+    /// The offsets reported to the coordinator.
     report: OffsetVector,
     report_due: Monotonic,
     abort: Option<Write>,
-    /// Whether the node goes on in spite of it: the mistakes of traces B1 and B4.
+    /// Whether the node ignores the hold: the mutations of traces B1 and B4.
     ignored: bool,
 }
 
 impl Participant {
-    /// Begins to read the log from entry 0. The lease must exist before (B3): whoever lists leases after creating an
-    /// entry finds it, and whoever does not has created the entry before this read.
+    /// Starts reading the log at entry 0. The lease must already exist (PROTOCOLS B3): then either the coordinator
+    /// lists the lease, or this read finds its entry.
     #[must_use]
     pub fn new(me: Incarnation, requests: Requests, genesis: Option<ControlEntry>) -> Self {
         Self {
@@ -76,25 +76,25 @@ impl Participant {
         }
     }
 
-    /// Whether the end of the log was reached once, or an undecided entry holds the node: from then on it may run.
+    /// Whether the end of the log or an undecided entry has been reached. From then on the node may run.
     #[must_use]
     pub fn is_caught_up(&self) -> bool {
         self.caught_up
     }
 
-    /// The number the next proposal would have; `None` while an entry is undecided or the end was not reached.
+    /// The index for the next proposal; `None` while an entry is undecided or the end of the log has not been reached.
     #[must_use]
     pub fn free_index(&self) -> Option<ControlIndex> {
         (self.caught_up && matches!(self.state, State::Watching)).then_some(self.next)
     }
 
-    /// The newest entry in force, and since which offsets.
+    /// The latest active entry and its activation offsets.
     #[must_use]
     pub fn active(&self) -> Option<&(ControlIndex, OffsetVector)> {
         self.active.as_ref()
     }
 
-    /// What genesis pinned: the number of ranges, and the offsets they begin at.
+    /// The number of ranges and their start offsets, as fixed by genesis.
     #[must_use]
     pub fn grid(&self) -> Option<&(u32, OffsetVector)> {
         self.grid.as_ref()
@@ -120,12 +120,12 @@ impl Participant {
         match frontier.0.get(&partition) {
             Some(next) => Some(*next),
             None if on(Plant::B6NewPartition) => None,
-            // Nobody reported it, so A may name 0 there.
+            // The partition was not reported, so A may be 0 for it.
             None => Some(0),
         }
     }
 
-    /// The shell has stopped at these next offsets.
+    /// Records that the data path has stopped at these next offsets.
     pub fn held(&mut self, now: Monotonic, index: ControlIndex, frontier: OffsetVector, out: &mut Vec<Effect>) {
         if let State::Holding(hold) = &mut self.state
             && hold.entry.index == index
@@ -140,7 +140,7 @@ impl Participant {
         self.advance(now, out);
     }
 
-    /// Somebody knows of this entry: look now.
+    /// Polls immediately because another node has seen entry `index`.
     pub fn hint(&mut self, now: Monotonic, index: ControlIndex, out: &mut Vec<Effect>) {
         if index >= self.next {
             self.due = self.due.min(now);
@@ -148,7 +148,6 @@ impl Participant {
         self.advance(now, out);
     }
 
-    /// Does what is due.
     pub fn advance(&mut self, now: Monotonic, out: &mut Vec<Effect>) {
         if let State::Holding(hold) = &mut self.state {
             if hold.frontier.is_some() && hold.report_due <= now {
@@ -182,7 +181,7 @@ impl Participant {
         }
     }
 
-    /// Takes a reply of the store; whether it was awaited.
+    /// Handles a store reply. Returns whether it belongs to a pending request.
     pub fn reply(&mut self, now: Monotonic, reply: &StoreReply, out: &mut Vec<Effect>) -> bool {
         let awaited = self.accept(now, reply, out);
         if awaited {
@@ -203,7 +202,7 @@ impl Participant {
             && creating.accept(now, reply)
         {
             if creating.verdict().is_some() {
-                // Mine or another's: whichever stands is genesis, and is read like any entry.
+                // Whichever node won, the stored entry is genesis and is read like any other.
                 self.creating = None;
                 self.due = now;
             }
@@ -233,7 +232,7 @@ impl Participant {
         }
     }
 
-    /// What stands at [`Self::awaited`].
+    /// Handles the result of reading [`Self::awaited`].
     fn read(&mut self, now: Monotonic, outcome: &GetOutcome, out: &mut Vec<Effect>) {
         let found = match outcome {
             GetOutcome::Unavailable => return,
@@ -271,7 +270,7 @@ impl Participant {
 
     fn seen(&mut self, now: Monotonic, entry: ControlEntry, out: &mut Vec<Effect>) {
         match &entry.change {
-            // Genesis is decided by being there: nothing ran before it.
+            // Genesis needs no decision, because nothing ran before it.
             ControlChange::Genesis { ranges, v0, .. } if entry.index == ControlIndex(0) => {
                 let at = v0.clone();
                 self.grid = Some((*ranges, at.clone()));
@@ -318,12 +317,12 @@ impl Participant {
     }
 }
 
-/// A record of an object, or an effect that says why not.
+/// Decodes an object, or emits [`Effect::Damaged`].
 pub(crate) fn decoded<T: codec::Stored>(key: &Key, object: &Object, out: &mut Vec<Effect>) -> Option<T> {
     codec::decode(&object.bytes).map_err(|error| out.push(damaged(key, error))).ok()
 }
 
-/// Bytes of a record, or an effect that says why not: larger than [`featuregrid_protocol::limits::OBJECT_BYTES_MAX`].
+/// Encodes a record, or emits [`Effect::Damaged`] if it exceeds [`featuregrid_protocol::limits::OBJECT_BYTES_MAX`].
 pub(crate) fn encoded<T: codec::Stored>(key: &Key, record: &T, out: &mut Vec<Effect>) -> Option<std::sync::Arc<[u8]>> {
     codec::encode(record).map(Into::into).map_err(|error| out.push(damaged(key, error))).ok()
 }

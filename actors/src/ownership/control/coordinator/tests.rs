@@ -1,4 +1,4 @@
-//! How a proposal becomes a decision; the traces B5 and B9, and who has to be held.
+//! Tests of the coordinator's decision, including traces B5 and B9.
 use featuregrid_protocol::control::ControlChange;
 use featuregrid_protocol::ids::{Epoch, Nonce, PartitionId};
 use featuregrid_protocol::node_record::NodeRecord;
@@ -52,7 +52,7 @@ fn shelf(leases: &[(Key, Lease)], manifests: &[Manifest]) -> Shelf {
     shelf
 }
 
-/// Everything that is asked for is answered at once.
+/// Advances the coordinator and serves all store requests immediately.
 fn advance(coordinator: &mut Coordinator, now: Monotonic, shelf: &mut Shelf) -> Vec<Effect> {
     let mut out = Vec::new();
     coordinator.advance(now, &mut out);
@@ -73,7 +73,7 @@ fn decision(coordinator: &Coordinator) -> Option<Decision> {
 }
 
 #[test]
-fn a_is_the_largest_of_reports_manifests_and_the_activation_before() {
+fn activation_is_maximum_of_reports_manifests_and_previous() {
     let leases = [lease(life(1, 1), LeaseState::Active), lease(life(2, 1), LeaseState::Active)];
     let manifests = [manifest(0, Some(life(1, 1)), 1, &[(0, 4), (1, 60)]), manifest(1, Some(life(2, 1)), 1, &[])];
     let mut shelf = shelf(&leases, &manifests);
@@ -101,7 +101,7 @@ fn b5_the_manifest_of_a_released_or_dead_owner_counts() {
 }
 
 #[test]
-fn b9_the_activation_before_counts() {
+fn b9_activation_covers_the_previous_one() {
     let mut shelf = shelf(&[lease(life(1, 1), LeaseState::Active)], &[]);
     let mut coordinator = Coordinator::new(proposal(), Requests::new(1, 1));
     advance(&mut coordinator, ms(0), &mut shelf);
@@ -110,7 +110,7 @@ fn b9_the_activation_before_counts() {
 }
 
 #[test]
-fn an_owner_who_is_fenced_could_still_commit_so_the_number_is_aborted() {
+fn entry_is_aborted_if_an_owner_is_fenced() {
     let leases = [lease(life(1, 1), LeaseState::Active), lease(life(2, 1), LeaseState::Fenced)];
     let mut shelf = shelf(&leases, &[manifest(0, Some(life(2, 1)), 1, &[])]);
     let mut coordinator = Coordinator::new(proposal(), Requests::new(1, 1));
@@ -120,7 +120,7 @@ fn an_owner_who_is_fenced_could_still_commit_so_the_number_is_aborted() {
 }
 
 #[test]
-fn an_owner_who_joined_under_the_hold_is_held() {
+fn owner_that_joined_during_the_hold_need_not_report() {
     let mut shelf = shelf(&[lease(life(1, 1), LeaseState::Active)], &[]);
     let mut coordinator = Coordinator::new(proposal(), Requests::new(1, 1));
     advance(&mut coordinator, ms(0), &mut shelf);
@@ -132,7 +132,7 @@ fn an_owner_who_joined_under_the_hold_is_held() {
 }
 
 #[test]
-fn a_silent_node_aborts_the_number_after_two_seconds() {
+fn entry_is_aborted_if_a_report_is_missing_for_two_seconds() {
     let leases = [lease(life(1, 1), LeaseState::Active), lease(life(2, 1), LeaseState::Active)];
     let mut shelf = shelf(&leases, &[]);
     let mut coordinator = Coordinator::new(proposal(), Requests::new(1, 1));
@@ -145,7 +145,7 @@ fn a_silent_node_aborts_the_number_after_two_seconds() {
 }
 
 #[test]
-fn the_decision_that_stands_is_obeyed() {
+fn existing_decision_is_adopted() {
     let mut shelf = shelf(&[lease(life(1, 1), LeaseState::Active)], &[]);
     let mut coordinator = Coordinator::new(proposal(), Requests::new(1, 1));
     advance(&mut coordinator, ms(0), &mut shelf);
@@ -155,7 +155,7 @@ fn the_decision_that_stands_is_obeyed() {
 }
 
 #[test]
-fn a_number_that_is_taken_is_not_touched() {
+fn existing_entry_is_not_overwritten() {
     let mut shelf = shelf(&[], &[]);
     let other = ControlEntry { nonce: Nonce(99), ..proposal().entry };
     shelf.put(Key::Control(ControlIndex(3)), &other);
@@ -180,9 +180,9 @@ fn nothing_is_prepared_while_a_manifest_is_behind_the_index_in_force() {
 }
 
 proptest! {
-    /// Whatever reports and manifests say, A covers all of them and names no offset that nobody named.
+    /// A is exactly the maximum of reports, manifests and the previous activation.
     #[test]
-    fn a_covers_everything_and_nothing_more(
+    fn activation_is_exactly_the_maximum_of_its_inputs(
         reports in prop::collection::vec(prop::collection::btree_map(0u32..4, 0u64..100, 0..4), 1..4),
         stored in prop::collection::vec(prop::collection::btree_map(0u32..4, 0u64..100, 0..4), 2),
     ) {

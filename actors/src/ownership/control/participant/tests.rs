@@ -1,4 +1,4 @@
-//! What a node does about the control log, step by step; the traces B1, B2, B4, B6 and B8.
+//! Tests of the control log participant, including traces B1, B2, B4, B6 and B8.
 use featuregrid_protocol::ids::Nonce;
 use featuregrid_protocol::time::Span;
 
@@ -63,7 +63,7 @@ fn watching() -> Participant {
     participant
 }
 
-/// Entry 1 is there and undecided, and the shell has stopped.
+/// Entry 1 is undecided, and the data path has stopped.
 fn holding(frontier: &[(u32, u64)]) -> Participant {
     let mut participant = watching();
     let read = request(&at(&mut participant, ms(300)));
@@ -80,7 +80,7 @@ fn holding(frontier: &[(u32, u64)]) -> Participant {
     participant
 }
 
-/// What is asked of the store at an instant, answered by nobody.
+/// The keys requested from the store at `now`; the requests stay unanswered.
 fn asked(participant: &mut Participant, now: Monotonic) -> Vec<Key> {
     let requests = requests(&at(participant, now));
     requests
@@ -95,7 +95,7 @@ fn asked(participant: &mut Participant, now: Monotonic) -> Vec<Key> {
 }
 
 #[test]
-fn the_first_node_creates_genesis_and_another_obeys_the_one_that_stands() {
+fn node_that_loses_the_genesis_race_adopts_the_stored_entry() {
     let mut mine = genesis();
     mine.coordinator = me();
     let mut participant = Participant::new(me(), Requests::new(1, 1), Some(mine.clone()));
@@ -103,7 +103,7 @@ fn the_first_node_creates_genesis_and_another_obeys_the_one_that_stands() {
     let create = request(&answer(&mut participant, ms(1), &absent(&read)));
     assert_eq!(body::<ControlEntry>(&create), mine);
     assert_eq!(condition(&create), PutCondition::Absent);
-    // Somebody else was faster.
+    // Another node created genesis first.
     let back = request(&answer(&mut participant, ms(2), &put(&create, PutOutcome::Lost)));
     let again = request(&answer(&mut participant, ms(3), &found(&back, &genesis(), 1)));
     let out = answer(&mut participant, ms(4), &found(&again, &genesis(), 1));
@@ -148,7 +148,7 @@ fn a_held_node_repeats_its_report_and_passes_nothing_until_the_decision() {
 #[test]
 fn b1_only_the_decision_ends_a_hold() {
     let mut participant = holding(&[(0, 40)]);
-    // Two seconds pass; the abort is sent, and while nobody knows what became of it the node stays held.
+    // After two seconds the abort is sent. The node stays held while its outcome is unknown.
     let read = request(&at(&mut participant, ms(500)));
     assert_eq!(others(&answer(&mut participant, ms(500), &absent(&read))), []);
     let out = at(&mut participant, ms(2_300));
@@ -212,7 +212,7 @@ fn b8_every_node_aborts_after_two_seconds() {
 }
 
 #[test]
-fn a_damaged_entry_is_named_and_not_passed() {
+fn damaged_entry_is_reported_and_not_skipped() {
     let mut participant = watching();
     let read = request(&at(&mut participant, ms(300)));
     let out = answer(&mut participant, ms(300), &found(&read, &Decision::Aborted, 2));

@@ -1,20 +1,20 @@
-//! Protocol A: subscriptions, generations, frames. Knows no transport and no placement.
+//! Protocol A: the replication feed, with its subscriptions, generations and frames.
 //!
 //! ```text
-//!   reader's node                                     receiver's node
-//!   log -> Chunk -> [Sender: ring, subscriptions] --- Frame, Included --> [Receiver: groups] -> Apply -> shards
+//!   log reader's node                                 receiver's node
+//!   log -> chunk -> [sender: ring, subscriptions] --- Frame, Included --> [receiver: groups] -> Apply -> shards
 //!                            <-- Subscribe, Unsubscribe, Nack, Ack ---
 //! ```
 //!
-//! The invariant: the state of a range at next offset `v` holds exactly the rows of `[start, v)` of the log. What a
-//! frame covers is decided by its receiver: a range moves only by a frame of the generation that names its set, that
-//! begins at its `v`, after the same prefix max, under the index in force. Loss, duplicates, reordering, restarts and
-//! zombies on either side cost time, never a row.
+//! Invariant: the state of a range at next offset `v` holds exactly the rows of `[start, v)` of the log. The receiver
+//! enforces it: a range advances only by a frame that carries the generation of its set, begins at `v`, has the same
+//! preceding maximum event time, and was decoded under the index in force. Loss, duplication, reordering, restarts and
+//! zombie processes cause delay but never lose a row.
 //!
-//! Both machines are pure: `now` is the node's own monotonic clock (only differences count), effects are pushed into
-//! `out` and must be performed in order. The [`Sender`] never learns who owns a range.
+//! `now` is the node's monotonic clock; only differences matter. Effects are pushed to `out` and must be executed in
+//! order. The [`Sender`] does not depend on range ownership.
 //!
-//! Reading order: [`messages`], [`halt`], the receiver's [`receiver`], the reader's [`sender`], and whose reader it is: [`choice`].
+//! Parts: [`messages`], [`halt`], [`receiver`], [`sender`], and [`choice`], which selects the log reader.
 
 pub mod choice;
 mod coverage;

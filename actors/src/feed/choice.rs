@@ -1,64 +1,63 @@
-//! Whom a node asks for the frames of a partition: the reader that placement names, or itself. Knows no gossip and no log.
+//! Selects the log reader of a partition: the node that placement assigns, or the local node.
 //!
-//! A node can read every partition by itself, and does so where it is better: while it is behind, because somebody else would have
-//! to read the log twice; when its reader leaves; and when nothing comes from it. So nobody waits for a reader that is gone, slow or
-//! cut off, and placement may be wrong: that costs decoding, never a row.
+//! A node reads a partition itself while it lags (a remote reader would have to read the log twice), when its reader
+//! leaves, and when no frames arrive. So no node waits for a failed, slow or unreachable reader, and a wrong placement
+//! only causes extra decoding.
 
 use featuregrid_protocol::ids::{NodeId, Offset, PartitionId};
 
-/// Turns without a record, though the log has more, after which another reader is given up: half a second.
+/// Ticks without progress, although the log has more records, before a remote reader is abandoned: 500 ms.
 const PATIENCE: u32 = 5;
-/// Turns until it is asked again: five seconds.
+/// Ticks before a remote reader is tried again: 5 s.
 const REST: u32 = 50;
-/// Another reader is asked once it was named for so many turns, and for up to as many more: whoever begins to read for all others
-/// reads a little of the log again for each, and should not do so for everybody at once. Until then the one before it goes on.
+/// A remote reader is used after it has been assigned for this many ticks, plus a jitter of up to as many again. A new
+/// reader replays a little of the log for each subscriber, so they should not all switch at once. Until then the
+/// previous reader is used.
 const SETTLED: u32 = 50;
-/// So close to the end of the log another reader has what comes next in its ring.
+/// Within this many offsets of the log end, a remote reader has the next records in its ring buffer.
 const CLOSE: Offset = 1024;
 
-/// See the module.
 #[derive(Clone, Copy, Debug)]
 pub struct Choice {
     me: NodeId,
-    /// Turns for which a reader has to be named before it is asked.
+    /// Ticks for which a reader must be assigned before it is used.
     settled: u32,
     named: Option<NodeId>,
-    /// For so many turns.
+    /// Ticks since the assignment last changed.
     since: u32,
     next: Offset,
-    /// Turns in a row without a record that was there.
+    /// Consecutive ticks without progress while records were available.
     stuck: u32,
-    /// Turns left before another reader is asked.
+    /// Ticks left before a remote reader may be used.
     rests: u32,
 }
 
-/// How a node stands to a partition.
+/// A node's current state for one partition.
 #[derive(Clone, Copy, Debug)]
 pub struct Standing {
-    /// Who is asked now.
+    /// The current log reader.
     pub asked: NodeId,
-    /// Whether it will be there for a while.
+    /// Whether the current reader is expected to stay in the cluster.
     pub stays: bool,
-    /// Who should be asked; `None` while nobody is known.
+    /// The reader that placement assigns; `None` while no members are known.
     pub placed: Option<NodeId>,
     /// The node's next offset.
     pub next: Offset,
-    /// Where the log ended when it was last looked at.
+    /// The last known end offset of the log.
     pub end: Offset,
-    /// Whether all ranges of the node stand at `next`.
+    /// Whether all ranges of the node are at `next`.
     pub is_joined: bool,
 }
 
 impl Choice {
-    /// Of a node, for a partition.
     #[must_use]
     pub fn new(me: NodeId, partition: PartitionId) -> Self {
         let settled = SETTLED + me.0.wrapping_add(partition.0.wrapping_mul(17)) % SETTLED;
         Self { me, settled, named: None, since: 0, next: 0, stuck: 0, rests: 0 }
     }
 
-    /// Who is to be asked from now on. Call it every [`IDLE_FRAME_EVERY`](featuregrid_protocol::limits::IDLE_FRAME_EVERY) in which
-    /// frames would have been taken.
+    /// Returns the reader to use from now on. Call it every
+    /// [`IDLE_FRAME_EVERY`](featuregrid_protocol::limits::IDLE_FRAME_EVERY) while the node accepts frames.
     pub fn turn(&mut self, standing: Standing) -> NodeId {
         let Standing { asked, stays, placed, next, end, is_joined } = standing;
         self.since = if placed == self.named { self.since.saturating_add(1) } else { 0 };
@@ -77,7 +76,7 @@ impl Choice {
         }
     }
 
-    /// No other reader is asked for a while.
+    /// Starts a backoff during which no new remote reader is selected.
     pub fn give_up(&mut self) {
         (self.stuck, self.rests) = (0, REST);
     }
@@ -85,7 +84,6 @@ impl Choice {
 
 #[cfg(test)]
 mod tests {
-    //! Another reader is asked when that saves something, and no longer than it delivers.
     use super::*;
 
     const ME: NodeId = NodeId(1);
@@ -95,24 +93,24 @@ mod tests {
         Standing { asked, stays: true, placed: Some(OTHER), next, end, is_joined: true }
     }
 
-    /// The first turn, of at most so many, at which this is the answer.
+    /// The first tick, up to `most`, that selects `wanted`.
     fn turns(choice: &mut Choice, wanted: NodeId, most: u32, standing: impl Fn(u32) -> Standing) -> Option<u32> {
         (1..=most).find(|turn| choice.turn(standing(*turn)) == wanted)
     }
 
     #[test]
-    fn who_is_behind_reads_by_itself() {
+    fn lagging_node_reads_the_log_itself() {
         let mut choice = Choice::new(ME, PartitionId(0));
         let behind = |turn: u32| standing(ME, turn.into(), Offset::from(turn) + CLOSE + 1);
         assert_eq!(turns(&mut choice, OTHER, 3 * SETTLED, behind), None);
         assert_eq!(choice.turn(Standing { is_joined: false, ..standing(ME, 10, 10) }), ME);
         assert_eq!(choice.turn(standing(ME, 10, 10)), OTHER);
-        // Once it listens, being behind is no reason: the other has it in its ring.
+        // Once subscribed, lag is no reason to switch: the reader has the records in its ring buffer.
         assert_eq!(choice.turn(Standing { is_joined: false, ..standing(OTHER, 11, 10 + 2 * CLOSE) }), OTHER);
     }
 
     #[test]
-    fn who_is_named_for_a_moment_is_not_asked() {
+    fn briefly_assigned_reader_is_not_selected() {
         let mut choice = Choice::new(ME, PartitionId(3));
         let asked = turns(&mut choice, OTHER, 3 * SETTLED, |_| standing(ME, 7, 7));
         assert!(asked.is_some_and(|turn| (SETTLED..=2 * SETTLED).contains(&turn)), "{asked:?}");
@@ -123,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn the_reader_before_goes_on_until_the_next_has_settled_unless_it_leaves() {
+    fn previous_reader_is_used_until_the_next_settles_unless_it_leaves() {
         let (mut choice, joined) = (Choice::new(ME, PartitionId(3)), NodeId(3));
         let from = |asked, stays| Standing { stays, placed: Some(joined), ..standing(asked, 7, 7) };
         let asked = (1..=3 * SETTLED).find(|_| match choice.turn(from(OTHER, true)) {
@@ -136,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_that_brings_nothing_is_given_up_for_a_while() {
+    fn stalled_reader_is_abandoned_with_backoff() {
         let mut choice = Choice::new(ME, PartitionId(0));
         assert_eq!(turns(&mut choice, ME, 3 * SETTLED, |_| standing(OTHER, 7, 7)), None, "there is nothing to bring");
         assert_eq!(turns(&mut choice, ME, 3 * SETTLED, |_| standing(OTHER, 7, 8)), Some(PATIENCE));

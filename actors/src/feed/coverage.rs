@@ -1,4 +1,4 @@
-//! Which hashes a set of ranges covers, as few intervals: asked once per row. Knows no owner.
+//! The key hashes that a set of ranges covers, merged into few intervals because it is queried for every row.
 
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::range::RangeId;
@@ -26,14 +26,13 @@ impl Coverage {
         Self { intervals }
     }
 
-    /// Whether some range holds `hash`.
     #[must_use]
     pub fn contains(&self, hash: KeyHash) -> bool {
         let after = self.intervals.partition_point(|(start, _)| *start <= hash.0);
         after > 0 && hash.0 <= self.intervals[after - 1].1
     }
 
-    /// The rows whose key lies in the set, in their order.
+    /// The rows with a covered key, in their original order.
     #[must_use]
     pub fn filter(&self, rows: &RowBatch) -> RowBatch {
         if rows.heads().iter().all(|head| self.contains(head.hash)) {
@@ -49,7 +48,6 @@ impl Coverage {
 
 #[cfg(test)]
 mod tests {
-    //! A coverage holds exactly the hashes its ranges hold.
     use proptest::prelude::*;
 
     use super::*;

@@ -1,11 +1,11 @@
-//! Names for sets of ranges. Knows not what they name.
+//! Allocates generations, the ids of subscribed range sets.
 
 use featuregrid_protocol::ids::{Generation, Incarnation};
 use featuregrid_protocol::mutations;
 use featuregrid_protocol::mutations::Plant;
 
-/// Counts up within one life of the receiver. The life is part of the name, and the host persists it before it begins,
-/// so no name is ever used for a second set.
+/// A counter within one incarnation of the receiver. The incarnation is part of the id and is persisted before use, so
+/// a generation is never reused for another set.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Generations {
     incarnation: Incarnation,
@@ -17,7 +17,6 @@ impl Generations {
         Self { incarnation, counter: 0 }
     }
 
-    /// A name that was not used before.
     pub(super) fn next_name(&mut self) -> Generation {
         self.counter += 1;
         let mut incarnation = self.incarnation;
@@ -30,13 +29,12 @@ impl Generations {
 
 #[cfg(test)]
 mod tests {
-    //! Names differ within a life and across lives.
     use featuregrid_protocol::ids::NodeId;
 
     use super::*;
 
     #[test]
-    fn a_restart_never_repeats_a_name() {
+    fn restart_never_repeats_a_generation() {
         let life = |boot| Generations::new(Incarnation { node: NodeId(1), boot });
         let (mut first, mut second) = (life(1), life(2));
         let names = [first.next_name(), first.next_name(), second.next_name(), second.next_name()];

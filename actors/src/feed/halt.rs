@@ -1,65 +1,53 @@
-//! Why a partition stops, for people: what was seen, and what to do. Knows no recovery: only an operator ends a halt.
+//! The reasons for halting a partition, with advice for the operator. A halt never ends automatically.
 
 use featuregrid_protocol::ids::{LeaderEpoch, Offset, PartitionId, TopicId};
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::time::Timestamp;
 use thiserror::Error;
 
-/// A partition can no longer be followed without guessing. State and reads stay as they are; nothing more is applied.
+/// Why a partition can no longer be consumed safely. State stays readable, but no more rows are applied.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum HaltReason {
     /// The topic was deleted and created again under its name.
     #[error("{partition}: the topic was re-created: its id was {} and is now {}; {}", hex(expected), hex(found), self.advice())]
     TopicRecreated {
-        /// Which partition.
         partition: PartitionId,
         /// The id the state was built from.
         expected: TopicId,
         /// The id two readers see.
         found: TopicId,
     },
-    /// Two readers agree that the prefix differs from ours.
+    /// Two log readers disagree with the local maximum event time.
     #[error("{partition}: the maximum event time before offset {next} is {expected} in this state, but {found} for two readers; {}", self.advice())]
     PrefixDiffers {
-        /// Which partition.
         partition: PartitionId,
-        /// Our next offset.
         next: Offset,
-        /// Our prefix max.
+        /// The local maximum event time.
         expected: Timestamp,
-        /// That of the readers.
+        /// The log readers' maximum event time.
         found: Timestamp,
     },
-    /// Two of our own ranges stand at one offset and disagree about what lies before it.
+    /// Two local ranges are at the same offset with different positions.
     #[error("{partition}: ranges {one} and {other} are at offset {next} with different maximum event times; {}", self.advice())]
     PositionsDiffer {
-        /// Which partition.
         partition: PartitionId,
-        /// The common next offset.
         next: Offset,
-        /// A range of one side.
         one: RangeId,
-        /// A range of the other.
         other: RangeId,
     },
-    /// A new leader's log ends before what was applied.
+    /// A new leader's log ends before the applied offset.
     #[error("{partition}: the log of leader {leader} ends at {end}, but offsets up to {next} were applied; {}", self.advice())]
     Truncated {
-        /// Which partition.
         partition: PartitionId,
-        /// The new leader.
         leader: LeaderEpoch,
         /// Where the common log ends.
         end: Offset,
-        /// Our next offset.
         next: Offset,
     },
-    /// The log no longer has what comes next.
+    /// Retention has deleted the next record.
     #[error("{partition}: offset {next} is needed, but the log begins at {earliest}; {}", self.advice())]
     RetentionPassed {
-        /// Which partition.
         partition: PartitionId,
-        /// Our next offset.
         next: Offset,
         /// First offset the log still has.
         earliest: Offset,
@@ -67,7 +55,7 @@ pub enum HaltReason {
 }
 
 impl HaltReason {
-    /// What an operator does next.
+    /// The recommended operator action.
     #[must_use]
     pub fn advice(&self) -> &'static str {
         match self {
@@ -92,11 +80,10 @@ fn hex(topic: &TopicId) -> String {
 
 #[cfg(test)]
 mod tests {
-    //! A halt names the place, what was seen, and what to do.
     use super::*;
 
     #[test]
-    fn a_halt_says_what_and_what_next() {
+    fn halt_message_includes_cause_and_advice() {
         let halt = HaltReason::RetentionPassed { partition: PartitionId(3), next: 7, earliest: 9 };
         assert_eq!(
             halt.to_string(),

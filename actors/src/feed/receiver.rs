@@ -1,10 +1,12 @@
-//! The receiving side of a partition on one node: where its ranges stand, and which frames may move them. Knows no
-//! state of any entity: it says which ranges a frame is applied to, the shards do it.
+//! The receiving side of a partition's feed: tracks the positions of the node's ranges and decides to which ranges a
+//! frame applies.
 //!
-//! Ranges that stand at one offset form a *group* under one generation, so that cost does not grow with ranges. One
-//! group is the node's frontier; ranges that came with another position have groups of their own and join it when
-//! they are equal. A group moves only by a frame of its own generation: that is what makes loss visible, because an old
-//! generation's frame may lack the rows of a range that came since.
+//! Ranges at the same offset form a *group* with one generation, so the cost does not grow with the number of ranges.
+//! One group is the node's frontier. Ranges added at another position form their own groups, which join the frontier
+//! when the offsets are equal. A group advances only by frames of its own generation, because a frame of an older one
+//! may lack the rows of a range added since.
+//!
+//! Parts: `admit` (frame checks), `group`, `join`, `ranges`, `hold`, `opinion`, `tick` (timeouts) and `effect`.
 
 mod admit;
 mod effect;
@@ -34,15 +36,15 @@ use super::halt::HaltReason;
 use super::messages::{Ack, Nack, NackReason, Subscribe, ToReader, Unsubscribe};
 use super::throttle::Throttle;
 
-/// The activations a node knows.
+/// Looks up the activations known to a node.
 pub trait InForce {
     /// The control index in force at `offset` of `partition`.
     fn index_at(&self, partition: PartitionId, offset: Offset) -> ControlIndex;
-    /// The newest entry whose decision is known.
+    /// The latest known activated entry.
     fn newest(&self) -> ControlIndex;
 }
 
-/// Counts of what a receiver did; they only rise.
+/// Monotonic counters of a receiver.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Statistics {
     /// Frames applied.
@@ -51,11 +53,11 @@ pub struct Statistics {
     pub duplicates: u64,
     /// Empty frames that proved that nothing was lost.
     pub idle: u64,
-    /// Frames that began after `v` or on both sides of it.
+    /// Frames that began after `v` or spanned it.
     pub gaps: u64,
     /// Nacks sent, whatever the reason.
     pub nacks: u64,
-    /// Frames of a generation that is not ours, or no longer.
+    /// Frames of an unknown or outdated generation.
     pub stale_generation_frames: u64,
     /// Frames decoded under an index that is not in force over their interval.
     pub other_index_frames: u64,
@@ -63,13 +65,13 @@ pub struct Statistics {
     pub lower_leader_frames: u64,
     /// Frames dropped because their group had to wait.
     pub held_frames: u64,
-    /// Times a side ahead began to wait for a side behind.
+    /// Times a leading group began to wait for a lagging one.
     pub holds: u64,
-    /// Groups that became one.
+    /// Groups merged.
     pub joins: u64,
-    /// Subscriptions repeated because nothing was heard.
+    /// Subscriptions repeated after a timeout.
     pub resubscribes: u64,
-    /// Second readers asked.
+    /// Cross-checks requested.
     pub second_readers: u64,
 }
 
@@ -83,7 +85,7 @@ pub struct Receiver {
     reader: Option<NodeId>,
     generations: Generations,
     groups: BTreeMap<Generation, Group>,
-    /// The group that is the node's frontier; some group is, while there is any.
+    /// The group that is the node's frontier; `None` only if there are no groups.
     shared: Option<Generation>,
     /// Nothing at or after it is applied.
     hold: Option<Offset>,
@@ -91,14 +93,14 @@ pub struct Receiver {
     control_asked: Throttle,
     leader_asked: Throttle,
     second_asked: Throttle,
-    /// Largest `to` seen; only a planted bug looks at it.
+    /// The largest `to` seen; used only by a mutation.
     to_largest: Offset,
     halted: Option<HaltReason>,
     statistics: Statistics,
 }
 
 impl Receiver {
-    /// A node in its life `me`, which differs from every earlier one, with no ranges yet.
+    /// Creates a receiver without ranges. `me` must differ from all earlier incarnations.
     #[must_use]
     pub fn new(me: Incarnation, topic: TopicId, partition: PartitionId) -> Self {
         Self {
@@ -121,49 +123,46 @@ impl Receiver {
         }
     }
 
-    /// Where `range` stands.
     #[must_use]
     pub fn position(&self, range: RangeId) -> Option<&PartitionPosition> {
         self.groups.values().find(|group| group.set.contains(range)).map(|group| &group.position)
     }
 
-    /// The node's frontier: where most of its ranges stand.
+    /// The node's frontier: the position that most of its ranges share.
     #[must_use]
     pub fn frontier(&self) -> Option<&PartitionPosition> {
         self.shared.and_then(|name| self.groups.get(&name)).map(|group| &group.position)
     }
 
-    /// What a report to a control entry says: the next offset after everything applied; 0 if nothing.
+    /// The offset to report during a hold: the next offset after all applied rows, or 0.
     #[must_use]
     pub fn next_offset(&self) -> Offset {
         let next = self.groups.values().map(|group| group.position.next).max().unwrap_or(0);
         if mutations::on(Plant::B2ReportsLargest) { next.saturating_sub(1) } else { next }
     }
 
-    /// The groups: name, ranges, position; the node's frontier is one of them.
+    /// All groups, including the frontier.
     pub fn groups(&self) -> impl Iterator<Item = (Generation, &RangeSet, &PartitionPosition)> {
         self.groups.iter().map(|(name, group)| (*name, &*group.set, &group.position))
     }
 
-    /// Whether all ranges stand at the node's frontier.
+    /// Whether all ranges are at the node's frontier.
     #[must_use]
     pub fn is_joined(&self) -> bool {
         self.groups.len() <= 1
     }
 
-    /// Why nothing is applied any more.
     #[must_use]
     pub fn halted(&self) -> Option<&HaltReason> {
         self.halted.as_ref()
     }
 
-    /// Who is asked for frames.
+    /// The current log reader.
     #[must_use]
     pub fn reader(&self) -> Option<NodeId> {
         self.reader
     }
 
-    /// What was done so far.
     #[must_use]
     pub fn statistics(&self) -> &Statistics {
         &self.statistics

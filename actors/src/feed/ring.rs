@@ -1,4 +1,4 @@
-//! The recent past of a partition as decoded chunks. Knows no subscriber.
+//! A ring buffer of the most recent decoded chunks of a partition.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use featuregrid_protocol::time::Timestamp;
 
 use crate::decode::Chunk;
 
-/// Chunks without a hole from `tail` to `head`.
+/// Contiguous chunks from `tail` to `head`.
 #[derive(Clone, Debug)]
 pub(super) struct Ring {
     tail: PartitionPosition,
@@ -36,12 +36,11 @@ impl Ring {
         &self.head
     }
 
-    /// What the tail will be when the ring takes one more chunk.
     pub(super) fn tail_after_push(&self) -> Offset {
         if self.chunks.len() < RING_CHUNKS_MAX { self.tail.next } else { self.chunks[0].to }
     }
 
-    /// Takes the chunk that begins at the head; the oldest leaves when the ring is full.
+    /// Appends the chunk that begins at the head; drops the oldest if the buffer is full.
     pub(super) fn push(&mut self, chunk: Arc<Chunk>) {
         debug_assert!(chunk.from == self.head.next, "chunks come without a hole");
         if self.chunks.len() == RING_CHUNKS_MAX
@@ -53,7 +52,6 @@ impl Ring {
         self.chunks.push_back(chunk);
     }
 
-    /// How many chunks are kept.
     pub(super) fn len(&self) -> usize {
         self.chunks.len()
     }
@@ -63,8 +61,9 @@ impl Ring {
         self.chunks.binary_search_by_key(&next, |chunk| chunk.from).ok().map(|index| &self.chunks[index])
     }
 
-    /// What somebody at `position` lacks of the chunk that it stands in. A chunk can be cut anywhere, because whoever stands there
-    /// knows what was before; `None` where the two disagree about that, and outside of the ring.
+    /// The remainder of the chunk that contains `position`. A chunk can be split anywhere, because the position
+    /// supplies the preceding maximum event time and counters. `None` if they contradict the chunk, or outside the
+    /// buffer.
     pub(super) fn rest(&self, position: &PartitionPosition) -> Option<Arc<Chunk>> {
         let index = self.chunks.partition_point(|chunk| chunk.to <= position.next);
         let chunk = self.chunks.get(index)?;
@@ -86,12 +85,12 @@ impl Ring {
         Some(Arc::new(Chunk { index, from: position.next, to, max_before: position.max, max_after, deltas, rows }))
     }
 
-    /// The prefix max before `next`, where a chunk begins or ends there.
+    /// The maximum event time before `next`, if `next` is a chunk boundary.
     pub(super) fn max_at(&self, next: Offset) -> Option<Timestamp> {
         if next == self.head.next { Some(self.head.max) } else { self.at(next).map(|chunk| chunk.max_before) }
     }
 
-    /// Gives up what lies after `at`, whole chunks at a time; whether anything did. What left the ring stays left.
+    /// Drops the chunks that end after `at`; returns whether the head was past `at`. The tail never moves back.
     pub(super) fn truncate(&mut self, at: Offset) -> bool {
         if self.head.next <= at {
             return false;
@@ -105,13 +104,12 @@ impl Ring {
         true
     }
 
-    /// Begins anew at `start`.
     pub(super) fn reset(&mut self, start: PartitionPosition) {
         *self = Self::new(start);
     }
 }
 
-/// Moves `position` over `chunk`.
+/// Advances `position` past `chunk`.
 pub(super) fn pass(position: &mut PartitionPosition, chunk: &Chunk) {
     position.next = chunk.to;
     position.max = chunk.max_after;

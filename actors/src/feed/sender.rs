@@ -1,14 +1,16 @@
-//! The reader's side of a partition: who wants which rows from where, and what has been sent. Knows no placement: what
-//! a subscriber asks for is what it gets, wherever a map says its ranges belong (trace A6).
+//! The sending side of a partition's feed: subscriptions and their cursors. Rows are filtered by the subscribed set
+//! only, never by placement (trace A6).
 //!
-//! The ring holds every row of its interval, whoever wants it: a set that comes or is named anew finds what it needs.
+//! The ring buffer holds the rows of all ranges, so it can also serve new or changed sets.
 //!
-//! A subscription is *live* while its cursor stands in the ring, *ahead* while its subscriber is further than this reader,
-//! and else served by a *replay*: the log is read again from the subscriber's own triple, so that lateness, prefix max and
-//! accounting come out as the first time. A replay ends where a chunk of the ring begins; there the subscription goes live
-//! without gap or overlap.
+//! A subscription is *live* while its cursor is in the ring buffer, and *ahead* while it is past the head. Otherwise a
+//! *replay* reads the log again from the subscriber's position, which reproduces lateness, maximum event time and
+//! counters. A replay ends at a chunk boundary of the ring buffer, where the subscription becomes live without gap or
+//! overlap.
 //!
-//! Nothing here blocks: who gives no credit back gets nothing, and once its cursor has left the ring it is replayed to.
+//! Nothing blocks: a subscriber without credit gets no rows, and needs a replay once its cursor has left the buffer.
+//!
+//! Parts: `subscription`, `messages`, `live`, `replay`, `switch` (activations and leader changes), `tick` and `effect`.
 
 mod effect;
 mod live;
@@ -31,33 +33,31 @@ use super::halt::HaltReason;
 use super::ring::Ring;
 use super::start::start_of;
 
-/// Where a reader reads: the identity of its log.
+/// Identifies the log that a sender reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Origin {
-    /// The topic's identity.
     pub topic: TopicId,
-    /// The partition.
     pub partition: PartitionId,
     /// The leader the log is read from.
     pub leader: LeaderEpoch,
 }
 
-/// Counts of what a sender did; they only rise.
+/// Monotonic counters of a sender.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Statistics {
-    /// Frames with an interval.
+    /// Frames that cover at least one offset.
     pub frames: u64,
     /// Empty frames.
     pub idle_frames: u64,
     /// Replays opened.
     pub replays: u64,
-    /// Live subscriptions whose cursor left the ring before they gave credit back.
+    /// Live subscriptions that fell out of the ring buffer for lack of credit.
     pub fell_behind: u64,
     /// Nacks that moved a cursor.
     pub nacks: u64,
-    /// Times the log was read again for all.
+    /// Times the live decoder was rewound.
     pub rereads: u64,
-    /// Subscriptions forgotten because their subscriber was silent.
+    /// Subscriptions removed after a timeout.
     pub expired: u64,
     /// Subscriptions refused.
     pub refused: u64,
@@ -72,7 +72,7 @@ pub struct Sender {
     subscriptions: BTreeMap<Generation, Subscription>,
     replays: BTreeMap<ReplayId, Generation>,
     replay_last: u64,
-    /// The newest entry whose activation is known, and its offset here.
+    /// The latest known active entry and its activation offset in this partition.
     active: (ControlIndex, Offset),
     hold: Option<Offset>,
     /// Chunks were refused: the log must be read again from the head.
@@ -84,7 +84,7 @@ pub struct Sender {
 }
 
 impl Sender {
-    /// A reader in its life `me` that begins at the triple `start`, with `index` in force from `index_from` on.
+    /// Creates a sender at position `start`, with `index` in force from `index_from` on.
     #[must_use]
     pub fn new(
         me: Incarnation,
@@ -110,50 +110,45 @@ impl Sender {
         }
     }
 
-    /// Where the next chunk must begin: the host's interpreter starts here.
+    /// Where the next chunk must begin; the host's decoder starts here.
     #[must_use]
     pub fn head(&self) -> &PartitionPosition {
         self.ring.head()
     }
 
-    /// What a report to a control entry says: the next offset after everything decoded, hence after everything sent.
+    /// The offset to report during a hold: the next offset after all decoded, and hence all sent, records.
     #[must_use]
     pub fn next_offset(&self) -> Offset {
         let next = self.ring.head().next;
         if mutations::on(Plant::B2ReportsLargest) { next.saturating_sub(1) } else { next }
     }
 
-    /// Why nothing is sent any more.
     #[must_use]
     pub fn halted(&self) -> Option<&HaltReason> {
         self.halted.as_ref()
     }
 
-    /// The log that is read.
     #[must_use]
     pub fn origin(&self) -> &Origin {
         &self.origin
     }
 
-    /// How many subscriptions there are.
     #[must_use]
     pub fn subscriptions(&self) -> usize {
         self.subscriptions.len()
     }
 
-    /// Decoded chunks that are kept.
     #[must_use]
     pub fn ring_chunks(&self) -> usize {
         self.ring.len()
     }
 
-    /// What was done so far.
     #[must_use]
     pub fn statistics(&self) -> &Statistics {
         &self.statistics
     }
 
-    /// The map that trace A6 lets this reader consult: what it believes each node to own.
+    /// Sets the outdated placement that the mutation of trace A6 filters by.
     #[cfg(feature = "plants")]
     pub fn set_stale_map(
         &mut self,

@@ -1,4 +1,4 @@
-//! What the feed promises, as a whole: the traces of protocol A, and any history at all in a lossy world.
+//! End-to-end tests of the feed: the traces of protocol A, and random histories over a lossy network.
 
 mod history;
 mod kit;

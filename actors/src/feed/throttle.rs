@@ -1,15 +1,14 @@
-//! Remembers when a question was asked, so that it is not asked at every frame. Knows not what it is about.
+//! Rate limit for a repeated request, so that it is not sent for every frame.
 
 use featuregrid_protocol::time::{Span, Timestamp};
 
-/// One question.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Throttle {
     asked: Option<Timestamp>,
 }
 
 impl Throttle {
-    /// Whether to ask now; the answer `true` counts as having asked.
+    /// Whether the request may be sent now; `true` counts as having sent it.
     pub(super) fn due(&mut self, now: Timestamp, every: Span) -> bool {
         let due = self.asked.is_none_or(|asked| now - asked >= every);
         if due {
@@ -18,7 +17,7 @@ impl Throttle {
         due
     }
 
-    /// It was answered: the next question may be asked at once.
+    /// Allows the next request immediately.
     pub(super) fn answered(&mut self) {
         self.asked = None;
     }

@@ -1,7 +1,6 @@
-//! Rule 3: which frame moves a group. Knows no row.
+//! Frame acceptance (PROTOCOLS A3).
 //!
-//! The order of the checks is the order in which a wrong frame can be told: whose is it, of which log, from where,
-//! under which index, may we now, after which prefix.
+//! The checks run in this order: generation, topic and leader, offsets, control index, holds, maximum event time.
 
 use std::sync::Arc;
 
@@ -25,7 +24,7 @@ enum Place {
 }
 
 impl Receiver {
-    /// Takes a frame. `indexes` are the activations the node knows now.
+    /// Decides whether to apply a frame. `indexes` are the currently known activations.
     pub fn on_frame(
         &mut self,
         now: Timestamp,
@@ -89,7 +88,7 @@ impl Receiver {
         Verdict::Apply(ranges)
     }
 
-    /// The group a frame may move: only that of its own generation.
+    /// The group that a frame may advance: only the one of its own generation.
     fn current(&self, generation: Generation) -> Option<Generation> {
         if self.groups.contains_key(&generation) {
             return Some(generation);
@@ -174,7 +173,7 @@ impl Receiver {
             return Err(Dropped::NewerIndex);
         }
         let in_force = |offset| indexes.index_at(self.partition, offset) == frame.index;
-        // Activations only follow one another, so both ends decide about everything between.
+        // The index never decreases along a partition, so checking both ends is enough.
         if !in_force(frame.from) || !in_force(frame.to - 1) {
             self.statistics.other_index_frames += 1;
             return Err(Dropped::OtherIndex);
@@ -182,7 +181,7 @@ impl Receiver {
         Ok(())
     }
 
-    /// Drops a frame whose group has to wait; the answer says that we live, and gives back what credit it can.
+    /// Drops a frame of a waiting group. The acknowledgement keeps the subscription alive and returns credit.
     fn held(&mut self, generation: Generation, out: &mut Vec<Effect>) -> Verdict {
         self.statistics.held_frames += 1;
         self.skip(generation);
@@ -190,7 +189,7 @@ impl Receiver {
         Verdict::Dropped(Dropped::Held)
     }
 
-    /// Remembers that a frame was dropped that has to come again.
+    /// Records that a dropped frame must be resent.
     fn skip(&mut self, generation: Generation) {
         if let Some(group) = self.groups.get_mut(&generation) {
             group.skipped = true;

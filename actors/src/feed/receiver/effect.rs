@@ -1,4 +1,4 @@
-//! What becomes of a frame, and what a receiver wants done. Knows not how.
+//! The outputs of a receiver: frame verdicts and effects.
 
 use std::sync::Arc;
 
@@ -9,12 +9,11 @@ use featuregrid_protocol::range::RangeSet;
 use crate::feed::halt::HaltReason;
 use crate::feed::messages::ToReader;
 
-/// What becomes of a frame. Act on it before the effects that came with it.
+/// Whether to apply a frame. Act on it before executing the effects of the same call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// Apply its rows to these ranges and move their position over it, now: the receiver counts on it.
+    /// Apply its rows to these ranges and advance their position now; the receiver has already advanced its own.
     Apply(Arc<RangeSet>),
-    /// Nothing to apply.
     Dropped(Dropped),
 }
 
@@ -23,11 +22,11 @@ pub enum Verdict {
 pub enum Dropped {
     /// Everything it covers was applied.
     Duplicate,
-    /// It is empty and stands at `v`: nothing was lost.
+    /// It is empty and at `v`: nothing was lost.
     Idle,
-    /// It begins after `v`, or covers both sides of it; the reader was told.
+    /// It begins after `v` or spans it; a resend was requested.
     Gap,
-    /// Its generation is not ours, or no longer.
+    /// Its generation is unknown or outdated.
     StaleGeneration,
     /// It was read from an older leader.
     LowerLeaderEpoch,
@@ -39,11 +38,9 @@ pub enum Dropped {
     NewerIndex,
     /// Its group waits: for a decision of the control log, or for ranges that are to join.
     Held,
-    /// Its topic or its prefix is not ours; a second reader is asked.
+    /// Its topic id or maximum event time differs from the local one; a cross-check is requested.
     Mismatch,
-    /// It is about another partition.
     OtherPartition,
-    /// The partition has halted.
     Halted,
 }
 
@@ -52,15 +49,13 @@ pub enum Dropped {
 pub enum Effect {
     /// Send `message` to the reader on `to`.
     Send {
-        /// The reader's node.
         to: NodeId,
-        /// What it is told.
         message: ToReader,
     },
     /// Read the control log up to `index` at least, then call
     /// [`Receiver::on_control`](super::Receiver::on_control).
     FetchControl {
-        /// The index a frame names.
+        /// The control index of the frame.
         index: ControlIndex,
     },
     /// Ask the broker, as `leader`, where the log of leader `since` ends, then call
@@ -71,17 +66,17 @@ pub enum Effect {
         /// The leader everything applied came from.
         since: LeaderEpoch,
     },
-    /// Let another node's reader find its own triple at `at.next`, starting at [`start_of`](crate::feed::start_of) the
-    /// newest manifest's triple at or before it, then call
+    /// Have a second log reader compute the position at `at.next`, starting from [`start_of`](crate::feed::start_of)
+    /// the latest manifest position at or before it, then call
     /// [`Receiver::on_second_reader`](super::Receiver::on_second_reader).
     AskSecondReader {
-        /// Where this node stands.
+        /// The local position.
         at: PartitionPosition,
-        /// The reader that disagrees with us and should not be the one asked.
+        /// The log reader that disagrees; it should not perform the cross-check.
         first: Option<NodeId>,
-        /// Next offset of the frame in question, for people.
+        /// The end offset of the frame, for diagnostics.
         frame_to: Offset,
     },
-    /// The log cannot be followed any more; nothing more will be applied. A human must look.
+    /// The partition is halted and needs an operator; no more rows are applied.
     Halt(HaltReason),
 }

@@ -1,4 +1,4 @@
-//! Ranges that move together. Knows no other group.
+//! A group of ranges that share a generation and a position.
 
 use std::sync::Arc;
 
@@ -10,16 +10,14 @@ use featuregrid_protocol::time::Timestamp;
 
 use crate::feed::throttle::Throttle;
 
-/// One generation's ranges and where they stand.
 #[derive(Clone, Debug)]
 pub(super) struct Group {
     pub(super) set: Arc<RangeSet>,
     pub(super) position: PartitionPosition,
-    /// When a frame or an answer of this generation came.
+    /// When the last frame or confirmation of this generation arrived.
     pub(super) heard: Timestamp,
-    /// When it was last subscribed.
     pub(super) spoke: Timestamp,
-    /// Where the last gap was reported, and when that may be done again.
+    /// The offset of the last reported gap.
     pub(super) gap_at: Offset,
     pub(super) gap_reported: Throttle,
     /// A frame was dropped that has to be sent again.
@@ -32,7 +30,7 @@ impl Group {
         Self { set, gap_at: position.next, position, heard: now, spoke: now, gap_reported, skipped: false }
     }
 
-    /// Moves over a frame.
+    /// Advances the position past `frame`.
     pub(super) fn pass(&mut self, frame: &Frame) {
         self.position.next = frame.to;
         self.position.max = frame.max_after;

@@ -1,4 +1,4 @@
-//! Obstacles that pass: a prepared control entry, an index not known yet, a leader not checked yet. Knows no control log.
+//! Temporary stops of a receiver: an undecided control entry, an unknown control index, an unchecked leader.
 
 use featuregrid_protocol::ids::{LeaderEpoch, Offset};
 use featuregrid_protocol::time::Timestamp;
@@ -13,20 +13,20 @@ impl Receiver {
         self.hold = Some(at);
     }
 
-    /// The entry was decided, either way: what was dropped meanwhile is asked for again. From an activation on, only
-    /// frames of the index in force are taken, see [`InForce`](super::InForce).
+    /// Ends the hold after either decision and requests the dropped frames again. From an activation on, only frames of
+    /// the index in force are accepted; see [`InForce`](super::InForce).
     pub fn release(&mut self, now: Timestamp, out: &mut Vec<Effect>) {
         self.hold = None;
         self.settle(now, out);
     }
 
-    /// The control log was read: frames of an index that was not known may be known now.
+    /// The control log was read, so frames with a previously unknown index may be acceptable now.
     pub fn on_control(&mut self, now: Timestamp, out: &mut Vec<Effect>) {
         self.control_asked.answered();
         self.settle(now, out);
     }
 
-    /// Under `leader`, the log of the leader before ends at `end`.
+    /// Handles a truncation check: according to `leader`, the previous leader's log ends at `end`.
     pub fn on_leader_checked(&mut self, now: Timestamp, leader: LeaderEpoch, end: Offset, out: &mut Vec<Effect>) {
         self.leader_asked.answered();
         if self.halted.is_some() || self.leader.is_some_and(|since| leader <= since) {

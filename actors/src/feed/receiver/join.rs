@@ -1,8 +1,8 @@
-//! Rule 4: how a range that is behind becomes part of the node's frontier. Knows no frame.
+//! Merges lagging groups into the node's frontier (PROTOCOLS A4).
 //!
-//! Two groups become one only at one offset. Chunks of a replay and of the ring end at different offsets, so once the
-//! distance is that of one frame the side ahead waits; whichever side then jumps over the other waits in turn, and
-//! ends at the end of a chunk of the ring, where the other ends too.
+//! Groups merge only at equal offsets. Replay chunks and ring buffer chunks end at different offsets, so the leading
+//! group waits once the distance is at most one frame. If the other group overtakes it, that one waits in turn, until
+//! both reach the same chunk boundary of the ring buffer.
 
 use std::sync::Arc;
 
@@ -16,20 +16,20 @@ use super::effect::Effect;
 use super::group::Group;
 use crate::feed::halt::HaltReason;
 
-/// The one wait of a partition.
+/// Whether a group waits for a merge; one state per partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Joining {
-    /// Nobody is close.
+    /// No groups are close.
     #[default]
     Apart,
-    /// The side ahead waits since then.
+    /// The leading group has been waiting since this time.
     Waiting(Timestamp),
-    /// It waited in vain and goes on until then.
+    /// The wait timed out; no group waits until this time.
     Resting(Timestamp),
 }
 
 impl Receiver {
-    /// Whether `generation` is ahead of a group it is about to become one with.
+    /// Whether `generation` must wait for a lagging group that it is about to merge with.
     pub(super) fn waits_for_join(&self, now: Timestamp, generation: Generation) -> bool {
         let waiting = match self.joining {
             Joining::Waiting(since) => now - since < JOIN_HOLD_MAX,
@@ -51,8 +51,8 @@ impl Receiver {
         }
     }
 
-    /// After any change of a position or of time: joins what is equal, begins or ends the wait, and has frames sent
-    /// again that were dropped during it.
+    /// Runs after a position or the time changed: merges equal groups, starts or ends the wait, and requests the frames
+    /// dropped during it.
     pub(super) fn settle(&mut self, now: Timestamp, out: &mut Vec<Effect>) {
         if self.halted.is_some() {
             return;
@@ -74,7 +74,7 @@ impl Receiver {
         }
     }
 
-    /// Makes one group of the frontier and of all groups that stand where it stands; whether any did.
+    /// Merges the frontier with all groups at the same offset. Returns whether any were merged.
     pub(super) fn join_equals(&mut self, now: Timestamp, out: &mut Vec<Effect>) -> bool {
         let Some(frontier) = self.shared.and_then(|name| self.groups.get(&name)) else { return false };
         let next = frontier.position.next;

@@ -1,4 +1,4 @@
-//! What happens when a reader's log is not ours: a second reader decides who errs. Knows no reader.
+//! Resolves a mismatch between receiver and log reader by a cross-check with a second log reader.
 
 use featuregrid_protocol::frame::Frame;
 use featuregrid_protocol::ids::{Generation, TopicId};
@@ -11,17 +11,17 @@ use super::effect::{Dropped, Effect, Verdict};
 use crate::feed::halt::HaltReason;
 use crate::feed::messages::NackReason;
 
-/// What a second reader found.
+/// The result of a second log reader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Opinion {
-    /// The identity of the topic it reads.
     pub topic: TopicId,
-    /// Its own triple at the offset it was asked about.
+    /// The position that it computed for the requested offset.
     pub position: PartitionPosition,
 }
 
 impl Receiver {
-    /// One reader's word stops nobody: it may have begun without a prefix (trace A5).
+    /// Requests a cross-check. A single log reader cannot halt the partition, because it may have started without the
+    /// maximum event time (trace A5).
     pub(super) fn mismatch(
         &mut self,
         now: Timestamp,
@@ -38,8 +38,8 @@ impl Receiver {
         Verdict::Dropped(Dropped::Mismatch)
     }
 
-    /// Another reader has an opinion. If it sides with us, the first one is told to begin again from our triple; if it
-    /// does not, the partition halts. An opinion about an offset no group stands at any more is void.
+    /// Handles a cross-check. If it confirms the local position, the first log reader must restart from there;
+    /// otherwise the partition halts. A result for an offset that all groups have left is ignored.
     pub fn on_second_reader(&mut self, opinion: &Opinion, out: &mut Vec<Effect>) {
         self.second_asked.answered();
         if self.halted.is_some() {

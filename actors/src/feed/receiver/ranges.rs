@@ -1,4 +1,4 @@
-//! Ranges that come and go, and the reader they come from. Knows no placement.
+//! Adds and removes ranges, switches the log reader, and dispatches its messages.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::feed::halt::HaltReason;
 use crate::feed::messages::{Included, NackReason, Refusal, Refused, ToReceiver};
 
 impl Receiver {
-    /// Follows `range` from `position` on, which its state stands at; a range that is here begins anew there.
+    /// Follows `range` from `position`, the position of its state. A range that is already followed restarts there.
     pub fn add_range(&mut self, now: Timestamp, range: RangeId, position: PartitionPosition, out: &mut Vec<Effect>) {
         self.add_ranges(now, &RangeSet::from_iter([range]), position, out);
     }
@@ -38,8 +38,8 @@ impl Receiver {
         self.drop_ranges(now, &RangeSet::from_iter([range]), out);
     }
 
-    /// Stops following `set`. What is left of a group gets a new name, so that no frame in flight can be taken for one
-    /// of the smaller set.
+    /// Stops following `set`. The rest of a group gets a new generation, so that a frame in flight cannot be mistaken
+    /// for one of the smaller set.
     pub fn drop_ranges(&mut self, now: Timestamp, set: &RangeSet, out: &mut Vec<Effect>) {
         self.take_out(now, set, out);
         self.settle(now, out);
@@ -63,7 +63,7 @@ impl Receiver {
         }
     }
 
-    /// Frames are to come from `reader` from now on; it is told where every group stands.
+    /// Switches to `reader` and subscribes all groups there.
     pub fn on_reader(&mut self, now: Timestamp, reader: NodeId, out: &mut Vec<Effect>) {
         if self.reader == Some(reader) {
             return;
@@ -78,7 +78,7 @@ impl Receiver {
         }
     }
 
-    /// Takes any message of a reader; only a frame has a verdict, see [`Receiver::on_frame`].
+    /// Handles a message from a log reader. Only a frame has a verdict; see [`Receiver::on_frame`].
     pub fn on_message(
         &mut self,
         now: Timestamp,
@@ -94,14 +94,12 @@ impl Receiver {
         None
     }
 
-    /// The reader knows the subscription.
     fn on_included(&mut self, now: Timestamp, answer: &Included) {
         if let Some(group) = self.groups.get_mut(&answer.generation) {
             group.heard = now;
         }
     }
 
-    /// The reader cannot serve a group.
     fn on_refused(&mut self, answer: &Refused, out: &mut Vec<Effect>) {
         let Some(group) = self.groups.get(&answer.generation) else { return };
         let next = group.position.next;
@@ -110,12 +108,12 @@ impl Receiver {
                 let partition = self.partition;
                 self.halt(HaltReason::RetentionPassed { partition, next, earliest }, out);
             }
-            // A late answer to an older position, or one that time heals.
+            // A late reply about an older position, or a transient refusal.
             Refusal::RetentionPassed { .. } | Refusal::TooMany => {}
         }
     }
 
-    /// A new group under a new name.
+    /// Creates a group with a new generation.
     pub(super) fn open(&mut self, now: Timestamp, set: Arc<RangeSet>, position: PartitionPosition) -> Generation {
         let name = self.generations.next_name();
         self.groups.insert(name, Group::new(set, position, now));
@@ -128,7 +126,7 @@ impl Receiver {
         self.groups.iter().max_by_key(|(_, group)| size(group)).map(|(name, _)| *name)
     }
 
-    /// Has every group that lost a frame to a passing obstacle be served again.
+    /// Requests a resend for every group that dropped a frame during a temporary stop.
     pub(super) fn ask_for_skipped(&mut self, now: Timestamp, out: &mut Vec<Effect>) {
         let skipped: Vec<Generation> =
             self.groups.iter().filter(|(_, group)| group.skipped).map(|(name, _)| *name).collect();

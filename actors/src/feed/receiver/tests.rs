@@ -1,4 +1,4 @@
-//! One file per thing that can happen to a receiver: the verdict, the exact effects, and where the groups stand.
+//! Helpers for the receiver tests, which check verdicts, exact effects and group positions.
 
 mod frames;
 mod holds;
@@ -23,7 +23,7 @@ fn at(millis: i64) -> Timestamp {
     Timestamp(millis * 1_000)
 }
 
-/// A receiver that asks node 0 and follows `sets`, each from its own multiple of ten on; generations count from 1.
+/// A receiver with log reader 0 that follows each set from its offset; generations count from 1.
 fn receiver<const N: usize>(sets: [(RangeSet, Offset); N]) -> Receiver {
     let mut receiver = Receiver::new(life(1, 1), TOPIC, PARTITION);
     let mut out = Vec::new();
@@ -34,7 +34,7 @@ fn receiver<const N: usize>(sets: [(RangeSet, Offset); N]) -> Receiver {
     receiver
 }
 
-/// A frame of generation `counter` over `[from, to)`, as a right reader of the test's log would send it.
+/// A correct frame of generation `counter` over `[from, to)`.
 fn frame(counter: u64, from: Offset, to: Offset) -> Frame {
     let max = |offset: Offset| if offset == 0 { i64::MIN } else { offset as i64 };
     let chunk = chunk(from, to, max(from), max(to));
@@ -53,7 +53,7 @@ fn frame(counter: u64, from: Offset, to: Offset) -> Frame {
     }
 }
 
-/// What a frame makes the receiver do, in short, under entry 0 alone.
+/// Delivers a frame with only entry 0 active; returns the verdict and a summary of the effects.
 fn takes(receiver: &mut Receiver, millis: i64, frame: &Frame) -> (Verdict, Vec<String>) {
     let mut out = Vec::new();
     let verdict = receiver.on_frame(at(millis), frame, &node_indexes([]), &mut out);
@@ -83,7 +83,7 @@ fn short(effects: Vec<Effect>) -> Vec<String> {
             }
             ToReader::Unsubscribe(m) => format!("{to} unsubscribe #{}", m.generation.counter),
             ToReader::Nack(m) => {
-                assert_eq!(m.position, triple(m.position.next, m.position.max.0), "a nack carries the whole triple");
+                assert_eq!(m.position, triple(m.position.next, m.position.max.0), "a nack carries the full position");
                 format!("{to} nack #{} at {} {:?}", m.generation.counter, m.position.next, m.reason)
             }
             ToReader::Ack(m) => format!("{to} ack #{} {}", m.generation.counter, m.next),

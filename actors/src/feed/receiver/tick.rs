@@ -1,4 +1,4 @@
-//! What time brings: silence is answered, and waits end. Knows no clock.
+//! Timeouts of a receiver.
 
 use featuregrid_protocol::ids::Generation;
 use featuregrid_protocol::limits::RESUBSCRIBE_AFTER;
@@ -8,8 +8,8 @@ use super::Receiver;
 use super::effect::Effect;
 
 impl Receiver {
-    /// Call it about every [`IDLE_FRAME_EVERY`](featuregrid_protocol::limits::IDLE_FRAME_EVERY). A group that heard
-    /// nothing for long subscribes again: the reader may have restarted and know nothing of it.
+    /// Call it about every [`IDLE_FRAME_EVERY`](featuregrid_protocol::limits::IDLE_FRAME_EVERY). A group that received
+    /// nothing for `RESUBSCRIBE_AFTER` subscribes again, because the log reader may have restarted.
     pub fn on_tick(&mut self, now: Timestamp, out: &mut Vec<Effect>) {
         if self.halted.is_some() {
             return;

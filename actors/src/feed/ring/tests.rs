@@ -1,4 +1,4 @@
-//! What the ring finds, forgets and gives up.
+//! Tests of lookup, overflow and truncation of the ring buffer.
 
 use super::*;
 use crate::feed::tests::{chunk, triple};
@@ -12,7 +12,7 @@ fn filled(chunks: u64) -> Ring {
 }
 
 #[test]
-fn finds_beginnings_and_insides() {
+fn finds_chunks_by_start_and_inner_offset() {
     let ring = filled(3);
     assert_eq!(ring.at(10).map(|chunk| chunk.to), Some(20));
     assert_eq!(ring.at(11), None);
@@ -25,7 +25,7 @@ fn finds_beginnings_and_insides() {
 }
 
 #[test]
-fn the_oldest_leaves_and_the_tail_keeps_the_triple() {
+fn overflow_drops_the_oldest_chunk_and_advances_the_tail() {
     let mut ring = filled(RING_CHUNKS_MAX as u64);
     assert_eq!((ring.tail(), ring.tail_after_push()), (0, 10));
     ring.push(Arc::new(chunk(2560, 2570, 256, 257)));

@@ -1,4 +1,4 @@
-//! From the log to the ring, and from the ring to subscribers. Knows no log client.
+//! Appends live chunks to the ring buffer and sends them to subscribers.
 
 use std::sync::Arc;
 
@@ -14,9 +14,8 @@ use crate::decode::Chunk;
 use crate::feed::ring;
 
 impl Sender {
-    /// Takes the next chunk of the live walk. A chunk that does not begin at the head was decoded before a
-    /// [`Effect::Reread`] and is void; one that was decoded under an older index than is in force makes the log be read
-    /// again.
+    /// Handles the next live chunk. A chunk that does not begin at the head predates an [`Effect::Reread`] and is
+    /// ignored. A chunk decoded under an outdated index triggers a reread.
     pub fn on_chunk(&mut self, now: Timestamp, chunk: Chunk, out: &mut Vec<Effect>) {
         if self.halted.is_some() || chunk.from != self.ring.head().next || chunk.to <= chunk.from {
             return;
@@ -26,7 +25,7 @@ impl Sender {
             self.reread(head, out);
             return;
         }
-        // Under a hold the ring keeps everything from the hold on: it may have to be given up and decoded again.
+        // The tail must not pass the hold offset: later chunks may have to be dropped and decoded again.
         if self.hold.is_some_and(|at| self.ring.tail_after_push() > at) {
             self.refused_chunks = true;
             return;
@@ -53,7 +52,7 @@ impl Sender {
         };
     }
 
-    /// Sends what there is and credit allows.
+    /// Sends the available chunks, as far as credit allows.
     pub(super) fn pump(&mut self, now: Timestamp, generation: Generation, out: &mut Vec<Effect>) {
         let Some(stage) = self.subscriptions.get(&generation).map(|subscription| subscription.stage) else { return };
         match stage {
@@ -77,7 +76,7 @@ impl Sender {
                 return;
             }
             let Some(chunk) = self.ring.rest(&subscription.cursor) else {
-                // The cursor left the ring: this subscriber is too slow for it, and only it pays.
+                // The cursor left the ring buffer. Only this slow subscriber needs a replay.
                 self.statistics.fell_behind += u64::from(next < self.ring.tail());
                 self.place(generation, out);
                 return;
@@ -89,7 +88,7 @@ impl Sender {
         }
     }
 
-    /// Sends `chunk`, which begins at the cursor, cut down to the subscription's set.
+    /// Sends `chunk`, which begins at the cursor, filtered to the subscription's set.
     pub(super) fn send(&mut self, now: Timestamp, generation: Generation, chunk: &Chunk, out: &mut Vec<Effect>) {
         let tag = self.tag(generation);
         let Some(subscription) = self.subscriptions.get_mut(&generation) else { return };
@@ -119,7 +118,7 @@ impl Sender {
         out.push(Effect::Send { to: subscription.subscriber, frame });
     }
 
-    /// The generation a frame carries: that of the set its rows were cut to, never of another set of the subscriber.
+    /// The generation for a frame: always that of the set that its rows were filtered by (trace A4).
     fn tag(&self, generation: Generation) -> Generation {
         let Some(subscription) = self.subscriptions.get(&generation) else { return generation };
         if mutations::on(Plant::A4ReplayShared) && matches!(subscription.stage, Stage::Replay { .. }) {

@@ -1,4 +1,4 @@
-//! What subscribers say. Knows no transport.
+//! Handles messages from subscribers.
 
 use featuregrid_protocol::ids::Generation;
 use featuregrid_protocol::limits::SUBSCRIPTIONS_MAX;
@@ -10,7 +10,7 @@ use super::{Effect, Sender};
 use crate::feed::messages::{Ack, Included, Nack, NackReason, Refusal, Refused, Subscribe, ToReader, Unsubscribe};
 
 impl Sender {
-    /// Takes any message of a receiver; one about another partition is ignored.
+    /// Handles a message from a receiver; messages for other partitions are ignored.
     pub fn on_message(&mut self, now: Timestamp, message: ToReader, out: &mut Vec<Effect>) {
         if message.partition() != self.origin.partition || self.halted.is_some() {
             return;
@@ -36,7 +36,7 @@ impl Sender {
             self.forget(name, out);
         }
         if let Some(known) = self.subscriptions.get_mut(&generation) {
-            // The name stands for one set for ever, so the set of a repeated message is not looked at.
+            // A generation always identifies the same set, so the set of a repeated request is ignored.
             known.heard = now;
             if position.next < known.acked {
                 return;
@@ -91,7 +91,7 @@ impl Sender {
         self.open_queued(now, out);
     }
 
-    /// The subscriber stands at `position`; whatever was sent after it is taken as lost.
+    /// Resets the cursor to `position`; frames sent after it are considered lost.
     fn relocate(&mut self, now: Timestamp, generation: Generation, position: PartitionPosition, out: &mut Vec<Effect>) {
         self.close_replay(generation, out);
         if let Some(subscription) = self.subscriptions.get_mut(&generation) {
@@ -102,7 +102,7 @@ impl Sender {
         }
     }
 
-    /// Ends a subscription and what runs for it.
+    /// Removes a subscription and closes its replay.
     pub(super) fn forget(&mut self, generation: Generation, out: &mut Vec<Effect>) {
         self.close_replay(generation, out);
         self.subscriptions.remove(&generation);

@@ -1,4 +1,4 @@
-//! Reading the log again for one subscription. Knows no log client: replays are opened, pulled and closed by effects.
+//! Replays of the log for single subscriptions. They are opened, pulled and closed through effects.
 
 use featuregrid_protocol::ids::{Generation, Offset};
 use featuregrid_protocol::limits::REPLAYS_MAX;
@@ -12,7 +12,7 @@ use crate::feed::messages::{Refusal, Refused};
 use crate::feed::start::start_of;
 
 impl Sender {
-    /// Takes a chunk of a replay; one of a closed replay is ignored.
+    /// Handles a replay chunk; chunks of closed replays are ignored.
     pub fn on_replay_chunk(&mut self, now: Timestamp, id: ReplayId, chunk: &Chunk, out: &mut Vec<Effect>) {
         let Some(generation) = self.replays.get(&id).copied() else { return };
         let Some(subscription) = self.subscriptions.get_mut(&generation) else { return };
@@ -38,7 +38,7 @@ impl Sender {
         self.open_queued(now, out);
     }
 
-    /// The log begins at `earliest`, after what a replay needs.
+    /// Refuses the subscription of a replay that needs records before `earliest`, the start of the log.
     pub fn on_replay_lost(&mut self, now: Timestamp, id: ReplayId, earliest: Offset, out: &mut Vec<Effect>) {
         let Some(generation) = self.replays.get(&id).copied() else { return };
         if let Some(subscription) = self.subscriptions.get(&generation) {
@@ -51,7 +51,7 @@ impl Sender {
         self.open_queued(now, out);
     }
 
-    /// Opens replays for those who wait for one, as many as may run.
+    /// Opens replays for queued subscriptions, up to the limit.
     pub(super) fn open_queued(&mut self, now: Timestamp, out: &mut Vec<Effect>) {
         while self.replays.len() < REPLAYS_MAX {
             let waits = |stage: Stage| stage == Stage::Queued;
@@ -62,7 +62,7 @@ impl Sender {
             let name = *name;
             self.replay_last += 1;
             let id = ReplayId(self.replay_last);
-            // Not only up to the ring's tail, which moves on meanwhile.
+            // Replay to the head, because the tail advances meanwhile.
             let until = self.ring.head().next;
             subscription.stage = Stage::Replay { id, until, pulled: false };
             self.replays.insert(id, name);
@@ -85,7 +85,7 @@ impl Sender {
         }
     }
 
-    /// Ends the replay of a subscription, if it has one; the subscription then waits to be placed.
+    /// Closes the replay of a subscription, if any, and queues the subscription.
     pub(super) fn close_replay(&mut self, generation: Generation, out: &mut Vec<Effect>) {
         let Some(subscription) = self.subscriptions.get_mut(&generation) else { return };
         if let Stage::Replay { id, .. } = subscription.stage {

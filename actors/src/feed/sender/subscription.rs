@@ -1,4 +1,4 @@
-//! One subscription as the reader keeps it. Knows no ring.
+//! The sender's state for one subscription.
 
 use std::collections::VecDeque;
 
@@ -11,40 +11,37 @@ use featuregrid_protocol::time::Timestamp;
 use super::effect::ReplayId;
 use crate::feed::coverage::Coverage;
 
-/// Where its next frame comes from.
+/// The source of a subscription's next frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stage {
     /// From the ring.
     Live,
-    /// From nowhere yet: the subscriber is ahead of this reader.
+    /// None yet: the subscriber is ahead of this log reader.
     Ahead,
     /// From the log, as soon as a replay may be opened.
     Queued,
     /// From the log.
     Replay {
-        /// Which replay.
         id: ReplayId,
-        /// Where it ends.
         until: Offset,
-        /// A chunk was asked for and has not come.
+        /// A requested chunk is pending.
         pulled: bool,
     },
-    /// From nowhere until the hold ends.
+    /// None until the hold ends.
     Parked,
 }
 
-/// One subscription.
 #[derive(Clone, Debug)]
 pub(super) struct Subscription {
     pub(super) subscriber: Incarnation,
     pub(super) set: RangeSet,
     pub(super) coverage: Coverage,
-    /// The triple after the last frame sent.
+    /// The position after the last frame sent.
     pub(super) cursor: PartitionPosition,
     pub(super) stage: Stage,
     /// Ends of the frames sent and not acknowledged; at most [`FRAME_CREDITS`].
     pub(super) outstanding: VecDeque<Offset>,
-    /// The subscriber is at least here.
+    /// The highest acknowledged next offset.
     pub(super) acked: Offset,
     pub(super) heard: Timestamp,
     pub(super) sent: Timestamp,
@@ -69,7 +66,6 @@ impl Subscription {
         self.outstanding.len() < FRAME_CREDITS
     }
 
-    /// The subscriber stands at `next`.
     pub(super) fn acknowledge(&mut self, next: Offset) {
         self.acked = self.acked.max(next);
         while self.outstanding.front().is_some_and(|to| *to <= next) {

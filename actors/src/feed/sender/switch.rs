@@ -1,4 +1,4 @@
-//! What changes under a running feed: the control index, the leader, the topic. Knows no control log and no broker.
+//! Handles changes of the control index, the partition leader and the topic.
 
 use featuregrid_protocol::ids::{ControlIndex, Generation, LeaderEpoch, Offset, TopicId};
 use featuregrid_protocol::position::PartitionPosition;
@@ -10,13 +10,13 @@ use crate::feed::halt::HaltReason;
 use crate::feed::start::start_of;
 
 impl Sender {
-    /// An entry is prepared and this node has reported: nothing past `at` is sent until a decision. Decoding goes on
-    /// as far as the ring can give it up again.
+    /// Sends nothing past `at` until the pending control entry is decided. Decoding continues as long as the ring
+    /// buffer can still be truncated to `at`.
     pub fn hold(&mut self, at: Offset) {
         self.hold = Some(at);
     }
 
-    /// The entry was aborted: what was held goes out.
+    /// Resumes sending after the entry was aborted.
     pub fn release(&mut self, now: Timestamp, out: &mut Vec<Effect>) {
         self.hold = None;
         if self.refused_chunks {
@@ -26,7 +26,7 @@ impl Sender {
         self.resume(now, out);
     }
 
-    /// Entry `index` is in force from `at` on: what was decoded past it under the old index is given up, and read again.
+    /// Activates entry `index` at `at`. Chunks decoded past it under the old index are dropped and read again.
     pub fn activate(&mut self, now: Timestamp, index: ControlIndex, at: Offset, out: &mut Vec<Effect>) {
         if index <= self.active.0 {
             return;
@@ -50,7 +50,7 @@ impl Sender {
         self.resume(now, out);
     }
 
-    /// A new leader answers for the partition; what it has in common with the old one ends at `end`.
+    /// Handles a new partition leader. Its log matches the old leader's up to `end`.
     pub fn on_leader_change(&mut self, leader: LeaderEpoch, end: Offset, out: &mut Vec<Effect>) {
         if leader <= self.origin.leader || self.halted.is_some() {
             return;
@@ -65,7 +65,7 @@ impl Sender {
         self.origin.leader = leader;
     }
 
-    /// The topic of this name has another identity now.
+    /// Halts the partition if the topic id has changed.
     pub fn on_topic_change(&mut self, topic: TopicId, out: &mut Vec<Effect>) {
         if topic != self.origin.topic && self.halted.is_none() {
             let (partition, expected) = (self.origin.partition, self.origin.topic);
@@ -73,7 +73,7 @@ impl Sender {
         }
     }
 
-    /// Begins the live walk anew at `from`, at or before which the ring is kept.
+    /// Restarts live decoding at `from`. Clears the ring buffer unless `from` is its head.
     pub(super) fn reread(&mut self, from: PartitionPosition, out: &mut Vec<Effect>) {
         if from != *self.ring.head() {
             self.ring.reset(start_of(&from));
@@ -83,7 +83,7 @@ impl Sender {
         out.push(Effect::Reread { from: self.ring.head().clone() });
     }
 
-    /// Goes on where the hold stopped.
+    /// Resumes all subscriptions after a hold.
     fn resume(&mut self, now: Timestamp, out: &mut Vec<Effect>) {
         let names: Vec<Generation> = self.subscriptions.keys().copied().collect();
         for name in names {

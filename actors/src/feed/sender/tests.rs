@@ -1,4 +1,4 @@
-//! One file per thing that can happen to a sender: the exact effects, and what is counted.
+//! Helpers for the sender tests, which check exact effects and counters.
 
 mod chunks;
 mod replays;
@@ -26,19 +26,19 @@ fn sender() -> Sender {
     sender_from(0)
 }
 
-/// One whose ring begins at this multiple of ten.
+/// A sender that starts at `next`, a multiple of ten.
 fn sender_from(next: Offset) -> Sender {
     let origin = Origin { topic: TopicId([7; 16]), partition: PARTITION, leader: LeaderEpoch(1) };
     Sender::new(life(0, 1), origin, &tenth_triple(next), ControlIndex(0), 0)
 }
 
-/// Chunk n covers `[10 n, 10 n + 10)`; the prefix max is the offset.
+/// The n-th chunk covers `[10 n, 10 n + 10)`; the maximum event time equals the offset.
 fn tenth(n: u64) -> Chunk {
     let max_before = if n == 0 { i64::MIN } else { n as i64 * 10 };
     chunk(n * 10, n * 10 + 10, max_before, n as i64 * 10 + 10)
 }
 
-/// The triple of every multiple of ten.
+/// The position at a multiple of ten.
 fn tenth_triple(next: Offset) -> PartitionPosition {
     triple(next, next as i64)
 }
@@ -65,14 +65,14 @@ fn unsubscribe(counter: u64) -> ToReader {
     ToReader::Unsubscribe(Unsubscribe { partition: PARTITION, generation: name(counter) })
 }
 
-/// What a message makes the sender do, in short.
+/// Delivers a message; returns a summary of the effects.
 fn says(sender: &mut Sender, millis: i64, message: ToReader) -> Vec<String> {
     let mut out = Vec::new();
     sender.on_message(at(millis), message, &mut out);
     short(out)
 }
 
-/// What a chunk of the live walk makes the sender do, in short.
+/// Delivers a live chunk; returns a summary of the effects.
 fn reads(sender: &mut Sender, chunk: Chunk) -> Vec<String> {
     let mut out = Vec::new();
     sender.on_chunk(at(0), chunk, &mut out);
@@ -87,7 +87,7 @@ fn short(effects: Vec<Effect>) -> Vec<String> {
         Effect::Included { answer, .. } => format!("included #{} {}", answer.generation.counter, answer.included_from),
         Effect::Refused { answer, .. } => format!("refused #{} {:?}", answer.generation.counter, answer.reason),
         Effect::OpenReplay { id, from, until } => {
-            assert_eq!(from, tenth_triple_or(&from), "a replay starts from the subscriber's triple");
+            assert_eq!(from, tenth_triple_or(&from), "a replay starts from the subscriber's position");
             format!("open {} {}..{until}", id.0, from.next)
         }
         Effect::PullReplay { id } => format!("pull {}", id.0),
@@ -98,7 +98,7 @@ fn short(effects: Vec<Effect>) -> Vec<String> {
     effects.into_iter().map(text).collect()
 }
 
-/// At multiples of ten, the triple that must be there; else what is.
+/// The expected position at multiples of ten; otherwise `from`.
 fn tenth_triple_or(from: &PartitionPosition) -> PartitionPosition {
     if from.next.is_multiple_of(10) { tenth_triple(from.next) } else { from.clone() }
 }

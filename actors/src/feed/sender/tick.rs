@@ -1,4 +1,4 @@
-//! What time brings: proofs that nothing was lost, and the end of silent subscriptions. Knows no clock.
+//! Timers of a sender: idle frames and the expiry of subscriptions.
 
 use featuregrid_protocol::frame::Frame;
 use featuregrid_protocol::ids::Generation;
@@ -10,9 +10,9 @@ use featuregrid_protocol::time::Timestamp;
 use super::{Effect, Sender};
 
 impl Sender {
-    /// Call it at least every [`IDLE_FRAME_EVERY`]. A subscription to which nothing was sent for that long gets an empty
-    /// frame at its cursor, with or without credit: it shows a lost last frame as a gap, and its answer makes good for
-    /// lost acknowledgements.
+    /// Call it at least every [`IDLE_FRAME_EVERY`]. A subscription idle for that long gets an empty frame at its
+    /// cursor, even without credit. The frame reveals a lost last frame as a gap, and its acknowledgement replaces lost
+    /// ones.
     pub fn on_tick(&mut self, now: Timestamp, out: &mut Vec<Effect>) {
         if self.halted.is_some() {
             return;

@@ -1,6 +1,6 @@
-//! Any history: subscriptions, moves, restarts with and without memory, activations, over a network that loses, doubles
-//! and reorders. After every applied frame a range holds exactly the log's rows; once the network heals, all of them
-//! reach the end together.
+//! Random histories of subscriptions, transfers, restarts and activations over a network that loses, duplicates and
+//! reorders messages. After every applied frame a range holds exactly the log's rows; once the network heals, all
+//! ranges reach the end.
 
 use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::time::Span;
@@ -8,7 +8,7 @@ use proptest::prelude::*;
 
 use super::world::{State, World};
 
-/// One thing that happens; numbers are taken modulo what there is.
+/// A random step; its numbers are reduced modulo the available choices.
 #[derive(Clone, Copy, Debug)]
 struct Event {
     kind: u8,
@@ -40,7 +40,7 @@ impl History {
         Self { world, saved: Vec::new(), ranges }
     }
 
-    /// A state some node had of `range`, or none.
+    /// A saved state of `range`, or the empty state.
     fn saved(&self, range: RangeId, pick: usize) -> State {
         let of: Vec<&State> = self.saved.iter().filter(|(which, _)| *which == range).map(|(_, state)| state).collect();
         if of.is_empty() { World::empty() } else { of[pick % of.len()].clone() }
@@ -60,7 +60,7 @@ impl History {
             }
             10..20 => self.world.read(node, 1 + b % 9),
             20..30 => self.world.replay(node, 1 + b % 9),
-            // Mostly the oldest letter, sometimes any: reordered.
+            // Usually the oldest message, sometimes a random one.
             30..70 if letters > 0 => self.world.deliver(if c < 200 { 0 } else { b % letters }),
             70..74 if letters > 0 => drop(self.world.letters.remove(b % letters)),
             74..77 if letters > 0 => {

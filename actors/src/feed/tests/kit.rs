@@ -1,4 +1,4 @@
-//! Small things that tests of the feed are made of.
+//! Fixtures for the feed tests.
 
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, NodeId, Offset, PartitionId};
 use featuregrid_protocol::key::KeyHash;
@@ -34,18 +34,17 @@ pub(in crate::feed) fn quarters<const N: usize>(chosen: [usize; N]) -> RangeSet 
     chosen.iter().map(|quarter| all[*quarter]).collect()
 }
 
-/// Life `boot` of node `node`.
 pub(in crate::feed) fn life(node: u32, boot: u64) -> Incarnation {
     Incarnation { node: NodeId(node), boot }
 }
 
-/// The triple after `next` records of [`chunk`]s that begin at 0 with prefix max `max`.
+/// The position after `next` records of [`chunk`]s from offset 0, with maximum event time `max`.
 pub(in crate::feed) fn triple(next: Offset, max: i64) -> PartitionPosition {
     let counters = PartitionCounters { records: next, routed: next, ..PartitionCounters::default() };
     PartitionPosition { next, max: if next == 0 { Timestamp::MIN } else { Timestamp(max) }, counters }
 }
 
-/// Activations a node knows: entry n is in force from the n-th offset on; entry 0 from the begin.
+/// Known activations: entry n is in force from the n-th offset on, entry 0 from the start.
 pub(in crate::feed) struct Activations(pub(in crate::feed) Vec<Offset>);
 
 /// Entry 0 and those that begin at `offsets`.

@@ -1,4 +1,4 @@
-//! A partition's log, the simplest reader of it, and the oracle: what any range must hold at any offset.
+//! A model of a partition's log, with a minimal decoder and the expected state of any range at any offset.
 
 use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId, ViewId};
 use featuregrid_protocol::position::{PartitionCounters, PartitionPosition};
@@ -11,7 +11,7 @@ use crate::decode::Chunk;
 use crate::feed::receiver::InForce;
 use crate::feed::ring;
 
-/// How late a record may be; later ones make no row, so a reader without a prefix max makes too many.
+/// The allowed lateness. Late records produce no row, so a reader without the maximum event time produces too many.
 const LATENESS: Span = Span(5);
 
 /// Records at sparse offsets.
@@ -21,7 +21,7 @@ pub(super) struct Log {
     end: Offset,
 }
 
-/// What a range holds: (offset, index it was decoded under).
+/// The rows of a range: (offset, index it was decoded under).
 pub(super) type Rows = Vec<(Offset, u64)>;
 
 impl Log {
@@ -36,7 +36,7 @@ impl Log {
         self.end
     }
 
-    /// Decodes up to `records` records from `from` on, not past `until` and under one index: what an interpreter does.
+    /// Decodes up to `records` records from `from`, stopping at `until` or the next activation.
     pub(super) fn decode(
         &self,
         from: &PartitionPosition,
@@ -76,7 +76,7 @@ impl Log {
         Some(chunk)
     }
 
-    /// The oracle: the triple at `next` and the rows of `range` before it, from nothing but the log.
+    /// The expected position at `next` and the rows of `range` before it, computed from the log alone.
     pub(super) fn truth(&self, range: RangeId, next: Offset, truth: &Activations) -> (PartitionPosition, Rows) {
         let mut position = PartitionPosition::start(0);
         let mut rows = Rows::new();

@@ -1,4 +1,4 @@
-//! Protocol A's traces, with their rules in place: the oracle of [`super::world`] looks at every applied frame.
+//! The traces of protocol A with their rules enabled. [`super::world`] checks every applied frame.
 
 use featuregrid_protocol::range::{RangeId, RangeSet};
 
@@ -30,14 +30,14 @@ fn next(world: &World, node: usize, set: &RangeSet) -> u64 {
     world.nodes[node].ranges[&only(set)].position.next
 }
 
-/// Everything on its way arrives, in order, and what it causes too.
+/// Delivers messages in order until none are in flight.
 fn quiesce(world: &mut World) {
     while !world.letters.is_empty() {
         world.deliver(0);
     }
 }
 
-/// Takes the frames on their way to `node` out of the network, to be delivered late or never.
+/// Removes the frames in flight to `node`, to be delivered late or never.
 fn intercept(world: &mut World, node: usize) -> Vec<Letter> {
     let frame = |letter: &Letter| matches!(letter, Letter::ToReceiver(to, ToReceiver::Frame(_)) if *to == node);
     let (taken, left) = std::mem::take(&mut world.letters).into_iter().partition(frame);
@@ -53,7 +53,7 @@ fn arrive(world: &mut World, letters: Vec<Letter>) {
 }
 
 #[test]
-fn a1_a_frame_for_an_earlier_life_finds_nobody() {
+fn a1_frame_for_an_earlier_incarnation_is_dropped() {
     let mut world = world();
     let (old, new) = (quarters([0]), quarters([1]));
     follow(&mut world, 1, &old);
@@ -70,7 +70,7 @@ fn a1_a_frame_for_an_earlier_life_finds_nobody() {
     world.settle();
 }
 
-/// What node 0 holds of the first quarter once its reader has read ten records and lost its memory.
+/// The state of the first quarter on node 0 after its log reader has read ten records and restarted.
 fn begun_anew(world: &mut World) -> State {
     follow(world, 0, &quarters([0]));
     quiesce(world);
@@ -82,7 +82,7 @@ fn begun_anew(world: &mut World) -> State {
 }
 
 #[test]
-fn a2_what_was_decoded_before_the_ring_began_is_read_again() {
+fn a2_records_before_the_ring_are_replayed() {
     let mut world = world();
     begun_anew(&mut world);
     follow(&mut world, 1, &quarters([0, 1]));
@@ -92,7 +92,7 @@ fn a2_what_was_decoded_before_the_ring_began_is_read_again() {
 }
 
 #[test]
-fn a2_each_of_two_readers_answers_for_its_own_ring() {
+fn a2_switching_between_readers_loses_no_rows() {
     let mut world = world();
     follow(&mut world, 0, &quarters([0, 1]));
     quiesce(&mut world);
@@ -148,7 +148,7 @@ fn a4_a_replay_of_one_range_does_not_move_the_frontier() {
 }
 
 #[test]
-fn a5_a_restarted_reader_begins_with_the_prefix_it_was_handed() {
+fn a5_restarted_reader_starts_from_a_full_position() {
     let mut world = world();
     follow(&mut world, 1, &quarters([0, 1, 2, 3]));
     quiesce(&mut world);
@@ -158,11 +158,11 @@ fn a5_a_restarted_reader_begins_with_the_prefix_it_was_handed() {
     assert_eq!((start.next, start.counters.late > 0), (20, true));
     world.restart_sender(0, &start);
     world.settle();
-    assert_eq!(world.nodes[1].receiver.statistics().second_readers, 0, "nobody had a doubt");
+    assert_eq!(world.nodes[1].receiver.statistics().second_readers, 0, "no cross-check was needed");
 }
 
 #[test]
-fn a6_a_reader_does_not_ask_who_owns_what() {
+fn a6_reader_does_not_filter_by_placement() {
     let mut world = world();
     let (stays, moves) = (quarters([0]), quarters([1]));
     follow(&mut world, 0, &quarters([0, 1]));

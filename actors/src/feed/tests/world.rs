@@ -1,5 +1,5 @@
-//! Nodes with a reader and a receiver each, a network that loses, doubles and reorders, and the oracle at every frame.
-//! Knows no history: tests drive it.
+//! A test cluster: nodes with a sender and a receiver each, and a network that the test controls. Every applied frame
+//! is checked against the log.
 
 use std::collections::BTreeMap;
 
@@ -17,27 +17,24 @@ use crate::feed::sender::{self, Origin, ReplayId, Sender};
 const PARTITION: PartitionId = PartitionId(0);
 const TOPIC: TopicId = TopicId([7; 16]);
 
-/// A range's state: its triple and its rows. What a snapshot keeps.
+/// The state of a range, as a snapshot stores it.
 #[derive(Clone, Debug)]
 pub(super) struct State {
     pub(super) position: PartitionPosition,
     pub(super) rows: Rows,
 }
 
-/// One message on its way.
 #[derive(Clone, Debug)]
 pub(super) enum Letter {
     ToReader(usize, ToReader),
     ToReceiver(usize, ToReceiver),
 }
 
-/// A replay as its host keeps it.
 struct Walk {
     position: PartitionPosition,
     until: Offset,
 }
 
-/// One node.
 pub(super) struct Node {
     boot: u64,
     pub(super) receiver: Receiver,
@@ -48,7 +45,7 @@ pub(super) struct Node {
     /// The activations it knows.
     known: Activations,
     held: bool,
-    /// Its reader sleeps through a prepared entry: it neither reports nor holds, and wakes up with the old index.
+    /// Its sender misses the pending entry: it neither reports nor holds, and continues with the old index.
     zombie: bool,
 }
 
@@ -60,7 +57,6 @@ impl Node {
     }
 }
 
-/// All of it.
 pub(super) struct World {
     pub(super) now: Timestamp,
     pub(super) log: Log,
@@ -96,7 +92,7 @@ impl World {
         }
     }
 
-    /// Nobody knows of a range's state: it begins at 0.
+    /// The initial state of a range.
     pub(super) fn empty() -> State {
         State { position: PartitionPosition::start(0), rows: Rows::new() }
     }
@@ -124,7 +120,7 @@ impl World {
         self.perform(node, out);
     }
 
-    /// The receiver loses its memory and comes back in a new life with what `state` gives each of its ranges.
+    /// Restarts the receiver as a new incarnation; `state` supplies the state of each range.
     pub(super) fn restart_receiver(&mut self, number: usize, state: impl Fn(RangeId, &State) -> State) {
         let node = &mut self.nodes[number];
         node.boot += 1;
@@ -140,7 +136,7 @@ impl World {
         self.rehold(number);
     }
 
-    /// The reader loses its memory and begins again at `start`.
+    /// Restarts the sender at `start`.
     pub(super) fn restart_sender(&mut self, number: usize, start: &PartitionPosition) {
         self.learn(number);
         let node = &mut self.nodes[number];
@@ -169,7 +165,7 @@ impl World {
         node.held = true;
     }
 
-    /// Every node reports and holds, but the reader of `zombie`.
+    /// Makes every node report and hold, except the sender of `zombie`.
     pub(super) fn prepare(&mut self, zombie: Option<usize>) {
         if !self.prepared {
             self.prepared = true;
@@ -208,7 +204,7 @@ impl World {
         self.perform(number, to_receiver);
     }
 
-    /// The live walk of a node's reader goes on by one chunk.
+    /// Decodes one live chunk on a node.
     pub(super) fn read(&mut self, number: usize, records: usize) {
         let node = &mut self.nodes[number];
         let mut out = Vec::new();
@@ -218,7 +214,7 @@ impl World {
         self.send(number, out);
     }
 
-    /// One pulled replay goes on by one chunk.
+    /// Decodes one chunk of a pulled replay.
     pub(super) fn replay(&mut self, number: usize, records: usize) {
         let node = &mut self.nodes[number];
         let mut out = Vec::new();
@@ -243,7 +239,7 @@ impl World {
         }
     }
 
-    /// The letter at `index` arrives.
+    /// Delivers the message at `index`.
     pub(super) fn deliver(&mut self, index: usize) {
         match self.letters.remove(index) {
             Letter::ToReader(number, message) => {
@@ -265,7 +261,7 @@ impl World {
                         state.position.counters += &frame.deltas;
                         let (position, rows) = self.log.truth(range, frame.to, &self.truth);
                         assert_eq!(state.rows, rows, "rows of {range} on {number} at {}", frame.to);
-                        assert_eq!(state.position, position, "triple of {range} on {number}");
+                        assert_eq!(state.position, position, "position of {range} on {number}");
                     }
                 }
                 self.perform(number, out);
@@ -292,7 +288,7 @@ impl World {
                 }
                 sender::Effect::PullReplay { id } => node.pulls.push(id),
                 sender::Effect::CloseReplay { id } => assert!(node.walks.remove(&id).is_some(), "{id:?} was open"),
-                // The live walk of this host always stands at the head.
+                // This host always decodes from the head.
                 sender::Effect::Reread { from } => assert_eq!(&from, node.sender.head()),
                 sender::Effect::Halt(reason) => panic!("false halt: {reason}"),
             }
@@ -319,7 +315,7 @@ impl World {
         }
     }
 
-    /// The network heals and readers read on: every range reaches the end of the log, in one group.
+    /// Runs without faults until every range is at the end of the log, in one group per node.
     pub(super) fn settle(&mut self) {
         self.decide(false, 0);
         for number in 0..self.nodes.len() {

@@ -1,4 +1,4 @@
-//! Rule 3: which frame moves a group, and what is answered to the others.
+//! Tests of frame acceptance (PROTOCOLS A3).
 
 use super::*;
 
@@ -7,7 +7,7 @@ fn one() -> Receiver {
 }
 
 #[test]
-fn the_next_frame_moves_the_whole_triple() {
+fn next_frame_advances_the_whole_position() {
     let mut receiver = one();
     let (verdict, effects) = takes(&mut receiver, 1, &frame(1, 10, 20));
     assert_eq!((verdict, &effects[..]), (apply(&quarters([0, 1])), &["n0 ack #1 20".to_owned()][..]));
@@ -17,7 +17,7 @@ fn the_next_frame_moves_the_whole_triple() {
 }
 
 #[test]
-fn what_was_applied_is_dropped_and_acknowledged() {
+fn duplicate_frame_is_dropped_and_acknowledged() {
     let mut receiver = one();
     for old in [frame(1, 0, 10), frame(1, 5, 8)] {
         let (verdict, effects) = takes(&mut receiver, 1, &old);
@@ -27,7 +27,7 @@ fn what_was_applied_is_dropped_and_acknowledged() {
 }
 
 #[test]
-fn a_gap_is_reported_with_the_triple_once_for_all_frames_behind_it() {
+fn nacks_for_the_same_gap_are_throttled() {
     for wrong in [frame(1, 20, 30), frame(1, 5, 15), frame(1, 11, 11)] {
         let mut receiver = one();
         let (verdict, effects) = takes(&mut receiver, 0, &wrong);
@@ -39,7 +39,7 @@ fn a_gap_is_reported_with_the_triple_once_for_all_frames_behind_it() {
 }
 
 #[test]
-fn a_gap_after_progress_is_another_gap() {
+fn gap_after_progress_is_reported_immediately() {
     let mut receiver = one();
     takes(&mut receiver, 0, &frame(1, 20, 30));
     takes(&mut receiver, 1, &frame(1, 10, 20));
@@ -54,7 +54,7 @@ fn an_empty_frame_at_v_proves_that_nothing_was_lost() {
 }
 
 #[test]
-fn a_generation_that_is_not_ours_moves_nothing_and_is_unsubscribed() {
+fn unknown_generation_is_dropped_and_unsubscribed() {
     let mut receiver = one();
     let (verdict, effects) = takes(&mut receiver, 1, &frame(2, 10, 20));
     assert_eq!(verdict, Verdict::Dropped(Dropped::StaleGeneration));
@@ -95,7 +95,7 @@ fn an_index_that_is_not_known_yet_is_fetched_and_the_frame_asked_for_again() {
 }
 
 #[test]
-fn an_older_leader_is_not_believed_and_a_newer_one_is_checked() {
+fn older_leader_is_rejected_and_newer_leader_is_checked() {
     let mut receiver = one();
     takes(&mut receiver, 1, &frame(1, 10, 20));
     let under = |leader| Frame { leader_epoch: LeaderEpoch(leader), ..frame(1, 20, 30) };
@@ -113,7 +113,7 @@ fn an_older_leader_is_not_believed_and_a_newer_one_is_checked() {
 }
 
 #[test]
-fn a_log_that_lost_what_was_applied_halts() {
+fn truncation_of_applied_records_halts() {
     let mut receiver = one();
     takes(&mut receiver, 1, &frame(1, 10, 20));
     let mut out = Vec::new();
@@ -124,7 +124,7 @@ fn a_log_that_lost_what_was_applied_halts() {
 }
 
 #[test]
-fn another_partitions_frame_is_not_ours() {
+fn frame_of_another_partition_is_dropped() {
     let mut receiver = one();
     let other = Frame { partition: PartitionId(1), ..frame(1, 10, 20) };
     assert_eq!(takes(&mut receiver, 1, &other), (Verdict::Dropped(Dropped::OtherPartition), vec![]));

@@ -1,4 +1,4 @@
-//! Rule 4: the side ahead waits within one frame, and equal groups become one.
+//! Tests of merging groups (PROTOCOLS A4).
 
 use super::*;
 
@@ -8,7 +8,7 @@ fn close() -> Receiver {
 }
 
 #[test]
-fn the_side_ahead_waits_and_both_become_one_under_a_new_name() {
+fn leading_group_waits_and_merges_under_a_new_generation() {
     let mut receiver = close();
     assert_eq!(receiver.statistics().holds, 1);
     let ahead = takes(&mut receiver, 1, &frame(1, 100, 110));
@@ -25,28 +25,28 @@ fn the_side_ahead_waits_and_both_become_one_under_a_new_name() {
 }
 
 #[test]
-fn whoever_jumps_over_waits_in_turn() {
+fn overtaking_group_waits_in_turn() {
     let mut receiver = close();
     takes(&mut receiver, 1, &frame(1, 100, 110));
     let (verdict, effects) = takes(&mut receiver, 2, &frame(2, 80, 105));
     assert_eq!(verdict, apply(&quarters([1])));
-    assert_eq!(effects, ["n0 ack #2 105", "n0 nack #1 at 100 Resume"], "what was dropped is asked for again");
+    assert_eq!(effects, ["n0 ack #2 105", "n0 nack #1 at 100 Resume"], "dropped frames are requested again");
     assert_eq!(takes(&mut receiver, 3, &frame(2, 105, 110)).0, Verdict::Dropped(Dropped::Held));
     assert_eq!(takes(&mut receiver, 4, &frame(1, 100, 105)).0, apply(&quarters([0])));
     assert_eq!(groups(&receiver), [(3, 2, 105)]);
 }
 
 #[test]
-fn a_gap_of_a_group_that_waits_is_not_asked_for() {
+fn waiting_group_does_not_report_gaps() {
     let mut receiver = close();
     assert_eq!(takes(&mut receiver, 1, &frame(1, 120, 130)).1, ["n0 ack #1 100"]);
 }
 
 #[test]
-fn nobody_waits_for_ever() {
+fn wait_for_a_merge_times_out() {
     let mut receiver = close();
     takes(&mut receiver, 1, &frame(1, 100, 110));
-    assert_eq!(ticks(&mut receiver, 499).len(), 2, "both groups ask again, and the wait goes on");
+    assert_eq!(ticks(&mut receiver, 499).len(), 2, "both groups resubscribe, and the wait continues");
     assert_eq!(takes(&mut receiver, 499, &frame(1, 100, 110)).0, Verdict::Dropped(Dropped::Held));
     assert_eq!(ticks(&mut receiver, 500), ["n0 nack #1 at 100 Resume"]);
     assert_eq!(takes(&mut receiver, 501, &frame(1, 100, 110)).0, apply(&quarters([0])));
@@ -58,14 +58,14 @@ fn nobody_waits_for_ever() {
 }
 
 #[test]
-fn far_apart_nobody_waits() {
+fn distant_groups_do_not_wait() {
     let mut receiver = receiver([(quarters([0]), 10_000), (quarters([1]), 10)]);
     assert_eq!(takes(&mut receiver, 1, &frame(1, 10_000, 10_010)).0, apply(&quarters([0])));
     assert_eq!(takes(&mut receiver, 1, &frame(2, 10, 20)).0, apply(&quarters([1])));
 }
 
 #[test]
-fn ranges_that_disagree_about_one_prefix_halt() {
+fn different_positions_at_the_same_offset_halt() {
     let mut receiver = receiver([(quarters([0]), 100)]);
     let mut out = Vec::new();
     receiver.add_ranges(at(1), &quarters([1]), triple(100, 99), &mut out);

@@ -1,4 +1,4 @@
-//! A reader whose log is not ours: a second one is asked, and only if both disagree the partition halts.
+//! Tests of cross-checks: the partition halts only if two log readers disagree with the receiver.
 
 use super::*;
 use crate::feed::receiver::Opinion;
@@ -21,21 +21,21 @@ fn hears(receiver: &mut Receiver, topic: TopicId, position: PartitionPosition) -
 }
 
 #[test]
-fn a_second_reader_that_sides_with_us_sends_the_first_back() {
+fn confirming_cross_check_restarts_the_first_reader() {
     let mut receiver = asked();
     assert_eq!(hears(&mut receiver, TOPIC, position(10)), ["n0 nack #1 at 10 WrongPrefix"]);
     assert_eq!(takes(&mut receiver, 3, &frame(1, 10, 20)).0, apply(&quarters([0])));
 }
 
 #[test]
-fn two_readers_against_us_halt_the_partition() {
+fn contradicting_cross_check_halts_the_partition() {
     let mut receiver = asked();
     let halted = hears(&mut receiver, TOPIC, triple(10, 7));
     assert!(halted[0].starts_with("halt p0: the maximum event time before offset 10 is"), "{halted:?}");
 }
 
 #[test]
-fn an_opinion_about_another_offset_is_void() {
+fn cross_check_of_another_offset_is_ignored() {
     let mut receiver = asked();
     assert_eq!(hears(&mut receiver, TOPIC, triple(9, 7)), [""; 0]);
 }
@@ -54,7 +54,7 @@ fn a_recreated_topic_halts_when_two_readers_see_it() {
 }
 
 #[test]
-fn index_and_generation_are_looked_at_before_anybody_is_asked() {
+fn index_and_generation_are_checked_before_a_cross_check() {
     let mut receiver = receiver([(quarters([0]), 10)]);
     let wrong = Frame { max_before: Timestamp::MIN, ..frame(2, 10, 20) };
     assert_eq!(takes(&mut receiver, 1, &wrong).0, Verdict::Dropped(Dropped::StaleGeneration));

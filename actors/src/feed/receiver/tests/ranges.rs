@@ -1,4 +1,4 @@
-//! Ranges come and go, readers change and fall silent.
+//! Tests of adding and removing ranges, changing the log reader, and timeouts.
 
 use super::*;
 use crate::feed::messages::{Included, Refusal, Refused, ToReceiver};
@@ -8,7 +8,7 @@ fn ranges_at_one_position_are_one_group() {
     let mut receiver = Receiver::new(life(1, 1), TOPIC, PARTITION);
     let mut out = Vec::new();
     receiver.add_ranges(at(0), &quarters([0, 1]), position(10), &mut out);
-    assert_eq!(out, [], "nobody to ask yet");
+    assert_eq!(out, [], "no log reader yet");
     receiver.on_reader(at(0), NodeId(0), &mut out);
     assert_eq!(short(std::mem::take(&mut out)), ["n0 subscribe #1 2 ranges at 10"]);
     receiver.add_range(at(0), quarters([2]).iter().next().unwrap(), position(10), &mut out);
@@ -26,7 +26,7 @@ fn a_range_that_is_behind_has_a_group_of_its_own() {
 }
 
 #[test]
-fn dropping_a_range_renames_the_rest() {
+fn dropping_a_range_creates_a_new_generation() {
     let mut receiver = receiver([(quarters([0, 1, 2]), 10)]);
     let mut out = Vec::new();
     receiver.drop_ranges(at(1), &quarters([1, 3]), &mut out);
@@ -46,7 +46,7 @@ fn the_frontier_passes_to_the_largest_group() {
 }
 
 #[test]
-fn a_range_that_is_here_can_begin_again() {
+fn adding_a_followed_range_resets_its_position() {
     let mut receiver = receiver([(quarters([0, 1]), 9_000)]);
     let mut out = Vec::new();
     receiver.add_ranges(at(1), &quarters([1]), position(10), &mut out);
@@ -56,7 +56,7 @@ fn a_range_that_is_here_can_begin_again() {
 }
 
 #[test]
-fn a_new_reader_is_told_where_everything_stands() {
+fn reader_change_resubscribes_all_groups() {
     let mut receiver = receiver([(quarters([0]), 9_000), (quarters([1]), 10)]);
     let mut out = Vec::new();
     receiver.on_reader(at(1), NodeId(5), &mut out);
@@ -72,7 +72,7 @@ fn a_new_reader_is_told_where_everything_stands() {
 }
 
 #[test]
-fn silence_is_answered_by_asking_again() {
+fn group_resubscribes_after_a_timeout() {
     let mut receiver = receiver([(quarters([0]), 10)]);
     assert_eq!(ticks(&mut receiver, 299), [""; 0]);
     assert_eq!(ticks(&mut receiver, 300), ["n0 subscribe #1 1 ranges at 10"]);

@@ -1,4 +1,4 @@
-//! Chunks, credit, and what nacks do to the cursor.
+//! Tests of live chunks, credit and nacks.
 
 use featuregrid_protocol::limits::{FRAME_CREDITS, RING_CHUNKS_MAX};
 
@@ -12,7 +12,7 @@ fn live() -> Sender {
 }
 
 #[test]
-fn a_frame_says_everything_a_receiver_checks() {
+fn frame_carries_all_fields_that_a_receiver_checks() {
     let mut sender = live();
     let mut out = Vec::new();
     sender.on_chunk(at(5), tenth(0), &mut out);
@@ -25,14 +25,14 @@ fn a_frame_says_everything_a_receiver_checks() {
 }
 
 #[test]
-fn chunks_that_do_not_continue_are_void() {
+fn non_contiguous_chunk_is_ignored() {
     let mut sender = live();
     assert_eq!(reads(&mut sender, tenth(1)), [""; 0]);
     assert_eq!(sender.head().next, 0);
 }
 
 #[test]
-fn without_credit_nothing_is_sent_and_one_acknowledgement_makes_good_for_all() {
+fn sending_needs_credit_and_acks_are_cumulative() {
     let mut sender = live();
     for n in 0..FRAME_CREDITS as u64 {
         assert_eq!(reads(&mut sender, tenth(n)).len(), 1);
@@ -45,7 +45,7 @@ fn without_credit_nothing_is_sent_and_one_acknowledgement_makes_good_for_all() {
 }
 
 #[test]
-fn the_slow_one_falls_out_of_the_ring_alone_and_is_replayed_to() {
+fn slow_subscriber_gets_a_replay_without_delaying_the_fast_one() {
     let mut sender = live();
     says(&mut sender, 0, subscribe(2, &quarters([1]), triple(0, 0)));
     let mut seen = 0;
@@ -62,7 +62,7 @@ fn the_slow_one_falls_out_of_the_ring_alone_and_is_replayed_to() {
 }
 
 #[test]
-fn a_nack_sends_again_from_the_receivers_triple() {
+fn nack_resends_from_the_receivers_position() {
     let mut sender = live();
     reads(&mut sender, tenth(0));
     reads(&mut sender, tenth(1));
@@ -76,16 +76,16 @@ fn a_nack_sends_again_from_the_receivers_triple() {
 }
 
 #[test]
-fn a_nack_from_before_an_acknowledgement_is_old() {
+fn nack_older_than_an_ack_is_ignored() {
     let mut sender = live();
     reads(&mut sender, tenth(0));
     says(&mut sender, 0, ack(1, 10));
     assert_eq!(says(&mut sender, 0, nack(1, triple(0, 0), NackReason::Gap)), [""; 0]);
-    assert_eq!(says(&mut sender, 0, nack(2, triple(0, 0), NackReason::Gap)), [""; 0], "and an unknown one is nobody's");
+    assert_eq!(says(&mut sender, 0, nack(2, triple(0, 0), NackReason::Gap)), [""; 0], "unknown generation");
 }
 
 #[test]
-fn a_reader_whose_prefix_is_wrong_begins_again_from_the_confirmed_triple() {
+fn wrong_maximum_event_time_rereads_from_the_confirmed_position() {
     let mut sender = live();
     reads(&mut sender, chunk(0, 10, i64::MIN, 3));
     says(&mut sender, 0, ack(1, 10));

@@ -24,7 +24,7 @@ fn replays(sender: &mut Sender, id: u64, chunk: &Chunk) -> Vec<String> {
 #[test]
 fn a_replay_ends_where_the_ring_begins_without_gap_or_overlap() {
     let mut sender = replaying();
-    assert_eq!(reads(&mut sender, tenth(2)), ["frame #1 20..30 3 rows"], "others go on meanwhile");
+    assert_eq!(reads(&mut sender, tenth(2)), ["frame #1 20..30 3 rows"], "live subscriptions continue");
     assert_eq!(replays(&mut sender, 1, &tenth(0)), ["frame #2 0..10 3 rows", "pull 1"]);
     assert_eq!(
         replays(&mut sender, 1, &tenth(1)),
@@ -34,7 +34,7 @@ fn a_replay_ends_where_the_ring_begins_without_gap_or_overlap() {
 }
 
 #[test]
-fn chunks_of_a_closed_replay_find_nobody() {
+fn chunks_of_a_closed_replay_are_ignored() {
     let mut sender = replaying();
     says(&mut sender, 0, unsubscribe(2));
     assert_eq!(replays(&mut sender, 1, &tenth(0)), [""; 0]);
@@ -47,7 +47,7 @@ fn a_chunk_that_does_not_continue_is_not_sent() {
 }
 
 #[test]
-fn retention_past_the_subscriber_is_said() {
+fn subscription_behind_retention_is_refused() {
     let mut sender = replaying();
     let mut out = Vec::new();
     sender.on_replay_lost(at(0), ReplayId(1), 15, &mut out);
@@ -56,7 +56,7 @@ fn retention_past_the_subscriber_is_said() {
 }
 
 #[test]
-fn so_many_replays_run_and_the_others_wait_for_their_turn() {
+fn replays_over_the_limit_are_queued() {
     let mut sender = replaying();
     for counter in 3..=REPLAYS_MAX as u64 + 1 {
         assert_eq!(says(&mut sender, 0, subscribe(counter, &quarters([1]), triple(0, 0))).len(), 3);

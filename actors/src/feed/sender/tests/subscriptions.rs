@@ -1,4 +1,4 @@
-//! Who subscribes, where its frames come from, and when it is forgotten.
+//! Tests of creating, serving and removing subscriptions.
 
 use featuregrid_protocol::limits::SUBSCRIPTIONS_MAX;
 
@@ -13,7 +13,7 @@ fn at_the_head_a_subscription_is_live_at_once() {
 }
 
 #[test]
-fn the_ring_has_the_rows_of_a_set_that_nobody_wanted_before() {
+fn ring_serves_previously_unsubscribed_ranges() {
     let mut sender = sender();
     says(&mut sender, 0, subscribe(1, &quarters([0]), triple(0, 0)));
     reads(&mut sender, tenth(0));
@@ -50,7 +50,7 @@ fn inside_a_chunk_its_rest_is_sent() {
 }
 
 #[test]
-fn who_knows_another_past_is_not_served_from_the_ring() {
+fn inconsistent_position_is_not_served_from_the_ring() {
     let mut sender = sender();
     says(&mut sender, 0, subscribe(1, &quarters([0]), triple(0, 0)));
     reads(&mut sender, tenth(0));
@@ -69,7 +69,7 @@ fn ahead_of_the_reader_nothing_is_sent_until_it_is_there() {
 }
 
 #[test]
-fn a_name_stands_for_one_set_for_ever() {
+fn repeated_subscription_does_not_change_its_set() {
     let mut sender = sender();
     says(&mut sender, 0, subscribe(1, &quarters([0]), triple(0, 0)));
     says(&mut sender, 0, subscribe(1, &quarters([0, 1, 2, 3]), triple(0, 0)));
@@ -77,18 +77,18 @@ fn a_name_stands_for_one_set_for_ever() {
 }
 
 #[test]
-fn a_late_copy_of_a_subscription_moves_nothing() {
+fn late_duplicate_subscription_is_ignored() {
     let mut sender = sender();
     says(&mut sender, 0, subscribe(1, &quarters([0]), triple(0, 0)));
     reads(&mut sender, tenth(0));
     says(&mut sender, 0, ack(1, 10));
     assert_eq!(says(&mut sender, 0, subscribe(1, &quarters([0]), triple(0, 0))), [""; 0]);
     let again = subscribe(1, &quarters([0]), tenth_triple(10));
-    assert_eq!(says(&mut sender, 0, again), ["included #1 0"], "the subscriber heard nothing and asks again");
+    assert_eq!(says(&mut sender, 0, again), ["included #1 0"], "the subscriber retries after a timeout");
 }
 
 #[test]
-fn a_new_life_ends_the_old_one() {
+fn new_incarnation_removes_older_subscriptions() {
     let mut sender = sender();
     says(&mut sender, 0, subscribe(1, &quarters([0]), triple(0, 0)));
     let second = |boot| {
@@ -98,7 +98,7 @@ fn a_new_life_ends_the_old_one() {
     };
     says(&mut sender, 0, second(2));
     assert_eq!(sender.subscriptions(), 1);
-    assert_eq!(says(&mut sender, 0, second(1)), [""; 0], "the old life is not heard any more");
+    assert_eq!(says(&mut sender, 0, second(1)), [""; 0], "the old incarnation is ignored");
     assert_eq!(reads(&mut sender, tenth(0)), ["frame #9 0..10 3 rows"]);
 }
 
@@ -112,7 +112,7 @@ fn unsubscribing_ends_the_replay() {
 }
 
 #[test]
-fn there_is_a_last_subscription() {
+fn subscription_over_the_limit_is_refused() {
     let mut sender = sender();
     for counter in 1..=SUBSCRIPTIONS_MAX as u64 {
         assert_eq!(says(&mut sender, 0, subscribe(counter, &quarters([0]), triple(0, 0))).len(), 1);
@@ -122,7 +122,7 @@ fn there_is_a_last_subscription() {
 }
 
 #[test]
-fn other_partitions_are_not_listened_to() {
+fn messages_for_other_partitions_are_ignored() {
     let mut sender = sender();
     let mut message = subscribe(1, &quarters([0]), triple(0, 0));
     if let ToReader::Subscribe(subscribe) = &mut message {

@@ -16,7 +16,7 @@ fn held() -> Sender {
     sender
 }
 
-/// The same with a ring that begins at 20, and a replay of what was before.
+/// A hold at 20, a ring buffer that begins there, and a replay of the earlier records.
 fn held_and_replaying() -> Sender {
     let mut sender = sender_from(20);
     sender.hold(20);
@@ -38,7 +38,7 @@ fn activated(sender: &mut Sender, index: u64, offset: Offset) -> Vec<String> {
 }
 
 #[test]
-fn under_a_hold_nothing_past_it_is_sent_and_an_abort_lets_it_go() {
+fn hold_stops_sending_and_abort_resumes_it() {
     let mut sender = held();
     assert_eq!(reads(&mut sender, tenth(2)), [""; 0]);
     assert_eq!(says(&mut sender, 0, ack(1, 20)), [""; 0]);
@@ -46,7 +46,7 @@ fn under_a_hold_nothing_past_it_is_sent_and_an_abort_lets_it_go() {
 }
 
 #[test]
-fn what_was_decoded_past_a_under_the_old_index_is_read_again() {
+fn chunks_past_the_activation_are_read_again() {
     let mut sender = held();
     reads(&mut sender, tenth(2));
     reads(&mut sender, tenth(3));
@@ -61,7 +61,7 @@ fn what_was_decoded_past_a_under_the_old_index_is_read_again() {
 }
 
 #[test]
-fn a_hold_keeps_what_may_have_to_be_given_up() {
+fn ring_retains_all_chunks_past_the_hold() {
     let mut sender = held();
     let past = 2..RING_CHUNKS_MAX as u64 + 20;
     for n in past {
@@ -75,7 +75,7 @@ fn a_hold_keeps_what_may_have_to_be_given_up() {
 }
 
 #[test]
-fn a_replay_stops_at_the_hold_and_goes_on_after_it() {
+fn replay_stops_at_the_hold_and_resumes_after_it() {
     let mut sender = held_and_replaying();
     let mut out = Vec::new();
     sender.on_replay_chunk(at(0), ReplayId(1), &chunk(0, 25, i64::MIN, 25), &mut out);
@@ -84,7 +84,7 @@ fn a_replay_stops_at_the_hold_and_goes_on_after_it() {
 }
 
 #[test]
-fn replays_past_a_are_opened_anew_with_the_new_index() {
+fn replays_past_the_activation_are_reopened() {
     let mut sender = held_and_replaying();
     assert_eq!(activated(&mut sender, 1, 15), ["reread 20", "close 1", "open 2 0..20", "pull 2"]);
 }
@@ -96,7 +96,7 @@ fn a_new_leader_is_named_in_frames_and_a_shorter_log_halts() {
     sender.on_leader_change(LeaderEpoch(2), 20, &mut out);
     assert_eq!((out.len(), sender.origin().leader), (0, LeaderEpoch(2)));
     sender.on_leader_change(LeaderEpoch(1), 0, &mut out);
-    assert_eq!(out.len(), 0, "an older leader says nothing");
+    assert_eq!(out.len(), 0, "an older leader is ignored");
     sender.on_leader_change(LeaderEpoch(3), 19, &mut out);
     assert!(short(out)[0].starts_with("halt p0: the log of leader l3 ends at 19, but offsets up to 20 were applied"));
     assert!(sender.halted().is_some());

@@ -1,4 +1,4 @@
-//! Idle frames and silence.
+//! Tests of idle frames and subscription timeouts.
 
 use super::*;
 use crate::feed::tests::quarters;
@@ -10,7 +10,7 @@ fn ticks(sender: &mut Sender, millis: i64) -> Vec<String> {
 }
 
 #[test]
-fn silence_is_broken_by_an_empty_frame_with_or_without_credit() {
+fn idle_subscription_gets_empty_frames() {
     let mut sender = sender();
     says(&mut sender, 0, subscribe(1, &quarters([0]), triple(0, 0)));
     reads(&mut sender, tenth(0));
@@ -22,7 +22,7 @@ fn silence_is_broken_by_an_empty_frame_with_or_without_credit() {
 }
 
 #[test]
-fn whoever_is_silent_is_forgotten() {
+fn silent_subscription_expires() {
     let mut sender = sender();
     says(&mut sender, 0, subscribe(1, &quarters([0]), triple(0, 0)));
     says(&mut sender, 0, subscribe(2, &quarters([1]), triple(0, 0)));

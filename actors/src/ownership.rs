@@ -1,11 +1,11 @@
-//! Protocol C: lease, claim, planned move, takeover, the four outcomes of a conditional write. Knows no store client.
+//! Protocol C: leases, claims, commits, transfers and takeovers.
 //!
-//! A node's right to act is its lease; its right to a range is the range's manifest; effects need both at the same instant.
+//! A node may act on a range only while its lease is valid and the range's manifest names it as owner.
 //!
-//! [`LeaseHolder`] keeps the right of this life, [`Observer`] and [`Takeover`] end that of a dead one. Per range, [`Claim`]
-//! takes, [`Commit`] makes durable or releases, [`planned_move`] hands over, and [`Tenure`] does one of them at a time.
-//! [`Restore`] reads back what was made durable. A range without news writes nothing: the node's lease says where it stands,
-//! and so fencing the one freezes the other (C4 to C6).
+//! [`LeaseHolder`] renews this incarnation's lease; [`Observer`] and [`Takeover`] fence that of a failed one. Per
+//! range, [`Claim`] acquires ownership, [`Commit`] writes a snapshot or releases the range, [`planned_move`] hands it
+//! over, and [`Tenure`] runs one of these at a time. [`Restore`] reads a snapshot back. The positions of idle ranges
+//! are stored in the lease, so fencing freezes them (traces C4 to C6).
 
 pub mod claim;
 pub mod commit;

@@ -1,6 +1,6 @@
-//! Takes a range: reads its manifest, and if nobody has it, writes the next epoch into it. Knows no state of the range.
+//! Claims a range: reads its manifest and, if the range is free, writes the next epoch and the new owner.
 //!
-//! Invariant: epochs rise by one, and each has one owner: the write is conditional on the version that was judged.
+//! Invariant: epochs increase by one and each has one owner, because the write is conditional on the version read.
 
 use featuregrid_protocol::ids::{ControlIndex, Epoch, Incarnation, Nonce};
 use featuregrid_protocol::limits::RECONCILE_EVERY;
@@ -14,38 +14,33 @@ use super::{Cleared, Effect, Known};
 use crate::ports::write::{Verdict, Write};
 use crate::ports::{GetOutcome, Key, Monotonic, Object, PutCondition, RequestId, Requests, StoreReply, StoreRequest};
 
-/// Who asks, and what the range begins with if nobody ever had it.
+/// The claiming node, and the initial state for a range that was never claimed.
 #[derive(Clone, Debug)]
 pub struct Claimant {
-    /// The owner to be.
     pub me: Incarnation,
-    /// Keeps this write apart from every other.
+    /// Distinguishes this write from all other writes.
     pub nonce: Nonce,
-    /// The epoch this life released itself: it may take that back from a silent successor.
+    /// The epoch that this incarnation released; it may reclaim the range from an unresponsive transfer target.
     pub released: Option<Epoch>,
-    /// Genesis' offsets.
+    /// The start offsets from genesis.
     pub v0: OffsetVector,
     /// The index in force.
     pub index: ControlIndex,
 }
 
-/// How a claim ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Claimed {
-    /// The range is ours.
     Mine(Known),
-    /// It was somebody else's when it was read, or became so before the write landed.
+    /// The range was not free, or another node claimed it first.
     Refused {
-        /// The owner's epoch, or the last one's.
+        /// The epoch of the current or last owner.
         epoch: Epoch,
-        /// Who has it.
         owner: Option<Incarnation>,
-        /// Or for whom it waits.
         released_to: Option<Incarnation>,
     },
 }
 
-/// One claim on its way.
+/// A claim in progress.
 #[derive(Clone, Debug)]
 pub struct Claim {
     range: RangeId,
@@ -61,13 +56,12 @@ enum Phase {
 }
 
 impl Claim {
-    /// Begins.
     #[must_use]
     pub fn new(range: RangeId, claimant: Claimant) -> Self {
         Self { range, claimant, phase: Phase::Reading { reading: None, due: Monotonic::MIN } }
     }
 
-    /// How it ended, once that is certain.
+    /// The outcome, once it is certain.
     #[must_use]
     pub fn outcome(&self) -> Option<&Claimed> {
         match &self.phase {
@@ -76,7 +70,7 @@ impl Claim {
         }
     }
 
-    /// Does what is due; `leased` says whether this life may begin a write now.
+    /// Issues due requests. A new write starts only if `leased` is true.
     pub fn advance(&mut self, now: Monotonic, leased: bool, requests: &mut Requests, out: &mut Vec<Effect>) {
         match &mut self.phase {
             Phase::Reading { reading: reading @ None, due } if *due <= now => {
@@ -92,7 +86,7 @@ impl Claim {
         }
     }
 
-    /// Takes a reply of the store; whether it was awaited.
+    /// Handles a store reply. Returns whether it belongs to a pending request.
     pub fn reply(&mut self, now: Monotonic, reply: &StoreReply, cleared: &Cleared, out: &mut Vec<Effect>) -> bool {
         match (&mut self.phase, reply) {
             (Phase::Reading { reading, .. }, StoreReply::Get { id, outcome }) if *reading == Some(*id) => {
@@ -143,7 +137,8 @@ impl Claim {
                 if !self.may_claim(&found, cleared) {
                     return Some(Phase::Ended(refused(&found)));
                 }
-                // Its last owner may have moved it on without a manifest; the log may have forgotten what lies before.
+                // The last owner may have advanced the range in its lease only, and retention may have deleted earlier
+                // records.
                 if let Some(record) = found.owner.and_then(|owner| cleared.get(&owner))
                     && !on(Plant::C6RecordIgnored)
                 {
@@ -156,7 +151,7 @@ impl Claim {
         Some(Phase::Writing { write, manifest: Box::new(manifest) })
     }
 
-    /// Free, released to us, ours to take back, or of someone who acts no more.
+    /// Whether the range is free, released to or by this incarnation, or assigned to a fenced one.
     fn may_claim(&self, found: &Manifest, cleared: &Cleared) -> bool {
         match (found.owner, found.released_to) {
             (Some(owner), _) => cleared.contains_key(&owner),

@@ -1,8 +1,8 @@
-//! Makes state of an owned range durable, or hands the range over: uploads a part, then writes the manifest over the
-//! version we know. Knows not what the part holds.
+//! Commits a snapshot of an owned range, optionally releasing it: uploads a part, then replaces the manifest by a
+//! conditional write.
 //!
-//! Invariant: committed positions never fall (trace C7), and one version of a manifest has one writer. Until the outcome
-//! is certain its owner begins no other write, and a part is no garbage.
+//! Invariant: committed positions never decrease (trace C7), and each manifest version has one writer. Until the
+//! outcome is known, the owner starts no other write, and the part is not garbage.
 
 use std::io;
 use std::sync::Arc;
@@ -22,30 +22,28 @@ use crate::ports::write::{Verdict, Write};
 use crate::ports::{Etag, Key, Monotonic, Object, PutCondition, PutOutcome, Requests, StoreReply, StoreRequest};
 use crate::shard::RangeSnapshot;
 
-/// A manifest that stands, and its version.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Known {
-    /// What it says; the owner moves its positions on with the node's record, and so writes them at every change.
+    /// The owner also advances these positions with the node record, so every later write includes them.
     pub manifest: Manifest,
-    /// Its version: the condition of the next write.
+    /// The condition for the next write.
     pub etag: Etag,
 }
 
 /// The state of a range at one `v`: everything up to there, and nothing after.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Snapshot {
-    /// Its offsets, prefix maxima and accounting.
+    /// Offsets, maximum event times and counters.
     pub positions: Positions,
     /// The control index its pages were written under.
     pub index: ControlIndex,
-    /// `None`: the part is a base. Else it holds what changed after these offsets.
+    /// `None` for a base; otherwise the part is a delta with the changes after these offsets.
     pub since: Option<OffsetVector>,
-    /// Its bytes.
     pub part: Arc<[u8]>,
 }
 
 impl Snapshot {
-    /// The part of a state.
+    /// Encodes a range snapshot.
     ///
     /// # Errors
     /// When memory for compression runs out.
@@ -55,7 +53,6 @@ impl Snapshot {
     }
 }
 
-/// What a commit changes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
     /// A newer state.
@@ -66,80 +63,66 @@ pub enum Change {
     Index(ControlIndex),
 }
 
-/// Why a commit was not begun. Nothing was sent; the manifest stands as it was.
+/// Why a commit was not started. Nothing was sent, and the manifest is unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum CommitError {
-    /// The range is not ours, or being released.
+    /// The range is not owned by this node, or is being released.
     #[error("range {0} is not owned by this node; commit when it is")]
     NotOwner(RangeId),
     /// The outcome of an earlier write is not certain yet.
     #[error("range {0}: the result of an earlier write is unknown; commit again when it is known")]
     Undecided(RangeId),
-    /// No effect without a valid lease.
     #[error("range {0}: the lease of this node is not valid; commit again when it is renewed")]
     NotLeased(RangeId),
-    /// The state is older than what is durable.
+    /// The state is behind the committed positions.
     #[error(
         "range {range}: the state is at offset {have} of {partition}, the manifest at {want}; restore or catch up, then commit"
     )]
     Behind {
-        /// Which range.
         range: RangeId,
-        /// Where.
         partition: PartitionId,
         /// The state's next offset.
         have: u64,
-        /// The manifest's.
+        /// The manifest's next offset.
         want: u64,
     },
     /// The state was made under an index older than the manifest's.
     #[error("range {range}: the state has control index {have}, the manifest {want}; switch definitions, then commit")]
     OldIndex {
-        /// Which range.
         range: RangeId,
-        /// The state's.
         have: ControlIndex,
-        /// The manifest's.
         want: ControlIndex,
     },
-    /// A delta that does not begin where the manifest stands.
+    /// A delta that does not continue the committed parts.
     #[error("range {0}: changes between the manifest and the start of the delta would be lost; commit a base")]
     Detached(RangeId),
-    /// The manifest does not encode.
     #[error("range {range}: {error}")]
     Encode {
-        /// Which range.
         range: RangeId,
-        /// Why.
         error: CodecError,
     },
 }
 
-/// How a commit ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Committed {
-    /// It stands.
     Done(Known),
-    /// Something else stands: the ownership ended.
+    /// The manifest was replaced by another writer; the ownership has ended.
     Lost(Option<Known>),
 }
 
-/// One commit on its way.
+/// A commit in progress.
 #[derive(Clone, Debug)]
 pub struct Commit {
     next: Manifest,
     part: Option<Write>,
     write: Write,
     releases: bool,
-    /// Whether its part is taken for garbage because the outcome is not known: the mistake of trace C2.
+    /// Whether to delete the part after an unknown outcome: the mutation of trace C2.
     gives_up: bool,
 }
 
 impl Commit {
-    /// Checks what the rules ask, and prepares both writes. `name` is the part's.
-    ///
-    /// # Errors
-    /// See [`CommitError`]: nothing was sent.
+    /// Validates the change and prepares both writes. `name` becomes the name of the part.
     pub fn new(known: &Known, change: Change, name: Nonce, nonce: Nonce) -> Result<Self, CommitError> {
         let old = &known.manifest;
         let range = old.range;
@@ -166,19 +149,19 @@ impl Commit {
         self.releases
     }
 
-    /// Whether the manifest's write left: from then on only its outcome counts.
+    /// Whether the manifest write was sent; from then on the commit cannot be cancelled.
     #[must_use]
     pub fn was_sent(&self) -> bool {
         self.write.was_sent()
     }
 
-    /// Whether the manifest on its way names this part.
+    /// Whether the pending manifest refers to this part.
     #[must_use]
     pub fn refers_to(&self, name: &str) -> bool {
         self.next.parts.iter().any(|part| part.name == name)
     }
 
-    /// How it ended, once that is certain.
+    /// The outcome, once it is certain.
     pub fn outcome(&self, out: &mut Vec<Effect>) -> Option<Committed> {
         Some(match self.write.verdict()? {
             Verdict::Done { etag, .. } => Committed::Done(Known { manifest: self.next.clone(), etag: etag.clone() }),
@@ -186,12 +169,12 @@ impl Commit {
         })
     }
 
-    /// Takes a reply of the store; whether it was awaited.
+    /// Handles a store reply. Returns whether it belongs to a pending request.
     pub fn reply(&mut self, now: Monotonic, reply: &StoreReply) -> bool {
         if let Some(part) = &mut self.part
             && part.accept(now, reply)
         {
-            // Nobody else writes a name drawn at random: whatever the verdict, the part stands.
+            // A random name has no other writer, so the part exists under either verdict.
             if part.verdict().is_some() {
                 self.part = None;
             }
@@ -203,7 +186,7 @@ impl Commit {
         awaited
     }
 
-    /// Does what is due; `leased` says whether this life may begin a write now.
+    /// Issues due requests. The manifest write starts only if `leased` is true.
     pub fn advance(&mut self, now: Monotonic, leased: bool, requests: &mut Requests, out: &mut Vec<Effect>) {
         let request = match &mut self.part {
             Some(part) => part.poll(now, requests),
@@ -225,7 +208,7 @@ impl Commit {
     }
 }
 
-/// Puts a snapshot into a manifest that stood before, and prepares the upload of its part.
+/// Adds a snapshot to the manifest and prepares the upload of its part.
 fn replace(next: &mut Manifest, snapshot: Snapshot, name: Nonce) -> Result<Write, CommitError> {
     let (range, parts_v, want) = (next.range, next.parts_v(), next.index);
     let v = offsets(&snapshot.positions);

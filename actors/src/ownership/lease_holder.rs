@@ -1,9 +1,9 @@
-//! A node's own lease: its right to have effects, and the proof to others that it is alive. Knows no range.
+//! Creates and renews a node's own lease, which grants the right to write and proves that the node is alive.
 //!
-//! Invariant: the holder believes in its lease for [`LEASE_HOLDER`] from the *sending* of a renewal that succeeded, by its
-//! own clock; a successor waits [`LEASE_SUCCESSOR`] from the last change it
-//! saw, by its own. The change was seen after the sending, so with rates 5 % apart the holder stops (2.11 s) before the
-//! successor acts (2.85 s): trace C8.
+//! Invariant: the holder treats the lease as valid for [`LEASE_HOLDER`] after *sending* a successful renewal; a
+//! successor waits [`LEASE_SUCCESSOR`] after the last change that it observed. Each uses its own clock. The change is
+//! observed after it was sent, so with 5 % clock drift the holder stops (2.11 s) before the successor acts (2.85 s):
+//! trace C8.
 
 use featuregrid_protocol::codec;
 use featuregrid_protocol::ids::Incarnation;
@@ -17,7 +17,7 @@ use super::control::participant::{decoded, encoded};
 use crate::ports::write::{Verdict, Write};
 use crate::ports::{Etag, Key, Monotonic, Nonces, Object, PutCondition, Requests, StoreReply};
 
-/// A loop of the data path that proves that it turns. One that has nothing to do reports too.
+/// A loop of the data path that must report progress, even when idle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Progress {
     /// Polls the log.
@@ -28,53 +28,52 @@ pub enum Progress {
     Disk,
 }
 
-/// Why a life ended.
+/// Why an incarnation lost its lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lapse {
-    /// A successor took the lease.
+    /// A successor fenced the lease.
     Fenced,
     /// Another process has, or had, the same incarnation.
     Foreign,
-    /// It left by itself.
+    /// The node released the lease.
     Left,
     /// Another process of the same incarnation wrote a manifest: neither can be trusted.
     Twin,
 }
 
-/// The lease of one life.
+/// The lease of one incarnation.
 #[derive(Clone, Debug)]
 pub struct LeaseHolder {
     lease: Lease,
-    /// What every renewal from now on carries.
+    /// The node record for all following renewals.
     record: NodeRecord,
     requests: Requests,
     nonces: Nonces,
     state: State,
-    /// What proved progress since the last renewal was sent.
+    /// The loops that reported progress since the last renewal was sent.
     fresh: [bool; 3],
     /// When the last renewal was sent, successful or not.
     tried: Monotonic,
-    /// Whether the next write gives the lease up.
+    /// Whether the next write releases the lease.
     leaving: bool,
 }
 
 #[derive(Clone, Debug)]
 enum State {
-    /// Being created.
     Creating(Write),
-    /// Exists, and is as we last wrote it, as far as we know.
+    /// The lease exists, and no foreign write has been observed.
     Held {
         etag: Etag,
-        /// When the renewal was sent that succeeded last.
+        /// When the last successful renewal was sent.
         renewed: Monotonic,
         renewing: Option<(Write, Lease)>,
     },
-    /// For ever.
+    /// The final state.
     Lapsed(Lapse),
 }
 
 impl LeaseHolder {
-    /// Creates the lease of a new life.
+    /// Creates the lease of a new incarnation.
     #[must_use]
     pub fn new(me: Incarnation, requests: Requests, mut nonces: Nonces, out: &mut Vec<Effect>) -> Self {
         let (nonce, record) = (nonces.next_nonce(), NodeRecord::default());
@@ -87,26 +86,25 @@ impl LeaseHolder {
         Self { lease, record, requests, nonces, state, fresh: [false; 3], tried: Monotonic::MIN, leaving: false }
     }
 
-    /// Goes on with the lease of an older process: the mistake of trace C9.
+    /// Continues the lease of the previous process: the mutation of trace C9.
     #[must_use]
     pub fn adopt(lease: Lease, etag: Etag, requests: Requests, nonces: Nonces) -> Self {
         let (state, record) = (State::Held { etag, renewed: Monotonic::MIN, renewing: None }, lease.record.clone());
         Self { lease, record, requests, nonces, state, fresh: [true; 3], tried: Monotonic::MIN, leaving: false }
     }
 
-    /// Whose.
     #[must_use]
     pub fn holder(&self) -> Incarnation {
         self.lease.holder
     }
 
-    /// Whether the lease was created, and did not lapse.
+    /// Whether the lease was created and has not been lost.
     #[must_use]
     pub fn is_held(&self) -> bool {
         matches!(self.state, State::Held { .. })
     }
 
-    /// Whether effects are allowed at this instant. To be asked right before each.
+    /// Whether effects are allowed at `now`. Check it immediately before each effect.
     #[must_use]
     pub fn is_valid(&self, now: Monotonic) -> bool {
         let length = if on(Plant::C8EqualClocks) { LEASE_SUCCESSOR } else { LEASE_HOLDER };
@@ -116,7 +114,6 @@ impl LeaseHolder {
         }
     }
 
-    /// Why it ended, if it did.
     #[must_use]
     pub fn lapse(&self) -> Option<Lapse> {
         match self.state {
@@ -125,7 +122,7 @@ impl LeaseHolder {
         }
     }
 
-    /// Takes the node's record along from the next renewal on, instead of the one before; `false` if it is too large.
+    /// Sets the node record for the following renewals. Returns `false` if it is too large.
     #[must_use]
     pub fn carry(&mut self, record: NodeRecord) -> bool {
         let lease = Lease { record, ..self.lease.clone() };
@@ -136,29 +133,28 @@ impl LeaseHolder {
         fits
     }
 
-    /// Whether the record it was given last stands in the store.
+    /// Whether the latest node record has been stored.
     #[must_use]
     pub fn has_recorded(&self) -> bool {
         self.is_held() && self.lease.record == self.record
     }
 
-    /// A loop of the data path turned.
     pub fn progressed(&mut self, what: Progress) {
         self.fresh[what as usize] = true;
     }
 
-    /// Gives the lease up, so that successors need not wait. Effects have stopped and every range was released before.
+    /// Releases the lease, so that successors need not wait. Effects must have stopped and all ranges must be released.
     pub fn leave(&mut self, now: Monotonic, out: &mut Vec<Effect>) {
         self.leaving = true;
         self.advance(now, out);
     }
 
-    /// Another process of this incarnation was seen: the life ends.
+    /// Ends the lease after a duplicate process of this incarnation was detected.
     pub fn end(&mut self, lapse: Lapse) {
         self.state = State::Lapsed(lapse);
     }
 
-    /// Takes a reply of the store; whether it was awaited.
+    /// Handles a store reply. Returns whether it belongs to a pending request.
     pub fn reply(&mut self, now: Monotonic, reply: &StoreReply, out: &mut Vec<Effect>) -> bool {
         let write = match &mut self.state {
             State::Creating(write) | State::Held { renewing: Some((write, _)), .. } => write,
@@ -174,10 +170,9 @@ impl LeaseHolder {
         true
     }
 
-    /// Does what is due.
     pub fn advance(&mut self, now: Monotonic, out: &mut Vec<Effect>) {
         if matches!(self.state, State::Held { renewing: None, .. }) {
-            // A node whose data path stands still must not look alive for ever.
+            // A node with a stalled data path must not keep renewing its lease.
             if self.leaving {
                 self.write(LeaseState::Released, out);
             } else if now - self.tried >= LEASE_RENEW_EVERY && self.fresh == [true; 3] {

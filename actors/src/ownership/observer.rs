@@ -1,17 +1,17 @@
-//! What a successor saw of another's lease. Knows not who reads it, and counts only by the observer's own clock.
+//! Tracks when another node's lease last changed, by the observer's own clock.
 
 use featuregrid_protocol::limits::{LEASE_STILL, LEASE_SUCCESSOR};
 
 use crate::ports::{Etag, Monotonic};
 
-/// The last change seen. The first sight counts as one: how old it was then is not known.
+/// The last observed change. The first observation counts as a change, because its age is unknown.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Observer {
     seen: Option<(Etag, Monotonic)>,
 }
 
 impl Observer {
-    /// This version stood there, when the reply came in.
+    /// Records the version in a reply that arrived at `now`.
     pub fn observe(&mut self, now: Monotonic, etag: &Etag) {
         if self.seen.as_ref().is_none_or(|(known, _)| known != etag) {
             self.seen = Some((etag.clone(), now));
@@ -30,7 +30,7 @@ impl Observer {
         self.seen.as_ref().is_some_and(|(_, at)| now - *at >= LEASE_STILL)
     }
 
-    /// Whether a holder that renewed no more has stopped by itself.
+    /// Whether the lease has been unchanged for so long that its holder must have stopped.
     #[must_use]
     pub fn has_run_out(&self, now: Monotonic) -> bool {
         self.seen.as_ref().is_some_and(|(_, at)| now - *at >= LEASE_SUCCESSOR)
@@ -39,7 +39,6 @@ impl Observer {
 
 #[cfg(test)]
 mod tests {
-    //! Only a change starts the wait anew.
     use featuregrid_protocol::time::Span;
 
     use super::*;

@@ -1,12 +1,13 @@
-//! Moving a range while both sides live (PROTOCOLS C7): no moment without a copy that serves, and none with two owners.
-//! Knows no store and no state: [`Tenure`](super::Tenure) writes, the shell folds.
+//! The transfer of a range between live nodes (PROTOCOLS C7): there is always a serving replica and never two owners.
+//! `giver` and `taker` track the phases of the two sides; [`Tenure`](super::Tenure) performs the writes.
 //!
 //! ```text
-//! owner A:     prepare ->            stop effects, cut, release by CAS -> released ->        hint 10 s -> forget
-//! successor B:         stand by, catch up ->                                        claim by CAS ->
+//! source: prepare ->            stop effects, final snapshot, release by CAS -> released ->        hint 10 s -> forget
+//! target:         stand by, catch up ->                                                   claim by CAS ->
 //! ```
-//! Each phase has a deadline, and giving up at any point leaves an owner: before the release A still is, after it B claims,
-//! or A claims back. Messages only save time: both sides repeat them, and the manifest decides.
+//! Each phase has a deadline, and aborting at any point leaves an owner: the source before the release; after it, the
+//! target claims or the source reclaims. Messages only reduce latency: both sides repeat them, and the manifest
+//! decides.
 
 mod giver;
 mod taker;

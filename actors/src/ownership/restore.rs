@@ -1,5 +1,4 @@
-//! Reads the newest durable state of a range: its manifest, the record of the node that owns it, then the parts that the
-//! manifest names. Knows not what they hold.
+//! Reads the latest durable state of a range: its manifest, its owner's node record, then its parts.
 
 use std::sync::Arc;
 
@@ -13,7 +12,7 @@ use super::control::participant::decoded;
 use crate::ports::gather::Gather;
 use crate::ports::{Key, Monotonic, Requests, StoreReply};
 
-/// One range on its way back.
+/// A restore in progress.
 #[derive(Clone, Debug)]
 pub struct Restore {
     range: RangeId,
@@ -23,29 +22,28 @@ pub struct Restore {
 
 #[derive(Clone, Debug)]
 enum Phase {
-    /// To begin (again) when due.
+    /// Starts or retries at this time.
     Due(Monotonic),
     Manifest(Gather),
-    /// The lease of its owner, which says whether the range stands further on.
+    /// Reads the owner's lease, which may hold later positions for the range.
     Lease(Manifest, Key, Gather),
     Parts(Arc<Manifest>, Gather),
     Ended,
 }
 
 impl Restore {
-    /// Begins; ends with [`Effect::Restored`]. An owner knows the `manifest` and need not ask for it.
+    /// Starts a restore, which ends with [`Effect::Restored`]. An owner passes its `manifest` to skip reading it.
     #[must_use]
     pub fn new(range: RangeId, requests: Requests, manifest: Option<Manifest>) -> Self {
         Self { range, requests, phase: manifest.map_or(Phase::Due(Monotonic::MIN), parts_of) }
     }
 
-    /// Whether it said what there is.
     #[must_use]
     pub fn has_ended(&self) -> bool {
         matches!(self.phase, Phase::Ended)
     }
 
-    /// Takes a reply of the store; whether it was awaited.
+    /// Handles a store reply. Returns whether it belongs to a pending request.
     pub fn reply(&mut self, now: Monotonic, reply: &StoreReply, out: &mut Vec<Effect>) -> bool {
         let awaited = match &mut self.phase {
             Phase::Manifest(gather) | Phase::Lease(_, _, gather) | Phase::Parts(_, gather) => gather.accept(now, reply),
@@ -57,7 +55,6 @@ impl Restore {
         awaited
     }
 
-    /// Does what is due.
     pub fn advance(&mut self, now: Monotonic, out: &mut Vec<Effect>) {
         while let Some(next) = self.step(now, out) {
             self.phase = next;
@@ -88,7 +85,7 @@ impl Restore {
                 let mut manifest = manifest.clone();
                 if let Some(object) = gather.done()?.get(key)? {
                     let lease = decoded::<Lease>(key, object, out);
-                    // The log may have forgotten what an older manifest still needs.
+                    // Retry if the manifest is outdated: retention may have deleted records that it needs.
                     let Some(Lease { record, .. }) = lease.filter(|lease| !lease.record.is_newer_than(&manifest))
                     else {
                         return Some(Phase::Due(now + RECONCILE_EVERY));
@@ -103,7 +100,7 @@ impl Restore {
                     let object = read.get(&Key::Part(range, part.name.clone())).and_then(Option::as_ref);
                     object.filter(|object| object.bytes.len() as u64 == part.bytes).map(|o| Arc::clone(&o.bytes))
                 });
-                // A part that is gone belonged to a manifest that is gone too: read again.
+                // A missing part means that the manifest was replaced: read it again.
                 let Some(parts) = named.collect() else { return Some(Phase::Due(now + RECONCILE_EVERY)) };
                 out.push(Effect::Restored { range, manifest: Some(Arc::clone(manifest)), parts });
                 Some(Phase::Ended)

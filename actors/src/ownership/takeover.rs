@@ -1,11 +1,10 @@
-//! Ends the right of a dead life to act: fences its lease, waits until it has stopped by itself. Knows no range: claims
-//! follow, by whoever wants them.
+//! Fences the lease of a failed incarnation and waits until it has expired. Its ranges can then be claimed.
 //!
-//! Who is held to be dead by hearsay keeps its lease as long as it renews it: a node that some cannot hear would otherwise fence
-//! all of them, and they it. Only its own earlier life a node fences at once.
+//! A node that gossip reports as down is not fenced while it renews its lease; otherwise the two sides of a network
+//! partition would fence each other. A node fences only its own earlier incarnations immediately.
 //!
-//! Invariant: when [`Takeover::is_cleared`], no effect of the victim happens any more, and its lease object allows none ever
-//! again: the version that was fenced is the last one it wrote, and it was first seen [`LEASE_SUCCESSOR`] ago.
+//! Invariant: once [`Takeover::is_cleared`], the victim has stopped all effects and can never renew its lease. The
+//! fenced version is the last that it wrote, and was first observed at least [`LEASE_SUCCESSOR`] ago.
 
 use std::collections::BTreeMap;
 
@@ -22,43 +21,43 @@ use crate::ports::{
     GetOutcome, Key, Monotonic, Nonces, Object, PutCondition, RequestId, Requests, StoreReply, StoreRequest,
 };
 
-/// Lives that are known to act no more, each with the record that its lease was ended with.
+/// Incarnations that are known to have stopped, each with the final node record of its lease.
 pub type Cleared = BTreeMap<Incarnation, NodeRecord>;
 
-/// One victim.
+/// The takeover of one incarnation.
 #[derive(Clone, Debug)]
 pub struct Takeover {
     victim: Incarnation,
     requests: Requests,
     nonces: Nonces,
     observer: Observer,
-    /// The victim's, of the version of its lease that was seen last.
+    /// The node record in the last observed version of the victim's lease.
     record: Option<NodeRecord>,
-    /// When somebody was interested last.
+    /// When the victim was last suspected.
     suspected: Monotonic,
-    /// When it was held to be dead last, not only suspected.
+    /// When the victim was last reported as down.
     down: Monotonic,
-    /// Whether it has to go even if it lives: the same node has a new life.
+    /// Whether the node has a newer incarnation; the victim is then fenced even if it is alive.
     is_replaced: bool,
     phase: Phase,
 }
 
 #[derive(Clone, Debug)]
 enum Phase {
-    /// Looks at the lease, again and again while the victim is only suspected.
+    /// Polls the lease while the victim is only suspected.
     Looking { reading: Option<RequestId>, due: Monotonic },
     /// Writes FENCED over the version seen last.
     Fencing(Write),
-    /// It is fenced; the victim may not know yet.
+    /// The lease is fenced but may not have expired yet.
     Waiting,
-    /// It has stopped.
+    /// The victim has stopped.
     Cleared,
-    /// Its lease moved: it lives.
+    /// The lease was renewed before the fence.
     Alive,
 }
 
 impl Takeover {
-    /// Begins to look at the lease of a life that is suspected: the earlier, the sooner the wait is over.
+    /// Starts polling the lease of a suspected incarnation. An early start shortens the later wait.
     #[must_use]
     pub fn new(victim: Incarnation, requests: Requests, nonces: Nonces) -> Self {
         let phase = Phase::Looking { reading: None, due: Monotonic::MIN };
@@ -76,23 +75,23 @@ impl Takeover {
         }
     }
 
-    /// Somebody waits for what it has.
+    /// Renews the suspicion, which keeps the polling active.
     pub fn suspected(&mut self, now: Monotonic) {
         self.suspected = now;
     }
 
-    /// Whether it only looks, and nobody has asked it to for as long as a wait would last.
+    /// Whether it is only polling and the suspicion has not been renewed for [`LEASE_SUCCESSOR`].
     #[must_use]
     pub fn is_idle(&self, now: Monotonic) -> bool {
         matches!(self.phase, Phase::Looking { .. }) && !self.is_down(now) && now - self.suspected > LEASE_SUCCESSOR
     }
 
-    /// Whether it has to go. What was said of it long ago does not count: it may have come back.
+    /// Whether the victim must be fenced. Old reports are ignored, because it may have recovered.
     fn is_down(&self, now: Monotonic) -> bool {
         self.is_replaced || (self.down > Monotonic::MIN && now - self.down <= LEASE_STILL)
     }
 
-    /// The detector holds it to be dead; to be repeated while it does.
+    /// Records that the failure detector reports the victim as down. Repeat the call while it does.
     pub fn down(&mut self, now: Monotonic) {
         self.down = now;
         if let (Phase::Looking { due, .. }, None) = (&mut self.phase, self.observer.last()) {
@@ -100,7 +99,7 @@ impl Takeover {
         }
     }
 
-    /// The same node has a new life: this one ends, whether it lives or not.
+    /// Records that the node has a newer incarnation, so the victim is fenced even if it is alive.
     pub fn replaced(&mut self, now: Monotonic) {
         self.is_replaced = true;
         self.down(now);
@@ -112,19 +111,19 @@ impl Takeover {
         matches!(self.phase, Phase::Cleared)
     }
 
-    /// Where the victim's ranges without news stand; for good, once it is cleared.
+    /// The positions of the victim's idle ranges; final once the takeover is complete.
     #[must_use]
     pub fn record(&self) -> NodeRecord {
         self.record.clone().unwrap_or_default()
     }
 
-    /// Whether it renewed in the face of the fence: the takeover is off, until it is held to be dead again.
+    /// Whether a renewal won against the fence. The takeover is cancelled until the victim is reported as down again.
     #[must_use]
     pub fn is_alive(&self) -> bool {
         matches!(self.phase, Phase::Alive)
     }
 
-    /// Takes a reply of the store; whether it was awaited.
+    /// Handles a store reply. Returns whether it belongs to a pending request.
     pub fn reply(&mut self, now: Monotonic, reply: &StoreReply, out: &mut Vec<Effect>) -> bool {
         let awaited = match (&mut self.phase, reply) {
             (Phase::Looking { reading, .. }, StoreReply::Get { id, outcome }) if *reading == Some(*id) => {
@@ -145,7 +144,6 @@ impl Takeover {
         awaited
     }
 
-    /// Does what is due.
     pub fn advance(&mut self, now: Monotonic, out: &mut Vec<Effect>) {
         if let Phase::Fencing(write) = &self.phase
             && let Some(verdict) = write.verdict().cloned()
@@ -175,7 +173,7 @@ impl Takeover {
             LeaseState::Active if !self.is_replaced && !self.observer.is_still(now) => {}
             LeaseState::Active => self.fence(now, PutCondition::Matches(object.etag.clone()), lease.sequence, out),
             LeaseState::Fenced => self.phase = Phase::Waiting,
-            // It stopped before it wrote that.
+            // A holder stops before it releases its lease.
             LeaseState::Released => self.phase = Phase::Cleared,
         }
     }
@@ -194,7 +192,7 @@ impl Takeover {
 
     fn fenced(&mut self, now: Monotonic, verdict: Verdict, out: &mut Vec<Effect>) {
         match verdict {
-            // Our own write is no sign of life: the wait goes on from the victim's last one.
+            // The fence is not a renewal: the wait counts from the victim's last write.
             Verdict::Done { etag, .. } => {
                 if self.observer.last().is_none() {
                     self.observer.observe(now, &etag);
@@ -216,7 +214,7 @@ impl Takeover {
         }
     }
 
-    /// What the lease was ended with counts: until then the victim may have moved ranges on (trace C5).
+    /// Keeps the latest record, because the victim may advance its ranges until it is fenced (trace C5).
     fn remember(&mut self, record: NodeRecord) {
         if self.record.is_none() || !on(Plant::C5RecordOutsideFence) {
             self.record = Some(record);

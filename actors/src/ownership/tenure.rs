@@ -1,8 +1,8 @@
-//! What one life has to do with one range: wants it, owns it, commits it, gives it, takes it. Knows no other range and no
-//! state; the shell folds and hands in snapshots.
+//! The ownership state machine of one range on one incarnation: claims, commits and transfers. The caller applies rows
+//! and supplies snapshots.
 //!
-//! Invariant: one write of the manifest is on its way at most, and while its outcome is not certain none other begins.
-//! Who has released, or tries to, has stopped effects before, and resumes them only by a claim of its own.
+//! Invariant: at most one manifest write is pending, and no other starts until its outcome is known. An owner stops its
+//! effects before it sends a release, and then resumes them only after a new claim.
 
 use std::sync::Arc;
 
@@ -21,62 +21,58 @@ use super::takeover::Cleared;
 use super::{Effect, Message};
 use crate::ports::{Monotonic, Nonces, Requests, StoreReply};
 
-/// What a life is for a range.
+/// The role of an incarnation for a range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Role {
-    /// Its effects count, while its lease is valid.
+    /// May write while its lease is valid.
     Owner,
-    /// It folds and answers reads, because the range is about to come or has just left.
+    /// Applies rows and serves reads, because the range is being transferred to this node or has just left it.
     Standby,
-    /// Nothing, as far as the protocols know; placement may still keep a copy.
+    /// No role in the protocols; placement may still assign a replica.
     None,
 }
 
-/// What all ranges of a node have in common at an instant.
+/// The node-wide inputs that all ranges share during one call.
 #[derive(Clone, Copy, Debug)]
 pub struct Circumstances<'a> {
     /// The node's clock.
     pub now: Monotonic,
     /// Whether its lease is valid.
     pub leased: bool,
-    /// Lives that are known to act no more.
+    /// Incarnations that are known to have stopped.
     pub cleared: &'a Cleared,
-    /// Genesis' offsets.
+    /// The start offsets from genesis.
     pub v0: &'a OffsetVector,
     /// The index in force.
     pub index: ControlIndex,
 }
 
-/// Why a move was not begun. Nothing changed.
+/// Why a transfer was not started. Nothing changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum MoveError {
-    /// Only an owner can give.
     #[error("range {0} is not owned by this node; send the request to its owner")]
     NotOwner(RangeId),
-    /// One move at a time.
     #[error("range {0} is already being moved; wait until it has moved")]
     Moving(RangeId),
-    /// To itself.
     #[error("range {0} is already owned by that node")]
     Here(RangeId),
 }
 
-/// One range, seen from one life.
 #[derive(Clone, Debug)]
 pub struct Tenure {
     range: RangeId,
     me: Incarnation,
     requests: Requests,
     nonces: Nonces,
-    /// Whether placement wants the range here.
+    /// Whether placement assigns the range to this node.
     wished: bool,
-    /// The manifest, while it says that the range is ours and no release is known to stand.
+    /// The manifest, while it names this incarnation as owner and no release is confirmed.
     known: Option<Known>,
-    /// Whether its positions stand in the node's record only, or will soon.
+    /// Whether the current positions are, or soon will be, stored only in the node record.
     recorded: bool,
     writing: Option<Writing>,
     moving: Option<Moving>,
-    /// How far the copy here is.
+    /// The next offsets of the local replica.
     applied: OffsetVector,
     /// When to claim (again).
     claim_due: Monotonic,
@@ -98,7 +94,6 @@ enum Moving {
 }
 
 impl Tenure {
-    /// Nothing yet.
     #[must_use]
     pub fn new(range: RangeId, me: Incarnation, requests: Requests, nonces: Nonces) -> Self {
         Self {
@@ -118,7 +113,6 @@ impl Tenure {
         }
     }
 
-    /// What this life is for the range.
     #[must_use]
     pub fn role(&self) -> Role {
         match (&self.known, &self.moving) {
@@ -128,25 +122,24 @@ impl Tenure {
         }
     }
 
-    /// The manifest, while the range is ours; its positions are where the range stands, by the node's record too.
+    /// The manifest, while the range is owned. Its positions include advances by the node record.
     #[must_use]
     pub fn manifest(&self) -> Option<&Manifest> {
         self.known.as_ref().map(|known| &known.manifest)
     }
 
-    /// Whether effects are allowed, as far as the range is concerned: the lease is the other half.
+    /// Whether the range's state allows effects. The lease must be checked separately.
     #[must_use]
     pub fn may_act(&self) -> bool {
         self.known.is_some() && self.giving().is_none_or(|giver| giver.phase() == GiverPhase::Preparing)
     }
 
-    /// Where the range has moved to, as readers are told.
+    /// The node that the range was transferred to, as a hint for reads.
     #[must_use]
     pub fn hint(&self) -> Option<Incarnation> {
         self.giving().filter(|giver| matches!(giver.phase(), GiverPhase::Released | GiverPhase::Moved)).map(Giver::to)
     }
 
-    /// How far a move away from here is.
     #[must_use]
     pub fn giving(&self) -> Option<&Giver> {
         match &self.moving {
@@ -155,7 +148,7 @@ impl Tenure {
         }
     }
 
-    /// Whose life keeps the range from being claimed.
+    /// The incarnation that prevents a claim.
     #[must_use]
     pub fn blocked_by(&self) -> Option<Incarnation> {
         self.blocked_by
@@ -167,26 +160,23 @@ impl Tenure {
         self.twin
     }
 
-    /// Whether a write on its way may come to refer to this part.
+    /// Whether a pending write refers to this part.
     #[must_use]
     pub fn may_refer_to(&self, name: &str) -> bool {
         matches!(&self.writing, Some(Writing::Commit(commit)) if commit.refers_to(name))
     }
 
-    /// Whether placement wants the range here.
+    /// Sets whether placement assigns the range to this node.
     pub fn wish(&mut self, wished: bool) {
         self.wished = wished;
     }
 
-    /// How far the copy here is.
+    /// Sets the next offsets of the local replica.
     pub fn applied(&mut self, v: OffsetVector) {
         self.applied = v;
     }
 
-    /// Begins a planned move.
-    ///
-    /// # Errors
-    /// See [`MoveError`].
+    /// Starts a transfer to `to`.
     pub fn give(&mut self, with: Circumstances, to: Incarnation, out: &mut Vec<Effect>) -> Result<(), MoveError> {
         let Some(known) = &self.known else { return Err(MoveError::NotOwner(self.range)) };
         if to == self.me {
@@ -200,10 +190,6 @@ impl Tenure {
         Ok(())
     }
 
-    /// Makes a state durable.
-    ///
-    /// # Errors
-    /// See [`CommitError`].
     pub fn commit(
         &mut self,
         with: Circumstances,
@@ -216,14 +202,14 @@ impl Tenure {
         self.begin(with, Change::State(snapshot), out)
     }
 
-    /// Whether the node's record may move the range on: it is ours, and no write of its manifest is undecided. One that lands
-    /// later would say less, and end what the record says (trace C4).
+    /// Whether the node record may advance the range: it is owned and no manifest write is pending. A write that landed
+    /// later would store lower positions and invalidate the record's entry (trace C4).
     #[must_use]
     pub fn may_stand(&self) -> bool {
         self.may_act() && (self.writing.is_none() || on(Plant::C4RecordOvertakes))
     }
 
-    /// The node's record moves the range on: from now on no write of its manifest says less.
+    /// Advances the range through the node record. No later manifest write has lower positions.
     pub fn stand(&mut self, positions: &Positions) {
         if let Some(known) = &mut self.known {
             known.manifest.advance(positions);
@@ -231,16 +217,16 @@ impl Tenure {
         }
     }
 
-    /// The manifest, where its positions stand in the node's record only.
+    /// The manifest, if its positions are stored only in the node record.
     #[must_use]
     pub fn recorded(&self) -> Option<&Manifest> {
         self.manifest().filter(|_| self.recorded)
     }
 
-    /// The state at the cut that [`Effect::StopEffects`] asked for: commits it and releases the range.
+    /// Commits the final snapshot that [`Effect::StopEffects`] requested and releases the range.
     ///
     /// # Errors
-    /// See [`CommitError`]; effects stay stopped, and the cut may be handed in again until the phase's deadline.
+    /// After an error effects stay stopped, and the call may be retried until the phase's deadline.
     pub fn cut(&mut self, with: Circumstances, snapshot: Snapshot, out: &mut Vec<Effect>) -> Result<(), CommitError> {
         match self.giving() {
             Some(giver) if giver.phase() == GiverPhase::Cutting => {
@@ -251,7 +237,7 @@ impl Tenure {
         }
     }
 
-    /// Another node speaks of this range.
+    /// Handles a message about this range.
     pub fn receive(&mut self, with: Circumstances, from: Incarnation, message: &Message, out: &mut Vec<Effect>) {
         let now = with.now;
         match (message, &mut self.moving) {
@@ -293,7 +279,7 @@ impl Tenure {
         self.advance(with, out);
     }
 
-    /// Takes a reply of the store; whether it was awaited.
+    /// Handles a store reply. Returns whether it belongs to a pending request.
     pub fn reply(&mut self, with: Circumstances, reply: &StoreReply, out: &mut Vec<Effect>) -> bool {
         let awaited = match &mut self.writing {
             Some(Writing::Claim(claim)) => claim.reply(with.now, reply, with.cleared, out),
@@ -306,13 +292,12 @@ impl Tenure {
         awaited
     }
 
-    /// Does what is due.
     pub fn advance(&mut self, with: Circumstances, out: &mut Vec<Effect>) {
         self.settle(with, out);
         self.proceed(with, out);
         let index_is_old = self.known.as_ref().is_some_and(|known| known.manifest.index < with.index);
         if index_is_old && self.writing.is_none() && self.may_act() && with.leased {
-            // It cannot fail but by size, and then the next snapshot's commit says so.
+            // This fails only if the manifest is too large, which the next snapshot commit reports.
             let _ = self.begin(with, Change::Index(with.index), out);
         }
         if self.blocked_by.is_some_and(|life| with.cleared.contains_key(&life)) {
@@ -356,7 +341,7 @@ impl Tenure {
         }
     }
 
-    /// Acts on a write whose outcome is certain.
+    /// Completes the pending write if its outcome is known.
     fn settle(&mut self, with: Circumstances, out: &mut Vec<Effect>) {
         match &self.writing {
             Some(Writing::Claim(claim)) => {
@@ -393,7 +378,7 @@ impl Tenure {
             Claimed::Refused { epoch, owner, released_to } => {
                 self.blocked_by = owner.or(released_to);
                 if let (None, Some(to)) = (owner, released_to) {
-                    // Its former owner may have died before it said so.
+                    // The former owner may have crashed before notifying the target.
                     out.push(Effect::Send { to, message: Message::Released { range, epoch } });
                 }
                 match &mut self.moving {
@@ -442,23 +427,22 @@ impl Tenure {
         }
     }
 
-    /// A version of the manifest stands that says everything the node's record said.
+    /// Adopts a stored manifest version, which includes all positions of the node record.
     fn stands(&mut self, known: Known) {
         self.known = Some(known);
         self.recorded = false;
     }
 
-    /// Goes on with a planned move.
     fn proceed(&mut self, with: Circumstances, out: &mut Vec<Effect>) {
         let (now, range) = (with.now, self.range);
-        // What has left may land: then only its outcome counts (trace C1).
+        // A write that was sent may still land, so its outcome must be awaited (trace C1).
         let undecided = matches!(&self.writing, Some(Writing::Commit(commit)) if commit.was_sent());
         match &mut self.moving {
             Some(Moving::Giving(giver)) => {
                 giver.remind(now, out);
                 let overdue = giver.is_overdue(now);
                 match giver.phase() {
-                    // An undecided write would keep the cut from being committed.
+                    // A pending write would block the commit of the final snapshot.
                     GiverPhase::Preparing if self.writing.is_none() && with.leased && giver.is_close(&self.applied) => {
                         giver.enter(now, GiverPhase::Cutting);
                         out.push(Effect::StopEffects { range });
@@ -492,7 +476,7 @@ impl Tenure {
         }
     }
 
-    /// The move is off, and the range still ours.
+    /// Cancels the transfer and resumes as owner.
     fn resume(&mut self, out: &mut Vec<Effect>) {
         if let Some(Moving::Giving(giver)) = self.moving.take() {
             giver.cancel(out);
@@ -507,7 +491,7 @@ impl Tenure {
     }
 }
 
-/// Whether a range may come (back) while this is under way: who only tells readers where it went has nothing to lose.
+/// Whether an incoming transfer may start. A completed outgoing transfer only provides a hint and can be replaced.
 fn may_take(moving: Option<&Moving>, epoch: Epoch) -> bool {
     match moving {
         None | Some(Moving::Taking(_)) => true,

@@ -1,4 +1,4 @@
-//! Who may take a range, and that a claim is one step of the epoch.
+//! Tests of the conditions for a claim and of its epoch.
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::node_record::NodeRecord;
 use featuregrid_protocol::position::offsets;
@@ -47,7 +47,7 @@ impl Script {
         assert_eq!(out, []);
     }
 
-    /// The manifest is read; what is written then, if anything.
+    /// Serves the manifest read; returns the resulting write, if any.
     fn read(&mut self, found_there: &Manifest) -> Option<StoreRequest> {
         let read = request(&self.at(ms(0), true));
         self.answer(&found(&read, found_there, 4));
@@ -57,7 +57,7 @@ impl Script {
 }
 
 #[test]
-fn a_range_nobody_ever_had_begins_at_genesis() {
+fn first_claim_starts_at_genesis_offsets() {
     let mut script = Script::new(claimant(), &[]);
     let read = request(&script.at(ms(0), true));
     script.answer(&absent(&read));
@@ -81,7 +81,7 @@ fn a_released_range_is_taken_with_the_next_epoch_and_all_its_state() {
 }
 
 #[test]
-fn c6_a_claim_says_how_far_the_record_of_the_dead_moved_the_range_on() {
+fn c6_claim_merges_positions_from_the_fenced_lease() {
     let dead = manifest(6, Some(life(2, 1)), None);
     let mut script = Script::new(claimant(), &[]);
     let mut record = NodeRecord::default();
@@ -92,7 +92,7 @@ fn c6_a_claim_says_how_far_the_record_of_the_dead_moved_the_range_on() {
 }
 
 #[test]
-fn who_may_claim() {
+fn claim_requires_a_free_released_or_fenced_range() {
     let (me, other) = (life(1, 1), life(2, 1));
     let reclaimer = Claimant { released: Some(Epoch(6)), ..claimant() };
     for (claimant, owner, released_to, cleared, may) in [
@@ -113,7 +113,7 @@ fn who_may_claim() {
             assert_eq!(script.claim.outcome(), Some(&Claimed::Refused { epoch: Epoch(6), owner, released_to }));
         }
     }
-    // What was released in an earlier epoch is not taken back.
+    // A release in an earlier epoch gives no right to reclaim.
     let mut script = Script::new(Claimant { released: Some(Epoch(5)), ..self::claimant() }, &[]);
     assert_eq!(script.read(&manifest(6, None, Some(other))), None);
 }
@@ -128,7 +128,7 @@ fn nothing_is_written_without_a_lease() {
 }
 
 #[test]
-fn a_claim_that_comes_second_is_refused_by_what_stands() {
+fn claim_that_loses_the_race_is_refused() {
     let mut script = Script::new(claimant(), &[]);
     let write = script.read(&manifest(6, None, None)).unwrap();
     script.answer(&put(&write, PutOutcome::Lost));
@@ -139,7 +139,7 @@ fn a_claim_that_comes_second_is_refused_by_what_stands() {
 }
 
 proptest! {
-    /// However many claim a free range at once, in whatever order their steps come, one has it, one epoch later.
+    /// Exactly one of several concurrent claims wins, with the next epoch, under any interleaving.
     #[test]
     fn one_claimant_wins(order in prop::collection::vec(0usize..3, 0..40)) {
         let mut shelf = Shelf::default();

@@ -1,4 +1,4 @@
-//! What may be committed, in which order, and what each outcome means; the trace C7.
+//! Tests of the validation, write order and outcomes of a commit, including trace C7.
 use featuregrid_protocol::ids::Epoch;
 use featuregrid_protocol::position::PartitionPosition;
 
@@ -38,7 +38,7 @@ fn at(commit: &mut Commit, now: Monotonic, leased: bool) -> Vec<StoreRequest> {
     requests(&out)
 }
 
-/// Its part is uploaded; what is written over the manifest.
+/// Completes the part upload; returns the manifest write.
 fn uploaded(commit: &mut Commit) -> StoreRequest {
     let part = at(commit, ms(0), true).remove(0);
     assert!(commit.reply(ms(1), &done(&part, 5)));
@@ -46,7 +46,7 @@ fn uploaded(commit: &mut Commit) -> StoreRequest {
 }
 
 #[test]
-fn the_part_comes_first_then_the_manifest_over_the_version_we_know() {
+fn part_is_uploaded_before_the_conditional_manifest_write() {
     let mut commit = begin(Change::State(snapshot(&[(0, 90), (1, 20)]))).unwrap();
     let part = at(&mut commit, ms(0), true).remove(0);
     let (name, body_bytes) = (Key::part_name(Nonce(0xAB)), Arc::from(&b"pages"[..]));
@@ -57,7 +57,7 @@ fn the_part_comes_first_then_the_manifest_over_the_version_we_know() {
         condition: PutCondition::Absent,
     };
     assert_eq!(part, want);
-    assert!(at(&mut commit, ms(0), true).is_empty(), "nothing refers to what may not stand");
+    assert!(at(&mut commit, ms(0), true).is_empty(), "the manifest waits for the part");
     assert!(commit.reply(ms(1), &done(&part, 5)));
     let write = at(&mut commit, ms(2), true).remove(0);
     assert_eq!(condition(&write), PutCondition::Matches(etag(4)));
@@ -71,7 +71,7 @@ fn the_part_comes_first_then_the_manifest_over_the_version_we_know() {
 }
 
 #[test]
-fn c7_a_state_behind_what_is_durable_is_refused() {
+fn c7_state_behind_the_manifest_is_refused() {
     for at in [&[(0, 69), (1, 20)][..], &[(0, 90)], &[(0, 90), (1, 19), (2, 5)]] {
         let refused = begin(Change::State(snapshot(at)));
         assert!(matches!(refused, Err(CommitError::Behind { .. })), "{at:?}: {refused:?}");
@@ -114,7 +114,7 @@ fn the_manifest_is_not_written_without_a_lease_but_a_sent_one_is_followed_up() {
 }
 
 #[test]
-fn who_lost_is_told_what_stands() {
+fn lost_commit_returns_the_stored_manifest() {
     let mut commit = begin(Change::Index(ControlIndex(5))).unwrap();
     let write = at(&mut commit, ms(0), true).remove(0);
     commit.reply(ms(1), &put(&write, PutOutcome::Lost));
@@ -126,7 +126,7 @@ fn who_lost_is_told_what_stands() {
 }
 
 #[test]
-fn a_delta_follows_what_is_committed() {
+fn delta_must_continue_the_committed_parts() {
     let known = known();
     let delta = |since: &[(u32, u64)]| Snapshot { since: Some(v(since)), ..snapshot(&[(0, 90), (1, 20)]) };
     let begin = |known: &Known, delta| Commit::new(known, Change::State(delta), Nonce(1), Nonce(2));

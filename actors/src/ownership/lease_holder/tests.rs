@@ -1,4 +1,4 @@
-//! When a lease is valid, when it is renewed, when it ends; the trace C8, and the safety of the two counts.
+//! Tests of lease validity, renewal and loss, including trace C8.
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::time::Span;
@@ -43,7 +43,7 @@ fn held() -> LeaseHolder {
     holder
 }
 
-/// With the renewal that was sent at 600 ms on its way.
+/// A holder with a pending renewal, sent at 600 ms.
 fn renewing() -> (LeaseHolder, StoreRequest) {
     let mut holder = held();
     turn_all(&mut holder);
@@ -52,14 +52,14 @@ fn renewing() -> (LeaseHolder, StoreRequest) {
 }
 
 #[test]
-fn it_counts_from_the_sending() {
+fn validity_counts_from_the_send_time() {
     let holder = held();
     assert!(holder.is_valid(ms(1_999)));
     assert!(!holder.is_valid(ms(2_000)));
 }
 
 #[test]
-fn it_is_renewed_over_the_version_that_stands() {
+fn renewal_is_conditional_on_the_stored_version() {
     let (mut holder, renew) = renewing();
     assert_eq!(condition(&renew), PutCondition::Matches(etag(1)));
     assert_eq!(body::<Lease>(&renew).sequence, 1);
@@ -81,13 +81,13 @@ fn without_progress_of_every_loop_it_is_not_renewed() {
 }
 
 #[test]
-fn the_record_goes_out_with_the_next_renewal_and_with_the_last() {
+fn record_is_written_with_the_next_renewal_and_the_release() {
     let (mut holder, renew) = renewing();
     let mut record = NodeRecord::default();
     record.add(&[(PartitionId(0), PartitionPosition::start(7))].into(), []);
     assert!(holder.carry(record.clone()));
     answer(&mut holder, ms(700), &done(&renew, 2));
-    assert!(!holder.has_recorded(), "the renewal on its way left without it");
+    assert!(!holder.has_recorded(), "the pending renewal was sent without it");
     turn_all(&mut holder);
     let renew = request(&at(&mut holder, ms(1_200)));
     assert_eq!(body::<Lease>(&renew).record, record);
@@ -100,13 +100,13 @@ fn the_record_goes_out_with_the_next_renewal_and_with_the_last() {
 }
 
 #[test]
-fn a_record_that_would_make_renewals_large_is_not_taken() {
+fn oversized_record_is_refused() {
     let (mut holder, large) = (held(), NODE_RECORD_BYTES_MAX as u32 / 8);
     let positions = (0..large).map(|partition| (PartitionId(partition), PartitionPosition::start(1))).collect();
     let mut record = NodeRecord::default();
     record.add(&positions, []);
     assert!(!holder.carry(record));
-    assert!(holder.has_recorded(), "what it had before still counts");
+    assert!(holder.has_recorded(), "the previous record remains");
 }
 
 #[test]
@@ -122,7 +122,7 @@ fn an_unknown_renewal_is_sent_again_until_it_is_decided() {
 }
 
 #[test]
-fn who_is_fenced_ends_for_ever() {
+fn fenced_lease_is_never_renewed() {
     let (mut holder, renew) = renewing();
     let read = request(&answer(&mut holder, ms(700), &put(&renew, PutOutcome::Lost)));
     assert!(holder.is_valid(ms(700)), "until it is read");
@@ -144,11 +144,11 @@ fn c9_an_incarnation_that_exists_is_not_taken_over() {
 }
 
 #[test]
-fn who_leaves_stops_at_once_and_says_so() {
+fn leaving_invalidates_and_releases_the_lease() {
     let (mut holder, renew) = renewing();
     let mut out = Vec::new();
     holder.leave(ms(700), &mut out);
-    assert_eq!(out, [], "the renewal on its way is decided first");
+    assert_eq!(out, [], "the pending renewal completes first");
     assert!(!holder.is_valid(ms(700)));
     let release = request(&answer(&mut holder, ms(800), &done(&renew, 2)));
     assert_eq!(body::<Lease>(&release).state, LeaseState::Released);

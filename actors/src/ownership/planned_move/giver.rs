@@ -1,4 +1,4 @@
-//! The owner's side of a planned move: when to stop, when to give up, when to take back. Knows no manifest.
+//! The source side of a transfer: its phases, deadlines and messages.
 
 use featuregrid_protocol::ids::{Epoch, Incarnation};
 use featuregrid_protocol::limits::{
@@ -11,22 +11,21 @@ use featuregrid_protocol::time::Span;
 use crate::ownership::{Effect, Message};
 use crate::ports::Monotonic;
 
-/// How far a move is, as its giver sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GiverPhase {
-    /// The successor stands by and catches up; effects and commits go on here.
+    /// The target catches up; effects and commits continue on the source.
     Preparing,
-    /// Effects have stopped; the state at the cut is awaited, then committed with the release.
+    /// Effects have stopped; the final snapshot is awaited, then committed with the release.
     Cutting,
-    /// The release stands; the successor is to claim.
+    /// The release is stored; the target must claim the range.
     Released,
-    /// It was silent; the claim back is on its way.
+    /// The target did not respond; the source is reclaiming the range.
     Reclaiming,
-    /// Somebody else has it; readers are told who.
+    /// Another node owns the range; reads get a hint to it.
     Moved,
 }
 
-/// One move away from here.
+/// An outgoing transfer.
 #[derive(Clone, Debug)]
 pub struct Giver {
     range: RangeId,
@@ -35,24 +34,21 @@ pub struct Giver {
     phase: GiverPhase,
     since: Monotonic,
     resend: Monotonic,
-    /// How far the successor's copy is.
+    /// The next offsets of the target's replica.
     theirs: Option<OffsetVector>,
 }
 
 impl Giver {
-    /// Begins to give the range of this epoch to `to`.
     #[must_use]
     pub fn new(now: Monotonic, range: RangeId, epoch: Epoch, to: Incarnation) -> Self {
         Self { range, epoch, to, phase: GiverPhase::Preparing, since: now, resend: now, theirs: None }
     }
 
-    /// Where it stands.
     #[must_use]
     pub fn phase(&self) -> GiverPhase {
         self.phase
     }
 
-    /// To whom.
     #[must_use]
     pub fn to(&self) -> Incarnation {
         self.to
@@ -64,12 +60,11 @@ impl Giver {
         self.epoch
     }
 
-    /// The next phase begins.
     pub fn enter(&mut self, now: Monotonic, phase: GiverPhase) {
         (self.phase, self.since, self.resend) = (phase, now, now);
     }
 
-    /// The range is known to be at `to`.
+    /// Records that `to` now owns the range.
     pub fn moved(&mut self, now: Monotonic, to: Incarnation, out: &mut Vec<Effect>) {
         if self.phase != GiverPhase::Moved || self.to != to {
             self.to = to;
@@ -78,14 +73,14 @@ impl Giver {
         }
     }
 
-    /// The successor says how far it is.
+    /// Records the progress that the target reported.
     pub fn catching_up(&mut self, from: Incarnation, epoch: Epoch, v: OffsetVector) {
         if from == self.to && epoch == self.epoch {
             self.theirs = Some(v);
         }
     }
 
-    /// Whether the successor is close enough behind `mine` to be let in.
+    /// Whether the target's lag behind `mine` is small enough for the handover.
     #[must_use]
     pub fn is_close(&self, mine: &OffsetVector) -> bool {
         self.theirs.as_ref().is_some_and(|theirs| {
@@ -94,7 +89,7 @@ impl Giver {
         })
     }
 
-    /// Whether the phase has lasted longer than it may.
+    /// Whether the current phase has passed its deadline.
     #[must_use]
     pub fn is_overdue(&self, now: Monotonic) -> bool {
         let allowed = match self.phase {
@@ -108,7 +103,7 @@ impl Giver {
         now - self.since >= allowed
     }
 
-    /// Repeats what the successor has to know.
+    /// Resends the message of the current phase when due.
     pub fn remind(&mut self, now: Monotonic, out: &mut Vec<Effect>) {
         let (range, epoch) = (self.range, self.epoch);
         let message = match self.phase {
@@ -122,7 +117,6 @@ impl Giver {
         }
     }
 
-    /// The move is off.
     pub fn cancel(&self, out: &mut Vec<Effect>) {
         let message = Message::Cancelled { range: self.range, epoch: self.epoch };
         out.push(Effect::Send { to: self.to, message });

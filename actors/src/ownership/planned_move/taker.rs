@@ -1,5 +1,4 @@
-//! The successor's side of a planned move: how long to stand by, when to look whether the range was released. Knows no
-//! manifest.
+//! The target side of a transfer: progress reports, its deadline, and when to poll the manifest for the release.
 
 use featuregrid_protocol::ids::{Epoch, Incarnation};
 use featuregrid_protocol::limits::{MOVE_CATCH_UP_MAX, MOVE_RESEND_EVERY, RECONCILE_EVERY};
@@ -9,55 +8,51 @@ use featuregrid_protocol::range::RangeId;
 use crate::ownership::{Effect, Message};
 use crate::ports::Monotonic;
 
-/// One move to here.
+/// An incoming transfer.
 #[derive(Clone, Debug)]
 pub struct Taker {
     range: RangeId,
     from: Incarnation,
     epoch: Epoch,
     since: Monotonic,
-    /// When the owner spoke last.
+    /// When the last message from the source arrived.
     heard: Monotonic,
     resend: Monotonic,
 }
 
 impl Taker {
-    /// The owner asked for it.
     #[must_use]
     pub fn new(now: Monotonic, range: RangeId, from: Incarnation, epoch: Epoch) -> Self {
         Self { range, from, epoch, since: now, heard: now, resend: now }
     }
 
-    /// From whom.
     #[must_use]
     pub fn from(&self) -> Incarnation {
         self.from
     }
 
-    /// Under which epoch it has the range.
+    /// The source's epoch.
     #[must_use]
     pub fn epoch(&self) -> Epoch {
         self.epoch
     }
 
-    /// The owner spoke.
     pub fn heard(&mut self, now: Monotonic) {
         self.heard = now;
     }
 
-    /// Whether the owner is so silent that the manifest should be asked: it may have released and died.
+    /// Whether to read the manifest because the source is silent: it may have released the range and crashed.
     #[must_use]
     pub fn should_look(&self, now: Monotonic) -> bool {
         now - self.heard >= RECONCILE_EVERY
     }
 
-    /// Whether it has lasted longer than it may.
     #[must_use]
     pub fn is_overdue(&self, now: Monotonic) -> bool {
         now - self.since >= MOVE_CATCH_UP_MAX
     }
 
-    /// Repeats what the owner has to know.
+    /// Resends the progress report when due.
     pub fn remind(&mut self, now: Monotonic, v: &OffsetVector, out: &mut Vec<Effect>) {
         if self.resend <= now {
             self.resend = now + MOVE_RESEND_EVERY;

@@ -38,7 +38,7 @@ fn a_range_without_a_manifest_begins_at_genesis() {
 }
 
 #[test]
-fn a_part_that_is_gone_is_looked_for_under_the_newer_manifest() {
+fn missing_part_retries_with_the_newer_manifest() {
     let range = manifest("x").range;
     let mut shelf = Shelf::default();
     shelf.put(Key::Manifest(range), &manifest("gone"));
@@ -53,7 +53,7 @@ fn a_part_that_is_gone_is_looked_for_under_the_newer_manifest() {
 }
 
 #[test]
-fn a_range_stands_where_its_owners_record_says() {
+fn restored_positions_include_the_owners_record() {
     let (range, owner) = (manifest("x").range, life(2, 1));
     let mut shelf = Shelf::default();
     shelf.write(Key::Part(range, "x".to_owned()), Arc::from(&b"x"[..]));
@@ -64,7 +64,7 @@ fn a_range_stands_where_its_owners_record_says() {
     let lease = Lease { holder: owner, sequence: 1, state: LeaseState::Fenced, nonce: Nonce(1), record };
     shelf.put(Key::Lease(owner), &lease);
     shelf.put(Key::Manifest(range), &old);
-    // The record was made for a later manifest than the one that was read: the log may lack what this one needs.
+    // The record refers to a later manifest than the one read; the log may lack records that the older one needs.
     let mut restore = Restore::new(range, Requests::new(1, 1), None);
     assert_eq!(run(&mut restore, ms(0), &mut shelf), []);
     shelf.put(Key::Manifest(range), &new);

@@ -1,4 +1,4 @@
-//! A victim is fenced over the version seen last, waited out from its last sign of life, and spared if it lives.
+//! Tests of fencing a lease and waiting for its expiry.
 use featuregrid_protocol::ids::{Nonce, PartitionId};
 use featuregrid_protocol::position::PartitionPosition;
 
@@ -10,7 +10,7 @@ fn victim() -> Incarnation {
     life(2, 3)
 }
 
-/// What the victim records with its renewal of this number.
+/// The victim's node record in the renewal with this sequence number.
 fn record(sequence: u64) -> NodeRecord {
     let mut record = NodeRecord::default();
     record.add(&[(PartitionId(0), PartitionPosition::start(sequence))].into(), []);
@@ -40,7 +40,7 @@ fn down() -> Takeover {
 }
 
 #[test]
-fn who_is_dead_by_hearsay_keeps_a_lease_that_it_renews() {
+fn lease_is_not_fenced_while_renewed() {
     let mut takeover = Takeover::new(victim(), Requests::new(1, 1), Nonces::new(1));
     let mut look = |now: i64, sequence: u64| {
         takeover.down(ms(now));
@@ -53,7 +53,7 @@ fn who_is_dead_by_hearsay_keeps_a_lease_that_it_renews() {
     assert_eq!(condition(&fence), PutCondition::Matches(etag(8)), "two renewals are missing");
 }
 
-/// First seen at 100 ms, FENCED on its way.
+/// The lease was first observed at 100 ms; the fence is pending.
 fn fencing() -> (Takeover, StoreRequest) {
     let mut takeover = down();
     let read = request(&at(&mut takeover, ms(0)));
@@ -66,7 +66,7 @@ fn fencing() -> (Takeover, StoreRequest) {
 }
 
 #[test]
-fn the_wait_begins_with_the_victims_last_sign_of_life() {
+fn wait_counts_from_the_last_observed_renewal() {
     let (mut takeover, fence) = fencing();
     answer(&mut takeover, ms(900), &done(&fence, 6));
     at(&mut takeover, ms(3_099));
@@ -76,7 +76,7 @@ fn the_wait_begins_with_the_victims_last_sign_of_life() {
 }
 
 #[test]
-fn an_unknown_fence_is_no_fence() {
+fn fence_with_unknown_outcome_is_retried() {
     let (mut takeover, fence) = fencing();
     answer(&mut takeover, ms(900), &put(&fence, PutOutcome::Unknown));
     let again = request(&at(&mut takeover, ms(1_000)));
@@ -88,7 +88,7 @@ fn an_unknown_fence_is_no_fence() {
 }
 
 #[test]
-fn who_renews_in_the_face_of_the_fence_lives() {
+fn renewal_before_the_fence_cancels_the_takeover() {
     let (mut takeover, fence) = fencing();
     let read = request(&answer(&mut takeover, ms(200), &put(&fence, PutOutcome::Lost)));
     answer(&mut takeover, ms(300), &found(&read, &lease(8, LeaseState::Active), 6));
@@ -96,18 +96,18 @@ fn who_renews_in_the_face_of_the_fence_lives() {
 }
 
 #[test]
-fn a_fence_by_somebody_else_is_waited_out_too() {
+fn fence_by_another_node_also_requires_the_wait() {
     let (mut takeover, fence) = fencing();
     let read = request(&answer(&mut takeover, ms(200), &put(&fence, PutOutcome::Lost)));
     answer(&mut takeover, ms(300), &found(&read, &lease(7, LeaseState::Fenced), 6));
     at(&mut takeover, ms(3_299));
-    assert!(!takeover.is_cleared(), "what stood before the other's fence is not known");
+    assert!(!takeover.is_cleared(), "the time of the last renewal is unknown");
     at(&mut takeover, ms(3_300));
     assert!(takeover.is_cleared());
 }
 
 #[test]
-fn who_left_by_itself_need_not_be_waited_for() {
+fn released_lease_needs_no_wait() {
     let mut takeover = down();
     let read = request(&at(&mut takeover, ms(0)));
     assert_eq!(answer(&mut takeover, ms(1), &found(&read, &lease(7, LeaseState::Released), 5)), []);
@@ -115,7 +115,7 @@ fn who_left_by_itself_need_not_be_waited_for() {
 }
 
 #[test]
-fn a_life_without_a_lease_is_kept_from_ever_having_one() {
+fn missing_lease_is_created_as_fenced() {
     let mut takeover = down();
     let read = request(&at(&mut takeover, ms(0)));
     let fence = request(&answer(&mut takeover, ms(1), &absent(&read)));
@@ -131,7 +131,7 @@ fn a_suspect_is_only_watched() {
     assert_eq!(at(&mut takeover, ms(499)), []);
     let read = request(&at(&mut takeover, ms(500)));
     takeover.down(ms(2_000));
-    // It was seen first at 100 ms and did not move: that is where the wait begins.
+    // The lease is unchanged since its first observation at 100 ms, so the wait counts from there.
     let fence = request(&answer(&mut takeover, ms(2_000), &found(&read, &lease(7, LeaseState::Active), 5)));
     answer(&mut takeover, ms(2_100), &done(&fence, 6));
     at(&mut takeover, ms(3_100));
@@ -144,11 +144,11 @@ fn c5_the_record_is_that_of_the_version_that_was_fenced() {
     takeover.suspected(ms(0));
     let read = request(&at(&mut takeover, ms(0)));
     answer(&mut takeover, ms(1), &found(&read, &lease(7, LeaseState::Active), 5));
-    // It is only slow to be heard, and moves ranges on.
+    // The victim is still alive and advances its ranges.
     let read = request(&at(&mut takeover, ms(500)));
     takeover.replaced(ms(500));
     let fence = request(&answer(&mut takeover, ms(501), &found(&read, &lease(8, LeaseState::Active), 6)));
-    assert_eq!(body::<Lease>(&fence).record, record(8), "who comes later finds it in the fenced lease");
+    assert_eq!(body::<Lease>(&fence).record, record(8), "the fenced lease preserves the record");
     let read = request(&answer(&mut takeover, ms(600), &put(&fence, PutOutcome::Lost)));
     answer(&mut takeover, ms(601), &found(&read, &lease(9, LeaseState::Released), 7));
     assert!(takeover.is_cleared());
@@ -156,7 +156,7 @@ fn c5_the_record_is_that_of_the_version_that_was_fenced() {
 }
 
 #[test]
-fn nobody_watches_for_ever() {
+fn takeover_becomes_idle_without_new_suspicion() {
     let mut takeover = Takeover::new(victim(), Requests::new(1, 1), Nonces::new(1));
     takeover.suspected(ms(1_000));
     assert!(!takeover.is_idle(ms(4_000)));

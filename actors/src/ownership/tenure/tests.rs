@@ -1,4 +1,4 @@
-//! A range's whole story at one node: claim, commit, give, take, fail; the trace C1, and every deadline of a move.
+//! Tests of claims, commits and transfers of one range, including trace C1 and the transfer deadlines.
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::limits::{MOVE_CUT_MAX, MOVE_RESEND_EVERY, MOVE_SILENCE_MAX, MOVED_HINT, STORE_RETRY_AFTER};
 use featuregrid_protocol::node_record::NodeRecord;
@@ -36,7 +36,7 @@ impl Script {
         Self { tenure, shelf: Shelf::default(), now: ms(0), leased: true, v0, cleared }
     }
 
-    /// Lets the tenure act, without the store.
+    /// Calls the state machine without serving its store requests.
     fn act<T>(&mut self, act: impl FnOnce(&mut Tenure, Circumstances, &mut Vec<Effect>) -> T) -> (T, Vec<Effect>) {
         let (now, leased, index) = (self.now, self.leased, ControlIndex(0));
         let with = Circumstances { now, leased, cleared: &self.cleared, v0: &self.v0, index };
@@ -63,7 +63,7 @@ impl Script {
         self.act(|tenure, with, out| tenure.receive(with, from, &message, out)).1
     }
 
-    /// Performs requests and what follows from them; everything else.
+    /// Serves store requests until none are left; returns the other effects.
     fn serve(&mut self, effects: Vec<Effect>) -> Vec<Effect> {
         let mut seen = others(&effects);
         let mut open = requests(&effects);
@@ -91,7 +91,7 @@ impl Script {
         script
     }
 
-    /// The successor is close, effects have stopped, no cut yet.
+    /// The target has caught up and effects have stopped; there is no final snapshot yet.
     fn cutting() -> Self {
         let mut script = Self::owned();
         script.tenure.wish(false);
@@ -111,7 +111,7 @@ impl Script {
         self.hear(successor(), Message::CatchingUp { range: range(), epoch: Epoch(1), v: v(&[(0, next)]) })
     }
 
-    /// The cut is handed in; the part is uploaded; the release is on its way.
+    /// The final snapshot is uploaded and the release is pending.
     fn releasing() -> (Self, StoreRequest) {
         let mut script = Self::cutting();
         let (cut, out) = script.act(|tenure, with, out| tenure.cut(with, snapshot(1_500), out));
@@ -155,13 +155,13 @@ fn snapshot(next: u64) -> Snapshot {
 }
 
 #[test]
-fn a_commit_makes_state_durable_and_one_is_on_its_way_at_most() {
+fn commit_requires_a_lease_and_no_pending_write() {
     let mut script = Script::owned();
     let (done, out) = script.act(|tenure, with, out| tenure.commit(with, snapshot(9), out));
     assert_eq!(done, Ok(()));
     let (second, _) = script.act(|tenure, with, out| tenure.commit(with, snapshot(9), out));
     assert_eq!(second, Err(CommitError::Undecided(range())));
-    assert!(script.tenure.may_act(), "effects go on while a plain commit is undecided");
+    assert!(script.tenure.may_act(), "effects continue while a plain commit is pending");
     let seen = script.serve(out);
     assert_eq!(seen, [Effect::Committed { range: range(), epoch: Epoch(1), v: v(&[(0, 9)]) }]);
     assert_eq!(script.manifest().parts.len(), 1);
@@ -171,7 +171,7 @@ fn a_commit_makes_state_durable_and_one_is_on_its_way_at_most() {
 }
 
 #[test]
-fn an_owner_that_finds_another_in_its_place_steps_back() {
+fn owner_is_demoted_if_the_manifest_names_another() {
     let mut script = Script::owned();
     let stands = Manifest { epoch: Epoch(2), owner: Some(successor()), ..script.manifest() };
     script.shelf.put(Key::Manifest(range()), &stands);
@@ -182,7 +182,7 @@ fn an_owner_that_finds_another_in_its_place_steps_back() {
 }
 
 #[test]
-fn an_owner_that_finds_itself_in_its_place_has_a_twin() {
+fn foreign_write_with_own_incarnation_reveals_a_duplicate_process() {
     let mut script = Script::owned();
     let stands = Manifest { nonce: featuregrid_protocol::ids::Nonce(5), ..script.manifest() };
     script.shelf.put(Key::Manifest(range()), &stands);
@@ -209,7 +209,7 @@ fn c4_the_record_waits_for_the_manifest_and_the_manifest_repeats_the_record() {
     assert_eq!(script.tenure.recorded(), None);
     script.tenure.stand(&snapshot(40).positions);
     assert_eq!(script.tenure.recorded().map(|manifest| &manifest.positions), Some(&snapshot(40).positions));
-    // What says less than the record is refused, as if the manifest had said it.
+    // A snapshot behind the node record is refused, like one behind the manifest.
     let (behind, _) = script.act(|tenure, with, out| tenure.commit(with, snapshot(39), out));
     assert!(matches!(behind, Err(CommitError::Behind { want: 40, .. })), "{behind:?}");
     let mut out = Vec::new();
@@ -220,11 +220,11 @@ fn c4_the_record_waits_for_the_manifest_and_the_manifest_repeats_the_record() {
     assert!(!script.tenure.may_stand(), "its outcome is not certain");
     script.serve(out);
     assert!(script.tenure.may_stand());
-    assert_eq!(script.tenure.recorded(), None, "the manifest says it all");
+    assert_eq!(script.tenure.recorded(), None, "the manifest includes the record");
 }
 
 #[test]
-fn a_move_ends_with_the_successors_claim_and_a_hint() {
+fn transfer_ends_with_the_targets_claim_and_a_hint() {
     let mut script = Script::released();
     let claimed = Message::Claimed { range: range(), epoch: Epoch(2) };
     assert_eq!(script.hear(successor(), claimed), [moved()]);
@@ -237,13 +237,13 @@ fn a_move_ends_with_the_successors_claim_and_a_hint() {
 }
 
 #[test]
-fn a_range_that_is_lost_in_the_middle_of_a_move_is_given_no_longer() {
+fn losing_the_range_ends_its_transfer() {
     let (mut script, release) = Script::releasing();
     let stands = Manifest { epoch: Epoch(2), owner: Some(successor()), ..script.manifest() };
     script.shelf.put(Key::Manifest(range()), &stands);
     let seen = script.serve(vec![Effect::Store(release)]);
     assert_eq!(seen, [Effect::Demote { range: range(), epoch: Epoch(1), to: Some(successor()) }]);
-    assert!(script.tenure.giving().is_none(), "who acts for it does not say so to a former owner");
+    assert!(script.tenure.giving().is_none(), "the transfer ends with the ownership");
 }
 
 #[test]
@@ -258,10 +258,10 @@ fn a_range_that_has_just_moved_may_come_back() {
 }
 
 #[test]
-fn c1_an_undecided_release_is_neither_done_nor_not_done() {
+fn c1_release_with_unknown_outcome_is_retried_with_effects_stopped() {
     let (mut script, release) = Script::releasing();
     script.reply(&put(&release, PutOutcome::Unknown));
-    // However long it takes, nothing is asked but the same again, and effects stay stopped.
+    // The same request is retried indefinitely, and effects stay stopped.
     for _ in 0..100 {
         let again = request(&script.later(STORE_RETRY_AFTER));
         assert_eq!(body::<Manifest>(&again), body::<Manifest>(&release));
@@ -278,7 +278,7 @@ fn c1_an_undecided_release_is_neither_done_nor_not_done() {
 }
 
 #[test]
-fn without_a_cut_effects_resume() {
+fn effects_resume_if_the_final_snapshot_times_out() {
     let mut script = Script::cutting();
     assert_eq!(script.later(MOVE_CUT_MAX + featuregrid_protocol::time::Span(-1)), []);
     let out = script.later(featuregrid_protocol::time::Span(1));
@@ -287,7 +287,7 @@ fn without_a_cut_effects_resume() {
 }
 
 #[test]
-fn a_silent_successor_loses_the_range_again() {
+fn range_is_reclaimed_from_an_unresponsive_target() {
     let mut script = Script::released();
     let out = script.later(MOVE_SILENCE_MAX);
     let seen = script.serve(out);
@@ -298,7 +298,7 @@ fn a_silent_successor_loses_the_range_again() {
 }
 
 #[test]
-fn a_successor_that_was_merely_slow_keeps_it() {
+fn range_is_not_reclaimed_after_the_target_claimed_it() {
     let mut script = Script::released();
     let stands = Manifest { epoch: Epoch(2), owner: Some(successor()), released_to: None, ..script.manifest() };
     script.shelf.put(Key::Manifest(range()), &stands);
@@ -309,7 +309,7 @@ fn a_successor_that_was_merely_slow_keeps_it() {
 }
 
 #[test]
-fn a_successor_stands_by_catches_up_and_claims() {
+fn target_catches_up_and_claims() {
     let mut script = Script::new();
     let owned = Manifest { owner: Some(life(3, 1)), ..Script::owned().manifest() };
     script.shelf.put(Key::Manifest(range()), &owned);
@@ -331,12 +331,12 @@ fn a_successor_stands_by_catches_up_and_claims() {
     let claimed = Message::Claimed { range: range(), epoch: Epoch(2) };
     let say = Effect::Send { to: life(3, 1), message: claimed };
     assert_eq!(seen, [say.clone(), Effect::Promote { range: range(), manifest }]);
-    // The former owner did not hear it.
+    // The former owner did not receive the message.
     assert_eq!(script.hear(life(3, 1), Message::Released { range: range(), epoch: Epoch(1) }), [say]);
 }
 
 #[test]
-fn a_successor_whose_owner_died_after_the_release_finds_out_by_itself() {
+fn target_claims_if_the_source_crashes_after_the_release() {
     let mut script = Script::new();
     script.hear(successor(), Message::Prepare { range: range(), epoch: Epoch(1) });
     let released = Manifest { owner: None, released_to: Some(me()), ..Script::owned().manifest() };
@@ -347,7 +347,7 @@ fn a_successor_whose_owner_died_after_the_release_finds_out_by_itself() {
 }
 
 #[test]
-fn a_cancelled_successor_goes_back() {
+fn cancelled_target_leaves_standby() {
     let mut script = Script::new();
     script.hear(successor(), Message::Prepare { range: range(), epoch: Epoch(1) });
     let out = script.hear(successor(), Message::Cancelled { range: range(), epoch: Epoch(1) });
@@ -356,7 +356,7 @@ fn a_cancelled_successor_goes_back() {
 }
 
 #[test]
-fn a_range_released_to_somebody_else_is_pointed_out_to_them() {
+fn refused_claim_notifies_the_target_of_a_release() {
     let mut script = Script::new();
     let released = Manifest { owner: None, released_to: Some(successor()), ..Script::owned().manifest() };
     script.shelf.put(Key::Manifest(range()), &released);
@@ -364,7 +364,7 @@ fn a_range_released_to_somebody_else_is_pointed_out_to_them() {
     let out = script.tick();
     assert_eq!(script.serve(out), [released_message()]);
     assert_eq!(script.tenure.blocked_by(), Some(successor()));
-    // Once the successor is known to act no more, the range is free, and claimed at once.
+    // Once the target is fenced, the range is free and is claimed immediately.
     assert_eq!(script.tick(), []);
     script.cleared.insert(successor(), NodeRecord::default());
     let out = script.tick();
@@ -373,7 +373,7 @@ fn a_range_released_to_somebody_else_is_pointed_out_to_them() {
 }
 
 #[test]
-fn moves_that_make_no_sense_are_refused() {
+fn invalid_transfers_are_refused() {
     let mut script = Script::owned();
     let (here, _) = script.act(|tenure, with, out| tenure.give(with, me(), out));
     assert_eq!(here, Err(MoveError::Here(range())));

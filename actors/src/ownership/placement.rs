@@ -1,10 +1,10 @@
-//! Where ranges and readers should be: a wish that every node computes by itself from what it hears of the others. Knows no
-//! gossip, no clock and no rule of ownership: claims are facts, and a wish only says who tries.
+//! The desired placement of ranges and log readers, which each node computes from its own membership view. It only
+//! selects the node that attempts a claim.
 //!
 //! ```text
-//! members, claims (hearsay) -> [Placement: capped weighted rendezvous] -> [Adviser] -> wish, give, suspect, down -> steward
+//! members, claims -> [rendezvous: capped weighted hashing] -> [rebalancer] -> desired ranges, transfers, suspicions -> engine
 //! ```
-//! Two nodes may hear different things and wish for the same range: the manifest decides, and the loser learns of it.
+//! Two nodes with different views may claim the same range; the conditional write of the manifest decides.
 
 mod adviser;
 mod claims;
@@ -19,52 +19,45 @@ pub use adviser::Adviser;
 pub use claims::Claims;
 pub use rendezvous::{Candidate, Placement, heir_of, reader_of};
 
-/// Whether a node lives, as far as is heard.
+/// The state of a node according to the failure detector.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Liveness {
-    /// It answers.
     Alive,
-    /// It does not, or not everybody: reads go elsewhere at once, nothing else follows.
+    /// Unreachable for at least one node. Reads are routed elsewhere immediately, but no range moves.
     Suspect,
-    /// It is held to be dead.
+    /// Considered failed.
     Down,
 }
 
-/// What a node has in mind.
+/// Whether a node intends to stay in the cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Intent {
-    /// To take part.
     #[default]
     Stay,
-    /// To end, and perhaps to be back soon: others own its ranges meanwhile, and its place stays free.
+    /// Shutting down, possibly to restart: other nodes own its ranges meanwhile, but its placement is reserved.
     Pause,
-    /// To give its place away.
+    /// Leaving permanently.
     Leave,
 }
 
-/// What is heard of a node.
+/// A cluster member, as input to placement.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
-    /// Its present life.
     pub life: Incarnation,
-    /// Whether it lives.
     pub liveness: Liveness,
-    /// Copies of one range are in different zones where that is possible; empty where there are none.
+    /// Replicas of a range are placed in different zones if possible. Empty if zones are not used.
     pub zone: Arc<str>,
-    /// Its share beside that of others.
+    /// Its relative share of the ranges.
     pub weight: u32,
-    /// Whether it will be there in a moment.
     pub intent: Intent,
 }
 
 impl Member {
-    /// Which node.
     #[must_use]
     pub fn node(&self) -> NodeId {
         self.life.node
     }
 
-    /// As one who may hold copies or read partitions.
     #[must_use]
     pub fn candidate(&self, is_away: bool) -> Candidate {
         Candidate { node: self.node(), zone: Arc::clone(&self.zone), weight: self.weight, is_away }

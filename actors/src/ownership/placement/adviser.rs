@@ -1,5 +1,5 @@
-//! What hearsay about the others means for one node: whom to suspect, what to wish for, what to give away. Knows no datagram;
-//! the steward decides what comes of it.
+//! The rebalancer turns the membership view into inputs for the ownership engine: suspected nodes, desired ranges and
+//! transfers.
 
 use std::collections::BTreeMap;
 
@@ -15,26 +15,25 @@ use crate::ownership::planned_move::GiverPhase;
 use crate::ownership::{Effect, Tenure};
 use crate::ports::Monotonic;
 
-/// See the module.
 #[derive(Clone, Debug)]
 pub struct Adviser {
     me: NodeId,
     copies: usize,
     due: Monotonic,
-    /// Who was there when that changed last, and when.
+    /// The members as of the last membership change.
     members: Vec<Member>,
     changed: Monotonic,
-    /// Who went and may be back, as it was, and since when.
+    /// Departed members that may return, with their last state and departure time.
     away: BTreeMap<NodeId, (Member, Monotonic)>,
-    /// Lives that keep ranges from being claimed and that nobody speaks of, and since when.
+    /// Incarnations that block a claim and are not live members, and since when.
     strangers: BTreeMap<Incarnation, Monotonic>,
-    /// Ranges that neither this node owns nor, as far as is heard, another that lives, and since when.
+    /// Ranges without a known live owner, and since when.
     orphans: BTreeMap<RangeId, Monotonic>,
     placement: Placement,
 }
 
 impl Adviser {
-    /// For a node of a grid that keeps so many copies of each range.
+    /// `copies` is the number of replicas per range.
     #[must_use]
     pub fn new(me: NodeId, copies: usize) -> Self {
         Self {
@@ -50,13 +49,13 @@ impl Adviser {
         }
     }
 
-    /// Where ranges should be, as looked at last.
+    /// The placement computed by the last run.
     #[must_use]
     pub fn placement(&self) -> &Placement {
         &self.placement
     }
 
-    /// Who may hold copies, as looked at last.
+    /// The nodes that may hold replicas, as of the last run.
     #[must_use]
     pub fn candidates(&self) -> Vec<Candidate> {
         let there = self.members.iter().filter(|it| it.liveness < Liveness::Down && it.intent != Intent::Leave);
@@ -70,7 +69,7 @@ impl Adviser {
         now >= self.due
     }
 
-    /// To be called often; does something every [`CARE_EVERY`]. `members` are all that are heard of, this node included.
+    /// Call it often; it runs once per [`CARE_EVERY`]. `members` are all known members, including this node.
     pub fn care(&mut self, now: Monotonic, members: &[Member], claims: &Claims, steward: &mut Steward) -> Vec<Effect> {
         if !self.is_due(now) || !steward.is_running() {
             return Vec::new();
@@ -85,7 +84,8 @@ impl Adviser {
         effects
     }
 
-    /// Places all ranges; what this node should own, and may: `owns` says what it does.
+    /// Computes the placement and returns the ranges that this node should and may claim. `owns` tests current
+    /// ownership.
     fn wishes(
         &mut self,
         now: Monotonic,
@@ -94,18 +94,18 @@ impl Adviser {
         owns: impl Fn(RangeId) -> bool,
     ) -> RangeSet {
         let candidates = self.candidates();
-        // Of what an earlier life had, those who are new have not heard: it counts only as long as the node is away.
+        // New nodes never receive the claims of an earlier incarnation, so these count only while its node is absent.
         let is_back = |life: &Incarnation| self.life_of(life.node).is_some_and(|member| member.life > *life);
         let owner = |range: RangeId| match owns(range) {
             true => Some(self.me),
             false => claims.owner(range).filter(|life| !is_back(life)).map(|life| life.node),
         };
         let placement = Placement::of(ranges, self.copies, &candidates, owner);
-        // What somebody else who lives has comes by a move; to ask for it would only cost requests.
+        // A range with a live owner arrives by transfer; claiming it would only waste requests.
         let is_free =
             |range: &RangeId| claims.owner(*range).is_none_or(|life| !self.lives(life) || life.node == self.me);
         let since = |range: RangeId| (range, self.orphans.get(&range).copied().unwrap_or(now));
-        // Who got it may have died before anybody heard of that: the giver's word alone is no owner.
+        // A transfer target may have crashed before announcing its claim, so a released range counts as ownerless.
         let is_orphan = |range: &RangeId| !owns(*range) && (is_free(range) || claims.is_given_away(*range));
         let orphans: BTreeMap<RangeId, Monotonic> = ranges.iter().copied().filter(is_orphan).map(since).collect();
         let inherits = |range: RangeId| {
@@ -126,7 +126,7 @@ impl Adviser {
         self.life_of(life.node).is_some_and(|member| member.life == life && member.liveness < Liveness::Down)
     }
 
-    /// Who is new, who has gone.
+    /// Records joins and departures.
     fn notice(&mut self, now: Monotonic, members: &[Member]) {
         if self.members != members {
             for member in &self.members {
@@ -138,13 +138,14 @@ impl Adviser {
             self.members = members.to_vec();
             self.changed = now;
         }
-        // Its last word may be heard with its end, or after it.
+        // A node's intent to leave may arrive with or after the report that it is down.
         let may_return = |member: &Member| member.liveness == Liveness::Down && member.intent != Intent::Leave;
         let is_awaited = |node: NodeId| members.iter().find(|it| it.node() == node).is_none_or(may_return);
         self.away.retain(|node, (_, since)| now - *since < ABSENCE_GRACE && is_awaited(*node));
     }
 
-    /// Has the leases of the dead looked at. A lease that is renewed is never taken away, so a wrong word costs a few requests.
+    /// Reports suspected and failed nodes to the engine. A renewed lease is never fenced, so a false report only costs
+    /// a few requests.
     fn look_for_dead(&mut self, now: Monotonic, steward: &mut Steward) -> Vec<Effect> {
         let mut effects = Vec::new();
         for member in self.members.iter().filter(|member| member.node() != self.me) {
@@ -167,7 +168,7 @@ impl Adviser {
         effects
     }
 
-    /// Moves a few ranges at a time to where they should be; all of them, where this node goes.
+    /// Transfers misplaced ranges, a few at a time; the limit is higher if this node is leaving.
     fn give(&self, now: Monotonic, ranges: &[RangeId], steward: &mut Steward) -> Vec<Effect> {
         let goes = self.life_of(self.me).is_some_and(|member| member.intent != Intent::Stay);
         if !goes && now - self.changed < VIEW_SETTLED {
@@ -187,7 +188,7 @@ impl Adviser {
             if room == 0 {
                 break;
             }
-            // It was looked that it may be given; what is refused is tried again.
+            // The preconditions were checked above; a refused transfer is retried in the next run.
             if let Ok(given) = steward.give(now, *range, to.life) {
                 effects.extend(given);
                 room -= 1;

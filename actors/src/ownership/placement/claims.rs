@@ -1,11 +1,11 @@
-//! Who is said to own what. Knows no manifest: this is hearsay, and only says whom to ask.
+//! The range ownership that nodes announce. It is only a hint; the manifests are authoritative.
 
 use std::collections::BTreeMap;
 
 use featuregrid_protocol::ids::{Epoch, Incarnation};
 use featuregrid_protocol::range::RangeId;
 
-/// The claim of the highest epoch heard, for each range.
+/// The announced claim with the highest epoch, for each range.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Claims(BTreeMap<RangeId, Claim>);
 
@@ -13,12 +13,12 @@ pub struct Claims(BTreeMap<RangeId, Claim>);
 struct Claim {
     epoch: Epoch,
     life: Incarnation,
-    /// Whether the life still says so.
+    /// Whether the incarnation's latest announcement still includes the range.
     stands: bool,
 }
 
 impl Claims {
-    /// A life says all that it owns; older news of the same change nothing.
+    /// Records the complete set of ranges that `from` owns. Claims with an outdated epoch are ignored.
     pub fn heard(&mut self, from: Incarnation, owned: impl IntoIterator<Item = (RangeId, Epoch)>) {
         self.0.values_mut().filter(|claim| claim.life == from).for_each(|claim| claim.stands = false);
         for (range, epoch) in owned {
@@ -30,19 +30,18 @@ impl Claims {
         }
     }
 
-    /// Whether the last owner that was heard of has it no longer, and nobody else has said so far to have it.
+    /// Whether the last known owner no longer announces the range and no new owner has announced it.
     #[must_use]
     pub fn is_given_away(&self, range: RangeId) -> bool {
         self.0.get(&range).is_some_and(|claim| !claim.stands)
     }
 
-    /// Who owned a range when that was last heard of.
+    /// The last known owner.
     #[must_use]
     pub fn owner(&self, range: RangeId) -> Option<Incarnation> {
         self.0.get(&range).map(|claim| claim.life)
     }
 
-    /// In which epoch.
     #[must_use]
     pub fn epoch(&self, range: RangeId) -> Epoch {
         self.0.get(&range).map(|claim| claim.epoch).unwrap_or_default()
@@ -51,13 +50,12 @@ impl Claims {
 
 #[cfg(test)]
 mod tests {
-    //! The highest epoch counts, whatever comes last.
     use featuregrid_protocol::ids::NodeId;
 
     use super::*;
 
     #[test]
-    fn old_news_change_nothing() {
+    fn claim_with_an_older_epoch_is_ignored() {
         let life = |node| Incarnation { node: NodeId(node), boot: 1 };
         let mut claims = Claims::default();
         claims.heard(life(1), [(RangeId::WHOLE, Epoch(3))]);

@@ -1,5 +1,5 @@
-//! Weighted rendezvous hashing with shares: who should own each range, and who should hold the other copies. A pure function
-//! of what is heard, so that nodes that hear the same wish the same. Knows no time and no store.
+//! Weighted rendezvous hashing with capped shares: assigns an owner and replicas to each range. It is deterministic, so
+//! nodes with the same view compute the same placement.
 //!
 //! Thaler and Ravishankar, "Using Name-Based Mappings to Increase Hit Rates" (1998); weights after Schindelhauer and Schomaker
 //! (2005): the largest `-w / ln(u)` wins, `u` a hash of (node, thing) in (0, 1).
@@ -12,33 +12,32 @@ use featuregrid_protocol::ids::{NodeId, PartitionId};
 use featuregrid_protocol::range::RangeId;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// An owner keeps what it has up to this much of its share, in hundredths: evenness is not worth a move.
+/// An owner keeps its ranges up to this percentage of its share: a small imbalance is not worth a transfer.
 const KEPT_PERCENT: u64 = 110;
-/// A node below this much of its share is given more.
+/// A node below this percentage of its share receives more ranges.
 const STARVING_PERCENT: u64 = 90;
-/// Keeps the numbers of readers apart from those of ranges, which are aligned to the left.
+/// Separates the hash seeds of partitions from those of ranges, which are left-aligned.
 const READERS: u64 = 1 << 32;
 
-/// A node that may hold copies.
+/// A node that may hold replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Candidate {
-    /// Which.
     pub node: NodeId,
-    /// Copies of one range are in different zones where that is possible; empty where there are none.
+    /// Replicas of a range are placed in different zones if possible. Empty if zones are not used.
     pub zone: Arc<str>,
-    /// Its share beside that of others.
+    /// Its relative share of the ranges.
     pub weight: u32,
-    /// It is away and may soon be back: its place stays free, somebody else owns its ranges meanwhile, and nothing else moves.
+    /// Temporarily absent: its placement is reserved, other nodes own its ranges meanwhile, and no other range moves.
     pub is_away: bool,
 }
 
-/// For each range the nodes that should hold a copy, the owner first.
+/// For each range, the nodes that should hold a replica, the owner first.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Placement(Vec<Vec<NodeId>>);
 
 impl Placement {
-    /// Places all ranges of a grid, `copies` of each. An owner keeps its ranges as long as nobody has too few: what moves then
-    /// is what it would have got last.
+    /// Places all ranges with `copies` replicas each. Owners keep their ranges unless the shares are too uneven; then
+    /// they lose the ranges for which they rank lowest.
     #[must_use]
     pub fn of(
         ranges: &[RangeId],
@@ -55,7 +54,7 @@ impl Placement {
         let owned = ranges.iter().zip(&orders).map(|(range, order)| {
             let owner = owner(*range)?;
             let at = candidates.iter().position(|candidate| candidate.node == owner)?;
-            // Where the owner is away the next copy stands in.
+            // If the owner is absent, the next replica replaces it.
             copies_of(&candidates, order, at, copies).into_iter().find(|at| !candidates[*at].is_away)
         });
         let owners = Shares::new(&candidates, ranges.len()).owners(&orders, owned.collect());
@@ -66,26 +65,25 @@ impl Placement {
         Self(orders.iter().zip(owners).map(placed).collect())
     }
 
-    /// Who should hold a range, the owner first.
+    /// The nodes that should hold a range, the owner first.
     #[must_use]
     pub fn copies(&self, range: RangeId) -> &[NodeId] {
         self.0.get(range.index()).map_or(&[], Vec::as_slice)
     }
 
-    /// Who should own it.
     #[must_use]
     pub fn owner(&self, range: RangeId) -> Option<NodeId> {
         self.copies(range).first().copied()
     }
 }
 
-/// Who should read a partition of the log.
+/// The log reader assigned to a partition.
 #[must_use]
 pub fn reader_of(partition: PartitionId, candidates: &[Candidate]) -> Option<NodeId> {
     first(READERS + u64::from(partition.0), candidates)
 }
 
-/// Who takes care of a range that nobody has: a function of who is there alone, whatever else was heard.
+/// The fallback owner of an ownerless range. It depends only on the cluster members, not on announced claims.
 #[must_use]
 pub fn heir_of(range: RangeId, candidates: &[Candidate]) -> Option<NodeId> {
     first(number(range), candidates)
@@ -100,7 +98,7 @@ fn number(range: RangeId) -> u64 {
     range.prefix | u64::from(range.bits)
 }
 
-/// The candidates, the best for this thing first.
+/// The indexes of the candidates, highest score first.
 fn order(candidates: &[&Candidate], thing: u64) -> Vec<usize> {
     let score = |candidate: &Candidate| {
         let hash = xxh3_64_with_seed(&candidate.node.0.to_le_bytes(), thing);
@@ -116,7 +114,7 @@ fn order(candidates: &[&Candidate], thing: u64) -> Vec<usize> {
 struct Shares<'c> {
     candidates: &'c [&'c Candidate],
     ranges: u64,
-    /// Of those that are there.
+    /// The total weight of the present candidates.
     weight: u64,
     counts: Vec<u64>,
 }
@@ -127,7 +125,7 @@ impl<'c> Shares<'c> {
         Self { candidates, ranges: ranges as u64, weight, counts: vec![0; candidates.len()] }
     }
 
-    /// So many hundredths of a share, rounded up.
+    /// A percentage of a candidate's share, rounded up.
     fn share(&self, at: usize, percent: u64) -> u64 {
         (self.ranges * u64::from(self.candidates[at].weight) * percent).div_ceil(self.weight * 100)
     }
@@ -150,7 +148,7 @@ impl<'c> Shares<'c> {
         owners.into_iter().zip(orders).map(place).collect()
     }
 
-    /// Owners with too much let go of the ranges that rank them last.
+    /// Unassigns the surplus ranges of overloaded owners, starting with those for which they rank lowest.
     fn shed(&mut self, orders: &[Vec<usize>], owners: &mut [Option<usize>]) {
         let is_starving = |at: usize| self.counts[at] * 100 < self.share(at, 100) * STARVING_PERCENT;
         let kept = if (0..self.counts.len()).any(is_starving) { 100 } else { KEPT_PERCENT };
@@ -168,7 +166,7 @@ impl<'c> Shares<'c> {
     }
 }
 
-/// The owner, then the best of other zones, then the best of the rest. Who is away keeps its place.
+/// The owner, then the best nodes of other zones, then the best of the rest. Absent nodes keep their slots.
 fn copies_of(candidates: &[&Candidate], order: &[usize], owner: usize, copies: usize) -> Vec<usize> {
     let (mut taken, mut zones) = (vec![owner], BTreeSet::from([&candidates[owner].zone]));
     for is_choosy in [true, false] {

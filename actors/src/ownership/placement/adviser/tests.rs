@@ -1,4 +1,4 @@
-//! Somebody takes what nobody has, whatever each node has heard of the dead; who is soon back finds its place.
+//! Tests that ownerless ranges are claimed despite differing views, and that a restarting node keeps its placement.
 use std::sync::Arc;
 
 use featuregrid_protocol::ids::Epoch;
@@ -15,7 +15,8 @@ proptest! {
     #[test]
     fn no_range_stays_without_an_owner(
         boots in prop::collection::vec(1_u64..3, 1..5),
-        // Who owned a range, which nodes have heard so, and whether it is one that lives and gave it to somebody who died.
+        // Per range: its last owner, the nodes that know it, and whether it is alive and transferred the range to a
+        // failed node.
         heard in prop::collection::vec((0_u32..6, 0_u8..32, any::<bool>()), 16),
     ) {
         let members: Vec<Member> = boots.iter().zip(0..).map(|(boot, node)| member(node, *boot)).collect();
@@ -32,7 +33,7 @@ proptest! {
             }
             members.iter().for_each(|member| claims.heard(member.life, []));
             let mut adviser = Adviser::new(NodeId(node), 2);
-            // A node that some have seen, and others not.
+            // A member that only some nodes have seen.
             if node % 2 == 0 {
                 adviser.notice(Monotonic(0), &[&members[..], &[member(5, 0)]].concat());
             }
@@ -50,7 +51,7 @@ proptest! {
 }
 
 #[test]
-fn who_only_pauses_finds_its_place_free() {
+fn placement_is_reserved_for_a_pausing_node() {
     let stay = [member(0, 1), member(1, 1)];
     for (intent, keeps_its_place) in [(Intent::Stay, true), (Intent::Pause, true), (Intent::Leave, false)] {
         let goes = Member { intent, ..member(2, 1) };
@@ -71,11 +72,11 @@ fn who_only_pauses_finds_its_place_free() {
 }
 
 #[test]
-fn who_leaves_and_is_gone_at_once_leaves_no_place_free() {
+fn placement_is_not_reserved_for_a_leaving_node() {
     let here = [member(0, 1), member(1, 1), member(2, 1)];
     let gone = |intent| [member(0, 1), member(1, 1), Member { liveness: Liveness::Down, intent, ..member(2, 1) }];
     let is_awaited = |adviser: &Adviser| adviser.candidates().iter().any(|it| it.node == NodeId(2));
-    // Its last notice came before anybody looked; after it was known to be gone; never.
+    // The intent to leave arrives together with the departure, after it, or never.
     for (heard, awaited) in [
         ([Intent::Leave, Intent::Leave], [false, false]),
         ([Intent::Stay, Intent::Leave], [true, false]),

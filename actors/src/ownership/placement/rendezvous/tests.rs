@@ -38,7 +38,7 @@ fn moved(before: &Placement, after: &Placement) -> Vec<RangeId> {
 
 proptest! {
     #[test]
-    fn everybody_has_its_share_and_nothing_moves_without_a_reason(weights in proptest::collection::vec(1u32..4, 1..12)) {
+    fn placement_is_proportional_and_stable(weights in proptest::collection::vec(1u32..4, 1..12)) {
         let mut candidates: Vec<Candidate> = weights.iter().zip(0..).map(|(weight, node)| candidate(node, *weight)).collect();
         let placement = fresh(&candidates);
         let total: u32 = weights.iter().sum();
@@ -53,7 +53,7 @@ proptest! {
     }
 
     #[test]
-    fn who_joins_gets_a_share_and_nobody_else_gets_anything(nodes in 1u32..12) {
+    fn join_moves_ranges_only_to_the_new_node(nodes in 1u32..12) {
         let mut candidates: Vec<Candidate> = (0..nodes).map(|node| candidate(node, 1)).collect();
         let before = fresh(&candidates);
         candidates.push(candidate(nodes, 1));
@@ -66,7 +66,7 @@ proptest! {
     }
 
     #[test]
-    fn who_is_away_has_stand_ins_and_gets_its_ranges_back(nodes in 2u32..12, away in 0u32..12) {
+    fn absent_node_is_replaced_by_replicas_and_regains_its_ranges(nodes in 2u32..12, away in 0u32..12) {
         let away = away % nodes;
         let mut candidates: Vec<Candidate> = (0..nodes).map(|node| candidate(node, 1)).collect();
         let before = fresh(&candidates);
@@ -76,7 +76,7 @@ proptest! {
             let stays = before.owner(range).filter(|owner| *owner != NodeId(away));
             prop_assert!(stays.is_none_or(|owner| meanwhile.owner(range) == Some(owner)), "only its own ranges change hands");
             let owner = meanwhile.owner(range).unwrap();
-            prop_assert!(before.copies(range).contains(&owner), "who stands in has a copy");
+            prop_assert!(before.copies(range).contains(&owner), "the temporary owner has a replica");
         }
         candidates[away as usize].is_away = false;
         let after = again(&candidates, &meanwhile);
@@ -87,7 +87,7 @@ proptest! {
 }
 
 #[test]
-fn copies_are_in_different_zones_where_there_are_some() {
+fn replicas_are_in_different_zones_if_possible() {
     let candidates: Vec<Candidate> = (0..6).map(|node| candidate(node, 1)).collect();
     let placement = fresh(&candidates);
     for range in ranges() {

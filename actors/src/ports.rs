@@ -1,11 +1,11 @@
-//! The words in which pure machines ask the object store for something, and the two ways they use it: [`mod@write`]
-//! (one conditional write, decided for certain) and [`gather`] (many reads, all of them). Knows no client, no
-//! clock and no random number: the shell, a real one or a simulated one, performs requests and hands in replies.
+//! The object store interface of the state machines: requests and replies. The caller, real or simulated, executes the
+//! requests. Parts: [`key`] (paths), [`mod@write`] (a conditional write with a certain outcome), [`gather`] (many
+//! reads), [`objects`] (an in-memory store) and [`Monotonic`].
 //!
-//! **The shell's side of the contract.** Every request is answered exactly once, [`StoreRequest::deadline`] after it was made at
-//! the latest; by then [`PutOutcome::Unknown`], [`GetOutcome::Unavailable`], [`ListOutcome::Unavailable`] and
-//! [`DeleteOutcome::Unknown`] are the answers. A client must not retry a conditional write by itself: it would turn
-//! its own success into a 412. Reads see every write that was answered before they began.
+//! **The caller's contract.** Every request gets exactly one reply within [`StoreRequest::deadline`]. On timeout the
+//! reply is [`PutOutcome::Unknown`], [`GetOutcome::Unavailable`], [`ListOutcome::Unavailable`] or
+//! [`DeleteOutcome::Unknown`]. A store client must not retry a conditional write itself, because that would turn its
+//! own success into a 412. Reads see every write that was acknowledged before they began.
 
 pub mod gather;
 pub mod key;
@@ -23,35 +23,34 @@ use featuregrid_protocol::time::Span;
 pub use key::{Key, Prefix};
 pub use monotonic::Monotonic;
 
-/// Names one version of an object; equal bodies of different writes need different nonces inside to tell them apart.
+/// Identifies a version of an object. Otherwise equal bodies need different nonces to be distinguishable.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Etag(pub String);
 
-/// Names a request, so that its reply finds the machine that asked and a late one finds nobody.
+/// Identifies a request, so that its reply reaches the right state machine and late replies are dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestId {
-    /// The life that asks: drawn once per steward, so that replies to its predecessor in the same process are dropped.
+    /// Random per ownership engine, so that replies to a previous engine in the same process are dropped.
     pub life: u64,
-    /// The machine that asks.
+    /// Identifies the state machine.
     pub lane: u32,
-    /// Counts its requests.
+    /// The sequence number within the state machine.
     pub count: u64,
 }
 
-/// Hands out the request ids of one machine.
+/// Allocates the request ids of one state machine.
 #[derive(Clone, Debug)]
 pub struct Requests {
     next: RequestId,
 }
 
 impl Requests {
-    /// A machine's own row of ids: `lane` differs between the machines of one `life`.
+    /// Each state machine of an engine needs a distinct `lane`.
     #[must_use]
     pub fn new(life: u64, lane: u32) -> Self {
         Self { next: RequestId { life, lane, count: 0 } }
     }
 
-    /// An id that was not used before.
     pub fn next_id(&mut self) -> RequestId {
         let id = self.next;
         self.next.count += 1;
@@ -59,20 +58,20 @@ impl Requests {
     }
 }
 
-/// Hands out nonces: a fixed mixing of a seed that the shell draws at random, once per life.
+/// Derives nonces deterministically from a seed that the caller draws at random for each incarnation.
 #[derive(Clone, Debug)]
 pub struct Nonces {
     state: u64,
 }
 
 impl Nonces {
-    /// Nonces that no other seed gives, but by a chance of one in 2^64.
+    /// Nonces from different seeds collide with a probability of one in 2^64.
     #[must_use]
     pub fn new(seed: u64) -> Self {
         Self { state: seed }
     }
 
-    /// The next one (SplitMix64: every state gives another number).
+    /// SplitMix64: every state yields a different number.
     pub fn next_nonce(&mut self) -> Nonce {
         self.state = self.state.wrapping_add(0x9E37_79B9_7F4A_7C15);
         let mut mixed = self.state;
@@ -82,7 +81,6 @@ impl Nonces {
     }
 }
 
-/// Under which condition a write may land.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PutCondition {
     /// `If-None-Match: *`: only if no object of the name exists.
@@ -91,58 +89,45 @@ pub enum PutCondition {
     Matches(Etag),
 }
 
-/// What a machine wants of the store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StoreRequest {
     /// Reads one object.
     Get {
-        /// Names the request.
         id: RequestId,
-        /// Which object.
         key: Key,
-        /// Which of its bytes, as far as it has them; all where none are named.
+        /// The byte range, clamped to the object's length; `None` reads the whole object.
         bytes: Option<Range<u64>>,
     },
     /// Lists the names under a prefix, in ascending order of their paths.
     List {
-        /// Names the request.
         id: RequestId,
-        /// Which names.
         prefix: Prefix,
     },
     /// Writes one object as a whole, if the condition holds at the moment it lands.
     Put {
-        /// Names the request.
         id: RequestId,
-        /// Which object.
         key: Key,
-        /// All of its bytes.
         body: Arc<[u8]>,
-        /// When it may land.
         condition: PutCondition,
     },
-    /// Removes one object. To be asked only for what no reader will ever ask for again: there is no condition.
+    /// Deletes an object unconditionally. Use it only for objects that will never be read again.
     Delete {
-        /// Names the request.
         id: RequestId,
-        /// Which object.
         key: Key,
     },
 }
 
 impl StoreRequest {
-    /// How long it may take at most.
     #[must_use]
     pub fn deadline(&self) -> Span {
         match self {
             Self::Get { key, .. } | Self::Put { key, .. } | Self::Delete { key, .. } => key.deadline(),
-            // Thousands of names, of which nobody's right to act depends on any.
+            // These listings have thousands of entries, and no lease depends on them.
             Self::List { prefix: Prefix::Parts | Prefix::History, .. } => PART_DEADLINE,
             Self::List { .. } => STORE_DEADLINE,
         }
     }
 
-    /// The id its reply carries.
     #[must_use]
     pub fn id(&self) -> RequestId {
         match self {
@@ -150,7 +135,7 @@ impl StoreRequest {
         }
     }
 
-    /// What is said where nobody knows what became of it.
+    /// The reply to use when the outcome is unknown.
     #[must_use]
     pub fn unanswered(&self) -> StoreReply {
         let id = self.id();
@@ -166,13 +151,10 @@ impl StoreRequest {
 /// One version of an object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Object {
-    /// Its bytes.
     pub bytes: Arc<[u8]>,
-    /// Its version.
     pub etag: Etag,
 }
 
-/// What became of a read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum GetOutcome {
     /// The newest version.
@@ -183,83 +165,64 @@ pub enum GetOutcome {
     Unavailable,
 }
 
-/// One line of a listing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listed {
-    /// The object's name.
     pub key: Key,
     /// Its length in bytes.
     pub bytes: u64,
-    /// How long ago it was written, by the store's own clock: no node's clock takes part.
+    /// The time since it was written, measured by the store's clock alone.
     pub age: Span,
 }
 
-/// What became of a listing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ListOutcome {
-    /// Every object of the prefix whose name [`Key::parse`] knows; foreign names are skipped.
+    /// All objects under the prefix, except those that [`Key::parse`] rejects.
     Objects(Vec<Listed>),
-    /// Nothing is known.
     Unavailable,
 }
 
-/// The four outcomes of a conditional write, never mixed up (PROTOCOLS C2).
+/// The four distinct outcomes of a conditional write (PROTOCOLS C2).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PutOutcome {
     /// It landed, as this version.
     Done(Etag),
     /// 412: the condition did not hold when this request arrived (also 404 where a version was asked for).
     Lost,
-    /// 409: somebody else is writing; this request did not land, and may be sent again as it is.
+    /// 409: a concurrent write is in progress. This request was not applied and may be retried unchanged.
     Retry,
     /// Timeout, 5xx, broken connection: it landed, did not, or will land later.
     Unknown,
 }
 
-/// What became of a removal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DeleteOutcome {
     /// The object is not there any more, or never was.
     Done,
-    /// Nothing is known; asking again does no harm.
+    /// The outcome is unknown; a retry is safe.
     Unknown,
 }
 
-/// What the store answered.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StoreReply {
-    /// To [`StoreRequest::Get`].
     Get {
-        /// The request's.
         id: RequestId,
-        /// What became of it.
         outcome: GetOutcome,
     },
-    /// To [`StoreRequest::List`].
     List {
-        /// The request's.
         id: RequestId,
-        /// What became of it.
         outcome: ListOutcome,
     },
-    /// To [`StoreRequest::Put`].
     Put {
-        /// The request's.
         id: RequestId,
-        /// What became of it.
         outcome: PutOutcome,
     },
-    /// To [`StoreRequest::Delete`].
     Delete {
-        /// The request's.
         id: RequestId,
-        /// What became of it.
         outcome: DeleteOutcome,
     },
 }
 
 impl StoreReply {
-    /// The request it answers.
     #[must_use]
     pub fn id(&self) -> RequestId {
         match self {

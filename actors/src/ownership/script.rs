@@ -1,4 +1,4 @@
-//! Words for scripted tests: what the store answers to the one request a machine just made. Knows no fault but those asked for.
+//! Helpers for scripted tests of state machines: request accessors, store replies and a fault-free store.
 
 use std::sync::Arc;
 
@@ -44,7 +44,7 @@ pub(crate) fn request(effects: &[Effect]) -> StoreRequest {
     requests[0].clone()
 }
 
-/// What a put wants to write.
+/// The decoded body of a put.
 pub(crate) fn body<T: Stored>(request: &StoreRequest) -> T {
     match request {
         StoreRequest::Put { body, .. } => codec::decode(body).unwrap(),
@@ -90,12 +90,12 @@ pub(crate) fn absent(request: &StoreRequest) -> StoreReply {
 pub(crate) struct Shelf(Objects);
 
 impl Shelf {
-    /// Puts a record, whatever stood there.
+    /// Writes a record unconditionally.
     pub(crate) fn put<T: Stored>(&mut self, key: Key, record: &T) -> Etag {
         self.write(key, bytes(record))
     }
 
-    /// Puts bytes, whatever stood there.
+    /// Writes bytes unconditionally.
     pub(crate) fn write(&mut self, key: Key, bytes: Arc<[u8]>) -> Etag {
         let standing = self.0.object(&key).map(|object| PutCondition::Matches(object.etag.clone()));
         match self.0.put(Monotonic(0), &key, bytes, &standing.unwrap_or(PutCondition::Absent)) {
@@ -112,7 +112,7 @@ impl Shelf {
         self.0.perform(Monotonic(0), request)
     }
 
-    /// Answers every request at once, and what follows from the answers, until nothing is asked any more.
+    /// Serves store requests until none are left; returns the other effects.
     pub(crate) fn serve(
         &mut self,
         effects: Vec<Effect>,

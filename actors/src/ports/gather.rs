@@ -1,5 +1,5 @@
-//! Many reads until all are answered: a set of keys, or whatever a prefix lists. Knows nothing of what it reads.
-//! What it hands out is no snapshot: each object was read at some moment after the gathering began.
+//! Reads a set of keys, or all objects under a prefix, and retries until all are read. The result is not a consistent
+//! snapshot: each object is read at some time after the start.
 
 use std::collections::BTreeMap;
 
@@ -7,10 +7,9 @@ use featuregrid_protocol::limits::{STORE_READS_MAX, STORE_RETRY_AFTER};
 
 use super::{GetOutcome, Key, ListOutcome, Monotonic, Object, Prefix, RequestId, Requests, StoreReply, StoreRequest};
 
-/// What was read: every key asked for or listed, `None` where no object stands.
+/// Every requested or listed key with its object, or `None` if it does not exist.
 pub type Gathered = BTreeMap<Key, Option<Object>>;
 
-/// Reads on their way.
 #[derive(Clone, Debug)]
 pub struct Gather {
     /// The listing that comes first, if any.
@@ -19,12 +18,11 @@ pub struct Gather {
     wanted: Vec<Key>,
     reading: BTreeMap<RequestId, Key>,
     read: Gathered,
-    /// After a refusal nothing is sent before this.
+    /// After a failure, no request is sent before this time.
     due: Monotonic,
 }
 
 impl Gather {
-    /// Reads these.
     pub fn keys(keys: impl IntoIterator<Item = Key>) -> Self {
         let mut wanted: Vec<Key> = keys.into_iter().collect();
         wanted.reverse();
@@ -44,13 +42,13 @@ impl Gather {
         Self { prefix: Some(prefix), ..Self::keys([]) }
     }
 
-    /// Everything, once all is read.
+    /// The result, once all reads are complete.
     #[must_use]
     pub fn done(&self) -> Option<&Gathered> {
         (self.prefix.is_none() && self.wanted.is_empty() && self.reading.is_empty()).then_some(&self.read)
     }
 
-    /// The next requests, if any are due; at most [`STORE_READS_MAX`] are on their way.
+    /// The requests that are due; at most [`STORE_READS_MAX`] are in flight.
     pub fn poll(&mut self, now: Monotonic, requests: &mut Requests) -> Vec<StoreRequest> {
         let mut sent = Vec::new();
         if now < self.due {
@@ -71,7 +69,7 @@ impl Gather {
         sent
     }
 
-    /// Takes a reply; whether it was awaited.
+    /// Handles a store reply. Returns whether it belongs to a pending request.
     pub fn accept(&mut self, now: Monotonic, reply: &StoreReply) -> bool {
         match reply {
             StoreReply::List { id, outcome } if self.listing == Some(*id) => {

@@ -1,18 +1,18 @@
-//! Where each object stands in the store: the one place that spells paths. Knows nothing of what the objects hold.
+//! The keys of all objects in the store. Paths are defined only here.
 //!
 //! ```text
 //! control/00000000000000000007            entry 7 of the control log
-//! control/00000000000000000007.decision   what became of it
-//! begin/0001048577                     where a partition begins that no entry names
-//! topic/payments                       which topic a name was when it was first read
-//! ends/log                             where the log ended when, by which restored state is dated
-//! lease/0000000002/00000000000000000005   lease of the fifth life of node 2
+//! control/00000000000000000007.decision   its decision
+//! begin/0001048577                        start offset of a partition that no control entry lists
+//! topic/payments                          id of the topic when it was first read
+//! ends/log                                log end offsets over time, for the staleness of restored state
+//! lease/0000000002/00000000000000000005   lease of incarnation 5 of node 2
 //! manifest/1f/8                           manifest of the range 0x1f of 2^8
-//! part/1f/8/9c0f8e2a41d3b576              immutable data of a range, named at random
-//! bookmark/0000000003                  where the event history of a partition ends
+//! part/1f/8/9c0f8e2a41d3b576              immutable data of a range, with a random name
+//! bookmark/0000000003                     end of the event history of a partition
 //! history/source=payments/day=2026-12-18/00003-00000000000000012345.parquet   accepted events of a partition
 //! ```
-//! Numbers are padded, so that a listing is in their order.
+//! Numbers are zero-padded, so listings are in numeric order.
 
 use std::fmt;
 
@@ -22,22 +22,21 @@ use featuregrid_protocol::limits::{PART_DEADLINE, STORE_DEADLINE};
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::time::Span;
 
-/// The name of an object.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Key {
     /// An entry of the control log.
     Control(ControlIndex),
-    /// What became of an entry.
+    /// The decision of a control entry.
     Decision(ControlIndex),
-    /// Where a partition begins.
+    /// The start offset of a partition.
     Begin(PartitionId),
-    /// Which topic a name was when it was first read.
+    /// The id of a topic when it was first read.
     Topic(String),
-    /// Where the log ended when.
+    /// Log end offsets over time.
     LogEnds,
-    /// The lease of one life of a node.
+    /// The lease of one incarnation.
     Lease(Incarnation),
-    /// Who owns a range and what of it is durable.
+    /// The owner and durable state of a range.
     Manifest(RangeId),
     /// Data of a range that its manifest refers to by this name.
     Part(RangeId, String),
@@ -52,11 +51,11 @@ pub enum Key {
 pub enum Prefix {
     /// Entries and decisions.
     Control,
-    /// Beginnings of partitions.
+    /// Start offsets of partitions.
     Begins,
-    /// Leases of every life of every node.
+    /// The leases of all nodes.
     Leases,
-    /// Leases of every life of one node.
+    /// The leases of all incarnations of one node.
     LeasesOf(NodeId),
     /// Manifests of every claimed range.
     Manifests,
@@ -67,13 +66,13 @@ pub enum Prefix {
 }
 
 impl Key {
-    /// A data object's name, drawn at random: nobody else writes it.
+    /// The name of a part. It is random, so it has a single writer.
     #[must_use]
     pub fn part_name(nonce: Nonce) -> String {
         format!("{:016x}", nonce.0)
     }
 
-    /// How long a request for it may take: data is large and nobody's right to act depends on it.
+    /// The request timeout. It is longer for data objects, which are large and do not affect leases.
     #[must_use]
     pub fn deadline(&self) -> Span {
         match self {
@@ -82,19 +81,19 @@ impl Key {
         }
     }
 
-    /// Whether it is written once and may be large: data, on which no decision waits.
+    /// Whether this is a data object: immutable, possibly large, and not needed for any decision.
     #[must_use]
     pub fn is_data(&self) -> bool {
         matches!(self, Self::Part(..) | Self::History(_))
     }
 
-    /// The path below the grid's root.
+    /// The path relative to the cluster's root.
     #[must_use]
     pub fn path(&self) -> String {
         self.to_string()
     }
 
-    /// Reads a path; `None` for names that are not the grid's.
+    /// Parses a path; `None` for foreign objects.
     #[must_use]
     pub fn parse(path: &str) -> Option<Self> {
         let (folder, name) = path.split_once('/')?;
@@ -119,12 +118,11 @@ impl Key {
             "history" => Self::History(FileName::parse(name)?),
             _ => return None,
         };
-        // What is not spelt as we spell it is not ours: one object, one name.
+        // Accept only the canonical spelling, so that each key has one path.
         (key.path() == path).then_some(key)
     }
 }
 
-/// Reads a range as it is spelt.
 fn range(path: &str) -> Option<RangeId> {
     let (index, bits) = path.split_once('/')?;
     let (index, bits) = (u64::from_str_radix(index, 16).ok()?, bits.parse::<u8>().ok()?);
@@ -150,7 +148,7 @@ impl fmt::Display for Key {
 }
 
 impl Prefix {
-    /// The path below the grid's root; ends with a slash.
+    /// The path relative to the cluster's root, with a trailing slash.
     #[must_use]
     pub fn path(self) -> String {
         match self {
@@ -167,7 +165,6 @@ impl Prefix {
 
 #[cfg(test)]
 mod tests {
-    //! Every key reads back from its path, lies under its prefix, and lists in the order of its number.
     use featuregrid_protocol::history::Link;
     use featuregrid_protocol::time::Timestamp;
     use proptest::prelude::*;

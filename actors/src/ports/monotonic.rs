@@ -1,5 +1,5 @@
-//! An instant of a node's own monotonic clock. Knows no calendar, and no other node's clock: two nodes' instants are
-//! never compared, and their rates may differ by 5 %.
+//! A time on a node's monotonic clock. Times of different nodes are never compared, and their clock rates may differ by
+//! 5 %.
 
 use std::ops::{Add, Sub};
 
@@ -10,7 +10,7 @@ use featuregrid_protocol::time::Span;
 pub struct Monotonic(pub i64);
 
 impl Monotonic {
-    /// Before every instant: the due time of what should be done at once.
+    /// The earliest time; as a due time it means "immediately".
     pub const MIN: Self = Self(i64::MIN);
 }
 

@@ -1,5 +1,5 @@
-//! Objects in memory, with exactly the conditions of the port: what a store is when nothing fails. Knows no fault, no
-//! clock and no thread; the simulated store, the memory store of a node and scripted tests are made of it.
+//! A fault-free in-memory object store with conditional writes. The simulated store, a node's memory store and scripted
+//! tests build on it.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -10,7 +10,6 @@ use super::{
     StoreReply, StoreRequest,
 };
 
-/// A set of objects.
 #[derive(Clone, Debug, Default)]
 pub struct Objects {
     all: BTreeMap<Key, (Object, Monotonic)>,
@@ -42,7 +41,6 @@ impl Objects {
         self.all.get(key).map(|(object, _)| object)
     }
 
-    /// Every object.
     pub fn iter(&self) -> impl Iterator<Item = (&Key, &Object)> {
         self.all.iter().map(|(key, (object, _))| (key, object))
     }
@@ -84,7 +82,6 @@ impl Objects {
 
 #[cfg(test)]
 mod tests {
-    //! Conditions, ranges, ages.
     use featuregrid_protocol::ids::ControlIndex;
     use featuregrid_protocol::time::Span;
 
@@ -106,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn a_range_is_as_much_as_there_is() {
+    fn byte_range_is_clamped_to_the_object() {
         let mut objects = Objects::default();
         objects.put(Monotonic(0), &KEY, b"abcdef"[..].into(), &PutCondition::Absent);
         let read = |range| match objects.get(&KEY, Some(&range)) {
@@ -117,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_listing_says_how_old_and_forgets_what_was_removed() {
+    fn listing_reports_age_and_omits_deleted_objects() {
         let (mut objects, mut requests) = (Objects::default(), Requests::new(1, 1));
         objects.put(Monotonic(5), &KEY, b"abc"[..].into(), &PutCondition::Absent);
         let mut list = |objects: &mut Objects| {

@@ -1,14 +1,14 @@
-//! One conditional write, driven until it is known what became of it (PROTOCOLS C2). Knows nothing of what it writes,
-//! but that the bytes carry a nonce: equal bytes read back are its own.
+//! Drives one conditional write until its outcome is certain (PROTOCOLS C2). The body carries a nonce, so reading back
+//! equal bytes proves that the write succeeded.
 //!
-//! | outcome | what it does |
+//! | outcome | action |
 //! |---|---|
-//! | done | decided |
-//! | 412 | reads back: its own bytes mean that an earlier unknown sending landed; anything else means lost |
-//! | 409 | sends the same again, later |
-//! | unknown | sends the same again, later; reading back would prove nothing, because the sending may still land |
+//! | done | finished |
+//! | 412 | read back: equal bytes mean that an earlier attempt landed; anything else means lost |
+//! | 409 | retry later |
+//! | unknown | retry later; reading back would prove nothing, because the attempt may still land |
 //!
-//! Until [`Write::verdict`] answers, its user acts on neither outcome.
+//! The caller must assume neither outcome until [`Write::verdict`] returns one.
 
 use std::sync::Arc;
 
@@ -19,34 +19,30 @@ use super::{
     Etag, GetOutcome, Key, Monotonic, Object, PutCondition, PutOutcome, RequestId, Requests, StoreReply, StoreRequest,
 };
 
-/// What a write became.
+/// The final outcome of a conditional write.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// It landed.
     Done {
-        /// As this version.
         etag: Etag,
-        /// It was not sent before this instant: the moment from which a lease may be counted.
+        /// The successful attempt was sent no earlier than this. Lease validity counts from it.
         sent: Monotonic,
     },
-    /// It did not land and never will, or it landed and was overwritten since: for its user both mean that what stands
-    /// there now counts.
+    /// The write will never land, or has already been overwritten. Either way the stored object is authoritative.
     Lost {
-        /// What stands there now.
+        /// The currently stored object.
         found: Option<Object>,
     },
 }
 
-/// A conditional write on its way.
 #[derive(Clone, Debug)]
 pub struct Write {
     key: Key,
     body: Arc<[u8]>,
     condition: PutCondition,
     state: State,
-    /// When the first sending left: the earliest moment at which it can have landed.
+    /// When the first attempt was sent: the earliest time at which the write can have landed.
     first_sent: Option<Monotonic>,
-    /// Whether an unknown outcome is to be looked at instead of sent again: the mistake of trace C1.
+    /// Whether to read back after an unknown outcome instead of retrying: the mutation of trace C1.
     peeks: bool,
 }
 
@@ -54,30 +50,28 @@ pub struct Write {
 enum State {
     /// To be sent (again) when due.
     Send { due: Monotonic },
-    /// Sent.
     Sent { id: RequestId, at: Monotonic },
     /// To be read back when due.
     Read { due: Monotonic },
     /// Being read back.
     Reading { id: RequestId },
-    /// Known.
     Decided(Verdict),
 }
 
 impl Write {
-    /// A write of `body`, which holds a nonce of its own, or whose every writer would write the same.
+    /// `body` must contain a unique nonce, or be the same for all writers.
     #[must_use]
     pub fn new(key: Key, body: Arc<[u8]>, condition: PutCondition) -> Self {
         Self { key, body, condition, state: State::Send { due: Monotonic::MIN }, first_sent: None, peeks: false }
     }
 
-    /// The same for a release: the write that trace C1 is about.
+    /// Like [`Self::new`], for the release of a range, to which the mutation of trace C1 applies.
     #[must_use]
     pub fn release(key: Key, body: Arc<[u8]>, condition: PutCondition) -> Self {
         Self { peeks: on(Plant::C1UnknownRelease), ..Self::new(key, body, condition) }
     }
 
-    /// What became of it, once that is certain.
+    /// The outcome, once it is certain.
     #[must_use]
     pub fn verdict(&self) -> Option<&Verdict> {
         match &self.state {
@@ -111,7 +105,8 @@ impl Write {
         }
     }
 
-    /// Takes a reply; whether it was the awaited one. Call [`Self::verdict`] and [`Self::poll`] after it.
+    /// Handles a store reply. Returns whether it belongs to the pending request. Call [`Self::verdict`] and
+    /// [`Self::poll`] afterwards.
     pub fn accept(&mut self, now: Monotonic, reply: &StoreReply) -> bool {
         match (&self.state, reply) {
             (State::Sent { id, at }, StoreReply::Put { id: answered, outcome }) if id == answered => {
@@ -129,7 +124,7 @@ impl Write {
     fn after_put(&self, now: Monotonic, sent: Monotonic, outcome: &PutOutcome) -> State {
         let later = now + STORE_RETRY_AFTER;
         match outcome {
-            // Only this sending can have landed as this version, so the lease may count from it.
+            // Only this attempt can have created this version, so the lease may count from it.
             PutOutcome::Done(etag) => State::Decided(Verdict::Done { etag: etag.clone(), sent }),
             PutOutcome::Lost => State::Read { due: now },
             PutOutcome::Unknown if self.peeks => State::Read { due: now },

@@ -1,5 +1,4 @@
-//! Whatever is unavailable meanwhile and in whatever order answers come, everything listed is read, and never more at once
-//! than allowed.
+//! Tests that all listed objects are read, within the concurrency limit, despite failures and reordered replies.
 use std::sync::Arc;
 
 use featuregrid_protocol::ids::{Incarnation, NodeId};

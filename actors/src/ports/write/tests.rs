@@ -1,4 +1,4 @@
-//! Every order of outcomes: a write decides, and decides what is true of the store.
+//! Tests that the verdict of a write matches the store under any sequence of outcomes.
 use std::collections::VecDeque;
 
 use proptest::prelude::*;
@@ -51,7 +51,7 @@ fn an_unknown_outcome_sends_the_same_again() {
 }
 
 #[test]
-fn a_412_after_an_unknown_is_decided_by_what_is_read_back() {
+fn a_412_after_an_unknown_outcome_reads_back() {
     for (found, verdict) in [
         ("mine", Verdict::Done { etag: etag("now"), sent: Monotonic(0) }),
         ("theirs", Verdict::Lost { found: Some(Object { bytes: bytes("theirs"), etag: etag("now") }) }),
@@ -73,7 +73,7 @@ fn a_412_after_an_unknown_is_decided_by_what_is_read_back() {
 }
 
 #[test]
-fn replies_to_others_and_late_ones_change_nothing() {
+fn unrelated_and_late_replies_are_ignored() {
     let (mut write, mut requests, first) = started();
     let other = RequestId { lane: 9, ..first.id() };
     assert!(!write.accept(Monotonic(1), &StoreReply::Put { id: other, outcome: PutOutcome::Lost }));
@@ -83,7 +83,7 @@ fn replies_to_others_and_late_ones_change_nothing() {
     assert!(write.poll(Monotonic(1) + STORE_RETRY_AFTER, &mut requests).is_some());
 }
 
-/// One object, versions counted, with writes that arrive whenever the test says.
+/// A single versioned object; the test controls when writes arrive.
 #[derive(Default)]
 struct Store {
     object: Option<(Arc<[u8]>, u64)>,
@@ -117,8 +117,8 @@ impl Store {
 }
 
 proptest! {
-    /// Two writers of one version, every mix of outcomes, sendings that land late: at most one is told that it won,
-    /// who is told so was the one that landed, and one told that it lost never lands afterwards.
+    /// Two concurrent writers, with any outcomes and delayed attempts: at most one wins, the winner's body is stored,
+    /// and the loser's never lands later.
     #[test]
     fn at_most_one_writer_wins(choices in prop::collection::vec(0u8..12, 1..80)) {
         let mut store = Store::default();

@@ -1,11 +1,13 @@
-//! The reader's decisions: from payload bytes to rows. Knows no log client, no placement and no receiver.
+//! Decodes log records into rows.
 //!
 //! ```text
-//! Record --decode--> fields --prefix--> late? dead? --project--> rows of every view --cut--> Chunk
+//! record --parse--> fields --check time--> late? dead letter? --project--> rows of every view --cut--> chunk
 //! ```
 //!
-//! An [`Interpreter`] walks one partition in order of offset, live or in a replay; both give the same chunks' worth
-//! of rows, because all it knows is the plan and the [`PartitionPosition`](featuregrid_protocol::position) it began at.
+//! An [`Interpreter`] processes one partition in offset order. Live reads and replays produce the same rows, because
+//! they depend only on the plan and the starting [`PartitionPosition`](featuregrid_protocol::position). [`JsonDecoder`]
+//! parses payloads, `typed` converts fields, `project` builds rows, a [`Chunk`] collects them, and [`Ends`] bounds
+//! staleness.
 
 mod chunk;
 mod json;

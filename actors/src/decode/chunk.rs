@@ -1,4 +1,4 @@
-//! A decoded interval of one partition: the rows of all views and keys. Knows no subscriber.
+//! A decoded interval of one partition, with the rows of all views and keys.
 
 use featuregrid_protocol::frame::Frame;
 use featuregrid_protocol::ids::{ControlIndex, Generation, LeaderEpoch, Offset, PartitionId, TopicId};
@@ -15,9 +15,9 @@ pub struct Chunk {
     pub from: Offset,
     /// Next offset after those covered.
     pub to: Offset,
-    /// Prefix max before `from`.
+    /// The partition's maximum event time before `from`.
     pub max_before: Timestamp,
-    /// Prefix max before `to`.
+    /// The partition's maximum event time before `to`.
     pub max_after: Timestamp,
     /// Accounting of the interval.
     pub deltas: PartitionCounters,
@@ -26,7 +26,7 @@ pub struct Chunk {
 }
 
 impl Chunk {
-    /// The frame of a reader who reads a partition alone and for all: under no leader, of no generation.
+    /// Converts to a frame for use without the feed: it has all rows, and no leader epoch or generation.
     #[must_use]
     pub fn alone(self, partition: PartitionId) -> Frame {
         let Self { index, from, to, max_before, max_after, deltas, rows } = self;

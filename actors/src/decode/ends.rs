@@ -1,8 +1,7 @@
-//! Where the log ended at which instant, and so how old a state may be. Knows no log and no clock.
+//! Samples of the log's end offsets over time, which bound the staleness of a state.
 //!
-//! A state that covers the ends of one look holds everything that the log held when that look began: it lacks nothing
-//! older. So it is at most as stale as the newest such look is long ago. What is forgotten, or was never known, makes a state
-//! staler, never fresher.
+//! A state that covers the offsets of a sample contains every record appended before the sample began. Its staleness is
+//! therefore at most the age of the newest such sample. Dropped or missing samples can only overestimate staleness.
 
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::limits::LOG_LOOKS_MAX;
@@ -11,29 +10,28 @@ use featuregrid_protocol::time::Span;
 
 use crate::ports::Monotonic;
 
-/// One look at the ends of every partition there is.
+/// One sample of the end offsets of all partitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Look {
-    /// When it began.
+    /// When the query began.
     pub at: Monotonic,
-    /// Where each partition ended, then or a moment later; one that is not named was not there.
+    /// The end offsets at or shortly after that time. A missing partition did not exist.
     pub ends: OffsetVector,
 }
 
-/// The looks of a node at its log.
 #[derive(Clone, Debug, Default)]
 pub struct Ends {
-    /// In the order of their instants.
+    /// Oldest first.
     looks: Vec<Look>,
     /// The furthest end of each partition.
     furthest: OffsetVector,
 }
 
 impl Ends {
-    /// Takes a look that began after all that were taken before.
+    /// Adds a sample, which must be newer than all previous ones.
     pub fn take(&mut self, mut look: Look) {
         for (partition, end) in &mut look.ends.0 {
-            // It lost records, or is another log: no state is known to hold what it holds.
+            // The log was truncated or re-created, so no state is known to cover it.
             if *end < self.furthest.get(*partition) {
                 *end = Offset::MAX;
             }
@@ -45,7 +43,7 @@ impl Ends {
             _ => self.looks.push(look),
         }
         if self.looks.len() > LOG_LOOKS_MAX {
-            // Every second one of the older half: the further back, the further apart.
+            // Drop every second sample of the older half, so that older samples are sparser.
             let mut place = 0;
             self.looks.retain(|_| {
                 place += 1;
@@ -54,7 +52,7 @@ impl Ends {
         }
     }
 
-    /// How old a state at `v` may be as to these partitions; `None` where that is not known, and it may be of any age.
+    /// An upper bound on the staleness of a state at `v` for these partitions; `None` if unknown.
     pub fn staleness(
         &self,
         now: Monotonic,
@@ -65,7 +63,7 @@ impl Ends {
         self.looks.iter().rev().find(held).map(|look| now - look.at)
     }
 
-    /// What is kept, oldest first.
+    /// The retained samples, oldest first.
     #[must_use]
     pub fn looks(&self) -> &[Look] {
         &self.looks
@@ -74,7 +72,6 @@ impl Ends {
 
 #[cfg(test)]
 mod tests {
-    //! Never fresher than it is, whatever was forgotten; exact where a state is up to date.
     use proptest::prelude::*;
 
     use super::*;
@@ -85,7 +82,7 @@ mod tests {
         OffsetVector(PARTITIONS.into_iter().zip(ends).collect())
     }
 
-    /// What happens next: a record in one of the partitions, or a look that lasts so long; and how long that is after the last.
+    /// An append to a partition, or a sample with the given duration.
     #[derive(Clone, Debug)]
     enum Step {
         Append(usize),
@@ -102,9 +99,9 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_state_is_never_staler_than_it_says(steps in steps(), lacks in [0..200usize, 0..200usize]) {
+        fn staleness_is_never_underestimated(steps in steps(), lacks in [0..200usize, 0..200usize]) {
             let (mut now, mut ends) = (0, Ends::default());
-            // When each record was appended, and the last look began.
+            // The append time of each record, and the start of the last sample.
             let (mut log, mut looked): ([Vec<i64>; 2], _) = Default::default();
             for (pause, step) in steps {
                 now += pause;
@@ -133,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_that_got_shorter_makes_its_state_older_and_no_other() {
+    fn truncation_increases_staleness_of_that_partition_only() {
         let mut ends = Ends::default();
         ends.take(Look { at: Monotonic(10), ends: at([7, 7]) });
         for now in [20, 30] {
@@ -144,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_known_before_the_first_look_that_is_covered() {
+    fn staleness_is_unknown_until_a_sample_is_covered() {
         let mut ends = Ends::default();
         assert_eq!(ends.staleness(Monotonic(5), PARTITIONS.into_iter(), &at([0, 0])), None);
         ends.take(Look { at: Monotonic(5), ends: at([1, 0]) });

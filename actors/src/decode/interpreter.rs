@@ -1,7 +1,7 @@
-//! Walks one partition record by record: what each is, and what the prefix becomes. Knows no log client.
+//! Decodes one partition record by record: classifies each record, produces its rows and advances the position.
 //!
-//! Lateness is a function of the record and, by event time, of its partition's prefix alone: never of the wall clock, of other
-//! partitions or of definitions, so that every replay decides alike.
+//! Lateness depends only on the record and, with the event-time clock, on the earlier records of its partition. It
+//! never depends on the wall clock, other partitions or definitions, so every replay gives the same result.
 
 use std::sync::Arc;
 
@@ -19,36 +19,32 @@ use super::json::{Field, JsonDecoder};
 use super::project::{Event, Projection, Projector, WrongType};
 use super::typed::instant;
 
-/// A record as the log gives it.
+/// A raw record from the log.
 #[derive(Clone, Copy, Debug)]
 pub struct Record<'a> {
     /// Its offset; larger than that of every record before it, not always by one.
     pub offset: Offset,
     /// CreateTime or append time, as the topic keeps it.
     pub log_timestamp: Timestamp,
-    /// Bypasses lateness: a dead letter that somebody decided to replay.
+    /// Bypasses the lateness check; set for replayed dead letters.
     pub admit: bool,
     /// `None` is a tombstone.
     pub payload: Option<&'a [u8]>,
 }
 
-/// A record whose payload is fields already.
+/// A [`Record`] with its payload already parsed into fields.
 #[derive(Clone, Copy, Debug)]
 pub struct Fields<'a> {
-    /// As of a [`Record`].
     pub offset: Offset,
-    /// As of a [`Record`].
     pub log_timestamp: Timestamp,
-    /// As of a [`Record`].
     pub admit: bool,
-    /// `None` where there is none that can be read.
+    /// `None` if missing or unparsable.
     pub event_time: Option<Timestamp>,
-    /// The source's declared fields, one slot that is not looked at (that of the event time), and the event id where the
-    /// source declares one.
+    /// The source's declared fields, one ignored slot (the event time), and the event id if the source declares one.
     pub fields: &'a [Field<'a>],
 }
 
-/// What a source says about time, and how many fields it declares.
+/// The time settings of a source and its number of declared fields.
 #[derive(Clone, Copy, Debug)]
 struct Rules {
     fields: usize,
@@ -57,10 +53,10 @@ struct Rules {
     max_skew: Span,
 }
 
-/// What became of a record. Exactly one counter of the partition's accounting rises with it.
+/// The classification of a record. Each increments exactly one counter of the partition's accounting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// So many views took it.
+    /// Accepted by this many views.
     Routed(usize),
     /// No view's filter holds.
     Unmatched,
@@ -68,19 +64,19 @@ pub enum Outcome {
     Tombstone,
     /// Behind its source's clock by more than the allowed lateness.
     Late,
-    /// Of no use to anybody.
+    /// Unusable; becomes a dead letter.
     Dead(DeadReason),
 }
 
 impl Outcome {
-    /// Whether it passed the checks of time, so that what is late after it depends on it.
+    /// Whether the record passed the time checks, and so affects the lateness of later records.
     #[must_use]
     pub fn is_accepted(self) -> bool {
         matches!(self, Self::Routed(_) | Self::Unmatched | Self::Dead(DeadReason::Rejected))
     }
 }
 
-/// Why a record is dead; part of its dead letter.
+/// Why a record is dead-lettered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DeadReason {
     /// Larger than [`RECORD_BYTES_MAX`].
@@ -89,7 +85,7 @@ pub enum DeadReason {
     Undecodable,
     /// No event timestamp, or none that can be read.
     NoTimestamp,
-    /// Dated further ahead of its record than `max_skew`.
+    /// The event time exceeds the log timestamp by more than `max_skew`.
     Future,
     /// Every view that matches it rejects it: a null key or a field of the wrong type.
     Rejected,
@@ -112,7 +108,7 @@ impl DeadReason {
     }
 }
 
-/// One walk over one partition, live or in a replay.
+/// Decodes one partition, live or in a replay.
 #[derive(Debug)]
 pub struct Interpreter {
     partition: PartitionId,
@@ -146,7 +142,7 @@ impl Open {
 }
 
 impl Interpreter {
-    /// Starts a walk at `start`, never at an offset alone: the prefix max decides what is late (trace A5).
+    /// Starts at a full position, because the maximum event time determines lateness (trace A5).
     #[must_use]
     pub fn new(plan: Arc<Plan>, partition: PartitionId, start: PartitionPosition) -> Self {
         let (decoder, projectors) = compile(&plan, partition);
@@ -154,25 +150,24 @@ impl Interpreter {
         Self { partition, plan, decoder, projectors, position: start, open }
     }
 
-    /// The partition walked.
     #[must_use]
     pub fn partition(&self) -> PartitionId {
         self.partition
     }
 
-    /// Where the walk stands; the counters are those of the last cut.
+    /// The current position. Its counters are those of the last cut.
     #[must_use]
     pub fn position(&self) -> &PartitionPosition {
         &self.position
     }
 
-    /// What becomes of late records under the plan in force; they are counted in any case.
+    /// The policy for late records under the active plan; they are always counted.
     #[must_use]
     pub fn late_policy(&self) -> LatePolicy {
         self.plan.source(self.partition.source()).map_or_else(LatePolicy::default, |source| source.late_policy)
     }
 
-    /// As [`Self::new`], for who keeps the events themselves: records are judged, and no view makes rows of them.
+    /// Like [`Self::new`], but only classifies records and produces no rows. For callers that archive the events.
     #[must_use]
     pub fn without_views(plan: Arc<Plan>, partition: PartitionId, start: PartitionPosition) -> Self {
         let mut walk = Self::new(plan, partition, start);
@@ -181,19 +176,19 @@ impl Interpreter {
         walk
     }
 
-    /// Takes the next record. One at or before the last is ignored as if it had not come, because a log may deliver
-    /// a stretch again after a reconnect.
+    /// Processes the next record. Offsets that were already processed are ignored, because a log may redeliver records
+    /// after a reconnect.
     pub fn record(&mut self, record: &Record<'_>) -> Option<Outcome> {
         self.record_and_show(record, |_| {})
     }
 
-    /// The same, and shows what was read of it if it passed the checks of time: then it moves the prefix, whatever views
-    /// make of it.
+    /// Like [`Self::record`], and passes the parsed record to `show` if it passed the time checks, whether or not a
+    /// view accepts it.
     pub fn record_and_show(&mut self, record: &Record<'_>, show: impl FnOnce(&Fields<'_>)) -> Option<Outcome> {
         self.take(record.offset, |this| this.judge(record, show))
     }
 
-    /// The same for a record whose fields were read already, from columns instead of a payload.
+    /// Like [`Self::record`], for a record that was read from columns instead of a payload.
     pub fn event(&mut self, event: &Fields<'_>) -> Option<Outcome> {
         self.take(event.offset, |this| match (event.event_time, this.source()) {
             (Some(ts), source) => this.judge_event(source, event, ts),
@@ -241,7 +236,6 @@ impl Interpreter {
         outcome
     }
 
-    /// The rules of time of the partition's source.
     fn source(&self) -> Rules {
         let Some(source) = self.plan.source(self.partition.source()) else {
             unreachable!("{} is read under {}, which does not have its source", self.partition, self.plan.index)
@@ -292,7 +286,7 @@ impl Interpreter {
         }
     }
 
-    /// Says that nothing lies before `next` any more: markers, compacted records, the end of what was fetched.
+    /// Skips to `next`, past offsets without records: transaction markers, compacted records, the end of a fetch.
     pub fn advance_to(&mut self, next: Offset) {
         self.position.next = self.position.next.max(next);
     }
@@ -342,8 +336,8 @@ impl Interpreter {
     }
 }
 
-/// The declared fields of the partition's source in their slots, after them the event timestamp and, if it has one, the
-/// event id; its views.
+/// Builds the decoder and the view projectors of the partition's source. The slots are the declared fields, the event
+/// timestamp, and the event id if there is one.
 fn compile(plan: &Plan, partition: PartitionId) -> (JsonDecoder, Vec<Projector>) {
     let source = plan.source(partition.source());
     let fields = source.into_iter().flat_map(|source| &source.fields).map(|field| field.path.as_slice());
@@ -352,8 +346,7 @@ fn compile(plan: &Plan, partition: PartitionId) -> (JsonDecoder, Vec<Projector>)
     (JsonDecoder::new(fields.chain(timestamp).chain(id)), Projector::all(plan, partition.source()))
 }
 
-/// Text, or a number letter by letter as it is written; a record without an id has none. `max_before` is the prefix max
-/// before the record.
+/// The event id: text, or a number verbatim. `max_before` is the partition's maximum event time before the record.
 fn event_id(field: Option<&Field<'_>>, max_before: Timestamp) -> Result<Option<EventId>, WrongType> {
     match field {
         None | Some(Field::Missing | Field::Null) => Ok(None),

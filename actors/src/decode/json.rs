@@ -1,8 +1,9 @@
-//! JSON payloads to the fields a source declares, by path. Knows no type, no view and no time.
+//! Extracts the declared fields of a source from JSON payloads, by path.
 //!
-//! The whole payload is checked to be JSON, escapes and encoding included and whatever is declared, because a record
-//! that is decodable moves the prefix max and definitions must never change which records are late. But only declared paths are kept, as slices of the payload: a number
-//! stays the text it was written as and never passes through a float. Of repeated keys the last counts.
+//! The whole payload is validated, including escapes and encoding, regardless of the declared fields: a decodable
+//! record advances the partition's maximum event time, and definitions must never change which records are late. Only
+//! declared paths are extracted, as slices of the payload, so a number stays text and never passes through a float. If
+//! a key is repeated, the last value wins.
 
 mod surrogates;
 
@@ -15,12 +16,10 @@ use serde_json::value::RawValue;
 /// One field of one record.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Field<'a> {
-    /// The path leads nowhere.
+    /// The path does not exist.
     #[default]
     Missing,
-    /// JSON null.
     Null,
-    /// true or false.
     Bool(bool),
     /// A number, as written.
     Number(&'a str),
@@ -40,7 +39,7 @@ pub struct JsonDecoder {
 #[derive(Clone, Debug, Default)]
 struct Node {
     children: Vec<(String, Node)>,
-    /// Slots whose path ends here.
+    /// The slots of the paths that end here.
     leaves: Vec<usize>,
 }
 
@@ -65,13 +64,14 @@ impl JsonDecoder {
         Self { root, slots }
     }
 
-    /// Fills `fields`, one per slot; whether the payload is one JSON object and nothing else.
+    /// Fills `fields`, one per slot. Returns whether the payload is exactly one JSON object.
     pub fn decode<'a>(&self, payload: &'a [u8], fields: &mut Vec<Field<'a>>) -> bool {
         let Ok(text) = std::str::from_utf8(payload) else { return false };
         if payload.contains(&b'\\') && !surrogates::are_paired(text) {
             return false;
         }
-        // A number that no float holds stops the quick walk where an object was expected; it is no reason to refuse.
+        // The fast path fails on a number beyond the float range where an object was expected. Such a payload is valid,
+        // so retry on the slow path.
         self.walk(text, fields, false) || self.walk(text, fields, true)
     }
 
@@ -95,11 +95,11 @@ impl Node {
     }
 }
 
-/// Reads the value at an inner node: walks objects, passes over everything else.
+/// Reads the value at an inner node: descends into objects and skips other values.
 struct Inner<'n, 'f, 'a> {
     node: &'n Node,
     fields: &'f mut Vec<Field<'a>>,
-    /// Looks at the first letter of a value before it is walked.
+    /// The slow path: inspects the first byte of each value before descending.
     careful: bool,
     must_be_object: bool,
 }

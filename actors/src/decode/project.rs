@@ -1,7 +1,7 @@
-//! From fields to rows: each view's filter, keys and measures. Knows no time and no other record.
+//! Turns fields into rows by evaluating each view's filter, keys and measures.
 //!
-//! A view takes a record iff its `where` holds. A field of the wrong type in the filter, or, once it holds, a null key
-//! or a wrong type in a key, the event id or a measure, makes the view reject the record; other views still take it.
+//! A record matches a view if the view's `where` holds. The view rejects it if a filter field has the wrong type, or if
+//! it matches and has a null key or a wrong type in a key, the event id or a measure. Other views are not affected.
 
 use std::borrow::Cow;
 
@@ -17,12 +17,11 @@ use super::json::Field;
 use super::typed::{Cells, Needs};
 use crate::expression::{Cell, Filter, Inputs, Program};
 
-/// What a view made of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Projection {
     /// The filter does not hold.
     Unmatched,
-    /// It matches, or cannot be told, and the view cannot use it.
+    /// The record matches but is unusable, or the filter cannot be evaluated.
     Rejected,
     /// One row was appended.
     Row,
@@ -32,7 +31,7 @@ pub(super) enum Projection {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct WrongType;
 
-/// A record that is neither dead nor late, as every view sees it.
+/// A record that passed parsing and the time checks.
 #[derive(Debug)]
 pub(super) struct Event<'a> {
     /// By slot.
@@ -42,16 +41,16 @@ pub(super) struct Event<'a> {
     pub(super) id: Result<Option<EventId>, WrongType>,
 }
 
-/// One view, ready to run.
+/// A compiled view.
 #[derive(Clone, Debug)]
 pub(super) struct Projector {
     index: u16,
     id: ViewId,
-    /// What its expressions read; each is read once per record.
+    /// The inputs of its expressions; each is read once per record.
     inputs: Inputs,
     filter: Option<Condition>,
     keys: Vec<Part>,
-    /// The different filters of its measures; each is asked once per record.
+    /// The distinct filters of its measures; each is evaluated once per record.
     filters: Vec<Condition>,
     measures: Vec<Contribution>,
     key: Vec<u8>,
@@ -60,27 +59,25 @@ pub(super) struct Projector {
     texts: TextBuffer,
 }
 
-/// A filter and what it reads.
+/// A filter and its inputs.
 #[derive(Clone, Debug)]
 struct Condition {
     needs: Needs,
     filter: Filter,
 }
 
-/// A part of a key.
 #[derive(Clone, Debug)]
 enum Part {
     Field(Slot),
     Computed(Needs, Program),
 }
 
-/// What a measure takes of a row.
 #[derive(Clone, Debug)]
 struct Contribution {
     /// Index in [`Projector::filters`].
     filter: Option<usize>,
     value: Option<(Needs, Program)>,
-    /// By what its rows are compared.
+    /// The expression that ranks the rows.
     rank: Option<(Needs, Program)>,
 }
 
@@ -129,7 +126,7 @@ impl Projector {
         Self { index, id: view.id, inputs, filter, keys, filters, measures, key, answers, row, texts }
     }
 
-    /// Appends the view's row of a record, if it takes it.
+    /// Appends the view's row for a record, if the view accepts it.
     pub(super) fn project(&mut self, event: &Event<'_>, rows: &mut RowBatch) -> Projection {
         let mut cells = Cells::new(&self.inputs);
         match self.filter.as_ref().map_or(Ok(true), |filter| holds(filter, &self.inputs, &mut cells, event)) {
@@ -249,7 +246,7 @@ impl Projector {
     }
 }
 
-/// What stands beside a rank: a text, or the digits of a word; `None` where it is null, nothing in it where it is bad.
+/// The label stored with a rank: text, or the digits of an integer. `None` for null, `Some(None)` for a bad value.
 fn label(cell: Cell<'_>) -> Option<Option<Cow<'_, str>>> {
     match cell {
         Cell::Number(number) => Some(i64::try_from(number).ok().map(|number| number.to_string().into())),
@@ -260,7 +257,7 @@ fn label(cell: Cell<'_>) -> Option<Option<Cow<'_, str>>> {
     }
 }
 
-/// Whether a condition holds. Every field it names is read, so that a wrong type is seen whatever stands beside it.
+/// Evaluates a condition. All its fields are loaded first, so short-circuiting cannot hide a wrong type.
 fn holds<'r>(
     condition: &Condition,
     inputs: &Inputs,

@@ -1,7 +1,7 @@
-//! The fields that a view's expressions need, each read once per record as its type. Knows no expression's meaning.
+//! Converts the fields that a view's expressions use to typed cells, once per record.
 //!
-//! A field of the wrong type makes an expression unusable whatever stands beside it: so every field an expression names is
-//! read before it runs, and a wrong one is told.
+//! A field of the wrong type fails an expression regardless of its other operands, so all its fields are converted
+//! before it runs.
 
 use featuregrid_protocol::expression::{Expression, Type};
 use featuregrid_protocol::number::{Domain, Number};
@@ -17,7 +17,6 @@ use crate::expression::{Cell, Inputs, Row};
 pub(super) struct Needs(Vec<usize>);
 
 impl Needs {
-    /// The cells of an expression.
     pub(super) fn of(expression: &Expression, inputs: &mut Inputs) -> Self {
         Self(expression.inputs().into_iter().map(|(slot, of)| inputs.cell(slot, of)).collect())
     }
@@ -31,22 +30,21 @@ pub(super) struct Cells<'r> {
     read: SmallVec<[bool; STACKED]>,
 }
 
-/// Cells that need no allocation: more than most views have different fields.
+/// The number of cells stored without allocation; most views use fewer distinct fields.
 const STACKED: usize = 16;
 
 impl<'r> Cells<'r> {
-    /// Of a record of which nothing was read.
     #[inline]
     pub(super) fn new(inputs: &Inputs) -> Self {
         let count = inputs.cells().len();
-        // Grown where they stand: as wholes they would be copied here, unused room and all.
+        // Resize in place: moving finished vectors here would also copy their unused capacity.
         let mut cells = Self { cells: SmallVec::new(), read: SmallVec::new() };
         cells.cells.resize(count, Cell::Null);
         cells.read.resize(count, false);
         cells
     }
 
-    /// Reads what is needed and was not read before.
+    /// Converts the required cells that are not loaded yet.
     pub(super) fn load(&mut self, needs: &Needs, inputs: &Inputs, fields: &'r [Field<'_>]) -> Result<(), WrongType> {
         for cell in &needs.0 {
             if !self.read[*cell] {
@@ -64,7 +62,7 @@ impl<'r> Cells<'r> {
     }
 }
 
-/// A field as one of a type.
+/// Converts a field to the type `of`.
 fn typed<'r>(field: &'r Field<'_>, of: Type) -> Result<Cell<'r>, WrongType> {
     Ok(match (of, field) {
         (_, Field::Missing | Field::Null) => Cell::Null,
@@ -87,7 +85,7 @@ fn number(text: &str, domain: Domain) -> Result<Cell<'static>, WrongType> {
     }
 }
 
-/// RFC 3339 text or whole milliseconds since 1970, within the years that can be written.
+/// Parses RFC 3339 text or whole milliseconds since 1970, within the range of printable years.
 #[must_use]
 pub fn instant(field: &Field<'_>) -> Option<Timestamp> {
     match field {

@@ -1,4 +1,4 @@
-//! Classification by hand-made records, and that a walk can be cut and resumed anywhere.
+//! Tests of record classification and of resuming at any position.
 
 use proptest::prelude::*;
 
@@ -78,7 +78,7 @@ fn judge(walk: &mut Interpreter, offset: Offset, payload: &str) -> Outcome {
 }
 
 #[test]
-fn each_record_has_one_fate() {
+fn each_record_has_exactly_one_outcome() {
     let mut walk = start();
     let mut offset = 0;
     let mut next = |payload: &str| {
@@ -132,7 +132,7 @@ fn a_view_without_a_match_leaves_the_record_unmatched() {
 }
 
 #[test]
-fn an_id_is_text_or_a_number_and_rides_with_the_max_before_it() {
+fn event_id_is_text_or_number_and_carries_the_preceding_maximum() {
     let mut plan = Plan::clone(&plan());
     plan.sources[0].event_id = Some(vec!["meta".to_owned(), "id".to_owned()]);
     let mut walk = Interpreter::new(Arc::new(plan), PartitionId(0), PartitionPosition::start(0));
@@ -155,9 +155,9 @@ fn an_id_is_text_or_a_number_and_rides_with_the_max_before_it() {
 }
 
 proptest! {
-    /// One walk and two walks that hand over their position anywhere give the same rows, maxima and counters.
+    /// A second decoder that resumes at any position gives the same rows, maxima and counters as a single one.
     #[test]
-    fn a_walk_resumes_from_its_position(times in prop::collection::vec(0u32..40, 1..60), cut in 0usize..60) {
+    fn decoder_resumes_from_its_position(times in prop::collection::vec(0u32..40, 1..60), cut in 0usize..60) {
         let payloads: Vec<String> = times.iter().map(|t| format!(r#"{{"user":"u{}","t":{}}}"#, t % 3, t * 1000)).collect();
         let mut whole = start();
         let mut first = start();

@@ -1,7 +1,7 @@
-//! Escaped surrogates stand in pairs, or a text means nothing. Knows no field.
+//! Checks that escaped UTF-16 surrogates in JSON text are paired.
 
-/// Whether every `\ud800` to `\udbff` in valid JSON is followed by one of `\udc00` to `\udfff`, and none of those stands
-/// alone. What is not valid JSON may answer either way.
+/// Whether every `\ud800` to `\udbff` is followed by one of `\udc00` to `\udfff`, and none of the latter occurs alone.
+/// The result is unspecified for invalid JSON.
 pub(super) fn are_paired(json: &str) -> bool {
     let bytes = json.as_bytes();
     let mut at = 0;

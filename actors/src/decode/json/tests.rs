@@ -1,4 +1,4 @@
-//! Fields by path against a naive walk over a generic JSON tree.
+//! Tests of field extraction, compared with a lookup in a generic JSON tree.
 
 use proptest::prelude::*;
 use serde_json::Value;
@@ -27,7 +27,7 @@ fn numbers_stay_text_and_escapes_are_read() {
 }
 
 #[test]
-fn the_last_of_repeated_keys_counts_with_all_below_it() {
+fn last_repeated_key_replaces_the_whole_subtree() {
     let fields = decode(r#"{"b":{"c":1,"d":{"e":2}},"b":{"c":3}}"#).unwrap();
     assert_eq!(fields[1], Field::Number("3"));
     assert_eq!(fields[2], Field::Missing);
@@ -36,14 +36,14 @@ fn the_last_of_repeated_keys_counts_with_all_below_it() {
 }
 
 #[test]
-fn what_is_no_whole_object_is_refused() {
+fn payload_that_is_not_one_object_is_refused() {
     for payload in ["", "{", r#"{"a":1"#, r#"{"a":1}x"#, "[1]", "5", "null", r#"{"a":01}"#, r#"{"f":tru}"#, "\u{1}"] {
         assert_eq!(decode(payload), None, "{payload}");
     }
 }
 
 #[test]
-fn what_no_field_names_decides_as_much_as_what_one_does() {
+fn undeclared_fields_are_validated_too() {
     for payload in [
         r#"{"z":"\ud800"}"#,
         r#"{"z":"\ude00\ud83d"}"#,

@@ -1,5 +1,5 @@
-//! Decisions about durable state: when a range is made durable, whether by base or delta, what of the store is garbage, and
-//! how a range stands up again. Knows no store client; [`crate::ownership`] writes the manifest, [`crate::shard`] the pages.
+//! Snapshot policy: when a range is snapshotted ([`cadence`]), whether as a base or a delta ([`compaction`]), and how
+//! it is restored ([`mod@rebuild`]).
 
 pub mod cadence;
 pub mod compaction;

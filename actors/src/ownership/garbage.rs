@@ -1,14 +1,14 @@
-//! Removes parts that nothing refers to any more (PROTOCOLS C4). Knows not what a part holds.
+//! Deletes unreferenced snapshot parts (PROTOCOLS C4).
 //!
-//! Only the owner of a range collects its parts, and this is why none is missed that counts:
-//! - It lists first and reads the manifest after: what a manifest written in between refers to was uploaded after the listing, or is
-//!   in the manifest that is read.
-//! - A write of its own whose outcome is not certain may land later, so what it refers to is no garbage (trace C2). That is asked
-//!   between listing and reading: asked afterwards, a write that landed after the manifest was read, and is certain by now, would be
-//!   missed by both.
-//! - A write of anybody else rests on a version of the manifest that the owner's claim has replaced: it cannot land.
+//! Only the owner of a range collects its parts. No referenced part is deleted, because:
+//! - The owner lists the parts before it reads the manifest. A part of a manifest written in between was uploaded after
+//!   the listing, or is in the manifest that is read.
+//! - Its own pending write may land later, so the parts of that write are retained (trace C2). This is checked between
+//!   listing and reading: a later check would miss a write that completed after the manifest was read.
+//! - A write by any other node is conditional on a manifest version that the owner's claim has replaced, so it cannot
+//!   land.
 //!
-//! The age, by the store's own clock, is for those who still read what an older manifest named.
+//! The minimum age, measured by the store's clock, protects nodes that still read the parts of an older manifest.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -23,12 +23,11 @@ use super::control::participant::decoded;
 use crate::ports::gather::Gather;
 use crate::ports::{Key, ListOutcome, Monotonic, Prefix, RequestId, Requests, StoreReply, StoreRequest};
 
-/// How often is looked, and how old garbage is before it goes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pace {
-    /// From one look to the next.
+    /// The interval between collections.
     pub every: Span,
-    /// Parts that nothing refers to stay this long.
+    /// The minimum age of a part, since its upload, for deletion.
     pub age: Span,
 }
 
@@ -38,15 +37,14 @@ impl Default for Pace {
     }
 }
 
-/// What a range refers to beside its manifest.
+/// The local ownership state that garbage collection needs.
 pub trait Holdings {
     /// Whether the range is owned here.
     fn owns(&self, range: RangeId) -> bool;
-    /// Whether a write on its way may come to refer to this part.
+    /// Whether a pending write refers to this part.
     fn may_refer_to(&self, range: RangeId, name: &str) -> bool;
 }
 
-/// One node's collector.
 #[derive(Clone, Debug)]
 pub struct Collector {
     me: Incarnation,
@@ -64,13 +62,13 @@ enum Phase {
 }
 
 impl Collector {
-    /// Looks for the first time once a whole pause has passed.
+    /// The first collection starts after one interval.
     #[must_use]
     pub fn new(now: Monotonic, me: Incarnation, pace: Pace, requests: Requests) -> Self {
         Self { me, pace, requests, phase: Phase::Resting { until: now + pace.every } }
     }
 
-    /// Does what is due; to be called while the lease is valid.
+    /// Issues due requests. Call it only while the lease is valid.
     pub fn advance(&mut self, now: Monotonic, held: &dyn Holdings, out: &mut Vec<Effect>) {
         if let Some(next) = self.step(now, held, out) {
             self.phase = next;
@@ -97,7 +95,7 @@ impl Collector {
         }
     }
 
-    /// Takes a reply of the store; whether it was awaited.
+    /// Handles a store reply. Returns whether it belongs to a pending request.
     pub fn reply(&mut self, now: Monotonic, reply: &StoreReply, held: &dyn Holdings) -> bool {
         match (&mut self.phase, reply) {
             (Phase::Listing { listing, due }, StoreReply::List { id, outcome }) if *listing == Some(*id) => {
@@ -146,7 +144,7 @@ impl Collector {
                 }
                 Some(Phase::Removing { garbage, removing: BTreeSet::new() })
             }
-            // What was not removed is found again.
+            // Failed deletions are retried by the next collection.
             Phase::Removing { garbage, removing } => {
                 (garbage.is_empty() && removing.is_empty()).then_some(Phase::Resting { until: now + self.pace.every })
             }

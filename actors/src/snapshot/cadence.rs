@@ -1,11 +1,11 @@
-//! When which range is made durable. Knows neither page nor store; the shell says how each attempt ended.
+//! Schedules the snapshots of owned ranges. The caller reports the outcome of each attempt.
 //!
-//! What would be replayed after a crash is bounded by time and by records: a range is due once in an interval, and earlier
-//! where the log runs fast.
+//! The replay after a crash is bounded in time and records: a range is due once per interval, or earlier after a given
+//! number of records.
 //!
-//! Ranges take turns, spread over the interval, and at most [`WALKS_MAX`] at once: so copies of pages and parts on their way
-//! stay few, whatever the store does. One that failed is tried again soon; while the store is away those under way wait
-//! for it, and no other begins. Ranges without news need no turn of their own: the node's record moves all of them on at once.
+//! Snapshots are spread over the interval, and at most [`WALKS_MAX`] run at once, which bounds the memory for copied
+//! pages and pending parts. A failed snapshot is retried soon. While the store is unavailable, running snapshots wait
+//! and block new ones. Idle ranges need no snapshot: the node record advances all of them at once.
 
 use std::collections::BTreeMap;
 
@@ -15,61 +15,60 @@ use featuregrid_protocol::time::Span;
 
 use crate::ports::Monotonic;
 
-/// Intervals without a durable state after which somebody should look: one may be missed, and be tried again.
+/// Intervals without a snapshot before an alarm is raised; leaves room for a failure and its retry.
 const ALARM_INTERVALS: i64 = 3;
 
-/// The turns of the ranges that are owned here.
 #[derive(Clone, Debug)]
 pub struct Cadence {
     interval: Span,
-    /// Records of the log after which a range is due, whatever the time.
+    /// The number of log records after which a range is due regardless of time.
     records: u64,
     turns: BTreeMap<RangeId, Turn>,
     /// When the node's record is due.
     record_due: Monotonic,
-    /// Since when it is under way.
+    /// When the pending write of the node record started.
     recording: Option<Monotonic>,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Turn {
     due: Monotonic,
-    /// One that failed is not tried again before.
+    /// The earliest time for a retry after a failure.
     rests: Monotonic,
-    /// Since when one is under way.
+    /// When the running attempt started.
     begun: Option<Monotonic>,
-    /// When the state was taken that is durable, and how many records of the log had been applied then.
+    /// When the latest durable state was captured; `applied` is the record count at that time.
     durable: Monotonic,
     applied: u64,
-    /// As [`Turn::applied`] will be, if the attempt under way succeeds.
+    /// The value of [`Turn::applied`] if the running attempt succeeds.
     applied_next: u64,
 }
 
 impl Turn {
-    /// Nothing is left of what had been applied when it began; the next comes an interval later.
+    /// Completes an attempt and schedules the next one an interval later.
     fn done(&mut self, now: Monotonic, begun: Monotonic, interval: Span) {
         self.applied = self.applied_next;
-        // One that was brought forward does not push the next one back.
+        // After an early snapshot the interval counts from its start, not from its due time.
         self.due = now.max(self.due.min(begun) + interval);
     }
 }
 
-/// Instants for so many turns within the next interval, the last at its end.
+/// Evenly spaced times within the next interval, the last at its end.
 fn spread(now: Monotonic, interval: Span, turns: usize) -> impl Iterator<Item = Monotonic> {
     let apart = interval.0 / turns.max(1) as i64;
     (1..).map(move |place| now + Span(apart * place))
 }
 
 impl Cadence {
-    /// Nothing owned yet; each range is to be made durable once in an interval, and once in so many records.
+    /// Each range is due once per `interval` and once per `records` log records.
     #[must_use]
     pub fn new(interval: Span, records: u64) -> Self {
         Self { interval, records, turns: BTreeMap::new(), record_due: Monotonic::MIN, recording: None }
     }
 
-    /// These ranges are owned from now on, `applied` records into the log.
+    /// Adds newly owned ranges. `applied` is the number of log records applied so far.
     pub fn own(&mut self, now: Monotonic, applied: u64, ranges: impl ExactSizeIterator<Item = RangeId>) {
-        // Ranges come one by one while they move: those that are here do not wait for the last of them.
+        // Transferred ranges arrive one by one; they must not keep postponing the node record.
         if self.turns.is_empty() {
             self.record_due = now + self.interval;
         }
@@ -79,7 +78,7 @@ impl Cadence {
         }
     }
 
-    /// Another interval from now on; turns are spread over it anew.
+    /// Changes the interval and spreads the snapshots over it again.
     pub fn set_interval(&mut self, now: Monotonic, interval: Span) {
         (self.interval, self.record_due) = (interval, now + interval);
         for (due, turn) in spread(now, interval, self.turns.len()).zip(self.turns.values_mut()) {
@@ -87,19 +86,17 @@ impl Cadence {
         }
     }
 
-    /// A range is owned no more.
     pub fn disown(&mut self, range: RangeId) {
         self.turns.remove(&range);
     }
 
-    /// Every range is due now: somebody waits for it.
+    /// Makes all ranges and the node record due now.
     pub fn hurry(&mut self, now: Monotonic) {
         self.turns.values_mut().for_each(|turn| turn.due = turn.due.min(now));
         self.record_due = self.record_due.min(now);
     }
 
-    /// The range that is to be made durable next, if one is due: from here on it is under way. `applied` counts the
-    /// records of the log that were applied so far.
+    /// Returns the next due range and marks it as running. `applied` is the number of log records applied so far.
     pub fn begin(&mut self, now: Monotonic, applied: u64) -> Option<RangeId> {
         if self.under_way() >= WALKS_MAX {
             return None;
@@ -113,7 +110,7 @@ impl Cadence {
         Some(*range)
     }
 
-    /// An attempt ended; whether its state is durable.
+    /// Records the outcome of an attempt.
     pub fn ended(&mut self, now: Monotonic, range: RangeId, is_durable: bool) {
         let Some(turn) = self.turns.get_mut(&range) else { return };
         let Some(begun) = turn.begun.take() else { return };
@@ -126,7 +123,7 @@ impl Cadence {
         }
     }
 
-    /// A range had its turn, and no row had come to it: the record moves it on.
+    /// Ends an attempt for a range without new rows; the node record advances it.
     pub fn was_quiet(&mut self, now: Monotonic, range: RangeId) {
         if let Some(turn) = self.turns.get_mut(&range)
             && let Some(begun) = turn.begun.take()
@@ -135,7 +132,7 @@ impl Cadence {
         }
     }
 
-    /// Whether the node's record is due: from here on it is under way.
+    /// Returns whether the node record is due and, if so, marks its write as pending.
     pub fn begin_record(&mut self, now: Monotonic) -> bool {
         let begins = self.recording.is_none() && self.record_due <= now;
         if begins {
@@ -144,7 +141,7 @@ impl Cadence {
         begins
     }
 
-    /// The record stands, and with it these ranges as they were when it was begun; `None` where it does not.
+    /// Ends the write of the node record: `ranges` are durable as of its start. `None` means that it failed.
     pub fn recorded(&mut self, now: Monotonic, ranges: Option<&[RangeId]>) {
         let Some(begun) = self.recording.take() else { return };
         self.record_due = now + ranges.map_or(SNAPSHOT_RETRY_AFTER.min(self.interval), |_| self.interval);
@@ -155,19 +152,18 @@ impl Cadence {
         }
     }
 
-    /// How many are under way.
     #[must_use]
     pub fn under_way(&self) -> usize {
         self.turns.values().filter(|turn| turn.begun.is_some()).count()
     }
 
-    /// How old the oldest durable state is: so much would be replayed at least.
+    /// The age of the oldest durable state, a lower bound for the replay after a crash.
     #[must_use]
     pub fn oldest(&self, now: Monotonic) -> Span {
         self.turns.values().map(|turn| now - turn.durable).max().unwrap_or(Span(0))
     }
 
-    /// Whether some range has not become durable for so long that somebody should look.
+    /// Whether a range has had no snapshot for `ALARM_INTERVALS` intervals.
     #[must_use]
     pub fn is_alarming(&self, now: Monotonic) -> bool {
         self.oldest(now).0 > self.interval.0.saturating_mul(ALARM_INTERVALS)
@@ -176,7 +172,6 @@ impl Cadence {
 
 #[cfg(test)]
 mod tests {
-    //! Spread over the interval, few at once, tried again, and an alarm in time.
     use super::*;
 
     const INTERVAL: Span = Span::seconds(64);
@@ -186,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn turns_are_spread_over_the_interval() {
+    fn snapshots_are_spread_over_the_interval() {
         let mut cadence = Cadence::new(INTERVAL, u64::MAX);
         cadence.own(at(0), 0, RangeId::split_evenly(64).into_iter());
         let mut begun = Vec::new();
@@ -202,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn a_store_that_is_away_stops_new_attempts() {
+    fn unavailable_store_blocks_new_attempts() {
         let mut cadence = Cadence::new(INTERVAL, u64::MAX);
         cadence.own(at(0), 0, RangeId::split_evenly(16).into_iter());
         let begun: Vec<RangeId> = std::iter::from_fn(|| cadence.begin(at(100), 0)).collect();
@@ -225,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn ranges_without_news_are_as_old_as_the_record() {
+    fn idle_ranges_are_as_old_as_the_node_record() {
         let mut cadence = Cadence::new(INTERVAL, u64::MAX);
         let ranges = RangeId::split_evenly(2);
         cadence.own(at(0), 0, ranges.iter().copied());
@@ -238,14 +233,14 @@ mod tests {
         cadence.recorded(at(66), Some(&ranges));
         assert_eq!(cadence.oldest(at(66)), Span::seconds(2));
         assert!(!cadence.begin_record(at(129)) && cadence.begin_record(at(130)));
-        // What did not succeed is tried again soon, and makes nothing younger.
+        // A failed write is retried soon and does not reduce the age.
         cadence.recorded(at(131), None);
         assert_eq!(cadence.oldest(at(131)), Span::seconds(67));
         assert!(cadence.begin_record(at(132)));
     }
 
     #[test]
-    fn who_is_in_a_hurry_waits_for_no_turn() {
+    fn make_all_due_starts_snapshots_immediately() {
         let mut cadence = Cadence::new(INTERVAL, u64::MAX);
         cadence.own(at(0), 0, RangeId::split_evenly(2).into_iter());
         assert_eq!(cadence.begin(at(1), 0), None);
@@ -254,13 +249,13 @@ mod tests {
     }
 
     #[test]
-    fn a_fast_log_brings_turns_forward() {
+    fn record_limit_triggers_an_early_snapshot() {
         let mut cadence = Cadence::new(INTERVAL, 1_000);
         cadence.own(at(0), 500, RangeId::split_evenly(1).into_iter());
         assert_eq!(cadence.begin(at(1), 1_499), None);
         let range = cadence.begin(at(1), 1_500).unwrap();
         cadence.ended(at(2), range, false);
-        assert_eq!(cadence.begin(at(2), 2_000), None, "what failed rests");
+        assert_eq!(cadence.begin(at(2), 2_000), None, "a retry waits for the backoff");
         assert_eq!(cadence.begin(at(3), 2_000), Some(range));
         cadence.ended(at(4), range, true);
         assert_eq!((cadence.begin(at(4), 2_999), cadence.begin(at(4), 3_000)), (None, Some(range)));

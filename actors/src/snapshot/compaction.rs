@@ -1,13 +1,14 @@
-//! When deltas are given up for a new base. Knows no page: an owner holds the whole range, so it writes a base instead
-//! of merging parts.
+//! Decides when a new base replaces the deltas. The owner holds the whole range, so it writes a base instead of merging
+//! parts.
 
 use featuregrid_protocol::limits::DELTAS_MAX;
 use featuregrid_protocol::manifest::Part;
 
-/// Whether the next part must be a base: there is none yet, or restoring would read more from deltas than from the base.
+/// Whether the next part must be a base: there is none yet, there are too many deltas, or they are larger than the
+/// base.
 ///
-/// Deltas are worth at most one base: so a range's parts are at most twice its state, and what is written over time
-/// at most twice what changes, beside one base for each time its size has changed.
+/// This keeps the parts of a range at about twice its state, and the bytes written over time at about twice the
+/// changes, plus one base for each change of its size.
 #[must_use]
 pub fn base_is_due(parts: &[Part]) -> bool {
     let Some((base, deltas)) = parts.split_first() else { return true };
@@ -16,7 +17,6 @@ pub fn base_is_due(parts: &[Part]) -> bool {
 
 #[cfg(test)]
 mod tests {
-    //! No base, too many deltas, too large ones.
     use featuregrid_protocol::position::OffsetVector;
 
     use super::*;

@@ -1,4 +1,4 @@
-//! A range stands up from its manifest and the parts that it names. Knows not where they came from.
+//! Rebuilds a range in a shard from its manifest and parts.
 
 use std::sync::Arc;
 
@@ -10,15 +10,13 @@ use thiserror::Error;
 
 use crate::shard::{InstallError, RangeSnapshot, Shard};
 
-/// Why a range does not stand up. It is not in the shard, and nothing was written.
+/// Why a range could not be rebuilt. It was not added to the shard, and nothing was written.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum RebuildError {
     /// A part is damaged.
     #[error("part {name}: {error}; run `featuregrid snapshot verify`, and see node/RECOVERY.md")]
     Part {
-        /// The part's name.
         name: String,
-        /// What is wrong.
         error: PartError,
     },
     /// The parts do not fit together, or not with the control log.
@@ -26,11 +24,8 @@ pub enum RebuildError {
     Install(#[from] InstallError),
 }
 
-/// Puts the range of `manifest` into `shard` from its `parts`, in the manifest's order; it stands at the manifest's positions and
-/// index then. A range that was here is replaced.
-///
-/// # Errors
-/// See [`RebuildError`].
+/// Installs the range of `manifest` in `shard`, at the manifest's positions and index, replacing any existing state.
+/// `parts` must be in the manifest's order.
 pub fn rebuild(
     shard: &mut Shard,
     manifest: &Manifest,
@@ -49,7 +44,7 @@ pub fn rebuild(
         if let Some(plan) = plan(manifest.index) {
             shard.switch_range(manifest.range, plan);
         }
-        // A range without news advances in the manifest alone.
+        // The manifest of an idle range may be ahead of its parts.
         shard.stand_at(manifest.range, &manifest.positions);
     }
     Ok(())

@@ -1,4 +1,5 @@
-//! What goes: old parts of owned ranges that neither the manifest nor a write on its way refers to, and nothing else.
+//! Tests that only old parts of owned ranges are deleted, and only if neither the manifest nor a pending write refers
+//! to them.
 use std::sync::Arc;
 
 use featuregrid_protocol::ids::{ControlIndex, Epoch, Nonce};
@@ -13,7 +14,7 @@ use crate::ports::{GetOutcome, PutCondition};
 
 const PACE: Pace = Pace { every: Span::seconds(10), age: Span::seconds(60) };
 
-/// Owned ranges, by index, and the parts that writes on their way name.
+/// The indexes of the owned ranges, and the parts of pending writes.
 struct Held(BTreeSet<usize>, BTreeSet<String>);
 
 impl Holdings for Held {
@@ -45,7 +46,7 @@ fn at(seconds: i64) -> Monotonic {
 
 proptest! {
     #[test]
-    fn only_garbage_goes(
+    fn only_old_unreferenced_parts_are_deleted(
         // Of each part: range, whether old, whether in the manifest, whether a write names it.
         parts in prop::collection::vec((0usize..4, any::<bool>(), any::<bool>(), any::<bool>()), 0..40),
         owned in prop::collection::btree_set(0usize..4, 0..5),
@@ -62,7 +63,7 @@ proptest! {
         for range in &ranges {
             let named = parts.iter().enumerate().filter(|(_, part)| part.0 == range.index() && part.2);
             let named: Vec<String> = named.map(|(number, _)| name(number)).collect();
-            // Somebody else has taken some, and this node has not heard of it.
+            // Another node has claimed some ranges, unknown to this node.
             let owner = if taken.contains(&range.index()) { 7 } else { 1 };
             objects.put(at(0), &Key::Manifest(*range), bytes(&manifest(*range, owner, &named)), &PutCondition::Absent);
         }

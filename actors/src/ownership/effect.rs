@@ -1,5 +1,4 @@
-//! What a node is to do for protocols B and C, one documented variant each: read top to bottom it is the life of a
-//! node. Knows not how any of it is done.
+//! The effects of protocols B and C, listed in the order of a node's lifecycle.
 
 use std::sync::Arc;
 
@@ -14,130 +13,105 @@ use super::Message;
 use crate::ownership::Lapse;
 use crate::ports::{Key, StoreRequest};
 
-/// Performed by the shell in the order given. Where a variant names an answer, the machines wait for it.
+/// The caller executes effects in order. If a variant names a response, the engine waits for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// Ask the store; answered by `Steward::reply`.
+    /// Execute a store request and respond with `Steward::reply`.
     Store(StoreRequest),
-    /// Carry a message to the process of that life, or lose it.
+    /// Send a message to an incarnation; delivery is best effort.
     Send {
-        /// Whose.
         to: Incarnation,
-        /// What.
         message: Message,
     },
-    /// An object of the grid does not decode: a person has to look. What needs it waits, and is tried again.
+    /// A stored object is undecodable and needs an operator. The operation that depends on it is retried.
     Damaged {
-        /// Which.
         key: Key,
-        /// How.
         error: CodecError,
     },
 
-    /// The process lives as this incarnation now. Nothing is sent or applied yet.
+    /// The lease of this incarnation was created. Nothing may be sent or applied yet.
     Leased(Incarnation),
-    /// Drop every state that was folded without a lease, restore what is wanted from manifests, and answer with
+    /// Drop all state built without a lease, restore the required ranges from their manifests, and respond with
     /// `Steward::restored` (trace B7).
     Restore,
     /// Send, apply and serve from now on, but not past a hold.
     Run,
-    /// This life is over and never has effects again. To go on, begin a new one with a new steward; until that one
-    /// says [`Effect::Restore`], what is folded and served is provisional.
+    /// The lease is lost for good. Continuing requires a new engine; until that emits [`Effect::Restore`], applied and
+    /// served state is provisional.
     End(Lapse),
 
-    /// Stop sending and applying at once; when that is so, answer with `Steward::held` and the next offsets after all
-    /// that was sent or applied. Nothing may pass `Steward::limit` until the decision.
+    /// Stop sending and applying immediately, then respond with `Steward::held` and the next offsets after everything
+    /// sent or applied. Nothing may pass `Steward::limit` until the decision.
     Hold {
-        /// The entry that is prepared.
         index: ControlIndex,
     },
-    /// The entry is in force from `at` on: compile it, tell the [`History`](super::control::History), switch there.
-    /// Ends a hold for it.
+    /// The entry is in force from `at` on: compile it, add it to the [`History`](crate::control::History), and switch
+    /// at these offsets. Ends its hold.
     Activate {
-        /// What changes.
         entry: ControlEntry,
-        /// From these offsets on.
         at: OffsetVector,
     },
-    /// The number is a no-op. Ends a hold for it.
+    /// The entry was aborted. Ends its hold.
     Abort {
-        /// Which.
         index: ControlIndex,
     },
     /// This node's proposal ended, or will be tried again.
     Proposed {
-        /// Under which number.
         index: ControlIndex,
-        /// How.
         conclusion: Conclusion,
     },
 
-    /// Fold and serve a copy of this range: it is about to move here.
+    /// Maintain and serve a replica of this range, which is about to be transferred to this node.
     StandBy {
-        /// Which.
         range: RangeId,
     },
-    /// The move did not happen; the copy need not be kept.
+    /// The transfer was cancelled; the replica may be dropped.
     LeaveStandby {
-        /// Which.
         range: RangeId,
     },
-    /// The range is owned here. State behind the manifest's positions catches up or is restored before it is committed;
-    /// effects are allowed while `Steward::may_have_effects` says so.
+    /// This node now owns the range. State behind the manifest's positions must catch up or be restored before a
+    /// commit. Effects are allowed while `Steward::may_have_effects` is true.
     Promote {
-        /// Which.
         range: RangeId,
-        /// As it was claimed.
         manifest: Arc<Manifest>,
     },
-    /// Stop effects of this range and answer with `Steward::cut`: the state at the cut, which the successor begins with.
+    /// Stop the effects of this range and pass its final snapshot to `Steward::cut`.
     StopEffects {
-        /// Which.
         range: RangeId,
     },
-    /// The move was given up before the release; effects of this range go on.
+    /// The transfer was cancelled before the release; resume the effects of this range.
     ResumeEffects {
-        /// Which.
         range: RangeId,
     },
     /// State up to `v` is durable.
     Committed {
-        /// Which.
         range: RangeId,
-        /// Under which ownership.
         epoch: Epoch,
-        /// Up to here.
         v: OffsetVector,
     },
-    /// The node's record stands in its lease: up to where `Steward::manifest` has them, these ranges are durable.
+    /// The node record was stored in the lease: these ranges are durable up to their positions in `Steward::manifest`.
     Recorded {
-        /// Which.
         ranges: Vec<RangeId>,
     },
-    /// The range is not owned here any more; the copy folds and serves on as a standby until it is forgotten.
+    /// This node no longer owns the range. Its replica continues as a standby until [`Effect::Forget`].
     Demote {
-        /// Which.
         range: RangeId,
         /// The epoch that ended here.
         epoch: Epoch,
-        /// Who has it now, if that is known.
+        /// The new owner, if known.
         to: Option<Incarnation>,
     },
-    /// The move is done: effects of this range go on elsewhere.
+    /// The transfer is complete.
     Moved {
-        /// Which.
         range: RangeId,
-        /// Whose it is.
         to: Incarnation,
     },
-    /// Everybody had time to learn who has the range: the copy need not be kept.
+    /// All nodes have had time to learn the new owner; the replica may be dropped.
     Forget {
-        /// Which.
         range: RangeId,
     },
-    /// What `Steward::restore` asked for: the newest durable state.
+    /// The result of `Steward::restore`: the latest durable state.
     Restored {
-        /// Which.
         range: RangeId,
         /// `None` if the range was never claimed: it begins at genesis' offsets.
         manifest: Option<Arc<Manifest>>,
@@ -146,12 +120,10 @@ pub enum Effect {
     },
 }
 
-/// How a proposal ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Conclusion {
-    /// Decided.
     Decided(Decision),
-    /// Another proposal took the number, or came into force before: look at it, and propose again if it is still wanted.
+    /// Another proposal took the index or was activated first. Review it, and propose again if needed.
     Superseded,
     /// A range's manifest stores an older index than the one in force: its owner is behind, or there is none. It is
     /// tried again; an operator may override.

@@ -1,9 +1,11 @@
-//! One node's part in the protocols of control and ownership: starts a life, keeps its lease, follows the control log,
-//! claims, commits and moves ranges. Knows no store, no network, no clock and no state of a range; composes the machines of
-//! [`control`](super::control) and [`ownership`](crate::ownership) and decides nothing itself but their order.
+//! The ownership engine runs protocols B and C for one node: it starts an incarnation, renews its lease, follows the
+//! control log, and claims, commits and transfers ranges. It only sequences the state machines that implement these
+//! steps.
 //!
-//! The shell calls an input method with its monotonic time, performs the returned [`Effect`]s in order, and calls
-//! [`Steward::tick`] at least every 50 ms. Inputs are facts; nothing is asked twice; every late reply is dropped by its id.
+//! The caller invokes an input method with its monotonic time, executes the returned [`Effect`]s in order, and calls
+//! [`Steward::tick`] at least every 50 ms. Each effect is returned once, and late replies are dropped by their id.
+//!
+//! Parts: `start` (boot sequence), `turn` (input dispatch), `standing`, `holdings`, `effect` and `message`.
 
 mod holdings;
 mod standing;
@@ -30,23 +32,21 @@ use crate::ownership::{
 use crate::ports::gather::Gather;
 use crate::ports::{Monotonic, Nonces, Requests, StoreReply};
 
-/// Lanes of ranges, by their index; all other machines are numbered from [`LANES`] on.
+/// A range's state machine has this id plus the range index; all other machines are numbered from [`LANES`] on.
 const RANGE_LANES: u32 = 1 << 16;
 /// See [`RANGE_LANES`].
 const LANES: u32 = 1 << 17;
 
-/// Why a proposal was not taken. Nothing changed.
+/// Why a proposal was refused. Nothing changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum ProposeError {
-    /// The life has not begun, or is over.
     #[error("this node is not running; propose again when it is, or at another node")]
     NotRunning,
-    /// One at a time.
     #[error("this node is still working on another proposal; wait until it is done, or withdraw it")]
     Busy,
 }
 
-/// One life of a node. Begin a new steward, with a new seed, for the next.
+/// The engine of one incarnation. The next incarnation needs a new engine with a new seed.
 #[derive(Clone, Debug)]
 pub struct Steward {
     node: NodeId,
@@ -56,9 +56,9 @@ pub struct Steward {
     genesis: Option<ControlChange>,
     step: Step,
     achieved: Achieved,
-    /// The leases of earlier lives, being read.
+    /// The pending read of the leases of earlier incarnations.
     births: Option<(Gather, Requests)>,
-    /// Earlier lives to be fenced once this one runs.
+    /// Earlier incarnations to fence once this one is running.
     predecessors: Vec<Incarnation>,
     lease: Option<LeaseHolder>,
     participant: Option<Participant>,
@@ -68,31 +68,31 @@ pub struct Steward {
     tenures: Vec<Tenure>,
     v0: OffsetVector,
     takeovers: BTreeMap<Incarnation, Takeover>,
-    /// One more per death that was waited for.
+    /// Grows by one entry per completed takeover.
     cleared: Cleared,
-    /// Ranges that the node's record moves on once the lease carries it.
+    /// The idle ranges that the pending node record advances.
     standing: Option<Vec<RangeId>>,
     restores: BTreeMap<RangeId, Restore>,
     pace: Pace,
-    /// Once the life runs.
+    /// Created once the incarnation is running.
     collector: Option<Collector>,
     ended: Option<Lapse>,
-    /// What followed from a turn whose input was refused; the next one returns it.
+    /// The effects of a call that returned an error; the next call returns them.
     owed: Vec<Effect>,
 }
 
 #[derive(Clone, Debug)]
 struct Proposed {
     change: ControlChange,
-    /// The entry in force that the change was made for.
+    /// The active entry that the change is based on.
     after: ControlIndex,
     overridden: bool,
     due: Monotonic,
 }
 
 impl Steward {
-    /// Begins a life of `node`. `seed` is drawn at random by the shell: nonces and request ids are made of it. `genesis` is
-    /// what this node creates the grid with, should it be the first.
+    /// Starts an incarnation of `node`. `seed` must be random; nonces and request ids derive from it. `genesis`
+    /// initializes the cluster if the control log is empty.
     #[must_use]
     pub fn new(node: NodeId, seed: u64, genesis: Option<ControlChange>) -> Self {
         let mut steward = Self {
@@ -124,14 +124,13 @@ impl Steward {
         steward
     }
 
-    /// Looks for garbage at another pace than usual.
     #[must_use]
     pub fn collecting(mut self, pace: Pace) -> Self {
         self.pace = pace;
         self
     }
 
-    // What the steward says.
+    // Queries.
 
     /// The incarnation, once it is leased.
     #[must_use]
@@ -139,61 +138,58 @@ impl Steward {
         self.lease.as_ref().filter(|_| self.step > Step::Lease).map(LeaseHolder::holder)
     }
 
-    /// Where the life stands.
     #[must_use]
     pub fn step(&self) -> Step {
         self.step
     }
 
-    /// Whether it may send, apply and claim: it runs and is not over.
+    /// Whether the node may send, apply and claim: it has booted and has not lost its lease.
     #[must_use]
     pub fn is_running(&self) -> bool {
         self.step == Step::Running && self.ended.is_none()
     }
 
-    /// Why it is over.
+    /// Why the lease was lost, if it was.
     #[must_use]
     pub fn ended(&self) -> Option<Lapse> {
         self.ended
     }
 
-    /// Whether the lease allows effects at this instant.
+    /// Whether the lease is valid at `now`.
     #[must_use]
     pub fn is_leased(&self, now: Monotonic) -> bool {
         self.ended.is_none() && self.lease.as_ref().is_some_and(|lease| lease.is_valid(now))
     }
 
-    /// Whether an effect of this range may happen at this instant. To be asked right before each.
+    /// Whether effects for this range are allowed at `now`. Check it immediately before each effect.
     #[must_use]
     pub fn may_have_effects(&self, now: Monotonic, range: RangeId) -> bool {
         self.is_running() && self.is_leased(now) && self.tenure(range).is_some_and(Tenure::may_act)
     }
 
-    /// What this life is for a range.
     #[must_use]
     pub fn role(&self, range: RangeId) -> Role {
         self.tenure(range).filter(|_| self.is_running()).map_or(Role::None, Tenure::role)
     }
 
-    /// The manifest of a range that is owned here; its positions are where the range stands, by the node's record too.
+    /// The manifest of an owned range. Its positions include advances by the node record.
     #[must_use]
     pub fn manifest(&self, range: RangeId) -> Option<&Manifest> {
         self.tenure(range)?.manifest()
     }
 
-    /// Where a range has moved to from here, as readers are told.
+    /// The node that a range was transferred to, as a hint for reads.
     #[must_use]
     pub fn hint(&self, range: RangeId) -> Option<Incarnation> {
         self.tenure(range)?.hint()
     }
 
-    /// Everything known here about one range.
     #[must_use]
     pub fn tenure(&self, range: RangeId) -> Option<&Tenure> {
         self.tenures.get(range.index()).filter(|_| self.tenures.len() == 1 << range.bits)
     }
 
-    /// Every range of the grid, once genesis is known.
+    /// All ranges of the cluster; empty until genesis is known.
     #[must_use]
     pub fn ranges(&self) -> Vec<RangeId> {
         if self.tenures.is_empty() { Vec::new() } else { RangeId::split_evenly(self.tenures.len() as u32) }
@@ -211,14 +207,12 @@ impl Steward {
         self.participant.as_ref().and_then(Participant::held_by)
     }
 
-    // What the shell tells it.
+    // Inputs.
 
-    /// Time has passed.
     pub fn tick(&mut self, now: Monotonic) -> Vec<Effect> {
         self.turn(now, |_, _| {})
     }
 
-    /// The store answered.
     pub fn reply(&mut self, now: Monotonic, reply: &StoreReply) -> Vec<Effect> {
         self.turn(now, |steward, out| {
             if reply.id().life == steward.life {
@@ -227,24 +221,23 @@ impl Steward {
         })
     }
 
-    /// Another life sent a message.
     pub fn receive(&mut self, now: Monotonic, from: Incarnation, message: &Message) -> Vec<Effect> {
         self.turn(now, |steward, out| steward.take(now, from, message, out))
     }
 
-    /// A loop of the data path turned; without all three the lease is not renewed.
+    /// Records progress of a data path loop. The lease is renewed only if all three report.
     pub fn progressed(&mut self, what: Progress) {
         if let Some(lease) = &mut self.lease {
             lease.progressed(what);
         }
     }
 
-    /// Answers [`Effect::Restore`]: nothing that was folded without a lease is left.
+    /// Confirms [`Effect::Restore`]: all state built without a lease has been dropped.
     pub fn restored(&mut self, now: Monotonic) -> Vec<Effect> {
         self.turn(now, |steward, _| steward.achieved.restored = true)
     }
 
-    /// Answers [`Effect::Hold`]: nothing is sent or applied past these next offsets.
+    /// Confirms [`Effect::Hold`]: nothing is sent or applied past these next offsets.
     pub fn held(&mut self, now: Monotonic, index: ControlIndex, frontier: OffsetVector) -> Vec<Effect> {
         self.turn(now, |steward, out| {
             if let Some(participant) = &mut steward.participant {
@@ -262,11 +255,8 @@ impl Steward {
         })
     }
 
-    /// Brings a change into force, and tries again until that has happened, it is withdrawn, or another one came into force
-    /// first: a change is made for what it changes.
-    ///
-    /// # Errors
-    /// See [`ProposeError`].
+    /// Proposes a change and retries until it is activated, withdrawn or superseded. A change is valid only for the
+    /// definitions that it is based on.
     pub fn propose(
         &mut self,
         now: Monotonic,
@@ -283,12 +273,12 @@ impl Steward {
         Ok(self.tick(now))
     }
 
-    /// No further number is tried for the proposal; the one on its way ends as it will.
+    /// Stops retrying the proposal. An attempt in progress still runs to its end.
     pub fn withdraw(&mut self) {
         self.proposal = None;
     }
 
-    /// Placement wants these ranges here, and no others. Ranges of the living come by their owner's move only.
+    /// Sets the ranges that placement assigns to this node. Ranges with a live owner arrive only by transfer.
     pub fn wish(&mut self, now: Monotonic, ranges: &RangeSet) -> Vec<Effect> {
         let all = self.ranges();
         self.turn(now, |steward, _| {
@@ -298,17 +288,14 @@ impl Steward {
         })
     }
 
-    /// How far the copy of a range here is; asked for at least while the range moves.
+    /// Sets the next offsets of a local replica. Must be called at least during a transfer.
     pub fn applied(&mut self, range: RangeId, v: OffsetVector) {
         if let Some(tenure) = self.tenure_mut(range) {
             tenure.applied(v);
         }
     }
 
-    /// Begins a planned move of a range that is owned here.
-    ///
-    /// # Errors
-    /// See [`MoveError`].
+    /// Starts the transfer of an owned range.
     pub fn give(&mut self, now: Monotonic, range: RangeId, to: Incarnation) -> Result<Vec<Effect>, MoveError> {
         let mut result = Err(MoveError::NotOwner(range));
         let effects = self.turn(now, |steward, out| {
@@ -320,18 +307,12 @@ impl Steward {
         self.unless_refused(result, effects)
     }
 
-    /// Makes a state of an owned range durable.
-    ///
-    /// # Errors
-    /// See [`CommitError`].
+    /// Commits a snapshot of an owned range.
     pub fn commit(&mut self, now: Monotonic, range: RangeId, snapshot: Snapshot) -> Result<Vec<Effect>, CommitError> {
         self.commit_by(now, range, |tenure, with, out| tenure.commit(with, snapshot, out))
     }
 
-    /// Answers [`Effect::StopEffects`]: the state the successor begins with.
-    ///
-    /// # Errors
-    /// See [`CommitError`].
+    /// Responds to [`Effect::StopEffects`] with the final snapshot, from which the transfer target continues.
     pub fn cut(&mut self, now: Monotonic, range: RangeId, snapshot: Snapshot) -> Result<Vec<Effect>, CommitError> {
         self.commit_by(now, range, |tenure, with, out| tenure.cut(with, snapshot, out))
     }
@@ -344,14 +325,15 @@ impl Steward {
         })
     }
 
-    /// The detector suspects a life: its lease is watched, so that a takeover need not wait long.
+    /// Starts polling the lease of a suspected incarnation, which shortens a later takeover.
     pub fn suspect(&mut self, now: Monotonic, life: Incarnation) -> Vec<Effect> {
         self.turn(now, |steward, _| {
             steward.takeover(now, life);
         })
     }
 
-    /// The detector holds a life to be dead: its lease is fenced and waited out. To be repeated while the detector says so.
+    /// Fences a failed incarnation and waits for its lease to expire. Repeat the call while the failure detector
+    /// reports it as down.
     pub fn down(&mut self, now: Monotonic, life: Incarnation) -> Vec<Effect> {
         self.turn(now, |steward, _| {
             if let Some(takeover) = steward.takeover(now, life) {
@@ -360,7 +342,7 @@ impl Steward {
         })
     }
 
-    /// Gives the lease up. Every range was given away before, and nothing is done after.
+    /// Releases the lease. All ranges must have been transferred; the engine does nothing afterwards.
     pub fn leave(&mut self, now: Monotonic) -> Vec<Effect> {
         self.turn(now, |steward, out| {
             if let Some(lease) = &mut steward.lease {

@@ -1,61 +1,53 @@
-//! What nodes tell each other for protocols B and C. Each may be lost, doubled, late: every one is either repeated or a
-//! hint that saves time, and none is a fact about ownership (law 5). Knows no transport.
+//! The messages of protocols B and C. They may be lost, duplicated or delayed: each is either repeated or only a hint,
+//! and none decides ownership (law 5).
 
 use featuregrid_protocol::ids::{ControlIndex, Epoch};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::range::RangeId;
 use serde::{Deserialize, Serialize};
 
-/// From one life to another.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Message {
-    /// Coordinator to all: the entry or its decision stands in the control log, look now.
+    /// From the coordinator to all nodes: the entry or its decision was written, poll now.
     Look {
-        /// Which.
         index: ControlIndex,
     },
-    /// To the coordinator, repeated until the decision: what this node has sent or applied, and goes no further than.
+    /// To the coordinator, repeated until the decision: the offsets at which this node has stopped.
     Report {
-        /// The entry that holds it.
         index: ControlIndex,
         /// Next offsets; partitions not named are held at 0.
         frontier: OffsetVector,
     },
-    /// Owner to successor, repeated: become a standby of the range.
+    /// From transfer source to target, repeated: become a standby of the range.
     Prepare {
-        /// Which.
         range: RangeId,
-        /// The owner's.
+        /// The source's epoch.
         epoch: Epoch,
     },
-    /// Successor to owner, repeated: how far its copy is.
+    /// From target to source, repeated: the progress of its replica.
     CatchingUp {
-        /// Which.
         range: RangeId,
-        /// The owner's.
+        /// The source's epoch.
         epoch: Epoch,
-        /// The copy's next offsets.
+        /// The replica's next offsets.
         v: OffsetVector,
     },
-    /// Owner to successor, repeated: the range is released to you, claim it.
+    /// From source to target, repeated: the range is released, claim it.
     Released {
-        /// Which.
         range: RangeId,
-        /// The one that ended.
+        /// The epoch that ended.
         epoch: Epoch,
     },
-    /// Successor to former owner: it is claimed.
+    /// From target to source: the claim succeeded.
     Claimed {
-        /// Which.
         range: RangeId,
-        /// The successor's.
+        /// The target's epoch.
         epoch: Epoch,
     },
-    /// Owner to successor: the move is off.
+    /// From source to target: the transfer is cancelled.
     Cancelled {
-        /// Which.
         range: RangeId,
-        /// The owner's.
+        /// The source's epoch.
         epoch: Epoch,
     },
 }

@@ -1,4 +1,4 @@
-//! One random stream. Knows no world.
+//! A seeded random number generator.
 
 /// SplitMix64 of a seed.
 #[derive(Clone, Debug)]

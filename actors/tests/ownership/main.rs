@@ -1,5 +1,5 @@
-//! Stewards of a few nodes over a store that answers late, wrongly or not at all, with clocks that run at different rates,
-//! nodes that stall, die and come back: random worlds keep the invariants, and each rule that is switched off breaks them.
+//! Randomized tests of several ownership engines with an unreliable store, clock drift, stalls, crashes and restarts.
+//! The invariants must hold, and each mutation must violate them.
 
 #![expect(clippy::unwrap_used, reason = "a test stops where its world is damaged")]
 
@@ -12,7 +12,7 @@ use std::sync::{Mutex, PoisonError};
 
 use world::{Figures, World};
 
-/// A plant is chosen for the whole process: one world at a time.
+/// Mutations are process-wide, so tests must not run concurrently.
 static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
 
 fn run(seed: u64) -> (Figures, Vec<String>) {
@@ -38,10 +38,10 @@ fn random_worlds_keep_the_invariants() {
 
 #[cfg(feature = "plants")]
 #[test]
-fn rules_that_are_switched_off_are_missed() {
+fn every_mutation_causes_a_violation() {
     use featuregrid_protocol::mutations::{Plant, choose};
     let _one = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
-    // Clocks that are apart at the wrong moment (C8) are a scenario of the simulation: chance seldom brings them here.
+    // Trace C8 is left to a simulator scenario, because random runs seldom reach it.
     let plants = [
         Plant::B1HoldTimesOut,
         Plant::B2ReportsLargest,
@@ -61,7 +61,7 @@ fn rules_that_are_switched_off_are_missed() {
     for plant in plants {
         choose(Some(plant));
         let caught = (0..400).find_map(|seed| {
-            // A wrong rule may also trip an assertion of the machines.
+            // A mutation may also trip an assertion in a state machine.
             let run = std::panic::catch_unwind(|| run(seed).1.into_iter().next());
             run.unwrap_or(Some("panicked".to_owned())).map(|violation| (seed, violation))
         });

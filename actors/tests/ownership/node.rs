@@ -1,5 +1,5 @@
-//! A shell around one steward: folds offsets of the log instead of rows, remembers under which index. Knows the truth about
-//! nobody.
+//! A test node with one ownership engine. Instead of applying rows, it records which offsets it processed under which
+//! control index.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,11 +30,11 @@ pub(crate) struct Node {
     pub(crate) stretches: Vec<Stretch>,
     pub(crate) active: BTreeMap<ControlIndex, OffsetVector>,
     pub(crate) cutting: Vec<RangeId>,
-    /// Until this moment of the world nothing here moves.
+    /// The node is frozen until this simulated time.
     pub(crate) stalled_until: i64,
     /// Whether there is a process at all.
     pub(crate) alive: bool,
-    /// Holds to be answered.
+    /// A hold that is not confirmed yet.
     pub(crate) holding: Option<ControlIndex>,
 }
 
@@ -55,7 +55,7 @@ impl Node {
         }
     }
 
-    /// A new life: with the memory of the old one, or without.
+    /// Starts a new incarnation, with or without the previous one's state.
     pub(crate) fn reborn(&mut self, seed: u64, keeps_memory: bool) {
         self.steward = Steward::new(self.id, seed, None);
         self.cutting.clear();
@@ -81,7 +81,7 @@ impl Node {
         newest.map(|(index, _)| *index).unwrap_or_default()
     }
 
-    /// Reads on in the log of one partition, at most up to `end`.
+    /// Processes one partition, at most up to `end`.
     pub(crate) fn fold(&mut self, partition: PartitionId, end: Offset) {
         let from = self.next.get(partition);
         let end = self.steward.limit(partition).map_or(end, |limit| limit.min(end));
@@ -95,7 +95,7 @@ impl Node {
         }
     }
 
-    /// Takes over durable state, where it is ahead.
+    /// Adopts durable state where it is ahead.
     pub(crate) fn restore(&mut self, v: &OffsetVector, index: ControlIndex) {
         for (partition, to) in &v.0 {
             let from = self.next.get(*partition);

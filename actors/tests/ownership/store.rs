@@ -1,4 +1,4 @@
-//! The object store as it is, not as it answers: objects, versions, conditions. Checks what may never be written.
+//! The actual content of the test's object store. Checks the invariants of every manifest write.
 
 use featuregrid_actors::ports::objects::Objects;
 use featuregrid_actors::ports::{Key, Monotonic, PutOutcome, StoreReply, StoreRequest};
@@ -46,7 +46,7 @@ impl Store {
         reply
     }
 
-    /// Epochs rise by one, each has one owner, and what is durable never falls.
+    /// Epochs increase by one and have one owner each, and durable offsets never decrease.
     fn check(&mut self, range: RangeId, old: Option<Manifest>, next: &Manifest) {
         let Some(old) = old else {
             self.claims += 1;

@@ -1,4 +1,4 @@
-//! Time, faults and what must always hold. Knows no rule of the machines, only their promises.
+//! Simulated time, fault injection and invariant checks.
 
 use std::collections::BTreeMap;
 
@@ -18,11 +18,10 @@ const NODES: u32 = 3;
 const STEP: i64 = 20_000;
 const SECOND: i64 = 1_000_000;
 const END: i64 = 60 * SECOND;
-/// Faults end here: from then on the grid has to come to rest.
+/// Faults end at this time; afterwards the cluster must converge.
 const CALM: i64 = 42 * SECOND;
 const PARTITIONS: u32 = 3;
 
-/// What a run did.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Figures {
     pub(crate) claims: u64,
@@ -61,14 +60,14 @@ impl Figures {
 }
 
 enum Event {
-    /// Reaches the store; the fate of its answer was drawn.
+    /// A request reaches the store; `answers` is false if its reply is lost.
     Arrive {
         node: usize,
         seed: u64,
         request: StoreRequest,
         answers: bool,
     },
-    /// Reaches the node, if it is the same process.
+    /// A reply reaches the node, unless it has restarted.
     Answer {
         node: usize,
         seed: u64,
@@ -84,19 +83,20 @@ enum Event {
 pub(crate) struct World {
     now: i64,
     dice: Dice,
-    /// Every third world has a quick store and clocks as far apart as they may be: there the waits decide (trace C8).
+    /// Every third run has a fast store and maximum clock drift, so that safety depends on the lease timeouts (trace
+    /// C8).
     quick: bool,
     store: Store,
     nodes: Vec<Node>,
-    /// Which process of a node lives: answers to others are lost.
+    /// Identifies the current process of each node; replies to earlier processes are dropped.
     seeds: Vec<u64>,
     events: BTreeMap<(i64, u64), Event>,
     count: u64,
-    /// Next offset of each partition's log; partitions appear as time goes on.
+    /// The end offset of each partition; partitions are added over time.
     ends: Vec<u64>,
     actors: BTreeMap<(RangeId, Epoch), (usize, u64)>,
     decisions: BTreeMap<ControlIndex, Decision>,
-    /// The range's home, as placement wishes.
+    /// The node that placement prefers for each range.
     homes: BTreeMap<RangeId, usize>,
     pub(crate) figures: Figures,
     pub(crate) violations: Vec<String>,
@@ -239,7 +239,6 @@ impl World {
         }
     }
 
-    /// One step of one node.
     fn live(&mut self, node: usize) {
         let Node { alive, stalled_until, .. } = self.nodes[node];
         if !alive || stalled_until > self.now {
@@ -252,7 +251,7 @@ impl World {
         let effects = self.nodes[node].steward.tick(clock);
         self.perform(node, effects);
         if self.nodes[node].steward.ended().is_some() {
-            // The same process goes on: what it folds until its next life runs is provisional.
+            // The process continues; its state is provisional until the next incarnation runs.
             if self.dice.permille(50) {
                 self.figures.fenced += 1;
                 self.reborn(node, true);
@@ -265,7 +264,7 @@ impl World {
             let effects = self.nodes[node].steward.held(clock, index, frontier);
             self.perform(node, effects);
         }
-        // Provisional folding goes on until the new life restores; a node without memory has nothing to go on with.
+        // Provisional processing continues until the new incarnation restores, unless the node has lost its state.
         let running = self.nodes[node].steward.is_running();
         if running || !self.nodes[node].stretches.is_empty() {
             self.fold(node);
@@ -285,7 +284,7 @@ impl World {
         }
     }
 
-    /// What placement, detector and operator want of a running node.
+    /// Supplies the inputs of placement, failure detector and operator to a running node.
     fn decide(&mut self, node: usize) {
         let clock = self.nodes[node].clock(self.now);
         let all = RangeId::split_evenly(2);
@@ -335,14 +334,14 @@ impl World {
         }
     }
 
-    /// Where placement wants the range: at its home, or at the next node that seems to live.
+    /// The desired owner: the preferred node, or the next one that appears alive.
     fn home(&self, range: RangeId) -> usize {
         let home = self.homes.get(&range).copied().unwrap_or(0);
         let nodes = (home..home + self.nodes.len()).map(|node| node % self.nodes.len());
         nodes.into_iter().find(|node| !self.is_gone(*node)).unwrap_or(home)
     }
 
-    /// What the detector holds to be dead.
+    /// Whether the failure detector reports the node as down.
     fn is_gone(&self, node: usize) -> bool {
         !self.nodes[node].alive || self.nodes[node].stalled_until - self.now > 2 * SECOND
     }
@@ -429,7 +428,7 @@ impl World {
         }
     }
 
-    /// Everybody ends a hold with the same decision, and each activation is at or after the one before.
+    /// Checks that all nodes end a hold with the same decision, and that activation offsets never decrease.
     fn decided(&mut self, index: ControlIndex, decision: Decision) {
         if decision == Decision::Aborted {
             self.figures.aborts += 1;
@@ -449,7 +448,7 @@ impl World {
         }
     }
 
-    /// A request goes to the store, and something may happen on the way.
+    /// Sends a request to the store, with random faults.
     fn ask(&mut self, node: usize, request: StoreRequest) {
         let seed = self.seeds[node];
         let there = self.dice.between(1_000, if self.quick { 3_000 } else { 40_000 });
@@ -506,7 +505,7 @@ impl World {
             }
             let clock = self.nodes[node].clock(self.now);
             for range in RangeId::split_evenly(2) {
-                // A stalled node could wake this instant: what its clock allows, it would do.
+                // A stalled node could resume now and do anything that its clock allows.
                 if self.nodes[node].steward.may_have_effects(clock, range) {
                     self.acts(node, range);
                 }
@@ -534,7 +533,8 @@ impl World {
         }
     }
 
-    /// Nobody who runs has applied an offset at or after A under an older index; what a fenced life folds is provisional.
+    /// Checks that no running node applied an offset at or after A under an older index. The state of a fenced
+    /// incarnation is provisional and exempt.
     fn check_index(&mut self, node: usize) {
         let here = &self.nodes[node];
         let lease = here.incarnation().and_then(|life| self.store.read::<Lease>(&Key::Lease(life)));
@@ -552,7 +552,7 @@ impl World {
         }
     }
 
-    /// What is durable was not made under an older index than is in force there.
+    /// Checks that no snapshot covers offsets past an activation under an older index.
     fn check_durable(&mut self, range: RangeId) {
         let Some((v, made_under)) = self.store.durable(range) else { return };
         for (index, decision) in self.decisions.range(ControlIndex(made_under.0 + 1)..) {
@@ -564,7 +564,7 @@ impl World {
         }
     }
 
-    /// When faults have ended, every range has an owner and nobody is held.
+    /// Checks that, after the faults, every range has an owner and no node is held.
     fn check_rest(&mut self) {
         for node in 0..self.nodes.len() {
             if !self.nodes[node].steward.is_running() {

@@ -1,4 +1,4 @@
-//! What the ranges of a life refer to, for who removes garbage. Decides nothing.
+//! Exposes the owned ranges and their pending writes to the garbage collector.
 
 use featuregrid_protocol::range::RangeId;
 

@@ -1,5 +1,5 @@
-//! Ranges without news move on together, in the record that the node's lease carries (PROTOCOLS C5): no object is written for
-//! them. Knows no page; the shell says to which ranges no row came.
+//! Idle ranges advance their durable offsets in one batch, stored in the node record of the lease (PROTOCOLS C5). The
+//! caller determines which ranges are idle.
 
 use featuregrid_protocol::node_record::NodeRecord;
 use featuregrid_protocol::position::{OffsetVector, Positions, common, offsets};
@@ -10,29 +10,26 @@ use super::Steward;
 use crate::ownership::{Effect, Tenure};
 use crate::ports::Monotonic;
 
-/// Why no range moved on. What was durable still is.
+/// Why no range was advanced. Durable state is unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum StandError {
-    /// No effect without a valid lease.
     #[error("the lease of this node is not valid; try again when it is renewed")]
     NotLeased,
-    /// One record is on its way at a time.
+    /// Only one node record can be pending.
     #[error("the previous write of the lease is not finished; try again when it is")]
     Undecided,
-    /// The grid has so many partitions and views that a renewal would be too large.
+    /// There are so many partitions and views that the lease object would be too large.
     #[error("the offsets of all ranges are too large for the lease; commit the ranges one by one")]
     TooLarge,
 }
 
 impl Steward {
-    /// Moves ranges on to which no row came since their parts, with the next renewal of the lease; answered by
-    /// [`Effect::Recorded`]. `stands` says where their states stand.
+    /// Advances ranges that have no new rows since their last part, with the next lease renewal; confirmed by
+    /// [`Effect::Recorded`]. `stands` lists their current positions.
     ///
-    /// They go to what all of them have reached, so that one vector of offsets says where they stand. Who is behind what is
-    /// durable of others is still being rebuilt, and does not hold them up; a range whose manifest is being written waits.
-    ///
-    /// # Errors
-    /// See [`StandError`].
+    /// They advance to the positions that all of them have reached, so that one offset vector describes them. A range
+    /// behind the durable offsets of another is still being rebuilt and is skipped, as is a range with a pending
+    /// manifest write.
     pub fn stand(&mut self, now: Monotonic, stands: &[(RangeId, Positions)]) -> Result<(), StandError> {
         if !self.is_running() || !self.is_leased(now) {
             return Err(StandError::NotLeased);
@@ -67,7 +64,7 @@ impl Steward {
         Ok(())
     }
 
-    /// Says so once the record stands.
+    /// Emits [`Effect::Recorded`] once the node record is stored.
     pub(super) fn recorded(&mut self, out: &mut Vec<Effect>) {
         if self.standing.is_some() && self.lease.as_ref().is_some_and(|lease| lease.has_recorded()) {
             out.extend(self.standing.take().map(|ranges| Effect::Recorded { ranges }));

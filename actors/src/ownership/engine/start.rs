@@ -1,11 +1,11 @@
-//! The order in which a life begins. Knows not how any step is done.
+//! The boot sequence of an incarnation.
 //!
 //! ```text
 //! FindBoot -> Lease -> ReadControl -> RestoreManifests -> Running
 //! ```
-//! Each arrow is a rule: the lease is created before the control log is read, so that a coordinator either waits for this
-//! node or has created its entry before (B3, trace B4); what was folded without a lease is dropped before this life sends,
-//! applies or claims anything (B6, trace B7).
+//! The order matters. The lease is created before the control log is read, so that a coordinator either waits for this
+//! node or has already created its entry (PROTOCOLS B3, trace B4). State built without a lease is dropped before the
+//! node sends, applies or claims anything (PROTOCOLS B6, trace B7).
 
 use std::collections::BTreeMap;
 
@@ -18,31 +18,29 @@ use crate::ownership::control::participant::decoded;
 use crate::ports::gather::Gathered;
 use crate::ports::{Etag, Key};
 
-/// Where a life stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Step {
-    /// Lists the leases of the node's earlier lives.
+    /// Lists the leases of the node's earlier incarnations.
     FindBoot,
     /// Creates the lease of this one.
     Lease,
     /// Reads the control log to its end, or to an entry that holds the node.
     ReadControl,
-    /// The shell drops what it folded without a lease, and restores what it wants.
+    /// The caller drops state built without a lease and restores the required ranges.
     RestoreManifests,
     /// May claim, send and apply.
     Running,
 }
 
-/// What was achieved.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Achieved {
-    /// The number of this life is chosen.
+    /// The incarnation number is chosen.
     pub chosen: bool,
     /// Its lease exists.
     pub leased: bool,
-    /// The log was read to its end.
+    /// The control log was read to its end.
     pub caught_up: bool,
-    /// The shell has dropped provisional state.
+    /// The caller has dropped provisional state.
     pub restored: bool,
 }
 
@@ -61,19 +59,18 @@ impl Step {
     }
 }
 
-/// Which life this is, judged by the leases of the earlier ones.
+/// The new incarnation, derived from the leases of the earlier ones.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Birth {
-    /// Its incarnation: larger than every earlier one.
+    /// Greater than all earlier incarnations of the node.
     pub me: Incarnation,
-    /// Earlier lives that nobody fenced yet: this one does, like any successor.
+    /// Earlier incarnations that still have to be fenced.
     pub predecessors: Vec<Incarnation>,
-    /// A lease to go on with: only under the plant of trace C9.
+    /// An existing lease to continue; only under the mutation of trace C9.
     pub adopt: Option<(Lease, Etag)>,
 }
 
 impl Birth {
-    /// Chooses.
     #[must_use]
     pub fn choose(node: NodeId, leases: &Gathered, out: &mut Vec<Effect>) -> Self {
         let mut lives: BTreeMap<Incarnation, Option<(Lease, Etag)>> = BTreeMap::new();

@@ -1,5 +1,5 @@
-//! A node that owns all ranges, and a store that answers at once: ranges without news move on with the lease, and what time
-//! asks for is asked for whatever else is refused.
+//! Tests of an engine that owns all ranges: idle ranges advance with the lease, and due effects survive a refused
+//! input.
 use featuregrid_protocol::control::ControlChange;
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::lease::Lease;
@@ -59,7 +59,7 @@ impl Script {
         self.steward.stand(self.now, &stands)
     }
 
-    /// Turns until the record stands: the ranges it moved on, by index.
+    /// Ticks until the node record is stored; returns the indexes of the advanced ranges.
     fn recorded(&mut self) -> Vec<usize> {
         for _ in 0..10 {
             let seen = self.turn();
@@ -72,7 +72,7 @@ impl Script {
         panic!("no renewal carried it");
     }
 
-    /// Where ranges stand by the store alone, as a successor would find them.
+    /// The offsets of the ranges as a successor would read them from the store.
     fn stored(&self) -> Vec<OffsetVector> {
         let lease: Lease = self.shelf.read(&Key::Lease(Incarnation { node: NodeId(1), boot: 1 })).unwrap();
         let ranges = self.steward.ranges().into_iter();
@@ -86,35 +86,35 @@ impl Script {
 }
 
 #[test]
-fn they_go_to_what_all_of_them_have_reached() {
+fn idle_ranges_advance_to_their_common_positions() {
     let mut script = Script::owning();
     assert_eq!(script.stand(&[(0, &[(0, 20), (1, 9)]), (2, &[(0, 21), (1, 8)])]), Ok(()));
     assert_eq!(script.stand(&[]), Err(StandError::Undecided));
     assert_eq!(script.recorded(), [0, 2]);
     let (begin, moved) = (v(&[(0, 5), (1, 5)]), v(&[(0, 20), (1, 8)]));
     assert_eq!(script.stored(), [moved.clone(), begin.clone(), moved.clone(), begin.clone()]);
-    // One that is still being rebuilt holds nobody up, and what was said of others stays said.
+    // A range that is still being rebuilt is skipped, and earlier entries of the record are preserved.
     assert_eq!(script.stand(&[(0, &[(0, 30), (1, 30)]), (1, &[(0, 6), (1, 6)])]), Ok(()));
     assert_eq!(script.recorded(), [0]);
     assert_eq!(script.stored(), [v(&[(0, 30), (1, 30)]), begin.clone(), moved, begin]);
 }
 
 #[test]
-fn without_a_lease_nothing_moves_on() {
+fn idle_ranges_do_not_advance_without_a_lease() {
     let mut script = Script::owning();
     script.now = script.now + Span::seconds(3);
     assert_eq!(script.stand(&[(0, &[(0, 20)])]), Err(StandError::NotLeased));
 }
 
 #[test]
-fn what_is_due_is_asked_for_in_spite_of_a_refusal() {
+fn due_effects_survive_a_refused_input() {
     let mut script = Script::owning();
     let (range, now) = (script.steward.ranges()[0], script.now + Span::seconds(1));
     let (positions, part) = (Positions::new(), [][..].into());
     let snapshot = Snapshot { positions, index: ControlIndex(0), since: None, part };
     [Progress::Reader, Progress::Fold, Progress::Disk].into_iter().for_each(|what| script.steward.progressed(what));
     assert!(matches!(script.steward.commit(now, range, snapshot), Err(CommitError::Behind { .. })));
-    // The lease was to be renewed in that very moment.
+    // The lease renewal was due during the refused call.
     let asked = requests(&script.steward.tick(now));
     assert!(asked.iter().any(|request| matches!(request, StoreRequest::Put { key: Key::Lease(_), .. })), "{asked:?}");
 }

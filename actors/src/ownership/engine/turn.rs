@@ -1,5 +1,4 @@
-//! One turn of the steward: an input, then everything that follows from it. Knows no rule of any machine, only who waits
-//! for whom.
+//! Dispatches one input of the engine, then advances all state machines in dependency order.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +17,7 @@ use crate::ports::gather::Gather;
 use crate::ports::{Monotonic, Nonces, Prefix, Requests, StoreReply};
 
 impl Steward {
-    /// An input, and what follows from it. A life that is over does nothing.
+    /// Processes an input and returns the resulting effects. Inputs are ignored once the lease is lost.
     pub(super) fn turn(&mut self, now: Monotonic, input: impl FnOnce(&mut Self, &mut Vec<Effect>)) -> Vec<Effect> {
         let mut out = std::mem::take(&mut self.owed);
         if self.ended.is_some() {
@@ -34,7 +33,7 @@ impl Steward {
         out
     }
 
-    /// A message to this very life does not leave the node.
+    /// Removes the next message addressed to this incarnation, for local delivery.
     fn to_self(&self, out: &mut Vec<Effect>) -> Option<Message> {
         let me = self.incarnation()?;
         let at = out.iter().position(|effect| matches!(effect, Effect::Send { to, .. } if *to == me))?;
@@ -44,7 +43,7 @@ impl Steward {
         }
     }
 
-    /// Ids and nonces of a new machine.
+    /// The request id allocator for a new state machine.
     pub(super) fn lane(&mut self) -> Requests {
         self.lanes += 1;
         Requests::new(self.life, self.lanes)
@@ -65,7 +64,7 @@ impl Steward {
         self.tenures.get_mut(range.index()).filter(|_| all == 1 << range.bits)
     }
 
-    /// Lends a range what all ranges have in common.
+    /// Calls `act` with the state of a range and the node-wide context.
     pub(super) fn with<T>(
         &mut self,
         now: Monotonic,
@@ -94,7 +93,7 @@ impl Steward {
         self.unless_refused(result, effects)
     }
 
-    /// An input may be refused, but time has passed: what followed from that is not lost with it.
+    /// If the input was refused, defers the effects to the next call, so that those of timers are not lost.
     pub(super) fn unless_refused<E>(&mut self, result: Result<(), E>, effects: Vec<Effect>) -> Result<Vec<Effect>, E> {
         match result {
             Ok(()) => Ok(effects),
@@ -105,7 +104,7 @@ impl Steward {
         }
     }
 
-    /// The takeover of a life; none of one's own, and none of who is known to act no more.
+    /// Returns or starts the takeover of an incarnation; `None` for the own one and for those known to have stopped.
     pub(super) fn takeover(&mut self, now: Monotonic, life: Incarnation) -> Option<&mut Takeover> {
         if Some(life) == self.incarnation() || self.cleared.contains_key(&life) {
             return None;
@@ -124,7 +123,7 @@ impl Steward {
         active.map(|(index, _)| *index).unwrap_or_default()
     }
 
-    /// Finds the machine that asked.
+    /// Routes a reply to the state machine that sent the request.
     pub(super) fn route(&mut self, now: Monotonic, reply: &StoreReply, out: &mut Vec<Effect>) {
         let lane = reply.id().lane;
         if (RANGE_LANES..LANES).contains(&lane) {
@@ -168,7 +167,6 @@ impl Steward {
         }
     }
 
-    /// Everything that is due.
     fn advance(&mut self, now: Monotonic, out: &mut Vec<Effect>) {
         self.begin(now, out);
         if let Some(lease) = &mut self.lease {
@@ -196,7 +194,7 @@ impl Steward {
         }
     }
 
-    /// Takes the steps of a beginning life.
+    /// Advances the boot sequence.
     fn begin(&mut self, now: Monotonic, out: &mut Vec<Effect>) {
         if let Some((births, requests)) = &mut self.births {
             out.extend(births.poll(now, requests).into_iter().map(Effect::Store));
@@ -239,7 +237,7 @@ impl Steward {
         self.participant = Some(Participant::new(me, self.lane(), genesis));
     }
 
-    /// Genesis says how many ranges there are.
+    /// Creates the per-range state once genesis is known.
     fn know_grid(&mut self) {
         let grid = self.participant.as_ref().and_then(|participant| participant.grid()).cloned();
         let (Some((ranges, v0)), Some(me), true) = (grid, self.incarnation(), self.tenures.is_empty()) else { return };
@@ -262,7 +260,7 @@ impl Steward {
         if self.coordinator.is_none()
             && let Some(proposed) = self.proposal.take_if(|proposed| proposed.after < index)
         {
-            // It was made for definitions that are not in force any more.
+            // The proposal is based on outdated definitions.
             let index = ControlIndex(proposed.after.0 + 1);
             out.push(Effect::Proposed { index, conclusion: Conclusion::Superseded });
         }
@@ -310,7 +308,7 @@ impl Steward {
         let blocking: BTreeSet<Incarnation> = self.tenures.iter().filter_map(Tenure::blocked_by).collect();
         for life in blocking {
             let Some(takeover) = self.takeover(now, life) else { continue };
-            // Somebody else may have fenced it. A node's earlier life is dead: nobody has to say so.
+            // Another node may have fenced it. This node's own earlier incarnations need no failure report.
             if life.node == me.node && life.boot < me.boot {
                 takeover.replaced(now);
             }
@@ -328,7 +326,7 @@ impl Steward {
 
     fn lapsed(&mut self, now: Monotonic, lapse: Lapse, out: &mut Vec<Effect>) {
         if self.step == Step::Lease {
-            // Another process was faster with this number.
+            // Another process took this incarnation number first.
             self.lease = None;
             self.find_boot();
             self.begin(now, out);

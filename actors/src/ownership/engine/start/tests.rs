@@ -1,4 +1,4 @@
-//! The order of the steps, and which life begins; the traces B7 and C9.
+//! Tests of the boot sequence and the choice of the incarnation, including traces B7 and C9.
 use std::sync::Arc;
 
 use featuregrid_protocol::ids::Nonce;
@@ -25,12 +25,12 @@ fn every_step_waits_for_the_one_before() {
     assert_eq!(Step::FindBoot.next(Achieved { chosen: false, ..all }), None);
     assert_eq!(Step::Lease.next(Achieved { leased: false, ..all }), None);
     assert_eq!(Step::ReadControl.next(Achieved { caught_up: false, ..all }), None);
-    // B7: what was folded without a lease is dropped before anything is sent, applied or claimed.
+    // B7: state built without a lease is dropped before anything is sent, applied or claimed.
     assert_eq!(Step::RestoreManifests.next(Achieved { restored: false, ..all }), None);
 }
 
 #[test]
-fn c9_a_restarted_node_is_a_new_life_and_its_predecessor_a_victim() {
+fn c9_restart_uses_a_new_incarnation_and_fences_active_predecessors() {
     let before = leases(&[(1, LeaseState::Fenced), (2, LeaseState::Active), (3, LeaseState::Released)]);
     let birth = Birth::choose(NodeId(1), &before, &mut Vec::new());
     assert_eq!(birth, Birth { me: life(1, 4), predecessors: vec![life(1, 2)], adopt: None });

@@ -1,11 +1,10 @@
-//! Behaviour of featuregrid, pure and synchronous: time and input are arguments, effects are results.
-//! Knows no clock, socket, disk, thread or random number.
+//! The decision logic of featuregrid. Except for `host`, this crate is pure and synchronous: it takes time and input as
+//! arguments, returns effects, and uses no clock, socket, disk, thread or random number source.
 //!
-//! Reading order is the way of an event: [`decode`] makes rows of records with what [`expression`] compiles, [`feed`] carries them in frames,
-//! [`shard`] applies each event id once ([`dedup`]) and finds the [`entity`], whose [`window`] ladders hold [`aggregate`]
-//! cells. Beside it stand the two protocols that move meaning and responsibility: [`ownership::control`] and [`ownership`], which
-//! [`ownership::engine`] runs for one node, as [`ownership::placement`] wishes. [`training`] answers of the past what [`shard`] answers now,
-//! from the events that [`history`] keeps. [`ports`] are the words they have for the store.
+//! The path of an event: [`reader`] turns records into rows with programs from [`expression`], [`feed`] carries them in
+//! frames, and [`shard`] drops duplicates ([`dedup`]) and updates the [`entity`], its [`window`] ladders and their
+//! [`aggregate`] cells. [`ownership`] contains leases, range ownership, placement and the control log. [`training`]
+//! computes past values from the events that [`historian`] archives. [`ports`] defines the object store interface.
 
 pub mod ports;
 pub mod expression;

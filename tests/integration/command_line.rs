@@ -1,4 +1,4 @@
-//! What people type around a node: settings and where they come from, simulated records, answers when nobody is there.
+//! Tests of the command line: settings and their sources, generated records, and errors when no node is reachable.
 
 use std::time::{Duration, Instant};
 
@@ -8,8 +8,8 @@ const IOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../node/lab/src/demo/iot
 const IOT_TEXT: &str = include_str!("../../node/lab/src/demo/iot.yaml");
 
 #[test]
-fn a_port_that_is_named_must_be_free_and_a_default_one_need_not() {
-    // Taken by us, or by somebody else already.
+fn explicit_port_must_be_free_but_default_port_need_not() {
+    // If binding fails, the port is already in use, which serves the test as well.
     let _held = ["127.0.0.1:6566", "127.0.0.1:9464"].map(std::net::TcpListener::bind);
     let scratch = Scratch::new();
     let definitions = concat!(env!("CARGO_MANIFEST_DIR"), "/accept/prefix.yaml");
@@ -46,7 +46,7 @@ fn serve_reports_a_taken_port_without_a_panic() {
 }
 
 #[test]
-fn a_doctor_names_what_a_node_would_lack() {
+fn doctor_reports_missing_prerequisites() {
     let scratch = Scratch::new();
     let definitions = scratch.write("definitions.yaml", &IOT_TEXT.replace("topic: ", "topic: nobody-made-"));
     let of = |arguments: &[&str]| Run::of(&[&["doctor", "-o", "json", "--definitions"], arguments].concat());
@@ -61,7 +61,7 @@ fn a_doctor_names_what_a_node_would_lack() {
 }
 
 #[test]
-fn every_setting_says_where_it_comes_from() {
+fn config_show_reports_the_source_of_each_setting() {
     let scratch = Scratch::new();
     let file = scratch.write("grid.yaml", "node:\n  ranges: 64\nserve:\n  listen: 127.0.0.1:7999\n");
     let show = ["config", "show", "--effective", "--config", &file];
@@ -71,7 +71,7 @@ fn every_setting_says_where_it_comes_from() {
     assert_eq!(report["serve.listen"]["from"], "flag --listen", "{report}");
     assert_eq!(report["node.memory_budget"]["from"], "default", "{report}");
 
-    // What is printed without --effective is a configuration file, and says what is so already.
+    // Without --effective the output is a configuration file with the default values.
     let reference = Run::of(&["config", "show"]);
     let file = scratch.write("reference.yaml", &reference.stdout);
     let run = Run::of(&["config", "show", "--effective", "--config", &file, "-o", "json"]).report();
@@ -79,7 +79,7 @@ fn every_setting_says_where_it_comes_from() {
 }
 
 #[test]
-fn a_wrong_setting_is_named_with_its_place() {
+fn unknown_setting_is_reported_with_its_location() {
     let scratch = Scratch::new();
     let file = scratch.write("grid.yaml", "node:\n  rangs: 64\n");
     let run = Run::of(&["serve", "--config", &file]);
@@ -92,7 +92,7 @@ fn a_wrong_setting_is_named_with_its_place() {
 }
 
 #[test]
-fn nobody_there_is_said_with_a_way_out() {
+fn unreachable_node_error_suggests_serve() {
     for command in [&["get", "v", "k=1"][..], &["status"], &["actor", "show", "k=1"], &["dlq", "ls"]] {
         let run = Run::of(&[command, &["--address", "127.0.0.1:9"]].concat());
         assert_eq!(run.code, Some(1), "{command:?}");
@@ -101,7 +101,7 @@ fn nobody_there_is_said_with_a_way_out() {
 }
 
 #[test]
-fn shells_learn_the_commands() {
+fn completions_list_the_commands() {
     for shell in ["bash", "zsh", "fish"] {
         let run = Run::of(&["completions", shell]);
         assert_eq!(run.code, Some(0), "{}", run.stderr);
@@ -130,7 +130,7 @@ fn simulated_readings_are_counted_and_read() {
 
 #[test]
 #[expect(clippy::disallowed_methods, reason = "real processes run in real time")]
-fn a_rate_is_kept_until_told_to_stop() {
+fn produce_keeps_its_rate_and_stops_on_sigterm() {
     let topic = ["--brokers", brokers(), "--topic", "paced", "--create", "1"];
     let begin = Instant::now();
     let report =

@@ -1,4 +1,5 @@
-//! `featuregrid demo --verify`: every value against the oracle, over the embedded log and over a real topic.
+//! `featuregrid demo --verify`: compares every value with the reference implementation, over the embedded log and a
+//! real topic.
 
 use serde_json::Value;
 
@@ -19,20 +20,20 @@ fn check(report: &Value, events: u64) {
 }
 
 #[test]
-fn the_embedded_log_gives_the_oracles_values() {
+fn embedded_log_matches_the_reference() {
     let run = Run::of(&["demo", "fraud", "--events", "50000", "--seed", "3", "--verify", "--report", "json"]);
     check(&run.report(), 50_000);
 }
 
 #[test]
-fn a_real_topic_gives_the_oracles_values() {
+fn real_topic_matches_the_reference() {
     let topic = ["--brokers", brokers(), "--topic", "demo-verify"];
     let run = ["demo", "fraud", "--events", "100000", "--seed", "4", "--verify", "--report", "json"];
     check(&Run::of(&[&run[..], &topic[..]].concat()).report(), 100_000);
 }
 
 #[test]
-fn sensors_and_a_shop_give_the_oracles_values() {
+fn iot_and_reco_demos_match_the_reference() {
     for demo in ["iot", "reco"] {
         let run = Run::of(&["demo", demo, "--events", "8000", "--seed", "3", "--verify", "-o", "json"]);
         let report = run.report();
@@ -43,11 +44,11 @@ fn sensors_and_a_shop_give_the_oracles_values() {
 }
 
 #[test]
-fn a_grid_bears_one_trouble_after_the_other() {
+fn cluster_matches_the_reference_under_chaos() {
     let demo = ["demo", "fraud", "--nodes", "3", "--chaos", "--verify", "--for", "50s", "--report", "json"];
     let run = Run::of(&[&demo[..], &["--brokers", brokers(), "--topic", "chaos"]].concat());
     let report = run.last_line();
-    // How many reads fail, and how many troubles there is time for, is up to the machine, which other tests share.
+    // The numbers of failed reads and injected faults depend on machine load, so they are not checked.
     assert_eq!(report["differing"], 0, "{report}");
     for counted in ["compared", "joins", "owner_changes"] {
         assert!(report[counted].as_u64() > Some(0), "{counted}: {report}\n{}", run.stderr);

@@ -16,7 +16,7 @@ fn digest(arguments: &[&str]) -> (String, String) {
     (report["sha256"].as_str().unwrap_or_default().to_owned(), report["v"].to_string())
 }
 
-/// An address nobody listens on just now.
+/// A currently unused loopback address.
 pub(crate) fn free_address() -> String {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("loopback has a free port");
     listener.local_addr().expect("a bound socket has an address").to_string()
@@ -24,7 +24,7 @@ pub(crate) fn free_address() -> String {
 
 #[test]
 #[expect(clippy::disallowed_methods, reason = "real processes run in real time")]
-fn ranges_order_and_a_kill_change_nothing() {
+fn digest_is_independent_of_ranges_order_and_crashes() {
     fill("payments");
     let scratch = Scratch::new();
     let topic = ["--definitions", DEFINITIONS, "--brokers", brokers()];
@@ -38,7 +38,7 @@ fn ranges_order_and_a_kill_change_nothing() {
     let data = scratch.at("served");
     let serve = [&["serve"], &topic[..], &["--data", &data, "--listen", address, "--feast", "off"]].concat();
     let first = Program::start(&serve);
-    std::thread::sleep(Duration::from_millis(700)); // somewhere in the middle; anywhere must do
+    std::thread::sleep(Duration::from_millis(700)); // roughly mid-ingest; any point must work
     first.kill_9();
     let second = Program::start(&serve);
     assert_eq!(digest(&["--address", address, "--wait", "60s"]), few);

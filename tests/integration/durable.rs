@@ -1,5 +1,5 @@
-//! State that outlives its node, its disk and its topic: what an operator sees of it, and what happens when something of it is
-//! lost.
+//! Tests of durability: recovery after the loss of a node, its disk or its topic, and the diagnostics for damaged or
+//! stale state.
 
 #![expect(clippy::disallowed_methods, reason = "real processes run in real time")]
 
@@ -13,7 +13,7 @@ use crate::harness::{Program, Run, S3, Scratch, Topic, brokers};
 const DEFINITIONS: &str = include_str!("../accept/fraud.yaml");
 const RECORDS: u64 = 20_000;
 
-/// A node whose state is in a bucket, and whatever is asked of it.
+/// A node with its state in an S3 bucket.
 struct Grid {
     s3: S3,
     scratch: Scratch,
@@ -31,7 +31,7 @@ impl Grid {
         Self { s3, scratch, definitions, topic, address: free_address(), lives: 0 }
     }
 
-    /// Records of the last two days, as fast as may be; or, with a rate, of now.
+    /// Produces records: dated over the last two days at full speed, or with current timestamps if a rate is given.
     fn fill(&self, records: u64, rate: &[&str]) {
         let (records, produce) = (records.to_string(), ["produce", "payments", "--brokers", brokers()]);
         let run = Run::of(&[&produce[..], &["--topic", self.topic, "--count", &records], rate].concat());
@@ -39,7 +39,7 @@ impl Grid {
     }
 
     fn serve(&mut self) -> Vec<String> {
-        self.lives += 1; // each with a folder of its own: nothing is kept but what is in the bucket
+        self.lives += 1; // a new data folder each time: only the bucket persists
         let data = self.scratch.at(&format!("data-{}", self.lives));
         let serve = ["serve", "--definitions", &self.definitions, "--brokers", brokers(), "--data", &data];
         let store = ["--store", "s3://grid/kept", "--snapshot-interval", "1s", "--listen", &self.address];
@@ -60,7 +60,7 @@ impl Grid {
         Run::within(&self.s3.environment(), &[command, &["--store", "s3://grid/kept"]].concat())
     }
 
-    /// Once everything in the log is applied.
+    /// The state digest, once the whole log is applied.
     fn digest(&self) -> Value {
         self.of_node(&["state", "digest", "--wait", "60s", "-o", "json"]).report()
     }
@@ -78,7 +78,7 @@ impl Grid {
         assert_eq!(run.code, Some(0), "{}", run.stderr);
     }
 
-    /// What `snapshot ls` says of each range.
+    /// The output of `snapshot ls`, one object per range.
     fn ranges(&self) -> Vec<Value> {
         let run = self.of_store(&["snapshot", "ls", "-o", "json"]);
         assert_eq!(run.code, Some(0), "{}", run.stderr);
@@ -101,7 +101,7 @@ fn eventually(what: &str, is: impl Fn() -> bool) {
 }
 
 #[test]
-fn a_bucket_is_enough_and_damage_is_named() {
+fn node_recovers_from_the_bucket_and_reports_damaged_parts() {
     let topic = Topic::create("kept", 2, &[]);
     let mut grid = Grid::new("kept");
     grid.fill(RECORDS, &[]);
@@ -132,7 +132,7 @@ fn a_bucket_is_enough_and_damage_is_named() {
         "{recovery}"
     );
     assert!(status["durability"]["debt_bytes"].as_u64() <= status["durability"]["debt_bytes_max"].as_u64());
-    // One record is news for one range; the others stand where their node's record says.
+    // One record changes one range; the idle ranges advance through the node record.
     grid.make_durable();
     grid.fill(1, &[]);
     grid.make_durable();
@@ -158,14 +158,14 @@ fn a_bucket_is_enough_and_damage_is_named() {
 }
 
 #[test]
-fn a_reply_says_how_old_its_state_may_be() {
+fn reply_reports_staleness() {
     let topic = Topic::create("ages", 2, &[]);
     let mut grid = Grid::new("ages");
     grid.fill(1000, &[]);
     let node = grid.start();
     grid.make_durable();
     let age =
-        |run: &Run| run.report()["staleness_ms"].as_u64().unwrap_or_else(|| panic!("nobody knows: {}", run.stdout));
+        |run: &Run| run.report()["staleness_ms"].as_u64().unwrap_or_else(|| panic!("no staleness: {}", run.stdout));
     assert!(age(&grid.get(&["--max-staleness", "2s"])) <= 2000);
 
     topic.delete();
@@ -183,9 +183,9 @@ fn a_reply_says_how_old_its_state_may_be() {
     let refused = grid.get(&["--max-staleness", "500ms"]);
     assert_eq!(refused.code, Some(1), "{}", refused.stdout);
     assert!(refused.stderr.contains("older than `max_staleness`") && refused.stderr.contains("created again"));
-    assert_eq!(grid.of_node(&["snapshot", "wait"]).code, Some(1), "what is halted never becomes durable");
+    assert_eq!(grid.of_node(&["snapshot", "wait"]).code, Some(1), "a halted partition is never snapshotted");
 
-    // The next life goes on counting, from what the bucket knows.
+    // After a restart, staleness continues from the data in the bucket.
     node.kill_9();
     let node = grid.start();
     eventually("it answers", || grid.get(&[]).code == Some(0));

@@ -1,4 +1,4 @@
-//! `featuregrid eval`: the window's edges, exact decimals, and mistakes with their place.
+//! `featuregrid eval`: window boundaries, exact decimals, and error locations.
 
 use serde_json::Value;
 
@@ -63,7 +63,7 @@ fn ten_tenths_are_one() {
     assert_eq!(rows(&run)[0]["features"]["mean_5m"].as_f64(), Some(0.1));
 }
 
-/// 2420.9 / 55, whose last bit a reader of JSON that does not round correctly loses.
+/// 2420.9 / 55 loses its last bit in a JSON parser that rounds incorrectly.
 #[test]
 fn a_mean_is_read_as_it_was_printed() {
     let event = |second: usize, amount: &str| {
@@ -74,7 +74,7 @@ fn a_mean_is_read_as_it_was_printed() {
     assert_eq!(rows[0]["features"]["mean_5m"].as_f64(), Some(24_209.0 / 550.0));
 }
 
-/// The first line of an id counts, though another happened before it.
+/// The first record with an id wins, even if a later one has an earlier event time.
 #[test]
 fn an_event_id_counts_once() {
     let event = |id: &str, second: u32, amount: u32| {
@@ -90,7 +90,7 @@ fn an_event_id_counts_once() {
 }
 
 #[test]
-fn every_mistake_is_named_with_its_place() {
+fn every_error_is_reported_with_its_location() {
     let wrong = EDGE
         .replace("format: json", "format: jsonn")
         .replace("decimal(2)", "decimal(99)")

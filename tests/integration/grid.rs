@@ -1,5 +1,5 @@
-//! Three real nodes over one topic and one store: each holds a part, any of them answers for all, ranges change hands, and no read
-//! fails while one is killed, comes back or is stopped. What they hold in the end is what one node makes of the whole topic.
+//! Tests of real clusters over one topic and one store. Any node serves all keys, no read fails while nodes are killed,
+//! restarted or stopped, and the final state equals that of a single node.
 
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::{Duration, Instant};
@@ -10,14 +10,14 @@ use crate::digest::free_address;
 use crate::harness::{Program, Run, Scratch, brokers};
 
 const DEFINITIONS: &str = include_str!("../accept/fraud.yaml");
-/// So long a node waits for others to take what it has.
+/// How long a stopping node waits for the transfer of its ranges.
 const LEAVE_MAX: Duration = Duration::from_secs(30);
 const KEY: (&str, &str) = ("FEATUREGRID_GOSSIP__KEYS", "MDEyMzQ1Njc4OTAxMjM0NTY3ODkwMTIzNDU2Nzg5MDE=");
 
 struct Grid {
     scratch: Scratch,
     definitions: String,
-    /// Where clients are answered and nodes are heard, by node.
+    /// The client and gossip addresses of each node.
     addresses: Vec<(String, String)>,
 }
 
@@ -42,19 +42,19 @@ impl Grid {
         Program::logged(&[key], &[&serve[..], &own, &quiet].concat(), &self.log(node))
     }
 
-    /// Where a node's log lines are.
+    /// The path of a node's log file.
     fn log(&self, node: usize) -> String {
         self.scratch.at(&format!("n{node}.log"))
     }
 
-    /// Waits until a node says that so many answer and every range has an owner among them.
+    /// Waits until `node` reports `nodes` live members that together own all ranges.
     fn settles(&self, node: usize, nodes: usize) {
         let (address, nodes) = (&self.addresses[node].0, nodes.to_string());
         let run = Run::of(&["members", "--address", address, "--wait-for", &nodes, "--wait", "60s"]);
         assert_eq!(run.code, Some(0), "{}", run.stderr);
     }
 
-    /// How many ranges each node owns, as this one has heard.
+    /// The number of ranges that each node owns, according to `node`.
     fn owned(&self, node: usize) -> Vec<u64> {
         let run = Run::of(&["ranges", "--address", &self.addresses[node].0, "-o", "json"]);
         let owners: Vec<Value> = run.stdout.lines().filter_map(|line| serde_json::from_str(line).ok()).collect();
@@ -62,7 +62,7 @@ impl Grid {
         (0..self.addresses.len()).map(count).collect()
     }
 
-    /// For how many ranges each node answers by itself, as this one has heard.
+    /// The number of replicas that each live node serves, according to `node`.
     fn held(&self, node: usize) -> Vec<u64> {
         let run = Run::of(&["members", "--address", &self.addresses[node].0, "-o", "json"]);
         let members = run.stdout.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
@@ -79,7 +79,7 @@ impl Grid {
 }
 
 impl Drop for Grid {
-    /// A failure is explained by what the nodes said.
+    /// Prints the logs of the nodes if the test failed.
     fn drop(&mut self) {
         for node in (0..self.addresses.len()).filter(|_| std::thread::panicking()) {
             eprintln!("== n{node}\n{}", std::fs::read_to_string(self.log(node)).unwrap_or_default());
@@ -101,7 +101,7 @@ fn until(look: impl Fn() -> Vec<u64>, holds: impl Fn(&[u64]) -> bool) {
     }
 }
 
-/// Ends what runs beside a test, also where the test fails.
+/// Stops background threads, even if the test fails.
 struct Ends<'s>(&'s AtomicBool);
 
 impl Drop for Ends<'_> {
@@ -118,7 +118,7 @@ fn no_read_fails_while_nodes_come_and_go() {
     let before = grid.digest(0);
     assert!((1..3).all(|node| grid.digest(node) == before));
     grid.until_owned(0, |owned| owned.iter().all(|count| *count >= 76) && owned.iter().sum::<u64>() == 256);
-    // Two copies of each range, shared by three nodes.
+    // Two replicas of each range, spread over three nodes.
     until(|| grid.held(1), |held| held.iter().sum::<u64>() == 512 && held.iter().all(|count| *count < 256));
     assert!((0..3).all(|node| grid.digest(node) == before));
     for (address, _) in &grid.addresses {
@@ -193,11 +193,11 @@ fn all_nodes_change_their_definitions_at_one_offset() {
     }
     let whole = grid.digest(0);
     assert!((1..3).all(|node| grid.digest(node) == whole));
-    // All of it is durable once whoever is asked says so, whoever owns it.
+    // `snapshot wait` on any node covers the ranges of all owners.
     let wait = Run::of(&["snapshot", "wait", "--address", address(2)]);
     assert_eq!(wait.code, Some(0), "{}", wait.stderr);
 
-    // Every value of every user, those of the new count among them, against the second implementation.
+    // Compare all values, including the new count, with the reference implementation.
     let nodes = (0..3).map(address).collect::<Vec<_>>().join(",");
     let load = ["load", "payments", "--addresses", &nodes, "--brokers", brokers(), "--for", "2s", "--deadline", "5s"];
     let load =
@@ -206,10 +206,10 @@ fn all_nodes_change_their_definitions_at_one_offset() {
     assert!(load.report()["compared"].as_u64() > Some(1000), "{}", load.stdout);
 }
 
-/// Where drains go wrong elsewhere: one counts as done before it has begun, two wait for each other, a node that came back is still held to
-/// leave, and one without heirs waits for some.
+/// Covers common drain bugs: a drain counts as done before it starts, two drains wait for each other, a restarted node
+/// is still considered draining, and the last node waits for a successor.
 #[test]
-fn drains_end_and_are_forgotten_with_the_life_that_was_drained() {
+fn drains_complete_and_do_not_survive_a_restart() {
     let grid = Grid::of("drained", 3);
     let mut nodes: Vec<Program> = (0..3).map(|node| grid.start(node, KEY)).collect();
     (0..3).for_each(|node| grid.settles(node, 3));
@@ -242,7 +242,7 @@ fn drains_end_and_are_forgotten_with_the_life_that_was_drained() {
 }
 
 #[test]
-fn a_node_with_another_key_is_not_heard() {
+fn node_with_another_gossip_key_cannot_join() {
     let grid = Grid::of("keys", 2);
     let first = grid.start(0, KEY);
     grid.settles(0, 1);
@@ -259,9 +259,9 @@ fn a_node_with_another_key_is_not_heard() {
     assert!(run.code == Some(1) && run.stderr.contains("set gossip.keys (FEATUREGRID_GOSSIP__KEYS)"), "{}", run.stderr);
 }
 
-/// It makes certificates and a grid for them; clients come with others, old ones or none.
+/// The self-test creates certificates and a cluster, then connects with foreign, old or no certificates.
 #[test]
-fn with_tls_strangers_are_told_why_and_certificates_change_while_clients_read() {
+fn tls_rejects_untrusted_clients_and_rotates_without_failed_reads() {
     let run = Run::of(&["selftest", "tls", "--brokers", brokers(), "--seconds", "1", "--report", "json"]);
     let found: Value = serde_json::from_str(run.stdout.lines().last().unwrap_or_default()).unwrap_or_default();
     assert_eq!(run.code, Some(0), "{}{}", run.stdout, run.stderr);

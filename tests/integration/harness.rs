@@ -1,4 +1,5 @@
-//! What every test needs: the binary, a scratch folder, one shared Kafka. Knows no single test.
+//! The test harness: running the binary (`program`), temporary folders (`scratch`), a shared Kafka broker (`kafka`,
+//! `topic`) and S3 servers (`s3`).
 
 mod kafka;
 mod program;

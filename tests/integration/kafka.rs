@@ -1,5 +1,5 @@
-//! A real topic and what befalls it: settings, new partitions, re-creation, retention, a shard that stalls, codecs,
-//! transactions, large records. Every test has topics of its own on the shared broker.
+//! Tests against real Kafka: settings, new partitions, re-created topics, retention, backpressure, codecs, transactions
+//! and large records. Each test has its own topics on the shared broker.
 
 #![expect(clippy::disallowed_methods, reason = "real processes run in real time")]
 
@@ -40,7 +40,7 @@ fn payload(user: usize, at: i64) -> Vec<u8> {
     format!("{{\"user_id\":\"u{user}\",\"amount\":1,\"ts\":{at}}}").into_bytes()
 }
 
-/// One second apart, round robin over `partitions`.
+/// Produces records 10 ms apart, round robin over `partitions`.
 fn fill(topic: &Topic, count: usize, partitions: std::ops::Range<i32>, settings: &[(&str, &str)]) {
     let width = partitions.len();
     let values: Vec<_> = (0..count).map(|at| payload(at % 7, BASE_MS + 10 * at as i64)).collect();
@@ -54,7 +54,7 @@ fn fill(topic: &Topic, count: usize, partitions: std::ops::Range<i32>, settings:
     topic.produce(&lines, settings);
 }
 
-/// A served topic.
+/// A node that consumes a topic.
 struct Served {
     scratch: Scratch,
     definitions: String,
@@ -88,7 +88,7 @@ impl Served {
     fn stop(&mut self) {
         let program = self.program.take().expect("it runs");
         assert_eq!(program.terminate(), Some(0), "{}", self.log());
-        // librdkafka's own form is `%7|...`: its lines are to be ours.
+        // librdkafka's own format is `%7|...`; its lines must go through the node's logger instead.
         assert!(!self.log().lines().any(|line| line.starts_with('%')), "{}", self.log());
     }
 
@@ -96,7 +96,7 @@ impl Served {
         std::fs::read_to_string(self.scratch.at("log.txt")).unwrap_or_default()
     }
 
-    /// The status, once it is as wished.
+    /// Polls the status until it satisfies the predicate.
     fn status(&self, wish: &str, is: impl Fn(&Value) -> bool) -> Value {
         let late = Instant::now() + PATIENCE;
         loop {
@@ -150,7 +150,7 @@ fn settings_of_librdkafka_are_taken_or_refused_before_anything_starts() {
 }
 
 #[test]
-fn lateness_by_append_time_needs_brokers_that_date_the_records() {
+fn append_time_lateness_requires_log_append_time() {
     let by_append = |topic: &str| {
         let clock = "allowed_lateness: 1h\n    lateness_clock: append_time\n    max_skew: 2h\n";
         definitions(topic).replace("allowed_lateness: 1h\n", clock)
@@ -165,7 +165,7 @@ fn lateness_by_append_time_needs_brokers_that_date_the_records() {
     let topic = Topic::create("dated-by-brokers", 1, &[("message.timestamp.type", "LogAppendTime")]);
     let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).expect("a clock after 1970");
     let minutes = |minutes: i64| payload(1, since.as_millis() as i64 + 60_000 * minutes);
-    // By event time the first would make both others late; producers' own timestamps are of no account.
+    // By event time the first record would make the other two late. Producer timestamps are ignored.
     let values = [minutes(90), minutes(-50), minutes(-70)];
     let lines: Vec<Line<'_>> = values.iter().map(|value| (0, BASE_MS, None, Some(value.as_slice()))).collect();
     topic.produce(&lines, &[]);
@@ -221,12 +221,11 @@ fn a_new_partition_begins_where_its_log_does_when_it_is_found() {
     served.stop();
 }
 
-/// The features of a read.
 fn features(read: &Value) -> &Value {
     &read["features"]
 }
 
-/// Beside `payments` a source and a view of another topic.
+/// The definitions with a second source and view on the topic `visits`.
 fn with_visits(topic: &str, visits: &str) -> String {
     let source = format!(
         "  visits:
@@ -246,7 +245,7 @@ feature_views:
 }
 
 #[test]
-fn a_halted_partition_keeps_nobody_from_the_rest() {
+fn halted_partition_does_not_block_reads_or_other_topics() {
     let (payments, visits) = (Topic::create("halts", 1, &[]), Topic::create("goes-on", 1, &[]));
     fill(&payments, 21, 0..1, &[]);
     fill(&visits, 7, 0..1, &[]);
@@ -268,7 +267,7 @@ fn a_halted_partition_keeps_nobody_from_the_rest() {
     fill(&payments, 50, 0..1, &[]);
     served.start_again(&[]);
     served.halted("deleted and created again");
-    // It halts before it has read the rest, and until then a read is told to ask again.
+    // The halt occurs before recovery is complete, and until then reads return a retryable error.
     served.status("the rest is read", |status| status["recovery"]["done"] == true);
     assert_eq!(features(&read(&served, "visiting")), features(&visiting));
     assert_ne!(features(&read(&served, "spend")), features(&spend), "its topic is gone: it has nothing");
@@ -297,7 +296,7 @@ fn a_re_created_topic_halts_its_partitions_and_stays_halted() {
     served.has(20);
     topic.delete();
     let topic = Topic::create("recreated", 1, &[]);
-    // More than before: the client itself notices nothing.
+    // More records than before, so the Kafka client sees no offset error.
     fill(&topic, 50, 0..1, &[]);
     let status = served.halted("deleted and created again");
     assert_eq!(sum(&status, "records"), 20, "nothing of the new topic is read: {status}");
@@ -328,7 +327,7 @@ fn a_topic_re_created_while_the_node_was_away_is_recognised() {
 }
 
 #[test]
-fn records_that_retention_took_are_missed_by_name() {
+fn records_lost_to_retention_halt_their_partition() {
     let topic = Topic::create("cut", 2, &[]);
     fill(&topic, 40, 0..2, &[]);
     let mut served = Served::start("cut", &[]);
@@ -338,7 +337,7 @@ fn records_that_retention_took_are_missed_by_name() {
     served.start_again(&[]);
     let status = served.halted("offset 0 is needed, but retention has deleted the records before 5");
     let other = status["partitions"][1]["halted"].as_str();
-    assert_eq!(other, Some(""), "the other partition goes on: {status}");
+    assert_eq!(other, Some(""), "the other partition continues: {status}");
     served.stop();
 }
 
@@ -359,13 +358,13 @@ fn a_stalled_shard_pauses_consumption_and_loses_nothing() {
 }
 
 #[test]
-fn full_memory_pauses_consumption_and_says_for_how_long() {
+fn full_memory_pauses_consumption_and_reports_the_duration() {
     const BUDGET: u64 = 2 << 20;
     let (topic, metrics) = (Topic::create("full", 1, &[]), free_address());
     let more = ["--memory-budget", "2MiB", "--disk-budget", "off", "--metrics", &metrics];
     fill(&topic, 7, 0..1, &[]);
     let mut served = Served::start("full", &more);
-    // What the log held at the start was promised; the rest was not.
+    // Recovery must cover the records present at startup, so the bulk is produced afterwards.
     served.has(7);
     let values: Vec<_> = (0..50_000).map(|at| payload(at, BASE_MS)).collect();
     let lines: Vec<Line<'_>> = values.iter().map(|value| (0, BASE_MS, None, Some(value.as_slice()))).collect();
@@ -389,7 +388,7 @@ fn full_memory_pauses_consumption_and_says_for_how_long() {
     std::thread::sleep(Duration::from_secs(1));
     assert_eq!(telemetry::sum(&telemetry::scrape(&metrics), "featuregrid_events_ingested_total"), read, "it pauses");
     let run = Run::of(&["get", "spend", "user_id=u1", "--address", &served.address]);
-    assert_eq!(run.code, Some(0), "reads go on: {}", run.stderr);
+    assert_eq!(run.code, Some(0), "reads continue: {}", run.stderr);
     assert!(served.log().contains("entity state has reached the memory budget"), "{}", served.log());
     served.stop();
 

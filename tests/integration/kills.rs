@@ -1,5 +1,5 @@
-//! `featuregrid demo --verify --kills`: a node over real servers dies in every way there is while events flow and clients read,
-//! and nothing is lost, doubled or taken back; and no life outlives who started it.
+//! `featuregrid demo --verify --kills`: a node is killed at every crash point during ingest and reads, and nothing is
+//! lost, duplicated or rolled back. Node processes must exit with their parent.
 
 use std::time::{Duration, Instant};
 
@@ -29,7 +29,7 @@ fn a_node_that_is_killed_over_and_over_loses_nothing() {
 
 #[test]
 #[expect(clippy::disallowed_methods, reason = "real processes run in real time")]
-fn no_life_outlives_who_started_it() {
+fn node_process_exits_with_its_parent() {
     let scratch = Scratch::new();
     let data = scratch.at("orphans");
     let demo = ["demo", "--verify", "--kills", "5", "--brokers", brokers(), "--topic", "orphans", "--data", &data];
@@ -43,7 +43,7 @@ fn no_life_outlives_who_started_it() {
     let late = Instant::now() + Duration::from_secs(60);
     let until = |wanted: usize| {
         while lives() != wanted {
-            assert!(Instant::now() < late, "{} lives, not {wanted}", lives());
+            assert!(Instant::now() < late, "{} processes, not {wanted}", lives());
             std::thread::sleep(Duration::from_millis(10));
         }
     };

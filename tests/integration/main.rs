@@ -1,4 +1,4 @@
-//! featuregrid from outside: the real binary and real servers, one test binary. Knows nothing of the code inside.
+//! Black-box tests of the real binary against real servers, in one test binary.
 
 #![expect(clippy::expect_used, reason = "a test that cannot go on says why and ends")]
 

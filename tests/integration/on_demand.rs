@@ -1,4 +1,4 @@
-//! Values sent with a read: typed on the command line, sent by a Feast client, standing in a spine.
+//! Tests of request values from the command line, a Feast client and a spine.
 
 use std::io::{Read as _, Write as _};
 
@@ -28,7 +28,7 @@ feature_views:
       german: one_hot(request.country, \"DE\")
 ";
 
-/// The reply's body to a request of Feast's API.
+/// Sends a request to the Feast API and returns the response body.
 fn feast(address: &str, body: &Value) -> Value {
     let mut stream = std::net::TcpStream::connect(address).expect("the Feast port is open");
     let body = body.to_string();

@@ -1,5 +1,4 @@
-//! A node whose objects are in S3: it begins there, counts what it asks for, and begins again; a server that ignores
-//! conditions is refused.
+//! Tests of a node on S3: start, request counters, restart, and the refusal of a server that ignores write conditions.
 
 use serde_json::Value;
 
@@ -15,7 +14,7 @@ fn status(address: &str) -> Value {
 }
 
 #[test]
-fn a_node_begins_and_begins_again_in_a_bucket() {
+fn node_starts_and_restarts_on_a_bucket() {
     let (s3, scratch, address) = (S3::start(), Scratch::new(), free_address());
     let trial = ["selftest", "store", "--store", "s3://grid/prod", "--writers", "8", "--rounds", "10"];
     let run = Run::within(&s3.environment(), &trial);
@@ -41,7 +40,7 @@ fn a_node_begins_and_begins_again_in_a_bucket() {
             "{store}"
         );
         assert!(store["dollars"].as_f64() > Some(0.0) && store["prices"] == "S3 Standard, us-east-1", "{store}");
-        assert_eq!((s3.names("prod/control").len(), s3.names("prod/manifest").len()), (1, 256), "life {life}");
+        assert_eq!((s3.names("prod/control").len(), s3.names("prod/manifest").len()), (1, 256), "start {life}");
         assert_eq!(s3.names("prod/part"), [""; 0], "trials are removed");
         if life == 1 { node.kill_9() } else { assert_eq!(node.terminate(), Some(0)) }
     }
@@ -68,7 +67,7 @@ fn a_store_that_ignores_conditions_is_refused() {
 }
 
 #[test]
-fn a_store_that_is_not_there_is_said_at_once() {
+fn missing_store_fails_at_startup() {
     let (s3, scratch) = (S3::start(), Scratch::new());
     let data = scratch.at("data");
     let serve = ["serve", "--definitions", DEFINITIONS, "--data", &data, "--store", "s3://elsewhere/x"];

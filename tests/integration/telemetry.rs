@@ -1,5 +1,5 @@
-//! What a served node says about itself: `/metrics` agrees with `featuregrid status`, log lines are JSON, spans have
-//! their fields.
+//! Tests of a node's telemetry: `/metrics` agrees with `featuregrid status`, log lines are JSON, and spans have their
+//! fields.
 
 use std::collections::BTreeMap;
 use std::io::{Read as _, Write as _};
@@ -55,7 +55,7 @@ pub(crate) fn scrape(address: &str) -> String {
     reply
 }
 
-/// All series that begin like this, together.
+/// The sum of all series with this prefix.
 pub(crate) fn sum(reply: &str, series: &str) -> u64 {
     let value = |line: &str| line.rsplit_once(' ').and_then(|(_, value)| value.parse::<f64>().ok());
     reply.lines().filter(|line| line.starts_with(series)).filter_map(value).sum::<f64>() as u64

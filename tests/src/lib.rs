@@ -1,4 +1,4 @@
-//! What the test programs `integration` and `pages` share.
+//! An empty library; the tests are in `integration/`.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,4 @@
-//! One real Apache Kafka for all tests of a run. Knows no topic.
+//! One real Apache Kafka broker, shared by all tests of a run.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -6,7 +6,7 @@ use std::sync::OnceLock;
 
 use super::Scratch;
 
-/// Address of the listener that wants TLS and a password, and who signed its certificate.
+/// The address of the TLS and SASL listener, and the path of its CA certificate.
 #[cfg(feature = "tls")]
 pub(crate) fn secure_brokers() -> (&'static str, &'static str) {
     static SECURED: OnceLock<(String, String)> = OnceLock::new();
@@ -18,7 +18,7 @@ pub(crate) fn secure_brokers() -> (&'static str, &'static str) {
     (address, ca)
 }
 
-/// Bootstrap address; the broker is started by the first that asks and ends with this process.
+/// The bootstrap address. The broker starts on first use and stops with this process.
 pub(crate) fn brokers() -> &'static str {
     start().0
 }

@@ -1,18 +1,17 @@
-//! Runs the binary as a user would and keeps what it printed. Knows no command.
+//! Runs the binary and captures its output.
 
 use std::process::{Child, Command, Stdio};
 
 use featuregrid_tests::binary;
 use serde_json::Value;
 
-/// What a finished run left behind.
 pub(crate) struct Run {
     pub(crate) code: Option<i32>,
     pub(crate) stdout: String,
     pub(crate) stderr: String,
 }
 
-/// A run that goes on; killed when the test ends.
+/// A running process; killed on drop.
 pub(crate) struct Program(Child);
 
 fn command(arguments: &[&str]) -> Command {
@@ -37,7 +36,7 @@ impl Run {
         }
     }
 
-    /// The JSON object on the last line; the run must have ended well.
+    /// The JSON object on the last line; asserts exit code 0.
     pub(crate) fn report(&self) -> Value {
         assert_eq!(self.code, Some(0), "stdout: {}\nstderr: {}", self.stdout, self.stderr);
         self.last_line()
@@ -51,12 +50,12 @@ impl Run {
 }
 
 impl Program {
-    /// Starts and goes on; its output is the test's.
+    /// Starts the binary in the background; it inherits the test's stderr.
     pub(crate) fn start(arguments: &[&str]) -> Self {
         Self(command(arguments).stdout(Stdio::null()).spawn().expect("the binary starts"))
     }
 
-    /// Starts and goes on, with these variables in its environment.
+    /// Like [`Self::start`], with additional environment variables.
     pub(crate) fn within(environment: &[(&str, &str)], arguments: &[&str]) -> Self {
         let mut command = command(arguments);
         Self(command.envs(environment.iter().copied()).stdout(Stdio::null()).spawn().expect("the binary starts"))
@@ -70,13 +69,13 @@ impl Program {
         Self(command.spawn().expect("the binary starts"))
     }
 
-    /// As a crash or an out-of-memory kill would.
+    /// Sends SIGKILL, like a crash or an out-of-memory kill.
     pub(crate) fn kill_9(mut self) {
         self.0.kill().expect("it runs");
         self.0.wait().expect("it ends");
     }
 
-    /// As Kubernetes would: SIGTERM; the exit code.
+    /// Sends SIGTERM, like Kubernetes, and returns the exit code.
     pub(crate) fn terminate(mut self) -> Option<i32> {
         let ended = Command::new("kill").args(["-TERM", &self.0.id().to_string()]).status().expect("kill starts");
         assert!(ended.success(), "it runs");

@@ -1,4 +1,4 @@
-//! Real S3 servers, a careful one and a careless one, each for one test. Knows no object.
+//! Per-test S3 servers: one that enforces write conditions and one that ignores them.
 
 use std::io::{BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
@@ -10,7 +10,7 @@ fn script(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("s3").join(name)
 }
 
-/// What a command finds in its environment, but the endpoint.
+/// The environment variables for S3 access, except the endpoint.
 const CREDENTIALS: [(&str, &str); 3] =
     [("AWS_REGION", "us-east-1"), ("AWS_ACCESS_KEY_ID", "labaccess"), ("AWS_SECRET_ACCESS_KEY", "labsecret123")];
 
@@ -39,7 +39,6 @@ impl S3 {
         Self { endpoint: stdout.lines().last().unwrap_or_default().to_owned(), folder }
     }
 
-    /// For those who use it.
     pub(crate) fn environment(&self) -> Vec<(&str, &str)> {
         environment(&self.endpoint)
     }
@@ -51,7 +50,7 @@ impl S3 {
         entries.map(|entry| entry.file_name().to_string_lossy().into_owned()).collect()
     }
 
-    /// Turns over a bit of one byte of an object, as a bad disk does; a second time turns it back.
+    /// Flips one bit of an object to simulate corruption. A second call restores it.
     pub(crate) fn flip(&self, name: &str, at: usize) {
         let path = self.folder.at(&format!("s3/data/grid/{name}"));
         let mut bytes = std::fs::read(&path).expect("the object is there");
@@ -78,11 +77,10 @@ impl Careless {
         let mut process = Command::new(script("careless.py")).stdout(Stdio::piped()).spawn().expect("Python starts");
         let mut endpoint = String::new();
         let stdout = process.stdout.take().expect("its output is ours");
-        BufReader::new(stdout).read_line(&mut endpoint).expect("it says where it is");
+        BufReader::new(stdout).read_line(&mut endpoint).expect("it prints its endpoint");
         Self { process, endpoint: endpoint.trim().to_owned() }
     }
 
-    /// For those who use it.
     pub(crate) fn environment(&self) -> Vec<(&str, &str)> {
         environment(&self.endpoint)
     }

@@ -1,4 +1,4 @@
-//! A folder that goes with the test. Knows nothing of its content.
+//! A temporary folder for one test.
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -7,7 +7,6 @@ use std::sync::atomic::{AtomicU32, Ordering};
 pub(crate) struct Scratch(PathBuf);
 
 impl Scratch {
-    /// An empty folder of its own.
     pub(crate) fn new() -> Self {
         static NEXT: AtomicU32 = AtomicU32::new(0);
         let name = format!("featuregrid-{}-{}", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed));
@@ -21,7 +20,7 @@ impl Scratch {
         self.0.join(name).display().to_string()
     }
 
-    /// Writes a file; its path.
+    /// Writes a file and returns its path.
     pub(crate) fn write(&self, name: &str, content: &str) -> String {
         std::fs::write(self.0.join(name), content).expect("the scratch folder is writable");
         self.at(name)

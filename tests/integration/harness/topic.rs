@@ -1,4 +1,4 @@
-//! A topic of the shared broker, made, filled and maltreated as its operators would. Knows nothing of featuregrid.
+//! Creates, fills, grows, trims and deletes topics on the shared broker.
 
 use std::time::{Duration, Instant};
 
@@ -12,10 +12,10 @@ use rdkafka::{Offset, TopicPartitionList};
 
 use super::brokers;
 
-/// A broker on a busy machine answers within it.
+/// Long enough for a broker on a busy machine.
 const WAIT: Duration = Duration::from_secs(60);
 
-/// A topic by name; it stays when this goes, as topics do.
+/// A handle to a topic; dropping it does not delete the topic.
 pub(crate) struct Topic(pub(crate) &'static str);
 
 /// A record: its partition, its timestamp in ms, its key and its value.
@@ -41,7 +41,7 @@ fn answer<T>(asked: impl Future<Output = Result<T, KafkaError>>) -> T {
 }
 
 impl Topic {
-    /// Makes it, and waits until every partition has a leader.
+    /// Creates the topic and waits until every partition has a leader.
     pub(crate) fn create(name: &'static str, partitions: i32, settings: &[(&str, &str)]) -> Self {
         let mut new = NewTopic::new(name, partitions, TopicReplication::Fixed(1));
         for (name, value) in settings {
@@ -61,7 +61,7 @@ impl Topic {
         self.wait_until(|led| led == 0);
     }
 
-    /// Gives it more partitions.
+    /// Increases the number of partitions to `partitions`.
     pub(crate) fn grow(&self, partitions: usize) {
         let results =
             answer(admin().create_partitions(&[NewPartitions::new(self.0, partitions)], &AdminOptions::new()));
@@ -76,7 +76,7 @@ impl Topic {
         drop(answer(admin().delete_records(&list, &AdminOptions::new())));
     }
 
-    /// What a consumer group has committed of each partition, as tools that watch lag read it; -1 where there is nothing.
+    /// The committed offset of a consumer group for each partition, as lag monitors read it; -1 if there is none.
     pub(crate) fn committed(&self, group: &str) -> Vec<i64> {
         let consumer: BaseConsumer = client(&[("group.id", group)]).create().expect("a consumer needs no broker");
         let metadata = consumer.fetch_metadata(Some(self.0), WAIT).expect("the broker answers");

@@ -149,7 +149,7 @@ fn node_recovers_from_the_bucket_and_reports_damaged_parts() {
     let damaged = grid.of_store(&["snapshot", "verify"]);
     let said = format!("damaged: part {name} of range {range}, bytes 4..");
     assert_eq!(damaged.code, Some(1), "{}", damaged.stderr);
-    assert!(damaged.stdout.contains(&said) && damaged.stdout.contains("the checksum of its block 0 does not match"));
+    assert!(damaged.stdout.contains(&said) && damaged.stdout.contains("the checksum of block 0 does not match"));
     assert!(damaged.stdout.ends_with(" damaged=1\n"), "{}", damaged.stdout);
     let arguments = grid.serve();
     let refused = Run::within(&grid.s3.environment(), &arguments.iter().map(String::as_str).collect::<Vec<_>>());

@@ -55,7 +55,7 @@ fn a_store_that_ignores_conditions_is_refused() {
     let run = Run::within(&careless.environment(), &[&serve[..], &["--feast", "off", "--metrics", "off"]].concat());
     assert_eq!(run.code, Some(1), "{}", run.stderr);
     assert!(
-        run.stderr.contains("s3://grid ignores conditions: 4 of 4 writers that created one object"),
+        run.stderr.contains("s3://grid ignores the conditions of conditional writes: 4 concurrent writers tried to create one object, and 4 of them succeeded"),
         "{}",
         run.stderr
     );

@@ -95,6 +95,6 @@ mod tests {
         assert!(format!("{error:#}").contains("lines:2: it is not UTF-8 text"), "{error:#}");
         std::fs::write(&path, vec![b'x'; FILE_LINE_BYTES_MAX + 1]).unwrap();
         let error = lines(&path).unwrap().next().unwrap().unwrap_err();
-        assert!(format!("{error:#}").contains("lines:1: more than"), "{error:#}");
+        assert!(format!("{error:#}").contains("lines:1: the line has more than"), "{error:#}");
     }
 }

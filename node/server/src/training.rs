@@ -182,7 +182,7 @@ fn ask(
             }
         }
         if !is_asked {
-            bail!("{}: its columns do not contain the join keys of a view", spine.place(number));
+            bail!("{}: no view has a value for each of its join keys in this row", spine.place(number));
         }
     }
     Ok((questions, places))

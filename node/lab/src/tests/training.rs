@@ -244,13 +244,13 @@ fn errors_name_file_row_and_column() {
         happened("{\"user_id\":\"u1\",\"as_of\":1}\n\n{\"user_id\":\"u1\",\"as_of\":\"noon\"}"),
         &["spine.jsonl:3", "as_of", "noon"],
     );
-    says(happened(r#"{"user":"u1","as_of":1}"#), &["the join keys of no view", "user_id"]);
-    says(happened(r#"{"user_id":null,"as_of":1}"#), &["spine.jsonl:1", "no view"]);
-    says(happened(r#"{"user_id":true,"as_of":1}"#), &["spine.jsonl:1", "user_id", "text or a number"]);
+    says(happened(r#"{"user":"u1","as_of":1}"#), &["do not contain the join keys of a view", "user_id"]);
+    says(happened(r#"{"user_id":null,"as_of":1}"#), &["spine.jsonl:1", "no view has a value"]);
+    says(happened(r#"{"user_id":true,"as_of":1}"#), &["spine.jsonl:1", "user_id", "texts or numbers"]);
     let known = |spine: &str| mistake(spine, &events, Known::AsKnown);
     says(known(r#"{"user_id":"u1","as_of":1}"#), &["events.jsonl:1", "applied_at"]);
     says(known(r#"{"user_id":"u1","as_of":1,"token":{"clicks":{"0":1}}}"#), &["spine.jsonl:1", "token", "clicks"]);
-    says(known(r#"{"user_id":"u1","as_of":1,"token":{"payments":{"3":1}}}"#), &["p3", "none of it"]);
+    says(known(r#"{"user_id":"u1","as_of":1,"token":{"payments":{"3":1}}}"#), &["p3", "no events of that partition"]);
     let log = files.write("log.jsonl", "{\"offset\":4,\"payload\":null}\n{\"offset\":4,\"payload\":null}");
     says(mistake(SPINE, &log, Known::AsHappened), &["log.jsonl:2", "offset 4"]);
     for (column, out) in [("mean", "out.parquet"), ("units__status", "out.parquet"), ("flags", "out.jsonl")] {
@@ -299,8 +299,5 @@ fn request_values_are_columns_of_the_spine() {
         (["2.0", "null", "null"].map(str::to_owned).to_vec(), ["1", "0", "1"].map(str::to_owned).to_vec(),)
     );
     let wrong = build("{\"user_id\":\"u2\",\"as_of\":1,\"amount\":true}\n").unwrap_err();
-    assert!(
-        format!("{wrong:#}").contains("spine.jsonl:1: request value `amount` is sent twice; send it once"),
-        "{wrong:#}"
-    );
+    assert!(format!("{wrong:#}").contains("spine.jsonl:1: request value `amount` of row 0 is true"), "{wrong:#}");
 }

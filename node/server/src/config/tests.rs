@@ -108,7 +108,7 @@ fn nothing_is_also_a_value() {
     let unset = resolve(Some(file), &[("FEATUREGRID_KAFKA__DEAD_LETTERS", "")], &[]).unwrap();
     assert_eq!(unset.get("kafka.dead_letters"), None);
     let needed = resolve(Some("node:\n  ranges: ~\n"), &[], &[]).unwrap_err();
-    assert!(needed.to_string().contains("grid.yaml:2:3: node.ranges cannot be unset"), "{needed}");
+    assert!(needed.to_string().contains("grid.yaml:2:3: node.ranges cannot be null"), "{needed}");
 }
 
 #[test]
@@ -125,7 +125,7 @@ fn every_mistake_names_its_place_and_a_way_out() {
         "grid.yaml:6:3: serve.listen: `7450` is not HOST:PORT",
         "environment FEATUREGRID_KAFKA__BROKER: there is no setting `kafka.broker`; did you mean `FEATUREGRID_KAFKA__BROKERS`?",
         "environment FEATUREGRID_NODE__MEMORY_BUDGET: node.memory_budget: `8GB` is not a size",
-        "flag --one-partition-after-the-other: node.one_partition_after_the_other: `yes` is neither",
+        "flag --one-partition-after-the-other: node.one_partition_after_the_other: `yes` is not true or false",
     ] {
         assert!(text.contains(part), "{part}\nis missing in\n{text}");
     }
@@ -136,7 +136,7 @@ fn every_mistake_names_its_place_and_a_way_out() {
 fn a_topic_needs_brokers() {
     let flags = [flag("kafka.dead_letters", "--dead-letters", "dead")];
     let wrong = Config::of(&resolve(None, &[], &flags).unwrap()).unwrap_err();
-    assert!(wrong.to_string().starts_with("flag --dead-letters: kafka.dead_letters is of Kafka"), "{wrong}");
+    assert!(wrong.to_string().starts_with("flag --dead-letters: kafka.dead_letters needs Kafka"), "{wrong}");
 }
 
 #[test]
@@ -198,7 +198,7 @@ fn each_setting_of_librdkafka_is_laid_over_by_itself() {
     let wrong =
         Config::of(&resolve(None, &[("FEATUREGRID_KAFKA__SETTINGS", "client.id=a")], &[]).unwrap()).unwrap_err();
     assert!(
-        wrong.to_string().starts_with("environment FEATUREGRID_KAFKA__SETTINGS: kafka.settings is of Kafka"),
+        wrong.to_string().starts_with("environment FEATUREGRID_KAFKA__SETTINGS: kafka.settings needs Kafka"),
         "{wrong}"
     );
 }

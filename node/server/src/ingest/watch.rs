@@ -168,8 +168,8 @@ mod tests {
     #[test]
     fn identities_read_as_kafka_prints_them() {
         let show = |id| LogError::recreated("t", PartitionId(0), id, id).to_string();
-        assert!(show(TopicId::default()).contains("its id was AAAAAAAAAAAAAAAAAAAAAA,"));
-        assert!(show(TopicId([0xff; 16])).contains("its id was _____________________w,"));
+        assert!(show(TopicId::default()).contains("its id was AAAAAAAAAAAAAAAAAAAAAA and"));
+        assert!(show(TopicId([0xff; 16])).contains("its id was _____________________w and"));
         let bytes = [0x12, 0x34, 0x56, 0x78, 0x9a, 0xbc, 0xde, 0xf0, 1, 2, 3, 4, 5, 6, 7, 8];
         assert!(show(TopicId(bytes)).contains("and is EjRWeJq83vABAgMEBQYHCA)"));
     }

@@ -146,7 +146,7 @@ fn keys(plan: &Plan, selections: &[Selection], entities: &[v1::EntityKey]) -> Re
         let [one, other] = [&plan.views[pair[0].view], &plan.views[pair[1].view]];
         if one.entity != other.entity {
             let message = format!(
-                "`{}` has the join keys {} and `{}` has {}; request views of one entity only",
+                "`{}` has the entity `{}` and `{}` has `{}`; request views of one entity only",
                 one.name, one.entity, other.name, other.entity
             );
             return Err(Status::invalid_argument(message));

@@ -301,7 +301,7 @@ fn invalid_sections_are_reported() {
         (
             "free: free }",
             "free: { expr: lower(kind) }, more: { expr: free + kind } }",
-            "8:190 `free` is a computed field; write out",
+            "8:190 `free` is a computed field; write its expression here instead",
         ),
         ("[user_id]", "[ok]", "3:23 `ok` is a boolean and cannot be a join key"),
         ("[user_id]", "[user_id, user_id]", "3:32 entity `user`, `join_keys`: `user_id` is listed twice"),
@@ -595,7 +595,7 @@ fn a_column_counts_characters_however_long_the_line() {
     for (length, line_end) in [(1, "\n"), (254, "\r\n"), (255, "\n"), (256, "\r\n"), (400, "\n")] {
         let filter = format!("    where: kind == \"{}\" && amount >> 3\n", "ü€".repeat(length));
         let text = text.replace("    source: s\n", &format!("    source: s\n{filter}")).replace('\n', line_end);
-        only(&text, &format!("14:{} `where`: `>>`", 33 + 2 * length));
+        only(&text, &format!("14:{} `where`: unexpected `>>`", 33 + 2 * length));
     }
 }
 
@@ -655,7 +655,7 @@ fn rows_of_exact_windows_count_towards_entity_size_limit() {
             "a: {{ mode: lower(kind), windows: [1m], hop: {hop} }}\nb: {{ mode: upper(kind), windows: [1m], hop: {hop} }}"
         )
     };
-    let want = "11:3 an entity of this view could have 40309888 bytes (367 tiles of 109776 bytes, 256 rows of 344 in each, because windows are exact, and its latest events); the limit is 33554432: use larger hops, shorter windows or a smaller `slack`, or move some features to another view";
+    let want = "11:3 an entity of this view could have 40309888 bytes (367 tiles of 109776 bytes with up to 256 events of 344 bytes each, because windows are exact, and its latest events); the limit is 33554432: use larger hops, shorter windows or a smaller `slack`, or move some features to another view";
     feature(&texts("exact"), want);
     let plan = plan(&with_features(&texts("1s")));
     assert!(plan.largest_entity(&plan.views[0]).bytes() <= crate::limits::ENTITY_BYTES_MAX);

@@ -164,26 +164,26 @@ fn lateness_settings_cannot_change() {
     let text = with_features(BASE);
     let first = plan(&text);
     for (from, to, want) in [
-        ("project: p", "project: q", "1:10 `project` was `p`"),
-        ("topic: t", "topic: u", "6:21 `topic` was `t`"),
-        ("ts\n", "t.s\n", "9:22 `event_timestamp` was `ts`"),
+        ("project: p", "project: q", "1:10 `project` is `p` in the running cluster"),
+        ("topic: t", "topic: u", "6:21 `topic` is `t` in the running cluster"),
+        ("ts\n", "t.s\n", "9:22 `event_timestamp` is `ts` in the running cluster"),
         (
             "ts\n",
             "ts\n    lateness_clock: append_time\n",
-            "10:21 `lateness_clock` was event_time, and state was built on that; keep it, or start a new grid",
+            "10:21 `lateness_clock` is event_time in the running cluster and cannot change, because its state depends on it; keep it, or start a new cluster",
         ),
         (
             "ts\n",
             "ts\n    allowed_lateness: 2m\n",
-            "10:23 `allowed_lateness` was 1m, and state was built on that; keep it, or start a new grid",
+            "10:23 `allowed_lateness` is 1m in the running cluster and cannot change, because its state depends on it; keep it, or start a new cluster",
         ),
-        ("ts\n", "ts\n    slack: 6m\n", "10:12 `slack` was 5m"),
+        ("ts\n", "ts\n    slack: 6m\n", "10:12 `slack` is 5m in the running cluster"),
     ] {
         let got = mistakes(&text.replacen(from, to, 1), Some(&first));
         assert!(got.len() == 1 && got[0].starts_with(want), "{got:#?}");
     }
     let got = mistakes(&text.replacen("ts\n", "ts\n    max_skew: 6m\n", 1), Some(&first));
-    assert!(got[1].starts_with("10:15 `max_skew` was 5m"), "{got:#?}");
+    assert!(got[1].starts_with("10:15 `max_skew` is 5m in the running cluster"), "{got:#?}");
 }
 
 #[test]

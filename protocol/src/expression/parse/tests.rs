@@ -84,11 +84,7 @@ fn syntax_errors_are_reported_at_their_column() {
 
 #[test]
 fn length_and_nesting_are_bounded() {
-    assert!(
-        read(&"a".repeat(2049))
-            .unwrap_err()
-            .contains("2049 bytes; an expression can have at most 2048 parts, nested at most")
-    );
+    assert!(read(&"a".repeat(2049)).unwrap_err().contains("the expression has 2049 bytes; the limit is 2048"));
     assert!(read(&vec!["a"; 70].join("+")).unwrap_err().contains("at most 256 parts, nested at most 64 deep"));
     assert!(read(&vec!["f(a, 1, 2, 3, 4)"; 50].join(" && ")).unwrap_err().contains("at most 256 parts"));
     let units = ["(", "[", "!(", "a+", "a&&", "a.", "[0]", "a?b:", "f(", ".f()", "a<", "a in ", "a[", "f(a,", "{1:"];

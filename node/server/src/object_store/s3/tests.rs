@@ -103,7 +103,7 @@ async fn bucket_misconfiguration_is_reported() {
     let server = Server::start();
     let wrong = |error: Result<S3Store, OpenStoreError>| error.unwrap_err().to_string();
     let bucket = wrong(server.open("other", "labsecret123").await);
-    assert!(bucket.starts_with("s3://other/some/where: the bucket does not exist at http://127.0.0.1:; create it, or correct store.url (--store)"), "{bucket}");
+    assert!(bucket.starts_with("s3://other/some/where: the bucket does not exist at http://127.0.0.1:"), "{bucket}");
     let secret = wrong(server.open(BUCKET, "guessed").await);
     assert!(secret.contains("rejects these credentials (403 SignatureDoesNotMatch"), "{secret}");
     let silent = wrong(open("http://127.0.0.1:1", BUCKET, "labsecret123").await);

@@ -111,8 +111,8 @@ async fn every_error_is_a_json_string() {
         ("POST /get-online-features", "{", 400, "FeastError", "this is not a request for online features"),
         ("POST /push", "{}", 501, "FeastError", "featuregrid push"),
         ("POST /write-to-online-store", "{}", 501, "FeastError", "featuregrid push"),
-        ("POST /materialize-incremental", "{}", 501, "FeastError", "live"),
-        ("GET /get-online-features", "", 405, "FeastError", "does not take GET"),
+        ("POST /materialize-incremental", "{}", 501, "FeastError", "is not needed"),
+        ("GET /get-online-features", "", 405, "FeastError", "does not support GET"),
         ("GET /features", "", 404, "FeastError", "no /features"),
     ] {
         let (got, kind, message) = ask(&server, line, body).await.refusal();
@@ -121,7 +121,7 @@ async fn every_error_is_a_json_string() {
     }
     let large = " ".repeat(FEAST_BODY_BYTES_MAX + 1);
     let (status, _, message) = ask(&server, "POST /get-online-features", &large).await.refusal();
-    assert_eq!((status, message.contains("at most 4194304 bytes")), (413, true), "{message}");
+    assert_eq!((status, message.contains("more than 4194304 bytes")), (413, true), "{message}");
 
     let taken = FeastServer::start(node, &server.address().to_string()).await.map(|_| ()).unwrap_err().to_string();
     assert!(taken.contains("choose another --feast, or --feast off"), "{taken}");

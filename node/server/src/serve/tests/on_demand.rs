@@ -90,7 +90,7 @@ async fn request_values_are_used_by_reads_and_pushes() {
             vec![column("amount", Values::Floats(Floats { values: vec![f64::INFINITY] }), &[])],
             "row 0 is inf, but feature view `spend`",
         ),
-        (vec![column("country", Values::Ints(Ints { values: vec![49] }), &[])], "declares it as text"),
+        (vec![column("country", Values::Ints(Ints { values: vec![49] }), &[])], "declares text"),
         (vec![column("country", texts(&["DE", "FR"]), &[])], "has 2 values for 1 entities"),
         (vec![column("country", texts(&["DE"]), &[]); 2], "`country` is sent twice"),
         (vec![column("country", texts(&["DE"]), &[1])], "nulls name an entity"),

@@ -20,7 +20,7 @@ pub(super) fn read(path: &Path, budget: &mut Budget<'_>) -> anyhow::Result<Vec<C
                 columns.push(Column { name, cells: empty(&array) });
             }
             if !append(&mut columns[at].cells, &array) {
-                bail!("{}, column `{}`: bytes must be UTF-8 text", path.display(), columns[at].name);
+                bail!("{}, column `{}`: binary columns are not supported; use text", path.display(), columns[at].name);
             }
         }
     }

@@ -56,7 +56,7 @@ fn invalid_windows_are_reported() {
         ),
         (
             "a: { count: true, window: tumbling 5m first }",
-            "15:33 feature `a`, `window`: `first` is neither `current` nor `last`",
+            "15:33 feature `a`, `window`: `first` is not valid here; write `current` or `last`",
         ),
         (
             "a: { count: true, window: last 0 }",
@@ -113,7 +113,7 @@ fn invalid_windows_are_reported() {
             "a: { count: true, window: hopping 1h every 7m }",
             "15:33 feature `a`, `window`: 7m does not divide 1h; write an `every` that does, for example 5m for 1h",
         ),
-        ("a: { count: true, window: hopping 1h }", "15:33 feature `a`, `window`: `hopping 1h` is no window"),
+        ("a: { count: true, window: hopping 1h }", "15:33 feature `a`, `window`: `hopping 1h` is not a valid window"),
         (
             "a: { count: true, window: { hopping: 1h } }",
             "15:33 feature `a`, `window`: `every` is missing; add, for example, `every: 5m`",
@@ -152,11 +152,11 @@ fn invalid_windows_are_reported() {
         ),
         (
             "a: { count: true, window: calendar day UTC first }",
-            "15:33 feature `a`, `window`: `first` is neither `current` nor `last`",
+            "15:33 feature `a`, `window`: `first` is not valid here; write `current` or `last`",
         ),
         (
             "a: { count: true, window: calendar day lsat }",
-            "15:33 feature `a`, `window`: `lsat` is neither `current` nor `last`",
+            "15:33 feature `a`, `window`: `lsat` is not valid here; write `current` or `last`",
         ),
         (
             "a: { count: true, window: calendar }",
@@ -192,7 +192,10 @@ fn invalid_windows_are_reported() {
             "a: { count: true, window: session }",
             "15:33 feature `a`, `window`: `session` is not a valid window; write, for",
         ),
-        ("a: { count: true, window: session 30m 24h }", "15:33 feature `a`, `window`: `24h` is neither `current`"),
+        (
+            "a: { count: true, window: session 30m 24h }",
+            "15:33 feature `a`, `window`: `24h` is not valid here; write `current` or `last`",
+        ),
         (
             "a: { count: true, window: session 999ms }",
             "15:33 feature `a`, `window`: the gap of a session must be at least 1s; write, for example, 30m",

@@ -45,7 +45,7 @@ fn invalid_settings_are_rejected_with_a_message() {
         error(&["nothing"]),
         "`nothing` is not a setting; write NAME=VALUE, for example security.protocol=SASL_SSL"
     );
-    assert_eq!(error(&["client.id=a", "client.id=b"]), "`client.id` is set twice; keep one of them");
+    assert_eq!(error(&["client.id=a", "client.id=b"]), "`client.id` is given twice; keep one of them");
 }
 
 #[cfg(not(feature = "tls"))]

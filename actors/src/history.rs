@@ -1,7 +1,7 @@
 //! Determines the content of the event history: `segment` selects the events of one file, and `visibility` tracks when
 //! they became visible.
 //!
-//! The history reads the log a second time, with the same [`reader`](crate::reader) rules and never beyond the visible
+//! The history reads the log a second time, with the same [`decode`](crate::decode) rules and never beyond the visible
 //! offsets, so it holds exactly the events of the state.
 
 mod passage;

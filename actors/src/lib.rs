@@ -1,10 +1,10 @@
 //! The decision logic of featuregrid. Except for `host`, this crate is pure and synchronous: it takes time and input as
 //! arguments, returns effects, and uses no clock, socket, disk, thread or random number source.
 //!
-//! The path of an event: [`reader`] turns records into rows with programs from [`expression`], [`feed`] carries them in
+//! The path of an event: [`decode`] turns records into rows with programs from [`expression`], [`feed`] carries them in
 //! frames, and [`shard`] drops duplicates ([`dedup`]) and updates the [`entity`], its [`window`] ladders and their
 //! [`aggregate`] cells. [`ownership`] contains leases, range ownership, placement and the control log. [`training`]
-//! computes past values from the events that [`historian`] archives. [`ports`] defines the object store interface.
+//! computes past values from the events that [`history`] archives. [`ports`] defines the object store interface.
 
 pub mod ports;
 pub mod expression;

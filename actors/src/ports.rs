@@ -99,22 +99,11 @@ pub enum StoreRequest {
         bytes: Option<Range<u64>>,
     },
     /// Lists the names under a prefix, in ascending order of their paths.
-    List {
-        id: RequestId,
-        prefix: Prefix,
-    },
+    List { id: RequestId, prefix: Prefix },
     /// Writes one object as a whole, if the condition holds at the moment it lands.
-    Put {
-        id: RequestId,
-        key: Key,
-        body: Arc<[u8]>,
-        condition: PutCondition,
-    },
+    Put { id: RequestId, key: Key, body: Arc<[u8]>, condition: PutCondition },
     /// Deletes an object unconditionally. Use it only for objects that will never be read again.
-    Delete {
-        id: RequestId,
-        key: Key,
-    },
+    Delete { id: RequestId, key: Key },
 }
 
 impl StoreRequest {
@@ -204,22 +193,10 @@ pub enum DeleteOutcome {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StoreReply {
-    Get {
-        id: RequestId,
-        outcome: GetOutcome,
-    },
-    List {
-        id: RequestId,
-        outcome: ListOutcome,
-    },
-    Put {
-        id: RequestId,
-        outcome: PutOutcome,
-    },
-    Delete {
-        id: RequestId,
-        outcome: DeleteOutcome,
-    },
+    Get { id: RequestId, outcome: GetOutcome },
+    List { id: RequestId, outcome: ListOutcome },
+    Put { id: RequestId, outcome: PutOutcome },
+    Delete { id: RequestId, outcome: DeleteOutcome },
 }
 
 impl StoreReply {

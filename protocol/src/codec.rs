@@ -58,16 +58,10 @@ pub enum CodecError {
     Foreign(&'static str),
     /// The record has an unexpected type tag.
     #[error("{name}: the object has another type ({found})")]
-    Kind {
-        name: &'static str,
-        found: u16,
-    },
+    Kind { name: &'static str, found: u16 },
     /// Written by a newer release.
     #[error("{name}: version {found} was written by a newer release; upgrade first")]
-    Version {
-        name: &'static str,
-        found: u16,
-    },
+    Version { name: &'static str, found: u16 },
     /// Checksum mismatch: corrupted at rest or in transit.
     #[error("{0}: the object is damaged (wrong checksum)")]
     Damaged(&'static str),

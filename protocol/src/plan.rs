@@ -490,9 +490,7 @@ pub enum Window {
         hop: Span,
     },
     /// `floor_span(t) <= ts < t`: the tumbling window that an event at `t` would lie in.
-    Tumbling {
-        span: Span,
-    },
+    Tumbling { span: Span },
     /// `end - span <= ts < end` where `end = floor_every(t) - ago`: a tumbling or hopping window that is complete.
     Complete {
         /// The window length; a multiple of `every`.

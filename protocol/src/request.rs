@@ -109,25 +109,15 @@ impl<'r> SentRow<'r> {
 pub enum Refused {
     /// No requested view declares the name.
     #[error("the requested views have no request value `{name}`; {}", listed(.known))]
-    Undeclared {
-        name: String,
-        known: Vec<String>,
-    },
+    Undeclared { name: String, known: Vec<String> },
     /// The column violates the wire format.
     #[error("request value `{name}`: {why}")]
-    Malformed {
-        name: String,
-        why: &'static str,
-    },
+    Malformed { name: String, why: &'static str },
     #[error("request value `{0}` is sent twice; send it once")]
     Twice(String),
     /// The column's length differs from the number of entities.
     #[error("request value `{name}` has {count} values for {entities} entities; send one for each entity, or null")]
-    Ragged {
-        name: String,
-        count: usize,
-        entities: usize,
-    },
+    Ragged { name: String, count: usize, entities: usize },
     /// A value cannot be converted to the declared type.
     #[error("request value `{name}` of row {row} is {found}, but feature view `{view}` declares {expected}")]
     Unfit {
@@ -150,10 +140,7 @@ pub enum Refused {
     #[error(
         "{columns} request values for {entities} entities are too many; the limit is {REQUEST_VALUES_MAX} in all: split the read"
     )]
-    TooMany {
-        columns: usize,
-        entities: usize,
-    },
+    TooMany { columns: usize, entities: usize },
     /// Too many bytes of text.
     #[error("the texts of the request values have {0} bytes; the limit is {REQUEST_BYTES_MAX}: split the read")]
     TooLarge(usize),

@@ -44,21 +44,11 @@ use crate::environment::heap::Micros;
 #[derive(Clone, Copy, Debug)]
 pub enum Fact<'a> {
     /// A manifest was written to the store.
-    Manifest {
-        before: Option<&'a Manifest>,
-        after: &'a Manifest,
-    },
+    Manifest { before: Option<&'a Manifest>, after: &'a Manifest },
     /// A decision was written to the store.
-    Decided {
-        index: ControlIndex,
-        decision: &'a Decision,
-    },
+    Decided { index: ControlIndex, decision: &'a Decision },
     /// A node applied a decision.
-    Obeyed {
-        node: Incarnation,
-        index: ControlIndex,
-        decision: &'a Decision,
-    },
+    Obeyed { node: Incarnation, index: ControlIndex, decision: &'a Decision },
     /// A node had an externally visible effect.
     Output {
         node: Incarnation,
@@ -106,11 +96,7 @@ pub enum Fact<'a> {
         state: Result<(ControlIndex, &'a Positions), &'a str>,
     },
     /// The durable offsets of a range changed, through a manifest or the record in its owner's lease.
-    Durable {
-        range: RangeId,
-        before: &'a OffsetVector,
-        after: &'a OffsetVector,
-    },
+    Durable { range: RangeId, before: &'a OffsetVector, after: &'a OffsetVector },
     /// A part was deleted.
     Removed {
         part: &'a str,
@@ -137,17 +123,9 @@ pub enum Fact<'a> {
         excused_us: Micros,
     },
     /// The size of a queue.
-    Queue {
-        node: Incarnation,
-        name: &'static str,
-        length: usize,
-        bound: usize,
-    },
+    Queue { node: Incarnation, name: &'static str, length: usize, bound: usize },
     /// A node halted a partition although the log is intact.
-    Halted {
-        node: Incarnation,
-        reason: &'a str,
-    },
+    Halted { node: Incarnation, reason: &'a str },
     /// The run is over: every fault has long ended.
     End {
         /// Unmet liveness conditions.

@@ -89,20 +89,11 @@ pub struct Fault {
 #[serde(rename_all = "snake_case", tag = "fault")]
 pub enum FaultKind {
     /// The node dies, loses its memory, and starts again later.
-    Crash {
-        node: u32,
-        for_ms: u32,
-    },
+    Crash { node: u32, for_ms: u32 },
     /// The node pauses and keeps its memory; messages to it are lost.
-    Suspend {
-        node: u32,
-        for_ms: u32,
-    },
+    Suspend { node: u32, for_ms: u32 },
     /// The node pauses; messages to it are queued and arrive together when it resumes as a zombie.
-    Freeze {
-        node: u32,
-        for_ms: u32,
-    },
+    Freeze { node: u32, for_ms: u32 },
     /// The node's clocks run at another rate from now on.
     ClockRate {
         node: u32,
@@ -110,40 +101,19 @@ pub enum FaultKind {
         ppm: i32,
     },
     /// The network misbehaves.
-    Net {
-        weather: NetWeather,
-        for_ms: u32,
-    },
+    Net { weather: NetWeather, for_ms: u32 },
     /// A one-way network partition.
-    Cut {
-        from: u32,
-        to: u32,
-        for_ms: u32,
-    },
+    Cut { from: u32, to: u32, for_ms: u32 },
     /// Single messages are treated by a rule.
-    Message {
-        rule: NetRule,
-        for_ms: u32,
-    },
+    Message { rule: NetRule, for_ms: u32 },
     /// One node cannot reach the store.
-    StoreCut {
-        node: u32,
-        for_ms: u32,
-    },
+    StoreCut { node: u32, for_ms: u32 },
     /// The store misbehaves.
-    Store {
-        weather: StoreWeather,
-        for_ms: u32,
-    },
+    Store { weather: StoreWeather, for_ms: u32 },
     /// Single writes are treated by a rule.
-    Write {
-        rule: StoreRule,
-        for_ms: u32,
-    },
+    Write { rule: StoreRule, for_ms: u32 },
     /// The next definitions are applied at a node.
-    Apply {
-        node: u32,
-    },
+    Apply { node: u32 },
     /// A range is moved to a node.
     Move {
         /// Index of the range.
@@ -151,36 +121,21 @@ pub enum FaultKind {
         to: u32,
     },
     /// A spare node starts.
-    Join {
-        node: u32,
-    },
+    Join { node: u32 },
     /// The topic gets one more partition.
     AddPartition,
     /// Another broker leads the partition.
-    LeaderChange {
-        partition: u32,
-    },
+    LeaderChange { partition: u32 },
     /// The log deletes the records below the durable offsets, once.
     Retention,
     /// The log keeps deleting records shortly after they are snapshotted.
-    ShortRetention {
-        for_ms: u32,
-    },
+    ShortRetention { for_ms: u32 },
     /// A node's fetches from a partition stall.
-    FetchStall {
-        node: u32,
-        partition: u32,
-        for_ms: u32,
-    },
+    FetchStall { node: u32, partition: u32, for_ms: u32 },
     /// The reader of a partition is to run on this node from now on.
-    ReaderTo {
-        partition: u32,
-        node: u32,
-    },
+    ReaderTo { partition: u32, node: u32 },
     /// No events are produced.
-    Quiet {
-        for_ms: u32,
-    },
+    Quiet { for_ms: u32 },
 }
 
 impl FaultKind {

@@ -59,13 +59,28 @@ pub fn run(plan: &RunPlan, trace: Option<&mut String>) -> RunReport {
 
 #[derive(Debug)]
 enum Event {
-    Turn { node: NodeId, process: u64 },
+    Turn {
+        node: NodeId,
+        process: u64,
+    },
     /// A message arrives.
-    Deliver { to: NodeId, message: Arc<Message> },
+    Deliver {
+        to: NodeId,
+        message: Arc<Message>,
+    },
     /// The store performs a request; a reply may follow.
-    Land { node: NodeId, process: u64, request: StoreRequest, answers: Option<Micros> },
+    Land {
+        node: NodeId,
+        process: u64,
+        request: StoreRequest,
+        answers: Option<Micros>,
+    },
     /// A reply of the store arrives.
-    Reply { node: NodeId, process: u64, reply: StoreReply },
+    Reply {
+        node: NodeId,
+        process: u64,
+        reply: StoreReply,
+    },
     /// The producer appends a record.
     Produce,
     /// A client sends a read.
@@ -78,7 +93,9 @@ enum Event {
     Fault(usize),
     /// A fault of the plan ends.
     FaultEnd(usize),
-    Start { node: NodeId },
+    Start {
+        node: NodeId,
+    },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,4 +1,4 @@
-//! An empty library; the tests are in `integration/`.
+//! What the test programs `integration` and `pages` share.
 
 use std::path::PathBuf;
 

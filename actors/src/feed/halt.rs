@@ -29,12 +29,7 @@ pub enum HaltReason {
     },
     /// Two local ranges are at the same offset with different positions.
     #[error("{partition}: ranges {one} and {other} are at offset {next} with different maximum event times; {}", self.advice())]
-    PositionsDiffer {
-        partition: PartitionId,
-        next: Offset,
-        one: RangeId,
-        other: RangeId,
-    },
+    PositionsDiffer { partition: PartitionId, next: Offset, one: RangeId, other: RangeId },
     /// A new leader's log ends before the applied offset.
     #[error("{partition}: the log of leader {leader} ends at {end}, but offsets up to {next} were applied; {}", self.advice())]
     Truncated {

@@ -126,10 +126,7 @@ impl ToReceiver {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Between {
     ToReader(ToReader),
-    ToReceiver {
-        to: Incarnation,
-        message: ToReceiver,
-    },
+    ToReceiver { to: Incarnation, message: ToReceiver },
 }
 
 impl Between {

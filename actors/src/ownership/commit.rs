@@ -88,19 +88,12 @@ pub enum CommitError {
     },
     /// The state was made under an index older than the manifest's.
     #[error("range {range}: the state has control index {have}, the manifest {want}; switch definitions, then commit")]
-    OldIndex {
-        range: RangeId,
-        have: ControlIndex,
-        want: ControlIndex,
-    },
+    OldIndex { range: RangeId, have: ControlIndex, want: ControlIndex },
     /// A delta that does not continue the committed parts.
     #[error("range {0}: changes between the manifest and the start of the delta would be lost; commit a base")]
     Detached(RangeId),
     #[error("range {range}: {error}")]
-    Encode {
-        range: RangeId,
-        error: CodecError,
-    },
+    Encode { range: RangeId, error: CodecError },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -19,15 +19,9 @@ pub enum Effect {
     /// Execute a store request and respond with `Steward::reply`.
     Store(StoreRequest),
     /// Send a message to an incarnation; delivery is best effort.
-    Send {
-        to: Incarnation,
-        message: Message,
-    },
+    Send { to: Incarnation, message: Message },
     /// A stored object is undecodable and needs an operator. The operation that depends on it is retried.
-    Damaged {
-        key: Key,
-        error: CodecError,
-    },
+    Damaged { key: Key, error: CodecError },
 
     /// The lease of this incarnation was created. Nothing may be sent or applied yet.
     Leased(Incarnation),
@@ -42,57 +36,30 @@ pub enum Effect {
 
     /// Stop sending and applying immediately, then respond with `Steward::held` and the next offsets after everything
     /// sent or applied. Nothing may pass `Steward::limit` until the decision.
-    Hold {
-        index: ControlIndex,
-    },
-    /// The entry is in force from `at` on: compile it, add it to the [`History`](crate::control::History), and switch
+    Hold { index: ControlIndex },
+    /// The entry is in force from `at` on: compile it, add it to the [`History`](crate::ownership::control::History), and switch
     /// at these offsets. Ends its hold.
-    Activate {
-        entry: ControlEntry,
-        at: OffsetVector,
-    },
+    Activate { entry: ControlEntry, at: OffsetVector },
     /// The entry was aborted. Ends its hold.
-    Abort {
-        index: ControlIndex,
-    },
+    Abort { index: ControlIndex },
     /// This node's proposal ended, or will be tried again.
-    Proposed {
-        index: ControlIndex,
-        conclusion: Conclusion,
-    },
+    Proposed { index: ControlIndex, conclusion: Conclusion },
 
     /// Maintain and serve a replica of this range, which is about to be transferred to this node.
-    StandBy {
-        range: RangeId,
-    },
+    StandBy { range: RangeId },
     /// The transfer was cancelled; the replica may be dropped.
-    LeaveStandby {
-        range: RangeId,
-    },
+    LeaveStandby { range: RangeId },
     /// This node now owns the range. State behind the manifest's positions must catch up or be restored before a
     /// commit. Effects are allowed while `Steward::may_have_effects` is true.
-    Promote {
-        range: RangeId,
-        manifest: Arc<Manifest>,
-    },
+    Promote { range: RangeId, manifest: Arc<Manifest> },
     /// Stop the effects of this range and pass its final snapshot to `Steward::cut`.
-    StopEffects {
-        range: RangeId,
-    },
+    StopEffects { range: RangeId },
     /// The transfer was cancelled before the release; resume the effects of this range.
-    ResumeEffects {
-        range: RangeId,
-    },
+    ResumeEffects { range: RangeId },
     /// State up to `v` is durable.
-    Committed {
-        range: RangeId,
-        epoch: Epoch,
-        v: OffsetVector,
-    },
+    Committed { range: RangeId, epoch: Epoch, v: OffsetVector },
     /// The node record was stored in the lease: these ranges are durable up to their positions in `Steward::manifest`.
-    Recorded {
-        ranges: Vec<RangeId>,
-    },
+    Recorded { ranges: Vec<RangeId> },
     /// This node no longer owns the range. Its replica continues as a standby until [`Effect::Forget`].
     Demote {
         range: RangeId,
@@ -102,14 +69,9 @@ pub enum Effect {
         to: Option<Incarnation>,
     },
     /// The transfer is complete.
-    Moved {
-        range: RangeId,
-        to: Incarnation,
-    },
+    Moved { range: RangeId, to: Incarnation },
     /// All nodes have had time to learn the new owner; the replica may be dropped.
-    Forget {
-        range: RangeId,
-    },
+    Forget { range: RangeId },
     /// The result of `Steward::restore`: the latest durable state.
     Restored {
         range: RangeId,

@@ -9,9 +9,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Message {
     /// From the coordinator to all nodes: the entry or its decision was written, poll now.
-    Look {
-        index: ControlIndex,
-    },
+    Look { index: ControlIndex },
     /// To the coordinator, repeated until the decision: the offsets at which this node has stopped.
     Report {
         index: ControlIndex,

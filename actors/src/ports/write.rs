@@ -49,12 +49,21 @@ pub struct Write {
 #[derive(Clone, Debug)]
 enum State {
     /// To be sent (again) when due.
-    Send { due: Monotonic },
-    Sent { id: RequestId, at: Monotonic },
+    Send {
+        due: Monotonic,
+    },
+    Sent {
+        id: RequestId,
+        at: Monotonic,
+    },
     /// To be read back when due.
-    Read { due: Monotonic },
+    Read {
+        due: Monotonic,
+    },
     /// Being read back.
-    Reading { id: RequestId },
+    Reading {
+        id: RequestId,
+    },
     Decided(Verdict),
 }
 

@@ -35,18 +35,12 @@ pub enum InstallError {
     #[error(
         "range {range}: a part contains {view} ladder {ladder}, which the definitions do not have; restore the range from another snapshot or from the log"
     )]
-    Unknown {
-        range: RangeId,
-        view: ViewId,
-        ladder: u16,
-    },
+    Unknown { range: RangeId, view: ViewId, ladder: u16 },
     /// A key of another range.
     #[error(
         "range {range}: a part contains a key of another range; restore the range from another snapshot or from the log"
     )]
-    ForeignKey {
-        range: RangeId,
-    },
+    ForeignKey { range: RangeId },
     /// The first part is a delta, or another one does not follow the part before it.
     #[error(
         "range {range}: part {number} does not continue the part before it; restore the range from another snapshot or from the log"
@@ -58,10 +52,7 @@ pub enum InstallError {
     },
     /// The part's bytes are invalid.
     #[error("range {range}: {damaged}")]
-    Damaged {
-        range: RangeId,
-        damaged: Damaged,
-    },
+    Damaged { range: RangeId, damaged: Damaged },
 }
 
 /// A decoded page with its ladder and key.

@@ -15,10 +15,7 @@ use crate::shard::{InstallError, RangeSnapshot, Shard};
 pub enum RebuildError {
     /// A part is damaged.
     #[error("part {name}: {error}; run `featuregrid snapshot verify`, and see node/RECOVERY.md")]
-    Part {
-        name: String,
-        error: PartError,
-    },
+    Part { name: String, error: PartError },
     /// The parts do not fit together, or not with the control log.
     #[error(transparent)]
     Install(#[from] InstallError),

@@ -34,10 +34,7 @@ pub enum HistoryError {
     #[error(
         "{partition} offset {offset}: `applied_at` is missing, and `--known as-known` needs it; add it to the events or a `token` to every row of the spine, or use `--known as-happened`"
     )]
-    NoAppliedAt {
-        partition: PartitionId,
-        offset: Offset,
-    },
+    NoAppliedAt { partition: PartitionId, offset: Offset },
     /// A partition is applied in order of offset, so later records are visible later.
     #[error(
         "{partition} offset {offset}: `applied_at` is {applied_at}, before that of the previous record ({before}); records of a partition are applied in order of offset"

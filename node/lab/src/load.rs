@@ -85,7 +85,8 @@ pub struct Report {
 /// The log cannot be written or read, or the final reads fail.
 pub async fn run(settings: Settings, log: Arc<dyn Log>, verify: bool) -> anyhow::Result<(Report, Comparison)> {
     let asked = Arc::clone(&log);
-    let partitions = tokio::task::spawn_blocking(move || asked.partitions()).await.context("the broker request panicked")??;
+    let partitions =
+        tokio::task::spawn_blocking(move || asked.partitions()).await.context("the broker request panicked")??;
     let Settings { workload, events, seed, ref counts, .. } = settings;
     let total = (events as f64 * settings.lasts.as_secs_f64()).ceil() as u64;
     let play = Play::present(seed, total.max(1), partitions.len() as u32, clock::wall(), events);
@@ -100,7 +101,9 @@ pub async fn run(settings: Settings, log: Arc<dyn Log>, verify: bool) -> anyhow:
     played.done.context("appending records")?;
 
     let ends_of = Arc::clone(&log);
-    let ends = tokio::task::spawn_blocking(move || ends_of.ends(&partitions)).await.context("the broker request panicked")??;
+    let ends = tokio::task::spawn_blocking(move || ends_of.ends(&partitions))
+        .await
+        .context("the broker request panicked")??;
     // Read all entities at the end of the log, regardless of earlier failures.
     let last = readers.read_everybody(&ends).await?;
     let mut comparison = Comparison::default();

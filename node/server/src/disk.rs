@@ -85,10 +85,7 @@ pub enum DataDirError {
     #[error("{0}: this folder is in use by another featuregrid process; stop it, or choose another --data")]
     InUse(String),
     #[error("{path}: {error}; choose a folder with write permission")]
-    Disk {
-        path: String,
-        error: io::Error,
-    },
+    Disk { path: String, error: io::Error },
 }
 
 impl DataDir {

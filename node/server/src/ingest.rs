@@ -89,9 +89,7 @@ pub enum LogError {
     },
     /// A record exceeds the topic's size limit. No later record was appended; earlier ones may have been.
     #[error("a record is too large for `{topic}`; increase `max.message.bytes` of the topic")]
-    TooLarge {
-        topic: String,
-    },
+    TooLarge { topic: String },
     /// The log is unreachable or rejected the request. Nothing was changed; the caller may retry.
     #[error("{what}: {why}")]
     Unavailable {

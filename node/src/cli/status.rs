@@ -273,7 +273,8 @@ mod tests {
             prices: "S3 Standard, us-east-1".to_owned(),
             ..folder
         };
-        let price = "; $0.0012 so far, $26.29 per month at this rate for 243 writes and 5 reads (S3 Standard, us-east-1)";
+        let price =
+            "; $0.0012 so far, $26.29 per month at this rate for 243 writes and 5 reads (S3 Standard, us-east-1)";
         assert_eq!(cost(&bucket), format!("{line}{price}"));
         assert_eq!(store_as_json(&bucket)["requests"]["put_done"], 240);
     }

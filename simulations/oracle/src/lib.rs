@@ -69,10 +69,7 @@ pub enum OracleError {
     UnknownIndex(ControlIndex),
     /// The plan has no such view.
     #[error("control index {index} has no feature view `{view}`")]
-    UnknownView {
-        index: ControlIndex,
-        view: String,
-    },
+    UnknownView { index: ControlIndex, view: String },
 }
 
 /// Stores all records and activations, and computes the expected state from them.

@@ -14,32 +14,17 @@ use crate::environment::net::MessageClass;
 #[derive(Clone, Debug)]
 pub enum Message {
     /// Protocols B and C, addressed to one incarnation.
-    Steward {
-        from: Incarnation,
-        to: Incarnation,
-        message: ownership::Message,
-    },
+    Steward { from: Incarnation, to: Incarnation, message: ownership::Message },
     /// Protocol A, to the node's reader of the partition.
     ToReader(ToReader),
     /// Protocol A, addressed to one incarnation.
-    ToReceiver {
-        to: Incarnation,
-        message: ToReceiver,
-    },
+    ToReceiver { to: Incarnation, message: ToReceiver },
     /// Liveness signal and ownership hint.
-    Heartbeat {
-        from: Incarnation,
-        owned: Vec<(RangeId, Epoch)>,
-    },
+    Heartbeat { from: Incarnation, owned: Vec<(RangeId, Epoch)> },
     /// A forwarded read.
-    Read {
-        from: NodeId,
-        read: Read,
-    },
+    Read { from: NodeId, read: Read },
     /// The reply to a forwarded read.
-    Answer {
-        answer: ReadAnswer,
-    },
+    Answer { answer: ReadAnswer },
     /// Asks a second reader to cross-check a position.
     AskSecondReader {
         from: NodeId,
@@ -50,10 +35,7 @@ pub enum Message {
         frame_to: Offset,
     },
     /// The result of a cross-check.
-    SecondReader {
-        partition: PartitionId,
-        opinion: Opinion,
-    },
+    SecondReader { partition: PartitionId, opinion: Opinion },
 }
 
 impl Message {

@@ -48,10 +48,7 @@ pub enum Dropped {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
     /// Send `message` to the reader on `to`.
-    Send {
-        to: NodeId,
-        message: ToReader,
-    },
+    Send { to: NodeId, message: ToReader },
     /// Read the control log up to `index` at least, then call
     /// [`Receiver::on_control`](super::Receiver::on_control).
     FetchControl {

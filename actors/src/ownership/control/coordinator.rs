@@ -54,15 +54,26 @@ enum Phase {
     /// Creates the entry.
     Creating(Write),
     /// Lists the nodes that must report. The entry already exists, so an unlisted node reads it at startup (B4).
-    Listing { leases: Gather, since: Monotonic },
+    Listing {
+        leases: Gather,
+        since: Monotonic,
+    },
     /// Waits for the reports.
-    Collecting { since: Monotonic },
+    Collecting {
+        since: Monotonic,
+    },
     /// Reads the manifests, which cover the nodes that do not report.
     Reading(Gather),
     /// Finds nodes that joined meanwhile. Runs after the manifests were read, so that every owner in them is listed.
-    Relisting { manifests: BTreeMap<RangeId, Manifest>, leases: Gather },
+    Relisting {
+        manifests: BTreeMap<RangeId, Manifest>,
+        leases: Gather,
+    },
     /// Writes the decision, or adopts an existing one.
-    Deciding { write: Write, decision: Decision },
+    Deciding {
+        write: Write,
+        decision: Decision,
+    },
     Concluded(Conclusion),
 }
 

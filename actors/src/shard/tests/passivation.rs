@@ -21,12 +21,20 @@ use crate::window::AsOf;
 /// An operation between two frames.
 #[derive(Clone, Copy, Debug)]
 enum Act {
-    Passivate { bytes: usize },
-    Read { key: u8 },
+    Passivate {
+        bytes: usize,
+    },
+    Read {
+        key: u8,
+    },
     /// Starts a full or incremental snapshot scan.
-    Begin { base: bool },
+    Begin {
+        base: bool,
+    },
     /// Continues the scan.
-    Slice { words: usize },
+    Slice {
+        words: usize,
+    },
     /// Finishes the scan.
     End,
     /// Compares the whole state.

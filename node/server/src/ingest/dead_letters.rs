@@ -19,10 +19,7 @@ use crate::ingest::{Header, LogError};
 #[derive(Debug, Error)]
 pub enum DeadLetterError {
     #[error("dead letters in {path}: {error}; check disk space and permissions, then restart")]
-    File {
-        path: String,
-        error: redb::Error,
-    },
+    File { path: String, error: redb::Error },
     #[error("dead letters: {0}; check settings and permissions of the topic, then restart")]
     Topic(#[from] LogError),
 }

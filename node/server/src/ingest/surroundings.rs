@@ -43,11 +43,7 @@ impl Stand {
 
 pub enum Command {
     /// Shard `at` was restarted as `handle`, with its ranges restored from snapshots.
-    Restarted {
-        at: usize,
-        handle: ShardHandle,
-        stands: Vec<Stand>,
-    },
+    Restarted { at: usize, handle: ShardHandle, stands: Vec<Stand> },
     /// A partition was added to its topic. It is read from its start offset for all of `ranges`.
     Discovered {
         partition: PartitionId,

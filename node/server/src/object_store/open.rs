@@ -14,75 +14,42 @@ use super::settings::{Place, StoreSettings};
 #[derive(Debug, Error)]
 pub enum OpenStoreError {
     #[error("{place}: {error}; choose a folder with write permission")]
-    Disk {
-        place: String,
-        error: std::io::Error,
-    },
+    Disk { place: String, error: std::io::Error },
     /// No region is configured.
     #[error("{place}: the region is missing; set store.region (--store-region), or AWS_REGION")]
-    Region {
-        place: String,
-    },
+    Region { place: String },
     #[error(
         "{place}: the bucket is in another region ({why}); set store.region (--store-region) to the region of the bucket"
     )]
-    OtherRegion {
-        place: String,
-        why: String,
-    },
+    OtherRegion { place: String, why: String },
     #[error(
         "{place}: no AWS credentials found ({why}); set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, a profile (AWS_PROFILE), or a role for the pod or machine"
     )]
-    NoCredentials {
-        place: String,
-        why: String,
-    },
+    NoCredentials { place: String, why: String },
     /// The credentials are unknown to the server or have expired.
     #[error(
         "{place}: {server} rejects these credentials ({why}); renew or correct them, and check the clock of this machine"
     )]
-    BadCredentials {
-        place: String,
-        server: String,
-        why: String,
-    },
+    BadCredentials { place: String, server: String, why: String },
     /// The credentials are valid but lack permissions.
     #[error(
         "{place}: access denied by {server} ({why}); allow s3:ListBucket on the bucket, and s3:GetObject, s3:PutObject, s3:DeleteObject and s3:AbortMultipartUpload below the prefix, and the use of its KMS key if it has one"
     )]
-    Denied {
-        place: String,
-        server: String,
-        why: String,
-    },
+    Denied { place: String, server: String, why: String },
     #[error("{place}: the bucket does not exist at {server}; create it, or correct store.url (--store)")]
-    NoBucket {
-        place: String,
-        server: String,
-    },
+    NoBucket { place: String, server: String },
     /// The server reports that it does not support conditional writes.
     #[error(
         "{place}: the server does not support conditional writes ({why}), which are required; use one that supports If-None-Match and If-Match"
     )]
-    NoConditions {
-        place: String,
-        why: String,
-    },
+    NoConditions { place: String, why: String },
     /// Any other permanent error.
     #[error("{place}: {server} refuses the request ({why}); correct the settings of the store or the server")]
-    Refused {
-        place: String,
-        server: String,
-        why: String,
-    },
+    Refused { place: String, server: String, why: String },
     #[error(
         "{place}: {server} does not answer ({why}); check its address (store.endpoint), the network and the server, then try again"
     )]
-    Silent {
-        place: String,
-        server: String,
-        why: String,
-    },
+    Silent { place: String, server: String, why: String },
 }
 
 /// Opens and probes the configured store, and meters its requests.

@@ -99,9 +99,7 @@ pub enum SelftestError {
     #[error(
         "{place}: the result of a test write was unknown after 30 s; check the object store and the network, then start again"
     )]
-    Silent {
-        place: String,
-    },
+    Silent { place: String },
 }
 
 /// Fails if the store does not enforce conditions.

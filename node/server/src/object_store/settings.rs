@@ -11,10 +11,7 @@ pub enum Place {
     /// A folder of this machine.
     Folder(PathBuf),
     /// Below a prefix of a bucket; the prefix is empty or ends with a slash.
-    Bucket {
-        bucket: String,
-        prefix: String,
-    },
+    Bucket { bucket: String, prefix: String },
 }
 
 /// An invalid store URL.

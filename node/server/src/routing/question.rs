@@ -35,10 +35,7 @@ pub struct Wanted {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Question {
     /// Views of entities.
-    Read {
-        index: ControlIndex,
-        wanted: Wanted,
-    },
+    Read { index: ControlIndex, wanted: Wanted },
     /// The state of one entity in one view.
     Inspect {
         index: ControlIndex,

@@ -38,16 +38,10 @@ pub struct Own {
 #[derive(Debug, Error)]
 pub enum TlsError {
     #[error("{}: {error}", path.display())]
-    Read {
-        path: PathBuf,
-        error: io::Error,
-    },
+    Read { path: PathBuf, error: io::Error },
     /// The file does not contain the expected PEM item.
     #[error("{} contains no {what}; it must be a PEM file, with `-----BEGIN`", path.display())]
-    Lacks {
-        path: PathBuf,
-        what: &'static str,
-    },
+    Lacks { path: PathBuf, what: &'static str },
     /// Usually only one of the two files was replaced.
     #[error("the key in {} does not belong to the certificate in {}", .0.key.display(), .0.certificate.display())]
     Apart(Own),

@@ -134,7 +134,8 @@ impl Bench<'_> {
         let before = grid.cpu();
         let player = Player::start(Workload::Payments.records(play), Pace::InTime, Arc::clone(&self.log))?;
         tokio::time::sleep(self.lasts).await;
-        let played = tokio::task::spawn_blocking(move || player.stop()).await.context("the record generator panicked")?;
+        let played =
+            tokio::task::spawn_blocking(move || player.stop()).await.context("the record generator panicked")?;
         played.done?;
         let used = (grid.cpu() - before).saturating_sub(idle);
         Ok(used.as_secs_f64() * 1e6 / played.records.max(1) as f64)

@@ -1,5 +1,5 @@
 //! `featuregrid demo --nodes N`: a local cluster of processes on one topic and one bucket, under load from
-//! [`crate::load`]. With `--chaos`, nodes join, leave, are killed and freeze as [`crate::demo::chaos`] schedules.
+//! [`featuregrid_lab::load`]. With `--chaos`, nodes join, leave, are killed and freeze as [`featuregrid_lab::chaos::schedule`] schedules.
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;

@@ -1,5 +1,5 @@
 //! `featuregrid demo --verify`: ingests a whole workload and compares every value with the reference implementation,
-//! using [`crate::demo::verify`].
+//! using [`featuregrid_lab::demo::verify`].
 
 use std::process::ExitCode;
 use std::sync::Arc;

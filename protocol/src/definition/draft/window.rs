@@ -21,9 +21,14 @@ const HALF_LIFE: &str = "a half-life";
 pub(super) enum Hop {
     /// Derived from the window's length.
     Default,
-    Written { at: Mark, value: Span },
+    Written {
+        at: Mark,
+        value: Span,
+    },
     /// No hop: the window is cut at the exact microsecond.
-    Exact { at: Mark },
+    Exact {
+        at: Mark,
+    },
     /// The error has been reported.
     Unclear,
 }

@@ -32,13 +32,19 @@ pub(super) struct Notice {
 pub(super) enum Word {
     Notice(Notice),
     /// Protocols B and C, addressed to one incarnation.
-    Steward { to: Incarnation, message: Message },
+    Steward {
+        to: Incarnation,
+        message: Message,
+    },
     /// An operator sets the node's intent.
     Intend(Intent),
     /// Requests an immediate snapshot of all owned ranges.
     Hurry,
     /// An operator requests the transfer of a range.
-    Give { range: RangeId, to: Incarnation },
+    Give {
+        range: RangeId,
+        to: Incarnation,
+    },
     /// Protocol A.
     Feed(Between),
 }

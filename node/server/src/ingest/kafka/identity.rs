@@ -41,11 +41,7 @@ mod tests {
     fn the_new_identity_is_read() {
         let line = "[thrd:main]: Topic my Topic-1 changed id from AAAAAAAAAAAAAAAAAAAAAA to EjRWeJq83vABAgMEBQYH//";
         let mut id = TopicId([0x12, 0x34, 0x56, 0x78, 0x9a, 0xbc, 0xde, 0xf0, 1, 2, 3, 4, 5, 6, 7, 0xff]);
-        assert_eq!(
-            learnt(&line.replace("my Topic-1", "payments")),
-            None,
-            "the id has more than sixteen bytes"
-        );
+        assert_eq!(learnt(&line.replace("my Topic-1", "payments")), None, "the id has more than sixteen bytes");
         id.0[15] = 8;
         let line = line.replace("EjRWeJq83vABAgMEBQYH//", "EjRWeJq83vABAgMEBQYHCA").replace("my Topic-1", "payments");
         assert_eq!(learnt(&line), Some(Learnt { topic: "payments", is: id }));

@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 pub use calendar::{Calendar, Unit, Zone};
 pub use derived::{Derived, Given, RequestValue};
 pub use largest::{LargestEntity, LargestPage};
-pub use operator::{Answers, Argument, Baseline, Description, Keeps, Operator, Percent, SECONDS, Sigmas, Spread};
+pub use operator::{Answers, Argument, Baseline, Keeps, Operator, Percent, SECONDS, Sigmas, Spread};
 pub use session::Session;
 
 use crate::expression::{Expression, Type};

@@ -4,12 +4,10 @@
 //! documentation.
 
 mod baseline;
-mod describe;
 mod keeps;
 mod parameter;
 
 pub use baseline::{Baseline, Sigmas};
-pub use describe::Description;
 pub use keeps::Keeps;
 pub use parameter::Percent;
 use serde::{Deserialize, Serialize};

@@ -280,7 +280,7 @@ impl<'a> Cut<'a> {
     ) -> Reading {
         let column = view.ladders[feature.ladder].columns[feature.column];
         let measure = &view.measures[column.measure];
-        let inputs = |Reach { start, end, .. }: Reach| -> Vec<feature::Placed> {
+        let inputs = |Reach { start, end, .. }: Reach| -> Vec<crate::list::Placed> {
             rows.iter()
                 .filter(|row| start <= row.ts && row.ts < end && self.follows(row, column.since))
                 .filter_map(|row| Some((row.ts, row.at, row.input(measure.id)?.clone())))

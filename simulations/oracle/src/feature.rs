@@ -35,7 +35,6 @@
 
 use featuregrid_protocol::number::Domain;
 use featuregrid_protocol::plan::{Constant, Items, Operator, Spread, Window};
-use featuregrid_protocol::row::Position;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::value::{Counts, Reading, Status, Value};
 use num_bigint::{BigInt, BigUint};
@@ -43,13 +42,16 @@ use num_bigint::{BigInt, BigUint};
 use crate::category::Categories;
 use crate::item::{Item, number};
 use crate::judge::Input;
+use crate::list::Placed;
 use crate::statistics::{mean, nearest, variance};
 use crate::{anomaly, decay, distinct, list, percentile};
 
 /// Converts a default to the operator's result type: a float for ratios, otherwise unchanged.
 pub(crate) fn default(operator: Operator, constant: &Constant) -> Value {
-    use Operator::{AnomalyRate, Entropy, Mean, MeanGap, ModeShare, Rate, Stddev, Variance};
-    use Operator::{DecayedCount, DecayedMean, DecayedStddev, DecayedSum, DecayedVariance};
+    use Operator::{
+        AnomalyRate, DecayedCount, DecayedMean, DecayedStddev, DecayedSum, DecayedVariance, Entropy, Mean, MeanGap,
+        ModeShare, Rate, Stddev, Variance,
+    };
 
     match (operator, constant) {
         (_, Constant::Truth(truth)) => Value::Bool(*truth),
@@ -62,9 +64,6 @@ pub(crate) fn default(operator: Operator, constant: &Constant) -> Value {
         (_, Constant::Number { unscaled, domain }) => number(i128::from(*unscaled), Items::Numbers(*domain)),
     }
 }
-
-/// An input and its place in the total order.
-pub(crate) type Placed = (Timestamp, Position, Input);
 
 /// The parameters for evaluating one feature.
 pub(crate) struct Question {

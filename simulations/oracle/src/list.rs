@@ -1,8 +1,13 @@
 //! List operators: first n, last n, last n distinct, and ordering by rank.
 
-use crate::feature::Placed;
+use featuregrid_protocol::row::Position;
+use featuregrid_protocol::time::Timestamp;
+
 use crate::item::Item;
 use crate::judge::Input;
+
+/// An input and its place in the total order.
+pub(crate) type Placed = (Timestamp, Position, Input);
 
 /// The `n` earliest items, earliest first; `items` are in the total order.
 pub(crate) fn first(items: &[Item], n: u8) -> Vec<Item> {

@@ -25,6 +25,7 @@ mod produce;
 mod push;
 mod selftest;
 mod serve;
+mod setting_flags;
 mod sim;
 mod snapshot;
 mod state;

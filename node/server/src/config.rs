@@ -1,12 +1,12 @@
-//! Settings: what may be set, where each value comes from, and what is wrong with it. Knows no command line and opens
-//! nothing.
+//! The settings of a node.
 //!
-//! The [`REFERENCE`] is the default and the documentation. `reference < file < environment < flags`: raw texts are laid
-//! over one another by [`Effective::resolve`], checked once, and only then typed by [`Config::of`].
+//! [`catalogue`] declares each of them. [`Effective::resolve`] merges and checks the texts of defaults, file,
+//! environment and flags, in rising precedence; [`Config::of`] converts them to types.
 
 mod catalogue;
 mod file;
 mod layers;
+mod reference;
 mod schema;
 mod values;
 
@@ -15,9 +15,11 @@ use std::path::{Path, PathBuf};
 use featuregrid_protocol::time::Span;
 use thiserror::Error;
 
+pub use self::catalogue::{FlagGroup, Setting, SettingFlag, settings};
 pub use self::layers::{Effective, Given, Layer, Origin};
+pub use self::reference::reference;
 pub use self::schema::schema;
-pub use self::values::size;
+pub use self::values::{Kind, size};
 use crate::cluster::gossip::{Keyring, Profile};
 use crate::cluster::peers::GridSettings;
 use crate::disk::OBJECTS;
@@ -27,8 +29,6 @@ use crate::object_store::prices::Prices;
 use crate::object_store::settings::{Bucketed, Encryption, Place, StoreSettings};
 use crate::tls::{Own, TlsSettings};
 
-/// The commented file that every default comes from.
-pub const REFERENCE: &str = include_str!("config/reference.yaml");
 /// The default of `node.ranges`.
 pub const RANGES: u32 = 256;
 /// The default of `serve.listen`, and the address that commands connect to.
@@ -36,32 +36,27 @@ pub const ADDRESS: &str = "127.0.0.1:7450";
 /// Largest configuration file, bytes: a hundred times the reference.
 pub const CONFIG_BYTES_MAX: usize = 1 << 20;
 
-/// What is wrong with settings; nothing was started.
+/// All errors in the settings.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("{}", .0.join("\n"))]
 pub struct ConfigError(pub Vec<String>);
 
-/// Where to listen.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listen {
     /// `HOST:PORT`.
     pub address: String,
-    /// Whether somebody named it: then it must be had. The usual one may be another node's.
+    /// Whether the user set it: then failing to bind is an error. Another node may use the default address.
     pub is_asked: bool,
 }
 
-/// How much of a disk may be taken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DiskBudget {
     /// Half of what is free.
     Half,
-    /// So many bytes.
     Bytes(u64),
-    /// Nothing.
     Off,
 }
 
-/// Settings, typed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
     /// `node.definitions`
@@ -76,17 +71,17 @@ pub struct Config {
     pub disk_budget: DiskBudget,
     /// `node.one_partition_after_the_other`
     pub one_after_the_other: bool,
-    /// What is under `gossip`, and the node's place in its grid; `None` where it is the only one.
+    /// The section `gossip`, with name, zone and weight; `None` for a single node.
     pub grid: Option<GridSettings>,
     /// `store.url`; `None` is the folder in `node.data`.
     pub store: Option<Place>,
-    /// What else is under `store`.
+    /// The other settings of `store`.
     pub bucketed: Bucketed,
-    /// `store.snapshot_interval`: how often each range is made durable.
+    /// `store.snapshot_interval`
     pub snapshot_interval: Span,
-    /// `store.prices`: the list by which status says what requests cost.
+    /// `store.prices`
     pub prices: Option<Prices>,
-    /// What is under `history`; `None` where nothing is written, which also is so without `store.url`.
+    /// `None` if the history is off or there is no `store.url`.
     pub history: Option<Keeping>,
     /// `serve.listen`
     pub listen: String,
@@ -94,7 +89,7 @@ pub struct Config {
     pub feast: Option<Listen>,
     /// `serve.metrics`; `None` is off.
     pub metrics: Option<Listen>,
-    /// What is under `tls`; `None` where connections are plain.
+    /// `None` without TLS.
     pub tls: Option<TlsSettings>,
     /// `kafka.brokers`
     pub brokers: Option<String>,
@@ -107,10 +102,10 @@ pub struct Config {
 }
 
 impl Config {
-    /// What was resolved, as types.
+    /// Converts checked texts to types.
     ///
     /// # Errors
-    /// What does not go together.
+    /// Settings that contradict each other.
     pub fn of(effective: &Effective) -> Result<Self, ConfigError> {
         let text = |name: &str| effective.get(name).map(str::to_owned);
         let listen = |name: &str| {
@@ -171,13 +166,13 @@ impl Config {
     }
 }
 
-/// How the event history is kept, unless it is off; both were checked.
+/// `None` if the history is off.
 fn history(effective: &Effective) -> Option<Keeping> {
     let span = |name: &str| Span::parse(effective.get(name)?).ok();
     Some(Keeping { every: span("history.every")?, keep: span("history.keep") })
 }
 
-/// How the node takes part in a grid, unless it is the only one.
+/// `None` for a single node.
 fn grid(effective: &Effective) -> Result<Option<GridSettings>, ConfigError> {
     let text = |name: &str| effective.get(name).map(str::to_owned);
     let Some(listen) = text("gossip.listen").filter(|listen| listen != "off") else { return Ok(None) };
@@ -212,10 +207,10 @@ fn grid(effective: &Effective) -> Result<Option<GridSettings>, ConfigError> {
     }))
 }
 
-/// Whom a node or a client believes, and what it shows, if connections are not plain.
+/// The CA and the own certificate of a node or client; `None` without TLS.
 ///
 /// # Errors
-/// What does not go together.
+/// Settings that contradict each other.
 pub fn tls(effective: &Effective) -> Result<Option<TlsSettings>, ConfigError> {
     let file = |name: &str| effective.get(name).map(PathBuf::from);
     let own = match (file("tls.certificate"), file("tls.key")) {
@@ -235,7 +230,6 @@ pub fn tls(effective: &Effective) -> Result<Option<TlsSettings>, ConfigError> {
     Ok(Some(TlsSettings { ca, own, name: effective.get("tls.name").unwrap_or_default().to_owned() }))
 }
 
-/// How a bucket is reached.
 fn bucketed(effective: &Effective) -> Result<Bucketed, ConfigError> {
     let text = |name: &str| effective.get(name).map(str::to_owned);
     let key = text("store.kms_key");

@@ -1,9 +1,9 @@
-//! `featuregrid config show`: what may be set, and what is in force.
+//! `featuregrid config`: prints the reference file, the effective settings or their schema.
 
 use std::process::ExitCode;
 
 use clap::Subcommand;
-use featuregrid_server::config::{Effective, REFERENCE, schema};
+use featuregrid_server::config::{Effective, reference, schema};
 use serde_json::json;
 
 use super::output::{Output, say, table};
@@ -30,7 +30,6 @@ pub(super) struct Show {
     /// Output format, with --effective.
     #[arg(short, long, value_enum, default_value = "table")]
     output: Output,
-    /// As of `featuregrid serve`.
     #[command(flatten)]
     serve: serve::Arguments,
 }
@@ -42,7 +41,7 @@ pub(super) fn run(command: &Command) -> anyhow::Result<ExitCode> {
         return Ok(ExitCode::SUCCESS);
     };
     if !show.effective {
-        say!("{}", REFERENCE.trim_end());
+        say!("{}", reference().trim_end());
         return Ok(ExitCode::SUCCESS);
     }
     let effective = show.serve.effective()?;

@@ -8,7 +8,7 @@ use anyhow::{Context, bail};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_server::cluster::gossip::Keyring;
 use featuregrid_server::cluster::peers::Neighbours;
-use featuregrid_server::config::{CONFIG_BYTES_MAX, Config, DiskBudget, Effective, Given};
+use featuregrid_server::config::{CONFIG_BYTES_MAX, Config, DiskBudget, Effective, FlagGroup, Given};
 use featuregrid_server::disk::DataDir;
 use featuregrid_server::files;
 use featuregrid_server::ingest::OpenLog;
@@ -21,6 +21,8 @@ use featuregrid_server::object_store::selftest;
 use featuregrid_server::object_store::settings::Place;
 use featuregrid_server::tls::Tls;
 
+use super::setting_flags::{HasFlagGroup, SettingFlags};
+
 const TOPICS_AGAIN: Duration = Duration::from_millis(500);
 
 /// Flags of a node. Unset ones come from the environment, the configuration file or the defaults.
@@ -31,58 +33,18 @@ pub(super) struct NodeArguments {
     /// `featuregrid config show` prints one with every setting.
     #[arg(long)]
     config: Option<PathBuf>,
-    /// Definitions file (YAML).
-    #[arg(long)]
-    pub(super) definitions: Option<PathBuf>,
-    /// Kafka bootstrap servers; without them, the log is a file in --data.
-    #[arg(long)]
-    pub(super) brokers: Option<String>,
-    /// Setting of librdkafka; may be repeated.
-    ///
-    /// For consumers and producers. It replaces the setting of the same name in the environment and the configuration file.
-    #[arg(long = "kafka-setting", value_name = "NAME=VALUE")]
-    kafka_settings: Vec<String>,
-    /// Number of key ranges of a new cluster, a power of two; cannot be changed later [default: 256].
-    #[arg(long)]
-    ranges: Option<String>,
-    /// Size of entity state at which ingest pauses, for example 8GiB [default: half of the memory].
-    #[arg(long)]
-    memory_budget: Option<String>,
-    /// Disk space for caches in --data, for example 50GiB, or off [default: half of the free space].
-    ///
-    /// Half of it is for entities that are evicted from memory, half for copies of snapshots.
-    #[arg(long)]
-    disk_budget: Option<String>,
-    /// Topic for dead-letter records, created if it is missing; without it, they are written to a file in --data.
-    #[arg(long)]
-    dead_letters: Option<String>,
-    /// Read the partitions one after the other, each to its end (for tests).
-    #[arg(long)]
-    one_partition_after_the_other: bool,
+    #[command(flatten)]
+    flags: SettingFlags<Self>,
+}
+
+impl HasFlagGroup for NodeArguments {
+    const GROUP: FlagGroup = FlagGroup::Ingest;
 }
 
 impl NodeArguments {
     /// The effective settings, including the command's own flags in `more`.
     pub(super) fn effective(&self, more: &[Given]) -> anyhow::Result<Effective> {
-        let path = |path: &Option<PathBuf>| path.as_ref().map(|path| path.display().to_string());
-        let settings = &self.kafka_settings;
-        let given = [
-            ("node.definitions", "--definitions", path(&self.definitions)),
-            ("node.ranges", "--ranges", self.ranges.clone()),
-            ("node.memory_budget", "--memory-budget", self.memory_budget.clone()),
-            ("node.disk_budget", "--disk-budget", self.disk_budget.clone()),
-            (
-                "node.one_partition_after_the_other",
-                "--one-partition-after-the-other",
-                self.one_partition_after_the_other.then(|| "true".to_owned()),
-            ),
-            ("kafka.brokers", "--brokers", self.brokers.clone()),
-            ("kafka.settings", "--kafka-setting", (!settings.is_empty()).then(|| settings.join("\n"))),
-            ("kafka.dead_letters", "--dead-letters", self.dead_letters.clone()),
-        ];
-        let given = given.into_iter().filter_map(|(name, flag, value)| Some(Given { name, flag, value: value? }));
-        let flags: Vec<Given> = given.chain(more.iter().cloned()).collect();
-        effective(self.config.as_deref(), &flags)
+        effective(self.config.as_deref(), &[&self.flags.values, more].concat())
     }
 
     /// The effective settings as a typed configuration.

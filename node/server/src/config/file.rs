@@ -1,10 +1,9 @@
-//! A configuration file: sections of keys with values, each in its line. YAML, and only so much of it. Knows no setting.
+//! Parses a configuration file: the subset of YAML with sections, keys and scalar values.
 
 use std::collections::BTreeSet;
 
 use saphyr_parser::{Event, Marker, Parser, ScalarStyle};
 
-/// A value and where it stands.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Entry {
     /// `section.key`.
@@ -17,7 +16,6 @@ pub(super) struct Entry {
     pub(super) column: usize,
 }
 
-/// What makes the file unreadable, and where.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Unreadable {
     pub(super) line: usize,
@@ -108,11 +106,10 @@ fn at(marker: &Marker, why: String) -> Unreadable {
 
 #[cfg(test)]
 mod tests {
-    //! Names, values and lines; what is more than sections of keys is refused.
     use super::*;
 
     #[test]
-    fn keys_know_their_lines() {
+    fn entries_have_line_and_column() {
         let entries = parse("# a comment\nnode:\n  ranges: 64\n  data: ~\nkafka: { brokers: 'a:1,b:2' }\n").unwrap();
         let shown: Vec<_> =
             entries.iter().map(|it| (it.name.as_str(), it.value.as_deref(), it.line, it.column)).collect();
@@ -130,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn the_rest_of_yaml_is_refused_where_it_stands() {
+    fn other_yaml_is_refused_with_its_line() {
         for (text, line) in [
             ("node:\n  ranges: [1, 2]\n", 2),
             ("node:\n  ranges: &a 1\n", 2),

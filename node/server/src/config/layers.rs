@@ -1,35 +1,29 @@
-//! Texts laid over one another: reference, file, environment, flags. Every value keeps where it came from.
+//! Merges defaults, file, environment and flags, and records the origin of each value.
 //!
-//! Each of librdkafka's settings is laid over by itself, so that a password may come from the environment and the rest
-//! from the file.
+//! librdkafka's settings are merged one by one, so that a password may come from the environment and the rest from the
+//! file.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
-use super::catalogue::{SETTINGS, Setting, VARIABLES, advice, variable};
+use super::ConfigError;
+use super::catalogue::{Setting, VARIABLE_PREFIX, advice, settings};
 use super::file::{self, Entry};
 use super::values::Kind;
-use super::{ConfigError, REFERENCE};
 use crate::ingest::kafka::KafkaSettings;
 
 /// Several settings under one name.
 const KAFKA: &str = "kafka.settings";
 
-/// Where a value comes from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Origin {
-    /// The reference file.
     Default,
-    /// A line of the configuration file.
     File {
-        /// As it was named.
         file: String,
         /// From 1.
         line: usize,
     },
-    /// A variable of the environment.
     Environment(String),
-    /// A flag of the command line.
     Flag(String),
 }
 
@@ -44,37 +38,32 @@ impl fmt::Display for Origin {
     }
 }
 
-/// A setting that a flag gives.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Given {
     /// `section.key`.
     pub name: &'static str,
     /// For example `--ranges`.
     pub flag: &'static str,
-    /// Its value.
     pub value: String,
 }
 
-/// A value in force and its origin.
+/// An effective value and its origin.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Layer {
     /// `None` is: not set.
     pub value: Option<String>,
-    /// Where it comes from.
     pub origin: Origin,
-    /// What it may be.
     kind: Kind,
 }
 
 impl Layer {
-    /// The value as people may see it: secrets are hidden.
+    /// The value for output, with secrets hidden.
     #[must_use]
     pub fn shown(&self) -> String {
         self.value.as_deref().map_or_else(|| "~".to_owned(), |value| self.kind.shown(value))
     }
 }
 
-/// Every setting, as it is in force.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Effective {
     values: BTreeMap<&'static str, Layer>,
@@ -83,7 +72,7 @@ pub struct Effective {
 }
 
 impl Effective {
-    /// Lays the file (its name and text), the environment and the flags over the reference.
+    /// Merges the defaults, the file (its name and text), the environment and the flags.
     ///
     /// # Errors
     /// Every unknown name and every value that is out of range, with its place and what to write instead.
@@ -93,9 +82,11 @@ impl Effective {
         flags: &[Given],
     ) -> Result<Self, ConfigError> {
         let mut layers = Layers::default();
-        layers.file("the reference", REFERENCE, |_| Origin::Default);
+        for setting in settings() {
+            layers.put(setting.name, setting.default.map(str::to_owned), Origin::Default, "");
+        }
         if let Some((name, text)) = file {
-            layers.file(name, text, |line| Origin::File { file: name.to_owned(), line });
+            layers.file(name, text);
         }
         layers.environment(environment);
         for Given { name, flag, value } in flags {
@@ -111,7 +102,6 @@ impl Effective {
         self.values.get(name)?.value.as_deref()
     }
 
-    /// Where the value of a setting comes from.
     #[must_use]
     pub fn origin(&self, name: &str) -> Origin {
         self.values.get(name).map_or(Origin::Default, |layer| layer.origin.clone())
@@ -122,9 +112,9 @@ impl Effective {
         self.kafka.iter().map(|(name, layer)| (name.as_str(), layer))
     }
 
-    /// Every setting, in the order of the reference; each of librdkafka's in the place of all.
+    /// Every setting in the order of the reference, with `kafka.settings` expanded.
     pub fn iter(&self) -> impl Iterator<Item = (String, &Layer)> {
-        SETTINGS.iter().flat_map(|setting| {
+        settings().flat_map(|setting| {
             let own = self.values.get(setting.name).map(|layer| (setting.name.to_owned(), layer));
             let kafka = self.kafka().map(|(name, layer)| (format!("{KAFKA}.{name}"), layer));
             let all: Vec<_> = if setting.name == KAFKA && !self.kafka.is_empty() {
@@ -145,7 +135,8 @@ struct Layers {
 }
 
 impl Layers {
-    fn file(&mut self, name: &str, text: &str, origin: impl Fn(usize) -> Origin) {
+    fn file(&mut self, name: &str, text: &str) {
+        let origin = |line| Origin::File { file: name.to_owned(), line };
         let shown =
             |line: usize| text.lines().nth(line - 1).map_or_else(String::new, |it| format!("\n  {line} | {it}"));
         let entries = match file::parse(text) {
@@ -162,7 +153,7 @@ impl Layers {
                 continue;
             }
             match Setting::of(&key) {
-                // A section without keys says nothing.
+                // An empty section is allowed.
                 None if value.is_none() && is_section(&key) => {}
                 None => self.wrong.push(format!("{place}there is no setting `{key}`; {}{}", advice(&key), shown(line))),
                 Some(setting) => self.put_at(setting, value, origin(line), &place, &shown(line)),
@@ -172,8 +163,8 @@ impl Layers {
 
     fn environment(&mut self, environment: impl IntoIterator<Item = (String, String)>) {
         let ours = |(name, value): (String, String)| {
-            let rest = name.strip_prefix(VARIABLES)?;
-            // FEATUREGRID_LOG and its like are no settings.
+            let rest = name.strip_prefix(VARIABLE_PREFIX)?;
+            // Variables without `__`, such as FEATUREGRID_LOG, are not settings.
             let (section, key) = rest.split_once("__")?;
             Some((format!("{section}.{key}").to_lowercase(), name, value))
         };
@@ -185,12 +176,12 @@ impl Layers {
                     let meant = Setting::of(&key).map(|it| format!("did you mean `{}`?", it.variable()));
                     let meant = meant.unwrap_or_else(|| {
                         let advice = advice(&key);
-                        let near = SETTINGS.iter().find(|setting| advice.contains(&format!("`{}`", setting.name)));
-                        near.map_or(advice, |near| format!("did you mean `{}`?", variable(near.name)))
+                        let near = settings().find(|setting| advice.contains(&format!("`{}`", setting.name)));
+                        near.map_or(advice, |near| format!("did you mean `{}`?", near.variable()))
                     });
                     self.wrong.push(format!("environment {name}: there is no setting `{key}`; {meant}"));
                 }
-                // What a template leaves empty is not set.
+                // Templates render unset values as empty variables.
                 Some(setting) => {
                     let value = Some(value).filter(|value| !value.is_empty());
                     let place = format!("environment {name}: ");
@@ -208,7 +199,7 @@ impl Layers {
         }
     }
 
-    /// One of librdkafka's settings, as a table of the file has it; `None` takes away what lies below. The line is not
+    /// One of librdkafka's settings from a table of the file; `None` removes it. In an error, the line is not
     /// shown: it may hold a secret.
     fn put_kafka(&mut self, name: &str, value: Option<String>, origin: Origin, place: &str) {
         let Some(value) = value else {
@@ -231,13 +222,13 @@ impl Layers {
             self.wrong.push(format!("{place}{}: {why}{line}", setting.name));
             return;
         }
-        if value.is_none() && setting.is_needed {
+        if value.is_none() && setting.default.is_some() {
             self.wrong.push(format!("{place}{} cannot be null; remove it to use its default{line}", setting.name));
             return;
         }
         if setting.kind == Kind::KafkaSettings {
             let text = value.unwrap_or_default();
-            // What was checked parses.
+            // `check` has parsed it before.
             for (name, value) in KafkaSettings::parse(text.lines()).unwrap_or_default().into_pairs() {
                 self.lay_kafka(&name, value, origin.clone());
             }
@@ -249,5 +240,5 @@ impl Layers {
 }
 
 fn is_section(name: &str) -> bool {
-    SETTINGS.iter().any(|setting| setting.name.split('.').next() == Some(name))
+    settings().any(|setting| setting.name.split('.').next() == Some(name))
 }

@@ -1,6 +1,5 @@
-//! The reference is whole, true and the default; layers win in their order; every mistake names its place.
+//! Tests of defaults, precedence and error messages.
 
-use super::catalogue::SETTINGS;
 use super::*;
 
 fn resolve(file: Option<&str>, environment: &[(&str, &str)], flags: &[Given]) -> Result<Effective, ConfigError> {
@@ -13,7 +12,7 @@ fn flag(name: &'static str, flag: &'static str, value: &str) -> Given {
 }
 
 #[test]
-fn the_reference_says_what_the_code_does() {
+fn defaults_equal_the_constants() {
     let config = Config::of(&resolve(None, &[], &[]).unwrap()).unwrap();
     let code = Config {
         grid: None,
@@ -41,24 +40,25 @@ fn the_reference_says_what_the_code_does() {
 }
 
 #[test]
-fn every_setting_is_documented() {
-    let entries = file::parse(REFERENCE).unwrap();
-    let names: Vec<&str> = entries.iter().map(|entry| entry.name.as_str()).collect();
-    let settings: Vec<&str> = SETTINGS.iter().map(|setting| setting.name).collect();
-    assert_eq!(names, settings, "the reference has every setting, in the catalogue's order");
-    for entry in &entries {
-        let comment = schema::comment(entry.line);
-        let kind = super::catalogue::Setting::of(&entry.name).map(|it| it.kind);
-        // Whoever lists processes sees their flags.
-        let flag = if kind == Some(values::Kind::Secret) { "no flag" } else { "Flag: --" };
-        for part in ["Range: ", "Default: ", flag] {
-            assert!(comment.contains(part), "{}: its comment has no `{part}`: {comment}", entry.name);
-        }
-        let default = entry.value.as_deref().unwrap_or("not set");
-        assert!(comment.contains(&format!("Default: {default}.")), "{}: {comment}", entry.name);
-        let is_amount =
-            matches!(kind, Some(values::Kind::PowerOfTwo(_) | values::Kind::Budget | values::Kind::BudgetOrOff));
-        assert_eq!(comment.contains("Unit: "), is_amount, "{}: {comment}", entry.name);
+fn reference_file_is_current() {
+    assert!(
+        include_str!("../../../reference.yaml") == reference(),
+        "run: featuregrid config show > node/reference.yaml"
+    );
+}
+
+#[test]
+fn reference_file_sets_every_setting_to_its_default() {
+    let entries = file::parse(&reference()).unwrap();
+    let written: Vec<_> = entries.iter().map(|entry| (entry.name.as_str(), entry.value.as_deref())).collect();
+    assert_eq!(written, settings().map(|setting| (setting.name, setting.default)).collect::<Vec<_>>());
+}
+
+/// Other users of a machine can read the flags of a process.
+#[test]
+fn every_setting_but_a_secret_has_a_flag() {
+    for setting in settings() {
+        assert_eq!(setting.flag.is_none(), setting.kind == Kind::Secret, "{}", setting.name);
     }
 }
 
@@ -72,7 +72,7 @@ fn flags_win_over_the_environment_over_the_file_over_the_reference() {
     let shown: Vec<(String, Option<&str>, String)> =
         effective.iter().map(|(name, layer)| (name, layer.value.as_deref(), layer.origin.to_string())).collect();
     let of = |name: &str| shown.iter().find(|(own, ..)| own == name).cloned().unwrap();
-    assert_eq!(shown.len(), SETTINGS.len());
+    assert_eq!(shown.len(), settings().count());
     assert_eq!(of("serve.listen").2, "default");
     assert_eq!((of("node.data").1, of("node.data").2), (Some("/file"), "grid.yaml:3".to_owned()));
     assert_eq!(
@@ -230,7 +230,7 @@ fn a_store_is_a_bucket_or_a_folder() {
 }
 
 #[test]
-fn the_chart_judges_settings_as_we_do() {
+fn chart_has_the_current_schema() {
     let values: serde_json::Value = serde_json::from_str(include_str!("../../../../chart/values.schema.json")).unwrap();
     // Not assert_eq: that would print both.
     assert!(

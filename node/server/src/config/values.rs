@@ -1,13 +1,12 @@
-//! What a value of each kind looks like. Knows no setting.
+//! The kinds of values that settings have, and their validation.
 
 use featuregrid_protocol::time::Span;
 
 use crate::ingest::kafka::{HIDDEN, KafkaSettings};
 use crate::object_store::settings::Place;
 
-/// Kinds of values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub enum Kind {
     /// Anything that is not empty.
     Text,
     /// `HOST:PORT`.
@@ -18,7 +17,7 @@ pub(super) enum Kind {
     Addresses,
     /// librdkafka's `NAME=VALUE`, one per line; each is a setting of its own.
     KafkaSettings,
-    /// Shown to nobody.
+    /// Never printed.
     Secret,
     /// A power of two up to this.
     PowerOfTwo(u32),
@@ -81,10 +80,15 @@ impl Kind {
             Self::Endpoint => endpoint(text),
         }
     }
-}
 
-impl Kind {
-    /// A value as people may see it: no secret.
+    pub(super) fn unit(self) -> Option<&'static str> {
+        match self {
+            Self::Budget | Self::BudgetOrOff => Some("bytes, KiB, MiB or GiB"),
+            _ => None,
+        }
+    }
+
+    /// The value for output, with secrets hidden.
     pub(super) fn shown(self, text: &str) -> String {
         match self {
             Self::Secret | Self::KafkaSettings => HIDDEN.to_owned(),
@@ -124,7 +128,6 @@ pub fn size(text: &str) -> Result<usize, String> {
 
 #[cfg(test)]
 mod tests {
-    //! Each kind takes its own and says what it wants.
     use super::*;
 
     #[test]
@@ -135,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn kinds_take_their_own() {
+    fn each_kind_accepts_only_its_values() {
         let taken = [
             (Kind::Address, "127.0.0.1:0"),
             (Kind::Address, "[::1]:7450"),

@@ -1,0 +1,100 @@
+//! The settings of the section `gossip`.
+
+use super::{FlagGroup, Kind, Setting, SettingFlag};
+
+pub(super) const SETTINGS: &[Setting] = &[
+    Setting {
+        name: "gossip.listen",
+        kind: Kind::AddressOrOff,
+        default: Some("off"),
+        meaning: "Address for traffic between nodes, UDP and TCP; `off` for a single node. The nodes of a cluster \
+            need the same store.url, topics and gossip.keys.",
+        range: "HOST:PORT, or off",
+        flag: Some(SettingFlag {
+            name: "--gossip",
+            value_name: "HOST:PORT",
+            group: FlagGroup::Serve,
+            help: "Address for other nodes (TCP and UDP), or off for a single node",
+        }),
+    },
+    Setting {
+        name: "gossip.advertise",
+        kind: Kind::Text,
+        default: None,
+        meaning: "Host under which other nodes reach this one. If it is not set: the host of gossip.listen or, where \
+            that is 0.0.0.0, the local address from which the first seed is reached.",
+        range: "a host name or an address",
+        flag: Some(SettingFlag {
+            name: "--advertise",
+            value_name: "HOST",
+            group: FlagGroup::Serve,
+            help: "Host name or address at which other nodes reach this node",
+        }),
+    },
+    Setting {
+        name: "gossip.seeds",
+        kind: Kind::Addresses,
+        default: None,
+        meaning: "Nodes to contact first; they tell the addresses of the others. A DNS name that resolves to several \
+            nodes is enough, for example that of a headless service.",
+        range: "HOST:PORT, several separated by commas",
+        flag: Some(SettingFlag {
+            name: "--seeds",
+            value_name: "HOST:PORT,...",
+            group: FlagGroup::Serve,
+            help: "Gossip addresses of some nodes, to find the others",
+        }),
+    },
+    Setting {
+        name: "gossip.keys",
+        kind: Kind::Secret,
+        default: None,
+        meaning: "Keys that encrypt the traffic between nodes. The first key encrypts, all of them decrypt. To \
+            rotate, restart all nodes three times: with OLD,NEW, then NEW,OLD, then NEW. Keys are never \
+            printed, and there is no flag, because other users of the machine could read it.",
+        range: "32 bytes in base64, several separated by commas",
+        flag: None,
+    },
+    Setting {
+        name: "gossip.insecure",
+        kind: Kind::Switch,
+        default: Some("false"),
+        meaning: "Run without gossip.keys: any process that reaches the port can join the cluster. For trials on one \
+            machine.",
+        range: "true or false",
+        flag: Some(SettingFlag {
+            name: "--insecure",
+            value_name: "INSECURE",
+            group: FlagGroup::Serve,
+            help: "Accept messages of other nodes without a key",
+        }),
+    },
+    Setting {
+        name: "gossip.profile",
+        kind: Kind::OneOf(&["fast", "mid"]),
+        default: Some("fast"),
+        meaning: "Time until a node that does not respond is considered down: about one second (fast), or two to \
+            three (mid) for machines or networks that often stall.",
+        range: "fast or mid",
+        flag: Some(SettingFlag {
+            name: "--gossip-profile",
+            value_name: "GOSSIP_PROFILE",
+            group: FlagGroup::Serve,
+            help: "Failure detection: fast (about 1 s) or mid (2 to 3 s, for machines that stall)",
+        }),
+    },
+    Setting {
+        name: "gossip.copies",
+        kind: Kind::Count(1, 7),
+        default: Some("2"),
+        meaning: "Number of nodes that hold each range: its owner and the replicas that can take over. It must be \
+            equal on all nodes. With fewer nodes than this, every node holds all ranges.",
+        range: "1 to 7",
+        flag: Some(SettingFlag {
+            name: "--copies",
+            value_name: "NODES",
+            group: FlagGroup::Serve,
+            help: "Number of replicas of each range, its owner included",
+        }),
+    },
+];

@@ -1,0 +1,37 @@
+//! The settings of the section `history`.
+
+use featuregrid_protocol::limits;
+use featuregrid_protocol::time::Span;
+
+use super::{FlagGroup, Kind, Setting, SettingFlag};
+
+pub(super) const SETTINGS: &[Setting] = &[
+    Setting {
+        name: "history.every",
+        kind: Kind::DurationOr("off", Span::seconds(1), Span::seconds(3600)),
+        default: Some("5m"),
+        meaning: "Interval at which new events are written to store.url as Parquet, for training sets that need \
+            events older than the topic's retention. The node reads the topic a second time for this. Without \
+            store.url nothing is written.",
+        range: "1s to 1h, or off",
+        flag: Some(SettingFlag {
+            name: "--history-every",
+            value_name: "INTERVAL",
+            group: FlagGroup::Serve,
+            help: "Interval at which new events are written to --store as Parquet, or off",
+        }),
+    },
+    Setting {
+        name: "history.keep",
+        kind: Kind::DurationOr("forever", Span::seconds(86_400), limits::DURATION_MAX),
+        default: Some("forever"),
+        meaning: "Retention of these files, by the day in their path.",
+        range: "1d to 36500d, or forever",
+        flag: Some(SettingFlag {
+            name: "--history-keep",
+            value_name: "TIME",
+            group: FlagGroup::Serve,
+            help: "Retention of these Parquet files",
+        }),
+    },
+];

@@ -1,0 +1,66 @@
+//! The settings of the section `kafka`.
+
+use super::{FlagGroup, Kind, Setting, SettingFlag};
+
+pub(super) const SETTINGS: &[Setting] = &[
+    Setting {
+        name: "kafka.brokers",
+        kind: Kind::Addresses,
+        default: None,
+        meaning: "Bootstrap servers. If they are not set, the log is a file in node.data, which `featuregrid push` \
+            writes.",
+        range: "HOST:PORT, several separated by commas",
+        flag: Some(SettingFlag {
+            name: "--brokers",
+            value_name: "BROKERS",
+            group: FlagGroup::Ingest,
+            help: "Kafka bootstrap servers; without them, the log is a file in --data",
+        }),
+    },
+    Setting {
+        name: "kafka.settings",
+        kind: Kind::KafkaSettings,
+        default: None,
+        meaning: "Settings of librdkafka under their own names, for consumers and producers. Secrets are never \
+            printed. File, environment and flags are merged setting by setting, so a password can come from \
+            FEATUREGRID_KAFKA__SETTINGS and the rest from the file.",
+        range: "a table of NAME: VALUE (~ removes one), or NAME=VALUE, one per line",
+        flag: Some(SettingFlag {
+            name: "--kafka-setting",
+            value_name: "NAME=VALUE",
+            group: FlagGroup::Ingest,
+            help: "Setting of librdkafka; may be repeated",
+        }),
+    },
+    Setting {
+        name: "kafka.dead_letters",
+        kind: Kind::Text,
+        default: None,
+        meaning: "Topic for dead-letter records; created if it is missing. If it is not set, they are written to a \
+            file in node.data.",
+        range: "name of a topic; needs kafka.brokers",
+        flag: Some(SettingFlag {
+            name: "--dead-letters",
+            value_name: "DEAD_LETTERS",
+            group: FlagGroup::Ingest,
+            help: "Topic for dead-letter records, created if it is missing; without it, they are written to a file in \
+                --data",
+        }),
+    },
+    Setting {
+        name: "kafka.group",
+        kind: Kind::Text,
+        default: Some("auto"),
+        meaning: "Consumer group to which the node commits the offsets of its snapshots, so that monitoring tools \
+            show the lag. No consumer joins the group, and the node does not read these offsets. With ACLs, \
+            the node needs READ on the group.",
+        range: "auto (featuregrid-PROJECT), name of a group, or off",
+        flag: Some(SettingFlag {
+            name: "--kafka-group",
+            value_name: "GROUP",
+            group: FlagGroup::Serve,
+            help: "Consumer group that shows snapshot offsets, for lag monitoring: a name, auto (featuregrid-PROJECT) \
+                or off",
+        }),
+    },
+];

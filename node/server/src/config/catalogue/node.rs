@@ -1,0 +1,137 @@
+//! The settings of the section `node`.
+
+use super::{FlagGroup, Kind, Setting, SettingFlag};
+
+/// Each range has a manifest, which every start has to claim.
+const RANGES_MAX: u32 = 1 << 14;
+
+pub(super) const SETTINGS: &[Setting] = &[
+    Setting {
+        name: "node.definitions",
+        kind: Kind::Text,
+        default: None,
+        meaning: "The definitions file: sources, views and feature services. Required.",
+        range: "path of a YAML file",
+        flag: Some(SettingFlag {
+            name: "--definitions",
+            value_name: "DEFINITIONS",
+            group: FlagGroup::Ingest,
+            help: "Definitions file (YAML)",
+        }),
+    },
+    Setting {
+        name: "node.data",
+        kind: Kind::Text,
+        default: None,
+        meaning: "The data folder of this node: caches, and everything that has no other place (log without Kafka, \
+            objects without store.url, dead letters without kafka.dead_letters). Created if it is missing; \
+            only one process can use it at a time. Required.",
+        range: "path of a folder",
+        flag: Some(SettingFlag {
+            name: "--data",
+            value_name: "DATA",
+            group: FlagGroup::Serve,
+            help: "Data folder; only one process can use it at a time",
+        }),
+    },
+    Setting {
+        name: "node.ranges",
+        kind: Kind::PowerOfTwo(RANGES_MAX),
+        default: Some("256"),
+        meaning: "Number of key ranges of a new cluster. Ranges are the unit of placement, ownership and snapshots. \
+            The number is fixed at the first start: a later value must be equal.",
+        range: "a power of two, 1 to 16384",
+        flag: Some(SettingFlag {
+            name: "--ranges",
+            value_name: "RANGES",
+            group: FlagGroup::Ingest,
+            help: "Number of key ranges of a new cluster, a power of two; cannot be changed later",
+        }),
+    },
+    Setting {
+        name: "node.memory_budget",
+        kind: Kind::Budget,
+        default: Some("half"),
+        meaning: "Limit for entity state in memory. When it is reached, the node stops consuming events until there \
+            is room; it still answers reads. At 75 % of the limit, the least recently used entities are \
+            evicted to disk (node.disk_budget). A record or a read loads them again.",
+        range: "`half` (of the memory of the machine or container), or a size from 1 up, for example 8GiB",
+        flag: Some(SettingFlag {
+            name: "--memory-budget",
+            value_name: "MEMORY_BUDGET",
+            group: FlagGroup::Ingest,
+            help: "Size of entity state at which ingest pauses: for example 8GiB, or half of the memory",
+        }),
+    },
+    Setting {
+        name: "node.disk_budget",
+        kind: Kind::BudgetOrOff,
+        default: Some("half"),
+        meaning: "Disk limit for caches in node.data: half for evicted entities, half for copies of snapshots, which \
+            save downloads from the bucket after a restart. Both can be rebuilt. If the disk is full, the node \
+            stops writing them and keeps entities in memory.",
+        range: "`half` (of what is free there at the start), `off`, or a size from 1 up, for example 50GiB",
+        flag: Some(SettingFlag {
+            name: "--disk-budget",
+            value_name: "DISK_BUDGET",
+            group: FlagGroup::Ingest,
+            help: "Disk space for caches in --data: for example 50GiB, half of the free space, or off",
+        }),
+    },
+    Setting {
+        name: "node.one_partition_after_the_other",
+        kind: Kind::Switch,
+        default: Some("false"),
+        meaning: "Read one partition to its end before starting the next. This is slower and does not change any \
+            value; it is meant for tests that prove this.",
+        range: "true or false",
+        flag: Some(SettingFlag {
+            name: "--one-partition-after-the-other",
+            value_name: "ONE_PARTITION_AFTER_THE_OTHER",
+            group: FlagGroup::Ingest,
+            help: "Read the partitions one after the other, each to its end (for tests)",
+        }),
+    },
+    Setting {
+        name: "node.name",
+        kind: Kind::Text,
+        default: None,
+        meaning: "Name of this node, unique in the cluster. A node keeps its identity as long as it keeps its name, \
+            even if its address changes. Without a name, host name and port of gossip.listen are used.",
+        range: "a name",
+        flag: Some(SettingFlag {
+            name: "--name",
+            value_name: "NAME",
+            group: FlagGroup::Serve,
+            help: "Name of the node, unique in its cluster; without it, host name and port",
+        }),
+    },
+    Setting {
+        name: "node.zone",
+        kind: Kind::Text,
+        default: None,
+        meaning: "Availability zone of this node. The replicas of a range are placed in different zones where \
+            possible.",
+        range: "a name",
+        flag: Some(SettingFlag {
+            name: "--zone",
+            value_name: "ZONE",
+            group: FlagGroup::Serve,
+            help: "Availability zone; the replicas of a range are placed in different zones",
+        }),
+    },
+    Setting {
+        name: "node.weight",
+        kind: Kind::Count(1, 1000),
+        default: Some("1"),
+        meaning: "Relative share of ranges that this node owns: a node of weight 2 owns twice as many as a node of \
+            weight 1.",
+        range: "1 to 1000",
+        flag: Some(SettingFlag {
+            name: "--weight",
+            value_name: "WEIGHT",
+            group: FlagGroup::Serve,
+            help: "Share of the ranges: a node of weight 2 owns twice as many as one of weight 1",
+        }),
+    },
+];

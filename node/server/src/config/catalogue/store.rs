@@ -1,0 +1,121 @@
+//! The settings of the section `store`.
+
+use featuregrid_protocol::time::Span;
+
+use super::{FlagGroup, Kind, Setting, SettingFlag};
+
+pub(super) const SETTINGS: &[Setting] = &[
+    Setting {
+        name: "store.url",
+        kind: Kind::Store,
+        default: None,
+        meaning: "Object store for the control log, leases, manifests, snapshots and event history; shared by all \
+            nodes of a cluster. If it is not set, a folder in node.data is used. At each start the node tests \
+            conditional writes, and refuses a store without them.",
+        range: "s3://BUCKET/PREFIX, or file:///FOLDER",
+        flag: Some(SettingFlag {
+            name: "--store",
+            value_name: "URL",
+            group: FlagGroup::Store,
+            help: "Object store: s3://BUCKET/PREFIX or file:///FOLDER",
+        }),
+    },
+    Setting {
+        name: "store.endpoint",
+        kind: Kind::Endpoint,
+        default: None,
+        meaning: "Endpoint of an S3 server other than AWS. If it is not set, AWS_ENDPOINT_URL_S3 and \
+            AWS_ENDPOINT_URL apply.",
+        range: "http://HOST:PORT or https://HOST:PORT",
+        flag: Some(SettingFlag {
+            name: "--store-endpoint",
+            value_name: "URL",
+            group: FlagGroup::Store,
+            help: "Endpoint of an S3-compatible server other than AWS",
+        }),
+    },
+    Setting {
+        name: "store.region",
+        kind: Kind::Text,
+        default: None,
+        meaning: "Region of the bucket. If it is not set: AWS_REGION; else us-east-1 if there is an endpoint, or \
+            that of the AWS profile or instance. There is no setting for credentials. They come from the \
+            environment, the profile (AWS_PROFILE), the pod's role (web identity) or the instance role, in \
+            this order.",
+        range: "name of a region",
+        flag: Some(SettingFlag {
+            name: "--store-region",
+            value_name: "REGION",
+            group: FlagGroup::Store,
+            help: "Region of the bucket",
+        }),
+    },
+    Setting {
+        name: "store.path_style",
+        kind: Kind::OneOf(&["auto", "true", "false"]),
+        default: Some("auto"),
+        meaning: "Put the bucket's name into the path of a request instead of the host name. auto: true if there is \
+            an endpoint.",
+        range: "auto, true or false",
+        flag: Some(SettingFlag {
+            name: "--store-path-style",
+            value_name: "WHEN",
+            group: FlagGroup::Store,
+            help: "Path-style requests: true, false, or auto (true with --store-endpoint)",
+        }),
+    },
+    Setting {
+        name: "store.sse",
+        kind: Kind::OneOf(&["bucket", "AES256", "aws:kms"]),
+        default: Some("bucket"),
+        meaning: "Server-side encryption of new objects: default of the bucket, keys of S3 (AES256), or a KMS key \
+            (aws:kms).",
+        range: "bucket, AES256 or aws:kms",
+        flag: Some(SettingFlag {
+            name: "--store-sse",
+            value_name: "HOW",
+            group: FlagGroup::Store,
+            help: "Server-side encryption: bucket (its default encryption), AES256 or aws:kms",
+        }),
+    },
+    Setting {
+        name: "store.kms_key",
+        kind: Kind::Text,
+        default: None,
+        meaning: "KMS key for store.sse aws:kms. If it is not set, the AWS managed key for S3 is used.",
+        range: "id, alias or ARN of a key",
+        flag: Some(SettingFlag {
+            name: "--store-kms-key",
+            value_name: "KEY",
+            group: FlagGroup::Store,
+            help: "KMS key for --store-sse aws:kms",
+        }),
+    },
+    Setting {
+        name: "store.snapshot_interval",
+        kind: Kind::Duration(Span::seconds(1), Span::seconds(3600)),
+        default: Some("60s"),
+        meaning: "Interval between snapshots of a range. After a crash, later records are replayed from the log. A \
+            shorter interval means less to replay and more requests to the store.",
+        range: "1s to 1h",
+        flag: Some(SettingFlag {
+            name: "--snapshot-interval",
+            value_name: "INTERVAL",
+            group: FlagGroup::Serve,
+            help: "Interval between snapshots of a range",
+        }),
+    },
+    Setting {
+        name: "store.prices",
+        kind: Kind::OneOf(&["us-east-1", "off"]),
+        default: Some("us-east-1"),
+        meaning: "Price list for the cost of requests in `featuregrid status`.",
+        range: "us-east-1 (S3 Standard there) or off",
+        flag: Some(SettingFlag {
+            name: "--store-prices",
+            value_name: "REGION",
+            group: FlagGroup::Serve,
+            help: "S3 list prices for the costs in `featuregrid status`, or off",
+        }),
+    },
+];

@@ -1,0 +1,63 @@
+//! The settings of the section `tls`.
+
+use super::{FlagGroup, Kind, Setting, SettingFlag};
+
+pub(super) const SETTINGS: &[Setting] = &[
+    Setting {
+        name: "tls.ca",
+        kind: Kind::Text,
+        default: None,
+        meaning: "Certificates of the CAs that sign the certificates of nodes and clients. Setting this enables \
+            mutual TLS for all connections between nodes and from gRPC clients; commands read this section \
+            from FEATUREGRID_CONFIG or the environment. You can replace the files at any time: new connections \
+            use them after a second. Feast's API and /metrics stay without TLS, and serve.feast is off unless \
+            you set it.",
+        range: "path of a PEM file",
+        flag: Some(SettingFlag {
+            name: "--tls-ca",
+            value_name: "FILE",
+            group: FlagGroup::Serve,
+            help: "Certificate authority (PEM) of nodes and clients; turns mutual TLS on",
+        }),
+    },
+    Setting {
+        name: "tls.certificate",
+        kind: Kind::Text,
+        default: None,
+        meaning: "Certificate chain of this node or client: its own certificate first, then the intermediate ones.",
+        range: "path of a PEM file; needs tls.key",
+        flag: Some(SettingFlag {
+            name: "--tls-certificate",
+            value_name: "FILE",
+            group: FlagGroup::Serve,
+            help: "Certificate chain of this node (PEM)",
+        }),
+    },
+    Setting {
+        name: "tls.key",
+        kind: Kind::Text,
+        default: None,
+        meaning: "Private key of tls.certificate.",
+        range: "path of a PEM file",
+        flag: Some(SettingFlag {
+            name: "--tls-key",
+            value_name: "FILE",
+            group: FlagGroup::Serve,
+            help: "Private key of --tls-certificate (PEM)",
+        }),
+    },
+    Setting {
+        name: "tls.name",
+        kind: Kind::Text,
+        default: Some("featuregrid"),
+        meaning: "DNS name in the certificates of all nodes. Nodes and clients check it instead of the node's \
+            address.",
+        range: "a host name",
+        flag: Some(SettingFlag {
+            name: "--tls-name",
+            value_name: "NAME",
+            group: FlagGroup::Serve,
+            help: "DNS name in the certificates of all nodes",
+        }),
+    },
+];

@@ -6,10 +6,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use featuregrid_actors::decode::Look;
 use featuregrid_actors::host::supervisor::Nothing;
-use featuregrid_protocol::ids::{Incarnation, NodeId, PartitionId};
-use featuregrid_protocol::plan::Plan;
+use featuregrid_protocol::ids::{Incarnation, PartitionId};
 use featuregrid_protocol::position::{OffsetVector, Positions};
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::time::Span;
@@ -17,37 +15,23 @@ use ractor::ActorRef;
 use thiserror::Error;
 use tokio::sync::oneshot;
 
-use self::actors::{Needs, Started};
-use self::observed::{Observed, vital};
-use crate::clock;
-use crate::cluster::ownership::{Alone, Beginning, Company, Keeper, KeeperError, Ledger};
+use self::observed::Observed;
+use crate::cluster::ownership::{Keeper, KeeperError, Ledger};
 use crate::cluster::peers::Neighbours;
 use crate::cluster::replicas::Copies;
 use crate::cluster::snapshots::Snapshots;
 use crate::cluster::snapshots::offsets::durable;
-use crate::cluster::{ownership, peers, replicas};
-use crate::disk::passive::PassiveFolder;
 use crate::disk::{DataDir, DataDirError};
-use crate::history::{self, Historian, Keeping};
-use crate::ingest::barrier::Barrier;
-use crate::ingest::begins::Begins;
-use crate::ingest::dead_letters::counted::CountedLetters;
+use crate::history::{Historian, Keeping};
 use crate::ingest::dead_letters::file::LetterFile;
-use crate::ingest::dead_letters::topic::LetterTopic;
-use crate::ingest::dead_letters::writer::LetterWriter;
 use crate::ingest::dead_letters::{DeadLetterError, Letters};
 use crate::ingest::kafka::Cluster;
-use crate::ingest::reader::Listeners;
-use crate::ingest::surroundings::{OtherReaders, Surroundings};
-use crate::ingest::topics::KnownTopics;
-use crate::ingest::watch::{self, Watch, Watched};
+use crate::ingest::watch::Watch;
 use crate::ingest::{Log, LogError, OpenLog, log_ends};
-use crate::object_store::local::LocalStore;
-use crate::object_store::meter::Metered;
 use crate::object_store::object::ObjectStore;
 use crate::object_store::once::OnceError;
 use crate::object_store::read::SilentError;
-use crate::routing::{Elsewhere, Grid, Holdings, Phase};
+use crate::routing::{Grid, Phase};
 use crate::state::plans::Plans;
 use crate::state::progress::Progress;
 use crate::state::recovery::Recovery;
@@ -71,7 +55,7 @@ pub struct Settings {
     /// Name of the definitions file in error messages.
     pub file: String,
     /// Opens the log once the sources are known.
-    pub log: Box<OpenLog>,
+    pub log: Arc<OpenLog>,
     /// The node's local data directory.
     pub data: Arc<DataDir>,
     /// The cluster's object store. Defaults to a folder in `data`.
@@ -101,7 +85,7 @@ impl Settings {
             neighbours: None,
             definitions: definitions.into(),
             file: file.to_owned(),
-            log,
+            log: Arc::from(log),
             data,
             objects: None,
             ranges,
@@ -191,182 +175,6 @@ pub struct Node {
 }
 
 impl Node {
-    /// Starts a new incarnation. Ranges are restored from their snapshots, those with waiting reads first; then the log
-    /// is replayed. Use [`Self::reaches`] to wait for completion and [`Self::take_gave_up`] to detect failure.
-    pub async fn start(settings: Settings) -> Result<Self, StartError> {
-        let Settings {
-            neighbours,
-            definitions,
-            file,
-            log,
-            data,
-            objects,
-            ranges,
-            memory_budget,
-            passivated,
-            one_after_the_other,
-            dead_letters,
-            snapshot_interval,
-            history,
-        } = settings;
-        let began = clock::monotonic();
-        let open: Arc<OpenLog> = Arc::from(log);
-        let of = Arc::clone(&open);
-        let earliest = Arc::new(move |plan: &Plan| {
-            let log = of(plan)?;
-            bounds(&*log, &log.partitions()?).map(|(earliest, _)| earliest)
-        });
-        let objects: Arc<dyn ObjectStore> = match objects {
-            Some(objects) => objects,
-            None => Arc::new(Metered::new(Arc::new(own_objects(&data)?), Arc::default())),
-        };
-        let begins = Begins::of(Arc::clone(&objects));
-        let company: Arc<dyn Company> = match &neighbours {
-            Some(neighbours) => Arc::clone(neighbours) as Arc<dyn Company>,
-            None => Arc::new(Alone::default()),
-        };
-        let node = neighbours.as_ref().map_or(NodeId(0), |neighbours| neighbours.node());
-        let copies = neighbours.as_ref().map_or(1, |neighbours| neighbours.copies());
-        let barrier = Arc::new(Barrier::default());
-        let beginning =
-            Beginning { node, company, copies, earliest, barrier: Arc::clone(&barrier), ranges, definitions, file };
-        let (begun, keeper) = ownership::begin(Arc::clone(&objects), beginning).await?;
-        let telling = neighbours.clone().map(|neighbours| tokio::spawn(peers::keep_telling(neighbours)));
-        let (plans, plan) = (Arc::clone(&begun.plans), begun.plans.latest());
-        let log = open(&plan)?;
-        let looked = clock::monotonic();
-        let partitions = log.partitions()?;
-        let (earliest, ends) = bounds(&*log, &partitions)?;
-        let progress = Arc::new(Progress::new(beginnings(&begins, &begun.v0, &earliest).await?.0));
-        // Before a partition may halt: what earlier lives saw of it still dates the state.
-        log_ends::known(&*objects).await?.into_iter().for_each(|look| progress.looked(look));
-        let mut known = KnownTopics::of(Arc::clone(&objects));
-        watch::identify(&mut known, log.identities()?, &progress).await?;
-        progress.looked(Look { at: looked, ends: ends.clone() });
-        progress.rebuild.begin(began, ends.clone());
-
-        let metrics = Arc::new(Metrics::new(&plan));
-        let freshness = Arc::new(Freshness::new(metrics.event_to_feature.clone()));
-        let letter_file = Arc::new(LetterFile::open(&data.dead_letters())?);
-        let letters: Arc<dyn Letters> = match &dead_letters {
-            Some(topic) => Arc::new(LetterTopic::open(&topic.cluster, &topic.name, &plan)?),
-            None => Arc::clone(&letter_file) as Arc<dyn Letters>,
-        };
-        let counted = Arc::new(CountedLetters::new(Arc::clone(&letters), Arc::clone(&metrics)));
-        let writer = LetterWriter::start(counted).map_err(|error| StartError::System("dead letters", error))?;
-        let (stop, reading) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(0)));
-        let around = Surroundings {
-            me: begun.me,
-            log: Arc::clone(&log),
-            plans: Arc::clone(&plans),
-            others: neighbours.clone().map(|neighbours| neighbours as Arc<dyn OtherReaders>),
-            barrier,
-            letters: Some(Arc::new(writer)),
-            progress: Arc::clone(&progress),
-            metrics: Arc::clone(&metrics),
-            freshness: Arc::clone(&freshness),
-            memory_budget,
-            runtime: tokio::runtime::Handle::current(),
-            stop: Arc::clone(&stop),
-            reading: Arc::clone(&reading),
-            one_after_the_other,
-        };
-        let observed = Arc::new(Observed::new(Arc::clone(&freshness), Arc::clone(&metrics)));
-        let listeners = Listeners::default();
-        let recovery = Arc::new(Recovery::of(begun.held.iter()));
-        // Among others it answers once it has caught up: until then they do.
-        let phase = if neighbours.is_some() { Phase::Joining } else { Phase::Here };
-        let holdings = Arc::new(Holdings::new(begun.ranges, &begun.held, phase));
-        let ledger = keeper.ledger().clone();
-        let needs = Needs {
-            around: around.clone(),
-            ledger: ledger.clone(),
-            ranges: begun.ranges,
-            holdings: Arc::clone(&holdings),
-            elsewhere: neighbours.clone().map(|neighbours| neighbours as Arc<dyn Elsewhere>),
-            observed: Arc::clone(&observed),
-            listeners: listeners.clone(),
-            recovery: Arc::clone(&recovery),
-            passive: (passivated > 0).then(|| PassiveFolder { path: data.folder().to_owned(), bytes: passivated }),
-        };
-        let Started { grid, readers, supervisor, gave_up } = needs.start().await?;
-        let (watched_log, watched_progress) = (Arc::clone(&log), Arc::clone(&progress));
-        let watched = Watched {
-            log: watched_log,
-            known,
-            begins,
-            progress: watched_progress,
-            listeners: listeners.clone(),
-            readers,
-            holdings,
-        };
-        let watch = watched.start().map_err(|error| StartError::System("topics", error))?;
-        #[cfg(feature = "plants")]
-        plant::stall_a_shard(&grid, &observed);
-        // What the log held at the start was shown by an earlier life, or might have been.
-        grid.raise_floors(&ends);
-        keeper.attend(vital(&grid, &progress, &observed));
-        let copies = neighbours.clone().map(|neighbours| {
-            neighbours.answer_from(&grid);
-            let (readers, progress) = (listeners.clone(), Arc::clone(&progress));
-            neighbours.feed(Box::new(move |said| {
-                if let Some(place) = progress.place(said.partition()) {
-                    readers.pass(place, said);
-                }
-            }));
-            let (grid, ledger, observed) = (Arc::clone(&grid), ledger.clone(), Arc::clone(&observed));
-            let shown = Arc::new(move || observed.shown());
-            Copies::start(replicas::Needs { grid, around, ledger, listeners, neighbours, shown }, ends.clone())
-        });
-        let historian = match history {
-            None => None,
-            Some(keeping) => {
-                let observed = Arc::clone(&observed);
-                let around = history::Surroundings {
-                    log: Arc::clone(&log),
-                    plans: Arc::clone(&plans),
-                    progress: Arc::clone(&progress),
-                    ledger: ledger.clone(),
-                    store: Arc::clone(&objects),
-                    shown: Box::new(move || observed.shown()),
-                };
-                let started = Historian::start(around, keeping);
-                Some(started.map_err(|error| StartError::System("event history", error))?)
-            }
-        };
-        let applied = Box::new(move || observed.applied.load(Ordering::Relaxed));
-        let snapshots = Snapshots::start(Arc::clone(&grid), ledger.clone(), snapshot_interval, applied);
-        let dating = log_ends::Keeping::start(Arc::clone(&objects), Arc::clone(&progress));
-        Ok(Self {
-            _dating: dating,
-            _copies: copies,
-            grid,
-            log,
-            progress,
-            plans,
-            freshness,
-            me: begun.me,
-            metrics,
-            memory_budget,
-            objects,
-            letters,
-            letter_file,
-            gave_up: Mutex::new(Some(gave_up)),
-            stop,
-            reading,
-            supervisor,
-            _watch: watch,
-            recovery,
-            snapshots,
-            ledger,
-            historian,
-            neighbours,
-            telling,
-            keeper: Some(keeper),
-            _data: data,
-        })
-    }
-
     /// Whether the lease allows the node to act.
     #[must_use]
     pub fn is_leased(&self) -> bool {
@@ -554,29 +362,11 @@ fn bounds(log: &dyn Log, partitions: &[PartitionId]) -> Result<(OffsetVector, Of
     Ok((earliest, ends))
 }
 
-/// The start offset of each partition: from the control log, or else its earliest offset when it was first discovered,
-/// which may be now.
-async fn beginnings(begins: &Begins, v0: &OffsetVector, earliest: &OffsetVector) -> Result<OffsetVector, OnceError> {
-    let mut all = OffsetVector::default();
-    for (partition, earliest) in &earliest.0 {
-        let begin = match v0.0.get(partition) {
-            Some(begin) => *begin,
-            None => begins.settle(*partition, *earliest).await?,
-        };
-        all.0.insert(*partition, begin);
-    }
-    Ok(all)
-}
-
-/// Opens the local object store in `data`.
-fn own_objects(data: &DataDir) -> Result<LocalStore, StartError> {
-    LocalStore::open(&data.objects()).map_err(|error| StartError::System("object store", error))
-}
-
 mod actors;
 pub mod digest;
 pub mod lag;
 mod observed;
 #[cfg(feature = "plants")]
 mod plant;
+mod start;
 pub mod status;

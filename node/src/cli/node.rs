@@ -153,7 +153,7 @@ impl<'c> Prepared<'c> {
             neighbours,
             definitions: text,
             file,
-            log,
+            log: Arc::from(log),
             data,
             objects: Some(objects),
             ranges: config.ranges,

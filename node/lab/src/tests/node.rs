@@ -24,9 +24,9 @@ use crate::demo::verify;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
-fn always(log: impl Log + 'static) -> Box<OpenLog> {
+fn always(log: impl Log + 'static) -> Arc<OpenLog> {
     let log: Arc<dyn Log> = Arc::new(log);
-    Box::new(move |_| Ok(Arc::clone(&log)))
+    Arc::new(move |_| Ok(Arc::clone(&log)))
 }
 
 mod durable;

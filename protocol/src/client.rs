@@ -10,10 +10,12 @@ mod hearing;
 mod routes;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::Duration;
 
+use arc_swap::ArcSwap;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::task::JoinSet;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Status};
@@ -67,7 +69,7 @@ pub type Dial = Box<dyn Fn(Endpoint) -> Result<Channel, Status> + Send + Sync>;
 struct Shared {
     patience: Patience,
     dial: Dial,
-    routes: RwLock<Arc<Routes>>,
+    routes: ArcSwap<Routes>,
     channels: Mutex<BTreeMap<String, Channel>>,
     budget: Mutex<Budget>,
     hearing: Mutex<Hearing<String>>,
@@ -96,7 +98,7 @@ impl Client {
         let shared = Arc::new(Shared {
             patience,
             dial,
-            routes: RwLock::new(Arc::new(Routes::of_seeds(addresses))),
+            routes: ArcSwap::from_pointee(Routes::of_seeds(addresses)),
             channels: Mutex::default(),
             budget: Mutex::default(),
             hearing: Mutex::default(),
@@ -117,7 +119,7 @@ impl Client {
 
     #[must_use]
     pub fn asked(&self) -> Asked {
-        *self.0.asked.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.0.asked.lock()
     }
 
     /// Reads features.
@@ -125,7 +127,7 @@ impl Client {
     /// # Errors
     /// The status from the last node tried, or [`Code::DeadlineExceeded`] if no node replied in time.
     pub async fn get_features(&self, request: GetFeaturesRequest) -> Result<GetFeaturesResponse, Status> {
-        let routes = Arc::clone(&self.0.routes.read().unwrap_or_else(PoisonError::into_inner));
+        let routes = self.0.routes.load_full();
         let in_time = self.0.ask(routes.order(&request), request);
         #[expect(clippy::disallowed_methods, reason = "the client does I/O: it waits for replies")]
         let answered = tokio::time::timeout(self.0.patience.deadline, in_time).await;
@@ -151,7 +153,7 @@ fn endpoint(address: &str) -> Result<Endpoint, Status> {
 
 impl Shared {
     fn channel(&self, address: &str) -> Result<Channel, Status> {
-        let mut channels = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut channels = self.channels.lock();
         if let Some(channel) = channels.get(address) {
             return Ok(channel.clone());
         }
@@ -161,12 +163,12 @@ impl Shared {
     }
 
     fn count(&self, count: impl Fn(&mut Asked)) {
-        count(&mut self.asked.lock().unwrap_or_else(PoisonError::into_inner));
+        count(&mut self.asked.lock());
     }
 
     /// Tries the nodes in order, and hedges if a node is slow.
     async fn ask(&self, mut order: Vec<String>, request: GetFeaturesRequest) -> Result<GetFeaturesResponse, Status> {
-        self.budget.lock().unwrap_or_else(PoisonError::into_inner).earn();
+        self.budget.lock().earn();
         self.hearing().order(&mut order);
         let (mut asking, mut left) = (JoinSet::new(), order.into_iter());
         let mut refused = Status::unavailable("no node of the cluster answers; run `featuregrid members`");
@@ -204,7 +206,7 @@ impl Shared {
                 Err(_) => {
                     let (address, replies) = &latest;
                     self.hearing().waited(address, *replies);
-                    let may = is_first && self.budget.lock().unwrap_or_else(PoisonError::into_inner).spend();
+                    let may = is_first && self.budget.lock().spend();
                     next = if may { left.next() } else { None };
                     self.count(|asked| asked.hedged += u64::from(may));
                 }
@@ -213,12 +215,12 @@ impl Shared {
     }
 
     fn hearing(&self) -> MutexGuard<'_, Hearing<String>> {
-        self.hearing.lock().unwrap_or_else(PoisonError::into_inner)
+        self.hearing.lock()
     }
 
     /// Fetches members and range owners from the first node that replies.
     async fn refresh(&self) {
-        let known = Arc::clone(&self.routes.read().unwrap_or_else(PoisonError::into_inner));
+        let known = self.routes.load_full();
         let mut addresses = known.addresses().to_vec();
         self.hearing().order(&mut addresses);
         for address in &addresses {
@@ -232,7 +234,7 @@ impl Shared {
             #[expect(clippy::disallowed_methods, reason = "the client does I/O: it waits for replies")]
             let Ok(Ok((members, ranges))) = tokio::time::timeout(CONNECT_MAX, asking).await else { continue };
             let routes = Routes::of(&known, &members, &ranges);
-            *self.routes.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(routes);
+            self.routes.store(Arc::new(routes));
             self.hearing().forgive();
             return;
         }

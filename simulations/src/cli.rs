@@ -6,11 +6,11 @@ mod windows;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use clap::{Parser, Subcommand, ValueEnum};
 use featuregrid_protocol::mutations::Plant;
+use parking_lot::Mutex;
 use serde_json::json;
 use thiserror::Error;
 
@@ -392,13 +392,13 @@ fn parallel(seeds: (u64, u64), how: &How, one: impl Fn(u64) -> RunReport + Sync)
                     mine.push((seed, one(seed)));
                 }
                 let busy = began.elapsed().as_secs_f64();
-                let mut results = results.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+                let mut results = results.lock();
                 results.0.extend(mine);
                 results.1 += busy;
             });
         }
     });
-    let (mut runs, busy) = results.into_inner().unwrap_or_else(std::sync::PoisonError::into_inner);
+    let (mut runs, busy) = results.into_inner();
     runs.sort_by_key(|(seed, _)| *seed);
     (runs.into_iter().map(|(_, run)| run).collect(), busy)
 }

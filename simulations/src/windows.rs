@@ -22,11 +22,10 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
-
-use serde::Serialize;
 
 use case::{Case, Difference};
+use parking_lot::Mutex;
+use serde::Serialize;
 use tally::{Counted, Tally};
 
 /// A run stops after this many differing cases.
@@ -63,7 +62,7 @@ pub fn compare(seed: u64, values: u64) -> Report {
         loop {
             let number = next.fetch_add(1, Ordering::Relaxed);
             let outcome = Outcome::of(Case { seed, number });
-            let mut run = run.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut run = run.lock();
             run.ended(number, outcome);
             if run.is_over() {
                 break;
@@ -72,7 +71,7 @@ pub fn compare(seed: u64, values: u64) -> Report {
     };
     let jobs = std::thread::available_parallelism().map_or(1, Into::into);
     std::thread::scope(|scope| (0..jobs).for_each(|_| drop(scope.spawn(work))));
-    run.into_inner().unwrap_or_else(PoisonError::into_inner).finish()
+    run.into_inner().finish()
 }
 
 /// Runs one case of a seed alone.

@@ -8,8 +8,7 @@ mod node;
 mod store;
 mod world;
 
-use std::sync::{Mutex, PoisonError};
-
+use parking_lot::Mutex;
 use world::{Figures, World};
 
 /// Mutations are process-wide, so tests must not run concurrently.
@@ -23,7 +22,7 @@ fn run(seed: u64) -> (Figures, Vec<String>) {
 
 #[test]
 fn random_worlds_keep_the_invariants() {
-    let _one = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
+    let _one = ONE_AT_A_TIME.lock();
     let mut total = Figures::default();
     let seeds = option_env!("SEEDS").and_then(|seeds| seeds.parse().ok()).unwrap_or(45);
     for seed in 0..seeds {
@@ -40,7 +39,7 @@ fn random_worlds_keep_the_invariants() {
 #[test]
 fn every_mutation_causes_a_violation() {
     use featuregrid_protocol::mutations::{Plant, choose};
-    let _one = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
+    let _one = ONE_AT_A_TIME.lock();
     // Trace C8 is left to a simulator scenario, because random runs seldom reach it.
     let plants = [
         Plant::B1HoldTimesOut,

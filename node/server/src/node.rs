@@ -2,8 +2,8 @@
 //!
 //! `actors` starts the supervised shards and readers, `observed` instruments the shards, `plant` injects a stall.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use featuregrid_actors::host::supervisor::Nothing;
@@ -11,6 +11,7 @@ use featuregrid_protocol::ids::{Incarnation, PartitionId};
 use featuregrid_protocol::position::{OffsetVector, Positions};
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::time::Span;
+use parking_lot::Mutex;
 use ractor::ActorRef;
 use thiserror::Error;
 use tokio::sync::oneshot;
@@ -281,7 +282,7 @@ impl Node {
 
     /// Resolves with the reason when the node fails fatally. Only the first call's future ever resolves.
     pub fn take_gave_up(&self) -> impl Future<Output = Option<String>> + use<> {
-        let gave_up = self.gave_up.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let gave_up = self.gave_up.lock().take();
         let (recovery, ledger, is_of_grid) =
             (Arc::clone(&self.recovery), self.ledger.clone(), self.neighbours.is_some());
         let over = async move {

@@ -13,9 +13,10 @@ mod holdings;
 mod question;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use arc_swap::ArcSwap;
 use featuregrid_actors::host::{Item, Outcome, Read, ShardHandle, ShardStatus};
 use featuregrid_actors::shard::{ActorFacts, Selection, ViewReading};
 use featuregrid_actors::window::AsOf;
@@ -28,6 +29,7 @@ use featuregrid_protocol::request::SentColumns;
 use featuregrid_protocol::time::Span;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use tokio::sync::Notify;
@@ -128,14 +130,14 @@ pub struct Grid {
 struct Slot {
     handle: RwLock<ShardHandle>,
     /// The least offsets a read of this shard accepts.
-    floor: RwLock<Arc<OffsetVector>>,
+    floor: ArcSwap<OffsetVector>,
 }
 
 impl Grid {
     /// Each shard is assigned an equal, contiguous share of all ranges, and holds those that this node replicates.
     #[must_use]
     pub fn new(parts: Parts, shards: Vec<ShardHandle>) -> Self {
-        let slot = |handle| Slot { handle: RwLock::new(handle), floor: RwLock::default() };
+        let slot = |handle| Slot { handle: RwLock::new(handle), floor: ArcSwap::default() };
         let shards = shards.into_iter().map(slot).collect();
         let Parts { plans, holdings, elsewhere, progress, recovery } = parts;
         let bits = holdings.bits();
@@ -182,20 +184,20 @@ impl Grid {
 
     #[must_use]
     pub fn handles(&self) -> Vec<ShardHandle> {
-        self.shards.iter().map(|slot| slot.handle.read().unwrap_or_else(PoisonError::into_inner).clone()).collect()
+        self.shards.iter().map(|slot| slot.handle.read().clone()).collect()
     }
 
     /// Installs a restarted shard. Reads wait until it has reached the offsets that were visible before.
     pub fn restarted(&self, at: usize, handle: ShardHandle, shown: OffsetVector) {
         self.raise_floor(at, &shown);
-        *self.shards[at].handle.write().unwrap_or_else(PoisonError::into_inner) = handle;
+        *self.shards[at].handle.write() = handle;
     }
 
     /// The current handle of the shard for a range.
     #[must_use]
     pub fn shard_of(&self, range: RangeId) -> ShardHandle {
         let slot = &self.shards[shard_of(range, 1 << self.bits, self.shards.len())];
-        slot.handle.read().unwrap_or_else(PoisonError::into_inner).clone()
+        slot.handle.read().clone()
     }
 
     /// Raises the minimum offsets of all future reads.
@@ -206,15 +208,16 @@ impl Grid {
     }
 
     fn raise_floor(&self, at: usize, least: &OffsetVector) {
-        let mut floor = self.shards[at].floor.write().unwrap_or_else(PoisonError::into_inner);
-        let mut raised = (**floor).clone();
-        raised.raise(least);
-        *floor = Arc::new(raised);
+        self.shards[at].floor.rcu(|floor| {
+            let mut raised = OffsetVector::clone(floor);
+            raised.raise(least);
+            raised
+        });
     }
 
     /// The minimum offsets for reads of a shard, without halted partitions.
     fn floor(&self, at: usize) -> Arc<OffsetVector> {
-        let floor = Arc::clone(&self.shards[at].floor.read().unwrap_or_else(PoisonError::into_inner));
+        let floor = self.shards[at].floor.load_full();
         if self.progress.any_halted().is_none() {
             return floor;
         }
@@ -313,7 +316,7 @@ impl Grid {
             if let Accepts::Shown = accepts {
                 at_least.raise(&self.floor(at));
             }
-            let handle = self.shards[at].handle.read().unwrap_or_else(PoisonError::into_inner).clone();
+            let handle = self.shards[at].handle.read().clone();
             // Check before querying the shard: a range could be restored between its reply and a later check.
             let awaited: Vec<bool> = items.iter().map(|item| self.awaits(item)).collect();
             let items: Arc<[Item]> = items.into();
@@ -370,7 +373,7 @@ impl Grid {
     async fn inspect_here(&self, index: ControlIndex, view: usize, key: Arc<[u8]>) -> Result<ActorFacts, ReadError> {
         let range = RangeId::of(KeyHash::of(&key), self.bits);
         let slot = &self.shards[shard_of(range, 1 << self.bits, self.shards.len())];
-        let handle = slot.handle.read().unwrap_or_else(PoisonError::into_inner).clone();
+        let handle = slot.handle.read().clone();
         let missing = if self.recovery.awaits(range) { ReadError::Rebuilding } else { ReadError::Elsewhere };
         let facts = handle.inspect(view, key).await.map_err(|_| ReadError::Rebuilding)?;
         match facts.ok_or(missing)? {
@@ -408,7 +411,7 @@ impl Grid {
         let mut statuses = Vec::with_capacity(self.shards.len());
         for slot in &self.shards {
             loop {
-                let handle = slot.handle.read().unwrap_or_else(PoisonError::into_inner).clone();
+                let handle = slot.handle.read().clone();
                 match handle.status().await {
                     Ok(status) => break statuses.push(status),
                     Err(_) => tokio::time::sleep(ASK_AGAIN).await,

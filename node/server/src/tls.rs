@@ -11,9 +11,10 @@ mod dial;
 mod files;
 mod incoming;
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use tokio_rustls::rustls::pki_types::ServerName;
 
 pub use self::complaint::{complaint, refusal};
@@ -53,7 +54,7 @@ impl Tls {
 
     /// The configuration for a new connection, reloaded if the files have changed.
     fn sides(&self) -> Sides {
-        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.known.lock();
         if known.looked.elapsed() >= LOOK_EVERY {
             known.looked = Instant::now();
             match self.news(&known.files) {

@@ -7,10 +7,9 @@
 mod boundaries;
 mod expressions;
 
-use std::sync::Mutex;
-
 use featuregrid_simulations::windows::case::Case;
 use featuregrid_simulations::windows::{Report, compare, one};
+use parking_lot::Mutex;
 
 /// Serializes the tests, because a mutation is enabled for the whole process.
 static ALONE: Mutex<()> = Mutex::new(());
@@ -22,7 +21,7 @@ fn differences(report: &Report) -> String {
 
 #[test]
 fn product_matches_reference() {
-    let _alone = ALONE.lock().expect("no other test failed");
+    let _alone = ALONE.lock();
     let report = compare(3, 1_000_000);
     assert_eq!(report.differing, 0, "{}", differences(&report));
     let drawn = &report.drawn;
@@ -55,14 +54,14 @@ fn product_matches_reference() {
 
 #[test]
 fn calendars_agree_beside_their_boundaries() {
-    let _alone = ALONE.lock().expect("no other test failed");
+    let _alone = ALONE.lock();
     let compared = boundaries::check_all().unwrap_or_else(|difference| panic!("{difference}"));
     assert!(compared > 400_000, "{compared} values beside boundaries of the calendar");
 }
 
 #[test]
 fn seed_determines_the_run() {
-    let _alone = ALONE.lock().expect("no other test failed");
+    let _alone = ALONE.lock();
     let (first, again, other) = (compare(5, 20_000), compare(5, 20_000), compare(6, 20_000));
     assert_eq!((first.compared, &first.trace_hash), (again.compared, &again.trace_hash));
     assert_ne!(first.trace_hash, other.trace_hash);
@@ -102,7 +101,7 @@ mod plants {
 
     #[test]
     fn every_mutation_is_detected_by_a_reproducible_case() {
-        let _alone = ALONE.lock().expect("no other test failed");
+        let _alone = ALONE.lock();
         for plant in CAUGHT {
             choose(Some(*plant));
             let missed = compare(1, 300_000);

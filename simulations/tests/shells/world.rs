@@ -1,7 +1,7 @@
 //! The test environment: two supervised shards of two ranges each, a log, and stored snapshots.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use featuregrid_actors::decode::Interpreter;
 use featuregrid_actors::host::{
@@ -27,6 +27,7 @@ use featuregrid_simulations::world::judge::Judge;
 use featuregrid_simulations::world::library::{Library, TEXTS};
 use featuregrid_simulations::world::log::{Fetched, SimLog};
 use featuregrid_simulations::world::producer::Producer;
+use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -94,7 +95,7 @@ fn child(number: usize, life: &Life, plan: &Arc<Plan>) -> Child {
         let starting = async move {
             let handle = ShardActor::start(arguments, supervisor).await?;
             let cell = handle.cell();
-            *life.lock().expect("no holder panics") = Some(handle);
+            *life.lock() = Some(handle);
             Ok(cell)
         };
         Box::pin(starting) as _
@@ -175,7 +176,7 @@ impl World {
     }
 
     fn life(&self, shard: usize) -> ShardHandle {
-        self.lives[shard].lock().expect("no holder panics").clone().expect("it was started")
+        self.lives[shard].lock().clone().expect("it was started")
     }
 
     fn write(&mut self) {

@@ -2,8 +2,8 @@
 //! plain shard at the reply's token.
 
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Mutex};
 
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::limits::CHILD_RESTARTS_MAX;
@@ -11,6 +11,7 @@ use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::{OffsetVector, offsets};
 use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::time::Timestamp;
+use parking_lot::Mutex;
 use proptest::prelude::*;
 use tokio::task::yield_now;
 
@@ -60,7 +61,7 @@ fn child(plan: &Arc<Plan>, slot: &Slot) -> Child {
             };
             let handle = ShardActor::start(arguments, supervisor).await?;
             let cell = handle.cell();
-            *slot.lock().unwrap() = Some(handle);
+            *slot.lock() = Some(handle);
             Ok(cell)
         };
         Box::pin(started) as Pin<Box<dyn Future<Output = _> + Send>>
@@ -70,7 +71,7 @@ fn child(plan: &Arc<Plan>, slot: &Slot) -> Child {
 
 impl World {
     fn handle(&self, shard: usize) -> ShardHandle {
-        self.slots[shard].lock().unwrap().clone().unwrap()
+        self.slots[shard].lock().clone().unwrap()
     }
 
     fn ranges_of(&self, shard: usize) -> &[RangeId] {
@@ -121,7 +122,7 @@ impl World {
         };
         if let Ok([(_, Outcome::Reading(reading, token))]) = self.handle(home).read(read).await.as_deref() {
             let (reading, token) = (reading.clone(), (**token).clone());
-            self.told.lock().unwrap().push(Told::Reading { key, as_of, reading, token });
+            self.told.lock().push(Told::Reading { key, as_of, reading, token });
         }
     }
 
@@ -129,7 +130,7 @@ impl World {
         let range = self.ranges[usize::from(number) % self.ranges.len()];
         let home = usize::from(number) % self.ranges.len() / RANGES;
         if let Ok(Some(walked)) = self.handle(home).walk(range, None).await {
-            self.told.lock().unwrap().push(Told::Snapshot(range, Box::new(walked.into_snapshot())));
+            self.told.lock().push(Told::Snapshot(range, Box::new(walked.into_snapshot())));
         }
     }
 
@@ -187,7 +188,7 @@ proptest! {
         let world = World { plan, log, cuts, ranges, slots: Default::default(), told: Mutex::default(), kills: AtomicU32::new(0) };
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
         runtime.block_on(run(&world, &pauses, [&one, &other]));
-        let told = std::mem::take(&mut *world.told.lock().unwrap());
+        let told = std::mem::take(&mut *world.told.lock());
         prop_assert!(told.len() >= world.ranges.len());
         for told in told {
             match told {

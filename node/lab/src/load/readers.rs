@@ -1,8 +1,8 @@
 //! The clients of a load test: send reads at scheduled times and collect latencies, failures and sample replies.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
@@ -12,6 +12,7 @@ use featuregrid_protocol::time::Span;
 use featuregrid_protocol::wire::v1::{EntityKey, GetFeaturesRequest, GetFeaturesResponse};
 use featuregrid_server::convert::encode;
 use featuregrid_simulations::random::Random;
+use parking_lot::Mutex;
 use serde::Serialize;
 use tokio::task::JoinSet;
 use tonic::Status;
@@ -135,7 +136,7 @@ impl Readers {
 }
 
 async fn ask(client: Client, session: Arc<Mutex<Session>>, monotonic: bool, due: Instant) -> Answered {
-    let mut asked = session.lock().unwrap_or_else(PoisonError::into_inner).ask();
+    let mut asked = session.lock().ask();
     if !monotonic {
         asked.at_least = None;
     }
@@ -143,7 +144,7 @@ async fn ask(client: Client, session: Arc<Mutex<Session>>, monotonic: bool, due:
     let took = due.elapsed();
     let answer = answer.map(|reply| {
         // Concurrent replies can arrive out of order, so an older one is not a regression.
-        let _ = session.lock().unwrap_or_else(PoisonError::into_inner).hear(&reply);
+        let _ = session.lock().hear(&reply);
         Heard { asked, reply }
     });
     Answered { due, took, answer }

@@ -8,11 +8,12 @@ mod seat;
 mod thread;
 
 use std::net::{SocketAddr, UdpSocket};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use featuregrid_actors::ownership::placement::Liveness;
 use featuregrid_protocol::ids::Nonce;
+use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 
 pub use self::keyring::{KeyError, Keyring};
@@ -90,7 +91,7 @@ async fn look_up(names: Vec<String>, own: SocketAddr, found: Seeds) {
             }
         }
         let is_alone = addresses.is_empty();
-        *found.lock().unwrap_or_else(PoisonError::into_inner) = addresses;
+        *found.lock() = addresses;
         tokio::time::sleep(if is_alone { SEEDS_EVERY_ALONE } else { SEEDS_EVERY }).await;
     }
 }

@@ -16,10 +16,11 @@ mod shell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::{SyncSender, sync_channel};
-use std::sync::{Arc, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use arc_swap::ArcSwap;
 use featuregrid_actors::ownership::engine::{ProposeError, StandError};
 use featuregrid_actors::ownership::placement::Placement;
 use featuregrid_actors::ownership::{CommitError, Lapse, Message, MoveError, Snapshot};
@@ -30,6 +31,7 @@ use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::{OffsetVector, Positions};
 use featuregrid_protocol::range::{RangeId, RangeSet};
+use parking_lot::RwLock;
 use thiserror::Error;
 use tokio::sync::{oneshot, watch};
 
@@ -138,15 +140,14 @@ pub struct Owned {
 struct Shown {
     owned: Owned,
     moving: Arc<Moving>,
-    placement: Arc<RwLock<Arc<Placement>>>,
+    placement: Arc<ArcSwap<Placement>>,
     over: watch::Sender<Option<String>>,
 }
 
 impl Shown {
     fn placed(&self, placement: &Placement) {
-        let mut shown = self.placement.write().unwrap_or_else(PoisonError::into_inner);
-        if **shown != *placement {
-            *shown = Arc::new(placement.clone());
+        if **self.placement.load() != *placement {
+            self.placement.store(Arc::new(placement.clone()));
         }
     }
 
@@ -160,12 +161,12 @@ impl Owned {
     /// The manifest of a range, if it is owned.
     #[must_use]
     pub fn of(&self, range: RangeId) -> Option<Arc<Manifest>> {
-        self.manifests.read().unwrap_or_else(PoisonError::into_inner).get(&range).map(Arc::clone)
+        self.manifests.read().get(&range).map(Arc::clone)
     }
 
     /// The epoch of each range, in input order; 0 for ranges not owned here.
     pub fn epochs(&self, ranges: impl Iterator<Item = RangeId>) -> Vec<u64> {
-        let owned = self.manifests.read().unwrap_or_else(PoisonError::into_inner);
+        let owned = self.manifests.read();
         ranges.map(|range| owned.get(&range).map_or(0, |manifest| manifest.epoch.0)).collect()
     }
 
@@ -177,28 +178,28 @@ impl Owned {
 
     #[must_use]
     pub fn count(&self) -> usize {
-        self.manifests.read().unwrap_or_else(PoisonError::into_inner).len()
+        self.manifests.read().len()
     }
 
     #[must_use]
     pub fn ranges(&self) -> BTreeSet<RangeId> {
-        self.manifests.read().unwrap_or_else(PoisonError::into_inner).keys().copied().collect()
+        self.manifests.read().keys().copied().collect()
     }
 
     #[must_use]
     pub fn all(&self) -> BTreeMap<RangeId, Arc<Manifest>> {
-        self.manifests.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.manifests.read().clone()
     }
 
     fn set(&self, manifest: Arc<Manifest>) {
-        let mut manifests = self.manifests.write().unwrap_or_else(PoisonError::into_inner);
+        let mut manifests = self.manifests.write();
         if manifests.insert(manifest.range, manifest).is_none() {
             self.moves[0].fetch_add(1, Ordering::Relaxed);
         }
     }
 
     fn remove(&self, range: RangeId) {
-        if self.manifests.write().unwrap_or_else(PoisonError::into_inner).remove(&range).is_some() {
+        if self.manifests.write().remove(&range).is_some() {
             self.moves[1].fetch_add(1, Ordering::Relaxed);
         }
     }
@@ -284,7 +285,7 @@ impl Ledger {
     /// Where ranges should be, as this node sees it.
     #[must_use]
     pub fn placement(&self) -> Arc<Placement> {
-        Arc::clone(&self.shown.placement.read().unwrap_or_else(PoisonError::into_inner))
+        self.shown.placement.load_full()
     }
 
     /// Resolves with the reason when the lease is lost.

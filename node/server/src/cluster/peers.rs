@@ -14,7 +14,7 @@ mod message;
 mod server;
 
 use std::net::{IpAddr, SocketAddr, UdpSocket};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
 use featuregrid_actors::feed::Between;
@@ -24,6 +24,7 @@ use featuregrid_protocol::client::Hearing;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, NodeId, Nonce};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::range::{RangeId, RangeSet};
+use parking_lot::{Mutex, MutexGuard};
 use thiserror::Error;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -171,7 +172,7 @@ impl Neighbours {
     pub fn set_serving(&self, address: SocketAddr) {
         // Remote clients cannot use an unspecified address.
         let ip = if address.ip().is_unspecified() { self.address.ip() } else { address.ip() };
-        let mut own = self.own.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut own = self.own.lock();
         (own.serves, own.address) = (true, SocketAddr::new(ip, address.port()).to_string());
     }
 
@@ -259,7 +260,7 @@ impl Neighbours {
 
     /// Announces departure, so that peers need not wait for failure detection.
     pub async fn part(&self) {
-        let gossip = self.gossip.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let gossip = self.gossip.lock().take();
         if tokio::task::spawn_blocking(move || drop(gossip)).await.is_err() {
             tracing::warn!("cannot announce the departure of this node");
         }
@@ -276,7 +277,7 @@ impl Neighbours {
     }
 
     fn notice(&self, me: Incarnation) -> Notice {
-        let own = self.own.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let own = self.own.lock().clone();
         let owned = self.ledger.get().map(|ledger| ledger.owned().all()).unwrap_or_default();
         let Own { serves, address } = own;
         let grid = self.grid.get().and_then(Weak::upgrade);
@@ -318,7 +319,7 @@ impl Company for Neighbours {
     }
 
     fn join(&self, me: Incarnation, grid: Nonce) -> std::io::Result<()> {
-        let Some(socket) = self.socket.lock().unwrap_or_else(PoisonError::into_inner).take() else {
+        let Some(socket) = self.socket.lock().take() else {
             return Err(std::io::Error::other("this port is already part of a cluster"));
         };
         let seat = Seat { life: me, address: self.address, denials: 0 };
@@ -335,7 +336,7 @@ impl Company for Neighbours {
             profile: self.settings.profile,
             listener: Box::new(move |seats| hearsay.heard(seats)),
         })?;
-        *self.gossip.lock().unwrap_or_else(PoisonError::into_inner) = Some(gossip);
+        *self.gossip.lock() = Some(gossip);
         // The socket can be taken only once, so this is the first call.
         let _ = self.joined.set((me, Instant::now()));
         Ok(())

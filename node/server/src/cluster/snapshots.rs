@@ -16,8 +16,8 @@ mod record;
 pub mod restore;
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use featuregrid_actors::ownership::{CommitError, Snapshot};
@@ -27,6 +27,7 @@ use featuregrid_actors::snapshot::compaction::base_is_due;
 use featuregrid_protocol::limits::{BLOCK_BYTES, ID_BYTES_MAX, PART_BYTES_MAX, SNAPSHOT_RECORDS};
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::time::Span;
+use parking_lot::Mutex;
 use thiserror::Error;
 use tokio::task::JoinSet;
 
@@ -154,7 +155,7 @@ impl Snapshots {
     }
 
     pub fn set_interval(&self, interval: Span) {
-        self.cadence.lock().unwrap_or_else(PoisonError::into_inner).set_interval(clock::monotonic(), interval);
+        self.cadence.lock().set_interval(clock::monotonic(), interval);
     }
 }
 
@@ -190,7 +191,7 @@ async fn run(shared: Shared, cadence: Arc<Mutex<Cadence>>, applied: Applied) {
                         tracing::warn!(%range, %error, "cannot write the snapshot of a range; trying again");
                     }
                 }
-                let mut cadence = cadence.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut cadence = cadence.lock();
                 if is_gone {
                     // If it is already owned again, it is scheduled as a new range.
                     known.remove(&range);
@@ -203,7 +204,7 @@ async fn run(shared: Shared, cadence: Arc<Mutex<Cadence>>, applied: Applied) {
             }
         }
         let (now, applied) = (clock::monotonic(), applied());
-        let mut cadence = cadence.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cadence = cadence.lock();
         if shared.ledger.take_hurry() {
             cadence.hurry(now);
         }

@@ -2,8 +2,9 @@
 //! unsynced writes. Single calls can also fail.
 
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use redb::StorageBackend;
 
 use crate::testing::TestRng;
@@ -115,7 +116,7 @@ impl SimDisk {
     }
 
     fn disk(&self) -> MutexGuard<'_, Disk> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Counts an I/O call and fails it if a fault is due.

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -17,6 +17,7 @@ use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::limits::HISTORY_FILE_BYTES;
 use featuregrid_protocol::position::{OffsetVector, PartitionPosition};
 use featuregrid_protocol::time::{Span, Timestamp};
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
 use super::chain::Chain;
@@ -122,7 +123,7 @@ impl Historian {
     #[must_use]
     pub fn facts(&self) -> Facts {
         let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-        let ends = self.done.ends.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let ends = self.done.ends.lock().clone();
         let lag = |(partition, next): (PartitionId, Offset)| {
             (partition, next.saturating_sub(ends.get(&partition).copied().unwrap_or_default()))
         };
@@ -166,7 +167,7 @@ async fn look(around: Arc<Surroundings>, seen: Seen) {
     loop {
         ticks.tick().await;
         let (shown, now) = ((around.shown)(), clock::wall());
-        let mut seen = seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut seen = seen.lock();
         for (partition, next) in shown.0 {
             seen.entry(partition).or_default().note(next, now);
         }
@@ -217,7 +218,7 @@ impl Writer {
 
     /// Writes the next file of a partition and returns whether more may be pending.
     fn next_file(&mut self, partition: PartitionId) -> Result<bool, HistoryError> {
-        let seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner).get(&partition).cloned();
+        let seen = self.seen.lock().get(&partition).cloned();
         let Some(seen) = seen else { return Ok(false) };
         let mut chain = match self.chains.remove(&partition) {
             Some(chain) => chain,
@@ -229,8 +230,8 @@ impl Writer {
         let written = self.append(&mut chain, partition, &seen);
         let end = chain.end().next;
         self.chains.insert(partition, chain);
-        self.done.ends.lock().unwrap_or_else(PoisonError::into_inner).insert(partition, end);
-        if let Some(seen) = self.seen.lock().unwrap_or_else(PoisonError::into_inner).get_mut(&partition) {
+        self.done.ends.lock().insert(partition, end);
+        if let Some(seen) = self.seen.lock().get_mut(&partition) {
             seen.forget(end);
         }
         written

@@ -2,7 +2,7 @@
 //! writers.
 use std::collections::BTreeMap;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use arrow_array::RecordBatch;
@@ -16,6 +16,7 @@ use featuregrid_protocol::history::{Contents, Day, FileName, Link};
 use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::{Span, Timestamp};
+use parking_lot::Mutex;
 use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
 
 use super::chain::contents;
@@ -79,7 +80,7 @@ impl Log {
     }
 
     fn earliest(&self) -> Offset {
-        *self.earliest.lock().unwrap()
+        *self.earliest.lock()
     }
 
     fn end(&self) -> Offset {
@@ -108,8 +109,8 @@ struct State {
 }
 
 impl Hostile {
-    fn state(&self) -> std::sync::MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    fn state(&self) -> parking_lot::MutexGuard<'_, State> {
+        self.0.lock()
     }
 }
 
@@ -232,7 +233,7 @@ fn run(seed: u64) -> (Arc<Log>, Objects, u64) {
             lives[at] = born();
         }
         if fate.chance(10) {
-            let mut earliest = log.earliest.lock().unwrap();
+            let mut earliest = log.earliest.lock();
             *earliest = (*earliest + fate.below(40)).min(log.end() - 1);
         }
     }

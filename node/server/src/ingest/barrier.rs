@@ -1,10 +1,11 @@
 //! A barrier that stops all reader threads of a node between two iterations and reports their offsets.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use featuregrid_protocol::position::OffsetVector;
+use parking_lot::{Condvar, Mutex};
 
 /// A stopped thread wakes at this interval to report liveness.
 const TURN: Duration = Duration::from_millis(20);
@@ -31,14 +32,10 @@ pub struct Pass {
 }
 
 impl Barrier {
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Registers a thread.
     #[must_use]
     pub fn join(self: &Arc<Self>) -> Pass {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.joined += 1;
         let thread = state.joined;
         state.threads.insert(thread, None);
@@ -47,13 +44,13 @@ impl Barrier {
 
     /// Stops each thread before its next iteration.
     pub fn close(&self) {
-        self.lock().is_closed = true;
+        self.state.lock().is_closed = true;
     }
 
     /// The highest next offsets that any thread has read or applied; `None` until all threads have stopped.
     #[must_use]
     pub fn reached(&self) -> Option<OffsetVector> {
-        let (state, mut reached) = (self.lock(), OffsetVector::default());
+        let (state, mut reached) = (self.state.lock(), OffsetVector::default());
         for thread in state.threads.values() {
             reached.raise(thread.as_ref()?);
         }
@@ -62,7 +59,7 @@ impl Barrier {
 
     /// Resumes the threads.
     pub fn open(&self) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.is_closed = false;
         state.threads.values_mut().for_each(|reached| *reached = None);
         self.opened.notify_all();
@@ -73,20 +70,20 @@ impl Pass {
     /// If the barrier is closed, records `reached`, waits briefly and returns `true`: the thread must skip this
     /// iteration.
     pub fn is_stopped(&self, reached: impl FnOnce() -> OffsetVector) -> bool {
-        let mut state = self.barrier.lock();
+        let mut state = self.barrier.state.lock();
         if !state.is_closed {
             return false;
         }
         state.threads.entry(self.thread).or_default().get_or_insert_with(reached);
         // The next iteration checks again, whatever ended the wait.
-        drop(self.barrier.opened.wait_timeout(state, TURN));
+        self.barrier.opened.wait_for(&mut state, TURN);
         true
     }
 }
 
 impl Drop for Pass {
     fn drop(&mut self) {
-        self.barrier.lock().threads.remove(&self.thread);
+        self.barrier.state.lock().threads.remove(&self.thread);
     }
 }
 

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use featuregrid_actors::decode::Record;
@@ -14,6 +14,7 @@ use featuregrid_protocol::ids::{Offset, PartitionId, SourceId, TopicId};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::row::Position;
 use featuregrid_protocol::time::Timestamp;
+use parking_lot::{Condvar, Mutex};
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
 
 use super::{Bounds, Log, LogError, LogEvent, LogReader, NewRecord, OpenLog, Origin, POLL_RECORDS_MAX};
@@ -89,11 +90,11 @@ impl EmbeddedLog {
     /// # Errors
     /// [`LogError::Unavailable`] if the file cannot be written.
     pub fn with_sources(&self, sources: usize) -> Result<Self, LogError> {
-        let _appending = self.shared.appending.lock().unwrap_or_else(PoisonError::into_inner);
+        let _appending = self.shared.appending.lock();
         let found = self::ends(&self.shared.database, sources, self.shared.partitions).map_err(|error| {
             LogError::Unavailable { what: format!("log file {}", self.shared.name), why: error.to_string() }
         })?;
-        let mut ends = self.shared.ends.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut ends = self.shared.ends.lock();
         for (partition, end) in found {
             ends.entry(partition).or_insert(end);
         }
@@ -110,15 +111,15 @@ impl EmbeddedLog {
     /// Next offset of every partition.
     #[must_use]
     pub fn ends(&self) -> OffsetVector {
-        OffsetVector(self.shared.ends.lock().unwrap_or_else(PoisonError::into_inner).clone())
+        OffsetVector(self.shared.ends.lock().clone())
     }
 }
 
 impl Shared {
     /// Writes in one durable transaction, then advances `ends`.
     fn write(&self, records: &[NewRecord]) -> Result<Vec<Position>, redb::Error> {
-        let _appending = self.appending.lock().unwrap_or_else(PoisonError::into_inner);
-        let ends = self.ends.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let _appending = self.appending.lock();
+        let ends = self.ends.lock().clone();
         let mut places = Vec::with_capacity(records.len());
         let mut by_partition: BTreeMap<PartitionId, Vec<&NewRecord>> = BTreeMap::new();
         let mut next = ends.clone();
@@ -152,12 +153,12 @@ impl Shared {
             }
         }
         transaction.commit()?;
-        *self.ends.lock().unwrap_or_else(PoisonError::into_inner) = next;
+        *self.ends.lock() = next;
         Ok(places)
     }
 
     fn end(&self, partition: PartitionId) -> Offset {
-        let ends = self.ends.lock().unwrap_or_else(PoisonError::into_inner);
+        let ends = self.ends.lock();
         ends.get(&partition).copied().unwrap_or(0)
     }
 }
@@ -314,11 +315,11 @@ impl LogReader for EmbeddedReader {
                 sink(LogEvent::End(partition, end));
             }
         }
-        let ends = self.shared.ends.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut ends = self.shared.ends.lock();
         let news = self.next.iter().any(|(partition, next, _)| ends.get(partition).is_some_and(|end| end > next));
         if !news || self.paused {
             // The caller polls again, whatever ended the wait.
-            drop(self.shared.grown.wait_timeout(ends, wait));
+            self.shared.grown.wait_for(&mut ends, wait);
         }
         Ok(())
     }

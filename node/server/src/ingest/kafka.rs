@@ -20,7 +20,7 @@ mod topic;
 
 use std::collections::BTreeMap;
 use std::ffi::CStr;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId, TopicId};
@@ -29,6 +29,7 @@ use featuregrid_protocol::plan::{Plan, SourcePlan};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::row::Position;
 use featuregrid_protocol::time::Timestamp;
+use parking_lot::Mutex;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 
@@ -149,14 +150,14 @@ impl KafkaLog {
             let why = "the topic does not exist; create it, or correct `kafka: { topic: ... }`".to_owned();
             return Err(LogError::Unavailable { what: what(), why });
         }
-        let mut known = self.partitions.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.partitions.lock();
         known.insert(source, (Instant::now(), partitions.clone()));
         Ok(partitions)
     }
 
     /// The partitions of a topic, cached: a recent list is good enough to place a record.
     fn recent_partitions_of(&self, source: SourceId, name: &str) -> Result<Vec<PartitionId>, LogError> {
-        let known = self.partitions.lock().unwrap_or_else(PoisonError::into_inner).get(&source).cloned();
+        let known = self.partitions.lock().get(&source).cloned();
         match known.filter(|(asked, _)| asked.elapsed() < PARTITIONS_AGE_MAX) {
             Some((_, partitions)) => Ok(partitions),
             None => self.partitions_of(source, name),
@@ -214,7 +215,7 @@ impl Log for KafkaLog {
     }
 
     fn topic(&self, partition: PartitionId) -> TopicId {
-        let identities = self.identities.lock().unwrap_or_else(PoisonError::into_inner);
+        let identities = self.identities.lock();
         identities.get(&partition.source()).copied().unwrap_or_default()
     }
 
@@ -222,7 +223,7 @@ impl Log for KafkaLog {
         let names: Vec<&str> = self.topics.0.iter().map(|(_, name)| name.as_str()).collect();
         let what = || format!("topic ids of {} at {}", self.topics.names(), self.cluster.brokers());
         let found = native::topic_ids(self.client.client(), &names, ASK).map_err(unavailable(what))?;
-        let mut known = self.identities.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.identities.lock();
         let mut identities = Vec::new();
         for (source, name) in self.topics.0.iter() {
             // Consumers detect a deleted topic. Brokers before 2.8 have no topic ids.
@@ -257,7 +258,7 @@ impl Log for KafkaLog {
     }
 
     fn open(&self, from: &[(PartitionId, Offset)]) -> Result<Box<dyn LogReader>, LogError> {
-        let identities = self.identities.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let identities = self.identities.lock().clone();
         Ok(Box::new(KafkaReader::open(&self.cluster, &self.topics, identities, from)?))
     }
 

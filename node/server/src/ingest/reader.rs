@@ -3,15 +3,16 @@
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::{SyncSender, sync_channel};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use featuregrid_actors::feed::Between;
 use featuregrid_actors::host::ShardHandle;
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::range::{RangeId, RangeSet};
+use parking_lot::Mutex;
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, SpawnErr};
 
 use super::LogError;
@@ -43,7 +44,7 @@ struct Listener {
 impl Listeners {
     /// Notifies every thread of a shard restart.
     pub fn restarted(&self, at: usize, handle: &ShardHandle, stands: &[Stand]) {
-        let listeners = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let listeners = self.0.lock();
         for listener in listeners.values() {
             let (handle, stands) = (handle.clone(), stands.to_vec());
             // A restarted thread reads the shards' positions, so it misses nothing.
@@ -52,7 +53,7 @@ impl Listeners {
     }
 
     pub fn tell(&self, reader: usize, command: Command) {
-        let listeners = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let listeners = self.0.lock();
         if let Some(listener) = listeners.get(&reader) {
             // A restarted thread picks up all discovered and halted partitions itself.
             let _ = listener.commands.try_send(command);
@@ -61,14 +62,14 @@ impl Listeners {
 
     /// Routes a feed message to the thread of the partition with this discovery index.
     pub fn pass(&self, place: usize, said: Between) {
-        let listeners = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let listeners = self.0.lock();
         if let Some(listener) = listeners.get(&(place % listeners.len().max(1))) {
             let _ = listener.heard.try_send(said);
         }
     }
 
     pub fn tell_all(&self, command: impl Fn() -> Command) {
-        let listeners = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let listeners = self.0.lock();
         for listener in listeners.values() {
             let _ = listener.commands.try_send(command());
         }
@@ -76,7 +77,7 @@ impl Listeners {
 
     fn listen(&self, reader: usize) -> Ears {
         let ((commands, told), (heard, said)) = (sync_channel(COMMANDS_MAX), sync_channel(HEARD_MAX));
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(reader, Listener { commands, heard });
+        self.0.lock().insert(reader, Listener { commands, heard });
         Ears { commands: told, heard: said }
     }
 }

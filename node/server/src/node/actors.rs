@@ -2,12 +2,13 @@
 //! restored; readers wait for the last range.
 
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 use featuregrid_actors::host::supervisor::Nothing;
 use featuregrid_actors::host::{Child, ShardActor, ShardArguments, ShardHandle, Supervisor};
 use featuregrid_actors::shard::Bound;
 use featuregrid_protocol::range::RangeId;
+use parking_lot::Mutex;
 use ractor::{ActorCell, ActorRef, SpawnErr};
 use tokio::sync::oneshot;
 
@@ -126,7 +127,7 @@ impl Needs {
         let handle = ShardActor::start(arguments, supervisor).await?;
         let cell = handle.cell();
         let Some(grid) = firsts.grid.get() else {
-            firsts.handles.lock().unwrap_or_else(PoisonError::into_inner).push(handle.clone());
+            firsts.handles.lock().push(handle.clone());
             let needs = self.clone();
             tokio::spawn(async move { needs.restore(&handle, &set).await.map(drop) });
             return Ok(cell);
@@ -167,7 +168,7 @@ impl Needs {
         firsts: &Firsts,
     ) -> Result<ActorCell, SpawnErr> {
         let grid = Arc::clone(firsts.grid.get_or_init(|| {
-            let handles = firsts.handles.lock().unwrap_or_else(PoisonError::into_inner).clone();
+            let handles = firsts.handles.lock().clone();
             let parts = Parts {
                 plans: Arc::clone(&self.around.plans),
                 holdings: Arc::clone(&self.holdings),

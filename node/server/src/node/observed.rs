@@ -1,12 +1,13 @@
 //! Instrumentation of shards: the duration of folds and snapshot slices, the visible offsets, and the liveness check.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 use featuregrid_actors::host::message::Rows;
 use featuregrid_actors::host::shard::Folding;
 use featuregrid_actors::host::{ShardHandle, Slicing};
 use featuregrid_protocol::position::OffsetVector;
+use parking_lot::Mutex;
 
 use crate::clock;
 use crate::cluster::ownership::Vital;
@@ -32,7 +33,7 @@ impl Observed {
 
     /// Offsets that some read may have seen.
     pub(super) fn shown(&self) -> OffsetVector {
-        self.shown.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.shown.lock().clone()
     }
 
     /// Runs the fold and records its duration. Empty frames arrive ten times a second and are not measured.
@@ -66,7 +67,7 @@ pub(super) fn folding(observed: &Arc<Observed>, grid: &Arc<OnceLock<Arc<Grid>>>)
         let everywhere = observed.fold(rows, fold);
         if everywhere {
             observed.frames.fetch_add(1, Ordering::Relaxed);
-            let mut shown = observed.shown.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut shown = observed.shown.lock();
             let next = shown.0.entry(rows.frame.partition).or_default();
             // Offsets that are replayed for lagging ranges are not counted again.
             if rows.frame.to > *next {

@@ -1,7 +1,7 @@
 //! The steps of a node's start: acquire a lease, open the log, start the actors, start the background tasks.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex};
 
 use featuregrid_actors::decode::Look;
 use featuregrid_actors::ports::Monotonic;
@@ -9,6 +9,7 @@ use featuregrid_protocol::ids::NodeId;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::Span;
+use parking_lot::Mutex;
 
 use super::actors::{Needs, Started};
 use super::observed::{Observed, vital};

@@ -2,13 +2,14 @@
 //! is released. Only in builds with the mutation feature.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::Poll;
 
 use featuregrid_actors::ports::{Key, PutOutcome, StoreReply, StoreRequest};
 use featuregrid_protocol::codec;
 use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::range::RangeId;
+use parking_lot::Mutex;
 
 use super::kept::KeptFacts;
 use super::meter::Used;
@@ -33,7 +34,7 @@ impl Lethal {
     }
 
     fn landed(&self, key: &Key) {
-        let mut uploaded = self.uploaded.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut uploaded = self.uploaded.lock();
         match key {
             Key::Part(range, _) => {
                 crash::at(Point::UploadToCas);

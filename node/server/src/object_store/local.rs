@@ -12,7 +12,7 @@ use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
 use std::ops::Range;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use featuregrid_actors::ports::{
@@ -21,6 +21,7 @@ use featuregrid_actors::ports::{
 };
 use featuregrid_protocol::limits::{OBJECT_BYTES_MAX, PART_BYTES_MAX};
 use featuregrid_protocol::time::Span;
+use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 
 use super::object::{BoxFuture, ObjectStore};
@@ -151,7 +152,7 @@ impl Folder {
 
     /// Runs `act` under the write lock, which excludes writers in all processes.
     fn locked<T>(&self, act: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
-        let file = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let file = self.writing.lock();
         file.lock()?;
         let done = act();
         file.unlock()?;

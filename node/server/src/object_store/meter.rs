@@ -1,11 +1,12 @@
 //! Counts object store requests by kind and outcome, in bytes, and by billing class.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use featuregrid_actors::ports::{DeleteOutcome, GetOutcome, ListOutcome, PutOutcome, StoreReply, StoreRequest};
 use featuregrid_protocol::time::{Span, Timestamp};
+use parking_lot::Mutex;
 
 use super::object::{BoxFuture, ObjectStore};
 use super::prices::Prices;
@@ -131,7 +132,7 @@ impl Meter {
     pub fn answered_at(&self, server: Timestamp) {
         // The time is truncated to seconds, so add half a second.
         let ahead = server + Span::millis(500) - clock::wall();
-        *self.clock_ahead.lock().unwrap_or_else(PoisonError::into_inner) = Some(ahead);
+        *self.clock_ahead.lock() = Some(ahead);
     }
 
     /// Counts a billable request on the wire.
@@ -175,7 +176,7 @@ impl Meter {
 
     /// Sets a new mark if one is due, and returns the older mark.
     fn marked(&self, total: Amount) -> Amount {
-        let mut marks = self.marks.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut marks = self.marks.lock();
         let [older, newer] = &mut *marks;
         if total.time.saturating_sub(newer.time) >= MARK_EVERY {
             *older = std::mem::replace(newer, total);
@@ -194,7 +195,7 @@ impl Meter {
             answers: self.answers.each_ref().map(now),
             bytes_read: now(&self.bytes_read),
             bytes_written: now(&self.bytes_written),
-            clock_ahead: *self.clock_ahead.lock().unwrap_or_else(PoisonError::into_inner),
+            clock_ahead: *self.clock_ahead.lock(),
         }
     }
 }

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::Pin;
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use featuregrid_actors::host::RangePages;
@@ -14,6 +14,7 @@ use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::range::RangeId;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use parking_lot::MutexGuard;
 
 use super::question::Wanted;
 use super::{ASK_AGAIN, Accepts, Answer, Asked, Grid, GridRead, Question, ReadError, Reply};

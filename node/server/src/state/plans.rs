@@ -1,12 +1,13 @@
 //! The active definitions and all earlier ones, shared across the node. The ownership task adds activations.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use featuregrid_actors::ownership::control::History;
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 #[derive(Debug)]
@@ -39,7 +40,7 @@ impl Plans {
     /// The source text of an entry; empty if it was never activated.
     #[must_use]
     pub fn text(&self, index: ControlIndex) -> Arc<str> {
-        let texts = self.texts.lock().unwrap_or_else(PoisonError::into_inner);
+        let texts = self.texts.lock();
         texts.get(&index).cloned().unwrap_or_default()
     }
 
@@ -53,7 +54,7 @@ impl Plans {
 
     /// Records the activation of an entry at these offsets.
     pub(crate) fn activate(&self, index: ControlIndex, at: OffsetVector, plan: Arc<Plan>, text: &str) {
-        self.texts.lock().unwrap_or_else(PoisonError::into_inner).insert(index, text.into());
+        self.texts.lock().insert(index, text.into());
         self.history.send_modify(|history| Arc::make_mut(history).activate(index, at, plan));
     }
 }

@@ -1,13 +1,14 @@
 //! Ingest progress per partition, for status, waiting and metrics.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 use featuregrid_actors::decode::{Ends, Look};
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::position::{OffsetVector, PartitionPosition};
 use featuregrid_protocol::time::Span;
+use parking_lot::{Mutex, RwLock};
 
 use super::rebuild::Rebuild;
 use crate::clock;
@@ -61,7 +62,7 @@ impl Progress {
 
     /// Registers a partition and returns its discovery index; `None` if it was already known.
     pub fn add(&self, partition: PartitionId, begin: Offset) -> Option<usize> {
-        let mut known = self.known.write().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.known.write();
         if known.partitions.contains_key(&partition) {
             return None;
         }
@@ -75,7 +76,7 @@ impl Progress {
     /// Every partition found so far, ascending.
     #[must_use]
     pub fn partitions(&self) -> Vec<PartitionId> {
-        self.known.read().unwrap_or_else(PoisonError::into_inner).partitions.keys().copied().collect()
+        self.known.read().partitions.keys().copied().collect()
     }
 
     /// The discovery index of a partition.
@@ -104,12 +105,12 @@ impl Progress {
     /// The partitions assigned to reader number `reader` of `readers`.
     #[must_use]
     pub fn of_reader(&self, reader: usize, readers: usize) -> Vec<PartitionId> {
-        let known = self.known.read().unwrap_or_else(PoisonError::into_inner);
+        let known = self.known.read();
         known.order.iter().skip(reader).step_by(readers).copied().collect()
     }
 
     fn of(&self, partition: PartitionId) -> Option<Arc<PartitionProgress>> {
-        self.known.read().unwrap_or_else(PoisonError::into_inner).partitions.get(&partition).cloned()
+        self.known.read().partitions.get(&partition).cloned()
     }
 
     /// Records a sample of log ends, after the topic ids were verified. Halted partitions get an unreachable end, so
@@ -117,21 +118,21 @@ impl Progress {
     pub fn looked(&self, mut look: Look) {
         let halted = self.partitions().into_iter().filter(|partition| self.halted(*partition).is_some());
         look.ends.0.extend(halted.map(|partition| (partition, Offset::MAX)));
-        self.ends.write().unwrap_or_else(PoisonError::into_inner).take(look);
+        self.ends.write().take(look);
     }
 
     /// The samples of log ends, oldest first.
     #[must_use]
     pub fn looks(&self) -> Vec<Look> {
-        self.ends.read().unwrap_or_else(PoisonError::into_inner).looks().to_vec()
+        self.ends.read().looks().to_vec()
     }
 
     /// An upper bound on how long the source's log has held records that a state at `v` lacks; `None` if unknown.
     #[must_use]
     pub fn staleness(&self, source: SourceId, v: &OffsetVector) -> Option<Span> {
-        let known = self.known.read().unwrap_or_else(PoisonError::into_inner);
+        let known = self.known.read();
         let partitions = known.partitions.keys().copied().filter(|partition| partition.source() == source);
-        self.ends.read().unwrap_or_else(PoisonError::into_inner).staleness(clock::monotonic(), partitions, v)
+        self.ends.read().staleness(clock::monotonic(), partitions, v)
     }
 
     /// Raises the known end offset of a partition.
@@ -162,7 +163,7 @@ impl Progress {
     /// Marks the partition as halted and logs the reason once.
     pub fn halt(&self, partition: PartitionId, why: &str) {
         let Some(progress) = self.of(partition) else { return };
-        let mut halted = progress.halted.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut halted = progress.halted.lock();
         if halted.as_deref() != Some(why) {
             tracing::error!(%partition, error = why, "the partition is halted");
             *halted = Some(why.to_owned());
@@ -174,7 +175,7 @@ impl Progress {
     #[must_use]
     pub fn halted(&self, partition: PartitionId) -> Option<String> {
         let progress = self.of(partition)?;
-        let halted = progress.halted.lock().unwrap_or_else(PoisonError::into_inner);
+        let halted = progress.halted.lock();
         halted.clone()
     }
 

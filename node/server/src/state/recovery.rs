@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 
 use featuregrid_protocol::range::RangeId;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 #[derive(Debug)]
@@ -36,7 +36,7 @@ impl Recovery {
 
     /// Whether a range has yet to be restored. If so, it is prioritized.
     pub fn awaits(&self, range: RangeId) -> bool {
-        let mut awaited = self.awaited.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut awaited = self.awaited.lock();
         let awaits = awaited.all.contains(&range);
         if awaits {
             awaited.hot.insert(range);
@@ -46,7 +46,7 @@ impl Recovery {
 
     /// Removes and returns the next range to restore from `left`.
     pub(crate) fn next_of(&self, left: &mut Vec<RangeId>) -> Option<RangeId> {
-        let awaited = self.awaited.lock().unwrap_or_else(PoisonError::into_inner);
+        let awaited = self.awaited.lock();
         let hot = left.iter().position(|range| awaited.hot.contains(range));
         (!left.is_empty()).then(|| left.remove(hot.unwrap_or(0)))
     }
@@ -57,7 +57,7 @@ impl Recovery {
             self.ranges.fetch_add(1, Ordering::Relaxed);
             self.bytes.fetch_add(bytes, Ordering::Relaxed);
         }
-        let mut awaited = self.awaited.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut awaited = self.awaited.lock();
         let was_awaited = awaited.all.remove(&range);
         awaited.hot.remove(&range);
         if was_awaited && awaited.all.is_empty() {

@@ -1,10 +1,11 @@
 //! Counts returned feature values by view and status.
 
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::value::Status;
+use parking_lot::RwLock;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::registry::Registry;
 
@@ -30,13 +31,13 @@ impl Answered {
 
     /// The counters for the views of `plan`.
     pub(super) fn of(&self, plan: &Plan) -> Counters {
-        let (index, known) = self.of_views.read().unwrap_or_else(PoisonError::into_inner).clone();
+        let (index, known) = self.of_views.read().clone();
         if index == plan.index {
             return known;
         }
         let counters = counters(&self.series, plan);
         if index < plan.index {
-            let mut known = self.of_views.write().unwrap_or_else(PoisonError::into_inner);
+            let mut known = self.of_views.write();
             *known = (plan.index, Arc::clone(&counters));
         }
         counters

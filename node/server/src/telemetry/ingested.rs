@@ -3,12 +3,13 @@
 //! A log reader may re-read offsets after a restart or a seek. The counters at an offset are deterministic, so a
 //! partition's meter adds only the part past its high-water mark and counts no record twice.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use featuregrid_actors::decode::{DeadReason, Outcome};
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::plan::{LatePolicy, Plan};
 use featuregrid_protocol::position::PartitionCounters;
+use parking_lot::Mutex;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::registry::Registry;
 
@@ -80,13 +81,9 @@ impl PartitionMeter {
         Self { source, counted: Mutex::new(Counted { next, counters }) }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Counted> {
-        self.counted.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Moves the high-water mark to a log reader's start offset without counting: other nodes read the skipped records.
     pub(super) fn begin(&self, next: Offset, counters: &PartitionCounters) {
-        let mut counted = self.lock();
+        let mut counted = self.counted.lock();
         if next > counted.next {
             *counted = Counted { next, counters: counters.clone() };
         }
@@ -95,13 +92,13 @@ impl PartitionMeter {
     /// The high-water mark: records before it are counted.
     #[must_use]
     pub fn next(&self) -> Offset {
-        self.lock().next
+        self.counted.lock().next
     }
 
     /// Counts the records up to `next`, given the partition's counters there, and drains `tally`. Returns the new
     /// high-water mark.
     pub fn read_to(&self, next: Offset, counters: &PartitionCounters, tally: &mut Tally) -> Offset {
-        let mut counted = self.lock();
+        let mut counted = self.counted.lock();
         if next <= counted.next {
             return counted.next;
         }

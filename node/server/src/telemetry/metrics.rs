@@ -3,14 +3,15 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::limits::SNAPSHOT_DEBT_BYTES_MAX;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::PartitionCounters;
 use featuregrid_protocol::time::Span;
+use parking_lot::Mutex;
 use prometheus_client::encoding::{EncodeMetric, text};
 use prometheus_client::metrics::TypedMetric;
 use prometheus_client::metrics::counter::Counter;
@@ -243,7 +244,7 @@ impl Metrics {
         counters: &PartitionCounters,
     ) -> Option<Arc<PartitionMeter>> {
         let source = self.source(partition)?;
-        let mut partitions = self.partitions.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut partitions = self.partitions.lock();
         let begin = || Arc::new(PartitionMeter::new(source, next, counters.clone()));
         let meter = Arc::clone(partitions.entry(partition).or_insert_with(begin));
         meter.begin(next, counters);

@@ -5,7 +5,6 @@
 //! configured by `OTEL_EXPORTER_OTLP_ENDPOINT` and the related standard variables.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use featuregrid_protocol::ids::{Offset, PartitionId};
@@ -16,6 +15,7 @@ use opentelemetry::{Context, KeyValue};
 use opentelemetry_otlp::SpanExporter;
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::trace::SdkTracerProvider;
+use parking_lot::Mutex;
 
 use super::traceparent::{HEADER, sampled};
 
@@ -96,7 +96,7 @@ impl Records {
     ) {
         let traceparent = headers.iter().find(|(name, _)| name == HEADER).and_then(|(_, value)| value.as_deref());
         let Some(caller) = traceparent.and_then(sampled) else { return };
-        let mut awaited = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut awaited = self.0.lock();
         if awaited.len() >= AWAITED_MAX {
             awaited.pop_first();
         }
@@ -106,7 +106,7 @@ impl Records {
     /// Emits the spans of the records in `[from, to)`, which were sent to the shards at `handed` and are visible since
     /// `now`.
     pub(crate) fn visible(&self, partition: PartitionId, from: Offset, to: Offset, handed: Timestamp, now: Timestamp) {
-        let mut awaited = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut awaited = self.0.lock();
         let mut later = awaited.split_off(&(partition, from));
         let after = later.split_off(&(partition, to));
         awaited.extend(after);
@@ -142,7 +142,7 @@ mod tests {
 
     impl SpanExporter for Kept {
         async fn export(&self, batch: Vec<SpanData>) -> OTelSdkResult {
-            self.0.lock().unwrap().extend(batch);
+            self.0.lock().extend(batch);
             Ok(())
         }
     }
@@ -170,7 +170,7 @@ mod tests {
         drop(span("read", Some(SAMPLED.as_bytes())));
         assert!(span("read", Some(OTHER.as_bytes())).is_none() && span("read", None).is_none());
 
-        let spans = exporter.0.lock().unwrap();
+        let spans = exporter.0.lock();
         let names: Vec<&str> = spans.iter().map(|span| span.name.as_ref()).collect();
         assert_eq!(names, ["ingest", "apply", "read"]);
         let trace = TraceId::from_hex("0af7651916cd43dd8448eb211c80319c").unwrap();
@@ -179,6 +179,6 @@ mod tests {
             (spans[0].start_time, spans[0].end_time),
             (system(Timestamp(1_000_000)), system(Timestamp(2_000_000)))
         );
-        assert_eq!(records.0.lock().unwrap().len(), 1, "offset 9 is not visible yet");
+        assert_eq!(records.0.lock().len(), 1, "offset 9 is not visible yet");
     }
 }

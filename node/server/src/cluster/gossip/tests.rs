@@ -22,7 +22,7 @@ fn talk(node: u32, grid: u64, seed: &str) -> (Gossip, Heard, SocketAddr) {
         profile: Profile::Fast,
         listener: Box::new(move |all| {
             let all = all.into_iter().map(|(seat, liveness)| (seat.life.node, liveness));
-            *listener.lock().unwrap() = all.collect();
+            *listener.lock() = all.collect();
         }),
     };
     (Gossip::start(beginning).unwrap(), heard, address)
@@ -31,8 +31,8 @@ fn talk(node: u32, grid: u64, seed: &str) -> (Gossip, Heard, SocketAddr) {
 async fn until(heard: &Heard, wanted: &[(u32, Liveness)]) {
     let wanted: BTreeMap<NodeId, Liveness> = wanted.iter().map(|(node, liveness)| (NodeId(*node), *liveness)).collect();
     let late = Instant::now() + Duration::from_secs(20);
-    while *heard.lock().unwrap() != wanted {
-        assert!(Instant::now() < late, "{:?} instead of {wanted:?}", heard.lock().unwrap());
+    while *heard.lock() != wanted {
+        assert!(Instant::now() < late, "{:?} instead of {wanted:?}", heard.lock());
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
@@ -51,6 +51,6 @@ async fn nodes_discover_each_other_and_detect_departures() {
     drop(second);
     until(&heard, &[(2, Down), (3, Alive)]).await;
     until(&of_third, &[(1, Alive), (2, Down)]).await;
-    assert!(of_stranger.lock().unwrap().is_empty(), "another grid");
+    assert!(of_stranger.lock().is_empty(), "another grid");
     drop((first, third));
 }

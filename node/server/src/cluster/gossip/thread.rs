@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::num::{NonZeroU8, NonZeroUsize};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -144,7 +144,7 @@ impl Loop {
         }
         let every = if self.foca.num_members() == 0 { GREET_EVERY_ALONE } else { GREET_EVERY };
         self.greet = Instant::now() + every;
-        let seeds = self.seeds.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let seeds = self.seeds.lock().clone();
         for address in seeds {
             let seat = Seat { life: Incarnation::default(), address, denials: 0 };
             let done = self.foca.announce(seat, &mut self.runtime);

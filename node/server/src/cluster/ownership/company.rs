@@ -1,10 +1,11 @@
 //! The view of the cluster that the ownership task needs: members, their claims, and message delivery.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use featuregrid_actors::ownership::Message;
 use featuregrid_actors::ownership::placement::{Claims, Intent, Liveness, Member};
 use featuregrid_protocol::ids::{Incarnation, Nonce};
+use parking_lot::Mutex;
 
 use super::Ledger;
 
@@ -36,7 +37,7 @@ impl Company for Alone {
     fn tell(&self, _: Ledger) {}
 
     fn join(&self, me: Incarnation, _: Nonce) -> std::io::Result<()> {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(me);
+        *self.0.lock() = Some(me);
         Ok(())
     }
 
@@ -45,7 +46,7 @@ impl Company for Alone {
     }
 
     fn members(&self) -> Vec<Member> {
-        let me = *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let me = *self.0.lock();
         let member =
             |life| Member { life, liveness: Liveness::Alive, zone: Arc::from(""), weight: 1, intent: Intent::Stay };
         me.into_iter().map(member).collect()

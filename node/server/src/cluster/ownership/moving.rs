@@ -3,11 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::sync::{Mutex, PoisonError};
 
 use featuregrid_actors::ports::Monotonic;
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::time::Span;
+use parking_lot::Mutex;
 
 #[derive(Debug, Default)]
 pub struct Moving {
@@ -28,7 +28,7 @@ pub struct Wanted {
 impl Moving {
     #[must_use]
     pub fn wanted(&self) -> Wanted {
-        self.wanted.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.wanted.lock().clone()
     }
 
     /// The longest pause of any outgoing transfer so far.
@@ -38,24 +38,24 @@ impl Moving {
     }
 
     pub(super) fn follow(&self, ranges: BTreeSet<RangeId>) {
-        self.wanted.lock().unwrap_or_else(PoisonError::into_inner).followed = ranges;
+        self.wanted.lock().followed = ranges;
     }
 
     /// Records that a range's effects are paused, and requests its final snapshot.
     pub(super) fn stop(&self, now: Monotonic, range: RangeId) {
-        self.wanted.lock().unwrap_or_else(PoisonError::into_inner).cuts.insert(range);
-        self.stopped.lock().unwrap_or_else(PoisonError::into_inner).insert(range, now);
+        self.wanted.lock().cuts.insert(range);
+        self.stopped.lock().insert(range, now);
     }
 
     /// Withdraws the request for the final snapshot.
     pub(super) fn end_cut(&self, range: RangeId) {
-        self.wanted.lock().unwrap_or_else(PoisonError::into_inner).cuts.remove(&range);
+        self.wanted.lock().cuts.remove(&range);
     }
 
     /// Records that effects have resumed, on any node. Returns the length of the pause, if there was one.
     pub(super) fn go_on(&self, now: Monotonic, range: RangeId) -> Option<Span> {
         self.end_cut(range);
-        let since = self.stopped.lock().unwrap_or_else(PoisonError::into_inner).remove(&range)?;
+        let since = self.stopped.lock().remove(&range)?;
         self.longest.fetch_max((now - since).0, Ordering::Relaxed);
         Some(now - since)
     }

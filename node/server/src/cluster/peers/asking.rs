@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use featuregrid_protocol::codec;
@@ -10,6 +10,7 @@ use featuregrid_protocol::ids::NodeId;
 use featuregrid_protocol::limits::OBJECT_BYTES_MAX;
 use featuregrid_protocol::wire::peer::Sealed;
 use featuregrid_protocol::wire::peer::peer_client::PeerClient;
+use parking_lot::Mutex;
 use tonic::transport::{Channel, Endpoint};
 
 use super::hearsay::Hearsay;
@@ -58,7 +59,7 @@ impl Asking {
     fn client(&self, node: NodeId) -> anyhow::Result<PeerClient<Channel>> {
         let address =
             self.hearsay.seat(node).ok_or_else(|| anyhow::anyhow!("the node is not a cluster member"))?.address;
-        let mut channels = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut channels = self.channels.lock();
         if let Some((_, client)) = channels.get(&node).filter(|(known, _)| *known == address) {
             return Ok(client.clone());
         }

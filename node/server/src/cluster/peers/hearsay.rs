@@ -1,13 +1,14 @@
 //! The membership state, built from gossip and heartbeats.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::Arc;
 
 use featuregrid_actors::ownership::placement::{Candidate, Claims, Intent, Liveness, Member};
 use featuregrid_protocol::client::Hearing;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, NodeId, Nonce};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::range::{RangeId, RangeSet};
+use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use super::message::Notice;
 use crate::cluster::gossip::Seat;
@@ -126,11 +127,11 @@ pub(super) struct Hearsay {
 
 impl Hearsay {
     fn read(&self) -> RwLockReadGuard<'_, Heard> {
-        self.heard.read().unwrap_or_else(PoisonError::into_inner)
+        self.heard.read()
     }
 
     fn write(&self) -> RwLockWriteGuard<'_, Heard> {
-        self.heard.write().unwrap_or_else(PoisonError::into_inner)
+        self.heard.write()
     }
 
     /// Records this node's identity and cluster.
@@ -156,7 +157,7 @@ impl Hearsay {
     }
 
     pub(super) fn hearing(&self) -> MutexGuard<'_, Hearing<NodeId>> {
-        self.hearing.lock().unwrap_or_else(PoisonError::into_inner)
+        self.hearing.lock()
     }
 
     /// Records a heartbeat, which also marks its sender as responsive.

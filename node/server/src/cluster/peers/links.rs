@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use featuregrid_protocol::codec;
 use featuregrid_protocol::ids::NodeId;
 use featuregrid_protocol::wire::peer::Sealed;
 use featuregrid_protocol::wire::peer::peer_client::PeerClient;
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 use tokio_stream::wrappers::ReceiverStream;
@@ -49,7 +50,7 @@ impl Links {
             Ok(message) => self.keyring.seal(grid, &message),
             Err(error) => return tracing::error!(%error, "cannot encode a message to another node"),
         };
-        let mut lines = self.lines.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut lines = self.lines.lock();
         let line = lines.entry(to).or_insert_with(|| self.line(seat.address));
         if line.address != seat.address {
             *line = self.line(seat.address);

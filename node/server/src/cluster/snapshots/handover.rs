@@ -2,13 +2,14 @@
 //! owner starts.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use featuregrid_actors::ownership::Snapshot;
 use featuregrid_actors::snapshot::compaction::base_is_due;
 use featuregrid_protocol::position::offsets;
 use featuregrid_protocol::range::RangeId;
+use parking_lot::Mutex;
 
 use super::{FailedError, LOOK_EVERY, Shared};
 use crate::background;
@@ -31,7 +32,7 @@ pub(super) async fn run(shared: Shared) {
             }
         }
         for range in wanted.cuts {
-            if !cutting.lock().unwrap_or_else(PoisonError::into_inner).insert(range) {
+            if !cutting.lock().insert(range) {
                 continue;
             }
             let (shared, cutting) = (shared.clone(), Arc::clone(&cutting));
@@ -39,7 +40,7 @@ pub(super) async fn run(shared: Shared) {
                 if let Err(error) = shared.cut(range).await {
                     tracing::debug!(%range, %error, "cannot write the last snapshot of a moving range; trying again");
                 }
-                cutting.lock().unwrap_or_else(PoisonError::into_inner).remove(&range);
+                cutting.lock().remove(&range);
             });
         }
     }

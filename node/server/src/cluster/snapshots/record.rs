@@ -1,12 +1,13 @@
 //! Advances the offsets of idle ranges once per interval, in one batch. They are stored in the lease, so this costs no
 //! extra request.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, PoisonError};
 
 use featuregrid_actors::ownership::engine::StandError;
 use featuregrid_actors::snapshot::cadence::Cadence;
 use featuregrid_protocol::range::RangeId;
+use parking_lot::Mutex;
 
 use super::{LOOK_EVERY, Shared};
 use crate::clock;
@@ -17,7 +18,7 @@ pub(super) async fn run(shared: Shared, cadence: Arc<Mutex<Cadence>>) {
     let mut ticks = tokio::time::interval(LOOK_EVERY);
     loop {
         ticks.tick().await;
-        let begins = || cadence.lock().unwrap_or_else(PoisonError::into_inner).begin_record(clock::monotonic());
+        let begins = || cadence.lock().begin_record(clock::monotonic());
         if !shared.ledger.is_leased() || !begins() {
             continue;
         }
@@ -26,7 +27,7 @@ pub(super) async fn run(shared: Shared, cadence: Arc<Mutex<Cadence>>) {
             // Lease failures and shard restarts are reported separately.
             tracing::debug!(%error, "cannot advance the offsets of unchanged ranges; trying again");
         }
-        let mut cadence = cadence.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cadence = cadence.lock();
         cadence.recorded(clock::monotonic(), moved.as_deref().ok());
     }
 }

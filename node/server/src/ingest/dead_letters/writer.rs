@@ -1,9 +1,11 @@
 //! Writes dead letters in batches on a separate thread, since a commit costs the same for one as for a hundred. A
 //! reader waits for its ticket before it releases the chunk.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
+
+use parking_lot::{Condvar, Mutex};
 
 use super::{DeadLetter, Letters};
 
@@ -31,12 +33,6 @@ struct Shared {
     written: AtomicU64,
 }
 
-impl Shared {
-    fn lock(&self) -> MutexGuard<'_, Queue> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 /// A handle to the writer thread.
 pub struct LetterWriter {
     shared: Arc<Shared>,
@@ -60,9 +56,9 @@ impl LetterWriter {
     /// # Errors
     /// Why the file cannot be written any more.
     pub fn submit(&self, letters: Vec<DeadLetter>) -> Result<Ticket, String> {
-        let mut queue = self.shared.lock();
+        let mut queue = self.shared.queue.lock();
         while (queue.letters.len() >= WAITING_MAX || queue.bytes >= WAITING_BYTES_MAX) && queue.failed.is_none() {
-            queue = self.shared.changed.wait(queue).unwrap_or_else(PoisonError::into_inner);
+            self.shared.changed.wait(&mut queue);
         }
         if let Some(why) = &queue.failed {
             return Err(why.clone());
@@ -87,12 +83,12 @@ impl LetterWriter {
     /// # Errors
     /// Why the file cannot be written any more.
     pub fn wait(&self, ticket: Ticket) -> Result<(), String> {
-        let mut queue = self.shared.lock();
+        let mut queue = self.shared.queue.lock();
         while !self.is_written(ticket) {
             if let Some(why) = &queue.failed {
                 return Err(why.clone());
             }
-            queue = self.shared.changed.wait(queue).unwrap_or_else(PoisonError::into_inner);
+            self.shared.changed.wait(&mut queue);
         }
         Ok(())
     }
@@ -100,7 +96,7 @@ impl LetterWriter {
 
 impl Drop for LetterWriter {
     fn drop(&mut self) {
-        self.shared.lock().closed = true;
+        self.shared.queue.lock().closed = true;
         self.shared.changed.notify_all();
         if let Some(thread) = self.thread.take()
             && thread.join().is_err()
@@ -111,7 +107,7 @@ impl Drop for LetterWriter {
 }
 
 fn run(shared: &Shared, place: &dyn Letters) {
-    let mut queue = shared.lock();
+    let mut queue = shared.queue.lock();
     loop {
         let letters = std::mem::take(&mut queue.letters);
         queue.bytes = 0;
@@ -120,12 +116,12 @@ fn run(shared: &Shared, place: &dyn Letters) {
             if queue.closed {
                 return;
             }
-            queue = shared.changed.wait(queue).unwrap_or_else(PoisonError::into_inner);
+            shared.changed.wait(&mut queue);
             continue;
         }
         drop(queue);
         let done = place.write(&letters);
-        queue = shared.lock();
+        queue = shared.queue.lock();
         match done {
             Ok(()) => shared.written.store(ticket, Ordering::Release),
             Err(error) => {

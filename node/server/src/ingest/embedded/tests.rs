@@ -95,7 +95,7 @@ fn append_in_progress_does_not_block_reads() {
     let log = open(folder.path());
     log.append(&(0..10).map(append).collect::<Vec<_>>()).unwrap();
     // Simulates an append on a slow disk.
-    let _appending = log.shared.appending.lock().unwrap();
+    let _appending = log.shared.appending.lock();
     let (read, _) = drain(&log, 0);
     assert_eq!(read.values().map(Vec::len).sum::<usize>(), 10);
     assert_eq!(log.ends().0.values().sum::<u64>(), 10);

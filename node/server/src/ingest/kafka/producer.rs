@@ -1,9 +1,10 @@
 //! An idempotent producer that returns the offset of each record. Batching is left to librdkafka.
 
-use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use featuregrid_protocol::ids::Offset;
+use parking_lot::{Condvar, Mutex};
 use rdkafka::ClientConfig;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::message::{DeliveryResult, Header, Message, OwnedHeaders};
@@ -57,7 +58,7 @@ impl ProducerContext for Deliveries {
     type DeliveryOpaque = Box<Delivery>;
 
     fn delivery(&self, result: &DeliveryResult<'_>, delivery: Box<Delivery>) {
-        let mut state = delivery.call.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = delivery.call.state.lock();
         match result {
             Ok(message) => state.offsets[delivery.at] = message.offset().max(0) as Offset,
             Err((error, _)) => state.failed = Some(error.clone()),
@@ -79,26 +80,28 @@ impl Producer {
     /// Offsets in the order of the records, once every one of them is acknowledged by all in-sync replicas.
     pub(super) fn append(&self, topic: &str, records: &[Outgoing<'_>]) -> Result<Vec<Offset>, KafkaError> {
         let call = Arc::new(Waiting::default());
-        if let Ok(mut state) = call.state.lock() {
-            (state.offsets, state.open) = (vec![0; records.len()], records.len());
+        {
+            let mut state = call.state.lock();
+            state.offsets = vec![0; records.len()];
+            state.open = records.len();
         }
         for (at, record) in records.iter().enumerate() {
             if let Err(error) = self.send(topic, record, Box::new(Delivery { at, call: Arc::clone(&call) })) {
                 // Records that were not enqueued get no delivery report.
-                let mut state = call.state.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut state = call.state.lock();
                 state.open -= records.len() - at;
                 state.failed = Some(error);
                 break;
             }
         }
         let late = Instant::now() + APPEND_MAX;
-        let mut state = call.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = call.state.lock();
         while state.open > 0 {
             let left = late.saturating_duration_since(Instant::now());
             if left.is_zero() {
                 return Err(KafkaError::MessageProduction(RDKafkaErrorCode::MessageTimedOut));
             }
-            state = call.changed.wait_timeout(state, left).unwrap_or_else(PoisonError::into_inner).0;
+            call.changed.wait_for(&mut state, left);
         }
         match state.failed.take() {
             Some(error) => Err(error),

@@ -7,10 +7,11 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::Arc;
 
 use featuregrid_actors::ports::{Key, Monotonic};
 use featuregrid_protocol::time::Span;
+use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use redb::{Builder, Database};
 
 use super::pieces::{self, Damage, Held};
@@ -193,11 +194,11 @@ impl PartFile {
     }
 
     fn look(&self) -> RwLockReadGuard<'_, State> {
-        self.state.read().unwrap_or_else(PoisonError::into_inner)
+        self.state.read()
     }
 
     fn change(&self) -> RwLockWriteGuard<'_, State> {
-        self.state.write().unwrap_or_else(PoisonError::into_inner)
+        self.state.write()
     }
 }
 

@@ -1,7 +1,8 @@
 //! Rate-limited logging of object store failures.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 use super::Failure;
 
@@ -25,7 +26,7 @@ impl Complaints {
 
     /// If a log line is due, the number of failures suppressed since the last one.
     fn unsaid(&self, now: Instant) -> Option<u64> {
-        let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.0.lock();
         let (said, unsaid) = &mut *state;
         if said.is_some_and(|said| now.saturating_duration_since(said) < EVERY) {
             *unsaid += 1;

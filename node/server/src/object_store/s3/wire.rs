@@ -1,6 +1,6 @@
 //! Read-only SDK interceptors: one counts billable requests, the other captures the server's time.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use aws_sdk_s3::config::interceptors::{
     BeforeDeserializationInterceptorContextRef, BeforeTransmitInterceptorContextRef,
@@ -8,6 +8,7 @@ use aws_sdk_s3::config::interceptors::{
 use aws_sdk_s3::config::{ConfigBag, Intercept, RuntimeComponents};
 use aws_sdk_s3::error::BoxError;
 use aws_sdk_s3::primitives::{DateTime, DateTimeFormat};
+use parking_lot::Mutex;
 
 use crate::object_store::meter::{Billed, Meter};
 
@@ -49,7 +50,7 @@ pub(super) struct ServerTime(Arc<Mutex<Option<DateTime>>>);
 impl ServerTime {
     /// The server's time, if the response had one.
     pub(super) fn taken(&self) -> Option<DateTime> {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.0.lock()
     }
 }
 
@@ -66,7 +67,7 @@ impl Intercept for ServerTime {
     ) -> Result<(), BoxError> {
         let date = context.response().headers().get("date");
         let date = date.and_then(|text| DateTime::from_str(text, DateTimeFormat::HttpDate).ok());
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = date;
+        *self.0.lock() = date;
         Ok(())
     }
 }

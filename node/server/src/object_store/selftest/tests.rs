@@ -1,9 +1,8 @@
 //! Tests that a correct store passes and is left empty, and that violations are described.
 
-use std::sync::Mutex;
-
 use featuregrid_actors::ports::objects::Objects;
 use featuregrid_actors::ports::{ListOutcome, Monotonic, Prefix, PutOutcome};
+use parking_lot::Mutex;
 
 use super::*;
 use crate::object_store::memory::MemoryStore;
@@ -24,7 +23,7 @@ struct Careless(Mutex<Objects>, Flaw);
 
 impl ObjectStore for Careless {
     fn perform(&self, mut request: StoreRequest) -> BoxFuture<'_, StoreReply> {
-        let mut objects = self.0.lock().unwrap();
+        let mut objects = self.0.lock();
         if let StoreRequest::Put { id, key, condition, .. } = &mut request {
             let is_ignored =
                 matches!((self.1, &condition), (Flaw::IgnoresBoth, _) | (Flaw::IgnoresEtags, PutCondition::Matches(_)));

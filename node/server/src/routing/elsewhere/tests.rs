@@ -1,6 +1,6 @@
 //! Tests of hedging, of the ordering of slow nodes, and of request batching.
 
-use std::sync::Mutex;
+use parking_lot::Mutex;
 
 use super::*;
 
@@ -17,11 +17,11 @@ impl Elsewhere for Four {
     }
 
     fn hearing(&self) -> MutexGuard<'_, Hearing<NodeId>> {
-        self.hearing.lock().unwrap()
+        self.hearing.lock()
     }
 
     fn ask(&self, node: NodeId, _: Arc<Question>, _: Instant) -> Pending<Option<Reply>> {
-        self.asked.lock().unwrap().push(node.0);
+        self.asked.lock().push(node.0);
         Box::pin(async move {
             match node.0 {
                 0 => Some(Reply::Readings(Vec::new(), Vec::new())),
@@ -42,7 +42,7 @@ async fn asked_of(four: &Arc<Four>, holders: &[u32]) -> (bool, Option<ReadError>
     let question = Arc::new(Question::Pages { view: ViewId(0), range: RangeId::WHOLE, skip: 0 });
     let deadline = Instant::now() + Duration::from_millis(300);
     let answered = ask(Arc::clone(four) as Arc<dyn Elsewhere>, holders, question, deadline).await;
-    let asked = four.asked.lock().unwrap().clone();
+    let asked = four.asked.lock().clone();
     (answered.is_ok(), answered.err(), asked)
 }
 

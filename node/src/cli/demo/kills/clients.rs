@@ -1,7 +1,7 @@
 //! Clients that keep reading while the node is killed and restarted.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
@@ -10,6 +10,7 @@ use featuregrid_lab::demo::session::Session;
 use featuregrid_lab::demo::workload::Workload;
 use featuregrid_protocol::wire::v1::feature_grid_client::FeatureGridClient;
 use featuregrid_simulations::random::Random;
+use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tonic::Request;
 use tonic::transport::{Channel, Endpoint};
@@ -78,7 +79,7 @@ impl Clients {
 
     /// Records that a new incarnation starts now.
     pub(super) fn await_life(&self) {
-        self.told.lock().unwrap_or_else(PoisonError::into_inner).awaited = Some(Instant::now());
+        self.told.lock().awaited = Some(Instant::now());
     }
 
     /// Waits for one more reply per client and returns the results.
@@ -89,7 +90,7 @@ impl Clients {
         self.end.store(true, Ordering::Relaxed);
         let ended = async { while self.tasks.join_next().await.is_some() {} };
         tokio::time::timeout(LAST_MAX, ended).await.context("the last process does not answer its clients")?;
-        let mut told = std::mem::take(&mut *self.told.lock().unwrap_or_else(PoisonError::into_inner));
+        let mut told = std::mem::take(&mut *self.told.lock());
         told.recoveries.sort_unstable();
         Ok(told)
     }
@@ -121,7 +122,7 @@ impl Client {
         let mut request = Request::new(asked.clone());
         request.set_timeout(PATIENCE);
         let answer = self.node.get_features(request).await;
-        let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut told = self.told.lock();
         let reply = match answer {
             Ok(reply) => reply.into_inner(),
             Err(status) => {

@@ -170,12 +170,15 @@ impl Shared {
     async fn ask(&self, mut order: Vec<String>, request: GetFeaturesRequest) -> Result<GetFeaturesResponse, Status> {
         self.budget.lock().earn();
         self.hearing().order(&mut order);
-        let (mut asking, mut left) = (JoinSet::new(), order.into_iter());
+        let mut asking = JoinSet::new();
+        let mut left = order.into_iter();
         let mut refused = Status::unavailable("no node of the cluster answers; run `featuregrid members`");
-        let (mut next, mut latest) = (left.next(), (String::new(), 0));
+        let mut next = left.next();
+        let mut latest = (String::new(), 0);
         loop {
             if let Some(address) = next.take() {
-                let (channel, mut request) = (self.channel(&address)?, Request::new(request.clone()));
+                let channel = self.channel(&address)?;
+                let mut request = Request::new(request.clone());
                 request.set_timeout(self.patience.deadline);
                 latest = (address.clone(), self.hearing().replies(&address));
                 asking.spawn(async move {

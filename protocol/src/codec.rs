@@ -100,7 +100,8 @@ pub fn decode<T: Stored>(bytes: &[u8]) -> Result<T, CodecError> {
     if *magic != MAGIC || u32::from_le_bytes(*length) as usize != body.len() {
         return Err(foreign);
     }
-    let (kind, version) = (u16::from_le_bytes(*kind), u16::from_le_bytes(*version));
+    let kind = u16::from_le_bytes(*kind);
+    let version = u16::from_le_bytes(*version);
     if kind != T::KIND {
         return Err(CodecError::Kind { name: T::NAME, found: kind });
     }

@@ -103,7 +103,8 @@ impl Link {
     /// The name of the file that begins here.
     #[must_use]
     pub fn file(&self, source: &str, partition: PartitionId) -> FileName {
-        let (day, partition) = (Day::of(self.logged), partition.number());
+        let day = Day::of(self.logged);
+        let partition = partition.number();
         FileName { source: source.to_owned(), day, partition, from: self.next }
     }
 }

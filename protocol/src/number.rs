@@ -65,7 +65,8 @@ impl Domain {
 /// Fast path: at most 18 digits, no exponent, and no more decimal places than the scale.
 #[inline]
 fn plain(text: &[u8], scale: u8) -> Option<i64> {
-    let (mut magnitude, mut point) = (0i64, None);
+    let mut magnitude = 0i64;
+    let mut point = None;
     // Eighteen digits and a point.
     if text.len() > 19 {
         return None;
@@ -137,7 +138,9 @@ impl<'a> Mantissa<'a> {
     fn round(&self, scale: i64) -> Option<u128> {
         // Digits before the cut are accumulated. The next one decides the rounding, and the rest only break ties.
         let cut = self.whole.len() as i64 + self.exponent + scale;
-        let (mut magnitude, mut next, mut more) = (0u128, 0u8, false);
+        let mut magnitude = 0u128;
+        let mut next = 0u8;
+        let mut more = false;
         for (at, byte) in self.whole.iter().chain(self.fraction).enumerate() {
             let digit = byte - b'0';
             match (at as i64).cmp(&cut) {

@@ -565,7 +565,8 @@ impl Window {
             Self::Tumbling { span } => Some(Level { hop: span, span: Span(0) }),
             Self::Complete { span, every, ago } => Some(Level { hop: every, span: span + ago }),
             Self::Calendar { calendar, is_complete } => {
-                let (reach, longest) = (calendar.reach(), calendar.longest());
+                let reach = calendar.reach();
+                let longest = calendar.longest();
                 Some(Level { hop: calendar.hop, span: if is_complete { reach + longest } else { reach } })
             }
             Self::Session { session, .. } => Some(Level { hop: session.hop, span: session.within }),

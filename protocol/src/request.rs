@@ -194,7 +194,8 @@ pub fn check_count(columns: usize, entities: usize) -> Result<(), Refused> {
 fn check(plan: &Plan, views: &[usize], entities: usize, columns: &[Column<'_>]) -> Result<(), Refused> {
     check_count(columns.len(), entities)?;
     let declared = || views.iter().flat_map(|view| &plan.views[*view].request).map(|value| value.name.as_str());
-    let (mut seen, mut bytes) = (BTreeSet::new(), 0);
+    let mut seen = BTreeSet::new();
+    let mut bytes = 0;
     for Column { name, values } in columns {
         let owned = || (*name).to_owned();
         if !declared().any(|known| known == *name) {

@@ -42,7 +42,8 @@ impl<'a> Bytes<'a> {
 
     /// An unsigned integer. Only the shortest form is accepted, so that equal values have equal bytes.
     pub fn unsigned(&mut self) -> Result<u128, Damaged> {
-        let (mut value, mut shift) = (0u128, 0u32);
+        let mut value = 0u128;
+        let mut shift = 0u32;
         loop {
             let byte = self.take(1)?[0];
             let bits = u128::from(byte & 0x7f);

@@ -135,7 +135,8 @@ fn parse_number(text: &str) -> Result<u64, String> {
 fn parse_seeds(text: &str) -> Result<(u64, u64), String> {
     let wrong = || format!("`{text}` is not a range of seeds; write, for example, 0..2000");
     let (from, to) = text.split_once("..").ok_or_else(wrong)?;
-    let (from, to) = (parse_number(from)?, parse_number(to)?);
+    let from = parse_number(from)?;
+    let to = parse_number(to)?;
     if from < to { Ok((from, to)) } else { Err(wrong()) }
 }
 

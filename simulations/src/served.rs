@@ -115,7 +115,8 @@ pub fn run(seed: u64) -> Result<Served, Mistakes> {
     let root = Random::new(seed);
     let mut producer = Producer::new(root.fork("producer"));
     let mut node = Node::new(Arc::clone(&plan));
-    let (mut pace, mut reads) = (root.fork("pace"), root.fork("reads"));
+    let mut pace = root.fork("pace");
+    let mut reads = root.fork("reads");
     let mut asked = Vec::new();
     for step in 1..=RECORDS {
         let clock = producer.produce();
@@ -133,7 +134,8 @@ pub fn run(seed: u64) -> Result<Served, Mistakes> {
         for _ in 0..reads.below(3) {
             let back = [0, 0, 2_000_000, 60_000_000][reads.below(4) as usize];
             let as_of = clock - Span(reads.between(0, back));
-            let (user, card) = (format!("u{}", user(&mut reads)), format!("c{}", reads.below(2)));
+            let user = format!("u{}", user(&mut reads));
+            let card = format!("c{}", reads.below(2));
             asked.push(node.ask(user, card, as_of, clock));
         }
     }
@@ -223,7 +225,9 @@ fn payload(random: &mut Random, user: u64, clock: Timestamp) -> Vec<u8> {
         2 => "true".to_owned(),
         _ => format!("{}.{:02}", random.below(500), random.below(100)),
     };
-    let (id, card, items) = (random.next(), random.below(2), random.between(-3, 9));
+    let id = random.next();
+    let card = random.below(2);
+    let items = random.between(-3, 9);
     let text = format!(
         r#"{{"user_id":"u{user}","card":"c{card}","type":"{kind}","amount":{amount},"items":{items},"ts":"{ts}","id":"{id:x}"}}"#
     );
@@ -245,7 +249,8 @@ struct Node {
 
 impl Node {
     fn new(plan: Arc<Plan>) -> Self {
-        let (shard, ranges) = (Shard::new(Arc::clone(&plan)), RangeSet::from_iter([RangeId::WHOLE]));
+        let shard = Shard::new(Arc::clone(&plan));
+        let ranges = RangeSet::from_iter([RangeId::WHOLE]);
         let (interpreters, asked) = Default::default();
         let mut node =
             Self { plan, interpreters, shard, ranges, durable: None, restarts: 0, late_corrections: 0, asked };
@@ -304,7 +309,8 @@ impl Node {
 
     fn ask(&mut self, user: String, card: String, as_of: Timestamp, clock: Timestamp) -> Asked {
         let token = self.shard.positions(RangeId::WHOLE).map(offsets).unwrap_or_default();
-        let (served, happened) = (Vec::new(), Vec::new());
+        let served = Vec::new();
+        let happened = Vec::new();
         let mut asked = Asked { user, card, as_of, asked_at: clock, token, served, happened };
         for (at, view) in self.plan.views.iter().enumerate() {
             let key = key_of(&view.name, &self.plan, &asked);

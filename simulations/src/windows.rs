@@ -57,7 +57,8 @@ pub struct Report {
 #[must_use]
 #[expect(clippy::disallowed_methods, reason = "a case sees no other, and shares nothing but the count")]
 pub fn compare(seed: u64, values: u64) -> Report {
-    let (next, run) = (AtomicU64::new(0), Mutex::new(Run::new(seed, values)));
+    let next = AtomicU64::new(0);
+    let run = Mutex::new(Run::new(seed, values));
     let work = || {
         loop {
             let number = next.fetch_add(1, Ordering::Relaxed);
@@ -100,7 +101,8 @@ struct Outcome {
 
 impl Outcome {
     fn of(case: Case) -> Self {
-        let (mut tally, mut counted) = (Tally::default(), Counted::default());
+        let mut tally = Tally::default();
+        let mut counted = Counted::default();
         // A panic is a difference like any other.
         let run = catch_unwind(AssertUnwindSafe(|| {
             let (hash, mut differences) = case.run(&mut tally, &mut counted);

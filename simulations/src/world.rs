@@ -321,7 +321,8 @@ impl<'p, 't> World<'p, 't> {
             acts: &mut acts,
         };
         act(node, &mut around);
-        let (me, process) = (node.me, machine.process);
+        let me = node.me;
+        let process = machine.process;
         self.watch.note(now, id.0, "acts", acts.len() as u64, String::new);
         for act in acts {
             self.perform(id, me, process, act);

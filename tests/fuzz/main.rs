@@ -47,7 +47,8 @@ fn sealed(bytes: &[u8]) -> Vec<u8> {
 /// A part without pages and with `raw` as its head.
 fn part_with_head(raw: &[u8]) -> Vec<u8> {
     const VERSION: u32 = 1;
-    let (magic, no_blocks) = (*b"FGRP", [0]);
+    let magic = *b"FGRP";
+    let no_blocks = [0];
     let Ok(head) = zstd::bulk::compress(raw, 1) else { return Vec::new() };
     let lengths = [head.len() as u32, raw.len() as u32, crc32c::crc32c(&head), 1, crc32c::crc32c(&no_blocks), VERSION];
     let footer = lengths.iter().flat_map(|field| field.to_le_bytes());

@@ -13,7 +13,9 @@ fn explicit_port_must_be_free_but_default_port_need_not() {
     let _held = ["127.0.0.1:6566", "127.0.0.1:9464"].map(std::net::TcpListener::bind);
     let scratch = Scratch::new();
     let definitions = concat!(env!("CARGO_MANIFEST_DIR"), "/accept/prefix.yaml");
-    let (data, log, address) = (scratch.at("data"), scratch.at("log.jsonl"), crate::digest::free_address());
+    let data = scratch.at("data");
+    let log = scratch.at("log.jsonl");
+    let address = crate::digest::free_address();
     let serve = ["serve", "--definitions", definitions, "--data", &data, "--listen", &address];
     let program = Program::logged(&[("FEATUREGRID_LOG", "warn")], &serve, &log);
     let digest = Run::of(&["state", "digest", "--address", &address, "--wait", "60s"]);

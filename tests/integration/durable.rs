@@ -25,7 +25,8 @@ struct Grid {
 
 impl Grid {
     fn new(topic: &'static str) -> Self {
-        let (s3, scratch) = (S3::start(), Scratch::new());
+        let s3 = S3::start();
+        let scratch = Scratch::new();
         let definitions = DEFINITIONS.replace("topic: payments", &format!("topic: {topic}"));
         let definitions = scratch.write("definitions.yaml", &definitions);
         Self { s3, scratch, definitions, topic, address: free_address(), lives: 0 }
@@ -33,7 +34,8 @@ impl Grid {
 
     /// Produces records: dated over the last two days at full speed, or with current timestamps if a rate is given.
     fn fill(&self, records: u64, rate: &[&str]) {
-        let (records, produce) = (records.to_string(), ["produce", "payments", "--brokers", brokers()]);
+        let records = records.to_string();
+        let produce = ["produce", "payments", "--brokers", brokers()];
         let run = Run::of(&[&produce[..], &["--topic", self.topic, "--count", &records], rate].concat());
         assert_eq!(run.code, Some(0), "{}", run.stderr);
     }
@@ -143,8 +145,10 @@ fn node_recovers_from_the_bucket_and_reports_damaged_parts() {
     assert_eq!(whole.code, Some(0), "{}{}", whole.stdout, whole.stderr);
     assert!(whole.stdout.starts_with("ranges=16 parts=") && whole.stdout.ends_with(" damaged=0\n"), "{}", whole.stdout);
     let ranges = grid.ranges();
-    let (range, name) = (ranges[3]["range"].as_str(), ranges[3]["parts"][0]["name"].as_str());
-    let (range, name) = (range.unwrap_or_default(), name.unwrap_or_default());
+    let range = ranges[3]["range"].as_str();
+    let name = ranges[3]["parts"][0]["name"].as_str();
+    let range = range.unwrap_or_default();
+    let name = name.unwrap_or_default();
     grid.s3.flip(&format!("kept/part/{range}/{name}"), 300);
     let damaged = grid.of_store(&["snapshot", "verify"]);
     let said = format!("damaged: part {name} of range {range}, bytes 4..");

@@ -35,7 +35,8 @@ impl Grid {
         let (listen, gossip) = &self.addresses[node];
         let seeds = self.addresses.iter().map(|(_, gossip)| gossip.as_str()).collect::<Vec<_>>().join(",");
         let store = format!("file://{}", self.scratch.at("store"));
-        let (name, data) = (format!("n{node}"), self.scratch.at(&format!("n{node}")));
+        let name = format!("n{node}");
+        let data = self.scratch.at(&format!("n{node}"));
         let serve = ["serve", "--definitions", &self.definitions, "--brokers", brokers(), "--store", &store];
         let own = ["--data", &data, "--name", &name, "--listen", listen, "--gossip", gossip, "--seeds", &seeds];
         let quiet = ["--feast", "off", "--metrics", "off", "--snapshot-interval", "3s", "--history-every", "off"];
@@ -49,7 +50,8 @@ impl Grid {
 
     /// Waits until `node` reports `nodes` live members that together own all ranges.
     fn settles(&self, node: usize, nodes: usize) {
-        let (address, nodes) = (&self.addresses[node].0, nodes.to_string());
+        let address = &self.addresses[node].0;
+        let nodes = nodes.to_string();
         let run = Run::of(&["members", "--address", address, "--wait-for", &nodes, "--wait", "60s"]);
         assert_eq!(run.code, Some(0), "{}", run.stderr);
     }
@@ -126,7 +128,8 @@ fn no_read_fails_while_nodes_come_and_go() {
         assert_eq!(run.code, Some(0), "a part of the keys is no broken accounting: {}", run.stdout);
     }
 
-    let (stop, reads) = (AtomicBool::new(false), AtomicU32::new(0));
+    let stop = AtomicBool::new(false);
+    let reads = AtomicU32::new(0);
     std::thread::scope(|scope| {
         let _ends = Ends(&stop);
         scope.spawn(|| {
@@ -153,7 +156,8 @@ fn no_read_fails_while_nodes_come_and_go() {
         grid.until_owned(1, |owned| owned[0] == 0);
     });
     assert!(reads.load(Ordering::Relaxed) > 10);
-    let (address, data) = (free_address(), grid.scratch.at("alone"));
+    let address = free_address();
+    let data = grid.scratch.at("alone");
     let read = ["serve", "--definitions", &grid.definitions, "--brokers", brokers(), "--data", &data];
     let listen = ["--listen", &address, "--feast", "off", "--metrics", "off"];
     let _one = Program::within(&[], &[&read[..], &listen].concat());

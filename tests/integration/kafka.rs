@@ -79,7 +79,8 @@ impl Served {
     }
 
     fn start_again(&mut self, more: &[&str]) {
-        let (data, log) = (self.scratch.at("data"), self.scratch.at("log.txt"));
+        let data = self.scratch.at("data");
+        let log = self.scratch.at("log.txt");
         let base = ["serve", "--definitions", &self.definitions, "--brokers", brokers(), "--data", &data];
         let arguments = [&base[..], &["--listen", &self.address, "--feast", "off"], more].concat();
         self.program = Some(Program::logged(&[("FEATUREGRID_LOG", "warn,featuregrid=info")], &arguments, &log));
@@ -246,7 +247,8 @@ feature_views:
 
 #[test]
 fn halted_partition_does_not_block_reads_or_other_topics() {
-    let (payments, visits) = (Topic::create("halts", 1, &[]), Topic::create("goes-on", 1, &[]));
+    let payments = Topic::create("halts", 1, &[]);
+    let visits = Topic::create("goes-on", 1, &[]);
     fill(&payments, 21, 0..1, &[]);
     fill(&visits, 7, 0..1, &[]);
     let mut served = Served::with(&with_visits("halts", "goes-on"), &[]);
@@ -256,7 +258,8 @@ fn halted_partition_does_not_block_reads_or_other_topics() {
         assert_eq!(run.code, Some(0), "{}{}", run.stderr, served.log());
         run.last_line()
     };
-    let (spend, visiting) = (read(&served, "spend"), read(&served, "visiting"));
+    let spend = read(&served, "spend");
+    let visiting = read(&served, "visiting");
     payments.delete();
     let payments = Topic::create("halts", 1, &[]);
     served.halted("deleted and created again");
@@ -360,7 +363,8 @@ fn a_stalled_shard_pauses_consumption_and_loses_nothing() {
 #[test]
 fn full_memory_pauses_consumption_and_reports_the_duration() {
     const BUDGET: u64 = 2 << 20;
-    let (topic, metrics) = (Topic::create("full", 1, &[]), free_address());
+    let topic = Topic::create("full", 1, &[]);
+    let metrics = free_address();
     let more = ["--memory-budget", "2MiB", "--disk-budget", "off", "--metrics", &metrics];
     fill(&topic, 7, 0..1, &[]);
     let mut served = Served::start("full", &more);

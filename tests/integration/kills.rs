@@ -7,7 +7,8 @@ use crate::harness::{Program, Run, S3, Scratch, brokers};
 
 #[test]
 fn a_node_that_is_killed_over_and_over_loses_nothing() {
-    let (s3, scratch) = (S3::start(), Scratch::new());
+    let s3 = S3::start();
+    let scratch = Scratch::new();
     let killed = scratch.at("killed");
     let demo = ["demo", "fraud", "--verify", "--kills", "5", "--events", "60000", "--seed", "5", "--report", "json"];
     let places = ["--brokers", brokers(), "--topic", "killed", "--store", "s3://grid/killed", "--data", &killed];

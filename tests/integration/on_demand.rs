@@ -44,7 +44,9 @@ fn feast(address: &str, body: &Value) -> Value {
 fn a_score_is_the_same_wherever_its_values_come_from() {
     let scratch = Scratch::new();
     let definitions = scratch.write("definitions.yaml", DEFINITIONS);
-    let (data, address, port) = (scratch.at("data"), crate::digest::free_address(), crate::digest::free_address());
+    let data = scratch.at("data");
+    let address = crate::digest::free_address();
+    let port = crate::digest::free_address();
     let serve = ["serve", "--definitions", &definitions, "--data", &data, "--listen", &address, "--feast", &port];
     let program = Program::start(&[&serve[..], &["--metrics", "off"]].concat());
     Run::of(&["state", "digest", "--address", &address, "--wait", "60s", "-o", "json"]).report();

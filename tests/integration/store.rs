@@ -15,7 +15,9 @@ fn status(address: &str) -> Value {
 
 #[test]
 fn node_starts_and_restarts_on_a_bucket() {
-    let (s3, scratch, address) = (S3::start(), Scratch::new(), free_address());
+    let s3 = S3::start();
+    let scratch = Scratch::new();
+    let address = free_address();
     let trial = ["selftest", "store", "--store", "s3://grid/prod", "--writers", "8", "--rounds", "10"];
     let run = Run::within(&s3.environment(), &trial);
     let told = "absent: winners_per_round=1 (10/10)\netag: winners_per_round=1 (10/10)\n";
@@ -49,7 +51,8 @@ fn node_starts_and_restarts_on_a_bucket() {
 
 #[test]
 fn a_store_that_ignores_conditions_is_refused() {
-    let (careless, scratch) = (Careless::start(), Scratch::new());
+    let careless = Careless::start();
+    let scratch = Scratch::new();
     let data = scratch.at("data");
     let serve = ["serve", "--definitions", DEFINITIONS, "--data", &data, "--store", "s3://grid"];
     let run = Run::within(&careless.environment(), &[&serve[..], &["--feast", "off", "--metrics", "off"]].concat());
@@ -68,7 +71,8 @@ fn a_store_that_ignores_conditions_is_refused() {
 
 #[test]
 fn missing_store_fails_at_startup() {
-    let (s3, scratch) = (S3::start(), Scratch::new());
+    let s3 = S3::start();
+    let scratch = Scratch::new();
     let data = scratch.at("data");
     let serve = ["serve", "--definitions", DEFINITIONS, "--data", &data, "--store", "s3://elsewhere/x"];
     let run = Run::within(&s3.environment(), &serve);

@@ -72,7 +72,9 @@ fn spans(file: &str) -> BTreeMap<String, Value> {
 #[test]
 fn metrics_agree_with_the_status_and_spans_are_lines() {
     let scratch = Scratch::new();
-    let (address, metrics, feast) = (&free_address(), &free_address(), &free_address());
+    let address = &free_address();
+    let metrics = &free_address();
+    let feast = &free_address();
     let data = scratch.at("data");
     let serve = |definitions: &str, log: &str| {
         let definitions = scratch.write("definitions.yaml", definitions);

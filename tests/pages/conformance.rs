@@ -234,7 +234,8 @@ fn a_crash_at_any_point_counts_nothing_twice() {
     let mut crashes = 0;
     for died in 0..=records.len() {
         for kept in 0..=died {
-            let (mut world, mut stored) = (World::new(&definitions, &script), Vec::new());
+            let mut world = World::new(&definitions, &script);
+            let mut stored = Vec::new();
             for done in 0..=records.len() {
                 if done == kept {
                     stored = world.stored();

@@ -60,7 +60,8 @@ fn every_section_has_an_example_and_every_example_holds() {
     let expectations: usize = page.examples.iter().map(Script::expectations).sum();
     // Guards against examples silently not being found.
     assert!(expectations > 300, "{expectations} expectations");
-    let (mut mistakes, mut reproduced) = (String::new(), 0);
+    let mut mistakes = String::new();
+    let mut reproduced = 0;
     for example in &page.examples {
         match plays(&page.definitions, example) {
             Ok(reads) => reproduced += reads,
@@ -73,7 +74,8 @@ fn every_section_has_an_example_and_every_example_holds() {
 
 /// Runs an example. Returns how many of its reads a training set reproduces.
 fn plays(definitions: &str, example: &Script) -> Result<usize, String> {
-    let (mut world, mut mistakes) = (World::new(definitions, example), String::new());
+    let mut world = World::new(definitions, example);
+    let mut mistakes = String::new();
     for (number, line) in &example.lines {
         if let Err(mistake) = world.play(line) {
             mistakes += &format!("{number}: {mistake}\n");

@@ -263,7 +263,10 @@ fn event(rest: &str, fate: &str) -> Result<Produced, String> {
     let at = words.next().ok_or("an event needs a time")?;
     let ts = time(at)?;
     let user = words.next().ok_or("an event needs a user")?.to_owned();
-    let (mut fields, mut logged, mut gap, mut admit) = (vec![format!("\"ts\":{:?}", ts.to_string())], ts, 0, false);
+    let mut fields = vec![format!("\"ts\":{:?}", ts.to_string())];
+    let mut logged = ts;
+    let mut gap = 0;
+    let mut admit = false;
     if user != "-" {
         fields.push(format!("\"user_id\":{user:?}"));
     }
@@ -296,7 +299,9 @@ fn record(rest: &str, fate: &str) -> Produced {
         None => (0, rest),
     };
     let payload = (payload != "null").then(|| payload.to_owned());
-    let (user, fate, ts) = (String::new(), fate.to_owned(), Timestamp::MAX);
+    let user = String::new();
+    let fate = fate.to_owned();
+    let ts = Timestamp::MAX;
     Produced { partition: number, payload, user, ts, logged: ts, gap: 0, admit: false, fate }
 }
 
@@ -314,7 +319,10 @@ impl Read {
             None => Err(format!("`{word}` is not a request value, NAME=JSON")),
         };
         let sent = words.map(value).collect::<Result<_, _>>()?;
-        let (mut instant, mut newest, mut rounded, mut kept) = (None, None, false, Vec::new());
+        let mut instant = None;
+        let mut newest = None;
+        let mut rounded = false;
+        let mut kept = Vec::new();
         for part in expected.split(", ") {
             match part.split_once(' ') {
                 Some(("instant", at)) => instant = Some(time(at)?),

@@ -52,7 +52,8 @@ fn anomaly_baseline_adapts_to_a_new_level() {
             continue;
         }
         let minute: Vec<i64> = (now / 60 * 60 - 60..now / 60 * 60).map(reading).collect();
-        let (n, sum) = (minute.len() as i64, minute.iter().sum::<i64>());
+        let n = minute.len() as i64;
+        let sum = minute.iter().sum::<i64>();
         let squares: i64 = minute.iter().map(|reading| reading * reading).sum();
         let spread = ((n * squares - sum * sum) as f64 / (n * n) as f64).sqrt();
         let left = |second: i64| ((second - now) as f64 / 600.0).exp2();
@@ -65,7 +66,8 @@ fn anomaly_baseline_adapts_to_a_new_level() {
             assert!(distances.clone().all(|distance| (distance - far).abs() > 1e-4), "{now}: too close to the limit");
             distances.filter(|distance| *distance > far).count()
         };
-        let (seconds, minutes) = (spikes(10), spikes(300));
+        let seconds = spikes(10);
+        let minutes = spikes(300);
         found.push(seconds);
         text += &format!(
             "read {} u1 -> average {:?}, lowest {}, highest {}, spread {spread:?}, spikes_10s {seconds}, spikes_5m {minutes}, part {:?}\n",

@@ -164,7 +164,8 @@ impl World {
         let name = |text: &str| text.split(':').next().map(str::to_owned);
         self.own.retain(|known| known.kind != definition.kind || name(&known.text) != name(&definition.text));
         self.own.push(definition.clone());
-        let (text, next) = (definitions(&self.shared, &self.own), ControlIndex(self.plan.index.0 + 1));
+        let text = definitions(&self.shared, &self.own);
+        let next = ControlIndex(self.plan.index.0 + 1);
         let plan =
             definition::compile(&text, "the example", Some(&*self.plan), next).map_err(|error| error.to_string())?;
         self.plan = Arc::new(plan);

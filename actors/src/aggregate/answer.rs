@@ -197,7 +197,8 @@ mod tests {
 
     fn rows(n: u64, sum: i128) -> Accumulator {
         let at = |ts| Placed { ts: Timestamp(ts), position: Position::default(), number: 1 };
-        let (first, last) = (at(1), at(9_000_001));
+        let first = at(1);
+        let last = at(9_000_001);
         let rows = Accumulator { n, sum, min: 1, max: 1, first: first.ts, last: last.ts, ..Accumulator::default() };
         Accumulator { first_row: Some(first), last_row: Some(last), ..rows }
     }

@@ -57,7 +57,8 @@ pub(crate) struct CellShape {
 
 impl CellShape {
     pub(crate) fn new(kept: Vec<Kept>) -> Self {
-        let (narrow, wide) = (Layout::new(&kept, Form::Narrow), Layout::new(&kept, Form::Wide));
+        let narrow = Layout::new(&kept, Form::Narrow);
+        let wide = Layout::new(&kept, Form::Wide);
         Self { kept, narrow, wide }
     }
 

@@ -148,7 +148,8 @@ mod tests {
             let mut wanted = (I256::ZERO, I256::ZERO, U256::ZERO);
             for (number, halvings) in &rows {
                 let weights = I256::from(1 << 24);
-                let (weighted, square) = (weights * I256::from(*number), U256::from(number.unsigned_abs()).pow(2));
+                let weighted = weights * I256::from(*number);
+                let square = U256::from(number.unsigned_abs()).pow(2);
                 let weighted_squares = square << 24;
                 let cell = Accumulator { n: 1, weights, weighted, weighted_squares, ..Accumulator::default() };
                 add(&mut total, &cell, *halvings);

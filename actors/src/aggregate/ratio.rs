@@ -106,7 +106,8 @@ fn divide<M: Magnitude>(numerator: M, denominator: M) -> f64 {
         return 0.0;
     }
     // Align both operands, so that the first or second quotient bit is set.
-    let (long, short) = (numerator.bits(), denominator.bits());
+    let long = numerator.bits();
+    let short = denominator.bits();
     let (mut rest, denominator, mut exponent) = match long >= short {
         true => (numerator, denominator.shifted(long - short), (long - short) as i32),
         false => (numerator.shifted(short - long), denominator, -((short - long) as i32)),

@@ -22,7 +22,8 @@ impl Squares {
     #[must_use]
     pub fn times(self, count: u64) -> Self {
         debug_assert!(self.high == 0, "a square has two words");
-        let (low, high) = (self.low as u64 as u128 * u128::from(count), (self.low >> 64) * u128::from(count));
+        let low = self.low as u64 as u128 * u128::from(count);
+        let high = (self.low >> 64) * u128::from(count);
         Self { high: (high >> 64) as u64, low: 0 }.plus(Self { high: 0, low }).plus(Self { high: 0, low: high << 64 })
     }
 

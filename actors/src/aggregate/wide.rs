@@ -14,7 +14,8 @@ impl U512 {
 
     pub(crate) fn product(left: U256, right: U256) -> Self {
         let parts = |number: U256| (U256::from(*number.high()), U256::from(*number.low()));
-        let ((left_high, left_low), (right_high, right_low)) = (parts(left), parts(right));
+        let (left_high, left_low) = parts(left);
+        let (right_high, right_low) = parts(right);
         let (middle, above) = (left_low * right_high).overflowing_add(left_high * right_low);
         let (low, carry) = (left_low * right_low).overflowing_add(middle << 128);
         let above = if above { U256::ONE << 128 } else { U256::ZERO };
@@ -85,12 +86,15 @@ mod tests {
     proptest! {
         #[test]
         fn sums_of_products_are_products_of_sums(a: [u128; 4], factor: u64) {
-            let (x, y, z) = (wide(a[0] >> 1, a[1]), wide(a[2] >> 1, a[3]), wide(a[3] >> 1, a[0]));
+            let x = wide(a[0] >> 1, a[1]);
+            let y = wide(a[2] >> 1, a[3]);
+            let z = wide(a[3] >> 1, a[0]);
             // (x + z) y - z y = x y
             let product = U512::product(x, y);
             prop_assert_eq!(U512::product(x + z, y).minus(U512::product(z, y)), product);
             prop_assert_eq!(U512::product(y, x), product);
-            let (narrow, other) = (x >> 64, y >> 128);
+            let narrow = x >> 64;
+            let other = y >> 128;
             prop_assert_eq!(U512::product(narrow, other).times(factor), U512::product(narrow * U256::from(factor), other));
         }
 

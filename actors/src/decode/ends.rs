@@ -100,7 +100,8 @@ mod tests {
     proptest! {
         #[test]
         fn staleness_is_never_underestimated(steps in steps(), lacks in [0..200usize, 0..200usize]) {
-            let (mut now, mut ends) = (0, Ends::default());
+            let mut now = 0;
+            let mut ends = Ends::default();
             // The append time of each record, and the start of the last sample.
             let (mut log, mut looked): ([Vec<i64>; 2], _) = Default::default();
             for (pause, step) in steps {

@@ -264,7 +264,8 @@ impl Interpreter {
     }
 
     fn project(&mut self, event: &Event<'_>) -> Outcome {
-        let (mut taken, mut rejected) = (0, 0);
+        let mut taken = 0;
+        let mut rejected = 0;
         for (projector, counters) in self.projectors.iter_mut().zip(&mut self.open.views) {
             match projector.project(event, &mut self.open.rows) {
                 Projection::Unmatched => {}

@@ -122,7 +122,10 @@ impl Projector {
             measures.push(Contribution { filter, value, rank });
         }
         let filters = different.into_iter().map(|filter| Condition::new(filter, &mut inputs)).collect();
-        let (key, answers, row, texts) = (Vec::new(), Vec::new(), Vec::new(), TextBuffer::default());
+        let key = Vec::new();
+        let answers = Vec::new();
+        let row = Vec::new();
+        let texts = TextBuffer::default();
         Self { index, id: view.id, inputs, filter, keys, filters, measures, key, answers, row, texts }
     }
 
@@ -186,7 +189,8 @@ impl Projector {
         self.texts.clear();
         self.answers.clear();
         self.answers.resize(self.filters.len(), None);
-        let (mut present, mut bad) = (0, 0);
+        let mut present = 0;
+        let mut bad = 0;
         for (at, measure) in self.measures.iter().enumerate() {
             if let Some(filter) = measure.filter {
                 let answer = match self.answers[filter] {
@@ -203,7 +207,8 @@ impl Projector {
                 continue;
             };
             cells.load(needs, &self.inputs, event.fields)?;
-            let (row, texts) = (&mut self.row, &mut self.texts);
+            let row = &mut self.row;
+            let texts = &mut self.texts;
             let is_good = match &measure.rank {
                 None => program.run(&cells.row(event.ts), |cell| match cell {
                     Cell::Number(number) => Some(i64::try_from(number).map(|number| row.push(number)).is_ok()),
@@ -229,7 +234,7 @@ impl Projector {
                     });
                     rank.and_then(|rank| {
                         program.run(&cells, |cell| {
-                            let (rank, label) = (rank, label(cell)?);
+                            let label = label(cell)?;
                             Some(rank.zip(label).map(|(rank, label)| (row.push(rank), texts.push(&label))).is_some())
                         })
                     })

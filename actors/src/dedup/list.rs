@@ -38,7 +38,8 @@ impl List {
     pub(super) fn push(&mut self, id: KnownId) {
         let number = self.first.wrapping_add(self.known.len() as u32);
         self.known.push_back(id);
-        let (known, first) = (&self.known, self.first);
+        let known = &self.known;
+        let first = self.first;
         self.index.insert_unique(place(&id), number, |number| place(&known[number.wrapping_sub(first) as usize]));
     }
 
@@ -55,7 +56,8 @@ impl List {
         let len = self.known.len();
         if len < before && self.known.capacity() > SMALL.max(len * 4) {
             self.known.shrink_to(len * 2);
-            let (known, first) = (&self.known, self.first);
+            let known = &self.known;
+            let first = self.first;
             self.index.shrink_to(len * 2, |number| place(&known[number.wrapping_sub(first) as usize]));
         }
         len < before

@@ -40,10 +40,12 @@ proptest! {
         (forget_every, stands_still) in (1usize..20, any::<bool>()),
     ) {
         let mut ids = KnownIds::default();
-        let (mut max, mut next) = ([0i64; 2], [0u64; 2]);
+        let mut max = [0i64; 2];
+        let mut next = [0u64; 2];
         let mut applied: Vec<(u32, Offset, u64, u64, i64, u128)> = Vec::new();
         for (at, (partition, view, key, by, hash, leap, gap)) in steps.into_iter().enumerate() {
-            let (before, offset) = (max[partition as usize], next[partition as usize] + gap - 1);
+            let before = max[partition as usize];
+            let offset = next[partition as usize] + gap - 1;
             let (ts, leap) = if stands_still { (before, 0) } else { (before + by, leap) };
             let is_new = !applied.iter().any(|(p, o, v, k, first, h)| {
                 let is_copy = (*p, *v, *k, *h) == (partition, view, key, hash);
@@ -56,7 +58,8 @@ proptest! {
             max[partition as usize] = before.max(ts) + leap as i64;
             next[partition as usize] = offset + 1;
             if at % forget_every == 0 {
-                let (max, next) = (max[partition as usize], next[partition as usize]);
+                let max = max[partition as usize];
+                let next = next[partition as usize];
                 ids.forget(PartitionId(partition), Horizon::of(Timestamp(max), next, LATENESS));
             }
         }
@@ -86,10 +89,11 @@ proptest! {
 #[test]
 fn memory_is_bounded_by_the_horizon() {
     let mut ids = KnownIds::default();
-    let (mut quarter, mut most) = (0, 0);
+    let mut quarter = 0;
+    let mut most = 0;
     for event in 0..1_000_000i64 {
-        let (ts, hash) =
-            (event / 100, u128::from(event.unsigned_abs()).wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c834));
+        let ts = event / 100;
+        let hash = u128::from(event.unsigned_abs()).wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c834);
         assert!(admit(&mut ids, (0, event.unsigned_abs(), ts), 0, 7, ts, hash));
         ids.forget(PartitionId(0), Horizon::of(Timestamp(ts), 0, LATENESS));
         if event == 250_000 {

@@ -57,7 +57,8 @@ pub(crate) fn encode<M: Memory>(page: &Page<'_, M>, out: &mut Vec<u8>) {
     }
     let mut index = 0;
     for level in (0..shape.levels.len()).rev() {
-        let (hop, mut last) = (shape.levels[level].hop.0, None);
+        let hop = shape.levels[level].hop.0;
+        let mut last = None;
         put(out, page.level_len(level) as u128);
         for _ in 0..page.level_len(level) {
             let (start, cells) = page.tile(index);
@@ -278,7 +279,9 @@ fn take_tile_rows(
     if count > EXACT_ROWS_MAX as u64 {
         return Ok(TileRows::Many);
     }
-    let (mut rows, mut last, mut words) = (TileRows::default(), None, vec![0; shape.row_words()]);
+    let mut rows = TileRows::default();
+    let mut last = None;
+    let mut words = vec![0; shape.row_words()];
     for _ in 0..count {
         let texts = take_row(shape, input, &mut last, &mut words, total)?;
         let row = RawRow::new(shape, &words);
@@ -296,7 +299,8 @@ fn take_raw(input: &mut Bytes<'_>, page: &mut Page<'_, LoosePage>, total: &mut T
     if count > RAW_ROWS_MAX {
         return Err(Damaged("a page has too many raw rows"));
     }
-    let (mut last, mut words) = (None, vec![0; shape.row_words()]);
+    let mut last = None;
+    let mut words = vec![0; shape.row_words()];
     for _ in 0..count {
         let texts = take_row(shape, input, &mut last, &mut words, total)?;
         let (place, index) = page.insert_raw(RawRow::new(shape, &words).order());

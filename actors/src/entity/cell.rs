@@ -217,7 +217,8 @@ fn take_many(keeps: Keeps, input: &mut Bytes<'_>, cell: &mut Accumulator) -> Res
     let mut row = |what| match keeps.has(what) {
         false => Ok(None),
         true => {
-            let (ts, position) = (Timestamp(input.word()?), take_position(input)?);
+            let ts = Timestamp(input.word()?);
+            let position = take_position(input)?;
             Ok(Some(Placed { ts, position, number: input.word()? }))
         }
     };

@@ -42,7 +42,9 @@ impl<M: Memory> Page<'_, M> {
             return;
         }
         let shape: &Shape = self.shape;
-        let (form, words, at) = (self.form(), self.tile_words(), self.tiles_at());
+        let form = self.form();
+        let words = self.tile_words();
+        let at = self.tiles_at();
         let total = self.tiles_len();
         let levels = shape.levels.len();
         // (level, start) of the tile written last, and how many were written.
@@ -98,7 +100,9 @@ impl<M: Memory> Page<'_, M> {
     /// Merges the cells at `cells_at` and their collections into the lifetime aggregate. Happens once per tile, when it
     /// leaves level 0.
     fn keep(&mut self, cells_at: usize, collections: &[Collection]) {
-        let (shape, form, words) = (self.shape, self.form(), self.tile_words() - 1);
+        let shape = self.shape;
+        let form = self.form();
+        let words = self.tile_words() - 1;
         let lifetime = self.tiles_at() - words;
         let (before, after) = self.memory.words_mut().split_at_mut(cells_at);
         shape.cells.merge(&mut before[lifetime..lifetime + words], form, &after[..words]);
@@ -110,7 +114,8 @@ impl<M: Memory> Page<'_, M> {
 
 /// The level and start a tile of level `from` has at these bounds; `None` where it is pruned.
 fn leave(shape: &Shape, bounds: &Bounds, from: usize, start: Timestamp) -> Option<(usize, Timestamp)> {
-    let (mut level, mut start) = (from, start);
+    let mut level = from;
+    let mut start = start;
     while start < bounds.levels[level] {
         level += 1;
         let hop = shape.levels.get(level)?.hop;

@@ -250,7 +250,8 @@ impl<'a, M: Memory> Page<'a, M> {
     }
 
     pub(super) fn lifetime_mut(&mut self) -> &mut [u64] {
-        let (at, words) = (self.lifetime_at(), self.lifetime_words());
+        let at = self.lifetime_at();
+        let words = self.lifetime_words();
         &mut self.memory.words_mut()[at..][..words]
     }
 
@@ -262,7 +263,8 @@ impl<'a, M: Memory> Page<'a, M> {
 
     pub(super) fn set_level_len(&mut self, level: usize, len: usize) {
         debug_assert!(len <= usize::from(u16::MAX), "a plan has at most TILES_MAX tiles");
-        let (at, shift) = (LEVELS + level / 4, level % 4 * 16);
+        let at = LEVELS + level / 4;
+        let shift = level % 4 * 16;
         let word = self.word(at);
         self.set_word(at, word & !(0xffff << shift) | (len as u64) << shift);
     }
@@ -306,7 +308,8 @@ impl<'a, M: Memory> Page<'a, M> {
     }
 
     pub(super) fn tile_mut(&mut self, index: usize) -> &mut [u64] {
-        let (at, words) = (self.tiles_at(), self.tile_words());
+        let at = self.tiles_at();
+        let words = self.tile_words();
         &mut self.memory.words_mut()[at + index * words + 1..][..words - 1]
     }
 
@@ -314,7 +317,8 @@ impl<'a, M: Memory> Page<'a, M> {
     pub(super) fn insert_tile(&mut self, level: usize, index: usize, start: Timestamp) {
         let words = self.tile_words();
         self.reserve(words);
-        let (at, end) = (self.tiles_at() + index * words, self.tiles_end());
+        let at = self.tiles_at() + index * words;
+        let end = self.tiles_end();
         let all = self.memory.words_mut();
         all.copy_within(at..end, at + words);
         all[at] = start.0 as u64;
@@ -403,7 +407,8 @@ impl<'a, M: Memory> Page<'a, M> {
             before += usize::from(entry[0] < u64::from(partition));
         }
         self.reserve(POSITION_WORDS);
-        let (at, end) = (at + before * POSITION_WORDS, self.tiles_end());
+        let at = at + before * POSITION_WORDS;
+        let end = self.tiles_end();
         let words = self.memory.words_mut();
         words.copy_within(at..end, at + POSITION_WORDS);
         words[at..at + POSITION_WORDS].copy_from_slice(&[u64::from(partition), offset, ts.0 as u64]);

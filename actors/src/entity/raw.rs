@@ -75,8 +75,10 @@ impl<'a> RawRow<'a> {
 
     #[inline]
     fn one(self, column: usize, value: Option<usize>) -> One {
-        let (present, is_bad) = (self.present() >> column & 1 == 1, self.bad() >> column & 1 == 1);
-        let (is_taken, (ts, position)) = (present && !is_bad, self.order());
+        let present = self.present() >> column & 1 == 1;
+        let is_bad = self.bad() >> column & 1 == 1;
+        let is_taken = present && !is_bad;
+        let (ts, position) = self.order();
         let number = value.filter(|_| is_taken).map_or(0, |value| self.number(value));
         One { is_taken, is_bad, number, ts, position }
     }
@@ -163,7 +165,8 @@ pub(crate) fn write(shape: &Shape, Arrival { partition, row, columns }: Arrival<
         taken & columns
     };
     // A row can be bad only for measures that have a value.
-    let (present, bad) = (by_column(head.present), by_column(head.present & head.bad & shape.value_measures));
+    let present = by_column(head.present);
+    let bad = by_column(head.present & head.bad & shape.value_measures);
     let with_number = head.present & !head.bad & shape.value_measures;
     let numbers = shape.row_head_words();
     words[numbers..].fill(0);

@@ -15,7 +15,8 @@ impl<M: Memory> Page<'_, M> {
     pub(crate) fn read(&self, group: &Group, at: Timestamp, out: &mut Snapshots) {
         let shape: &Shape = self.shape;
         let form = self.form();
-        let (gathers, gathered) = (!shape.gathers.is_empty(), self.memory.gathered());
+        let gathers = !shape.gathers.is_empty();
+        let gathered = self.memory.gathered();
         let mut pass = match self.session(group, at) {
             Some(session) => Pass::over(out, shape, group, form, session),
             None => Pass::start(out, shape, group, form, at, |piece| self.is_crowded(piece)),
@@ -58,7 +59,8 @@ impl<M: Memory> Page<'_, M> {
 
     /// Feeds the raw rows, in one batch per interval between two window edges.
     fn read_rows(&self, pass: &mut Pass<'_>) {
-        let (gathers, gathered) = (!self.shape.gathers.is_empty(), self.memory.gathered());
+        let gathers = !self.shape.gathers.is_empty();
+        let gathered = self.memory.gathered();
         let mut left = self.raw_rows();
         while let Some(newest) = left.iter().next() {
             let Reach { is_within, down_to } = pass.reach(newest.ts());

@@ -94,7 +94,8 @@ pub(crate) fn remap<M: Memory>(old: &Page<'_, M>, new: &Shape, map: &Remap) -> L
 /// Converts the stored rows of a tile, if any.
 fn move_rows((old, new): (&Shape, &Shape), map: &Remap, rows: &TileRows) -> TileRows {
     let Some(kept) = rows.kept(old) else { return TileRows::Many };
-    let (mut moved, mut words) = (TileRows::default(), vec![0; new.row_words()]);
+    let mut moved = TileRows::default();
+    let mut words = vec![0; new.row_words()];
     for row in kept {
         let texts = move_row((old, new), map, row, &mut words);
         moved.add(new, RawRow::new(new, &words), &texts);

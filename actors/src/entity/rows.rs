@@ -82,7 +82,8 @@ impl Few {
     }
 
     fn add(&mut self, shape: &Shape, row: RawRow<'_>, texts: &[Option<Box<str>>]) {
-        let (len, each) = (self.len(shape), shape.row_words());
+        let len = self.len(shape);
+        let each = shape.row_words();
         // Rows are tiled in the total order, so the new one is usually last.
         let is_newer = |other: &&[u64]| RawRow::new(shape, other).order() > row.order();
         let at = len - self.words.rchunks_exact(each).take_while(is_newer).count();

@@ -35,7 +35,8 @@ impl<'a> Tiles<'a> {
 
     /// The first tile in `range` that starts at or after `ts`, or `range.end`.
     pub(super) fn first_from(self, ts: Timestamp, range: Range<usize>) -> usize {
-        let (mut low, mut high) = (range.start, range.end);
+        let mut low = range.start;
+        let mut high = range.end;
         while low < high {
             let middle = low.midpoint(high);
             if self.start(middle) < ts {

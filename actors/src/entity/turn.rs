@@ -47,7 +47,9 @@ impl<M: Memory> Page<'_, M> {
     pub(super) fn insert_raw(&mut self, order: Order) -> (&mut [u64], usize) {
         let words = self.shape.row_words();
         self.reserve(words);
-        let (shape, len, at) = (self.shape, self.raw_len(), self.raw_at());
+        let shape = self.shape;
+        let len = self.raw_len();
+        let at = self.raw_at();
         self.set_raw_len(len + 1);
         let all = self.memory.words_mut();
         let is_newer = |row: &&[u64]| RawRow::new(shape, row).order() > order && !mutations::on(Plant::RawByArrival);
@@ -66,7 +68,8 @@ impl<M: Memory> Page<'_, M> {
             return;
         }
         let words = self.shape.row_words();
-        let (at, end) = (self.raw_at(), self.memory.words().len());
+        let at = self.raw_at();
+        let end = self.memory.words().len();
         let first = end - leave * words;
         let all = self.memory.words_mut();
         leaving.clear();
@@ -77,7 +80,8 @@ impl<M: Memory> Page<'_, M> {
         // The oldest row is last. Levels above 0 must be folded before rows are added to them.
         let rows = RawRows::new(self.shape, leaving);
         let times = rows.iter().map(RawRow::ts);
-        let (newest, oldest) = (times.clone().fold(self.newest_tiled(), Ord::max), times.clone().next_back());
+        let newest = times.clone().fold(self.newest_tiled(), Ord::max);
+        let oldest = times.clone().next_back();
         if oldest.is_some_and(|oldest| oldest < bounds.levels[0]) {
             self.fold_tiles(bounds);
         }
@@ -90,7 +94,8 @@ impl<M: Memory> Page<'_, M> {
 
     /// Adds `rows` (newest first) to their tiles in one batch per tile, starting with the oldest.
     fn tile_rows(&mut self, bounds: &Bounds, rows: RawRows<'_>, texts: &[RowTexts]) {
-        let (mut left, mut done) = (rows, 0);
+        let mut left = rows;
+        let mut done = 0;
         while let Some(oldest) = left.iter().next_back() {
             let (open, end) = self.tile_of(bounds, oldest.ts());
             // Always include the oldest row, since `end` may have saturated.
@@ -112,7 +117,8 @@ impl<M: Memory> Page<'_, M> {
 
     /// Adds rows to a tile and, unless it is in level 0, to the lifetime aggregate. `texts` are in reverse order.
     fn add_to_tile(&mut self, open: Option<Open>, rows: RawRows<'_>, texts: &[RowTexts]) {
-        let (shape, form) = (self.shape, self.form());
+        let shape = self.shape;
+        let form = self.form();
         let with_texts =
             || rows.iter().rev().enumerate().map(|(at, row)| (row, texts.get(at).map_or(&[][..], |texts| texts)));
         let gather = |collections: &mut [Collection]| {
@@ -137,7 +143,8 @@ impl<M: Memory> Page<'_, M> {
 
     /// Index of the tile of `level` at `start`. Rows are tiled in order, so it is usually the newest.
     fn find_or_insert(&mut self, level: usize, start: Timestamp) -> usize {
-        let (first, len) = (self.level_start(level), self.level_len(level));
+        let first = self.level_start(level);
+        let len = self.level_len(level);
         let mut low = first;
         let mut high = first + len;
         if len > 0 {

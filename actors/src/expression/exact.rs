@@ -35,7 +35,9 @@ pub(super) fn compile(expression: &Expression, inputs: &mut Inputs) -> Code<i128
         }
         (Function::Quotient, [left, right]) => {
             let digits = quotient::Digits { left: scale(left.of), right: scale(right.of) };
-            let (left, right, to) = (operand(left, inputs), operand(right, inputs), scale(expression.of));
+            let left = operand(left, inputs);
+            let right = operand(right, inputs);
+            let to = scale(expression.of);
             Arc::new(move |row| {
                 let (left, right) = both(left.of(row), right.of(row))?;
                 quotient::rounded(left, right, digits, to).ok_or(Absent::Bad)
@@ -70,7 +72,8 @@ pub(super) fn compile(expression: &Expression, inputs: &mut Inputs) -> Code<i128
             Arc::new(move |row| value(row).map(|value| value.chars().count() as i128))
         }
         (Function::Hash(below), [value]) => {
-            let (value, below) = (text::compile(value, inputs), *below);
+            let value = text::compile(value, inputs);
+            let below = *below;
             Arc::new(move |row| value(row).map(|value| i128::from(xxh3_64(value.as_bytes()) % below)))
         }
         (Function::Convert, [value]) => convert(value, expression.of, inputs),
@@ -98,7 +101,8 @@ fn two(
     inputs: &mut Inputs,
     compute: impl Fn(i128, i128) -> Option<i128> + Send + Sync + 'static,
 ) -> Code<i128> {
-    let (left, right) = (operand(left, inputs), operand(right, inputs));
+    let left = operand(left, inputs);
+    let right = operand(right, inputs);
     Arc::new(move |row| {
         let (left, right) = both(left.of(row), right.of(row))?;
         compute(left, right).ok_or(Absent::Bad)
@@ -114,7 +118,8 @@ fn whole(
 ) -> Code<i128> {
     match value.of.scale() {
         Some(scale) => {
-            let (value, power) = (operand(value, inputs), 10i128.pow(scale.into()));
+            let value = operand(value, inputs);
+            let power = 10i128.pow(scale.into());
             Arc::new(move |row| Ok(of_exact(value.of(row)?, power)))
         }
         None => {
@@ -168,7 +173,8 @@ fn one(
 /// `None` if the time zone is unknown.
 fn calendar(part: Part, name: &str, at: &Expression, inputs: &mut Inputs) -> Option<Code<i128>> {
     let name = if mutations::on(Plant::ZoneForgotten) { "UTC" } else { name };
-    let (zone, at) = (zone::find(name)?, Operand::new(at, inputs, instant::compile));
+    let zone = zone::find(name)?;
+    let at = Operand::new(at, inputs, instant::compile);
     Some(Arc::new(move |row| {
         let Timestamp(micros) = at.of(row)?;
         let instant = jiff::Timestamp::from_microsecond(micros).map_err(|_| Absent::Bad)?;

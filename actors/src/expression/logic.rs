@@ -83,7 +83,8 @@ fn texts(left: &Expression, right: &Expression, inputs: &mut Inputs, is: fn(&str
 fn compare(op: CompareOp, left: &Expression, right: &Expression, inputs: &mut Inputs) -> Code<bool> {
     match (&left.kind, &right.kind) {
         (Kind::Input(input), Kind::Literal(Literal::Text(literal))) => {
-            let (cell, literal) = (inputs.cell(*input, left.of), literal.clone());
+            let cell = inputs.cell(*input, left.of);
+            let literal = literal.clone();
             match op {
                 CompareOp::Eq | CompareOp::Ne => {
                     let wanted = op == CompareOp::Eq;
@@ -105,7 +106,8 @@ fn compare(op: CompareOp, left: &Expression, right: &Expression, inputs: &mut In
             // There is no NaN.
             Type::Float => ordered(op, [left, right], inputs, float::compile, f64::total_cmp),
             Type::Text => {
-                let (left, right) = (text::compile(left, inputs), text::compile(right, inputs));
+                let left = text::compile(left, inputs);
+                let right = text::compile(right, inputs);
                 by_op(op, move |row| both(left(row), right(row)).map(|(left, right)| left.cmp(&right)))
             }
         },

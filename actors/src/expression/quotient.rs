@@ -57,7 +57,8 @@ pub(super) fn rounded(left: i128, right: i128, digits: Digits, to: u8) -> Option
 /// Numerator and denominator at a common scale.
 fn fraction(left: u128, right: u128, digits: Digits) -> (U256, U256) {
     let power = |digits: u8| U256::from(10u128.pow(digits.into()));
-    let (left, right) = (U256::from(left), U256::from(right));
+    let left = U256::from(left);
+    let right = U256::from(right);
     match digits.right.checked_sub(digits.left) {
         Some(more) => (left * power(more), right),
         None => (left, right * power(digits.left - digits.right)),
@@ -67,7 +68,8 @@ fn fraction(left: u128, right: u128, digits: Digits) -> (U256, U256) {
 /// Rounds a float half-even to `scale` decimal places; `None` on overflow.
 pub(super) fn of_float(value: f64, scale: u8) -> Option<i128> {
     let bits = value.to_bits();
-    let (fraction, raised) = ((bits & ((1 << 52) - 1)) as i128, (bits >> 52 & 0x7ff) as i32);
+    let fraction = (bits & ((1 << 52) - 1)) as i128;
+    let raised = (bits >> 52 & 0x7ff) as i32;
     let magnitude = if raised == 0 { fraction } else { fraction | 1 << 52 };
     // Apply the sign first: the magnitude of `i128::MIN` does not fit.
     let mantissa = if value < 0.0 { -magnitude } else { magnitude };
@@ -85,7 +87,8 @@ pub(super) fn of_float(value: f64, scale: u8) -> Option<i128> {
 
 /// `value / power`, half even; the power is positive.
 pub(super) fn half_even(value: i128, power: i128) -> i128 {
-    let (whole, rest) = (value.div_euclid(power), value.rem_euclid(power));
+    let whole = value.div_euclid(power);
+    let rest = value.rem_euclid(power);
     let up = match rest.cmp(&(power - rest)) {
         Ordering::Less => false,
         Ordering::Equal => whole % 2 != 0,

@@ -34,7 +34,8 @@ pub(super) fn compile(expression: &Expression, inputs: &mut Inputs) -> TextCode 
     match (function, arguments) {
         (Function::If, [condition, then, otherwise]) => {
             let condition = Condition::new(condition, inputs);
-            let (then, otherwise) = (compile(then, inputs), compile(otherwise, inputs));
+            let then = compile(then, inputs);
+            let otherwise = compile(otherwise, inputs);
             Arc::new(move |row| if condition.holds(row) { then(row) } else { otherwise(row) })
         }
         (Function::Coalesce, values) => {
@@ -42,7 +43,8 @@ pub(super) fn compile(expression: &Expression, inputs: &mut Inputs) -> TextCode 
             Arc::new(move |row| codes.iter().find_map(|code| code(row).ok()).ok_or(Absent::Null))
         }
         (Function::Concat, [left, right]) => {
-            let (left, right) = (compile(left, inputs), compile(right, inputs));
+            let left = compile(left, inputs);
+            let right = compile(right, inputs);
             Arc::new(move |row| {
                 let (left, right) = both(left(row), right(row))?;
                 Ok(Cow::Owned([left.as_ref(), right.as_ref()].concat()))
@@ -82,7 +84,8 @@ fn convert(value: &Expression, inputs: &mut Inputs) -> TextCode {
             Arc::new(move |row| value(row).map(|value| Cow::Borrowed(if value { "true" } else { "false" })))
         }
         Type::Int | Type::Decimal(_) => {
-            let (scale, value) = (value.of.scale().unwrap_or(0), exact::compile(value, inputs));
+            let scale = value.of.scale().unwrap_or(0);
+            let value = exact::compile(value, inputs);
             Arc::new(move |row| {
                 let value = value(row).map_err(|_| Absent::Null)?;
                 Ok(made(Value::Decimal { unscaled: value, scale }.to_string()))

@@ -122,7 +122,8 @@ mod tests {
 
     #[test]
     fn previous_reader_is_used_until_the_next_settles_unless_it_leaves() {
-        let (mut choice, joined) = (Choice::new(ME, PartitionId(3)), NodeId(3));
+        let mut choice = Choice::new(ME, PartitionId(3));
+        let joined = NodeId(3);
         let from = |asked, stays| Standing { stays, placed: Some(joined), ..standing(asked, 7, 7) };
         let asked = (1..=3 * SETTLED).find(|_| match choice.turn(from(OTHER, true)) {
             OTHER => false,

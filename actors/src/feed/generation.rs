@@ -36,7 +36,8 @@ mod tests {
     #[test]
     fn restart_never_repeats_a_generation() {
         let life = |boot| Generations::new(Incarnation { node: NodeId(1), boot });
-        let (mut first, mut second) = (life(1), life(2));
+        let mut first = life(1);
+        let mut second = life(2);
         let names = [first.next_name(), first.next_name(), second.next_name(), second.next_name()];
         assert!(names.windows(2).all(|pair| pair[0] < pair[1]), "{names:?}");
     }

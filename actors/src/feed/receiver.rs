@@ -182,7 +182,8 @@ impl Receiver {
     fn subscribe(&mut self, now: Timestamp, generation: Generation, out: &mut Vec<Effect>) {
         let Some(group) = self.groups.get_mut(&generation) else { return };
         group.spoke = now;
-        let (set, position) = ((*group.set).clone(), group.position.clone());
+        let set = (*group.set).clone();
+        let position = group.position.clone();
         let message = Subscribe { partition: self.partition, subscriber: self.me, generation, set, position };
         self.say(ToReader::Subscribe(message), out);
     }

@@ -131,7 +131,8 @@ impl Commit {
             }
         }
         let body: Arc<[u8]> = codec::encode(&next).map_err(|error| CommitError::Encode { range, error })?.into();
-        let (key, condition) = (Key::Manifest(range), PutCondition::Matches(known.etag.clone()));
+        let key = Key::Manifest(range);
+        let condition = PutCondition::Matches(known.etag.clone());
         let write = if releases { Write::release(key, body, condition) } else { Write::new(key, body, condition) };
         Ok(Self { next, part, write, releases, gives_up: false })
     }
@@ -190,7 +191,8 @@ impl Commit {
         if std::mem::take(&mut self.gives_up)
             && let Some(part) = self.next.parts.last()
         {
-            let (id, key) = (requests.next_id(), Key::Part(self.next.range, part.name.clone()));
+            let id = requests.next_id();
+            let key = Key::Part(self.next.range, part.name.clone());
             out.push(Effect::Store(StoreRequest::Delete { id, key }));
         }
     }
@@ -203,7 +205,9 @@ impl Commit {
 
 /// Adds a snapshot to the manifest and prepares the upload of its part.
 fn replace(next: &mut Manifest, snapshot: Snapshot, name: Nonce) -> Result<Write, CommitError> {
-    let (range, parts_v, want) = (next.range, next.parts_v(), next.index);
+    let range = next.range;
+    let parts_v = next.parts_v();
+    let want = next.index;
     let v = offsets(&snapshot.positions);
     if let Some((partition, want)) = offsets(&next.positions).0.into_iter().find(|(at, want)| v.get(*at) < *want)
         && !on(Plant::C7VRegresses)

@@ -320,7 +320,8 @@ impl Steward {
     /// Reads the newest durable state of a range; answered by [`Effect::Restored`].
     pub fn restore(&mut self, now: Monotonic, range: RangeId) -> Vec<Effect> {
         self.turn(now, |steward, _| {
-            let (requests, manifest) = (steward.lane(), steward.manifest(range).cloned());
+            let requests = steward.lane();
+            let manifest = steward.manifest(range).cloned();
             steward.restores.insert(range, Restore::new(range, requests, manifest));
         })
     }

@@ -76,7 +76,8 @@ impl LeaseHolder {
     /// Creates the lease of a new incarnation.
     #[must_use]
     pub fn new(me: Incarnation, requests: Requests, mut nonces: Nonces, out: &mut Vec<Effect>) -> Self {
-        let (nonce, record) = (nonces.next_nonce(), NodeRecord::default());
+        let nonce = nonces.next_nonce();
+        let record = NodeRecord::default();
         let lease = Lease { holder: me, sequence: 0, state: LeaseState::Active, nonce, record: record.clone() };
         let key = Key::Lease(me);
         let state = match encoded(&key, &lease, out) {
@@ -89,7 +90,8 @@ impl LeaseHolder {
     /// Continues the lease of the previous process: the mutation of trace C9.
     #[must_use]
     pub fn adopt(lease: Lease, etag: Etag, requests: Requests, nonces: Nonces) -> Self {
-        let (state, record) = (State::Held { etag, renewed: Monotonic::MIN, renewing: None }, lease.record.clone());
+        let state = State::Held { etag, renewed: Monotonic::MIN, renewing: None };
+        let record = lease.record.clone();
         Self { lease, record, requests, nonces, state, fresh: [true; 3], tried: Monotonic::MIN, leaving: false }
     }
 
@@ -189,7 +191,9 @@ impl LeaseHolder {
 
     fn write(&mut self, state: LeaseState, out: &mut Vec<Effect>) {
         let State::Held { etag, renewing, .. } = &mut self.state else { return };
-        let (sequence, nonce, record) = (self.lease.sequence + 1, self.nonces.next_nonce(), self.record.clone());
+        let sequence = self.lease.sequence + 1;
+        let nonce = self.nonces.next_nonce();
+        let record = self.record.clone();
         let next = Lease { holder: self.lease.holder, sequence, state, nonce, record };
         let key = Key::Lease(next.holder);
         if let Some(body) = encoded(&key, &next, out) {

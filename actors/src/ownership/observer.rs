@@ -45,7 +45,8 @@ mod tests {
 
     #[test]
     fn the_wait_begins_with_the_last_change() {
-        let (mut observer, etag) = (Observer::default(), |n: u8| Etag(n.to_string()));
+        let mut observer = Observer::default();
+        let etag = |n: u8| Etag(n.to_string());
         let at = |ms| Monotonic(0) + Span::millis(ms);
         assert!(!observer.has_run_out(at(99_999)));
         observer.observe(at(100), &etag(1));

@@ -65,7 +65,8 @@ impl Restore {
     }
 
     fn step(&self, now: Monotonic, out: &mut Vec<Effect>) -> Option<Phase> {
-        let (range, key) = (self.range, Key::Manifest(self.range));
+        let range = self.range;
+        let key = Key::Manifest(self.range);
         match &self.phase {
             Phase::Due(due) => (*due <= now).then(|| Phase::Manifest(Gather::keys([key]))),
             Phase::Manifest(gather) => match gather.done()?.get(&key)? {

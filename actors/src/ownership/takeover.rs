@@ -61,7 +61,8 @@ impl Takeover {
     #[must_use]
     pub fn new(victim: Incarnation, requests: Requests, nonces: Nonces) -> Self {
         let phase = Phase::Looking { reading: None, due: Monotonic::MIN };
-        let (observer, suspected) = (Observer::default(), Monotonic::MIN);
+        let observer = Observer::default();
+        let suspected = Monotonic::MIN;
         Self {
             victim,
             requests,
@@ -182,7 +183,9 @@ impl Takeover {
         if !self.is_down(now) {
             return;
         }
-        let (holder, nonce, record) = (self.victim, self.nonces.next_nonce(), self.record());
+        let holder = self.victim;
+        let nonce = self.nonces.next_nonce();
+        let record = self.record();
         let lease = Lease { holder, sequence, state: LeaseState::Fenced, nonce, record };
         let key = Key::Lease(self.victim);
         if let Some(body) = encoded(&key, &lease, out) {

@@ -335,7 +335,8 @@ impl Tenure {
 
     fn claim(&mut self, with: Circumstances, released: Option<Epoch>) {
         if self.writing.is_none() && self.known.is_none() {
-            let (me, nonce) = (self.me, self.nonces.next_nonce());
+            let me = self.me;
+            let nonce = self.nonces.next_nonce();
             let claimant = Claimant { me, nonce, released, v0: with.v0.clone(), index: with.index };
             self.writing = Some(Writing::Claim(Box::new(Claim::new(self.range, claimant))));
         }
@@ -434,7 +435,8 @@ impl Tenure {
     }
 
     fn proceed(&mut self, with: Circumstances, out: &mut Vec<Effect>) {
-        let (now, range) = (with.now, self.range);
+        let now = with.now;
+        let range = self.range;
         // A write that was sent may still land, so its outcome must be awaited (trace C1).
         let undecided = matches!(&self.writing, Some(Writing::Commit(commit)) if commit.was_sent());
         match &mut self.moving {

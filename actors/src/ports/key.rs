@@ -125,7 +125,8 @@ impl Key {
 
 fn range(path: &str) -> Option<RangeId> {
     let (index, bits) = path.split_once('/')?;
-    let (index, bits) = (u64::from_str_radix(index, 16).ok()?, bits.parse::<u8>().ok()?);
+    let index = u64::from_str_radix(index, 16).ok()?;
+    let bits = bits.parse::<u8>().ok()?;
     let prefix = if bits == 0 { 0 } else { index.checked_shl(64_u32.checked_sub(bits.into())?)? };
     Some(RangeId { prefix, bits })
 }
@@ -190,7 +191,8 @@ mod tests {
             ranges().prop_map(|range| (Key::Manifest(range), Prefix::Manifests)),
             (ranges(), any::<u64>()).prop_map(|(range, n)| (Key::Part(range, Key::part_name(Nonce(n))), Prefix::Parts)),
             (any::<i64>(), any::<u64>()).prop_map(|(logged, next)| {
-                let (logged, unknown) = (Timestamp(logged), Timestamp::MIN);
+                let logged = Timestamp(logged);
+                let unknown = Timestamp::MIN;
                 let link = Link { next, max: unknown, logged, applied: unknown };
                 (Key::History(link.file("payments", PartitionId(7))), Prefix::History)
             }),

@@ -64,7 +64,8 @@ impl Objects {
         let Some(object) = self.object(key) else { return GetOutcome::Absent };
         let Some(range) = bytes else { return GetOutcome::Found(object.clone()) };
         let within = |at: u64| usize::try_from(at).unwrap_or(usize::MAX).min(object.bytes.len());
-        let (from, to) = (within(range.start), within(range.end));
+        let from = within(range.start);
+        let to = within(range.end);
         let bytes = object.bytes.get(from..to).unwrap_or_default().into();
         GetOutcome::Found(Object { bytes, etag: object.etag.clone() })
     }
@@ -115,7 +116,8 @@ mod tests {
 
     #[test]
     fn listing_reports_age_and_omits_deleted_objects() {
-        let (mut objects, mut requests) = (Objects::default(), Requests::new(1, 1));
+        let mut objects = Objects::default();
+        let mut requests = Requests::new(1, 1);
         objects.put(Monotonic(5), &KEY, b"abc"[..].into(), &PutCondition::Absent);
         let mut list = |objects: &mut Objects| {
             let request = StoreRequest::List { id: requests.next_id(), prefix: Prefix::Control };

@@ -102,7 +102,9 @@ impl Write {
                 let id = requests.next_id();
                 self.first_sent.get_or_insert(now);
                 self.state = State::Sent { id, at: now };
-                let (key, body, condition) = (self.key.clone(), Arc::clone(&self.body), self.condition.clone());
+                let key = self.key.clone();
+                let body = Arc::clone(&self.body);
+                let condition = self.condition.clone();
                 Some(StoreRequest::Put { id, key, body, condition })
             }
             State::Read { due } if due <= now => {

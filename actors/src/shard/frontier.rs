@@ -71,7 +71,8 @@ impl Frontiers {
     pub(crate) fn advance(&mut self, frame: &Frame) {
         for at in 0..self.0.len() {
             let frontier = &mut self.0[at];
-            let (moving, members) = (std::mem::take(&mut frontier.moving), frontier.members);
+            let moving = std::mem::take(&mut frontier.moving);
+            let members = frontier.members;
             if moving == 0 {
                 continue;
             }

@@ -169,7 +169,8 @@ pub(super) fn place(layout: &Layout, range: RangeId, pages: &[SnapshotPage]) -> 
 /// Inserts a page, replacing any older one.
 pub(super) fn put(state: &mut RangeState, slab: &mut Slab, placed: Placed, mark: Mark) {
     let Placed { ladder, hash, key, page } = placed;
-    let (table, shape) = (&mut state.tables[ladder], &state.layout.shapes[ladder]);
+    let table = &mut state.tables[ladder];
+    let shape = &state.layout.shapes[ladder];
     let tail = tail_words(shape, &page.words);
     let slot = slab.store(page, tail);
     let older = find(table, shape, slab, hash, &key);

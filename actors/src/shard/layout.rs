@@ -68,15 +68,21 @@ pub(crate) struct Look {
 
 impl Layout {
     pub(crate) fn new(plan: Arc<Plan>) -> Self {
-        let (mut views, mut shapes, mut places) = (Vec::new(), Vec::<Shape>::new(), Vec::new());
+        let mut views = Vec::new();
+        let mut shapes = Vec::<Shape>::new();
+        let mut places = Vec::new();
         for view in &plan.views {
             let first = shapes.len();
             let source = plan.source_of(view);
             shapes.extend((0..view.ladders.len()).map(|ladder| Shape::new(source, view, ladder)));
             places.extend((0..view.ladders.len()).map(|ladder| (view.id, ladder as u16)));
             let features = features(view, &shapes[first..]);
-            let (id, source, max_age, needs) = (view.id, view.source, view.max_age, needs(view));
-            let (all, derivations) = ((0..needs.len()).collect(), Derivations::new(view));
+            let id = view.id;
+            let source = view.source;
+            let max_age = view.max_age;
+            let needs = needs(view);
+            let all = (0..needs.len()).collect();
+            let derivations = Derivations::new(view);
             let ladders = first..shapes.len();
             let is_of_request_alone = (0..needs.len()).map(|result| view.is_of_request_alone(result)).collect();
             views.push(ViewLayout {

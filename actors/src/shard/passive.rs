@@ -159,7 +159,8 @@ impl Shard {
                 if let Some(walk) = &mut state.walk {
                     walk.before_turn(ladder, &layout, &mut entry, &mut self.slab);
                 }
-                let (slab, leaving) = (&mut self.slab, &mut self.scratch.leaving);
+                let slab = &mut self.slab;
+                let leaving = &mut self.scratch.leaving;
                 if let Some(page) = canonical((&layout, ladder), &bounds[ladder], &mut entry.slot, slab, leaving) {
                     let newest = Page::open(shape, &mut slab.lend(&mut entry.slot)).newest();
                     passive.until = passive.until.max(shape.forgets_at(newest));

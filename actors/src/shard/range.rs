@@ -143,7 +143,8 @@ impl RangeState {
         arrival: Arrival<'_>,
         hint: Option<usize>,
     ) {
-        let (table, shape) = (&mut self.tables[ladder], &self.layout.shapes[ladder]);
+        let table = &mut self.tables[ladder];
+        let shape = &self.layout.shapes[ladder];
         let row = arrival.row;
         let now = Mark::changed(self.generation);
         let bucket = find_or_create(table, shape, slab, (row.head.hash, row.key), (hint, now));

@@ -286,8 +286,10 @@ impl Shard {
         }
         let shape = &layout.shapes[view.ladders.start + feature.ladder];
         let seen = |look: &Look| &self.scratch.snapshots[look.group];
-        let (own, window) = (&feature.own, feature.own.target.window);
-        let (mut is_cut, mut rounded) = (seen(own).is_cut(), seen(own).is_rounded(window));
+        let own = &feature.own;
+        let window = feature.own.target.window;
+        let mut is_cut = seen(own).is_cut();
+        let mut rounded = seen(own).is_rounded(window);
         let (rows, collected) = held(shape, feature.column, own, seen(own));
         let mut reading = match (&feature.baseline, &collected) {
             (Some(baseline), Some(collected)) => {
@@ -340,7 +342,8 @@ fn held<'s>(
 
 /// A placeholder for results that are not needed. Never read.
 fn not_computed() -> Reading {
-    let (value, status) = (Value::Null, Status::NotFound);
+    let value = Value::Null;
+    let status = Status::NotFound;
     Reading { value, status, inexact_input: false, partial_coverage: false, rounded: false }
 }
 

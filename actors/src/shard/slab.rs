@@ -105,7 +105,8 @@ impl Slab {
         let mut slot = self.allocate(words.len());
         let mut lent = self.lend(&mut slot);
         let all = lent.words_mut();
-        let (front, end) = (words.len() - tail, all.len());
+        let front = words.len() - tail;
+        let end = all.len();
         all[..front].copy_from_slice(&words[..front]);
         all[end - tail..].copy_from_slice(&words[front..]);
         if gathered.bytes() > 0 {

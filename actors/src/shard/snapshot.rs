@@ -86,7 +86,8 @@ impl Shard {
         layout.bounds(self.frontiers.clocks(self.ranges[at].frontier), &mut self.scratch.bounds);
         let mut entries = Vec::new();
         for ladder in view.ladders.clone() {
-            let (bounds, leaving) = (&self.scratch.bounds[ladder], &mut self.scratch.leaving);
+            let bounds = &self.scratch.bounds[ladder];
+            let leaving = &mut self.scratch.leaving;
             self.ranges[at].sweep(ladder, bounds, &mut self.slab, leaving);
             entries.extend(self.ranges[at].tables[ladder].iter().map(|entry| (*entry, ladder)));
         }

@@ -52,10 +52,12 @@ impl Shard {
     /// Whether every page of a range is the same under `plan`.
     pub(super) fn keeps_pages(&self, range: RangeId, plan: &Arc<Plan>) -> bool {
         let Some(at) = self.find_range(range) else { return true };
-        let (old, new) = (&self.ranges[at].layout, self.layout_of(Arc::clone(plan)));
+        let old = &self.ranges[at].layout;
+        let new = self.layout_of(Arc::clone(plan));
         old.plan.views.iter().zip(&old.views).all(|(before, places)| {
             let Some(at) = new.view(places.id) else { return false };
-            let (after, first) = (&new.plan.views[at], new.views[at].ladders.start);
+            let after = &new.plan.views[at];
+            let first = new.views[at].ladders.start;
             places.ladders.clone().enumerate().all(|(ladder, from)| {
                 let lives_on = after.ladders.get(ladder).and_then(|_| ancestor(before, after, ladder));
                 lives_on.is_some_and(|(of, map)| {
@@ -144,7 +146,8 @@ fn move_pages(
     (new, to): (&Layout, usize),
     map: &Remap,
 ) -> Table {
-    let (before, after) = (&old.shapes[from], &new.shapes[to]);
+    let before = &old.shapes[from];
+    let after = &new.shapes[to];
     if map.is_identity(before, after) {
         return pages;
     }

@@ -215,7 +215,8 @@ impl Walk {
         let left = state.tables.iter().map(Table::len).collect();
         let generation = state.generation;
         let records = state.passive.changed_since(from);
-        let (pages, leaving) = (Vec::new(), Vec::new());
+        let pages = Vec::new();
+        let leaving = Vec::new();
         Self { head, generation, from, bounds, left, ladder: 0, bucket: 0, pages, records, bytes: 0, leaving }
     }
 
@@ -256,7 +257,8 @@ impl Walk {
                 && !occupied.get().mark.is_visited(self.generation)
             {
                 self.left[self.ladder] -= 1;
-                let (page, before) = (slab.words(occupied.get().slot).len(), self.bytes);
+                let page = slab.words(occupied.get().slot).len();
+                let before = self.bytes;
                 let is_empty = self.visit(self.ladder, layout, occupied.get_mut(), slab);
                 if is_empty || self.bytes > before {
                     spent += page;

@@ -99,7 +99,10 @@ const OFFSET_BYTES: usize = 24;
 impl Questions {
     #[must_use]
     pub fn new(plan: Arc<Plan>, known: Known) -> Self {
-        let (list, entities, index, tokens) = (Vec::new(), Vec::new(), HashTable::new(), Vec::new());
+        let list = Vec::new();
+        let entities = Vec::new();
+        let index = HashTable::new();
+        let tokens = Vec::new();
         Self { plan, known, list, entities, index, tokens, apart: 0 }
     }
 
@@ -203,7 +206,8 @@ impl Questions {
             self.index.find(place, |slot| slot.place == place).map(|slot| slot.entity)
         }));
         for (row, found) in rows.iter().zip(found) {
-            let (view, hash) = (row.head.view, row.head.hash);
+            let view = row.head.view;
+            let hash = row.head.hash;
             if found.is_some_and(|entity| !self.is(entity, view, hash, row.key)) {
                 *found = self.find(view, hash, row.key);
             }

@@ -84,8 +84,10 @@ impl Rows {
         }
         let piece = bucket.pieces.len() as u32 - 1;
         let Some(last) = bucket.pieces.last_mut() else { return };
-        let (number_len, text_len) = (numbers.len() as u16, texts.packed().len() as u16);
-        let (numbers_at, texts_at) = (last.numbers.len() as u32, last.texts.len() as u32);
+        let number_len = numbers.len() as u16;
+        let text_len = texts.packed().len() as u16;
+        let numbers_at = last.numbers.len() as u32;
+        let texts_at = last.texts.len() as u32;
         last.numbers.extend_from_slice(numbers);
         last.texts.push_str(texts.packed());
         last.held.push(Held { piece, numbers: numbers_at, texts: texts_at, number_len, text_len, ..held });
@@ -152,7 +154,7 @@ mod tests {
                 let held = Held::new(PartitionId(1), (at % entities) as u32, Timestamp(at as i64), 0, (1, 0));
                 text.clear();
                 (0..at % 2).for_each(|_| text.push(&at.to_string()));
-                rows.push(held, &[at as i64, -1][..usize::from(at % 3 == 0) * 2], text.texts());
+                rows.push(held, &[at as i64, -1][..usize::from(at.is_multiple_of(3)) * 2], text.texts());
             }
             assert_eq!(rows.len(), count);
             assert!(rows.buckets().len() <= BUCKETS_MAX);
@@ -161,10 +163,11 @@ mod tests {
             let mut seen = vec![None; entities];
             for bucket in rows.buckets() {
                 for (place, held) in bucket.iter().enumerate() {
-                    let (entity, at) = (held.entity as usize, held.ts.0 as usize);
+                    let entity = held.entity as usize;
+                    let at = held.ts.0 as usize;
                     assert!(bucket.entities.contains(&entity) && bucket.get(place).ts == held.ts);
                     assert!(seen[entity].replace(at) < Some(at), "in order");
-                    assert_eq!(rows.numbers(held), if at % 3 == 0 { vec![at as i64, -1] } else { vec![] });
+                    assert_eq!(rows.numbers(held), if at.is_multiple_of(3) { vec![at as i64, -1] } else { vec![] });
                     let text = if at % 2 == 1 { at.to_string() } else { String::new() };
                     assert_eq!(rows.texts(held).collect::<String>(), text);
                 }

@@ -216,7 +216,8 @@ impl Bench {
     fn read(&mut self, entity: &Entity, question: u32, as_of: Timestamp, asker: &mut impl Asker) {
         // Always succeeds: the single range holds every key, and queries name views of the plan.
         let sent = asker.sent(question as usize);
-        let (view, as_of) = (usize::from(entity.view), AsOf::At(as_of));
+        let view = usize::from(entity.view);
+        let as_of = AsOf::At(as_of);
         if let Some(reading) = self.shard.read_with(view, &entity.key, as_of, sent.row(0)) {
             asker.answered(question as usize, reading);
         }

@@ -253,7 +253,8 @@ impl<'a> Pass<'a> {
     }
 
     fn close_words(&mut self, row: usize) {
-        let (each, running) = (self.out.each, (self.out.edges.len() + 1) * self.out.each);
+        let each = self.out.each;
+        let running = (self.out.edges.len() + 1) * self.out.each;
         self.out.words.copy_within(running..running + each, row * each);
     }
 }

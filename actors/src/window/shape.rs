@@ -90,7 +90,8 @@ impl Shape {
             false => Kept { has_value: false, keeps: column.keeps.of_rows() },
         };
         let kept: Vec<Kept> = plan.columns.iter().map(kept).collect();
-        let (mut value_columns, mut text_columns) = (0, 0);
+        let mut value_columns = 0;
+        let mut text_columns = 0;
         let has_text = |measure: usize| view.measures[measure].has_text();
         let is_straight = plan.columns.iter().enumerate().all(|(column, kept)| kept.measure == column);
         let inputs = plan

@@ -110,7 +110,7 @@ pub async fn run(settings: Settings, log: Arc<dyn Log>, verify: bool) -> anyhow:
     if verify {
         // The definitions may have changed during the test.
         let history = definitions::of_grid(&settings.dial, &settings.addresses).await?;
-        let (heard, last) = (heard.replies.clone(), last);
+        let heard = heard.replies.clone();
         comparison = tokio::task::spawn_blocking(move || {
             let mut oracle = read_log(&*log, &history, &ends)?;
             let mut comparison = Comparison::default();

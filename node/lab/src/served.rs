@@ -97,7 +97,9 @@ fn spine(plan: &Plan, asked: &Asked) -> Json {
 
 /// Formats a row like `training-set`, but always with flags.
 fn answer(plan: &Plan, views: &[View]) -> String {
-    let (mut features, mut status, mut flags) = (Vec::new(), Map::new(), Map::new());
+    let mut features = Vec::new();
+    let mut status = Map::new();
+    let mut flags = Map::new();
     for (plan, view) in plan.views.iter().zip(views) {
         for (result, reading) in plan.results().zip(&view.readings) {
             let value: Box<RawValue> = to_json(&reading.value);

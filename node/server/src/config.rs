@@ -236,7 +236,8 @@ fn bucketed(effective: &Effective) -> Result<Bucketed, ConfigError> {
     let encryption = match effective.get("store.sse") {
         Some("aws:kms") => Encryption::Kms(key),
         other if key.is_some() => {
-            let (origin, other) = (effective.origin("store.kms_key"), other.unwrap_or_default());
+            let origin = effective.origin("store.kms_key");
+            let other = other.unwrap_or_default();
             let why = format!(
                 "{origin}: store.kms_key needs store.sse aws:kms, but that is {other}; change it, or remove the key"
             );

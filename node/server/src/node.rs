@@ -283,8 +283,9 @@ impl Node {
     /// Resolves with the reason when the node fails fatally. Only the first call's future ever resolves.
     pub fn take_gave_up(&self) -> impl Future<Output = Option<String>> + use<> {
         let gave_up = self.gave_up.lock().take();
-        let (recovery, ledger, is_of_grid) =
-            (Arc::clone(&self.recovery), self.ledger.clone(), self.neighbours.is_some());
+        let recovery = Arc::clone(&self.recovery);
+        let ledger = self.ledger.clone();
+        let is_of_grid = self.neighbours.is_some();
         let over = async move {
             // A single node keeps serving after losing its lease: no other node could replace it.
             if is_of_grid { ledger.over().await } else { std::future::pending().await }
@@ -343,7 +344,8 @@ impl Node {
         }
         // A thread or task may still hold the dead-letter file, which the next incarnation must find closed. The
         // history writer uses the object store, so it must end before the runtime does.
-        let (file, historian) = (Arc::downgrade(&self.letter_file), self.historian.as_ref().map(Historian::thread));
+        let file = Arc::downgrade(&self.letter_file);
+        let historian = self.historian.as_ref().map(Historian::thread);
         drop(self);
         let lasts = || file.strong_count() > 0 || historian.as_ref().is_some_and(|it| it.strong_count() > 0);
         while lasts() && Instant::now() < late {
@@ -354,7 +356,8 @@ impl Node {
 
 /// Earliest and end offsets.
 fn bounds(log: &dyn Log, partitions: &[PartitionId]) -> Result<(OffsetVector, OffsetVector), LogError> {
-    let (mut earliest, mut ends) = (OffsetVector::default(), OffsetVector::default());
+    let mut earliest = OffsetVector::default();
+    let mut ends = OffsetVector::default();
     for partition in partitions {
         let bounds = log.bounds(*partition)?;
         earliest.0.insert(*partition, bounds.earliest);

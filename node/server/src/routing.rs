@@ -320,7 +320,8 @@ impl Grid {
             // Check before querying the shard: a range could be restored between its reply and a later check.
             let awaited: Vec<bool> = items.iter().map(|item| self.awaits(item)).collect();
             let items: Arc<[Item]> = items.into();
-            let (selections, at_least) = (Arc::clone(&read.selections), Arc::new(at_least));
+            let selections = Arc::clone(&read.selections);
+            let at_least = Arc::new(at_least);
             let request = Read {
                 index: read.index,
                 selections,
@@ -330,7 +331,8 @@ impl Grid {
             };
             asked.push(async move { (at, items, awaited, handle.read(request).await) });
         }
-        let (mut again, mut gone) = (BTreeMap::new(), false);
+        let mut again = BTreeMap::new();
+        let mut gone = false;
         while let Some((at, items, awaited, outcomes)) = asked.next().await {
             let Ok(outcomes) = outcomes else {
                 gone = true;

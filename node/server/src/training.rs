@@ -73,7 +73,8 @@ pub fn build(plan: &Arc<Plan>, spine: Spine, events: &[Events], asked: Asked) ->
             asked.memory
         )
     };
-    let (mut answers, mut parts) = (Answers::new(plan, &spine), 1);
+    let mut answers = Answers::new(plan, &spine);
+    let mut parts = 1;
     loop {
         match answer(plan, &spine, events, (asked.known, left), parts, &mut answers) {
             Ok((counters, applied, duplicate)) => {
@@ -109,7 +110,9 @@ fn answer(
     parts: u64,
     answers: &mut Answers,
 ) -> anyhow::Result<(PartitionCounters, usize, u64)> {
-    let (mut counters, mut applied, mut duplicate) = (PartitionCounters::default(), 0, 0);
+    let mut counters = PartitionCounters::default();
+    let mut applied = 0;
+    let mut duplicate = 0;
     for part in 0..parts {
         let (questions, places) = ask(plan, spine, known, |hash| hash % parts == part)?;
         let mut history = History::new(questions, memory);

@@ -36,7 +36,8 @@ pub(super) struct Show {
 
 /// Parses the positional arguments into a view and keys.
 fn wanted(what: &[String]) -> anyhow::Result<(String, HashMap<String, String>)> {
-    let (mut view, mut keys) = (None, HashMap::new());
+    let mut view = None;
+    let mut keys = HashMap::new();
     for word in what {
         match word.split_once('=') {
             Some((name, value)) => {

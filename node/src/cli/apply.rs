@@ -44,7 +44,8 @@ pub(super) struct Definitions {
 /// The exit code is 0 only if the definitions became active.
 pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     let Arguments { definitions, address, wait, output } = arguments;
-    let (file, definitions) = (definitions.display().to_string(), files::definitions(&definitions)?);
+    let file = definitions.display().to_string();
+    let definitions = files::definitions(&definitions)?;
     let mut client = client::admin(&address, Duration::ZERO).await?;
     let mut request = tonic::Request::new(ApplyRequest { definitions, file });
     request.set_timeout(wait);

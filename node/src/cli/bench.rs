@@ -161,7 +161,8 @@ pub(super) async fn run(command: Command) -> anyhow::Result<ExitCode> {
             let mut cases = Vec::new();
             for (known, measured) in training(&Arc::new(bench::plan()?), events, rows)? {
                 let seconds = measured.whole.as_secs_f64();
-                let (value, limit) = (events as f64 / seconds, events as f64 / measured.decoded.as_secs_f64());
+                let value = events as f64 / seconds;
+                let limit = events as f64 / measured.decoded.as_secs_f64();
                 cases.push(json!({
                     "workload": format!("W1's view from Parquet to Parquet, {events} events, {rows} rows, {known}"),
                     "events": events,
@@ -215,7 +216,8 @@ async fn ingest(arguments: IngestArguments) -> anyhow::Result<ExitCode> {
         used.push(child(brokers, &topic, stage).await?);
     }
     let [limit, poll, decode, feed, node] = used[..] else { bail!("a stage has no result") };
-    let (value, least) = (node.cpu_us_per_event, limit.cpu_us_per_event);
+    let value = node.cpu_us_per_event;
+    let least = limit.cpu_us_per_event;
     let share = |upper: Used, lower: f64| round((upper.cpu_us_per_event - lower).max(0.0) / value * 100.0, 1);
     let result = json!({
         "workload": "W1 from Kafka, thirty features of one view",
@@ -278,7 +280,8 @@ async fn stage_of(brokers: &str, topic: &str, stage: Stage) -> anyhow::Result<Us
             let folder = Folder::open(None)?;
             let meter = Meter::start();
             let log: Arc<dyn Log> = Arc::new(KafkaLog::new(brokers, Topics::one(topic))?);
-            let (open, data) = (Box::new(move |_: &_| Ok(Arc::clone(&log))), DataDir::open(folder.path())?);
+            let open = Box::new(move |_: &_| Ok(Arc::clone(&log)));
+            let data = DataDir::open(folder.path())?;
             let definitions = featuregrid_simulations::workload::w1::DEFINITIONS;
             let settings = Settings::new(definitions, "W1", open, Arc::new(data), super::RANGES);
             let settings = Settings { memory_budget: super::memory_budget(None), ..settings };

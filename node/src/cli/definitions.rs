@@ -73,7 +73,8 @@ pub(super) fn plan(arguments: &Change) -> anyhow::Result<ExitCode> {
                     "largest_entity": new.view(view).map(|view| largest::as_json(&new, view)),
                 })
             });
-            let (changes, memory): (Vec<_>, Vec<_>) = (changes.collect(), memory.collect());
+            let changes: Vec<_> = changes.collect();
+            let memory: Vec<_> = memory.collect();
             say!("{}", json!({"possible": true, "changes": changes, "memory": memory}));
         }
         Output::Table => {
@@ -157,7 +158,8 @@ fn as_json(plan: &Plan) -> serde_json::Value {
 
 fn show(plan: &Plan) {
     let rows = plan.views.iter().map(|view| {
-        let (source, features) = (plan.source_of(view).name.clone(), view.results().count().to_string());
+        let source = plan.source_of(view).name.clone();
+        let features = view.results().count().to_string();
         vec![view.name.clone(), view.entity.clone(), key_names(view).join(", "), source, features]
     });
     table(&["view", "entity", "keys", "source", "features"], &rows.collect::<Vec<_>>());

@@ -136,7 +136,8 @@ async fn kafka(config: &Config, plan: Option<&Plan>) -> Option<Finding> {
         Err(error) => return Some(finding(WHAT, Verdict::Bad, error.to_string())),
     };
     let topics: Vec<String> = plan.sources.iter().map(|it| it.topic.clone()).collect();
-    let (asked, wanted) = (cluster.clone(), topics.clone());
+    let asked = cluster.clone();
+    let wanted = topics.clone();
     let missing = tokio::task::spawn_blocking(move || missing_topics(&asked, &wanted)).await;
     let missing = match missing.map_err(anyhow::Error::from).flatten() {
         Ok(missing) => missing,

@@ -105,7 +105,8 @@ struct Answers {
 
 fn answers(arguments: &Arguments) -> anyhow::Result<Answers> {
     let plan = Arc::new(files::plan(&arguments.definitions)?);
-    let (mut counters, mut duplicate) = (PartitionCounters::default(), 0);
+    let mut counters = PartitionCounters::default();
+    let mut duplicate = 0;
     let mut rows = Vec::new();
     for (partition, path) in files_of(&plan, &arguments.events)? {
         read_events(&plan, partition, &path, &mut rows, (&mut counters, &mut duplicate))?;
@@ -235,7 +236,8 @@ impl Applier<'_> {
         while let Some(first) = self.arrived.get(self.at).filter(|first| first.ts < until) {
             let partition = first.partition;
             let (from, max_before) = self.stands.get(&partition).copied().unwrap_or((0, Timestamp::MIN));
-            let (mut to, mut max_after) = (from, max_before);
+            let mut to = from;
+            let mut max_after = max_before;
             let mut batch = RowBatch::default();
             while let Some(next) = self.arrived.get(self.at)
                 && next.partition == partition
@@ -290,7 +292,9 @@ fn answer(plan: &Plan, shard: &mut Shard, asked: &Asked) -> anyhow::Result<Strin
         bail!("line {} of the spine has the join keys of no view; they are: {}", asked.line, wanted.join("; "));
     }
     let views: Vec<usize> = readings.iter().map(|(index, _)| *index).collect();
-    let (mut features, mut status, mut flags) = (Ordered(Vec::new()), Ordered(Vec::new()), Ordered(Vec::new()));
+    let mut features = Ordered(Vec::new());
+    let mut status = Ordered(Vec::new());
+    let mut flags = Ordered(Vec::new());
     for (names, (_, ViewReading { readings, edge, .. })) in plan.result_names(&views).into_iter().zip(&readings) {
         for (name, reading) in names.into_iter().zip(readings) {
             features.0.push((name.clone(), to_json(&reading.value)));

@@ -73,7 +73,8 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     let features = first_entity(&response);
     match arguments.output {
         Output::Table => {
-            let (keys, index) = (arguments.keys.join(" "), response.control_index);
+            let keys = arguments.keys.join(" ");
+            let index = response.control_index;
             let age = staleness_ms.map_or_else(String::new, |ms| format!(", from state at most {ms} ms old"));
             say!("{keys} at {instant}, control index {index}{age}");
             let row = |Shown { feature, value, status, flags }: Shown<'_>| {

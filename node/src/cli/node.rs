@@ -105,7 +105,8 @@ impl<'c> Prepared<'c> {
         let topics: Vec<String> = self.plan.sources.iter().map(|source| source.topic.clone()).collect();
         let mut said = None;
         loop {
-            let (cluster, topics) = (cluster.clone(), topics.clone());
+            let cluster = cluster.clone();
+            let topics = topics.clone();
             let missing = tokio::task::spawn_blocking(move || missing_topics(&cluster, &topics)).await??;
             if missing.is_empty() {
                 return Ok(());
@@ -122,7 +123,8 @@ impl<'c> Prepared<'c> {
     /// Starts the node with the given data folder.
     pub(super) async fn start(self, data: &Path) -> anyhow::Result<Node> {
         let Self { config, file, text, plan, cluster, tls } = self;
-        let (data, store) = (Arc::new(DataDir::open(data)?), config.store(data));
+        let store = config.store(data);
+        let data = Arc::new(DataDir::open(data)?);
         if let Some(cluster) = &cluster {
             check_topics(cluster, &plan).await?;
         }

@@ -59,8 +59,10 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         Ok(reply) => reply.into_inner(),
         Err(status) => bail!("{}: {}", arguments.address, status.message()),
     };
-    let (before, after) = (reply.before.unwrap_or_default(), reply.after.unwrap_or_default());
-    let (before, after) = (first_entity(&before), first_entity(&after));
+    let before = reply.before.unwrap_or_default();
+    let after = reply.after.unwrap_or_default();
+    let before = first_entity(&before);
+    let after = first_entity(&after);
     match arguments.output {
         Output::Json => say!(
             "{}",

@@ -47,7 +47,9 @@ pub(super) fn run(command: &Command) -> anyhow::Result<ExitCode> {
         keep(&run, &Library::open(&super::store::named(url, "--history")?)?)?;
     }
     let Marks { rounded, out_of_range, corrected } = run.marks();
-    let (served, restarts, late_corrections) = (run.asked.len(), run.restarts, run.late_corrections);
+    let served = run.asked.len();
+    let restarts = run.restarts;
+    let late_corrections = run.late_corrections;
     match report {
         Report::Json => say!(
             "{}",

@@ -146,7 +146,8 @@ fn durable(durability: &DurabilityStatus) -> String {
     );
     if durability.debt_bytes > 0 {
         let mib = |bytes: u64| bytes as f64 / f64::from(1 << 20);
-        let (debt, most) = (mib(durability.debt_bytes), mib(durability.debt_bytes_max));
+        let debt = mib(durability.debt_bytes);
+        let most = mib(durability.debt_bytes_max);
         line += &format!("; {debt:.2} MiB are waiting for upload, of at most {most:.0}");
     }
     if durability.alarm {

@@ -103,7 +103,8 @@ mod tests {
             };
             keys.into_iter().find(|key| hash(key) == half).unwrap()
         };
-        let (low, high) = (key_of(0), key_of(1));
+        let low = key_of(0);
+        let high = key_of(1);
         assert_eq!(routes.order(&request(&[&low])), ["b:1", "c:1", "a:1"]);
         assert_eq!(routes.order(&request(&[&high])), ["c:1", "a:1", "b:1"]);
         assert_eq!(routes.order(&request(&[&low, &high]))[0], "c:1");

@@ -46,7 +46,8 @@ fn positions() -> Positions {
 
 #[test]
 fn records_match_golden_bytes() {
-    let (me, nonce) = (Incarnation { node: NodeId(7), boot: 3 }, Nonce(0x0123_4567_89ab_cdef));
+    let me = Incarnation { node: NodeId(7), boot: 3 };
+    let nonce = Nonce(0x0123_4567_89ab_cdef);
     let manifest = Manifest {
         range: RangeId::split_evenly(256)[31],
         epoch: Epoch(12),

@@ -126,7 +126,8 @@ impl Found {
             self.add(ChangeKind::Changed, format!("max_age of view {}", now.name), Effect::AtOnce);
         }
         self.request(before, now);
-        let (old, new) = (meanings(before), meanings(now));
+        let old = meanings(before);
+        let new = meanings(now);
         for (place, (name, meaning)) in new.iter().enumerate() {
             let subject = format!("feature {}:{name}", now.name);
             let effect = if begins(now, place) == index { Effect::FromActivation } else { Effect::AtOnce };
@@ -192,7 +193,8 @@ impl Found {
 fn meanings(view: &ViewPlan) -> Vec<(&str, String)> {
     let features = view.features.iter().map(|feature| {
         let column = view.ladders[feature.ladder].columns[feature.column];
-        let (operator, measure) = (feature.operator, view.measures[column.measure].id);
+        let operator = feature.operator;
+        let measure = view.measures[column.measure].id;
         let window = match feature.window {
             Window::Lifetime => "lifetime".to_owned(),
             Window::LastN { n, within } => format!("the last {n} within {within:?}"),

@@ -41,7 +41,8 @@ impl fmt::Display for Mistakes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (at, mistake) in self.list.iter().enumerate() {
             let (snippet, caret) = &mistake.snippet;
-            let (number, gap) = (mistake.line.to_string(), if at == 0 { "" } else { "\n" });
+            let number = mistake.line.to_string();
+            let gap = if at == 0 { "" } else { "\n" };
             writeln!(f, "{gap}{}:{}:{}: {}", self.file, mistake.line, mistake.column, mistake.message)?;
             writeln!(f, "  {number} | {snippet}")?;
             write!(f, "  {:>width$} | {:>caret$}", "", "^", width = number.len(), caret = caret + 1)?;

@@ -47,7 +47,9 @@ pub(crate) struct Source<'t> {
 impl<'t> Source<'t> {
     /// Splits where YAML does: after a line feed, a carriage return, or both.
     pub(crate) fn new(text: &'t str) -> Self {
-        let (mut lines, mut strides, mut before) = (vec![(0, 0)], Vec::new(), ' ');
+        let mut lines = vec![(0, 0)];
+        let mut strides = Vec::new();
+        let mut before = ' ';
         for (character, (byte, c)) in text.char_indices().enumerate() {
             if character % STRIDE == 0 {
                 strides.push(byte);

@@ -44,7 +44,8 @@ pub fn near<'k>(given: &str, known: impl IntoIterator<Item = &'k str>) -> Option
 fn distance(left: &str, right: &str) -> usize {
     let letters =
         |text: &str| -> Vec<char> { text.chars().take(COMPARED_CHARS_MAX).flat_map(char::to_lowercase).collect() };
-    let (left, right) = (letters(left), letters(right));
+    let left = letters(left);
+    let right = letters(right);
     let mut rows = [Vec::new(), (0..=right.len()).collect::<Vec<usize>>()];
     for (at, letter) in left.iter().enumerate() {
         let mut row = vec![at + 1];

@@ -196,7 +196,8 @@ impl Checker<'_> {
     ) -> Option<Expression> {
         let condition = self.check(condition, Some(Wanted::Bool));
         let branches = self.same(&[then, otherwise], wanted);
-        let ([condition], branches) = ([condition?], branches?);
+        let [condition] = [condition?];
+        let branches = branches?;
         let of = branches.first()?.of;
         Some(Expression::call(Function::If, [condition].into_iter().chain(branches).collect(), of))
     }
@@ -237,18 +238,22 @@ impl Checker<'_> {
         let class = self.class(left).or_else(|| self.class(right)).or(wanted).unwrap_or(Wanted::Number);
         match (sign, class) {
             ("+", Wanted::Text) => {
-                let (left, right) = (self.check(left, Some(class)), self.check(right, Some(class)));
+                let left = self.check(left, Some(class));
+                let right = self.check(right, Some(class));
                 return Some(Expression::call(Function::Concat, vec![left?, right?], Type::Text));
             }
             ("-", Wanted::Timestamp) => {
-                let (left, right) = (self.check(left, Some(class)), self.check(right, Some(class)));
+                let left = self.check(left, Some(class));
+                let right = self.check(right, Some(class));
                 return Some(Expression::call(Function::Between, vec![left?, right?], Type::Decimal(6)));
             }
             _ => {}
         }
         let number = Some(Wanted::Number);
-        let (left, right) = (self.check(left, number), self.check(right, number));
-        let (left, right) = (left?, right?);
+        let left = self.check(left, number);
+        let right = self.check(right, number);
+        let left = left?;
+        let right = right?;
         let is_float = left.of == Type::Float || right.of == Type::Float;
         match sign {
             "/" if !is_float => Some(Expression::call(Function::Divide, vec![left, right], Type::Float)),
@@ -270,14 +275,12 @@ impl Checker<'_> {
             }
             _ => {
                 let sides = unify::widened(vec![left, right])?;
-                let (function, of) = (
-                    match sign {
-                        "+" => Function::Add,
-                        "-" => Function::Subtract,
-                        _ => Function::Multiply,
-                    },
-                    sides.first()?.of,
-                );
+                let function = match sign {
+                    "+" => Function::Add,
+                    "-" => Function::Subtract,
+                    _ => Function::Multiply,
+                };
+                let of = sides.first()?.of;
                 Some(Expression::call(function, sides, of))
             }
         }

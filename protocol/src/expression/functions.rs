@@ -189,7 +189,9 @@ pub(super) fn find(name: &str) -> Option<&'static Entry> {
 }
 
 const fn plain(name: &'static str, takes: &'static [Takes], gives: Type, builds: Builds, does: &'static str) -> Entry {
-    let (also, null, gives) = (None, "null", Gives::Fixed(gives));
+    let also = None;
+    let null = "null";
+    let gives = Gives::Fixed(gives);
     Entry { name, also, takes, optional: 0, repeats: false, gives, builds, does, null }
 }
 

@@ -120,7 +120,8 @@ impl Translation<'_> {
         let at = self.at(expression);
         self.parts += 1;
         if depth > limits::EXPRESSION_DEPTH_MAX || self.parts > limits::EXPRESSION_PARTS_MAX {
-            let (parts, depth) = (limits::EXPRESSION_PARTS_MAX, limits::EXPRESSION_DEPTH_MAX);
+            let parts = limits::EXPRESSION_PARTS_MAX;
+            let depth = limits::EXPRESSION_DEPTH_MAX;
             let message = format!("an expression can have at most {parts} parts, nested at most {depth} deep");
             return Err((at, format!("{message}; split it into several fields or features")));
         }

@@ -40,7 +40,8 @@ proptest! {
         let text = format!("{}{whole}.{fraction}", if negative { "-" } else { "" });
         let nine = format!("{fraction:0<9}").parse::<i128>().unwrap();
         let wide = (i128::from(whole) * 1_000_000_000 + nine) * 10i128.pow(u32::from(scale));
-        let (quotient, rest) = (wide / 1_000_000_000, wide % 1_000_000_000);
+        let quotient = wide / 1_000_000_000;
+        let rest = wide % 1_000_000_000;
         let up = rest > 500_000_000 || (rest == 500_000_000 && quotient % 2 == 1);
         let magnitude = quotient + i128::from(up);
         let want = if negative { -magnitude } else { magnitude };

@@ -89,7 +89,10 @@ impl LargestEntity {
 impl LargestPage {
     fn new(ladder: &LadderPlan, measures: &[Measure], slack: Span) -> Self {
         let has_value = |measure: usize| measures.get(measure).is_some_and(|measure| measure.value.is_some());
-        let (mut cells, mut values, mut texts, mut collected) = (0, 0, 0, 0);
+        let mut cells = 0;
+        let mut values = 0;
+        let mut texts = 0;
+        let mut collected = 0;
         for column in &ladder.columns {
             let value = has_value(column.measure);
             let keeps = if value { column.keeps } else { column.keeps.of_rows() };

@@ -58,8 +58,8 @@ fn each_view_reads_its_own_type() {
 #[test]
 fn values_convert_like_fields_and_text_converts_to_any_type() {
     let read = |kind, written: Written<'_>| Sent::read(&written, kind);
-    let (text, number) =
-        (|text: &'static str| Written::Text(text.into()), |text: &'static str| Written::Number(text.into()));
+    let text = |text: &'static str| Written::Text(text.into());
+    let number = |text: &'static str| Written::Number(text.into());
     let cents = FieldKind::Number(Domain::Decimal(2));
     let noon = Timestamp(1_767_268_800_000_000);
     for (kind, written, want) in [
@@ -94,7 +94,8 @@ fn values_convert_like_fields_and_text_converts_to_any_type() {
 fn error_names_value_row_and_expected_type() {
     let plan = plan();
     let refused = |entities, columns: &[Column<'_>]| values(&plan, &[0], entities, columns).unwrap_err().to_string();
-    let (long, many) = ("x".repeat(REQUEST_TEXT_BYTES_MAX + 1), vec!["x"; REQUEST_VALUES_MAX + 1]);
+    let long = "x".repeat(REQUEST_TEXT_BYTES_MAX + 1);
+    let many = vec!["x"; REQUEST_VALUES_MAX + 1];
     let large = "x".repeat(REQUEST_TEXT_BYTES_MAX);
     for (got, want) in [
         (

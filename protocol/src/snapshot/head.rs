@@ -92,7 +92,8 @@ impl RangeHead {
         let mut positions = Positions::new();
         for _ in 0..input.count()? {
             let partition = PartitionId(input.small()?);
-            let (next, max) = (input.small()?, Timestamp(input.word()?));
+            let next = input.small()?;
+            let max = Timestamp(input.word()?);
             positions.insert(partition, PartitionPosition { next, max, counters: take_counters(input)? });
         }
         let since = match input.small::<u8>()? {

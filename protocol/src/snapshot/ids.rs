@@ -48,7 +48,8 @@ pub(super) fn put_lists(out: &mut Vec<u8>, lists: &[IdList]) {
 pub(super) fn take_lists(input: &mut Bytes<'_>) -> Result<Vec<IdList>, Damaged> {
     let mut lists: Vec<IdList> = Vec::new();
     for _ in 0..input.count()? {
-        let (partition, view) = (PartitionId(input.small()?), ViewId(input.small()?));
+        let partition = PartitionId(input.small()?);
+        let view = ViewId(input.small()?);
         if lists.last().is_some_and(|last| (last.partition, last.view) >= (partition, view)) {
             return Err(Damaged("lists of event ids are not sorted"));
         }

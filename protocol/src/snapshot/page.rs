@@ -35,7 +35,8 @@ impl SnapshotPage {
     }
 
     pub(super) fn take(input: &mut Bytes<'_>) -> Result<Self, Damaged> {
-        let (view, ladder) = (ViewId(input.small()?), input.small()?);
+        let view = ViewId(input.small()?);
+        let ladder = input.small()?;
         let mut part = || {
             let length = input.count()?;
             input.take(length).map(<[u8]>::to_vec)

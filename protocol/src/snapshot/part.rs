@@ -291,10 +291,13 @@ const OUT_OF_ORDER: Damaged = Damaged("pages are not sorted");
 
 fn take_blocks(index: &[u8], end: u64) -> Result<Vec<Block>, Damaged> {
     let mut input = Bytes(index);
-    let (mut at, mut blocks) = (HEADER_BYTES, Vec::<Block>::new());
+    let mut at = HEADER_BYTES;
+    let mut blocks = Vec::<Block>::new();
     for _ in 0..input.count()? {
         let first = KeyHash(u64::from_le_bytes(input.array()?));
-        let (length, raw, pages): (u64, u64, u64) = (input.small()?, input.small()?, input.small()?);
+        let length: u64 = input.small()?;
+        let raw: u64 = input.small()?;
+        let pages: u64 = input.small()?;
         let next = at.checked_add(length).ok_or(Damaged("a block ends after the end of the part"))?;
         let is_ordered = blocks.last().is_none_or(|last| last.first < first);
         if !is_ordered || raw > PAGE_RECORD_BYTES_MAX || pages == 0 {

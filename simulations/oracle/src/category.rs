@@ -31,7 +31,8 @@ impl Categories {
             *count += 1;
         }
         let rest = by_hash.values().skip(limits::CATEGORIES_MAX).map(|(_, count)| count);
-        let (other, rows) = (rest.sum(), items.len() as u64);
+        let other = rest.sum();
+        let rows = items.len() as u64;
         Self { counted: by_hash.into_values().take(limits::CATEGORIES_MAX).collect(), other, rows }
     }
 

@@ -47,7 +47,8 @@ pub(crate) fn variance(decay: Decay, t: Timestamp, rows: &[Weighted], scale: u8)
 
 /// The total weight and the weighted sum.
 fn totals(decay: Decay, t: Timestamp, rows: &[Weighted]) -> (BigUint, BigInt) {
-    let (mut weights, mut weighted) = (BigUint::ZERO, BigInt::ZERO);
+    let mut weights = BigUint::ZERO;
+    let mut weighted = BigInt::ZERO;
     for (ts, number) in rows {
         let left = left(decay, t, *ts);
         weighted += BigInt::from(left.clone()) * *number;

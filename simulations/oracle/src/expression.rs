@@ -123,7 +123,8 @@ fn computed(function: &Function, values: &[Value], types: &[Type], of: Type) -> 
             _ => number::finite(value).map(Value::Float),
         }),
         (Function::Divide, [Value::Number(left), Value::Number(right)]) => {
-            let (left, right) = (number::fraction(*left, types[0])?, number::fraction(*right, types[1])?);
+            let left = number::fraction(*left, types[0])?;
+            let right = number::fraction(*right, types[1])?;
             number::nearest(left.0 * right.1, left.1 * right.0).map(Value::Float)
         }
         _ => exact(function, values, types, of).and_then(|value| i128::try_from(value).ok()).map(Value::Number),
@@ -158,7 +159,8 @@ fn exact(function: &Function, values: &[Value], types: &[Type], of: Type) -> Opt
         (Function::Ceiling, [value]) => -number::floor(&-value, &number::power(types[0].scale()?)),
         (Function::Quotient, [left, right]) if *right != zero => {
             // (left / 10^a) / (right / 10^b) x 10^s
-            let (above, below) = (number::power(types[1].scale()? + of.scale()?), number::power(types[0].scale()?));
+            let above = number::power(types[1].scale()? + of.scale()?);
+            let below = number::power(types[0].scale()?);
             number::half_even(left * above, right * below)
         }
         _ => return None,
@@ -254,7 +256,8 @@ fn calendar(part: Part, name: &str, at: Timestamp) -> Option<i128> {
     let instant = jiff::Timestamp::from_microsecond(at.0).ok()?;
     let offset = i64::from(zone::find(name)?.to_offset(instant).seconds());
     let seconds = at.0.div_euclid(1_000_000) + offset;
-    let (days, second) = (seconds.div_euclid(86_400), seconds.rem_euclid(86_400));
+    let days = seconds.div_euclid(86_400);
+    let second = seconds.rem_euclid(86_400);
     let (year, month, day) = instant::date(days);
     Some(i128::from(match part {
         Part::Hour => second / 3_600,

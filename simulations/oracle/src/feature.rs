@@ -86,7 +86,8 @@ pub(crate) fn answer(question: &Question, mut inputs: Vec<Placed>) -> Reading {
     let inexact_input = inputs.iter().chain(&question.baseline.1).any(is_bad);
     count(&mut inputs, question.window);
     let (value, status) = answered(question, &inputs);
-    let (partial_coverage, rounded) = (question.partial_coverage, question.rounded);
+    let partial_coverage = question.partial_coverage;
+    let rounded = question.rounded;
     Reading { value, status, inexact_input, partial_coverage, rounded }
 }
 
@@ -197,7 +198,8 @@ fn of_rows(question: &Question, rows: &[Placed], items: &[Item]) -> Option<Value
             | Window::Exact { span, .. }
             | Window::Tumbling { span }
             | Window::Complete { span, .. } => {
-                let (count, span) = (BigInt::from(rows.len() * 1_000_000), BigUint::from(span.0.unsigned_abs()));
+                let count = BigInt::from(rows.len() * 1_000_000);
+                let span = BigUint::from(span.0.unsigned_abs());
                 Some(Value::Float(nearest(&count, &span)))
             }
             Window::Lifetime
@@ -212,7 +214,8 @@ fn of_rows(question: &Question, rows: &[Placed], items: &[Item]) -> Option<Value
         }
         Operator::DecayedSum | Operator::DecayedMean | Operator::DecayedVariance | Operator::DecayedStddev => {
             let rows: Vec<decay::Weighted> = rows.iter().map(|(ts, ..)| *ts).zip(numbers).collect();
-            let (decay, t) = (question.window.decay()?, question.end);
+            let decay = question.window.decay()?;
+            let t = question.end;
             match question.operator {
                 Operator::DecayedSum => Some(Value::Float(decay::sum(decay, t, &rows, scale))),
                 Operator::DecayedVariance => decay::variance(decay, t, &rows, scale).map(Value::Float),

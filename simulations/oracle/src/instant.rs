@@ -25,7 +25,8 @@ pub(crate) fn of_text(text: &str) -> Option<Timestamp> {
 
 /// The (year, month, day) that is `days` after 1970-01-01.
 pub(crate) fn date(mut days: i64) -> (i64, i64, i64) {
-    let (mut year, mut month) = (1970, 1);
+    let mut year = 1970;
+    let mut month = 1;
     while days < 0 {
         year -= 1;
         days += days_of_year(year);
@@ -70,7 +71,8 @@ fn usual(text: &[u8]) -> Option<Timestamp> {
     let offset = match rest {
         b"Z" => 0,
         [sign @ (b'+' | b'-'), _, _, b':', _, _] => {
-            let (hours, minutes) = (number(rest, 1, 2)?, number(rest, 4, 2)?);
+            let hours = number(rest, 1, 2)?;
+            let minutes = number(rest, 4, 2)?;
             if hours > 23 || minutes > 59 {
                 return None;
             }

@@ -35,9 +35,11 @@ pub(crate) fn nearest(numerator: &BigInt, denominator: &BigUint) -> f64 {
     // Shift until the quotient has at least two bits more than an f64; the remainder is only a sticky bit.
     let shift = (BITS + 2 + denominator.bits()).saturating_sub(magnitude.bits());
     let shifted = magnitude << shift;
-    let (quotient, rest) = (&shifted / denominator, &shifted % denominator);
+    let quotient = &shifted / denominator;
+    let rest = &shifted % denominator;
     let excess = quotient.bits() - BITS;
-    let (kept, lost) = (&quotient >> excess, &quotient % (BigUint::from(1u8) << excess));
+    let kept = &quotient >> excess;
+    let lost = &quotient % (BigUint::from(1u8) << excess);
     let half = BigUint::from(1u8) << (excess - 1);
     let is_odd = kept.bit(0);
     let up = lost > half || (lost == half && (rest != BigUint::ZERO || is_odd));

@@ -66,14 +66,16 @@ pub(crate) fn begin_exact(
     t: Timestamp,
     rows: impl Iterator<Item = Timestamp>,
 ) -> (Timestamp, bool) {
-    let (begin, rounded) = (t - span, floor(t - span, hop));
+    let begin = t - span;
+    let rounded = floor(t - span, hop);
     let about = rows.filter(|ts| rounded <= *ts && *ts < rounded + hop).count();
     if about > limits::EXACT_ROWS_MAX { (rounded, true) } else { (begin, false) }
 }
 
 /// The largest multiple of `step` that is not after `t`.
 pub(crate) fn floor(t: Timestamp, step: Span) -> Timestamp {
-    let (t, step) = (i128::from(t.0), i128::from(step.0));
+    let t = i128::from(t.0);
+    let step = i128::from(step.0);
     let floored = t.div_euclid(step) * step;
     Timestamp(i64::try_from(floored).unwrap_or(i64::MIN))
 }

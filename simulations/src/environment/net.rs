@@ -196,7 +196,8 @@ mod tests {
     #[test]
     fn cuts_are_one_way_and_rules_count() {
         let mut net = SimNet::new(Random::new(1));
-        let (a, b) = (NodeId(0), NodeId(1));
+        let a = NodeId(0);
+        let b = NodeId(1);
         net.cut(Cut { from: a, to: b });
         assert_eq!(net.route(0, a, b, MessageClass::Frame), (None, None));
         assert!(net.route(0, b, a, MessageClass::Frame).0.is_some());

@@ -17,12 +17,14 @@ impl Invariant for DurableVMonotone {
     fn observe(&mut self, _: Micros, fact: &Fact<'_>) -> Result<(), String> {
         match fact {
             Fact::Manifest { before: Some(before), after } => {
-                let (was, is) = (position::offsets(&before.positions), position::offsets(&after.positions));
+                let was = position::offsets(&before.positions);
+                let is = position::offsets(&after.positions);
                 if !is.covers(&was) {
                     return Err(format!("{} {}: {was:?} -> {is:?}", after.range, after.epoch));
                 }
                 if after.index < before.index {
-                    let (was, is) = (before.index, after.index);
+                    let was = before.index;
+                    let is = after.index;
                     return Err(format!("{} {}: control index {was} -> {is}", after.range, after.epoch));
                 }
                 Ok(())

@@ -13,7 +13,8 @@ impl Invariant for EpochsRiseByOne {
 
     fn observe(&mut self, _: Micros, fact: &Fact<'_>) -> Result<(), String> {
         let Fact::Manifest { before: Some(before), after } = fact else { return Ok(()) };
-        let (from, to) = (before.epoch.0, after.epoch.0);
+        let from = before.epoch.0;
+        let to = after.epoch.0;
         let claimed = after.owner.is_some() && after.owner != before.owner;
         let holds = if claimed { to == from + 1 } else { to == from };
         if holds {

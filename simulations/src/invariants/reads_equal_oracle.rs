@@ -20,7 +20,8 @@ impl Invariant for ReadsEqualOracle {
             return Err(format!("{}: older than the demanded token {at_least:?}", place()));
         }
         if (got.instant, got.edge) != (want.instant, want.edge) {
-            let (want, got) = ((want.instant, want.edge), (got.instant, got.edge));
+            let want = (want.instant, want.edge);
+            let got = (got.instant, got.edge);
             return Err(format!("{}: effective instant: want {want:?} got {got:?}", place()));
         }
         let pairs = want.readings.iter().zip(&got.readings).zip(*features);

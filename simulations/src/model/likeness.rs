@@ -37,7 +37,8 @@ impl Likeness {
 
     /// Equal for equivalent states; other states collide with a probability of 2^-64.
     pub(super) fn digest<'a>(parts: impl Iterator<Item = &'a Self>) -> u128 {
-        let (mut digest, mut names) = (Xxh3::new(), Vec::new());
+        let mut digest = Xxh3::new();
+        let mut names = Vec::new();
         for part in parts {
             digest.update(&part.text.to_le_bytes());
             for name in &part.names {

@@ -17,7 +17,8 @@ pub(super) fn search(size: Size, states_max: usize) -> Report {
         Err(found) => return Report { violation: Some(Violation { found, course: Vec::new() }), ..report },
     };
     let mut seen: BTreeMap<u128, u32> = [(begin.digest(), 0)].into();
-    let (mut ways, mut served): (Ways, _) = (vec![(0, Step::Pass)], vec![begin.is_served]);
+    let mut ways: Ways = vec![(0, Step::Pass)];
+    let mut served = vec![begin.is_served];
     // The fault-free transitions.
     let mut calm: Vec<(u32, u32)> = Vec::new();
     let mut open = VecDeque::from([(0, begin)]);

@@ -34,7 +34,8 @@ impl Store {
     }
 
     fn perform(&mut self, request: &StoreRequest) -> Result<(StoreReply, Option<Mark>), String> {
-        let (before, was_durable) = (self.manifest(), self.durable());
+        let before = self.manifest();
+        let was_durable = self.durable();
         let reply = self.0.perform(Monotonic(0), request);
         let StoreReply::Put { outcome, .. } = &reply else { return Ok((reply, None)) };
         let (Some(before), Some(after)) = (before, self.manifest()) else { return Ok((reply, None)) };

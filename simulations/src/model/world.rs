@@ -59,7 +59,8 @@ impl World {
         match step {
             Step::Pass => {
                 for who in 0..self.processes.len() {
-                    let (is_wished, tick) = (self.is_wished(who), self.size.tick(self.processes[who].node));
+                    let is_wished = self.is_wished(who);
+                    let tick = self.size.tick(self.processes[who].node);
                     self.with(who, |process, store| process.pass(tick, is_wished, store))?;
                 }
             }
@@ -151,7 +152,8 @@ impl World {
 
     /// Placement leaves the range on its node until the owner is considered dead.
     fn is_wished(&self, who: Who) -> bool {
-        let (here, manifest) = (&self.processes[who], self.store.manifest());
+        let here = &self.processes[who];
+        let manifest = self.store.manifest();
         let home = manifest.and_then(|manifest| manifest.owner.or(manifest.released_to));
         home.is_none_or(|life| life.node == here.node || here.accused.contains(&life))
     }

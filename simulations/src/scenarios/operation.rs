@@ -58,7 +58,8 @@ fn hot_key(seed: u64) -> RunPlan {
     (workload.keys, workload.events_per_s, workload.reads_per_s) = (3, 160, 40);
     let mut random = draft.random("moves");
     for range in 0..draft.ranges() {
-        let (at, to) = (random.between(4_000, 30_000) as u32, node(&draft, &mut random));
+        let at = random.between(4_000, 30_000) as u32;
+        let to = node(&draft, &mut random);
         draft.at(at, FaultKind::Move { range, to });
     }
     draft.finish()
@@ -82,7 +83,8 @@ fn live_reshard(seed: u64) -> RunPlan {
 fn drain_storm(seed: u64) -> RunPlan {
     let mut draft = Draft::new("drain_storm", seed);
     let mut random = draft.random("drains");
-    let (mut at, mut leaves) = (4_000, 0);
+    let mut at = 4_000;
+    let mut leaves = 0;
     while at < draft.safety_ms() - 3_000 {
         drain(&mut draft, at, leaves);
         leaves = (leaves + 1) % draft.nodes();
@@ -112,7 +114,8 @@ fn crash_during_handoff(seed: u64) -> RunPlan {
     let mut draft = Draft::new("crash_during_handoff", seed);
     let mut random = draft.random("handoffs");
     for at in (5_000..draft.safety_ms() - 9_000).step_by(9_000) {
-        let (from, range) = (node(&draft, &mut random), random.below(u64::from(draft.ranges())) as u32);
+        let from = node(&draft, &mut random);
+        let range = random.below(u64::from(draft.ranges())) as u32;
         let to = (from + 1) % draft.nodes();
         draft.at(at - 3_000, FaultKind::Move { range, to: from });
         // Delay the transfer so that a node can die during it.
@@ -131,13 +134,15 @@ fn crash_during_handoff(seed: u64) -> RunPlan {
 fn asymmetric_partition(seed: u64) -> RunPlan {
     let mut draft = Draft::new("asymmetric_partition", seed);
     let mut random = draft.random("cuts");
-    let (lone, half) = (node(&draft, &mut random), draft.safety_ms() / 2);
+    let lone = node(&draft, &mut random);
+    let half = draft.safety_ms() / 2;
     let is_deaf = random.chance(500);
     for other in (0..draft.nodes()).filter(|other| *other != lone) {
         let (from, to) = if is_deaf { (other, lone) } else { (lone, other) };
         draft.at(5_000, FaultKind::Cut { from, to, for_ms: half - 6_000 });
     }
-    let (from, to) = (lone, (lone + 1) % draft.nodes());
+    let from = lone;
+    let to = (lone + 1) % draft.nodes();
     let mut at = half;
     while at < draft.safety_ms() - 2_000 {
         let for_ms = random.between(100, 1_200) as u32;
@@ -150,7 +155,8 @@ fn asymmetric_partition(seed: u64) -> RunPlan {
 fn split_brain(seed: u64) -> RunPlan {
     let mut draft = Draft::new("split_brain", seed);
     let mut random = draft.random("halves");
-    let (at, for_ms) = (random.between(5_000, 9_000) as u32, random.between(8_000, 18_000) as u32);
+    let at = random.between(5_000, 9_000) as u32;
+    let for_ms = random.between(8_000, 18_000) as u32;
     let split = random.between(1, i64::from(draft.nodes()) - 1) as u32;
     for one in 0..split {
         for other in split..draft.nodes() {

@@ -280,6 +280,7 @@ fn lines(view: &ViewPlan, key: &[u8], as_of: AsOf, sent: &[Sent], want: &Answer,
 
 fn told(reading: &Reading) -> String {
     let flag = |is_set: bool, name: &'static str| if is_set { name } else { "" };
-    let (inexact, partial) = (flag(reading.inexact_input, "/inexact"), flag(reading.partial_coverage, "/partial"));
+    let inexact = flag(reading.inexact_input, "/inexact");
+    let partial = flag(reading.partial_coverage, "/partial");
     format!("{:?}/{}{inexact}{partial}", reading.value, reading.status.name()).replace(' ', "")
 }

@@ -153,12 +153,14 @@ fn same(behind: usize, wanted: &[Line], got: &[Line]) -> Result<(), GoldenError>
     let shown = |line: Option<&Line>| line.map_or_else(|| "(nothing)".to_owned(), shown);
     let is_stored = |line: Option<&Line>| matches!(line, Some(Line::Snapshot { .. }));
     let differs = |at: usize| {
-        let (wanted, got) = (wanted.get(at), got.get(at));
+        let wanted = wanted.get(at);
+        let got = got.get(at);
         wanted != got && !(is_stored(wanted) && is_stored(got))
     };
     let differing = (0..wanted.len().max(got.len())).find(|at| differs(*at));
     differing.map_or(Ok(()), |at| {
-        let (want, got) = (shown(wanted.get(at)), shown(got.get(at)));
+        let want = shown(wanted.get(at));
+        let got = shown(got.get(at));
         Err(GoldenError::Differs { line: behind + at + 1, want, got })
     })
 }
@@ -197,7 +199,8 @@ fn records() -> Vec<Line> {
         };
         last = Some(payload.clone());
         next[partition] += 1 + u64::from(random.chance(50));
-        let (partition, offset) = (partition as u32, next[partition] - 1);
+        let offset = next[partition] - 1;
+        let partition = partition as u32;
         Line::Record { partition, offset, log_timestamp: clock.0, payload }
     };
     (0..RECORDS).map(record).collect()
@@ -214,7 +217,9 @@ fn payload(random: &mut Random, user: u64, clock: Timestamp) -> Option<String> {
         _ => format!("{}.{:02}", random.between(-5, 400), random.below(100)),
     };
     let kind = ["purchase", "view", "refund", "ignored", "\u{e9}"][random.below(5) as usize];
-    let (device, items, id) = (random.below(2), random.between(-3, 70), random.below(1 << 30));
+    let device = random.below(2);
+    let items = random.between(-3, 70);
+    let id = random.below(1 << 30);
     let vip = ["true", "false", "null"][random.below(3) as usize];
     Some(format!(
         r#"{{"user_id":"u{user}","device":"d{device}","kind":"{kind}","vip":{vip},"amount":{amount},"items":{items},"ts":"{ts}","id":"{id:x}"}}"#

@@ -123,7 +123,9 @@ pub fn partitions(plan: &Plan) -> Vec<PartitionId> {
 /// Generates records with clock jumps, offset gaps and payloads of every shape.
 #[must_use]
 pub fn steps(root: &Random, extent: &Extent, partitions: &[PartitionId]) -> Vec<Step> {
-    let (mut random, mut holes, mut lags) = (root.fork("log"), root.fork("holes"), root.fork("lags"));
+    let mut random = root.fork("log");
+    let mut holes = root.fork("holes");
+    let mut lags = root.fork("lags");
     let mut payloads = Payloads::new(root.fork("payloads"), extent.variety, extent.behind);
     let begin = root.fork("begin").pick(&BEGINS).and_then(|begin| Timestamp::parse(begin).ok());
     let mut clock = begin.unwrap_or(Timestamp(0));

@@ -73,7 +73,8 @@ fn of_fields(text: &str) -> Expression {
 pub fn draw(random: &mut Random, extent: &Extent) -> Vec<Arc<Plan>> {
     let sources: Vec<SourcePlan> = (0..=random.below(2)).map(|at| source(at, extent, random)).collect();
     let mut views: Vec<ViewPlan> = Vec::new();
-    let (user, kind) = (("user", Key::Field(0)), ("kind", Key::Field(2)));
+    let user = ("user", Key::Field(0));
+    let kind = ("kind", Key::Field(2));
     let computed = ("name", Key::Computed(of_fields("lower(user) + coalesce(kind, '')")));
     for (at, keys) in [vec![user.clone()], vec![kind, user], vec![computed]].into_iter().enumerate() {
         views.push(ViewPlan {
@@ -184,7 +185,8 @@ fn add_measures(view: &mut ViewPlan, index: ControlIndex, random: &mut Random) {
         if view.measures.iter().any(|measure| measure.id == id) {
             continue;
         }
-        let (measure, added) = (view.measures.len(), Measure { id, filter, value, rank });
+        let measure = view.measures.len();
+        let added = Measure { id, filter, value, rank };
         for ladder in &mut view.ladders {
             ladder.columns.push(Column { measure, keeps: keeps(&added, random), since: index });
             let decayed = decayed(ladder, &added, random);
@@ -359,8 +361,8 @@ fn derive(view: &mut ViewPlan, random: &mut Random) {
     view.derived.clear();
     let mut names = Names::default();
     view.features.iter().for_each(|feature| names.add(answers(view, feature)));
-    let (count, sent): (u64, Vec<String>) =
-        (random.below(5), view.request.iter().map(|value| format!("request.{}", value.name)).collect());
+    let count: u64 = random.below(5);
+    let sent: Vec<String> = view.request.iter().map(|value| format!("request.{}", value.name)).collect();
     for at in 0..count {
         // Later results get unnamed placeholders, because request values are numbered after all results.
         let behind = names.all.len()..view.features.len() + count as usize;
@@ -384,7 +386,8 @@ fn derive(view: &mut ViewPlan, random: &mut Random) {
 
 /// A number made of one request value.
 fn of_request(value: &RequestValue, random: &mut Random) -> String {
-    let (name, chosen) = (format!("request.{}", value.name), random.below(2));
+    let name = format!("request.{}", value.name);
+    let chosen = random.below(2);
     match (value.kind, chosen) {
         (FieldKind::Number(_), 0) => name,
         (FieldKind::Number(_), _) => format!("bucketize({name}, [-1, 0.5, 100])"),
@@ -565,7 +568,8 @@ fn windows(plan: &LadderPlan, random: &mut Random) -> Vec<(Window, Shift)> {
     for Level { hop, .. } in plan.levels.iter().copied() {
         let hops = |random: &mut Random, most| Span(hop.0 * random.between(1, most));
         let every = hops(random, 3);
-        let (span, ago) = (Span(every.0 * random.between(1, 4)), Span(every.0 * random.between(0, 4)));
+        let span = Span(every.0 * random.between(1, 4));
+        let ago = Span(every.0 * random.between(0, 4));
         let series = (0..3).map(|nth| Window::Complete { span: every, every, ago: Span(every.0 * nth) });
         let drawn = [Window::Tumbling { span: every }, Window::Complete { span, every, ago }];
         for window in drawn.into_iter().chain(series) {
@@ -614,7 +618,8 @@ fn windows(plan: &LadderPlan, random: &mut Random) -> Vec<(Window, Shift)> {
 fn calendar(random: &mut Random) -> Window {
     const PLACES: [&str; 6] =
         ["UTC", "Europe/Berlin", "America/New_York", "Asia/Kolkata", "Asia/Kathmandu", "Pacific/Auckland"];
-    let (place, unit) = (random.pick(&PLACES), random.pick(&Unit::ALL));
+    let place = random.pick(&PLACES);
+    let unit = random.pick(&Unit::ALL);
     let calendar = place.zip(unit).and_then(|(place, unit)| Calendar::new(*unit, place));
     let Some(calendar) = calendar else { unreachable!("every place of the list is there") };
     Window::Calendar { calendar, is_complete: random.chance(500) }

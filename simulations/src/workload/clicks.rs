@@ -54,7 +54,8 @@ impl Clicks {
     pub fn new(even: Even) -> Self {
         let root = Random::new(even.seed);
         let timeline = Timeline::new(even, &root);
-        let (users, items) = (Zipf::new(timeline.keys()), Zipf::new(ITEMS));
+        let users = Zipf::new(timeline.keys());
+        let items = Zipf::new(ITEMS);
         Self { timeline, users, items, who: root.fork("user"), content: root.fork("content") }
     }
 
@@ -78,7 +79,8 @@ impl Clicks {
             let category = CATEGORIES[item as usize % CATEGORIES.len()];
             let cents = 99 + u64::from(item) * 7919 % 20_000;
             let dwell = 200 + self.content.below(60) * self.content.below(1000);
-            let (whole, part) = (cents / 100, cents % 100);
+            let whole = cents / 100;
+            let part = cents % 100;
             let _ = write!(out, r#""item_id":"i{item}","category":"{category}","dwell_ms":{dwell},"#);
             let _ = write!(out, r#""price":{whole}.{part:02}"#);
         }

@@ -52,7 +52,8 @@ impl Sensors {
         hex(&mut out, id);
         out.extend_from_slice(br#"","timestamp":""#);
         instant(&mut out, moment.event);
-        let (degrees, hundredths) = (temperature.div_euclid(100), temperature.rem_euclid(100));
+        let degrees = temperature.div_euclid(100);
+        let hundredths = temperature.rem_euclid(100);
         // Writing to memory cannot fail. Temperatures are never negative, so the split into digits is correct.
         let _ = write!(
             out,

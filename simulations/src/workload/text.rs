@@ -23,7 +23,8 @@ pub(super) fn hex(out: &mut Vec<u8>, value: u64) {
 /// `2026-01-01T12:00:00.000Z`: RFC 3339 with milliseconds, for the years 1970 to 9999.
 pub(super) fn instant(out: &mut Vec<u8>, ts: Timestamp) {
     let millis = ts.0.max(0) as u64 / 1000;
-    let (days, of_day) = (millis / 86_400_000, millis % 86_400_000);
+    let days = millis / 86_400_000;
+    let of_day = millis % 86_400_000;
     let (year, month, day) = date(days);
     number(out, year, 4);
     for (mark, value) in [
@@ -44,7 +45,8 @@ pub(super) fn instant(out: &mut Vec<u8>, ts: Timestamp) {
 /// The civil date of a day since 1970-01-01, by years that begin in March, where the leap day comes last.
 fn date(days: u64) -> (u64, u64, u64) {
     let since_era = days + 719_468; // from 0000-03-01
-    let (cycle, of_cycle) = (since_era / 146_097, since_era % 146_097);
+    let cycle = since_era / 146_097;
+    let of_cycle = since_era % 146_097;
     let year_of_cycle = (of_cycle - of_cycle / 1460 + of_cycle / 36_524 - of_cycle / 146_096) / 365;
     let of_year = of_cycle - (365 * year_of_cycle + year_of_cycle / 4 - year_of_cycle / 100);
     let from_march = (5 * of_year + 2) / 153;

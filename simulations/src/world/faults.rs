@@ -16,7 +16,8 @@ const FORGET_AFTER: Micros = 1_000_000;
 
 impl World<'_, '_> {
     pub(super) fn begin_fault(&mut self, at: usize) {
-        let (now, kind) = (self.heap.now(), &self.plan.faults[at].kind);
+        let now = self.heap.now();
+        let kind = &self.plan.faults[at].kind;
         *self.watch.report.faults.entry(kind.name()).or_default() += 1;
         self.watch.note(now, 0, "fault", at as u64, || format!("{kind:?}"));
         let mut ends = None;
@@ -281,7 +282,8 @@ impl World<'_, '_> {
                 let v = node.token(range).unwrap_or_default();
                 let behind = self.log.partitions().iter().find(|(partition, log)| v.get(**partition) < log.end());
                 if let Some((partition, log)) = behind {
-                    let (at, end) = (v.get(*partition), log.end());
+                    let at = v.get(*partition);
+                    let end = log.end();
                     missing.push(format!("{} {range} stands at {at} of {end} on {partition}", node.me));
                 }
             }

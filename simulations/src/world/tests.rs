@@ -5,8 +5,10 @@ use crate::scenarios;
 fn the_same_seed_gives_the_same_trace() {
     for name in ["steady", "everything"] {
         let plan = (scenarios::find(name).unwrap().expand)(5);
-        let (mut once, mut twice) = (String::new(), String::new());
-        let (first, second) = (super::run(&plan, Some(&mut once)), super::run(&plan, Some(&mut twice)));
+        let mut once = String::new();
+        let mut twice = String::new();
+        let first = super::run(&plan, Some(&mut once));
+        let second = super::run(&plan, Some(&mut twice));
         assert_eq!(first.trace_hash, second.trace_hash);
         assert!(once == twice, "the traces differ although their hashes do not");
         let other = super::run(&(scenarios::find(name).unwrap().expand)(6), None);

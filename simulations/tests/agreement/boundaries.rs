@@ -78,7 +78,8 @@ pub(crate) fn check_all() -> Result<usize, String> {
 fn check(&(zone, at, ending, before, after): &(&str, &str, &[&str], i64, i64)) -> Result<usize, String> {
     let at = Timestamp::parse(at).expect("an instant");
     let plan = compile(&definitions(zone), zone, None, ControlIndex(0)).map_err(|mistakes| mistakes.to_string())?;
-    let (plan, partition) = (Arc::new(plan), PartitionId(0));
+    let plan = Arc::new(plan);
+    let partition = PartitionId(0);
     let mut oracle = Oracle::new();
     oracle.activate(ControlIndex(0), OffsetVector::default(), Arc::clone(&plan));
     let mut product = Product::new(Arc::clone(&plan), &[partition]);

@@ -247,7 +247,9 @@ fn answer(value: &Value) -> &'static str {
 #[test]
 fn compiled_expressions_match_reference() {
     let mut random = Random::new(7);
-    let (mut drawn, mut answers, mut refused) = (BTreeMap::new(), BTreeMap::new(), 0u64);
+    let mut drawn = BTreeMap::new();
+    let mut answers = BTreeMap::new();
+    let mut refused = 0u64;
     for at in 0..EXPRESSIONS {
         let depth = at % 5;
         let text = any(&mut random, depth);
@@ -279,7 +281,8 @@ fn compiled_expressions_match_reference() {
             };
             assert!(same, "expression {at}: {text}\n got {got:?}\nwant {want:?}\nover {values:?} at {event_time}");
             if let Some(filter) = &filter {
-                let (holds, is_true) = (filter.holds(&Row { cells: &cells, event_time }), want == Value::Bool(true));
+                let holds = filter.holds(&Row { cells: &cells, event_time });
+                let is_true = want == Value::Bool(true);
                 assert_eq!(holds, is_true, "filter {at}: {text}\nover {values:?} at {event_time}");
             }
             *answers.entry(answer(&want)).or_insert(0u64) += 1;

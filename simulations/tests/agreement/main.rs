@@ -62,7 +62,9 @@ fn calendars_agree_beside_their_boundaries() {
 #[test]
 fn seed_determines_the_run() {
     let _alone = ALONE.lock();
-    let (first, again, other) = (compare(5, 20_000), compare(5, 20_000), compare(6, 20_000));
+    let first = compare(5, 20_000);
+    let again = compare(5, 20_000);
+    let other = compare(6, 20_000);
     assert_eq!((first.compared, &first.trace_hash), (again.compared, &again.trace_hash));
     assert_ne!(first.trace_hash, other.trace_hash);
     // A case behaves the same alone as within a run.

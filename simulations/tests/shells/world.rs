@@ -84,9 +84,11 @@ pub(crate) struct World {
 }
 
 fn child(number: usize, life: &Life, plan: &Arc<Plan>) -> Child {
-    let (life, plan) = (Arc::clone(life), Arc::clone(plan));
+    let life = Arc::clone(life);
+    let plan = Arc::clone(plan);
     let start = move |supervisor| {
-        let (life, plan) = (Arc::clone(&life), Arc::clone(&plan));
+        let life = Arc::clone(&life);
+        let plan = Arc::clone(&plan);
         let bound = Some(Bound { bytes: MEMORY, store: Box::new(InMemory::default()) });
         let folding = Arc::new(|_: &Rows, fold: &mut dyn FnMut() -> bool| {
             fold();
@@ -214,13 +216,17 @@ impl World {
             };
             for record in records {
                 let payload = record.payload.as_deref();
-                let (offset, log_timestamp, admit) = (record.offset, record.timestamp, record.admit);
+                let offset = record.offset;
+                let log_timestamp = record.timestamp;
+                let admit = record.admit;
                 reading.record(&decode::Record { offset, log_timestamp, admit, payload });
             }
             reading.advance_to(next);
             frames.extend(reading.cut().map(|chunk| chunk.alone(*partition)));
         }
-        let (ranges, mut waited, mut is_gone) = (Arc::new(RangeSet::from_iter([range])), 0, false);
+        let ranges = Arc::new(RangeSet::from_iter([range]));
+        let mut waited = 0;
+        let mut is_gone = false;
         for frame in frames {
             let rows = Arc::new(Rows::new(frame, Arc::clone(&ranges), 1, Monotonic(0)));
             match life.try_apply(&rows) {
@@ -267,7 +273,8 @@ impl World {
         let Some(feed) = self.feeds.get_mut(&range) else { return };
         let Some(walk) = feed.walk.take() else {
             let Some((life, _)) = &feed.fed else { return };
-            let (life, is_delta) = (life.clone(), self.random.chance(700));
+            let life = life.clone();
+            let is_delta = self.random.chance(700);
             let since = feed.stored.as_ref().filter(|_| is_delta).map(|(manifest, _)| manifest.parts_v());
             #[expect(clippy::disallowed_methods, reason = "this is the host: a copy takes as long as there are pages")]
             let walk = tokio::spawn(async move { life.walk(range, since).await });
@@ -276,7 +283,8 @@ impl World {
         };
         let Ok(Ok(Some(walked))) = walk.await else { return };
         let snapshot = walked.into_snapshot();
-        let (head, bytes) = (&snapshot.head, snapshot.encode().expect("it is encoded"));
+        let head = &snapshot.head;
+        let bytes = snapshot.encode().expect("it is encoded");
         // A restarted shard may be behind the stored snapshot; its snapshot is then discarded (PROTOCOLS C3).
         let stored_v = feed.stored.as_ref().map(|(manifest, _)| manifest.parts_v()).unwrap_or_default();
         if !offsets(&head.positions).covers(&stored_v) {

@@ -91,7 +91,8 @@ impl Topic {
 
     #[expect(clippy::disallowed_methods, reason = "real brokers run in real time")]
     fn wait_until(&self, done: impl Fn(usize) -> bool) {
-        let (admin, late) = (admin(), Instant::now() + WAIT);
+        let admin = admin();
+        let late = Instant::now() + WAIT;
         loop {
             let metadata = admin.inner().fetch_metadata(Some(self.0), WAIT).expect("the broker answers");
             let partitions = metadata.topics().iter().flat_map(|topic| topic.partitions());

@@ -80,7 +80,8 @@ impl Layout {
     pub(super) fn new(kept: &[Kept], form: Form) -> Self {
         let of = |what: Keeps| kept.iter().filter(|kept| kept.keeps.has(what)).count();
         let counts = kept.len() + kept.iter().filter(|kept| kept.has_value).count();
-        let (sums, squares) = (of(Keeps::SUM), of(Keeps::SQUARES));
+        let sums = of(Keeps::SUM);
+        let squares = of(Keeps::SQUARES);
         // Section sizes, in layout order.
         let [counts, sums_words, pairs, triples] = match form {
             Form::Narrow => [counts.div_ceil(2), sums, 2 * squares, 0],
@@ -101,7 +102,10 @@ impl Layout {
             Form::Wide => [2, 3],
         };
         let rows = extremes + [Keeps::MIN, Keeps::MAX, Keeps::FIRST, Keeps::LAST].into_iter().map(of).sum::<usize>();
-        let (mut count, mut weight, mut extreme, mut row) = (0, first_weight, extremes, rows);
+        let mut count = 0;
+        let mut weight = first_weight;
+        let mut extreme = extremes;
+        let mut row = rows;
         let mut places = Vec::with_capacity(kept.len());
         let take = |next: &mut usize, step: usize, is_kept: bool| {
             let at = *next;

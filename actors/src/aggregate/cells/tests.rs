@@ -66,7 +66,8 @@ fn one(kept: Kept, (_, number, (ts, position)): &Row, is_of_column: bool) -> One
 fn naive<'r>(kept: Kept, rows: impl Iterator<Item = &'r Row>) -> Accumulator {
     let mut kept_of = Accumulator::default();
     for (_, number, (ts, position)) in rows {
-        let (ts, position) = (*ts, *position);
+        let ts = *ts;
+        let position = *position;
         if kept.has_value && number.is_none() {
             kept_of.bad += 1;
             continue;
@@ -116,7 +117,8 @@ proptest! {
     fn both_forms_match_naive_aggregation(kept in kept(), left in rows(0), right in rows(1)) {
         let shape = CellShape::new(kept.clone());
         let empty = || [Form::Narrow, Form::Wide].map(|form| (form, vec![0; shape.words(form)]));
-        let (mut a, mut b) = (empty(), empty());
+        let mut a = empty();
+        let mut b = empty();
         fill(&shape, &left, &mut a);
         fill(&shape, &right, &mut b);
         for ((form, cells), (_, other)) in a.iter_mut().zip(&b) {
@@ -147,7 +149,8 @@ proptest! {
             };
             // More than one merge chunk.
             let tiles: Vec<Vec<u64>> = std::iter::repeat_n(&tiles, times).flatten().map(tile).collect();
-            let (mut each, mut all) = (vec![0; shape.words(form)], vec![0; shape.words(form)]);
+            let mut each = vec![0; shape.words(form)];
+            let mut all = vec![0; shape.words(form)];
             tiles.iter().for_each(|tile| shape.merge(&mut each, form, tile));
             let words: Vec<u64> = tiles.iter().flat_map(|tile| [&[u64::MAX][..], tile].concat()).collect();
             shape.merge_tiles(&mut all, form, &words);

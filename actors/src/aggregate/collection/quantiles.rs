@@ -75,7 +75,8 @@ impl Quantiles {
         if self.buckets.len() > BUCKETS_MAX {
             // Binary search: the bucket count is monotonic in the precision, and precision 0 always fits (fewer than
             // two buckets per bit).
-            let (mut enough, mut many) = (0, self.precision);
+            let mut enough = 0;
+            let mut many = self.precision;
             while many - enough > 1 {
                 let middle = enough.midpoint(many);
                 if count(&self.buckets, middle) > BUCKETS_MAX { many = middle } else { enough = middle }

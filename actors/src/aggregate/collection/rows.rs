@@ -86,7 +86,8 @@ impl Rows {
             false => self.order_of(row) < order,
         };
         let at = self.rows.partition_point(is_before);
-        let (len, most) = (self.rows.len(), self.most());
+        let len = self.rows.len();
+        let most = self.most();
         if if self.is_first() { at >= most } else { at == 0 && len >= most } {
             return;
         }

@@ -66,7 +66,8 @@ fn scaled(value: f64) -> Big {
 /// Compares `numerator / denominator` with the midpoint of the adjacent floats `low` and `high`.
 fn beside_middle(numerator: u128, denominator: u128, low: f64, high: f64) -> Ordering {
     let twice = Big::of(numerator).double(301);
-    let (low, high) = (scaled(low), scaled(high));
+    let low = scaled(low);
+    let high = scaled(high);
     let sum = add(&low, &high);
     twice.compare(&sum.times(&Big::of(denominator)))
 }
@@ -109,7 +110,8 @@ fn known_means() {
 proptest! {
     #[test]
     fn no_float_is_nearer(numerator in 1u128..1 << 127, denominator in 1u128..1 << 124, down in 0u32..126, lower in 0u32..123) {
-        let (numerator, denominator) = ((numerator >> down).max(1), (denominator >> lower).max(1));
+        let numerator = (numerator >> down).max(1);
+        let denominator = (denominator >> lower).max(1);
         let got = nearest(numerator as i128, denominator);
         prop_assert!(is_nearest_even(numerator, denominator, got), "{numerator} / {denominator} = {got:e}");
         prop_assert_eq!(nearest(-(numerator as i128), denominator), -got);
@@ -125,7 +127,8 @@ proptest! {
 
     #[test]
     fn machine_division_matches_long_division(numerator in 1u128.., denominator in 1u64.., down in 0u32..128, lower in 0u32..64) {
-        let (numerator, denominator) = ((numerator >> down).max(1), (denominator >> lower).max(1));
+        let numerator = (numerator >> down).max(1);
+        let denominator = (denominator >> lower).max(1);
         let bit_by_bit = divide(U256::from(numerator), U256::from(denominator));
         prop_assert_eq!(divide_words(numerator, denominator), bit_by_bit);
         prop_assert_eq!(divide_words(0, denominator).to_bits(), 0);

@@ -41,7 +41,8 @@ fn roundings_by_hand() {
 proptest! {
     #[test]
     fn both_ways_to_a_rounded_quotient_agree(left: i64, right in 1i64.., shift in 0u32..62, to in 0u8..18) {
-        let (left, right) = (i128::from(left), i128::from((right >> shift).max(1)));
+        let left = i128::from(left);
+        let right = i128::from((right >> shift).max(1));
         let whole = Digits { left: 0, right: 0 };
         // The same quotient, with operands that need 256 bits.
         let large = Digits { left: 18, right: 18 };
@@ -52,7 +53,8 @@ proptest! {
     #[test]
     fn wide_division_matches_u128_division(left: u128, right in 1u128.., shift in 0u32..120) {
         let right = (right >> shift).max(1);
-        let (above, below) = (U256::from(left), U256::from(right));
+        let above = U256::from(left);
+        let below = U256::from(right);
         prop_assert_eq!((above / below, above % below), (U256::from(left / right), U256::from(left % right)));
         // Division inverts multiplication.
         prop_assert_eq!((above * below / below, above * below % below), (above, U256::ZERO));

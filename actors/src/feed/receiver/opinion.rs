@@ -47,7 +47,8 @@ impl Receiver {
         }
         let partition = self.partition;
         if opinion.topic != self.topic {
-            let (expected, found) = (self.topic, opinion.topic);
+            let expected = self.topic;
+            let found = opinion.topic;
             self.halt(HaltReason::TopicRecreated { partition, expected, found }, out);
             return;
         }

@@ -42,7 +42,8 @@ impl Sender {
     pub(super) fn place(&mut self, generation: Generation, out: &mut Vec<Effect>) {
         self.close_replay(generation, out);
         let Some(subscription) = self.subscriptions.get_mut(&generation) else { return };
-        let (next, head) = (subscription.cursor.next, self.ring.head().next);
+        let next = subscription.cursor.next;
+        let head = self.ring.head().next;
         subscription.stage = if next > head {
             Stage::Ahead
         } else if next == head || self.ring.rest(&subscription.cursor).is_some() {

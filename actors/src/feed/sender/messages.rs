@@ -52,7 +52,8 @@ impl Sender {
             }
             self.subscriptions.insert(generation, Subscription::new(subscriber, set, position, now));
         }
-        let (partition, included_from) = (self.origin.partition, self.ring.tail());
+        let partition = self.origin.partition;
+        let included_from = self.ring.tail();
         let answer = Included { partition, reader: self.me, generation, included_from };
         out.push(Effect::Included { to: subscriber, answer });
         self.place(generation, out);

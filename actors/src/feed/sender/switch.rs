@@ -68,7 +68,8 @@ impl Sender {
     /// Halts the partition if the topic id has changed.
     pub fn on_topic_change(&mut self, topic: TopicId, out: &mut Vec<Effect>) {
         if topic != self.origin.topic && self.halted.is_none() {
-            let (partition, expected) = (self.origin.partition, self.origin.topic);
+            let partition = self.origin.partition;
+            let expected = self.origin.topic;
             self.halt(HaltReason::TopicRecreated { partition, expected, found: topic }, out);
         }
     }

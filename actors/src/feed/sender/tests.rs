@@ -49,7 +49,8 @@ fn name(counter: u64) -> Generation {
 }
 
 fn subscribe(counter: u64, set: &RangeSet, position: PartitionPosition) -> ToReader {
-    let (subscriber, generation) = (life(1, 1), name(counter));
+    let subscriber = life(1, 1);
+    let generation = name(counter);
     ToReader::Subscribe(Subscribe { partition: PARTITION, subscriber, generation, set: set.clone(), position })
 }
 

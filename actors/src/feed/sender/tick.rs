@@ -30,7 +30,8 @@ impl Sender {
             }
             subscription.sent = now;
             self.statistics.idle_frames += 1;
-            let (next, max) = (subscription.cursor.next, subscription.cursor.max);
+            let next = subscription.cursor.next;
+            let max = subscription.cursor.max;
             let frame = Frame {
                 topic: self.origin.topic,
                 partition: self.origin.partition,

@@ -18,7 +18,8 @@ pub(in crate::feed) fn chunk(from: Offset, to: Offset, max_before: i64, max_afte
     }
     let records = to - from;
     let deltas = PartitionCounters { records, routed: records, ..PartitionCounters::default() };
-    let (max_before, max_after) = (Timestamp(max_before), Timestamp(max_after));
+    let max_before = Timestamp(max_before);
+    let max_after = Timestamp(max_after);
     Chunk { index: ControlIndex(0), from, to, max_before, max_after, deltas, rows }
 }
 

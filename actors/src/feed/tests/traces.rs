@@ -55,7 +55,8 @@ fn arrive(world: &mut World, letters: Vec<Letter>) {
 #[test]
 fn a1_frame_for_an_earlier_incarnation_is_dropped() {
     let mut world = world();
-    let (old, new) = (quarters([0]), quarters([1]));
+    let old = quarters([0]);
+    let new = quarters([1]);
     follow(&mut world, 1, &old);
     quiesce(&mut world);
     world.read(0, 10);
@@ -164,7 +165,8 @@ fn a5_restarted_reader_starts_from_a_full_position() {
 #[test]
 fn a6_reader_does_not_filter_by_placement() {
     let mut world = world();
-    let (stays, moves) = (quarters([0]), quarters([1]));
+    let stays = quarters([0]);
+    let moves = quarters([1]);
     follow(&mut world, 0, &quarters([0, 1]));
     #[cfg(feature = "plants")]
     {

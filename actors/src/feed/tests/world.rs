@@ -189,7 +189,8 @@ impl World {
     /// A node reads the control log.
     pub(super) fn learn(&mut self, number: usize) {
         let node = &mut self.nodes[number];
-        let (mut to_sender, mut to_receiver) = (Vec::new(), Vec::new());
+        let mut to_sender = Vec::new();
+        let mut to_receiver = Vec::new();
         for (at, index) in self.truth.0.iter().zip(1..).skip(node.known.0.len()) {
             node.known.0.push(*at);
             node.sender.activate(self.now, ControlIndex(index), *at, &mut to_sender);
@@ -231,7 +232,8 @@ impl World {
     pub(super) fn tick(&mut self, span: Span) {
         self.now = self.now + span;
         for number in 0..self.nodes.len() {
-            let (mut to_sender, mut to_receiver) = (Vec::new(), Vec::new());
+            let mut to_sender = Vec::new();
+            let mut to_receiver = Vec::new();
             self.nodes[number].sender.on_tick(self.now, &mut to_sender);
             self.nodes[number].receiver.on_tick(self.now, &mut to_receiver);
             self.send(number, to_sender);

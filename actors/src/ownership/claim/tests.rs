@@ -13,13 +13,15 @@ fn range() -> RangeId {
 }
 
 fn claimant() -> Claimant {
-    let (nonce, v0) = (Nonce(1), v(&[(0, 5)]));
+    let nonce = Nonce(1);
+    let v0 = v(&[(0, 5)]);
     Claimant { me: life(1, 1), nonce, released: None, v0, index: ControlIndex(2) }
 }
 
 fn manifest(epoch: u64, owner: Option<Incarnation>, released_to: Option<Incarnation>) -> Manifest {
     let positions = [(PartitionId(0), PartitionPosition::start(70))].into();
-    let (epoch, index) = (Epoch(epoch), ControlIndex(1));
+    let epoch = Epoch(epoch);
+    let index = ControlIndex(1);
     Manifest { range: range(), epoch, owner, released_to, positions, index, parts: Vec::new(), nonce: Nonce(9) }
 }
 
@@ -93,7 +95,8 @@ fn c6_claim_merges_positions_from_the_fenced_lease() {
 
 #[test]
 fn claim_requires_a_free_released_or_fenced_range() {
-    let (me, other) = (life(1, 1), life(2, 1));
+    let me = life(1, 1);
+    let other = life(2, 1);
     let reclaimer = Claimant { released: Some(Epoch(6)), ..claimant() };
     for (claimant, owner, released_to, cleared, may) in [
         (claimant(), Some(other), None, vec![], false),

@@ -49,7 +49,8 @@ fn uploaded(commit: &mut Commit) -> StoreRequest {
 fn part_is_uploaded_before_the_conditional_manifest_write() {
     let mut commit = begin(Change::State(snapshot(&[(0, 90), (1, 20)]))).unwrap();
     let part = at(&mut commit, ms(0), true).remove(0);
-    let (name, body_bytes) = (Key::part_name(Nonce(0xAB)), Arc::from(&b"pages"[..]));
+    let name = Key::part_name(Nonce(0xAB));
+    let body_bytes = Arc::from(&b"pages"[..]);
     let want = StoreRequest::Put {
         id: part.id(),
         key: Key::Part(RangeId::split_evenly(4)[1], name.clone()),

@@ -162,7 +162,8 @@ impl Coordinator {
                 Verdict::Lost { .. } => Some(Phase::Concluded(Conclusion::Superseded)),
             },
             Phase::Listing { leases, since } => {
-                let (since, leases) = (*since, leases.done()?.clone());
+                let since = *since;
+                let leases = leases.done()?.clone();
                 self.listed(since, &leases, out)
             }
             Phase::Collecting { .. } if self.expected.iter().all(|life| self.reports.contains_key(life)) => {

@@ -34,7 +34,8 @@ impl Script {
     }
 
     fn serve(&mut self, effects: Vec<Effect>) -> Vec<Effect> {
-        let (steward, now) = (&mut self.steward, self.now);
+        let steward = &mut self.steward;
+        let now = self.now;
         self.shelf.serve(effects, |reply, out| out.extend(steward.reply(now, reply)))
     }
 
@@ -91,7 +92,8 @@ fn idle_ranges_advance_to_their_common_positions() {
     assert_eq!(script.stand(&[(0, &[(0, 20), (1, 9)]), (2, &[(0, 21), (1, 8)])]), Ok(()));
     assert_eq!(script.stand(&[]), Err(StandError::Undecided));
     assert_eq!(script.recorded(), [0, 2]);
-    let (begin, moved) = (v(&[(0, 5), (1, 5)]), v(&[(0, 20), (1, 8)]));
+    let begin = v(&[(0, 5), (1, 5)]);
+    let moved = v(&[(0, 20), (1, 8)]);
     assert_eq!(script.stored(), [moved.clone(), begin.clone(), moved.clone(), begin.clone()]);
     // A range that is still being rebuilt is skipped, and earlier entries of the record are preserved.
     assert_eq!(script.stand(&[(0, &[(0, 30), (1, 30)]), (1, &[(0, 6), (1, 6)])]), Ok(()));
@@ -109,8 +111,10 @@ fn idle_ranges_do_not_advance_without_a_lease() {
 #[test]
 fn due_effects_survive_a_refused_input() {
     let mut script = Script::owning();
-    let (range, now) = (script.steward.ranges()[0], script.now + Span::seconds(1));
-    let (positions, part) = (Positions::new(), [][..].into());
+    let range = script.steward.ranges()[0];
+    let now = script.now + Span::seconds(1);
+    let positions = Positions::new();
+    let part = [][..].into();
     let snapshot = Snapshot { positions, index: ControlIndex(0), since: None, part };
     [Progress::Reader, Progress::Fold, Progress::Disk].into_iter().for_each(|what| script.steward.progressed(what));
     assert!(matches!(script.steward.commit(now, range, snapshot), Err(CommitError::Behind { .. })));

@@ -71,7 +71,8 @@ impl Steward {
         range: RangeId,
         act: impl FnOnce(&mut Tenure, Circumstances) -> T,
     ) -> Option<T> {
-        let (leased, index) = (self.is_leased(now), self.index());
+        let leased = self.is_leased(now);
+        let index = self.index();
         let all = self.tenures.len();
         let tenure = self.tenures.get_mut(range.index()).filter(|_| all == 1 << range.bits)?;
         Some(act(tenure, Circumstances { now, leased, cleared: &self.cleared, v0: &self.v0, index }))
@@ -127,7 +128,8 @@ impl Steward {
     pub(super) fn route(&mut self, now: Monotonic, reply: &StoreReply, out: &mut Vec<Effect>) {
         let lane = reply.id().lane;
         if (RANGE_LANES..LANES).contains(&lane) {
-            let (leased, index) = (self.is_leased(now), self.index());
+            let leased = self.is_leased(now);
+            let index = self.index();
             let with = Circumstances { now, leased, cleared: &self.cleared, v0: &self.v0, index };
             if let Some(tenure) = self.tenures.get_mut((lane - RANGE_LANES) as usize) {
                 tenure.reply(with, reply, out);
@@ -203,7 +205,8 @@ impl Steward {
         if let Some(leases) = births {
             self.births = None;
             let birth = Birth::choose(self.node, &leases, out);
-            let (requests, nonces) = (self.lane(), self.fork());
+            let requests = self.lane();
+            let nonces = self.fork();
             self.predecessors = birth.predecessors;
             self.lease = Some(match birth.adopt {
                 Some((lease, etag)) => LeaseHolder::adopt(lease, etag, requests, nonces),
@@ -232,7 +235,8 @@ impl Steward {
     fn read_control(&mut self, out: &mut Vec<Effect>) {
         let Some(me) = self.incarnation() else { return };
         out.push(Effect::Leased(me));
-        let (index, nonce) = (ControlIndex(0), self.nonces.next_nonce());
+        let index = ControlIndex(0);
+        let nonce = self.nonces.next_nonce();
         let genesis = self.genesis.take().map(|change| ControlEntry { index, change, coordinator: me, nonce });
         self.participant = Some(Participant::new(me, self.lane(), genesis));
     }
@@ -243,7 +247,8 @@ impl Steward {
         let (Some((ranges, v0)), Some(me), true) = (grid, self.incarnation(), self.tenures.is_empty()) else { return };
         self.v0 = v0;
         for (range, index) in RangeId::split_evenly(ranges).into_iter().zip(RANGE_LANES..LANES) {
-            let (requests, nonces) = (Requests::new(self.life, index), self.fork());
+            let requests = Requests::new(self.life, index);
+            let nonces = self.fork();
             self.tenures.push(Tenure::new(range, me, requests, nonces));
         }
     }
@@ -293,12 +298,14 @@ impl Steward {
             return;
         };
         let entry = ControlEntry { index, change: proposed.change, coordinator, nonce: self.nonces.next_nonce() };
-        let (ranges, overridden) = (self.ranges(), proposed.overridden);
+        let ranges = self.ranges();
+        let overridden = proposed.overridden;
         self.coordinator = Some(Coordinator::new(Proposal { entry, active, ranges, overridden }, self.lane()));
     }
 
     fn tend(&mut self, now: Monotonic, out: &mut Vec<Effect>) {
-        let (leased, index) = (self.is_leased(now), self.index());
+        let leased = self.is_leased(now);
+        let index = self.index();
         let with = Circumstances { now, leased, cleared: &self.cleared, v0: &self.v0, index };
         self.tenures.iter_mut().for_each(|tenure| tenure.advance(with, out));
         let Some(me) = self.incarnation() else { return };

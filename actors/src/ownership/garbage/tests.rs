@@ -70,7 +70,9 @@ proptest! {
         let named = parts.iter().enumerate().filter(|(_, part)| part.3).map(|(number, _)| name(number));
         let held = Held(owned.clone(), named.collect());
         let mut collector = Collector::new(at(90), life(1, 1), PACE, Requests::new(1, 1));
-        let (mut now, mut refusals, mut removed) = (at(100), refusals.into_iter(), 0);
+        let mut now = at(100);
+        let mut refusals = refusals.into_iter();
+        let mut removed = 0;
         for _ in 0..400 {
             let mut out = Vec::new();
             collector.advance(now, &held, &mut out);
@@ -106,8 +108,10 @@ proptest! {
 /// The write is undecided while parts are listed, lands after the manifest was read, and is decided before garbage is chosen.
 #[test]
 fn a_write_that_lands_after_the_manifest_was_read_keeps_its_part() {
-    let (range, name) = (RangeId::split_evenly(4)[0], format!("{:016x}", 1));
-    let (part, key) = (Key::Part(range, name.clone()), Key::Manifest(range));
+    let range = RangeId::split_evenly(4)[0];
+    let name = format!("{:016x}", 1);
+    let part = Key::Part(range, name.clone());
+    let key = Key::Manifest(range);
     let mut objects = Objects::default();
     objects.put(at(0), &part, Arc::from(&b"x"[..]), &PutCondition::Absent);
     objects.put(at(0), &key, bytes(&manifest(range, 1, &[])), &PutCondition::Absent);

@@ -101,7 +101,8 @@ fn record_is_written_with_the_next_renewal_and_the_release() {
 
 #[test]
 fn oversized_record_is_refused() {
-    let (mut holder, large) = (held(), NODE_RECORD_BYTES_MAX as u32 / 8);
+    let mut holder = held();
+    let large = NODE_RECORD_BYTES_MAX as u32 / 8;
     let positions = (0..large).map(|partition| (PartitionId(partition), PartitionPosition::start(1))).collect();
     let mut record = NodeRecord::default();
     record.add(&positions, []);

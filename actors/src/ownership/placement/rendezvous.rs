@@ -168,7 +168,8 @@ impl<'c> Shares<'c> {
 
 /// The owner, then the best nodes of other zones, then the best of the rest. Absent nodes keep their slots.
 fn copies_of(candidates: &[&Candidate], order: &[usize], owner: usize, copies: usize) -> Vec<usize> {
-    let (mut taken, mut zones) = (vec![owner], BTreeSet::from([&candidates[owner].zone]));
+    let mut taken = vec![owner];
+    let mut zones = BTreeSet::from([&candidates[owner].zone]);
     for is_choosy in [true, false] {
         for at in order {
             let is_new = zones.insert(&candidates[*at].zone);

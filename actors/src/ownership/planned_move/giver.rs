@@ -105,7 +105,8 @@ impl Giver {
 
     /// Resends the message of the current phase when due.
     pub fn remind(&mut self, now: Monotonic, out: &mut Vec<Effect>) {
-        let (range, epoch) = (self.range, self.epoch);
+        let range = self.range;
+        let epoch = self.epoch;
         let message = match self.phase {
             GiverPhase::Preparing => Message::Prepare { range, epoch },
             GiverPhase::Released => Message::Released { range, epoch },

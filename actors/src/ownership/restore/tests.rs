@@ -54,7 +54,8 @@ fn missing_part_retries_with_the_newer_manifest() {
 
 #[test]
 fn restored_positions_include_the_owners_record() {
-    let (range, owner) = (manifest("x").range, life(2, 1));
+    let range = manifest("x").range;
+    let owner = life(2, 1);
     let mut shelf = Shelf::default();
     shelf.write(Key::Part(range, "x".to_owned()), Arc::from(&b"x"[..]));
     let old = Manifest { owner: Some(owner), ..manifest("x") };

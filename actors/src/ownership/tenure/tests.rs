@@ -32,13 +32,16 @@ struct Script {
 impl Script {
     fn new() -> Self {
         let tenure = Tenure::new(range(), me(), Requests::new(1, 1), Nonces::new(1));
-        let (v0, cleared) = (v(&[(0, 5)]), Cleared::new());
+        let v0 = v(&[(0, 5)]);
+        let cleared = Cleared::new();
         Self { tenure, shelf: Shelf::default(), now: ms(0), leased: true, v0, cleared }
     }
 
     /// Calls the state machine without serving its store requests.
     fn act<T>(&mut self, act: impl FnOnce(&mut Tenure, Circumstances, &mut Vec<Effect>) -> T) -> (T, Vec<Effect>) {
-        let (now, leased, index) = (self.now, self.leased, ControlIndex(0));
+        let now = self.now;
+        let leased = self.leased;
+        let index = ControlIndex(0);
         let with = Circumstances { now, leased, cleared: &self.cleared, v0: &self.v0, index };
         let mut out = Vec::new();
         (act(&mut self.tenure, with, &mut out), out)
@@ -213,7 +216,8 @@ fn c4_the_record_waits_for_the_manifest_and_the_manifest_repeats_the_record() {
     let (behind, _) = script.act(|tenure, with, out| tenure.commit(with, snapshot(39), out));
     assert!(matches!(behind, Err(CommitError::Behind { want: 40, .. })), "{behind:?}");
     let mut out = Vec::new();
-    let (cleared, v0) = (Cleared::new(), v(&[]));
+    let cleared = Cleared::new();
+    let v0 = v(&[]);
     let with = Circumstances { now: ms(1), leased: true, cleared: &cleared, v0: &v0, index: ControlIndex(1) };
     script.tenure.advance(with, &mut out);
     assert_eq!(body::<Manifest>(&request(&out)).positions, snapshot(40).positions);

@@ -178,7 +178,8 @@ proptest! {
         let levels = (0..levels).map(|at| Level { hop: Span::seconds(1 << at), span: Span::seconds(8 << at) }).collect();
         let ladder = LadderPlan { levels, lifetime, exact, columns };
         let plan = plan(0, source(Span::seconds(300), Span::seconds(300)), vec![view(vec![ladder], &[vec![]], measures)]);
-        let (source, view) = (&plan.sources[0], &plan.views[0]);
+        let source = &plan.sources[0];
+        let view = &plan.views[0];
 
         let shape = Shape::new(source, view, 0);
         let wide = shape.cells.words(Form::Wide);

@@ -257,7 +257,8 @@ fn nothing(plan: &Plan, feature: &Feature, status: Status) -> Reading {
 }
 
 fn look(feature: &Feature, end: Timestamp, times: &[Timestamp]) -> Value {
-    let (first, last) = (times.iter().min(), times.iter().max());
+    let first = times.iter().min();
+    let last = times.iter().max();
     let seconds = |micros: i64| Value::Decimal { unscaled: i128::from(micros), scale: 6 };
     let mean = |micros: i64, of: usize| Value::Float(ratio::nearest(micros.into(), of as u128 * 1_000_000));
     match (feature.operator, first.zip(last)) {
@@ -321,7 +322,8 @@ fn collected(
         let word = text.as_deref().map_or(number, text_word);
         collection.add(&Item { ts: event.ts, position, word, text: text.as_deref() });
     }
-    let (operator, decay) = (feature.operator, feature.operator.decay(feature.window));
+    let operator = feature.operator;
+    let decay = feature.operator.decay(feature.window);
     let plain = Answer { operator, items, span: None, decay, default: None, partial_coverage: false };
     let counted = Accumulator { n: rows.len() as u64, ..Accumulator::default() };
     match baseline {
@@ -339,7 +341,8 @@ fn compute(operator: Operator, items: Items, numbers: &[i128]) -> Value {
         Items::Truths => Value::Bool(unscaled != 0),
         Items::Texts => unreachable!("texts are collected"),
     };
-    let (sum, n) = (numbers.iter().sum::<i128>(), numbers.len() as u64);
+    let sum = numbers.iter().sum::<i128>();
+    let n = numbers.len() as u64;
     // Rounding is tested separately against big integers; this checks only the operands.
     let variance = |divisor| {
         let squares = numbers.iter().map(|number| Squares::of(*number as i64)).fold(Squares::default(), Squares::plus);

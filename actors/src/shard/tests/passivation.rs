@@ -86,7 +86,8 @@ impl Pair {
         match act {
             Act::Passivate { bytes } => prop_assert!(self.bounded.passivate(bytes).unwrap()),
             Act::Read { key } => {
-                let (key, as_of) = (key_bytes(key), AsOf::Now { clock: Timestamp(0) });
+                let key = key_bytes(key);
+                let as_of = AsOf::Now { clock: Timestamp(0) };
                 let reading = self.bounded.with(once(KeyHash::of(&key))).unwrap().read(0, &key, as_of);
                 prop_assert_eq!(reading, self.through.read(0, &key, as_of));
             }
@@ -208,7 +209,8 @@ fn eviction_frees_memory_and_expired_records_are_dropped() {
     let mut pair = Pair::new(&plan, 1, 0);
     pair.apply(&log.frame(&plan, 0, 0, 5));
     pair.apply(&log.frame(&plan, 1, 0, 2));
-    let (keys, bytes) = (pair.through.entities(), pair.through.bytes());
+    let keys = pair.through.entities();
+    let bytes = pair.through.bytes();
     pair.bounded.settle().unwrap();
     let shard = pair.bounded.shard();
     assert_eq!((shard.entities(), shard.passivated()), (keys, 2));

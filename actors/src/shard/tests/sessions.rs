@@ -54,7 +54,8 @@ fn events(times: &[i64]) -> Vec<Event> {
 
 /// Applies the events and returns (count, ticks since the first event) of the open and the last closed session.
 fn read(times: &[i64], at: i64) -> [Option<(i128, i128)>; 2] {
-    let (plan, list) = (sessions(), events(times));
+    let plan = sessions();
+    let list = events(times);
     let log = Log::new(&list);
     let (mut shard, ranges) = shard(&plan, 4);
     for offset in 0..list.len() as u64 {

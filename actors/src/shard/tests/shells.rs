@@ -47,9 +47,11 @@ struct World {
 }
 
 fn child(plan: &Arc<Plan>, slot: &Slot) -> Child {
-    let (plan, slot) = (Arc::clone(plan), Arc::clone(slot));
+    let plan = Arc::clone(plan);
+    let slot = Arc::clone(slot);
     let start = move |supervisor| {
-        let (plan, slot) = (Arc::clone(&plan), Arc::clone(&slot));
+        let plan = Arc::clone(&plan);
+        let slot = Arc::clone(&slot);
         let started = async move {
             let arguments = ShardArguments {
                 plan,
@@ -82,7 +84,8 @@ impl World {
     async fn feed_life(&self, shard: usize, handle: &ShardHandle, pauses: &[u8]) -> Result<(), Gone> {
         for range in self.ranges_of(shard) {
             let history = Arc::new(History::new(Arc::clone(&self.plan)));
-            let (range, positions) = (*range, start());
+            let range = *range;
+            let positions = start();
             handle.install(Installed { range, manifest: None, parts: Vec::new(), history, positions }).await?.unwrap();
         }
         let ranges: Arc<RangeSet> = Arc::new(self.ranges.iter().copied().collect());
@@ -110,7 +113,8 @@ impl World {
     }
 
     async fn read(&self, number: u8) {
-        let (key, as_of) = (key_bytes(number % 3), AsOf::Now { clock: Timestamp(i64::from(number) * SECOND) });
+        let key = key_bytes(number % 3);
+        let as_of = AsOf::Now { clock: Timestamp(i64::from(number) * SECOND) };
         let home = self.ranges.iter().position(|range| range.contains(KeyHash::of(&key))).unwrap() / RANGES;
         let item = Item { slot: 0, selection: 0, key: key.clone().into(), as_of, row: 0 };
         let read = Read {
@@ -121,7 +125,8 @@ impl World {
             at_least: Arc::default(),
         };
         if let Ok([(_, Outcome::Reading(reading, token))]) = self.handle(home).read(read).await.as_deref() {
-            let (reading, token) = (reading.clone(), (**token).clone());
+            let reading = reading.clone();
+            let token = (**token).clone();
             self.told.lock().push(Told::Reading { key, as_of, reading, token });
         }
     }
@@ -184,7 +189,8 @@ proptest! {
         (one, other) in (acts(), acts()),
     ) {
         let log = Log::new(&list);
-        let (cuts, ranges) = (schedule.cuts(&log), RangeId::split_evenly(2 * RANGES as u32));
+        let cuts = schedule.cuts(&log);
+        let ranges = RangeId::split_evenly(2 * RANGES as u32);
         let world = World { plan, log, cuts, ranges, slots: Default::default(), told: Mutex::default(), kills: AtomicU32::new(0) };
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
         runtime.block_on(run(&world, &pauses, [&one, &other]));

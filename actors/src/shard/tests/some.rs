@@ -38,8 +38,8 @@ fn groups() -> Arc<Plan> {
         (1, Operator::Count, rolling(10, 1), Shift::Current),
     ];
     let feature = |(ladder, operator, window, shift): (usize, Operator, Window, Shift)| {
-        let (name, column) =
-            (format!("{ladder} {operator:?} {window:?} {shift:?}"), usize::from(operator != Operator::Count));
+        let name = format!("{ladder} {operator:?} {window:?} {shift:?}");
+        let column = usize::from(operator != Operator::Count);
         Feature { name, operator, ladder, column, window, shift, default: None }
     };
     view.features = features.map(feature).into();
@@ -56,7 +56,8 @@ proptest! {
     fn every_selection_matches_the_full_read(
         list in events(), schedule in schedules(), pick: prop::sample::Index, after in 0i64..3,
     ) {
-        let (log, plan) = (Log::new(&list), groups());
+        let log = Log::new(&list);
+        let plan = groups();
         let (mut shard, ranges) = shard(&plan, 4);
         prop_assert!(shard.layout.shapes.iter().map(|shape| shape.groups.len()).sum::<usize>() >= 8);
         for (partition, from, to) in schedule.cuts(&log) {
@@ -64,7 +65,8 @@ proptest! {
         }
         let event = &list[pick.index(list.len())];
         let newest = list.iter().map(|event| event.ts).max().unwrap_or(Timestamp(0));
-        let (own, other) = (key_bytes(event.key.unwrap_or(0)), key_bytes(1 - event.key.unwrap_or(0).min(1)));
+        let own = key_bytes(event.key.unwrap_or(0));
+        let other = key_bytes(1 - event.key.unwrap_or(0).min(1));
         for at in [event.ts + Span(after), newest + Span(after), newest - seconds(10)] {
             let whole = shard.read(0, &own, AsOf::At(at)).unwrap();
             let results = plan.views[0].results().count();

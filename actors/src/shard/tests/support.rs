@@ -285,7 +285,8 @@ pub(super) fn plans() -> impl Strategy<Value = Arc<Plan>> {
     let half_life = prop::option::weighted(0.5, 1i64..4);
     let ladder = (0usize..3, 0i64..4, coarser, any::<[bool; 3]>(), (calendars(), half_life));
     (prop::collection::vec(ladder, 1..3), 0i64..20, 0i64..20).prop_map(|(ladders, slack, skew)| {
-        let (mut windows, mut calendars) = (Vec::new(), Vec::new());
+        let mut windows = Vec::new();
+        let mut calendars = Vec::new();
         let plans = ladders.into_iter().enumerate().map(
             |(index, (finest, span, coarser, [lifetime, narrower, exact], (calendar, half_life)))| {
                 let hop = [SECOND / 2, SECOND, 5 * SECOND][finest];
@@ -363,8 +364,8 @@ pub(super) fn events() -> impl Strategy<Value = Vec<Event>> {
             let offset = offsets[at];
             offsets[at] += gap;
             let taken = u64::from(bits) | u64::from(bits.rotate_left(3)) << 2 & 0b110000;
-            let (present, bad) =
-                (1 | taken & 0b111110, u64::from(bits >> 4 & bits & 0b1100) | taken & taken >> 1 & 0b10000);
+            let present = 1 | taken & 0b111110;
+            let bad = u64::from(bits >> 4 & bits & 0b1100) | taken & taken >> 1 & 0b10000;
             let bad = bad & present;
             // Some times are whole seconds, to hit window edges.
             let ts = clocks[at] - back;
@@ -470,7 +471,10 @@ fn duplicates(events: &[Event]) -> Vec<(u32, Offset)> {
 
 /// A plan's measure is the event's measure `id - 100`, wherever the plan lists it.
 fn push(rows: &mut RowBatch, view: usize, plan: &ViewPlan, event: &Event, key: u8) {
-    let (mut present, mut bad, mut numbers, mut texts) = (0, 0, Vec::new(), TextBuffer::default());
+    let mut present = 0;
+    let mut bad = 0;
+    let mut numbers = Vec::new();
+    let mut texts = TextBuffer::default();
     for (at, measure) in plan.measures.iter().enumerate() {
         let original = measure.id.0 - 100;
         let takes = event.present >> original & 1;

@@ -145,13 +145,16 @@ proptest! {
 
 /// Events of one key: partition, time since the one before, and how far it is behind.
 fn crowd(steps: &[(u32, i64, i64)]) -> Vec<Event> {
-    let (mut clock, mut offsets) = (0, [0u64; 3]);
+    let mut clock = 0;
+    let mut offsets = [0u64; 3];
     let event = |(partition, step, back): &(u32, i64, i64)| {
         clock += step;
         let offset = &mut offsets[*partition as usize];
         *offset += 1;
-        let (numbers, ts) = ([0, 0, clock % 97, clock, clock % 80, clock % 2], Timestamp(clock - back));
-        let (partition, offset) = (*partition, *offset - 1);
+        let numbers = [0, 0, clock % 97, clock, clock % 80, clock % 2];
+        let ts = Timestamp(clock - back);
+        let partition = *partition;
+        let offset = *offset - 1;
         Event { partition, offset, ts, key: Some(0), present: 0b111111, bad: 0, numbers, id: None }
     };
     steps.iter().map(event).collect()

@@ -54,7 +54,9 @@ fn only_known_zones_have_inexact_boundaries() {
     const ROUNDED: [&str; 2] = ["Africa/Monrovia", "Pacific/Kiritimati"];
     const LONGER: [&str; 1] = ["Antarctica/Vostok"];
     let [since, until] = [0, 1_798_761_600].map(|second| Instant::from_second(second).unwrap());
-    let (mut boundaries, mut rounded, mut longer) = (0, Vec::new(), Vec::new());
+    let mut boundaries = 0;
+    let mut rounded = Vec::new();
+    let mut longer = Vec::new();
     for name in zone::names() {
         for (unit, lengths) in [(Unit::Day, &[24][..]), (Unit::Week, &[7 * 24]), (Unit::Month, &[28 * 24, 31 * 24])] {
             let units = Units::new(Calendar::new(unit, &name).unwrap());

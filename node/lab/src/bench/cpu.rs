@@ -38,7 +38,8 @@ impl Machine {
     pub fn stolen_percent(self) -> f64 {
         let now = Self::now().0;
         let mut passed = now.iter().zip(self.0).map(|(now, then)| now.saturating_sub(then));
-        let (all, stolen) = (passed.clone().sum::<u64>(), passed.next_back().unwrap_or(0));
+        let all = passed.clone().sum::<u64>();
+        let stolen = passed.next_back().unwrap_or(0);
         super::round(stolen as f64 * 100.0 / all.max(1) as f64, 1)
     }
 }

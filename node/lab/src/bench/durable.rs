@@ -122,7 +122,9 @@ async fn log(folder: &Folder, events: u64, users: u32) -> anyhow::Result<Embedde
 async fn ingest(plan: &Plan) -> anyhow::Result<Value> {
     let folder = Folder::open(None)?;
     let log = log(&folder, plan.events, super::traffic::cases::USERS).await?;
-    let (mut with, mut without, mut parts) = (Vec::new(), Vec::new(), 0);
+    let mut with = Vec::new();
+    let mut without = Vec::new();
+    let mut parts = 0;
     for round in 0..plan.rounds {
         for (name, interval, used) in [("off", NEVER, &mut without), ("on", plan.interval, &mut with)] {
             let meter = Meter::start();
@@ -174,12 +176,16 @@ impl Large {
         server.set_serving().await;
         let readers = Arc::new(Readers::connect(server.address()).await?);
         let load = Load::start(Arc::new(log.clone()), f64::from(plan.rate), plan.entities)?;
-        let (mut quiet, mut during, mut minute) = (Vec::new(), Vec::new(), Amount::default());
+        let mut quiet = Vec::new();
+        let mut during = Vec::new();
+        let mut minute = Amount::default();
         for _ in 0..plan.rounds {
             for (interval, percentiles) in [(NEVER, &mut quiet), (plan.interval, &mut during)] {
                 node.snapshots.set_interval(interval);
                 let before = node.objects.used().total;
-                let (readers, lasts, runtime) = (Arc::clone(&readers), plan.lasts, tokio::runtime::Handle::current());
+                let readers = Arc::clone(&readers);
+                let lasts = plan.lasts;
+                let runtime = tokio::runtime::Handle::current();
                 let round = spawn_blocking(move || readers.round(&runtime, &CASES[0], lasts)).await;
                 percentiles.push(round.context("a read panicked")??.percentiles);
                 if interval != NEVER {
@@ -228,7 +234,8 @@ impl Large {
         let all = begin.elapsed();
         eprintln!("recovery: a first read after {first:.1?}, everything after {all:.1?}");
         let restored = node.recovery.bytes();
-        let (resident, bytes) = (probe(&node, plan).await?, node.grid.bytes());
+        let resident = probe(&node, plan).await?;
+        let bytes = node.grid.bytes();
         node.stop().await;
         let (node, _folder) = start_within(plan, &log, "large", NEVER, bytes / 4).await?;
         catch_up(&node).await?;

@@ -49,10 +49,12 @@ pub fn history(plan: &Arc<Plan>, events: u64) -> Result<Kept, HistoryError> {
             std::hint::black_box(reader.cut());
         }
     }
-    let (read, begin) = (cpu::used() - begin, cpu::used());
+    let read = cpu::used() - begin;
+    let begin = cpu::used();
     let first = produced.first().map_or(Timestamp(0), |record| record.log_timestamp);
     let mut end = Link { next: 0, max: Timestamp::MIN, logged: first, applied: Timestamp::MIN };
-    let (mut file_bytes, mut rest) = (0, records().peekable());
+    let mut file_bytes = 0;
+    let mut rest = records().peekable();
     while rest.peek().is_some() {
         let mut draft = Draft::new(plan, PARTITION, end, HISTORY_FILE_BYTES)?;
         while let Some(record) = rest.peek() {

@@ -80,6 +80,7 @@ pub fn ids(count: u64) -> Result<Ids, Mistakes> {
         shard.apply(&frames.frame(rows), &ranges);
     }
     shard.digest();
-    let (bytes_at_end, id_bytes_at_end) = (shard.bytes(), shard.id_bytes());
+    let bytes_at_end = shard.bytes();
+    let id_bytes_at_end = shard.id_bytes();
     Ok(Ids { entities: KEYS.min(count), bytes_after_quarter, bytes_at_end, id_bytes_at_end })
 }

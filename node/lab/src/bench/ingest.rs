@@ -74,7 +74,8 @@ impl Meter {
 
 /// The earliest and the end offsets of the topic's partitions.
 fn bounds(log: &KafkaLog) -> anyhow::Result<(Vec<(PartitionId, u64)>, OffsetVector)> {
-    let (mut from, mut ends) = (Vec::new(), OffsetVector::default());
+    let mut from = Vec::new();
+    let mut ends = OffsetVector::default();
     for partition in log.partitions()? {
         let bounds = log.bounds(partition)?;
         from.push((partition, bounds.earliest));
@@ -93,7 +94,9 @@ pub fn limit(brokers: &str, topic: &str) -> anyhow::Result<Used> {
     }
     let meter = Meter::start();
     consumer.assign(&assignment)?;
-    let (mut events, mut open, mut sum) = (0, from.len(), 0_u8);
+    let mut events = 0;
+    let mut open = from.len();
+    let mut sum = 0_u8;
     while open > 0 {
         match consumer.poll(Duration::from_secs(10)) {
             Some(Ok(message)) => {
@@ -134,7 +137,8 @@ pub fn read(brokers: &str, topic: &str, stage: Stage) -> anyhow::Result<Used> {
     }
     let meter = Meter::start();
     let mut reader = log.open(&from)?;
-    let (mut events, mut rows) = (0, 0);
+    let mut events = 0;
+    let mut rows = 0;
     while lanes.iter().any(|(partition, lane)| lane.next < ends.get(*partition)) {
         reader.poll(Duration::from_millis(100), &mut |event| match event {
             LogEvent::Record(partition, record, _) => {

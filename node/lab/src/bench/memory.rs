@@ -45,7 +45,9 @@ pub fn memory(
     let (mut shard, ranges) = shard(&plan, 1);
     let mut frames = Frames::new(&plan);
     let mut random = Random::new(1);
-    let (mut done, mut largest, mut look) = (0, 0, 0);
+    let mut done = 0;
+    let mut largest = 0;
+    let mut look = 0;
     while done < events {
         let until = (done + FRAME_ROWS_MAX as u64).min(events);
         let rows = (done..until).map(|event| {
@@ -65,7 +67,9 @@ pub fn memory(
     let bytes_per_entity = shard.bytes_per_entity();
     let reserved_bytes_per_entity = shard.reserved_bytes().div_ceil(entities.max(1));
     // Inspect last, because inspecting a page folds it.
-    let (mut tiles, mut raw_rows, mut sampled): (Vec<(Span, f64)>, f64, f64) = (Vec::new(), 0.0, 0.0);
+    let mut tiles: Vec<(Span, f64)> = Vec::new();
+    let mut raw_rows: f64 = 0.0;
+    let mut sampled: f64 = 0.0;
     for user in (0..keys).step_by((keys / SAMPLED).max(1) as usize) {
         for page in pages(&mut shard, user) {
             tiles.resize(page.levels.len().max(tiles.len()), (Span(0), 0.0));
@@ -96,7 +100,8 @@ mod tests {
             let plan = six::plan(six::COUNT_AND_SUM).unwrap();
             memory(plan, 10, events, Span::seconds(30 * 86_400), |event| event % 10, |_| {})
         };
-        let (few, many) = (of(20_000), of(80_000));
+        let few = of(20_000);
+        let many = of(80_000);
         assert_eq!((few.entities, many.entities, many.tiles_per_entity.len()), (10, 10, 6));
         assert!(many.bytes_per_entity < few.bytes_per_entity * 2, "{few:?} {many:?}");
         let days = many.tiles_per_entity[5];

@@ -49,7 +49,8 @@ impl Frames {
 
     /// A frame with a row for each (user, event time, amount).
     pub(super) fn frame(&mut self, events: impl Iterator<Item = (u64, Timestamp, i64)>) -> Frame {
-        let (from, max_before) = (self.next, self.max);
+        let from = self.next;
+        let max_before = self.max;
         let mut rows = RowBatch::default();
         for (user, ts, amount) in events {
             encode(user, &mut self.key);

@@ -149,7 +149,8 @@ mod tests {
 
     #[test]
     fn records_last_for_all_incarnations() {
-        let (mut left, events) = (400_000, 400_000);
+        let mut left = 400_000;
+        let events = 400_000;
         for lives in (1..=20).rev() {
             // An incarnation that runs five times as long takes more records, but leaves enough.
             for _ in 0..if lives == 10 { 1500 } else { 300 } {

@@ -64,8 +64,10 @@ mod tests {
 
     #[test]
     fn every_fault_occurs_equally_often() {
-        let (mut schedule, mut nodes) = (Schedule::new(7), vec![1, 2, 3]);
-        let (mut came, mut befell) = (BTreeMap::new(), BTreeMap::new());
+        let mut schedule = Schedule::new(7);
+        let mut nodes = vec![1, 2, 3];
+        let mut came = BTreeMap::new();
+        let mut befell = BTreeMap::new();
         for _ in 0..100 {
             let (trouble, who) = schedule.next(&nodes);
             *came.entry(trouble).or_insert(0) += 1;

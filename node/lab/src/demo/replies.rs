@@ -56,7 +56,8 @@ impl Heard {
                 let wanted = cut.read(&view.view, &key, AsOf::At(as_of))?;
                 for (column, reading) in columns.iter().zip(&wanted.readings) {
                     comparison.compared += 1;
-                    let (want, got) = (want(reading, wanted.edge), got(column, at));
+                    let want = want(reading, wanted.edge);
+                    let got = got(column, at);
                     if want != got {
                         comparison.differs(Mismatch {
                             view: view.view.clone(),

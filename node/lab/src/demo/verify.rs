@@ -97,7 +97,9 @@ pub fn read_log(log: &dyn Log, history: &History, v: &OffsetVector) -> anyhow::R
             LogEvent::Record(partition, record, _) => {
                 from.insert(partition, record.offset + 1);
                 let payload = record.payload.map(<[u8]>::to_vec);
-                let (offset, log_timestamp, admit) = (record.offset, record.log_timestamp, record.admit);
+                let offset = record.offset;
+                let log_timestamp = record.log_timestamp;
+                let admit = record.admit;
                 if let Err(error) = oracle.push(partition, Record { offset, log_timestamp, admit, payload }) {
                     wrong = Some(error);
                 }

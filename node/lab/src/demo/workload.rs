@@ -213,9 +213,11 @@ mod tests {
             let mut records = workload.records(Play::history(3, 5000, 4, Timestamp(1_767_225_600_000_000)));
             for record in records.by_ref() {
                 let offset = next.entry(record.partition).or_insert(0);
-                let (offset_of_it, payload) = (*offset, record.payload);
+                let offset_of_it = *offset;
+                let payload = record.payload;
                 *offset += 1;
-                let (log_timestamp, offset) = (record.log_timestamp, offset_of_it);
+                let log_timestamp = record.log_timestamp;
+                let offset = offset_of_it;
                 oracle.push(record.partition, Record { offset, log_timestamp, admit: false, payload }).unwrap();
             }
             let totals = oracle.cut(ControlIndex(0), &OffsetVector(next)).unwrap().totals();

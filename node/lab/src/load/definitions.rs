@@ -34,7 +34,8 @@ pub async fn of_grid(dial: &Dial, addresses: &[String]) -> anyhow::Result<Histor
 fn history(versions: &[Definitions]) -> anyhow::Result<History> {
     let mut history = None::<History>;
     for version in versions {
-        let (index, previous) = (ControlIndex(version.control_index), history.as_ref().map(|it| &*it.latest().plan));
+        let index = ControlIndex(version.control_index);
+        let previous = history.as_ref().map(|it| &*it.latest().plan);
         let plan = Arc::new(definition::compile(&version.text, "definitions of the cluster", previous, index)?);
         match &mut history {
             Some(history) => history.activate(index, offsets(&plan, &version.at), plan),

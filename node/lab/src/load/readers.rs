@@ -83,11 +83,14 @@ impl Readers {
 
     /// Sends `rate` reads per second for the given time.
     pub(super) async fn read(&self, rate: u64, lasts: Duration, counts: Arc<Counts>) -> anyhow::Result<HeardAll> {
-        let (client, sessions, runtime) =
-            (self.client.clone(), self.sessions.clone(), tokio::runtime::Handle::current());
-        let (mut random, monotonic) = (self.random.fork("kept"), self.monotonic);
+        let client = self.client.clone();
+        let sessions = self.sessions.clone();
+        let runtime = tokio::runtime::Handle::current();
+        let mut random = self.random.fork("kept");
+        let monotonic = self.monotonic;
         let reading = tokio::task::spawn_blocking(move || {
-            let (mut asking, mut told) = (JoinSet::new(), Told { counts, ..Told::default() });
+            let mut asking = JoinSet::new();
+            let mut told = Told { counts, ..Told::default() };
             let mut turn = 0;
             pace(rate as f64, lasts, |due| {
                 let session = Arc::clone(&sessions[turn % SESSIONS]);
@@ -113,7 +116,8 @@ impl Readers {
     pub(super) async fn read_everybody(&self, ends: &OffsetVector) -> anyhow::Result<Vec<Heard>> {
         let shown = self.workload.shown();
         let keys: Vec<u32> = (1..=self.workload.keys()).collect();
-        let (mut heard, late) = (Vec::new(), Instant::now() + LAST_MAX);
+        let mut heard = Vec::new();
+        let late = Instant::now() + LAST_MAX;
         for keys in keys.chunks(LAST_ENTITIES) {
             let entity = |key: &u32| EntityKey { parts: vec![format!("{}{key}", shown.letter)], as_of_micros: None };
             let asked = GetFeaturesRequest {
@@ -208,7 +212,8 @@ fn staleness(reply: &GetFeaturesResponse) -> i64 {
 /// The longest run of failures, from the scheduled time of the first to the completion of the last.
 fn longest(mut failed: Vec<(Instant, Instant)>) -> Duration {
     failed.sort_unstable();
-    let (mut longest, mut run) = (Duration::ZERO, None::<(Instant, Instant)>);
+    let mut longest = Duration::ZERO;
+    let mut run = None::<(Instant, Instant)>;
     for (due, known) in failed {
         run = match run {
             Some((first, last)) if due < last + APART => Some((first, last.max(known))),

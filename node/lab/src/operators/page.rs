@@ -113,7 +113,9 @@ pub fn markdown() -> String {
     }
     page.push_str(&tiles());
     page.push_str(COMBINATIONS);
-    let (operators, windows, cells) = (Operator::ALL.len(), KINDS.len(), cells().count());
+    let operators = Operator::ALL.len();
+    let windows = KINDS.len();
+    let cells = cells().count();
     let _ = writeln!(page, "\n<!-- ops={operators} windows={windows} cells={cells} -->");
     page
 }
@@ -153,7 +155,8 @@ fn tiles() -> String {
         };
         let current = Unit::ALL.map(|unit| most(unit, false).unwrap_or_default());
         let last = most(Unit::Month, true).unwrap_or_default();
-        let (hour, day) = (tile(Unit::Hour), tile(Unit::Day));
+        let hour = tile(Unit::Hour);
+        let day = tile(Unit::Day);
         let tile = if hour == day { day } else { format!("{day} (hours: {hour})") };
         let _ = writeln!(text, "| {zone} | {tile} | {} | {last} |", current.join(" | "));
     }

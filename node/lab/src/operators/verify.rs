@@ -154,7 +154,8 @@ impl Verified {
         as_of: Timestamp,
     ) {
         self.compared += 1;
-        let (shown, wanted) = (replies::got(column, entity), replies::want(want, edge));
+        let shown = replies::got(column, entity);
+        let wanted = replies::want(want, edge);
         if shown == wanted {
             return;
         }

@@ -96,7 +96,9 @@ impl Grid {
             flags.extend(files.map(|(flag, file)| (flag, file.into())));
             flags.push(("--tls-name", name.into()));
         }
-        let (parent, key, folder) = (Parent::new()?, Keyring::new_key(), folder.to_owned());
+        let parent = Parent::new()?;
+        let key = Keyring::new_key();
+        let folder = folder.to_owned();
         let dial = Dial::new(tls.map(Tls::load).transpose()?);
         Ok(Self { parent, flags, key, dial, folder, shared, places, running: BTreeMap::new() })
     }
@@ -195,7 +197,8 @@ impl Grid {
 
     /// Waits until all running nodes are members, and every range has an owner and all its replicas.
     pub async fn settle(&self) -> anyhow::Result<Seen> {
-        let (nodes, copies) = (self.running.len(), COPIES.min(self.running.len()) as u32);
+        let nodes = self.running.len();
+        let copies = COPIES.min(self.running.len()) as u32;
         let is_whole = |seen: &Seen| seen.owned.len() == nodes && seen.is_owned() && seen.held >= RANGES * copies;
         self.until(None, is_whole).await.context("the cluster is not complete")
     }

@@ -361,7 +361,8 @@ async fn partition_starts_at_its_earliest_offset_when_discovered() {
     let folder = tempfile::tempdir().unwrap();
     let mut world = World::new(&folder);
     world.append(10_000);
-    let (shown, cut) = (Arc::new(AtomicUsize::new(2)), Arc::new(AtomicU64::new(700)));
+    let shown = Arc::new(AtomicUsize::new(2));
+    let cut = Arc::new(AtomicU64::new(700));
     let growing = || {
         let growing = Growing { log: world.log.clone(), shown: Arc::clone(&shown), cut: Arc::clone(&cut) };
         Settings { log: always(growing), ..world.settings(DEFINITIONS) }

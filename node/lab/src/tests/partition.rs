@@ -78,8 +78,10 @@ proptest! {
                 None => groups.push((position.clone(), RangeSet::from_iter([*range]))),
             }
         }
-        let (mut wants, now) = (Vec::new(), Timestamp(0));
-        let (me, topic) = (Incarnation::default(), TopicId::default());
+        let mut wants = Vec::new();
+        let now = Timestamp(0);
+        let me = Incarnation::default();
+        let topic = TopicId::default();
         let mut feed = PartitionFeed::new(me, topic, PARTITION, Arc::clone(&history), groups, now, &mut wants);
         prop_assert_eq!(feed.next(), positions.values().map(|position| position.next).min());
         prop_assert!(matches!(wants[..], [Want::Read]));
@@ -120,7 +122,8 @@ struct Holder {
 
 impl Holder {
     fn new(node: u32, history: &Arc<History>) -> Self {
-        let (mut wants, me) = (Vec::new(), Incarnation { node: NodeId(node), boot: 1 });
+        let mut wants = Vec::new();
+        let me = Incarnation { node: NodeId(node), boot: 1 };
         let groups = vec![(PartitionPosition::start(0), RangeId::split_evenly(4).into_iter().collect())];
         let history = Arc::clone(history);
         let feed = PartitionFeed::new(me, TopicId::default(), PARTITION, history, groups, Timestamp(0), &mut wants);
@@ -129,7 +132,8 @@ impl Holder {
 
     /// Performs the pending actions and returns the messages for other nodes.
     fn perform(&mut self, now: Timestamp, records: &[Produced]) -> Vec<(NodeId, Between)> {
-        let (mut said, mut wants) = (Vec::new(), VecDeque::from(std::mem::take(&mut self.wants)));
+        let mut said = Vec::new();
+        let mut wants = VecDeque::from(std::mem::take(&mut self.wants));
         while let Some(want) = wants.pop_front() {
             match want {
                 Want::Apply(frame, ranges) => {
@@ -248,12 +252,14 @@ proptest! {
 /// Both hold everything and the first should read. Its messages are lost for a while; then it is back.
 #[test]
 fn a_partition_is_read_once_for_two_nodes_and_by_both_when_they_are_apart() {
-    let (mut nodes, mut both_read) = (Nodes::new(2), Vec::new());
+    let mut nodes = Nodes::new(2);
+    let mut both_read = Vec::new();
     for turn in 0..400 {
         let is_cut = (150..180).contains(&turn);
         nodes.turn(Course { is_cut, ..Course::calm(1) });
         both_read.push(nodes.reading() == 2);
-        let (end, late) = (nodes.end, if is_cut { 24 } else { 0 });
+        let end = nodes.end;
+        let late = if is_cut { 24 } else { 0 };
         let [one, other] = [0, 1].map(|at: usize| nodes.holders[at].next);
         assert!(one == end && other + late >= end, "turn {turn}: {one} and {other} of {end}");
     }

@@ -30,7 +30,8 @@ async fn hears(server: &Listening, settings: Option<TlsSettings>) -> Option<Stri
 async fn each_handshake_failure_is_explained() {
     let folder = tempfile::tempdir().unwrap();
     let of = |name: &str| folder.path().join(name);
-    let (ours, others) = (Authority::new("ours").unwrap(), Authority::new("others").unwrap());
+    let ours = Authority::new("ours").unwrap();
+    let others = Authority::new("others").unwrap();
     let server = serve(files(&of("node"), &ours, &ours, NAME, false)).await;
     let client = files(&of("client"), &ours, &ours, "somebody", false);
     assert_eq!(hears(&server, Some(client.clone())).await, None, "any name will do for a client");
@@ -58,8 +59,10 @@ async fn each_handshake_failure_is_explained() {
 #[tokio::test]
 async fn changed_files_apply_to_new_connections() {
     let folder = tempfile::tempdir().unwrap();
-    let (node, client) = (folder.path().join("node"), folder.path().join("client"));
-    let (old, new) = (Authority::new("old").unwrap(), Authority::new("new").unwrap());
+    let node = folder.path().join("node");
+    let client = folder.path().join("client");
+    let old = Authority::new("old").unwrap();
+    let new = Authority::new("new").unwrap();
     let server = serve(files(&node, &old, &old, NAME, false)).await;
     let before = files(&client, &old, &old, "x", false);
     assert_eq!(hears(&server, Some(before.clone())).await, None);

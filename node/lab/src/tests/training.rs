@@ -191,7 +191,8 @@ fn days_that_cannot_count_are_not_read() {
     let windows =
         text.replace("windows: [5m, lifetime]", "windows: [5m, 24h]").replace("window: lifetime", "window: 1h");
     let compiled = |text: &str| Arc::new(definition::compile(text, "definitions", None, ControlIndex(0)).unwrap());
-    let (plan, for_ever) = (compiled(&windows), compiled(&text));
+    let plan = compiled(&windows);
+    let for_ever = compiled(&text);
     let files = Files::new();
     let place = Place::Folder(files.path("store"));
     let library =
@@ -224,7 +225,8 @@ fn days_that_cannot_count_are_not_read() {
         build(plan, spine, &[Events::History(library())], all(Known::AsHappened)).unwrap()
     };
     let spent = |set: &TrainingSet| set.answers.columns[0].value(0).to_string();
-    let (read, whole) = (build(&plan), build(&for_ever));
+    let read = build(&plan);
+    let whole = build(&for_ever);
     assert_eq!((spent(&read), spent(&whole)), ("2".to_owned(), "2".to_owned()));
     assert_eq!((read.counters.records, whole.counters.records), (4, 6), "the first days are not read");
 }

@@ -66,7 +66,8 @@ impl Gossip {
     /// The thread cannot be spawned.
     pub fn start(beginning: Beginning) -> std::io::Result<Self> {
         let found = Seeds::default();
-        let (names, own) = (beginning.seeds.clone(), beginning.me.address);
+        let names = beginning.seeds.clone();
+        let own = beginning.me.address;
         let looking = tokio::runtime::Handle::current().spawn(look_up(names, own, Arc::clone(&found)));
         Ok(Self { talker: Some(Talker::start(beginning, found)?), looking })
     }

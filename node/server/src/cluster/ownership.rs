@@ -362,11 +362,16 @@ pub struct Keeper {
 /// Starts an incarnation and its ownership thread. Must be called within a tokio runtime.
 pub async fn begin(store: Arc<dyn ObjectStore>, beginning: Beginning) -> Result<(Begun, Keeper), KeeperError> {
     let runtime = tokio::runtime::Handle::current();
-    let (vital, leased) = (Arc::new(OnceLock::new()), Arc::new(AtomicBool::new(true)));
-    let (asked, shown) = (Arc::clone(&vital), Arc::clone(&leased));
+    let vital = Arc::new(OnceLock::new());
+    let leased = Arc::new(AtomicBool::new(true));
+    let asked = Arc::clone(&vital);
+    let shown = Arc::clone(&leased);
     let (told, begun) = oneshot::channel();
     let (inputs, received) = sync_channel(INPUTS_MAX);
-    let (owned, moving, placement, over) = (Owned::default(), Arc::default(), Arc::default(), watch::Sender::new(None));
+    let owned = Owned::default();
+    let moving = Arc::default();
+    let placement = Arc::default();
+    let over = watch::Sender::new(None);
     let shown_to_all = Shown { owned, moving, placement, over };
     let ledger = Ledger {
         inputs: inputs.clone(),

@@ -128,8 +128,11 @@ impl Neighbours {
         let bound = Bound::to(&settings.listen).await.map_err(refused)?;
         let socket = UdpSocket::bind(bound.address).map_err(refused)?;
         let address = reached_at(&settings, bound.address).await?;
-        let (keyring, hearsay, ledger) = (Arc::new(keyring), Arc::new(Hearsay::default()), Arc::new(OnceLock::new()));
-        let (grid, feeding) = (Arc::new(OnceLock::new()), Arc::new(OnceLock::new()));
+        let keyring = Arc::new(keyring);
+        let hearsay = Arc::new(Hearsay::default());
+        let ledger = Arc::new(OnceLock::new());
+        let grid = Arc::new(OnceLock::new());
+        let feeding = Arc::new(OnceLock::new());
         let ear = Ear {
             keyring: Arc::clone(&keyring),
             hearsay: Arc::clone(&hearsay),
@@ -140,7 +143,8 @@ impl Neighbours {
         let server = PeerServer::start(bound, ear, tls);
         let name = settings.name.clone().unwrap_or_else(|| format!("{}:{}", host_name(), address.port()));
         tracing::info!(name, %address, "listening for other nodes");
-        let (runtime, dial) = (tokio::runtime::Handle::current(), Dial::new(tls.cloned()));
+        let runtime = tokio::runtime::Handle::current();
+        let dial = Dial::new(tls.cloned());
         Ok(Arc::new(Self {
             links: Links::new(runtime.clone(), Arc::clone(&hearsay), Arc::clone(&keyring), dial.clone()),
             feeds: Links::new(runtime.clone(), Arc::clone(&hearsay), Arc::clone(&keyring), dial.clone()),

@@ -86,7 +86,9 @@ impl Drop for Copies {
 async fn run(needs: Needs, ends: OffsetVector) {
     let mut joining = vec![Joining { ranges: needs.grid.holdings().fed(), from: ends }];
     let mut coming: JoinSet<Result<Joining, BringError>> = JoinSet::new();
-    let (mut seen, mut since, mut again) = (RangeSet::default(), Instant::now(), Instant::now());
+    let mut seen = RangeSet::default();
+    let mut since = Instant::now();
+    let mut again = Instant::now();
     let mut going = None;
     loop {
         tokio::time::sleep(LOOK_EVERY).await;
@@ -118,8 +120,10 @@ impl Needs {
     /// Absent ranges: the urgent ones (owned by or moving to this node), and all that this node should hold.
     fn missing(&self) -> (RangeSet, RangeSet) {
         let away = self.grid.holdings().at(|phase| phase == Phase::Away);
-        let (owned, moving) = (self.ledger.owned().ranges(), self.ledger.moving().wanted().followed);
-        let (placement, me) = (self.ledger.placement(), self.neighbours.node());
+        let owned = self.ledger.owned().ranges();
+        let moving = self.ledger.moving().wanted().followed;
+        let placement = self.ledger.placement();
+        let me = self.neighbours.node();
         let is_urgent = |range: &RangeId| owned.contains(range) || moving.contains(range);
         let is_wanted = |range: &RangeId| is_urgent(range) || placement.copies(*range).contains(&me);
         (away.iter().filter(is_urgent).collect(), away.iter().filter(is_wanted).collect())
@@ -174,7 +178,8 @@ impl Needs {
             progress.partitions().into_iter().map(|partition| (partition, progress.start(partition))).collect();
         let mut restoring = JoinSet::new();
         for (shard, homed) in self.grid.homes(ranges) {
-            let (needs, begins) = (self.clone(), Clone::clone(&begins));
+            let needs = self.clone();
+            let begins = Clone::clone(&begins);
             restoring.spawn(async move {
                 let Self { ledger, around, grid, .. } = &needs;
                 restore(&shard, ledger, &around.plans, &begins, &homed, grid.recovery()).await
@@ -193,10 +198,13 @@ impl Needs {
 
     /// Local replicas whose ranges are placed only on other nodes, all of which already serve them.
     fn unwanted(&self) -> RangeSet {
-        let (placement, owned) = (self.ledger.placement(), self.ledger.owned().ranges());
-        let (me, moving) = (self.neighbours.node(), self.ledger.moving().wanted().followed);
+        let placement = self.ledger.placement();
+        let owned = self.ledger.owned().ranges();
+        let me = self.neighbours.node();
+        let moving = self.ledger.moving().wanted().followed;
         let is_unwanted = |range: &RangeId| {
-            let (copies, holders) = (placement.copies(*range), self.neighbours.holders(*range));
+            let copies = placement.copies(*range);
+            let holders = self.neighbours.holders(*range);
             let is_safe = !copies.is_empty() && copies.iter().all(|node| *node != me && holders.contains(node));
             is_safe && !owned.contains(range) && !moving.contains(range)
         };
@@ -208,7 +216,8 @@ impl Needs {
         if self.neighbours.is_leaving() {
             return;
         }
-        let (holdings, unwanted) = (self.grid.holdings(), self.unwanted());
+        let holdings = self.grid.holdings();
+        let unwanted = self.unwanted();
         let Some((ranges, since)) = going.take() else {
             // Keep at least one range: readers derive their position from the ranges they feed.
             if !unwanted.is_empty() && unwanted.len() < holdings.fed().len() {

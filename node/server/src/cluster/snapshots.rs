@@ -203,7 +203,8 @@ async fn run(shared: Shared, cadence: Arc<Mutex<Cadence>>, applied: Applied) {
                 }
             }
         }
-        let (now, applied) = (clock::monotonic(), applied());
+        let now = clock::monotonic();
+        let applied = applied();
         let mut cadence = cadence.lock();
         if shared.ledger.take_hurry() {
             cadence.hurry(now);

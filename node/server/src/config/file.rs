@@ -33,9 +33,12 @@ struct Key {
 /// Reads `section: { key: value }`, in order of the file.
 pub(super) fn parse(text: &str) -> Result<Vec<Entry>, Unreadable> {
     let mut parser = Parser::new_from_str(text);
-    let (mut entries, mut seen) = (Vec::new(), BTreeSet::new());
+    let mut entries = Vec::new();
+    let mut seen = BTreeSet::new();
     // The keys whose maps are open, and the key that waits for its value.
-    let (mut path, mut depth, mut key): (Vec<Key>, usize, Option<Key>) = (Vec::new(), 0, None);
+    let mut path: Vec<Key> = Vec::new();
+    let mut depth: usize = 0;
+    let mut key: Option<Key> = None;
     while let Some(event) = parser.next_event() {
         let (event, span) = event.map_err(|error| {
             let why = format!("this is not valid YAML: {}; check indentation and quotes up to here", error.info());

@@ -142,7 +142,9 @@ impl Layers {
         let entries = match file::parse(text) {
             Ok(entries) => entries,
             Err(wrong) => {
-                let (line, column, why) = (wrong.line, wrong.column, wrong.why);
+                let line = wrong.line;
+                let column = wrong.column;
+                let why = wrong.why;
                 return self.wrong.push(format!("{name}:{line}:{column}: {why}{}", shown(line)));
             }
         };

@@ -147,7 +147,8 @@ mod tests {
 
     #[test]
     fn disk_failure_returns_an_error_and_no_wrong_record() {
-        let (metrics, mut failed) = (metrics(), 0);
+        let metrics = metrics();
+        let mut failed = 0;
         for seed in 0..200 {
             let disk = SimDisk::new(seed);
             let folder = PassiveFolder { path: std::env::temp_dir(), bytes: u64::MAX };

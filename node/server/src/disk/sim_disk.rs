@@ -108,7 +108,8 @@ impl SimDisk {
     pub(crate) fn rot(&self) {
         let mut disk = self.disk();
         let length = disk.now.len() as u64;
-        let (at, bit) = (disk.random.below(length) as usize, disk.random.below(8));
+        let at = disk.random.below(length) as usize;
+        let bit = disk.random.below(8);
         if let Some(byte) = disk.now.get_mut(at) {
             *byte ^= 1 << bit;
         }

@@ -46,7 +46,9 @@ impl Chain {
         partition: PartitionId,
     ) -> Result<Option<Self>, HistoryError> {
         let Some((end, etag)) = bookmark(&*store, partition).await? else { return Ok(None) };
-        let (requests, source, bookmark) = (Requests::new(entropy::number(), 0), source.to_owned(), Some(etag));
+        let requests = Requests::new(entropy::number(), 0);
+        let source = source.to_owned();
+        let bookmark = Some(etag);
         Ok(Some(Self { store, requests, source, partition, end, is_certain: false, bookmark, marked: end.next }))
     }
 
@@ -61,7 +63,8 @@ impl Chain {
         begin: Link,
     ) -> Result<Self, HistoryError> {
         let id = Requests::new(entropy::number(), 0).next_id();
-        let (key, body) = (Key::Bookmark(partition), encoded(partition, begin)?);
+        let key = Key::Bookmark(partition);
+        let body = encoded(partition, begin)?;
         // The outcome is irrelevant: the first bookmark that lands defines the start.
         store.perform(StoreRequest::Put { id, key, body, condition: PutCondition::Absent }).await;
         let undecided = HistoryError::Undecided(store.place());
@@ -103,7 +106,8 @@ impl Chain {
     /// The outcome of the write is unknown; a later [`Self::follow`] resolves it.
     pub async fn append(&mut self, file: Written) -> Result<bool, HistoryError> {
         debug_assert_eq!(file.contents.from, self.end, "a file begins where the one before ends");
-        let (id, key) = (self.requests.next_id(), self.key());
+        let id = self.requests.next_id();
+        let key = self.key();
         let request = StoreRequest::Put { id, key, body: file.bytes.into(), condition: PutCondition::Absent };
         self.is_certain = false;
         match self.store.perform(request).await {
@@ -128,7 +132,8 @@ impl Chain {
             self.bookmark = found.ok().flatten().filter(|(link, _)| link.next <= self.end.next).map(|(_, etag)| etag);
         }
         let (Some(etag), Ok(body)) = (self.bookmark.take(), encoded(self.partition, self.end)) else { return };
-        let (id, key) = (self.requests.next_id(), Key::Bookmark(self.partition));
+        let id = self.requests.next_id();
+        let key = Key::Bookmark(self.partition);
         let request = StoreRequest::Put { id, key, body, condition: PutCondition::Matches(etag) };
         if let StoreReply::Put { outcome: PutOutcome::Done(etag), .. } = self.store.perform(request).await {
             (self.bookmark, self.marked) = (Some(etag), self.end.next);

@@ -45,7 +45,8 @@ impl Draft {
     /// Adds the next record, visible since `applied_at`, and returns whether the file accepts more. A record of a later
     /// day closes the file and is not added.
     pub fn record(&mut self, record: &Record<'_>, applied_at: Timestamp) -> bool {
-        let (sheet, failed) = (&mut self.sheet, &mut self.failed);
+        let sheet = &mut self.sheet;
+        let failed = &mut self.failed;
         let step = self.passage.record(record, applied_at, |event, applied| {
             *failed = sheet.push(event, applied, record.payload.unwrap_or_default()).err();
         });

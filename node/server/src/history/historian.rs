@@ -102,7 +102,9 @@ impl Historian {
     /// # Errors
     /// The thread cannot be spawned.
     pub fn start(around: Surroundings, keeping: Keeping) -> std::io::Result<Self> {
-        let (stop, done, seen) = (Arc::new(AtomicBool::new(false)), Arc::new(Done::default()), Seen::default());
+        let stop = Arc::new(AtomicBool::new(false));
+        let done = Arc::new(Done::default());
+        let seen = Seen::default();
         let around = Arc::new(around);
         let looking = tokio::spawn(look(Arc::clone(&around), Arc::clone(&seen)));
         let writer = Writer {
@@ -166,7 +168,8 @@ async fn look(around: Arc<Surroundings>, seen: Seen) {
     let mut ticks = tokio::time::interval(LOOK_EVERY);
     loop {
         ticks.tick().await;
-        let (shown, now) = ((around.shown)(), clock::wall());
+        let shown = (around.shown)();
+        let now = clock::wall();
         let mut seen = seen.lock();
         for (partition, next) in shown.0 {
             seen.entry(partition).or_default().note(next, now);
@@ -248,13 +251,16 @@ impl Writer {
         if !self.may_write(partition) {
             return Ok(false);
         }
-        let (contents, bytes) = (file.contents, file.bytes.len() as u64);
+        let contents = file.contents;
+        let bytes = file.bytes.len() as u64;
         if self.runtime.block_on(chain.append(file))? {
             let count = |counter: &AtomicU64, more| counter.fetch_add(more, Ordering::Relaxed);
             count(&self.done.events, contents.events);
             count(&self.done.bytes, bytes);
             count(&self.done.files, 1);
-            let (from, to, events) = (contents.from.next, contents.to.next, contents.events);
+            let from = contents.from.next;
+            let to = contents.to.next;
+            let events = contents.events;
             if contents.is_missing {
                 count(&self.done.missing, to - from);
                 let topic = around.log.name(partition);
@@ -307,7 +313,8 @@ impl Writer {
         if found.is_some() || !self.may_write(partition) {
             return Ok(found);
         }
-        let (begin, Bounds { earliest, .. }) = (progress.start(partition), log.bounds(partition)?);
+        let begin = progress.start(partition);
+        let Bounds { earliest, .. } = log.bounds(partition)?;
         let PartitionPosition { next, max, .. } =
             if earliest <= begin.next { begin } else { self.durable(partition, begin.next, earliest)? };
         let mut first = None;
@@ -347,7 +354,9 @@ impl Writer {
     ) -> Result<bool, HistoryError> {
         let log = &self.around.log;
         let mut reader = log.open(&[(partition, from)])?;
-        let (mut next, mut goes_on, mut heard) = (from, true, Instant::now());
+        let mut next = from;
+        let mut goes_on = true;
+        let mut heard = Instant::now();
         while goes_on && next < until {
             if self.is_stopped() {
                 return Ok(false);
@@ -393,8 +402,8 @@ impl Writer {
         let (Some(chain), Ok(bounds)) = (self.chains.get(&partition), self.around.log.bounds(partition)) else {
             return;
         };
-        let (held, left) =
-            (bounds.end - bounds.earliest.min(bounds.end), chain.end().next.saturating_sub(bounds.earliest));
+        let held = bounds.end - bounds.earliest.min(bounds.end);
+        let left = chain.end().next.saturating_sub(bounds.earliest);
         // The log is deleting records, and the history ends in its oldest quarter.
         if bounds.earliest > 0 && left < held / 4 {
             tracing::error!(
@@ -412,9 +421,11 @@ impl Writer {
             return;
         }
         self.cleared = Some(Instant::now());
-        let (store, plan) = (&self.around.store, self.around.plans.latest());
+        let store = &self.around.store;
+        let plan = self.around.plans.latest();
         let Some(listed) = self.runtime.block_on(try_list(&**store, Prefix::History)) else { return };
-        let (mut requests, first) = (Requests::new(entropy::number(), 0), Day::of(clock::wall() - keep));
+        let mut requests = Requests::new(entropy::number(), 0);
+        let first = Day::of(clock::wall() - keep);
         for key in listed.into_iter().map(|listed| listed.key) {
             let Key::History(name) = &key else { continue };
             let source = plan.source_id(&name.source);

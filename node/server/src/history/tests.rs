@@ -62,8 +62,10 @@ struct Log {
 
 impl Log {
     fn new(random: &mut TestRng) -> Self {
-        let (mut at, mut offset) = (Timestamp::parse("2026-12-18T20:00:00Z").unwrap(), 0);
-        let (mut records, mut max) = (Vec::new(), Timestamp::MIN);
+        let mut at = Timestamp::parse("2026-12-18T20:00:00Z").unwrap();
+        let mut offset = 0;
+        let mut records = Vec::new();
+        let mut max = Timestamp::MIN;
         for _ in 0..RECORDS {
             at = at + Span::seconds([1, 20, 4_000][random.below(3) as usize]);
             offset += 1 + random.below(8) / 7;
@@ -185,7 +187,8 @@ async fn write(store: &Arc<Hostile>, log: &Log, plan: &Arc<Plan>, random: &mut T
         if from.next >= log.end() {
             return Ok(());
         }
-        let (until, earliest) = (log.end().min(from.next + 1 + random.below(30)), log.earliest());
+        let until = log.end().min(from.next + 1 + random.below(30));
+        let earliest = log.earliest();
         let mut draft = Draft::new(plan, PARTITION, from, usize::MAX)?;
         let file = if earliest > from.next {
             let first = log.from(0).next().unwrap();
@@ -215,11 +218,14 @@ async fn write(store: &Arc<Hostile>, log: &Log, plan: &Arc<Plan>, random: &mut T
 /// number of lost write races.
 fn run(seed: u64) -> (Arc<Log>, Objects, u64) {
     let root = TestRng::new(seed);
-    let (mut fate, mut births) = (root.fork("fate"), root.fork("births"));
+    let mut fate = root.fork("fate");
+    let mut births = root.fork("births");
     let log = Arc::new(Log::new(&mut root.fork("log")));
-    let (objects, random) = (Objects::default(), root.fork("store"));
+    let objects = Objects::default();
+    let random = root.fork("store");
     let state = State { objects, random, late: Vec::new(), is_calm: false, lost: 0 };
-    let (store, plan) = (Arc::new(Hostile(Mutex::new(state))), plan());
+    let store = Arc::new(Hostile(Mutex::new(state)));
+    let plan = plan();
     let mut born = || {
         let random = TestRng::new(births.next());
         Box::pin(life(Arc::clone(&store), Arc::clone(&log), Arc::clone(&plan), random))
@@ -254,7 +260,9 @@ fn rows(file: &[u8]) -> Vec<RecordBatch> {
 
 #[test]
 fn each_accepted_event_is_in_exactly_one_file() {
-    let (mut lost, mut missing, mut turned) = (0, 0, 0);
+    let mut lost = 0;
+    let mut missing = 0;
+    let mut turned = 0;
     for seed in 0..300 {
         let (log, objects, came_second) = run(seed);
         let mut files: BTreeMap<(Offset, Offset), (FileName, Contents)> = BTreeMap::new();

@@ -50,7 +50,8 @@ impl Barrier {
     /// The highest next offsets that any thread has read or applied; `None` until all threads have stopped.
     #[must_use]
     pub fn reached(&self) -> Option<OffsetVector> {
-        let (state, mut reached) = (self.state.lock(), OffsetVector::default());
+        let state = self.state.lock();
+        let mut reached = OffsetVector::default();
         for thread in state.threads.values() {
             reached.raise(thread.as_ref()?);
         }
@@ -100,7 +101,8 @@ mod tests {
     #[test]
     fn offsets_are_reported_only_when_all_threads_stopped() {
         let barrier = Arc::new(Barrier::default());
-        let (one, other) = (barrier.join(), barrier.join());
+        let one = barrier.join();
+        let other = barrier.join();
         assert!(!one.is_stopped(|| unreachable!("it is open")));
         assert_eq!(barrier.reached(), None);
         barrier.close();

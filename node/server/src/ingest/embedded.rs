@@ -139,7 +139,8 @@ impl Shared {
             let mut rows = transaction.open_table(table(&name))?;
             let first = ends.get(&partition).copied().unwrap_or(0);
             for (offset, record) in (first..).zip(records) {
-                let (key, payload) = (record.key.as_deref(), record.payload.as_deref());
+                let key = record.key.as_deref();
+                let payload = record.payload.as_deref();
                 let length = HEADER + key.map_or(0, <[u8]>::len) + payload.map_or(0, <[u8]>::len);
                 let mut value = rows.insert_reserve(offset, length)?;
                 let (head, body) = value.as_mut().split_at_mut(HEADER);

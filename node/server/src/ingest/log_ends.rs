@@ -31,7 +31,8 @@ pub async fn known(store: &dyn ObjectStore) -> Result<Vec<Look>, SilentError> {
         tracing::warn!(%error, "the age of the restored state is unknown until the log is read to its end");
         LogEnds::default()
     });
-    let (wall, now) = (clock::wall(), clock::monotonic());
+    let wall = clock::wall();
+    let now = clock::monotonic();
     let look = |(at, ends): (Timestamp, _)| {
         // If the clock has gone back, clamp the sample to now.
         let age = Span((wall - at).0.max(0));
@@ -61,7 +62,8 @@ async fn keep(store: Arc<dyn ObjectStore>, progress: Arc<Progress>) {
     let mut version: Option<Etag> = None;
     let mut requests = Requests::new(entropy::number(), 0);
     loop {
-        let (wall, now) = (clock::wall(), clock::monotonic());
+        let wall = clock::wall();
+        let now = clock::monotonic();
         let looks = progress.looks().into_iter().map(|look| (wall - (now - look.at), look.ends));
         let body: Arc<[u8]> = match codec::encode(&LogEnds { looks: looks.collect() }) {
             Ok(body) => body.into(),

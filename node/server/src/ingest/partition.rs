@@ -88,13 +88,17 @@ impl PartitionFeed {
         // The receiver's frontier is the group that comes first.
         groups.sort_by_key(|(position, _)| position.next);
         let origin = Origin { topic, partition, leader: LeaderEpoch(0) };
-        let (mut receiver, mut out) = (Receiver::new(me, topic, partition), Vec::new());
+        let mut receiver = Receiver::new(me, topic, partition);
+        let mut out = Vec::new();
         for (position, set) in groups {
             receiver.add_ranges(now, &set, position, &mut out);
         }
         receiver.on_reader(now, me.node, &mut out);
-        let (choice, from_sender) = (Choice::new(me.node, partition), VecDeque::new());
-        let (reading, begins, from_receiver) = (None, false, out.into());
+        let choice = Choice::new(me.node, partition);
+        let from_sender = VecDeque::new();
+        let reading = None;
+        let begins = false;
+        let from_receiver = out.into();
         let mut feed = Self { me, origin, history, reading, receiver, choice, begins, from_sender, from_receiver };
         feed.settle(now, wants);
         feed
@@ -122,7 +126,8 @@ impl PartitionFeed {
     /// [`Self::reached`].
     pub fn activate(&mut self, now: Timestamp, history: &Arc<History>, wants: &mut Vec<Want>) {
         self.history = Arc::clone(history);
-        let (latest, mut out) = (history.latest(), Vec::new());
+        let latest = history.latest();
+        let mut out = Vec::new();
         if let Some(Reading { walk, sender }) = &mut self.reading {
             walk.know(Arc::clone(history));
             sender.activate(now, latest.index, latest.at.get(self.origin.partition), &mut out);
@@ -200,7 +205,8 @@ impl PartitionFeed {
 
     /// Subscribes to frames from `reader`.
     fn listen_to(&mut self, now: Timestamp, reader: NodeId, wants: &mut Vec<Want>) {
-        let (partition, was) = (self.origin.partition, self.receiver.reader().unwrap_or(self.me.node));
+        let partition = self.origin.partition;
+        let was = self.receiver.reader().unwrap_or(self.me.node);
         if was != reader {
             tracing::debug!(%partition, %was, now = %reader, "the partition is read by another node");
         }

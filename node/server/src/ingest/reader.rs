@@ -46,7 +46,8 @@ impl Listeners {
     pub fn restarted(&self, at: usize, handle: &ShardHandle, stands: &[Stand]) {
         let listeners = self.0.lock();
         for listener in listeners.values() {
-            let (handle, stands) = (handle.clone(), stands.to_vec());
+            let handle = handle.clone();
+            let stands = stands.to_vec();
             // A restarted thread reads the shards' positions, so it misses nothing.
             let _ = listener.commands.try_send(Command::Restarted { at, handle, stands });
         }
@@ -76,7 +77,8 @@ impl Listeners {
     }
 
     fn listen(&self, reader: usize) -> Ears {
-        let ((commands, told), (heard, said)) = (sync_channel(COMMANDS_MAX), sync_channel(HEARD_MAX));
+        let (commands, told) = sync_channel(COMMANDS_MAX);
+        let (heard, said) = sync_channel(HEARD_MAX);
         self.0.lock().insert(reader, Listener { commands, heard });
         Ears { commands: told, heard: said }
     }
@@ -165,7 +167,8 @@ async fn begin(around: &Surroundings, grid: &Grid, partitions: &[PartitionId]) -
         if let (Some(wanted), Ok(earliest)) = (wanted, earliest)
             && earliest > wanted
         {
-            let (topic, partition) = (around.log.name(*partition).to_owned(), *partition);
+            let topic = around.log.name(*partition).to_owned();
+            let partition = *partition;
             let why = LogError::Retention { topic, partition, wanted, earliest };
             around.progress.halt(partition, &why.to_string());
         }

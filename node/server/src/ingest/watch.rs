@@ -67,7 +67,8 @@ pub struct Watch {
 
 impl Watched {
     async fn look(&mut self) -> Result<(), String> {
-        let (at, known) = (clock::monotonic(), self.progress.partitions());
+        let at = clock::monotonic();
+        let known = self.progress.partitions();
         let going_on = known.iter().copied().filter(|partition| self.progress.halted(*partition).is_none());
         let ends = self.log.ends(&going_on.collect::<Vec<_>>());
         let found = self.log.identities().map_err(|error| error.to_string())?;

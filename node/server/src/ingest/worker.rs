@@ -112,9 +112,11 @@ impl Worker {
         partitions: BTreeMap<PartitionId, Groups>,
     ) -> Result<Self, WorkerError> {
         let now = now();
-        let (pass, plans) = (around.barrier.join(), around.plans.now());
+        let pass = around.barrier.join();
+        let plans = around.plans.now();
         shards.iter().for_each(|shard| tell(shard, plans.iter()));
-        let (mut feeds, mut wanted) = (BTreeMap::new(), Vec::new());
+        let mut feeds = BTreeMap::new();
+        let mut wanted = Vec::new();
         for (partition, groups) in partitions {
             let mut wants = Vec::new();
             feeds.insert(partition, Lane::new(&around, &plans, partition, groups, now, &mut wants));
@@ -188,7 +190,8 @@ impl Worker {
     fn tick(&mut self) {
         let candidates = self.around.others.as_ref().map(|others| others.candidates()).unwrap_or_default();
         for partition in self.feeds.keys().copied().collect::<Vec<_>>() {
-            let (end, mut wants) = (self.around.progress.log_end(partition), Vec::new());
+            let end = self.around.progress.log_end(partition);
+            let mut wants = Vec::new();
             if let Some(lane) = self.feeds.get_mut(&partition).filter(|lane| !lane.halted) {
                 lane.feed.tick(now(), &candidates, end, &mut wants);
                 self.around.progress.set_fed(partition, lane.feed.is_fed());
@@ -204,7 +207,8 @@ impl Worker {
 
     /// Handles feed messages from other nodes, unless consumption is paused. A thread that polls no log waits here.
     fn hear(&mut self) {
-        let (is_idle, mut said) = (self.is_idle(), Vec::new());
+        let is_idle = self.is_idle();
+        let mut said = Vec::new();
         if self.pauses.is_paused() {
             if is_idle {
                 std::thread::park_timeout(POLL_WAIT);
@@ -216,7 +220,8 @@ impl Worker {
         }
         said.extend(self.ears.heard.try_iter().take(HEARD_MAX));
         for said in said {
-            let (partition, mut wants) = (said.partition(), Vec::new());
+            let partition = said.partition();
+            let mut wants = Vec::new();
             if let Some(lane) = self.feeds.get_mut(&partition).filter(|lane| !lane.halted) {
                 lane.feed.hear(now(), said, &mut wants);
             }
@@ -322,10 +327,14 @@ impl Worker {
             Some(_) => POLL_WAIT_SHARED,
             None => POLL_WAIT,
         };
-        let (feeds, progress, keep) = (&mut self.feeds, &self.around.progress, self.around.letters.is_some());
+        let feeds = &mut self.feeds;
+        let progress = &self.around.progress;
+        let keep = self.around.letters.is_some();
         let traced = &self.around.metrics.traced;
         let mut letters = Vec::new();
-        let (mut begun, mut newest, mut replayed) = (None, Timestamp::MAX, 0);
+        let mut begun = None;
+        let mut newest = Timestamp::MAX;
+        let mut replayed = 0;
         let polled = self.reader.poll(wait, &mut |event| match event {
             LogEvent::Record(partition, record, origin) => {
                 let Some(lane) = feeds.get_mut(&partition).filter(|lane| !lane.halted) else { return };
@@ -399,7 +408,9 @@ impl Worker {
     fn release(&mut self) -> Result<(), WorkerError> {
         for partition in self.feeds.keys().copied().collect::<Vec<_>>() {
             while let Some(chunk) = self.next_released(partition)? {
-                let (from, to, records) = (chunk.from, chunk.to, chunk.deltas.records);
+                let from = chunk.from;
+                let to = chunk.to;
+                let records = chunk.deltas.records;
                 let _span = tracing::debug_span!("ingest", %partition, from, to, records).entered();
                 let begin = clock::monotonic();
                 let mut wants = Vec::new();
@@ -453,7 +464,8 @@ impl Worker {
             return;
         }
         let begin = self.around.progress.start(partition);
-        let (mut wants, groups) = (Vec::new(), vec![(begin, ranges)]);
+        let mut wants = Vec::new();
+        let groups = vec![(begin, ranges)];
         self.feeds.insert(partition, Lane::new(&self.around, &self.plans, partition, groups, now(), &mut wants));
         if !self.later.is_empty() {
             self.later.push_back((partition, 0)); // read together, after all initial partitions
@@ -584,7 +596,8 @@ impl Lane {
         now: Timestamp,
         wants: &mut Vec<Want>,
     ) -> Self {
-        let (history, topic) = (Arc::clone(plans), around.log.topic(partition));
+        let history = Arc::clone(plans);
+        let topic = around.log.topic(partition);
         Self {
             feed: PartitionFeed::new(around.me, topic, partition, history, groups, now, wants),
             counted: Offset::MAX,

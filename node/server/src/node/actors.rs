@@ -69,9 +69,12 @@ impl Needs {
         let firsts = Firsts::default();
         let mut children = Vec::new();
         for (at, set) in Grid::split(self.ranges, shards).into_iter().enumerate() {
-            let (needs, firsts) = (self.clone(), firsts.clone());
+            let needs = self.clone();
+            let firsts = firsts.clone();
             let start = move |supervisor| {
-                let (needs, firsts, set) = (needs.clone(), firsts.clone(), set.clone());
+                let needs = needs.clone();
+                let firsts = firsts.clone();
+                let set = set.clone();
                 Box::pin(async move { needs.shard(at, set, supervisor, &firsts).await }) as Spawning
             };
             children.push(Child { name: format!("shard {at}"), start: Box::new(start) });
@@ -79,9 +82,11 @@ impl Needs {
         let around = &self.around;
         let readers = if around.one_after_the_other { 1 } else { cores.min(around.progress.partitions().len()) };
         for reader in 0..readers {
-            let (needs, firsts) = (self.clone(), firsts.clone());
+            let needs = self.clone();
+            let firsts = firsts.clone();
             let start = move |supervisor| {
-                let (needs, firsts) = (needs.clone(), firsts.clone());
+                let needs = needs.clone();
+                let firsts = firsts.clone();
                 Box::pin(async move { needs.reader(reader, readers, supervisor, &firsts).await }) as Spawning
             };
             children.push(Child { name: format!("reader {reader}"), start: Box::new(start) });
@@ -178,7 +183,8 @@ impl Needs {
             };
             Arc::new(Grid::new(parts, handles))
         }));
-        let (around, listeners) = (self.around.clone(), self.listeners.clone());
+        let around = self.around.clone();
+        let listeners = self.listeners.clone();
         Reader::start(ReaderArguments { reader, readers, around, grid, listeners }, supervisor).await
     }
 }

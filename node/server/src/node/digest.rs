@@ -58,7 +58,8 @@ async fn attempt(node: &Node) -> Option<NodeDigest> {
                 return None;
             }
             for page in &shown.pages {
-                let (hash, ladder) = (page.hash, page.ladder);
+                let hash = page.hash;
+                let ladder = page.ladder;
                 builder.add(&PageBytes { view, hash, key: &page.key, ladder, bytes: &page.bytes });
             }
         }

@@ -14,7 +14,8 @@ const COMPLAIN_EVERY: Duration = Duration::from_secs(600);
 
 /// Commits the snapshot offsets periodically; never returns.
 pub async fn tell_durable(node: &Node) {
-    let (mut told, mut complained) = (OffsetVector::default(), None::<Instant>);
+    let mut told = OffsetVector::default();
+    let mut complained = None::<Instant>;
     loop {
         tokio::time::sleep(TELL_EVERY).await;
         // Only one node commits; otherwise the offsets could go backwards.
@@ -27,7 +28,8 @@ pub async fn tell_durable(node: &Node) {
         if durable == told {
             continue;
         }
-        let (log, next) = (Arc::clone(&node.log), durable.clone());
+        let log = Arc::clone(&node.log);
+        let next = durable.clone();
         match tokio::task::spawn_blocking(move || log.tell_durable(&next)).await {
             Ok(Ok(())) => told = durable,
             Ok(Err(error)) if complained.is_none_or(|since| since.elapsed() >= COMPLAIN_EVERY) => {

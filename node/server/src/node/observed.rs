@@ -42,7 +42,9 @@ impl Observed {
         if frame.rows.is_empty() {
             return fold();
         }
-        let (from, to, count) = (frame.from, frame.to, frame.rows.len());
+        let from = frame.from;
+        let to = frame.to;
+        let count = frame.rows.len();
         let _span = tracing::debug_span!("apply", partition = %frame.partition, from, to, rows = count).entered();
         let begin = clock::monotonic();
         let everywhere = fold();
@@ -62,7 +64,8 @@ impl Observed {
 
 /// The hook that wraps each fold of a frame in a shard.
 pub(super) fn folding(observed: &Arc<Observed>, grid: &Arc<OnceLock<Arc<Grid>>>) -> Folding {
-    let (observed, grid) = (Arc::clone(observed), Arc::clone(grid));
+    let observed = Arc::clone(observed);
+    let grid = Arc::clone(grid);
     Arc::new(move |rows: &Rows, fold: &mut dyn FnMut() -> bool| {
         let everywhere = observed.fold(rows, fold);
         if everywhere {
@@ -95,7 +98,9 @@ pub(super) fn slicing(observed: &Arc<Observed>) -> Slicing {
 
 /// A check of whether readers and shards make progress.
 pub(super) fn vital(grid: &Arc<Grid>, progress: &Arc<Progress>, observed: &Arc<Observed>) -> Vital {
-    let (grid, progress, observed) = (Arc::clone(grid), Arc::clone(progress), Arc::clone(observed));
+    let grid = Arc::clone(grid);
+    let progress = Arc::clone(progress);
+    let observed = Arc::clone(observed);
     let seen = AtomicU64::new(0);
     Box::new(move || {
         let frames = observed.frames.load(Ordering::Relaxed);

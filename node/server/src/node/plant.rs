@@ -17,7 +17,8 @@ pub(super) fn stall_a_shard(grid: &Arc<Grid>, observed: &Arc<Observed>) {
     if !on(Plant::StalledShard) {
         return;
     }
-    let (grid, observed) = (Arc::clone(grid), Arc::clone(observed));
+    let grid = Arc::clone(grid);
+    let observed = Arc::clone(observed);
     tokio::spawn(async move {
         while observed.frames.load(Ordering::Relaxed) == 0 {
             tokio::time::sleep(Duration::from_millis(1)).await;

@@ -116,7 +116,8 @@ pub struct Status {
 }
 
 fn recovery(node: &Node) -> RecoveryStatus {
-    let (ranges, bytes) = (node.recovery.ranges(), node.recovery.bytes());
+    let ranges = node.recovery.ranges();
+    let bytes = node.recovery.bytes();
     let rebuild = &node.progress.rebuild;
     let from = match ranges {
         0 if rebuild.had_records(|partition| node.progress.begin(partition)) => Origin::Log,

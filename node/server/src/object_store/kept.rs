@@ -66,7 +66,8 @@ impl Kept {
         let file = Arc::new(PartFile::at(path, budget));
         let (copies, coming) = sync_channel(WAITING_MAX);
         let waiting = Arc::new(AtomicU64::default());
-        let (writing, written) = (Arc::clone(&file), Arc::clone(&waiting));
+        let writing = Arc::clone(&file);
+        let written = Arc::clone(&waiting);
         let writer = std::thread::Builder::new().name("parts".to_owned());
         let writer = writer.spawn(move || write(&writing, &coming, &written))?;
         let (hits, misses) = Default::default();
@@ -85,10 +86,13 @@ impl Kept {
 
     async fn read(&self, request: &StoreRequest) -> Option<StoreReply> {
         let StoreRequest::Get { id, key: key @ Key::Part(_, name), bytes } = request else { return None };
-        let (etag, id) = (Etag(name.clone()), *id);
+        let etag = Etag(name.clone());
+        let id = *id;
         let mut found = None;
         if self.file.holds(key) {
-            let (file, key, range) = (Arc::clone(&self.file), key.clone(), bytes.clone());
+            let file = Arc::clone(&self.file);
+            let key = key.clone();
+            let range = bytes.clone();
             found = tokio::task::spawn_blocking(move || file.read(&key, range)).await.ok().flatten();
         }
         let counter = if found.is_some() { &self.hits } else { &self.misses };
@@ -124,7 +128,8 @@ impl ObjectStore for Kept {
                 })
             }
             StoreRequest::Put { key: key @ Key::Part(..), body, .. } => {
-                let (key, body) = (key.clone(), Arc::clone(body));
+                let key = key.clone();
+                let body = Arc::clone(body);
                 let answer = self.inner.perform(request);
                 Box::pin(async move {
                     let reply = answer.await;

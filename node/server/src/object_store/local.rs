@@ -58,7 +58,8 @@ impl LocalStore {
 impl ObjectStore for LocalStore {
     fn perform(&self, request: StoreRequest) -> BoxFuture<'_, StoreReply> {
         let folder = Arc::clone(&self.0);
-        let (late, deadline) = (request.unanswered(), request.deadline());
+        let late = request.unanswered();
+        let deadline = request.deadline();
         Box::pin(async move {
             let done = tokio::task::spawn_blocking(move || folder.perform(request));
             let deadline = Duration::from_micros(deadline.0.unsigned_abs());
@@ -166,7 +167,8 @@ fn hash(body: &[u8]) -> Etag {
 
 /// The version of a data object: each write makes a new file.
 fn stamp(metadata: &Metadata) -> Etag {
-    let (seconds, nanos) = (metadata.mtime(), metadata.mtime_nsec());
+    let seconds = metadata.mtime();
+    let nanos = metadata.mtime_nsec();
     Etag(format!("{:x}-{seconds:x}.{nanos:x}-{:x}", metadata.ino(), metadata.len()))
 }
 
@@ -201,7 +203,8 @@ fn read(root: &Path, key: &Key, range: Option<Range<u64>>) -> io::Result<Option<
     let Some(range) = range else {
         return Ok(Some(Object { bytes: all(&mut file, &metadata, PART_BYTES_MAX)?.into(), etag }));
     };
-    let (from, to) = (range.start.min(metadata.len()), range.end.min(metadata.len()));
+    let from = range.start.min(metadata.len());
+    let to = range.end.min(metadata.len());
     let mut bytes = vec![0; usize::try_from(to.saturating_sub(from)).unwrap_or(usize::MAX).min(PART_BYTES_MAX)];
     file.seek(SeekFrom::Start(from))?;
     file.read_exact(&mut bytes)?;

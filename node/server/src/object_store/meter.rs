@@ -247,7 +247,8 @@ mod tests {
     #[tokio::test]
     async fn every_answer_is_counted_under_its_name() {
         let store = Metered::new(Arc::new(MemoryStore::default()), Arc::default());
-        let (mut requests, key) = (Requests::new(1, 1), trial("a"));
+        let mut requests = Requests::new(1, 1);
+        let key = trial("a");
         let mut id = || requests.next_id();
         let put =
             |id| StoreRequest::Put { id, key: key.clone(), body: b"abc"[..].into(), condition: PutCondition::Absent };

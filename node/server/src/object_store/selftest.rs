@@ -196,12 +196,15 @@ impl Game {
 
     /// Starts the writers simultaneously and returns the winners.
     async fn race(&mut self, key: &Key, condition: &PutCondition, round: u32) -> Option<Vec<Winner>> {
-        let (mut writers, late) = (JoinSet::new(), Instant::now() + ROUND_MAX);
+        let mut writers = JoinSet::new();
+        let late = Instant::now() + ROUND_MAX;
         let begin = Arc::new(Barrier::new(self.trial.writers as usize));
         for writer in 0..self.trial.writers {
             let body: Arc<[u8]> = format!("{:016x} {round} {writer}", self.nonce).into_bytes().into();
             let write = Write::new(key.clone(), Arc::clone(&body), condition.clone());
-            let (store, begin, nonce) = (Arc::clone(&self.store), Arc::clone(&begin), self.nonce);
+            let store = Arc::clone(&self.store);
+            let begin = Arc::clone(&begin);
+            let nonce = self.nonce;
             writers.spawn(async move {
                 begin.wait().await;
                 let verdict = decided(&*store, &mut Requests::new(nonce, writer + 1), write, late).await?;

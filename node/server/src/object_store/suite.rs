@@ -196,9 +196,11 @@ async fn large(store: &dyn ObjectStore) {
 async fn winners(store: &Arc<dyn ObjectStore>) {
     let found = run(store, Trial { writers: 16, rounds: 20 }).await.unwrap();
     assert!(found.hold(), "{found:?}");
-    let (key, mut writers) = (trial("contended"), JoinSet::new());
+    let key = trial("contended");
+    let mut writers = JoinSet::new();
     for writer in 0..3_u8 {
-        let (store, key) = (Arc::clone(store), key.clone());
+        let store = Arc::clone(store);
+        let key = key.clone();
         writers.spawn(async move {
             let body: Arc<[u8]> = vec![writer; 17 << 20].into();
             // `Retry` signals a concurrent write; the contract requires resending.
@@ -253,7 +255,8 @@ mod stores {
             let mut writers = JoinSet::new();
             for (at, store) in stores.iter().enumerate() {
                 for writer in 0..4 {
-                    let (store, key) = (Arc::clone(store), key.clone());
+                    let store = Arc::clone(store);
+                    let key = key.clone();
                     writers.spawn(async move {
                         put(&*store, &key, format!("{at} {writer}").into_bytes(), PutCondition::Absent).await
                     });

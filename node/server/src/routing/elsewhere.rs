@@ -45,7 +45,9 @@ async fn ask(
     question: Arc<Question>,
     deadline: Instant,
 ) -> Result<Reply, ReadError> {
-    let (mut asked, mut left, mut refused) = (FuturesUnordered::new(), holders.into_iter(), ReadError::Elsewhere);
+    let mut asked = FuturesUnordered::new();
+    let mut left = holders.into_iter();
+    let mut refused = ReadError::Elsewhere;
     loop {
         let next = left.next().map(|node| (node, elsewhere.hearing().replies(&node)));
         match next {
@@ -200,7 +202,8 @@ impl Grid {
         let away = RangeId::split_evenly(self.ranges()).into_iter();
         let owners: BTreeSet<NodeId> =
             away.filter_map(|range| self.holders(elsewhere, range).first().copied()).collect();
-        let (question, deadline) = (Arc::new(Question::Busy), Instant::now() + INSPECT_MAX);
+        let question = Arc::new(Question::Busy);
+        let deadline = Instant::now() + INSPECT_MAX;
         let asked = owners.iter().map(|owner| elsewhere.ask(*owner, Arc::clone(&question), deadline));
         let mut asked: FuturesUnordered<_> = asked.collect();
         while let Some(reply) = asked.next().await {

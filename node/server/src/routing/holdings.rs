@@ -74,7 +74,8 @@ mod tests {
     #[test]
     fn table_tracks_replica_states() {
         let all = RangeId::split_evenly(8);
-        let (some, other): (RangeSet, RangeSet) = (all[2..4].iter().copied().collect(), [all[7]].into_iter().collect());
+        let some: RangeSet = all[2..4].iter().copied().collect();
+        let other: RangeSet = [all[7]].into_iter().collect();
         let holdings = Holdings::new(8, &some, Phase::Here);
         assert_eq!((holdings.bits(), holdings.fed()), (3, some.clone()));
         holdings.enter(&other, Phase::Coming);

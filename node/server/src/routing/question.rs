@@ -110,7 +110,8 @@ impl Wanted {
 
 impl Reply {
     fn readings(answers: Vec<Vec<Answer>>) -> Self {
-        let (mut tokens, mut readings) = (Vec::<Arc<OffsetVector>>::new(), Vec::new());
+        let mut tokens = Vec::<Arc<OffsetVector>>::new();
+        let mut readings = Vec::new();
         for (reading, token) in answers.into_iter().flatten() {
             // Adjacent readings are usually of the same range.
             let at = tokens.iter().rposition(|known| *known == token).unwrap_or_else(|| {
@@ -160,7 +161,8 @@ impl Grid {
     async fn some_pages(&self, view: ViewId, range: RangeId, skip: usize) -> Result<Reply, ReadError> {
         let shown = self.shard_of(range).pages(view, range).await.map_err(|_| ReadError::Rebuilding)?;
         let RangePages { positions, pages } = shown.ok_or(ReadError::Elsewhere)?;
-        let (mut bytes, mut left) = (0, pages.into_iter().skip(skip).peekable());
+        let mut bytes = 0;
+        let mut left = pages.into_iter().skip(skip).peekable();
         let mut pages: Vec<OwnedPage> = Vec::new();
         while let Some(page) = left.next_if(|_| bytes < PAGES_BYTES_MAX) {
             bytes += page.key.len() + page.bytes.len();

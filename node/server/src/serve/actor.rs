@@ -46,7 +46,8 @@ fn views(plan: &Plan, request: &v1::GetActorRequest) -> Result<Vec<usize>, Statu
     let keys = |view: &ViewPlan| view.keys.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(", ");
     if !request.view.is_empty() {
         let view = find_view(plan, &request.view)?;
-        let (name, keys) = (&request.view, keys(&plan.views[view]));
+        let name = &request.view;
+        let keys = keys(&plan.views[view]);
         let wrong = || Status::invalid_argument(format!("the join keys of `{name}` are: {keys}"));
         return if fits(&plan.views[view]) { Ok(vec![view]) } else { Err(wrong()) };
     }

@@ -205,7 +205,8 @@ impl Admin for AdminService {
         request: Request<v1::ListDeadLettersRequest>,
     ) -> Result<Response<Self::ListDeadLettersStream>, Status> {
         let v1::ListDeadLettersRequest { filter, limit } = request.into_inner();
-        let (filter, node) = (filter.unwrap_or_default(), Arc::clone(&self.node));
+        let filter = filter.unwrap_or_default();
+        let node = Arc::clone(&self.node);
         let (sender, receiver) = tokio::sync::mpsc::channel(LETTERS_AHEAD);
         tokio::task::spawn_blocking(move || {
             let mut shown = 0;
@@ -230,7 +231,8 @@ impl Admin for AdminService {
         request: Request<v1::ReplayDeadLettersRequest>,
     ) -> Result<Response<v1::ReplayDeadLettersResponse>, Status> {
         let v1::ReplayDeadLettersRequest { filter, dry_run } = request.into_inner();
-        let (filter, node) = (filter.unwrap_or_default(), Arc::clone(&self.node));
+        let filter = filter.unwrap_or_default();
+        let node = Arc::clone(&self.node);
         let done = tokio::task::spawn_blocking(move || replay(&node, &filter, dry_run)).await;
         done.map_err(|_| Status::internal("the replay panicked"))?.map(Response::new).map_err(unavailable)
     }
@@ -277,7 +279,8 @@ fn replay(
     filter: &v1::DeadLetterFilter,
     dry_run: bool,
 ) -> Result<v1::ReplayDeadLettersResponse, DeadLetterError> {
-    let (mut matched, mut replayed) = (0, 0);
+    let mut matched = 0;
+    let mut replayed = 0;
     let mut batch = Vec::new();
     let mut failed = None;
     let mut flush = |batch: &mut Vec<DeadLetter>| -> Result<(), DeadLetterError> {

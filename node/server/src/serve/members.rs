@@ -40,7 +40,9 @@ fn busy_key(busy: &BusyKey) -> v1::BusyKey {
 
 pub(super) async fn ranges(node: &Node, request: &v1::GetRangesRequest) -> v1::GetRangesResponse {
     let busy = if request.busy { node.grid.busy().await } else { BTreeMap::new() };
-    let (all, placement, owned) = (all(node), node.ledger.placement(), node.ledger.owned().all());
+    let all = all(node);
+    let placement = node.ledger.placement();
+    let owned = node.ledger.owned().all();
     let claims = node.neighbours.as_ref().map(|neighbours| neighbours.claims_heard()).unwrap_or_default();
     let name = |node: NodeId| {
         let found = all.iter().find(|it| it.member.node() == node);

@@ -153,7 +153,9 @@ async fn read(
             None => groups.push((key, vec![selected])),
         }
     }
-    let (mut selections, mut befores, mut afters) = (Vec::new(), Vec::new(), Vec::new());
+    let mut selections = Vec::new();
+    let mut befores = Vec::new();
+    let mut afters = Vec::new();
     for (key, group) in groups {
         let asked = |at| Asked { key: Arc::clone(key), as_of: AsOf::At(at) };
         let (group, sent): (Vec<Selection>, Vec<SentColumns>) =

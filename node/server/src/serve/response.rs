@@ -86,7 +86,8 @@ struct Column {
 
 impl Column {
     fn with_capacity(entities: usize) -> Self {
-        let (values, counts) = (Vec::with_capacity(entities), [0; Status::ALL.len()]);
+        let values = Vec::with_capacity(entities);
+        let counts = [0; Status::ALL.len()];
         Self { values, statuses: Vec::with_capacity(entities), flags: Vec::with_capacity(entities), counts }
     }
 
@@ -135,7 +136,9 @@ mod tests {
     #[test]
     fn equal_tokens_share_one_index() {
         let token = |next| Arc::new(OffsetVector([(PartitionId(0), next)].into()));
-        let (one, same, other) = (token(1), token(1), token(2));
+        let one = token(1);
+        let same = token(1);
+        let other = token(2);
         let mut tokens = Tokens::default();
         assert_eq!([&one, &other, &same, &other].map(|token| tokens.place(token)), [0, 1, 0, 1]);
         assert_eq!(tokens.wire(), [encode::token(&one), encode::token(&other)]);

@@ -66,7 +66,8 @@ impl FeatureGrid for Service {
         let begin = clock::monotonic();
         let deadline = deadline(&request);
         let (metadata, _, request) = request.into_parts();
-        let (source, bytes) = (&request.source, request.payload.len());
+        let source = &request.source;
+        let bytes = request.payload.len();
         let span = tracing::debug_span!("push", source, bytes, trace_id = field::Empty, parent_id = field::Empty);
         traceparent::note(&span, caller(&metadata));
         let _traced = traces::span("push", caller(&metadata));

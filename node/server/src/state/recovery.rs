@@ -30,7 +30,9 @@ impl Recovery {
     pub fn of(ranges: impl IntoIterator<Item = RangeId>) -> Self {
         let all: BTreeSet<RangeId> = ranges.into_iter().collect();
         let ended = watch::Sender::new(all.is_empty().then_some(Ok(())));
-        let (awaited, ranges, bytes) = (Mutex::new(Awaited { all, hot: BTreeSet::new() }), 0.into(), 0.into());
+        let awaited = Mutex::new(Awaited { all, hot: BTreeSet::new() });
+        let ranges = 0.into();
+        let bytes = 0.into();
         Self { awaited, ended, ranges, bytes }
     }
 

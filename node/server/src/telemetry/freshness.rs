@@ -89,7 +89,8 @@ fn bucket(age: Span) -> usize {
 
 /// The largest age of a bucket.
 fn upper(bucket: usize) -> Span {
-    let (power, quarter) = (bucket / 4, bucket % 4);
+    let power = bucket / 4;
+    let quarter = bucket % 4;
     Span(((5 + quarter as i64) << power) / 4)
 }
 

@@ -100,7 +100,8 @@ impl Histogram {
 
     /// Records a batch with one atomic addition per affected bucket.
     pub fn observe_all(&self, values: impl IntoIterator<Item = Span>) {
-        let (mut counts, mut micros) = ([0_u64; EDGES_MAX + 1], 0_u64);
+        let mut counts = [0_u64; EDGES_MAX + 1];
+        let mut micros = 0_u64;
         for value in values {
             counts[self.0.edges.partition_point(|edge| *edge < value)] += 1;
             micros = micros.saturating_add(value.0.max(0).unsigned_abs());

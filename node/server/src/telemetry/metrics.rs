@@ -163,7 +163,8 @@ impl Metrics {
         register(to, &names::CONSUMER_LAG, lag.clone());
         let halted = level(to, &names::PARTITIONS_HALTED, &[]);
         let backpressure = family(to, &names::BACKPRESSURE, Seconds::default as fn() -> Seconds);
-        let (snapshot_age, snapshot_bytes) = (Age::default(), Count::default());
+        let snapshot_age = Age::default();
+        let snapshot_bytes = Count::default();
         register(to, &names::SNAPSHOT_AGE, snapshot_age.clone());
         register(to, &names::SNAPSHOT_BYTES, snapshot_bytes.clone());
         let [history_events, history_bytes, history_missing] = [Count::default(), Count::default(), Count::default()];
@@ -172,7 +173,9 @@ impl Metrics {
         register(to, &names::HISTORY_MISSING, history_missing.clone());
         let history_lag = Family::default();
         register(to, &names::HISTORY_LAG, history_lag.clone());
-        let (staleness, recovery_time, move_pause) = (Family::default(), Age::default(), Age::default());
+        let staleness = Family::default();
+        let recovery_time = Age::default();
+        let move_pause = Age::default();
         register(to, &names::MOVE_PAUSE, move_pause.clone());
         register(to, &names::STALENESS, staleness.clone());
         register(to, &names::RECOVERY_TIME, recovery_time.clone());

@@ -23,7 +23,8 @@ pub(crate) fn note(span: &Span, header: Option<&[u8]>) {
 /// The caller's span context, if its trace is sampled.
 pub(super) fn sampled(header: &[u8]) -> Option<SpanContext> {
     let Traceparent { trace_id, parent_id, .. } = parse(header).filter(|it| it.is_sampled)?;
-    let (trace, parent) = (TraceId::from_hex(trace_id).ok()?, SpanId::from_hex(parent_id).ok()?);
+    let trace = TraceId::from_hex(trace_id).ok()?;
+    let parent = SpanId::from_hex(parent_id).ok()?;
     Some(SpanContext::new(trace, parent, TraceFlags::SAMPLED, true, TraceState::default()))
 }
 
@@ -33,7 +34,10 @@ fn parse(header: &[u8]) -> Option<Traceparent<'_>> {
         let is_digit = |byte: u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
         parts.next().filter(|part| part.len() == digits && part.bytes().all(is_digit))
     };
-    let (version, trace_id, parent_id, flags) = (part(2)?, part(32)?, part(16)?, part(2)?);
+    let version = part(2)?;
+    let trace_id = part(32)?;
+    let parent_id = part(16)?;
+    let flags = part(2)?;
     // Later versions may append fields, version `00` may not, and `ff` is invalid.
     let is_whole = match version {
         "ff" => false,
@@ -63,7 +67,8 @@ mod tests {
 
     #[test]
     fn malformed_headers_are_none() {
-        let (no_trace, no_parent) = ("0".repeat(32), "0".repeat(16));
+        let no_trace = "0".repeat(32);
+        let no_parent = "0".repeat(16);
         for header in [
             String::new(),
             format!("ff-{TRACE}-{PARENT}-01"),

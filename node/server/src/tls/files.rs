@@ -78,7 +78,8 @@ impl Files {
     }
 
     pub(super) fn sides(&self, settings: &TlsSettings) -> Result<Sides, TlsError> {
-        let (provider, mut believed) = (Arc::new(default_provider()), RootCertStore::empty());
+        let provider = Arc::new(default_provider());
+        let mut believed = RootCertStore::empty();
         certificates(&self.ca, &settings.ca)?.into_iter().try_for_each(|ca| believed.add(ca))?;
         let believed = Arc::new(believed);
         let client = ClientConfig::builder_with_provider(Arc::clone(&provider)).with_protocol_versions(VERSIONS)?;

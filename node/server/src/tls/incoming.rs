@@ -48,7 +48,8 @@ async fn listen(tls: Arc<Tls>, port: TcpListener, known: Known) {
             tokio::time::sleep(AGAIN).await;
             continue;
         };
-        let (tls, known) = (Arc::clone(&tls), known.clone());
+        let tls = Arc::clone(&tls);
+        let known = known.clone();
         tokio::spawn(async move {
             if let Ok(Some(stream)) = tokio::time::timeout(PATIENCE, greet(&tls, stream, from)).await {
                 // Fails only if the server has stopped.

@@ -141,7 +141,8 @@ impl Answers {
     fn of_rows(plan: &Plan, spine: &Spine, rows: usize) -> Self {
         let asked: Vec<usize> =
             spine.views(plan).map_or(Vec::new(), |views| views.into_iter().map(|(view, _)| view).collect());
-        let (mut columns, mut views) = (Vec::new(), Vec::new());
+        let mut columns = Vec::new();
+        let mut views = Vec::new();
         views.resize_with(plan.views.len(), || None);
         for (view, names) in asked.iter().zip(plan.result_names(&asked)) {
             let first = columns.len();

@@ -94,7 +94,8 @@ impl Spine {
         let Some(as_of) = spine.column(AS_OF) else {
             bail!("{}: add `{AS_OF}`, for example \"{AS_OF}\": \"2026-01-01T12:00:00Z\"", path.display());
         };
-        let (token, known_at) = (spine.column(TOKEN), spine.column(KNOWN_AT));
+        let token = spine.column(TOKEN);
+        let known_at = spine.column(KNOWN_AT);
         let mut rows = Vec::with_capacity(count);
         for row in 0..count {
             let instant = |column: usize| {

@@ -83,7 +83,9 @@ fn line(set: &TrainingSet, row: usize) -> Line<'_> {
     let spine = set.spine.columns.iter();
     let spine = spine.map(|column| (column.name.as_str(), column.cells.json(row).unwrap_or(Json::Null)));
     let asked = set.answers.columns.iter().filter_map(|column| Some((column, column.mark(row).status()?)));
-    let (mut features, mut status, mut flags) = (Vec::new(), Vec::new(), Vec::new());
+    let mut features = Vec::new();
+    let mut status = Vec::new();
+    let mut flags = Vec::new();
     for (column, found) in asked {
         let name = column.name.as_str();
         features.push((name, to_json(&column.value(row))));

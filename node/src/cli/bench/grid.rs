@@ -147,7 +147,9 @@ impl Bench<'_> {
         let placed = ranges(&addresses[0]).await?;
         let mut node: FeatureGridClient<_> = client::connect(&addresses[0], Duration::ZERO).await?;
         let smart = Client::connect(&addresses, Patience::default())?;
-        let (mut held, mut elsewhere, mut routed) = (Vec::new(), Vec::new(), Vec::new());
+        let mut held = Vec::new();
+        let mut elsewhere = Vec::new();
+        let mut routed = Vec::new();
         let begin = Instant::now();
         for number in 0.. {
             if begin.elapsed() >= self.lasts {
@@ -177,7 +179,9 @@ async fn idle(grid: &Grid, lasts: Duration) -> Duration {
 /// CPU microseconds of all nodes per single-entity read, minus their idle usage.
 pub(in crate::cli) async fn cpu_per_read(grid: &Grid, client: &Client, lasts: Duration) -> anyhow::Result<f64> {
     let idle = idle(grid, lasts).await;
-    let (before, begin, mut reads) = (grid.cpu(), Instant::now(), 0_u64);
+    let before = grid.cpu();
+    let begin = Instant::now();
+    let mut reads = 0_u64;
     while begin.elapsed() < lasts {
         client.get_features(question(reads)).await?;
         reads += 1;
@@ -189,7 +193,8 @@ pub(in crate::cli) async fn cpu_per_read(grid: &Grid, client: &Client, lasts: Du
 /// A read request for one of W1's users.
 pub(in crate::cli) fn question(number: u64) -> GetFeaturesRequest {
     let workload = Workload::Payments;
-    let (shown, keys) = (workload.shown(), u64::from(workload.keys()));
+    let shown = workload.shown();
+    let keys = u64::from(workload.keys());
     let key = format!("{}{}", shown.letter, 1 + number.wrapping_mul(0x9e37_79b9) % keys);
     GetFeaturesRequest {
         entities: vec![EntityKey { parts: vec![key], as_of_micros: None }],
@@ -212,11 +217,13 @@ async fn ranges(address: &str) -> anyhow::Result<BTreeMap<String, Range>> {
 /// Adds a node, and compares the number of moved ranges with the minimum.
 async fn join(grid: &mut Grid) -> anyhow::Result<Value> {
     let address = grid.addresses().swap_remove(0);
-    let (before, begin) = (ranges(&address).await?, Instant::now());
+    let before = ranges(&address).await?;
+    let begin = Instant::now();
     grid.start(NODES + 1)?;
     grid.settle().await?;
     grid.until_placed().await?;
-    let (took, after) = (begin.elapsed(), ranges(&address).await?);
+    let took = begin.elapsed();
+    let after = ranges(&address).await?;
     let moved = after.values().filter(|it| before.get(&it.range).is_none_or(|was| was.owner != it.owner)).count();
     let least = f64::from(RANGES) / (NODES + 1) as f64;
     Ok(json!({

@@ -7,7 +7,8 @@ use serde_json::{Value as Json, json};
 use crate::cli::output::table;
 
 pub(super) fn as_json(plan: &Plan, view: &ViewPlan) -> Json {
-    let (source, largest) = (plan.source_of(view), plan.largest_entity(view));
+    let source = plan.source_of(view);
+    let largest = plan.largest_entity(view);
     let page = |page: &LargestPage| {
         let levels = page.levels.iter().map(
             |(level, tiles)| json!({"hop": level.hop.to_string(), "span": level.span.to_string(), "tiles_max": tiles}),

@@ -36,7 +36,8 @@ const HISTORY: u64 = 20_000;
 const ENTITIES: u32 = 8;
 
 pub(super) async fn run(arguments: &Arguments, stage: Stage) -> anyhow::Result<ExitCode> {
-    let (workload, log) = (arguments.workload.workload(), Arc::clone(&stage.log));
+    let workload = arguments.workload.workload();
+    let log = Arc::clone(&stage.log);
     let style = Style::stdout();
     let lines = match arguments.output {
         Some(output) => output == Output::Json,
@@ -88,7 +89,8 @@ async fn begin(
     (style, lines): (Style, bool),
 ) -> anyhow::Result<(Arc<Node>, Server)> {
     let begin = Instant::now();
-    let (records, place) = (workload.shown().records, stage.log.name(PartitionId(0)).to_owned());
+    let records = workload.shown().records;
+    let place = stage.log.name(PartitionId(0)).to_owned();
     let fresh = is_empty(&*stage.log)?;
     if fresh {
         let events = arguments.events.unwrap_or(HISTORY);
@@ -118,7 +120,10 @@ async fn begin(
     server.set_serving().await;
     if lines {
         let shown = workload.shown();
-        let (view, key, letter, address) = (shown.view, shown.key, shown.letter, server.address());
+        let view = shown.view;
+        let key = shown.key;
+        let letter = shown.letter;
+        let address = server.address();
         eprintln!("read it: featuregrid get {view} {key}={letter}1 --address {address}");
     }
     Ok((node, server))

@@ -91,8 +91,10 @@ struct Story {
 
 impl Story {
     fn tell(&self, what: &str, seen: &Seen) {
-        let (at, Counts { reads, failed }) = (self.begin.elapsed().as_secs_f64(), &*self.counts);
-        let (reads, failed) = (reads.load(Ordering::Relaxed), failed.load(Ordering::Relaxed));
+        let at = self.begin.elapsed().as_secs_f64();
+        let Counts { reads, failed } = &*self.counts;
+        let reads = reads.load(Ordering::Relaxed);
+        let failed = failed.load(Ordering::Relaxed);
         eprintln!("{at:6.1} s  {what:<42} {seen}; {} reads, {failed} failed", thousands(reads));
     }
 

@@ -125,7 +125,8 @@ fn text(value: Option<&Value>) -> String {
         // Print all digits of the scale, so that decimal points line up.
         Some(Value::Decimal { unscaled, scale }) => {
             let one = 10u128.checked_pow((*scale).into()).unwrap_or(u128::MAX);
-            let (sign, digits) = (if *unscaled < 0 { "-" } else { "" }, unscaled.unsigned_abs());
+            let sign = if *unscaled < 0 { "-" } else { "" };
+            let digits = unscaled.unsigned_abs();
             format!("{sign}{}.{:0scale$}", digits / one, digits % one, scale = usize::from(*scale))
         }
         Some(value) => value.to_string(),

@@ -65,7 +65,8 @@ mod tests {
     fn every_field_has_a_value_of_its_kind() {
         let text = include_str!("../../../../tests/accept/fraud.yaml");
         let plan = definition::compile(text, "fraud.yaml", None, ControlIndex::default()).unwrap();
-        let (source, view) = (&plan.sources[0], &plan.views[0]);
+        let source = &plan.sources[0];
+        let view = &plan.views[0];
         let record = record(source, Timestamp(0));
         assert_eq!(record["payload"]["user_id"], "selftest");
         assert_eq!(record["payload"]["properties"]["amount"], 1);

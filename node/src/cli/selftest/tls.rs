@@ -72,7 +72,8 @@ async fn test(arguments: Arguments, folder: &Path) -> anyhow::Result<ExitCode> {
     let plain = cpu_per_read(&grid, &Client::connect(&grid.addresses(), PATIENCE)?, lasts).await?;
     drop(grid);
 
-    let (ours, others) = (Authority::new("ours")?, Authority::new("others")?);
+    let ours = Authority::new("ours")?;
+    let others = Authority::new("others")?;
     let certificates = folder.join("certificates");
     let own = ours.equip(&certificates, &[&ours], NODE, false)?;
     let grid = begin("tls", Some(own.clone())).await?;
@@ -81,7 +82,8 @@ async fn test(arguments: Arguments, folder: &Path) -> anyhow::Result<ExitCode> {
 
     let address = grid.addresses().swap_remove(0);
     let strangers = folder.join("strangers");
-    let (mut refused, mut unnamed) = (0, 0);
+    let mut refused = 0;
+    let mut unnamed = 0;
     for (who, settings, part) in [
         (
             "trusts another authority",
@@ -141,7 +143,9 @@ async fn rotate(
 ) -> anyhow::Result<(u64, u64)> {
     let steps: [(&Authority, &[&Authority]); 4] =
         [(old, &[old]), (old, &[old, new]), (new, &[old, new]), (new, &[new])];
-    let (mut reads, mut failed, mut client) = (0, 0, reader()?);
+    let mut reads = 0;
+    let mut failed = 0;
+    let mut client = reader()?;
     for (signed, believed) in steps {
         signed.equip(folder, believed, NODE, false)?;
         let begin = Instant::now();

@@ -22,7 +22,8 @@ pub(super) struct Fields<'d> {
 
 impl<'d> Fields<'d> {
     pub(super) fn new(all: Option<&'d [Field]>, notes: &mut Notes) -> Self {
-        let (mut list, mut computed) = (Vec::new(), Vec::new());
+        let mut list = Vec::new();
+        let mut computed = Vec::new();
         for field in all.unwrap_or_default() {
             match &field.origin {
                 Origin::Path(path) => list.push((field, path.as_slice())),
@@ -143,7 +144,9 @@ impl Names for Fields<'_> {
                 };
                 let (first, at) = *self.used.entry(slot).or_insert((class, word.at));
                 if first != class {
-                    let (first, class, line) = (first.name(), class.name(), at.line);
+                    let first = first.name();
+                    let class = class.name();
+                    let line = at.line;
                     let message = format!(
                         "{name} is used as {class} here and as {first} in line {line}; declare the field with a `type`"
                     );
@@ -154,7 +157,8 @@ impl Names for Fields<'_> {
         };
         match wanted {
             Some(wanted) if of.as_wanted() != wanted => {
-                let (is, wanted) = (of.as_wanted().name(), wanted.name());
+                let is = of.as_wanted().name();
+                let wanted = wanted.name();
                 let advice = "change its `type` or its use";
                 refuse(notes, word.at, format!("{name} is {is} and cannot be used as {wanted}; {advice}"))
             }

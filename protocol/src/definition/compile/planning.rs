@@ -55,7 +55,8 @@ pub(super) fn plan(
         let ladder = *places.get(&home?)?;
         let answers = |column: &Column| column.measure == result.measure && column.keeps.has(view.needs(result));
         let column = ladders[ladder].columns.iter().position(answers)?;
-        let (name, window) = (result.named.name.value.clone(), result.named.window);
+        let name = result.named.name.value.clone();
+        let window = result.named.window;
         let shift = result.named.shift;
         Some(Feature {
             name,

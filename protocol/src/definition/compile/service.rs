@@ -56,7 +56,8 @@ fn split(entry: &Word) -> (&str, Option<&str>) {
 }
 
 fn note_double(service: &Service, entry: &Word, name: &str, before: &str, view: &str, notes: &mut Notes) {
-    let (owner, shown) = (quoted(&service.name.value), quoted(name));
+    let owner = quoted(&service.name.value);
+    let shown = quoted(name);
     let message = if before == view {
         format!("feature service {owner}: {shown} of {} is listed twice; remove one of the entries", quoted(view))
     } else {

@@ -67,7 +67,10 @@ pub(super) fn resolve(
     let derived = derived::resolve(view, answers, notes);
     let request = request(draft, view, notes);
 
-    let (project, entity, keys, filter) = (draft.project.as_ref()?, view.entity.as_ref()?, keys?, filter?);
+    let project = draft.project.as_ref()?;
+    let entity = view.entity.as_ref()?;
+    let keys = keys?;
+    let filter = filter?;
     let rows = canonical::rows(&view.source.as_ref()?.value, &keys, filter.as_ref(), fields);
     let mut measures = Measures::default();
     measures.index(Measure {
@@ -184,7 +187,8 @@ fn check_names(view: &View, notes: &mut Notes) {
         }
         let first = *seen.entry(name.value.as_str()).or_insert(name.at);
         if first != name.at {
-            let (shown, line) = (quoted(&name.value), first.line);
+            let shown = quoted(&name.value);
+            let line = first.line;
             notes.add(name.at, format!("the result {shown} already exists in line {line}; rename one of the features"));
         }
     }

@@ -190,7 +190,8 @@ fn feature(name: &Word, node: &Node, ttl: Option<Span>, text: &Source<'_>, notes
     let edges = Edges { hop, ttl, shift: window::shift(&section, notes) };
     let is_decayed = operator.as_ref().is_some_and(|(operator, _)| operator.is_decayed());
     if let (false, Some((operator, _)), Some(stray)) = (is_decayed, &operator, section.get("half_life")) {
-        let (what, name) = (section.of("half_life"), operator.name());
+        let what = section.of("half_life");
+        let name = operator.name();
         notes.add(stray.at, format!("{what}: `{name}` has a window and no half-life; remove `half_life`"));
     }
     let results = match (section.get("windows"), section.get("window")) {
@@ -289,7 +290,8 @@ fn compared(operator: Operator, (section, ttl): (&Section<'_>, Option<Span>), no
         (Some(_), _) => Some(operator.against(window::baseline(section, ttl, notes)?)),
         (None, None) => Some(operator),
         (None, Some(node)) => {
-            let (what, name) = (section.of("baseline"), operator.name());
+            let what = section.of("baseline");
+            let name = operator.name();
             refuse(notes, node.at, format!("{what}: `{name}` does not take `baseline`; remove it"))
         }
     }
@@ -297,7 +299,8 @@ fn compared(operator: Operator, (section, ttl): (&Section<'_>, Option<Span>), no
 
 /// Adds the operator's parameter (`n`, `k`, `p` or `sigmas`) and rejects the other parameters.
 fn parameter(operator: Operator, section: &Section<'_>, notes: &mut Notes) -> Option<Operator> {
-    let (name, own) = (operator.name(), operator.parameter());
+    let name = operator.name();
+    let own = operator.parameter();
     for key in PARAMETERS.into_iter().filter(|key| own.as_ref().is_none_or(|(own, _)| own != key)) {
         if let Some(node) = section.get(key) {
             return refuse(notes, node.at, format!("{}: `{name}` does not take `{key}`; remove it", section.of(key)));
@@ -308,7 +311,8 @@ fn parameter(operator: Operator, section: &Section<'_>, notes: &mut Notes) -> Op
     match operator.with(&word.value) {
         Some(operator) => Some(operator),
         None => {
-            let (written, takes) = (quoted(&word.value), operator.parameters());
+            let written = quoted(&word.value);
+            let takes = operator.parameters();
             refuse(notes, word.at, format!("{}: {written} is not {takes}", section.of(key)))
         }
     }

@@ -120,7 +120,8 @@ pub(super) fn several(feature: &Word, node: &Node, edges: Edges, what: &str, not
         let alike =
             |other: &&NamedWindow| own.iter().any(|own| is_same(own, other) || own.name.value == other.name.value);
         if let Some(other) = results.iter().find(alike) {
-            let (typed_text, other_text) = (quoted(&typed.value), quoted(&other.name.value));
+            let typed_text = quoted(&typed.value);
+            let other_text = quoted(&other.name.value);
             let message = if own.iter().any(|own| is_same(own, other)) {
                 let advice = "remove one; for another hop define another feature";
                 format!("{what}: {typed_text} is the same window as {other_text}; {advice}")

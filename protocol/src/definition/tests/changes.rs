@@ -60,7 +60,8 @@ fn derived_feature_starts_with_its_latest_input() {
         told(&base, &with(&more, "{ x: s_1h / n_1h, y: x * m_1h }")),
         ["added feature v:m_1h: from_activation", "added feature v:y: from_activation"]
     );
-    let (sent, typed) = ("request: { x: int, y: text }\n    derived", "request: { x: decimal(1) }\n    derived");
+    let sent = "request: { x: int, y: text }\n    derived";
+    let typed = "request: { x: decimal(1) }\n    derived";
     let wide = with(BASE, "{ x: s_1h / request.x }").replacen("derived", sent, 1);
     assert_eq!(
         told(&base, &wide),

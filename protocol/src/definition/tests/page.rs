@@ -137,7 +137,8 @@ fn each_example_compiles_and_defaults_are_as_described() {
     for row in rows("Features") {
         let example = codes(row[row.len() - 1])[0];
         // A row with several operators has an example of the first.
-        let (first, all) = (codes(row[0])[0], codes(row[0]));
+        let first = codes(row[0])[0];
+        let all = codes(row[0]);
         let is_of_operators = row.len() == 4;
         for key in if is_of_operators { all } else { vec![first] } {
             let example = example.replacen(&format!("{{ {first}:"), &format!("{{ {key}:"), 1);
@@ -154,7 +155,8 @@ fn both_forms_of_a_window_are_the_same() {
     for row in rows("Windows") {
         let feature =
             |window: &str| plan(&with("    features:", &format!("spend: {{ count: true, windows: [{window}] }}")));
-        let (short, results) = (feature(codes(row[0])[0]), codes(row[2]));
+        let short = feature(codes(row[0])[0]);
+        let results = codes(row[2]);
         let names: Vec<&str> = short.views[0].features.iter().map(|feature| feature.name.as_str()).collect();
         let own: Vec<&&str> = names.iter().filter(|name| name.starts_with("spend")).collect();
         assert_eq!((own.first(), own.last()), (results.first().as_ref(), results.last().as_ref()), "{row:?}");

@@ -145,13 +145,15 @@ fn half_life_sets_hop_and_gets_its_own_column() {
     let view = view(&features.join("\n"));
     assert_eq!(names(&view), ["a", "b", "c", "d", "e_5m"]);
     let decay = |text| Some(Decay { half_life: Span::parse(text).unwrap() });
-    let (hour, day) = (decay("1h"), decay("1d"));
+    let hour = decay("1h");
+    let day = decay("1d");
     let windows = view.features.iter().map(|feature| feature.window.decay());
     assert_eq!(windows.collect::<Vec<_>>(), [hour, hour, day, hour, None]);
     assert_eq!(view.features[1].shift, Shift::Current);
     assert_eq!(view.ladders[0].levels, [level("5s", "5m"), level("1h", "47h"), level("1d", "47d")]);
     let of = |measure, keeps| Column { measure, keeps, since: ControlIndex(0) };
-    let (weights, weighted) = (Keeps::WEIGHTS, Keeps::WEIGHTS.and(Keeps::WEIGHTED));
+    let weights = Keeps::WEIGHTS;
+    let weighted = Keeps::WEIGHTS.and(Keeps::WEIGHTED);
     let want = [
         of(0, Keeps::NOTHING),
         of(0, weights.decaying(hour)),

@@ -59,7 +59,8 @@ const BASELINES: [&str; 7] = ["20m", "24h", "7d", "lifetime", "last 5", "decay 1
 /// Lines of features that are always accepted.
 fn feature() -> impl Strategy<Value = String> {
     let anomaly = (0..WINDOWS.len(), 0..BASELINES.len()).prop_map(|(window, baseline)| {
-        let (window, baseline) = (WINDOWS[window], BASELINES[baseline]);
+        let window = WINDOWS[window];
+        let baseline = BASELINES[baseline];
         format!("{{ anomaly_count: amount, sigmas: 3, baseline: {baseline}, window: {window} }}")
     });
     let half_lives = prop_oneof![Just("1m"), Just("30m"), Just("1d")];
@@ -195,7 +196,7 @@ proptest! {
         let outcome = compile(&text, "d.yaml", None, ControlIndex(0)).map_err(|mistakes| mistakes.to_string());
         prop_assert!(outcome.is_err());
         // The demo with a piece replaced.
-        let (at, cut) = (at.min(FRAUD.len() - cut), cut);
+        let at = at.min(FRAUD.len() - cut);
         text.insert_str(0, &FRAUD[..at]);
         text.push_str(&FRAUD[at + cut..]);
         if let Err(mistakes) = compile(&text, "d.yaml", None, ControlIndex(0)) {

@@ -21,7 +21,8 @@ impl Checker<'_> {
         trees: &[Tree],
         wanted: Option<Wanted>,
     ) -> Option<Expression> {
-        let (least, most) = (entry.takes.len() - entry.optional, entry.takes.len());
+        let least = entry.takes.len() - entry.optional;
+        let most = entry.takes.len();
         if trees.len() < least || (trees.len() > most && !entry.repeats) {
             let message = format!("wrong arguments for {}: {}", quoted(entry.name), entry.signature());
             return self.refuse(at, message);

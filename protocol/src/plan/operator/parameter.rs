@@ -55,7 +55,8 @@ pub(super) fn parts(text: &str) -> Option<u32> {
 
 /// Formats a fixed-point number without trailing zeros.
 pub(super) fn show(parts: u32, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-    let (whole, rest) = (parts / PARTS, parts % PARTS);
+    let whole = parts / PARTS;
+    let rest = parts % PARTS;
     let digits = format!("{rest:04}");
     match digits.trim_end_matches('0') {
         "" => write!(f, "{whole}"),

@@ -71,7 +71,8 @@ fn a_default_is_not_hidden_by_age() {
     log.event(0, 0, "u", 0, "2.50");
     let later = at(&mut log, seconds(1000));
     let statuses: Vec<Status> = later.iter().map(|reading| reading.status).collect();
-    let (old, defaulted) = (Status::OutsideMaxAge, Status::Defaulted);
+    let old = Status::OutsideMaxAge;
+    let defaulted = Status::Defaulted;
     assert_eq!(statuses, [old, old, defaulted, defaulted, defaulted, old]);
 }
 

@@ -97,8 +97,8 @@ fn request_values_are_inputs() {
     log.event(0, 0, "u", 0, "1.50");
     log.event(0, 1, "u", seconds(1), "2.50");
     let mut read = |micros, sent: &[Sent]| log.read_with(0, &[100], "u", AsOf::At(noon(micros)), sent).split_off(2);
-    let (int, defaulted) =
-        (|int| present(Value::Int(int)), |value| Reading { status: Status::Defaulted, ..present(value) });
+    let int = |int| present(Value::Int(int));
+    let defaulted = |value| Reading { status: Status::Defaulted, ..present(value) };
     let sent = [Sent::Number(500), Sent::Text("DE".into()), Sent::Timestamp(noon(seconds(7200)))];
     assert_eq!(read(seconds(2), &sent), [float(2.5), float(4.5), int(1), int(14)]);
     let sent = [Sent::Null, Sent::Text("FR".into())];
@@ -118,7 +118,8 @@ fn request_only_result_ignores_entity_status() {
     let mut read =
         |user: &str, micros, sent: &[Sent]| log.read_with(0, &[100], user, AsOf::At(noon(micros)), sent).split_off(2);
     let sent = [Sent::Number(300), Sent::Text("DE".into()), Sent::Timestamp(noon(0))];
-    let (one, noon) = (present(Value::Int(1)), present(Value::Int(12)));
+    let one = present(Value::Int(1));
+    let noon = present(Value::Int(12));
     let old = |reading| Reading { status: Status::OutsideMaxAge, ..reading };
     assert_eq!(read("u", seconds(61), &sent), [old(float(2.0)), old(float(3.0)), one.clone(), noon.clone()]);
     assert_eq!(read("nobody", 1, &sent), [none(Status::NotFound), none(Status::NotFound), one.clone(), noon.clone()]);

@@ -38,7 +38,8 @@ fn rounded(reading: Reading) -> Reading {
 fn a_row_leaves_after_the_tick_at_which_it_is_as_old_as_the_window() {
     let list = [(Operator::Count, 0, Shift::Nothing), (Operator::Count, 0, Shift::Current)];
     let mut log = Log::new(exact(&list, vec![rows()]));
-    let (first, second) = (seconds(2) + 1, seconds(4));
+    let first = seconds(2) + 1;
+    let second = seconds(4);
     log.event(0, 0, "u", first, "1");
     log.event(0, 1, "u", second, "1");
     let mut at = |micros| log.read(0, &[1000], "u", AsOf::At(noon(micros))).readings;

@@ -26,7 +26,8 @@ fn event(log: &mut Log, partition: u32, offset: u64, micros: i64, id: &str) {
 fn books(log: &mut Log, index: u64, v: &[u64]) -> [u64; 4] {
     let cut = log.0.cut(ControlIndex(index), &vector(v)).unwrap();
     let counters = cut.totals().views.values().next().copied().unwrap_or_default();
-    let (applied, duplicate) = (cut.applied("spend").unwrap(), cut.duplicates("spend").unwrap());
+    let applied = cut.applied("spend").unwrap();
+    let duplicate = cut.duplicates("spend").unwrap();
     assert_eq!(counters.rows, applied + duplicate + counters.rejected);
     assert_eq!(cut.rows("spend", |_| true), Ok(applied));
     [counters.rows, applied, duplicate, counters.rejected]

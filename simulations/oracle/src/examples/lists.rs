@@ -144,7 +144,8 @@ fn operators_work_on_booleans() {
 
     log.says(0, r#""vip":false"#);
     let histogram = counts(&[(of(false), 1)], 0);
-    let (one, no) = (list(&[false]), of(false));
+    let one = list(&[false]);
+    let no = of(false);
     let want = [no.clone(), no.clone(), no.clone(), no.clone(), one.clone(), one, no.clone(), histogram, Value::Int(1)];
     assert_eq!(read_all(&mut log), want.map(present));
 

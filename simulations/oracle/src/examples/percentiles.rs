@@ -74,7 +74,8 @@ fn numbers_below_zero_have_buckets_of_their_own() {
 fn the_ends_of_the_range() {
     let mut log = log(["0.0001", "25", "50", "75", "99.9999"]);
     amounts(&mut log, 0, [i64::MAX, 0, i64::MIN, -1, 1]);
-    let (least, most) = (i128::from(i64::MIN), i128::from(i64::MAX));
+    let least = i128::from(i64::MIN);
+    let most = i128::from(i64::MAX);
     assert_eq!(read_all(&mut log), [least, -1, 0, 1, most]);
     // With 6 bits: 1 to 127 alone, 64 pairs, and 256 in one of four; the bucket of the largest begins at 127 x 2^56, and
     // the middle of that of the smallest is out of range.

@@ -15,7 +15,8 @@ pub(super) fn fraction(unscaled: i128, of: Type) -> Option<(BigInt, BigInt)> {
 
 /// The largest integer that is not larger than a quotient; the divisor is positive.
 pub(super) fn floor(value: &BigInt, divisor: &BigInt) -> BigInt {
-    let (whole, rest) = (value / divisor, value % divisor);
+    let whole = value / divisor;
+    let rest = value % divisor;
     if rest < BigInt::from(0) { whole - 1 } else { whole }
 }
 
@@ -37,7 +38,8 @@ pub(super) fn nearest(value: BigInt, divisor: BigInt) -> Option<f64> {
     }
     let is_negative = (value < zero) != (divisor < zero);
     let absolute = |value: BigInt| if value < zero { -value } else { value };
-    let (value, divisor) = (absolute(value), absolute(divisor));
+    let value = absolute(value);
+    let divisor = absolute(divisor);
     if value == zero {
         return Some(0.0);
     }
@@ -63,7 +65,8 @@ pub(super) fn of_float(value: f64, scale: u8) -> Option<i128> {
 /// A finite float is an integer x 2^exponent.
 fn parts(value: f64) -> (i64, i32) {
     let bits = value.to_bits();
-    let (fraction, raised) = ((bits & ((1 << 52) - 1)) as i64, (bits >> 52 & 0x7ff) as i32);
+    let fraction = (bits & ((1 << 52) - 1)) as i64;
+    let raised = (bits >> 52 & 0x7ff) as i32;
     let magnitude = if raised == 0 { fraction } else { fraction | 1 << 52 };
     (if value < 0.0 { -magnitude } else { magnitude }, raised.max(1) - 1075)
 }

@@ -142,7 +142,8 @@ impl Node {
         let surroundings = Surroundings { now: around.feed, log: around.log, history };
         if let (ToReader::Subscribe(subscribe), false) = (&message, self.readings.contains_key(&partition)) {
             if subscribe.position.next < earliest {
-                let (to, generation) = (subscribe.subscriber, subscribe.generation);
+                let to = subscribe.subscriber;
+                let generation = subscribe.generation;
                 let answer = Refused { partition, generation, reason: Refusal::RetentionPassed { earliest } };
                 return self.send_out(around, vec![(to, ToReceiver::Refused(answer))]);
             }

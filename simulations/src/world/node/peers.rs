@@ -132,7 +132,8 @@ impl Node {
 
     /// Starts the transfers that the operator requested; they are retried until complete.
     fn give_as_wished(&mut self, around: &mut Around<'_>, members: &[Member]) {
-        let (wishes, me) = (around.wishes, self.id);
+        let wishes = around.wishes;
+        let me = self.id;
         for (range, to) in wishes.ranges.iter().filter(|(_, to)| **to != me) {
             let to = members.iter().find(|member| member.node() == *to && member.liveness == Liveness::Alive);
             // The engine refuses if it does not own the range or is already transferring it.

@@ -108,7 +108,8 @@ impl Reading {
 
     /// The increase of the sender's counters since the last call, by name.
     pub(super) fn news(&mut self) -> [(&'static str, u64); 4] {
-        let (before, now) = (self.told, *self.sender.statistics());
+        let before = self.told;
+        let now = *self.sender.statistics();
         self.told = now;
         [
             ("replays", now.replays - before.replays),

@@ -92,8 +92,10 @@ fn new_incarnation_removes_older_subscriptions() {
     let mut sender = sender();
     says(&mut sender, 0, subscribe(1, &quarters([0]), triple(0, 0)));
     let second = |boot| {
-        let (subscriber, generation) = (life(1, boot), Generation { incarnation: life(1, boot), counter: 9 });
-        let (set, position) = (quarters([0]), triple(0, 0));
+        let subscriber = life(1, boot);
+        let generation = Generation { incarnation: life(1, boot), counter: 9 };
+        let set = quarters([0]);
+        let position = triple(0, 0);
         ToReader::Subscribe(Subscribe { partition: PARTITION, subscriber, generation, set, position })
     };
     says(&mut sender, 0, second(2));

@@ -13,8 +13,8 @@ fn ranges() -> Vec<RangeId> {
 }
 
 fn proposal() -> Proposal {
-    let (index, change) =
-        (ControlIndex(3), ControlChange::Definitions { definitions: "d".to_owned(), begins: OffsetVector::default() });
+    let index = ControlIndex(3);
+    let change = ControlChange::Definitions { definitions: "d".to_owned(), begins: OffsetVector::default() };
     Proposal {
         entry: ControlEntry { index, change, coordinator: life(1, 1), nonce: Nonce(3) },
         active: (ControlIndex(1), v(&[(0, 10)])),

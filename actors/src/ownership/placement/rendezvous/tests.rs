@@ -105,7 +105,8 @@ fn replicas_are_in_different_zones_if_possible() {
 fn readers_are_spread_and_stay() {
     let candidates: Vec<Candidate> = (0..4).map(|node| candidate(node, 1)).collect();
     let readers = |candidates: &[Candidate]| (0..64).map(|p| reader_of(PartitionId(p), candidates)).collect::<Vec<_>>();
-    let (all, fewer) = (readers(&candidates), readers(&candidates[..3]));
+    let all = readers(&candidates);
+    let fewer = readers(&candidates[..3]);
     assert!((0..4).all(|node| all.contains(&Some(NodeId(node)))));
     assert!(all.iter().zip(&fewer).all(|(one, other)| one == other || *one == Some(NodeId(3))));
     assert_eq!(reader_of(PartitionId(0), &[]), None);

@@ -31,9 +31,12 @@ pub(super) struct Round {
 }
 
 pub(super) async fn round(log: &Arc<dyn Log>, readers: &Arc<Readers>, lasts: Duration) -> anyhow::Result<Round> {
-    let (log, readers, runtime) = (Arc::clone(log), Arc::clone(readers), Handle::current());
+    let log = Arc::clone(log);
+    let readers = Arc::clone(readers);
+    let runtime = Handle::current();
     let round = spawn_blocking(move || {
-        let (mut visible, mut appended) = (Vec::new(), Vec::new());
+        let mut visible = Vec::new();
+        let mut appended = Vec::new();
         pace(RATE, lasts, |_| -> anyhow::Result<()> {
             let begin = Instant::now();
             let places = log.append(&[event()])?;

@@ -71,7 +71,9 @@ impl Redis {
             let mut random = Random::new(11);
             let requests: Vec<Vec<String>> =
                 (0..REQUESTS).map(|_| users(&mut random, KEYS).iter().map(|user| key(user)).collect()).collect();
-            let (mut latencies, mut sum, mut turn) = (Vec::new(), 0.0, 0);
+            let mut latencies = Vec::new();
+            let mut sum = 0.0;
+            let mut turn = 0;
             pace(rate, lasts, |intended| -> anyhow::Result<()> {
                 let blobs: Vec<Vec<u8>> = redis::cmd("MGET").arg(&requests[turn % REQUESTS]).query(&mut connection)?;
                 let floats = decode(&blobs);

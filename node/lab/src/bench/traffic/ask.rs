@@ -54,7 +54,9 @@ impl Readers {
         let mut random = Random::new(11);
         let requests: Vec<GetFeaturesRequest> = (0..REQUESTS).map(|_| request(&mut random, case)).collect();
         let mut tasks = JoinSet::new();
-        let (mut latencies, mut present, mut values) = (Vec::new(), 0, 0);
+        let mut latencies = Vec::new();
+        let mut present = 0;
+        let mut values = 0;
         let mut take = |done: Result<anyhow::Result<(Duration, usize)>, _>| -> anyhow::Result<()> {
             let (latency, found) = done.context("a read panicked")??;
             latencies.push(latency);
@@ -64,7 +66,8 @@ impl Readers {
         };
         let mut turn = 0;
         pace(case.rate, lasts, |intended| -> anyhow::Result<()> {
-            let (client, request) = (self.clients[turn % CONNECTIONS].clone(), requests[turn % REQUESTS].clone());
+            let client = self.clients[turn % CONNECTIONS].clone();
+            let request = requests[turn % REQUESTS].clone();
             tasks.spawn_on(ask(client, request, intended, *case), runtime);
             turn += 1;
             while let Some(done) = tasks.try_join_next() {

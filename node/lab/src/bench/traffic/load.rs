@@ -54,7 +54,8 @@ fn run(log: &dyn Log, (rate, users): (f64, u32), stop: &AtomicBool) -> anyhow::R
     let span = Span((EVENTS as f64 / rate * 1e6) as i64);
     let parameters = Parameters { users, start: now(), span, ..Parameters::new(8, EVENTS) };
     let mut events = W1::new(parameters).peekable();
-    let (begin, mut appended) = (Instant::now(), 0_u64);
+    let begin = Instant::now();
+    let mut appended = 0_u64;
     while !stop.load(Ordering::Relaxed) {
         let due = clock::wall();
         let mut batch = Vec::new();

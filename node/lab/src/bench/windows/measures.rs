@@ -22,7 +22,8 @@ const RATE: i64 = 200;
 
 pub(super) fn case(scale: u64) -> Result<Case, Mistakes> {
     let events = scaled(EVENTS, scale);
-    let (value, limit) = (folded(MANY, events)?, folded(FEW, events)?);
+    let value = folded(MANY, events)?;
+    let limit = folded(FEW, events)?;
     let workload = format!(
         "one event into {MANY} sums of distinct measures over 5m, 1h, 24h, {ENTITIES} entities; limit: into {FEW}"
     );

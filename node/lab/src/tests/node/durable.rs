@@ -132,7 +132,8 @@ async fn damaged_part_is_reported_and_stops_the_node() {
     damaged[whole.len() / 2] ^= 1;
     std::fs::write(&part, &damaged).unwrap();
     let refused = world.start(DEFINITIONS).await;
-    let (error, name) = (refused.take_gave_up().await.unwrap(), part.file_name().unwrap().to_str().unwrap());
+    let error = refused.take_gave_up().await.unwrap();
+    let name = part.file_name().unwrap().to_str().unwrap();
     assert!(error.contains(name) && error.contains("checksum"), "{error}");
     assert!(!refused.reaches(&world.log.ends(), Instant::now() + PATIENCE).await);
     refused.stop().await;

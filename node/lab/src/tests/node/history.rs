@@ -16,7 +16,8 @@ impl World {
     /// Waits until everything appended is in the history.
     async fn kept(&self, node: &Node) {
         assert!(node.reaches(&self.log.ends(), Instant::now() + PATIENCE).await);
-        let (historian, late) = (node.historian.as_ref().unwrap(), Instant::now() + PATIENCE);
+        let historian = node.historian.as_ref().unwrap();
+        let late = Instant::now() + PATIENCE;
         loop {
             let lag = historian.facts().lag;
             // Every partition was checked and has no lag.

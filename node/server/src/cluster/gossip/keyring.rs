@@ -77,8 +77,11 @@ mod tests {
     fn keys_can_be_rotated_node_by_node() {
         let [old, new] = [[1; 32], [2; 32]].map(|key| BASE64_STANDARD.encode(key));
         let keyring = |text: &str| Keyring::parse(text).unwrap();
-        let (before, both, after) = (keyring(&old), keyring(&format!("{new}, {old}")), keyring(&new));
-        let (grid, message) = (Nonce(7), b"hello".as_slice());
+        let before = keyring(&old);
+        let both = keyring(&format!("{new}, {old}"));
+        let after = keyring(&new);
+        let grid = Nonce(7);
+        let message = b"hello".as_slice();
         let sealed = before.seal(grid, message);
         assert_eq!(sealed.len(), message.len() + SEAL_BYTES);
         assert_eq!(both.open(grid, &sealed).as_deref(), Some(message));

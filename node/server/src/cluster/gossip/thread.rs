@@ -94,7 +94,8 @@ impl Loop {
     fn new(beginning: Beginning, seeds: Seeds) -> Self {
         let random = StdRng::seed_from_u64(entropy::number());
         let foca = Foca::new(beginning.me.clone(), config(beginning.profile), random, PostcardCodec);
-        let (timers, runtime) = (BTreeMap::new(), AccumulatingRuntime::new());
+        let timers = BTreeMap::new();
+        let runtime = AccumulatingRuntime::new();
         Self { beginning, seeds, foca, runtime, timers, count: 0, greet: Instant::now(), told: Vec::new() }
     }
 

@@ -131,7 +131,8 @@ impl Shell {
             shell.activate(late, beginning)?;
         }
         shell.turn_until(late, "computing the ranges of this node", |shell| shell.held(me).is_some())?;
-        let (ranges, held) = (shell.steward.ranges().len() as u32, shell.held(me).unwrap_or_default());
+        let ranges = shell.steward.ranges().len() as u32;
+        let held = shell.held(me).unwrap_or_default();
         let Some(plans) = shell.plans.clone() else {
             return Err(KeeperError::Late("the control log is empty".to_owned()));
         };
@@ -199,7 +200,8 @@ impl Shell {
     fn care(&mut self) {
         let now = clock::monotonic();
         if self.is_in_company && self.adviser.is_due(now) {
-            let (members, claims) = (self.company.members(), self.company.claims());
+            let members = self.company.members();
+            let claims = self.company.claims();
             let effects = self.adviser.care(now, &members, &claims, &mut self.steward);
             self.effects.extend(effects);
             self.shown.placed(self.adviser.placement());
@@ -260,7 +262,8 @@ impl Shell {
     /// Activates changed definitions at startup, with the same barrier as under load.
     fn activate(&mut self, late: Instant, beginning: &Beginning) -> Result<(), KeeperError> {
         if self.company.serves() {
-            let (file, index) = (&beginning.file, self.plans.as_ref().map(|plans| plans.latest().index));
+            let file = &beginning.file;
+            let index = self.plans.as_ref().map(|plans| plans.latest().index);
             let advice = "apply the file with `featuregrid apply`";
             tracing::warn!(
                 file,
@@ -290,7 +293,8 @@ impl Shell {
     /// The ranges to replicate, once all are placed. A node without any takes the first, because a reader needs a range
     /// to derive its start position.
     fn held(&self, me: Incarnation) -> Option<RangeSet> {
-        let (ranges, placement) = (self.steward.ranges(), self.adviser.placement());
+        let ranges = self.steward.ranges();
+        let placement = self.adviser.placement();
         ranges.iter().all(|range| placement.owner(*range).is_some()).then(|| {
             let held: RangeSet =
                 ranges.iter().copied().filter(|range| placement.copies(*range).contains(&me.node)).collect();
@@ -300,7 +304,8 @@ impl Shell {
 
     /// Whether every range that is placed here is owned here.
     fn has_its_share(&self) -> bool {
-        let (me, placement) = (self.me.map(|me| me.node), self.adviser.placement());
+        let me = self.me.map(|me| me.node);
+        let placement = self.adviser.placement();
         let ranges = self.steward.ranges();
         let is_placed = ranges.iter().all(|range| placement.owner(*range).is_some());
         is_placed && ranges.iter().all(|range| placement.owner(*range) != me || self.shown.owned.of(*range).is_some())
@@ -356,7 +361,8 @@ impl Shell {
                     let latest = plans.now().latest().clone();
                     return applying.end(Ok(Applied { index: latest.index, at: latest.at, stood: Span(0) }));
                 }
-                let (definitions, begins) = (applying.definitions.clone(), OffsetVector::default());
+                let definitions = applying.definitions.clone();
+                let begins = OffsetVector::default();
                 let change = ControlChange::Definitions { definitions, begins };
                 match self.steward.propose(clock::monotonic(), change, false) {
                     Ok(effects) => {
@@ -375,7 +381,7 @@ impl Shell {
             Effect::Store(request) => self.ask(request),
             Effect::Send { to, message } => self.company.send(to, message),
             Effect::Damaged { key, error } => {
-                let (key, error) = (key, error.to_string());
+                let error = error.to_string();
                 if let Key::Manifest(range) = key {
                     for done in self.restores.remove(&range).unwrap_or_default() {
                         let _ = done.send(Err(StoredError::Damaged(key.to_string(), error.clone())));
@@ -464,7 +470,8 @@ impl Shell {
             StoreRequest::Get { key: Key::Part(..), .. } | StoreRequest::Put { key: Key::Part(..), .. }
         );
         let permits = Arc::clone(if is_large { &self.large } else { &self.small });
-        let (store, inputs) = (Arc::clone(&self.store), self.inputs.clone());
+        let store = Arc::clone(&self.store);
+        let inputs = self.inputs.clone();
         self.runtime.spawn(async move {
             let deadline = Duration::from_micros(request.deadline().0.unsigned_abs());
             let nothing = request.unanswered();

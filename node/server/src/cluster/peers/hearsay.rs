@@ -205,7 +205,8 @@ impl Hearsay {
 
     /// Whether there are peers and each has sent a heartbeat.
     pub(super) fn knows_everybody(&self) -> bool {
-        let (seats, heard) = (self.seats(), self.read());
+        let seats = self.seats();
+        let heard = self.read();
         !seats.is_empty()
             && seats.iter().all(|seat| heard.notices.get(&seat.life.node).is_some_and(|it| it.from == seat.life))
     }

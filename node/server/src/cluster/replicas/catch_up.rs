@@ -56,12 +56,14 @@ pub(super) async fn catch_up(
     };
     let mut reading = tokio::task::spawn_blocking(move || {
         // This worker receives no commands: changes in the meantime are handled when the ranges join.
-        let ((_told, commands), (_said, heard)) = (sync_channel(0), sync_channel(0));
+        let (_told, commands) = sync_channel(0);
+        let (_said, heard) = sync_channel(0);
         let worker = Worker::new(own, shards, Ears { commands, heard }, groups).map_err(|error| error.to_string())?;
         worker.run().map_err(|error| error.to_string())
     });
     loop {
-        let (mut target, since) = (shown(), Instant::now());
+        let mut target = shown();
+        let since = Instant::now();
         target.0.retain(|partition, _| partitions.contains(partition));
         loop {
             let standing = grid.standing(ranges).await;

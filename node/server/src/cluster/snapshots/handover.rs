@@ -35,7 +35,8 @@ pub(super) async fn run(shared: Shared) {
             if !cutting.lock().insert(range) {
                 continue;
             }
-            let (shared, cutting) = (shared.clone(), Arc::clone(&cutting));
+            let shared = shared.clone();
+            let cutting = Arc::clone(&cutting);
             tokio::spawn(async move {
                 if let Err(error) = shared.cut(range).await {
                     tracing::debug!(%range, %error, "cannot write the last snapshot of a moving range; trying again");

@@ -94,7 +94,8 @@ async fn each_range<T: Send + 'static, L: Future<Output = Result<T, InventoryErr
     look: impl Fn(Arc<dyn ObjectStore>, RangeId, Span) -> L,
     mut take: impl FnMut(T),
 ) -> Result<(), InventoryError> {
-    let (mut waiting, mut looking) = (ranges(&**store).await?.into_iter(), JoinSet::new());
+    let mut waiting = ranges(&**store).await?.into_iter();
+    let mut looking = JoinSet::new();
     loop {
         while looking.len() < at_once
             && let Some((range, age)) = waiting.next()

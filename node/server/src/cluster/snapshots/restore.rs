@@ -40,7 +40,8 @@ pub async fn restore(
     ranges: &[RangeId],
     recovery: &Recovery,
 ) -> Result<Vec<Stand>, RestoreError> {
-    let (mut left, mut reading) = (ranges.to_vec(), JoinSet::new());
+    let mut left = ranges.to_vec();
+    let mut reading = JoinSet::new();
     let mut standing = Vec::new();
     loop {
         while reading.len() < AHEAD
@@ -60,7 +61,8 @@ pub async fn restore(
         tracing::debug!(%range, parts = stored.parts.len(), v = ?offsets(&positions), "restoring");
         // The snapshot may use definitions that this node has not activated yet.
         let index = stored.manifest.as_ref().map(|manifest| manifest.index).unwrap_or_default();
-        let (history, positions_then) = (plans.with(index).await, positions.clone());
+        let history = plans.with(index).await;
+        let positions_then = positions.clone();
         let installed =
             Installed { range, manifest: stored.manifest, parts: stored.parts, history, positions: positions_then };
         shard.install(installed).await.map_err(|_| RestoreError::Gone)??;

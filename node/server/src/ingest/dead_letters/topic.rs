@@ -118,7 +118,8 @@ impl Letters for LetterTopic {
         for partition in self.log.partitions()? {
             let bounds = self.log.bounds(partition)?;
             let mut reader = self.log.open(&[(partition, bounds.earliest)])?;
-            let (mut next, mut enough) = (bounds.earliest, false);
+            let mut next = bounds.earliest;
+            let mut enough = false;
             while next < bounds.end && !enough {
                 reader.poll(WAIT, &mut |event| match event {
                     LogEvent::Record(_, record, origin) => {

@@ -74,7 +74,8 @@ fn consumer_sees_appends_and_each_end_once() {
     let log = open(folder.path());
     let mut reader =
         log.open(&[(PartitionId(0), 0), (PartitionId(1), 0), (PartitionId(2), 0), (PartitionId(3), 0)]).unwrap();
-    let (mut ends, mut records) = (0, 0);
+    let mut ends = 0;
+    let mut records = 0;
     for round in 0..20 {
         if round == 5 {
             log.append(&[append(1)]).unwrap();

@@ -118,7 +118,8 @@ mod tests {
             let settings = settings.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
             advice(&plan.sources[0], longest, &settings).pop().map(|(_, advice)| advice).unwrap_or_default()
         };
-        let (hour, day) = (3_600_000, 86_400_000);
+        let hour = 3_600_000;
+        let day = 86_400_000;
         assert!(told(hour, Span::seconds(60)).contains("since its last snapshot"));
         assert!(told(7 * day, Span::seconds(30 * 86_400)).contains("a new cluster starts without the older events"));
         assert_eq!(told(7 * day, Span::seconds(86_400)), "");

@@ -94,7 +94,9 @@ impl BatchQueue {
             if event.is_null() {
                 return;
             }
-            let (mut fac, mut text, mut level) = (ptr::null(), ptr::null(), 0);
+            let mut fac = ptr::null();
+            let mut text = ptr::null();
+            let mut level = 0;
             // SAFETY: the event and the out-pointers are valid; the call returns -1 for other event types.
             let told = unsafe { sys::rd_kafka_event_log(event, &raw mut fac, &raw mut text, &raw mut level) };
             if told == 0 && !text.is_null() {
@@ -199,7 +201,8 @@ unsafe fn read<'a>(pointer: *mut sys::rd_kafka_message_t) -> (&'a CStr, i32, Res
         // SAFETY: librdkafka provides a valid pointer and length; null means absent.
         (!pointer.is_null()).then(|| unsafe { slice::from_raw_parts(pointer.cast::<u8>(), length) })
     };
-    let (key, payload) = (bytes(message.key, message.key_len), bytes(message.payload, message.len));
+    let key = bytes(message.key, message.key_len);
+    let payload = bytes(message.payload, message.len);
     let mut kind = sys::rd_kafka_timestamp_type_t::RD_KAFKA_TIMESTAMP_NOT_AVAILABLE;
     // SAFETY: the message is valid, and `kind` is ours.
     let timestamp = unsafe { sys::rd_kafka_message_timestamp(pointer, &raw mut kind) };
@@ -233,7 +236,8 @@ impl RawHeaders<'_> {
         if self.list.is_null() {
             return false;
         }
-        let (mut value, mut size) = (ptr::null(), 0);
+        let mut value = ptr::null();
+        let mut size = 0;
         // SAFETY: the list is valid, the name ends with a zero, and the results are ours.
         let error = unsafe { sys::rd_kafka_header_get_last(self.list, name.as_ptr(), &raw mut value, &raw mut size) };
         error == sys::rd_kafka_resp_err_t::RD_KAFKA_RESP_ERR_NO_ERROR
@@ -244,7 +248,9 @@ impl Headers for RawHeaders<'_> {
     fn list(&self) -> Vec<Header> {
         let mut headers = Vec::new();
         while !self.list.is_null() {
-            let (mut name, mut value, mut size) = (ptr::null(), ptr::null(), 0);
+            let mut name = ptr::null();
+            let mut value = ptr::null();
+            let mut size = 0;
             // SAFETY: the list is valid, and the results are ours.
             let error = unsafe {
                 sys::rd_kafka_header_get_all(self.list, headers.len(), &raw mut name, &raw mut value, &raw mut size)

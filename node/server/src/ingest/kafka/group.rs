@@ -57,7 +57,8 @@ impl Group {
             let mut offsets = TopicPartitionList::with_capacity(next.0.len());
             let note = format!("snapshot at {}", clock::wall());
             for (partition, next) in &next.0 {
-                let (topic, number) = (topics.name(*partition), partition.number() as i32);
+                let topic = topics.name(*partition);
+                let number = partition.number() as i32;
                 offsets.add_partition_offset(topic, number, rdkafka::Offset::Offset(*next as i64))?;
                 if let Some(mut element) = offsets.find_partition(topic, number) {
                     element.set_metadata(&note);

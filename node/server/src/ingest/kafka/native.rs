@@ -28,7 +28,8 @@ impl<F: FnMut()> Drop for Guard<F> {
 /// Every setting of clients and of topics, aliases included: the first column of the table that librdkafka prints. Its
 /// list of values would leave out what has no default.
 pub(super) fn setting_names() -> Vec<String> {
-    let (mut text, mut length) = (ptr::null_mut::<c_char>(), 0);
+    let mut text = ptr::null_mut::<c_char>();
+    let mut length = 0;
     // SAFETY: both are ours and stay where they are until the file is closed.
     let file = unsafe { libc::open_memstream(&raw mut text, &raw mut length) };
     if file.is_null() {
@@ -63,7 +64,8 @@ pub(super) fn topic_ids<C: ClientContext>(
     let names: Vec<CString> = topics.iter().filter_map(|name| CString::new(*name).ok()).collect();
     let mut pointers: Vec<*const c_char> = names.iter().map(|name| name.as_ptr()).collect();
     let timed_out = || KafkaError::AdminOp(RDKafkaErrorCode::OperationTimedOut);
-    let (handle, op) = (client.native_ptr(), sys::rd_kafka_admin_op_t::RD_KAFKA_ADMIN_OP_DESCRIBETOPICS);
+    let handle = client.native_ptr();
+    let op = sys::rd_kafka_admin_op_t::RD_KAFKA_ADMIN_OP_DESCRIBETOPICS;
     let millis = i32::try_from(wait.as_millis()).unwrap_or(i32::MAX);
 
     // SAFETY: the names live to the end of this function; the collection copies them.

@@ -65,7 +65,8 @@ impl KafkaReader {
         let no_queue = || LogError::Unavailable { what: what(), why: "the consumer has no queue".to_owned() };
         let queue = BatchQueue::new(Arc::clone(&consumer)).ok_or_else(no_queue)?;
         let next = from.iter().copied().collect();
-        let (topics, halted) = (topics.clone(), VecDeque::new());
+        let topics = topics.clone();
+        let halted = VecDeque::new();
         let reader = Self { topics, queue, consumer, next, paused: false, identities, halted };
         reader.consumer.assign(&reader.assignment()).map_err(unavailable(what))?;
         Ok(reader)
@@ -134,7 +135,8 @@ impl KafkaReader {
 impl LogReader for KafkaReader {
     fn assign(&mut self, from: &[(PartitionId, Offset)]) -> Result<(), LogError> {
         let wanted: Places = from.iter().copied().collect();
-        let (gone, new) = (self.only_in(&self.next, &wanted), self.only_in(&wanted, &self.next));
+        let gone = self.only_in(&self.next, &wanted);
+        let new = self.only_in(&wanted, &self.next);
         self.next = wanted;
         if self.paused {
             return Ok(());

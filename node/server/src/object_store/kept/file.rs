@@ -92,7 +92,8 @@ impl PartFile {
     /// The bytes of a part, limited to `range` if given; `None` if it is not cached.
     pub(super) fn read(&self, key: &Key, range: Option<Range<u64>>) -> Option<Arc<[u8]>> {
         let state = self.look();
-        let (held, database) = (*state.held.get(key)?, state.database.as_ref()?);
+        let held = *state.held.get(key)?;
+        let database = state.database.as_ref()?;
         let range = range.unwrap_or(0..held.bytes);
         let from = range.start.min(held.bytes);
         let range = from..range.end.clamp(from, held.bytes);
@@ -117,7 +118,8 @@ impl PartFile {
             self.reopen(&mut state);
         }
         let new = state.make_room(copies, self.budget);
-        let (gone, life) = (std::mem::take(&mut state.forgotten), state.life);
+        let gone = std::mem::take(&mut state.forgotten);
+        let life = state.life;
         drop(state);
         // Reads continue during the write: evicted parts have left the index, and new ones are not in it yet.
         let state = self.look();
@@ -205,7 +207,8 @@ impl PartFile {
 impl State {
     /// Selects the parts to add and evicts the oldest to make room for them.
     fn make_room<'c>(&mut self, copies: &'c [Part], budget: u64) -> Vec<(Held, &'c Key, &'c Arc<[u8]>)> {
-        let (mut new, mut coming) = (Vec::new(), 0);
+        let mut new = Vec::new();
+        let mut coming = 0;
         for (key, body) in copies {
             let bytes = body.len() as u64;
             if coming + bytes <= budget && !self.held.contains_key(key) {

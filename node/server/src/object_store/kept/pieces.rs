@@ -69,7 +69,8 @@ pub(super) fn list(database: &Database) -> Result<Vec<(Key, Held)>, Damage> {
 
 /// The bytes of a part within `range`, which lies within it.
 pub(super) fn read(database: &Database, key: &Key, held: Held, range: Range<u64>) -> Result<Vec<u8>, Damage> {
-    let (path, mut all) = (key.path(), Vec::with_capacity((range.end - range.start) as usize));
+    let path = key.path();
+    let mut all = Vec::with_capacity((range.end - range.start) as usize);
     if range.is_empty() {
         return Ok(all);
     }
@@ -91,7 +92,8 @@ pub(super) fn read(database: &Database, key: &Key, held: Held, range: Range<u64>
 pub(super) fn write(database: &Database, gone: &[Held], new: &[(Held, &Key, &Arc<[u8]>)]) -> Result<(), redb::Error> {
     let writing = database.begin_write()?;
     {
-        let (mut parts, mut pieces) = (writing.open_table(PARTS)?, writing.open_table(PIECES)?);
+        let mut parts = writing.open_table(PARTS)?;
+        let mut pieces = writing.open_table(PIECES)?;
         for held in gone {
             parts.remove(held.number)?;
             for piece in 0..held.pieces() {

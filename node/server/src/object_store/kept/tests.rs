@@ -37,10 +37,12 @@ fn part(number: u64) -> Part {
 fn found(file: &PartFile, until: u64, random: &mut TestRng) -> usize {
     let right = |number: &u64| {
         let (key, body) = part(*number);
-        let (from, to) = (random.below(50_000), random.below(50_000));
+        let from = random.below(50_000);
+        let to = random.below(50_000);
         let some = file.read(&key, Some(from..to));
         let within = |at: u64| (at as usize).min(body.len());
-        let (from, to) = (within(from), within(to).max(within(from)));
+        let from = within(from);
+        let to = within(to).max(from);
         assert!(some.is_none_or(|some| *some == body[from..to]), "a wrong range of part {number}");
         let all = file.read(&key, None);
         assert!(all.as_ref().is_none_or(|all| **all == *body), "wrong bytes of part {number}");
@@ -51,10 +53,14 @@ fn found(file: &PartFile, until: u64, random: &mut TestRng) -> usize {
 
 #[test]
 fn copies_are_right_or_gone_after_any_power_cut() {
-    let (mut crashes, mut kept, mut in_opening) = (0, 0, 0);
+    let mut crashes = 0;
+    let mut kept = 0;
+    let mut in_opening = 0;
     for seed in 0..60 {
-        let (disk, mut random) = (SimDisk::new(seed), TestRng::new(seed).fork("test"));
-        let (mut number, mut now) = (0, Monotonic(0));
+        let disk = SimDisk::new(seed);
+        let mut random = TestRng::new(seed).fork("test");
+        let mut number = 0;
+        let mut now = Monotonic(0);
         for _ in 0..20 {
             disk.fail_after(random.below(120), Fault::Power);
             let before = file(&disk);
@@ -83,7 +89,8 @@ fn copies_are_right_or_gone_after_any_power_cut() {
 #[test]
 fn write_error_suspends_caching_temporarily() {
     for seed in 0..300 {
-        let (disk, mut random) = (SimDisk::new(seed), TestRng::new(seed).fork("test"));
+        let disk = SimDisk::new(seed);
+        let mut random = TestRng::new(seed).fork("test");
         let file = file(&disk);
         file.write(Monotonic(0), &[part(0), part(1)]);
         let kind = if seed % 2 == 0 { ErrorKind::StorageFull } else { ErrorKind::Other };
@@ -101,7 +108,8 @@ fn write_error_suspends_caching_temporarily() {
 
 #[test]
 fn corrupted_bytes_are_never_returned() {
-    let (mut discarded, mut random) = (0, TestRng::new(1));
+    let mut discarded = 0;
+    let mut random = TestRng::new(1);
     for seed in 0..300 {
         let disk = SimDisk::new(seed);
         let copies: Vec<Part> = (0..8).map(part).collect();
@@ -149,7 +157,9 @@ async fn a_restart_reads_no_part_from_the_store() {
     let parts: BTreeMap<Key, Arc<[u8]>> = (0..20).map(part).collect();
     let first = Kept::beside(Arc::clone(&store), &path, 1 << 30).unwrap();
     for (key, body) in &parts {
-        let (key, body, condition) = (key.clone(), Arc::clone(body), PutCondition::Absent);
+        let key = key.clone();
+        let body = Arc::clone(body);
+        let condition = PutCondition::Absent;
         first.perform(StoreRequest::Put { id, key, body, condition }).await;
     }
     settled(&first).await;

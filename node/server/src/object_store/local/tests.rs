@@ -19,7 +19,8 @@ fn put(store: &LocalStore, key: &Key, body: &[u8], condition: PutCondition) -> P
 fn conditions_hold_and_objects_read_back() {
     let folder = tempfile::tempdir().unwrap();
     let store = LocalStore::open(folder.path()).unwrap();
-    let (entry, decision) = (Key::Control(ControlIndex(7)), Key::Decision(ControlIndex(7)));
+    let entry = Key::Control(ControlIndex(7));
+    let decision = Key::Decision(ControlIndex(7));
     let PutOutcome::Done(first) = put(&store, &entry, b"one", PutCondition::Absent) else { panic!("not created") };
     assert_eq!(put(&store, &entry, b"two", PutCondition::Absent), PutOutcome::Lost);
     let PutOutcome::Done(second) = put(&store, &entry, b"two", PutCondition::Matches(first.clone())) else {
@@ -57,7 +58,9 @@ fn one_concurrent_writer_wins_each_version() {
         let won: Vec<Etag> = std::thread::scope(|scope| {
             let writers: Vec<_> = (0..16)
                 .map(|writer| {
-                    let (store, key, condition) = (&store, &key, condition.clone());
+                    let store = &store;
+                    let key = &key;
+                    let condition = condition.clone();
                     scope.spawn(move || put(store, key, format!("{round} {writer}").as_bytes(), condition))
                 })
                 .collect();

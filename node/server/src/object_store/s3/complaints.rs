@@ -43,7 +43,8 @@ mod tests {
 
     #[test]
     fn failures_are_logged_at_most_once_per_interval() {
-        let (complaints, begin) = (Complaints::default(), Instant::now());
+        let complaints = Complaints::default();
+        let begin = Instant::now();
         let said = |seconds| complaints.unsaid(begin + Duration::from_secs(seconds));
         assert_eq!([0, 1, 2, 5, 9, 10].map(said), [Some(0), None, None, Some(2), None, Some(1)]);
     }

@@ -67,14 +67,17 @@ impl Upload {
 
     /// Sends every part, a few at once.
     async fn parts(&self, id: &str, until: Instant) -> Result<Vec<CompletedPart>, Failure> {
-        let (mut sending, mut sent) = (JoinSet::new(), Vec::new());
+        let mut sending = JoinSet::new();
+        let mut sent = Vec::new();
         let mut rest = (1..).zip((0..self.body.len()).step_by(PART));
         loop {
             while sending.len() < AT_ONCE
                 && let Some((number, from)) = rest.next()
             {
                 let bytes = self.body.slice(from..self.body.len().min(from + PART));
-                let (store, name, id) = (self.store.clone(), self.name.clone(), id.to_owned());
+                let store = self.store.clone();
+                let name = self.name.clone();
+                let id = id.to_owned();
                 sending.spawn(
                     async move { retry::until(until, || part(&store, &name, &id, number, bytes.clone())).await },
                 );

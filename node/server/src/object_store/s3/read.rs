@@ -55,7 +55,8 @@ impl S3Store {
 
     /// Lists the objects below a prefix, skipping names that are not featuregrid keys.
     pub(super) async fn list(&self, prefix: Prefix, until: Instant) -> Result<ListOutcome, Failure> {
-        let (mut all, mut token): (Vec<Listed>, Option<String>) = (Vec::new(), None);
+        let mut all: Vec<Listed> = Vec::new();
+        let mut token: Option<String> = None;
         let below = prefix.path();
         loop {
             let (page, now) = retry::until(until, || self.page(&below, token.clone(), PAGE)).await?;
@@ -142,7 +143,8 @@ mod tests {
 
     #[test]
     fn an_age_is_by_the_servers_clock() {
-        let (early, late) = (DateTime::from_millis(1_000), DateTime::from_millis(61_500));
+        let early = DateTime::from_millis(1_000);
+        let late = DateTime::from_millis(61_500);
         assert_eq!(age(Some(late), Some(&early)), Span(60_500_000));
         assert_eq!(age(Some(early), Some(&late)), Span(0));
         assert_eq!(age(None, Some(&early)), Span(0));

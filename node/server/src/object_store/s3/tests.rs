@@ -87,8 +87,10 @@ async fn a_bucket_is_an_object_store() {
 async fn a_damaged_object_is_no_outage() {
     let server = Server::start();
     let store = server.open(BUCKET, "labsecret123").await.unwrap();
-    let (mut requests, key) = (Requests::new(1, 1), Key::Control(ControlIndex(7)));
-    let (id, condition) = (requests.next_id(), PutCondition::Absent);
+    let mut requests = Requests::new(1, 1);
+    let key = Key::Control(ControlIndex(7));
+    let id = requests.next_id();
+    let condition = PutCondition::Absent;
     store.perform(StoreRequest::Put { id, key: key.clone(), body: b"whole"[..].into(), condition }).await;
     let path = server.folder.path().join("data").join(BUCKET).join("some/where").join(key.path());
     std::fs::write(path, b"whale").unwrap();
@@ -118,12 +120,14 @@ async fn bucket_misconfiguration_is_reported() {
 async fn requests_to_a_paused_server_end_by_their_deadline() {
     let server = Server::start();
     let store = server.open(BUCKET, "labsecret123").await.unwrap();
-    let (mut requests, key) = (Requests::new(1, 1), Key::Control(ControlIndex(7)));
+    let mut requests = Requests::new(1, 1);
+    let key = Key::Control(ControlIndex(7));
     let mut id = || requests.next_id();
     let put = |id| StoreRequest::Put { id, key: key.clone(), body: b"7"[..].into(), condition: PutCondition::Absent };
     server.told("pause");
     let begin = std::time::Instant::now();
-    let (write, read) = (put(id()), StoreRequest::Get { id: id(), key: key.clone(), bytes: None });
+    let write = put(id());
+    let read = StoreRequest::Get { id: id(), key: key.clone(), bytes: None };
     let (write, read) = tokio::join!(store.perform(write), store.perform(read));
     assert!(begin.elapsed() < Duration::from_millis(2_000), "{:?}", begin.elapsed());
     assert!(matches!(write, StoreReply::Put { outcome: PutOutcome::Unknown, .. }), "{write:?}");

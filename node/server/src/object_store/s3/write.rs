@@ -74,7 +74,8 @@ impl S3Store {
 
     /// One request, sent once.
     pub(super) async fn put_whole(&self, key: &Key, body: Bytes, condition: &PutCondition) -> Result<Etag, Failure> {
-        let ((absent, matches), (encryption, kms)) = (headers(condition), self.encryption.header());
+        let (absent, matches) = headers(condition);
+        let (encryption, kms) = self.encryption.header();
         let asked = self.client.put_object().bucket(&self.bucket).key(self.name(key));
         let asked = asked.set_if_none_match(absent).set_if_match(matches).body(ByteStream::from(body));
         let asked = asked.set_server_side_encryption(encryption).set_ssekms_key_id(kms).customize();

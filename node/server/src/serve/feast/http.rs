@@ -184,8 +184,10 @@ async fn read(
     let mut answers = Vec::with_capacity(question.groups.len());
     for group in &question.groups {
         let entities = group.keys.iter().map(|key| Asked { key: Arc::clone(key), as_of }).collect();
-        let (selections, sent) = (group.selections.as_slice().into(), group.sent.as_slice().into());
-        let (asked, at_least) = (clock::monotonic(), OffsetVector::default());
+        let selections = group.selections.as_slice().into();
+        let sent = group.sent.as_slice().into();
+        let asked = clock::monotonic();
+        let at_least = OffsetVector::default();
         answers.push(node.grid.read(GridRead { index, selections, sent, entities, at_least, deadline }).await?);
         node.metrics.spent(Stage::Read, clock::monotonic() - asked);
     }

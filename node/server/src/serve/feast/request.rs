@@ -189,7 +189,8 @@ fn encode(
     for name in keys {
         let Some(column) = entities.get(*name) else {
             let given: Vec<&str> = entities.keys().map(String::as_str).collect();
-            let (keys, given) = (keys.join(", "), given.join(", "));
+            let keys = keys.join(", ");
+            let given = given.join(", ");
             let message = format!(
                 "entities: `{name}` is missing; `{view}` has the join keys {keys}, and the request has {given}"
             );

@@ -66,7 +66,8 @@ async fn reply_has_columns_of_one_evaluation_time() {
 
     let now = clock::wall();
     // The second user's event is ahead of the clock, as with a producer whose clock is skewed.
-    let (past, ahead) = (now - Span::seconds(60), now + Span::seconds(200));
+    let past = now - Span::seconds(60);
+    let ahead = now + Span::seconds(200);
     node.log.append(&[payment("\"u1\"", past), payment("\"u1\"", past), payment("7", ahead)]).unwrap();
     let ends = node.log_ends().unwrap();
     assert!(node.reaches(&ends, std::time::Instant::now() + std::time::Duration::from_secs(10)).await);
@@ -78,7 +79,9 @@ async fn reply_has_columns_of_one_evaluation_time() {
     let reply = ask(&server, "POST /get-online-features", &body.to_string()).await;
     assert_eq!((reply.status, reply.headers["content-type"].as_str()), (200, "application/json"), "{}", reply.body);
     assert_eq!(Timestamp::parse(&reply.headers["featuregrid-instant"]), Ok(ahead + Span::TICK));
-    let (past, ahead, never) = (reply::instant(past), reply::instant(ahead), "1970-01-01T00:00:00Z");
+    let past = reply::instant(past);
+    let ahead = reply::instant(ahead);
+    let never = "1970-01-01T00:00:00Z";
     let statuses = ["PRESENT", "PRESENT", "NOT_FOUND"];
     let column =
         |values: Value| json!({ "values": values, "statuses": statuses, "event_timestamps": [past, ahead, never] });

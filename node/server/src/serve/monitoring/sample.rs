@@ -29,7 +29,9 @@ pub(super) async fn sample(node: &Node) {
 }
 
 async fn look_at_ends(node: &Node) -> Result<(), LogError> {
-    let (log, progress, partitions) = (Arc::clone(&node.log), Arc::clone(&node.progress), node.partitions());
+    let log = Arc::clone(&node.log);
+    let progress = Arc::clone(&node.progress);
+    let partitions = node.partitions();
     let asked = tokio::task::spawn_blocking(move || {
         for partition in partitions {
             progress.set_log_end(partition, log.bounds(partition)?.end);
@@ -86,8 +88,8 @@ impl Sampled {
             level.set(partitions as u64);
         }
         let copies = |is: fn(Phase) -> bool| node.grid.holdings().at(is).len();
-        let (held, coming) =
-            (copies(|it| it >= Phase::Here), copies(|it| matches!(it, Phase::Coming | Phase::Joining)));
+        let held = copies(|it| it >= Phase::Here);
+        let coming = copies(|it| matches!(it, Phase::Coming | Phase::Joining));
         for (level, ranges) in self.ranges.iter().zip([owned.len(), held, coming]) {
             level.set(ranges as u64);
         }

@@ -58,12 +58,16 @@ fn parse(reply: &str) -> Samples {
     let (head, body) = reply.split_once("\r\n\r\n").unwrap();
     assert!(head.starts_with("HTTP/1.1 200") && head.contains("application/openmetrics-text"), "{head}");
     assert!(body.ends_with("# EOF\n") && body.matches("# EOF").count() == 1, "{body}");
-    let (mut family, mut kind, mut seen) = (String::new(), String::new(), BTreeSet::new());
+    let mut family = String::new();
+    let mut kind = String::new();
+    let mut seen = BTreeSet::new();
     let mut samples = Samples::new();
     for line in body.lines().filter(|line| *line != "# EOF") {
         if let Some(metadata) = line.strip_prefix("# ") {
             let mut words = metadata.splitn(3, ' ');
-            let (what, name, rest) = (words.next().unwrap(), words.next().unwrap(), words.next().unwrap());
+            let what = words.next().unwrap();
+            let name = words.next().unwrap();
+            let rest = words.next().unwrap();
             match what {
                 "HELP" => {
                     name.clone_into(&mut family);
@@ -142,7 +146,8 @@ async fn read(client: &mut FeatureGridClient<tonic::transport::Channel>, views: 
 
 /// Waits until the event history has events and no lag.
 async fn kept(node: &Node) {
-    let (historian, late) = (node.historian.as_ref().unwrap(), Instant::now() + Duration::from_secs(60));
+    let historian = node.historian.as_ref().unwrap();
+    let late = Instant::now() + Duration::from_secs(60);
     loop {
         let facts = historian.facts();
         if facts.events > 0 && facts.lag.values().all(|lag| *lag == 0) {

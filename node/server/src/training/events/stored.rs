@@ -47,7 +47,8 @@ fn first(library: &Library, source: &SourcePlan, names: &[FileName], from: Times
     }
     let max_before = |file: usize| library.file(&names[file]).map(|(_, contents)| contents.from.max);
     let forgotten = max_before(counts)? - source.ids_known_for();
-    let (mut first, mut step) = (counts, 1);
+    let mut first = counts;
+    let mut step = 1;
     while first > 0 {
         first = first.saturating_sub(step);
         if max_before(first)? < forgotten {
@@ -72,7 +73,8 @@ fn files(library: &Library, source: SourceId, names: &[FileName], sink: &mut Sin
             );
         }
         if contents.is_missing {
-            let (from, to) = (contents.from.next, contents.to.next);
+            let from = contents.from.next;
+            let to = contents.to.next;
             tracing::warn!(
                 source = name.source,
                 partition = name.partition,

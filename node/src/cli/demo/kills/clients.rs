@@ -61,7 +61,9 @@ pub(super) struct Clients {
 impl Clients {
     /// Starts the clients. The node does not have to be running yet.
     pub(super) fn start(node: &Endpoint, workload: Workload, seed: u64) -> Self {
-        let (told, end, mut tasks) = (Arc::default(), Arc::default(), JoinSet::new());
+        let told = Arc::default();
+        let end = Arc::default();
+        let mut tasks = JoinSet::new();
         for client in 0..CLIENTS {
             let random = Random::new(seed).fork(&format!("client {client}"));
             let client = Client {
@@ -118,7 +120,8 @@ impl Client {
 
     /// Sends one read and returns whether it succeeded.
     async fn ask(&mut self) -> bool {
-        let (asked, begin) = (self.session.ask(), Instant::now());
+        let asked = self.session.ask();
+        let begin = Instant::now();
         let mut request = Request::new(asked.clone());
         request.set_timeout(PATIENCE);
         let answer = self.node.get_features(request).await;

@@ -35,7 +35,9 @@ pub(super) struct Lives {
 impl Lives {
     /// Prepares the folder. Nothing runs yet.
     pub(super) fn new(arguments: &Arguments, data: &DataDir) -> anyhow::Result<Self> {
-        let (definitions, said, data) = (data.path("definitions.yaml"), data.path("node.log"), data.path("node"));
+        let definitions = data.path("definitions.yaml");
+        let said = data.path("node.log");
+        let data = data.path("node");
         std::fs::write(&definitions, arguments.definitions()).with_context(|| definitions.display().to_string())?;
         let port = Port::reserve()?;
         let flags: [(&str, OsString); 8] = [
@@ -82,9 +84,11 @@ impl Lives {
         };
         let as_asked = match tokio::time::timeout(lasts, node.wait()).await {
             Ok(status) => {
-                let (status, words) = (status?, self.words_since(before)?);
+                let status = status?;
+                let words = self.words_since(before)?;
                 if !matches!(end, End::At(point, _) if words.lines().any(|line| line == point.last_words())) {
-                    let (last, said) = (words.lines().last().unwrap_or_default(), self.said.display());
+                    let last = words.lines().last().unwrap_or_default();
+                    let said = self.said.display();
                     bail!(
                         "the node ended unexpectedly ({status}); its last line is `{last}`, and its log is in {said}"
                     );

@@ -118,11 +118,13 @@ fn map(node: &Node, (hop, ttl): (Hop, Option<Span>), what: &str, notes: &mut Not
             tumbling(&span?, which.as_ref(), what, notes)
         }
         "hopping" => {
-            let (span, every) = (need("hopping", "hopping: 1h"), need("every", "every: 5m"));
+            let span = need("hopping", "hopping: 1h");
+            let every = need("every", "every: 5m");
             hopping(&span?, &every?, what, notes)
         }
         "series" => {
-            let (span, count) = (need("series", "series: 1h"), need("count", "count: 24"));
+            let span = need("series", "series: 1h");
+            let count = need("count", "count: 24");
             series(&span?, &count?, what, notes)
         }
         "calendar" => {
@@ -239,7 +241,8 @@ fn session(word: &Word, within: Option<&Word>, which: Option<&Word>, what: &str,
     let gap = duration(word, what, notes);
     let reach = within.map(|within| duration(within, what, notes));
     let is_last = is_complete(which, what, notes)?;
-    let (gap, reach) = (gap?, reach.map_or(Some(None), |reach| reach.map(Some))?);
+    let gap = gap?;
+    let reach = reach.map_or(Some(None), |reach| reach.map(Some))?;
     if gap < Session::GAP_MIN {
         let message =
             format!("{what}: the gap of a session must be at least {}; write, for example, 30m", Session::GAP_MIN);
@@ -280,8 +283,10 @@ fn last(n: &Word, (within, ttl): (Option<&Word>, Option<Span>), what: &str, note
 }
 
 fn hopping(word: &Word, every: &Word, what: &str, notes: &mut Notes) -> Option<Written> {
-    let (span, step) = (length(word, what, notes), length(every, what, notes));
-    let (span, step) = (span?, step?);
+    let span = length(word, what, notes);
+    let step = length(every, what, notes);
+    let span = span?;
+    let step = step?;
     if span.0 % step.0 != 0 {
         let message =
             format!("{what}: {step} does not divide {span}; write an `every` that does, for example 5m for 1h");

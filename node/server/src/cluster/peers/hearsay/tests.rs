@@ -46,7 +46,8 @@ fn failed_node_does_not_hold_back_durable_offsets() {
 
 #[test]
 fn unresponsive_node_is_queried_last_until_its_next_heartbeat() {
-    let (hearsay, range) = (Hearsay::default(), RangeId::split_evenly(4)[0]);
+    let hearsay = Hearsay::default();
+    let range = RangeId::split_evenly(4)[0];
     let seat = |node| Seat { life: life(node), address: ([127, 0, 0, 1], 1).into(), denials: 0 };
     hearsay.heard(vec![(seat(1), Liveness::Alive), (seat(2), Liveness::Alive)]);
     let holds = |node, owned: &[usize]| Notice { held: [range].into_iter().collect(), ..notice(node, owned, 1, 0) };

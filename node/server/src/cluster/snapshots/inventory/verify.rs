@@ -96,7 +96,8 @@ async fn verify_range(store: &dyn ObjectStore, range: RangeId) -> Result<(Vec<Pa
 }
 
 async fn verify_parts(store: &dyn ObjectStore, manifest: &Manifest) -> Result<Vec<Damage>, SilentError> {
-    let (mut damages, mut before) = (Vec::new(), None::<RangeHead>);
+    let mut damages = Vec::new();
+    let mut before = None::<RangeHead>;
     for part in &manifest.parts {
         let mut look = Look { store, range: manifest.range, part, damages: &mut damages };
         let Some(head) = look.whole().await? else { return Ok(damages) };
@@ -168,7 +169,9 @@ impl Look<'_> {
 
     /// Verifies the blocks in batches. Returns `false` if the part is missing.
     async fn blocks(&mut self, index: &PartIndex) -> Result<bool, SilentError> {
-        let (mut at, mut number, mut last) = (0, 0, None::<SnapshotPage>);
+        let mut at = 0;
+        let mut number = 0;
+        let mut last = None::<SnapshotPage>;
         loop {
             let rest = &index.blocks[number..];
             let fits = rest.iter().take_while(|block| block.stored.end - at <= VERIFY_BYTES).count();

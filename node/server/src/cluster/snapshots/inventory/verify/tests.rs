@@ -64,7 +64,8 @@ fn manifest(parts: &[(&str, usize, u64)]) -> Manifest {
 
 #[tokio::test]
 async fn flipped_bit_is_reported_with_its_location() {
-    let (store, whole) = (MemoryStore::default(), part(None, 70));
+    let store = MemoryStore::default();
+    let whole = part(None, 70);
     for place in (0..whole.len()).step_by(whole.len() / 97).chain(whole.len() - 40..whole.len()).chain(0..8) {
         let mut damaged = whole.clone();
         damaged[place] ^= 1;
@@ -83,11 +84,15 @@ async fn flipped_bit_is_reported_with_its_location() {
 #[tokio::test]
 async fn missing_truncated_and_misordered_parts_are_reported() {
     let store = MemoryStore::default();
-    let (base, delta, late) = (part(None, 70), part(Some(70), 90), part(Some(80), 95));
+    let base = part(None, 70);
+    let delta = part(Some(70), 90);
+    let late = part(Some(80), 95);
     for (name, bytes) in [("base", &base), ("delta", &delta), ("late", &late)] {
         put(&store, Key::Part(RangeId::WHOLE, name.to_owned()), bytes).await;
     }
-    let (base, delta, late) = (("base", base.len(), 70), ("delta", delta.len(), 90), ("late", late.len(), 95));
+    let base = ("base", base.len(), 70);
+    let delta = ("delta", delta.len(), 90);
+    let late = ("late", late.len(), 95);
     let why = async |parts: &[(&str, usize, u64)]| {
         let damages = verify_parts(&store, &manifest(parts)).await.unwrap();
         damages.into_iter().map(|damage| damage.why).collect::<Vec<_>>().join("; ")
@@ -112,7 +117,8 @@ async fn damaged_manifest_counts_once_in_the_totals() {
     put(&store, Key::Manifest(RangeId::WHOLE), &bytes).await;
     let other = RangeId::split_evenly(2)[1];
     put(&store, Key::Manifest(other), b"nonsense").await;
-    let (store, mut told): (Arc<dyn ObjectStore>, _) = (Arc::new(store), Vec::new());
+    let store: Arc<dyn ObjectStore> = Arc::new(store);
+    let mut told = Vec::new();
     let verified = verify(&store, &mut |damage| told.push(damage.to_string())).await.unwrap();
     assert_eq!(verified, Verified { ranges: 2, parts: 1, bytes: base.len() as u64, damaged: 1 });
     assert_eq!(told, ["manifest of range 1/1: manifest: not a featuregrid object"]);

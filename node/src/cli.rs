@@ -1,4 +1,4 @@
-//! The command line: arguments, output and exit codes of every command. The work itself is done by the other modules of this crate.
+//! The command line: arguments, output and exit codes of every command.
 //!
 //! Results go to stdout, everything else to stderr. With `-o json`, the last line on stdout is a JSON object. The exit code is 0
 //! only if the command succeeded and its checks passed.
@@ -44,7 +44,7 @@ use featuregrid_protocol::time::Span;
 use featuregrid_server::config::{ADDRESS, RANGES};
 use featuregrid_server::telemetry::logs::LogFormat;
 
-/// The exit code of what Ctrl-C or SIGTERM ended before it was done, as shells have it.
+/// The exit code after Ctrl-C or SIGTERM, by the convention of shells.
 const INTERRUPTED: u8 = 130;
 
 /// Real-time feature store: windowed features of Kafka events, served over gRPC and HTTP.
@@ -186,7 +186,7 @@ enum Report {
 #[must_use]
 pub fn main() -> ExitCode {
     let arguments = Arguments::parse();
-    // Log lines would stand in the middle of the picture.
+    // Log lines would disturb the demo's screen.
     let quiet = matches!(&arguments.command, Command::Demo(demo) if demo.draws());
     featuregrid_server::telemetry::logs::start(arguments.log_format, quiet);
     match run(arguments.command) {
@@ -199,59 +199,49 @@ pub fn main() -> ExitCode {
 }
 
 fn run(command: Command) -> anyhow::Result<ExitCode> {
-    match &command {
-        Command::Eval(arguments) => return eval::run(arguments),
-        Command::Validate(arguments) => return definitions::validate(arguments),
-        Command::Plan(arguments) => return definitions::plan(arguments),
-        Command::Completions(arguments) => return completions::run(arguments),
-        Command::Commands(arguments) => return Ok(commands::run(arguments)),
-        Command::Schema => return Ok(definitions::schema()),
-        Command::Config(command) => return config::run(command),
-        Command::Sim(command) => return sim::run(command),
-        Command::TrainingSet(arguments) => return training_set::run(arguments),
-        _ => {}
+    match command {
+        Command::Actor(command) => block_on(actor::run(command)),
+        Command::Bench(command) => block_on(bench::run(command)),
+        Command::Completions(arguments) => completions::run(&arguments),
+        Command::Commands(arguments) => Ok(commands::run(&arguments)),
+        Command::Demo(arguments) => block_on(demo::run(arguments)),
+        Command::Eval(arguments) => eval::run(&arguments),
+        Command::Validate(arguments) => definitions::validate(&arguments),
+        Command::Plan(arguments) => definitions::plan(&arguments),
+        Command::Schema => Ok(definitions::schema()),
+        Command::Config(command) => config::run(&command),
+        Command::Sim(command) => sim::run(&command),
+        Command::TrainingSet(arguments) => training_set::run(&arguments),
+        Command::Serve(arguments) => block_on(serve::run(arguments)),
+        Command::Doctor(arguments) => block_on(doctor::run(arguments)),
+        Command::Ops(arguments) => block_on(ops::run(arguments)),
+        Command::Produce(arguments) => block_on(produce::run(arguments)),
+        Command::Get(arguments) => block_on(get::run(arguments)),
+        Command::Selftest(command) => block_on(selftest::perform(command)),
+        Command::Snapshot(command) => block_on(snapshot::run(command)),
+        Command::State(command) => block_on(state::run(command)),
+        Command::Push(arguments) => block_on(push::run(arguments)),
+        Command::Load(arguments) => block_on(load::run(arguments)),
+        Command::Apply(arguments) => block_on(apply::run(arguments)),
+        Command::Definitions(arguments) => block_on(apply::definitions(arguments)),
+        Command::Members(arguments) => block_on(members::members(arguments)),
+        Command::Ranges(arguments) => block_on(members::ranges(arguments)),
+        Command::Move(arguments) => block_on(members::move_range(arguments)),
+        Command::Drain(arguments) => block_on(members::drain(arguments)),
+        Command::Status(arguments) => block_on(status::run(arguments)),
+        Command::Dlq(command) => block_on(dlq::run(command)),
     }
+}
+
+fn block_on(command: impl Future<Output = anyhow::Result<ExitCode>>) -> anyhow::Result<ExitCode> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().context("cannot start threads")?;
-    let done = runtime.block_on(async {
-        match command {
-            Command::Actor(command) => actor::run(command).await,
-            Command::Bench(command) => bench::run(command).await,
-            Command::Completions(arguments) => completions::run(&arguments),
-            Command::Commands(arguments) => Ok(commands::run(&arguments)),
-            Command::Demo(arguments) => demo::run(arguments).await,
-            Command::Eval(arguments) => eval::run(&arguments),
-            Command::Validate(arguments) => definitions::validate(&arguments),
-            Command::Plan(arguments) => definitions::plan(&arguments),
-            Command::Schema => Ok(definitions::schema()),
-            Command::Config(command) => config::run(&command),
-            Command::Sim(command) => sim::run(&command),
-            Command::TrainingSet(arguments) => training_set::run(&arguments),
-            Command::Serve(arguments) => serve::run(arguments).await,
-            Command::Doctor(arguments) => doctor::run(arguments).await,
-            Command::Ops(arguments) => ops::run(arguments).await,
-            Command::Produce(arguments) => produce::run(arguments).await,
-            Command::Get(arguments) => get::run(arguments).await,
-            Command::Selftest(command) => selftest::perform(command).await,
-            Command::Snapshot(command) => snapshot::run(command).await,
-            Command::State(command) => state::run(command).await,
-            Command::Push(arguments) => push::run(arguments).await,
-            Command::Load(arguments) => load::run(arguments).await,
-            Command::Apply(arguments) => apply::run(arguments).await,
-            Command::Definitions(arguments) => apply::definitions(arguments).await,
-            Command::Members(arguments) => members::members(arguments).await,
-            Command::Ranges(arguments) => members::ranges(arguments).await,
-            Command::Move(arguments) => members::move_range(arguments).await,
-            Command::Drain(arguments) => members::drain(arguments).await,
-            Command::Status(arguments) => status::run(arguments).await,
-            Command::Dlq(command) => dlq::run(command).await,
-        }
-    });
-    // A thread that hangs in a client library must not keep the process.
+    let done = runtime.block_on(command);
+    // A thread that hangs in a client library must not keep the process alive.
     runtime.shutdown_timeout(Duration::from_secs(2));
     done
 }
 
-/// Ends when the process is asked to: Ctrl-C or SIGTERM.
+/// Completes at Ctrl-C or SIGTERM.
 async fn stopped() {
     let Ok(mut terminate) = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate()) else {
         return std::future::pending().await;
@@ -272,7 +262,7 @@ fn duration(text: &str) -> Result<Duration, String> {
     Ok(Duration::from_micros(span.0.unsigned_abs()))
 }
 
-/// The budget asked for, or half of the memory that this process may take: a container's, or the machine's.
+/// The configured budget, or half of the memory that this process may take: a container's, or the machine's.
 fn memory_budget(asked: Option<usize>) -> usize {
     const UNKNOWN: usize = 4 << 30;
     let total = || {
@@ -284,7 +274,7 @@ fn memory_budget(asked: Option<usize>) -> usize {
     asked.unwrap_or_else(|| total().map_or(UNKNOWN, |total| total / 2))
 }
 
-/// Switches a rule off, where the build can.
+/// Enables a deliberate bug, if the build contains them.
 fn plant(name: Option<&str>) -> anyhow::Result<()> {
     let Some(name) = name else { return Ok(()) };
     let Some(plant) = Plant::ALL.iter().copied().find(|plant| plant.name() == name) else {
@@ -307,7 +297,6 @@ fn choose(plant: Plant) -> anyhow::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    //! The shape of the command line.
     use clap::CommandFactory;
 
     use super::*;

@@ -41,7 +41,7 @@ pub(crate) struct Horizon {
 impl Horizon {
     /// The horizon at `offset`, where `max` is the maximum event time before it.
     pub(crate) fn of(max: Timestamp, offset: Offset, known_for: Span) -> Self {
-        let ts = if mutations::on(Plant::IdKeptTooShort) { max } else { max - known_for };
+        let ts = if mutations::enabled(Plant::IdKeptTooShort) { max } else { max - known_for };
         Self { ts, offset: offset.saturating_sub(ID_OFFSETS_MAX) }
     }
 
@@ -57,7 +57,7 @@ impl KnownIds {
     pub fn admit(&mut self, partition: PartitionId, view: ViewId, row: &Row<'_>, known_for: Span) -> bool {
         let Some(id) = row.id else { return true };
         let mut horizon = Horizon::of(id.max_before, row.head.offset, known_for);
-        if mutations::on(Plant::IdKeptByArrival) {
+        if mutations::enabled(Plant::IdKeptByArrival) {
             horizon.offset = 0;
         }
         let known = KnownId { key: row.head.hash, ts: row.head.ts, offset: row.head.offset, hash: id.hash };

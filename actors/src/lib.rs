@@ -22,4 +22,4 @@ pub mod ownership;
 #[cfg(feature = "host")]
 pub mod host;
 
-pub use featuregrid_protocol::varint::Damaged;
+pub use featuregrid_protocol::varint::CorruptState;

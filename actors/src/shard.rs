@@ -46,9 +46,9 @@ use std::sync::Arc;
 use featuregrid_protocol::ids::{ControlIndex, ViewId};
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::plan::Plan;
-use featuregrid_protocol::position::Positions;
+use featuregrid_protocol::position::PartitionPositions;
 use featuregrid_protocol::range::RangeId;
-use featuregrid_protocol::value::Reading;
+use featuregrid_protocol::value::FeatureReading;
 use smallvec::SmallVec;
 
 use self::frontier::Frontiers;
@@ -90,7 +90,7 @@ struct Scratch {
     /// The index bucket of each ladder's page, for the entity being read.
     buckets: SmallVec<[Option<usize>; 4]>,
     /// One per result of the view being read. Only the needed ones are valid.
-    readings: Vec<Reading>,
+    readings: Vec<FeatureReading>,
     bounds: Vec<Bounds>,
     /// Per range: whether the frame advances it.
     moving: Vec<bool>,
@@ -124,7 +124,7 @@ impl Shard {
     }
 
     /// Adds an empty range at `positions` under the newest plan, replacing any existing one.
-    pub fn add_range(&mut self, range: RangeId, positions: Positions) {
+    pub fn add_range(&mut self, range: RangeId, positions: PartitionPositions) {
         self.remove_range(range);
         let marks = Marks::at(&positions);
         let frontier = self.frontiers.join(positions);
@@ -157,7 +157,7 @@ impl Shard {
     }
 
     #[must_use]
-    pub fn positions(&self, range: RangeId) -> Option<&Positions> {
+    pub fn positions(&self, range: RangeId) -> Option<&PartitionPositions> {
         let state = &self.ranges[self.find_range(range)?];
         Some(self.frontiers.positions(state.frontier))
     }

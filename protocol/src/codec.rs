@@ -8,8 +8,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use thiserror::Error;
 
-use crate::control::{ControlEntry, Decision, PartitionBegin};
-use crate::history::Bookmark;
+use crate::control::{ControlDecision, ControlEntry, PartitionStart};
+use crate::history::HistoryBookmark;
 use crate::lease::Lease;
 use crate::limits::OBJECT_BYTES_MAX;
 use crate::log_ends::LogEnds;
@@ -43,10 +43,10 @@ stored! {
     1 1 Manifest, "manifest";
     2 2 Lease, "lease";
     3 1 ControlEntry, "control entry";
-    4 1 Decision, "control decision";
-    5 1 PartitionBegin, "beginning of a partition";
+    4 1 ControlDecision, "control decision";
+    5 1 PartitionStart, "beginning of a partition";
     16 1 KnownTopic, "identity of a topic";
-    17 1 Bookmark, "bookmark of the event history";
+    17 1 HistoryBookmark, "bookmark of the event history";
     18 1 LogEnds, "ends of the log";
 }
 
@@ -127,13 +127,15 @@ mod tests {
     use super::*;
     use crate::position::OffsetVector;
 
-    fn decision(offsets: Vec<(u32, u64)>) -> Decision {
-        Decision::Active(OffsetVector(offsets.into_iter().map(|(p, o)| (crate::ids::PartitionId(p), o)).collect()))
+    fn decision(offsets: Vec<(u32, u64)>) -> ControlDecision {
+        ControlDecision::Active(OffsetVector(
+            offsets.into_iter().map(|(p, o)| (crate::ids::PartitionId(p), o)).collect(),
+        ))
     }
 
     #[test]
     fn the_layout_is_fixed() {
-        let bytes = encode(&Decision::Aborted).unwrap();
+        let bytes = encode(&ControlDecision::Aborted).unwrap();
         assert_eq!(bytes[..12], *b"FGR1\x04\0\x01\0\x01\0\0\0");
         assert_eq!(decode::<Lease>(&bytes), Err(CodecError::Kind { name: "lease", found: 4 }));
     }
@@ -143,11 +145,11 @@ mod tests {
         fn records_round_trip_and_corruption_is_detected(offsets: Vec<(u32, u64)>, at: usize, flip in 1u8..) {
             let record = decision(offsets);
             let mut bytes = encode(&record).unwrap();
-            prop_assert_eq!(decode::<Decision>(&bytes), Ok(record.clone()));
+            prop_assert_eq!(decode::<ControlDecision>(&bytes), Ok(record.clone()));
             let at = at % bytes.len();
             bytes[at] ^= flip;
             // A flip that lowers the version is accepted, because old objects stay readable.
-            prop_assert!(at == 6 || at == 7 || decode::<Decision>(&bytes).is_err());
+            prop_assert!(at == 6 || at == 7 || decode::<ControlDecision>(&bytes).is_err());
         }
     }
 }

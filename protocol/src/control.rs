@@ -33,7 +33,7 @@ pub enum ControlChange {
         /// Text of the definitions.
         definitions: String,
         /// Earliest offsets, at the time of the entry, of the partitions of the sources that it adds.
-        begins: OffsetVector,
+        start_offsets: OffsetVector,
     },
 }
 
@@ -47,15 +47,15 @@ impl ControlChange {
 
     /// Start offsets of the partitions that this entry introduces.
     #[must_use]
-    pub fn begins(&self) -> &OffsetVector {
-        let (Self::Genesis { v0: begins, .. } | Self::Definitions { begins, .. }) = self;
-        begins
+    pub fn start_offsets(&self) -> &OffsetVector {
+        let (Self::Genesis { v0: start_offsets, .. } | Self::Definitions { start_offsets, .. }) = self;
+        start_offsets
     }
 }
 
 /// The outcome of an entry. Only one decision per index is ever written.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Decision {
+pub enum ControlDecision {
     /// The entry applies from these offsets on.
     Active(OffsetVector),
     /// The entry is a no-op.
@@ -67,7 +67,7 @@ pub enum Decision {
 /// It is stored next to the numbered entries because it needs no barrier: no record of the partition is read before
 /// this object exists, and every replay starts at its offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PartitionBegin {
+pub struct PartitionStart {
     pub partition: PartitionId,
     /// The partition's earliest offset at discovery.
     pub begin: Offset,

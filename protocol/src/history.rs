@@ -13,22 +13,22 @@ use serde::{Deserialize, Serialize};
 use crate::ids::{ControlIndex, Offset, PartitionId};
 use crate::time::{Span, Timestamp};
 
-/// The file metadata key that holds [`Contents`] as JSON.
-pub const CONTENTS: &str = "featuregrid";
+/// The file metadata key that holds [`HistoryFileMetadata`] as JSON.
+pub const METADATA_KEY: &str = "featuregrid";
 
 /// A day in UTC.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Day(u32);
+pub struct UtcDay(u32);
 
-impl Day {
+impl UtcDay {
     const LENGTH: Span = Span::seconds(86_400);
     /// 9999-12-30. Later days cannot be formatted in ten characters.
     const LAST: i64 = 2_932_895;
 
     /// The day of a timestamp. Times before 1970 map to 1970-01-01.
     #[must_use]
-    pub fn of(instant: Timestamp) -> Self {
-        Self((instant.0.div_euclid(Self::LENGTH.0)).clamp(0, Self::LAST) as u32)
+    pub fn of(timestamp: Timestamp) -> Self {
+        Self((timestamp.0.div_euclid(Self::LENGTH.0)).clamp(0, Self::LAST) as u32)
     }
 
     #[must_use]
@@ -43,7 +43,7 @@ impl Day {
     }
 }
 
-impl fmt::Display for Day {
+impl fmt::Display for UtcDay {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let begin = self.begin().to_string();
         f.write_str(begin.get(..10).unwrap_or(&begin))
@@ -52,17 +52,17 @@ impl fmt::Display for Day {
 
 /// The name of a file below the history's folder: `source=payments/day=2026-12-18/00003-00000000000000012345.parquet`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct FileName {
+pub struct HistoryFileName {
     pub source: String,
     /// The day of the partition's log time at the start of the file.
-    pub day: Day,
+    pub day: UtcDay,
     /// The partition's number in its log.
     pub partition: u32,
     /// The first offset that it covers.
     pub from: Offset,
 }
 
-impl FileName {
+impl HistoryFileName {
     /// Parses a name; `None` unless it has the canonical form.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
@@ -71,7 +71,7 @@ impl FileName {
         let (partition, from) = file.strip_suffix(".parquet")?.split_once('-')?;
         let name = Self {
             source: source.to_owned(),
-            day: Day::parse(day)?,
+            day: UtcDay::parse(day)?,
             partition: partition.parse().ok()?,
             from: from.parse().ok()?,
         };
@@ -79,7 +79,7 @@ impl FileName {
     }
 }
 
-impl fmt::Display for FileName {
+impl fmt::Display for HistoryFileName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { source, day, partition, from } = self;
         write!(f, "source={source}/day={day}/{partition:05}-{from:020}.parquet")
@@ -88,7 +88,7 @@ impl fmt::Display for FileName {
 
 /// The boundary between two files of a partition, with all state needed to write the next file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Link {
+pub struct HistoryLink {
     /// The first offset that no file before it covers.
     pub next: Offset,
     /// The partition's maximum event time before `next`, needed to decide lateness (trace A5).
@@ -99,24 +99,24 @@ pub struct Link {
     pub applied: Timestamp,
 }
 
-impl Link {
+impl HistoryLink {
     /// The name of the file that begins here.
     #[must_use]
-    pub fn file(&self, source: &str, partition: PartitionId) -> FileName {
-        let day = Day::of(self.logged);
+    pub fn file(&self, source: &str, partition: PartitionId) -> HistoryFileName {
+        let day = UtcDay::of(self.logged);
         let partition = partition.number();
-        FileName { source: source.to_owned(), day, partition, from: self.next }
+        HistoryFileName { source: source.to_owned(), day, partition, from: self.next }
     }
 }
 
 /// Metadata of a file. Invariant: records = events + late + dead_lettered + tombstones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Contents {
+pub struct HistoryFileMetadata {
     /// The control entry that defined the file's columns and the rules for accepting records.
     pub index: ControlIndex,
-    pub from: Link,
+    pub from: HistoryLink,
     /// The start of the next file.
-    pub to: Link,
+    pub to: HistoryLink,
     /// Records of the log in its interval.
     pub records: u64,
     /// Rows in the file.
@@ -133,9 +133,9 @@ pub struct Contents {
 
 /// The stored end of a partition's file chain. More files may have been appended since.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Bookmark {
+pub struct HistoryBookmark {
     pub partition: PartitionId,
-    pub link: Link,
+    pub link: HistoryLink,
 }
 
 #[cfg(test)]
@@ -147,23 +147,23 @@ mod tests {
     #[test]
     fn file_name_contains_source_and_day() {
         let logged = Timestamp::parse("2026-12-18T23:59:59.999999Z").unwrap();
-        let link = Link { next: 12345, max: Timestamp::MIN, logged, applied: logged };
+        let link = HistoryLink { next: 12345, max: Timestamp::MIN, logged, applied: logged };
         let name = link.file("payments", PartitionId(3));
         assert_eq!(name.to_string(), "source=payments/day=2026-12-18/00003-00000000000000012345.parquet");
-        let next_day = Link { logged: logged + Span::TICK, ..link }.file("payments", PartitionId(3));
+        let next_day = HistoryLink { logged: logged + Span::TICK, ..link }.file("payments", PartitionId(3));
         assert_eq!(next_day.day.to_string(), "2026-12-19");
         for foreign in ["source=a/day=2026-12-18/3-5.parquet", "source=a/day=18/00003-00000000000000000005.parquet", ""]
         {
-            assert_eq!(FileName::parse(foreign), None, "{foreign}");
+            assert_eq!(HistoryFileName::parse(foreign), None, "{foreign}");
         }
     }
 
     proptest! {
         #[test]
         fn file_names_round_trip(source in "[a-z_]{1,9}", logged: i64, partition in 0..PartitionId::NUMBERS, next: u64) {
-            let link = Link { next, max: Timestamp::MIN, logged: Timestamp(logged), applied: Timestamp::MIN };
+            let link = HistoryLink { next, max: Timestamp::MIN, logged: Timestamp(logged), applied: Timestamp::MIN };
             let name = link.file(&source, PartitionId(partition));
-            prop_assert_eq!(FileName::parse(&name.to_string()), Some(name));
+            prop_assert_eq!(HistoryFileName::parse(&name.to_string()), Some(name));
         }
     }
 }

@@ -39,7 +39,7 @@ pub const RAW_ROWS_MAX: usize = 64;
 /// How far behind the newest event time rows stay raw.
 pub const SLACK_EXACT: Span = Span::seconds(10);
 /// An evaluation time that cannot be resolved exactly within tiles is rounded down to a multiple of this.
-pub const INSTANT_STEP: Span = Span::seconds(5);
+pub const EVALUATION_TIME_STEP: Span = Span::seconds(5);
 /// Rows of one frame: large enough that per-frame costs vanish, small enough that a read waits < 1 ms for it.
 pub const FRAME_ROWS_MAX: usize = 512;
 /// Records one frame may cover, so that intervals without rows still end.
@@ -69,10 +69,10 @@ pub const NACK_EVERY: Span = Span::millis(50);
 /// restarted and lost the subscription.
 pub const RESUBSCRIBE_AFTER: Span = Span::millis(300);
 /// Retry interval for unanswered requests to the control log, the broker or a second log reader.
-pub const ASK_AGAIN_AFTER: Span = Span::millis(300);
+pub const REQUEST_RETRY_AFTER: Span = Span::millis(300);
 /// A subscription is dropped after this long without a message (30 missed replies to idle frames). A live subscriber
 /// resubscribes.
-pub const SUBSCRIPTION_SILENCE: Span = Span::seconds(3);
+pub const SUBSCRIPTION_TIMEOUT: Span = Span::seconds(3);
 /// Subscriptions of one partition: 16 nodes with 256 ranges each, all at different offsets.
 pub const SUBSCRIPTIONS_MAX: usize = 4096;
 /// Concurrent replays of one partition, each with its own consumer. Further replays are queued.
@@ -80,7 +80,7 @@ pub const REPLAYS_MAX: usize = 16;
 /// Maximum time that the leading side of a join waits for the lagging side, so that a stuck side cannot block it.
 pub const JOIN_HOLD_MAX: Span = Span::millis(500);
 /// After that wait timed out, the leading side runs for this long before it waits again.
-pub const JOIN_HOLD_REST: Span = Span::seconds(1);
+pub const JOIN_HOLD_BACKOFF: Span = Span::seconds(1);
 /// A lease holder trusts its lease this long after a successful renewal was sent.
 pub const LEASE_HOLDER: Span = Span::seconds(2);
 /// A successor waits this long after the last change of the lease it saw (PROTOCOLS C1, trace C8).
@@ -122,14 +122,14 @@ pub const MOVE_LAG_MAX: u64 = 1000;
 /// An owner that stopped writing for a transfer resumes if it has no cut to commit after this long.
 pub const MOVE_CUT_MAX: Span = Span::seconds(5);
 /// After a release, the previous owner reclaims the range if the target does not respond for this long.
-pub const MOVE_SILENCE_MAX: Span = Span::seconds(5);
+pub const MOVE_RECLAIM_AFTER: Span = Span::seconds(5);
 /// How often a node re-evaluates placement from the current membership.
-pub const CARE_EVERY: Span = Span::millis(200);
+pub const REBALANCE_EVERY: Span = Span::millis(200);
 /// A node that disappears unannounced gets its ranges back if it returns within this time, so that a restart moves no
 /// state.
 pub const ABSENCE_GRACE: Span = Span::seconds(75);
 /// Rebalancing starts when membership has been stable for this long.
-pub const VIEW_SETTLED: Span = Span::seconds(2);
+pub const MEMBERSHIP_STABLE_AFTER: Span = Span::seconds(2);
 /// Concurrent outgoing transfers per node during rebalancing.
 pub const MOVES_MAX: usize = 4;
 /// Concurrent outgoing transfers of a leaving node, which can spend all its capacity on them.
@@ -138,25 +138,25 @@ pub const LEAVE_MOVES_MAX: usize = 32;
 /// five seconds, and nodes that started at different times may disagree on placement until then.
 pub const ORPHANED_AFTER: Span = Span::seconds(7);
 /// An owner that does not appear in the membership is considered dead after this long.
-pub const STRANGER_SILENCE: Span = Span::seconds(2);
+pub const UNKNOWN_OWNER_TIMEOUT: Span = Span::seconds(2);
 /// A lease is fenced only after this long without renewal: two missed renewals of [`LEASE_RENEW_EVERY`]. A node that is
 /// merely unreachable for some peers keeps its lease.
-pub const LEASE_STILL: Span = Span::millis(1200);
+pub const LEASE_STALE_AFTER: Span = Span::millis(1200);
 /// Largest manifest, lease or control entry. Prevents large allocations from a corrupt length.
 pub const OBJECT_BYTES_MAX: usize = 4 << 20;
 /// Words of pages encoded in one snapshot slice. Delays queued rows and reads by about 0.1 ms.
 pub const SLICE_WORDS: usize = 1 << 10;
 /// Evicted entities loaded in one batch; takes about as long as a snapshot slice.
-pub const ACTIVATED_MAX: usize = 64;
+pub const RELOAD_BATCH_MAX: usize = 64;
 /// Minimum size of an eviction batch when a shard exceeds its memory share. Amortizes the cost of the write.
-pub const PASSIVATED_BYTES_MIN: usize = 256 << 10;
+pub const EVICTED_BYTES_MIN: usize = 256 << 10;
 /// Ranges of a node that are snapshotted concurrently. Bounds page copies and uploads in flight.
-pub const WALKS_MAX: usize = 4;
+pub const SNAPSHOT_SCANS_MAX: usize = 4;
 /// Records after which a range is snapshotted early: half a minute of replay on two cores.
 pub const SNAPSHOT_RECORDS: u64 = 5_000_000;
 /// Total size of a node's encoded parts that wait for upload. Fits one part of [`PART_BYTES_MAX`], or all concurrent
 /// snapshots at the usual tens of megabytes per range.
-pub const SNAPSHOT_DEBT_BYTES_MAX: usize = PART_BYTES_MAX;
+pub const PENDING_UPLOAD_BYTES_MAX: usize = PART_BYTES_MAX;
 /// Delay before a failed snapshot is retried, unless the snapshot interval is shorter.
 pub const SNAPSHOT_RETRY_AFTER: Span = Span::seconds(1);
 /// Minimum age, by the store's clock, of an unreferenced part before it is deleted; longer than any restore.
@@ -170,9 +170,9 @@ pub const VERIFY_BYTES: u64 = 8 << 20;
 pub const VERIFY_RANGES_MAX: usize = 8;
 /// Poll interval for the log's end offsets and identity, and thus the resolution of staleness. A poll is a few small
 /// requests.
-pub const LOG_LOOK_EVERY: Span = Span::millis(250);
+pub const LOG_POLL_EVERY: Span = Span::millis(250);
 /// Retained samples of end offsets. Older ones are thinned out, so that they cover days.
-pub const LOG_LOOKS_MAX: usize = 64;
+pub const LOG_END_SAMPLES_MAX: usize = 64;
 /// Deltas of a range before a new base is written. Each costs one more read on restore.
 pub const DELTAS_MAX: usize = 16;
 /// Uncompressed size of a block, unless one entity is larger. Small enough for reading single entities, large enough
@@ -195,7 +195,7 @@ pub const DEFINITIONS_BYTES_MAX: usize = 1 << 20;
 /// Nesting depth of a definitions file. A window is at depth six; the limit bounds recursion.
 pub const DEFINITIONS_DEPTH_MAX: usize = 16;
 /// Errors listed for one definitions file.
-pub const MISTAKES_MAX: usize = 100;
+pub const DEFINITION_ERRORS_MAX: usize = 100;
 /// Longest name in definitions. Names are repeated in every reply.
 pub const NAME_CHARS_MAX: usize = 128;
 /// Join keys of one entity: with parts of [`KEY_PART_BYTES_MAX`] a row's key length still fits 16 bits.
@@ -231,7 +231,7 @@ pub const SERIES_WINDOWS_MAX: i64 = 366;
 pub const LADDERS_PER_VIEW_MAX: usize = 8;
 /// Half-lives that a decayed feature covers, including the current one. Older rows weigh less than 2^-47, and sums of
 /// squares stay below 2^255 for 2^57 rows.
-pub const HALF_LIVES_KEPT: i64 = 48;
+pub const DECAY_PERIODS_MAX: i64 = 48;
 /// Longest duration in definitions: 100 years, so that sums of timestamps and spans fit an i64.
 pub const DURATION_MAX: Span = Span::seconds(36_500 * 86_400);
 /// Restarts of a supervised actor per incarnation. A record that crashes an actor does so at every replay, so more

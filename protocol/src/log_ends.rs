@@ -8,5 +8,5 @@ use crate::time::Timestamp;
 /// End offsets of all partitions, with the wall-clock time of the sampling node; oldest first.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogEnds {
-    pub looks: Vec<(Timestamp, OffsetVector)>,
+    pub samples: Vec<(Timestamp, OffsetVector)>,
 }

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{ControlIndex, Epoch, Incarnation, Nonce};
-use crate::position::{OffsetVector, Positions, advance, offsets};
+use crate::position::{OffsetVector, PartitionPositions, advance, offsets};
 use crate::range::RangeId;
 
 /// The one object per range; changed only by conditional write, so each version has one writer.
@@ -17,18 +17,18 @@ pub struct Manifest {
     /// The target of a release. While it is alive, no other incarnation may claim the range.
     pub released_to: Option<Incarnation>,
     /// The durable positions. The owner's [record](crate::node_record) may have later ones.
-    pub positions: Positions,
+    pub positions: PartitionPositions,
     /// Control index the parts were written under.
     pub index: ControlIndex,
     /// Immutable objects, oldest first.
-    pub parts: Vec<Part>,
+    pub parts: Vec<SnapshotPart>,
     /// Distinguishes writes of equal content, which resolves a write with an unknown outcome.
     pub nonce: Nonce,
 }
 
 /// A data object a manifest refers to.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Part {
+pub struct SnapshotPart {
     /// Its random name in the object store.
     pub name: String,
     /// Its length in bytes.
@@ -40,12 +40,12 @@ pub struct Part {
 impl Manifest {
     /// The offsets that the parts cover. The range has no rows between them and the manifest's positions.
     #[must_use]
-    pub fn parts_v(&self) -> OffsetVector {
+    pub fn parts_offsets(&self) -> OffsetVector {
         self.parts.last().map_or_else(|| offsets(&self.positions), |part| part.v.clone())
     }
 
     /// Advances the positions. The parts must contain every row of the range before the new positions.
-    pub fn advance(&mut self, positions: &Positions) {
+    pub fn advance(&mut self, positions: &PartitionPositions) {
         advance(&mut self.positions, positions);
     }
 }

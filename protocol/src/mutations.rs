@@ -2,7 +2,7 @@
 //!
 //! Unless their cargo feature is enabled, every check is the constant `false`.
 
-macro_rules! plants {
+macro_rules! mutations {
     ($($(#[$doc:meta])* $name:ident => $text:literal,)*) => {
         /// One rule that can be switched off.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -22,7 +22,7 @@ macro_rules! plants {
     };
 }
 
-plants! {
+mutations! {
     /// A generation restarts with the receiver.
     A1GenerationRestarts => "a1_generation_restarts",
     /// A log reader tags intervals that it decoded before `included_from`.
@@ -130,8 +130,8 @@ impl Plant {
 /// Whether the mutation is enabled; always false without the cargo feature.
 #[inline]
 #[must_use]
-pub fn on(plant: Plant) -> bool {
-    imp::on(plant)
+pub fn enabled(mutation: Plant) -> bool {
+    imp::enabled(mutation)
 }
 
 #[cfg(feature = "plants")]
@@ -145,19 +145,19 @@ mod imp {
 
     static CHOSEN: AtomicU32 = AtomicU32::new(u32::MAX);
 
-    pub(super) fn on(plant: Plant) -> bool {
-        CHOSEN.load(Ordering::Relaxed) == plant as u32
+    pub(super) fn enabled(mutation: Plant) -> bool {
+        CHOSEN.load(Ordering::Relaxed) == mutation as u32
     }
 
     /// Enables one mutation for the whole process, or none.
-    pub fn choose(plant: Option<Plant>) {
-        CHOSEN.store(plant.map_or(u32::MAX, |plant| plant as u32), Ordering::Relaxed);
+    pub fn choose(mutation: Option<Plant>) {
+        CHOSEN.store(mutation.map_or(u32::MAX, |mutation| mutation as u32), Ordering::Relaxed);
     }
 }
 
 #[cfg(not(feature = "plants"))]
 mod imp {
-    pub(super) const fn on(_: super::Plant) -> bool {
+    pub(super) const fn enabled(_: super::Plant) -> bool {
         false
     }
 }

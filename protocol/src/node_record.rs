@@ -5,29 +5,29 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::{Epoch, Nonce};
 use crate::manifest::Manifest;
-use crate::position::{Positions, offsets};
+use crate::position::{PartitionPositions, offsets};
 use crate::range::RangeId;
 
 /// Ranges grouped by position. An entry is valid for only one version of the range's manifest.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeRecord {
-    groups: Vec<Group>,
+    groups: Vec<PositionGroup>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Group {
-    positions: Positions,
-    versions: Vec<Version>,
+struct PositionGroup {
+    positions: PartitionPositions,
+    versions: Vec<ManifestVersion>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Version {
+struct ManifestVersion {
     range: RangeId,
     epoch: Epoch,
     nonce: Nonce,
 }
 
-impl Version {
+impl ManifestVersion {
     fn of(manifest: &Manifest) -> Self {
         Self { range: manifest.range, epoch: manifest.epoch, nonce: manifest.nonce }
     }
@@ -35,17 +35,17 @@ impl Version {
 
 impl NodeRecord {
     /// Records `positions` for the ranges of these manifests, valid until the manifest changes.
-    pub fn add<'a>(&mut self, positions: &Positions, manifests: impl IntoIterator<Item = &'a Manifest>) {
-        let versions = manifests.into_iter().map(Version::of);
+    pub fn add<'a>(&mut self, positions: &PartitionPositions, manifests: impl IntoIterator<Item = &'a Manifest>) {
+        let versions = manifests.into_iter().map(ManifestVersion::of);
         match self.groups.iter_mut().find(|group| group.positions == *positions) {
             Some(group) => group.versions.extend(versions),
-            None => self.groups.push(Group { positions: positions.clone(), versions: versions.collect() }),
+            None => self.groups.push(PositionGroup { positions: positions.clone(), versions: versions.collect() }),
         }
     }
 
     /// Advances a manifest to the recorded positions, if the record refers to exactly this version.
     pub fn raise(&self, manifest: &mut Manifest) {
-        let version = Version::of(manifest);
+        let version = ManifestVersion::of(manifest);
         if let Some(group) = self.groups.iter().find(|group| group.versions.contains(&version)) {
             manifest.advance(&group.positions);
         }
@@ -54,8 +54,8 @@ impl NodeRecord {
     /// Whether the record refers to a later version of the manifest, which must then be read again.
     #[must_use]
     pub fn is_newer_than(&self, manifest: &Manifest) -> bool {
-        let version = Version::of(manifest);
-        let of_range = |group: &&Group| group.versions.iter().any(|other| other.range == version.range);
+        let version = ManifestVersion::of(manifest);
+        let of_range = |group: &&PositionGroup| group.versions.iter().any(|other| other.range == version.range);
         let group = self.groups.iter().find(of_range).filter(|group| !group.versions.contains(&version));
         group.is_some_and(|group| !offsets(&manifest.positions).covers(&offsets(&group.positions)))
     }
@@ -71,7 +71,7 @@ mod tests {
     use crate::ids::{ControlIndex, PartitionId};
     use crate::position::PartitionPosition;
 
-    fn positions(at: &[(u32, u64)]) -> Positions {
+    fn positions(at: &[(u32, u64)]) -> PartitionPositions {
         at.iter().map(|(partition, next)| (PartitionId(*partition), PartitionPosition::start(*next))).collect()
     }
 

@@ -161,7 +161,7 @@ impl<'a> Mantissa<'a> {
                 }
             }
         }
-        let half_up = mutations::on(Plant::RoundHalfUp);
+        let half_up = mutations::enabled(Plant::RoundHalfUp);
         let up = next > 5 || (next == 5 && (more || half_up || magnitude % 2 == 1));
         Some(magnitude + u128::from(up))
     }

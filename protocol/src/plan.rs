@@ -356,7 +356,7 @@ pub enum Key {
 /// One tile ladder: the levels its windows need, finest first, and the columns it keeps.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LadderPlan {
-    /// Finest first; level 0 has a hop that divides [`limits::INSTANT_STEP`]; each hop divides the next; no span is shorter
+    /// Finest first; level 0 has a hop that divides [`limits::EVALUATION_TIME_STEP`]; each hop divides the next; no span is shorter
     /// than the one before.
     pub levels: Vec<Level>,
     /// Whether lifetime features use it. If so, tiles that leave level 0 are also merged into a permanent aggregate in
@@ -380,7 +380,7 @@ impl LadderPlan {
     #[must_use]
     pub fn reach(&self) -> Option<Span> {
         let Level { hop, span } = self.levels.last().copied().filter(|_| !self.lifetime)?;
-        Some(span + hop + limits::INSTANT_STEP)
+        Some(span + hop + limits::EVALUATION_TIME_STEP)
     }
 
     /// Whether its levels can separate the rows of a window from all other rows. Exact ladders serve only exact
@@ -397,7 +397,7 @@ impl LadderPlan {
     /// The most tiles an entity can have in it, level by level.
     pub fn tiles_max(&self, slack: Span) -> impl Iterator<Item = i64> {
         // The tiles within the level's span, plus a partial tile at each end.
-        let slack = slack + limits::INSTANT_STEP;
+        let slack = slack + limits::EVALUATION_TIME_STEP;
         let mut finer = Span(-slack.0);
         self.levels.iter().map(move |level| {
             let held = level.span.0.saturating_sub(finer.0);
@@ -425,11 +425,11 @@ impl Level {
     }
 
     /// Tiles that start before the returned time have left the level when T is `t_max`, since no supported read needs
-    /// them at this resolution. The slack is widened to a whole [`limits::INSTANT_STEP`], so that an evaluation time
+    /// them at this resolution. The slack is widened to a whole [`limits::EVALUATION_TIME_STEP`], so that an evaluation time
     /// that is rounded down is still covered.
     #[must_use]
     pub fn boundary(self, t_max: Timestamp, slack: Span) -> Timestamp {
-        ((t_max - slack).floor(limits::INSTANT_STEP) - self.span).floor(self.hop)
+        ((t_max - slack).floor(limits::EVALUATION_TIME_STEP) - self.span).floor(self.hop)
     }
 }
 
@@ -521,7 +521,7 @@ pub enum Window {
         /// If set, only rows with `floor_hop(t - span) <= ts < t` count.
         within: Option<Level>,
     },
-    /// `ts < t`, with weights that halve every half-life: see [`Decay`]. Rows older than [`limits::HALF_LIVES_KEPT`]
+    /// `ts < t`, with weights that halve every half-life: see [`Decay`]. Rows older than [`limits::DECAY_PERIODS_MAX`]
     /// half-lives are ignored.
     Decay(Decay),
 }
@@ -571,7 +571,7 @@ impl Window {
             }
             Self::Session { session, .. } => Some(Level { hop: session.hop, span: session.within }),
             Self::Decay(Decay { half_life }) => {
-                Some(Level { hop: half_life, span: Span(half_life.0.saturating_mul(limits::HALF_LIVES_KEPT - 1)) })
+                Some(Level { hop: half_life, span: Span(half_life.0.saturating_mul(limits::DECAY_PERIODS_MAX - 1)) })
             }
             Self::LastN { within, .. } => within,
             Self::Lifetime => None,

@@ -133,16 +133,16 @@ impl PartitionPosition {
 }
 
 /// Positions of all partitions. Together with the control log they determine the state.
-pub type Positions = BTreeMap<PartitionId, PartitionPosition>;
+pub type PartitionPositions = BTreeMap<PartitionId, PartitionPosition>;
 
 #[must_use]
-pub fn offsets(positions: &Positions) -> OffsetVector {
+pub fn offsets(positions: &PartitionPositions) -> OffsetVector {
     OffsetVector(positions.iter().map(|(partition, position)| (*partition, position.next)).collect())
 }
 
 /// Advances each partition to its position in `to`, if that is later. A position depends only on its own partition, so
 /// positions from different times can be combined.
-pub fn advance(positions: &mut Positions, to: &Positions) {
+pub fn advance(positions: &mut PartitionPositions, to: &PartitionPositions) {
     for (partition, further) in to {
         let mine = positions.entry(*partition).or_insert_with(|| further.clone());
         if mine.next < further.next {
@@ -153,7 +153,7 @@ pub fn advance(positions: &mut Positions, to: &Positions) {
 
 /// The minimum position of each partition that occurs in all inputs.
 #[must_use]
-pub fn common<'a>(all: impl IntoIterator<Item = &'a Positions>) -> Positions {
+pub fn common<'a>(all: impl IntoIterator<Item = &'a PartitionPositions>) -> PartitionPositions {
     let mut all = all.into_iter();
     let mut common = all.next().cloned().unwrap_or_default();
     for other in all {
@@ -168,7 +168,7 @@ pub fn common<'a>(all: impl IntoIterator<Item = &'a Positions>) -> Positions {
 
 /// T(v) of a source: the largest accepted event time of its partitions; the only clock of its views' state.
 #[must_use]
-pub fn t_max(positions: &Positions, source: SourceId) -> Timestamp {
+pub fn t_max(positions: &PartitionPositions, source: SourceId) -> Timestamp {
     let own = positions.iter().filter(|(partition, _)| partition.source() == source);
     own.map(|(_, position)| position.max).max().unwrap_or(Timestamp::MIN)
 }

@@ -68,14 +68,14 @@ pub struct Row<'a> {
     /// `number_len` words: unscaled numbers, booleans as 0 and 1, and hashes of texts.
     pub numbers: &'a [i64],
     /// The texts among them, in the same order.
-    pub texts: Texts<'a>,
+    pub texts: PackedTexts<'a>,
     /// The event id, if it has one.
     pub id: Option<&'a EventId>,
 }
 
 /// The texts of one row, in order of measure.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Texts<'a>(&'a str);
+pub struct PackedTexts<'a>(&'a str);
 
 /// The hash that represents a text among the numbers of its row.
 #[must_use]
@@ -83,7 +83,7 @@ pub fn text_word(text: &str) -> i64 {
     xxh3_64(text.as_bytes()) as i64
 }
 
-impl<'a> Texts<'a> {
+impl<'a> PackedTexts<'a> {
     /// The packed form, for storage.
     #[must_use]
     pub fn packed(self) -> &'a str {
@@ -97,14 +97,14 @@ impl<'a> Texts<'a> {
     }
 }
 
-impl<'a> Iterator for Texts<'a> {
+impl<'a> Iterator for PackedTexts<'a> {
     type Item = &'a str;
 
     fn next(&mut self) -> Option<&'a str> {
         // A text is preceded by its length as one character.
-        let mut letters = self.0.chars();
-        let len = letters.next()? as usize;
-        let (text, rest) = letters.as_str().split_at_checked(len)?;
+        let mut characters = self.0.chars();
+        let len = characters.next()? as usize;
+        let (text, rest) = characters.as_str().split_at_checked(len)?;
         self.0 = rest;
         Some(text)
     }
@@ -124,8 +124,8 @@ impl TextBuffer {
     }
 
     #[must_use]
-    pub fn texts(&self) -> Texts<'_> {
-        Texts(&self.0)
+    pub fn texts(&self) -> PackedTexts<'_> {
+        PackedTexts(&self.0)
     }
 
     /// Empties it and keeps its memory.
@@ -141,16 +141,16 @@ pub struct RowBatch {
     keys: Vec<u8>,
     numbers: Vec<i64>,
     /// `None` if no row has an id or a text.
-    apart: Option<Box<Apart>>,
+    sparse: Option<Box<SparseData>>,
 }
 
 /// Data that only some rows have.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-struct Apart {
+struct SparseData {
     /// (index of its row, id), ascending.
     ids: Vec<(u32, EventId)>,
     /// (index of its row, where its texts end), ascending.
-    told: Vec<(u32, u32)>,
+    text_ends: Vec<(u32, u32)>,
     texts: String,
 }
 
@@ -166,42 +166,42 @@ impl RowBatch {
     }
 
     /// Sets the event id of the last pushed row.
-    pub fn identify(&mut self, id: EventId) {
+    pub fn set_event_id(&mut self, id: EventId) {
         debug_assert!(!self.heads.is_empty(), "an id is of a row");
         let at = self.heads.len().saturating_sub(1) as u32;
-        self.apart.get_or_insert_default().ids.push((at, id));
+        self.sparse.get_or_insert_default().ids.push((at, id));
     }
 
     /// Sets the texts of the last pushed row.
-    pub fn tell(&mut self, texts: Texts<'_>) {
+    pub fn set_texts(&mut self, texts: PackedTexts<'_>) {
         debug_assert!(!self.heads.is_empty(), "texts are of a row");
         if !texts.0.is_empty() {
             let at = self.heads.len().saturating_sub(1) as u32;
-            let apart = self.apart.get_or_insert_default();
-            apart.texts.push_str(texts.0);
-            apart.told.push((at, apart.texts.len() as u32));
+            let sparse = self.sparse.get_or_insert_default();
+            sparse.texts.push_str(texts.0);
+            sparse.text_ends.push((at, sparse.texts.len() as u32));
         }
     }
 
     /// Appends a row of another batch.
     pub fn copy(&mut self, row: &Row<'_>) {
         self.push(*row.head, row.key, row.numbers);
-        self.tell(row.texts);
+        self.set_texts(row.texts);
         if let Some(id) = row.id {
-            self.identify(*id);
+            self.set_event_id(*id);
         }
     }
 
     /// Rows in order.
-    pub fn iter(&self) -> Rows<'_> {
-        let apart = self.apart.as_deref();
-        Rows {
+    pub fn iter(&self) -> RowIter<'_> {
+        let sparse = self.sparse.as_deref();
+        RowIter {
             heads: self.heads.iter(),
             keys: &self.keys,
             numbers: &self.numbers,
-            ids: apart.map_or(&[], |apart| &apart.ids),
-            told: apart.map_or(&[], |apart| &apart.told),
-            texts: apart.map_or("", |apart| &apart.texts),
+            ids: sparse.map_or(&[], |sparse| &sparse.ids),
+            text_ends: sparse.map_or(&[], |sparse| &sparse.text_ends),
+            texts: sparse.map_or("", |sparse| &sparse.texts),
             from: 0,
             at: 0,
         }
@@ -228,13 +228,13 @@ impl RowBatch {
         self.heads.clear();
         self.keys.clear();
         self.numbers.clear();
-        self.apart = None;
+        self.sparse = None;
     }
 
     /// Whether the lengths in the row heads match the arrays. Must be checked for received batches, because iterating
     /// over an inconsistent one can panic.
     #[must_use]
-    pub fn is_whole(&self) -> bool {
+    pub fn is_consistent(&self) -> bool {
         let keys: usize = self.heads.iter().map(|head| usize::from(head.key_len)).sum();
         let numbers: usize = self.heads.iter().map(|head| usize::from(head.number_len)).sum();
         keys == self.keys.len() && numbers == self.numbers.len()
@@ -243,29 +243,29 @@ impl RowBatch {
     /// Heap bytes in use.
     #[must_use]
     pub fn bytes(&self) -> usize {
-        let apart = self.apart.as_ref().map_or(0, |apart| {
-            let told = apart.told.len() * size_of::<(u32, u32)>() + apart.texts.len();
-            size_of::<Apart>() + apart.ids.len() * size_of::<(u32, EventId)>() + told
+        let sparse = self.sparse.as_ref().map_or(0, |sparse| {
+            let text_bytes = sparse.text_ends.len() * size_of::<(u32, u32)>() + sparse.texts.len();
+            size_of::<SparseData>() + sparse.ids.len() * size_of::<(u32, EventId)>() + text_bytes
         });
-        self.heads.len() * size_of::<RowHead>() + self.keys.len() + self.numbers.len() * size_of::<i64>() + apart
+        self.heads.len() * size_of::<RowHead>() + self.keys.len() + self.numbers.len() * size_of::<i64>() + sparse
     }
 }
 
 /// Iterator over a batch.
 #[derive(Clone, Debug)]
-pub struct Rows<'a> {
+pub struct RowIter<'a> {
     heads: std::slice::Iter<'a, RowHead>,
     keys: &'a [u8],
     numbers: &'a [i64],
     ids: &'a [(u32, EventId)],
-    told: &'a [(u32, u32)],
+    text_ends: &'a [(u32, u32)],
     texts: &'a str,
     /// Where the texts of the next row that has some begin.
     from: u32,
     at: u32,
 }
 
-impl<'a> Iterator for Rows<'a> {
+impl<'a> Iterator for RowIter<'a> {
     type Item = Row<'a>;
 
     fn next(&mut self) -> Option<Row<'a>> {
@@ -278,20 +278,20 @@ impl<'a> Iterator for Rows<'a> {
             self.ids = rest;
             id
         });
-        let texts = self.told.split_first().filter(|((at, _), _)| *at == self.at).and_then(|((_, to), rest)| {
+        let texts = self.text_ends.split_first().filter(|((at, _), _)| *at == self.at).and_then(|((_, to), rest)| {
             let texts = self.texts.get(self.from as usize..*to as usize);
-            (self.told, self.from) = (rest, *to);
+            (self.text_ends, self.from) = (rest, *to);
             texts
         });
         self.at += 1;
-        Some(Row { head, key, numbers: row_numbers, texts: Texts(texts.unwrap_or_default()), id })
+        Some(Row { head, key, numbers: row_numbers, texts: PackedTexts(texts.unwrap_or_default()), id })
     }
 }
 
 impl<'a> IntoIterator for &'a RowBatch {
     type Item = Row<'a>;
-    type IntoIter = Rows<'a>;
-    fn into_iter(self) -> Rows<'a> {
+    type IntoIter = RowIter<'a>;
+    fn into_iter(self) -> RowIter<'a> {
         self.iter()
     }
 }
@@ -310,7 +310,7 @@ mod tests {
             buffer.clear();
             texts.iter().for_each(|text| buffer.push(text));
             batch.push(head(offset), b"key", &[]);
-            batch.tell(buffer.texts());
+            batch.set_texts(buffer.texts());
         }
         let mut copy = RowBatch::default();
         batch.iter().for_each(|row| copy.copy(&row));
@@ -331,7 +331,7 @@ mod tests {
         for offset in 0..6 {
             batch.push(head(offset), b"key", &[7]);
             if offset % 3 == 1 {
-                batch.identify(EventId::of(&offset.to_string(), Timestamp(9)));
+                batch.set_event_id(EventId::of(&offset.to_string(), Timestamp(9)));
             }
         }
         let want = |offset: Offset| (offset % 3 == 1).then(|| EventId::of(&offset.to_string(), Timestamp(9)));
@@ -343,9 +343,9 @@ mod tests {
             }
         }
         assert_eq!(copy.iter().map(|row| row.id.copied()).collect::<Vec<_>>(), (1..6).map(want).collect::<Vec<_>>());
-        assert!(copy.is_whole());
+        assert!(copy.is_consistent());
         copy.heads[2].key_len += 1;
-        assert!(!copy.is_whole());
+        assert!(!copy.is_consistent());
         copy.clear();
         assert_eq!(copy, RowBatch::default());
     }

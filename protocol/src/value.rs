@@ -24,12 +24,12 @@ pub enum Value {
     Text(Box<str>),
     /// An ordered list of values of one type.
     List(Box<[Value]>),
-    Counts(Box<Counts>),
+    Counts(Box<ValueCounts>),
 }
 
 /// A histogram: the number of rows per value.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Counts {
+pub struct ValueCounts {
     /// Different values with their counts, the most frequent first.
     pub values: Vec<(Value, u64)>,
     /// Rows whose values exceeded the category limit.
@@ -37,7 +37,7 @@ pub struct Counts {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum Status {
+pub enum ValueStatus {
     Present,
     /// Rows exist, but not for this feature.
     NullValue,
@@ -53,7 +53,7 @@ pub enum Status {
     Overflow,
 }
 
-impl Status {
+impl ValueStatus {
     /// Every status, in order of declaration.
     pub const ALL: [Self; 7] = [
         Self::Present,
@@ -83,19 +83,19 @@ impl Status {
 /// Whether the requested evaluation time was used exactly, including the preceding tick for features that exclude the
 /// current event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Edge {
+pub enum EdgePrecision {
     Exact,
-    /// A time was rounded down to a multiple of [`crate::limits::INSTANT_STEP`].
+    /// A time was rounded down to a multiple of [`crate::limits::EVALUATION_TIME_STEP`].
     Rounded,
 }
 
 /// One feature of a reply.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Reading {
-    /// Null for [`Status::NullValue`], [`Status::NotFound`] and [`Status::OutOfRange`]. [`Status::OutsideMaxAge`]
+pub struct FeatureReading {
+    /// Null for [`ValueStatus::NullValue`], [`ValueStatus::NotFound`] and [`ValueStatus::OutOfRange`]. [`ValueStatus::OutsideMaxAge`]
     /// leaves the value unchanged, so it may be null too.
     pub value: Value,
-    pub status: Status,
+    pub status: ValueStatus,
     /// An input in the window was not a finite number of the domain.
     pub inexact_input: bool,
     /// The column began at an activation: earlier rows are not in it.
@@ -106,7 +106,7 @@ pub struct Reading {
 
 impl fmt::Display for Value {
     /// Formats as JSON: decimals without trailing zeros, floats in the shortest form that round-trips, and counts as an
-    /// object with the overflow under [`Counts::OTHER`].
+    /// object with the overflow under [`ValueCounts::OTHER`].
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Null => f.write_str("null"),
@@ -129,12 +129,12 @@ impl fmt::Display for Value {
     }
 }
 
-impl Counts {
+impl ValueCounts {
     /// The JSON key for rows beyond the category limit.
     pub const OTHER: &str = "__other__";
 }
 
-impl fmt::Display for Counts {
+impl fmt::Display for ValueCounts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("{")?;
         let mut separator = "";
@@ -169,11 +169,11 @@ fn quote(text: &str, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     use fmt::Write as _;
 
     f.write_char('"')?;
-    for letter in text.chars() {
-        match letter {
-            '"' | '\\' => write!(f, "\\{letter}")?,
-            letter if letter.is_control() => write!(f, "\\u{:04x}", u32::from(letter))?,
-            letter => f.write_char(letter)?,
+    for character in text.chars() {
+        match character {
+            '"' | '\\' => write!(f, "\\{character}")?,
+            character if character.is_control() => write!(f, "\\u{:04x}", u32::from(character))?,
+            character => f.write_char(character)?,
         }
     }
     f.write_char('"')
@@ -199,7 +199,7 @@ mod tests {
         assert_eq!(text.to_string(), r#""a\"b\\c\u000a\u007f""#);
         assert_eq!(list.to_string(), "[1,null,1e300,true]");
         let values = vec![(Value::Text("DE".into()), 3), (Value::Decimal { unscaled: 15, scale: 1 }, 2)];
-        let counts = |other| Value::Counts(Box::new(Counts { values: values.clone(), other })).to_string();
+        let counts = |other| Value::Counts(Box::new(ValueCounts { values: values.clone(), other })).to_string();
         assert_eq!(counts(0), r#"{"DE":3,"1.5":2}"#);
         assert_eq!(counts(9), r#"{"DE":3,"1.5":2,"__other__":9}"#);
     }

@@ -5,7 +5,7 @@ use thiserror::Error;
 /// Stored state cannot be decoded. Restore it from another snapshot or from the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("the stored state is damaged: {0}; restore the range from another snapshot or from the log")]
-pub struct Damaged(pub &'static str);
+pub struct CorruptState(pub &'static str);
 
 /// Appends an unsigned integer.
 pub fn put(out: &mut Vec<u8>, mut value: u128) {
@@ -21,34 +21,34 @@ pub fn put_signed(out: &mut Vec<u8>, value: i128) {
     put(out, (value << 1 ^ value >> 127) as u128);
 }
 
-/// A cursor over untrusted bytes. All methods return [`Damaged`] for truncated or invalid input.
+/// A cursor over untrusted bytes. All methods return [`CorruptState`] for truncated or invalid input.
 #[derive(Clone, Copy, Debug)]
-pub struct Bytes<'a>(pub &'a [u8]);
+pub struct ByteReader<'a>(pub &'a [u8]);
 
-impl<'a> Bytes<'a> {
+impl<'a> ByteReader<'a> {
     /// The next `count` bytes.
-    pub fn take(&mut self, count: usize) -> Result<&'a [u8], Damaged> {
-        let (taken, rest) = self.0.split_at_checked(count).ok_or(Damaged("it is truncated"))?;
+    pub fn take(&mut self, count: usize) -> Result<&'a [u8], CorruptState> {
+        let (taken, rest) = self.0.split_at_checked(count).ok_or(CorruptState("it is truncated"))?;
         self.0 = rest;
         Ok(taken)
     }
 
     /// The next `N` bytes.
-    pub fn array<const N: usize>(&mut self) -> Result<[u8; N], Damaged> {
-        let (taken, rest) = self.0.split_first_chunk().ok_or(Damaged("it is truncated"))?;
+    pub fn array<const N: usize>(&mut self) -> Result<[u8; N], CorruptState> {
+        let (taken, rest) = self.0.split_first_chunk().ok_or(CorruptState("it is truncated"))?;
         self.0 = rest;
         Ok(*taken)
     }
 
     /// An unsigned integer. Only the shortest form is accepted, so that equal values have equal bytes.
-    pub fn unsigned(&mut self) -> Result<u128, Damaged> {
+    pub fn unsigned(&mut self) -> Result<u128, CorruptState> {
         let mut value = 0u128;
         let mut shift = 0u32;
         loop {
             let byte = self.take(1)?[0];
             let bits = u128::from(byte & 0x7f);
             if shift > 126 || shift == 126 && bits > 3 || byte == 0 && shift > 0 {
-                return Err(Damaged("an integer is not encoded in its shortest form"));
+                return Err(CorruptState("an integer is not encoded in its shortest form"));
             }
             value |= bits << shift;
             if byte < 0x80 {
@@ -58,26 +58,26 @@ impl<'a> Bytes<'a> {
         }
     }
 
-    pub fn signed(&mut self) -> Result<i128, Damaged> {
+    pub fn signed(&mut self) -> Result<i128, CorruptState> {
         let raw = self.unsigned()?;
         Ok((raw >> 1) as i128 ^ -((raw & 1) as i128))
     }
 
     /// An unsigned integer that must fit `T`.
-    pub fn small<T: TryFrom<u128>>(&mut self) -> Result<T, Damaged> {
-        T::try_from(self.unsigned()?).map_err(|_| Damaged("an integer is out of range"))
+    pub fn small<T: TryFrom<u128>>(&mut self) -> Result<T, CorruptState> {
+        T::try_from(self.unsigned()?).map_err(|_| CorruptState("an integer is out of range"))
     }
 
     /// A signed integer that must fit 64 bits.
-    pub fn word(&mut self) -> Result<i64, Damaged> {
-        i64::try_from(self.signed()?).map_err(|_| Damaged("an integer is out of range"))
+    pub fn word(&mut self) -> Result<i64, CorruptState> {
+        i64::try_from(self.signed()?).map_err(|_| CorruptState("an integer is out of range"))
     }
 
     /// The number of following items, each at least one byte. It is checked against the remaining input, so a corrupt
     /// count cannot cause a large allocation.
-    pub fn count(&mut self) -> Result<usize, Damaged> {
+    pub fn count(&mut self) -> Result<usize, CorruptState> {
         let count: usize = self.small()?;
-        if count > self.0.len() { Err(Damaged("it is truncated")) } else { Ok(count) }
+        if count > self.0.len() { Err(CorruptState("it is truncated")) } else { Ok(count) }
     }
 }
 
@@ -94,14 +94,14 @@ mod tests {
             let mut out = Vec::new();
             put_signed(&mut out, value);
             out.push(tail);
-            let mut bytes = Bytes(&out);
+            let mut bytes = ByteReader(&out);
             prop_assert_eq!(bytes.signed(), Ok(value));
             prop_assert_eq!(bytes.0, &[tail]);
         }
 
         #[test]
         fn only_the_shortest_encoding_is_accepted(bytes in proptest::collection::vec(any::<u8>(), 0..24)) {
-            let mut input = Bytes(&bytes);
+            let mut input = ByteReader(&bytes);
             if let Ok(value) = input.unsigned() {
                 let mut out = Vec::new();
                 put(&mut out, value);

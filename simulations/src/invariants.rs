@@ -31,10 +31,10 @@ pub(crate) use durable_v_monotone::DurableVMonotone;
 pub(crate) use epochs_rise_by_one::EpochsRiseByOne;
 use featuregrid_actors::shard::ViewReading;
 use featuregrid_oracle::{Answer, AsOf};
-use featuregrid_protocol::control::Decision;
+use featuregrid_protocol::control::ControlDecision;
 use featuregrid_protocol::ids::{ControlIndex, Epoch, Incarnation, Nonce, PartitionId};
 use featuregrid_protocol::manifest::Manifest;
-use featuregrid_protocol::position::{OffsetVector, PartitionCounters, Positions};
+use featuregrid_protocol::position::{OffsetVector, PartitionCounters, PartitionPositions};
 use featuregrid_protocol::range::RangeId;
 pub(crate) use no_effect_without_lease::NoEffectWithoutLease;
 
@@ -46,9 +46,9 @@ pub enum Fact<'a> {
     /// A manifest was written to the store.
     Manifest { before: Option<&'a Manifest>, after: &'a Manifest },
     /// A decision was written to the store.
-    Decided { index: ControlIndex, decision: &'a Decision },
+    Decided { index: ControlIndex, decision: &'a ControlDecision },
     /// A node applied a decision.
-    Obeyed { node: Incarnation, index: ControlIndex, decision: &'a Decision },
+    Obeyed { node: Incarnation, index: ControlIndex, decision: &'a ControlDecision },
     /// A node had an externally visible effect.
     Output {
         node: Incarnation,
@@ -81,7 +81,7 @@ pub enum Fact<'a> {
         node: Incarnation,
         range: RangeId,
         index: ControlIndex,
-        positions: &'a Positions,
+        positions: &'a PartitionPositions,
         /// Hash of its canonical bytes.
         hash: u64,
         /// Expected counters at these positions.
@@ -93,7 +93,7 @@ pub enum Fact<'a> {
     Restored {
         manifest: &'a Manifest,
         /// Control index and positions of the restored state, or the error.
-        state: Result<(ControlIndex, &'a Positions), &'a str>,
+        state: Result<(ControlIndex, &'a PartitionPositions), &'a str>,
     },
     /// The durable offsets of a range changed, through a manifest or the record in its owner's lease.
     Durable { range: RangeId, before: &'a OffsetVector, after: &'a OffsetVector },

@@ -12,10 +12,10 @@ use featuregrid_oracle::{Oracle, Record};
 use featuregrid_protocol::diagnostics::mistake::Mistakes;
 use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId};
 use featuregrid_protocol::plan::Plan;
-use featuregrid_protocol::position::{OffsetVector, PartitionPosition, Positions, offsets};
+use featuregrid_protocol::position::{OffsetVector, PartitionPosition, PartitionPositions, offsets};
 use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::time::{Span, Timestamp};
-use featuregrid_protocol::value::{Edge, Reading, Status};
+use featuregrid_protocol::value::{EdgePrecision, FeatureReading, ValueStatus};
 use featuregrid_protocol::{definition, key};
 
 use crate::random::Random;
@@ -60,9 +60,9 @@ pub struct Asked {
 #[derive(Clone, Debug, PartialEq)]
 pub struct View {
     /// Whether the evaluation time was rounded.
-    pub edge: Edge,
+    pub edge: EdgePrecision,
     /// By result.
-    pub readings: Vec<Reading>,
+    pub readings: Vec<FeatureReading>,
 }
 
 #[derive(Debug)]
@@ -95,9 +95,9 @@ impl Served {
     #[must_use]
     pub fn marks(&self) -> Marks {
         let count = |is: &dyn Fn(&Asked) -> bool| self.asked.iter().filter(|asked| is(asked)).count() as u64;
-        let refused = |view: &View| view.readings.iter().all(|reading| reading.status == Status::OutOfRange);
+        let refused = |view: &View| view.readings.iter().all(|reading| reading.status == ValueStatus::OutOfRange);
         Marks {
-            rounded: count(&|asked| asked.served.iter().any(|view| view.edge == Edge::Rounded)),
+            rounded: count(&|asked| asked.served.iter().any(|view| view.edge == EdgePrecision::Rounded)),
             out_of_range: count(&|asked| asked.served.iter().any(refused)),
             corrected: count(&|asked| {
                 asked.served.iter().zip(&asked.happened).any(|(served, happened)| served.readings != happened.readings)
@@ -268,7 +268,7 @@ impl Node {
         if !installed {
             self.shard.add_range(RangeId::WHOLE, beginning());
         }
-        let stands: Positions = self.shard.positions(RangeId::WHOLE).cloned().unwrap_or_default();
+        let stands: PartitionPositions = self.shard.positions(RangeId::WHOLE).cloned().unwrap_or_default();
         let interpreter = |(partition, position): (PartitionId, PartitionPosition)| {
             (partition, Interpreter::new(Arc::clone(&self.plan), partition, position))
         };

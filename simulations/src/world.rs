@@ -26,7 +26,7 @@ use clock::Clock;
 use durable::Durable;
 use featuregrid_actors::ports::{Key, PutOutcome, StoreReply, StoreRequest};
 use featuregrid_protocol::codec;
-use featuregrid_protocol::control::{ControlChange, ControlEntry, Decision};
+use featuregrid_protocol::control::{ControlChange, ControlDecision, ControlEntry};
 use featuregrid_protocol::ids::{ControlIndex, NodeId, PartitionId, TopicId};
 use featuregrid_protocol::lease::Lease;
 use featuregrid_protocol::manifest::Manifest;
@@ -453,10 +453,10 @@ impl<'p, 't> World<'p, 't> {
                 self.entries.insert(*index, entry);
             }
             Key::Decision(index) => {
-                let Ok(decision) = codec::decode::<Decision>(body) else { return };
+                let Ok(decision) = codec::decode::<ControlDecision>(body) else { return };
                 self.watch.note(now, 0, "decided", index.0, || format!("{index} {decision:?}"));
                 self.watch.observe(now, &Fact::Decided { index: *index, decision: &decision });
-                if let (Decision::Active(at), Some(entry)) = (decision, self.entries.get(index).cloned()) {
+                if let (ControlDecision::Active(at), Some(entry)) = (decision, self.entries.get(index).cloned()) {
                     self.watch.mark("activations");
                     self.in_force(&entry, at);
                 }

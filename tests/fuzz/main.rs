@@ -8,7 +8,7 @@ use std::sync::{Arc, LazyLock};
 use featuregrid_actors::shard::{RangeSnapshot, Shard};
 use featuregrid_protocol::codec::{Stored, decode};
 use featuregrid_protocol::control::{ControlEntry, Decision, PartitionBegin};
-use featuregrid_protocol::history::Bookmark;
+use featuregrid_protocol::history::HistoryBookmark;
 use featuregrid_protocol::ids::{ControlIndex, PartitionId};
 use featuregrid_protocol::lease::Lease;
 use featuregrid_protocol::log_ends::LogEnds;

@@ -9,11 +9,11 @@ use featuregrid_actors::training::{History, Knowledge, Known, Questions};
 use featuregrid_actors::window::AsOf;
 use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId};
 use featuregrid_protocol::plan::Plan;
-use featuregrid_protocol::position::{OffsetVector, PartitionCounters, PartitionPosition, Positions, offsets};
+use featuregrid_protocol::position::{OffsetVector, PartitionCounters, PartitionPosition, PartitionPositions, offsets};
 use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::request::{self, Column};
 use featuregrid_protocol::time::{Span, Timestamp};
-use featuregrid_protocol::value::{Edge, Value};
+use featuregrid_protocol::value::{EdgePrecision, Value};
 use featuregrid_protocol::wire::v1::FeatureColumn;
 use featuregrid_protocol::{definition, key};
 use featuregrid_server::convert::encode;
@@ -59,7 +59,7 @@ impl World {
         let plan = definition::compile(&text, "the example", None, ControlIndex(0));
         let plan = Arc::new(plan.unwrap_or_else(|mistakes| panic!("line {}: {mistakes}\n{text}", example.lines[0].0)));
         let mut shard = Shard::new(Arc::clone(&plan));
-        shard.add_range(RangeId::WHOLE, Positions::new());
+        shard.add_range(RangeId::WHOLE, PartitionPositions::new());
         let (readers, log, asked) = Default::default();
         Self { shared: shared.to_owned(), own: own.collect(), plan, readers, shard, log, asked }
     }
@@ -246,7 +246,7 @@ impl World {
         if read.newest.is_some() && read.newest != reading.newest_event {
             return Err(format!("expected newest {:?}, got {:?}", read.newest, reading.newest_event));
         }
-        if (reading.edge == Edge::Rounded) != read.rounded {
+        if (reading.edge == EdgePrecision::Rounded) != read.rounded {
             return Err(format!("the edge is {:?}", reading.edge));
         }
         Ok(())
@@ -259,7 +259,7 @@ impl World {
             let got = &reading.readings[at];
             let text = text(&got.value);
             // A rounded evaluation time is compared once per read, not per value.
-            let raised: Vec<&str> = FeatureColumn::flag_names(encode::flags(got, Edge::Exact)).collect();
+            let raised: Vec<&str> = FeatureColumn::flag_names(encode::flags(got, EdgePrecision::Exact)).collect();
             let same = text == *value && got.status.name() == *status && raised.iter().eq(flags.iter());
             if !same {
                 let flags = raised.join(" ");

@@ -4,7 +4,7 @@ use featuregrid_protocol::expression::Type;
 use featuregrid_protocol::number::Domain;
 use featuregrid_protocol::plan::{Constant, Decay, Items, Operator, SECONDS, Spread};
 use featuregrid_protocol::time::{Span, Timestamp};
-use featuregrid_protocol::value::{Reading, Status, Value};
+use featuregrid_protocol::value::{FeatureReading, Value, ValueStatus};
 
 use super::collected::{self, Overflow};
 use super::moments::Moments;
@@ -34,30 +34,37 @@ pub(crate) fn answer(
     rows: &Accumulator,
     collected: Option<&Collection>,
     instant: Timestamp,
-) -> Reading {
+) -> FeatureReading {
     let Some(collected) = collected else { return read(answer, value(answer, rows, instant), rows.bad > 0) };
     match collected::value(answer.operator, answer.items, rows.n, collected) {
         Ok(value) => read(answer, value, rows.bad > 0),
-        Err(Overflow(known)) => Reading { value: known, ..answer.absent(Status::Overflow, rows.bad > 0) },
+        Err(Overflow(known)) => FeatureReading { value: known, ..answer.absent(ValueStatus::Overflow, rows.bad > 0) },
     }
 }
 
 /// Computes an anomaly feature by comparing the collected `rows` with `baseline`.
 #[must_use]
-pub(crate) fn compared(answer: &Answer, rows: &Accumulator, collected: &Collection, baseline: &Accumulator) -> Reading {
+pub(crate) fn compared(
+    answer: &Answer,
+    rows: &Accumulator,
+    collected: &Collection,
+    baseline: &Accumulator,
+) -> FeatureReading {
     let moments = if answer.decay.is_some() { Moments::decayed(baseline) } else { Moments::of(baseline) };
     let value = collected::anomalies(answer.operator, rows.n, collected, &moments);
     read(answer, value, rows.bad > 0 || baseline.bad > 0)
 }
 
 #[inline]
-fn read(answer: &Answer, value: Value, inexact_input: bool) -> Reading {
+fn read(answer: &Answer, value: Value, inexact_input: bool) -> FeatureReading {
     if !matches!(value, Value::Null) {
-        return Reading { value, ..answer.absent(Status::Present, inexact_input) };
+        return FeatureReading { value, ..answer.absent(ValueStatus::Present, inexact_input) };
     }
     match &answer.default {
-        Some(default) => Reading { value: default.clone(), ..answer.absent(Status::Defaulted, inexact_input) },
-        None => answer.absent(Status::NullValue, inexact_input),
+        Some(default) => {
+            FeatureReading { value: default.clone(), ..answer.absent(ValueStatus::Defaulted, inexact_input) }
+        }
+        None => answer.absent(ValueStatus::NullValue, inexact_input),
     }
 }
 
@@ -116,14 +123,14 @@ fn variance(rows: &Accumulator, spread: Spread, domain: Domain) -> Option<f64> {
 impl Answer {
     /// A null result with the given status.
     #[must_use]
-    pub fn nothing(&self, status: Status) -> Reading {
+    pub fn nothing(&self, status: ValueStatus) -> FeatureReading {
         self.absent(status, false)
     }
 
     #[inline]
-    fn absent(&self, status: Status, inexact_input: bool) -> Reading {
+    fn absent(&self, status: ValueStatus, inexact_input: bool) -> FeatureReading {
         let partial_coverage = self.partial_coverage;
-        Reading { value: Value::Null, status, inexact_input, partial_coverage, rounded: false }
+        FeatureReading { value: Value::Null, status, inexact_input, partial_coverage, rounded: false }
     }
 }
 
@@ -183,7 +190,7 @@ mod tests {
         Answer { operator, items, span, decay: None, default: None, partial_coverage: false }
     }
 
-    fn read(operator: Operator, accumulator: &Accumulator) -> (Value, Status) {
+    fn read(operator: Operator, accumulator: &Accumulator) -> (Value, ValueStatus) {
         let reading = answer(&plain(operator), accumulator, None, NOW);
         (reading.value, reading.status)
     }
@@ -206,13 +213,13 @@ mod tests {
     #[test]
     fn empty_answers() {
         let empty = Accumulator::default();
-        assert_eq!(read(Operator::Count, &empty), (Value::Int(0), Status::Present));
-        assert_eq!(read(Operator::Sum, &empty), (Value::Decimal { unscaled: 0, scale: 1 }, Status::Present));
-        assert_eq!(read(Operator::Rate, &empty), (Value::Float(0.0), Status::Present));
+        assert_eq!(read(Operator::Count, &empty), (Value::Int(0), ValueStatus::Present));
+        assert_eq!(read(Operator::Sum, &empty), (Value::Decimal { unscaled: 0, scale: 1 }, ValueStatus::Present));
+        assert_eq!(read(Operator::Rate, &empty), (Value::Float(0.0), ValueStatus::Present));
         for operator in of_words() {
             let wanted = match operator {
-                Operator::Count | Operator::Sum | Operator::Rate => Status::Present,
-                _ => Status::NullValue,
+                Operator::Count | Operator::Sum | Operator::Rate => ValueStatus::Present,
+                _ => ValueStatus::NullValue,
             };
             assert_eq!(read(operator, &empty).1, wanted, "{operator:?}");
         }
@@ -245,11 +252,17 @@ mod tests {
                 Operator::Count | Operator::Sum | Operator::Rate => {
                     answer(&plain(operator), &Accumulator::default(), None, NOW)
                 }
-                _ if of == Type::Float => Reading { value: Value::Float(0.3), status: Status::Defaulted, ..empty },
-                _ => Reading { value: Value::Decimal { unscaled: 3, scale: 1 }, status: Status::Defaulted, ..empty },
+                _ if of == Type::Float => {
+                    FeatureReading { value: Value::Float(0.3), status: ValueStatus::Defaulted, ..empty }
+                }
+                _ => FeatureReading {
+                    value: Value::Decimal { unscaled: 3, scale: 1 },
+                    status: ValueStatus::Defaulted,
+                    ..empty
+                },
             };
             assert_eq!(empty, want, "{operator:?}");
-            assert_eq!(answer(&with, &rows(2, 2), None, NOW).status, Status::Present);
+            assert_eq!(answer(&with, &rows(2, 2), None, NOW).status, ValueStatus::Present);
         }
     }
 

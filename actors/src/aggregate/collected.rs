@@ -1,7 +1,7 @@
 //! Computes a feature's value from a collection.
 
 use featuregrid_protocol::plan::{Items, Operator};
-use featuregrid_protocol::value::{Counts, Value};
+use featuregrid_protocol::value::{Value, ValueCounts};
 
 use super::anomaly;
 use super::answer::item;
@@ -72,7 +72,7 @@ fn categorical(
     let by_frequency = categories.by_frequency();
     if operator == Operator::Histogram {
         let values = by_frequency.into_iter().map(|category| (of(category), category.n)).collect();
-        let counts = Value::Counts(Box::new(Counts { values, other: categories.other }));
+        let counts = Value::Counts(Box::new(ValueCounts { values, other: categories.other }));
         return if categories.other > 0 { Err(Overflow(counts)) } else { Ok(counts) };
     }
     if categories.other > 0 {

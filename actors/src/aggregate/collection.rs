@@ -18,7 +18,7 @@ pub(crate) use self::categories::{Categories, Category};
 use self::distinct::Distinct;
 pub(crate) use self::quantiles::Quantiles;
 use self::rows::Rows;
-use featuregrid_protocol::varint::{Bytes, Damaged, put, put_signed};
+use featuregrid_protocol::varint::{ByteReader, CorruptState, put, put_signed};
 
 /// One value of a column and its place in the total order.
 #[derive(Clone, Copy, Debug)]
@@ -189,7 +189,7 @@ impl Collection {
     }
 
     /// Inverse of [`Collection::put`].
-    pub(crate) fn take(collects: Collects, input: &mut Bytes<'_>) -> Result<Self, Damaged> {
+    pub(crate) fn take(collects: Collects, input: &mut ByteReader<'_>) -> Result<Self, CorruptState> {
         Ok(match collects {
             Collects::Distinct => Self::Distinct(Distinct::take(input)?),
             Collects::Quantiles => Self::Quantiles(Quantiles::take(input)?),
@@ -223,11 +223,11 @@ fn put_value(word: i64, text: Option<&str>, out: &mut Vec<u8>) {
 }
 
 /// Inverse of [`put_value`].
-fn take_value(input: &mut Bytes<'_>) -> Result<(i64, Option<Box<str>>), Damaged> {
+fn take_value(input: &mut ByteReader<'_>) -> Result<(i64, Option<Box<str>>), CorruptState> {
     match input.take(1)? {
         [0] => Ok((input.word()?, None)),
         [1] => take_text(input).map(|text| (text_word(text), Some(text.into()))),
-        _ => Err(Damaged("a flag is not 0 or 1")),
+        _ => Err(CorruptState("a flag is not 0 or 1")),
     }
 }
 
@@ -237,10 +237,10 @@ pub(crate) fn put_text(text: &str, out: &mut Vec<u8>) {
 }
 
 /// Inverse of [`put_text`].
-pub(crate) fn take_text<'a>(input: &mut Bytes<'a>) -> Result<&'a str, Damaged> {
+pub(crate) fn take_text<'a>(input: &mut ByteReader<'a>) -> Result<&'a str, CorruptState> {
     let length = input.count()?;
-    let text = std::str::from_utf8(input.take(length)?).map_err(|_| Damaged("text is not UTF-8"))?;
-    if text.len() <= TEXT_BYTES_MAX { Ok(text) } else { Err(Damaged("text is too long")) }
+    let text = std::str::from_utf8(input.take(length)?).map_err(|_| CorruptState("text is not UTF-8"))?;
+    if text.len() <= TEXT_BYTES_MAX { Ok(text) } else { Err(CorruptState("text is too long")) }
 }
 
 #[cfg(test)]

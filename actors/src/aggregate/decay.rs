@@ -4,7 +4,7 @@
 //! added in any order. Weights are halved only per whole half-life, and exactly, by scaling to the oldest retained one.
 
 use ethnum::{I256, U256};
-use featuregrid_protocol::limits::HALF_LIVES_KEPT;
+use featuregrid_protocol::limits::DECAY_PERIODS_MAX;
 use featuregrid_protocol::plan::Decay;
 use featuregrid_protocol::time::Timestamp;
 
@@ -20,7 +20,7 @@ const POWER_BITS: u32 = 62;
 /// A step is looked up four bits at a time.
 const NIBBLES: usize = STEP_BITS as usize / 4;
 /// The age of the oldest retained row, in half-lives.
-const HALVINGS: u32 = HALF_LIVES_KEPT as u32 - 1;
+const HALVINGS: u32 = DECAY_PERIODS_MAX as u32 - 1;
 
 /// `2^(digit x 16^nibble / 2^20)`, each at most a few units too small.
 const POWERS: [[u64; 16]; NIBBLES] = powers();

@@ -4,7 +4,7 @@
 //! therefore at most the age of the newest such sample. Dropped or missing samples can only overestimate staleness.
 
 use featuregrid_protocol::ids::{Offset, PartitionId};
-use featuregrid_protocol::limits::LOG_LOOKS_MAX;
+use featuregrid_protocol::limits::LOG_END_SAMPLES_MAX;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::Span;
 
@@ -42,12 +42,12 @@ impl Ends {
             Some(last) if last.ends == look.ends => last.at = look.at,
             _ => self.looks.push(look),
         }
-        if self.looks.len() > LOG_LOOKS_MAX {
+        if self.looks.len() > LOG_END_SAMPLES_MAX {
             // Drop every second sample of the older half, so that older samples are sparser.
             let mut place = 0;
             self.looks.retain(|_| {
                 place += 1;
-                place % 2 == 1 || place > LOG_LOOKS_MAX / 2
+                place % 2 == 1 || place > LOG_END_SAMPLES_MAX / 2
             });
         }
     }
@@ -115,7 +115,7 @@ mod tests {
                         ends.take(Look { at: began, ends: at([0, 1].map(|of| log[of].len() as u64)) });
                     }
                 }
-                prop_assert!(ends.looks().len() <= LOG_LOOKS_MAX);
+                prop_assert!(ends.looks().len() <= LOG_END_SAMPLES_MAX);
             }
             let v = [0, 1].map(|of| log[of].len().saturating_sub(lacks[of]));
             let oldest = [0, 1].into_iter().filter_map(|of| log[of].get(v[of])).min();

@@ -253,7 +253,7 @@ impl Interpreter {
             LatenessClock::AppendTime => event.log_timestamp,
         };
         if ts < clock - source.allowed_lateness && !event.admit {
-            if mutations::on(Plant::LateMovesPrefix) {
+            if mutations::enabled(Plant::LateMovesPrefix) {
                 self.position.max = ts;
             }
             return Outcome::Late;

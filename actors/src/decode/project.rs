@@ -147,9 +147,9 @@ impl Projector {
         let Event { ts, offset, .. } = *event;
         let head = RowHead { hash, ts, offset, present, bad, view: self.index, key_len: 0, number_len: 0 };
         rows.push(head, &self.key, &self.row);
-        rows.tell(self.texts.texts());
+        rows.set_texts(self.texts.texts());
         if let Some(id) = id {
-            rows.identify(id);
+            rows.set_event_id(id);
         }
         Projection::Row
     }

@@ -2,7 +2,7 @@
 
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::limits::ID_BYTES_MAX;
-use featuregrid_protocol::row::{EventId, RowHead, Texts};
+use featuregrid_protocol::row::{EventId, PackedTexts, RowHead};
 use proptest::prelude::*;
 
 use super::*;
@@ -24,7 +24,7 @@ fn admit(ids: &mut KnownIds, (partition, offset, max): Place, view: u64, key: u6
         number_len: 0,
     };
     let id = EventId { hash, max_before: Timestamp(max) };
-    let row = Row { head: &head, key: b"", numbers: &[], texts: Texts::default(), id: Some(&id) };
+    let row = Row { head: &head, key: b"", numbers: &[], texts: PackedTexts::default(), id: Some(&id) };
     ids.admit(PartitionId(partition), ViewId(view), &row, LATENESS)
 }
 

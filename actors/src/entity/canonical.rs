@@ -28,7 +28,7 @@ use super::raw::{Order, RawHead, RawRow};
 use super::rows::TileRows;
 use crate::aggregate::{Collection, Collections, Form, put_text, take_text};
 use crate::window::{Gather, Input, Shape};
-use featuregrid_protocol::varint::{Bytes, Damaged, put, put_signed};
+use featuregrid_protocol::varint::{ByteReader, CorruptState, put, put_signed};
 
 const VERSION: u8 = 1;
 
@@ -119,31 +119,31 @@ fn put_cells(shape: &Shape, form: Form, cells: &[u64], collections: &[Collection
 /// Decodes canonical bytes into a standalone page.
 ///
 /// # Errors
-/// [`Damaged`] if the bytes are not an output of [`encode`].
-pub(crate) fn decode(shape: &Shape, key: &[u8], bytes: &[u8]) -> Result<LoosePage, Damaged> {
-    let mut input = Bytes(bytes);
+/// [`CorruptState`] if the bytes are not an output of [`encode`].
+pub(crate) fn decode(shape: &Shape, key: &[u8], bytes: &[u8]) -> Result<LoosePage, CorruptState> {
+    let mut input = ByteReader(bytes);
     if input.take(1)? != [VERSION] {
-        return Err(Damaged("a page has an unknown version"));
+        return Err(CorruptState("a page has an unknown version"));
     }
     let mut memory = LoosePage { words: vec![0; initial_words(shape, key)], ..LoosePage::default() };
     let mut page = Page::create(shape, &mut memory, key);
     let newest = match input.take(1)? {
         [0] => Timestamp::MIN,
         [1] => Timestamp(input.word()?),
-        _ => return Err(Damaged("a flag is not 0 or 1")),
+        _ => return Err(CorruptState("a flag is not 0 or 1")),
     };
     page.set_newest_tiled(newest);
     let mut before = None;
     for _ in 0..input.count()? {
         let partition: u32 = input.small()?;
         if before.is_some_and(|before| before >= partition) {
-            return Err(Damaged("positions are not sorted"));
+            return Err(CorruptState("positions are not sorted"));
         }
         before = Some(partition);
         page.note(partition, input.small()?, Timestamp(input.word()?));
     }
     if input.unsigned()? != 0 {
-        return Err(Damaged("a page has data of a newer release; upgrade first"));
+        return Err(CorruptState("a page has data of a newer release; upgrade first"));
     }
     let mut total = Total::default();
     if shape.lifetime {
@@ -152,10 +152,10 @@ pub(crate) fn decode(shape: &Shape, key: &[u8], bytes: &[u8]) -> Result<LoosePag
     take_levels(&mut input, &mut page, &mut total)?;
     take_raw(&mut input, &mut page, &mut total)?;
     if !input.0.is_empty() {
-        return Err(Damaged("a page has trailing bytes"));
+        return Err(CorruptState("a page has trailing bytes"));
     }
     if page.is_empty() {
-        return Err(Damaged("a page is empty"));
+        return Err(CorruptState("a page is empty"));
     }
     total.settle(&mut page);
     Ok(memory)
@@ -177,7 +177,11 @@ impl Total {
     }
 }
 
-fn take_levels(input: &mut Bytes<'_>, page: &mut Page<'_, LoosePage>, total: &mut Total) -> Result<(), Damaged> {
+fn take_levels(
+    input: &mut ByteReader<'_>,
+    page: &mut Page<'_, LoosePage>,
+    total: &mut Total,
+) -> Result<(), CorruptState> {
     let shape = page.shape;
     let mut newest: Option<i64> = None;
     for level in (0..shape.levels.len()).rev() {
@@ -185,7 +189,7 @@ fn take_levels(input: &mut Bytes<'_>, page: &mut Page<'_, LoosePage>, total: &mu
         let mut last: Option<i64> = None;
         let count = input.count()?;
         if count > usize::from(u16::MAX) {
-            return Err(Damaged("a level has too many tiles"));
+            return Err(CorruptState("a level has too many tiles"));
         }
         for _ in 0..count {
             let start = match last {
@@ -194,9 +198,9 @@ fn take_levels(input: &mut Bytes<'_>, page: &mut Page<'_, LoosePage>, total: &mu
             };
             last = start;
             let start = start.and_then(|start| start.checked_mul(hop));
-            let start = start.ok_or(Damaged("the time of a tile is out of range"))?;
+            let start = start.ok_or(CorruptState("the time of a tile is out of range"))?;
             if newest.is_some_and(|newest| newest >= start) {
-                return Err(Damaged("tiles are not sorted"));
+                return Err(CorruptState("tiles are not sorted"));
             }
             newest = Some(start);
             let index = page.tiles_len();
@@ -213,11 +217,11 @@ fn take_levels(input: &mut Bytes<'_>, page: &mut Page<'_, LoosePage>, total: &mu
 
 /// Reads the cells of a tile, or the lifetime cells if `tile` is `None`. Returns the row count.
 fn take_cells(
-    input: &mut Bytes<'_>,
+    input: &mut ByteReader<'_>,
     page: &mut Page<'_, LoosePage>,
     total: &mut Total,
     tile: Option<usize>,
-) -> Result<u64, Damaged> {
+) -> Result<u64, CorruptState> {
     let shape = page.shape;
     let mut rows = 0;
     let mut counts = Vec::with_capacity(shape.cells.columns());
@@ -229,7 +233,7 @@ fn take_cells(
             rows = cell.n;
         }
         if cell.n.checked_add(cell.bad).is_none_or(|n| n > rows) || (tile.is_some() && rows == 0) {
-            return Err(Damaged("the counts of a cell do not match"));
+            return Err(CorruptState("the counts of a cell do not match"));
         }
         total.magnitude |= cell::magnitude(kept.keeps, &cell);
         total.weight = total.weight.saturating_add(if column == 0 { rows } else { 0 });
@@ -257,13 +261,13 @@ fn take_cells(
 }
 
 /// Reads the collections and validates them against the columns' row `counts`.
-fn take_collections(shape: &Shape, input: &mut Bytes<'_>, counts: &[u64]) -> Result<Collections, Damaged> {
+fn take_collections(shape: &Shape, input: &mut ByteReader<'_>, counts: &[u64]) -> Result<Collections, CorruptState> {
     let take = |Gather { column, collects }: &Gather| {
         let collection = Collection::take(*collects, input)?;
         if collection.is_of(counts[*column]) {
             Ok(collection)
         } else {
-            Err(Damaged("a collection does not match the counts of its cell"))
+            Err(CorruptState("a collection does not match the counts of its cell"))
         }
     };
     shape.gathers.iter().map(take).collect::<Result<_, _>>().map(Collections::of)
@@ -272,10 +276,10 @@ fn take_collections(shape: &Shape, input: &mut Bytes<'_>, counts: &[u64]) -> Res
 /// Reads the `count` rows of the tile at `start`, unless there are too many to be stored.
 fn take_tile_rows(
     shape: &Shape,
-    input: &mut Bytes<'_>,
+    input: &mut ByteReader<'_>,
     (start, count): (Timestamp, u64),
     total: &mut Total,
-) -> Result<TileRows, Damaged> {
+) -> Result<TileRows, CorruptState> {
     if count > EXACT_ROWS_MAX as u64 {
         return Ok(TileRows::Many);
     }
@@ -286,18 +290,18 @@ fn take_tile_rows(
         let texts = take_row(shape, input, &mut last, &mut words, total)?;
         let row = RawRow::new(shape, &words);
         if row.ts() < start {
-            return Err(Damaged("a row is older than its tile"));
+            return Err(CorruptState("a row is older than its tile"));
         }
         rows.add(shape, row, &texts);
     }
     Ok(rows)
 }
 
-fn take_raw(input: &mut Bytes<'_>, page: &mut Page<'_, LoosePage>, total: &mut Total) -> Result<(), Damaged> {
+fn take_raw(input: &mut ByteReader<'_>, page: &mut Page<'_, LoosePage>, total: &mut Total) -> Result<(), CorruptState> {
     let shape = page.shape;
     let count = input.count()?;
     if count > RAW_ROWS_MAX {
-        return Err(Damaged("a page has too many raw rows"));
+        return Err(CorruptState("a page has too many raw rows"));
     }
     let mut last = None;
     let mut words = vec![0; shape.row_words()];
@@ -316,15 +320,15 @@ fn take_raw(input: &mut Bytes<'_>, page: &mut Page<'_, LoosePage>, total: &mut T
 /// Reads the row after `last` into `words` and returns its texts.
 fn take_row(
     shape: &Shape,
-    input: &mut Bytes<'_>,
+    input: &mut ByteReader<'_>,
     last: &mut Option<Order>,
     words: &mut [u64],
     total: &mut Total,
-) -> Result<RowTexts, Damaged> {
+) -> Result<RowTexts, CorruptState> {
     let ts = match *last {
         None => input.word()?,
         Some((Timestamp(last), _)) => {
-            i64::checked_add_unsigned(last, input.small()?).ok_or(Damaged("the time of a row is out of range"))?
+            i64::checked_add_unsigned(last, input.small()?).ok_or(CorruptState("the time of a row is out of range"))?
         }
     };
     let position = Position { partition: PartitionId(input.small()?), offset: input.small()? };
@@ -333,10 +337,10 @@ fn take_row(
     let has_value = |(column, input): (usize, &Input)| u64::from(input.value.is_some()) << column;
     let with_value = shape.inputs.iter().enumerate().map(has_value).fold(0, |bits, bit| bits | bit);
     if last.is_some_and(|last| last >= head.order) {
-        return Err(Damaged("rows are not sorted"));
+        return Err(CorruptState("rows are not sorted"));
     }
     if head.present & !columns != 0 || head.bad & !(head.present & with_value) != 0 || head.present & 1 == 0 {
-        return Err(Damaged("a row has a value in a column that does not accept it"));
+        return Err(CorruptState("a row has a value in a column that does not accept it"));
     }
     *last = Some(head.order);
     head.write(shape, words);
@@ -354,7 +358,12 @@ fn take_row(
 }
 
 /// Reads the texts of a raw row and fills in the words derived from them.
-fn take_row_texts(shape: &Shape, input: &mut Bytes<'_>, taken: u64, words: &mut [u64]) -> Result<RowTexts, Damaged> {
+fn take_row_texts(
+    shape: &Shape,
+    input: &mut ByteReader<'_>,
+    taken: u64,
+    words: &mut [u64],
+) -> Result<RowTexts, CorruptState> {
     let mut texts = Vec::with_capacity(shape.text_columns);
     for (column, of) in shape.inputs.iter().enumerate() {
         let (Some(_), Some(value)) = (of.text, of.value) else { continue };

@@ -18,7 +18,7 @@ use featuregrid_protocol::row::Position;
 use featuregrid_protocol::time::Timestamp;
 
 use crate::aggregate::{Accumulator, Kept, Placed, Squares};
-use featuregrid_protocol::varint::{Bytes, Damaged, put, put_signed};
+use featuregrid_protocol::varint::{ByteReader, CorruptState, put, put_signed};
 
 /// Accumulators of numbers. For a single row, one number determines them all.
 const NUMBERS: Keeps = Keeps::SUM.and(Keeps::SQUARES).and(Keeps::MIN).and(Keeps::MAX).and(ROWS);
@@ -92,7 +92,7 @@ fn put_position(position: Position, out: &mut Vec<u8>) {
     put(out, position.offset.into());
 }
 
-fn take_position(input: &mut Bytes<'_>) -> Result<Position, Damaged> {
+fn take_position(input: &mut ByteReader<'_>) -> Result<Position, CorruptState> {
     Ok(Position { partition: PartitionId(input.small()?), offset: input.small()? })
 }
 
@@ -116,7 +116,10 @@ fn only_time(keeps: Keeps, cell: &Accumulator) -> Option<Timestamp> {
 }
 
 /// Inverse of [`put_cell`].
-pub(super) fn take_cell(Kept { has_value, keeps }: Kept, input: &mut Bytes<'_>) -> Result<Accumulator, Damaged> {
+pub(super) fn take_cell(
+    Kept { has_value, keeps }: Kept,
+    input: &mut ByteReader<'_>,
+) -> Result<Accumulator, CorruptState> {
     let mut cell = Accumulator { n: input.small()?, ..Accumulator::default() };
     if has_value {
         cell.bad = input.small()?;
@@ -133,35 +136,35 @@ pub(super) fn take_cell(Kept { has_value, keeps }: Kept, input: &mut Bytes<'_>) 
 }
 
 /// Rejects weights that are impossible for the row count.
-fn take_weights(keeps: Keeps, input: &mut Bytes<'_>, cell: &mut Accumulator) -> Result<(), Damaged> {
+fn take_weights(keeps: Keeps, input: &mut ByteReader<'_>, cell: &mut Accumulator) -> Result<(), CorruptState> {
     if keeps.has(Keeps::WEIGHTS) {
         let weights = input.unsigned()?;
         if !(u128::from(cell.n) << 24..u128::from(cell.n) << 25).contains(&weights) {
-            return Err(Damaged("a sum of weights does not match the count"));
+            return Err(CorruptState("a sum of weights does not match the count"));
         }
         cell.weights = I256::from(weights);
     }
     if keeps.has(Keeps::WEIGHTED) {
         cell.weighted = I256::from_words(input.signed()?, input.unsigned()? as i128);
         if cell.weighted.unsigned_abs() > U256::from(cell.n) << (25 + 63) {
-            return Err(Damaged("a weighted sum does not match the count"));
+            return Err(CorruptState("a weighted sum does not match the count"));
         }
     }
     if keeps.has(Keeps::WEIGHTED_SQUARES) {
         cell.weighted_squares = U256::from_words(input.unsigned()?, input.unsigned()?);
         if cell.weighted_squares > U256::from(cell.n) << (25 + 126) {
-            return Err(Damaged("a weighted sum of squares does not match the count"));
+            return Err(CorruptState("a weighted sum of squares does not match the count"));
         }
     }
     Ok(())
 }
 
-fn take_one(keeps: Keeps, input: &mut Bytes<'_>, cell: &mut Accumulator) -> Result<(), Damaged> {
+fn take_one(keeps: Keeps, input: &mut ByteReader<'_>, cell: &mut Accumulator) -> Result<(), CorruptState> {
     let mut row = Placed { ts: Timestamp::MIN, position: Position::default(), number: 0 };
     if keeps.only(NUMBERS) != Keeps::NOTHING {
         let number = input.word()?;
         if keeps.only(NUMBERS) == Keeps::SQUARES && number < 0 {
-            return Err(Damaged("a root is negative"));
+            return Err(CorruptState("a root is negative"));
         }
         row.number = number;
         if keeps.has(Keeps::SUM) {
@@ -195,7 +198,7 @@ fn take_one(keeps: Keeps, input: &mut Bytes<'_>, cell: &mut Accumulator) -> Resu
     Ok(())
 }
 
-fn take_many(keeps: Keeps, input: &mut Bytes<'_>, cell: &mut Accumulator) -> Result<(), Damaged> {
+fn take_many(keeps: Keeps, input: &mut ByteReader<'_>, cell: &mut Accumulator) -> Result<(), CorruptState> {
     if keeps.has(Keeps::SUM) {
         cell.sum = input.signed()?;
     }
@@ -227,23 +230,23 @@ fn take_many(keeps: Keeps, input: &mut Bytes<'_>, cell: &mut Accumulator) -> Res
 }
 
 /// Rejects a cell that no set of rows can produce, since reads assume consistency.
-fn check(keeps: Keeps, cell: &Accumulator) -> Result<(), Damaged> {
+fn check(keeps: Keeps, cell: &Accumulator) -> Result<(), CorruptState> {
     let n = i128::from(cell.n);
     // An untracked extreme imposes no bound.
     let low = if keeps.has(Keeps::MIN) { cell.min } else { i64::MIN };
     let high = if keeps.has(Keeps::MAX) { cell.max } else { i64::MAX };
     let are_rows_swapped = keeps.has(ROWS) && cell.first_row >= cell.last_row;
     if low > high || are_rows_swapped || (keeps.has(Keeps::TIMES) && cell.first > cell.last) {
-        return Err(Damaged("a minimum is larger than the maximum"));
+        return Err(CorruptState("a minimum is larger than the maximum"));
     }
     if keeps.has(Keeps::SUM) && !(i128::from(low) * n..=i128::from(high) * n).contains(&cell.sum) {
-        return Err(Damaged("a sum does not match minimum and maximum"));
+        return Err(CorruptState("a sum does not match minimum and maximum"));
     }
     if keeps.has(Keeps::SQUARES) {
         let most = Squares::of(i64::MIN).times(cell.n);
         let least = if keeps.has(Keeps::SUM) { Squares::least(cell.sum, cell.n) } else { Squares::default() };
         if cell.squares > most || cell.squares < least {
-            return Err(Damaged("a sum of squares does not match the sum"));
+            return Err(CorruptState("a sum of squares does not match the sum"));
         }
     }
     Ok(())

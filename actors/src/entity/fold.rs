@@ -119,7 +119,7 @@ fn leave(shape: &Shape, bounds: &Bounds, from: usize, start: Timestamp) -> Optio
     while start < bounds.levels[level] {
         level += 1;
         let hop = shape.levels.get(level)?.hop;
-        let hop = if mutations::on(Plant::FoldWrongHop) { Span(hop.0.saturating_mul(2)) } else { hop };
+        let hop = if mutations::enabled(Plant::FoldWrongHop) { Span(hop.0.saturating_mul(2)) } else { hop };
         start = start.floor(hop);
     }
     Some((level, start))

@@ -52,7 +52,8 @@ impl<M: Memory> Page<'_, M> {
         let at = self.raw_at();
         self.set_raw_len(len + 1);
         let all = self.memory.words_mut();
-        let is_newer = |row: &&[u64]| RawRow::new(shape, row).order() > order && !mutations::on(Plant::RawByArrival);
+        let is_newer =
+            |row: &&[u64]| RawRow::new(shape, row).order() > order && !mutations::enabled(Plant::RawByArrival);
         let count = all[at..].chunks_exact(words).take_while(is_newer).count();
         let newer = count * words;
         all.copy_within(at..at + newer, at - words);

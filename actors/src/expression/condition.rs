@@ -86,7 +86,7 @@ impl Test {
 fn test(expression: &Expression, wanted: bool, inputs: &mut Inputs) -> Test {
     let found = match &expression.kind {
         // This mutation is in the three-valued code, so use that path.
-        _ if mutations::on(Plant::NullDecides) => None,
+        _ if mutations::enabled(Plant::NullDecides) => None,
         Kind::Call(Function::And, parts) => Some(group(!wanted, parts, wanted, inputs)),
         Kind::Call(Function::Or, parts) => Some(group(wanted, parts, wanted, inputs)),
         Kind::Call(Function::Not, parts) => parts.first().map(|part| test(part, !wanted, inputs)),

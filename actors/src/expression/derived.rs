@@ -4,7 +4,7 @@ use featuregrid_protocol::expression::Type;
 use featuregrid_protocol::plan::{Given, ViewPlan};
 use featuregrid_protocol::request::{Sent, SentRow};
 use featuregrid_protocol::time::Timestamp;
-use featuregrid_protocol::value::{Reading, Status, Value};
+use featuregrid_protocol::value::{FeatureReading, Value, ValueStatus};
 
 use super::{Cell, Inputs, Program, Row};
 use crate::aggregate;
@@ -47,22 +47,22 @@ impl Derivations {
     /// # Panics
     /// If the view has no such derived feature.
     #[must_use]
-    pub fn answer(&self, derived: usize, readings: &[Reading], sent: SentRow<'_>) -> Reading {
+    pub fn answer(&self, derived: usize, readings: &[FeatureReading], sent: SentRow<'_>) -> FeatureReading {
         self.0[derived].answer(readings, sent)
     }
 }
 
 impl Derivation {
-    fn answer(&self, readings: &[Reading], sent: SentRow<'_>) -> Reading {
-        let mut shared = Reading {
+    fn answer(&self, readings: &[FeatureReading], sent: SentRow<'_>) -> FeatureReading {
+        let mut shared = FeatureReading {
             value: Value::Null,
-            status: Status::Present,
+            status: ValueStatus::Present,
             inexact_input: false,
             partial_coverage: false,
             rounded: false,
         };
         let mut cells: smallvec::SmallVec<[Cell<'_>; 8]> = smallvec::SmallVec::new();
-        let mut absent = Status::NullValue;
+        let mut absent = ValueStatus::NullValue;
         for given in &self.inputs {
             cells.push(match *given {
                 Given::Sent(value) => of_request(sent.get(value)),
@@ -72,16 +72,21 @@ impl Derivation {
                     shared.rounded |= reading.rounded;
                     shared.partial_coverage |= reading.partial_coverage;
                     match reading.status {
-                        Status::NotFound | Status::OutOfRange => shared.status = reading.status,
-                        Status::Defaulted if shared.status == Status::Present => shared.status = Status::Defaulted,
-                        Status::Overflow => absent = Status::Overflow,
-                        Status::Defaulted | Status::Present | Status::NullValue | Status::OutsideMaxAge => {}
+                        ValueStatus::NotFound | ValueStatus::OutOfRange => shared.status = reading.status,
+                        ValueStatus::Defaulted if shared.status == ValueStatus::Present => {
+                            shared.status = ValueStatus::Defaulted
+                        }
+                        ValueStatus::Overflow => absent = ValueStatus::Overflow,
+                        ValueStatus::Defaulted
+                        | ValueStatus::Present
+                        | ValueStatus::NullValue
+                        | ValueStatus::OutsideMaxAge => {}
                     }
                     of_result(&reading.value)
                 }
             });
         }
-        if matches!(shared.status, Status::NotFound | Status::OutOfRange) {
+        if matches!(shared.status, ValueStatus::NotFound | ValueStatus::OutOfRange) {
             return shared;
         }
         let value = self.program.run(&Row { cells: &cells, event_time: Timestamp::MIN }, |cell| match cell {
@@ -90,11 +95,11 @@ impl Derivation {
             Cell::Null | Cell::Bad | Cell::Bool(_) | Cell::Text(_) | Cell::Timestamp(_) => Value::Null,
         });
         match (value, &self.default) {
-            (Value::Null, Some(value)) if absent == Status::NullValue => {
-                Reading { value: value.clone(), status: Status::Defaulted, ..shared }
+            (Value::Null, Some(value)) if absent == ValueStatus::NullValue => {
+                FeatureReading { value: value.clone(), status: ValueStatus::Defaulted, ..shared }
             }
-            (Value::Null, _) => Reading { status: absent, ..shared },
-            (value, _) => Reading { value, ..shared },
+            (Value::Null, _) => FeatureReading { status: absent, ..shared },
+            (value, _) => FeatureReading { value, ..shared },
         }
     }
 }

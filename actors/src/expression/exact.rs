@@ -90,7 +90,7 @@ fn operand(expression: &Expression, inputs: &mut Inputs) -> Operand<i128> {
 fn product(left: i128, right: i128) -> Option<i128> {
     match (i64::try_from(left), i64::try_from(right)) {
         (Ok(left), Ok(right)) => Some(i128::from(left) * i128::from(right)),
-        _ if mutations::on(Plant::ProductWraps) => Some(left.wrapping_mul(right)),
+        _ if mutations::enabled(Plant::ProductWraps) => Some(left.wrapping_mul(right)),
         _ => left.checked_mul(right),
     }
 }
@@ -172,7 +172,7 @@ fn one(
 
 /// `None` if the time zone is unknown.
 fn calendar(part: Part, name: &str, at: &Expression, inputs: &mut Inputs) -> Option<Code<i128>> {
-    let name = if mutations::on(Plant::ZoneForgotten) { "UTC" } else { name };
+    let name = if mutations::enabled(Plant::ZoneForgotten) { "UTC" } else { name };
     let zone = zone::find(name)?;
     let at = Operand::new(at, inputs, instant::compile);
     Some(Arc::new(move |row| {

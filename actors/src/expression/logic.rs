@@ -62,7 +62,7 @@ fn joined(parts: &[Expression], inputs: &mut Inputs, decides: bool) -> Code<bool
             match part.of(row) {
                 Ok(value) if value == decides => return Ok(decides),
                 Ok(_) => {}
-                Err(_) if mutations::on(Plant::NullDecides) => return Err(Absent::Null),
+                Err(_) if mutations::enabled(Plant::NullDecides) => return Err(Absent::Null),
                 Err(_) => answer = Err(Absent::Null),
             }
         }

@@ -45,7 +45,7 @@ pub(super) fn rounded(left: i128, right: i128, digits: Digits, to: u8) -> Option
     // The remainder is below the divisor, which has at most 187 bits, so it can be doubled.
     let up = match (rest << 1u32).cmp(&below) {
         Ordering::Less => false,
-        _ if mutations::on(Plant::QuotientTruncated) => false,
+        _ if mutations::enabled(Plant::QuotientTruncated) => false,
         Ordering::Equal => whole % 2 == 1,
         Ordering::Greater => true,
     };

@@ -20,7 +20,7 @@ impl Generations {
     pub(super) fn next_name(&mut self) -> Generation {
         self.counter += 1;
         let mut incarnation = self.incarnation;
-        if mutations::on(Plant::A1GenerationRestarts) {
+        if mutations::enabled(Plant::A1GenerationRestarts) {
             incarnation.boot = 0;
         }
         Generation { incarnation, counter: self.counter }

@@ -138,7 +138,7 @@ impl Receiver {
     #[must_use]
     pub fn next_offset(&self) -> Offset {
         let next = self.groups.values().map(|group| group.position.next).max().unwrap_or(0);
-        if mutations::on(Plant::B2ReportsLargest) { next.saturating_sub(1) } else { next }
+        if mutations::enabled(Plant::B2ReportsLargest) { next.saturating_sub(1) } else { next }
     }
 
     /// All groups, including the frontier.

@@ -71,7 +71,7 @@ impl Ring {
             return Some(Arc::clone(chunk));
         }
         let fits = chunk.from < position.next && (chunk.max_before..=chunk.max_after).contains(&position.max);
-        if !fits && !mutations::on(Plant::A2IncludedFrom) {
+        if !fits && !mutations::enabled(Plant::A2IncludedFrom) {
             return None;
         }
         let mut end = self.tail.clone();

@@ -120,7 +120,7 @@ impl Sender {
     #[must_use]
     pub fn next_offset(&self) -> Offset {
         let next = self.ring.head().next;
-        if mutations::on(Plant::B2ReportsLargest) { next.saturating_sub(1) } else { next }
+        if mutations::enabled(Plant::B2ReportsLargest) { next.saturating_sub(1) } else { next }
     }
 
     #[must_use]

@@ -8,7 +8,7 @@ use featuregrid_protocol::position::PartitionPosition;
 /// determine which records are late (trace A5).
 #[must_use]
 pub fn start_of(triple: &PartitionPosition) -> PartitionPosition {
-    if mutations::on(Plant::A5NoPrefixMax) {
+    if mutations::enabled(Plant::A5NoPrefixMax) {
         return PartitionPosition::start(triple.next);
     }
     triple.clone()

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use featuregrid_protocol::history::{Contents, Day, Link};
+use featuregrid_protocol::history::{HistoryFileMetadata, HistoryLink, UtcDay};
 use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::{PartitionCounters, PartitionPosition};
@@ -15,9 +15,9 @@ use crate::decode::{Fields, Interpreter, Record};
 pub struct Passage {
     index: ControlIndex,
     interpreter: Interpreter,
-    from: Link,
+    from: HistoryLink,
     /// The end of the interval. Its offset and maximum event time are tracked by the interpreter instead.
-    to: Link,
+    to: HistoryLink,
     events: u64,
 }
 
@@ -34,7 +34,7 @@ pub enum Step {
 impl Passage {
     /// Starts at the end of the previous file.
     #[must_use]
-    pub fn new(plan: Arc<Plan>, partition: PartitionId, from: Link) -> Self {
+    pub fn new(plan: Arc<Plan>, partition: PartitionId, from: HistoryLink) -> Self {
         let start = PartitionPosition { next: from.next, max: from.max, counters: PartitionCounters::default() };
         let index = plan.index;
         Self { index, interpreter: Interpreter::without_views(plan, partition, start), from, to: from, events: 0 }
@@ -50,7 +50,7 @@ impl Passage {
     ) -> Step {
         // A producer's clock may be years ahead, but a record cannot be logged after it became visible.
         let logged = record.log_timestamp.min(applied_at).max(self.to.logged);
-        if Day::of(logged) > Day::of(self.from.logged) {
+        if UtcDay::of(logged) > UtcDay::of(self.from.logged) {
             self.interpreter.advance_to(record.offset);
             self.to.logged = logged;
             return Step::NextDay;
@@ -81,15 +81,15 @@ impl Passage {
 
     /// Ends the file and returns its metadata.
     #[must_use]
-    pub fn end(mut self) -> Contents {
+    pub fn end(mut self) -> HistoryFileMetadata {
         // The counters are updated only by a cut.
         self.interpreter.cut();
         let PartitionPosition { next, max, counters } = self.interpreter.position();
         let PartitionCounters { records, late, dead_lettered, tombstones, .. } = *counters;
-        Contents {
+        HistoryFileMetadata {
             index: self.index,
             from: self.from,
-            to: Link { next: *next, max: *max, ..self.to },
+            to: HistoryLink { next: *next, max: *max, ..self.to },
             records,
             events: self.events,
             late,

@@ -9,7 +9,7 @@ use featuregrid_protocol::ids::{ControlIndex, ViewId};
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::plan::Plan;
-use featuregrid_protocol::position::{OffsetVector, Positions};
+use featuregrid_protocol::position::{OffsetVector, PartitionPositions};
 use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::request::SentColumns;
 use serde::{Deserialize, Serialize};
@@ -104,14 +104,14 @@ pub struct OwnedPage {
 /// The canonical pages of one view of one range.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RangePages {
-    pub positions: Positions,
+    pub positions: PartitionPositions,
     /// In order of (key hash, key, ladder).
     pub pages: Vec<OwnedPage>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ShardStatus {
-    pub ranges: BTreeMap<RangeId, Positions>,
+    pub ranges: BTreeMap<RangeId, PartitionPositions>,
     /// Rows by view.
     pub rows: BTreeMap<ViewId, RowCounts>,
     /// Keys that have a page, counted once for each view.
@@ -137,14 +137,14 @@ pub struct Installed {
     /// All plans with their activation offsets.
     pub history: Arc<History>,
     /// The manifest's positions, plus the start of each partition that it lacks.
-    pub positions: Positions,
+    pub positions: PartitionPositions,
 }
 
 /// Whether a range received rows since given offsets, and its current positions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Changed {
     pub has_rows: bool,
-    pub positions: Positions,
+    pub positions: PartitionPositions,
 }
 
 pub enum ShardMessage {

@@ -9,9 +9,9 @@ use std::sync::Arc;
 
 use featuregrid_protocol::codec::{self, CodecError};
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, Nonce, PartitionId};
-use featuregrid_protocol::manifest::{Manifest, Part};
-use featuregrid_protocol::mutations::{Plant, on};
-use featuregrid_protocol::position::{OffsetVector, Positions, offsets};
+use featuregrid_protocol::manifest::{Manifest, SnapshotPart};
+use featuregrid_protocol::mutations::{Plant, enabled};
+use featuregrid_protocol::position::{OffsetVector, PartitionPositions, offsets};
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::snapshot::RangeHead;
 use thiserror::Error;
@@ -34,7 +34,7 @@ pub struct Known {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Snapshot {
     /// Offsets, maximum event times and counters.
-    pub positions: Positions,
+    pub positions: PartitionPositions,
     /// The control index its pages were written under.
     pub index: ControlIndex,
     /// `None` for a base; otherwise the part is a delta with the changes after these offsets.
@@ -176,7 +176,7 @@ impl Commit {
         }
         let is_unknown = matches!(reply, StoreReply::Put { outcome: PutOutcome::Unknown, .. });
         let awaited = self.write.accept(now, reply);
-        self.gives_up = awaited && is_unknown && on(Plant::C2PartsDeleted);
+        self.gives_up = awaited && is_unknown && enabled(Plant::C2PartsDeleted);
         awaited
     }
 
@@ -206,11 +206,11 @@ impl Commit {
 /// Adds a snapshot to the manifest and prepares the upload of its part.
 fn replace(next: &mut Manifest, snapshot: Snapshot, name: Nonce) -> Result<Write, CommitError> {
     let range = next.range;
-    let parts_v = next.parts_v();
+    let parts_v = next.parts_offsets();
     let want = next.index;
     let v = offsets(&snapshot.positions);
     if let Some((partition, want)) = offsets(&next.positions).0.into_iter().find(|(at, want)| v.get(*at) < *want)
-        && !on(Plant::C7VRegresses)
+        && !enabled(Plant::C7VRegresses)
     {
         return Err(CommitError::Behind { range, partition, have: v.get(partition), want });
     }
@@ -219,7 +219,7 @@ fn replace(next: &mut Manifest, snapshot: Snapshot, name: Nonce) -> Result<Write
     }
     (next.positions, next.index) = (snapshot.positions, snapshot.index);
     let name = Key::part_name(name);
-    let part = Part { name: name.clone(), bytes: snapshot.part.len() as u64, v };
+    let part = SnapshotPart { name: name.clone(), bytes: snapshot.part.len() as u64, v };
     match &snapshot.since {
         None => next.parts = vec![part],
         Some(since) if !next.parts.is_empty() && parts_v.covers(since) => next.parts.push(part),

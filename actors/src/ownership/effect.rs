@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use featuregrid_protocol::codec::CodecError;
-use featuregrid_protocol::control::{ControlEntry, Decision};
+use featuregrid_protocol::control::{ControlDecision, ControlEntry};
 use featuregrid_protocol::ids::{ControlIndex, Epoch, Incarnation};
 use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::position::OffsetVector;
@@ -84,7 +84,7 @@ pub enum Effect {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Conclusion {
-    Decided(Decision),
+    Decided(ControlDecision),
     /// Another proposal took the index or was activated first. Review it, and propose again if needed.
     Superseded,
     /// A range's manifest stores an older index than the one in force: its owner is behind, or there is none. It is

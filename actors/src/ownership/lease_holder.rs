@@ -9,7 +9,7 @@ use featuregrid_protocol::codec;
 use featuregrid_protocol::ids::Incarnation;
 use featuregrid_protocol::lease::{Lease, LeaseState};
 use featuregrid_protocol::limits::{LEASE_HOLDER, LEASE_RENEW_EVERY, LEASE_SUCCESSOR, NODE_RECORD_BYTES_MAX};
-use featuregrid_protocol::mutations::{Plant, on};
+use featuregrid_protocol::mutations::{Plant, enabled};
 use featuregrid_protocol::node_record::NodeRecord;
 
 use super::Effect;
@@ -109,7 +109,7 @@ impl LeaseHolder {
     /// Whether effects are allowed at `now`. Check it immediately before each effect.
     #[must_use]
     pub fn is_valid(&self, now: Monotonic) -> bool {
-        let length = if on(Plant::C8EqualClocks) { LEASE_SUCCESSOR } else { LEASE_HOLDER };
+        let length = if enabled(Plant::C8EqualClocks) { LEASE_SUCCESSOR } else { LEASE_HOLDER };
         match &self.state {
             State::Held { renewed, .. } => now < *renewed + length && !self.leaving,
             State::Creating(_) | State::Lapsed(_) => false,

@@ -1,6 +1,6 @@
 //! Tracks when another node's lease last changed, by the observer's own clock.
 
-use featuregrid_protocol::limits::{LEASE_STILL, LEASE_SUCCESSOR};
+use featuregrid_protocol::limits::{LEASE_STALE_AFTER, LEASE_SUCCESSOR};
 
 use crate::ports::{Etag, Monotonic};
 
@@ -27,7 +27,7 @@ impl Observer {
     /// Whether renewals are missing.
     #[must_use]
     pub fn is_still(&self, now: Monotonic) -> bool {
-        self.seen.as_ref().is_some_and(|(_, at)| now - *at >= LEASE_STILL)
+        self.seen.as_ref().is_some_and(|(_, at)| now - *at >= LEASE_STALE_AFTER)
     }
 
     /// Whether the lease has been unchanged for so long that its holder must have stopped.

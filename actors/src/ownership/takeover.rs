@@ -10,8 +10,8 @@ use std::collections::BTreeMap;
 
 use featuregrid_protocol::ids::Incarnation;
 use featuregrid_protocol::lease::{Lease, LeaseState};
-use featuregrid_protocol::limits::{LEASE_STILL, LEASE_SUCCESSOR, RECONCILE_EVERY};
-use featuregrid_protocol::mutations::{Plant, on};
+use featuregrid_protocol::limits::{LEASE_STALE_AFTER, LEASE_SUCCESSOR, RECONCILE_EVERY};
+use featuregrid_protocol::mutations::{Plant, enabled};
 use featuregrid_protocol::node_record::NodeRecord;
 
 use super::control::participant::{decoded, encoded};
@@ -89,7 +89,7 @@ impl Takeover {
 
     /// Whether the victim must be fenced. Old reports are ignored, because it may have recovered.
     fn is_down(&self, now: Monotonic) -> bool {
-        self.is_replaced || (self.down > Monotonic::MIN && now - self.down <= LEASE_STILL)
+        self.is_replaced || (self.down > Monotonic::MIN && now - self.down <= LEASE_STALE_AFTER)
     }
 
     /// Records that the failure detector reports the victim as down. Repeat the call while it does.
@@ -151,7 +151,9 @@ impl Takeover {
         {
             self.fenced(now, verdict, out);
         }
-        if matches!(self.phase, Phase::Waiting) && (self.observer.has_run_out(now) || on(Plant::ClaimWithoutWaiting)) {
+        if matches!(self.phase, Phase::Waiting)
+            && (self.observer.has_run_out(now) || enabled(Plant::ClaimWithoutWaiting))
+        {
             self.phase = Phase::Cleared;
         }
         match &mut self.phase {
@@ -219,7 +221,7 @@ impl Takeover {
 
     /// Keeps the latest record, because the victim may advance its ranges until it is fenced (trace C5).
     fn remember(&mut self, record: NodeRecord) {
-        if self.record.is_none() || !on(Plant::C5RecordOutsideFence) {
+        if self.record.is_none() || !enabled(Plant::C5RecordOutsideFence) {
             self.record = Some(record);
         }
     }

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use featuregrid_protocol::ids::{ControlIndex, Epoch, Incarnation};
 use featuregrid_protocol::limits::RECONCILE_EVERY;
 use featuregrid_protocol::manifest::Manifest;
-use featuregrid_protocol::mutations::{Plant, on};
-use featuregrid_protocol::position::{OffsetVector, Positions, offsets};
+use featuregrid_protocol::mutations::{Plant, enabled};
+use featuregrid_protocol::position::{OffsetVector, PartitionPositions, offsets};
 use featuregrid_protocol::range::RangeId;
 use thiserror::Error;
 
@@ -206,11 +206,11 @@ impl Tenure {
     /// later would store lower positions and invalidate the record's entry (trace C4).
     #[must_use]
     pub fn may_stand(&self) -> bool {
-        self.may_act() && (self.writing.is_none() || on(Plant::C4RecordOvertakes))
+        self.may_act() && (self.writing.is_none() || enabled(Plant::C4RecordOvertakes))
     }
 
     /// Advances the range through the node record. No later manifest write has lower positions.
-    pub fn stand(&mut self, positions: &Positions) {
+    pub fn stand(&mut self, positions: &PartitionPositions) {
         if let Some(known) = &mut self.known {
             known.manifest.advance(positions);
             self.recorded = true;
@@ -415,7 +415,7 @@ impl Tenure {
             }
             Committed::Lost(found) => {
                 let is_old = |found: &Known| self.known.as_ref().is_some_and(|known| known.etag == found.etag);
-                if on(Plant::C1UnknownRelease) && found.as_ref().is_some_and(is_old) {
+                if enabled(Plant::C1UnknownRelease) && found.as_ref().is_some_and(is_old) {
                     self.resume(out);
                     return;
                 }

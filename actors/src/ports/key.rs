@@ -16,7 +16,7 @@
 
 use std::fmt;
 
-use featuregrid_protocol::history::FileName;
+use featuregrid_protocol::history::HistoryFileName;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, NodeId, Nonce, PartitionId};
 use featuregrid_protocol::limits::{PART_DEADLINE, STORE_DEADLINE};
 use featuregrid_protocol::range::RangeId;
@@ -43,7 +43,7 @@ pub enum Key {
     /// Where the event history of a partition ends.
     Bookmark(PartitionId),
     /// Accepted events of a partition.
-    History(FileName),
+    History(HistoryFileName),
 }
 
 /// A set of names that can be listed.
@@ -115,7 +115,7 @@ impl Key {
                 Self::Part(range(of)?, name.to_owned())
             }
             "bookmark" => Self::Bookmark(PartitionId(name.parse().ok()?)),
-            "history" => Self::History(FileName::parse(name)?),
+            "history" => Self::History(HistoryFileName::parse(name)?),
             _ => return None,
         };
         // Accept only the canonical spelling, so that each key has one path.
@@ -166,7 +166,7 @@ impl Prefix {
 
 #[cfg(test)]
 mod tests {
-    use featuregrid_protocol::history::Link;
+    use featuregrid_protocol::history::HistoryLink;
     use featuregrid_protocol::time::Timestamp;
     use proptest::prelude::*;
 
@@ -193,7 +193,7 @@ mod tests {
             (any::<i64>(), any::<u64>()).prop_map(|(logged, next)| {
                 let logged = Timestamp(logged);
                 let unknown = Timestamp::MIN;
-                let link = Link { next, max: unknown, logged, applied: unknown };
+                let link = HistoryLink { next, max: unknown, logged, applied: unknown };
                 (Key::History(link.file("payments", PartitionId(7))), Prefix::History)
             }),
         ]

@@ -13,7 +13,7 @@
 use std::sync::Arc;
 
 use featuregrid_protocol::limits::STORE_RETRY_AFTER;
-use featuregrid_protocol::mutations::{Plant, on};
+use featuregrid_protocol::mutations::{Plant, enabled};
 
 use super::{
     Etag, GetOutcome, Key, Monotonic, Object, PutCondition, PutOutcome, RequestId, Requests, StoreReply, StoreRequest,
@@ -77,7 +77,7 @@ impl Write {
     /// Like [`Self::new`], for the release of a range, to which the mutation of trace C1 applies.
     #[must_use]
     pub fn release(key: Key, body: Arc<[u8]>, condition: PutCondition) -> Self {
-        Self { peeks: on(Plant::C1UnknownRelease), ..Self::new(key, body, condition) }
+        Self { peeks: enabled(Plant::C1UnknownRelease), ..Self::new(key, body, condition) }
     }
 
     /// The outcome, once it is certain.
@@ -153,7 +153,7 @@ impl Write {
             (Some(object), Some(sent)) if object.bytes == self.body => {
                 State::Decided(Verdict::Done { etag: object.etag, sent })
             }
-            (Some(object), _) if on(Plant::LostTakenAsRetry) => {
+            (Some(object), _) if enabled(Plant::LostTakenAsRetry) => {
                 self.condition = PutCondition::Matches(object.etag);
                 State::Send { due: now }
             }

@@ -7,7 +7,7 @@ use std::io;
 use std::sync::Arc;
 
 use featuregrid_protocol::key::KeyHash;
-use featuregrid_protocol::limits::{ACTIVATED_MAX, PASSIVATED_BYTES_MIN};
+use featuregrid_protocol::limits::{EVICTED_BYTES_MIN, RELOAD_BATCH_MAX};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::range::RangeId;
@@ -127,7 +127,7 @@ impl BoundedShard {
     pub fn settle(&mut self) -> io::Result<usize> {
         let mut bytes = self.shard.bytes();
         let Some(most) = self.bound.as_ref().map(|bound| bound.bytes) else { return Ok(bytes) };
-        while bytes > most && self.passivate((bytes - most).max(PASSIVATED_BYTES_MIN))? {
+        while bytes > most && self.passivate((bytes - most).max(EVICTED_BYTES_MIN))? {
             let before = std::mem::replace(&mut bytes, self.shard.bytes());
             if bytes >= before {
                 // Only index and event ids are left.
@@ -176,7 +176,7 @@ impl BoundedShard {
     /// As [`BoundedShard::with`].
     pub fn walk(&mut self, range: RangeId, words: usize) -> io::Result<Option<Progress>> {
         // This many records take about as long as a slice of resident pages.
-        let numbers = self.shard.records_of_walk(range, ACTIVATED_MAX);
+        let numbers = self.shard.records_of_walk(range, RELOAD_BATCH_MAX);
         if numbers.is_empty() {
             return Ok(self.shard.walk(range, words));
         }
@@ -186,7 +186,7 @@ impl BoundedShard {
     }
 
     fn activate(&mut self, numbers: &[u64]) -> io::Result<&mut Shard> {
-        for numbers in numbers.chunks(ACTIVATED_MAX) {
+        for numbers in numbers.chunks(RELOAD_BATCH_MAX) {
             let records = self.read(numbers)?;
             self.shard.activate(records).map_err(io::Error::other)?;
         }

@@ -3,14 +3,14 @@
 
 use featuregrid_protocol::frame::Frame;
 use featuregrid_protocol::ids::SourceId;
-use featuregrid_protocol::position::{PartitionPosition, Positions, t_max};
+use featuregrid_protocol::position::{PartitionPosition, PartitionPositions, t_max};
 use featuregrid_protocol::time::Timestamp;
 use smallvec::SmallVec;
 
 /// T(v) by source.
 type Clocks = SmallVec<[Timestamp; 2]>;
 
-fn clocks(positions: &Positions) -> Clocks {
+fn clocks(positions: &PartitionPositions) -> Clocks {
     let last = positions.keys().next_back().map(|partition| partition.source().0);
     (0..last.map_or(0, |last| last + 1)).map(|source| t_max(positions, SourceId(source))).collect()
 }
@@ -22,7 +22,7 @@ pub(crate) fn t_of(clocks: &[Timestamp], source: SourceId) -> Timestamp {
 
 #[derive(Debug, Default)]
 struct Frontier {
-    positions: Positions,
+    positions: PartitionPositions,
     /// By source.
     clocks: Clocks,
     /// The number of ranges that use this frontier. At 0 the slot can be reused.
@@ -39,7 +39,7 @@ pub(crate) struct Frontiers(Vec<Frontier>);
 
 impl Frontiers {
     /// Adds a range at `positions` and returns its frontier's index.
-    pub(crate) fn join(&mut self, positions: Positions) -> usize {
+    pub(crate) fn join(&mut self, positions: PartitionPositions) -> usize {
         if let Some(at) = self.0.iter().position(|frontier| frontier.members > 0 && frontier.positions == positions) {
             self.0[at].members += 1;
             return at;
@@ -53,7 +53,7 @@ impl Frontiers {
         self.0[at].members -= 1;
     }
 
-    pub(crate) fn positions(&self, at: usize) -> &Positions {
+    pub(crate) fn positions(&self, at: usize) -> &PartitionPositions {
         &self.0[at].positions
     }
 

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use featuregrid_protocol::ids::{ControlIndex, ViewId};
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::plan::Plan;
-use featuregrid_protocol::position::{Positions, offsets};
+use featuregrid_protocol::position::{PartitionPositions, offsets};
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::snapshot::SnapshotPage;
-use featuregrid_protocol::varint::Damaged;
+use featuregrid_protocol::varint::CorruptState;
 use thiserror::Error;
 
 use super::layout::Layout;
@@ -52,7 +52,7 @@ pub enum InstallError {
     },
     /// The part's bytes are invalid.
     #[error("range {range}: {damaged}")]
-    Damaged { range: RangeId, damaged: Damaged },
+    Damaged { range: RangeId, damaged: CorruptState },
 }
 
 /// A decoded page with its ladder and key.
@@ -88,7 +88,7 @@ impl Shard {
     }
 
     /// Advances a range to later positions. The skipped interval must contain no row of the range.
-    pub fn stand_at(&mut self, range: RangeId, positions: &Positions) {
+    pub fn stand_at(&mut self, range: RangeId, positions: &PartitionPositions) {
         let Some(at) = self.find_range(range) else { return };
         let frontier = self.frontiers.join(positions.clone());
         let state = &mut self.ranges[at];
@@ -121,7 +121,7 @@ impl Shard {
                 return Err(InstallError::ForeignKey { range });
             }
             if list.known.iter().any(|known| !horizon.holds(known)) {
-                let damaged = Damaged("the expiry of an event id is out of range");
+                let damaged = CorruptState("the expiry of an event id is out of range");
                 return Err(InstallError::Damaged { range, damaged });
             }
         }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use featuregrid_protocol::ids::{PartitionId, ViewId};
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::plan::{Plan, SourcePlan};
-use featuregrid_protocol::position::Positions;
+use featuregrid_protocol::position::PartitionPositions;
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::snapshot::{KnownId, RowCounts};
 use featuregrid_protocol::time::{Span, Timestamp};
@@ -107,7 +107,10 @@ impl RangeState {
     }
 
     /// The event ids retained at the range's current `positions`.
-    pub(crate) fn known_ids(&self, positions: &Positions) -> impl Iterator<Item = (PartitionId, ViewId, KnownId)> {
+    pub(crate) fn known_ids(
+        &self,
+        positions: &PartitionPositions,
+    ) -> impl Iterator<Item = (PartitionId, ViewId, KnownId)> {
         self.ids.known(|partition| horizon_of(&self.layout.plan, partition, positions))
     }
 
@@ -183,7 +186,7 @@ pub(crate) fn ids_known_for(plan: &Plan, partition: PartitionId) -> Span {
 }
 
 /// A partition's deduplication horizon at `positions`.
-pub(crate) fn horizon_of(plan: &Plan, partition: PartitionId, positions: &Positions) -> Horizon {
+pub(crate) fn horizon_of(plan: &Plan, partition: PartitionId, positions: &PartitionPositions) -> Horizon {
     let (max, next) = positions.get(&partition).map_or((Timestamp::MIN, 0), |position| (position.max, position.next));
     Horizon::of(max, next, ids_known_for(plan, partition))
 }

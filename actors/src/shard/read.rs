@@ -11,7 +11,7 @@ use featuregrid_protocol::plan::{Plan, Shift};
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::request::SentRow;
 use featuregrid_protocol::time::{Span, Timestamp};
-use featuregrid_protocol::value::{Edge, Reading, Status, Value};
+use featuregrid_protocol::value::{EdgePrecision, FeatureReading, Value, ValueStatus};
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
@@ -55,9 +55,9 @@ pub struct ViewReading {
     /// The effective evaluation time, or the requested one if that is out of range.
     pub instant: Timestamp,
     /// Whether it had to be rounded.
-    pub edge: Edge,
+    pub edge: EdgePrecision,
     /// In the order of the selection.
-    pub readings: Vec<Reading>,
+    pub readings: Vec<FeatureReading>,
     /// The control index in force.
     pub index: ControlIndex,
     /// The time of the entity's newest unexpired event.
@@ -94,7 +94,7 @@ impl Shard {
         let layout = Arc::clone(&self.ranges[at].layout);
         let plan = layout.views.get(view)?;
         let t_max = match as_of {
-            AsOf::Now { clock } if mutations::on(Plant::TFromWallClock) => clock,
+            AsOf::Now { clock } if mutations::enabled(Plant::TFromWallClock) => clock,
             _ => t_of(self.frontiers.clocks(self.ranges[at].frontier), plan.source),
         };
         layout.bounds_of(plan, t_max, &mut self.scratch.bounds);
@@ -107,7 +107,7 @@ impl Shard {
         let before = resolve(asked_for - Span::TICK);
         self.want(&layout, plan, results);
         let found = instant.filter(|instant| self.evaluate(at, &layout, plan, instant.at, before));
-        let absent = if instant.is_none() { Status::OutOfRange } else { Status::NotFound };
+        let absent = if instant.is_none() { ValueStatus::OutOfRange } else { ValueStatus::NotFound };
         let is_outside = found.is_some_and(|instant| self.is_outside_max_age(at, &layout, plan, instant));
         let of_feature = |shard: &Self, feature: &FeatureLayout| match found {
             None => feature.answer.nothing(absent),
@@ -125,7 +125,7 @@ impl Shard {
         }
         let shown = match instant {
             Some(instant) => Instant { edge: plan.edge(instant, before), ..instant },
-            None => Instant { at: asked(as_of), edge: Edge::Exact },
+            None => Instant { at: asked(as_of), edge: EdgePrecision::Exact },
         };
         Some(ViewReading {
             instant: shown.at,
@@ -225,7 +225,7 @@ impl Shard {
                 }
                 let instant = match (group.sight.is_before, before) {
                     (false, _) => instant,
-                    _ if mutations::on(Plant::CurrentIncluded) => instant,
+                    _ if mutations::enabled(Plant::CurrentIncluded) => instant,
                     (true, Some(before)) => before.at,
                     (true, None) => continue,
                 };
@@ -245,7 +245,7 @@ impl Shard {
     /// Whether the newest row in the view's longest windows is older than `max_age`. Always false for a rounded
     /// evaluation time, where exact row times are unavailable.
     fn is_outside_max_age(&mut self, at: usize, layout: &Layout, view: &ViewLayout, instant: Instant) -> bool {
-        let (Some(max_age), Edge::Exact) = (view.max_age, instant.edge) else { return false };
+        let (Some(max_age), EdgePrecision::Exact) = (view.max_age, instant.edge) else { return false };
         let newest = view.ladders.clone().zip(&self.scratch.buckets).filter_map(|(ladder, bucket)| {
             let shape = &layout.shapes[ladder];
             let entry = self.ranges[at].tables[ladder].get_bucket_mut((*bucket)?)?;
@@ -264,8 +264,8 @@ impl Shard {
         view: &ViewLayout,
         result: usize,
         sent: SentRow<'_>,
-        of_feature: impl Fn(&Self, &FeatureLayout) -> Reading,
-    ) -> Option<Reading> {
+        of_feature: impl Fn(&Self, &FeatureLayout) -> FeatureReading,
+    ) -> Option<FeatureReading> {
         let mut known = std::mem::take(&mut self.scratch.readings);
         known.resize_with(view.needs.len(), not_computed);
         for needed in view.needs.get(result)? {
@@ -280,9 +280,15 @@ impl Shard {
     }
 
     #[inline]
-    fn reading(&self, layout: &Layout, view: &ViewLayout, feature: &FeatureLayout, before: Option<Instant>) -> Reading {
+    fn reading(
+        &self,
+        layout: &Layout,
+        view: &ViewLayout,
+        feature: &FeatureLayout,
+        before: Option<Instant>,
+    ) -> FeatureReading {
         if feature.shift == Shift::Current && before.is_none() {
-            return feature.answer.nothing(Status::OutOfRange);
+            return feature.answer.nothing(ValueStatus::OutOfRange);
         }
         let shape = &layout.shapes[view.ladders.start + feature.ladder];
         let seen = |look: &Look| &self.scratch.snapshots[look.group];
@@ -311,10 +317,10 @@ impl Shard {
 
 impl ViewLayout {
     /// Whether the evaluation time of any feature was rounded.
-    fn edge(&self, instant: Instant, before: Option<Instant>) -> Edge {
-        let is_rounded = before.is_some_and(|before| before.edge == Edge::Rounded)
+    fn edge(&self, instant: Instant, before: Option<Instant>) -> EdgePrecision {
+        let is_rounded = before.is_some_and(|before| before.edge == EdgePrecision::Rounded)
             && self.features.iter().any(|feature| feature.shift == Shift::Current);
-        if is_rounded { Edge::Rounded } else { instant.edge }
+        if is_rounded { EdgePrecision::Rounded } else { instant.edge }
     }
 }
 
@@ -341,16 +347,16 @@ fn held<'s>(
 }
 
 /// A placeholder for results that are not needed. Never read.
-fn not_computed() -> Reading {
+fn not_computed() -> FeatureReading {
     let value = Value::Null;
-    let status = Status::NotFound;
-    Reading { value, status, inexact_input: false, partial_coverage: false, rounded: false }
+    let status = ValueStatus::NotFound;
+    FeatureReading { value, status, inexact_input: false, partial_coverage: false, rounded: false }
 }
 
 /// Flags a reading as too old but keeps its value. Other statuses, such as `Defaulted`, take precedence.
-fn age(reading: &mut Reading) {
-    if let Status::Present | Status::NullValue = reading.status {
-        reading.status = Status::OutsideMaxAge;
+fn age(reading: &mut FeatureReading) {
+    if let ValueStatus::Present | ValueStatus::NullValue = reading.status {
+        reading.status = ValueStatus::OutsideMaxAge;
     }
 }
 

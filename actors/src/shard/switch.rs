@@ -11,7 +11,7 @@ use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::mutations;
 use featuregrid_protocol::mutations::Plant;
 use featuregrid_protocol::plan::{LadderPlan, Plan, ViewPlan};
-use featuregrid_protocol::position::{OffsetVector, Positions};
+use featuregrid_protocol::position::{OffsetVector, PartitionPositions};
 use featuregrid_protocol::range::RangeId;
 
 use super::Shard;
@@ -70,9 +70,10 @@ impl Shard {
     /// Whether a range of an older index has applied rows that belong to `newer`, which holds from `at` on.
     fn is_past(&self, range: RangeId, newer: ControlIndex, at: &OffsetVector) -> bool {
         let is_older = self.index(range).is_some_and(|index| index < newer);
-        let ahead =
-            |positions: &Positions| positions.iter().any(|(partition, stands)| stands.next > at.get(*partition));
-        is_older && !mutations::on(Plant::B7NoRestore) && self.positions(range).is_some_and(ahead)
+        let ahead = |positions: &PartitionPositions| {
+            positions.iter().any(|(partition, stands)| stands.next > at.get(*partition))
+        };
+        is_older && !mutations::enabled(Plant::B7NoRestore) && self.positions(range).is_some_and(ahead)
     }
 
     /// Activates `plan` for one range with an older index that was replayed up to the activation.

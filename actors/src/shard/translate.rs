@@ -84,7 +84,7 @@ mod tests {
     use featuregrid_protocol::key::KeyHash;
     use featuregrid_protocol::number::Domain;
     use featuregrid_protocol::plan::{Column, Items, Keeps, Measure};
-    use featuregrid_protocol::row::Texts;
+    use featuregrid_protocol::row::PackedTexts;
     use featuregrid_protocol::time::Timestamp;
 
     use super::*;
@@ -132,7 +132,7 @@ mod tests {
             key_len: 0,
             number_len: 2,
         };
-        let row = Row { head: &head, key: b"", numbers: &[80, 90], texts: Texts::default(), id: None };
+        let row = Row { head: &head, key: b"", numbers: &[80, 90], texts: PackedTexts::default(), id: None };
         let mut values = Values::default();
         let translation = Translation::new(&old, ControlIndex(1), &new, &new.ladders[0]).unwrap();
         let got = translation.row(&old, &row, &mut values);

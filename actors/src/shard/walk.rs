@@ -9,7 +9,7 @@
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::mutations;
 use featuregrid_protocol::mutations::Plant;
-use featuregrid_protocol::position::{OffsetVector, Positions, offsets};
+use featuregrid_protocol::position::{OffsetVector, PartitionPositions, offsets};
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::snapshot::{IdList, RangeHead, SnapshotPage};
 
@@ -30,7 +30,7 @@ pub(crate) struct Marks(Vec<(u32, OffsetVector)>);
 
 impl Marks {
     /// For a range that is restored, or empty, at `positions`.
-    pub(crate) fn at(positions: &Positions) -> Self {
+    pub(crate) fn at(positions: &PartitionPositions) -> Self {
         Self(vec![(FIRST, offsets(positions))])
     }
 
@@ -191,13 +191,19 @@ impl Shard {
 }
 
 impl Walk {
-    fn begin(state: &mut RangeState, positions: Positions, bounds: Vec<Bounds>, since: Option<&OffsetVector>) -> Self {
+    fn begin(
+        state: &mut RangeState,
+        positions: PartitionPositions,
+        bounds: Vec<Bounds>,
+        since: Option<&OffsetVector>,
+    ) -> Self {
         let settled = since.and_then(|since| state.marks.settle(since));
         state.generation += 1;
         state.marks.begin(state.generation, offsets(&positions));
         let (from, since) = settled.map_or((0, None), |(from, since)| (from, Some(since)));
         let is_first_delta = state.generation == FIRST + 1 && since.is_some();
-        let from = if mutations::on(Plant::C3DirtySincePromotion) && is_first_delta { state.generation } else { from };
+        let from =
+            if mutations::enabled(Plant::C3DirtySincePromotion) && is_first_delta { state.generation } else { from };
         let ids = ids(state, &positions, since.as_ref());
         let mut head = RangeHead {
             range: state.range,
@@ -207,7 +213,7 @@ impl Walk {
             rows: state.rows_by_view(),
             ids,
         };
-        if mutations::on(Plant::TornSnapshot)
+        if mutations::enabled(Plant::TornSnapshot)
             && let Some(position) = head.positions.values_mut().find(|position| position.next > 0)
         {
             position.next += 1;
@@ -294,7 +300,7 @@ impl Walk {
 }
 
 /// The event ids retained at `positions`, of records at or after `since`.
-fn ids(state: &RangeState, positions: &Positions, since: Option<&OffsetVector>) -> Vec<IdList> {
+fn ids(state: &RangeState, positions: &PartitionPositions, since: Option<&OffsetVector>) -> Vec<IdList> {
     let mut ids: Vec<IdList> = Vec::new();
     for (partition, view, known) in state.known_ids(positions) {
         if since.is_some_and(|since| known.offset < since.get(partition)) {

@@ -3,13 +3,13 @@
 //! The replay after a crash is bounded in time and records: a range is due once per interval, or earlier after a given
 //! number of records.
 //!
-//! Snapshots are spread over the interval, and at most [`WALKS_MAX`] run at once, which bounds the memory for copied
+//! Snapshots are spread over the interval, and at most [`SNAPSHOT_SCANS_MAX`] run at once, which bounds the memory for copied
 //! pages and pending parts. A failed snapshot is retried soon. While the store is unavailable, running snapshots wait
 //! and block new ones. Idle ranges need no snapshot: the node record advances all of them at once.
 
 use std::collections::BTreeMap;
 
-use featuregrid_protocol::limits::{SNAPSHOT_RETRY_AFTER, WALKS_MAX};
+use featuregrid_protocol::limits::{SNAPSHOT_RETRY_AFTER, SNAPSHOT_SCANS_MAX};
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::time::Span;
 
@@ -98,7 +98,7 @@ impl Cadence {
 
     /// Returns the next due range and marks it as running. `applied` is the number of log records applied so far.
     pub fn begin(&mut self, now: Monotonic, applied: u64) -> Option<RangeId> {
-        if self.under_way() >= WALKS_MAX {
+        if self.under_way() >= SNAPSHOT_SCANS_MAX {
             return None;
         }
         let records = self.records;
@@ -201,7 +201,7 @@ mod tests {
         let mut cadence = Cadence::new(INTERVAL, u64::MAX);
         cadence.own(at(0), 0, RangeId::split_evenly(16).into_iter());
         let begun: Vec<RangeId> = std::iter::from_fn(|| cadence.begin(at(100), 0)).collect();
-        assert_eq!((begun.len(), cadence.under_way()), (WALKS_MAX, WALKS_MAX));
+        assert_eq!((begun.len(), cadence.under_way()), (SNAPSHOT_SCANS_MAX, SNAPSHOT_SCANS_MAX));
         assert!(!cadence.is_alarming(at(192)));
         assert!(cadence.is_alarming(at(193)));
         for range in &begun {

@@ -2,7 +2,7 @@
 //! parts.
 
 use featuregrid_protocol::limits::DELTAS_MAX;
-use featuregrid_protocol::manifest::Part;
+use featuregrid_protocol::manifest::SnapshotPart;
 
 /// Whether the next part must be a base: there is none yet, there are too many deltas, or they are larger than the
 /// base.
@@ -10,7 +10,7 @@ use featuregrid_protocol::manifest::Part;
 /// This keeps the parts of a range at about twice its state, and the bytes written over time at about twice the
 /// changes, plus one base for each change of its size.
 #[must_use]
-pub fn base_is_due(parts: &[Part]) -> bool {
+pub fn base_is_due(parts: &[SnapshotPart]) -> bool {
     let Some((base, deltas)) = parts.split_first() else { return true };
     deltas.len() >= DELTAS_MAX || deltas.iter().map(|delta| delta.bytes).sum::<u64>() > base.bytes
 }
@@ -23,8 +23,11 @@ mod tests {
 
     #[test]
     fn a_base_comes_first_and_when_deltas_outweigh_it() {
-        let parts = |bytes: &[u64]| -> Vec<Part> {
-            bytes.iter().map(|bytes| Part { name: String::new(), bytes: *bytes, v: OffsetVector::default() }).collect()
+        let parts = |bytes: &[u64]| -> Vec<SnapshotPart> {
+            bytes
+                .iter()
+                .map(|bytes| SnapshotPart { name: String::new(), bytes: *bytes, v: OffsetVector::default() })
+                .collect()
         };
         assert!(base_is_due(&parts(&[])));
         assert!(!base_is_due(&parts(&[100])));

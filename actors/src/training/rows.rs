@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use featuregrid_protocol::ids::{Offset, PartitionId};
-use featuregrid_protocol::row::Texts;
+use featuregrid_protocol::row::PackedTexts;
 use featuregrid_protocol::time::Timestamp;
 
 /// Small enough that the tails of all buckets stay in the CPU cache while rows are appended.
@@ -70,7 +70,7 @@ impl Rows {
         Self { buckets, each, len: 0, numbers: 0, text_bytes: 0 }
     }
 
-    pub(super) fn push(&mut self, held: Held, numbers: &[i64], texts: Texts<'_>) {
+    pub(super) fn push(&mut self, held: Held, numbers: &[i64], texts: PackedTexts<'_>) {
         let bucket = &mut self.buckets[held.entity as usize / self.each];
         if bucket.len.is_multiple_of(PIECE) {
             // A bucket that has filled a chunk will probably fill another.
@@ -116,9 +116,9 @@ impl Rows {
         &self.piece(held).numbers[from..from + usize::from(held.number_len)]
     }
 
-    pub(super) fn texts(&self, held: &Held) -> Texts<'_> {
+    pub(super) fn texts(&self, held: &Held) -> PackedTexts<'_> {
         let from = held.texts as usize;
-        Texts::of(&self.piece(held).texts[from..from + usize::from(held.text_len)])
+        PackedTexts::of(&self.piece(held).texts[from..from + usize::from(held.text_len)])
     }
 
     fn piece(&self, held: &Held) -> &Piece {

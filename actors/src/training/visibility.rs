@@ -61,7 +61,8 @@ impl Marks {
             return Err(Unordered { before: self.applied_at });
         }
         self.applied_at = applied_at;
-        let last_without = if mutations::on(Plant::TrainingSeesLater) { applied_at - Span::TICK } else { applied_at };
+        let last_without =
+            if mutations::enabled(Plant::TrainingSeesLater) { applied_at - Span::TICK } else { applied_at };
         while self.instants.get(self.stood_at.len()).is_some_and(|mark| *mark < last_without) {
             self.stood_at.push(stand);
         }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use featuregrid_protocol::frame::Frame;
 use featuregrid_protocol::ids::{Generation, LeaderEpoch, Offset, PartitionId, TopicId};
 use featuregrid_protocol::plan::Plan;
-use featuregrid_protocol::position::{PartitionCounters, Positions};
+use featuregrid_protocol::position::{PartitionCounters, PartitionPositions};
 use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::row::{RowBatch, RowHead};
 use featuregrid_protocol::time::{Span, Timestamp};
@@ -194,7 +194,7 @@ impl Bench {
     }
 
     fn begin(&mut self) {
-        self.shard.add_range(RangeId::WHOLE, Positions::new());
+        self.shard.add_range(RangeId::WHOLE, PartitionPositions::new());
     }
 
     /// Applies rows of one partition and advances it to `stand`.
@@ -208,7 +208,7 @@ impl Bench {
             let Held { ts, offset, present, bad, .. } = *held;
             let head = RowHead { hash, ts, offset, present, bad, view, key_len: 0, number_len: 0 };
             self.frame.rows.push(head, key, history.held().numbers(held));
-            self.frame.rows.tell(history.held().texts(held));
+            self.frame.rows.set_texts(history.held().texts(held));
         }
         self.shard.apply(&self.frame, &self.ranges);
     }

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use featuregrid_protocol::limits::HALF_LIVES_KEPT;
+use featuregrid_protocol::limits::DECAY_PERIODS_MAX;
 use featuregrid_protocol::mutations;
 use featuregrid_protocol::mutations::Plant;
 use featuregrid_protocol::plan::{Calendar, Decay, Level, Session, Shift, Window};
@@ -47,7 +47,7 @@ impl Tail {
     pub(crate) fn edge(&self, from: Timestamp) -> Timestamp {
         match self {
             Self::Level(Level { hop, span }) => (from - *span).floor(*hop),
-            Self::Exact(Level { hop, span }) if mutations::on(Plant::ExactNotCut) => (from - *span).floor(*hop),
+            Self::Exact(Level { hop, span }) if mutations::enabled(Plant::ExactNotCut) => (from - *span).floor(*hop),
             Self::Exact(Level { span, .. }) => from - *span,
             Self::Calendar { units, is_complete: false } => units.start(from),
             Self::Calendar { units, is_complete: true } => units.start_before(from),
@@ -171,6 +171,6 @@ impl Sight {
     /// The windows that the anchor implies: all retained half-lives, newest first.
     pub(super) fn windows(self) -> Vec<Tail> {
         let Head::HalfLives(hop) = self.head else { return Vec::new() };
-        (0..HALF_LIVES_KEPT).map(|ago| Tail::Level(Level { hop, span: Span(hop.0.saturating_mul(ago)) })).collect()
+        (0..DECAY_PERIODS_MAX).map(|ago| Tail::Level(Level { hop, span: Span(hop.0.saturating_mul(ago)) })).collect()
     }
 }

@@ -1,8 +1,8 @@
 //! Determines the effective evaluation time of a read. The receiving node reads its clock once per request.
 
-use featuregrid_protocol::limits::INSTANT_STEP;
+use featuregrid_protocol::limits::EVALUATION_TIME_STEP;
 use featuregrid_protocol::time::{Span, Timestamp};
-use featuregrid_protocol::value::Edge;
+use featuregrid_protocol::value::EdgePrecision;
 use serde::{Deserialize, Serialize};
 
 /// The requested evaluation time.
@@ -23,7 +23,7 @@ pub struct Instant {
     /// Rows before this may count.
     pub at: Timestamp,
     /// Whether the requested time was rounded.
-    pub edge: Edge,
+    pub edge: EdgePrecision,
 }
 
 /// The newest event times of an entity's pages.
@@ -52,8 +52,10 @@ pub fn resolve(at: Timestamp, seen: Seen, t_max: Timestamp, slack: Span) -> Opti
         return None;
     }
     match seen.newest_tiled {
-        Some(tiled) if tiled >= at => Some(Instant { at: at.floor(INSTANT_STEP), edge: Edge::Rounded }),
-        _ => Some(Instant { at, edge: Edge::Exact }),
+        Some(tiled) if tiled >= at => {
+            Some(Instant { at: at.floor(EVALUATION_TIME_STEP), edge: EdgePrecision::Rounded })
+        }
+        _ => Some(Instant { at, edge: EdgePrecision::Exact }),
     }
 }
 
@@ -67,7 +69,7 @@ mod tests {
         Timestamp(seconds * SECOND)
     }
 
-    fn read(as_of: AsOf, newest: i64, tiled: Option<i64>, t_max: i64) -> Option<(Timestamp, Edge)> {
+    fn read(as_of: AsOf, newest: i64, tiled: Option<i64>, t_max: i64) -> Option<(Timestamp, EdgePrecision)> {
         let seen = Seen { newest: Some(at(newest)), newest_tiled: tiled.map(at) };
         let meant = meant(as_of, seen, Span::seconds(300));
         resolve(meant, seen, at(t_max), Span::seconds(60)).map(|instant| (instant.at, instant.edge))
@@ -75,22 +77,22 @@ mod tests {
 
     #[test]
     fn now_includes_an_event_slightly_ahead_of_the_clock() {
-        assert_eq!(read(AsOf::Now { clock: at(1000) }, 990, None, 1000), Some((at(1000), Edge::Exact)));
-        let ahead = Some((at(1300) + Span::TICK, Edge::Exact));
+        assert_eq!(read(AsOf::Now { clock: at(1000) }, 990, None, 1000), Some((at(1000), EdgePrecision::Exact)));
+        let ahead = Some((at(1300) + Span::TICK, EdgePrecision::Exact));
         assert_eq!(read(AsOf::Now { clock: at(1000) }, 1300, None, 1000), ahead);
-        assert_eq!(read(AsOf::Now { clock: at(1000) }, 1301, None, 1000), Some((at(1000), Edge::Exact)));
-        assert_eq!(read(AsOf::At(at(1000)), 1300, None, 1000), Some((at(1000), Edge::Exact)));
+        assert_eq!(read(AsOf::Now { clock: at(1000) }, 1301, None, 1000), Some((at(1000), EdgePrecision::Exact)));
+        assert_eq!(read(AsOf::At(at(1000)), 1300, None, 1000), Some((at(1000), EdgePrecision::Exact)));
     }
 
     #[test]
     fn times_before_the_slack_are_out_of_range() {
-        assert_eq!(read(AsOf::At(at(940)), 900, None, 1000), Some((at(940), Edge::Exact)));
+        assert_eq!(read(AsOf::At(at(940)), 900, None, 1000), Some((at(940), EdgePrecision::Exact)));
         assert_eq!(read(AsOf::At(Timestamp(at(940).0 - 1)), 900, None, 1000), None);
     }
 
     #[test]
     fn time_is_rounded_only_at_or_before_a_tiled_event() {
-        assert_eq!(read(AsOf::At(at(993)), 999, Some(992), 1000), Some((at(993), Edge::Exact)));
-        assert_eq!(read(AsOf::At(at(993)), 999, Some(993), 1000), Some((at(990), Edge::Rounded)));
+        assert_eq!(read(AsOf::At(at(993)), 999, Some(992), 1000), Some((at(993), EdgePrecision::Exact)));
+        assert_eq!(read(AsOf::At(at(993)), 999, Some(993), 1000), Some((at(990), EdgePrecision::Rounded)));
     }
 }

@@ -150,7 +150,7 @@ impl<'a> Pass<'a> {
             let crowded = window.piece(from).filter(&is_crowded);
             out.rounded.push(crowded.is_some());
             let edge = crowded.map_or_else(|| window.edge(from), |piece| piece.start);
-            (if mutations::on(Plant::TailOffByOne) { edge + window.hop() } else { edge }, index)
+            (if mutations::enabled(Plant::TailOffByOne) { edge + window.hop() } else { edge }, index)
         }));
         out.edges.sort_unstable_by(|a, b| b.cmp(a));
         out.words.clear();
@@ -261,5 +261,5 @@ impl<'a> Pass<'a> {
 
 /// The exclusive end of a window, unless a mutation makes it inclusive.
 fn ended(head: Timestamp) -> Timestamp {
-    if mutations::on(Plant::HeadInclusive) { head + Span::TICK } else { head }
+    if mutations::enabled(Plant::HeadInclusive) { head + Span::TICK } else { head }
 }

@@ -1,6 +1,6 @@
 //! A ladder of the plan, prepared for execution: word layouts, window groups and the mapping from measures to columns.
 
-use featuregrid_protocol::limits::INSTANT_STEP;
+use featuregrid_protocol::limits::EVALUATION_TIME_STEP;
 use featuregrid_protocol::plan::{Column, Keeps, LadderPlan, Level, Shift, SourcePlan, ViewPlan, Window};
 use featuregrid_protocol::time::{Span, Timestamp};
 
@@ -176,7 +176,9 @@ impl Shape {
     /// A T by which a page with this newest event has fully expired; never if it has a lifetime aggregate.
     pub(crate) fn forgets_at(&self, newest: Timestamp) -> Timestamp {
         match self.levels.last() {
-            Some(last) if !self.lifetime => newest + last.span + self.slack + last.hop + INSTANT_STEP + Span::TICK,
+            Some(last) if !self.lifetime => {
+                newest + last.span + self.slack + last.hop + EVALUATION_TIME_STEP + Span::TICK
+            }
             _ => Timestamp::MAX,
         }
     }

@@ -9,7 +9,7 @@ use featuregrid_actors::ownership::engine::Steward;
 use featuregrid_actors::ports::Monotonic;
 use featuregrid_protocol::control::ControlChange;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, NodeId, Offset, PartitionId};
-use featuregrid_protocol::position::{OffsetVector, PartitionPosition, Positions};
+use featuregrid_protocol::position::{OffsetVector, PartitionPosition, PartitionPositions};
 use featuregrid_protocol::range::RangeId;
 
 /// Offsets of one partition that were applied under one index.
@@ -111,7 +111,8 @@ impl Node {
     }
 
     pub(crate) fn snapshot(&self) -> Snapshot {
-        let positions: Positions = self.next.0.iter().map(|(p, next)| (*p, PartitionPosition::start(*next))).collect();
+        let positions: PartitionPositions =
+            self.next.0.iter().map(|(p, next)| (*p, PartitionPosition::start(*next))).collect();
         Snapshot { positions, index: self.newest(), since: None, part: Arc::from(self.newest().0.to_le_bytes()) }
     }
 

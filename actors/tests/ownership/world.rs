@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use featuregrid_actors::ownership::{Conclusion, Effect, Message, Progress, Role};
 use featuregrid_actors::ports::{GetOutcome, Key, ListOutcome, Monotonic, PutOutcome, StoreReply, StoreRequest};
-use featuregrid_protocol::control::{ControlChange, Decision};
+use featuregrid_protocol::control::{ControlChange, ControlDecision};
 use featuregrid_protocol::ids::{ControlIndex, Epoch, Incarnation, NodeId, PartitionId};
 use featuregrid_protocol::lease::{Lease, LeaseState};
 use featuregrid_protocol::position::{OffsetVector, offsets};
@@ -95,7 +95,7 @@ pub(crate) struct World {
     /// The end offset of each partition; partitions are added over time.
     ends: Vec<u64>,
     actors: BTreeMap<(RangeId, Epoch), (usize, u64)>,
-    decisions: BTreeMap<ControlIndex, Decision>,
+    decisions: BTreeMap<ControlIndex, ControlDecision>,
     /// The node that placement prefers for each range.
     homes: BTreeMap<RangeId, usize>,
     pub(crate) figures: Figures,
@@ -323,7 +323,7 @@ impl World {
         if self.now < CALM && self.dice.permille(6) {
             let change = ControlChange::Definitions {
                 definitions: self.dice.next().to_string(),
-                begins: OffsetVector::default(),
+                start_offsets: OffsetVector::default(),
             };
             if let Ok(effects) = self.nodes[node].steward.propose(clock, change, false) {
                 self.perform(node, effects);
@@ -381,10 +381,10 @@ impl World {
                 Effect::Activate { entry, at } => {
                     self.nodes[node].active.insert(entry.index, at.clone());
                     if entry.index > ControlIndex(0) {
-                        self.decided(entry.index, Decision::Active(at));
+                        self.decided(entry.index, ControlDecision::Active(at));
                     }
                 }
-                Effect::Abort { index } => self.decided(index, Decision::Aborted),
+                Effect::Abort { index } => self.decided(index, ControlDecision::Aborted),
                 Effect::StopEffects { range } => {
                     if self.dice.permille(900) {
                         self.nodes[node].cutting.push(range);
@@ -405,7 +405,7 @@ impl World {
                         self.figures.reclaims += 1;
                     }
                 }
-                Effect::Proposed { conclusion: Conclusion::Decided(Decision::Active(_)), .. } => {
+                Effect::Proposed { conclusion: Conclusion::Decided(ControlDecision::Active(_)), .. } => {
                     self.figures.activations += 1;
                 }
                 Effect::Damaged { key, error } => self.violations.push(format!("{key}: {error}")),
@@ -429,14 +429,14 @@ impl World {
     }
 
     /// Checks that all nodes end a hold with the same decision, and that activation offsets never decrease.
-    fn decided(&mut self, index: ControlIndex, decision: Decision) {
-        if decision == Decision::Aborted {
+    fn decided(&mut self, index: ControlIndex, decision: ControlDecision) {
+        if decision == ControlDecision::Aborted {
             self.figures.aborts += 1;
         }
-        if let Decision::Active(at) = &decision {
+        if let ControlDecision::Active(at) = &decision {
             let earlier = self.decisions.range(..index).filter_map(|(_, decision)| match decision {
-                Decision::Active(at) => Some(at),
-                Decision::Aborted => None,
+                ControlDecision::Active(at) => Some(at),
+                ControlDecision::Aborted => None,
             });
             if earlier.clone().any(|earlier| !at.covers(earlier)) {
                 self.violations.push(format!("{index}: A fell"));
@@ -542,7 +542,7 @@ impl World {
             return;
         }
         for (index, decision) in &self.decisions {
-            let Decision::Active(at) = decision else { continue };
+            let ControlDecision::Active(at) = decision else { continue };
             for stretch in &here.stretches {
                 if stretch.index < *index && stretch.to > stretch.from.max(at.get(stretch.partition)) {
                     self.violations
@@ -556,7 +556,7 @@ impl World {
     fn check_durable(&mut self, range: RangeId) {
         let Some((v, made_under)) = self.store.durable(range) else { return };
         for (index, decision) in self.decisions.range(ControlIndex(made_under.0 + 1)..) {
-            if let Decision::Active(at) = decision
+            if let ControlDecision::Active(at) = decision
                 && !at.covers(&v)
             {
                 self.violations.push(format!("{range}: {v:?} of {made_under}, but {index} is in force from {at:?}"));

@@ -13,7 +13,7 @@ use arrow_array::{
 use arrow_schema::{Field, Schema};
 use featuregrid_actors::decode;
 use featuregrid_oracle::Record;
-use featuregrid_protocol::history::Link;
+use featuregrid_protocol::history::HistoryLink;
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::Timestamp;
@@ -51,7 +51,8 @@ pub fn keep(run: &Served, library: &Library) -> anyhow::Result<()> {
         let source = run.plan.source(partition.source()).context("a partition has no source")?;
         let mut own = run.log.iter().filter(|recorded| recorded.partition == partition).peekable();
         let Some(first) = own.peek() else { continue };
-        let begin = Link { next: 0, max: Timestamp::MIN, logged: first.record.log_timestamp, applied: Timestamp::MIN };
+        let begin =
+            HistoryLink { next: 0, max: Timestamp::MIN, logged: first.record.log_timestamp, applied: Timestamp::MIN };
         let chain = Chain::begin(Arc::clone(store), &source.name, partition, begin);
         let mut chain = runtime.block_on(chain)?;
         runtime.block_on(chain.follow())?;

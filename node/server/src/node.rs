@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use featuregrid_actors::host::supervisor::Nothing;
 use featuregrid_protocol::ids::{Incarnation, PartitionId};
-use featuregrid_protocol::position::{OffsetVector, Positions};
+use featuregrid_protocol::position::{OffsetVector, PartitionPositions};
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::time::Span;
 use parking_lot::Mutex;
@@ -273,7 +273,7 @@ impl Node {
         }
         let statuses = self.grid.statuses().await;
         // A newly discovered partition is at its start offset until its first frame.
-        let next = |positions: &Positions, partition: &PartitionId| {
+        let next = |positions: &PartitionPositions, partition: &PartitionId| {
             positions.get(partition).map_or_else(|| self.progress.begin(*partition), |position| position.next)
         };
         let mut ranges = statuses.iter().flat_map(|status| status.ranges.values());

@@ -23,7 +23,7 @@ use featuregrid_actors::window::AsOf;
 use featuregrid_protocol::ids::{ControlIndex, PartitionId};
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::plan::Plan;
-use featuregrid_protocol::position::{OffsetVector, Positions};
+use featuregrid_protocol::position::{OffsetVector, PartitionPositions};
 use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::request::SentColumns;
 use featuregrid_protocol::time::Span;
@@ -394,7 +394,7 @@ impl Grid {
     }
 
     /// The positions of those of `ranges` that the shards hold.
-    pub async fn standing(&self, ranges: &RangeSet) -> Vec<(RangeId, Positions)> {
+    pub async fn standing(&self, ranges: &RangeSet) -> Vec<(RangeId, PartitionPositions)> {
         let all = self.all_statuses().await.into_iter().flat_map(|status| status.ranges);
         all.filter(|(range, _)| ranges.contains(*range)).collect()
     }

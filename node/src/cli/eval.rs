@@ -19,7 +19,7 @@ use featuregrid_protocol::frame::Frame;
 use featuregrid_protocol::ids::{Generation, LeaderEpoch, PartitionId, SourceId, TopicId};
 use featuregrid_protocol::limits::FRAME_ROWS_MAX;
 use featuregrid_protocol::plan::{LatenessClock, Plan, SourcePlan};
-use featuregrid_protocol::position::{PartitionCounters, PartitionPosition, Positions};
+use featuregrid_protocol::position::{PartitionCounters, PartitionPosition, PartitionPositions};
 use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::row::RowBatch;
 use featuregrid_protocol::time::{Span, Timestamp};
@@ -176,7 +176,7 @@ fn read_events(
             let view = plan.views[usize::from(row.head.view)].id;
             if known.admit(partition, view, &row, known_for) {
                 rows.push(*row.head, row.key, row.numbers);
-                rows.tell(row.texts);
+                rows.set_texts(row.texts);
             } else {
                 *duplicate += 1;
             }
@@ -207,7 +207,7 @@ fn read_spine(path: &Path) -> anyhow::Result<Vec<Asked>> {
 /// One line of output per row of the spine, in its order.
 fn evaluate(plan: &Arc<Plan>, arrived: &[Arrived], spine: &[Asked]) -> anyhow::Result<Vec<String>> {
     let mut shard = Shard::new(Arc::clone(plan));
-    shard.add_range(RangeId::WHOLE, Positions::new());
+    shard.add_range(RangeId::WHOLE, PartitionPositions::new());
     let mut applier = Applier { plan, shard, arrived, at: 0, stands: BTreeMap::new() };
     let mut order: Vec<usize> = (0..spine.len()).collect();
     order.sort_by_key(|row| spine[*row].as_of);
@@ -246,7 +246,7 @@ impl Applier<'_> {
             {
                 for row in &next.rows {
                     batch.push(*row.head, row.key, row.numbers);
-                    batch.tell(row.texts);
+                    batch.set_texts(row.texts);
                 }
                 (to, max_after) = (to + 1, max_after.max(next.ts));
                 self.at += 1;

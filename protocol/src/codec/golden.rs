@@ -4,12 +4,12 @@ use std::fmt::Debug;
 
 use super::*;
 use crate::control::ControlChange;
-use crate::history::Link;
+use crate::history::HistoryLink;
 use crate::ids::{ControlIndex, Epoch, Incarnation, NodeId, Nonce, PartitionId, TopicId, ViewId};
 use crate::lease::LeaseState;
-use crate::manifest::Part;
+use crate::manifest::SnapshotPart;
 use crate::node_record::NodeRecord;
-use crate::position::{OffsetVector, PartitionCounters, PartitionPosition, Positions, ViewCounters};
+use crate::position::{OffsetVector, PartitionCounters, PartitionPosition, PartitionPositions, ViewCounters};
 use crate::range::RangeId;
 use crate::time::Timestamp;
 
@@ -30,7 +30,7 @@ fn v() -> OffsetVector {
     OffsetVector([(PartitionId(0), 70_000), (PartitionId(65_537), 3)].into())
 }
 
-fn positions() -> Positions {
+fn positions() -> PartitionPositions {
     let views = BTreeMap::from([(ViewId(u64::MAX), ViewCounters { rows: 60_000, rejected: 2 })]);
     let counters = PartitionCounters {
         records: 70_000,
@@ -55,7 +55,7 @@ fn records_match_golden_bytes() {
         released_to: None,
         positions: positions(),
         index: ControlIndex(2),
-        parts: vec![Part { name: "8fca18023a5c4f09".to_owned(), bytes: 1 << 20, v: v() }],
+        parts: vec![SnapshotPart { name: "8fca18023a5c4f09".to_owned(), bytes: 1 << 20, v: v() }],
         nonce,
     };
     holds(&manifest);
@@ -64,10 +64,10 @@ fn records_match_golden_bytes() {
     holds(&Lease { holder: me, sequence: 300, state: LeaseState::Active, nonce, record });
     let genesis = ControlChange::Genesis { ranges: 256, v0: v(), definitions: "project: p".to_owned() };
     holds(&ControlEntry { index: ControlIndex(0), change: genesis, coordinator: me, nonce });
-    holds(&Decision::Active(v()));
-    holds(&PartitionBegin { partition: PartitionId(4), begin: 17 });
+    holds(&ControlDecision::Active(v()));
+    holds(&PartitionStart { partition: PartitionId(4), begin: 17 });
     holds(&KnownTopic { name: "payments".to_owned(), id: TopicId::default() });
-    let link = Link { next: 70_000, max: NOON, logged: NOON, applied: NOON };
-    holds(&Bookmark { partition: PartitionId(0), link });
-    holds(&LogEnds { looks: vec![(NOON, v())] });
+    let link = HistoryLink { next: 70_000, max: NOON, logged: NOON, applied: NOON };
+    holds(&HistoryBookmark { partition: PartitionId(0), link });
+    holds(&LogEnds { samples: vec![(NOON, v())] });
 }

@@ -32,7 +32,7 @@ pub struct Mistakes {
     pub file: String,
     /// Sorted by location.
     pub list: Vec<Mistake>,
-    /// Number of errors omitted because of [`limits::MISTAKES_MAX`].
+    /// Number of errors omitted because of [`limits::DEFINITION_ERRORS_MAX`].
     pub more: usize,
 }
 
@@ -63,7 +63,7 @@ pub(crate) struct Notes {
 
 impl Notes {
     pub(crate) fn add(&mut self, at: Mark, message: impl Into<String>) {
-        if self.list.len() < limits::MISTAKES_MAX {
+        if self.list.len() < limits::DEFINITION_ERRORS_MAX {
             self.list.push((at, message.into()));
         } else {
             self.more += 1;
@@ -78,7 +78,7 @@ impl Notes {
         given: &str,
         known: impl IntoIterator<Item = &'k str>,
     ) {
-        if self.list.len() < limits::MISTAKES_MAX {
+        if self.list.len() < limits::DEFINITION_ERRORS_MAX {
             self.add(at, format!("{message}; {}", suggest::advice(given, known)));
         } else {
             self.more += 1;

@@ -14,10 +14,10 @@ use std::collections::BTreeMap;
 use super::ids::{IdList, put_lists, take_lists};
 use crate::ids::{ControlIndex, PartitionId, ViewId};
 use crate::key::KeyHash;
-use crate::position::{OffsetVector, PartitionCounters, PartitionPosition, Positions, ViewCounters, offsets};
+use crate::position::{OffsetVector, PartitionCounters, PartitionPosition, PartitionPositions, ViewCounters, offsets};
 use crate::range::RangeId;
 use crate::time::Timestamp;
-use crate::varint::{Bytes, Damaged, put, put_signed};
+use crate::varint::{ByteReader, CorruptState, put, put_signed};
 
 /// Row counters of one view.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -33,7 +33,7 @@ pub struct RangeHead {
     pub range: RangeId,
     /// The control index of the plan that the pages were written under.
     pub index: ControlIndex,
-    pub positions: Positions,
+    pub positions: PartitionPositions,
     /// `None` for a base. A delta has the pages that changed after these offsets.
     pub since: Option<OffsetVector>,
     /// Rows by view; views without any are left out.
@@ -83,13 +83,13 @@ impl RangeHead {
         put_lists(out, &self.ids);
     }
 
-    pub(super) fn take(input: &mut Bytes<'_>) -> Result<Self, Damaged> {
+    pub(super) fn take(input: &mut ByteReader<'_>) -> Result<Self, CorruptState> {
         let range = RangeId { prefix: input.small()?, bits: input.small()? };
         if range.bits > 63 || !range.contains(KeyHash(range.prefix)) {
-            return Err(Damaged("it has an invalid range"));
+            return Err(CorruptState("it has an invalid range"));
         }
         let index = ControlIndex(input.small()?);
-        let mut positions = Positions::new();
+        let mut positions = PartitionPositions::new();
         for _ in 0..input.count()? {
             let partition = PartitionId(input.small()?);
             let next = input.small()?;
@@ -101,9 +101,9 @@ impl RangeHead {
             1 => {
                 let count = input.count()?;
                 let offsets = (0..count).map(|_| Ok((PartitionId(input.small()?), input.small()?)));
-                Some(OffsetVector(offsets.collect::<Result<_, Damaged>>()?))
+                Some(OffsetVector(offsets.collect::<Result<_, CorruptState>>()?))
             }
-            _ => return Err(Damaged("it is not a base or a delta")),
+            _ => return Err(CorruptState("it is not a base or a delta")),
         };
         let mut rows = BTreeMap::new();
         for _ in 0..input.count()? {
@@ -128,7 +128,7 @@ fn put_counters(out: &mut Vec<u8>, counters: &PartitionCounters) {
     }
 }
 
-fn take_counters(input: &mut Bytes<'_>) -> Result<PartitionCounters, Damaged> {
+fn take_counters(input: &mut ByteReader<'_>) -> Result<PartitionCounters, CorruptState> {
     let mut counters = PartitionCounters {
         records: input.small()?,
         late: input.small()?,

@@ -3,7 +3,7 @@
 use crate::ids::{Offset, PartitionId, ViewId};
 use crate::key::KeyHash;
 use crate::time::Timestamp;
-use crate::varint::{Bytes, Damaged, put, put_signed};
+use crate::varint::{ByteReader, CorruptState, put, put_signed};
 
 /// The id of an event that was applied. Packed, because the alignment of a `u128` would cost eight bytes of each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -45,13 +45,13 @@ pub(super) fn put_lists(out: &mut Vec<u8>, lists: &[IdList]) {
     }
 }
 
-pub(super) fn take_lists(input: &mut Bytes<'_>) -> Result<Vec<IdList>, Damaged> {
+pub(super) fn take_lists(input: &mut ByteReader<'_>) -> Result<Vec<IdList>, CorruptState> {
     let mut lists: Vec<IdList> = Vec::new();
     for _ in 0..input.count()? {
         let partition = PartitionId(input.small()?);
         let view = ViewId(input.small()?);
         if lists.last().is_some_and(|last| (last.partition, last.view) >= (partition, view)) {
-            return Err(Damaged("lists of event ids are not sorted"));
+            return Err(CorruptState("lists of event ids are not sorted"));
         }
         let mut last: Option<Offset> = None;
         let known = (0..input.count()?).map(|_| {
@@ -61,13 +61,13 @@ pub(super) fn take_lists(input: &mut Bytes<'_>) -> Result<Vec<IdList>, Damaged> 
                 Some(last) => last.checked_add(distance).filter(|_| distance > 0),
             };
             last = offset;
-            let offset = offset.ok_or(Damaged("event ids are not sorted"))?;
+            let offset = offset.ok_or(CorruptState("event ids are not sorted"))?;
             let key = KeyHash(u64::from_le_bytes(input.array()?));
             Ok(KnownId { key, ts: Timestamp(input.word()?), offset, hash: u128::from_le_bytes(input.array()?) })
         });
-        let known = known.collect::<Result<Vec<KnownId>, Damaged>>()?;
+        let known = known.collect::<Result<Vec<KnownId>, CorruptState>>()?;
         if known.is_empty() {
-            return Err(Damaged("a list of event ids is empty"));
+            return Err(CorruptState("a list of event ids is empty"));
         }
         lists.push(IdList { partition, view, known });
     }

@@ -4,7 +4,7 @@
 
 use crate::ids::ViewId;
 use crate::key::KeyHash;
-use crate::varint::{Bytes, Damaged, put};
+use crate::varint::{ByteReader, CorruptState, put};
 
 /// A page with its view, ladder and key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,7 +34,7 @@ impl SnapshotPage {
         }
     }
 
-    pub(super) fn take(input: &mut Bytes<'_>) -> Result<Self, Damaged> {
+    pub(super) fn take(input: &mut ByteReader<'_>) -> Result<Self, CorruptState> {
         let view = ViewId(input.small()?);
         let ladder = input.small()?;
         let mut part = || {
@@ -56,9 +56,9 @@ pub fn seal_pages(pages: &[SnapshotPage]) -> Vec<u8> {
 }
 
 /// Verifies and decodes the output of [`seal_pages`].
-pub fn unseal_pages(bytes: &[u8]) -> Result<Vec<SnapshotPage>, Damaged> {
+pub fn unseal_pages(bytes: &[u8]) -> Result<Vec<SnapshotPage>, CorruptState> {
     let sealed = bytes.split_last_chunk().filter(|(pages, checksum)| crc32c::crc32c(pages).to_le_bytes() == **checksum);
-    let mut input = Bytes(sealed.ok_or(Damaged("a checksum does not match"))?.0);
+    let mut input = ByteReader(sealed.ok_or(CorruptState("a checksum does not match"))?.0);
     let mut pages = Vec::new();
     while !input.0.is_empty() {
         pages.push(SnapshotPage::take(&mut input)?);

@@ -12,7 +12,7 @@ use super::page::SnapshotPage;
 use crate::key::KeyHash;
 use crate::limits::{BLOCK_BYTES, HEAD_BYTES_MAX, PAGE_RECORD_BYTES_MAX};
 use crate::range::RangeId;
-use crate::varint::{Bytes, Damaged, put};
+use crate::varint::{ByteReader, CorruptState, put};
 
 const MAGIC: [u8; 4] = *b"FGRP";
 const VERSION: u32 = 1;
@@ -36,7 +36,7 @@ pub enum PartError {
     Checksum(Place),
     /// The checksum matches, but the content is invalid.
     #[error("{0}: {1}")]
-    Body(Place, Damaged),
+    Body(Place, CorruptState),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -234,7 +234,7 @@ impl PartIndex {
         }
         let blocks = take_blocks(index, footer.head.start).map_err(|damaged| PartError::Body(Place::Index, damaged))?;
         let raw = decompress(head, footer.head_raw).map_err(|damaged| PartError::Body(Place::Head, damaged))?;
-        let mut input = Bytes(&raw);
+        let mut input = ByteReader(&raw);
         let head = RangeHead::take(&mut input).and_then(|head| ended(&input).map(|()| head));
         Ok(Self { head: head.map_err(|damaged| PartError::Body(Place::Head, damaged))?, blocks })
     }
@@ -287,10 +287,10 @@ pub fn read_part(bytes: &[u8]) -> Result<(RangeHead, Vec<SnapshotPage>), PartErr
     Ok((index.head, pages))
 }
 
-const OUT_OF_ORDER: Damaged = Damaged("pages are not sorted");
+const OUT_OF_ORDER: CorruptState = CorruptState("pages are not sorted");
 
-fn take_blocks(index: &[u8], end: u64) -> Result<Vec<Block>, Damaged> {
-    let mut input = Bytes(index);
+fn take_blocks(index: &[u8], end: u64) -> Result<Vec<Block>, CorruptState> {
+    let mut input = ByteReader(index);
     let mut at = HEADER_BYTES;
     let mut blocks = Vec::<Block>::new();
     for _ in 0..input.count()? {
@@ -298,27 +298,27 @@ fn take_blocks(index: &[u8], end: u64) -> Result<Vec<Block>, Damaged> {
         let length: u64 = input.small()?;
         let raw: u64 = input.small()?;
         let pages: u64 = input.small()?;
-        let next = at.checked_add(length).ok_or(Damaged("a block ends after the end of the part"))?;
+        let next = at.checked_add(length).ok_or(CorruptState("a block ends after the end of the part"))?;
         let is_ordered = blocks.last().is_none_or(|last| last.first < first);
         if !is_ordered || raw > PAGE_RECORD_BYTES_MAX || pages == 0 {
-            return Err(Damaged("its blocks are not sorted, empty or too large"));
+            return Err(CorruptState("its blocks are not sorted, empty or too large"));
         }
         let crc32c = u32::from_le_bytes(input.array()?);
         blocks.push(Block { first, stored: std::mem::replace(&mut at, next)..next, raw, pages, crc32c });
     }
     ended(&input)?;
-    if at == end { Ok(blocks) } else { Err(Damaged("the size of its blocks does not match")) }
+    if at == end { Ok(blocks) } else { Err(CorruptState("the size of its blocks does not match")) }
 }
 
-fn take_pages(range: RangeId, block: &Block, stored: &[u8]) -> Result<Vec<SnapshotPage>, Damaged> {
+fn take_pages(range: RangeId, block: &Block, stored: &[u8]) -> Result<Vec<SnapshotPage>, CorruptState> {
     let raw = decompress(stored, block.raw)?;
-    let mut input = Bytes(&raw);
+    let mut input = ByteReader(&raw);
     let mut pages: Vec<SnapshotPage> = Vec::new();
     for _ in 0..block.pages {
         let page = SnapshotPage::take(&mut input)?;
         let hash = KeyHash::of(&page.key);
         if !range.contains(hash) || pages.is_empty() && hash != block.first {
-            return Err(Damaged("a page belongs to another block"));
+            return Err(CorruptState("a page belongs to another block"));
         }
         if pages.last().is_some_and(|last| last.order() >= page.order()) {
             return Err(OUT_OF_ORDER);
@@ -328,13 +328,13 @@ fn take_pages(range: RangeId, block: &Block, stored: &[u8]) -> Result<Vec<Snapsh
     ended(&input).map(|()| pages)
 }
 
-fn ended(input: &Bytes<'_>) -> Result<(), Damaged> {
-    if input.0.is_empty() { Ok(()) } else { Err(Damaged("it has trailing bytes")) }
+fn ended(input: &ByteReader<'_>) -> Result<(), CorruptState> {
+    if input.0.is_empty() { Ok(()) } else { Err(CorruptState("it has trailing bytes")) }
 }
 
 /// Decompresses to exactly `raw` bytes. Allocation follows the actual output, not the declared length.
-fn decompress(stored: &[u8], raw: u64) -> Result<Vec<u8>, Damaged> {
-    const REFUSED: Damaged = Damaged("its decompressed length is wrong");
+fn decompress(stored: &[u8], raw: u64) -> Result<Vec<u8>, CorruptState> {
+    const REFUSED: CorruptState = CorruptState("its decompressed length is wrong");
     let mut out = Vec::new();
     let decoder = Decoder::with_buffer(stored).map_err(|_| REFUSED)?;
     decoder.take(raw + 1).read_to_end(&mut out).map_err(|_| REFUSED)?;

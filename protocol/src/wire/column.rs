@@ -6,7 +6,7 @@
 use super::v1::feature_column::Values;
 use super::v1::value::Kind;
 use super::v1::{self, Bools, Decimals, FeatureColumn, Floats, Ints, Mixed, Status, Texts};
-use crate::value::{Counts, Value};
+use crate::value::{Value, ValueCounts};
 
 impl Values {
     /// Builds the most compact column for these values; `None` if all are null. A null is encoded as the type's zero
@@ -164,7 +164,7 @@ fn single(kind: &Kind) -> Option<Value> {
         Kind::List(list) => list.values.iter().map(known).collect::<Option<_>>().map(Value::List),
         Kind::Counts(v1::Counts { values, counts, other }) => {
             let values = values.iter().zip(counts).map(|(value, count)| Some((known(value)?, *count)));
-            let counts = Counts { values: values.collect::<Option<_>>()?, other: *other };
+            let counts = ValueCounts { values: values.collect::<Option<_>>()?, other: *other };
             Some(Value::Counts(counts.into()))
         }
     }

@@ -9,7 +9,7 @@ use featuregrid_protocol::plan::{Feature, LadderPlan, Plan, Shift, ViewPlan, Win
 use featuregrid_protocol::position::{OffsetVector, PartitionCounters};
 use featuregrid_protocol::request::Sent;
 use featuregrid_protocol::time::{Span, Timestamp};
-use featuregrid_protocol::value::{Edge, Reading, Status, Value};
+use featuregrid_protocol::value::{EdgePrecision, FeatureReading, Value, ValueStatus};
 
 use crate::OracleError;
 use crate::derived;
@@ -62,9 +62,9 @@ pub struct Answer {
     /// The effective evaluation time.
     pub instant: Timestamp,
     /// Whether it was rounded.
-    pub edge: Edge,
+    pub edge: EdgePrecision,
     /// One per feature of the view, in order of definition, then one per derived feature.
-    pub readings: Vec<Reading>,
+    pub readings: Vec<FeatureReading>,
 }
 
 /// F(control log cut at an index, a token).
@@ -196,29 +196,34 @@ impl<'a> Cut<'a> {
         if asked < t_max - source.slack {
             // Report the requested time, not one adjusted to the key's newest event.
             let (AsOf::At(instant) | AsOf::Now(instant)) = as_of;
-            return Ok(Answer { instant, edge: Edge::Exact, readings: nothing(Status::OutOfRange) });
+            return Ok(Answer { instant, edge: EdgePrecision::Exact, readings: nothing(ValueStatus::OutOfRange) });
         }
         let raw_for = limits::SLACK_EXACT.min(source.slack);
         let settled = |asked: Timestamp| {
             let is_blurred = !is_exact && ladders.iter().any(|rows| newest_tiled(rows, t_max - raw_for) >= Some(asked));
-            if is_blurred { (window::floor(asked, limits::INSTANT_STEP), Edge::Rounded) } else { (asked, Edge::Exact) }
+            if is_blurred {
+                (window::floor(asked, limits::EVALUATION_TIME_STEP), EdgePrecision::Rounded)
+            } else {
+                (asked, EdgePrecision::Exact)
+            }
         };
         let (instant, edge) = settled(asked);
         // A feature that excludes the current event is evaluated one tick earlier.
         let before = Some(asked - Span::TICK).filter(|before| *before >= t_max - source.slack).map(settled);
         let is_used = view.features.iter().any(|feature| feature.shift == Shift::Current);
-        let is_edge_rounded = edge == Edge::Rounded || is_used && before.is_some_and(|(_, edge)| edge == Edge::Rounded);
-        let shown_edge = if is_edge_rounded { Edge::Rounded } else { Edge::Exact };
+        let is_edge_rounded =
+            edge == EdgePrecision::Rounded || is_used && before.is_some_and(|(_, edge)| edge == EdgePrecision::Rounded);
+        let shown_edge = if is_edge_rounded { EdgePrecision::Rounded } else { EdgePrecision::Exact };
 
         let found = view.ladders.iter().zip(&ladders).flat_map(|(ladder, rows)| {
             let tail = longest_tail(ladder, rows, instant);
             rows.iter().filter(move |row| tail <= row.ts && row.ts < instant)
         });
         let Some(newest) = found.map(|row| row.ts).max() else {
-            return Ok(Answer { instant, edge: shown_edge, readings: nothing(Status::NotFound) });
+            return Ok(Answer { instant, edge: shown_edge, readings: nothing(ValueStatus::NotFound) });
         };
         // Only tiles are known at a rounded evaluation time, so the maximum age is not checked.
-        let is_outside = edge == Edge::Exact && view.max_age.is_some_and(|max_age| instant - newest > max_age);
+        let is_outside = edge == EdgePrecision::Exact && view.max_age.is_some_and(|max_age| instant - newest > max_age);
         // Cache the bounds: features share windows, and finding the start of a month or session is slow.
         let mut known: Vec<((usize, Window, Timestamp), Reach)> = Vec::new();
         let mut reach = |feature: &Feature, window: Window| {
@@ -238,7 +243,7 @@ impl<'a> Cut<'a> {
             let rows = ladders.get(feature.ladder).map_or(&[][..], Vec::as_slice);
             let baseline = feature.operator.baseline().and_then(|baseline| reach(feature, baseline.window));
             let reading = match reach(feature, feature.window) {
-                None => self::nothing(Status::OutOfRange, is_partial(view, feature)),
+                None => self::nothing(ValueStatus::OutOfRange, is_partial(view, feature)),
                 Some(own) => self.feature(view, feature, rows, own, baseline),
             };
             defaulted(reading, feature)
@@ -277,7 +282,7 @@ impl<'a> Cut<'a> {
         rows: &[&Row],
         own: Reach,
         baseline: Option<Reach>,
-    ) -> Reading {
+    ) -> FeatureReading {
         let column = view.ladders[feature.ladder].columns[feature.column];
         let measure = &view.measures[column.measure];
         let inputs = |Reach { start, end, .. }: Reach| -> Vec<crate::list::Placed> {
@@ -317,7 +322,7 @@ fn is_partial(view: &ViewPlan, feature: &Feature) -> bool {
 }
 
 /// Appends the derived features to the readings.
-fn with_derived(view: &ViewPlan, mut readings: Vec<Reading>, sent: &[Sent]) -> Vec<Reading> {
+fn with_derived(view: &ViewPlan, mut readings: Vec<FeatureReading>, sent: &[Sent]) -> Vec<FeatureReading> {
     for derived in &view.derived {
         readings.push(derived::answer(view, derived, &readings, sent));
     }
@@ -325,26 +330,30 @@ fn with_derived(view: &ViewPlan, mut readings: Vec<Reading>, sent: &[Sent]) -> V
 }
 
 /// Replaces a null value with the feature's default.
-fn defaulted(reading: Reading, feature: &Feature) -> Reading {
+fn defaulted(reading: FeatureReading, feature: &Feature) -> FeatureReading {
     match &feature.default {
-        Some(default) if reading.status == Status::NullValue => {
-            Reading { value: feature::default(feature.operator, default), status: Status::Defaulted, ..reading }
-        }
+        Some(default) if reading.status == ValueStatus::NullValue => FeatureReading {
+            value: feature::default(feature.operator, default),
+            status: ValueStatus::Defaulted,
+            ..reading
+        },
         _ => reading,
     }
 }
 
 /// Marks an old reading and keeps its value. The statuses for defaults and overflow take precedence.
-fn aged(reading: Reading, is_outside: bool) -> Reading {
+fn aged(reading: FeatureReading, is_outside: bool) -> FeatureReading {
     match reading.status {
-        Status::Present | Status::NullValue if is_outside => Reading { status: Status::OutsideMaxAge, ..reading },
+        ValueStatus::Present | ValueStatus::NullValue if is_outside => {
+            FeatureReading { status: ValueStatus::OutsideMaxAge, ..reading }
+        }
         _ => reading,
     }
 }
 
 /// A feature without a value, for a reason that all features of the view share.
-fn nothing(status: Status, partial_coverage: bool) -> Reading {
-    Reading { value: Value::Null, status, inexact_input: false, partial_coverage, rounded: false }
+fn nothing(status: ValueStatus, partial_coverage: bool) -> FeatureReading {
+    FeatureReading { value: Value::Null, status, inexact_input: false, partial_coverage, rounded: false }
 }
 
 /// The start of a ladder's longest window at `t`. A key is found if it has a row in that window.

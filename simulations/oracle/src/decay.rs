@@ -16,7 +16,7 @@ use num_bigint::{BigInt, BigUint};
 use crate::statistics::nearest;
 
 /// Halvings of the oldest row that is counted.
-const HALVINGS: i64 = limits::HALF_LIVES_KEPT - 1;
+const HALVINGS: i64 = limits::DECAY_PERIODS_MAX - 1;
 
 /// Event time and number of a row; the number is 1 for counts.
 pub(crate) type Weighted = (Timestamp, i64);

@@ -6,20 +6,20 @@ use featuregrid_protocol::expression::Type;
 use featuregrid_protocol::plan::{Derived, Operator, ViewPlan};
 use featuregrid_protocol::request::Sent;
 use featuregrid_protocol::time::Timestamp;
-use featuregrid_protocol::value::{self, Reading, Status};
+use featuregrid_protocol::value::{self, FeatureReading, ValueStatus};
 
 use crate::expression::{Value, evaluate};
 use crate::feature;
 
 /// Evaluates a derived feature; `readings` are the preceding results.
-pub(crate) fn answer(view: &ViewPlan, derived: &Derived, readings: &[Reading], sent: &[Sent]) -> Reading {
+pub(crate) fn answer(view: &ViewPlan, derived: &Derived, readings: &[FeatureReading], sent: &[Sent]) -> FeatureReading {
     // Inputs are numbered with the view's results first, then the request values.
     let results = view.features.len() + view.derived.len();
     let named = derived.formula.inputs();
-    let inputs: Vec<&Reading> =
+    let inputs: Vec<&FeatureReading> =
         named.iter().filter(|(input, _)| *input < results).filter_map(|(result, _)| readings.get(*result)).collect();
     let has = |status| inputs.iter().any(|input| input.status == status);
-    let shared = [Status::NotFound, Status::OutOfRange].into_iter().find(|status| has(*status));
+    let shared = [ValueStatus::NotFound, ValueStatus::OutOfRange].into_iter().find(|status| has(*status));
     let input = |input: usize, _| match input.checked_sub(results) {
         None => result(readings.get(input)),
         Some(at) => of_request(sent.get(at)),
@@ -30,16 +30,16 @@ pub(crate) fn answer(view: &ViewPlan, derived: &Derived, readings: &[Reading], s
     };
     let (value, status) = match (shared, value, &derived.default) {
         (Some(shared), value, _) => (value, shared),
-        (None, value::Value::Null, _) if has(Status::Overflow) => (value::Value::Null, Status::Overflow),
-        (None, value::Value::Null, None) => (value::Value::Null, Status::NullValue),
+        (None, value::Value::Null, _) if has(ValueStatus::Overflow) => (value::Value::Null, ValueStatus::Overflow),
+        (None, value::Value::Null, None) => (value::Value::Null, ValueStatus::NullValue),
         (None, value::Value::Null, Some(default)) => {
             let operator = if derived.formula.of == Type::Float { Operator::Mean } else { Operator::Sum };
-            (feature::default(operator, default), Status::Defaulted)
+            (feature::default(operator, default), ValueStatus::Defaulted)
         }
-        (None, value, _) if has(Status::Defaulted) => (value, Status::Defaulted),
-        (None, value, _) => (value, Status::Present),
+        (None, value, _) if has(ValueStatus::Defaulted) => (value, ValueStatus::Defaulted),
+        (None, value, _) => (value, ValueStatus::Present),
     };
-    Reading {
+    FeatureReading {
         value,
         status,
         inexact_input: inputs.iter().any(|input| input.inexact_input),
@@ -56,7 +56,7 @@ pub(crate) fn is_of_the_entity(view: &ViewPlan, result: usize) -> bool {
     inputs.into_iter().any(|(input, _)| input < results && is_of_the_entity(view, input))
 }
 
-fn result(reading: Option<&Reading>) -> Value {
+fn result(reading: Option<&FeatureReading>) -> Value {
     match reading.map(|reading| &reading.value) {
         None | Some(value::Value::Null) => Value::Null,
         Some(value::Value::Bool(truth)) => Value::Bool(*truth),

@@ -20,7 +20,7 @@ use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::request::Sent;
 use featuregrid_protocol::time::{Span, Timestamp};
-use featuregrid_protocol::value::{Reading, Status, Value};
+use featuregrid_protocol::value::{FeatureReading, Value, ValueStatus};
 
 use crate::{Answer, AsOf, Oracle, Record};
 
@@ -73,7 +73,7 @@ impl Log {
     }
 
     /// Reads with request values.
-    fn read_with(&mut self, index: u64, v: &[Offset], user: &str, as_of: AsOf, sent: &[Sent]) -> Vec<Reading> {
+    fn read_with(&mut self, index: u64, v: &[Offset], user: &str, as_of: AsOf, sent: &[Sent]) -> Vec<FeatureReading> {
         let mut bytes = Vec::new();
         key::encode([user], &mut bytes);
         let cut = self.0.cut(ControlIndex(index), &vector(v)).unwrap();
@@ -81,7 +81,7 @@ impl Log {
     }
 
     /// Reads the first feature at noon plus `micros`, at the end of the log.
-    fn first(&mut self, user: &str, micros: i64) -> Reading {
+    fn first(&mut self, user: &str, micros: i64) -> FeatureReading {
         self.read(0, &[1000, 1000, 1000, 1000], user, AsOf::At(noon(micros))).readings.remove(0)
     }
 }
@@ -91,18 +91,18 @@ fn vector(v: &[Offset]) -> OffsetVector {
     OffsetVector((0..).map(PartitionId).zip(v.iter().copied()).collect())
 }
 
-fn present(value: Value) -> Reading {
-    Reading { value, ..none(Status::Present) }
+fn present(value: Value) -> FeatureReading {
+    FeatureReading { value, ..none(ValueStatus::Present) }
 }
 
-fn count(count: i128) -> Reading {
+fn count(count: i128) -> FeatureReading {
     present(Value::Int(count))
 }
 
-fn decimal(unscaled: i128) -> Reading {
+fn decimal(unscaled: i128) -> FeatureReading {
     present(Value::Decimal { unscaled, scale: 2 })
 }
 
-fn none(status: Status) -> Reading {
-    Reading { value: Value::Null, status, inexact_input: false, partial_coverage: false, rounded: false }
+fn none(status: ValueStatus) -> FeatureReading {
+    FeatureReading { value: Value::Null, status, inexact_input: false, partial_coverage: false, rounded: false }
 }

@@ -36,7 +36,7 @@
 use featuregrid_protocol::number::Domain;
 use featuregrid_protocol::plan::{Constant, Items, Operator, Spread, Window};
 use featuregrid_protocol::time::Timestamp;
-use featuregrid_protocol::value::{Counts, Reading, Status, Value};
+use featuregrid_protocol::value::{FeatureReading, Value, ValueCounts, ValueStatus};
 use num_bigint::{BigInt, BigUint};
 
 use crate::category::Categories;
@@ -81,14 +81,14 @@ pub(crate) struct Question {
 }
 
 /// Evaluates the feature over the inputs in its window.
-pub(crate) fn answer(question: &Question, mut inputs: Vec<Placed>) -> Reading {
+pub(crate) fn answer(question: &Question, mut inputs: Vec<Placed>) -> FeatureReading {
     let is_bad = |(.., input): &Placed| *input == Input::Bad;
     let inexact_input = inputs.iter().chain(&question.baseline.1).any(is_bad);
     count(&mut inputs, question.window);
     let (value, status) = answered(question, &inputs);
     let partial_coverage = question.partial_coverage;
     let rounded = question.rounded;
-    Reading { value, status, inexact_input, partial_coverage, rounded }
+    FeatureReading { value, status, inexact_input, partial_coverage, rounded }
 }
 
 /// Drops bad rows, sorts the rest in the total order, and applies the limit of a last-n window.
@@ -102,7 +102,7 @@ fn count(inputs: &mut Vec<Placed>, window: Window) {
 }
 
 /// `rows` must be in the total order and contain no bad rows.
-fn answered(question: &Question, rows: &[Placed]) -> (Value, Status) {
+fn answered(question: &Question, rows: &[Placed]) -> (Value, ValueStatus) {
     let item = |(.., input): &'_ Placed| match input {
         Input::Value(item) | Input::Ranked(_, item) => Some(item.clone()),
         Input::Counted | Input::Bad => None,
@@ -119,14 +119,14 @@ fn answered(question: &Question, rows: &[Placed]) -> (Value, Status) {
     }
 }
 
-fn known(value: Option<Value>) -> (Value, Status) {
+fn known(value: Option<Value>) -> (Value, ValueStatus) {
     match value {
-        Some(value) => (value, Status::Present),
-        None => (Value::Null, Status::NullValue),
+        Some(value) => (value, ValueStatus::Present),
+        None => (Value::Null, ValueStatus::NullValue),
     }
 }
 
-fn of_categories(question: &Question, categories: &Categories) -> (Value, Status) {
+fn of_categories(question: &Question, categories: &Categories) -> (Value, ValueStatus) {
     let sorted = categories.sorted();
     let shown = |item: &Item| item.value(question.items);
     let share = |count: u64| Value::Float(categories.share(count));
@@ -139,15 +139,15 @@ fn of_categories(question: &Question, categories: &Categories) -> (Value, Status
         }
         Operator::Histogram => {
             let values = sorted.iter().map(|(item, count)| (shown(item), *count)).collect();
-            Some(Value::Counts(Box::new(Counts { values, other: categories.other })))
+            Some(Value::Counts(Box::new(ValueCounts { values, other: categories.other })))
         }
         Operator::Entropy => categories.entropy().map(Value::Float),
         other => unreachable!("{other:?} counts no categories"),
     };
     match (categories.other, question.operator) {
         (0, _) => known(value),
-        (_, Operator::Histogram) => (value.unwrap_or(Value::Null), Status::Overflow),
-        _ => (Value::Null, Status::Overflow),
+        (_, Operator::Histogram) => (value.unwrap_or(Value::Null), ValueStatus::Overflow),
+        _ => (Value::Null, ValueStatus::Overflow),
     }
 }
 

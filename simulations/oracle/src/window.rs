@@ -16,7 +16,7 @@ pub(crate) fn edges(window: Window, t: Timestamp, times: impl Iterator<Item = Ti
         Window::Exact { .. } => unreachable!("{window:?} depends on rows"),
         // The current half-life and the preceding ones.
         Window::Decay(Decay { half_life }) => {
-            let before = Span(half_life.0 * (limits::HALF_LIVES_KEPT - 1));
+            let before = Span(half_life.0 * (limits::DECAY_PERIODS_MAX - 1));
             (floor(t, half_life) - before, t)
         }
         Window::Tumbling { span } => (floor(t, span), t),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use featuregrid_protocol::control::Decision;
+use featuregrid_protocol::control::ControlDecision;
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::position::OffsetVector;
 
@@ -11,7 +11,7 @@ use crate::environment::heap::Micros;
 
 #[derive(Debug, Default)]
 pub(super) struct DecisionsAgree {
-    decided: BTreeMap<ControlIndex, Decision>,
+    decided: BTreeMap<ControlIndex, ControlDecision>,
     at: OffsetVector,
 }
 
@@ -28,7 +28,7 @@ impl Invariant for DecisionsAgree {
                 {
                     return Err(format!("{index}: {before:?} became {decision:?}"));
                 }
-                if let Decision::Active(at) = decision {
+                if let ControlDecision::Active(at) = decision {
                     if !at.covers(&self.at) {
                         return Err(format!("{index}: A fell from {:?} to {at:?}", self.at));
                     }

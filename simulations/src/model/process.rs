@@ -10,7 +10,7 @@ use featuregrid_actors::ports::{Key, Monotonic, StoreReply, StoreRequest};
 use featuregrid_protocol::control::ControlChange;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, NodeId, PartitionId};
 use featuregrid_protocol::limits::GARBAGE_AGE;
-use featuregrid_protocol::position::{OffsetVector, PartitionPosition, Positions};
+use featuregrid_protocol::position::{OffsetVector, PartitionPosition, PartitionPositions};
 use featuregrid_protocol::range::RangeSet;
 use featuregrid_protocol::time::Span;
 
@@ -224,7 +224,7 @@ fn at(next: u64) -> OffsetVector {
     OffsetVector([(PartitionId(0), next)].into())
 }
 
-fn positions(next: u64) -> Positions {
+fn positions(next: u64) -> PartitionPositions {
     [(PartitionId(0), PartitionPosition::start(next))].into()
 }
 

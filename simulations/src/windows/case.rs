@@ -6,12 +6,12 @@ use std::fmt::Debug;
 use featuregrid_oracle::{Answer, AsOf, Cut, Oracle, OracleError};
 use featuregrid_protocol::ids::{ControlIndex, PartitionId};
 use featuregrid_protocol::key;
-use featuregrid_protocol::limits::INSTANT_STEP;
+use featuregrid_protocol::limits::EVALUATION_TIME_STEP;
 use featuregrid_protocol::plan::{Plan, ViewPlan, Window};
 use featuregrid_protocol::position::{OffsetVector, PartitionCounters};
 use featuregrid_protocol::request::{Sent, SentColumns};
 use featuregrid_protocol::time::{Span, Timestamp};
-use featuregrid_protocol::value::Reading;
+use featuregrid_protocol::value::FeatureReading;
 
 use super::log::{Extent, Step, partitions, steps};
 use super::payloads::beside_an_edge;
@@ -236,7 +236,7 @@ fn instant(cut: &Cut<'_>, view: &ViewPlan, seen: &[Timestamp], random: &mut Rand
         }
         1 => ("within the slack", Some(oldest + Span(random.between(-1_000_000, source.slack.0)))),
         2 => ("beside an event", told(event + tick)),
-        3 => ("on a step", told((t + near).floor(INSTANT_STEP) + tick)),
+        3 => ("on a step", told((t + near).floor(EVALUATION_TIME_STEP) + tick)),
         4 => ("where windows end", told(beside_an_edge(t + near, random))),
         5 | 6 => {
             let window = random.pick(&view.features).map(|feature| feature.window);
@@ -278,7 +278,7 @@ fn lines(view: &ViewPlan, key: &[u8], as_of: AsOf, sent: &[Sent], want: &Answer,
     lines
 }
 
-fn told(reading: &Reading) -> String {
+fn told(reading: &FeatureReading) -> String {
     let flag = |is_set: bool, name: &'static str| if is_set { name } else { "" };
     let inexact = flag(reading.inexact_input, "/inexact");
     let partial = flag(reading.partial_coverage, "/partial");

@@ -20,7 +20,7 @@ use featuregrid_actors::shard::{RangeSnapshot, Shard};
 use featuregrid_actors::window::AsOf;
 use featuregrid_protocol::ids::{ControlIndex, PartitionId};
 use featuregrid_protocol::plan::Plan;
-use featuregrid_protocol::position::{PartitionPosition, Positions};
+use featuregrid_protocol::position::{PartitionPosition, PartitionPositions};
 use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::snapshot::SnapshotPage;
 use featuregrid_protocol::time::{Span, Timestamp};
@@ -241,7 +241,7 @@ impl Node {
         let plan = definition::compile(definitions.unwrap_or_default(), "golden", None, ControlIndex(0));
         let plan = Arc::new(plan.map_err(|mistakes| broken(2, "definitions", &mistakes))?);
         let start = (0..PARTITIONS).map(|number| (PartitionId(number), PartitionPosition::start(0)));
-        let positions: Positions = start.collect();
+        let positions: PartitionPositions = start.collect();
         let interpreter = |(partition, position): (&PartitionId, &PartitionPosition)| {
             (*partition, Interpreter::new(Arc::clone(&plan), *partition, position.clone()))
         };

@@ -193,7 +193,7 @@ impl Product {
         pages.filter(|page| page.view == id).map(|page| page.key).collect()
     }
 
-    fn positions(&self) -> &position::Positions {
+    fn positions(&self) -> &position::PartitionPositions {
         let positions = self.ranges.iter().next().and_then(|range| self.shard.shard().positions(range));
         let Some(positions) = positions else { unreachable!("every range is here") };
         positions

@@ -7,7 +7,7 @@ use featuregrid_protocol::limits::{BUCKETS_MAX, DISTINCT_EXACT_MAX};
 use featuregrid_protocol::plan::{Items, Measure, Operator, Plan, Shift, ViewPlan, Window};
 use featuregrid_protocol::position::PartitionCounters;
 use featuregrid_protocol::time::Span;
-use featuregrid_protocol::value::{Edge, Status, Value};
+use featuregrid_protocol::value::{EdgePrecision, Value, ValueStatus};
 use serde::Serialize;
 
 use super::log::Extent;
@@ -63,8 +63,8 @@ pub(super) struct Counted {
 }
 
 /// Whether the key was found and the evaluation time was in range.
-fn is_there(status: Status) -> bool {
-    !matches!(status, Status::NotFound | Status::OutOfRange)
+fn is_there(status: ValueStatus) -> bool {
+    !matches!(status, ValueStatus::NotFound | ValueStatus::OutOfRange)
 }
 
 /// The name of a measure's input type.
@@ -116,7 +116,7 @@ fn size(records: u64) -> &'static str {
 impl Counted {
     pub(super) fn add(&mut self, chosen: &'static str, view: &ViewPlan, answer: &Answer) {
         *self.by_instant.entry(chosen).or_default() += 1;
-        if answer.edge == Edge::Rounded {
+        if answer.edge == EdgePrecision::Rounded {
             *self.by_instant.entry("(rounded)").or_default() += 1;
         }
         for reading in &answer.readings {

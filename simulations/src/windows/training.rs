@@ -11,7 +11,7 @@ use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::request::SentRow;
 use featuregrid_protocol::time::{Span, Timestamp};
-use featuregrid_protocol::value::{Edge, Status};
+use featuregrid_protocol::value::{EdgePrecision, ValueStatus};
 
 use super::case::Case;
 use super::log::{Extent, Step, partitions, steps};
@@ -130,8 +130,8 @@ pub fn check(case: Case, tally: &mut Tally) -> Result<(), String> {
         agree(&by_token, &served.answer, || context("by token", served))?;
         agree(&by_clock, &served.answer, || context("by clock", served))?;
         tally.known += 1;
-        tally.rounded += u64::from(served.answer.edge == Edge::Rounded);
-        tally.out_of_range += u64::from(served.answer.readings.iter().all(|got| got.status == Status::OutOfRange));
+        tally.rounded += u64::from(served.answer.edge == EdgePrecision::Rounded);
+        tally.out_of_range += u64::from(served.answer.readings.iter().all(|got| got.status == ValueStatus::OutOfRange));
     }
     let mut oracle = Oracle::new();
     oracle.activate(ControlIndex(0), OffsetVector::default(), plan.clone());

@@ -21,7 +21,7 @@ use featuregrid_actors::ownership::engine::Steward;
 use featuregrid_actors::ownership::garbage::Pace;
 use featuregrid_actors::ports::{Monotonic, StoreReply, StoreRequest};
 use featuregrid_actors::shard::Shard;
-use featuregrid_protocol::control::{ControlChange, Decision};
+use featuregrid_protocol::control::{ControlChange, ControlDecision};
 use featuregrid_protocol::ids::{ControlIndex, Epoch, Incarnation, NodeId, Nonce, PartitionId};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::range::RangeId;
@@ -78,7 +78,7 @@ pub enum Act {
     /// An output happened.
     Output(RangeId, Epoch),
     /// A decision was applied.
-    Obeyed(ControlIndex, Decision),
+    Obeyed(ControlIndex, ControlDecision),
     /// A hold ended that began at this time.
     Held(ControlIndex, Micros),
     /// A range was restored from this version of its manifest.
@@ -231,7 +231,7 @@ impl Node {
         let Some(text) = self.wanted.front() else { return };
         if let Ok(effects) = self.steward.propose(
             around.mono,
-            ControlChange::Definitions { definitions: text.clone(), begins: OffsetVector::default() },
+            ControlChange::Definitions { definitions: text.clone(), start_offsets: OffsetVector::default() },
             false,
         ) {
             self.wanted.pop_front();

@@ -15,9 +15,9 @@ use featuregrid_oracle::AsOf;
 use featuregrid_protocol::ids::{ControlIndex, Epoch, Nonce, PartitionId, TopicId};
 use featuregrid_protocol::key::{self, KeyHash};
 use featuregrid_protocol::limits::CHILD_RESTARTS_MAX;
-use featuregrid_protocol::manifest::{Manifest, Part};
+use featuregrid_protocol::manifest::{Manifest, SnapshotPart};
 use featuregrid_protocol::plan::Plan;
-use featuregrid_protocol::position::{OffsetVector, PartitionPosition, Positions, offsets};
+use featuregrid_protocol::position::{OffsetVector, PartitionPosition, PartitionPositions, offsets};
 use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_simulations::plan::Workload;
@@ -247,7 +247,8 @@ impl World {
     async fn install(&mut self, range: RangeId, life: ShardHandle) {
         let Some(feed) = self.feeds.get_mut(&range) else { return };
         let start = || (0..PARTITIONS).map(|it| (PartitionId(it), PartitionPosition::start(0))).collect();
-        let positions: Positions = feed.stored.as_ref().map_or_else(start, |(manifest, _)| manifest.positions.clone());
+        let positions: PartitionPositions =
+            feed.stored.as_ref().map_or_else(start, |(manifest, _)| manifest.positions.clone());
         let (manifest, parts) = feed.stored.clone().unzip();
         let is_restored = manifest.is_some();
         let installed = Installed {
@@ -275,7 +276,7 @@ impl World {
             let Some((life, _)) = &feed.fed else { return };
             let life = life.clone();
             let is_delta = self.random.chance(700);
-            let since = feed.stored.as_ref().filter(|_| is_delta).map(|(manifest, _)| manifest.parts_v());
+            let since = feed.stored.as_ref().filter(|_| is_delta).map(|(manifest, _)| manifest.parts_offsets());
             #[expect(clippy::disallowed_methods, reason = "this is the host: a copy takes as long as there are pages")]
             let walk = tokio::spawn(async move { life.walk(range, since).await });
             feed.walk = Some(walk);
@@ -286,12 +287,12 @@ impl World {
         let head = &snapshot.head;
         let bytes = snapshot.encode().expect("it is encoded");
         // A restarted shard may be behind the stored snapshot; its snapshot is then discarded (PROTOCOLS C3).
-        let stored_v = feed.stored.as_ref().map(|(manifest, _)| manifest.parts_v()).unwrap_or_default();
+        let stored_v = feed.stored.as_ref().map(|(manifest, _)| manifest.parts_offsets()).unwrap_or_default();
         if !offsets(&head.positions).covers(&stored_v) {
             self.mark("copies_behind");
             return;
         }
-        let part = Part { name: String::new(), bytes: bytes.len() as u64, v: offsets(&head.positions) };
+        let part = SnapshotPart { name: String::new(), bytes: bytes.len() as u64, v: offsets(&head.positions) };
         let (mut parts, mut stored) = match (&head.since, feed.stored.take()) {
             (Some(_), Some((manifest, stored))) => (manifest.parts, stored),
             _ => (Vec::new(), Vec::new()),

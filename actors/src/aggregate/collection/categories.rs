@@ -6,7 +6,7 @@
 use featuregrid_protocol::limits::CATEGORIES_MAX;
 use featuregrid_protocol::mutations;
 use featuregrid_protocol::mutations::Plant;
-use featuregrid_protocol::varint::{Bytes, Damaged, put};
+use featuregrid_protocol::varint::{ByteReader, CorruptState, put};
 
 use super::{Item, mix, put_value, take_value};
 
@@ -63,7 +63,7 @@ impl Categories {
         for Category { hash, word, text, n } in &other.counted {
             self.count(*hash, *word, text.as_deref(), *n);
         }
-        if !mutations::on(Plant::OtherForgotten) {
+        if !mutations::enabled(Plant::OtherForgotten) {
             self.other += other.other;
         }
     }
@@ -99,7 +99,7 @@ impl Categories {
         }
     }
 
-    pub(super) fn take(input: &mut Bytes<'_>) -> Result<Self, Damaged> {
+    pub(super) fn take(input: &mut ByteReader<'_>) -> Result<Self, CorruptState> {
         let other = input.small()?;
         let mut counted: Vec<Category> = Vec::new();
         for _ in 0..input.count()? {
@@ -107,12 +107,12 @@ impl Categories {
             let (word, text) = take_value(input)?;
             let hash = hash_of(word, text.as_deref());
             if n == 0 || counted.last().is_some_and(|last| last.hash >= hash) {
-                return Err(Damaged("categories are not sorted"));
+                return Err(CorruptState("categories are not sorted"));
             }
             counted.push(Category { hash, word, text, n });
         }
         if counted.len() > CATEGORIES_MAX || (other > 0 && counted.len() < CATEGORIES_MAX) {
-            return Err(Damaged("the number of categories is out of range"));
+            return Err(CorruptState("the number of categories is out of range"));
         }
         Ok(Self { counted, other })
     }

@@ -6,7 +6,7 @@
 use featuregrid_protocol::limits::DISTINCT_EXACT_MAX;
 
 use super::mix;
-use featuregrid_protocol::varint::{Bytes, Damaged, put};
+use featuregrid_protocol::varint::{ByteReader, CorruptState, put};
 
 /// Bits of a hash that choose a register.
 const INDEX_BITS: u32 = 10;
@@ -99,17 +99,17 @@ impl Distinct {
         }
     }
 
-    pub(super) fn take(input: &mut Bytes<'_>) -> Result<Self, Damaged> {
+    pub(super) fn take(input: &mut ByteReader<'_>) -> Result<Self, CorruptState> {
         match input.take(1)? {
             [0] => {
                 let count = input.count()?;
                 if count > DISTINCT_EXACT_MAX {
-                    return Err(Damaged("there are too many distinct values"));
+                    return Err(CorruptState("there are too many distinct values"));
                 }
                 let hashes =
                     (0..count).map(|_| input.array().map(u64::from_le_bytes)).collect::<Result<Vec<_>, _>>()?;
                 if !hashes.is_sorted_by(|left, right| left < right) {
-                    return Err(Damaged("hashes are not sorted"));
+                    return Err(CorruptState("hashes are not sorted"));
                 }
                 Ok(Self::Exact(hashes))
             }
@@ -117,9 +117,9 @@ impl Distinct {
                 let registers = Box::new(input.array()?);
                 let most = RANK_BITS as u8 + 1;
                 let is_rank = registers.iter().all(|rank| *rank <= most);
-                if is_rank { Ok(Self::Registers(registers)) } else { Err(Damaged("a register is out of range")) }
+                if is_rank { Ok(Self::Registers(registers)) } else { Err(CorruptState("a register is out of range")) }
             }
-            _ => Err(Damaged("a flag is not 0 or 1")),
+            _ => Err(CorruptState("a flag is not 0 or 1")),
         }
     }
 }

@@ -7,7 +7,7 @@
 
 use featuregrid_protocol::limits::BUCKETS_MAX;
 
-use featuregrid_protocol::varint::{Bytes, Damaged, put, put_signed};
+use featuregrid_protocol::varint::{ByteReader, CorruptState, put, put_signed};
 
 /// The precision at which every number has its own bucket.
 const EXACT: u8 = 63;
@@ -136,19 +136,19 @@ impl Quantiles {
         }
     }
 
-    pub(super) fn take(input: &mut Bytes<'_>) -> Result<Self, Damaged> {
+    pub(super) fn take(input: &mut ByteReader<'_>) -> Result<Self, CorruptState> {
         let [precision] = input.array()?;
         let mut buckets = Vec::new();
         for _ in 0..input.count()? {
             buckets.push((input.word()?, input.small()?));
         }
         if precision > EXACT || buckets.len() > BUCKETS_MAX {
-            return Err(Damaged("a distribution has too many buckets"));
+            return Err(CorruptState("a distribution has too many buckets"));
         }
         if !buckets.is_sorted_by(|left, right| left.0 < right.0)
             || buckets.iter().any(|(low, n)| *n == 0 || bucket(*low, precision) != *low)
         {
-            return Err(Damaged("buckets are not sorted"));
+            return Err(CorruptState("buckets are not sorted"));
         }
         Ok(Self { precision, buckets })
     }

@@ -6,7 +6,7 @@ use featuregrid_protocol::mutations;
 use featuregrid_protocol::mutations::Plant;
 use featuregrid_protocol::row::Position;
 use featuregrid_protocol::time::Timestamp;
-use featuregrid_protocol::varint::{Bytes, Damaged, put, put_signed};
+use featuregrid_protocol::varint::{ByteReader, CorruptState, put, put_signed};
 
 use super::{Collects, Item, put_text, put_value, take_text, take_value};
 
@@ -81,7 +81,7 @@ impl Rows {
 
     pub(super) fn add(&mut self, item: &Item<'_>) {
         let order = self.order((item.word, item.ts, item.position));
-        let is_before = |row: &Row| match mutations::on(Plant::ListsByArrival) {
+        let is_before = |row: &Row| match mutations::enabled(Plant::ListsByArrival) {
             true => row.ts <= item.ts,
             false => self.order_of(row) < order,
         };
@@ -155,11 +155,11 @@ impl Rows {
         }
     }
 
-    pub(super) fn take(collects: Collects, input: &mut Bytes<'_>) -> Result<Self, Damaged> {
+    pub(super) fn take(collects: Collects, input: &mut ByteReader<'_>) -> Result<Self, CorruptState> {
         let mut rows = Self::new(collects);
         let count = input.count()?;
         if count > rows.most() {
-            return Err(Damaged("a list has too many rows"));
+            return Err(CorruptState("a list has too many rows"));
         }
         for _ in 0..count {
             let ts = Timestamp(input.word()?);
@@ -167,11 +167,11 @@ impl Rows {
             let (word, text) = if rows.is_ranked() { take_ranked(input)? } else { take_value(input)? };
             let row = Row { ts, position, word, text };
             if rows.rows.last().is_some_and(|last| rows.order_of(last) >= rows.order_of(&row)) {
-                return Err(Damaged("rows of a list are not sorted"));
+                return Err(CorruptState("rows of a list are not sorted"));
             }
             let is_known = |other: &Row| other.is_same(row.word, row.text.as_deref());
             if matches!(collects, Collects::LastDistinct(_)) && rows.rows.iter().any(is_known) {
-                return Err(Damaged("a value occurs twice"));
+                return Err(CorruptState("a value occurs twice"));
             }
             rows.rows.push(row);
         }
@@ -189,11 +189,11 @@ fn put_ranked(word: i64, text: Option<&str>, out: &mut Vec<u8>) {
 }
 
 /// Inverse of [`put_ranked`].
-fn take_ranked(input: &mut Bytes<'_>) -> Result<(i64, Option<Box<str>>), Damaged> {
+fn take_ranked(input: &mut ByteReader<'_>) -> Result<(i64, Option<Box<str>>), CorruptState> {
     let word = input.word()?;
     match input.take(1)? {
         [0] => Ok((word, None)),
         [1] => Ok((word, Some(take_text(input)?.into()))),
-        _ => Err(Damaged("a flag is not 0 or 1")),
+        _ => Err(CorruptState("a flag is not 0 or 1")),
     }
 }

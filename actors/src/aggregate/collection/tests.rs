@@ -80,7 +80,7 @@ proptest! {
             prop_assert!(whole.is_of(list.len() as u64));
             let mut bytes = Vec::new();
             whole.put(&mut bytes);
-            let mut input = Bytes(&bytes);
+            let mut input = ByteReader(&bytes);
             prop_assert_eq!(Collection::take(collects, &mut input), Ok(whole));
             prop_assert!(input.0.is_empty());
         }
@@ -131,7 +131,7 @@ proptest! {
     #[test]
     fn arbitrary_bytes_are_rejected_or_round_trip(bytes in prop::collection::vec(any::<u8>(), 0..64)) {
         for collects in KINDS {
-            let mut input = Bytes(&bytes);
+            let mut input = ByteReader(&bytes);
             if let Ok(collection) = Collection::take(collects, &mut input) {
                 let mut out = Vec::new();
                 collection.put(&mut out);

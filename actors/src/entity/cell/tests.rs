@@ -72,7 +72,7 @@ proptest! {
         let cell = cell(keeps, &numbers, &times);
         let mut out = Vec::new();
         put_cell(kept, &cell, &mut out);
-        let mut input = Bytes(&out);
+        let mut input = ByteReader(&out);
         prop_assert_eq!(take_cell(kept, &mut input), Ok(cell));
         prop_assert!(input.0.is_empty());
         let magnitude = u128::from(magnitude(keeps, &cell));
@@ -82,7 +82,7 @@ proptest! {
     #[test]
     fn accepted_bytes_are_canonical(keeps in keeps(), bytes in prop::collection::vec(any::<u8>(), 0..40)) {
         let kept = Kept { has_value: true, keeps };
-        let mut input = Bytes(&bytes);
+        let mut input = ByteReader(&bytes);
         if let Ok(cell) = take_cell(kept, &mut input) {
             let mut out = Vec::new();
             put_cell(kept, &cell, &mut out);
@@ -98,6 +98,6 @@ fn impossible_sum_of_squares_is_rejected() {
         let mut out = Vec::new();
         let squares = Squares { high: 0, low: squares };
         put_cell(kept, &Accumulator { n: 3, sum: 6, squares, ..Accumulator::default() }, &mut out);
-        assert_eq!(take_cell(kept, &mut Bytes(&out)).is_ok(), reads, "{squares:?}");
+        assert_eq!(take_cell(kept, &mut ByteReader(&out)).is_ok(), reads, "{squares:?}");
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use featuregrid_protocol::frame::Frame;
 use featuregrid_protocol::ids::{Generation, LeaderEpoch};
-use featuregrid_protocol::limits::{ASK_AGAIN_AFTER, NACK_EVERY};
+use featuregrid_protocol::limits::{NACK_EVERY, REQUEST_RETRY_AFTER};
 use featuregrid_protocol::mutations;
 use featuregrid_protocol::mutations::Plant;
 use featuregrid_protocol::time::Timestamp;
@@ -76,7 +76,7 @@ impl Receiver {
         let Some(group) = self.groups.get_mut(&generation) else {
             return Verdict::Dropped(Dropped::StaleGeneration);
         };
-        if frame.max_before != group.position.max && !mutations::on(Plant::MaxOffsetDedup) {
+        if frame.max_before != group.position.max && !mutations::enabled(Plant::MaxOffsetDedup) {
             return self.mismatch(now, generation, frame, out);
         }
         group.pass(frame);
@@ -93,7 +93,7 @@ impl Receiver {
         if self.groups.contains_key(&generation) {
             return Some(generation);
         }
-        if mutations::on(Plant::A3OldGeneration) { self.shared } else { None }
+        if mutations::enabled(Plant::A3OldGeneration) { self.shared } else { None }
     }
 
     fn check_leader(
@@ -110,7 +110,7 @@ impl Receiver {
         }
         if leader > since {
             self.skip(generation);
-            if self.leader_asked.due(now, ASK_AGAIN_AFTER) {
+            if self.leader_asked.due(now, REQUEST_RETRY_AFTER) {
                 out.push(Effect::CheckTruncation { leader, since });
             }
             return Err(Dropped::LeaderUnchecked);
@@ -120,7 +120,7 @@ impl Receiver {
 
     fn locate(&mut self, generation: Generation, frame: &Frame) -> Place {
         let next = self.groups.get(&generation).map_or(0, |group| group.position.next);
-        if mutations::on(Plant::MaxOffsetDedup) && frame.from < frame.to {
+        if mutations::enabled(Plant::MaxOffsetDedup) && frame.from < frame.to {
             let seen = self.to_largest;
             self.to_largest = seen.max(frame.to);
             return if frame.to <= seen { Place::Behind } else { Place::Next };
@@ -162,12 +162,12 @@ impl Receiver {
         indexes: &impl InForce,
         out: &mut Vec<Effect>,
     ) -> Result<(), Dropped> {
-        if mutations::on(Plant::B3ZombieIndex) {
+        if mutations::enabled(Plant::B3ZombieIndex) {
             return Ok(());
         }
         if frame.index > indexes.newest() {
             self.skip(generation);
-            if self.control_asked.due(now, ASK_AGAIN_AFTER) {
+            if self.control_asked.due(now, REQUEST_RETRY_AFTER) {
                 out.push(Effect::FetchControl { index: frame.index });
             }
             return Err(Dropped::NewerIndex);

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use featuregrid_protocol::ids::Generation;
-use featuregrid_protocol::limits::{FRAME_RECORDS_MAX, JOIN_HOLD_MAX, JOIN_HOLD_REST};
+use featuregrid_protocol::limits::{FRAME_RECORDS_MAX, JOIN_HOLD_BACKOFF, JOIN_HOLD_MAX};
 use featuregrid_protocol::range::RangeSet;
 use featuregrid_protocol::time::Timestamp;
 
@@ -63,7 +63,7 @@ impl Receiver {
             (Joining::Resting(until), _) if now < until => Joining::Resting(until),
             (_, false) => Joining::Apart,
             (Joining::Waiting(since), true) if now - since < JOIN_HOLD_MAX => Joining::Waiting(since),
-            (Joining::Waiting(_), true) => Joining::Resting(now + JOIN_HOLD_REST),
+            (Joining::Waiting(_), true) => Joining::Resting(now + JOIN_HOLD_BACKOFF),
             (Joining::Apart | Joining::Resting(_), true) => {
                 self.statistics.holds += 1;
                 Joining::Waiting(now)

@@ -2,7 +2,7 @@
 
 use featuregrid_protocol::frame::Frame;
 use featuregrid_protocol::ids::{Generation, TopicId};
-use featuregrid_protocol::limits::ASK_AGAIN_AFTER;
+use featuregrid_protocol::limits::REQUEST_RETRY_AFTER;
 use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::time::Timestamp;
 
@@ -30,7 +30,7 @@ impl Receiver {
         out: &mut Vec<Effect>,
     ) -> Verdict {
         if let Some(group) = self.groups.get(&generation)
-            && self.second_asked.due(now, ASK_AGAIN_AFTER)
+            && self.second_asked.due(now, REQUEST_RETRY_AFTER)
         {
             self.statistics.second_readers += 1;
             out.push(Effect::AskSecondReader { at: group.position.clone(), first: self.reader, frame_to: frame.to });

@@ -96,7 +96,7 @@ impl Sender {
         let rows = subscription.coverage.filter(&chunk.rows);
         #[cfg(feature = "plants")]
         let rows = match self.stale_map.get(&subscription.subscriber.node) {
-            Some(owned) if mutations::on(Plant::A6StaleMap) => owned.filter(&rows),
+            Some(owned) if mutations::enabled(Plant::A6StaleMap) => owned.filter(&rows),
             _ => rows,
         };
         ring::pass(&mut subscription.cursor, chunk);
@@ -122,7 +122,7 @@ impl Sender {
     /// The generation for a frame: always that of the set that its rows were filtered by (trace A4).
     fn tag(&self, generation: Generation) -> Generation {
         let Some(subscription) = self.subscriptions.get(&generation) else { return generation };
-        if mutations::on(Plant::A4ReplayShared) && matches!(subscription.stage, Stage::Replay { .. }) {
+        if mutations::enabled(Plant::A4ReplayShared) && matches!(subscription.stage, Stage::Replay { .. }) {
             let of_same = |(_, other): &(&Generation, &Subscription)| other.subscriber == subscription.subscriber;
             let largest = self.subscriptions.iter().rev().filter(of_same).max_by_key(|(_, other)| other.set.len());
             return largest.map_or(generation, |(name, _)| *name);

@@ -2,7 +2,7 @@
 
 use featuregrid_protocol::frame::Frame;
 use featuregrid_protocol::ids::Generation;
-use featuregrid_protocol::limits::{IDLE_FRAME_EVERY, SUBSCRIPTION_SILENCE};
+use featuregrid_protocol::limits::{IDLE_FRAME_EVERY, SUBSCRIPTION_TIMEOUT};
 use featuregrid_protocol::position::PartitionCounters;
 use featuregrid_protocol::row::RowBatch;
 use featuregrid_protocol::time::Timestamp;
@@ -17,7 +17,7 @@ impl Sender {
         if self.halted.is_some() {
             return;
         }
-        let silent = |heard| now - heard >= SUBSCRIPTION_SILENCE;
+        let silent = |heard| now - heard >= SUBSCRIPTION_TIMEOUT;
         let gone: Vec<Generation> =
             self.subscriptions.iter().filter(|(_, who)| silent(who.heard)).map(|(name, _)| *name).collect();
         for name in gone {

@@ -6,7 +6,7 @@ use super::*;
 use crate::ownership::script::*;
 use crate::ports::{PutOutcome, StoreRequest};
 
-fn positions(at: &[(u32, u64)]) -> Positions {
+fn positions(at: &[(u32, u64)]) -> PartitionPositions {
     at.iter().map(|(p, next)| (PartitionId(*p), PartitionPosition::start(*next))).collect()
 }
 
@@ -18,7 +18,7 @@ fn known() -> Known {
         released_to: None,
         positions: positions(&[(0, 70), (1, 20)]),
         index: ControlIndex(2),
-        parts: vec![Part { name: "old".to_owned(), bytes: 4, v: v(&[(0, 70), (1, 20)]) }],
+        parts: vec![SnapshotPart { name: "old".to_owned(), bytes: 4, v: v(&[(0, 70), (1, 20)]) }],
         nonce: Nonce(9),
     };
     Known { manifest, etag: etag(4) }
@@ -62,7 +62,7 @@ fn part_is_uploaded_before_the_conditional_manifest_write() {
     assert!(commit.reply(ms(1), &done(&part, 5)));
     let write = at(&mut commit, ms(2), true).remove(0);
     assert_eq!(condition(&write), PutCondition::Matches(etag(4)));
-    let parts = vec![Part { name, bytes: 5, v: v(&[(0, 90), (1, 20)]) }];
+    let parts = vec![SnapshotPart { name, bytes: 5, v: v(&[(0, 90), (1, 20)]) }];
     let next = Manifest { positions: positions(&[(0, 90), (1, 20)]), parts, nonce: Nonce(10), ..known().manifest };
     assert_eq!(body::<Manifest>(&write), next);
     assert_eq!(commit.outcome(&mut Vec::new()), None);

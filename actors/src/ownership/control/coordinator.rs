@@ -7,12 +7,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use featuregrid_protocol::control::{ControlEntry, Decision};
+use featuregrid_protocol::control::{ControlDecision, ControlEntry};
 use featuregrid_protocol::ids::{ControlIndex, Incarnation};
 use featuregrid_protocol::lease::{Lease, LeaseState};
 use featuregrid_protocol::limits::HOLD_MAX;
 use featuregrid_protocol::manifest::Manifest;
-use featuregrid_protocol::mutations::{Plant, on};
+use featuregrid_protocol::mutations::{Plant, enabled};
 use featuregrid_protocol::position::{OffsetVector, offsets};
 use featuregrid_protocol::range::RangeId;
 
@@ -72,7 +72,7 @@ enum Phase {
     /// Writes the decision, or adopts an existing one.
     Deciding {
         write: Write,
-        decision: Decision,
+        decision: ControlDecision,
     },
     Concluded(Conclusion),
 }
@@ -170,13 +170,13 @@ impl Coordinator {
                 Some(Phase::Reading(Gather::keys(self.proposal.ranges.iter().copied().map(Key::Manifest))))
             }
             // The missing nodes are down or unreachable. Any node may abort now.
-            Phase::Collecting { since } if now - *since >= HOLD_MAX => self.decide(Decision::Aborted, out),
+            Phase::Collecting { since } if now - *since >= HOLD_MAX => self.decide(ControlDecision::Aborted, out),
             Phase::Collecting { .. } => None,
             Phase::Reading(manifests) => {
                 let manifests = manifests_of(manifests.done()?, out);
                 match manifests {
                     Some(manifests) => Some(Phase::Relisting { manifests, leases: Gather::prefix(Prefix::Leases) }),
-                    None => self.decide(Decision::Aborted, out),
+                    None => self.decide(ControlDecision::Aborted, out),
                 }
             }
             Phase::Relisting { manifests, leases } => {
@@ -225,23 +225,23 @@ impl Coordinator {
         Some(Phase::Collecting { since })
     }
 
-    fn decision(&self, manifests: &BTreeMap<RangeId, Manifest>, joined: &BTreeSet<Incarnation>) -> Decision {
+    fn decision(&self, manifests: &BTreeMap<RangeId, Manifest>, joined: &BTreeSet<Incarnation>) -> ControlDecision {
         let held = |life: &Incarnation| self.reports.contains_key(life) || joined.contains(life);
         if !manifests.values().filter_map(|manifest| manifest.owner).all(|owner| held(&owner)) {
-            return Decision::Aborted;
+            return ControlDecision::Aborted;
         }
         let mut at = OffsetVector::default();
         self.reports.values().for_each(|frontier| at.raise(frontier));
-        if !on(Plant::B5DeadOwnerAhead) {
+        if !enabled(Plant::B5DeadOwnerAhead) {
             manifests.values().for_each(|manifest| at.raise(&offsets(&manifest.positions)));
         }
-        if !on(Plant::B9WithoutPrevious) {
+        if !enabled(Plant::B9WithoutPrevious) {
             at.raise(&self.proposal.active.1);
         }
-        Decision::Active(at)
+        ControlDecision::Active(at)
     }
 
-    fn decide(&self, decision: Decision, out: &mut Vec<Effect>) -> Option<Phase> {
+    fn decide(&self, decision: ControlDecision, out: &mut Vec<Effect>) -> Option<Phase> {
         let key = Key::Decision(self.index());
         let body = encoded(&key, &decision, out)?;
         Some(Phase::Deciding { write: Write::new(key, body, PutCondition::Absent), decision })

@@ -4,10 +4,10 @@
 //! Invariant: only the object `n.decision` ends a hold (trace B1), so all nodes end it with the same decision.
 
 use featuregrid_protocol::codec::{self, CodecError};
-use featuregrid_protocol::control::{ControlChange, ControlEntry, Decision};
+use featuregrid_protocol::control::{ControlChange, ControlDecision, ControlEntry};
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, Offset, PartitionId};
 use featuregrid_protocol::limits::{CONTROL_POLL_EVERY, HOLD_MAX, REPORT_EVERY};
-use featuregrid_protocol::mutations::{Plant, on};
+use featuregrid_protocol::mutations::{Plant, enabled};
 use featuregrid_protocol::position::OffsetVector;
 
 use crate::ownership::{Effect, Message};
@@ -119,7 +119,7 @@ impl Participant {
         let Some(frontier) = &hold.frontier else { return Some(0) };
         match frontier.0.get(&partition) {
             Some(next) => Some(*next),
-            None if on(Plant::B6NewPartition) => None,
+            None if enabled(Plant::B6NewPartition) => None,
             // The partition was not reported, so A may be 0 for it.
             None => Some(0),
         }
@@ -132,7 +132,7 @@ impl Participant {
             && hold.frontier.is_none()
         {
             hold.report = frontier.clone();
-            if on(Plant::B2ReportsLargest) {
+            if enabled(Plant::B2ReportsLargest) {
                 hold.report.0.values_mut().for_each(|next| *next = next.saturating_sub(1));
             }
             hold.frontier = Some(frontier);
@@ -156,13 +156,13 @@ impl Participant {
                 out.push(Effect::Send { to: hold.entry.coordinator, message });
             }
             if !hold.ignored && now - hold.since >= HOLD_MAX {
-                if on(Plant::B1HoldTimesOut) {
+                if enabled(Plant::B1HoldTimesOut) {
                     hold.ignored = true;
                     out.push(Effect::Abort { index: hold.entry.index });
-                } else if hold.entry.coordinator == self.me || !on(Plant::B8OnlyCoordinatorAborts) {
+                } else if hold.entry.coordinator == self.me || !enabled(Plant::B8OnlyCoordinatorAborts) {
                     let key = Key::Decision(hold.entry.index);
                     if hold.abort.is_none()
-                        && let Some(body) = encoded(&key, &Decision::Aborted, out)
+                        && let Some(body) = encoded(&key, &ControlDecision::Aborted, out)
                     {
                         hold.abort = Some(Write::new(key, body, PutCondition::Absent));
                     }
@@ -213,7 +213,7 @@ impl Participant {
             && abort.accept(now, reply)
         {
             let decision = match abort.verdict() {
-                Some(Verdict::Done { .. }) => Some(Decision::Aborted),
+                Some(Verdict::Done { .. }) => Some(ControlDecision::Aborted),
                 Some(Verdict::Lost { found: Some(object) }) => decoded(&Key::Decision(entry.index), object, out),
                 Some(Verdict::Lost { found: None }) | None => None,
             };
@@ -275,14 +275,14 @@ impl Participant {
                 let at = v0.clone();
                 self.grid = Some((*ranges, at.clone()));
                 self.state = State::Seen(entry);
-                self.decided(now, Decision::Active(at), out);
+                self.decided(now, ControlDecision::Active(at), out);
             }
             _ => self.state = State::Seen(entry),
         }
     }
 
     fn hold(&mut self, now: Monotonic, entry: ControlEntry, out: &mut Vec<Effect>) {
-        let ignored = !self.caught_up && on(Plant::B4JoinerIgnores);
+        let ignored = !self.caught_up && enabled(Plant::B4JoinerIgnores);
         self.caught_up = true;
         if !ignored {
             out.push(Effect::Hold { index: entry.index });
@@ -298,7 +298,7 @@ impl Participant {
         }));
     }
 
-    fn decided(&mut self, now: Monotonic, decision: Decision, out: &mut Vec<Effect>) {
+    fn decided(&mut self, now: Monotonic, decision: ControlDecision, out: &mut Vec<Effect>) {
         let entry = match std::mem::replace(&mut self.state, State::Watching) {
             State::Seen(entry) => entry,
             State::Holding(hold) => hold.entry,
@@ -308,8 +308,8 @@ impl Participant {
         self.reading = None;
         self.due = now;
         match decision {
-            Decision::Aborted => out.push(Effect::Abort { index: entry.index }),
-            Decision::Active(at) => {
+            ControlDecision::Aborted => out.push(Effect::Abort { index: entry.index }),
+            ControlDecision::Active(at) => {
                 self.active = Some((entry.index, at.clone()));
                 out.push(Effect::Activate { entry, at });
             }

@@ -2,7 +2,7 @@
 //! caller determines which ranges are idle.
 
 use featuregrid_protocol::node_record::NodeRecord;
-use featuregrid_protocol::position::{OffsetVector, Positions, common, offsets};
+use featuregrid_protocol::position::{OffsetVector, PartitionPositions, common, offsets};
 use featuregrid_protocol::range::RangeId;
 use thiserror::Error;
 
@@ -30,15 +30,16 @@ impl Steward {
     /// They advance to the positions that all of them have reached, so that one offset vector describes them. A range
     /// behind the durable offsets of another is still being rebuilt and is skipped, as is a range with a pending
     /// manifest write.
-    pub fn stand(&mut self, now: Monotonic, stands: &[(RangeId, Positions)]) -> Result<(), StandError> {
+    pub fn stand(&mut self, now: Monotonic, stands: &[(RangeId, PartitionPositions)]) -> Result<(), StandError> {
         if !self.is_running() || !self.is_leased(now) {
             return Err(StandError::NotLeased);
         }
         if self.standing.is_some() {
             return Err(StandError::Undecided);
         }
-        let may_stand = |(range, _): &&(RangeId, Positions)| self.tenure(*range).is_some_and(Tenure::may_stand);
-        let mut level: Vec<&(RangeId, Positions)> = stands.iter().filter(may_stand).collect();
+        let may_stand =
+            |(range, _): &&(RangeId, PartitionPositions)| self.tenure(*range).is_some_and(Tenure::may_stand);
+        let mut level: Vec<&(RangeId, PartitionPositions)> = stands.iter().filter(may_stand).collect();
         let mut durable = OffsetVector::default();
         let manifests = level.iter().filter_map(|(range, _)| self.manifest(*range));
         manifests.for_each(|manifest| durable.raise(&offsets(&manifest.positions)));

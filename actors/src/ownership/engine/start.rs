@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 use featuregrid_protocol::ids::{Incarnation, NodeId};
 use featuregrid_protocol::lease::{Lease, LeaseState};
-use featuregrid_protocol::mutations::{Plant, on};
+use featuregrid_protocol::mutations::{Plant, enabled};
 
 use crate::ownership::Effect;
 use crate::ownership::control::participant::decoded;
@@ -51,7 +51,7 @@ impl Step {
         match self {
             Self::FindBoot => achieved.chosen.then_some(Self::Lease),
             Self::Lease => achieved.leased.then_some(Self::ReadControl),
-            Self::ReadControl if achieved.caught_up && on(Plant::B7NoRestore) => Some(Self::Running),
+            Self::ReadControl if achieved.caught_up && enabled(Plant::B7NoRestore) => Some(Self::Running),
             Self::ReadControl => achieved.caught_up.then_some(Self::RestoreManifests),
             Self::RestoreManifests => achieved.restored.then_some(Self::Running),
             Self::Running => None,
@@ -81,7 +81,7 @@ impl Birth {
         }
         let boot = lives.keys().map(|life| life.boot + 1).max().unwrap_or(1);
         lives.retain(|_, lease| lease.as_ref().is_none_or(|(lease, _)| lease.state == LeaseState::Active));
-        let adopt = lives.values().next_back().cloned().flatten().filter(|_| on(Plant::C9OldIncarnation));
+        let adopt = lives.values().next_back().cloned().flatten().filter(|_| enabled(Plant::C9OldIncarnation));
         match adopt {
             Some((lease, etag)) => Self { me: lease.holder, predecessors: Vec::new(), adopt: Some((lease, etag)) },
             None => Self { me: Incarnation { node, boot }, predecessors: lives.into_keys().collect(), adopt: None },

@@ -3,7 +3,7 @@
 use featuregrid_protocol::control::ControlChange;
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::lease::Lease;
-use featuregrid_protocol::position::{PartitionPosition, Positions, offsets};
+use featuregrid_protocol::position::{PartitionPosition, PartitionPositions, offsets};
 use featuregrid_protocol::time::Span;
 
 use super::*;
@@ -55,7 +55,7 @@ impl Script {
     fn stand(&mut self, at: &[(usize, &[(u32, u64)])]) -> Result<(), StandError> {
         let ranges = self.steward.ranges();
         let position = |(partition, next): &(u32, u64)| (PartitionId(*partition), PartitionPosition::start(*next));
-        let stands: Vec<(RangeId, Positions)> =
+        let stands: Vec<(RangeId, PartitionPositions)> =
             at.iter().map(|(range, at)| (ranges[*range], at.iter().map(position).collect())).collect();
         self.steward.stand(self.now, &stands)
     }
@@ -113,7 +113,7 @@ fn due_effects_survive_a_refused_input() {
     let mut script = Script::owning();
     let range = script.steward.ranges()[0];
     let now = script.now + Span::seconds(1);
-    let positions = Positions::new();
+    let positions = PartitionPositions::new();
     let part = [][..].into();
     let snapshot = Snapshot { positions, index: ControlIndex(0), since: None, part };
     [Progress::Reader, Progress::Fold, Progress::Disk].into_iter().for_each(|what| script.steward.progressed(what));

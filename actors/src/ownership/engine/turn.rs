@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use featuregrid_protocol::control::{ControlEntry, Decision};
+use featuregrid_protocol::control::{ControlDecision, ControlEntry};
 use featuregrid_protocol::ids::{ControlIndex, Incarnation};
 use featuregrid_protocol::limits::PROPOSE_RETRY_AFTER;
 use featuregrid_protocol::range::RangeId;
@@ -280,8 +280,8 @@ impl Steward {
         let Some(conclusion) = self.coordinator.as_ref().and_then(Coordinator::conclusion).cloned() else { return };
         let index = self.coordinator.take().map(|coordinator| coordinator.index()).unwrap_or_default();
         match &conclusion {
-            Conclusion::Decided(Decision::Active(_)) | Conclusion::Superseded => self.proposal = None,
-            Conclusion::Decided(Decision::Aborted) | Conclusion::NotReady(_) => {
+            Conclusion::Decided(ControlDecision::Active(_)) | Conclusion::Superseded => self.proposal = None,
+            Conclusion::Decided(ControlDecision::Aborted) | Conclusion::NotReady(_) => {
                 if let Some(proposed) = &mut self.proposal {
                     proposed.due = now + PROPOSE_RETRY_AFTER;
                 }

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use featuregrid_protocol::ids::{ControlIndex, Epoch, Nonce};
-use featuregrid_protocol::manifest::Part;
-use featuregrid_protocol::position::{OffsetVector, Positions};
+use featuregrid_protocol::manifest::SnapshotPart;
+use featuregrid_protocol::position::{OffsetVector, PartitionPositions};
 use proptest::prelude::*;
 
 use super::*;
@@ -33,9 +33,12 @@ fn manifest(range: RangeId, owner: u32, parts: &[String]) -> Manifest {
         epoch: Epoch(3),
         owner: Some(life(owner, 1)),
         released_to: None,
-        positions: Positions::new(),
+        positions: PartitionPositions::new(),
         index: ControlIndex(0),
-        parts: parts.iter().map(|name| Part { name: name.clone(), bytes: 1, v: OffsetVector::default() }).collect(),
+        parts: parts
+            .iter()
+            .map(|name| SnapshotPart { name: name.clone(), bytes: 1, v: OffsetVector::default() })
+            .collect(),
         nonce: Nonce(9),
     }
 }

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 
 use featuregrid_protocol::ids::{Incarnation, NodeId};
 use featuregrid_protocol::limits::{
-    ABSENCE_GRACE, CARE_EVERY, LEAVE_MOVES_MAX, MOVES_MAX, ORPHANED_AFTER, STRANGER_SILENCE, VIEW_SETTLED,
+    ABSENCE_GRACE, LEAVE_MOVES_MAX, MEMBERSHIP_STABLE_AFTER, MOVES_MAX, ORPHANED_AFTER, REBALANCE_EVERY,
+    UNKNOWN_OWNER_TIMEOUT,
 };
 use featuregrid_protocol::range::{RangeId, RangeSet};
 
@@ -69,12 +70,12 @@ impl Adviser {
         now >= self.due
     }
 
-    /// Call it often; it runs once per [`CARE_EVERY`]. `members` are all known members, including this node.
+    /// Call it often; it runs once per [`REBALANCE_EVERY`]. `members` are all known members, including this node.
     pub fn care(&mut self, now: Monotonic, members: &[Member], claims: &Claims, steward: &mut Steward) -> Vec<Effect> {
         if !self.is_due(now) || !steward.is_running() {
             return Vec::new();
         }
-        self.due = now + CARE_EVERY;
+        self.due = now + REBALANCE_EVERY;
         self.notice(now, members);
         let mut effects = self.look_for_dead(now, steward);
         let ranges = steward.ranges();
@@ -161,7 +162,7 @@ impl Adviser {
         for life in blocking {
             let since = *self.strangers.entry(life).or_insert(now);
             let has_successor = self.life_of(life.node).is_some_and(|member| member.life > life);
-            if has_successor || now - since >= STRANGER_SILENCE {
+            if has_successor || now - since >= UNKNOWN_OWNER_TIMEOUT {
                 effects.extend(steward.down(now, life));
             }
         }
@@ -171,7 +172,7 @@ impl Adviser {
     /// Transfers misplaced ranges, a few at a time; the limit is higher if this node is leaving.
     fn give(&self, now: Monotonic, ranges: &[RangeId], steward: &mut Steward) -> Vec<Effect> {
         let goes = self.life_of(self.me).is_some_and(|member| member.intent != Intent::Stay);
-        if !goes && now - self.changed < VIEW_SETTLED {
+        if !goes && now - self.changed < MEMBERSHIP_STABLE_AFTER {
             return Vec::new();
         }
         let is_moving = |tenure: &&Tenure| tenure.giving().is_some_and(|giver| giver.phase() != GiverPhase::Moved);

@@ -2,7 +2,7 @@
 
 use featuregrid_protocol::ids::{Epoch, Incarnation};
 use featuregrid_protocol::limits::{
-    MOVE_CATCH_UP_MAX, MOVE_CUT_MAX, MOVE_LAG_MAX, MOVE_RESEND_EVERY, MOVE_SILENCE_MAX, MOVED_HINT,
+    MOVE_CATCH_UP_MAX, MOVE_CUT_MAX, MOVE_LAG_MAX, MOVE_RECLAIM_AFTER, MOVE_RESEND_EVERY, MOVED_HINT,
 };
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::range::RangeId;
@@ -95,7 +95,7 @@ impl Giver {
         let allowed = match self.phase {
             GiverPhase::Preparing => MOVE_CATCH_UP_MAX,
             GiverPhase::Cutting => MOVE_CUT_MAX,
-            GiverPhase::Released => MOVE_SILENCE_MAX,
+            GiverPhase::Released => MOVE_RECLAIM_AFTER,
             // Only the store can end it.
             GiverPhase::Reclaiming => Span(i64::MAX),
             GiverPhase::Moved => MOVED_HINT,

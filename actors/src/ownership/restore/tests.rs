@@ -1,9 +1,9 @@
 //! The newest durable state is found, also when it changes while it is read.
 use featuregrid_protocol::ids::{ControlIndex, Epoch, Nonce, PartitionId};
 use featuregrid_protocol::lease::LeaseState;
-use featuregrid_protocol::manifest::Part;
+use featuregrid_protocol::manifest::SnapshotPart;
 use featuregrid_protocol::node_record::NodeRecord;
-use featuregrid_protocol::position::{PartitionPosition, Positions, offsets};
+use featuregrid_protocol::position::{PartitionPosition, PartitionPositions, offsets};
 
 use super::*;
 use crate::ownership::script::*;
@@ -15,9 +15,9 @@ fn manifest(part: &str) -> Manifest {
         epoch: Epoch(3),
         owner: None,
         released_to: None,
-        positions: Positions::new(),
+        positions: PartitionPositions::new(),
         index: ControlIndex(0),
-        parts: vec![Part { name: part.to_owned(), bytes: part.len() as u64, v: v(&[]) }],
+        parts: vec![SnapshotPart { name: part.to_owned(), bytes: part.len() as u64, v: v(&[]) }],
         nonce: Nonce(9),
     }
 }

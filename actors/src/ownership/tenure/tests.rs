@@ -1,6 +1,8 @@
 //! Tests of claims, commits and transfers of one range, including trace C1 and the transfer deadlines.
 use featuregrid_protocol::ids::PartitionId;
-use featuregrid_protocol::limits::{MOVE_CUT_MAX, MOVE_RESEND_EVERY, MOVE_SILENCE_MAX, MOVED_HINT, STORE_RETRY_AFTER};
+use featuregrid_protocol::limits::{
+    MOVE_CUT_MAX, MOVE_RECLAIM_AFTER, MOVE_RESEND_EVERY, MOVED_HINT, STORE_RETRY_AFTER,
+};
 use featuregrid_protocol::node_record::NodeRecord;
 use featuregrid_protocol::position::PartitionPosition;
 
@@ -293,7 +295,7 @@ fn effects_resume_if_the_final_snapshot_times_out() {
 #[test]
 fn range_is_reclaimed_from_an_unresponsive_target() {
     let mut script = Script::released();
-    let out = script.later(MOVE_SILENCE_MAX);
+    let out = script.later(MOVE_RECLAIM_AFTER);
     let seen = script.serve(out);
     let back = script.manifest();
     assert_eq!((back.epoch, back.owner), (Epoch(2), Some(me())));
@@ -306,7 +308,7 @@ fn range_is_not_reclaimed_after_the_target_claimed_it() {
     let mut script = Script::released();
     let stands = Manifest { epoch: Epoch(2), owner: Some(successor()), released_to: None, ..script.manifest() };
     script.shelf.put(Key::Manifest(range()), &stands);
-    let out = script.later(MOVE_SILENCE_MAX);
+    let out = script.later(MOVE_RECLAIM_AFTER);
     assert_eq!(others(&script.serve(out)), [released_message(), moved()]);
     assert_eq!((script.tenure.role(), script.tenure.hint()), (Role::Standby, Some(successor())));
     assert_eq!(script.manifest(), stands);

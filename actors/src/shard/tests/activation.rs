@@ -7,7 +7,7 @@ use featuregrid_protocol::expression::{Expression, Type};
 use featuregrid_protocol::ids::{ColumnId, ControlIndex, PartitionId};
 use featuregrid_protocol::number::Domain;
 use featuregrid_protocol::plan::{Column, Items, Keeps, LadderPlan, Level, Measure, Plan};
-use featuregrid_protocol::position::{OffsetVector, PartitionPosition, Positions};
+use featuregrid_protocol::position::{OffsetVector, PartitionPosition, PartitionPositions};
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::time::Span;
 use proptest::prelude::*;
@@ -151,7 +151,7 @@ fn range_past_the_activation_is_removed() {
     assert_eq!(shard.switch(Arc::clone(&new), &at(2)), ranges);
     assert_eq!((shard.ranges().count(), shard.entities()), (0, 0));
     // A range added at the new index is unaffected.
-    shard.add_range(ranges[0], Positions::from([(PartitionId(0), PartitionPosition::start(9))]));
+    shard.add_range(ranges[0], PartitionPositions::from([(PartitionId(0), PartitionPosition::start(9))]));
     assert!(shard.switch(new, &at(2)).is_empty());
 }
 

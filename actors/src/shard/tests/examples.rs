@@ -9,7 +9,7 @@ use featuregrid_protocol::plan::{
     Column, Feature, Items, LadderPlan, Level, Operator, Plan, Shift, Spread, Window, default_hop,
 };
 use featuregrid_protocol::time::{Span, Timestamp};
-use featuregrid_protocol::value::{Edge, Status, Value};
+use featuregrid_protocol::value::{EdgePrecision, Value, ValueStatus};
 
 use super::support::{Event, Log, SECOND, VIEW, key_bytes, measures, plan, shard, source, two_level_plan, view};
 use crate::shard::{Shard, ViewReading};
@@ -72,20 +72,20 @@ fn a_window_begins_after_its_event_and_ends_on_a_hop() {
     shard.apply(&log.frame(&plan, 0, 0, 1), &set);
     let count = |shard: &mut Shard, after: i64| {
         let read = at(shard, noon + after);
-        assert_eq!((read.instant, read.edge), (Timestamp(noon + after), Edge::Exact));
+        assert_eq!((read.instant, read.edge), (Timestamp(noon + after), EdgePrecision::Exact));
         (read.readings[0].value.clone(), read.readings[0].status)
     };
-    assert_eq!(count(&mut shard, 0), (Value::Null, Status::NotFound));
+    assert_eq!(count(&mut shard, 0), (Value::Null, ValueStatus::NotFound));
     for after in [1, 300 * SECOND, 305 * SECOND - 1] {
-        assert_eq!(count(&mut shard, after), (Value::Int(1), Status::Present), "{after}");
+        assert_eq!(count(&mut shard, after), (Value::Int(1), ValueStatus::Present), "{after}");
     }
-    assert_eq!(count(&mut shard, 305 * SECOND), (Value::Int(0), Status::Present));
+    assert_eq!(count(&mut shard, 305 * SECOND), (Value::Int(0), ValueStatus::Present));
     assert_eq!(at(&mut shard, noon + 1).readings[2].value, Value::Decimal { unscaled: 1000, scale: 2 });
-    assert_eq!(count(&mut shard, 3600 * SECOND + MINUTE.0 - 1), (Value::Int(0), Status::Present));
-    assert_eq!(count(&mut shard, 3600 * SECOND + MINUTE.0), (Value::Null, Status::NotFound));
-    assert_eq!(count(&mut shard, -300 * SECOND), (Value::Null, Status::NotFound));
+    assert_eq!(count(&mut shard, 3600 * SECOND + MINUTE.0 - 1), (Value::Int(0), ValueStatus::Present));
+    assert_eq!(count(&mut shard, 3600 * SECOND + MINUTE.0), (Value::Null, ValueStatus::NotFound));
+    assert_eq!(count(&mut shard, -300 * SECOND), (Value::Null, ValueStatus::NotFound));
     let early = at(&mut shard, noon - 300 * SECOND - 1);
-    assert_eq!((early.instant.0, early.readings[0].status), (noon - 300 * SECOND - 1, Status::OutOfRange));
+    assert_eq!((early.instant.0, early.readings[0].status), (noon - 300 * SECOND - 1, ValueStatus::OutOfRange));
 }
 
 /// With a `max_age` of one minute, an older value is flagged but still returned.
@@ -100,16 +100,16 @@ fn values_of_an_old_event_are_outside_max_age() {
     let log = Log::new(&[event(0, first, 5), event(1, first + 90 * SECOND, 7)]);
     shard.apply(&log.frame(&plan, 0, 0, 1), &set);
     let status = |shard: &mut Shard, ts| at(shard, ts).readings[0].status;
-    assert_eq!(status(&mut shard, first + MINUTE.0), Status::Present);
+    assert_eq!(status(&mut shard, first + MINUTE.0), ValueStatus::Present);
     let old = at(&mut shard, first + MINUTE.0 + 1);
     assert_eq!(
         (old.readings[LIFETIME].status, old.readings[LIFETIME].value.clone()),
-        (Status::OutsideMaxAge, Value::Int(1))
+        (ValueStatus::OutsideMaxAge, Value::Int(1))
     );
     // The second event tiles the first, whose time must remain available to reads between the two.
     shard.apply(&log.frame(&plan, 0, 1, 2), &set);
-    assert_eq!(status(&mut shard, first + 90 * SECOND), Status::OutsideMaxAge);
-    assert_eq!(status(&mut shard, first + 90 * SECOND + 1), Status::Present);
+    assert_eq!(status(&mut shard, first + 90 * SECOND), ValueStatus::OutsideMaxAge);
+    assert_eq!(status(&mut shard, first + 90 * SECOND + 1), ValueStatus::Present);
 }
 
 /// More events with one timestamp than stay raw: evaluation times up to it are rounded.
@@ -121,13 +121,13 @@ fn evaluation_time_before_a_tiled_event_is_rounded() {
     let list: Vec<Event> = (0..RAW_ROWS_MAX as u64 + 1).map(|offset| event(offset, ts, 1)).collect();
     let log = Log::new(&list);
     shard.apply(&log.frame(&plan, 0, 0, RAW_ROWS_MAX as u64), &set);
-    assert_eq!(at(&mut shard, ts).edge, Edge::Exact);
+    assert_eq!(at(&mut shard, ts).edge, EdgePrecision::Exact);
     shard.apply(&log.frame(&plan, 0, RAW_ROWS_MAX as u64, RAW_ROWS_MAX as u64 + 1), &set);
     let before = at(&mut shard, ts);
-    assert_eq!((before.instant, before.edge), (Timestamp(100 * SECOND), Edge::Rounded));
-    assert_eq!(before.readings[0].status, Status::NotFound);
+    assert_eq!((before.instant, before.edge), (Timestamp(100 * SECOND), EdgePrecision::Rounded));
+    assert_eq!(before.readings[0].status, ValueStatus::NotFound);
     let after = at(&mut shard, ts + 1);
-    assert_eq!((after.instant, after.edge), (Timestamp(ts + 1), Edge::Exact));
+    assert_eq!((after.instant, after.edge), (Timestamp(ts + 1), EdgePrecision::Exact));
     assert_eq!(after.readings[0].value, Value::Int(65));
     assert_eq!(after.newest_event, Some(Timestamp(ts)));
 }
@@ -208,7 +208,8 @@ fn readings_flag_partial_coverage_and_inexact_input() {
             let has_no_length = feature.operator == Operator::Rate && feature.window.span().is_none();
             // The measure has no rank, and one event is too few for a baseline.
             let is_alone = feature.operator.is_ranked() || feature.operator.baseline().is_some();
-            let wanted = if needs_two || has_no_length || is_alone { Status::NullValue } else { Status::Present };
+            let wanted =
+                if needs_two || has_no_length || is_alone { ValueStatus::NullValue } else { ValueStatus::Present };
             assert_eq!(reading.status, wanted, "{:?}", feature.operator);
             continue;
         }
@@ -217,7 +218,9 @@ fn readings_flag_partial_coverage_and_inexact_input() {
             (Operator::Sum, Some((_, Items::Numbers(Domain::Decimal(scale))))) => {
                 assert_eq!(reading.value, Value::Decimal { unscaled: 0, scale: *scale })
             }
-            (Operator::Mean | Operator::Min | Operator::Max, Some(_)) => assert_eq!(reading.status, Status::NullValue),
+            (Operator::Mean | Operator::Min | Operator::Max, Some(_)) => {
+                assert_eq!(reading.status, ValueStatus::NullValue)
+            }
             _ => {}
         }
     }

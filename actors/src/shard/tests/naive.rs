@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 
 use ethnum::{I256, U256};
 use featuregrid_protocol::ids::PartitionId;
-use featuregrid_protocol::limits::{EXACT_ROWS_MAX, INSTANT_STEP, RAW_ROWS_MAX};
+use featuregrid_protocol::limits::{EVALUATION_TIME_STEP, EXACT_ROWS_MAX, RAW_ROWS_MAX};
 use featuregrid_protocol::number::Domain;
 use featuregrid_protocol::plan::{
     Argument, Calendar, Decay, Feature, Items, Level, Operator, Plan, Session, Shift, Spread, Unit, Window,
 };
 use featuregrid_protocol::row::{Position, text_word};
 use featuregrid_protocol::time::{Span, Timestamp};
-use featuregrid_protocol::value::{Edge, Reading, Status, Value};
+use featuregrid_protocol::value::{EdgePrecision, FeatureReading, Value, ValueStatus};
 
 use super::support::{Event, Log, text_of};
 use crate::aggregate::{Accumulator, Answer, Collects, Item, Squares, answer, compared, decay, moments, ratio};
@@ -23,8 +23,8 @@ pub(super) type Vector = BTreeMap<u32, u64>;
 #[derive(Debug, PartialEq)]
 pub(super) struct Expected {
     pub(super) instant: Timestamp,
-    pub(super) edge: Edge,
-    pub(super) readings: Vec<Reading>,
+    pub(super) edge: EdgePrecision,
+    pub(super) readings: Vec<FeatureReading>,
 }
 
 pub(super) fn t_max(log: &Log, v: &Vector) -> Timestamp {
@@ -69,18 +69,18 @@ pub(super) fn read(
         },
     };
     if at < t_max - plan.sources[0].slack {
-        let readings = view.features.iter().map(|feature| nothing(plan, feature, Status::OutOfRange)).collect();
-        return Expected { instant: asked, edge: Edge::Exact, readings };
+        let readings = view.features.iter().map(|feature| nothing(plan, feature, ValueStatus::OutOfRange)).collect();
+        return Expected { instant: asked, edge: EdgePrecision::Exact, readings };
     }
     let settled = |at: Timestamp| match newest_tiled.is_some_and(|tiled| tiled >= at) {
-        true => (at.floor(INSTANT_STEP), Edge::Rounded),
-        false => (at, Edge::Exact),
+        true => (at.floor(EVALUATION_TIME_STEP), EdgePrecision::Rounded),
+        false => (at, EdgePrecision::Exact),
     };
     let (instant, edge) = settled(at);
     let before = (at - Span(1) >= t_max - plan.sources[0].slack).then(|| settled(at - Span(1)));
     let leaves_out = view.features.iter().any(|feature| feature.shift == Shift::Current);
-    let is_rounded = |(_, edge)| edge == Edge::Rounded;
-    let edge = if leaves_out && before.is_some_and(is_rounded) { Edge::Rounded } else { edge };
+    let is_rounded = |(_, edge)| edge == EdgePrecision::Rounded;
+    let edge = if leaves_out && before.is_some_and(is_rounded) { EdgePrecision::Rounded } else { edge };
     let seen_from = |shift: Shift| match (shift, before) {
         (Shift::Current, Some((before, _))) => before,
         (Shift::Back(back), _) => instant - back,
@@ -146,14 +146,14 @@ pub(super) fn read(
         let windows = || [feature.window].into_iter().chain(baseline);
         let partial_coverage = nothing.partial_coverage || windows().any(|window| is_cut(feature, window));
         let rounded = windows().any(|window| is_crowded(feature.ladder, window, feature.shift));
-        Reading { value, inexact_input, partial_coverage, rounded, ..nothing }
+        FeatureReading { value, inexact_input, partial_coverage, rounded, ..nothing }
     };
     let readings = view.features.iter().map(|feature| {
         if !found {
-            return nothing(plan, feature, Status::NotFound);
+            return nothing(plan, feature, ValueStatus::NotFound);
         }
         if feature.shift == Shift::Current && before.is_none() {
-            return nothing(plan, feature, Status::OutOfRange);
+            return nothing(plan, feature, ValueStatus::OutOfRange);
         }
         let measure = &view.measures[view.ladders[feature.ladder].columns[feature.column].measure];
         let original = measure.id.0 - 100;
@@ -176,7 +176,7 @@ pub(super) fn read(
                 weighed(feature.operator.decay(window), end, &better, original as usize)
             });
             let reading = collected(feature, items, &good, original as usize, moments.as_ref());
-            let Reading { value, status, .. } = reading;
+            let FeatureReading { value, status, .. } = reading;
             return shown(feature, value, status, !(bad.is_empty() && worse.is_empty()));
         }
         let end = edges(feature.ladder, feature.window, feature.shift).1;
@@ -195,7 +195,7 @@ pub(super) fn read(
             }
             Argument::Rows => look(feature, end, &times),
         };
-        let status = if value == Value::Null { Status::NullValue } else { Status::Present };
+        let status = if value == Value::Null { ValueStatus::NullValue } else { ValueStatus::Present };
         shown(feature, value, status, !bad.is_empty())
     });
     Expected { instant, edge, readings: readings.collect() }
@@ -250,10 +250,10 @@ fn walk(
     }
 }
 
-fn nothing(plan: &Plan, feature: &Feature, status: Status) -> Reading {
+fn nothing(plan: &Plan, feature: &Feature, status: ValueStatus) -> FeatureReading {
     let column = plan.views[0].ladders[feature.ladder].columns[feature.column];
     let partial_coverage = column.since.0 > 0;
-    Reading { value: Value::Null, status, inexact_input: false, partial_coverage, rounded: false }
+    FeatureReading { value: Value::Null, status, inexact_input: false, partial_coverage, rounded: false }
 }
 
 fn look(feature: &Feature, end: Timestamp, times: &[Timestamp]) -> Value {
@@ -313,7 +313,7 @@ fn collected(
     rows: &[&&Event],
     measure: usize,
     baseline: Option<&Accumulator>,
-) -> Reading {
+) -> FeatureReading {
     let mut collection = Collects::of(feature.operator.keeps(items)).next().unwrap().nothing();
     for event in rows {
         let number = event.numbers[measure];

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use featuregrid_protocol::plan::{Feature, Keeps, LadderPlan, Level, Operator, Plan, Session, Shift, Window};
 use featuregrid_protocol::time::{Span, Timestamp};
-use featuregrid_protocol::value::{Status, Value};
+use featuregrid_protocol::value::{Value, ValueStatus};
 
 use super::support::{Event, Log, SECOND, columns, key_bytes, measures, plan, shard, source, view};
 use crate::window::AsOf;
@@ -67,7 +67,7 @@ fn read(times: &[i64], at: i64) -> [Option<(i128, i128)>; 2] {
         match (count, since) {
             (Value::Int(count), Value::Decimal { unscaled, scale: 6 }) => Some((*count, *unscaled)),
             (Value::Int(0), Value::Null) => None,
-            (Value::Null, Value::Null) if reading.readings[0].status == Status::NotFound => None,
+            (Value::Null, Value::Null) if reading.readings[0].status == ValueStatus::NotFound => None,
             other => panic!("{other:?}"),
         }
     };

@@ -15,7 +15,7 @@ use featuregrid_protocol::plan::{
     Argument, Calendar, Column, Decay, Feature, Items, Keeps, Key, LadderPlan, LatePolicy, LatenessClock, Level,
     Measure, Operator, Plan, Session, Shift, SourcePlan, Spread, Unit, ViewPlan, Window,
 };
-use featuregrid_protocol::position::{PartitionCounters, PartitionPosition, Positions, ViewCounters};
+use featuregrid_protocol::position::{PartitionCounters, PartitionPosition, PartitionPositions, ViewCounters};
 use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::row::{EventId, RowBatch, RowHead, TextBuffer, text_word};
 use featuregrid_protocol::time::{Span, Timestamp};
@@ -429,7 +429,7 @@ impl Log {
                 deltas.views.entry(plan.id).or_insert(ViewCounters::default()).rows += 1;
                 push(&mut rows, view, plan, event, key);
                 if let Some(id) = event.id {
-                    rows.identify(EventId::of(&id.to_string(), self.max_before(partition, event.offset)));
+                    rows.set_event_id(EventId::of(&id.to_string(), self.max_before(partition, event.offset)));
                 }
             }
         }
@@ -503,7 +503,7 @@ fn push(rows: &mut RowBatch, view: usize, plan: &ViewPlan, event: &Event, key: u
         number_len: 0,
     };
     rows.push(head, &bytes, &numbers);
-    rows.tell(texts.texts());
+    rows.set_texts(texts.texts());
 }
 
 /// Cuts a log into frames in some interleaving: (partition, how many events).
@@ -532,7 +532,7 @@ impl Schedule {
     }
 }
 
-pub(super) fn start() -> Positions {
+pub(super) fn start() -> PartitionPositions {
     (0..3).map(|partition| (PartitionId(partition), PartitionPosition::start(0))).collect()
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use featuregrid_actors::decode::{Interpreter, Record};
-use featuregrid_protocol::history::Link;
+use featuregrid_protocol::history::HistoryLink;
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::limits::HISTORY_FILE_BYTES;
 use featuregrid_protocol::plan::Plan;
@@ -52,7 +52,7 @@ pub fn history(plan: &Arc<Plan>, events: u64) -> Result<Kept, HistoryError> {
     let read = cpu::used() - begin;
     let begin = cpu::used();
     let first = produced.first().map_or(Timestamp(0), |record| record.log_timestamp);
-    let mut end = Link { next: 0, max: Timestamp::MIN, logged: first, applied: Timestamp::MIN };
+    let mut end = HistoryLink { next: 0, max: Timestamp::MIN, logged: first, applied: Timestamp::MIN };
     let mut file_bytes = 0;
     let mut rest = records().peekable();
     while rest.peek().is_some() {

@@ -8,7 +8,7 @@ use featuregrid_protocol::frame::Frame;
 use featuregrid_protocol::ids::{Generation, LeaderEpoch, PartitionId, TopicId};
 use featuregrid_protocol::key::{self, KeyHash};
 use featuregrid_protocol::plan::Plan;
-use featuregrid_protocol::position::{PartitionCounters, PartitionPosition, Positions};
+use featuregrid_protocol::position::{PartitionCounters, PartitionPosition, PartitionPositions};
 use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::row::{EventId, RowBatch, RowHead};
 use featuregrid_protocol::time::{Span, Timestamp};
@@ -21,7 +21,7 @@ pub(super) fn shard(plan: &Arc<Plan>, ranges: u32) -> (Shard, RangeSet) {
     let ranges: RangeSet = RangeId::split_evenly(ranges).into_iter().collect();
     let mut shard = Shard::new(Arc::clone(plan));
     for range in ranges.iter() {
-        shard.add_range(range, Positions::from([(PARTITION, PartitionPosition::start(0))]));
+        shard.add_range(range, PartitionPositions::from([(PARTITION, PartitionPosition::start(0))]));
     }
     (shard, ranges)
 }
@@ -67,7 +67,7 @@ impl Frames {
             };
             rows.push(head, &self.key, &self.numbers);
             if self.has_ids {
-                rows.identify(EventId::of(&format!("evt-{}", self.next), self.max));
+                rows.set_event_id(EventId::of(&format!("evt-{}", self.next), self.max));
             }
             self.next += 1;
             self.max = self.max.max(ts);

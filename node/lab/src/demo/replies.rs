@@ -5,7 +5,7 @@ use featuregrid_oracle::{AsOf, Oracle};
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::key;
 use featuregrid_protocol::time::Timestamp;
-use featuregrid_protocol::value::{Edge, Reading};
+use featuregrid_protocol::value::{EdgePrecision, FeatureReading};
 use featuregrid_protocol::wire::v1::{FeatureColumn, GetFeaturesRequest, GetFeaturesResponse};
 use featuregrid_server::convert::encode;
 
@@ -21,7 +21,7 @@ pub(crate) fn got(column: &FeatureColumn, entity: usize) -> String {
 }
 
 /// Formats a reading of the reference implementation in the same way.
-pub(crate) fn want(reading: &Reading, edge: Edge) -> String {
+pub(crate) fn want(reading: &FeatureReading, edge: EdgePrecision) -> String {
     let flags = encode::flags(reading, edge) & FLAGS;
     format!("{} {} {flags}", reading.value, reading.status.name())
 }

@@ -15,7 +15,7 @@ use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::key;
 use featuregrid_protocol::position::{OffsetVector, PartitionCounters};
 use featuregrid_protocol::time::{Span, Timestamp};
-use featuregrid_protocol::value::Reading;
+use featuregrid_protocol::value::FeatureReading;
 use featuregrid_server::ingest::{Log, LogEvent};
 use featuregrid_server::node::Node;
 use featuregrid_server::node::status::Status;
@@ -181,7 +181,7 @@ pub async fn compare(node: &Node, oracle: &mut Oracle, v: &OffsetVector) -> anyh
     Ok(comparison)
 }
 
-fn shown_instant(at: Timestamp, edge: featuregrid_protocol::value::Edge) -> String {
+fn shown_instant(at: Timestamp, edge: featuregrid_protocol::value::EdgePrecision) -> String {
     format!("{at} {edge:?}")
 }
 
@@ -193,7 +193,7 @@ struct Check<'a> {
 }
 
 impl Check<'_> {
-    fn reading(&mut self, feature: &str, want: &Reading, got: &Reading) {
+    fn reading(&mut self, feature: &str, want: &FeatureReading, got: &FeatureReading) {
         self.comparison.compared += 1;
         // Compare bit for bit (0.0 is not -0.0), including status and flags.
         let same = shown(want) == shown(got) && want.status == got.status;
@@ -220,7 +220,7 @@ impl Check<'_> {
     }
 }
 
-fn shown(reading: &Reading) -> String {
+fn shown(reading: &FeatureReading) -> String {
     let bits = match &reading.value {
         featuregrid_protocol::value::Value::Float(float) => format!("/{:016x}", float.to_bits()),
         _ => String::new(),

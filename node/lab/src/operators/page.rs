@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use featuregrid_actors::aggregate::narrow_bytes;
-use featuregrid_protocol::limits::{INSTANT_STEP, TILES_MAX};
+use featuregrid_protocol::limits::{EVALUATION_TIME_STEP, TILES_MAX};
 use featuregrid_protocol::number::Domain;
 use featuregrid_protocol::plan::{Argument, Calendar, Items, LadderPlan, Level, Operator, Unit, Window};
 use featuregrid_protocol::time::Span;
@@ -148,7 +148,7 @@ fn tiles() -> String {
         let most = |unit, is_complete| {
             let tail = Window::Calendar { calendar: Calendar::new(unit, zone)?, is_complete }.tail()?;
             // The finer level holds the slack.
-            let levels = vec![Level { hop: INSTANT_STEP, span: Span(0) }, tail];
+            let levels = vec![Level { hop: EVALUATION_TIME_STEP, span: Span(0) }, tail];
             let tiles =
                 LadderPlan { levels, lifetime: false, exact: false, columns: Vec::new() }.tiles_max(Span(0)).last()?;
             Some(if tiles > TILES_MAX as i64 { format!("{tiles} (refused)") } else { tiles.to_string() })

@@ -12,7 +12,7 @@ use featuregrid_protocol::key;
 use featuregrid_protocol::plan::Operator;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::{Span, Timestamp};
-use featuregrid_protocol::value::{Edge, Reading};
+use featuregrid_protocol::value::{EdgePrecision, FeatureReading};
 use featuregrid_protocol::wire::v1::feature_grid_client::FeatureGridClient;
 use featuregrid_protocol::wire::v1::{EntityKey, FeatureColumn, GetFeaturesRequest};
 use featuregrid_server::convert::encode;
@@ -150,7 +150,7 @@ impl Verified {
         &mut self,
         key: &[u8],
         (column, entity): (&FeatureColumn, usize),
-        (want, edge): (&Reading, Edge),
+        (want, edge): (&FeatureReading, EdgePrecision),
         as_of: Timestamp,
     ) {
         self.compared += 1;

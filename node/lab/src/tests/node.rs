@@ -9,7 +9,7 @@ use featuregrid_protocol::ids::{ControlIndex, PartitionId, SourceId};
 use featuregrid_protocol::key;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::{Span, Timestamp};
-use featuregrid_protocol::value::{Status, Value};
+use featuregrid_protocol::value::{Value, ValueStatus};
 use featuregrid_server::disk::DataDir;
 use featuregrid_server::ingest::embedded::EmbeddedLog;
 use featuregrid_server::ingest::{Log, LogError, NewRecord, OpenLog};
@@ -317,7 +317,7 @@ async fn partitions_halt_when_retention_deleted_their_start() {
     assert_eq!(status(&node).await.totals.records, 0, "nothing resets");
     // Reads do not wait for a halted partition; a read whose `at_least` requires it fails.
     let answers = node.grid.read(read_u1(OffsetVector::default(), Instant::now() + PATIENCE)).await.unwrap();
-    assert!(answers[0][0].0.readings.iter().all(|reading| reading.status == Status::NotFound));
+    assert!(answers[0][0].0.readings.iter().all(|reading| reading.status == ValueStatus::NotFound));
     let refused = node.grid.read(read_u1(world.log.ends(), Instant::now() + Duration::from_millis(50))).await;
     assert_eq!(refused.unwrap_err(), ReadError::Behind);
     tokio::time::timeout(PATIENCE, node.rebuilt(&world.log.ends())).await.unwrap();
@@ -549,7 +549,7 @@ async fn an_empty_log_answers_not_found() {
     let node = world.start(DEFINITIONS).await;
     let answers = node.grid.read(read_u1(OffsetVector::default(), Instant::now() + PATIENCE)).await.unwrap();
     let readings = &answers[0][0].0.readings;
-    assert!(readings.iter().all(|reading| reading.status == Status::NotFound && reading.value == Value::Null));
+    assert!(readings.iter().all(|reading| reading.status == ValueStatus::NotFound && reading.value == Value::Null));
     node.stop().await;
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use featuregrid_actors::decode::Record;
 use featuregrid_actors::training::Known;
 use featuregrid_protocol::definition;
-use featuregrid_protocol::history::Link;
+use featuregrid_protocol::history::HistoryLink;
 use featuregrid_protocol::ids::{ControlIndex, PartitionId};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::PartitionCounters;
@@ -206,7 +206,7 @@ fn days_that_cannot_count_are_not_read() {
         [(day(1, 0), "a"), (day(2, 0), "b"), (day(3, 0), "c"), (day(9, 0), "c"), (day(9, 1), "d"), (day(9, 2), "a")];
     let library_of = library();
     let (store, runtime) = library_of.store();
-    let begin = Link { next: 0, max: Timestamp::MIN, logged: events[0].0, applied: Timestamp::MIN };
+    let begin = HistoryLink { next: 0, max: Timestamp::MIN, logged: events[0].0, applied: Timestamp::MIN };
     let mut chain = runtime.block_on(Chain::begin(Arc::clone(store), "payments", partition, begin)).unwrap();
     while chain.end().next < events.len() as u64 {
         let mut draft = Draft::new(&plan, partition, chain.end(), usize::MAX).unwrap();

@@ -29,7 +29,7 @@ use featuregrid_protocol::diagnostics::mistake::Mistakes;
 use featuregrid_protocol::ids::{Incarnation, NodeId};
 use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::plan::Plan;
-use featuregrid_protocol::position::{OffsetVector, Positions};
+use featuregrid_protocol::position::{OffsetVector, PartitionPositions};
 use featuregrid_protocol::range::{RangeId, RangeSet};
 use parking_lot::RwLock;
 use thiserror::Error;
@@ -234,7 +234,7 @@ pub struct Stored {
 enum Input {
     Reply(StoreReply),
     Commit { range: RangeId, snapshot: Box<Snapshot>, done: oneshot::Sender<Result<(), DurableError>> },
-    Stand { stands: Vec<(RangeId, Positions)>, done: oneshot::Sender<Result<Vec<RangeId>, DurableError>> },
+    Stand { stands: Vec<(RangeId, PartitionPositions)>, done: oneshot::Sender<Result<Vec<RangeId>, DurableError>> },
     Restore { range: RangeId, done: oneshot::Sender<Result<Stored, StoredError>> },
     Heard { from: Incarnation, to: Incarnation, message: Message },
     Applied { range: RangeId, v: OffsetVector },
@@ -338,7 +338,7 @@ impl Ledger {
 
     /// Advances the offsets of idle ranges in one batch, as part of the next lease renewal. Returns the ranges that
     /// advanced.
-    pub async fn stand(&self, stands: Vec<(RangeId, Positions)>) -> Result<Vec<RangeId>, DurableError> {
+    pub async fn stand(&self, stands: Vec<(RangeId, PartitionPositions)>) -> Result<Vec<RangeId>, DurableError> {
         let (done, certain) = oneshot::channel();
         self.inputs.send(Input::Stand { stands, done }).map_err(|_| DurableError::Ended)?;
         certain.await.unwrap_or(Err(DurableError::Ended))

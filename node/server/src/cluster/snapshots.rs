@@ -240,7 +240,7 @@ impl Shared {
     async fn make_durable(&self, range: RangeId) -> Result<Turn, FailedError> {
         let Some(manifest) = self.ledger.owned().of(range) else { return Err(DurableError::Lost(range).into()) };
         let shard = self.grid.shard_of(range);
-        let v = manifest.parts_v();
+        let v = manifest.parts_offsets();
         let changed = shard.changed(range, v.clone()).await.map_err(|_| FailedError::Gone)?;
         if changed.is_some_and(|changed| !changed.has_rows) && !self.is_record_full.load(Ordering::Relaxed) {
             return Ok(Turn::Quiet);

@@ -2,7 +2,7 @@
 
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::position::OffsetVector;
-use featuregrid_protocol::value::{Edge, Reading, Status, Value};
+use featuregrid_protocol::value::{EdgePrecision, FeatureReading, Value, ValueStatus};
 use featuregrid_protocol::wire::v1::{self, FeatureColumn};
 
 pub fn token(v: &OffsetVector) -> v1::Token {
@@ -14,22 +14,22 @@ pub fn offsets(token: Option<v1::Token>) -> OffsetVector {
     OffsetVector(offsets.into_iter().map(|(partition, next)| (PartitionId(partition), next)).collect())
 }
 
-pub(crate) fn status(status: Status) -> v1::Status {
+pub(crate) fn status(status: ValueStatus) -> v1::Status {
     match status {
-        Status::Present => v1::Status::Present,
-        Status::NullValue => v1::Status::NullValue,
-        Status::Defaulted => v1::Status::Defaulted,
-        Status::OutsideMaxAge => v1::Status::OutsideMaxAge,
-        Status::NotFound => v1::Status::NotFound,
-        Status::OutOfRange => v1::Status::OutOfRange,
-        Status::Overflow => v1::Status::Overflow,
+        ValueStatus::Present => v1::Status::Present,
+        ValueStatus::NullValue => v1::Status::NullValue,
+        ValueStatus::Defaulted => v1::Status::Defaulted,
+        ValueStatus::OutsideMaxAge => v1::Status::OutsideMaxAge,
+        ValueStatus::NotFound => v1::Status::NotFound,
+        ValueStatus::OutOfRange => v1::Status::OutOfRange,
+        ValueStatus::Overflow => v1::Status::Overflow,
     }
 }
 
 /// The bits of `FeatureColumn.flags`.
-pub fn flags(reading: &Reading, edge: Edge) -> u32 {
+pub fn flags(reading: &FeatureReading, edge: EdgePrecision) -> u32 {
     let bits = [
-        (edge == Edge::Rounded || reading.rounded, FeatureColumn::ROUNDED),
+        (edge == EdgePrecision::Rounded || reading.rounded, FeatureColumn::ROUNDED),
         (reading.inexact_input, FeatureColumn::INEXACT_INPUT),
         (reading.partial_coverage, FeatureColumn::PARTIAL_COVERAGE),
         (matches!(reading.value, Value::Null), FeatureColumn::NO_VALUE),

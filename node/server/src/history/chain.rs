@@ -9,7 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use featuregrid_actors::ports::{Etag, Key, PutCondition, PutOutcome, Requests, StoreReply, StoreRequest};
 use featuregrid_protocol::codec::{self, CodecError};
-use featuregrid_protocol::history::{Bookmark, CONTENTS, Contents, Link};
+use featuregrid_protocol::history::{HistoryBookmark, HistoryFileMetadata, HistoryLink, METADATA_KEY};
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use parquet::file::metadata::ParquetMetaDataReader;
 
@@ -26,7 +26,7 @@ pub struct Chain {
     source: String,
     partition: PartitionId,
     /// The end of the last known file.
-    end: Link,
+    end: HistoryLink,
     /// False if a file may have been appended at `end`.
     is_certain: bool,
     /// The version of the bookmark, if known.
@@ -60,7 +60,7 @@ impl Chain {
         store: Arc<dyn ObjectStore>,
         source: &str,
         partition: PartitionId,
-        begin: Link,
+        begin: HistoryLink,
     ) -> Result<Self, HistoryError> {
         let id = Requests::new(entropy::number(), 0).next_id();
         let key = Key::Bookmark(partition);
@@ -73,7 +73,7 @@ impl Chain {
 
     /// The last known end of the chain, where the next file begins.
     #[must_use]
-    pub fn end(&self) -> Link {
+    pub fn end(&self) -> HistoryLink {
         self.end
     }
 
@@ -152,16 +152,19 @@ impl Chain {
 }
 
 /// Reads the bookmark of a partition and its version.
-async fn bookmark(store: &dyn ObjectStore, partition: PartitionId) -> Result<Option<(Link, Etag)>, HistoryError> {
+async fn bookmark(
+    store: &dyn ObjectStore,
+    partition: PartitionId,
+) -> Result<Option<(HistoryLink, Etag)>, HistoryError> {
     let key = Key::Bookmark(partition);
     let found = try_get(store, &key, None).await.ok_or_else(|| HistoryError::Undecided(store.place()))?;
     let Some(object) = found else { return Ok(None) };
     let damaged = |error: CodecError| HistoryError::Damaged(key.path(), store.place(), error.to_string());
-    Ok(Some((codec::decode::<Bookmark>(&object.bytes).map_err(damaged)?.link, object.etag)))
+    Ok(Some((codec::decode::<HistoryBookmark>(&object.bytes).map_err(damaged)?.link, object.etag)))
 }
 
-fn encoded(partition: PartitionId, link: Link) -> Result<Arc<[u8]>, HistoryError> {
-    let encoded = codec::encode(&Bookmark { partition, link });
+fn encoded(partition: PartitionId, link: HistoryLink) -> Result<Arc<[u8]>, HistoryError> {
+    let encoded = codec::encode(&HistoryBookmark { partition, link });
     encoded.map(Into::into).map_err(HistoryError::Bookmark)
 }
 
@@ -169,11 +172,11 @@ fn encoded(partition: PartitionId, link: Link) -> Result<Arc<[u8]>, HistoryError
 ///
 /// # Errors
 /// The file is not a valid history file.
-pub(super) fn contents(file: impl AsRef<[u8]> + Send + 'static) -> Result<Contents, String> {
+pub(super) fn contents(file: impl AsRef<[u8]> + Send + 'static) -> Result<HistoryFileMetadata, String> {
     let file = Bytes::from_owner(file);
     let metadata = ParquetMetaDataReader::new().parse_and_finish(&file).map_err(|error| error.to_string())?;
     let told = metadata.file_metadata().key_value_metadata().into_iter().flatten();
-    let told = told.filter(|pair| pair.key == CONTENTS).find_map(|pair| pair.value.as_deref());
+    let told = told.filter(|pair| pair.key == METADATA_KEY).find_map(|pair| pair.value.as_deref());
     let told = told.ok_or("its offsets are missing; it was not written by featuregrid")?;
     serde_json::from_str(told).map_err(|error| error.to_string())
 }

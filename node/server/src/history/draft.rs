@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use featuregrid_actors::decode::Record;
 use featuregrid_actors::history::{Passage, Step};
-use featuregrid_protocol::history::{Contents, Link};
+use featuregrid_protocol::history::{HistoryFileMetadata, HistoryLink};
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::Timestamp;
@@ -26,7 +26,7 @@ pub struct Draft {
 /// A finished file, ready for upload.
 #[derive(Debug)]
 pub struct Written {
-    pub contents: Contents,
+    pub contents: HistoryFileMetadata,
     pub bytes: Vec<u8>,
 }
 
@@ -35,7 +35,12 @@ impl Draft {
     ///
     /// # Errors
     /// The plan lacks the partition's source, or its fields cannot be mapped to columns.
-    pub fn new(plan: &Arc<Plan>, partition: PartitionId, from: Link, bytes_max: usize) -> Result<Self, HistoryError> {
+    pub fn new(
+        plan: &Arc<Plan>,
+        partition: PartitionId,
+        from: HistoryLink,
+        bytes_max: usize,
+    ) -> Result<Self, HistoryError> {
         let source = plan.source(partition.source()).ok_or(HistoryError::NoSource(partition))?;
         let sheet = Sheet::new(source, partition)?;
         let passage = Passage::new(Arc::clone(plan), partition, from);
@@ -81,8 +86,8 @@ impl Draft {
     }
 
     /// Encodes a file that marks the offsets up to `to` as lost.
-    pub fn missing(self, to: Link) -> Result<Written, HistoryError> {
-        let contents = Contents { to, is_missing: true, ..self.passage.end() };
+    pub fn missing(self, to: HistoryLink) -> Result<Written, HistoryError> {
+        let contents = HistoryFileMetadata { to, is_missing: true, ..self.passage.end() };
         Ok(Written { contents, bytes: self.sheet.finish(&contents)? })
     }
 }

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use featuregrid_actors::decode::Record;
 use featuregrid_actors::history::Visibility;
 use featuregrid_actors::ports::{Key, Prefix, Requests, StoreRequest};
-use featuregrid_protocol::history::{Day, Link};
+use featuregrid_protocol::history::{HistoryLink, UtcDay};
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::limits::HISTORY_FILE_BYTES;
 use featuregrid_protocol::position::{OffsetVector, PartitionPosition};
@@ -279,7 +279,12 @@ impl Writer {
     }
 
     /// Builds the file that begins at `from`. Returns `None` if the node is stopping.
-    fn draft(&self, from: Link, partition: PartitionId, seen: &Visibility) -> Result<Option<Written>, HistoryError> {
+    fn draft(
+        &self,
+        from: HistoryLink,
+        partition: PartitionId,
+        seen: &Visibility,
+    ) -> Result<Option<Written>, HistoryError> {
         let Surroundings { log, plans, .. } = &*self.around;
         // Loaded after the visible offsets were sampled, so the plans for those offsets are included.
         let plans = plans.now();
@@ -288,7 +293,7 @@ impl Writer {
         let Bounds { earliest, .. } = log.bounds(partition)?;
         if earliest > from.next {
             let PartitionPosition { next, max, .. } = self.durable(partition, from.next, earliest)?;
-            return draft.missing(Link { next, max, ..from }).map(Some);
+            return draft.missing(HistoryLink { next, max, ..from }).map(Some);
         }
         // A file has the columns of one plan.
         let switch = plans.next_switch(partition, from.next).map_or(Offset::MAX, |(at, _)| at);
@@ -326,7 +331,7 @@ impl Writer {
         })?;
         let Some(logged) = first else { return Ok(None) };
         tracing::info!(%partition, from = next, "the event history starts");
-        let begin = Link { next, max, logged, applied: Timestamp::MIN };
+        let begin = HistoryLink { next, max, logged, applied: Timestamp::MIN };
         self.runtime.block_on(Chain::begin(Arc::clone(store), &source.name, partition, begin)).map(Some)
     }
 
@@ -425,7 +430,7 @@ impl Writer {
         let plan = self.around.plans.latest();
         let Some(listed) = self.runtime.block_on(try_list(&**store, Prefix::History)) else { return };
         let mut requests = Requests::new(entropy::number(), 0);
-        let first = Day::of(clock::wall() - keep);
+        let first = UtcDay::of(clock::wall() - keep);
         for key in listed.into_iter().map(|listed| listed.key) {
             let Key::History(name) = &key else { continue };
             let source = plan.source_id(&name.source);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use anyhow::{Context, bail};
 use bytes::Bytes;
 use featuregrid_actors::ports::{Key, Prefix};
-use featuregrid_protocol::history::{Contents, FileName};
+use featuregrid_protocol::history::{HistoryFileMetadata, HistoryFileName};
 use tokio::runtime::{Builder, Runtime};
 
 use super::chain::contents;
@@ -47,13 +47,13 @@ impl Library {
     ///
     /// # Errors
     /// When the store does not answer.
-    pub fn files(&self, source: &str) -> anyhow::Result<Vec<FileName>> {
+    pub fn files(&self, source: &str) -> anyhow::Result<Vec<HistoryFileName>> {
         let listed = self.ask(|| try_list(&*self.store, Prefix::History))?;
         let names = listed.into_iter().filter_map(|listed| match listed.key {
             Key::History(name) if name.source == source => Some(name),
             _ => None,
         });
-        let mut names: Vec<FileName> = names.collect();
+        let mut names: Vec<HistoryFileName> = names.collect();
         names.sort_by_key(|name| (name.partition, name.from, name.day));
         Ok(names)
     }
@@ -62,7 +62,7 @@ impl Library {
     ///
     /// # Errors
     /// When the store does not answer, or the file is damaged or gone.
-    pub fn file(&self, name: &FileName) -> anyhow::Result<(Bytes, Contents)> {
+    pub fn file(&self, name: &HistoryFileName) -> anyhow::Result<(Bytes, HistoryFileMetadata)> {
         let key = Key::History(name.clone());
         let found = self.ask(|| try_get(&*self.store, &key, None))?;
         let place = || format!("{key} in {}", self.place());

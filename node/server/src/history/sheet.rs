@@ -11,7 +11,7 @@ use arrow_array::builder::{
 use arrow_array::{ArrayRef, RecordBatch};
 use arrow_schema::{ArrowError, DataType, Field as Column, Schema, SchemaRef, TimeUnit};
 use featuregrid_actors::decode::{Field, Fields, instant};
-use featuregrid_protocol::history::{CONTENTS, Contents};
+use featuregrid_protocol::history::{HistoryFileMetadata, METADATA_KEY};
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::number::{Domain, Number};
 use featuregrid_protocol::plan::{FieldKind, SourcePlan};
@@ -175,12 +175,12 @@ impl Sheet {
     }
 
     /// Finishes the file and stores `contents` in its footer.
-    pub(super) fn finish(mut self, contents: &Contents) -> Result<Vec<u8>, ParquetError> {
+    pub(super) fn finish(mut self, contents: &HistoryFileMetadata) -> Result<Vec<u8>, ParquetError> {
         if self.rows > 0 {
             self.hand_over()?;
         }
         let told = serde_json::to_string(contents).map_err(|error| ParquetError::External(error.into()))?;
-        self.writer.append_key_value_metadata(KeyValue::new(CONTENTS.to_owned(), told));
+        self.writer.append_key_value_metadata(KeyValue::new(METADATA_KEY.to_owned(), told));
         self.writer.into_inner()
     }
 }

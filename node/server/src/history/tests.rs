@@ -12,7 +12,7 @@ use featuregrid_actors::decode::Record;
 use featuregrid_actors::ports::objects::Objects;
 use featuregrid_actors::ports::{GetOutcome, Key, Monotonic, PutOutcome, StoreReply, StoreRequest};
 use featuregrid_protocol::definition;
-use featuregrid_protocol::history::{Contents, Day, FileName, Link};
+use featuregrid_protocol::history::{HistoryFileMetadata, HistoryFileName, HistoryLink, UtcDay};
 use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::{Span, Timestamp};
@@ -177,7 +177,7 @@ async fn write(store: &Arc<Hostile>, log: &Log, plan: &Arc<Plan>, random: &mut T
         Some(chain) => chain,
         None => {
             let first = log.from(0).next().unwrap();
-            let begin = Link { next: first.offset, max: first.max, logged: first.at, applied: Timestamp::MIN };
+            let begin = HistoryLink { next: first.offset, max: first.max, logged: first.at, applied: Timestamp::MIN };
             Chain::begin(store, "payments", PARTITION, begin).await?
         }
     };
@@ -192,7 +192,7 @@ async fn write(store: &Arc<Hostile>, log: &Log, plan: &Arc<Plan>, random: &mut T
         let mut draft = Draft::new(plan, PARTITION, from, usize::MAX)?;
         let file = if earliest > from.next {
             let first = log.from(0).next().unwrap();
-            draft.missing(Link { next: first.offset, max: first.max, ..from })?
+            draft.missing(HistoryLink { next: first.offset, max: first.max, ..from })?
         } else {
             for record in log.from(from.next).take_while(|record| record.offset < until) {
                 let payload = record.payload.as_deref().map(str::as_bytes);
@@ -265,7 +265,7 @@ fn each_accepted_event_is_in_exactly_one_file() {
     let mut turned = 0;
     for seed in 0..300 {
         let (log, objects, came_second) = run(seed);
-        let mut files: BTreeMap<(Offset, Offset), (FileName, Contents)> = BTreeMap::new();
+        let mut files: BTreeMap<(Offset, Offset), (HistoryFileName, HistoryFileMetadata)> = BTreeMap::new();
         let mut found: BTreeMap<Offset, String> = BTreeMap::new();
         for (key, object) in objects.iter() {
             let Key::History(name) = key else { continue };
@@ -280,7 +280,7 @@ fn each_accepted_event_is_in_exactly_one_file() {
                 for row in 0..batch.num_rows() {
                     let again = found.insert(offsets.value(row) as u64, payloads.value(row).to_owned());
                     assert_eq!(again, None, "seed {seed}: offset {} is in two files", offsets.value(row));
-                    assert_eq!(Day::of(Timestamp(logged.value(row))), name.day, "seed {seed}");
+                    assert_eq!(UtcDay::of(Timestamp(logged.value(row))), name.day, "seed {seed}");
                     events += 1;
                 }
             }
@@ -305,7 +305,7 @@ fn each_accepted_event_is_in_exactly_one_file() {
 
 #[test]
 fn columns_are_typed_and_the_payload_is_whole() {
-    let from = Link { next: 0, max: Timestamp::MIN, logged: Timestamp(0), applied: Timestamp::MIN };
+    let from = HistoryLink { next: 0, max: Timestamp::MIN, logged: Timestamp(0), applied: Timestamp::MIN };
     let mut draft = Draft::new(&plan(), PARTITION, from, usize::MAX).unwrap();
     let payloads = [
         r#"{"user":"u1","amount":12.345,"ts":"1970-01-01T00:00:01Z","nested":{"offset":"x"}}"#,
@@ -340,7 +340,7 @@ fn columns_are_typed_and_the_payload_is_whole() {
 #[tokio::test]
 async fn foreign_file_is_reported_as_damaged() {
     let store: Arc<dyn ObjectStore> = Arc::new(crate::object_store::memory::MemoryStore::default());
-    let begin = Link { next: 3, max: Timestamp::MIN, logged: Timestamp(0), applied: Timestamp::MIN };
+    let begin = HistoryLink { next: 3, max: Timestamp::MIN, logged: Timestamp(0), applied: Timestamp::MIN };
     let mut chain = Chain::begin(Arc::clone(&store), "payments", PARTITION, begin).await.unwrap();
     let key = Key::History(begin.file("payments", PARTITION));
     let id = featuregrid_actors::ports::Requests::new(1, 1).next_id();

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use featuregrid_actors::ports::Key;
-use featuregrid_protocol::control::PartitionBegin;
+use featuregrid_protocol::control::PartitionStart;
 use featuregrid_protocol::ids::{Offset, PartitionId};
 
 use crate::object_store::object::ObjectStore;
@@ -21,7 +21,7 @@ impl Begins {
 
     /// Returns the recorded start offset of a partition, recording `earliest` if there is none.
     pub async fn settle(&self, partition: PartitionId, earliest: Offset) -> Result<Offset, OnceError> {
-        let record = PartitionBegin { partition, begin: earliest };
+        let record = PartitionStart { partition, begin: earliest };
         settle(&*self.0, Key::Begin(partition), &record).await.map(|found| found.begin)
     }
 }

@@ -38,7 +38,7 @@ pub async fn known(store: &dyn ObjectStore) -> Result<Vec<Look>, SilentError> {
         let age = Span((wall - at).0.max(0));
         Look { at: Monotonic(now.0.saturating_sub(age.0)), ends }
     };
-    Ok(kept.looks.into_iter().map(look).collect())
+    Ok(kept.samples.into_iter().map(look).collect())
 }
 
 /// Writes the samples periodically until it is dropped.
@@ -65,7 +65,7 @@ async fn keep(store: Arc<dyn ObjectStore>, progress: Arc<Progress>) {
         let wall = clock::wall();
         let now = clock::monotonic();
         let looks = progress.looks().into_iter().map(|look| (wall - (now - look.at), look.ends));
-        let body: Arc<[u8]> = match codec::encode(&LogEnds { looks: looks.collect() }) {
+        let body: Arc<[u8]> = match codec::encode(&LogEnds { samples: looks.collect() }) {
             Ok(body) => body.into(),
             Err(error) => {
                 tracing::warn!(%error, "the next process will not know the age of its state until it has read the log to its end");

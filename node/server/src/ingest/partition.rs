@@ -170,7 +170,7 @@ impl PartitionFeed {
     pub fn hear(&mut self, now: Timestamp, said: Between, wants: &mut Vec<Want>) {
         match said {
             Between::ToReader(message) => self.on_to_reader(now, message, wants),
-            Between::ToReceiver { message: ToReceiver::Frame(frame), .. } if !frame.rows.is_whole() => {
+            Between::ToReceiver { message: ToReceiver::Frame(frame), .. } if !frame.rows.is_consistent() => {
                 tracing::warn!(partition = %self.origin.partition, "received a damaged frame from another node");
             }
             Between::ToReceiver { to, message } if to == self.me => self.on_to_receiver(now, message, wants),

@@ -7,7 +7,7 @@ use featuregrid_actors::feed::Between;
 use featuregrid_actors::host::ShardHandle;
 use featuregrid_actors::ownership::placement::Candidate;
 use featuregrid_protocol::ids::{Incarnation, NodeId, PartitionId};
-use featuregrid_protocol::position::{PartitionPosition, Positions};
+use featuregrid_protocol::position::{PartitionPosition, PartitionPositions};
 use featuregrid_protocol::range::{RangeId, RangeSet};
 use tokio::runtime::Handle;
 
@@ -23,13 +23,13 @@ use crate::telemetry::freshness::Freshness;
 #[derive(Clone, Debug)]
 pub struct Stand {
     pub ranges: RangeSet,
-    pub positions: Positions,
+    pub positions: PartitionPositions,
 }
 
 impl Stand {
     /// Groups ranges by their positions.
     #[must_use]
-    pub fn group(standing: impl IntoIterator<Item = (RangeId, Positions)>) -> Vec<Self> {
+    pub fn group(standing: impl IntoIterator<Item = (RangeId, PartitionPositions)>) -> Vec<Self> {
         let mut stands: Vec<Self> = Vec::new();
         for (range, positions) in standing {
             match stands.iter_mut().find(|stand| stand.positions == positions) {

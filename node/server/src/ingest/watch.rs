@@ -1,7 +1,7 @@
 //! Polls topic metadata for end offsets, re-created topics and new partitions, and notifies the readers.
 //!
 //! A re-created topic causes no client error if it holds more records than were read; its records would be mistaken for
-//! the old ones. Topic ids are therefore compared at startup and every [`LOG_LOOK_EVERY`]. If the brokers fetch by
+//! the old ones. Topic ids are therefore compared at startup and every [`LOG_POLL_EVERY`]. If the brokers fetch by
 //! topic id, the Kafka consumer also detects the change before it delivers a new record.
 
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use featuregrid_actors::decode::Look;
-use featuregrid_protocol::limits::LOG_LOOK_EVERY;
+use featuregrid_protocol::limits::LOG_POLL_EVERY;
 
 use super::begins::Begins;
 use super::reader::Listeners;
@@ -109,7 +109,7 @@ impl Watched {
         let runtime = tokio::runtime::Handle::current();
         let thread = std::thread::Builder::new().name("topics".to_owned()).spawn(move || {
             loop {
-                std::thread::park_timeout(Duration::from_micros(LOG_LOOK_EVERY.0.unsigned_abs()));
+                std::thread::park_timeout(Duration::from_micros(LOG_POLL_EVERY.0.unsigned_abs()));
                 if own.load(Ordering::Relaxed) {
                     return;
                 }

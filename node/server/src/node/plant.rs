@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use featuregrid_protocol::mutations::{Plant, on};
+use featuregrid_protocol::mutations::{Plant, enabled};
 
 use super::Observed;
 use crate::routing::Grid;
@@ -14,7 +14,7 @@ const STALL: Duration = Duration::from_secs(3);
 
 /// Stalls the first shard once, as soon as frames flow.
 pub(super) fn stall_a_shard(grid: &Arc<Grid>, observed: &Arc<Observed>) {
-    if !on(Plant::StalledShard) {
+    if !enabled(Plant::StalledShard) {
         return;
     }
     let grid = Arc::clone(grid);

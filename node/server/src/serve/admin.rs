@@ -4,7 +4,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use featuregrid_protocol::ids::PartitionId;
-use featuregrid_protocol::limits::SNAPSHOT_DEBT_BYTES_MAX;
+use featuregrid_protocol::limits::PENDING_UPLOAD_BYTES_MAX;
 use featuregrid_protocol::wire::v1;
 use featuregrid_protocol::wire::v1::admin_server::Admin;
 use tokio_stream::Stream;
@@ -85,7 +85,7 @@ fn durability(facts: DurabilityFacts) -> v1::DurabilityStatus {
         quiet,
         failed,
         bytes,
-        debt_bytes_max: SNAPSHOT_DEBT_BYTES_MAX as u64,
+        debt_bytes_max: PENDING_UPLOAD_BYTES_MAX as u64,
     }
 }
 

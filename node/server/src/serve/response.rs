@@ -7,7 +7,7 @@ use featuregrid_actors::shard::Selection;
 use featuregrid_protocol::plan::{Plan, ServiceResult};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::Timestamp;
-use featuregrid_protocol::value::{Edge, Reading, Status, Value};
+use featuregrid_protocol::value::{EdgePrecision, FeatureReading, Value, ValueStatus};
 use featuregrid_protocol::wire::v1;
 use featuregrid_protocol::wire::v1::feature_column::Values;
 
@@ -81,17 +81,17 @@ struct Column {
     statuses: Vec<i32>,
     flags: Vec<u32>,
     /// By status.
-    counts: [u64; Status::ALL.len()],
+    counts: [u64; ValueStatus::ALL.len()],
 }
 
 impl Column {
     fn with_capacity(entities: usize) -> Self {
         let values = Vec::with_capacity(entities);
-        let counts = [0; Status::ALL.len()];
+        let counts = [0; ValueStatus::ALL.len()];
         Self { values, statuses: Vec::with_capacity(entities), flags: Vec::with_capacity(entities), counts }
     }
 
-    fn push(&mut self, reading: &Reading, edge: Edge) {
+    fn push(&mut self, reading: &FeatureReading, edge: EdgePrecision) {
         self.values.push(reading.value.clone());
         self.statuses.push(encode::status(reading.status).into());
         self.flags.push(encode::flags(reading, edge));

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::plan::Plan;
-use featuregrid_protocol::value::Status;
+use featuregrid_protocol::value::ValueStatus;
 use parking_lot::RwLock;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::registry::Registry;
@@ -13,7 +13,7 @@ use super::metrics::{Count, Labels, family, of};
 use super::names;
 
 /// The counters of each view, by status.
-pub type Counters = Arc<[[Count; Status::ALL.len()]]>;
+pub type Counters = Arc<[[Count; ValueStatus::ALL.len()]]>;
 
 #[derive(Debug)]
 pub(super) struct Answered {
@@ -45,12 +45,13 @@ impl Answered {
 }
 
 fn counters(series: &Family<Labels, Count, fn() -> Count>, plan: &Plan) -> Counters {
-    let of_view = |view: &str| Status::ALL.map(|status| of(series, &names::FEATURE_STATUS, &[view, status.name()]));
+    let of_view =
+        |view: &str| ValueStatus::ALL.map(|status| of(series, &names::FEATURE_STATUS, &[view, status.name()]));
     plan.views.iter().map(|view| of_view(&view.name)).collect()
 }
 
 /// Adds values of a view, by status.
-pub fn add(counters: &Counters, view: usize, counts: [u64; Status::ALL.len()]) {
+pub fn add(counters: &Counters, view: usize, counts: [u64; ValueStatus::ALL.len()]) {
     for (counter, count) in counters.get(view).into_iter().flatten().zip(counts).filter(|(_, count)| *count > 0) {
         counter.inc_by(count);
     }

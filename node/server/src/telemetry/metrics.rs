@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use featuregrid_protocol::ids::{Offset, PartitionId};
-use featuregrid_protocol::limits::SNAPSHOT_DEBT_BYTES_MAX;
+use featuregrid_protocol::limits::PENDING_UPLOAD_BYTES_MAX;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::PartitionCounters;
 use featuregrid_protocol::time::Span;
@@ -179,7 +179,7 @@ impl Metrics {
         register(to, &names::MOVE_PAUSE, move_pause.clone());
         register(to, &names::STALENESS, staleness.clone());
         register(to, &names::RECOVERY_TIME, recovery_time.clone());
-        level(to, &names::SNAPSHOT_DEBT_MAX, &[]).set(SNAPSHOT_DEBT_BYTES_MAX as u64);
+        level(to, &names::SNAPSHOT_DEBT_MAX, &[]).set(PENDING_UPLOAD_BYTES_MAX as u64);
         let sampled = Sampled {
             rows,
             freshness,

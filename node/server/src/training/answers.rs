@@ -9,7 +9,7 @@ use anyhow::bail;
 use featuregrid_actors::shard::ViewReading;
 use featuregrid_protocol::expression::Type;
 use featuregrid_protocol::plan::{self, Plan, ViewPlan};
-use featuregrid_protocol::value::{Edge, Reading, Status, Value};
+use featuregrid_protocol::value::{EdgePrecision, FeatureReading, Value, ValueStatus};
 use featuregrid_protocol::wire::v1::FeatureColumn;
 
 use super::spine::Spine;
@@ -57,14 +57,14 @@ impl Mark {
     const ABSENT: Self = Self(0x08);
 
     #[must_use]
-    pub fn of(reading: &Reading, edge: Edge) -> Self {
+    pub fn of(reading: &FeatureReading, edge: EdgePrecision) -> Self {
         Self(reading.status as u8 | (encode::flags(reading, edge) << 4) as u8)
     }
 
     /// `None` if the row lacks the join keys of the view.
     #[must_use]
-    pub fn status(self) -> Option<Status> {
-        if self == Self::ABSENT { None } else { Status::ALL.get(usize::from(self.0 & 0x07)).copied() }
+    pub fn status(self) -> Option<ValueStatus> {
+        if self == Self::ABSENT { None } else { ValueStatus::ALL.get(usize::from(self.0 & 0x07)).copied() }
     }
 
     fn bits(self) -> u32 {

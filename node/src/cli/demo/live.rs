@@ -14,7 +14,7 @@ use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::key;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::Span;
-use featuregrid_protocol::value::{Status, Value};
+use featuregrid_protocol::value::{Value, ValueStatus};
 use featuregrid_server::clock;
 use featuregrid_server::ingest::embedded::PARTITIONS;
 use featuregrid_server::node::Node;
@@ -150,10 +150,10 @@ async fn second(node: &Node, shown: &Shown, rate: u64) -> anyhow::Result<Second>
     let answers = node.grid.read(read).await?;
     let columns: Vec<Option<usize>> =
         shown.features.iter().map(|feature| plan.views[view].result_index(feature)).collect();
-    let values = |readings: &[featuregrid_protocol::value::Reading]| -> Vec<Option<Value>> {
+    let values = |readings: &[featuregrid_protocol::value::FeatureReading]| -> Vec<Option<Value>> {
         let value = |column: &Option<usize>| {
             let reading = readings.get((*column)?)?;
-            (reading.status != Status::NotFound).then(|| reading.value.clone())
+            (reading.status != ValueStatus::NotFound).then(|| reading.value.clone())
         };
         columns.iter().map(value).collect()
     };

@@ -74,7 +74,7 @@ fn row(kept: &Kept) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use featuregrid_protocol::ids::{ControlIndex, Epoch, Incarnation, NodeId, Nonce, PartitionId, SourceId};
-    use featuregrid_protocol::manifest::{Manifest, Part};
+    use featuregrid_protocol::manifest::{Manifest, SnapshotPart};
     use featuregrid_protocol::position::{OffsetVector, PartitionPosition};
     use featuregrid_protocol::range::RangeId;
     use featuregrid_protocol::time::Span;
@@ -83,7 +83,7 @@ mod tests {
 
     #[test]
     fn a_range_has_one_line() {
-        let part = |name: &str, bytes| Part { name: name.to_owned(), bytes, v: OffsetVector::default() };
+        let part = |name: &str, bytes| SnapshotPart { name: name.to_owned(), bytes, v: OffsetVector::default() };
         let second = PartitionId::of(SourceId(1), 2).unwrap();
         let positions = [(PartitionId(0), 70), (second, 9)];
         let manifest = Manifest {

@@ -28,7 +28,7 @@ pub(super) const HOP: &str = "hop";
 
 /// The levels that cover all of `wanted`. Reports incompatible hops.
 pub(super) fn levels(wanted: &[Wanted], notes: &mut Notes) -> Option<Vec<Level>> {
-    let step = limits::INSTANT_STEP;
+    let step = limits::EVALUATION_TIME_STEP;
     let mut wanted = wanted.to_vec();
     wanted.sort_by_key(|window| (window.hop, window.span, window.at));
     let mut levels: Vec<Level> = Vec::new();

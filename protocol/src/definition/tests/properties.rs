@@ -126,7 +126,7 @@ fn check(plan: &Plan) {
     let view = &plan.views[0];
     assert!(!view.ladders.is_empty());
     for ladder in &view.ladders {
-        assert_eq!(limits::INSTANT_STEP.0 % ladder.levels[0].hop.0, 0);
+        assert_eq!(limits::EVALUATION_TIME_STEP.0 % ladder.levels[0].hop.0, 0);
         for pair in ladder.levels.windows(2) {
             assert!(pair[0].hop < pair[1].hop && pair[1].hop.0 % pair[0].hop.0 == 0 && pair[0].span <= pair[1].span);
         }
@@ -155,7 +155,7 @@ fn check_tail(ladder: &LadderPlan, window: Window, shift: Shift, slack: Span) {
     let reach = shift.reach(span);
     let level = ladder.levels.iter().find(|level| level.answers(reach, hop)).unwrap();
     for t_max in [0, 1, 4_999_999, 59_999_999, 123_456_789, 86_399_999_999, 1_234_567_890_123].map(Timestamp) {
-        let oldest = (t_max - slack).floor(limits::INSTANT_STEP);
+        let oldest = (t_max - slack).floor(limits::EVALUATION_TIME_STEP);
         for t in [oldest, oldest + Span(1), t_max, t_max + Span(1)] {
             let tail = (t - reach).floor(hop);
             assert!(tail >= level.boundary(t_max, slack), "{window:?} at {t} of {t_max}");

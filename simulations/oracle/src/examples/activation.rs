@@ -2,7 +2,7 @@
 
 use featuregrid_protocol::ids::{ColumnId, ControlIndex};
 use featuregrid_protocol::plan::{Column, Keeps, Operator, Plan};
-use featuregrid_protocol::value::{Reading, Value};
+use featuregrid_protocol::value::{FeatureReading, Value};
 
 use super::plans::{amount, is, plan, rows};
 use super::{AsOf, Log, count, decimal, noon, vector};
@@ -23,8 +23,8 @@ fn with_sum() -> Plan {
     at(1, plan)
 }
 
-fn partial(reading: Reading) -> Reading {
-    Reading { partial_coverage: true, ..reading }
+fn partial(reading: FeatureReading) -> FeatureReading {
+    FeatureReading { partial_coverage: true, ..reading }
 }
 
 #[test]
@@ -89,7 +89,7 @@ fn a_ladder_added_later_has_rows_and_a_raw_head_of_its_own() {
     let both = plan(&[(0, &[(Operator::Count, 0, 300)]), (1, &[(Operator::Count, 0, 3600)])], vec![rows()]);
     log.0.activate(ControlIndex(1), vector(&[1]), at(1, both));
     let as_of = AsOf::At(noon(10));
-    let one = Reading { value: Value::Int(1), ..partial(count(1)) };
+    let one = FeatureReading { value: Value::Int(1), ..partial(count(1)) };
     assert_eq!(log.read(1, &[2], "u", as_of).readings, [count(2), one.clone()]);
     // Half an hour later only the new ladder's window holds a row: found.
     assert_eq!(log.read(1, &[2], "u", AsOf::At(noon(1_800_000_000))).readings, [count(0), one]);

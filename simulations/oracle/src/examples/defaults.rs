@@ -3,7 +3,7 @@
 use featuregrid_protocol::number::Domain;
 use featuregrid_protocol::plan::{Constant, Operator};
 use featuregrid_protocol::time::Span;
-use featuregrid_protocol::value::{Edge, Reading, Status, Value};
+use featuregrid_protocol::value::{EdgePrecision, FeatureReading, Value, ValueStatus};
 
 use super::plans::{amount, plan, rows};
 use super::{AsOf, Log, decimal, none, noon, seconds};
@@ -27,11 +27,11 @@ fn log(max_age: Option<i64>, with_defaults: bool) -> Log {
     Log::new(plan)
 }
 
-fn with(status: Status, reading: Reading) -> Reading {
-    Reading { status, ..reading }
+fn with(status: ValueStatus, reading: FeatureReading) -> FeatureReading {
+    FeatureReading { status, ..reading }
 }
 
-fn at(log: &mut Log, micros: i64) -> Vec<Reading> {
+fn at(log: &mut Log, micros: i64) -> Vec<FeatureReading> {
     log.read(0, &[100, 100], "u", AsOf::At(noon(micros))).readings
 }
 
@@ -39,12 +39,15 @@ fn at(log: &mut Log, micros: i64) -> Vec<Reading> {
 fn default_replaces_only_null() {
     let mut log = log(None, true);
     log.event(0, 0, "u", 0, "2.50");
-    assert_eq!(at(&mut log, 0), vec![none(Status::NotFound); 6]);
-    assert_eq!(at(&mut log, 1)[2..5].iter().map(|reading| reading.status).collect::<Vec<_>>(), [Status::Present; 3]);
+    assert_eq!(at(&mut log, 0), vec![none(ValueStatus::NotFound); 6]);
+    assert_eq!(
+        at(&mut log, 1)[2..5].iter().map(|reading| reading.status).collect::<Vec<_>>(),
+        [ValueStatus::Present; 3]
+    );
     // The event has left the five minutes; the hour still holds it.
     let later = at(&mut log, seconds(1000));
-    let mean = Reading { value: Value::Float(7.5), ..decimal(0) };
-    let defaults = [mean, decimal(750), decimal(750)].map(|reading| with(Status::Defaulted, reading));
+    let mean = FeatureReading { value: Value::Float(7.5), ..decimal(0) };
+    let defaults = [mean, decimal(750), decimal(750)].map(|reading| with(ValueStatus::Defaulted, reading));
     assert_eq!(later[..2], [super::count(0), decimal(0)]);
     assert_eq!(later[2..5], defaults);
     assert_eq!(later[5], super::count(1));
@@ -55,10 +58,10 @@ fn value_older_than_max_age_is_flagged_and_returned() {
     let mut log = log(Some(30), false);
     log.event(0, 0, "u", 0, "2.50");
     assert_eq!(at(&mut log, seconds(30))[1], decimal(250));
-    let old = |reading| with(Status::OutsideMaxAge, reading);
+    let old = |reading| with(ValueStatus::OutsideMaxAge, reading);
     assert_eq!(at(&mut log, seconds(30) + 1)[..2], [super::count(1), decimal(250)].map(old));
-    assert_eq!(at(&mut log, seconds(1000))[2], old(none(Status::NullValue)));
-    assert_eq!(at(&mut log, seconds(3660))[1], none(Status::NotFound));
+    assert_eq!(at(&mut log, seconds(1000))[2], old(none(ValueStatus::NullValue)));
+    assert_eq!(at(&mut log, seconds(3660))[1], none(ValueStatus::NotFound));
     // A newer event makes all features fresh, but not at evaluation times before it.
     log.event(1, 0, "u", seconds(40), "1");
     assert_eq!(at(&mut log, seconds(41))[1], decimal(350));
@@ -70,9 +73,9 @@ fn a_default_is_not_hidden_by_age() {
     let mut log = log(Some(30), true);
     log.event(0, 0, "u", 0, "2.50");
     let later = at(&mut log, seconds(1000));
-    let statuses: Vec<Status> = later.iter().map(|reading| reading.status).collect();
-    let old = Status::OutsideMaxAge;
-    let defaulted = Status::Defaulted;
+    let statuses: Vec<ValueStatus> = later.iter().map(|reading| reading.status).collect();
+    let old = ValueStatus::OutsideMaxAge;
+    let defaulted = ValueStatus::Defaulted;
     assert_eq!(statuses, [old, old, defaulted, defaulted, defaulted, old]);
 }
 
@@ -83,6 +86,6 @@ fn max_age_is_not_checked_at_rounded_time() {
     log.event(0, 1, "u", seconds(100), "1");
     log.event(0, 2, "v", seconds(200), "1");
     let answer = log.read(0, &[3], "u", AsOf::At(noon(seconds(99))));
-    assert_eq!((answer.edge, answer.instant), (Edge::Rounded, noon(seconds(95))));
+    assert_eq!((answer.edge, answer.instant), (EdgePrecision::Rounded, noon(seconds(95))));
     assert_eq!(answer.readings[1], decimal(250));
 }

@@ -5,7 +5,7 @@ use featuregrid_protocol::number::Domain;
 use featuregrid_protocol::plan::{Constant, Derived, FieldKind, Operator, Plan, RequestValue};
 use featuregrid_protocol::request::Sent;
 use featuregrid_protocol::time::Span;
-use featuregrid_protocol::value::{Reading, Status, Value};
+use featuregrid_protocol::value::{FeatureReading, Value, ValueStatus};
 
 use super::plans::{amount, plan, rows};
 use super::{AsOf, Log, none, noon, present, seconds};
@@ -25,35 +25,35 @@ fn log(default: Option<i64>, max_age: Option<i64>) -> Log {
     Log::new(plan)
 }
 
-fn derived(log: &mut Log, micros: i64) -> Vec<Reading> {
+fn derived(log: &mut Log, micros: i64) -> Vec<FeatureReading> {
     log.read(0, &[100], "u", AsOf::At(noon(micros))).readings.split_off(3)
 }
 
-fn float(value: f64) -> Reading {
+fn float(value: f64) -> FeatureReading {
     present(Value::Float(value))
 }
 
 #[test]
 fn derived_features_follow_window_values() {
     let mut log = log(None, None);
-    assert_eq!(derived(&mut log, 0), vec![none(Status::NotFound); 3]);
+    assert_eq!(derived(&mut log, 0), vec![none(ValueStatus::NotFound); 3]);
     log.event(0, 0, "u", 0, "1.50");
     assert_eq!(derived(&mut log, 1), [float(1.0), float(8.5), float(1.0)]);
     log.event(0, 1, "u", seconds(1000), "2.50");
     assert_eq!(derived(&mut log, seconds(1001)), [float(0.5), float(2.5), float(2.0)]);
     // Nothing in five minutes: no mean, and no count to divide by.
-    let null = none(Status::NullValue);
+    let null = none(ValueStatus::NullValue);
     assert_eq!(derived(&mut log, seconds(2000)), [float(0.0), null.clone(), null]);
-    assert_eq!(derived(&mut log, seconds(100)), vec![none(Status::OutOfRange); 3]);
+    assert_eq!(derived(&mut log, seconds(100)), vec![none(ValueStatus::OutOfRange); 3]);
 }
 
 #[test]
 fn result_of_defaulted_input_is_defaulted() {
     let mut log = log(Some(4), Some(30));
     log.event(0, 0, "u", 0, "1.50");
-    let old = |reading| Reading { status: Status::OutsideMaxAge, ..reading };
-    let with_default = Reading { status: Status::Defaulted, ..float(-4.0) };
-    assert_eq!(derived(&mut log, seconds(2000)), [old(float(0.0)), with_default, old(none(Status::NullValue))]);
+    let old = |reading| FeatureReading { status: ValueStatus::OutsideMaxAge, ..reading };
+    let with_default = FeatureReading { status: ValueStatus::Defaulted, ..float(-4.0) };
+    assert_eq!(derived(&mut log, seconds(2000)), [old(float(0.0)), with_default, old(none(ValueStatus::NullValue))]);
 }
 
 /// Four derived features over a 1-hour count and mean and the request values amount, country and time.
@@ -98,11 +98,11 @@ fn request_values_are_inputs() {
     log.event(0, 1, "u", seconds(1), "2.50");
     let mut read = |micros, sent: &[Sent]| log.read_with(0, &[100], "u", AsOf::At(noon(micros)), sent).split_off(2);
     let int = |int| present(Value::Int(int));
-    let defaulted = |value| Reading { status: Status::Defaulted, ..present(value) };
+    let defaulted = |value| FeatureReading { status: ValueStatus::Defaulted, ..present(value) };
     let sent = [Sent::Number(500), Sent::Text("DE".into()), Sent::Timestamp(noon(seconds(7200)))];
     assert_eq!(read(seconds(2), &sent), [float(2.5), float(4.5), int(1), int(14)]);
     let sent = [Sent::Null, Sent::Text("FR".into())];
-    let hour = none(Status::NullValue);
+    let hour = none(ValueStatus::NullValue);
     assert_eq!(
         read(seconds(2), &sent),
         [defaulted(Value::Float(2.0)), defaulted(Value::Float(4.0)), int(0), hour.clone()]
@@ -120,8 +120,14 @@ fn request_only_result_ignores_entity_status() {
     let sent = [Sent::Number(300), Sent::Text("DE".into()), Sent::Timestamp(noon(0))];
     let one = present(Value::Int(1));
     let noon = present(Value::Int(12));
-    let old = |reading| Reading { status: Status::OutsideMaxAge, ..reading };
+    let old = |reading| FeatureReading { status: ValueStatus::OutsideMaxAge, ..reading };
     assert_eq!(read("u", seconds(61), &sent), [old(float(2.0)), old(float(3.0)), one.clone(), noon.clone()]);
-    assert_eq!(read("nobody", 1, &sent), [none(Status::NotFound), none(Status::NotFound), one.clone(), noon.clone()]);
-    assert_eq!(read("u", -seconds(301), &sent), [none(Status::OutOfRange), none(Status::OutOfRange), one, noon]);
+    assert_eq!(
+        read("nobody", 1, &sent),
+        [none(ValueStatus::NotFound), none(ValueStatus::NotFound), one.clone(), noon.clone()]
+    );
+    assert_eq!(
+        read("u", -seconds(301), &sent),
+        [none(ValueStatus::OutOfRange), none(ValueStatus::OutOfRange), one, noon]
+    );
 }

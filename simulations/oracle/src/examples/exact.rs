@@ -3,7 +3,7 @@
 use featuregrid_protocol::limits::EXACT_ROWS_MAX;
 use featuregrid_protocol::plan::{Feature, Measure, Operator, Plan, Shift, Window};
 use featuregrid_protocol::time::Span;
-use featuregrid_protocol::value::{Edge, Reading, Status};
+use featuregrid_protocol::value::{EdgePrecision, FeatureReading, ValueStatus};
 
 use super::plans::{amount, plan, rows};
 use super::{Log, count, decimal, none, noon, seconds};
@@ -30,8 +30,8 @@ fn exact(list: &[(Operator, usize, Shift)], measures: Vec<Measure>) -> Plan {
     plan
 }
 
-fn rounded(reading: Reading) -> Reading {
-    Reading { rounded: true, ..reading }
+fn rounded(reading: FeatureReading) -> FeatureReading {
+    FeatureReading { rounded: true, ..reading }
 }
 
 #[test]
@@ -50,7 +50,7 @@ fn a_row_leaves_after_the_tick_at_which_it_is_as_old_as_the_window() {
     assert_eq!(at(first + SPAN.0 + 2), [count(1), count(1)]);
     assert_eq!(at(second + SPAN.0), [count(1), count(1)]);
     // The view has no longer window.
-    assert_eq!(at(second + SPAN.0 + 1), vec![none(Status::NotFound); 2]);
+    assert_eq!(at(second + SPAN.0 + 1), vec![none(ValueStatus::NotFound); 2]);
 }
 
 #[test]
@@ -65,7 +65,7 @@ fn too_many_rows_in_tail_hop_round_the_start() {
     log.event(1, 1, "u", seconds(10), "4");
     let at = |log: &mut Log, micros: i64| {
         let answer = log.read(0, &[1000, 1000, 1000], "u", AsOf::At(noon(micros + SPAN.0)));
-        assert_eq!(answer.edge, Edge::Exact);
+        assert_eq!(answer.edge, EdgePrecision::Exact);
         answer.readings
     };
     let all = i128::from(most);
@@ -81,7 +81,7 @@ fn too_many_rows_in_tail_hop_round_the_start() {
     // The neighbouring hops are unaffected.
     assert_eq!(at(&mut log, seconds(5) - 1), [count(all + 3), decimal(1500)]);
     assert_eq!(at(&mut log, seconds(10)), [count(1), decimal(400)]);
-    assert_eq!(at(&mut log, seconds(10) + 1), vec![none(Status::NotFound); 2]);
+    assert_eq!(at(&mut log, seconds(10) + 1), vec![none(ValueStatus::NotFound); 2]);
 }
 
 #[test]
@@ -90,5 +90,5 @@ fn key_is_found_until_rounded_tail_expires() {
     let all = EXACT_ROWS_MAX as i64 + 1;
     (0..all).for_each(|nth| log.event(0, nth as u64, "u", nth, "1"));
     assert_eq!(log.first("u", seconds(5) + SPAN.0 - 1), rounded(count(all.into())));
-    assert_eq!(log.first("u", seconds(5) + SPAN.0), none(Status::NotFound));
+    assert_eq!(log.first("u", seconds(5) + SPAN.0), none(ValueStatus::NotFound));
 }

@@ -3,7 +3,7 @@
 use featuregrid_protocol::ids::{ControlIndex, PartitionId};
 use featuregrid_protocol::limits::ID_OFFSETS_MAX;
 use featuregrid_protocol::plan::{LatenessClock, Operator, Plan};
-use featuregrid_protocol::value::Status;
+use featuregrid_protocol::value::ValueStatus;
 
 use super::plans::{is, plan, rows};
 use super::{AsOf, Log, count, none, noon, seconds, vector};
@@ -42,7 +42,7 @@ fn the_first_offset_counts() {
     event(&mut log, 0, 2, 3, r#""a""#);
     assert_eq!(books(&mut log, 0, &[2]), [2, 2, 0, 0]);
     assert_eq!(books(&mut log, 0, &[3]), [3, 2, 1, 0]);
-    assert_eq!(log.first("u", 5), none(Status::NotFound));
+    assert_eq!(log.first("u", 5), none(ValueStatus::NotFound));
     assert_eq!(log.first("u", 6), count(1));
     assert_eq!(log.first("u", 7), count(2));
 }

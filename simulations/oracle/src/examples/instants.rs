@@ -1,12 +1,12 @@
 //! Tests of the effective evaluation time of a read.
 
 use featuregrid_protocol::time::Timestamp;
-use featuregrid_protocol::value::{Edge, Status};
+use featuregrid_protocol::value::{EdgePrecision, ValueStatus};
 
 use super::plans::edge;
 use super::{AsOf, Log, count, none, noon, seconds};
 
-fn instant_of(log: &mut Log, v: u64, as_of: AsOf) -> (Timestamp, Edge) {
+fn instant_of(log: &mut Log, v: u64, as_of: AsOf) -> (Timestamp, EdgePrecision) {
     let answer = log.read(0, &[v], "u", as_of);
     (answer.instant, answer.edge)
 }
@@ -17,7 +17,7 @@ fn evaluation_time_is_exact_between_raw_events() {
     log.event(0, 0, "u", 0, "1");
     log.event(0, 1, "u", 7, "1");
     let as_of = AsOf::At(noon(7));
-    assert_eq!(instant_of(&mut log, 2, as_of), (noon(7), Edge::Exact));
+    assert_eq!(instant_of(&mut log, 2, as_of), (noon(7), EdgePrecision::Exact));
     assert_eq!(log.read(0, &[2], "u", as_of).readings[0], count(1));
 }
 
@@ -28,9 +28,9 @@ fn evaluation_time_before_tiled_event_is_rounded() {
     // Exactly ten seconds behind T is still raw; one tick more is not.
     log.event(0, 1, "v", seconds(13), "1");
     log.event(0, 2, "v", seconds(13) + 1, "1");
-    assert_eq!(instant_of(&mut log, 2, AsOf::At(noon(seconds(3)))), (noon(seconds(3)), Edge::Exact));
-    assert_eq!(instant_of(&mut log, 3, AsOf::At(noon(seconds(3)))), (noon(0), Edge::Rounded));
-    assert_eq!(instant_of(&mut log, 3, AsOf::At(noon(seconds(3) + 1))), (noon(seconds(3) + 1), Edge::Exact));
+    assert_eq!(instant_of(&mut log, 2, AsOf::At(noon(seconds(3)))), (noon(seconds(3)), EdgePrecision::Exact));
+    assert_eq!(instant_of(&mut log, 3, AsOf::At(noon(seconds(3)))), (noon(0), EdgePrecision::Rounded));
+    assert_eq!(instant_of(&mut log, 3, AsOf::At(noon(seconds(3) + 1))), (noon(seconds(3) + 1), EdgePrecision::Exact));
 }
 
 #[test]
@@ -39,26 +39,26 @@ fn the_sixty_fifth_newest_event_is_tiled() {
     for offset in 0..64 {
         log.event(0, offset, "u", offset as i64, "1");
     }
-    assert_eq!(instant_of(&mut log, 64, AsOf::At(noon(0))), (noon(0), Edge::Exact));
+    assert_eq!(instant_of(&mut log, 64, AsOf::At(noon(0))), (noon(0), EdgePrecision::Exact));
     // The oldest of 65 events is tiled, even if it arrives last.
     log.event(0, 64, "u", -1, "1");
-    assert_eq!(instant_of(&mut log, 65, AsOf::At(noon(0))), (noon(0), Edge::Exact));
-    assert_eq!(instant_of(&mut log, 65, AsOf::At(noon(-1))), (noon(seconds(-5)), Edge::Rounded));
+    assert_eq!(instant_of(&mut log, 65, AsOf::At(noon(0))), (noon(0), EdgePrecision::Exact));
+    assert_eq!(instant_of(&mut log, 65, AsOf::At(noon(-1))), (noon(seconds(-5)), EdgePrecision::Rounded));
     // Of equal times the smaller offset is older.
     log.event(0, 65, "u", 63, "1");
-    assert_eq!(instant_of(&mut log, 66, AsOf::At(noon(0))), (noon(0), Edge::Rounded));
-    assert_eq!(instant_of(&mut log, 66, AsOf::At(noon(1))), (noon(1), Edge::Exact));
+    assert_eq!(instant_of(&mut log, 66, AsOf::At(noon(0))), (noon(0), EdgePrecision::Rounded));
+    assert_eq!(instant_of(&mut log, 66, AsOf::At(noon(1))), (noon(1), EdgePrecision::Exact));
 }
 
 #[test]
 fn now_sees_an_event_slightly_ahead_of_the_clock() {
     let mut log = Log::new(edge());
     log.event(0, 0, "u", seconds(300), "1");
-    assert_eq!(instant_of(&mut log, 1, AsOf::Now(noon(0))), (noon(seconds(300) + 1), Edge::Exact));
+    assert_eq!(instant_of(&mut log, 1, AsOf::Now(noon(0))), (noon(seconds(300) + 1), EdgePrecision::Exact));
     assert_eq!(log.read(0, &[1], "u", AsOf::Now(noon(0))).readings[0], count(1));
     // If the event is more than max_skew ahead, the clock is used, and it is before T - slack.
-    assert_eq!(log.read(0, &[1], "u", AsOf::Now(noon(-1))).readings[0], none(Status::OutOfRange));
-    assert_eq!(instant_of(&mut log, 1, AsOf::Now(noon(seconds(400)))), (noon(seconds(400)), Edge::Exact));
+    assert_eq!(log.read(0, &[1], "u", AsOf::Now(noon(-1))).readings[0], none(ValueStatus::OutOfRange));
+    assert_eq!(instant_of(&mut log, 1, AsOf::Now(noon(seconds(400)))), (noon(seconds(400)), EdgePrecision::Exact));
 }
 
 #[test]
@@ -68,9 +68,9 @@ fn older_than_the_slack_is_out_of_range() {
     log.event(1, 0, "u", seconds(-1), "1");
     let read = |log: &mut Log, as_of| log.read(0, &[1, 1], "u", as_of).readings.remove(0);
     assert_eq!(read(&mut log, AsOf::At(noon(0))), count(1));
-    assert_eq!(read(&mut log, AsOf::At(noon(-1))), none(Status::OutOfRange));
+    assert_eq!(read(&mut log, AsOf::At(noon(-1))), none(ValueStatus::OutOfRange));
     // T depends on the token, not on the end of the log.
-    assert_eq!(log.read(0, &[0, 1], "u", AsOf::At(noon(-1))).readings[0].status, Status::Present);
+    assert_eq!(log.read(0, &[0, 1], "u", AsOf::At(noon(-1))).readings[0].status, ValueStatus::Present);
 }
 
 #[test]
@@ -89,9 +89,9 @@ fn read_as_happened_is_exact_at_any_age() {
             .happened("spend", &key, noon(micros))
             .unwrap()
     };
-    assert_eq!(log.read(0, &[3], "u", AsOf::At(noon(8))).readings[0], none(Status::OutOfRange));
-    for (micros, want) in [(7, none(Status::NotFound)), (8, count(1))] {
+    assert_eq!(log.read(0, &[3], "u", AsOf::At(noon(8))).readings[0], none(ValueStatus::OutOfRange));
+    for (micros, want) in [(7, none(ValueStatus::NotFound)), (8, count(1))] {
         let got = happened(&mut log, micros);
-        assert_eq!((got.instant, got.edge, got.readings[0].clone()), (noon(micros), Edge::Exact, want));
+        assert_eq!((got.instant, got.edge, got.readings[0].clone()), (noon(micros), EdgePrecision::Exact, want));
     }
 }

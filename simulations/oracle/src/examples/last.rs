@@ -2,7 +2,7 @@
 
 use featuregrid_protocol::plan::{Feature, Level, Operator, Plan, Window};
 use featuregrid_protocol::time::Span;
-use featuregrid_protocol::value::{Reading, Status, Value};
+use featuregrid_protocol::value::{FeatureReading, Value, ValueStatus};
 
 use super::plans::{amount, plan, rows};
 use super::{AsOf, Log, count, decimal, none, noon, present, seconds};
@@ -31,7 +31,7 @@ fn the_last_three_rows_of_a_measure() {
     let gap = |gap: f64| present(Value::Float(gap));
     log.event(0, 0, "u", 0, "9");
     let nine = decimal(900);
-    let of_one = [count(1), count(1), nine.clone(), nine.clone(), nine, none(Status::NullValue), seconds_of(1)];
+    let of_one = [count(1), count(1), nine.clone(), nine.clone(), nine, none(ValueStatus::NullValue), seconds_of(1)];
     assert_eq!(read(&mut log, 1), of_one);
     log.event(0, 1, "u", seconds(10), "1");
     log.event(0, 2, "u", seconds(20), "null");
@@ -68,7 +68,7 @@ fn rows_older_than_within_are_excluded() {
     assert_eq!(sum(seconds(34)), decimal(700));
     assert_eq!(sum(seconds(34) + 1), decimal(1400));
     assert_eq!(sum(seconds(95) - 1), decimal(1400));
-    assert_eq!(sum(seconds(95)), none(Status::NotFound));
+    assert_eq!(sum(seconds(95)), none(ValueStatus::NotFound));
 }
 
 #[test]
@@ -78,5 +78,5 @@ fn bad_numbers_are_skipped_and_flagged() {
         log.event(0, offset as u64, "u", offset as i64, amount);
     }
     assert_eq!(log.first("u", 3), decimal(700));
-    assert_eq!(log.first("u", 10), Reading { inexact_input: true, ..decimal(1400) });
+    assert_eq!(log.first("u", 10), FeatureReading { inexact_input: true, ..decimal(1400) });
 }

@@ -5,7 +5,7 @@ use std::f64::consts::LN_2;
 use featuregrid_protocol::expression::{Type, read};
 use featuregrid_protocol::plan::{Constant, Derived, Measure, Operator};
 use featuregrid_protocol::time::Span;
-use featuregrid_protocol::value::{Counts, Reading, Status, Value};
+use featuregrid_protocol::value::{FeatureReading, Value, ValueCounts, ValueStatus};
 
 use super::plans::{amount, kind, plan, rows, vip};
 use super::{AsOf, Log, count, none, noon, present, seconds};
@@ -16,7 +16,7 @@ fn log<const N: usize>(measure: Measure, operators: [Operator; N]) -> Log {
 }
 
 /// Reads at one second after noon, at the end of the log.
-fn read_all(log: &mut Log) -> Vec<Reading> {
+fn read_all(log: &mut Log) -> Vec<FeatureReading> {
     log.read(0, &[1_000_000, 1_000_000], "u", AsOf::At(noon(seconds(1)))).readings
 }
 
@@ -24,7 +24,7 @@ fn text(text: &str) -> Value {
     Value::Text(text.into())
 }
 
-fn texts<const N: usize>(texts: [&str; N]) -> Reading {
+fn texts<const N: usize>(texts: [&str; N]) -> FeatureReading {
     present(Value::List(texts.map(text).into()))
 }
 
@@ -33,11 +33,11 @@ fn cents(unscaled: i128) -> Value {
 }
 
 fn counts(values: &[(Value, u64)], other: u64) -> Value {
-    Value::Counts(Box::new(Counts { values: values.to_vec(), other }))
+    Value::Counts(Box::new(ValueCounts { values: values.to_vec(), other }))
 }
 
-fn overflow(value: Value) -> Reading {
-    Reading { status: Status::Overflow, ..present(value) }
+fn overflow(value: Value) -> FeatureReading {
+    FeatureReading { status: ValueStatus::Overflow, ..present(value) }
 }
 
 /// An event for each of these hundredths, a microsecond apart.
@@ -101,7 +101,7 @@ fn min_by_and_max_by_select_by_rank() {
     assert_eq!(read_all(&mut log), [present(text("earlier")), present(text("later"))]);
     // An invalid rank or value is skipped and flagged.
     log.says(30, r#""type":"g","amount":1e400"#);
-    let inexact = |value| Reading { inexact_input: true, ..present(value) };
+    let inexact = |value| FeatureReading { inexact_input: true, ..present(value) };
     assert_eq!(read_all(&mut log), [inexact(text("earlier")), inexact(text("later"))]);
 }
 
@@ -130,7 +130,7 @@ fn empty_window_yields_empty_lists_and_nulls() {
     log.says(0, r#""vip":null"#);
     let mut want = vec![texts([]); 5];
     want.extend([present(counts(&[], 0)), count(0)]);
-    want.extend(vec![none(Status::NullValue); 6]);
+    want.extend(vec![none(ValueStatus::NullValue); 6]);
     assert_eq!(read_all(&mut log), want);
 }
 
@@ -175,7 +175,7 @@ fn a_text_of_more_than_128_bytes_is_bad() {
     log.says(2, &format!(r#""type":"{}""#, "x".repeat(129)));
     log.says(3, &format!(r#""type":"{}""#, "\u{e9}".repeat(65)));
     let readings = read_all(&mut log);
-    let inexact = |reading: Reading| Reading { inexact_input: true, ..reading };
+    let inexact = |reading: FeatureReading| FeatureReading { inexact_input: true, ..reading };
     assert_eq!(readings[..2], [count(2), list].map(inexact));
     assert_eq!(readings[3..], [present(Value::Float(0.5)), present(text(&kept[1]))].map(inexact));
 }
@@ -211,7 +211,7 @@ fn equally_frequent_categories_are_ordered_by_hash() {
         floats(&[1.0 / 3.0, 2.0 / 9.0]),
         present(counts(&each.map(|(unscaled, count)| (cents(unscaled), count)), 0)),
     ];
-    assert_eq!(read_all(&mut log), want.map(|reading| Reading { inexact_input: true, ..reading }));
+    assert_eq!(read_all(&mut log), want.map(|reading| FeatureReading { inexact_input: true, ..reading }));
 }
 
 #[test]
@@ -220,7 +220,7 @@ fn entropy_of_even_and_uneven_categories() {
     let mut says = |micros: i64, kind: &str| {
         log.says(micros, &format!(r#""type":"{kind}""#));
         match read_all(&mut log)[0] {
-            Reading { value: Value::Float(entropy), status: Status::Present, .. } => entropy,
+            FeatureReading { value: Value::Float(entropy), status: ValueStatus::Present, .. } => entropy,
             ref other => panic!("{other:?}"),
         }
     };
@@ -240,13 +240,13 @@ fn the_65th_category_is_too_many() {
     assert_eq!(readings[..2], [present(cents(7)), present(Value::Float(2.0 / 65.0))]);
     let Value::Counts(all) = &readings[2].value else { panic!("{readings:?}") };
     assert_eq!((all.values.len(), &all.values[..2], all.other), (64, &[(cents(7), 2), (cents(0), 1)][..], 0));
-    assert!(readings.iter().all(|reading| reading.status == Status::Present));
+    assert!(readings.iter().all(|reading| reading.status == ValueStatus::Present));
 
     // Of 0 to 64, 18 has the largest hash (computed independently), so its rows count as `other`.
     amounts(&mut log, 65, [64, 18, 18]);
     let readings = read_all(&mut log);
     let Value::Counts(all) = &readings[2].value else { panic!("{readings:?}") };
-    assert_eq!((all.values.len(), all.other, readings[2].status), (64, 3, Status::Overflow));
+    assert_eq!((all.values.len(), all.other, readings[2].status), (64, 3, ValueStatus::Overflow));
     assert_eq!(all.values.iter().map(|(_, count)| count).sum::<u64>(), 65);
     assert!(all.values.contains(&(cents(64), 1)) && !all.values.iter().any(|(value, _)| *value == cents(18)));
     assert_eq!(readings[..2], vec![overflow(Value::Null); 2]);
@@ -272,13 +272,17 @@ fn overflow_is_not_hidden_by_default_or_age() {
     amounts(&mut log, 0, 0..65);
     let mut at = |micros| log.read(0, &[100], "u", AsOf::At(noon(micros))).readings;
     let null = overflow(Value::Null);
-    let derived = [none(Status::Overflow), present(Value::Float(3.0))];
+    let derived = [none(ValueStatus::Overflow), present(Value::Float(3.0))];
     let readings = at(100);
     assert_eq!((&readings[..2], &readings[3..]), (&[null.clone(), null.clone()][..], &derived[..]));
     // Overflow takes precedence over the maximum age.
     let readings = at(seconds(2));
-    assert_eq!((&readings[..2], readings[2].status), (&[null.clone(), null][..], Status::Overflow));
-    assert_eq!((readings[3].status, readings[4].status), (Status::Overflow, Status::OutsideMaxAge), "{readings:?}");
+    assert_eq!((&readings[..2], readings[2].status), (&[null.clone(), null][..], ValueStatus::Overflow));
+    assert_eq!(
+        (readings[3].status, readings[4].status),
+        (ValueStatus::Overflow, ValueStatus::OutsideMaxAge),
+        "{readings:?}"
+    );
 }
 
 #[test]
@@ -295,7 +299,7 @@ fn defaults_and_formulas_work_on_texts_and_booleans() {
     let mut log = Log::new(plan);
     log.says(0, r#""type":null,"vip":null"#);
     let defaults = [text("unknown"), Value::Bool(false), Value::Int(7), Value::Int(2), Value::Int(0)];
-    let defaulted = |value| Reading { status: Status::Defaulted, ..present(value) };
+    let defaulted = |value| FeatureReading { status: ValueStatus::Defaulted, ..present(value) };
     assert_eq!(read_all(&mut log), defaults.map(defaulted));
     log.says(1, r#""type":"b","vip":true"#);
     let values = [text("b"), Value::Bool(true), Value::Int(1), Value::Int(1), Value::Int(1)];

@@ -4,7 +4,7 @@ use featuregrid_protocol::expression::{Type, read};
 use featuregrid_protocol::ids::ColumnId;
 use featuregrid_protocol::number::Domain;
 use featuregrid_protocol::plan::{Items, Measure, Operator, Percent};
-use featuregrid_protocol::value::{Reading, Value};
+use featuregrid_protocol::value::{FeatureReading, Value};
 
 use super::plans::{amount, kind, plan, rows, vip};
 use super::{AsOf, Log, count, noon, present, seconds};
@@ -22,7 +22,7 @@ fn percentile(percent: &str) -> Operator {
 /// Reads at the end of the log, in hundredths.
 fn read_all(log: &mut Log) -> Vec<i128> {
     let readings = log.read(0, &[1_000_000], "u", AsOf::At(noon(seconds(1)))).readings;
-    let value = |reading: &Reading| match reading.value {
+    let value = |reading: &FeatureReading| match reading.value {
         Value::Decimal { unscaled, scale: 2 } => unscaled,
         ref other => panic!("{other}"),
     };

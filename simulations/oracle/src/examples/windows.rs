@@ -2,7 +2,7 @@
 
 use featuregrid_protocol::plan::{Feature, LadderPlan, Level, Operator, Plan, Shift, Window};
 use featuregrid_protocol::time::Span;
-use featuregrid_protocol::value::{Edge, Reading, Status, Value};
+use featuregrid_protocol::value::{EdgePrecision, FeatureReading, Value, ValueStatus};
 
 use super::plans::{amount, edge, is, plan, rows};
 use super::{Log, count, decimal, none, present, seconds};
@@ -12,15 +12,15 @@ fn event_enters_and_leaves_window() {
     let mut log = Log::new(edge());
     log.event(0, 0, "u1", 0, "10");
     let five_minutes = seconds(300);
-    assert_eq!(log.first("u1", 0), none(Status::NotFound));
+    assert_eq!(log.first("u1", 0), none(ValueStatus::NotFound));
     assert_eq!(log.first("u1", 1), count(1));
     assert_eq!(log.first("u1", five_minutes), count(1));
     assert_eq!(log.first("u1", five_minutes + 4_999_999), count(1));
     assert_eq!(log.first("u1", five_minutes + 5_000_000), count(0));
     // The hour's tail is rounded to a minute: it holds the event until 13:00:59.999999.
     assert_eq!(log.first("u1", seconds(3659) + 999_999), count(0));
-    assert_eq!(log.first("u1", seconds(3660)), none(Status::NotFound));
-    assert_eq!(log.first("u2", 1), none(Status::NotFound));
+    assert_eq!(log.first("u1", seconds(3660)), none(ValueStatus::NotFound));
+    assert_eq!(log.first("u2", 1), none(ValueStatus::NotFound));
 }
 
 #[test]
@@ -64,24 +64,24 @@ fn the_event_that_triggers_a_read_is_left_out() {
         let values = answer.readings.iter().map(|reading| (reading.value.clone(), reading.status)).collect::<Vec<_>>();
         (answer.edge, values)
     };
-    let present = |values: [i128; 4]| values.map(|value| (Value::Int(value), Status::Present)).to_vec();
+    let present = |values: [i128; 4]| values.map(|value| (Value::Int(value), ValueStatus::Present)).to_vec();
     log.event(0, 0, "u", 0, "1");
     log.event(0, 1, "u", seconds(3), "1");
     // Both are raw: not more than ten seconds behind T.
     log.event(0, 2, "v", seconds(10), "1");
-    assert_eq!(read(&mut log, 0), (Edge::Exact, vec![(Value::Null, Status::NotFound); 4]));
+    assert_eq!(read(&mut log, 0), (EdgePrecision::Exact, vec![(Value::Null, ValueStatus::NotFound); 4]));
     // The view has a row before the evaluation time, but the shifted features have none.
-    assert_eq!(read(&mut log, 1), (Edge::Exact, present([1, 1, 0, 0])));
-    assert_eq!(read(&mut log, 2), (Edge::Exact, present([1, 1, 1, 1])));
-    assert_eq!(read(&mut log, seconds(3) + 1), (Edge::Exact, present([2, 2, 1, 1])));
-    assert_eq!(read(&mut log, seconds(3) + 2), (Edge::Exact, present([2, 2, 2, 2])));
+    assert_eq!(read(&mut log, 1), (EdgePrecision::Exact, present([1, 1, 0, 0])));
+    assert_eq!(read(&mut log, 2), (EdgePrecision::Exact, present([1, 1, 1, 1])));
+    assert_eq!(read(&mut log, seconds(3) + 1), (EdgePrecision::Exact, present([2, 2, 1, 1])));
+    assert_eq!(read(&mut log, seconds(3) + 2), (EdgePrecision::Exact, present([2, 2, 2, 2])));
     // The tail is shifted too: events expire a tick later.
-    assert_eq!(read(&mut log, seconds(305)), (Edge::Exact, present([0, 2, 2, 2])));
-    assert_eq!(read(&mut log, seconds(305) + 1), (Edge::Exact, present([0, 2, 0, 2])));
+    assert_eq!(read(&mut log, seconds(305)), (EdgePrecision::Exact, present([0, 2, 2, 2])));
+    assert_eq!(read(&mut log, seconds(305) + 1), (EdgePrecision::Exact, present([0, 2, 0, 2])));
     // Once the event is tiled, the evaluation time before it is rounded and flagged.
     log.event(0, 3, "v", seconds(13) + 1, "1");
-    assert_eq!(read(&mut log, seconds(3) + 1), (Edge::Rounded, present([2, 2, 0, 0])));
-    assert_eq!(read(&mut log, seconds(3) + 2), (Edge::Exact, present([2, 2, 2, 2])));
+    assert_eq!(read(&mut log, seconds(3) + 1), (EdgePrecision::Rounded, present([2, 2, 0, 0])));
+    assert_eq!(read(&mut log, seconds(3) + 2), (EdgePrecision::Exact, present([2, 2, 2, 2])));
 }
 
 #[test]
@@ -97,9 +97,9 @@ fn shifted_feature_is_out_of_range_at_oldest_time() {
         let answer = log.read(0, &[1000], "u", super::AsOf::At(super::noon(micros)));
         answer.readings.iter().map(|reading| reading.status).collect::<Vec<_>>()
     };
-    assert_eq!(read(&mut log, seconds(last) - 1), [Status::OutOfRange, Status::OutOfRange]);
-    assert_eq!(read(&mut log, seconds(last)), [Status::Present, Status::OutOfRange]);
-    assert_eq!(read(&mut log, seconds(last) + 1), [Status::Present, Status::Present]);
+    assert_eq!(read(&mut log, seconds(last) - 1), [ValueStatus::OutOfRange, ValueStatus::OutOfRange]);
+    assert_eq!(read(&mut log, seconds(last)), [ValueStatus::Present, ValueStatus::OutOfRange]);
+    assert_eq!(read(&mut log, seconds(last) + 1), [ValueStatus::Present, ValueStatus::Present]);
 }
 
 #[test]
@@ -115,13 +115,14 @@ fn offset_window_aligns_both_edges_to_hop() {
         let answer = log.read(0, &[1000], "u", super::AsOf::At(super::noon(micros)));
         answer.readings.iter().map(|reading| (reading.value.clone(), reading.status)).collect::<Vec<_>>()
     };
-    let two = |now: i128, then: i128| vec![(Value::Int(now), Status::Present), (Value::Int(then), Status::Present)];
+    let two =
+        |now: i128, then: i128| vec![(Value::Int(now), ValueStatus::Present), (Value::Int(then), ValueStatus::Present)];
     assert_eq!(at(seconds(3)), two(1, 0));
     assert_eq!(at(seconds(605) - 1), two(0, 0));
     assert_eq!(at(seconds(605)), two(0, 1));
     assert_eq!(at(seconds(905) - 1), two(0, 1));
     // The longest window reaches as far back as the shifted one does.
-    assert_eq!(at(seconds(905)), vec![(Value::Null, Status::NotFound); 2]);
+    assert_eq!(at(seconds(905)), vec![(Value::Null, ValueStatus::NotFound); 2]);
 }
 
 #[test]
@@ -130,13 +131,13 @@ fn null_and_bad_numbers_are_skipped() {
     let list = [Count, Sum, Mean, Min, Max].map(|operator| (operator, 1, 300));
     let mut log = Log::new(plan(&[(0, &list)], vec![rows(), amount()]));
     log.event(0, 0, "u", 0, "null");
-    let empty = none(Status::NullValue);
+    let empty = none(ValueStatus::NullValue);
     let answer = log.read(0, &[1], "u", super::AsOf::At(super::noon(10)));
     assert_eq!(answer.readings, [count(0), decimal(0), empty.clone(), empty.clone(), empty.clone()]);
 
     log.event(0, 1, "u", 1, "1e30");
     log.event(0, 2, "u", 2, "\"NaN\"");
-    let inexact = |reading: Reading| Reading { inexact_input: true, ..reading };
+    let inexact = |reading: FeatureReading| FeatureReading { inexact_input: true, ..reading };
     let answer = log.read(0, &[3], "u", super::AsOf::At(super::noon(10)));
     assert_eq!(answer.readings, [count(0), decimal(0), empty.clone(), empty.clone(), empty.clone()].map(inexact));
 }
@@ -233,5 +234,5 @@ fn key_is_found_only_within_tumbling_window() {
     log.event(0, 0, "u", seconds(1), "1");
     assert_eq!(log.first("u", seconds(1) + 1), count(1));
     assert_eq!(log.first("u", seconds(300) - 1), count(1));
-    assert_eq!(log.first("u", seconds(300)), none(Status::NotFound));
+    assert_eq!(log.first("u", seconds(300)), none(ValueStatus::NotFound));
 }

@@ -9,7 +9,7 @@ use featuregrid_actors::shard::{Progress, Shard};
 use featuregrid_actors::snapshot::compaction::base_is_due;
 use featuregrid_actors::snapshot::{self};
 use featuregrid_protocol::manifest::Manifest;
-use featuregrid_protocol::position::{OffsetVector, PartitionPosition, Positions};
+use featuregrid_protocol::position::{OffsetVector, PartitionPosition, PartitionPositions};
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::time::Span;
 
@@ -107,7 +107,8 @@ impl Node {
             None => {
                 let v0 = history.iter().next().map(|genesis| genesis.at.clone()).unwrap_or_default();
                 let start = |(partition, next): (_, &u64)| (partition, PartitionPosition::start(*next));
-                let start = v0.0.iter().map(|(partition, next)| start((*partition, next))).collect::<Positions>();
+                let start =
+                    v0.0.iter().map(|(partition, next)| start((*partition, next))).collect::<PartitionPositions>();
                 shard.add_range(range, start);
                 Ok(())
             }
@@ -175,12 +176,12 @@ impl Node {
     /// The start offsets of the next delta; `None` if a base is due.
     fn since(&self, range: RangeId) -> Option<OffsetVector> {
         let manifest = self.steward.manifest(range).filter(|manifest| !base_is_due(&manifest.parts))?;
-        Some(manifest.parts_v())
+        Some(manifest.parts_offsets())
     }
 
     /// Whether the range is unchanged since its last part.
     fn is_quiet(&self, range: RangeId) -> bool {
-        let parts_v = self.steward.manifest(range).map(Manifest::parts_v);
+        let parts_v = self.steward.manifest(range).map(Manifest::parts_offsets);
         let changed = parts_v.and_then(|v| self.shard.as_ref()?.has_changed_since(range, &v));
         changed == Some(false)
     }
@@ -189,7 +190,7 @@ impl Node {
     fn record(&mut self, around: &mut Around<'_>, owned: Vec<RangeId>) {
         let Some(shard) = &self.shard else { return };
         let quiet = owned.into_iter().filter(|range| self.is_quiet(*range));
-        let stands: Vec<(RangeId, Positions)> =
+        let stands: Vec<(RangeId, PartitionPositions)> =
             quiet.filter_map(|range| Some((range, shard.positions(range)?.clone()))).collect();
         if self.steward.stand(around.mono, &stands) == Err(StandError::Undecided) {
             around.acts.push(Act::Mark("records_undecided", 1));

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use featuregrid_actors::ownership::control::History;
 use featuregrid_actors::ownership::{Conclusion, Effect, Lapse};
-use featuregrid_protocol::control::{ControlEntry, Decision};
+use featuregrid_protocol::control::{ControlDecision, ControlEntry};
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::position::OffsetVector;
 
@@ -50,13 +50,13 @@ impl Node {
             Effect::Hold { index } => self.hold(around, index),
             Effect::Activate { entry, at } => self.activate(around, &entry, at),
             Effect::Abort { index } => {
-                around.acts.push(Act::Obeyed(index, Decision::Aborted));
+                around.acts.push(Act::Obeyed(index, ControlDecision::Aborted));
                 self.release(around, index);
             }
             Effect::Proposed { conclusion, .. } => {
                 let mark = match conclusion {
-                    Conclusion::Decided(Decision::Active(_)) => "activated",
-                    Conclusion::Decided(Decision::Aborted) => "aborted",
+                    Conclusion::Decided(ControlDecision::Active(_)) => "activated",
+                    Conclusion::Decided(ControlDecision::Aborted) => "aborted",
                     Conclusion::Superseded => "superseded",
                     Conclusion::NotReady(_) => "not_ready",
                 };
@@ -128,7 +128,7 @@ impl Node {
                 return;
             }
         };
-        around.acts.push(Act::Obeyed(entry.index, Decision::Active(at.clone())));
+        around.acts.push(Act::Obeyed(entry.index, ControlDecision::Active(at.clone())));
         match &mut self.history {
             None => self.history = Some(History::new(Arc::clone(&plan))),
             Some(history) => history.activate(entry.index, at.clone(), Arc::clone(&plan)),

@@ -105,7 +105,7 @@ impl Node {
     /// Gives readers the possibly stale ownership map, for the mutation of trace A6.
     #[cfg(feature = "plants")]
     pub(super) fn believe_map(&mut self, around: &Around<'_>) {
-        if !featuregrid_protocol::mutations::on(featuregrid_protocol::mutations::Plant::A6StaleMap) {
+        if !featuregrid_protocol::mutations::enabled(featuregrid_protocol::mutations::Plant::A6StaleMap) {
             return;
         }
         let map = self.map(around);

@@ -14,7 +14,7 @@ fn ranges() -> Vec<RangeId> {
 
 fn proposal() -> Proposal {
     let index = ControlIndex(3);
-    let change = ControlChange::Definitions { definitions: "d".to_owned(), begins: OffsetVector::default() };
+    let change = ControlChange::Definitions { definitions: "d".to_owned(), start_offsets: OffsetVector::default() };
     Proposal {
         entry: ControlEntry { index, change, coordinator: life(1, 1), nonce: Nonce(3) },
         active: (ControlIndex(1), v(&[(0, 10)])),
@@ -65,7 +65,7 @@ fn report(coordinator: &mut Coordinator, shelf: &mut Shelf, from: Incarnation, a
     shelf.serve(out, |reply, out| assert!(coordinator.reply(ms(10), reply, out)));
 }
 
-fn decision(coordinator: &Coordinator) -> Option<Decision> {
+fn decision(coordinator: &Coordinator) -> Option<ControlDecision> {
     match coordinator.conclusion() {
         Some(Conclusion::Decided(decision)) => Some(decision.clone()),
         _ => None,
@@ -85,7 +85,7 @@ fn activation_is_maximum_of_reports_manifests_and_previous() {
     report(&mut coordinator, &mut shelf, life(1, 1), &[(0, 7), (1, 50)]);
     assert_eq!(decision(&coordinator), None);
     report(&mut coordinator, &mut shelf, life(2, 1), &[(2, 3)]);
-    let active = Decision::Active(v(&[(0, 10), (1, 60), (2, 3)]));
+    let active = ControlDecision::Active(v(&[(0, 10), (1, 60), (2, 3)]));
     assert_eq!(decision(&coordinator), Some(active.clone()));
     assert_eq!(shelf.read(&Key::Decision(ControlIndex(3))), Some(active));
 }
@@ -97,7 +97,7 @@ fn b5_the_manifest_of_a_released_or_dead_owner_counts() {
     let mut coordinator = Coordinator::new(proposal(), Requests::new(1, 1));
     advance(&mut coordinator, ms(0), &mut shelf);
     report(&mut coordinator, &mut shelf, life(1, 1), &[(0, 20)]);
-    assert_eq!(decision(&coordinator), Some(Decision::Active(v(&[(0, 500)]))));
+    assert_eq!(decision(&coordinator), Some(ControlDecision::Active(v(&[(0, 500)]))));
 }
 
 #[test]
@@ -106,7 +106,7 @@ fn b9_activation_covers_the_previous_one() {
     let mut coordinator = Coordinator::new(proposal(), Requests::new(1, 1));
     advance(&mut coordinator, ms(0), &mut shelf);
     report(&mut coordinator, &mut shelf, life(1, 1), &[(0, 2)]);
-    assert_eq!(decision(&coordinator), Some(Decision::Active(v(&[(0, 10)]))));
+    assert_eq!(decision(&coordinator), Some(ControlDecision::Active(v(&[(0, 10)]))));
 }
 
 #[test]
@@ -116,7 +116,7 @@ fn entry_is_aborted_if_an_owner_is_fenced() {
     let mut coordinator = Coordinator::new(proposal(), Requests::new(1, 1));
     advance(&mut coordinator, ms(0), &mut shelf);
     report(&mut coordinator, &mut shelf, life(1, 1), &[]);
-    assert_eq!(decision(&coordinator), Some(Decision::Aborted));
+    assert_eq!(decision(&coordinator), Some(ControlDecision::Aborted));
 }
 
 #[test]
@@ -128,7 +128,7 @@ fn owner_that_joined_during_the_hold_need_not_report() {
     shelf.put(key, &joiner);
     shelf.put(Key::Manifest(ranges()[0]), &manifest(0, Some(life(2, 1)), 1, &[(0, 30)]));
     report(&mut coordinator, &mut shelf, life(1, 1), &[]);
-    assert_eq!(decision(&coordinator), Some(Decision::Active(v(&[(0, 30)]))));
+    assert_eq!(decision(&coordinator), Some(ControlDecision::Active(v(&[(0, 30)]))));
 }
 
 #[test]
@@ -141,7 +141,7 @@ fn entry_is_aborted_if_a_report_is_missing_for_two_seconds() {
     advance(&mut coordinator, ms(1_999), &mut shelf);
     assert_eq!(decision(&coordinator), None);
     advance(&mut coordinator, ms(2_000), &mut shelf);
-    assert_eq!(decision(&coordinator), Some(Decision::Aborted));
+    assert_eq!(decision(&coordinator), Some(ControlDecision::Aborted));
 }
 
 #[test]
@@ -149,9 +149,9 @@ fn existing_decision_is_adopted() {
     let mut shelf = shelf(&[lease(life(1, 1), LeaseState::Active)], &[]);
     let mut coordinator = Coordinator::new(proposal(), Requests::new(1, 1));
     advance(&mut coordinator, ms(0), &mut shelf);
-    shelf.put(Key::Decision(ControlIndex(3)), &Decision::Aborted);
+    shelf.put(Key::Decision(ControlIndex(3)), &ControlDecision::Aborted);
     report(&mut coordinator, &mut shelf, life(1, 1), &[]);
-    assert_eq!(decision(&coordinator), Some(Decision::Aborted));
+    assert_eq!(decision(&coordinator), Some(ControlDecision::Aborted));
 }
 
 #[test]
@@ -196,7 +196,7 @@ proptest! {
         for (life, at) in lives.iter().zip(&reports) {
             report(&mut coordinator, &mut shelf, *life, &pairs(at));
         }
-        let Some(Decision::Active(at)) = decision(&coordinator) else { return Err(TestCaseError::fail("not active")) };
+        let Some(ControlDecision::Active(at)) = decision(&coordinator) else { return Err(TestCaseError::fail("not active")) };
         for p in 0..4u32 {
             let named = reports.iter().chain(&stored).filter_map(|map| map.get(&p).copied());
             let want = named.chain((p == 0).then_some(10)).max().unwrap_or(0);

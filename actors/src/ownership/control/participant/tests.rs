@@ -22,7 +22,7 @@ fn genesis() -> ControlEntry {
 }
 
 fn entry(index: u64) -> ControlEntry {
-    let change = ControlChange::Definitions { definitions: index.to_string(), begins: OffsetVector::default() };
+    let change = ControlChange::Definitions { definitions: index.to_string(), start_offsets: OffsetVector::default() };
     ControlEntry { index: ControlIndex(index), change, coordinator: coordinator(), nonce: Nonce(index) }
 }
 
@@ -117,9 +117,9 @@ fn decided_entries_are_followed_without_a_hold() {
     let mut shelf = Shelf::default();
     shelf.put(Key::Control(ControlIndex(0)), &genesis());
     shelf.put(Key::Control(ControlIndex(1)), &entry(1));
-    shelf.put(Key::Decision(ControlIndex(1)), &Decision::Aborted);
+    shelf.put(Key::Decision(ControlIndex(1)), &ControlDecision::Aborted);
     shelf.put(Key::Control(ControlIndex(2)), &entry(2));
-    shelf.put(Key::Decision(ControlIndex(2)), &Decision::Active(v(&[(0, 9)])));
+    shelf.put(Key::Decision(ControlIndex(2)), &ControlDecision::Active(v(&[(0, 9)])));
     let out = at(&mut participant, ms(0));
     let seen = shelf.serve(out, |reply, out| assert!(participant.reply(ms(0), reply, out)));
     let want = [
@@ -140,7 +140,7 @@ fn a_held_node_repeats_its_report_and_passes_nothing_until_the_decision() {
     let out = at(&mut participant, ms(500));
     let message = Message::Report { index: ControlIndex(1), frontier: v(&[(0, 40)]) };
     assert_eq!(others(&out), [Effect::Send { to: coordinator(), message }]);
-    let out = answer(&mut participant, ms(501), &found(&request(&out), &Decision::Active(v(&[(0, 44)])), 3));
+    let out = answer(&mut participant, ms(501), &found(&request(&out), &ControlDecision::Active(v(&[(0, 44)])), 3));
     assert_eq!(others(&out), [Effect::Activate { entry: entry(1), at: v(&[(0, 44)]) }]);
     assert_eq!((participant.limit(P), participant.held_by()), (None, None));
 }
@@ -153,7 +153,7 @@ fn b1_only_the_decision_ends_a_hold() {
     assert_eq!(others(&answer(&mut participant, ms(500), &absent(&read))), []);
     let out = at(&mut participant, ms(2_300));
     let abort = requests(&out).into_iter().find(|r| matches!(r, StoreRequest::Put { .. })).unwrap();
-    assert_eq!(body::<Decision>(&abort), Decision::Aborted);
+    assert_eq!(body::<ControlDecision>(&abort), ControlDecision::Aborted);
     answer(&mut participant, ms(2_400), &put(&abort, PutOutcome::Unknown));
     for later in [2_500, 5_000, 60_000] {
         at(&mut participant, ms(later));
@@ -168,7 +168,7 @@ fn b1_a_delayed_activation_wins_over_the_abort() {
     let abort = requests(&out).into_iter().find(|r| matches!(r, StoreRequest::Put { .. })).unwrap();
     let out = answer(&mut participant, ms(2_400), &put(&abort, PutOutcome::Lost));
     let back = requests(&out).into_iter().find(|r| matches!(r, StoreRequest::Get { .. })).unwrap();
-    let out = answer(&mut participant, ms(2_500), &found(&back, &Decision::Active(v(&[(0, 50)])), 3));
+    let out = answer(&mut participant, ms(2_500), &found(&back, &ControlDecision::Active(v(&[(0, 50)])), 3));
     assert_eq!(others(&out), [Effect::Activate { entry: entry(1), at: v(&[(0, 50)]) }]);
 }
 
@@ -215,7 +215,7 @@ fn b8_every_node_aborts_after_two_seconds() {
 fn damaged_entry_is_reported_and_not_skipped() {
     let mut participant = watching();
     let read = request(&at(&mut participant, ms(300)));
-    let out = answer(&mut participant, ms(300), &found(&read, &Decision::Aborted, 2));
+    let out = answer(&mut participant, ms(300), &found(&read, &ControlDecision::Aborted, 2));
     let error = CodecError::Kind { name: "control entry", found: 4 };
     assert_eq!(others(&out), [Effect::Damaged { key: Key::Control(ControlIndex(1)), error }]);
     assert_eq!(asked(&mut participant, ms(600)), [Key::Control(ControlIndex(1))]);

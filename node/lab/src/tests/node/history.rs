@@ -1,6 +1,6 @@
 //! Tests of the event history: it is complete across restarts, accepts the same events as the state, and records gaps
 //! caused by retention.
-use featuregrid_protocol::history::Contents;
+use featuregrid_protocol::history::HistoryFileMetadata;
 use featuregrid_server::history::{Keeping, Library};
 use featuregrid_server::object_store::settings::{Place, StoreSettings};
 
@@ -31,7 +31,7 @@ impl World {
     }
 
     /// The metadata of each history file.
-    async fn files(&self) -> Vec<Contents> {
+    async fn files(&self) -> Vec<HistoryFileMetadata> {
         let place = Place::Folder(self.data.objects());
         let settings = StoreSettings { place, bucketed: Default::default(), prices: None };
         let read = move || {
@@ -60,7 +60,7 @@ async fn the_history_has_the_events_that_state_has() {
     world.kept(&node).await;
     let totals = status(&node).await.totals;
     let files = world.files().await;
-    let sum = |of: fn(&Contents) -> u64| files.iter().map(of).sum::<u64>();
+    let sum = |of: fn(&HistoryFileMetadata) -> u64| files.iter().map(of).sum::<u64>();
     assert_eq!(
         (sum(|it| it.records), sum(|it| it.late), sum(|it| it.tombstones)),
         (15_000, totals.late, totals.tombstones)

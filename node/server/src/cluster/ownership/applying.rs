@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use featuregrid_actors::ownership::Conclusion;
 use featuregrid_actors::ownership::engine::ProposeError;
-use featuregrid_protocol::control::Decision;
+use featuregrid_protocol::control::ControlDecision;
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::Span;
@@ -66,8 +66,8 @@ impl Applying {
     /// Records the outcome of an attempt; the engine may retry.
     pub(super) fn tried(&mut self, conclusion: &Conclusion) {
         match conclusion {
-            Conclusion::Decided(Decision::Active(_)) | Conclusion::Superseded => {}
-            Conclusion::Decided(Decision::Aborted) => {
+            Conclusion::Decided(ControlDecision::Active(_)) | Conclusion::Superseded => {}
+            Conclusion::Decided(ControlDecision::Aborted) => {
                 "a node did not report its offsets in time, or a range had no owner".clone_into(&mut self.why);
             }
             Conclusion::NotReady(range) => {

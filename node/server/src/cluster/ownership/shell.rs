@@ -284,7 +284,7 @@ impl Shell {
         tracing::info!("activating changed definitions");
         // The coordinator needs every range to have an owner that can report.
         self.turn_until(late, "claiming ranges", Self::has_its_share)?;
-        let change = ControlChange::Definitions { definitions: beginning.definitions.clone(), begins };
+        let change = ControlChange::Definitions { definitions: beginning.definitions.clone(), start_offsets: begins };
         let effects = self.steward.propose(clock::monotonic(), change, false)?;
         self.effects.extend(effects);
         self.turn_until(late, "activating definitions", |shell| shell.definitions == beginning.definitions)
@@ -363,7 +363,7 @@ impl Shell {
                 }
                 let definitions = applying.definitions.clone();
                 let begins = OffsetVector::default();
-                let change = ControlChange::Definitions { definitions, begins };
+                let change = ControlChange::Definitions { definitions, start_offsets: begins };
                 match self.steward.propose(clock::monotonic(), change, false) {
                     Ok(effects) => {
                         self.effects.extend(effects);
@@ -500,7 +500,7 @@ impl Shell {
         if entry.index == ControlIndex(0) {
             self.grid = entry.nonce;
         }
-        for (partition, begin) in &entry.change.begins().0 {
+        for (partition, begin) in &entry.change.start_offsets().0 {
             self.v0.0.entry(*partition).or_insert(*begin);
         }
         let text = entry.change.definitions();

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use featuregrid_protocol::limits::SNAPSHOT_DEBT_BYTES_MAX;
+use featuregrid_protocol::limits::PENDING_UPLOAD_BYTES_MAX;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Bytes per semaphore permit, because permit counts are 32-bit.
@@ -25,7 +25,7 @@ pub(super) struct Room {
 
 impl Default for Debt {
     fn default() -> Self {
-        Self { room: Arc::new(Semaphore::new(SNAPSHOT_DEBT_BYTES_MAX / PIECE)), bytes: Arc::default() }
+        Self { room: Arc::new(Semaphore::new(PENDING_UPLOAD_BYTES_MAX / PIECE)), bytes: Arc::default() }
     }
 }
 
@@ -33,7 +33,7 @@ impl Debt {
     /// Waits for capacity for a part of at most `bytes`. A part that may exceed the whole limit waits until no other is
     /// pending.
     pub(super) async fn room_for(&self, bytes: usize) -> Option<Room> {
-        let pieces = pieces(bytes).min(SNAPSHOT_DEBT_BYTES_MAX / PIECE);
+        let pieces = pieces(bytes).min(PENDING_UPLOAD_BYTES_MAX / PIECE);
         let permit = Arc::clone(&self.room).acquire_many_owned(pieces as u32).await.ok()?;
         Some(Room { permit, bytes: Arc::clone(&self.bytes), taken: 0 })
     }
@@ -71,17 +71,17 @@ mod tests {
     #[tokio::test]
     async fn reservations_wait_for_capacity_and_release_it() {
         let debt = Debt::default();
-        let mut half = debt.room_for(SNAPSHOT_DEBT_BYTES_MAX / 2).await.unwrap();
+        let mut half = debt.room_for(PENDING_UPLOAD_BYTES_MAX / 2).await.unwrap();
         tokio::select! {
             biased;
-            _ = debt.room_for(SNAPSHOT_DEBT_BYTES_MAX + 1) => panic!("there is a half"),
+            _ = debt.room_for(PENDING_UPLOAD_BYTES_MAX + 1) => panic!("there is a half"),
             () = std::future::ready(()) => {}
         }
         half.fill(10);
         assert_eq!(debt.bytes(), 10);
-        let mut most = debt.room_for(SNAPSHOT_DEBT_BYTES_MAX - PIECE).await.unwrap();
-        most.fill(SNAPSHOT_DEBT_BYTES_MAX - PIECE);
-        assert!(debt.bytes() <= SNAPSHOT_DEBT_BYTES_MAX as u64);
+        let mut most = debt.room_for(PENDING_UPLOAD_BYTES_MAX - PIECE).await.unwrap();
+        most.fill(PENDING_UPLOAD_BYTES_MAX - PIECE);
+        assert!(debt.bytes() <= PENDING_UPLOAD_BYTES_MAX as u64);
         drop((half, most));
         assert!(debt.room_for(usize::MAX).await.is_some());
         assert_eq!(debt.bytes(), 0);

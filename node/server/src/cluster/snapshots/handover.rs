@@ -50,7 +50,7 @@ pub(super) async fn run(shared: Shared) {
 impl Shared {
     async fn cut(&self, range: RangeId) -> Result<(), FailedError> {
         let Some(manifest) = self.ledger.owned().of(range) else { return Err(DurableError::Lost(range).into()) };
-        let since = (!base_is_due(&manifest.parts)).then(|| manifest.parts_v());
+        let since = (!base_is_due(&manifest.parts)).then(|| manifest.parts_offsets());
         let walked = loop {
             let shard = self.grid.shard_of(range);
             match shard.walk(range, since.clone()).await.map_err(|_| FailedError::Gone)? {

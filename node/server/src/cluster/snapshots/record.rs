@@ -38,7 +38,7 @@ impl Shared {
         let mut stands = Vec::new();
         for (range, manifest) in self.ledger.owned().all() {
             // The ranges of a restarting shard do not advance.
-            if let Ok(Some(changed)) = self.grid.shard_of(range).changed(range, manifest.parts_v()).await
+            if let Ok(Some(changed)) = self.grid.shard_of(range).changed(range, manifest.parts_offsets()).await
                 && !changed.has_rows
             {
                 stands.push((range, changed.positions));

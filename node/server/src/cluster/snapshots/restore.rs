@@ -3,7 +3,7 @@
 
 use featuregrid_actors::host::{Installed, ShardHandle};
 use featuregrid_actors::snapshot::RebuildError;
-use featuregrid_protocol::position::{Positions, offsets};
+use featuregrid_protocol::position::{PartitionPositions, offsets};
 use featuregrid_protocol::range::RangeId;
 use thiserror::Error;
 use tokio::task::JoinSet;
@@ -36,7 +36,7 @@ pub async fn restore(
     shard: &ShardHandle,
     ledger: &Ledger,
     plans: &Plans,
-    begins: &Positions,
+    begins: &PartitionPositions,
     ranges: &[RangeId],
     recovery: &Recovery,
 ) -> Result<Vec<Stand>, RestoreError> {

@@ -18,7 +18,7 @@ use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::limits::{FEAST_BODY_BYTES_MAX, FEAST_REQUEST_TIME_MAX, FEAST_REQUESTS_MAX};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::Timestamp;
-use featuregrid_protocol::value::Status;
+use featuregrid_protocol::value::ValueStatus;
 use tokio::sync::Semaphore;
 use tracing::{Instrument as _, field};
 
@@ -148,7 +148,7 @@ async fn answer(shared: &Shared, request: Request, deadline: Instant) -> Result<
 fn count(counters: &answered::Counters, question: &Question<'_>, answers: &[Vec<Vec<Answer>>]) {
     for (group, rows) in question.groups.iter().zip(answers) {
         for (column, selection) in group.selections.iter().enumerate() {
-            let mut counts = [0; Status::ALL.len()];
+            let mut counts = [0; ValueStatus::ALL.len()];
             for reading in rows.iter().flat_map(|views| &views[column].0.readings) {
                 counts[reading.status as usize] += 1;
             }

@@ -6,7 +6,7 @@
 use std::fmt::Write as _;
 
 use featuregrid_protocol::time::Timestamp;
-use featuregrid_protocol::value::{Reading, Status, Value};
+use featuregrid_protocol::value::{FeatureReading, Value, ValueStatus};
 
 use super::request::Question;
 use crate::routing::Answer;
@@ -103,21 +103,21 @@ fn number(text: &mut String, float: f64) {
 }
 
 /// Maps the seven statuses to Feast's four.
-fn status(reading: &Reading) -> &'static str {
+fn status(reading: &FeatureReading) -> &'static str {
     match reading.status {
-        Status::Present | Status::Defaulted => "PRESENT",
+        ValueStatus::Present | ValueStatus::Defaulted => "PRESENT",
         // An overflowed aggregate that still has a value counts as present.
-        Status::Overflow if reading.value == Value::Null => "NULL_VALUE",
-        Status::Overflow => "PRESENT",
-        Status::NullValue | Status::OutOfRange => "NULL_VALUE",
-        Status::NotFound => "NOT_FOUND",
-        Status::OutsideMaxAge => "OUTSIDE_MAX_AGE",
+        ValueStatus::Overflow if reading.value == Value::Null => "NULL_VALUE",
+        ValueStatus::Overflow => "PRESENT",
+        ValueStatus::NullValue | ValueStatus::OutOfRange => "NULL_VALUE",
+        ValueStatus::NotFound => "NOT_FOUND",
+        ValueStatus::OutsideMaxAge => "OUTSIDE_MAX_AGE",
     }
 }
 
 /// The newest event of the entity in the view.
-fn event(text: &mut String, newest: Option<Timestamp>, reading: &Reading) {
-    let unseen = matches!(reading.status, Status::NotFound | Status::OutOfRange);
+fn event(text: &mut String, newest: Option<Timestamp>, reading: &FeatureReading) {
+    let unseen = matches!(reading.status, ValueStatus::NotFound | ValueStatus::OutOfRange);
     match newest.filter(|_| !unseen) {
         Some(newest) => quote(text, &instant(newest)),
         None => quote(text, NO_EVENT),

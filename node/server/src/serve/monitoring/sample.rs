@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use featuregrid_protocol::ids::SourceId;
-use featuregrid_protocol::position::{Positions, offsets, t_max};
+use featuregrid_protocol::position::{PartitionPositions, offsets, t_max};
 use featuregrid_protocol::time::Timestamp;
 
 use crate::clock;
@@ -50,7 +50,7 @@ impl Sampled {
                 raise(&of(&self.rows, &names::VIEW_ROWS, &[&view.name, outcome]), rows);
             }
         }
-        let positions: Positions =
+        let positions: PartitionPositions =
             state.partitions.iter().map(|partition| (partition.partition, partition.position.clone())).collect();
         let now = clock::wall();
         for view in &plan.views {

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use anyhow::{Context, bail};
-use featuregrid_protocol::history::{Day, FileName};
+use featuregrid_protocol::history::{HistoryFileName, UtcDay};
 use featuregrid_protocol::ids::{PartitionId, SourceId};
 use featuregrid_protocol::plan::SourcePlan;
 use featuregrid_protocol::time::Timestamp;
@@ -39,8 +39,8 @@ pub(super) fn read(library: &Library, sink: &mut Sink<'_>) -> anyhow::Result<()>
 ///
 /// An event's time exceeds its log time by at most the allowed skew, so earlier days can be skipped. Their event ids
 /// may still matter for deduplication, so reading starts far enough back that all skipped ids have expired.
-fn first(library: &Library, source: &SourcePlan, names: &[FileName], from: Timestamp) -> anyhow::Result<usize> {
-    let day = Day::of(from - source.max_skew);
+fn first(library: &Library, source: &SourcePlan, names: &[HistoryFileName], from: Timestamp) -> anyhow::Result<usize> {
+    let day = UtcDay::of(from - source.max_skew);
     let counts = names.iter().position(|name| name.day >= day).unwrap_or(names.len());
     if counts == 0 || source.event_id.is_none() || counts == names.len() {
         return Ok(counts);
@@ -60,7 +60,7 @@ fn first(library: &Library, source: &SourcePlan, names: &[FileName], from: Times
 }
 
 /// Reads consecutive files of one partition.
-fn files(library: &Library, source: SourceId, names: &[FileName], sink: &mut Sink<'_>) -> anyhow::Result<()> {
+fn files(library: &Library, source: SourceId, names: &[HistoryFileName], sink: &mut Sink<'_>) -> anyhow::Result<()> {
     let mut end = None;
     for name in names {
         let path = PathBuf::from(format!("{}/history/{name}", library.place()));

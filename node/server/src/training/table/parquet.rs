@@ -10,7 +10,7 @@ use arrow_array::{
     StringArray, TimestampMicrosecondArray,
 };
 use arrow_schema::{DataType, Field, Schema};
-use featuregrid_protocol::value::{Status, Value};
+use featuregrid_protocol::value::{Value, ValueStatus};
 use parquet::arrow::ArrowWriter;
 use parquet::arrow::arrow_writer::compute_leaves;
 use parquet::basic::Compression;
@@ -145,7 +145,7 @@ fn values(column: &Answered, rows: Range<usize>) -> anyhow::Result<ArrayRef> {
 
 fn statuses(column: &Answered, rows: Range<usize>) -> anyhow::Result<ArrayRef> {
     let keys = column.marks(rows).iter().map(|mark| mark.status().map(|status| status as i8));
-    let names = StringArray::from_iter_values(Status::ALL.map(Status::name));
+    let names = StringArray::from_iter_values(ValueStatus::ALL.map(ValueStatus::name));
     let dictionary = DictionaryArray::try_new(keys.collect::<Int8Array>(), Arc::new(names))?;
     debug_assert!(matches!(dictionary.data_type(), DataType::Dictionary(..)), "statuses are dictionary-encoded");
     Ok(Arc::new(dictionary))

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use featuregrid_actors::ports::Key;
 use featuregrid_protocol::limits::{VERIFY_BYTES, VERIFY_RANGES_MAX};
-use featuregrid_protocol::manifest::{Manifest, Part};
+use featuregrid_protocol::manifest::{Manifest, SnapshotPart};
 use featuregrid_protocol::position::offsets;
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::snapshot::{
@@ -60,7 +60,7 @@ pub struct Verified {
 pub async fn verify(store: &Arc<dyn ObjectStore>, tell: &mut dyn FnMut(&Damage)) -> Result<Verified, InventoryError> {
     let mut all = Verified::default();
     let look = async |store: Arc<dyn ObjectStore>, range, _| verify_range(&*store, range).await;
-    let add = |(parts, damages): (Vec<Part>, Vec<Damage>)| {
+    let add = |(parts, damages): (Vec<SnapshotPart>, Vec<Damage>)| {
         damages.iter().for_each(&mut *tell);
         all.ranges += 1;
         all.parts += parts.len() as u64;
@@ -72,7 +72,10 @@ pub async fn verify(store: &Arc<dyn ObjectStore>, tell: &mut dyn FnMut(&Damage))
 }
 
 /// Returns the parts of a range, and any damage to them or its manifest.
-async fn verify_range(store: &dyn ObjectStore, range: RangeId) -> Result<(Vec<Part>, Vec<Damage>), InventoryError> {
+async fn verify_range(
+    store: &dyn ObjectStore,
+    range: RangeId,
+) -> Result<(Vec<SnapshotPart>, Vec<Damage>), InventoryError> {
     let mut judged = None;
     loop {
         let found = match manifest(store, range).await {
@@ -118,7 +121,7 @@ async fn verify_parts(store: &dyn ObjectStore, manifest: &Manifest) -> Result<Ve
 struct Look<'l> {
     store: &'l dyn ObjectStore,
     range: RangeId,
-    part: &'l Part,
+    part: &'l SnapshotPart,
     damages: &'l mut Vec<Damage>,
 }
 

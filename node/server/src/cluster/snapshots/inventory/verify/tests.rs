@@ -1,7 +1,7 @@
 //! Tests that verification reports exactly the damage that a node would reject, with its location.
 use featuregrid_actors::ports::{PutCondition, Requests, StoreRequest};
 use featuregrid_protocol::ids::{ControlIndex, Epoch, Nonce, PartitionId, ViewId};
-use featuregrid_protocol::position::{OffsetVector, PartitionPosition, Positions};
+use featuregrid_protocol::position::{OffsetVector, PartitionPosition, PartitionPositions};
 use featuregrid_protocol::snapshot::{PartWriter, read_part};
 
 use super::*;
@@ -12,7 +12,7 @@ async fn put(store: &MemoryStore, key: Key, body: &[u8]) {
     store.perform(StoreRequest::Put { id, key, body: body.into(), condition: PutCondition::Absent }).await;
 }
 
-fn positions(next: u64) -> Positions {
+fn positions(next: u64) -> PartitionPositions {
     [(PartitionId(0), PartitionPosition::start(next))].into()
 }
 
@@ -45,7 +45,7 @@ fn part(since: Option<u64>, next: u64) -> Vec<u8> {
 }
 
 fn manifest(parts: &[(&str, usize, u64)]) -> Manifest {
-    let part = |(name, bytes, next): &(&str, usize, u64)| Part {
+    let part = |(name, bytes, next): &(&str, usize, u64)| SnapshotPart {
         name: (*name).to_owned(),
         bytes: *bytes as u64,
         v: at(*next),

@@ -14,7 +14,7 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use anyhow::Context;
-use featuregrid_protocol::client::Patience;
+use featuregrid_protocol::client::ClientTimeouts;
 use featuregrid_protocol::time::Span;
 use featuregrid_server::clock;
 use featuregrid_server::ingest::Log;
@@ -44,7 +44,7 @@ pub struct Settings {
     /// Whether each client sends its latest token as `at_least`.
     pub monotonic: bool,
     pub dial: Dial,
-    pub patience: Patience,
+    pub patience: ClientTimeouts,
     /// The same seed gives the same records and reads.
     pub seed: u64,
     /// Updated while the test runs.
@@ -120,7 +120,7 @@ pub async fn run(settings: Settings, log: Arc<dyn Log>, verify: bool) -> anyhow:
         .await
         .context("the comparison panicked")??;
     }
-    let asked = client.asked();
+    let asked = client.stats();
     let is_compared = comparison.compared > 0;
     let report = Report {
         events: played.records,
@@ -128,7 +128,7 @@ pub async fn run(settings: Settings, log: Arc<dyn Log>, verify: bool) -> anyhow:
         owner_changes: owners.changes(),
         stolen_percent,
         hedged: asked.hedged,
-        moved_on: asked.moved_on,
+        moved_on: asked.failovers,
         compared: is_compared.then_some(comparison.compared),
         differing: is_compared.then_some(comparison.differing),
     };

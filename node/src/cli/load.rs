@@ -8,7 +8,7 @@ use anyhow::bail;
 use featuregrid_lab::demo::session::ENTITIES;
 use featuregrid_lab::load;
 use featuregrid_lab::load::{Settings, definitions};
-use featuregrid_protocol::client::Patience;
+use featuregrid_protocol::client::ClientTimeouts;
 use featuregrid_protocol::limits::READ_ENTITIES_MAX;
 use featuregrid_server::ingest::kafka::{Cluster, KafkaLog, KafkaSettings, Topics};
 
@@ -95,7 +95,7 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         lasts: arguments.lasts,
         monotonic: arguments.monotonic,
         dial,
-        patience: Patience { deadline: arguments.deadline, hedge_after: arguments.hedge_after },
+        patience: ClientTimeouts { deadline: arguments.deadline, hedge_after: arguments.hedge_after },
         seed: arguments.seed,
         counts: Arc::default(),
     };

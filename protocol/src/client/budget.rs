@@ -4,29 +4,29 @@
 //! Dean and Barroso, "The Tail at Scale" (2013).
 
 /// Credits that one hedged request costs. Each request earns one.
-const PRICE: u32 = 10;
+const HEDGE_COST: u32 = 10;
 /// Burst allowance. When a node stops, all requests in flight to it, direct or forwarded, are hedged at once: 50 ms of
 /// traffic at thousands of requests per second.
-const SAVED_MAX: u32 = 200 * PRICE;
+const CREDITS_MAX: u32 = 200 * HEDGE_COST;
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Budget(u32);
+pub(super) struct HedgingBudget(u32);
 
-impl Default for Budget {
+impl Default for HedgingBudget {
     fn default() -> Self {
-        Self(SAVED_MAX)
+        Self(CREDITS_MAX)
     }
 }
 
-impl Budget {
+impl HedgingBudget {
     /// Adds the credit for one request.
     pub(super) fn earn(&mut self) {
-        self.0 = (self.0 + 1).min(SAVED_MAX);
+        self.0 = (self.0 + 1).min(CREDITS_MAX);
     }
 
     /// Takes the credits for one hedged request; `false` if there are too few.
     pub(super) fn spend(&mut self) -> bool {
-        let left = self.0.checked_sub(PRICE);
+        let left = self.0.checked_sub(HEDGE_COST);
         self.0 = left.unwrap_or(self.0);
         left.is_some()
     }
@@ -38,7 +38,7 @@ mod tests {
 
     #[test]
     fn one_request_in_ten_is_hedged() {
-        let mut budget = Budget::default();
+        let mut budget = HedgingBudget::default();
         let hedged = (0..10_000).filter(|_| {
             budget.earn();
             budget.spend()

@@ -7,34 +7,34 @@ use crate::range::RangeId;
 use crate::wire::v1::{GetFeaturesRequest, Member, Range};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Routes {
+pub(super) struct RoutingTable {
     /// Addresses of the members that are not down, or the seeds until members are known.
     addresses: Vec<String>,
     /// Per range, indexes into `addresses`: the owner, then the nodes of its placement.
     holders: Vec<Vec<usize>>,
 }
 
-impl Routes {
-    pub(super) fn of_seeds(addresses: &[String]) -> Self {
+impl RoutingTable {
+    pub(super) fn from_seeds(addresses: &[String]) -> Self {
         Self { addresses: addresses.to_vec(), holders: Vec::new() }
     }
 
     /// Builds the table from a node's reply. Keeps `known` if the reply has no reachable member, as from a single node.
     pub(super) fn of(known: &Self, members: &[Member], ranges: &[Range]) -> Self {
         let answers = |member: &&Member| !member.address.is_empty() && member.state != "down";
-        let mut there: Vec<&Member> = members.iter().filter(answers).collect();
-        if there.is_empty() {
+        let mut reachable: Vec<&Member> = members.iter().filter(answers).collect();
+        if reachable.is_empty() {
             return known.clone();
         }
         // Leaving and suspected nodes are tried last.
-        there.sort_by_key(|member| member.state != "alive");
-        let place = |name: &String| there.iter().position(|member| member.name == *name);
+        reachable.sort_by_key(|member| member.state != "alive");
+        let place = |name: &String| reachable.iter().position(|member| member.name == *name);
         let holders = ranges.iter().map(|range| {
             let mut places: Vec<usize> = std::iter::once(&range.owner).chain(&range.placed).filter_map(place).collect();
-            places.sort_by_key(|place| there[*place].state != "alive");
+            places.sort_by_key(|place| reachable[*place].state != "alive");
             places
         });
-        Self { holders: holders.collect(), addresses: there.iter().map(|member| member.address.clone()).collect() }
+        Self { holders: holders.collect(), addresses: reachable.iter().map(|member| member.address.clone()).collect() }
     }
 
     pub(super) fn addresses(&self) -> &[String] {
@@ -92,7 +92,7 @@ mod tests {
             ..Range::default()
         };
         let ranges = [range("b", "c"), range("c", "a")];
-        let routes = Routes::of(&Routes::default(), &members, &ranges);
+        let routes = RoutingTable::of(&RoutingTable::default(), &members, &ranges);
         assert_eq!(routes.addresses(), ["a:1", "b:1", "c:1"]);
         let key_of = |half: u64| {
             let keys = (0..).map(|number: u32| number.to_string());
@@ -110,10 +110,10 @@ mod tests {
         assert_eq!(routes.order(&request(&[&low, &high]))[0], "c:1");
 
         let leaving = [member("a", "alive"), member("b", "leaving"), member("c", "alive")];
-        let routes = Routes::of(&routes, &leaving, &ranges);
+        let routes = RoutingTable::of(&routes, &leaving, &ranges);
         assert_eq!(routes.order(&request(&[&low]))[0], "c:1", "a leaving node is tried last");
-        assert_eq!(Routes::of(&routes, &[], &[]), routes);
-        let seeds = Routes::of_seeds(&["x:1".to_owned(), "y:1".to_owned()]);
+        assert_eq!(RoutingTable::of(&routes, &[], &[]), routes);
+        let seeds = RoutingTable::from_seeds(&["x:1".to_owned(), "y:1".to_owned()]);
         assert_eq!(seeds.order(&request(&[&low])).len(), 2);
     }
 }

@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 use featuregrid_actors::feed::Between;
 use featuregrid_actors::ownership::Message;
 use featuregrid_actors::ownership::placement::{Candidate, Claims, Intent, Member};
-use featuregrid_protocol::client::Hearing;
+use featuregrid_protocol::client::UnresponsiveNodes;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, NodeId, Nonce};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::range::{RangeId, RangeSet};
@@ -385,7 +385,7 @@ impl Elsewhere for Neighbours {
         self.hearsay.holders(range)
     }
 
-    fn hearing(&self) -> MutexGuard<'_, Hearing<NodeId>> {
+    fn hearing(&self) -> MutexGuard<'_, UnresponsiveNodes<NodeId>> {
         self.hearsay.hearing()
     }
 

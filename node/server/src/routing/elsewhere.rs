@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use featuregrid_actors::host::RangePages;
 use featuregrid_actors::shard::{ActorFacts, BusyKey};
-use featuregrid_protocol::client::Hearing;
+use featuregrid_protocol::client::UnresponsiveNodes;
 use featuregrid_protocol::ids::{ControlIndex, NodeId, ViewId};
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::range::RangeId;
@@ -33,7 +33,7 @@ pub trait Elsewhere: Send + Sync {
     /// The other nodes that advertise a serving replica of the range, in order of preference.
     fn holders(&self, range: RangeId) -> Vec<NodeId>;
     /// Unresponsive nodes, which [`Self::holders`] puts last. [`Self::ask`] records replies here.
-    fn hearing(&self) -> MutexGuard<'_, Hearing<NodeId>>;
+    fn hearing(&self) -> MutexGuard<'_, UnresponsiveNodes<NodeId>>;
     /// Sends a request; `None` if there is no reply by the deadline.
     fn ask(&self, node: NodeId, question: Arc<Question>, deadline: Instant) -> Pending<Option<Reply>>;
 }
@@ -64,7 +64,7 @@ async fn ask(
             Err(_) if Instant::now() >= deadline => return Err(refused),
             Err(_) => {
                 if let Some((node, replies)) = next {
-                    elsewhere.hearing().waited(&node, replies);
+                    elsewhere.hearing().record_timeout(&node, replies);
                 }
             }
         }

@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
-use featuregrid_protocol::client::{Client, Patience};
+use featuregrid_protocol::client::{Client, ClientTimeouts};
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::net::TcpStream;
@@ -50,9 +50,9 @@ impl Dial {
     ///
     /// # Errors
     /// As [`Client::connect`].
-    pub fn client(&self, addresses: &[String], patience: Patience) -> Result<Client, Status> {
+    pub fn client(&self, addresses: &[String], patience: ClientTimeouts) -> Result<Client, Status> {
         let dial = self.clone();
-        Client::connect_by(Box::new(move |endpoint| Ok(dial.lazily(&endpoint))), addresses, patience)
+        Client::connect_with(Box::new(move |endpoint| Ok(dial.lazily(&endpoint))), addresses, patience)
     }
 }
 

@@ -13,7 +13,7 @@ use featuregrid_lab::bench::traffic::latency::Percentiles;
 use featuregrid_lab::demo::play::{Pace, Player};
 use featuregrid_lab::demo::workload::{Play, WITHOUT_END, Workload};
 use featuregrid_lab::processes::grid::{Common, Grid, RANGES, name};
-use featuregrid_protocol::client::{Client, Patience};
+use featuregrid_protocol::client::{Client, ClientTimeouts};
 use featuregrid_protocol::key::{self, KeyHash};
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::wire::v1::feature_grid_client::FeatureGridClient;
@@ -80,7 +80,7 @@ async fn measure(arguments: &Arguments, folder: &Path) -> anyhow::Result<Value> 
     for nodes in 1..=NODES {
         let mut grid = bench.begin(nodes).await?;
         let events = bench.cpu_per_event(&grid).await?;
-        let client = Client::connect(&grid.addresses(), Patience::default())?;
+        let client = Client::connect(&grid.addresses(), ClientTimeouts::default())?;
         let reads = cpu_per_read(&grid, &client, bench.lasts).await?;
         report[format!("nodes_{nodes}")] =
             json!({ "cpu_us_per_event": round(events, 2), "cpu_us_per_read": round(reads, 1) });
@@ -146,7 +146,7 @@ impl Bench<'_> {
         let addresses = grid.addresses();
         let placed = ranges(&addresses[0]).await?;
         let mut node: FeatureGridClient<_> = client::connect(&addresses[0], Duration::ZERO).await?;
-        let smart = Client::connect(&addresses, Patience::default())?;
+        let smart = Client::connect(&addresses, ClientTimeouts::default())?;
         let mut held = Vec::new();
         let mut elsewhere = Vec::new();
         let mut routed = Vec::new();

@@ -13,7 +13,7 @@ use featuregrid_lab::demo::session::ENTITIES;
 use featuregrid_lab::load;
 use featuregrid_lab::load::{Counts, Settings};
 use featuregrid_lab::processes::grid::{Common, Grid, Seen};
-use featuregrid_protocol::client::Patience;
+use featuregrid_protocol::client::ClientTimeouts;
 use featuregrid_server::tls::Dial;
 use serde_json::{Value, json};
 
@@ -56,7 +56,7 @@ pub(super) async fn run(arguments: &Arguments, stage: Stage, nodes: u16) -> anyh
         lasts: arguments.lasts.unwrap_or(LASTS),
         monotonic: false,
         dial: Dial::default(),
-        patience: Patience::default(),
+        patience: ClientTimeouts::default(),
         seed: arguments.seed,
         counts: Arc::clone(&counts),
     };

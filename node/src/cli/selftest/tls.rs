@@ -9,7 +9,7 @@ use featuregrid_lab::bench::round;
 use featuregrid_lab::certificates::{Authority, NODE};
 use featuregrid_lab::demo::workload::Workload;
 use featuregrid_lab::processes::grid::{Common, Grid};
-use featuregrid_protocol::client::{Client, Patience};
+use featuregrid_protocol::client::{Client, ClientTimeouts};
 use featuregrid_server::disk::Folder;
 use featuregrid_server::tls::{Dial, Tls, TlsSettings, refusal};
 use serde_json::{Value, json};
@@ -31,7 +31,8 @@ const STEP: Duration = Duration::from_secs(3);
 /// Pause between reads during the rotation.
 const PACE: Duration = Duration::from_millis(20);
 /// Generous timeouts, so that a busy machine is not mistaken for a rejection.
-const PATIENCE: Patience = Patience { deadline: Duration::from_secs(2), hedge_after: Duration::from_millis(250) };
+const PATIENCE: ClientTimeouts =
+    ClientTimeouts { deadline: Duration::from_secs(2), hedge_after: Duration::from_millis(250) };
 /// Reads per client before a new client connects.
 const READS_OF_ONE: u64 = 25;
 

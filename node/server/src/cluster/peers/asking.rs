@@ -40,7 +40,7 @@ impl Asking {
     pub(super) async fn ask(&self, node: NodeId, question: &Question, deadline: Instant) -> Option<Reply> {
         let answered = tokio::time::timeout_at(deadline.into(), self.try_ask(node, question)).await.ok()?;
         answered
-            .inspect(|_| self.hearsay.hearing().answered(&node))
+            .inspect(|_| self.hearsay.hearing().record_reply(&node))
             .inspect_err(|error| tracing::debug!(%node, %error, "a node did not answer"))
             .ok()
     }

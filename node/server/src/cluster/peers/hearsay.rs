@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use featuregrid_actors::ownership::placement::{Candidate, Claims, Intent, Liveness, Member};
-use featuregrid_protocol::client::Hearing;
+use featuregrid_protocol::client::UnresponsiveNodes;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, NodeId, Nonce};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::range::{RangeId, RangeSet};
@@ -122,7 +122,7 @@ impl Heard {
 pub(super) struct Hearsay {
     heard: RwLock<Heard>,
     /// Nodes that have stopped replying. Gossip detects them half a second later.
-    hearing: Mutex<Hearing<NodeId>>,
+    hearing: Mutex<UnresponsiveNodes<NodeId>>,
 }
 
 impl Hearsay {
@@ -156,13 +156,13 @@ impl Hearsay {
         }
     }
 
-    pub(super) fn hearing(&self) -> MutexGuard<'_, Hearing<NodeId>> {
+    pub(super) fn hearing(&self) -> MutexGuard<'_, UnresponsiveNodes<NodeId>> {
         self.hearing.lock()
     }
 
     /// Records a heartbeat, which also marks its sender as responsive.
     pub(super) fn notice(&self, notice: Notice) {
-        self.hearing().answered(&notice.from.node);
+        self.hearing().record_reply(&notice.from.node);
         let mut heard = self.write();
         let is_old = heard.notices.get(&notice.from.node).is_some_and(|known| known.from > notice.from);
         if !is_old {

@@ -8,7 +8,7 @@ use super::*;
 #[derive(Default)]
 struct Four {
     asked: Mutex<Vec<u32>>,
-    hearing: Mutex<Hearing<NodeId>>,
+    hearing: Mutex<UnresponsiveNodes<NodeId>>,
 }
 
 impl Elsewhere for Four {
@@ -16,7 +16,7 @@ impl Elsewhere for Four {
         Vec::new()
     }
 
-    fn hearing(&self) -> MutexGuard<'_, Hearing<NodeId>> {
+    fn hearing(&self) -> MutexGuard<'_, UnresponsiveNodes<NodeId>> {
         self.hearing.lock()
     }
 

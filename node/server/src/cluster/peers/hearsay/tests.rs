@@ -55,7 +55,7 @@ fn unresponsive_node_is_queried_last_until_its_next_heartbeat() {
     hearsay.notice(holds(2, &[]));
     assert_eq!(hearsay.holders(range), [NodeId(1), NodeId(2)]);
     let replies = hearsay.hearing().replies(&NodeId(1));
-    hearsay.hearing().waited(&NodeId(1), replies);
+    hearsay.hearing().record_timeout(&NodeId(1), replies);
     assert_eq!(hearsay.holders(range), [NodeId(2), NodeId(1)]);
     hearsay.notice(holds(1, &[0]));
     assert_eq!(hearsay.holders(range), [NodeId(1), NodeId(2)]);

@@ -20,7 +20,7 @@ const MAGIC: [u8; 4] = *b"FGR1";
 const HEADER: usize = 16;
 
 /// A record type that is stored. The meaning of a kind and version never changes.
-pub trait Stored: Serialize + DeserializeOwned {
+pub trait StoredRecord: Serialize + DeserializeOwned {
     /// Unique type tag.
     const KIND: u16;
     /// Incremented with every layout change.
@@ -31,7 +31,7 @@ pub trait Stored: Serialize + DeserializeOwned {
 
 macro_rules! stored {
     ($($kind:literal $version:literal $type:ty, $name:literal;)*) => {
-        $(impl Stored for $type {
+        $(impl StoredRecord for $type {
             const KIND: u16 = $kind;
             const VERSION: u16 = $version;
             const NAME: &'static str = $name;
@@ -74,7 +74,7 @@ pub enum CodecError {
 ///
 /// # Errors
 /// [`CodecError::Body`] if it is larger than [`OBJECT_BYTES_MAX`].
-pub fn encode<T: Stored>(record: &T) -> Result<Vec<u8>, CodecError> {
+pub fn encode<T: StoredRecord>(record: &T) -> Result<Vec<u8>, CodecError> {
     let body = bincode::serde::encode_to_vec(record, config::standard().with_limit::<OBJECT_BYTES_MAX>())
         .ok()
         .filter(|body| body.len() <= OBJECT_BYTES_MAX)
@@ -90,7 +90,7 @@ pub fn encode<T: Stored>(record: &T) -> Result<Vec<u8>, CodecError> {
 }
 
 /// Verifies the header and checksum, and decodes the record.
-pub fn decode<T: Stored>(bytes: &[u8]) -> Result<T, CodecError> {
+pub fn decode<T: StoredRecord>(bytes: &[u8]) -> Result<T, CodecError> {
     let foreign = CodecError::Foreign(T::NAME);
     let (magic, rest) = bytes.split_first_chunk::<4>().ok_or_else(|| foreign.clone())?;
     let (kind, rest) = rest.split_first_chunk::<2>().ok_or_else(|| foreign.clone())?;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use featuregrid_protocol::codec::{self, Stored};
+use featuregrid_protocol::codec::{self, StoredRecord};
 use featuregrid_protocol::ids::{Incarnation, NodeId, PartitionId};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::Span;
@@ -23,7 +23,7 @@ pub(crate) fn v(offsets: &[(u32, u64)]) -> OffsetVector {
     OffsetVector(offsets.iter().map(|(partition, next)| (PartitionId(*partition), *next)).collect())
 }
 
-pub(crate) fn bytes<T: Stored>(record: &T) -> Arc<[u8]> {
+pub(crate) fn bytes<T: StoredRecord>(record: &T) -> Arc<[u8]> {
     codec::encode(record).unwrap().into()
 }
 
@@ -45,7 +45,7 @@ pub(crate) fn request(effects: &[Effect]) -> StoreRequest {
 }
 
 /// The decoded body of a put.
-pub(crate) fn body<T: Stored>(request: &StoreRequest) -> T {
+pub(crate) fn body<T: StoredRecord>(request: &StoreRequest) -> T {
     match request {
         StoreRequest::Put { body, .. } => codec::decode(body).unwrap(),
         other => panic!("no put: {other:?}"),
@@ -77,7 +77,7 @@ pub(crate) fn get(request: &StoreRequest, outcome: GetOutcome) -> StoreReply {
     StoreReply::Get { id: request.id(), outcome }
 }
 
-pub(crate) fn found<T: Stored>(request: &StoreRequest, record: &T, version: u64) -> StoreReply {
+pub(crate) fn found<T: StoredRecord>(request: &StoreRequest, record: &T, version: u64) -> StoreReply {
     get(request, GetOutcome::Found(Object { bytes: bytes(record), etag: etag(version) }))
 }
 
@@ -91,7 +91,7 @@ pub(crate) struct Shelf(Objects);
 
 impl Shelf {
     /// Writes a record unconditionally.
-    pub(crate) fn put<T: Stored>(&mut self, key: Key, record: &T) -> Etag {
+    pub(crate) fn put<T: StoredRecord>(&mut self, key: Key, record: &T) -> Etag {
         self.write(key, bytes(record))
     }
 
@@ -104,7 +104,7 @@ impl Shelf {
         }
     }
 
-    pub(crate) fn read<T: Stored>(&self, key: &Key) -> Option<T> {
+    pub(crate) fn read<T: StoredRecord>(&self, key: &Key) -> Option<T> {
         self.0.object(key).map(|object| codec::decode(&object.bytes).unwrap())
     }
 

@@ -17,7 +17,7 @@ pub(crate) struct Store {
 }
 
 impl Store {
-    pub(crate) fn read<T: codec::Stored>(&self, key: &Key) -> Option<T> {
+    pub(crate) fn read<T: codec::StoredRecord>(&self, key: &Key) -> Option<T> {
         self.objects.object(key).map(|object| codec::decode(&object.bytes).unwrap())
     }
 

@@ -16,7 +16,7 @@ use crate::time::Timestamp;
 const FILE: &str = include_str!("../../../tests/golden/records.1.txt");
 const NOON: Timestamp = Timestamp(1_797_595_200_000_000);
 
-fn holds<T: Stored + PartialEq + Debug>(record: &T) {
+fn assert_matches_golden<T: StoredRecord + PartialEq + Debug>(record: &T) {
     let hex: String = encode(record).unwrap().iter().map(|byte| format!("{byte:02x}")).collect();
     let line = format!("{}: {hex}", T::NAME);
     let known = FILE.lines().find(|line| line.split(": ").next() == Some(T::NAME)).unwrap_or_default();
@@ -58,16 +58,16 @@ fn records_match_golden_bytes() {
         parts: vec![SnapshotPart { name: "8fca18023a5c4f09".to_owned(), bytes: 1 << 20, v: v() }],
         nonce,
     };
-    holds(&manifest);
+    assert_matches_golden(&manifest);
     let mut record = NodeRecord::default();
     record.add(&positions(), [&manifest]);
-    holds(&Lease { holder: me, sequence: 300, state: LeaseState::Active, nonce, record });
+    assert_matches_golden(&Lease { holder: me, sequence: 300, state: LeaseState::Active, nonce, record });
     let genesis = ControlChange::Genesis { ranges: 256, v0: v(), definitions: "project: p".to_owned() };
-    holds(&ControlEntry { index: ControlIndex(0), change: genesis, coordinator: me, nonce });
-    holds(&ControlDecision::Active(v()));
-    holds(&PartitionStart { partition: PartitionId(4), begin: 17 });
-    holds(&KnownTopic { name: "payments".to_owned(), id: TopicId::default() });
+    assert_matches_golden(&ControlEntry { index: ControlIndex(0), change: genesis, coordinator: me, nonce });
+    assert_matches_golden(&ControlDecision::Active(v()));
+    assert_matches_golden(&PartitionStart { partition: PartitionId(4), begin: 17 });
+    assert_matches_golden(&KnownTopic { name: "payments".to_owned(), id: TopicId::default() });
     let link = HistoryLink { next: 70_000, max: NOON, logged: NOON, applied: NOON };
-    holds(&HistoryBookmark { partition: PartitionId(0), link });
-    holds(&LogEnds { samples: vec![(NOON, v())] });
+    assert_matches_golden(&HistoryBookmark { partition: PartitionId(0), link });
+    assert_matches_golden(&LogEnds { samples: vec![(NOON, v())] });
 }

@@ -2,7 +2,7 @@
 
 use featuregrid_actors::ports::objects::Objects;
 use featuregrid_actors::ports::{Key, Monotonic, PutOutcome, StoreReply, StoreRequest};
-use featuregrid_protocol::codec::{self, Stored};
+use featuregrid_protocol::codec::{self, StoredRecord};
 use featuregrid_protocol::lease::Lease;
 use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::position::{OffsetVector, offsets};
@@ -15,7 +15,7 @@ use crate::invariants::Fact;
 pub(super) struct Store(Objects);
 
 impl Store {
-    fn read<T: Stored>(&self, key: &Key) -> Option<T> {
+    fn read<T: StoredRecord>(&self, key: &Key) -> Option<T> {
         self.0.object(key).and_then(|object| codec::decode(&object.bytes).ok())
     }
 

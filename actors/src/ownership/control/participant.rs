@@ -318,12 +318,16 @@ impl Participant {
 }
 
 /// Decodes an object, or emits [`Effect::Damaged`].
-pub(crate) fn decoded<T: codec::Stored>(key: &Key, object: &Object, out: &mut Vec<Effect>) -> Option<T> {
+pub(crate) fn decoded<T: codec::StoredRecord>(key: &Key, object: &Object, out: &mut Vec<Effect>) -> Option<T> {
     codec::decode(&object.bytes).map_err(|error| out.push(damaged(key, error))).ok()
 }
 
 /// Encodes a record, or emits [`Effect::Damaged`] if it exceeds [`featuregrid_protocol::limits::OBJECT_BYTES_MAX`].
-pub(crate) fn encoded<T: codec::Stored>(key: &Key, record: &T, out: &mut Vec<Effect>) -> Option<std::sync::Arc<[u8]>> {
+pub(crate) fn encoded<T: codec::StoredRecord>(
+    key: &Key,
+    record: &T,
+    out: &mut Vec<Effect>,
+) -> Option<std::sync::Arc<[u8]>> {
     codec::encode(record).map(Into::into).map_err(|error| out.push(damaged(key, error))).ok()
 }
 

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use featuregrid_actors::ports::write::{Verdict, Write};
 use featuregrid_actors::ports::{Key, PutCondition, Requests};
-use featuregrid_protocol::codec::{self, CodecError, Stored};
+use featuregrid_protocol::codec::{self, CodecError, StoredRecord};
 use thiserror::Error;
 
 use super::decided::decided;
@@ -26,7 +26,7 @@ pub enum OnceError {
 }
 
 /// Writes `record` unless `key` exists, and returns the stored value.
-pub async fn settle<T: Stored + Clone>(store: &dyn ObjectStore, key: Key, record: &T) -> Result<T, OnceError> {
+pub async fn settle<T: StoredRecord + Clone>(store: &dyn ObjectStore, key: Key, record: &T) -> Result<T, OnceError> {
     let damaged = |error| OnceError::Damaged(key.clone(), store.place(), error);
     let body: Arc<[u8]> = codec::encode(record).map_err(damaged)?.into();
     let write = Write::new(key.clone(), body, PutCondition::Absent);

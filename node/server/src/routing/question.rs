@@ -7,7 +7,7 @@ use std::time::Instant;
 use featuregrid_actors::host::{OwnedPage, RangePages};
 use featuregrid_actors::shard::{ActorFacts, BusyKey, Selection, ViewReading};
 use featuregrid_actors::window::AsOf;
-use featuregrid_protocol::codec::Stored;
+use featuregrid_protocol::codec::StoredRecord;
 use featuregrid_protocol::ids::{ControlIndex, ViewId};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::range::RangeId;
@@ -67,13 +67,13 @@ pub enum Reply {
     Refused(ReadError),
 }
 
-impl Stored for Question {
+impl StoredRecord for Question {
     const KIND: u16 = 33;
     const VERSION: u16 = 1;
     const NAME: &'static str = "read request";
 }
 
-impl Stored for Reply {
+impl StoredRecord for Reply {
     const KIND: u16 = 34;
     const VERSION: u16 = 1;
     const NAME: &'static str = "read reply";

@@ -3,7 +3,7 @@
 use featuregrid_actors::feed::Between;
 use featuregrid_actors::ownership::Message;
 use featuregrid_actors::ownership::placement::Intent;
-use featuregrid_protocol::codec::Stored;
+use featuregrid_protocol::codec::StoredRecord;
 use featuregrid_protocol::ids::{ControlIndex, Epoch, Incarnation};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::range::{RangeId, RangeSet};
@@ -56,7 +56,7 @@ pub(super) struct Said {
     pub(super) word: Word,
 }
 
-impl Stored for Said {
+impl StoredRecord for Said {
     const KIND: u16 = 32;
     const VERSION: u16 = 1;
     const NAME: &'static str = "peer message";

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use featuregrid_actors::ports::{Key, Prefix};
-use featuregrid_protocol::codec::{self, CodecError, Stored};
+use featuregrid_protocol::codec::{self, CodecError, StoredRecord};
 use featuregrid_protocol::ids::Incarnation;
 use featuregrid_protocol::lease::Lease;
 use featuregrid_protocol::limits::STORE_READS_MAX;
@@ -118,7 +118,7 @@ async fn manifest(store: &dyn ObjectStore, range: RangeId) -> Result<Manifest, I
     stored(store, key.clone()).await?.ok_or_else(gone)
 }
 
-async fn stored<T: Stored>(store: &dyn ObjectStore, key: Key) -> Result<Option<T>, InventoryError> {
+async fn stored<T: StoredRecord>(store: &dyn ObjectStore, key: Key) -> Result<Option<T>, InventoryError> {
     let Some(object) = get(store, &key, None).await? else { return Ok(None) };
     codec::decode(&object.bytes).map(Some).map_err(|error| InventoryError::Damaged(key, store.place(), error))
 }

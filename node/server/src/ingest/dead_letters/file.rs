@@ -5,7 +5,7 @@
 
 use std::path::Path;
 
-use featuregrid_protocol::codec::{self, CodecError, Stored};
+use featuregrid_protocol::codec::{self, CodecError, StoredRecord};
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::time::Timestamp;
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
@@ -29,7 +29,7 @@ struct Head {
     has_payload: bool,
 }
 
-impl Stored for Head {
+impl StoredRecord for Head {
     const KIND: u16 = 5;
     const VERSION: u16 = 1;
     const NAME: &'static str = "dead letter";

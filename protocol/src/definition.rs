@@ -10,7 +10,7 @@ mod draft;
 mod shape;
 mod yaml;
 
-pub use self::change::{Change, ChangeKind, Effect, changes};
+pub use self::change::{ChangeEffect, ChangeKind, PlanChange, changes};
 use crate::diagnostics::mistake::{Mistakes, Notes};
 use crate::diagnostics::place::{Mark, Source};
 use crate::ids::ControlIndex;
@@ -28,20 +28,20 @@ pub const SCHEMA: &str = include_str!("definition/schema.json");
 /// # Errors
 /// All errors in the file.
 pub fn compile(text: &str, file: &str, previous: Option<&Plan>, index: ControlIndex) -> Result<Plan, Mistakes> {
-    let mut notes = Notes::default();
+    let mut errors = Notes::default();
     let source = Source::new(text);
     if text.len() > limits::DEFINITIONS_BYTES_MAX {
         let message = format!("the file has {} bytes; the limit is {}", text.len(), limits::DEFINITIONS_BYTES_MAX);
-        notes.add(Mark::START, message);
-        return Err(notes.finish(file, &source));
+        errors.add(Mark::START, message);
+        return Err(errors.finish(file, &source));
     }
-    let plan = yaml::parse(text, &mut notes).ok().and_then(|root| {
-        let draft = draft::read(&root, &source, &mut notes);
-        compile::plan(&draft, previous, index, &mut notes)
+    let plan = yaml::parse(text, &mut errors).ok().and_then(|root| {
+        let draft = draft::read(&root, &source, &mut errors);
+        compile::plan(&draft, previous, index, &mut errors)
     });
     match plan {
-        Some(plan) if notes.is_empty() => Ok(plan),
-        _ => Err(notes.finish(file, &source)),
+        Some(plan) if errors.is_empty() => Ok(plan),
+        _ => Err(errors.finish(file, &source)),
     }
 }
 

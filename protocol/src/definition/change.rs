@@ -8,11 +8,11 @@ use crate::plan::{Decay, Given, Plan, ServiceResult, SourcePlan, ViewPlan, Windo
 
 /// One difference between two plans.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Change {
+pub struct PlanChange {
     pub kind: ChangeKind,
     /// For example `feature user_spend:spend_5m`.
     pub subject: String,
-    pub effect: Effect,
+    pub effect: ChangeEffect,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -36,48 +36,48 @@ impl ChangeKind {
 
 /// When a change becomes visible, and with how much history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Effect {
+pub enum ChangeEffect {
     /// Immediately, with full history.
-    AtOnce,
+    Immediate,
     /// Only events from its activation on count.
     FromActivation,
     /// Starts at the earliest records of the topic.
     FromEarliest,
     /// The state is deleted. If the subject is added again, it starts empty.
-    Forgotten,
+    StateDeleted,
 }
 
-impl Effect {
+impl ChangeEffect {
     /// The name in the CLI's JSON output.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
-            Self::AtOnce => "at_once",
+            Self::Immediate => "at_once",
             Self::FromActivation => "from_activation",
             Self::FromEarliest => "from_earliest",
-            Self::Forgotten => "forgotten",
+            Self::StateDeleted => "forgotten",
         }
     }
 }
 
-impl fmt::Display for Effect {
+impl fmt::Display for ChangeEffect {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::AtOnce => "immediately, with full history",
+            Self::Immediate => "immediately, with full history",
             Self::FromActivation => "starts empty when the change is applied",
             Self::FromEarliest => "starts at the earliest records of its topic",
-            Self::Forgotten => "its state is deleted",
+            Self::StateDeleted => "its state is deleted",
         })
     }
 }
 
 /// Lists the differences in sources, views, results and services. `new` must have been compiled after `old`.
 #[must_use]
-pub fn changes(old: &Plan, new: &Plan) -> Vec<Change> {
-    let mut found = Found::default();
+pub fn changes(old: &Plan, new: &Plan) -> Vec<PlanChange> {
+    let mut found = ChangeCollector::default();
     for source in &new.sources {
         match old.sources.iter().find(|before| before.name == source.name) {
-            None => found.add(ChangeKind::Added, format!("source {}", source.name), Effect::FromEarliest),
+            None => found.add(ChangeKind::Added, format!("source {}", source.name), ChangeEffect::FromEarliest),
             Some(before) => found.source(before, source),
         }
     }
@@ -85,25 +85,25 @@ pub fn changes(old: &Plan, new: &Plan) -> Vec<Change> {
         match old.view(&view.name) {
             None => {
                 let is_known = old.sources.iter().any(|source| source.name == new.source_of(view).name);
-                let effect = if is_known { Effect::FromActivation } else { Effect::FromEarliest };
+                let effect = if is_known { ChangeEffect::FromActivation } else { ChangeEffect::FromEarliest };
                 found.add(ChangeKind::Added, format!("view {}", view.name), effect);
             }
             Some(before) => found.view(before, view, new.index),
         }
     }
     for view in old.views.iter().filter(|view| new.view(&view.name).is_none()) {
-        found.add(ChangeKind::Removed, format!("view {}", view.name), Effect::Forgotten);
+        found.add(ChangeKind::Removed, format!("view {}", view.name), ChangeEffect::StateDeleted);
     }
     found.services(old, new);
     found.0
 }
 
 #[derive(Default)]
-struct Found(Vec<Change>);
+struct ChangeCollector(Vec<PlanChange>);
 
-impl Found {
-    fn add(&mut self, kind: ChangeKind, subject: String, effect: Effect) {
-        self.0.push(Change { kind, subject, effect });
+impl ChangeCollector {
+    fn add(&mut self, kind: ChangeKind, subject: String, effect: ChangeEffect) {
+        self.0.push(PlanChange { kind, subject, effect });
     }
 
     /// Other changes of a source are rejected, or are reported for the features that they affect.
@@ -111,7 +111,7 @@ impl Found {
         let keys =
             [("late_policy", before.late_policy != now.late_policy), ("event_id", before.event_id != now.event_id)];
         for (key, _) in keys.into_iter().filter(|(_, differs)| *differs) {
-            self.add(ChangeKind::Changed, format!("{key} of source {}", now.name), Effect::FromActivation);
+            self.add(ChangeKind::Changed, format!("{key} of source {}", now.name), ChangeEffect::FromActivation);
         }
     }
 
@@ -119,30 +119,31 @@ impl Found {
         let rows = |view: &ViewPlan| view.measures.first().map(|measure| measure.id);
         if before.id != now.id || rows(before) != rows(now) {
             // Different keys or a different filter change the meaning of all results.
-            self.add(ChangeKind::Changed, format!("view {}", now.name), Effect::FromActivation);
+            self.add(ChangeKind::Changed, format!("view {}", now.name), ChangeEffect::FromActivation);
             return;
         }
         if before.max_age != now.max_age {
-            self.add(ChangeKind::Changed, format!("max_age of view {}", now.name), Effect::AtOnce);
+            self.add(ChangeKind::Changed, format!("max_age of view {}", now.name), ChangeEffect::Immediate);
         }
         self.request(before, now);
-        let old = meanings(before);
-        let new = meanings(now);
-        for (place, (name, meaning)) in new.iter().enumerate() {
+        let old = signatures(before);
+        let new = signatures(now);
+        for (place, (name, signature)) in new.iter().enumerate() {
             let subject = format!("feature {}:{name}", now.name);
-            let effect = if begins(now, place) == index { Effect::FromActivation } else { Effect::AtOnce };
+            let effect =
+                if start_index(now, place) == index { ChangeEffect::FromActivation } else { ChangeEffect::Immediate };
             match old.iter().find(|(other, _)| other == name) {
                 None => self.add(ChangeKind::Added, subject, effect),
-                Some((_, other)) if other != meaning => self.add(ChangeKind::Changed, subject, effect),
+                Some((_, other)) if other != signature => self.add(ChangeKind::Changed, subject, effect),
                 Some(_) => {}
             }
         }
         for (place, (name, _)) in old.iter().enumerate().filter(|(_, (name, _))| now.result_index(name).is_none()) {
-            let kept = before.features.get(place).is_none_or(|feature| {
+            let is_retained = before.features.get(place).is_none_or(|feature| {
                 let column = before.measures[before.ladders[feature.ladder].columns[feature.column].measure].id;
-                keeps(now, column)
+                has_column(now, column)
             });
-            let effect = if kept { Effect::AtOnce } else { Effect::Forgotten };
+            let effect = if is_retained { ChangeEffect::Immediate } else { ChangeEffect::StateDeleted };
             self.add(ChangeKind::Removed, format!("feature {}:{name}", now.name), effect);
         }
     }
@@ -152,16 +153,16 @@ impl Found {
         let subject = |name: &str| format!("request value {}:{name}", now.name);
         for value in &now.request {
             match before.request.iter().find(|other| other.name == value.name) {
-                None => self.add(ChangeKind::Added, subject(&value.name), Effect::AtOnce),
+                None => self.add(ChangeKind::Added, subject(&value.name), ChangeEffect::Immediate),
                 Some(other) if other.kind != value.kind => {
-                    self.add(ChangeKind::Changed, subject(&value.name), Effect::AtOnce);
+                    self.add(ChangeKind::Changed, subject(&value.name), ChangeEffect::Immediate);
                 }
                 Some(_) => {}
             }
         }
         let is_gone = |name: &str| now.request.iter().all(|value| value.name != name);
         for value in before.request.iter().filter(|value| is_gone(&value.name)) {
-            self.add(ChangeKind::Removed, subject(&value.name), Effect::AtOnce);
+            self.add(ChangeKind::Removed, subject(&value.name), ChangeEffect::Immediate);
         }
     }
 
@@ -176,21 +177,21 @@ impl Found {
         for service in &new.services {
             let subject = format!("service {}", service.name);
             match old.service(&service.name) {
-                None => self.add(ChangeKind::Added, subject, Effect::AtOnce),
+                None => self.add(ChangeKind::Added, subject, ChangeEffect::Immediate),
                 Some(before) if names(old, &before.results) != names(new, &service.results) => {
-                    self.add(ChangeKind::Changed, subject, Effect::AtOnce);
+                    self.add(ChangeKind::Changed, subject, ChangeEffect::Immediate);
                 }
                 Some(_) => {}
             }
         }
         for service in old.services.iter().filter(|service| new.service(&service.name).is_none()) {
-            self.add(ChangeKind::Removed, format!("service {}", service.name), Effect::AtOnce);
+            self.add(ChangeKind::Removed, format!("service {}", service.name), ChangeEffect::Immediate);
         }
     }
 }
 
 /// The name and signature of each result. Equal signatures mean equal semantics.
-fn meanings(view: &ViewPlan) -> Vec<(&str, String)> {
+fn signatures(view: &ViewPlan) -> Vec<(&str, String)> {
     let features = view.features.iter().map(|feature| {
         let column = view.ladders[feature.ladder].columns[feature.column];
         let operator = feature.operator;
@@ -220,7 +221,7 @@ fn meanings(view: &ViewPlan) -> Vec<(&str, String)> {
 }
 
 /// The control index from which a result counts events. For a derived result, the latest among its inputs.
-fn begins(view: &ViewPlan, result: usize) -> ControlIndex {
+fn start_index(view: &ViewPlan, result: usize) -> ControlIndex {
     match view.features.get(result) {
         Some(feature) => view.ladders[feature.ladder].columns[feature.column].since,
         None => view
@@ -229,7 +230,7 @@ fn begins(view: &ViewPlan, result: usize) -> ControlIndex {
             .into_iter()
             .flat_map(|derived| derived.formula.inputs())
             .filter_map(|(input, _)| match view.given(input) {
-                Given::Result(used) => Some(begins(view, used)),
+                Given::Result(used) => Some(start_index(view, used)),
                 Given::Sent(_) => None,
             })
             .max()
@@ -237,6 +238,9 @@ fn begins(view: &ViewPlan, result: usize) -> ControlIndex {
     }
 }
 
-fn keeps(view: &ViewPlan, column: ColumnId) -> bool {
-    view.ladders.iter().flat_map(|ladder| &ladder.columns).any(|kept| view.measures[kept.measure].id == column)
+fn has_column(view: &ViewPlan, column: ColumnId) -> bool {
+    view.ladders
+        .iter()
+        .flat_map(|ladder| &ladder.columns)
+        .any(|candidate| view.measures[candidate.measure].id == column)
 }

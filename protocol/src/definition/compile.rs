@@ -15,44 +15,55 @@ mod view;
 
 use std::collections::BTreeMap;
 
-use self::fields::Fields;
-use super::draft::{Draft, SourceDraft, View};
+use self::fields::FieldResolver;
+use super::draft::{DefinitionsDraft, SourceDraft, ViewDraft};
 use crate::diagnostics::mistake::{Notes, quoted};
 use crate::diagnostics::place::{Mark, Word};
 use crate::ids::{ControlIndex, SourceId};
 use crate::limits;
 use crate::plan::{FieldKind, FieldPlan, Plan, SourcePlan};
 
-/// Returns `None` if a required part is missing. Errors are added to `notes`.
-pub(super) fn plan(draft: &Draft, previous: Option<&Plan>, index: ControlIndex, notes: &mut Notes) -> Option<Plan> {
-    let sources = in_order(draft, previous, notes);
-    let mut fields: Vec<Fields<'_>> =
-        sources.iter().map(|source| Fields::new(source.and_then(|source| source.fields.as_deref()), notes)).collect();
+/// Returns `None` if a required part is missing. Errors are added to `errors`.
+pub(super) fn plan(
+    draft: &DefinitionsDraft,
+    previous: Option<&Plan>,
+    index: ControlIndex,
+    errors: &mut Notes,
+) -> Option<Plan> {
+    let sources = sources_by_id(draft, previous, errors);
+    let mut fields: Vec<FieldResolver<'_>> = sources
+        .iter()
+        .map(|source| FieldResolver::new(source.and_then(|source| source.fields.as_deref()), errors))
+        .collect();
     let mut resolved = Vec::new();
     for view in draft.views.iter().flatten() {
-        let Some(at) = find_source(view, &sources, notes) else { continue };
-        resolved.extend(view::resolve(draft, view, SourceId(at as u16), &mut fields[at], notes));
+        let Some(at) = find_source(view, &sources, errors) else { continue };
+        resolved.extend(view::resolve(draft, view, SourceId(at as u16), &mut fields[at], errors));
     }
     if let (Some(project), Some(previous)) = (&draft.project, previous) {
-        unchanged::check(project, &sources, previous, notes);
+        unchanged::check(project, &sources, previous, errors);
     }
-    service::check_views(draft, notes);
+    service::check_views(draft, errors);
     let sources: Vec<SourcePlan> =
         sources.into_iter().map(|source| source.and_then(source_plan)).collect::<Option<_>>()?;
     resolved.sort_by(|left, right| left.name.value.cmp(&right.name.value));
     let views = resolved.into_iter().map(|view| {
         let before = previous.and_then(|plan| plan.views.iter().find(|before| before.id == view.id));
         let slack = sources[usize::from(view.source.0)].slack;
-        planning::plan(view, before, slack, index, notes)
+        planning::plan(view, before, slack, index, errors)
     });
     let views: Vec<_> = views.collect();
-    let services = draft.services.iter().map(|service| service::resolve(service, &views, notes)).collect();
+    let services = draft.services.iter().map(|service| service::resolve(service, &views, errors)).collect();
     Some(Plan { index, project: draft.project.as_ref()?.value.clone(), sources, views, services })
 }
 
 /// Orders sources by id: existing sources keep their index, new ones follow by name. An invalid or removed source is
 /// `None` and has been reported.
-fn in_order<'d>(draft: &'d Draft, previous: Option<&Plan>, notes: &mut Notes) -> Vec<Option<&'d SourceDraft>> {
+fn sources_by_id<'d>(
+    draft: &'d DefinitionsDraft,
+    previous: Option<&Plan>,
+    errors: &mut Notes,
+) -> Vec<Option<&'d SourceDraft>> {
     let Some(drafts) = &draft.sources else { return Vec::new() };
     let find = |name: &str| drafts.iter().find(|source| source.name.value == name);
     let known = previous.map_or(&[][..], |plan| &plan.sources);
@@ -63,22 +74,22 @@ fn in_order<'d>(draft: &'d Draft, previous: Option<&Plan>, notes: &mut Notes) ->
             "source {} is missing; a running cluster cannot remove a source, so keep it, without views if it is not needed",
             quoted(&source.name)
         );
-        notes.add(drafts.first().map_or(Mark::START, |source| source.name.at), message);
+        errors.add(drafts.first().map_or(Mark::START, |source| source.name.at), message);
     }
     let mut new: Vec<&SourceDraft> =
         drafts.iter().filter(|source| !known.iter().any(|known| known.name == source.name.value)).collect();
     new.sort_by(|left, right| left.name.value.cmp(&right.name.value));
     sources.extend(new.into_iter().map(Some));
     if let Some(extra) = sources.get(limits::SOURCES_MAX).copied().flatten() {
-        notes.add(extra.name.at, format!("a project can have at most {} sources", limits::SOURCES_MAX));
+        errors.add(extra.name.at, format!("a project can have at most {} sources", limits::SOURCES_MAX));
         sources.truncate(limits::SOURCES_MAX);
     }
-    check_topics(&sources, notes);
+    check_topics(&sources, errors);
     sources
 }
 
 /// A topic belongs to one source, so that its records are decoded once and have one lateness rule.
-fn check_topics(sources: &[Option<&SourceDraft>], notes: &mut Notes) {
+fn check_topics(sources: &[Option<&SourceDraft>], errors: &mut Notes) {
     let mut seen: BTreeMap<&str, &str> = BTreeMap::new();
     for source in sources.iter().flatten() {
         let Some(topic) = &source.topic else { continue };
@@ -88,30 +99,30 @@ fn check_topics(sources: &[Option<&SourceDraft>], notes: &mut Notes) {
                 quoted(&topic.value),
                 quoted(other)
             );
-            notes.add(topic.at, message);
+            errors.add(topic.at, message);
         }
     }
 }
 
 /// The index of a view's source. Reports an unknown name.
-fn find_source(view: &View, sources: &[Option<&SourceDraft>], notes: &mut Notes) -> Option<usize> {
+fn find_source(view: &ViewDraft, sources: &[Option<&SourceDraft>], errors: &mut Notes) -> Option<usize> {
     let word = view.source.as_ref()?;
     let names = || sources.iter().flatten().map(|source| source.name.value.as_str());
     let found = sources.iter().position(|source| source.is_some_and(|source| source.name.value == word.value));
     if found.is_none() && !sources.is_empty() {
         let message =
             format!("feature view {}, `source`: there is no source {}", quoted(&view.name.value), quoted(&word.value));
-        notes.unknown(word.at, message, &word.value, names());
+        errors.unknown(word.at, message, &word.value, names());
     }
     found
 }
 
 fn source_plan(draft: &SourceDraft) -> Option<SourcePlan> {
-    let declared = |field: &super::draft::Field| match &field.origin {
-        super::draft::Origin::Path(path) => {
+    let declared = |field: &super::draft::FieldDraft| match &field.origin {
+        super::draft::FieldOrigin::Path(path) => {
             Some(FieldPlan { name: field.name.value.clone(), path: path.clone(), kind: declared_kind(field) })
         }
-        super::draft::Origin::Computed(_) => None,
+        super::draft::FieldOrigin::Computed(_) => None,
     };
     Some(SourcePlan {
         name: draft.name.value.clone(),
@@ -127,9 +138,9 @@ fn source_plan(draft: &SourceDraft) -> Option<SourcePlan> {
     })
 }
 
-fn declared_kind(field: &super::draft::Field) -> Option<FieldKind> {
+fn declared_kind(field: &super::draft::FieldDraft) -> Option<FieldKind> {
     match field.declared {
-        super::draft::Declared::Kind(kind) => Some(kind),
-        super::draft::Declared::Nothing | super::draft::Declared::Unclear => None,
+        super::draft::DeclaredType::Kind(kind) => Some(kind),
+        super::draft::DeclaredType::Undeclared | super::draft::DeclaredType::Invalid => None,
     }
 }

@@ -5,8 +5,8 @@ mod source;
 mod view;
 mod window;
 
-use super::shape::{Keys, LATER, Section, check_name, refuse};
-use super::yaml::{Node, Value};
+use super::shape::{NOT_SUPPORTED, SectionKeys, YamlSection, check_name, reject};
+use super::yaml::{YamlNode, YamlValue};
 use crate::diagnostics::mistake::{Notes, quoted};
 use crate::diagnostics::place::{Mark, Placed, Source, Word};
 use crate::expression::{self, Text, Tree};
@@ -16,17 +16,17 @@ use crate::time::Span;
 
 /// The whole file.
 #[derive(Debug, Default)]
-pub(super) struct Draft {
+pub(super) struct DefinitionsDraft {
     pub(super) project: Option<Word>,
     /// `None` if the section is invalid; unknown names are then not reported.
-    pub(super) entities: Option<Vec<Entity>>,
+    pub(super) entities: Option<Vec<EntityDraft>>,
     pub(super) sources: Option<Vec<SourceDraft>>,
-    pub(super) views: Option<Vec<View>>,
-    pub(super) services: Vec<Service>,
+    pub(super) views: Option<Vec<ViewDraft>>,
+    pub(super) services: Vec<ServiceDraft>,
 }
 
 #[derive(Debug)]
-pub(super) struct Entity {
+pub(super) struct EntityDraft {
     pub(super) name: Word,
     pub(super) join_keys: Vec<Word>,
 }
@@ -36,7 +36,7 @@ pub(super) struct SourceDraft {
     pub(super) name: Word,
     pub(super) topic: Option<Word>,
     /// `None` where the section could not be read.
-    pub(super) fields: Option<Vec<Field>>,
+    pub(super) fields: Option<Vec<FieldDraft>>,
     pub(super) event_timestamp: Option<Placed<Vec<String>>>,
     pub(super) event_id: Option<Placed<Vec<String>>>,
     /// If omitted: the default, located at the source's name.
@@ -48,14 +48,14 @@ pub(super) struct SourceDraft {
 }
 
 #[derive(Debug)]
-pub(super) struct Field {
+pub(super) struct FieldDraft {
     pub(super) name: Word,
-    pub(super) origin: Origin,
-    pub(super) declared: Declared,
+    pub(super) origin: FieldOrigin,
+    pub(super) declared: DeclaredType,
 }
 
 #[derive(Debug)]
-pub(super) enum Origin {
+pub(super) enum FieldOrigin {
     /// A path in the payload.
     Path(Vec<String>),
     /// An expression over other fields; `None` if it is invalid.
@@ -63,15 +63,15 @@ pub(super) enum Origin {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Declared {
-    Nothing,
+pub(super) enum DeclaredType {
+    Undeclared,
     Kind(FieldKind),
     /// The declaration is invalid; uses of the field are then not checked.
-    Unclear,
+    Invalid,
 }
 
 #[derive(Debug)]
-pub(super) struct View {
+pub(super) struct ViewDraft {
     pub(super) name: Word,
     pub(super) entity: Option<Word>,
     pub(super) source: Option<Word>,
@@ -79,17 +79,17 @@ pub(super) struct View {
     pub(super) max_age: Option<Span>,
     /// How long state is kept after an entity's last event.
     pub(super) ttl: Option<Placed<Span>>,
-    pub(super) features: Vec<Feature>,
+    pub(super) features: Vec<FeatureDraft>,
     /// Whether all features are valid. Only then are unknown result names reported.
     pub(super) are_results_known: bool,
-    pub(super) derived: Vec<Derived>,
+    pub(super) derived: Vec<DerivedDraft>,
     /// `None` where the section could not be read.
-    pub(super) request: Option<Vec<Sent>>,
+    pub(super) request: Option<Vec<RequestValueDraft>>,
 }
 
 /// A line of `request`.
 #[derive(Debug)]
-pub(super) struct Sent {
+pub(super) struct RequestValueDraft {
     pub(super) name: Word,
     /// `None` if the type is invalid; the name is still defined.
     pub(super) kind: Option<FieldKind>,
@@ -97,7 +97,7 @@ pub(super) struct Sent {
 
 /// A line of `derived`.
 #[derive(Debug)]
-pub(super) struct Derived {
+pub(super) struct DerivedDraft {
     pub(super) name: Word,
     /// `None` if the expression is invalid; the name is still defined.
     pub(super) formula: Option<Tree>,
@@ -107,7 +107,7 @@ pub(super) struct Derived {
 
 /// A line of `features`: one operator over several windows.
 #[derive(Debug)]
-pub(super) struct Feature {
+pub(super) struct FeatureDraft {
     pub(super) name: Word,
     /// The operator and its argument, if it takes one.
     pub(super) operator: Option<(Operator, Option<Tree>)>,
@@ -134,27 +134,27 @@ pub(super) struct NamedWindow {
 
 /// An ordered list of `view` and `view:result` under one name.
 #[derive(Debug)]
-pub(super) struct Service {
+pub(super) struct ServiceDraft {
     pub(super) entries: Vec<Word>,
     pub(super) name: Word,
 }
 
-const FILE: Keys = Keys {
+const FILE: SectionKeys = SectionKeys {
     known: &["project", "entities", "sources", "feature_views", "feature_services"],
-    absent: &[
-        ("reference_tables", LATER),
-        ("outputs", LATER),
-        ("enrichments", LATER),
-        ("access", LATER),
-        ("quotas", LATER),
+    unsupported: &[
+        ("reference_tables", NOT_SUPPORTED),
+        ("outputs", NOT_SUPPORTED),
+        ("enrichments", NOT_SUPPORTED),
+        ("access", NOT_SUPPORTED),
+        ("quotas", NOT_SUPPORTED),
     ],
 };
 
-const ENTITY: Keys = Keys { known: &["join_keys"], absent: &[] };
+const ENTITY: SectionKeys = SectionKeys { known: &["join_keys"], unsupported: &[] };
 
 /// All sections with fixed keys, by their name in the schema.
 #[cfg(test)]
-pub(super) const SECTIONS: [(&str, &Keys); 15] = [
+pub(super) const SECTIONS: [(&str, &SectionKeys); 15] = [
     ("file", &FILE),
     ("entity", &ENTITY),
     ("source", &source::SOURCE),
@@ -173,80 +173,84 @@ pub(super) const SECTIONS: [(&str, &Keys); 15] = [
 ];
 
 /// Parses the file and reports all malformed parts.
-pub(super) fn read(root: &Node, text: &Source<'_>, notes: &mut Notes) -> Draft {
-    let Some(file) = Section::with_keys(root, root.at, "the file", &FILE, notes) else { return Draft::default() };
-    let project = file.need("project", "project: payments", notes).and_then(|node| node.word("`project`", notes));
-    let project = project.filter(|word| check_name(word, "a project", notes));
-    let entities = file.need("entities", "entities: { user: { join_keys: [user_id] } }", notes);
-    let entities = entities.and_then(|node| section(node, "entities", "an entity", notes, entity));
-    let sources = file.need("sources", "sources: { transactions: { kafka: { topic: transactions }, ... } }", notes);
+pub(super) fn read(root: &YamlNode, text: &Source<'_>, errors: &mut Notes) -> DefinitionsDraft {
+    let Some(file) = YamlSection::with_keys(root, root.at, "the file", &FILE, errors) else {
+        return DefinitionsDraft::default();
+    };
+    let project = file.require("project", "project: payments", errors).and_then(|node| node.word("`project`", errors));
+    let project = project.filter(|word| check_name(word, "a project", errors));
+    let entities = file.require("entities", "entities: { user: { join_keys: [user_id] } }", errors);
+    let entities = entities.and_then(|node| section(node, "entities", "an entity", errors, entity));
+    let sources = file.require("sources", "sources: { transactions: { kafka: { topic: transactions }, ... } }", errors);
     let sources = sources.and_then(|node| {
-        section(node, "sources", "a source", notes, |name, node, notes| source::read(name, node, text, notes))
+        section(node, "sources", "a source", errors, |name, node, errors| source::read(name, node, text, errors))
     });
-    let views = file.need("feature_views", "feature_views: { user_spend: { entity: user, ... } }", notes);
+    let views = file.require("feature_views", "feature_views: { user_spend: { entity: user, ... } }", errors);
     let views = views.and_then(|node| {
-        section(node, "feature_views", "a feature view", notes, |name, node, notes| view::read(name, node, text, notes))
+        section(node, "feature_views", "a feature view", errors, |name, node, errors| {
+            view::read(name, node, text, errors)
+        })
     });
     let services = file.get("feature_services");
-    let services = services.and_then(|node| section(node, "feature_services", "a feature service", notes, service));
-    Draft { project, entities, sources, views, services: services.unwrap_or_default() }
+    let services = services.and_then(|node| section(node, "feature_services", "a feature service", errors, service));
+    DefinitionsDraft { project, entities, sources, views, services: services.unwrap_or_default() }
 }
 
 /// Parses an expression. `owner` names its context in messages.
-fn expression(node: &Node, owner: &str, text: &Source<'_>, notes: &mut Notes) -> Option<Tree> {
-    let word = node.word(owner, notes)?;
-    let Value::Scalar(scalar) = &node.value else { return None };
+fn expression(node: &YamlNode, owner: &str, text: &Source<'_>, errors: &mut Notes) -> Option<Tree> {
+    let word = node.word(owner, errors)?;
+    let YamlValue::Scalar(scalar) = &node.value else { return None };
     let marks = text.marks(&word.value, scalar.style, node.at, scalar.end);
-    expression::parse(Text { text: &word.value, marks: &marks, owner }, notes)
+    expression::parse(Text { text: &word.value, marks: &marks, owner }, errors)
 }
 
 /// Parses each named entry of a top-level section.
 fn section<T>(
-    node: &Node,
+    node: &YamlNode,
     key: &str,
     what: &str,
-    notes: &mut Notes,
-    mut part: impl FnMut(Word, &Node, &mut Notes) -> Option<T>,
+    errors: &mut Notes,
+    mut part: impl FnMut(Word, &YamlNode, &mut Notes) -> Option<T>,
 ) -> Option<Vec<T>> {
-    let section = Section::open(node, node.at, format!("`{key}`"), notes)?;
+    let section = YamlSection::open(node, node.at, format!("`{key}`"), errors)?;
     if let Some((extra, _)) = section.entries.get(limits::VIEWS_MAX) {
-        return refuse(notes, extra.at, format!("`{key}` can have at most {} names; remove some", limits::VIEWS_MAX));
+        return reject(errors, extra.at, format!("`{key}` can have at most {} names; remove some", limits::VIEWS_MAX));
     }
     let mut parts = Vec::new();
     for (name, node) in section.entries {
-        check_name(name, what, notes);
-        parts.extend(part(name.clone(), node, notes));
+        check_name(name, what, errors);
+        parts.extend(part(name.clone(), node, errors));
     }
     Some(parts)
 }
 
-fn entity(name: Word, node: &Node, notes: &mut Notes) -> Option<Entity> {
+fn entity(name: Word, node: &YamlNode, errors: &mut Notes) -> Option<EntityDraft> {
     let owner = format!("entity {}", quoted(&name.value));
-    let section = Section::with_keys(node, name.at, owner, &ENTITY, notes);
+    let section = YamlSection::with_keys(node, name.at, owner, &ENTITY, errors);
     let keys = section.and_then(|section| {
-        let keys = section.need("join_keys", "join_keys: [user_id]", notes)?;
-        words(keys, &section.of("join_keys"), "[user_id]", limits::JOIN_KEYS_MAX, notes)
+        let keys = section.require("join_keys", "join_keys: [user_id]", errors)?;
+        words(keys, &section.label("join_keys"), "[user_id]", limits::JOIN_KEYS_MAX, errors)
     });
     let join_keys = keys.unwrap_or_default();
-    Some(Entity { name, join_keys })
+    Some(EntityDraft { name, join_keys })
 }
 
-fn service(name: Word, node: &Node, notes: &mut Notes) -> Option<Service> {
+fn service(name: Word, node: &YamlNode, errors: &mut Notes) -> Option<ServiceDraft> {
     let owner = format!("feature service {}", quoted(&name.value));
-    let entries = words(node, &owner, "[user_spend, card:count_1h]", limits::SERVICE_ENTRIES_MAX, notes)?;
-    Some(Service { entries, name })
+    let entries = words(node, &owner, "[user_spend, card:count_1h]", limits::SERVICE_ENTRIES_MAX, errors)?;
+    Some(ServiceDraft { entries, name })
 }
 
 /// A list of at most `most` different names.
-fn words(node: &Node, what: &str, example: &str, most: usize, notes: &mut Notes) -> Option<Vec<Word>> {
+fn words(node: &YamlNode, what: &str, example: &str, most: usize, errors: &mut Notes) -> Option<Vec<Word>> {
     let mut words: Vec<Word> = Vec::new();
-    for node in node.list(what, example, notes)? {
+    for node in node.list(what, example, errors)? {
         if words.len() == most {
-            return refuse(notes, node.at, format!("{what}: the limit is {most} names; remove some"));
+            return reject(errors, node.at, format!("{what}: the limit is {most} names; remove some"));
         }
-        let Some(word) = node.word(what, notes) else { continue };
+        let Some(word) = node.word(what, errors) else { continue };
         if words.iter().any(|other| other.value == word.value) {
-            return refuse(notes, word.at, format!("{what}: {} is listed twice; remove one", quoted(&word.value)));
+            return reject(errors, word.at, format!("{what}: {} is listed twice; remove one", quoted(&word.value)));
         }
         words.push(word);
     }

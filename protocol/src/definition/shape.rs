@@ -1,6 +1,6 @@
 //! Typed access to the YAML tree, with syntax checks: sections with known keys, names, durations and paths.
 
-use super::yaml::{Node, Scalar, Value};
+use super::yaml::{YamlNode, YamlScalar, YamlValue};
 use crate::diagnostics::mistake::{Notes, quoted};
 use crate::diagnostics::place::{Mark, Style, Word};
 use crate::limits;
@@ -32,117 +32,117 @@ pub(super) const RESERVED: [&str; 21] = [
 ];
 
 /// The message for keys that are planned but not implemented.
-pub(super) const LATER: &str = "is not supported yet; remove it";
+pub(super) const NOT_SUPPORTED: &str = "is not supported yet; remove it";
 
 /// The keys of one kind of section.
-pub(super) struct Keys {
+pub(super) struct SectionKeys {
     pub(super) known: &'static [&'static str],
     /// Unsupported keys that users may try, each with advice.
-    pub(super) absent: &'static [(&'static str, &'static str)],
+    pub(super) unsupported: &'static [(&'static str, &'static str)],
 }
 
 /// A YAML map and its name in messages.
-pub(super) struct Section<'n> {
+pub(super) struct YamlSection<'n> {
     /// For messages: "feature `total`".
     owner: String,
     at: Mark,
-    pub(super) entries: &'n [(Word, Node)],
+    pub(super) entries: &'n [(Word, YamlNode)],
 }
 
-impl<'n> Section<'n> {
+impl<'n> YamlSection<'n> {
     /// Opens a map with any keys. `at` is the location of its owner's name.
-    pub(super) fn open(node: &'n Node, at: Mark, owner: impl Into<String>, notes: &mut Notes) -> Option<Self> {
+    pub(super) fn open(node: &'n YamlNode, at: Mark, owner: impl Into<String>, errors: &mut Notes) -> Option<Self> {
         let owner = owner.into();
         match &node.value {
-            Value::Map(entries) if !entries.is_empty() => Some(Self { owner, at, entries }),
-            Value::Map(_) => refuse(notes, at, format!("{owner} is empty")),
-            _ if node.is_empty() => refuse(notes, at, format!("{owner} is empty")),
-            _ => refuse(notes, node.at, format!("{owner}: expected `key: value` lines, or {{ key: value }}")),
+            YamlValue::Map(entries) if !entries.is_empty() => Some(Self { owner, at, entries }),
+            YamlValue::Map(_) => reject(errors, at, format!("{owner} is empty")),
+            _ if node.is_empty() => reject(errors, at, format!("{owner} is empty")),
+            _ => reject(errors, node.at, format!("{owner}: expected `key: value` lines, or {{ key: value }}")),
         }
     }
 
     /// A map with these keys and no others.
     pub(super) fn with_keys(
-        node: &'n Node,
+        node: &'n YamlNode,
         at: Mark,
         owner: impl Into<String>,
-        keys: &Keys,
-        notes: &mut Notes,
+        keys: &SectionKeys,
+        errors: &mut Notes,
     ) -> Option<Self> {
-        let section = Self::open(node, at, owner, notes)?;
+        let section = Self::open(node, at, owner, errors)?;
         for (key, _) in section.entries {
             let name = key.value.as_str();
-            if let Some((_, advice)) = keys.absent.iter().find(|(absent, _)| *absent == name) {
-                notes.add(key.at, format!("{}: `{name}` {advice}", section.owner));
+            if let Some((_, advice)) = keys.unsupported.iter().find(|(absent, _)| *absent == name) {
+                errors.add(key.at, format!("{}: `{name}` {advice}", section.owner));
             } else if !keys.known.contains(&name) {
                 let message = format!("{}: unknown key {}", section.owner, quoted(name));
-                notes.unknown(key.at, message, name, keys.known.iter().copied());
+                errors.unknown(key.at, message, name, keys.known.iter().copied());
             }
         }
         Some(section)
     }
 
-    pub(super) fn get(&self, key: &str) -> Option<&'n Node> {
+    pub(super) fn get(&self, key: &str) -> Option<&'n YamlNode> {
         self.entries.iter().find(|(word, _)| word.value == key).map(|(_, node)| node)
     }
 
     /// Returns a required key. `example` is shown if it is missing.
-    pub(super) fn need(&self, key: &str, example: &str, notes: &mut Notes) -> Option<&'n Node> {
+    pub(super) fn require(&self, key: &str, example: &str, errors: &mut Notes) -> Option<&'n YamlNode> {
         let node = self.get(key);
         if node.is_none() {
-            notes.add(self.at, format!("{}: `{key}` is missing; add, for example, `{example}`", self.owner));
+            errors.add(self.at, format!("{}: `{key}` is missing; add, for example, `{example}`", self.owner));
         }
         node
     }
 
     /// The text of an optional key.
-    pub(super) fn text(&self, key: &str, notes: &mut Notes) -> Option<Word> {
-        self.get(key)?.word(&self.of(key), notes)
+    pub(super) fn text(&self, key: &str, errors: &mut Notes) -> Option<Word> {
+        self.get(key)?.word(&self.label(key), errors)
     }
 
     /// How messages name a key of this section.
-    pub(super) fn of(&self, key: &str) -> String {
+    pub(super) fn label(&self, key: &str) -> String {
         format!("{}, `{key}`", self.owner)
     }
 }
 
-impl Node {
+impl YamlNode {
     /// Whether the value is omitted or `null`.
     pub(super) fn is_empty(&self) -> bool {
-        let Value::Scalar(Scalar { text, style: Style::Plain, .. }) = &self.value else { return false };
+        let YamlValue::Scalar(YamlScalar { text, style: Style::Plain, .. }) = &self.value else { return false };
         matches!(text.as_str(), "" | "~" | "null")
     }
 
     /// Expects a non-empty scalar.
-    pub(super) fn word(&self, what: &str, notes: &mut Notes) -> Option<Word> {
+    pub(super) fn word(&self, what: &str, errors: &mut Notes) -> Option<Word> {
         match &self.value {
-            Value::Scalar(_) if self.is_empty() => refuse(notes, self.at, format!("{what} is empty")),
-            Value::Scalar(scalar) => Some(Word { at: self.at, value: scalar.text.clone() }),
-            _ => refuse(notes, self.at, format!("{what}: expected one value, not a list or map")),
+            YamlValue::Scalar(_) if self.is_empty() => reject(errors, self.at, format!("{what} is empty")),
+            YamlValue::Scalar(scalar) => Some(Word { at: self.at, value: scalar.text.clone() }),
+            _ => reject(errors, self.at, format!("{what}: expected one value, not a list or map")),
         }
     }
 
     /// Expects a non-empty list.
-    pub(super) fn list(&self, what: &str, example: &str, notes: &mut Notes) -> Option<&[Node]> {
+    pub(super) fn list(&self, what: &str, example: &str, errors: &mut Notes) -> Option<&[YamlNode]> {
         match &self.value {
-            Value::List(nodes) if !nodes.is_empty() => Some(nodes),
-            _ => refuse(notes, self.at, format!("{what}: expected a list, for example {example}")),
+            YamlValue::List(nodes) if !nodes.is_empty() => Some(nodes),
+            _ => reject(errors, self.at, format!("{what}: expected a list, for example {example}")),
         }
     }
 }
 
 /// Checks that a name is valid in expressions and result names.
-pub(super) fn check_name(word: &Word, what: &str, notes: &mut Notes) -> bool {
+pub(super) fn check_name(word: &Word, what: &str, errors: &mut Notes) -> bool {
     let name = word.value.as_str();
     let first = name.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_');
     let rest = name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
     if !(first && rest) {
         let advice = "letters, digits and `_`, and do not start with a digit";
-        notes.add(word.at, format!("{} is not a valid name for {what}; use {advice}", quoted(name)));
+        errors.add(word.at, format!("{} is not a valid name for {what}; use {advice}", quoted(name)));
     } else if name.len() > limits::NAME_CHARS_MAX {
-        notes.add(word.at, format!("the name of {what} can have at most {} characters", limits::NAME_CHARS_MAX));
+        errors.add(word.at, format!("the name of {what} can have at most {} characters", limits::NAME_CHARS_MAX));
     } else if RESERVED.contains(&name) {
-        notes.add(word.at, format!("`{name}` is reserved in expressions; choose another name for {what}"));
+        errors.add(word.at, format!("`{name}` is reserved in expressions; choose another name for {what}"));
     } else {
         return true;
     }
@@ -150,16 +150,16 @@ pub(super) fn check_name(word: &Word, what: &str, notes: &mut Notes) -> bool {
 }
 
 /// A duration within bounds.
-pub(super) fn duration(word: &Word, what: &str, notes: &mut Notes) -> Option<Span> {
+pub(super) fn duration(word: &Word, what: &str, errors: &mut Notes) -> Option<Span> {
     match Span::parse(&word.value) {
         Ok(span) if span <= limits::DURATION_MAX => Some(span),
-        Ok(_) => refuse(
-            notes,
+        Ok(_) => reject(
+            errors,
             word.at,
             format!("{what}: {} is longer than the limit of {}", word.value, limits::DURATION_MAX),
         ),
-        Err(_) => refuse(
-            notes,
+        Err(_) => reject(
+            errors,
             word.at,
             format!(
                 "{what}: {} is not a duration; write a whole number and one of us, ms, s, m, h, d, for example 5m",
@@ -170,33 +170,33 @@ pub(super) fn duration(word: &Word, what: &str, notes: &mut Notes) -> Option<Spa
 }
 
 /// Parses a non-zero duration within bounds. `noun` names it in messages: "a window".
-pub(super) fn some_duration(word: &Word, noun: &str, example: &str, what: &str, notes: &mut Notes) -> Option<Span> {
-    match duration(word, what, notes)? {
+pub(super) fn nonzero_duration(word: &Word, noun: &str, example: &str, what: &str, errors: &mut Notes) -> Option<Span> {
+    match duration(word, what, errors)? {
         Span(0) => {
-            refuse(notes, word.at, format!("{what}: {noun} must be longer than 0; write, for example, {example}"))
+            reject(errors, word.at, format!("{what}: {noun} must be longer than 0; write, for example, {example}"))
         }
         span => Some(span),
     }
 }
 
 /// Splits `a.b.c` into segments.
-pub(super) fn path(word: &Word, what: &str, notes: &mut Notes) -> Option<Vec<String>> {
+pub(super) fn path(word: &Word, what: &str, errors: &mut Notes) -> Option<Vec<String>> {
     let steps: Vec<String> = word.value.split('.').map(str::to_owned).collect();
     if steps.iter().any(String::is_empty) {
-        return refuse(
-            notes,
+        return reject(
+            errors,
             word.at,
             format!("{what}: {} is not a path; write names separated by `.`", quoted(&word.value)),
         );
     }
     if steps.len() > limits::PATH_STEPS_MAX {
-        return refuse(notes, word.at, format!("{what}: a path can have at most {} names", limits::PATH_STEPS_MAX));
+        return reject(errors, word.at, format!("{what}: a path can have at most {} names", limits::PATH_STEPS_MAX));
     }
     Some(steps)
 }
 
 /// Reports an error and returns `None`.
-pub(super) fn refuse<T>(notes: &mut Notes, at: Mark, message: impl Into<String>) -> Option<T> {
-    notes.add(at, message);
+pub(super) fn reject<T>(errors: &mut Notes, at: Mark, message: impl Into<String>) -> Option<T> {
+    errors.add(at, message);
     None
 }

@@ -12,23 +12,23 @@ use crate::diagnostics::place::{Mark, Style, Word};
 use crate::limits;
 
 #[derive(Clone, Debug)]
-pub(super) struct Node {
+pub(super) struct YamlNode {
     pub(super) at: Mark,
-    pub(super) value: Value,
+    pub(super) value: YamlValue,
 }
 
 #[derive(Clone, Debug)]
-pub(super) enum Value {
-    Scalar(Scalar),
+pub(super) enum YamlValue {
+    Scalar(YamlScalar),
     /// `[a, b]` or lines with dashes.
-    List(Vec<Node>),
+    List(Vec<YamlNode>),
     /// `key: value`, in order of the file.
-    Map(Vec<(Word, Node)>),
+    Map(Vec<(Word, YamlNode)>),
 }
 
 /// The unescaped text of a scalar and its style.
 #[derive(Clone, Debug)]
-pub(super) struct Scalar {
+pub(super) struct YamlScalar {
     pub(super) text: String,
     pub(super) style: Style,
     /// The location just after it.
@@ -37,89 +37,90 @@ pub(super) struct Scalar {
 
 /// An error that stops parsing; it has been reported.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Unreadable;
+pub(super) struct FatalYamlError;
 
 /// A list or map that is still open.
-enum Open {
-    List(Mark, Vec<Node>),
-    Map { at: Mark, entries: Vec<(Word, Node)>, seen: BTreeMap<String, Mark>, key: Option<Word> },
+enum OpenCollection {
+    List(Mark, Vec<YamlNode>),
+    Map { at: Mark, entries: Vec<(Word, YamlNode)>, seen: BTreeMap<String, Mark>, key: Option<Word> },
 }
 
 /// Reads the one document of a file.
-pub(super) fn parse(text: &str, notes: &mut Notes) -> Result<Node, Unreadable> {
+pub(super) fn parse(text: &str, errors: &mut Notes) -> Result<YamlNode, FatalYamlError> {
     let mut parser = Parser::new_from_str(text);
-    let mut open: Vec<Open> = Vec::new();
-    let mut root: Option<Node> = None;
+    let mut open: Vec<OpenCollection> = Vec::new();
+    let mut root: Option<YamlNode> = None;
     let mut documents = 0;
     while let Some(event) = parser.next_event() {
         let (event, span) = match event {
             Ok(event) => event,
-            Err(error) => return Err(syntax(&error, notes)),
+            Err(error) => return Err(syntax(&error, errors)),
         };
         let at = mark(span.start);
         let done = match event {
             Event::DocumentStart(_) => {
                 documents += 1;
                 if documents > 1 {
-                    notes.add(
+                    errors.add(
                         at,
                         "a second YAML document begins here, but a definitions file has only one; remove `---`",
                     );
-                    return Err(Unreadable);
+                    return Err(FatalYamlError);
                 }
                 None
             }
-            Event::Alias(_) => return Err(refused(at, "an alias", notes)),
+            Event::Alias(_) => return Err(refused(at, "an alias", errors)),
             Event::Scalar(text, style, anchor, tag) => {
-                check_plainness(at, anchor, tag.is_some(), notes)?;
-                let scalar = Scalar { text: text.into_owned(), style: style_of(style), end: mark(span.end) };
-                Some(Node { at, value: Value::Scalar(scalar) })
+                check_no_anchor_or_tag(at, anchor, tag.is_some(), errors)?;
+                let scalar = YamlScalar { text: text.into_owned(), style: style_of(style), end: mark(span.end) };
+                Some(YamlNode { at, value: YamlValue::Scalar(scalar) })
             }
             Event::SequenceStart(anchor, tag) => {
-                check_plainness(at, anchor, tag.is_some(), notes)?;
-                open.push(Open::List(at, Vec::new()));
+                check_no_anchor_or_tag(at, anchor, tag.is_some(), errors)?;
+                open.push(OpenCollection::List(at, Vec::new()));
                 None
             }
             Event::MappingStart(anchor, tag) => {
-                check_plainness(at, anchor, tag.is_some(), notes)?;
-                open.push(Open::Map { at, entries: Vec::new(), seen: BTreeMap::new(), key: None });
+                check_no_anchor_or_tag(at, anchor, tag.is_some(), errors)?;
+                open.push(OpenCollection::Map { at, entries: Vec::new(), seen: BTreeMap::new(), key: None });
                 None
             }
-            Event::SequenceEnd | Event::MappingEnd => open.pop().map(Open::close),
+            Event::SequenceEnd | Event::MappingEnd => open.pop().map(OpenCollection::close),
             Event::Nothing | Event::StreamStart | Event::StreamEnd | Event::DocumentEnd => None,
         };
         if open.len() > limits::DEFINITIONS_DEPTH_MAX {
-            notes.add(at, format!("this is nested more than {} levels deep, the limit", limits::DEFINITIONS_DEPTH_MAX));
-            return Err(Unreadable);
+            errors
+                .add(at, format!("this is nested more than {} levels deep, the limit", limits::DEFINITIONS_DEPTH_MAX));
+            return Err(FatalYamlError);
         }
         if let Some(node) = done {
             match open.last_mut() {
                 None => root = Some(node),
-                Some(Open::List(_, nodes)) => nodes.push(node),
-                Some(Open::Map { entries, seen, key, .. }) => take(node, entries, seen, key, notes)?,
+                Some(OpenCollection::List(_, nodes)) => nodes.push(node),
+                Some(OpenCollection::Map { entries, seen, key, .. }) => add_to_map(node, entries, seen, key, errors)?,
             }
         }
     }
     root.ok_or_else(|| {
-        notes.add(Mark::START, "the file is empty; begin with `project: NAME`");
-        Unreadable
+        errors.add(Mark::START, "the file is empty; begin with `project: NAME`");
+        FatalYamlError
     })
 }
 
 /// Adds a node to a map: as a key, or as the value of the pending key.
-fn take(
-    node: Node,
-    entries: &mut Vec<(Word, Node)>,
+fn add_to_map(
+    node: YamlNode,
+    entries: &mut Vec<(Word, YamlNode)>,
     seen: &mut BTreeMap<String, Mark>,
     key: &mut Option<Word>,
-    notes: &mut Notes,
-) -> Result<(), Unreadable> {
+    errors: &mut Notes,
+) -> Result<(), FatalYamlError> {
     if let Some(key) = key.take() {
         match seen.get(&key.value) {
             Some(first) => {
                 let message =
                     format!("{} is defined twice, first in line {}; remove one", quoted(&key.value), first.line);
-                notes.add(key.at, message);
+                errors.add(key.at, message);
             }
             None => {
                 seen.insert(key.value.clone(), key.at);
@@ -128,19 +129,19 @@ fn take(
         }
         return Ok(());
     }
-    let Value::Scalar(scalar) = node.value else {
-        notes.add(node.at, "a key must be a name; lists and maps belong after the `:`");
-        return Err(Unreadable);
+    let YamlValue::Scalar(scalar) = node.value else {
+        errors.add(node.at, "a key must be a name; lists and maps belong after the `:`");
+        return Err(FatalYamlError);
     };
     *key = Some(Word { at: node.at, value: scalar.text });
     Ok(())
 }
 
-impl Open {
-    fn close(self) -> Node {
+impl OpenCollection {
+    fn close(self) -> YamlNode {
         match self {
-            Self::List(at, nodes) => Node { at, value: Value::List(nodes) },
-            Self::Map { at, entries, .. } => Node { at, value: Value::Map(entries) },
+            Self::List(at, nodes) => YamlNode { at, value: YamlValue::List(nodes) },
+            Self::Map { at, entries, .. } => YamlNode { at, value: YamlValue::Map(entries) },
         }
     }
 }
@@ -158,22 +159,22 @@ fn style_of(style: ScalarStyle) -> Style {
     }
 }
 
-fn check_plainness(at: Mark, anchor: usize, tagged: bool, notes: &mut Notes) -> Result<(), Unreadable> {
+fn check_no_anchor_or_tag(at: Mark, anchor: usize, tagged: bool, errors: &mut Notes) -> Result<(), FatalYamlError> {
     match (anchor, tagged) {
         (0, false) => Ok(()),
-        (0, true) => Err(refused(at, "a tag", notes)),
-        _ => Err(refused(at, "an anchor", notes)),
+        (0, true) => Err(refused(at, "a tag", errors)),
+        _ => Err(refused(at, "an anchor", errors)),
     }
 }
 
-fn refused(at: Mark, what: &str, notes: &mut Notes) -> Unreadable {
-    notes.add(at, format!("{what} is not allowed in definitions; write the value out"));
-    Unreadable
+fn refused(at: Mark, what: &str, errors: &mut Notes) -> FatalYamlError {
+    errors.add(at, format!("{what} is not allowed in definitions; write the value out"));
+    FatalYamlError
 }
 
-fn syntax(error: &ScanError, notes: &mut Notes) -> Unreadable {
+fn syntax(error: &ScanError, errors: &mut Notes) -> FatalYamlError {
     let message =
         format!("this is not valid YAML: {}; check indentation, quotes and brackets up to here", error.info());
-    notes.add(mark(*error.marker()), message);
-    Unreadable
+    errors.add(mark(*error.marker()), message);
+    FatalYamlError
 }

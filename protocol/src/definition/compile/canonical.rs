@@ -6,7 +6,7 @@
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::fields::Fields;
+use super::fields::FieldResolver;
 use crate::expression::{Expression, canonical};
 use crate::ids::{ColumnId, ViewId};
 use crate::number::Domain;
@@ -17,10 +17,15 @@ pub(super) fn view_id(project: &str, view: &str, entity: &str) -> ViewId {
 }
 
 /// The part that all measures of a view share: source, keys and view filter.
-pub(super) fn rows(source: &str, keys: &[(String, Key)], filter: Option<&Expression>, fields: &Fields<'_>) -> String {
+pub(super) fn rows(
+    source: &str,
+    keys: &[(String, Key)],
+    filter: Option<&Expression>,
+    fields: &FieldResolver<'_>,
+) -> String {
     let part = |key: &Key| match key {
         Key::Field(slot) => path(*slot, fields),
-        Key::Computed(expression) => told(expression, fields),
+        Key::Computed(expression) => expression_text(expression, fields),
     };
     let keys: String = keys.iter().map(|(name, key)| text(name) + &part(key)).collect();
     format!("rows {} keys({keys}) {}", text(source), condition(filter, fields))
@@ -32,10 +37,10 @@ pub(super) fn column_id(
     filter: Option<&Expression>,
     value: Option<&(Expression, Items)>,
     rank: Option<&Expression>,
-    fields: &Fields<'_>,
+    fields: &FieldResolver<'_>,
 ) -> ColumnId {
-    let value = value.map_or_else(|| "none".to_owned(), |(value, of)| told(value, fields) + &items(*of));
-    let rank = rank.map_or_else(String::new, |rank| format!(" by {}", told(rank, fields)));
+    let value = value.map_or_else(|| "none".to_owned(), |(value, of)| expression_text(value, fields) + &items(*of));
+    let rank = rank.map_or_else(String::new, |rank| format!(" by {}", expression_text(rank, fields)));
     ColumnId(xxh3_64(format!("{rows} where {} value {value}{rank}", condition(filter, fields)).as_bytes()))
 }
 
@@ -43,7 +48,7 @@ fn text(text: &str) -> String {
     format!("{}:{text}", text.len())
 }
 
-fn path(slot: Slot, fields: &Fields<'_>) -> String {
+fn path(slot: Slot, fields: &FieldResolver<'_>) -> String {
     let steps: String = fields.path(slot).iter().map(|step| text(step)).collect();
     format!("[{steps}]")
 }
@@ -57,10 +62,10 @@ fn items(items: Items) -> String {
     }
 }
 
-fn condition(filter: Option<&Expression>, fields: &Fields<'_>) -> String {
-    filter.map_or_else(|| "true".to_owned(), |filter| told(filter, fields))
+fn condition(filter: Option<&Expression>, fields: &FieldResolver<'_>) -> String {
+    filter.map_or_else(|| "true".to_owned(), |filter| expression_text(filter, fields))
 }
 
-fn told(expression: &Expression, fields: &Fields<'_>) -> String {
+fn expression_text(expression: &Expression, fields: &FieldResolver<'_>) -> String {
     canonical(expression, &|slot| path(slot, fields))
 }

@@ -3,33 +3,33 @@
 use crate::number::{Domain, Number, SCALE_MAX};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Misfit {
-    NoNumber,
+pub(super) enum ConstantError {
+    NotANumber,
     /// More decimal places than the domain has.
-    Finer,
+    TooPrecise,
     OutOfRange,
 }
 
 /// Parses `text` to an unscaled value in `domain`.
-pub(super) fn exact(text: &str, domain: Domain) -> Result<i64, Misfit> {
+pub(super) fn exact(text: &str, domain: Domain) -> Result<i64, ConstantError> {
     if fraction(text)?.len() > usize::from(domain.scale()) {
-        return Err(Misfit::Finer);
+        return Err(ConstantError::TooPrecise);
     }
     match domain.parse(text) {
         Number::Unscaled(unscaled) => Ok(unscaled),
-        Number::Bad | Number::NotANumber => Err(Misfit::OutOfRange),
+        Number::Bad | Number::NotANumber => Err(ConstantError::OutOfRange),
     }
 }
 
 /// Parses `text` to an unscaled value and the domain that its decimal places need.
-pub(super) fn as_written(text: &str) -> Result<(i64, Domain), Misfit> {
+pub(super) fn as_written(text: &str) -> Result<(i64, Domain), ConstantError> {
     let digits = u8::try_from(fraction(text)?.len()).unwrap_or(u8::MAX).min(SCALE_MAX);
     let domain = if digits == 0 { Domain::Int } else { Domain::Decimal(digits) };
     Ok((exact(text, domain)?, domain))
 }
 
 /// Describes the scale of a domain, for messages.
-pub(super) fn keeps(domain: Domain) -> String {
+pub(super) fn describe_scale(domain: Domain) -> String {
     match domain {
         Domain::Int => "no digits after the point".to_owned(),
         Domain::Decimal(scale) => format!("{scale} digits after the point"),
@@ -37,9 +37,9 @@ pub(super) fn keeps(domain: Domain) -> String {
 }
 
 /// The fractional digits without trailing zeros: `5` for `-12.50`.
-fn fraction(text: &str) -> Result<&str, Misfit> {
+fn fraction(text: &str) -> Result<&str, ConstantError> {
     let magnitude = text.strip_prefix('-').unwrap_or(text);
     let (whole, fraction) = magnitude.split_once('.').unwrap_or((magnitude, "0"));
     let digits = |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
-    if digits(whole) && digits(fraction) { Ok(fraction.trim_end_matches('0')) } else { Err(Misfit::NoNumber) }
+    if digits(whole) && digits(fraction) { Ok(fraction.trim_end_matches('0')) } else { Err(ConstantError::NotANumber) }
 }

@@ -3,160 +3,166 @@
 use std::collections::BTreeMap;
 
 use super::view::default;
-use crate::definition::draft::{self, View};
-use crate::definition::shape::refuse;
+use crate::definition::draft::{self, ViewDraft};
+use crate::definition::shape::reject;
 use crate::diagnostics::mistake::{Notes, quoted};
 use crate::diagnostics::place::Word;
 use crate::expression::{self, Expression, Names, Type, Wanted, request_name};
 use crate::plan::{Answers, Derived};
 
-/// Returns `None` after reporting an unknown name or a cycle. `answers` has the type of each feature result, or `None`
+/// Returns `None` after reporting an unknown name or a cycle. `result_types` has the type of each feature result, or `None`
 /// if the feature has a reported error.
-pub(super) fn resolve(view: &View, answers: Vec<Option<Answers>>, notes: &mut Notes) -> Option<Vec<Derived>> {
+pub(super) fn resolve(
+    view: &ViewDraft,
+    result_types: Vec<Option<Answers>>,
+    errors: &mut Notes,
+) -> Option<Vec<Derived>> {
     let results = view.features.iter().flat_map(|feature| &feature.results);
-    let places: BTreeMap<&str, usize> = results.zip(0..).map(|(result, at)| (result.name.value.as_str(), at)).collect();
+    let result_indexes: BTreeMap<&str, usize> =
+        results.zip(0..).map(|(result, at)| (result.name.value.as_str(), at)).collect();
     let first: usize = view.features.iter().map(|feature| feature.results.len()).sum();
     let values = (first + view.derived.len()..).zip(view.request.iter().flatten());
-    let mut resolver = Resolver {
+    let mut resolver = DerivedResolver {
         first,
-        sent: values.map(|(at, sent)| (sent.name.value.as_str(), (at, sent.kind.map(Type::from)))).collect(),
+        request_values: values.map(|(at, sent)| (sent.name.value.as_str(), (at, sent.kind.map(Type::from)))).collect(),
         drafts: view.derived.iter().zip(0..).map(|(draft, at)| (draft.name.value.as_str(), at)).collect(),
-        places,
-        answers,
+        result_indexes,
+        result_types,
         view,
-        state: vec![State::Waiting; view.derived.len()],
+        state: vec![VisitState::Unvisited; view.derived.len()],
         sorted: Vec::new(),
     };
-    let found: Vec<Option<()>> = (0..view.derived.len()).map(|at| resolver.visit(at, &mut Vec::new(), notes)).collect();
+    let found: Vec<Option<()>> =
+        (0..view.derived.len()).map(|at| resolver.visit(at, &mut Vec::new(), errors)).collect();
     found.into_iter().all(|found| found.is_some()).then_some(resolver.sorted)
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum State {
-    Waiting,
+enum VisitState {
+    Unvisited,
     /// Its dependencies are being resolved.
-    Open,
+    InProgress,
     Done,
     /// An error has been reported.
-    Wrong,
+    Failed,
 }
 
-struct Resolver<'d> {
-    view: &'d View,
+struct DerivedResolver<'d> {
+    view: &'d ViewDraft,
     /// How many results come before the derived ones.
     first: usize,
     /// Result indexes by name: features first, then derived features in sorted order.
-    places: BTreeMap<&'d str, usize>,
+    result_indexes: BTreeMap<&'d str, usize>,
     /// Result types by index.
-    answers: Vec<Option<Answers>>,
+    result_types: Vec<Option<Answers>>,
     /// Input index (after all results) and type of each request value.
-    sent: BTreeMap<&'d str, (usize, Option<Type>)>,
+    request_values: BTreeMap<&'d str, (usize, Option<Type>)>,
     /// Index of each derived feature in the draft.
     drafts: BTreeMap<&'d str, usize>,
-    state: Vec<State>,
+    state: Vec<VisitState>,
     sorted: Vec<Derived>,
 }
 
-impl<'d> Resolver<'d> {
+impl<'d> DerivedResolver<'d> {
     /// Appends a derived feature after its dependencies. `path` is the chain of its dependents being visited.
-    fn visit(&mut self, at: usize, path: &mut Vec<usize>, notes: &mut Notes) -> Option<()> {
+    fn visit(&mut self, at: usize, path: &mut Vec<usize>, errors: &mut Notes) -> Option<()> {
         match self.state[at] {
-            State::Done => return Some(()),
-            State::Wrong => return None,
-            State::Open => {
+            VisitState::Done => return Some(()),
+            VisitState::Failed => return None,
+            VisitState::InProgress => {
                 let begin = path.iter().position(|other| *other == at).unwrap_or(0);
-                self.note_cycle(&path[begin..], notes);
+                self.report_cycle(&path[begin..], errors);
                 return None;
             }
-            State::Waiting => {}
+            VisitState::Unvisited => {}
         }
-        self.state[at] = State::Open;
+        self.state[at] = VisitState::InProgress;
         path.push(at);
-        let done = self.resolve_one(at, path, notes);
+        let done = self.resolve_one(at, path, errors);
         path.pop();
-        self.state[at] = if done.is_some() { State::Done } else { State::Wrong };
+        self.state[at] = if done.is_some() { VisitState::Done } else { VisitState::Failed };
         done
     }
 
-    fn resolve_one(&mut self, at: usize, path: &mut Vec<usize>, notes: &mut Notes) -> Option<()> {
+    fn resolve_one(&mut self, at: usize, path: &mut Vec<usize>, errors: &mut Notes) -> Option<()> {
         let view = self.view;
-        let draft::Derived { name, formula, default: written } = &view.derived[at];
+        let draft::DerivedDraft { name, formula, default: written } = &view.derived[at];
         let formula = formula.as_ref()?;
         let names = formula.names();
         if names.is_empty() {
             let message = "the expression must use a result or a request value";
-            return refuse(notes, name.at, format!("derived {}: {message}", quoted(&name.value)));
+            return reject(errors, name.at, format!("derived {}: {message}", quoted(&name.value)));
         }
         // Collect first, so that all errors are reported.
-        let known: Vec<Option<()>> = names.iter().map(|used| self.know(used, path, notes)).collect();
+        let known: Vec<Option<()>> = names.iter().map(|used| self.resolve_dependency(used, path, errors)).collect();
         known.into_iter().collect::<Option<Vec<()>>>()?;
-        let formula = expression::check(formula, Some(Wanted::Number), self, notes)?;
+        let formula = expression::check(formula, Some(Wanted::Number), self, errors)?;
         let default = match written {
             None => None,
-            Some(word) => Some(default(word, Answers::One(formula.of), notes)?),
+            Some(word) => Some(default(word, Answers::One(formula.of), errors)?),
         };
-        self.answers.push(Some(Answers::One(formula.of)));
-        self.places.insert(&name.value, self.first + self.sorted.len());
+        self.result_types.push(Some(Answers::One(formula.of)));
+        self.result_indexes.insert(&name.value, self.first + self.sorted.len());
         self.sorted.push(Derived { name: name.value.clone(), formula, default });
         Some(())
     }
 
-    fn know(&mut self, used: &Word, path: &mut Vec<usize>, notes: &mut Notes) -> Option<()> {
+    fn resolve_dependency(&mut self, used: &Word, path: &mut Vec<usize>, errors: &mut Notes) -> Option<()> {
         let name = used.value.as_str();
         if let Some(name) = request_name(name) {
-            return self.know_sent(used, name, notes);
+            return self.resolve_request_value(used, name, errors);
         }
-        if self.places.contains_key(name) {
+        if self.result_indexes.contains_key(name) {
             return Some(());
         }
         if let Some(at) = self.drafts.get(name).copied() {
-            return self.visit(at, path, notes);
+            return self.visit(at, path, errors);
         }
         if self.view.are_results_known {
             let message = format!("this view has no result {}", quoted(name));
-            let known = self.places.keys().chain(self.drafts.keys());
+            let known = self.result_indexes.keys().chain(self.drafts.keys());
             let known: std::collections::BTreeSet<&str> = known.copied().collect();
-            notes.unknown(used.at, message, name, known);
+            errors.unknown(used.at, message, name, known);
         }
         None
     }
 
-    fn know_sent(&self, used: &Word, name: &str, notes: &mut Notes) -> Option<()> {
-        if let Some((_, of)) = self.sent.get(name) {
+    fn resolve_request_value(&self, used: &Word, name: &str, errors: &mut Notes) -> Option<()> {
+        if let Some((_, of)) = self.request_values.get(name) {
             return of.map(|_| ());
         }
         let list = self.view.request.as_ref()?;
         let message = format!("this view has no request value {}", quoted(name));
         if list.is_empty() {
             let advice = format!("declare it, for example `request: {{ {name}: decimal(2) }}`");
-            return refuse(notes, used.at, format!("{message}; {advice}"));
+            return reject(errors, used.at, format!("{message}; {advice}"));
         }
-        notes.unknown(used.at, message, name, self.sent.keys().copied());
+        errors.unknown(used.at, message, name, self.request_values.keys().copied());
         None
     }
 
     /// The input index and type of a name.
     fn find(&self, name: &str) -> Option<(usize, Answers)> {
         match request_name(name) {
-            Some(name) => self.sent.get(name).and_then(|(at, of)| Some((*at, Answers::One((*of)?)))),
+            Some(name) => self.request_values.get(name).and_then(|(at, of)| Some((*at, Answers::One((*of)?)))),
             None => {
-                let place = *self.places.get(name)?;
-                Some((place, self.answers.get(place).copied().flatten()?))
+                let place = *self.result_indexes.get(name)?;
+                Some((place, self.result_types.get(place).copied().flatten()?))
             }
         }
     }
 
-    fn note_cycle(&self, cycle: &[usize], notes: &mut Notes) {
+    fn report_cycle(&self, cycle: &[usize], errors: &mut Notes) {
         let names = cycle.iter().chain(cycle.first()).filter_map(|at| self.view.derived.get(*at));
         let names: Vec<String> = names.map(|derived| quoted(&derived.name.value)).collect();
         if let Some(first) = cycle.first().and_then(|at| self.view.derived.get(*at)) {
             let message = format!("derived {} depends on itself: {}; remove the cycle", names[0], names.join(" -> "));
-            notes.add(first.name.at, message);
+            errors.add(first.name.at, message);
         }
     }
 }
 
-impl Names for Resolver<'_> {
+impl Names for DerivedResolver<'_> {
     fn class(&self, name: &str) -> Option<Wanted> {
         match self.find(name)? {
             (_, Answers::One(of)) => Some(Type::as_wanted(of)),
@@ -164,12 +170,12 @@ impl Names for Resolver<'_> {
         }
     }
 
-    fn resolve(&mut self, word: &Word, _: Option<Wanted>, notes: &mut Notes) -> Option<Expression> {
+    fn resolve(&mut self, word: &Word, _: Option<Wanted>, errors: &mut Notes) -> Option<Expression> {
         match self.find(&word.value)? {
             (at, Answers::One(of)) => Some(Expression::input(at, of)),
             (_, Answers::List(_) | Answers::Counts(_)) => {
                 let message = format!("{} has several values; an expression needs a single value", quoted(&word.value));
-                refuse(notes, word.at, message)
+                reject(errors, word.at, message)
             }
         }
     }

@@ -2,17 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use crate::definition::draft::{Declared, Field, Origin};
-use crate::definition::shape::refuse;
+use crate::definition::draft::{DeclaredType, FieldDraft, FieldOrigin};
+use crate::definition::shape::reject;
 use crate::diagnostics::mistake::{Notes, quoted};
 use crate::diagnostics::place::{Mark, Word};
 use crate::expression::{self, Expression, Names, Tree, Type, Wanted};
 use crate::number::DEFAULT_DOMAIN;
 use crate::plan::{FieldKind, Key, Slot};
 
-pub(super) struct Fields<'d> {
+pub(super) struct FieldResolver<'d> {
     /// Fields with a path, by slot. `None` if the section is invalid; unknown names are then not reported.
-    list: Option<Vec<(&'d Field, &'d [String])>>,
+    list: Option<Vec<(&'d FieldDraft, &'d [String])>>,
     by_name: BTreeMap<&'d str, Slot>,
     /// `None` for a computed field with a reported error.
     computed: BTreeMap<&'d str, Option<Expression>>,
@@ -20,14 +20,14 @@ pub(super) struct Fields<'d> {
     used: BTreeMap<Slot, (Wanted, Mark)>,
 }
 
-impl<'d> Fields<'d> {
-    pub(super) fn new(all: Option<&'d [Field]>, notes: &mut Notes) -> Self {
+impl<'d> FieldResolver<'d> {
+    pub(super) fn new(all: Option<&'d [FieldDraft]>, errors: &mut Notes) -> Self {
         let mut list = Vec::new();
         let mut computed = Vec::new();
         for field in all.unwrap_or_default() {
             match &field.origin {
-                Origin::Path(path) => list.push((field, path.as_slice())),
-                Origin::Computed(tree) => computed.push((field.name.value.as_str(), tree)),
+                FieldOrigin::Path(path) => list.push((field, path.as_slice())),
+                FieldOrigin::Computed(tree) => computed.push((field.name.value.as_str(), tree)),
             }
         }
         let by_name = list.iter().enumerate().map(|(slot, (field, _))| (field.name.value.as_str(), slot)).collect();
@@ -35,33 +35,33 @@ impl<'d> Fields<'d> {
         let mut fields = Self { list, by_name, computed: BTreeMap::new(), used: BTreeMap::new() };
         let names: Vec<&str> = computed.iter().map(|(name, _)| *name).collect();
         for (name, tree) in computed {
-            let expression = tree.as_ref().and_then(|tree| fields.computed_field(tree, &names, notes));
+            let expression = tree.as_ref().and_then(|tree| fields.computed_field(tree, &names, errors));
             fields.computed.insert(name, expression);
         }
         fields
     }
 
     /// A computed field may only use fields with a path, which rules out cycles.
-    fn computed_field(&mut self, tree: &Tree, computed: &[&str], notes: &mut Notes) -> Option<Expression> {
+    fn computed_field(&mut self, tree: &Tree, computed: &[&str], errors: &mut Notes) -> Option<Expression> {
         for name in tree.names() {
             if computed.contains(&name.value.as_str()) {
                 let advice = "write its expression here instead";
-                return refuse(notes, name.at, format!("{} is a computed field; {advice}", quoted(&name.value)));
+                return reject(errors, name.at, format!("{} is a computed field; {advice}", quoted(&name.value)));
             }
         }
-        expression::check(tree, None, self, notes)
+        expression::check(tree, None, self, errors)
     }
 
-    fn unknown(&self, word: &Word, notes: &mut Notes) {
+    fn report_unknown(&self, word: &Word, errors: &mut Notes) {
         if expression::request_name(&word.value).is_some() {
             let advice = "it can be used in `derived` only";
-            notes.add(
+            errors.add(
                 word.at,
                 format!("{} is a request value, which events do not have; {advice}", quoted(&word.value)),
             );
         } else if self.list.is_some() {
             let known = self.by_name.keys().chain(self.computed.keys()).copied();
-            notes.unknown(word.at, format!("the source has no field {}", quoted(&word.value)), &word.value, known);
+            errors.unknown(word.at, format!("the source has no field {}", quoted(&word.value)), &word.value, known);
         }
     }
 
@@ -69,37 +69,37 @@ impl<'d> Fields<'d> {
         self.list.as_ref().and_then(|list| list.get(slot)).map_or(&[], |(_, path)| path)
     }
 
-    fn declared(&self, slot: Slot) -> Declared {
-        self.list.as_ref().and_then(|list| list.get(slot)).map_or(Declared::Unclear, |(field, _)| field.declared)
+    fn declared(&self, slot: Slot) -> DeclaredType {
+        self.list.as_ref().and_then(|list| list.get(slot)).map_or(DeclaredType::Invalid, |(field, _)| field.declared)
     }
 
     /// Resolves a field used as a join key.
-    pub(super) fn key(&self, word: &Word, notes: &mut Notes) -> Option<Key> {
+    pub(super) fn key(&self, word: &Word, errors: &mut Notes) -> Option<Key> {
         let name = quoted(&word.value);
         if let Some(computed) = self.computed.get(word.value.as_str()) {
             let computed = computed.clone()?;
             return match computed.of {
                 Type::Text | Type::Int => Some(Key::Computed(computed)),
-                of => refuse(
-                    notes,
+                of => reject(
+                    errors,
                     word.at,
                     format!("{name} is {of}, but a join key must be text or a whole number; write text(...)"),
                 ),
             };
         }
         let Some(slot) = self.by_name.get(word.value.as_str()).copied() else {
-            self.unknown(word, notes);
+            self.report_unknown(word, errors);
             return None;
         };
-        if self.declared(slot) == Declared::Kind(FieldKind::Bool) {
-            return refuse(notes, word.at, format!("{name} is a boolean and cannot be a join key"));
+        if self.declared(slot) == DeclaredType::Kind(FieldKind::Bool) {
+            return reject(errors, word.at, format!("{name} is a boolean and cannot be a join key"));
         }
         Some(Key::Field(slot))
     }
 }
 
 /// The type inferred for an undeclared field from its use.
-fn used_as(wanted: Wanted) -> Type {
+fn inferred_type(wanted: Wanted) -> Type {
     match wanted {
         Wanted::Bool => Type::Bool,
         Wanted::Number => DEFAULT_DOMAIN.into(),
@@ -108,36 +108,36 @@ fn used_as(wanted: Wanted) -> Type {
     }
 }
 
-impl Names for Fields<'_> {
+impl Names for FieldResolver<'_> {
     fn class(&self, name: &str) -> Option<Wanted> {
         if let Some(computed) = self.computed.get(name) {
             return computed.as_ref().map(|computed| computed.of.as_wanted());
         }
         let slot = *self.by_name.get(name)?;
         match self.declared(slot) {
-            Declared::Unclear => None,
-            Declared::Kind(kind) => Some(Type::from(kind).as_wanted()),
-            Declared::Nothing => self.used.get(&slot).map(|(first, _)| *first),
+            DeclaredType::Invalid => None,
+            DeclaredType::Kind(kind) => Some(Type::from(kind).as_wanted()),
+            DeclaredType::Undeclared => self.used.get(&slot).map(|(first, _)| *first),
         }
     }
 
-    fn resolve(&mut self, word: &Word, wanted: Option<Wanted>, notes: &mut Notes) -> Option<Expression> {
+    fn resolve(&mut self, word: &Word, wanted: Option<Wanted>, errors: &mut Notes) -> Option<Expression> {
         if let Some(computed) = self.computed.get(word.value.as_str()) {
             return computed.clone();
         }
         let Some(slot) = self.by_name.get(word.value.as_str()).copied() else {
-            self.unknown(word, notes);
+            self.report_unknown(word, errors);
             return None;
         };
         let name = quoted(&word.value);
         let of = match self.declared(slot) {
-            Declared::Unclear => return None,
-            Declared::Kind(kind) => kind.into(),
-            Declared::Nothing => {
+            DeclaredType::Invalid => return None,
+            DeclaredType::Kind(kind) => kind.into(),
+            DeclaredType::Undeclared => {
                 let known = self.used.get(&slot).copied();
                 let Some(class) = wanted.or(known.map(|(first, _)| first)) else {
-                    return refuse(
-                        notes,
+                    return reject(
+                        errors,
                         word.at,
                         format!("the type of {name} is unknown here; declare the field with a `type`"),
                     );
@@ -150,9 +150,9 @@ impl Names for Fields<'_> {
                     let message = format!(
                         "{name} is used as {class} here and as {first} in line {line}; declare the field with a `type`"
                     );
-                    return refuse(notes, word.at, message);
+                    return reject(errors, word.at, message);
                 }
-                used_as(first)
+                inferred_type(first)
             }
         };
         match wanted {
@@ -160,7 +160,7 @@ impl Names for Fields<'_> {
                 let is = of.as_wanted().name();
                 let wanted = wanted.name();
                 let advice = "change its `type` or its use";
-                refuse(notes, word.at, format!("{name} is {is} and cannot be used as {wanted}; {advice}"))
+                reject(errors, word.at, format!("{name} is {is} and cannot be used as {wanted}; {advice}"))
             }
             _ => Some(Expression::input(slot, of)),
         }

@@ -11,7 +11,7 @@ use crate::time::Span;
 
 /// The tail edge of a window that a ladder must cover.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Wanted {
+pub(super) struct WindowRequirement {
     /// How far back it reaches.
     pub(super) span: Span,
     pub(super) hop: Span,
@@ -27,7 +27,7 @@ pub(super) struct Wanted {
 pub(super) const HOP: &str = "hop";
 
 /// The levels that cover all of `wanted`. Reports incompatible hops.
-pub(super) fn levels(wanted: &[Wanted], notes: &mut Notes) -> Option<Vec<Level>> {
+pub(super) fn levels(wanted: &[WindowRequirement], errors: &mut Notes) -> Option<Vec<Level>> {
     let step = limits::EVALUATION_TIME_STEP;
     let mut wanted = wanted.to_vec();
     wanted.sort_by_key(|window| (window.hop, window.span, window.at));
@@ -40,12 +40,12 @@ pub(super) fn levels(wanted: &[Wanted], notes: &mut Notes) -> Option<Vec<Level>>
                 "the {} {} must divide {step} or be a multiple of it; write, for example, 1s, {step} or 1m",
                 finest.noun, finest.hop
             );
-            notes.add(finest.hop_at.unwrap_or(finest.at), message);
+            errors.add(finest.hop_at.unwrap_or(finest.at), message);
             return None;
         }
         _ => levels.push(Level { hop: step, span: Span(0) }),
     }
-    let mut maker: Option<Wanted> = None;
+    let mut level_origin: Option<WindowRequirement> = None;
     for window in wanted {
         if let Some(last) = levels.last_mut() {
             if last.answers(window.span, window.hop) {
@@ -53,11 +53,12 @@ pub(super) fn levels(wanted: &[Wanted], notes: &mut Notes) -> Option<Vec<Level>>
             }
             if window.hop == last.hop {
                 last.span = window.span;
-                maker = Some(window);
+                level_origin = Some(window);
                 continue;
             }
             if window.hop.0 % last.hop.0 != 0 {
-                let at = window.hop_at.or(maker.and_then(|maker| maker.hop_at)).unwrap_or(window.at);
+                let at =
+                    window.hop_at.or(level_origin.and_then(|level_origin| level_origin.hop_at)).unwrap_or(window.at);
                 let message = if window.noun == HOP {
                     format!(
                         "the hop {} of window {} is not a multiple of the hop {} of a shorter window of this view; use hops that divide each other, for example 5s, 1m, 30m",
@@ -69,14 +70,14 @@ pub(super) fn levels(wanted: &[Wanted], notes: &mut Notes) -> Option<Vec<Level>>
                         window.noun, window.hop, last.hop
                     )
                 };
-                notes.add(at, message);
+                errors.add(at, message);
                 return None;
             }
         }
         // A window that is only coarser, not longer, gets the few tiles its coarser tail edge needs.
         let span = levels.last().map_or(window.span, |last| last.span.max(window.span));
         levels.push(Level { hop: window.hop, span });
-        maker = Some(window);
+        level_origin = Some(window);
     }
     Some(levels)
 }

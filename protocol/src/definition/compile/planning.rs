@@ -6,8 +6,8 @@
 
 use std::collections::BTreeMap;
 
-use super::ladder::{self, Wanted};
-use super::view::{Outcome, Resolved};
+use super::ladder::{self, WindowRequirement};
+use super::view::{ResolvedResult, ResolvedView};
 use crate::diagnostics::mistake::{Notes, quoted};
 use crate::ids::{ColumnId, ControlIndex};
 use crate::limits;
@@ -16,43 +16,45 @@ use crate::time::Span;
 
 /// Plans a view as control entry `index`; `before` is the view of the same id, if there was one.
 pub(super) fn plan(
-    view: Resolved,
+    view: ResolvedView,
     before: Option<&ViewPlan>,
     slack: Span,
     index: ControlIndex,
-    notes: &mut Notes,
+    errors: &mut Notes,
 ) -> ViewPlan {
     // Different keys or a different filter yield different rows, so the old state cannot be reused.
     let rows = |view: &ViewPlan| view.measures.first().map(|measure| measure.id);
     let before = before.filter(|before| rows(before) == view.measures.first().map(|measure| measure.id));
-    let mut candidates: Vec<Candidate> = before.map_or(Vec::new(), Candidate::all);
-    let mut homes: Vec<Option<usize>> = view.results.iter().map(|result| choose(&candidates, &view, result)).collect();
+    let mut candidates: Vec<CandidateLadder> = before.map_or(Vec::new(), CandidateLadder::all);
+    let mut assignments: Vec<Option<usize>> =
+        view.results.iter().map(|result| choose(&candidates, &view, result)).collect();
     for exact in [false, true] {
-        let results = view.results.iter().zip(&mut homes);
-        let homeless = results.filter(|(result, home)| home.is_none() && result.named.window.is_exact() == exact);
-        let (homeless, homes): (Vec<&Outcome>, Vec<&mut Option<usize>>) = homeless.unzip();
-        if let Some(added) = additional(&homeless, exact, notes) {
-            homes.into_iter().for_each(|home| *home = Some(candidates.len()));
+        let results = view.results.iter().zip(&mut assignments);
+        let unassigned =
+            results.filter(|(result, assignment)| assignment.is_none() && result.named.window.is_exact() == exact);
+        let (unassigned, assignments): (Vec<&ResolvedResult>, Vec<&mut Option<usize>>) = unassigned.unzip();
+        if let Some(added) = new_ladder(&unassigned, exact, errors) {
+            assignments.into_iter().for_each(|assignment| *assignment = Some(candidates.len()));
             candidates.push(added);
         }
     }
-    for (result, home) in view.results.iter().zip(&homes) {
-        if let Some(home) = home {
-            candidates[*home].want(&view, result, index);
+    for (result, assignment) in view.results.iter().zip(&assignments) {
+        if let Some(assignment) = assignment {
+            candidates[*assignment].assign(&view, result, index);
         }
     }
     let mut ladders = Vec::new();
     let mut places = BTreeMap::new();
     for (at, mut candidate) in candidates.into_iter().enumerate().filter(|(_, candidate)| !candidate.wanted.is_empty())
     {
-        candidate.want_rows(&view, index);
+        candidate.add_row_column(&view, index);
         places.insert(at, ladders.len());
         ladders.push(candidate.ladder());
     }
-    check_bounds(&view, &ladders, slack, notes);
-    check_ttl(&view, slack, notes);
-    let features = view.results.iter().zip(homes).filter_map(|(result, home)| {
-        let ladder = *places.get(&home?)?;
+    check_bounds(&view, &ladders, slack, errors);
+    check_ttl(&view, slack, errors);
+    let features = view.results.iter().zip(assignments).filter_map(|(result, assignment)| {
+        let ladder = *places.get(&assignment?)?;
         let answers = |column: &Column| column.measure == result.measure && column.keeps.has(view.needs(result));
         let column = ladders[ladder].columns.iter().position(answers)?;
         let name = result.named.name.value.clone();
@@ -84,14 +86,14 @@ pub(super) fn plan(
     }
 }
 
-impl Resolved {
+impl ResolvedView {
     /// The accumulators that a result needs.
-    fn needs(&self, result: &Outcome) -> Keeps {
+    fn needs(&self, result: &ResolvedResult) -> Keeps {
         result.operator.keeps_over(self.measures[result.measure].items(), result.named.window)
     }
 }
 
-impl Outcome {
+impl ResolvedResult {
     /// The result's window and that of its baseline.
     fn windows(&self) -> impl Iterator<Item = Window> {
         let baseline = self.operator.baseline().map(|baseline| baseline.window);
@@ -108,37 +110,37 @@ impl Outcome {
     }
 
     /// The accumulators needed over all rows of the view.
-    fn keeps_of_rows(&self) -> Keeps {
+    fn row_accumulators(&self) -> Keeps {
         self.windows().map(Window::keeps_of_rows).fold(Keeps::NOTHING, Keeps::and)
     }
 }
 
 /// A ladder that may be part of the plan.
-struct Candidate {
+struct CandidateLadder {
     /// Without columns.
     shape: LadderPlan,
     /// Its columns in the previous plan.
-    kept: Vec<Kept>,
+    existing: Vec<ExistingColumn>,
     /// The accumulators that features need, by measure, decay and start index.
     wanted: BTreeMap<(usize, Option<Decay>, ControlIndex), Keeps>,
     /// The accumulators over all rows of the view, which every ladder counts.
     rows: Keeps,
 }
 
-struct Kept {
+struct ExistingColumn {
     id: ColumnId,
     keeps: Keeps,
     since: ControlIndex,
 }
 
-impl Candidate {
+impl CandidateLadder {
     fn all(before: &ViewPlan) -> Vec<Self> {
-        let kept = |column: &Column| {
+        let existing = |column: &Column| {
             let id = before.measures.get(column.measure)?.id;
-            Some(Kept { id, keeps: column.keeps, since: column.since })
+            Some(ExistingColumn { id, keeps: column.keeps, since: column.since })
         };
         let candidate = |ladder: &LadderPlan| Self {
-            kept: ladder.columns.iter().filter_map(kept).collect(),
+            existing: ladder.columns.iter().filter_map(existing).collect(),
             shape: LadderPlan { columns: Vec::new(), ..ladder.clone() },
             wanted: BTreeMap::new(),
             rows: Keeps::NOTHING,
@@ -147,32 +149,32 @@ impl Candidate {
     }
 
     /// The earliest start index of an existing column that has the needed accumulators.
-    fn since(&self, view: &Resolved, measure: usize, needs: Keeps) -> Option<ControlIndex> {
+    fn since(&self, view: &ResolvedView, measure: usize, needs: Keeps) -> Option<ControlIndex> {
         let id = view.measures[measure].id;
-        let decays_so = |kept: &&Kept| kept.id == id && kept.keeps.decay() == needs.decay();
-        let able = self.kept.iter().filter(decays_so).filter(|kept| kept.keeps.has(needs));
-        able.map(|kept| kept.since).min()
+        let has_same_decay = |existing: &&ExistingColumn| existing.id == id && existing.keeps.decay() == needs.decay();
+        let able = self.existing.iter().filter(has_same_decay).filter(|existing| existing.keeps.has(needs));
+        able.map(|existing| existing.since).min()
     }
 
     /// Whether the levels cover the result's windows, and the row accumulators that they need exist since the ladder's
     /// start.
-    fn answers(&self, view: &Resolved, result: &Outcome) -> bool {
+    fn covers(&self, view: &ResolvedView, result: &ResolvedResult) -> bool {
         let rows = |needs| self.since(view, 0, needs);
         let reaches = result.windows().all(|window| self.shape.answers(window, result.named.shift));
-        reaches && rows(result.keeps_of_rows()) == rows(Keeps::NOTHING)
+        reaches && rows(result.row_accumulators()) == rows(Keeps::NOTHING)
     }
 
     /// Assigns a result to an existing column with the needed accumulators, or to one that starts at `index`.
-    fn want(&mut self, view: &Resolved, result: &Outcome, index: ControlIndex) {
+    fn assign(&mut self, view: &ResolvedView, result: &ResolvedResult, index: ControlIndex) {
         let needs = view.needs(result);
         let since = self.since(view, result.measure, needs).unwrap_or(index);
         let keeps = self.wanted.entry((result.measure, needs.decay(), since)).or_default();
         *keeps = keeps.and(needs);
-        self.rows = self.rows.and(result.keeps_of_rows());
+        self.rows = self.rows.and(result.row_accumulators());
     }
 
     /// Every ladder counts the view's rows from its own start.
-    fn want_rows(&mut self, view: &Resolved, index: ControlIndex) {
+    fn add_row_column(&mut self, view: &ResolvedView, index: ControlIndex) {
         let since = self.since(view, 0, Keeps::NOTHING).unwrap_or(index);
         let keeps = self.wanted.entry((0, None, since)).or_default();
         *keeps = keeps.and(self.rows);
@@ -186,8 +188,8 @@ impl Candidate {
 }
 
 /// Among the ladders that cover a result, selects the one with the longest history for it, else the first.
-fn choose(candidates: &[Candidate], view: &Resolved, result: &Outcome) -> Option<usize> {
-    let able = candidates.iter().enumerate().filter(|(_, candidate)| candidate.answers(view, result));
+fn choose(candidates: &[CandidateLadder], view: &ResolvedView, result: &ResolvedResult) -> Option<usize> {
+    let able = candidates.iter().enumerate().filter(|(_, candidate)| candidate.covers(view, result));
     able.min_by_key(|(_, candidate)| {
         let since = candidate.since(view, result.measure, view.needs(result));
         (since.is_none(), since)
@@ -196,10 +198,10 @@ fn choose(candidates: &[Candidate], view: &Resolved, result: &Outcome) -> Option
 }
 
 /// A new ladder for the results that no existing ladder covers, if there are any.
-fn additional(homeless: &[&Outcome], exact: bool, notes: &mut Notes) -> Option<Candidate> {
-    homeless.first()?;
-    let windows = homeless.iter().flat_map(|result| result.windows().map(move |window| (result, window)));
-    let windows: Vec<(&&Outcome, Window)> = windows.collect();
+fn new_ladder(unassigned: &[&ResolvedResult], exact: bool, errors: &mut Notes) -> Option<CandidateLadder> {
+    unassigned.first()?;
+    let windows = unassigned.iter().flat_map(|result| result.windows().map(move |window| (result, window)));
+    let windows: Vec<(&&ResolvedResult, Window)> = windows.collect();
     let wanted = windows.iter().filter_map(|(result, window)| {
         let tail = window.tail()?;
         let span = result.named.shift.reach(tail.span);
@@ -213,17 +215,17 @@ fn additional(homeless: &[&Outcome], exact: bool, notes: &mut Notes) -> Option<C
             Window::Rolling { .. } | Window::Exact { .. } | Window::Lifetime => ladder::HOP,
         };
         let hop_at = result.named.hop_at.filter(|_| *window == result.named.window);
-        Some(Wanted { span, hop: tail.hop, noun, at: result.named.name.at, hop_at })
+        Some(WindowRequirement { span, hop: tail.hop, noun, at: result.named.name.at, hop_at })
     });
-    let wanted: Vec<Wanted> = wanted.collect();
+    let wanted: Vec<WindowRequirement> = wanted.collect();
     let lifetime = windows.iter().any(|(_, window)| window.tail().is_none());
-    let levels = ladder::levels(&wanted, notes)?;
+    let levels = ladder::levels(&wanted, errors)?;
     let shape = LadderPlan { levels, lifetime, exact, columns: Vec::new() };
-    Some(Candidate { shape, kept: Vec::new(), wanted: BTreeMap::new(), rows: Keeps::NOTHING })
+    Some(CandidateLadder { shape, existing: Vec::new(), wanted: BTreeMap::new(), rows: Keeps::NOTHING })
 }
 
 /// State expires `ttl` after the last event. No window may still need it then, at any supported evaluation time.
-fn check_ttl(view: &Resolved, slack: Span, notes: &mut Notes) {
+fn check_ttl(view: &ResolvedView, slack: Span, errors: &mut Notes) {
     let Some(ttl) = view.ttl else { return };
     let reaches = view.results.iter().filter_map(|result| Some((result.reach(ttl.value)?, &result.named)));
     let Some((reach, longest)) = reaches.max_by_key(|(reach, _)| *reach) else { return };
@@ -235,24 +237,24 @@ fn check_ttl(view: &Resolved, slack: Span, notes: &mut Notes) {
             ttl.value,
             quoted(&longest.name.value)
         );
-        notes.add(ttl.at, message);
+        errors.add(ttl.at, message);
     }
 }
 
-fn check_bounds(view: &Resolved, ladders: &[LadderPlan], slack: Span, notes: &mut Notes) {
+fn check_bounds(view: &ResolvedView, ladders: &[LadderPlan], slack: Span, errors: &mut Notes) {
     if ladders.len() > limits::LADDERS_PER_VIEW_MAX {
         let message = format!(
             "this view would need {} groups of windows, because windows were added in many changes; the limit is {}: define the new windows in another view",
             ladders.len(),
             limits::LADDERS_PER_VIEW_MAX
         );
-        notes.add(view.name.at, message);
+        errors.add(view.name.at, message);
     }
     for ladder in ladders {
         if ladder.levels.len() > limits::LEVELS_MAX {
             let message =
                 format!("this view has {} different hops; the limit is {}", ladder.levels.len(), limits::LEVELS_MAX);
-            notes.add(view.name.at, message);
+            errors.add(view.name.at, message);
         }
         let tiles: Vec<i64> = ladder.tiles_max(slack).collect();
         let sum = tiles.iter().fold(0i64, |sum, tiles| sum.saturating_add(*tiles));
@@ -264,7 +266,7 @@ fn check_bounds(view: &Resolved, ladders: &[LadderPlan], slack: Span, notes: &mu
                 each.join(" + "),
                 limits::TILES_MAX
             );
-            notes.add(view.name.at, message);
+            errors.add(view.name.at, message);
             return;
         }
     }
@@ -286,6 +288,6 @@ fn check_bounds(view: &Resolved, ladders: &[LadderPlan], slack: Span, notes: &mu
             pages.join(" + "),
             limits::ENTITY_BYTES_MAX
         );
-        notes.add(view.name.at, message);
+        errors.add(view.name.at, message);
     }
 }

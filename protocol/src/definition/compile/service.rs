@@ -2,25 +2,25 @@
 
 use std::collections::BTreeMap;
 
-use crate::definition::draft::{Draft, Service};
+use crate::definition::draft::{DefinitionsDraft, ServiceDraft};
 use crate::diagnostics::mistake::{Notes, quoted};
 use crate::diagnostics::place::Word;
 use crate::plan::{ServicePlan, ServiceResult, ViewPlan};
 
 /// Reports entries that name an unknown view.
-pub(super) fn check_views(draft: &Draft, notes: &mut Notes) {
+pub(super) fn check_views(draft: &DefinitionsDraft, errors: &mut Notes) {
     let Some(views) = &draft.views else { return };
     let names: Vec<&str> = views.iter().map(|view| view.name.value.as_str()).collect();
     for entry in draft.services.iter().flat_map(|service| &service.entries) {
         let (view, _) = split(entry);
         if !names.contains(&view) {
-            notes.unknown(entry.at, format!("there is no feature view {}", quoted(view)), view, names.iter().copied());
+            errors.unknown(entry.at, format!("there is no feature view {}", quoted(view)), view, names.iter().copied());
         }
     }
 }
 
 /// Resolves a service. Unknown views are reported by [`check_views`].
-pub(super) fn resolve(service: &Service, views: &[ViewPlan], notes: &mut Notes) -> ServicePlan {
+pub(super) fn resolve(service: &ServiceDraft, views: &[ViewPlan], errors: &mut Notes) -> ServicePlan {
     let mut results: Vec<ServiceResult> = Vec::new();
     let mut seen: BTreeMap<&str, usize> = BTreeMap::new();
     for entry in &service.entries {
@@ -31,14 +31,14 @@ pub(super) fn resolve(service: &Service, views: &[ViewPlan], notes: &mut Notes) 
         let first = all.next();
         if let (None, Some(wanted)) = (first, wanted) {
             let message = format!("there is no result {} in feature view {}", quoted(wanted), quoted(name));
-            notes.unknown(entry.at, message, wanted, view.results());
+            errors.unknown(entry.at, message, wanted, view.results());
         }
         for (result, name) in first.into_iter().chain(all) {
             let before = *seen.entry(name).or_insert(at);
             let is_new = before == at && !results.contains(&ServiceResult { view: at, result });
             if !is_new {
                 // Report one duplicate per entry; its other results often have the same error.
-                note_double(service, entry, name, &views[before].name, &view.name, notes);
+                report_duplicate(service, entry, name, &views[before].name, &view.name, errors);
                 break;
             }
             results.push(ServiceResult { view: at, result });
@@ -55,7 +55,7 @@ fn split(entry: &Word) -> (&str, Option<&str>) {
     }
 }
 
-fn note_double(service: &Service, entry: &Word, name: &str, before: &str, view: &str, notes: &mut Notes) {
+fn report_duplicate(service: &ServiceDraft, entry: &Word, name: &str, before: &str, view: &str, errors: &mut Notes) {
     let owner = quoted(&service.name.value);
     let shown = quoted(name);
     let message = if before == view {
@@ -67,5 +67,5 @@ fn note_double(service: &Service, entry: &Word, name: &str, before: &str, view: 
             quoted(view)
         )
     };
-    notes.add(entry.at, message);
+    errors.add(entry.at, message);
 }

@@ -10,23 +10,23 @@ use crate::diagnostics::place::{Mark, Word};
 use crate::plan::{Plan, SourcePlan};
 
 /// Reports differences from `previous`. `sources` has the order of the previous plan.
-pub(super) fn check(project: &Word, sources: &[Option<&SourceDraft>], previous: &Plan, notes: &mut Notes) {
-    same(project.at, "project", &quoted(&previous.project), project.value == previous.project, notes);
+pub(super) fn check(project: &Word, sources: &[Option<&SourceDraft>], previous: &Plan, errors: &mut Notes) {
+    require_unchanged(project.at, "project", &quoted(&previous.project), project.value == previous.project, errors);
     for (draft, before) in sources.iter().zip(&previous.sources) {
         if let Some(draft) = draft {
-            check_source(draft, before, notes);
+            check_source(draft, before, errors);
         }
     }
 }
 
 /// Skips invalid settings, which have already been reported.
-fn check_source(draft: &SourceDraft, before: &SourcePlan, notes: &mut Notes) {
+fn check_source(draft: &SourceDraft, before: &SourcePlan, errors: &mut Notes) {
     if let Some(topic) = &draft.topic {
-        same(topic.at, "topic", &quoted(&before.topic), topic.value == before.topic, notes);
+        require_unchanged(topic.at, "topic", &quoted(&before.topic), topic.value == before.topic, errors);
     }
     if let Some(path) = &draft.event_timestamp {
         let was = quoted(&before.event_timestamp.join("."));
-        same(path.at, "event_timestamp", &was, path.value == before.event_timestamp, notes);
+        require_unchanged(path.at, "event_timestamp", &was, path.value == before.event_timestamp, errors);
     }
     let spans = [
         ("allowed_lateness", &draft.allowed_lateness, before.allowed_lateness),
@@ -34,18 +34,18 @@ fn check_source(draft: &SourceDraft, before: &SourcePlan, notes: &mut Notes) {
         ("slack", &draft.slack, before.slack),
     ];
     for (key, now, was) in spans {
-        same(now.at, key, &was, now.value == was, notes);
+        require_unchanged(now.at, key, &was, now.value == was, errors);
     }
     let clock = &draft.lateness_clock;
     let was = before.lateness_clock;
-    same(clock.at, "lateness_clock", &was.name(), clock.value == was, notes);
+    require_unchanged(clock.at, "lateness_clock", &was.name(), clock.value == was, errors);
 }
 
-fn same(at: Mark, key: &str, was: &dyn Display, is_same: bool, notes: &mut Notes) {
+fn require_unchanged(at: Mark, key: &str, was: &dyn Display, is_same: bool, errors: &mut Notes) {
     if !is_same {
         let message = format!(
             "`{key}` is {was} in the running cluster and cannot change, because its state depends on it; keep it, or start a new cluster"
         );
-        notes.add(at, message);
+        errors.add(at, message);
     }
 }

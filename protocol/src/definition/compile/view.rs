@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use super::constant::{self, Misfit};
-use super::fields::Fields;
+use super::constant::{self, ConstantError};
+use super::fields::FieldResolver;
 use super::{canonical, derived};
-use crate::definition::draft::{Draft, Feature, NamedWindow, View};
-use crate::definition::shape::refuse;
+use crate::definition::draft::{DefinitionsDraft, FeatureDraft, NamedWindow, ViewDraft};
+use crate::definition::shape::reject;
 use crate::diagnostics::mistake::{Notes, quoted};
 use crate::diagnostics::place::{Mark, Placed, Word};
 use crate::expression::{self, Expression, Function, Kind, Tree, Type, Wanted};
@@ -20,7 +20,7 @@ use crate::time::Span;
 const COMPUTED_SCALE_MAX: u8 = 9;
 
 /// A view, ready to be planned.
-pub(super) struct Resolved {
+pub(super) struct ResolvedView {
     pub(super) id: ViewId,
     pub(super) name: Word,
     pub(super) entity: String,
@@ -31,15 +31,15 @@ pub(super) struct Resolved {
     pub(super) ttl: Option<Placed<Span>>,
     /// Index 0 is the view's rows.
     pub(super) measures: Vec<Measure>,
-    pub(super) results: Vec<Outcome>,
+    pub(super) results: Vec<ResolvedResult>,
     pub(super) derived: Vec<Derived>,
     pub(super) request: Vec<RequestValue>,
 }
 
 /// One result, ready to be planned.
-pub(super) struct Outcome {
+pub(super) struct ResolvedResult {
     pub(super) operator: Operator,
-    /// Index into [`Resolved::measures`].
+    /// Index into [`ResolvedView::measures`].
     pub(super) measure: usize,
     pub(super) default: Option<Constant>,
     pub(super) named: NamedWindow,
@@ -47,16 +47,16 @@ pub(super) struct Outcome {
 
 /// Returns `None` after reporting an error.
 pub(super) fn resolve(
-    draft: &Draft,
-    view: &View,
+    draft: &DefinitionsDraft,
+    view: &ViewDraft,
     source: SourceId,
-    fields: &mut Fields<'_>,
-    notes: &mut Notes,
-) -> Option<Resolved> {
-    let keys = view.entity.as_ref().and_then(|entity| keys(draft, view, entity, fields, notes));
-    let filter = optional(view.filter.as_ref(), fields, notes);
-    let features: Vec<_> = view.features.iter().map(|feature| (feature, measured(feature, fields, notes))).collect();
-    check_names(view, notes);
+    fields: &mut FieldResolver<'_>,
+    errors: &mut Notes,
+) -> Option<ResolvedView> {
+    let keys = view.entity.as_ref().and_then(|entity| keys(draft, view, entity, fields, errors));
+    let filter = optional_filter(view.filter.as_ref(), fields, errors);
+    let features: Vec<_> = view.features.iter().map(|feature| (feature, measured(feature, fields, errors))).collect();
+    check_names(view, errors);
     let answers: Vec<Option<Answers>> = features
         .iter()
         .flat_map(|(feature, measured)| {
@@ -64,15 +64,15 @@ pub(super) fn resolve(
             feature.results.iter().map(move |_| answers)
         })
         .collect();
-    let derived = derived::resolve(view, answers, notes);
-    let request = request(draft, view, notes);
+    let derived = derived::resolve(view, answers, errors);
+    let request = request(draft, view, errors);
 
     let project = draft.project.as_ref()?;
     let entity = view.entity.as_ref()?;
     let keys = keys?;
     let filter = filter?;
     let rows = canonical::rows(&view.source.as_ref()?.value, &keys, filter.as_ref(), fields);
-    let mut measures = Measures::default();
+    let mut measures = MeasureSet::default();
     measures.index(Measure {
         id: canonical::column_id(&rows, None, None, None, fields),
         filter: None,
@@ -81,7 +81,7 @@ pub(super) fn resolve(
     });
     let mut results = Vec::new();
     for (feature, measured) in features {
-        let Measured { operator, filter, value, rank, default } = measured?;
+        let ResolvedFeature { operator, filter, value, rank, default } = measured?;
         let id = canonical::column_id(&rows, filter.as_ref(), value.as_ref(), rank.as_ref(), fields);
         let measure = measures.index(Measure { id, filter, value, rank });
         if measure == limits::MEASURES_PER_VIEW_MAX {
@@ -89,16 +89,16 @@ pub(super) fn resolve(
                 "a view can have at most {} different pairs of field and `where`, the view itself included; move features to another view",
                 limits::MEASURES_PER_VIEW_MAX
             );
-            return refuse(notes, feature.name.at, message);
+            return reject(errors, feature.name.at, message);
         }
-        results.extend(feature.results.iter().map(|named| Outcome {
+        results.extend(feature.results.iter().map(|named| ResolvedResult {
             operator,
             measure,
             default: default.clone(),
             named: named.clone(),
         }));
     }
-    Some(Resolved {
+    Some(ResolvedView {
         id: canonical::view_id(&project.value, &view.name.value, &entity.value),
         name: view.name.clone(),
         entity: entity.value.clone(),
@@ -115,7 +115,7 @@ pub(super) fn resolve(
 }
 
 /// Resolves the request values. They are sent together with join keys, so their names must differ from those.
-fn request(draft: &Draft, view: &View, notes: &mut Notes) -> Option<Vec<RequestValue>> {
+fn request(draft: &DefinitionsDraft, view: &ViewDraft, errors: &mut Notes) -> Option<Vec<RequestValue>> {
     let of_view = |name: &Word| view.entity.as_ref().is_some_and(|entity| entity.value == name.value);
     let entity = draft.entities.iter().flatten().find(|known| of_view(&known.name));
     let join_keys: Vec<&str> = entity.iter().flat_map(|of| &of.join_keys).map(|key| key.value.as_str()).collect();
@@ -124,7 +124,7 @@ fn request(draft: &Draft, view: &View, notes: &mut Notes) -> Option<Vec<RequestV
         if join_keys.contains(&name.as_str()) {
             let message =
                 format!("{} is a join key of the view; choose another name for the request value", quoted(&name));
-            return refuse(notes, sent.name.at, message);
+            return reject(errors, sent.name.at, message);
         }
         Some(RequestValue { name, kind: sent.kind? })
     });
@@ -135,12 +135,12 @@ fn request(draft: &Draft, view: &View, notes: &mut Notes) -> Option<Vec<RequestV
 
 /// Measures, deduplicated by id.
 #[derive(Default)]
-struct Measures {
+struct MeasureSet {
     list: Vec<Measure>,
     by_id: BTreeMap<ColumnId, usize>,
 }
 
-impl Measures {
+impl MeasureSet {
     fn index(&mut self, measure: Measure) -> usize {
         let next = self.list.len();
         let index = *self.by_id.entry(measure.id).or_insert(next);
@@ -152,11 +152,11 @@ impl Measures {
 }
 
 fn keys(
-    draft: &Draft,
-    view: &View,
+    draft: &DefinitionsDraft,
+    view: &ViewDraft,
     entity: &Word,
-    fields: &Fields<'_>,
-    notes: &mut Notes,
+    fields: &FieldResolver<'_>,
+    errors: &mut Notes,
 ) -> Option<Vec<(String, Key)>> {
     let entities = draft.entities.as_ref()?;
     let Some(found) = entities.iter().find(|known| known.name.value == entity.value) else {
@@ -165,22 +165,22 @@ fn keys(
             quoted(&view.name.value),
             quoted(&entity.value)
         );
-        notes.unknown(entity.at, message, &entity.value, entities.iter().map(|known| known.name.value.as_str()));
+        errors.unknown(entity.at, message, &entity.value, entities.iter().map(|known| known.name.value.as_str()));
         return None;
     };
-    let parts = found.join_keys.iter().map(|key| Some((key.value.clone(), fields.key(key, notes)?)));
+    let parts = found.join_keys.iter().map(|key| Some((key.value.clone(), fields.key(key, errors)?)));
     // Collect first, so that all errors are reported.
     let parts: Vec<Option<(String, Key)>> = parts.collect();
     parts.into_iter().collect::<Option<Vec<_>>>().filter(|keys| !keys.is_empty())
 }
 
 /// Checks that result names are unique and that their number is within the limit.
-fn check_names(view: &View, notes: &mut Notes) {
+fn check_names(view: &ViewDraft, errors: &mut Notes) {
     let mut seen: BTreeMap<&str, Mark> = BTreeMap::new();
     let results = view.features.iter().flat_map(|feature| &feature.results).map(|result| &result.name);
     for (count, name) in results.chain(view.derived.iter().map(|derived| &derived.name)).enumerate() {
         if count == limits::FEATURES_PER_VIEW_MAX {
-            notes.add(
+            errors.add(
                 name.at,
                 format!("a view can have at most {} results; move some to another view", limits::FEATURES_PER_VIEW_MAX),
             );
@@ -189,7 +189,8 @@ fn check_names(view: &View, notes: &mut Notes) {
         if first != name.at {
             let shown = quoted(&name.value);
             let line = first.line;
-            notes.add(name.at, format!("the result {shown} already exists in line {line}; rename one of the features"));
+            errors
+                .add(name.at, format!("the result {shown} already exists in line {line}; rename one of the features"));
         }
     }
 }
@@ -199,7 +200,7 @@ fn items(value: Option<&(Expression, Items)>) -> Items {
     value.map_or(Items::Numbers(Domain::Int), |(_, items)| *items)
 }
 
-struct Measured {
+struct ResolvedFeature {
     operator: Operator,
     filter: Option<Expression>,
     value: Option<(Expression, Items)>,
@@ -207,51 +208,53 @@ struct Measured {
     default: Option<Constant>,
 }
 
-fn measured(feature: &Feature, fields: &mut Fields<'_>, notes: &mut Notes) -> Option<Measured> {
-    let filter = optional(feature.filter.as_ref(), fields, notes);
+fn measured(feature: &FeatureDraft, fields: &mut FieldResolver<'_>, errors: &mut Notes) -> Option<ResolvedFeature> {
+    let filter = optional_filter(feature.filter.as_ref(), fields, errors);
     let (operator, number) = feature.operator.as_ref()?;
     let value = match number {
         None => None,
-        Some(tree) => Some(value(*operator, tree, fields, notes)?),
+        Some(tree) => Some(value(*operator, tree, fields, errors)?),
     };
     let rank = match &feature.rank {
         None if operator.is_ranked() => return None,
         None => None,
-        Some(tree) => Some(self::value(Operator::Min, tree, fields, notes)?.0),
+        Some(tree) => Some(self::value(Operator::Min, tree, fields, errors)?.0),
     };
     let default = match &feature.default {
         None => None,
-        Some(word) => Some(default(word, operator.answers(items(value.as_ref())), notes)?),
+        Some(word) => Some(default(word, operator.answers(items(value.as_ref())), errors)?),
     };
-    Some(Measured { operator: *operator, filter: filter?, value, rank, default })
+    Some(ResolvedFeature { operator: *operator, filter: filter?, value, rank, default })
 }
 
 /// Parses a default, which must have the feature's result type.
-pub(super) fn default(word: &Word, answers: Answers, notes: &mut Notes) -> Option<Constant> {
+pub(super) fn default(word: &Word, answers: Answers, errors: &mut Notes) -> Option<Constant> {
     let Answers::One(of) = answers else {
-        return refuse(notes, word.at, "`default`: this feature is never null; remove `default`");
+        return reject(errors, word.at, "`default`: this feature is never null; remove `default`");
     };
     match (of, word.value.as_str()) {
         (Type::Bool, "true") => Some(Constant::Truth(true)),
         (Type::Bool, "false") => Some(Constant::Truth(false)),
-        (Type::Bool, other) => refuse(notes, word.at, format!("`default`: {} is not `true` or `false`", quoted(other))),
+        (Type::Bool, other) => {
+            reject(errors, word.at, format!("`default`: {} is not `true` or `false`", quoted(other)))
+        }
         (Type::Text | Type::Timestamp, text) if text.len() > limits::TEXT_BYTES_MAX => {
             let most = limits::TEXT_BYTES_MAX;
-            refuse(
-                notes,
+            reject(
+                errors,
                 word.at,
                 format!("`default`: the text is longer than {most} bytes, the limit for texts of events"),
             )
         }
         (Type::Text | Type::Timestamp, text) => Some(Constant::Text(text.to_owned())),
-        (Type::Int, _) => number(word, Some(Domain::Int), notes),
-        (Type::Decimal(scale), _) => number(word, Some(Domain::Decimal(scale)), notes),
-        (Type::Float, _) => number(word, None, notes),
+        (Type::Int, _) => number(word, Some(Domain::Int), errors),
+        (Type::Decimal(scale), _) => number(word, Some(Domain::Decimal(scale)), errors),
+        (Type::Float, _) => number(word, None, errors),
     }
 }
 
 /// Parses a number in `domain`. Floats have no domain and accept any scale.
-fn number(word: &Word, domain: Option<Domain>, notes: &mut Notes) -> Option<Constant> {
+fn number(word: &Word, domain: Option<Domain>, errors: &mut Notes) -> Option<Constant> {
     let read = match domain {
         None => constant::as_written(&word.value),
         Some(domain) => constant::exact(&word.value, domain).map(|unscaled| (unscaled, domain)),
@@ -259,36 +262,45 @@ fn number(word: &Word, domain: Option<Domain>, notes: &mut Notes) -> Option<Cons
     let text = quoted(&word.value);
     let message = match read {
         Ok((unscaled, domain)) => return Some(Constant::Number { unscaled, domain }),
-        Err(Misfit::NoNumber) => {
+        Err(ConstantError::NotANumber) => {
             format!("`default`: {text} is not a number; write digits and at most one `.`, for example -12.50")
         }
-        Err(Misfit::Finer) => {
+        Err(ConstantError::TooPrecise) => {
             format!(
                 "`default`: {text} has too many digits: values of this feature have {}",
-                constant::keeps(domain.unwrap_or(Domain::Int))
+                constant::describe_scale(domain.unwrap_or(Domain::Int))
             )
         }
-        Err(Misfit::OutOfRange) => format!("`default`: {text} is out of range for this feature"),
+        Err(ConstantError::OutOfRange) => format!("`default`: {text} is out of range for this feature"),
     };
-    refuse(notes, word.at, message)
+    reject(errors, word.at, message)
 }
 
 /// `Some(None)` if there is no filter, `None` if it is invalid.
-fn optional(filter: Option<&Tree>, fields: &mut Fields<'_>, notes: &mut Notes) -> Option<Option<Expression>> {
+fn optional_filter(
+    filter: Option<&Tree>,
+    fields: &mut FieldResolver<'_>,
+    errors: &mut Notes,
+) -> Option<Option<Expression>> {
     match filter {
         None => Some(None),
-        Some(filter) => expression::check(filter, Some(Wanted::Bool), fields, notes).map(Some),
+        Some(filter) => expression::check(filter, Some(Wanted::Bool), fields, errors).map(Some),
     }
 }
 
 /// Checks the expression that a feature aggregates.
-fn value(operator: Operator, tree: &Tree, fields: &mut Fields<'_>, notes: &mut Notes) -> Option<(Expression, Items)> {
+fn value(
+    operator: Operator,
+    tree: &Tree,
+    fields: &mut FieldResolver<'_>,
+    errors: &mut Notes,
+) -> Option<(Expression, Items)> {
     let wanted = match operator.argument() {
         Argument::Rows | Argument::Any => None,
         Argument::Number => Some(Wanted::Number),
         Argument::Truth => Some(Wanted::Bool),
     };
-    let value = expression::check(tree, wanted, fields, notes)?;
+    let value = expression::check(tree, wanted, fields, errors)?;
     let items = match value.of {
         Type::Bool => Items::Truths,
         // A distinct count needs only the hashes of texts.
@@ -304,16 +316,16 @@ fn value(operator: Operator, tree: &Tree, fields: &mut Fields<'_>, notes: &mut N
                 "this number has {scale} digits after the point, which leaves {} before it; round it, for example decimal(..., 4)",
                 18 - scale
             );
-            return refuse(notes, tree.at, message);
+            return reject(errors, tree.at, message);
         }
         Type::Decimal(scale) => Items::Numbers(Domain::Decimal(scale)),
         Type::Float => {
             let message = "this is a float, but aggregates are exact; round it, for example decimal(..., 4)";
-            return refuse(notes, tree.at, message);
+            return reject(errors, tree.at, message);
         }
         Type::Timestamp => {
             let message = "this is a timestamp; convert it to a number or text, for example epoch_seconds(...)";
-            return refuse(notes, tree.at, message);
+            return reject(errors, tree.at, message);
         }
     };
     Some((value, items))

@@ -1,10 +1,10 @@
 //! Parses a feature view: entity, source, filter, features, request values and derived features.
 
 use super::source::kind;
-use super::window::{self, Edges, Hop};
-use super::{Derived, Feature, Sent, View, expression};
-use crate::definition::shape::{Keys, LATER, Section, check_name, refuse, some_duration};
-use crate::definition::yaml::{Node, Value};
+use super::window::{self, HopSetting, WindowOptions};
+use super::{DerivedDraft, FeatureDraft, RequestValueDraft, ViewDraft, expression};
+use crate::definition::shape::{NOT_SUPPORTED, SectionKeys, YamlSection, check_name, nonzero_duration, reject};
+use crate::definition::yaml::{YamlNode, YamlValue};
 use crate::diagnostics::mistake::{Notes, quoted};
 use crate::diagnostics::place::{Placed, Source, Word};
 use crate::expression::Tree;
@@ -12,12 +12,12 @@ use crate::limits;
 use crate::plan::{Argument, Operator};
 use crate::time::Span;
 
-pub(super) const VIEW: Keys = Keys {
+pub(super) const VIEW: SectionKeys = SectionKeys {
     known: &["entity", "source", "where", "max_age", "ttl", "features", "request", "derived"],
-    absent: &[("order_by", LATER)],
+    unsupported: &[("order_by", NOT_SUPPORTED)],
 };
-pub(super) const DERIVED: Keys = Keys { known: &["expr", "default"], absent: &[] };
-pub(super) const FEATURE: Keys = Keys {
+pub(super) const DERIVED: SectionKeys = SectionKeys { known: &["expr", "default"], unsupported: &[] };
+pub(super) const FEATURE: SectionKeys = SectionKeys {
     known: &[
         "count",
         "sum",
@@ -72,8 +72,8 @@ pub(super) const FEATURE: Keys = Keys {
         "offset",
         "default",
     ],
-    absent: &[
-        ("order_by", LATER),
+    unsupported: &[
+        ("order_by", NOT_SUPPORTED),
         ("ewma", "is not an operator; use `decayed_mean` with a `half_life`"),
         ("z_score", "is not an operator; write, under `derived`, `z: (request.amount - mean_1h) / stddev_1h`"),
         ("ratio", "is not an operator; write, under `derived`, `share: foreign_24h / purchases_24h`"),
@@ -84,133 +84,139 @@ pub(super) const FEATURE: Keys = Keys {
 /// The keys of operators' parameters.
 const PARAMETERS: [&str; 4] = ["n", "k", "p", "sigmas"];
 
-pub(super) fn read(name: Word, node: &Node, text: &Source<'_>, notes: &mut Notes) -> Option<View> {
+pub(super) fn read(name: Word, node: &YamlNode, text: &Source<'_>, errors: &mut Notes) -> Option<ViewDraft> {
     let owner = format!("feature view {}", quoted(&name.value));
-    let section = Section::with_keys(node, name.at, owner, &VIEW, notes)?;
-    let mut word = |key: &str, example: &str| section.need(key, example, notes)?.word(&section.of(key), notes);
+    let section = YamlSection::with_keys(node, name.at, owner, &VIEW, errors)?;
+    let mut word = |key: &str, example: &str| section.require(key, example, errors)?.word(&section.label(key), errors);
     let entity = word("entity", "entity: user");
     let source = word("source", "source: transactions");
-    let filter = section.get("where").and_then(|node| filter_of(node, &section.of("where"), text, notes));
-    let max_age = max_age(&section, notes);
-    let ttl = ttl(&section, notes);
-    let noted = notes.len();
-    let features = section.need("features", "features: { purchases: { count: true, windows: [1h] } }", notes);
-    let features = features.and_then(|node| Section::open(node, node.at, section.of("features"), notes));
+    let filter = section.get("where").and_then(|node| filter_of(node, &section.label("where"), text, errors));
+    let max_age = max_age(&section, errors);
+    let ttl = ttl(&section, errors);
+    let errors_before = errors.len();
+    let features = section.require("features", "features: { purchases: { count: true, windows: [1h] } }", errors);
+    let features = features.and_then(|node| YamlSection::open(node, node.at, section.label("features"), errors));
     let features = features.filter(|features| match features.entries.get(limits::FEATURES_PER_VIEW_MAX) {
         None => true,
         Some((extra, _)) => {
             let most = limits::FEATURES_PER_VIEW_MAX;
-            notes.add(extra.at, format!("a view can have at most {most} features; move some to another view"));
+            errors.add(extra.at, format!("a view can have at most {most} features; move some to another view"));
             false
         }
     });
     let features = features.iter().flat_map(|features| features.entries);
     let features =
-        features.filter_map(|(name, node)| feature(name, node, ttl.map(|ttl| ttl.value), text, notes)).collect();
-    let are_results_known = notes.len() == noted;
-    let derived = section.get("derived").map(|node| derived(node, &section.of("derived"), text, notes));
+        features.filter_map(|(name, node)| feature(name, node, ttl.map(|ttl| ttl.value), text, errors)).collect();
+    let are_results_known = errors.len() == errors_before;
+    let derived = section.get("derived").map(|node| derived(node, &section.label("derived"), text, errors));
     let derived = derived.unwrap_or_default();
     let request = match section.get("request") {
         None => Some(Vec::new()),
-        Some(node) => request(node, &section.of("request"), notes),
+        Some(node) => request(node, &section.label("request"), errors),
     };
-    Some(View { name, entity, source, filter, max_age, ttl, features, are_results_known, derived, request })
+    Some(ViewDraft { name, entity, source, filter, max_age, ttl, features, are_results_known, derived, request })
 }
 
 /// Parses the declarations of request values.
-fn request(node: &Node, what: &str, notes: &mut Notes) -> Option<Vec<Sent>> {
-    let section = Section::open(node, node.at, what, notes)?;
+fn request(node: &YamlNode, what: &str, errors: &mut Notes) -> Option<Vec<RequestValueDraft>> {
+    let section = YamlSection::open(node, node.at, what, errors)?;
     if let Some((extra, _)) = section.entries.get(limits::REQUEST_VALUES_PER_VIEW_MAX) {
         let most = limits::REQUEST_VALUES_PER_VIEW_MAX;
-        return refuse(notes, extra.at, format!("{what}: a view can have at most {most} request values; remove some"));
+        return reject(errors, extra.at, format!("{what}: a view can have at most {most} request values; remove some"));
     }
     let values = section.entries.iter().map(|(name, node)| {
-        check_name(name, "a request value", notes);
+        check_name(name, "a request value", errors);
         let owner = format!("request value {}", quoted(&name.value));
-        let kind = node.word(&owner, notes).and_then(|word| kind(&word, &owner, notes));
-        Sent { name: name.clone(), kind }
+        let kind = node.word(&owner, errors).and_then(|word| kind(&word, &owner, errors));
+        RequestValueDraft { name: name.clone(), kind }
     });
     Some(values.collect())
 }
 
-fn derived(node: &Node, what: &str, text: &Source<'_>, notes: &mut Notes) -> Vec<Derived> {
-    let section = Section::open(node, node.at, what, notes);
+fn derived(node: &YamlNode, what: &str, text: &Source<'_>, errors: &mut Notes) -> Vec<DerivedDraft> {
+    let section = YamlSection::open(node, node.at, what, errors);
     let entries = section.iter().flat_map(|section| section.entries).take(limits::FEATURES_PER_VIEW_MAX + 1);
     let read = entries.map(|(name, node)| {
-        check_name(name, "a derived feature", notes);
+        check_name(name, "a derived feature", errors);
         let owner = format!("derived {}", quoted(&name.value));
         let (formula, default) = match &node.value {
-            Value::Map(_) => with_default(node, name, &owner, text, notes),
-            _ => (expression(node, &owner, text, notes), None),
+            YamlValue::Map(_) => with_default(node, name, &owner, text, errors),
+            _ => (expression(node, &owner, text, errors), None),
         };
-        Derived { name: name.clone(), formula, default }
+        DerivedDraft { name: name.clone(), formula, default }
     });
     read.collect()
 }
 
 /// `{ expr: ..., default: ... }`
 fn with_default(
-    node: &Node,
+    node: &YamlNode,
     name: &Word,
     owner: &str,
     text: &Source<'_>,
-    notes: &mut Notes,
+    errors: &mut Notes,
 ) -> (Option<Tree>, Option<Word>) {
-    let Some(section) = Section::with_keys(node, name.at, owner, &DERIVED, notes) else { return (None, None) };
-    let formula = section.need("expr", "expr: spend_1h / purchases_1h", notes);
-    let formula = formula.and_then(|node| expression(node, &section.of("expr"), text, notes));
-    (formula, section.text("default", notes))
+    let Some(section) = YamlSection::with_keys(node, name.at, owner, &DERIVED, errors) else { return (None, None) };
+    let formula = section.require("expr", "expr: spend_1h / purchases_1h", errors);
+    let formula = formula.and_then(|node| expression(node, &section.label("expr"), text, errors));
+    (formula, section.text("default", errors))
 }
 
-fn max_age(section: &Section<'_>, notes: &mut Notes) -> Option<Span> {
-    let word = section.text("max_age", notes)?;
-    some_duration(&word, "a maximum age", "1h", &section.of("max_age"), notes)
+fn max_age(section: &YamlSection<'_>, errors: &mut Notes) -> Option<Span> {
+    let word = section.text("max_age", errors)?;
+    nonzero_duration(&word, "a maximum age", "1h", &section.label("max_age"), errors)
 }
 
-fn ttl(section: &Section<'_>, notes: &mut Notes) -> Option<Placed<Span>> {
-    let word = section.text("ttl", notes)?;
-    let value = some_duration(&word, "a time to live", "90d", &section.of("ttl"), notes)?;
+fn ttl(section: &YamlSection<'_>, errors: &mut Notes) -> Option<Placed<Span>> {
+    let word = section.text("ttl", errors)?;
+    let value = nonzero_duration(&word, "a time to live", "90d", &section.label("ttl"), errors)?;
     Some(Placed { at: word.at, value })
 }
 
 /// Syntax errors name only the key `where`; the line number identifies its view or feature.
-fn filter_of(node: &Node, what: &str, text: &Source<'_>, notes: &mut Notes) -> Option<Tree> {
-    node.word(what, notes)?;
-    expression(node, "`where`", text, notes)
+fn filter_of(node: &YamlNode, what: &str, text: &Source<'_>, errors: &mut Notes) -> Option<Tree> {
+    node.word(what, errors)?;
+    expression(node, "`where`", text, errors)
 }
 
-fn feature(name: &Word, node: &Node, ttl: Option<Span>, text: &Source<'_>, notes: &mut Notes) -> Option<Feature> {
-    check_name(name, "a feature", notes);
+fn feature(
+    name: &Word,
+    node: &YamlNode,
+    ttl: Option<Span>,
+    text: &Source<'_>,
+    errors: &mut Notes,
+) -> Option<FeatureDraft> {
+    check_name(name, "a feature", errors);
     let owner = format!("feature {}", quoted(&name.value));
-    let section = Section::with_keys(node, name.at, owner.clone(), &FEATURE, notes)?;
-    let operator = operator_of((&section, ttl), name, &owner, text, notes);
-    let rank = rank_of(&section, operator.as_ref().map(|(operator, _)| *operator), text, notes);
-    let filter = section.get("where").and_then(|node| filter_of(node, &section.of("where"), text, notes));
-    let hop = window::hop(&section, notes).unwrap_or(Hop::Default);
-    let edges = Edges { hop, ttl, shift: window::shift(&section, notes) };
+    let section = YamlSection::with_keys(node, name.at, owner.clone(), &FEATURE, errors)?;
+    let operator = operator_of((&section, ttl), name, &owner, text, errors);
+    let rank = rank_of(&section, operator.as_ref().map(|(operator, _)| *operator), text, errors);
+    let filter = section.get("where").and_then(|node| filter_of(node, &section.label("where"), text, errors));
+    let hop = window::hop(&section, errors).unwrap_or(HopSetting::Default);
+    let edges = WindowOptions { hop, ttl, shift: window::shift(&section, errors) };
     let is_decayed = operator.as_ref().is_some_and(|(operator, _)| operator.is_decayed());
     if let (false, Some((operator, _)), Some(stray)) = (is_decayed, &operator, section.get("half_life")) {
-        let what = section.of("half_life");
+        let what = section.label("half_life");
         let name = operator.name();
-        notes.add(stray.at, format!("{what}: `{name}` has a window and no half-life; remove `half_life`"));
+        errors.add(stray.at, format!("{what}: `{name}` has a window and no half-life; remove `half_life`"));
     }
     let results = match (section.get("windows"), section.get("window")) {
-        _ if is_decayed => window::decayed(name, &section, edges.shift, notes),
-        (Some(windows), None) => window::several(name, windows, edges, &section.of("windows"), notes),
-        (None, Some(window)) => window::single(name, window, edges, &section.of("window"), notes),
+        _ if is_decayed => window::decayed(name, &section, edges.shift, errors),
+        (Some(windows), None) => window::several(name, windows, edges, &section.label("windows"), errors),
+        (None, Some(window)) => window::single(name, window, edges, &section.label("window"), errors),
         (Some(_), Some(second)) => {
-            notes.add(second.at, format!("{owner}: `windows` and `window` cannot be combined; remove one"));
+            errors.add(second.at, format!("{owner}: `windows` and `window` cannot be combined; remove one"));
             Vec::new()
         }
         (None, None) => {
-            section.need("windows", "windows: [5m, 1h]", notes);
+            section.require("windows", "windows: [5m, 1h]", errors);
             Vec::new()
         }
     };
     if let (Some((Operator::Rate, _)), Some(endless)) =
         (&operator, results.iter().find(|of| of.window.span().is_none()))
     {
-        notes.add(
+        errors.add(
             endless.name.at,
             format!(
                 "{owner}: `rate` needs a window with a fixed length; lifetime, session, last events and calendar windows have none"
@@ -222,98 +228,111 @@ fn feature(name: &Word, node: &Node, ttl: Option<Span>, text: &Source<'_>, notes
         results.iter().find(|of| of.window.last_n().is_some()),
     ) {
         let name = ranked.name();
-        notes.add(
+        errors.add(
             last.name.at,
             format!("{owner}: `{name}` does not support windows of the last events; use a duration, for example 5m"),
         );
     }
-    window::check_offset(&results, &section, notes);
+    window::check_offset(&results, &section, errors);
     let baseline = operator.as_ref().and_then(|(operator, _)| operator.baseline());
     if let Some(baseline) = baseline {
-        window::check_baseline(baseline.window, &results, edges.shift, &section, notes);
+        window::check_baseline(baseline.window, &results, edges.shift, &section, errors);
     }
-    let default = section.text("default", notes);
-    Some(Feature { name: name.clone(), operator, rank, filter, default, results })
+    let default = section.text("default", errors);
+    Some(FeatureDraft { name: name.clone(), operator, rank, filter, default, results })
 }
 
 fn operator_of(
-    (section, ttl): (&Section<'_>, Option<Span>),
+    (section, ttl): (&YamlSection<'_>, Option<Span>),
     name: &Word,
     owner: &str,
     text: &Source<'_>,
-    notes: &mut Notes,
+    errors: &mut Notes,
 ) -> Option<(Operator, Option<Tree>)> {
     let mut found = Operator::ALL.into_iter().filter_map(|operator| Some((operator, section.get(operator.name())?)));
     let Some((operator, node)) = found.next() else {
         // An unsupported or misspelled operator has already been reported.
         if section.entries.iter().all(|(key, _)| FEATURE.known.contains(&key.value.as_str())) {
             let advice = "add one of `count: true`, `sum: FIELD`, `mean: FIELD`, `min: FIELD`, `max: FIELD`";
-            notes.add(name.at, format!("{owner} has no operator; {advice}"));
+            errors.add(name.at, format!("{owner} has no operator; {advice}"));
         }
         return None;
     };
     let key = operator.name();
     if let Some((second, node)) = found.next() {
         let second = second.name();
-        return refuse(
-            notes,
+        return reject(
+            errors,
             node.at,
             format!("{owner}: a feature has one operator, not `{key}` and `{second}`; define two features"),
         );
     }
-    let operator = compared(parameter(operator, section, notes)?, (section, ttl), notes)?;
+    let operator = with_baseline(parameter(operator, section, errors)?, (section, ttl), errors)?;
     if operator.argument() != Argument::Rows {
-        return Some((operator, Some(expression(node, &section.of(key), text, notes)?)));
+        return Some((operator, Some(expression(node, &section.label(key), text, errors)?)));
     }
-    let word = node.word(&section.of(key), notes)?;
+    let word = node.word(&section.label(key), errors)?;
     if word.value != "true" {
         let advice = format!("write `{key}: true`, and a condition as `where`");
-        return refuse(notes, word.at, format!("{owner}: `{key}` does not take {}; {advice}", quoted(&word.value)));
+        return reject(errors, word.at, format!("{owner}: `{key}` does not take {}; {advice}", quoted(&word.value)));
     }
     Some((operator, None))
 }
 
 /// Parses `by`, which only ranking operators accept.
-fn rank_of(section: &Section<'_>, operator: Option<Operator>, text: &Source<'_>, notes: &mut Notes) -> Option<Tree> {
+fn rank_of(
+    section: &YamlSection<'_>,
+    operator: Option<Operator>,
+    text: &Source<'_>,
+    errors: &mut Notes,
+) -> Option<Tree> {
     let operator = operator?;
     if operator.is_ranked() {
-        let node = section.need("by", "by: amount", notes)?;
-        return expression(node, &section.of("by"), text, notes);
+        let node = section.require("by", "by: amount", errors)?;
+        return expression(node, &section.label("by"), text, errors);
     }
     let node = section.get("by")?;
-    refuse(notes, node.at, format!("{}: `{}` does not take `by`; remove it", section.of("by"), operator.name()))
+    reject(errors, node.at, format!("{}: `{}` does not take `by`; remove it", section.label("by"), operator.name()))
 }
 
 /// Adds the `baseline` to an operator that takes one, and rejects it for other operators.
-fn compared(operator: Operator, (section, ttl): (&Section<'_>, Option<Span>), notes: &mut Notes) -> Option<Operator> {
+fn with_baseline(
+    operator: Operator,
+    (section, ttl): (&YamlSection<'_>, Option<Span>),
+    errors: &mut Notes,
+) -> Option<Operator> {
     match (operator.baseline(), section.get("baseline")) {
-        (Some(_), _) => Some(operator.against(window::baseline(section, ttl, notes)?)),
+        (Some(_), _) => Some(operator.against(window::baseline(section, ttl, errors)?)),
         (None, None) => Some(operator),
         (None, Some(node)) => {
-            let what = section.of("baseline");
+            let what = section.label("baseline");
             let name = operator.name();
-            refuse(notes, node.at, format!("{what}: `{name}` does not take `baseline`; remove it"))
+            reject(errors, node.at, format!("{what}: `{name}` does not take `baseline`; remove it"))
         }
     }
 }
 
 /// Adds the operator's parameter (`n`, `k`, `p` or `sigmas`) and rejects the other parameters.
-fn parameter(operator: Operator, section: &Section<'_>, notes: &mut Notes) -> Option<Operator> {
+fn parameter(operator: Operator, section: &YamlSection<'_>, errors: &mut Notes) -> Option<Operator> {
     let name = operator.name();
     let own = operator.parameter();
     for key in PARAMETERS.into_iter().filter(|key| own.as_ref().is_none_or(|(own, _)| own != key)) {
         if let Some(node) = section.get(key) {
-            return refuse(notes, node.at, format!("{}: `{name}` does not take `{key}`; remove it", section.of(key)));
+            return reject(
+                errors,
+                node.at,
+                format!("{}: `{name}` does not take `{key}`; remove it", section.label(key)),
+            );
         }
     }
     let Some((key, example)) = own else { return Some(operator) };
-    let word = section.need(key, &format!("{key}: {example}"), notes)?.word(&section.of(key), notes)?;
+    let word = section.require(key, &format!("{key}: {example}"), errors)?.word(&section.label(key), errors)?;
     match operator.with(&word.value) {
         Some(operator) => Some(operator),
         None => {
             let written = quoted(&word.value);
             let takes = operator.parameters();
-            refuse(notes, word.at, format!("{}: {written} is not {takes}", section.of(key)))
+            reject(errors, word.at, format!("{}: {written} is not {takes}", section.label(key)))
         }
     }
 }

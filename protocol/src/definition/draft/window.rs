@@ -4,10 +4,10 @@ mod written;
 
 #[cfg(test)]
 pub(super) use self::written::{CALENDAR, HOPPING, LAST, ROLLING, SERIES, SESSION, TUMBLING};
-use self::written::{Windows, Written};
+use self::written::{EntryWindows, WindowEntry};
 use super::NamedWindow;
-use crate::definition::shape::{Section, duration, refuse, some_duration};
-use crate::definition::yaml::{Node, Value};
+use crate::definition::shape::{YamlSection, duration, nonzero_duration, reject};
+use crate::definition::yaml::{YamlNode, YamlValue};
 use crate::diagnostics::mistake::{Notes, quoted};
 use crate::diagnostics::place::{Mark, Word};
 use crate::limits;
@@ -18,10 +18,10 @@ const HALF_LIFE: &str = "a half-life";
 
 /// The hop of a feature's windows.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Hop {
+pub(super) enum HopSetting {
     /// Derived from the window's length.
     Default,
-    Written {
+    Explicit {
         at: Mark,
         value: Span,
     },
@@ -30,55 +30,55 @@ pub(super) enum Hop {
         at: Mark,
     },
     /// The error has been reported.
-    Unclear,
+    Invalid,
 }
 
 /// Parses `hop: 5s` or `hop: exact`.
-pub(super) fn hop(section: &Section<'_>, notes: &mut Notes) -> Option<Hop> {
-    let word = section.text("hop", notes)?;
+pub(super) fn hop(section: &YamlSection<'_>, errors: &mut Notes) -> Option<HopSetting> {
+    let word = section.text("hop", errors)?;
     if word.value == "exact" {
-        return Some(Hop::Exact { at: word.at });
+        return Some(HopSetting::Exact { at: word.at });
     }
-    let value = duration(&word, &section.of("hop"), notes);
-    Some(value.map_or(Hop::Unclear, |value| Hop::Written { at: word.at, value }))
+    let value = duration(&word, &section.label("hop"), errors);
+    Some(value.map_or(HopSetting::Invalid, |value| HopSetting::Explicit { at: word.at, value }))
 }
 
 /// Settings that apply to all windows of a feature.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Edges {
-    pub(super) hop: Hop,
+pub(super) struct WindowOptions {
+    pub(super) hop: HopSetting,
     pub(super) shift: Shift,
     /// Limits lifetime windows.
     pub(super) ttl: Option<Span>,
 }
 
 /// Parses `exclude_current: true` or `offset: 1d`.
-pub(super) fn shift(section: &Section<'_>, notes: &mut Notes) -> Shift {
-    let current = section.text("exclude_current", notes);
-    let offset = section.text("offset", notes);
-    let is_without = current.as_ref().is_some_and(|word| match word.value.as_str() {
+pub(super) fn shift(section: &YamlSection<'_>, errors: &mut Notes) -> Shift {
+    let current = section.text("exclude_current", errors);
+    let offset = section.text("offset", errors);
+    let excludes_current = current.as_ref().is_some_and(|word| match word.value.as_str() {
         "true" => true,
         "false" => false,
         other => {
-            let message = format!("{}: {} is not true or false", section.of("exclude_current"), quoted(other));
-            notes.add(word.at, message);
+            let message = format!("{}: {} is not true or false", section.label("exclude_current"), quoted(other));
+            errors.add(word.at, message);
             false
         }
     });
-    let Some(word) = offset else { return if is_without { Shift::Current } else { Shift::Nothing } };
-    let what = section.of("offset");
-    if is_without {
-        notes.add(
+    let Some(word) = offset else { return if excludes_current { Shift::Current } else { Shift::Nothing } };
+    let what = section.label("offset");
+    if excludes_current {
+        errors.add(
             word.at,
             format!("{what}: a window in the past does not contain the current event; remove `exclude_current`"),
         );
     }
-    some_duration(&word, "an offset", "1d", &what, notes).map_or(Shift::Nothing, Shift::Back)
+    nonzero_duration(&word, "an offset", "1d", &what, errors).map_or(Shift::Nothing, Shift::Back)
 }
 
 /// The error message if the window cannot have an offset. A lifetime window cannot end in the past because old tiles
 /// are merged into it; the end of a window in progress cannot be rounded down.
-fn no_offset(window: Window) -> Option<&'static str> {
+fn offset_error(window: Window) -> Option<&'static str> {
     match window {
         Window::Lifetime => {
             Some("is a lifetime window, which cannot have an offset; define another feature for it, without `offset`")
@@ -98,23 +98,29 @@ fn no_offset(window: Window) -> Option<&'static str> {
 }
 
 /// Reports an offset on a window that does not support one.
-pub(super) fn check_offset(results: &[NamedWindow], section: &Section<'_>, notes: &mut Notes) {
+pub(super) fn check_offset(results: &[NamedWindow], section: &YamlSection<'_>, errors: &mut Notes) {
     let mut back = results.iter().filter(|result| matches!(result.shift, Shift::Back(_)));
-    let wrong = back.find_map(|result| Some((result, no_offset(result.window)?)));
+    let wrong = back.find_map(|result| Some((result, offset_error(result.window)?)));
     if let Some(((result, advice), node)) = wrong.zip(section.get("offset")) {
-        notes.add(node.at, format!("{}: {} {advice}", section.of("offset"), quoted(&result.name.value)));
+        errors.add(node.at, format!("{}: {} {advice}", section.label("offset"), quoted(&result.name.value)));
     }
 }
 
 /// `windows: [5m, tumbling 1h]`: results are named `feature_5m`, `feature_tumbling_1h`.
-pub(super) fn several(feature: &Word, node: &Node, edges: Edges, what: &str, notes: &mut Notes) -> Vec<NamedWindow> {
+pub(super) fn several(
+    feature: &Word,
+    node: &YamlNode,
+    options: WindowOptions,
+    what: &str,
+    errors: &mut Notes,
+) -> Vec<NamedWindow> {
     let mut results: Vec<NamedWindow> = Vec::new();
-    for node in node.list(what, "[5m, 1h]", notes).unwrap_or_default() {
-        let Some(written) = written::read(node, edges, what, notes) else { continue };
+    for node in node.list(what, "[5m, 1h]", errors).unwrap_or_default() {
+        let Some(written) = written::read(node, options, what, errors) else { continue };
         let typed = written.word.clone();
-        let own = named(&format!("{}_{}", feature.value, typed.value), written, edges.shift);
+        let own = named(&format!("{}_{}", feature.value, typed.value), written, options.shift);
         if results.len() + own.len() > limits::FEATURES_PER_VIEW_MAX {
-            notes.add(node.at, format!("{what}: the limit is {} windows; remove some", limits::FEATURES_PER_VIEW_MAX));
+            errors.add(node.at, format!("{what}: the limit is {} windows; remove some", limits::FEATURES_PER_VIEW_MAX));
             break;
         }
         let alike =
@@ -129,60 +135,66 @@ pub(super) fn several(feature: &Word, node: &Node, edges: Edges, what: &str, not
                 let advice = "define another feature for it";
                 format!("{what}: {typed_text} would have the same name as {other_text}, a different window; {advice}")
             };
-            notes.add(typed.at, message);
+            errors.add(typed.at, message);
             continue;
         }
         results.extend(own);
     }
-    check_hop_is_used(&results, edges.hop, what, notes);
+    check_hop_is_used(&results, options.hop, what, errors);
     results
 }
 
 /// `window: 5m`: the result has the feature's name. The results of a series get a numeric suffix.
-pub(super) fn single(feature: &Word, node: &Node, edges: Edges, what: &str, notes: &mut Notes) -> Vec<NamedWindow> {
-    let written = written::read(node, edges, what, notes);
-    let results = written.map_or(Vec::new(), |written| named(&feature.value, written, edges.shift));
-    check_hop_is_used(&results, edges.hop, what, notes);
+pub(super) fn single(
+    feature: &Word,
+    node: &YamlNode,
+    options: WindowOptions,
+    what: &str,
+    errors: &mut Notes,
+) -> Vec<NamedWindow> {
+    let written = written::read(node, options, what, errors);
+    let results = written.map_or(Vec::new(), |written| named(&feature.value, written, options.shift));
+    check_hop_is_used(&results, options.hop, what, errors);
     results
 }
 
 /// `half_life: 1h`: the result has the feature's name. Windows and hops are rejected.
-pub(super) fn decayed(feature: &Word, section: &Section<'_>, shift: Shift, notes: &mut Notes) -> Vec<NamedWindow> {
+pub(super) fn decayed(feature: &Word, section: &YamlSection<'_>, shift: Shift, errors: &mut Notes) -> Vec<NamedWindow> {
     for key in ["windows", "window", "hop"] {
         if let Some(stray) = section.get(key) {
-            let what = section.of(key);
-            notes.add(
+            let what = section.label(key);
+            errors.add(
                 stray.at,
                 format!("{what}: decayed operators have a half-life instead; write, for example, `half_life: 1h`"),
             );
         }
     }
-    let word = section.need("half_life", "half_life: 1h", notes);
-    let what = section.of("half_life");
-    let Some(word) = word.and_then(|node| node.word(&what, notes)) else { return Vec::new() };
-    let Some(half_life) = some_duration(&word, HALF_LIFE, "1h", &what, notes) else { return Vec::new() };
+    let word = section.require("half_life", "half_life: 1h", errors);
+    let what = section.label("half_life");
+    let Some(word) = word.and_then(|node| node.word(&what, errors)) else { return Vec::new() };
+    let Some(half_life) = nonzero_duration(&word, HALF_LIFE, "1h", &what, errors) else { return Vec::new() };
     let name = Word { at: word.at, value: feature.value.clone() };
     vec![NamedWindow { name, window: Window::Decay(Decay { half_life }), shift, hop_at: None, is_lifetime: false }]
 }
 
 /// `baseline: 24h`: one window with the default hop, or `decay 1h`.
-pub(super) fn baseline(section: &Section<'_>, ttl: Option<Span>, notes: &mut Notes) -> Option<Window> {
-    let node = section.need("baseline", "baseline: 24h", notes)?;
-    let what = section.of("baseline");
-    if let Value::Scalar(scalar) = &node.value
+pub(super) fn baseline(section: &YamlSection<'_>, ttl: Option<Span>, errors: &mut Notes) -> Option<Window> {
+    let node = section.require("baseline", "baseline: 24h", errors)?;
+    let what = section.label("baseline");
+    if let YamlValue::Scalar(scalar) = &node.value
         && let Some(half_life) = scalar.text.strip_prefix("decay ")
     {
         let word = Word { at: node.at, value: half_life.trim().to_owned() };
-        let half_life = some_duration(&word, HALF_LIFE, "decay 1h", &what, notes)?;
+        let half_life = nonzero_duration(&word, HALF_LIFE, "decay 1h", &what, errors)?;
         return Some(Window::Decay(Decay { half_life }));
     }
-    let edges = Edges { hop: Hop::Default, ttl, shift: Shift::Nothing };
-    let written = written::read(node, edges, &what, notes)?;
+    let options = WindowOptions { hop: HopSetting::Default, ttl, shift: Shift::Nothing };
+    let written = written::read(node, options, &what, errors)?;
     match written.windows {
-        Windows::One(window) => Some(window),
-        Windows::Series(_) => {
+        EntryWindows::One(window) => Some(window),
+        EntryWindows::Series(_) => {
             let message = format!("{what}: a series consists of several windows; write one, for example 24h");
-            refuse(notes, written.word.at, message)
+            reject(errors, written.word.at, message)
         }
     }
 }
@@ -192,28 +204,31 @@ pub(super) fn check_baseline(
     window: Window,
     results: &[NamedWindow],
     shift: Shift,
-    section: &Section<'_>,
-    notes: &mut Notes,
+    section: &YamlSection<'_>,
+    errors: &mut Notes,
 ) {
     let is_exact = window.is_exact() || results.iter().any(|result| result.window.is_exact());
     if let (true, Some(node)) = (is_exact, section.get("baseline")) {
-        let what = section.of("baseline");
-        notes.add(node.at, format!("{what}: features with a baseline cannot have exact windows; remove `hop: exact`"));
+        let what = section.label("baseline");
+        errors.add(node.at, format!("{what}: features with a baseline cannot have exact windows; remove `hop: exact`"));
     }
     let is_back = matches!(shift, Shift::Back(_));
-    if let (true, Some(advice), Some(node)) = (is_back, no_offset(window), section.get("baseline")) {
-        notes.add(node.at, format!("{}: the feature has an offset, and its baseline {advice}", section.of("baseline")));
+    if let (true, Some(advice), Some(node)) = (is_back, offset_error(window), section.get("baseline")) {
+        errors.add(
+            node.at,
+            format!("{}: the feature has an offset, and its baseline {advice}", section.label("baseline")),
+        );
     }
 }
 
 /// The results of one entry.
-fn named(name: &str, written: Written, shift: Shift) -> Vec<NamedWindow> {
-    let Written { word, windows, hop_at, is_lifetime } = written;
+fn named(name: &str, written: WindowEntry, shift: Shift) -> Vec<NamedWindow> {
+    let WindowEntry { word, windows, hop_at, is_lifetime } = written;
     let result =
         |value: String, window| NamedWindow { name: Word { at: word.at, value }, window, shift, hop_at, is_lifetime };
     match windows {
-        Windows::One(window) => vec![result(name.to_owned(), window)],
-        Windows::Series(windows) => {
+        EntryWindows::One(window) => vec![result(name.to_owned(), window)],
+        EntryWindows::Series(windows) => {
             (1..).zip(windows).map(|(nth, window)| result(format!("{name}_{nth}"), window)).collect()
         }
     }
@@ -230,8 +245,8 @@ fn is_same(left: &NamedWindow, right: &NamedWindow) -> bool {
     }
 }
 
-fn check_hop_is_used(results: &[NamedWindow], hop: Hop, what: &str, notes: &mut Notes) {
-    let (Hop::Written { at, .. } | Hop::Exact { at }) = hop else { return };
+fn check_hop_is_used(results: &[NamedWindow], hop: HopSetting, what: &str, errors: &mut Notes) {
+    let (HopSetting::Explicit { at, .. } | HopSetting::Exact { at }) = hop else { return };
     let has_hop = |result: &NamedWindow| matches!(result.window, Window::Rolling { .. } | Window::Exact { .. });
     if results.is_empty() || results.iter().any(has_hop) {
         return;
@@ -241,5 +256,5 @@ fn check_hop_is_used(results: &[NamedWindow], hop: Hop, what: &str, notes: &mut 
     } else {
         "only rolling windows have a hop; remove `hop`"
     };
-    notes.add(at, format!("{what}: {message}"));
+    errors.add(at, format!("{what}: {message}"));
 }

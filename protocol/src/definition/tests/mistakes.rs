@@ -43,11 +43,11 @@ fn error_shows_its_source_line() {
 }
 
 /// Asserts that a view with these features has exactly one error, which starts with `want`.
-fn feature(features: &str, want: &str) {
-    only(&with_features(features), want);
+fn assert_feature_error(features: &str, want: &str) {
+    assert_single_error(&with_features(features), want);
 }
 
-fn only(text: &str, want: &str) {
+fn assert_single_error(text: &str, want: &str) {
     let got = mistakes(text, None);
     assert!(
         got.len() == 1 && got[0].starts_with(want),
@@ -278,7 +278,7 @@ fn invalid_features_are_reported() {
             "11:3 an entity of this view could have 7263 tiles (7263 of 5s; `slack` adds 5m to the smallest ones); the limit is 4096: use larger hops, shorter windows or a smaller `slack`",
         ),
     ] {
-        feature(features, want);
+        assert_feature_error(features, want);
     }
 }
 
@@ -509,7 +509,7 @@ fn invalid_sections_are_reported() {
         ),
     ] {
         assert!(base.contains(from), "{from}");
-        only(&base.replacen(from, to, 1), want);
+        assert_single_error(&base.replacen(from, to, 1), want);
     }
 }
 
@@ -517,7 +517,7 @@ fn invalid_sections_are_reported() {
 #[test]
 fn invalid_feature_causes_no_follow_up_errors() {
     let text = with_features("a: { count: true, windows: [5q] }");
-    only(
+    assert_single_error(
         &text.replace("    source: s\n", "    source: s\n    derived: { x: a_5m / 2 }\n"),
         "16:35 feature `a`, `windows`",
     );
@@ -537,7 +537,7 @@ fn duplicate_or_unknown_service_results_are_rejected() {
         ("[x:a_1h]", "21:9 there is no feature view `x`; did you mean"),
     ] {
         let text = with_features("a: { count: true, windows: [5m] }") + other;
-        only(&format!("{text}feature_services:\n  one: {entries}\n"), want);
+        assert_single_error(&format!("{text}feature_services:\n  one: {entries}\n"), want);
     }
     let text = with_features("a: { count: true, windows: [5m] }") + other;
     assert_eq!(plan(&format!("{text}feature_services: {{ one: [w:a_1h, v] }}\n")).services[0].results.len(), 2);
@@ -595,7 +595,7 @@ fn a_column_counts_characters_however_long_the_line() {
     for (length, line_end) in [(1, "\n"), (254, "\r\n"), (255, "\n"), (256, "\r\n"), (400, "\n")] {
         let filter = format!("    where: kind == \"{}\" && amount >> 3\n", "ü€".repeat(length));
         let text = text.replace("    source: s\n", &format!("    source: s\n{filter}")).replace('\n', line_end);
-        only(&text, &format!("14:{} `where`: unexpected `>>`", 33 + 2 * length));
+        assert_single_error(&text, &format!("14:{} `where`: unexpected `>>`", 33 + 2 * length));
     }
 }
 
@@ -604,27 +604,27 @@ fn definitions_beyond_limits_are_rejected() {
     let many = |count: usize, line: &dyn Fn(usize) -> String| (0..count).map(line).collect::<Vec<_>>().join("\n");
     let measures = |count| many(count, &|at| format!("f{at}: {{ count: true, where: amount > {at}, windows: [5m] }}"));
     assert_eq!(plan(&with_features(&measures(63))).views[0].measures.len(), 64);
-    feature(
+    assert_feature_error(
         &measures(64),
         "78:7 a view can have at most 64 different pairs of field and `where`, the view itself included; move features to another view",
     );
     let features = many(1025, &|at| format!("f{at}: {{ count: true, window: 5m }}"));
-    feature(&features, "1039:7 a view can have at most 1024 features; move some to another view");
+    assert_feature_error(&features, "1039:7 a view can have at most 1024 features; move some to another view");
     let results =
         many(1024, &|at| format!("f{at}: {{ count: true, windows: [{}] }}", ["5m", "5m, 1h"][usize::from(at == 9)]));
-    feature(&results, "1038:39 a view can have at most 1024 results; move some to another view");
+    assert_feature_error(&results, "1038:39 a view can have at most 1024 results; move some to another view");
     let long = format!("{}: {{ count: true, window: 5m }}", "x".repeat(129));
-    feature(&long, "15:7 the name of a feature can have at most 128 characters");
+    assert_feature_error(&long, "15:7 the name of a feature can have at most 128 characters");
     let hops = many(17, &|at| format!("f{at}: {{ count: true, window: {}s, hop: {}s }}", 5 << (at + 1), 5 << at));
-    feature(&hops, "11:3 this view has 17 different hops; the limit is 16");
+    assert_feature_error(&hops, "11:3 this view has 17 different hops; the limit is 16");
     let big = format!("# {}\n", "x".repeat(limits::DEFINITIONS_BYTES_MAX));
-    only(&big, "1:1 the file has 1048579 bytes; the limit is 1048576");
+    assert_single_error(&big, "1:1 the file has 1048579 bytes; the limit is 1048576");
     let wrong = many(300, &|at| format!("f{at}: {{ sum: nope, windows: [5m] }}"));
     let found = compile(&with_features(&wrong), "d.yaml", None, ControlIndex(0)).unwrap_err();
     assert_eq!((found.list.len(), found.more), (100, 200));
     assert!(found.to_string().ends_with("d.yaml: and 200 more mistakes"));
     let views = many(1025, &|at| format!("  w{at}: {{}}"));
-    only(
+    assert_single_error(
         &with_features("").replace("  v:\n    entity: user\n    source: s\n    features:\n", &views),
         "1035:3 `feature_views` can have at most 1024 names; remove some",
     );
@@ -634,7 +634,7 @@ fn definitions_beyond_limits_are_rejected() {
     let text = text
         .replace("[user_id]", &format!("[{}]", keys.join(", ")))
         .replace("fields: { ", &format!("fields: {{ {fields}"));
-    only(&text, "3:55 entity `user`, `join_keys`: the limit is 8 names; remove some");
+    assert_single_error(&text, "3:55 entity `user`, `join_keys`: the limit is 8 names; remove some");
 }
 
 /// The number of tiles is within its limit, but their total size is not.
@@ -642,7 +642,7 @@ fn definitions_beyond_limits_are_rejected() {
 fn a_view_whose_entities_could_be_too_large_is_refused() {
     let often = |hop: &str| format!("often: {{ top_k: lower(kind), k: 3, windows: [5h], hop: {hop} }}");
     let want = "11:3 an entity of this view could have 39748592 bytes (3663 tiles of 10848 bytes, and its latest events); the limit is 33554432: use larger hops, shorter windows or a smaller `slack`, or move some features to another view";
-    feature(&often("5s"), want);
+    assert_feature_error(&often("5s"), want);
     let plan = plan(&with_features(&often("10s")));
     assert!(plan.largest_entity(&plan.views[0]).bytes() <= crate::limits::ENTITY_BYTES_MAX);
 }
@@ -656,7 +656,7 @@ fn rows_of_exact_windows_count_towards_entity_size_limit() {
         )
     };
     let want = "11:3 an entity of this view could have 40309888 bytes (367 tiles of 109776 bytes with up to 256 events of 344 bytes each, because windows are exact, and its latest events); the limit is 33554432: use larger hops, shorter windows or a smaller `slack`, or move some features to another view";
-    feature(&texts("exact"), want);
+    assert_feature_error(&texts("exact"), want);
     let plan = plan(&with_features(&texts("1s")));
     assert!(plan.largest_entity(&plan.views[0]).bytes() <= crate::limits::ENTITY_BYTES_MAX);
 }

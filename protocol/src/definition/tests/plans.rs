@@ -183,8 +183,8 @@ fn anomaly_columns_have_quantiles_and_baseline_moments() {
     assert!(view.ladders[0].lifetime);
     let moments = Keeps::QUANTILES.and(Keeps::SUM).and(Keeps::SQUARES);
     let weighted = Keeps::WEIGHTS.and(Keeps::WEIGHTED).and(Keeps::WEIGHTED_SQUARES);
-    let kept: Vec<Keeps> = view.ladders[0].columns.iter().map(|column| column.keeps).collect();
-    assert_eq!(kept, [Keeps::NOTHING, moments, Keeps::QUANTILES.and(weighted).decaying(Some(decay))]);
+    let retained: Vec<Keeps> = view.ladders[0].columns.iter().map(|column| column.keeps).collect();
+    assert_eq!(retained, [Keeps::NOTHING, moments, Keeps::QUANTILES.and(weighted).decaying(Some(decay))]);
     let columns: Vec<usize> = view.features.iter().map(|feature| feature.column).collect();
     assert_eq!(columns, [1, 1, 2, 1]);
 }
@@ -244,9 +244,9 @@ d: { anomaly_count: amount, window: last 7, sigmas: 3, baseline: 5m }",
     assert!(view.ladders[0].lifetime);
     assert_eq!(view.ladders[0].levels, [level("5s", "5m"), level("1d", "30d")]);
     // The last rows and the last amounts are in separate columns.
-    let kept: Vec<Keeps> = view.ladders[0].columns.iter().map(|column| column.keeps).collect();
+    let retained: Vec<Keeps> = view.ladders[0].columns.iter().map(|column| column.keeps).collect();
     let moments = Keeps::SUM.and(Keeps::SQUARES);
-    assert_eq!(kept, [Keeps::last_rows(5), Keeps::last_rows(30).and(Keeps::QUANTILES).and(moments)]);
+    assert_eq!(retained, [Keeps::last_rows(5), Keeps::last_rows(30).and(Keeps::QUANTILES).and(moments)]);
     // The ttl limits the window.
     let text =
         with_features("a: { count: true, window: last 3 }").replace("    source: s\n", "    source: s\n    ttl: 7d\n");
@@ -439,8 +439,8 @@ fn lifetime_ends_with_the_ttl() {
 c: { count: true, window: lifetime, exclude_current: true }",
     );
     let forever = text.replace("rate: true", "count: true").replace(", offset: 1d", "");
-    let kept = text.replace("    source: s\n", "    source: s\n    ttl: 90d\n");
-    let view = &plan(&kept).views[0];
+    let retained = text.replace("    source: s\n", "    source: s\n    ttl: 90d\n");
+    let view = &plan(&retained).views[0];
     assert_eq!(names(view), ["a_5m", "a_lifetime", "b", "c"]);
     assert!(view.features[1..].iter().all(|feature| feature.window == rolling("90d", "1d")));
     assert!(!view.ladders[0].lifetime);

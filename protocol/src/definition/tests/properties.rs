@@ -63,8 +63,8 @@ fn feature() -> impl Strategy<Value = String> {
         let baseline = BASELINES[baseline];
         format!("{{ anomaly_count: amount, sigmas: 3, baseline: {baseline}, window: {window} }}")
     });
-    let half_lives = prop_oneof![Just("1m"), Just("30m"), Just("1d")];
-    let decayed = (half_lives, 0..FILTERS.len());
+    let half_life_choices = prop_oneof![Just("1m"), Just("30m"), Just("1d")];
+    let decayed = (half_life_choices, 0..FILTERS.len());
     let decayed = decayed.prop_map(|(half_life, filter)| {
         format!("{{ decayed_mean: amount, {}half_life: {half_life} }}", FILTERS[filter])
     });

@@ -58,8 +58,8 @@ fn uncovered_windows_get_a_new_ladder() {
     assert_eq!(view.ladders.len(), 2);
     assert!(view.ladders[1].lifetime);
     assert_eq!(columns(&view.ladders[1]), [(0, 3), (1, 3)]);
-    let home = |name: &str| view.features[view.result_index(name).unwrap()].ladder;
-    assert_eq!((home("d_24h"), home("l_lifetime"), home("l_2m"), home("s_1h")), (1, 1, 0, 0));
+    let ladder_of = |name: &str| view.features[view.result_index(name).unwrap()].ladder;
+    assert_eq!((ladder_of("d_24h"), ladder_of("l_lifetime"), ladder_of("l_2m"), ladder_of("s_1h")), (1, 1, 0, 0));
 
     // Removing the first ladder's features removes only that ladder.
     let third = next("d: { count: true, windows: [24h] }", &second, 4);
@@ -97,15 +97,15 @@ fn an_exact_window_begins_a_ladder_and_changes_no_other() {
 fn uncovered_baseline_gets_a_new_ladder() {
     let base = "n: { count: true, windows: [5m, 1h] }\nv: { variance: amount, windows: [1h] }";
     let first = plan(&with_features(base));
-    let home = |baseline: &str| {
+    let ladder_of = |baseline: &str| {
         let anomaly = format!("{base}\na: {{ anomaly_count: amount, windows: [5m], sigmas: 3, baseline: {baseline} }}");
         let view = next(&anomaly, &first, 3);
         assert_eq!(view.ladders[0].levels, first.views[0].ladders[0].levels, "existing levels never change");
         (view.features[3].ladder, view.ladders.len())
     };
-    assert_eq!(home("30m"), (0, 1), "the ladder reaches so far");
+    assert_eq!(ladder_of("30m"), (0, 1), "the ladder reaches so far");
     for longer in ["24h", "lifetime", "decay 1h", "session 30s"] {
-        assert_eq!(home(longer), (1, 2), "{longer}");
+        assert_eq!(ladder_of(longer), (1, 2), "{longer}");
     }
 }
 

@@ -1,8 +1,8 @@
 //! Parses one window, in short form (`5m`, `tumbling 5m last`) or as a map.
 
-use super::{Edges, Hop};
-use crate::definition::shape::{Keys, Section, duration, refuse, some_duration};
-use crate::definition::yaml::{Node, Value};
+use super::{HopSetting, WindowOptions};
+use crate::definition::shape::{SectionKeys, YamlSection, duration, nonzero_duration, reject};
+use crate::definition::yaml::{YamlNode, YamlValue};
 use crate::diagnostics::mistake::{Notes, quoted};
 use crate::diagnostics::place::{Mark, Word};
 use crate::diagnostics::suggest;
@@ -10,15 +10,17 @@ use crate::limits;
 use crate::plan::{Calendar, Level, Session, Unit, Window, default_hop};
 use crate::time::{Span, zone};
 
-pub(in super::super) const ROLLING: Keys = Keys { known: &["rolling", "hop"], absent: &[] };
-pub(in super::super) const TUMBLING: Keys = Keys { known: &["tumbling", "which"], absent: &[] };
-pub(in super::super) const HOPPING: Keys = Keys { known: &["hopping", "every"], absent: &[] };
-pub(in super::super) const SERIES: Keys = Keys { known: &["series", "count"], absent: &[] };
-pub(in super::super) const CALENDAR: Keys = Keys { known: &["calendar", "timezone", "which"], absent: &[] };
-pub(in super::super) const SESSION: Keys = Keys { known: &["session", "within", "which"], absent: &[] };
-pub(in super::super) const LAST: Keys = Keys { known: &["last", "within"], absent: &[] };
+pub(in super::super) const ROLLING: SectionKeys = SectionKeys { known: &["rolling", "hop"], unsupported: &[] };
+pub(in super::super) const TUMBLING: SectionKeys = SectionKeys { known: &["tumbling", "which"], unsupported: &[] };
+pub(in super::super) const HOPPING: SectionKeys = SectionKeys { known: &["hopping", "every"], unsupported: &[] };
+pub(in super::super) const SERIES: SectionKeys = SectionKeys { known: &["series", "count"], unsupported: &[] };
+pub(in super::super) const CALENDAR: SectionKeys =
+    SectionKeys { known: &["calendar", "timezone", "which"], unsupported: &[] };
+pub(in super::super) const SESSION: SectionKeys =
+    SectionKeys { known: &["session", "within", "which"], unsupported: &[] };
+pub(in super::super) const LAST: SectionKeys = SectionKeys { known: &["last", "within"], unsupported: &[] };
 /// The key that selects each kind of window, and the keys allowed with it.
-const SHAPES: [(&str, &Keys); 7] = [
+const SHAPES: [(&str, &SectionKeys); 7] = [
     ("rolling", &ROLLING),
     ("tumbling", &TUMBLING),
     ("hopping", &HOPPING),
@@ -34,172 +36,187 @@ const WHICH: [&str; 2] = ["current", "last"];
 const UTC: &str = "UTC";
 
 /// One parsed entry of `windows`.
-pub(super) struct Written {
+pub(super) struct WindowEntry {
     /// The entry's location and the suffix of its result names.
     pub(super) word: Word,
-    pub(super) windows: Windows,
+    pub(super) windows: EntryWindows,
     /// Location of the hop, if it is explicit.
     pub(super) hop_at: Option<Mark>,
     /// Whether it was declared as `lifetime`.
     pub(super) is_lifetime: bool,
 }
 
-pub(super) enum Windows {
+pub(super) enum EntryWindows {
     One(Window),
     /// Consecutive windows, the latest complete one first. Their results are numbered.
     Series(Vec<Window>),
 }
 
-impl Written {
+impl WindowEntry {
     fn one(at: Mark, name: impl Into<String>, window: Window) -> Self {
-        Self { word: Word { at, value: name.into() }, windows: Windows::One(window), hop_at: None, is_lifetime: false }
+        Self {
+            word: Word { at, value: name.into() },
+            windows: EntryWindows::One(window),
+            hop_at: None,
+            is_lifetime: false,
+        }
     }
 }
 
-pub(super) fn read(node: &Node, Edges { hop, ttl, .. }: Edges, what: &str, notes: &mut Notes) -> Option<Written> {
-    if let Value::Map(_) = node.value {
-        return map(node, (hop, ttl), what, notes);
+pub(super) fn read(
+    node: &YamlNode,
+    WindowOptions { hop, ttl, .. }: WindowOptions,
+    what: &str,
+    errors: &mut Notes,
+) -> Option<WindowEntry> {
+    if let YamlValue::Map(_) = node.value {
+        return map(node, (hop, ttl), what, errors);
     }
-    let word = node.word(what, notes)?;
+    let word = node.word(what, errors)?;
     let parts: Vec<Word> =
         word.value.split_whitespace().map(|part| Word { at: word.at, value: part.to_owned() }).collect();
     let texts: Vec<&str> = parts.iter().map(|part| part.value.as_str()).collect();
     match (texts.as_slice(), parts.as_slice()) {
         (["lifetime"], _) => {
             let written = match ttl {
-                None => Written::one(word.at, "lifetime", Window::Lifetime),
-                Some(ttl) => rolling_by(word, ttl, hop, what, notes)?,
+                None => WindowEntry::one(word.at, "lifetime", Window::Lifetime),
+                Some(ttl) => rolling_by(word, ttl, hop, what, errors)?,
             };
-            Some(Written { is_lifetime: true, ..written })
+            Some(WindowEntry { is_lifetime: true, ..written })
         }
-        (["tumbling", _], [_, span]) => tumbling(span, None, what, notes),
-        (["tumbling", _, _], [_, span, which]) => tumbling(span, Some(which), what, notes),
-        (["hopping", _, "every", _], [_, span, _, every]) => hopping(span, every, what, notes),
-        (["series", _, "count", _], [_, span, _, count]) => series(span, count, what, notes),
-        (["calendar", _], [_, unit]) => calendar(unit, None, None, what, notes),
-        (["calendar", _, which], [_, unit, word]) if is_which(which) => calendar(unit, None, Some(word), what, notes),
-        (["calendar", _, _], [_, unit, zone]) => calendar(unit, Some(zone), None, what, notes),
-        (["calendar", _, _, _], [_, unit, zone, which]) => calendar(unit, Some(zone), Some(which), what, notes),
-        (["session", _], [_, gap]) => session(gap, None, None, what, notes),
-        (["session", _, _], [_, gap, which]) => session(gap, None, Some(which), what, notes),
-        (["session", _, "within", _], [_, gap, _, within]) => session(gap, Some(within), None, what, notes),
+        (["tumbling", _], [_, span]) => tumbling(span, None, what, errors),
+        (["tumbling", _, _], [_, span, which]) => tumbling(span, Some(which), what, errors),
+        (["hopping", _, "every", _], [_, span, _, every]) => hopping(span, every, what, errors),
+        (["series", _, "count", _], [_, span, _, count]) => series(span, count, what, errors),
+        (["calendar", _], [_, unit]) => calendar(unit, None, None, what, errors),
+        (["calendar", _, which], [_, unit, word]) if is_which(which) => calendar(unit, None, Some(word), what, errors),
+        (["calendar", _, _], [_, unit, zone]) => calendar(unit, Some(zone), None, what, errors),
+        (["calendar", _, _, _], [_, unit, zone, which]) => calendar(unit, Some(zone), Some(which), what, errors),
+        (["session", _], [_, gap]) => session(gap, None, None, what, errors),
+        (["session", _, _], [_, gap, which]) => session(gap, None, Some(which), what, errors),
+        (["session", _, "within", _], [_, gap, _, within]) => session(gap, Some(within), None, what, errors),
         (["session", _, "within", _, _], [_, gap, _, within, which]) => {
-            session(gap, Some(within), Some(which), what, notes)
+            session(gap, Some(within), Some(which), what, errors)
         }
-        (["last", _], [_, n]) => last(n, (None, ttl), what, notes),
-        (["last", _, "within", _], [_, n, _, within]) => last(n, (Some(within), ttl), what, notes),
+        (["last", _], [_, n]) => last(n, (None, ttl), what, errors),
+        (["last", _, "within", _], [_, n, _, within]) => last(n, (Some(within), ttl), what, errors),
         (["tumbling" | "hopping" | "series" | "calendar" | "session" | "last" | "last_n", ..], _) => {
             let advice = "write, for example, `tumbling 5m`, `tumbling 5m last`, `hopping 1h every 5m`, `series 1h count 24`, `calendar day Europe/Berlin`, `session 30m` or `last 10`";
-            refuse(notes, word.at, format!("{what}: {} is not a valid window; {advice}", quoted(&word.value)))
+            reject(errors, word.at, format!("{what}: {} is not a valid window; {advice}", quoted(&word.value)))
         }
-        _ => rolling(word, hop, what, notes),
+        _ => rolling(word, hop, what, errors),
     }
 }
 
-fn map(node: &Node, (hop, ttl): (Hop, Option<Span>), what: &str, notes: &mut Notes) -> Option<Written> {
-    let entries = Section::open(node, node.at, what, notes)?.entries;
+fn map(node: &YamlNode, (hop, ttl): (HopSetting, Option<Span>), what: &str, errors: &mut Notes) -> Option<WindowEntry> {
+    let entries = YamlSection::open(node, node.at, what, errors)?.entries;
     let mut named = entries.iter().filter_map(|(key, _)| {
         SHAPES.into_iter().find(|(shape, _)| *shape == key.value).map(|(shape, keys)| (key.at, shape, keys))
     });
     let (shape, keys) = named.next().map_or(SHAPES[0], |(_, shape, keys)| (shape, keys));
     if let Some((at, second, _)) = named.next() {
-        return refuse(
-            notes,
+        return reject(
+            errors,
             at,
             format!("{what}: one entry is one window, not `{shape}` and `{second}`; write one entry for each"),
         );
     }
-    let section = Section::with_keys(node, node.at, what, keys, notes)?;
-    let mut need = |key: &str, example: &str| section.need(key, example, notes)?.word(&section.of(key), notes);
+    let section = YamlSection::with_keys(node, node.at, what, keys, errors)?;
+    let mut need = |key: &str, example: &str| section.require(key, example, errors)?.word(&section.label(key), errors);
     match shape {
         "tumbling" => {
             let span = need("tumbling", "tumbling: 5m");
-            let which = section.text("which", notes);
-            tumbling(&span?, which.as_ref(), what, notes)
+            let which = section.text("which", errors);
+            tumbling(&span?, which.as_ref(), what, errors)
         }
         "hopping" => {
             let span = need("hopping", "hopping: 1h");
             let every = need("every", "every: 5m");
-            hopping(&span?, &every?, what, notes)
+            hopping(&span?, &every?, what, errors)
         }
         "series" => {
             let span = need("series", "series: 1h");
             let count = need("count", "count: 24");
-            series(&span?, &count?, what, notes)
+            series(&span?, &count?, what, errors)
         }
         "calendar" => {
             let unit = need("calendar", "calendar: day");
-            let zone = section.text("timezone", notes);
-            let which = section.text("which", notes);
-            calendar(&unit?, zone.as_ref(), which.as_ref(), what, notes)
+            let zone = section.text("timezone", errors);
+            let which = section.text("which", errors);
+            calendar(&unit?, zone.as_ref(), which.as_ref(), what, errors)
         }
         "session" => {
             let gap = need("session", "session: 30m");
-            let within = section.text("within", notes);
-            let which = section.text("which", notes);
-            session(&gap?, within.as_ref(), which.as_ref(), what, notes)
+            let within = section.text("within", errors);
+            let which = section.text("which", errors);
+            session(&gap?, within.as_ref(), which.as_ref(), what, errors)
         }
         "last" => {
             let n = need("last", "last: 10");
-            let within = section.text("within", notes);
-            last(&n?, (within.as_ref(), ttl), what, notes)
+            let within = section.text("within", errors);
+            last(&n?, (within.as_ref(), ttl), what, errors)
         }
         _ => {
             let word = need("rolling", "rolling: 5m");
-            let hop = super::hop(&section, notes).unwrap_or(hop);
-            rolling(word?, hop, what, notes)
+            let hop = super::hop(&section, errors).unwrap_or(hop);
+            rolling(word?, hop, what, errors)
         }
     }
 }
 
-fn length(word: &Word, what: &str, notes: &mut Notes) -> Option<Span> {
-    some_duration(word, "a window", "5m", what, notes)
+fn length(word: &Word, what: &str, errors: &mut Notes) -> Option<Span> {
+    nonzero_duration(word, "a window", "5m", what, errors)
 }
 
-fn rolling(word: Word, hop: Hop, what: &str, notes: &mut Notes) -> Option<Written> {
-    let span = length(&word, what, notes)?;
-    rolling_by(word, span, hop, what, notes)
+fn rolling(word: Word, hop: HopSetting, what: &str, errors: &mut Notes) -> Option<WindowEntry> {
+    let span = length(&word, what, errors)?;
+    rolling_by(word, span, hop, what, errors)
 }
 
-fn rolling_by(word: Word, span: Span, hop: Hop, what: &str, notes: &mut Notes) -> Option<Written> {
+fn rolling_by(word: Word, span: Span, hop: HopSetting, what: &str, errors: &mut Notes) -> Option<WindowEntry> {
     let (hop, hop_at) = match hop {
-        Hop::Default => (default_hop(span), None),
-        Hop::Written { at, value } => (value, Some(at)),
-        Hop::Exact { .. } => return exact(word, span, what, notes),
-        Hop::Unclear => return None,
+        HopSetting::Default => (default_hop(span), None),
+        HopSetting::Explicit { at, value } => (value, Some(at)),
+        HopSetting::Exact { .. } => return exact(word, span, what, errors),
+        HopSetting::Invalid => return None,
     };
     let at = hop_at.unwrap_or(word.at);
     if hop == Span(0) {
-        return refuse(notes, at, format!("{what}: a hop must be longer than 0; write, for example, 5s"));
+        return reject(errors, at, format!("{what}: a hop must be longer than 0; write, for example, 5s"));
     }
     if span < hop {
         let advice = format!("write a hop of at most {span}");
-        return refuse(notes, at, format!("{what}: the window {span} is shorter than its hop {hop}; {advice}"));
+        return reject(errors, at, format!("{what}: the window {span} is shorter than its hop {hop}; {advice}"));
     }
-    Some(Written { word, windows: Windows::One(Window::Rolling { span, hop }), hop_at, is_lifetime: false })
+    Some(WindowEntry { word, windows: EntryWindows::One(Window::Rolling { span, hop }), hop_at, is_lifetime: false })
 }
 
 /// An exact window falls back to the default hop where it cannot be cut exactly.
-fn exact(word: Word, span: Span, what: &str, notes: &mut Notes) -> Option<Written> {
+fn exact(word: Word, span: Span, what: &str, errors: &mut Notes) -> Option<WindowEntry> {
     let hop = default_hop(span);
     if span < hop {
-        return refuse(
-            notes,
+        return reject(
+            errors,
             word.at,
             format!("{what}: {span} is too short for an exact window; write at least {hop}"),
         );
     }
-    Some(Written { word, windows: Windows::One(Window::Exact { span, hop }), hop_at: None, is_lifetime: false })
+    Some(WindowEntry {
+        word,
+        windows: EntryWindows::One(Window::Exact { span, hop }),
+        hop_at: None,
+        is_lifetime: false,
+    })
 }
 
-fn tumbling(word: &Word, which: Option<&Word>, what: &str, notes: &mut Notes) -> Option<Written> {
-    let span = length(word, what, notes)?;
+fn tumbling(word: &Word, which: Option<&Word>, what: &str, errors: &mut Notes) -> Option<WindowEntry> {
+    let span = length(word, what, errors)?;
     let typed = &word.value;
-    if is_complete(which, what, notes)? {
+    if is_complete(which, what, errors)? {
         let window = Window::Complete { span, every: span, ago: Span(0) };
-        return Some(Written::one(word.at, format!("last_tumbling_{typed}"), window));
+        return Some(WindowEntry::one(word.at, format!("last_tumbling_{typed}"), window));
     }
-    Some(Written::one(word.at, format!("tumbling_{typed}"), Window::Tumbling { span }))
+    Some(WindowEntry::one(word.at, format!("tumbling_{typed}"), Window::Tumbling { span }))
 }
 
 /// Whether a word is `current`, `last` or a misspelling of them, and not a time zone.
@@ -208,45 +225,57 @@ fn is_which(word: &str) -> bool {
 }
 
 /// True for `last`, false for `current`, which is the default.
-fn is_complete(which: Option<&Word>, what: &str, notes: &mut Notes) -> Option<bool> {
+fn is_complete(which: Option<&Word>, what: &str, errors: &mut Notes) -> Option<bool> {
     let Some(which) = which else { return Some(false) };
     match which.value.as_str() {
         "current" => Some(false),
         "last" => Some(true),
         other => {
             let text = quoted(other);
-            refuse(notes, which.at, format!("{what}: {text} is not valid here; write `current` or `last`"))
+            reject(errors, which.at, format!("{what}: {text} is not valid here; write `current` or `last`"))
         }
     }
 }
 
-fn calendar(word: &Word, place: Option<&Word>, which: Option<&Word>, what: &str, notes: &mut Notes) -> Option<Written> {
+fn calendar(
+    word: &Word,
+    place: Option<&Word>,
+    which: Option<&Word>,
+    what: &str,
+    errors: &mut Notes,
+) -> Option<WindowEntry> {
     let unit = Unit::ALL.into_iter().find(|unit| unit.name() == word.value);
     if unit.is_none() {
         let message = format!("{what}: {} is not a calendar unit", quoted(&word.value));
-        notes.unknown(word.at, message, &word.value, Unit::ALL.map(Unit::name));
+        errors.unknown(word.at, message, &word.value, Unit::ALL.map(Unit::name));
     }
     if let Some(place) = place.filter(|place| zone::find(&place.value).is_none()) {
         let name = &place.value;
-        notes.add(place.at, format!("{what}: {} is not a time zone; {}", quoted(name), suggest::zone(name)));
+        errors.add(place.at, format!("{what}: {} is not a time zone; {}", quoted(name), suggest::zone(name)));
     }
-    let is_complete = is_complete(which, what, notes)?;
+    let is_complete = is_complete(which, what, errors)?;
     let unit = unit?;
     let calendar = Calendar::new(unit, place.map_or(UTC, |place| place.value.as_str()))?;
     let name = if is_complete { "last_calendar" } else { "calendar" };
-    Some(Written::one(word.at, format!("{name}_{}", unit.name()), Window::Calendar { calendar, is_complete }))
+    Some(WindowEntry::one(word.at, format!("{name}_{}", unit.name()), Window::Calendar { calendar, is_complete }))
 }
 
-fn session(word: &Word, within: Option<&Word>, which: Option<&Word>, what: &str, notes: &mut Notes) -> Option<Written> {
-    let gap = duration(word, what, notes);
-    let reach = within.map(|within| duration(within, what, notes));
-    let is_last = is_complete(which, what, notes)?;
+fn session(
+    word: &Word,
+    within: Option<&Word>,
+    which: Option<&Word>,
+    what: &str,
+    errors: &mut Notes,
+) -> Option<WindowEntry> {
+    let gap = duration(word, what, errors);
+    let reach = within.map(|within| duration(within, what, errors));
+    let is_last = is_complete(which, what, errors)?;
     let gap = gap?;
     let reach = reach.map_or(Some(None), |reach| reach.map(Some))?;
     if gap < Session::GAP_MIN {
         let message =
             format!("{what}: the gap of a session must be at least {}; write, for example, 30m", Session::GAP_MIN);
-        return refuse(notes, word.at, message);
+        return reject(errors, word.at, message);
     }
     let Some(session) = Session::new(gap, reach).filter(|session| session.within <= limits::DURATION_MAX) else {
         let at = within.unwrap_or(word).at;
@@ -259,56 +288,56 @@ fn session(word: &Word, within: Option<&Word>, which: Option<&Word>, what: &str,
                 limits::DURATION_MAX
             ),
         };
-        return refuse(notes, at, message);
+        return reject(errors, at, message);
     };
     let name = if is_last { "last_session" } else { "session" };
-    Some(Written::one(word.at, format!("{name}_{}", word.value), Window::Session { session, is_last }))
+    Some(WindowEntry::one(word.at, format!("{name}_{}", word.value), Window::Session { session, is_last }))
 }
 
 /// Without `within`, the window reaches as far back as a lifetime window.
-fn last(n: &Word, (within, ttl): (Option<&Word>, Option<Span>), what: &str, notes: &mut Notes) -> Option<Written> {
+fn last(n: &Word, (within, ttl): (Option<&Word>, Option<Span>), what: &str, errors: &mut Notes) -> Option<WindowEntry> {
     let most = limits::LIST_ITEMS_MAX;
-    let span = within.map(|within| length(within, what, notes));
+    let span = within.map(|within| length(within, what, errors));
     let Some(count) = n.value.parse().ok().filter(|count| (1..=most).contains(count)) else {
         let text = quoted(&n.value);
-        return refuse(notes, n.at, format!("{what}: {text} is not a number of events from 1 to {most}"));
+        return reject(errors, n.at, format!("{what}: {text} is not a number of events from 1 to {most}"));
     };
     let reach = span.map_or(Some(ttl), |span| span.map(Some))?;
     let reach = reach.map(|span| Level { hop: default_hop(span), span });
     if let Some(Level { hop, span }) = reach.filter(|level| level.span < level.hop) {
-        return refuse(notes, n.at, format!("{what}: {span} is too short for `within`; write at least {hop}"));
+        return reject(errors, n.at, format!("{what}: {span} is too short for `within`; write at least {hop}"));
     }
-    let written = Written::one(n.at, format!("last_{count}"), Window::LastN { n: count, within: reach });
-    Some(Written { is_lifetime: within.is_none(), ..written })
+    let written = WindowEntry::one(n.at, format!("last_{count}"), Window::LastN { n: count, within: reach });
+    Some(WindowEntry { is_lifetime: within.is_none(), ..written })
 }
 
-fn hopping(word: &Word, every: &Word, what: &str, notes: &mut Notes) -> Option<Written> {
-    let span = length(word, what, notes);
-    let step = length(every, what, notes);
+fn hopping(word: &Word, every: &Word, what: &str, errors: &mut Notes) -> Option<WindowEntry> {
+    let span = length(word, what, errors);
+    let step = length(every, what, errors);
     let span = span?;
     let step = step?;
     if span.0 % step.0 != 0 {
         let message =
             format!("{what}: {step} does not divide {span}; write an `every` that does, for example 5m for 1h");
-        return refuse(notes, every.at, message);
+        return reject(errors, every.at, message);
     }
     let window = Window::Complete { span, every: step, ago: Span(0) };
-    Some(Written::one(word.at, format!("hopping_{}", word.value), window))
+    Some(WindowEntry::one(word.at, format!("hopping_{}", word.value), window))
 }
 
-fn series(word: &Word, count: &Word, what: &str, notes: &mut Notes) -> Option<Written> {
-    let span = length(word, what, notes);
+fn series(word: &Word, count: &Word, what: &str, errors: &mut Notes) -> Option<WindowEntry> {
+    let span = length(word, what, errors);
     let most = limits::SERIES_WINDOWS_MAX;
     let Some(count) = count.value.parse::<i64>().ok().filter(|count| (1..=most).contains(count)) else {
         let text = quoted(&count.value);
-        return refuse(notes, count.at, format!("{what}: {text} is not a whole number from 1 to {most}"));
+        return reject(errors, count.at, format!("{what}: {text} is not a whole number from 1 to {most}"));
     };
     let span = span?;
     if span.0.saturating_mul(count) > limits::DURATION_MAX.0 {
         let message = format!("{what}: {count} windows of {span} are longer than {}, the limit", limits::DURATION_MAX);
-        return refuse(notes, word.at, message);
+        return reject(errors, word.at, message);
     }
     let window = |nth: i64| Window::Complete { span, every: span, ago: Span(span.0 * nth) };
-    let windows = Windows::Series((0..count).map(window).collect());
-    Some(Written { word: word.clone(), windows, hop_at: None, is_lifetime: false })
+    let windows = EntryWindows::Series((0..count).map(window).collect());
+    Some(WindowEntry { word: word.clone(), windows, hop_at: None, is_lifetime: false })
 }

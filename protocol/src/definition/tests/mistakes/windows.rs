@@ -1,6 +1,6 @@
 //! Tests of invalid and incompatible windows.
 
-use super::feature;
+use super::assert_feature_error;
 
 #[test]
 fn invalid_windows_are_reported() {
@@ -238,6 +238,6 @@ fn invalid_windows_are_reported() {
             "15:51 feature `a`, `windows`: one entry is one window, not `tumbling` and `rolling`; write one entry for each",
         ),
     ] {
-        feature(features, want);
+        assert_feature_error(features, want);
     }
 }

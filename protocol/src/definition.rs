@@ -11,8 +11,8 @@ mod shape;
 mod yaml;
 
 pub use self::change::{ChangeEffect, ChangeKind, PlanChange, changes};
-use crate::diagnostics::mistake::{Mistakes, Notes};
-use crate::diagnostics::place::{Mark, Source};
+use crate::diagnostics::mistake::{DefinitionErrors, ErrorCollector};
+use crate::diagnostics::place::{SourceText, TextLocation};
 use crate::ids::ControlIndex;
 use crate::limits;
 use crate::plan::Plan;
@@ -27,12 +27,12 @@ pub const SCHEMA: &str = include_str!("definition/schema.json");
 ///
 /// # Errors
 /// All errors in the file.
-pub fn compile(text: &str, file: &str, previous: Option<&Plan>, index: ControlIndex) -> Result<Plan, Mistakes> {
-    let mut errors = Notes::default();
-    let source = Source::new(text);
+pub fn compile(text: &str, file: &str, previous: Option<&Plan>, index: ControlIndex) -> Result<Plan, DefinitionErrors> {
+    let mut errors = ErrorCollector::default();
+    let source = SourceText::new(text);
     if text.len() > limits::DEFINITIONS_BYTES_MAX {
         let message = format!("the file has {} bytes; the limit is {}", text.len(), limits::DEFINITIONS_BYTES_MAX);
-        errors.add(Mark::START, message);
+        errors.add(TextLocation::START, message);
         return Err(errors.finish(file, &source));
     }
     let plan = yaml::parse(text, &mut errors).ok().and_then(|root| {

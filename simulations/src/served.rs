@@ -9,7 +9,7 @@ use featuregrid_actors::decode::Interpreter;
 use featuregrid_actors::shard::{RangeSnapshot, Shard, ViewReading};
 use featuregrid_actors::window::AsOf;
 use featuregrid_oracle::{Oracle, Record};
-use featuregrid_protocol::diagnostics::mistake::Mistakes;
+use featuregrid_protocol::diagnostics::mistake::DefinitionErrors;
 use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::{OffsetVector, PartitionPosition, PartitionPositions, offsets};
@@ -110,7 +110,7 @@ impl Served {
 ///
 /// # Errors
 /// The built-in definitions do not compile.
-pub fn run(seed: u64) -> Result<Served, Mistakes> {
+pub fn run(seed: u64) -> Result<Served, DefinitionErrors> {
     let plan = Arc::new(definition::compile(DEFINITIONS, "served", None, ControlIndex(0))?);
     let root = Random::new(seed);
     let mut producer = Producer::new(root.fork("producer"));

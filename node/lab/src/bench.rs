@@ -19,7 +19,7 @@ pub mod training;
 pub mod windows;
 
 use featuregrid_protocol::definition;
-use featuregrid_protocol::diagnostics::mistake::Mistakes;
+use featuregrid_protocol::diagnostics::mistake::DefinitionErrors;
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_simulations::workload::w1::DEFINITIONS;
@@ -32,6 +32,6 @@ pub fn round(value: f64, digits: i32) -> f64 {
 }
 
 /// The plan of workload W1: one view by user with thirty features.
-pub fn plan() -> Result<Plan, Mistakes> {
+pub fn plan() -> Result<Plan, DefinitionErrors> {
     definition::compile(DEFINITIONS, "W1", None, ControlIndex(0))
 }

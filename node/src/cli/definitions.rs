@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use featuregrid_protocol::definition;
-use featuregrid_protocol::diagnostics::mistake::Mistakes;
+use featuregrid_protocol::diagnostics::mistake::DefinitionErrors;
 use featuregrid_protocol::expression::Type;
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::plan::{Plan, ViewPlan};
@@ -105,13 +105,13 @@ pub(super) fn schema() -> ExitCode {
     ExitCode::SUCCESS
 }
 
-fn compile(path: &Path, previous: Option<&Plan>) -> anyhow::Result<Result<Plan, Mistakes>> {
+fn compile(path: &Path, previous: Option<&Plan>) -> anyhow::Result<Result<Plan, DefinitionErrors>> {
     let text = files::definitions(path)?;
     let index = ControlIndex(u64::from(previous.is_some()));
     Ok(definition::compile(&text, &path.display().to_string(), previous, index))
 }
 
-fn refused(mistakes: &Mistakes, question: &str, output: Output) -> ExitCode {
+fn refused(mistakes: &DefinitionErrors, question: &str, output: Output) -> ExitCode {
     match output {
         Output::Table => eprintln!("{mistakes}"),
         Output::Json => {

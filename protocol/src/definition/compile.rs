@@ -17,8 +17,8 @@ use std::collections::BTreeMap;
 
 use self::fields::FieldResolver;
 use super::draft::{DefinitionsDraft, SourceDraft, ViewDraft};
-use crate::diagnostics::mistake::{Notes, quoted};
-use crate::diagnostics::place::{Mark, Word};
+use crate::diagnostics::mistake::{ErrorCollector, quoted};
+use crate::diagnostics::place::{LocatedText, TextLocation};
 use crate::ids::{ControlIndex, SourceId};
 use crate::limits;
 use crate::plan::{FieldKind, FieldPlan, Plan, SourcePlan};
@@ -28,7 +28,7 @@ pub(super) fn plan(
     draft: &DefinitionsDraft,
     previous: Option<&Plan>,
     index: ControlIndex,
-    errors: &mut Notes,
+    errors: &mut ErrorCollector,
 ) -> Option<Plan> {
     let sources = sources_by_id(draft, previous, errors);
     let mut fields: Vec<FieldResolver<'_>> = sources
@@ -62,7 +62,7 @@ pub(super) fn plan(
 fn sources_by_id<'d>(
     draft: &'d DefinitionsDraft,
     previous: Option<&Plan>,
-    errors: &mut Notes,
+    errors: &mut ErrorCollector,
 ) -> Vec<Option<&'d SourceDraft>> {
     let Some(drafts) = &draft.sources else { return Vec::new() };
     let find = |name: &str| drafts.iter().find(|source| source.name.value == name);
@@ -74,7 +74,7 @@ fn sources_by_id<'d>(
             "source {} is missing; a running cluster cannot remove a source, so keep it, without views if it is not needed",
             quoted(&source.name)
         );
-        errors.add(drafts.first().map_or(Mark::START, |source| source.name.at), message);
+        errors.add(drafts.first().map_or(TextLocation::START, |source| source.name.at), message);
     }
     let mut new: Vec<&SourceDraft> =
         drafts.iter().filter(|source| !known.iter().any(|known| known.name == source.name.value)).collect();
@@ -89,7 +89,7 @@ fn sources_by_id<'d>(
 }
 
 /// A topic belongs to one source, so that its records are decoded once and have one lateness rule.
-fn check_topics(sources: &[Option<&SourceDraft>], errors: &mut Notes) {
+fn check_topics(sources: &[Option<&SourceDraft>], errors: &mut ErrorCollector) {
     let mut seen: BTreeMap<&str, &str> = BTreeMap::new();
     for source in sources.iter().flatten() {
         let Some(topic) = &source.topic else { continue };
@@ -105,14 +105,14 @@ fn check_topics(sources: &[Option<&SourceDraft>], errors: &mut Notes) {
 }
 
 /// The index of a view's source. Reports an unknown name.
-fn find_source(view: &ViewDraft, sources: &[Option<&SourceDraft>], errors: &mut Notes) -> Option<usize> {
+fn find_source(view: &ViewDraft, sources: &[Option<&SourceDraft>], errors: &mut ErrorCollector) -> Option<usize> {
     let word = view.source.as_ref()?;
     let names = || sources.iter().flatten().map(|source| source.name.value.as_str());
     let found = sources.iter().position(|source| source.is_some_and(|source| source.name.value == word.value));
     if found.is_none() && !sources.is_empty() {
         let message =
             format!("feature view {}, `source`: there is no source {}", quoted(&view.name.value), quoted(&word.value));
-        errors.unknown(word.at, message, &word.value, names());
+        errors.add_unknown(word.at, message, &word.value, names());
     }
     found
 }
@@ -126,7 +126,7 @@ fn source_plan(draft: &SourceDraft) -> Option<SourcePlan> {
     };
     Some(SourcePlan {
         name: draft.name.value.clone(),
-        topic: draft.topic.as_ref().map(|word: &Word| word.value.clone())?,
+        topic: draft.topic.as_ref().map(|word: &LocatedText| word.value.clone())?,
         fields: draft.fields.iter().flatten().filter_map(declared).collect(),
         event_timestamp: draft.event_timestamp.as_ref()?.value.clone(),
         event_id: draft.event_id.as_ref().map(|path| path.value.clone()),

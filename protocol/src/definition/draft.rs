@@ -7,8 +7,8 @@ mod window;
 
 use super::shape::{NOT_SUPPORTED, SectionKeys, YamlSection, check_name, reject};
 use super::yaml::{YamlNode, YamlValue};
-use crate::diagnostics::mistake::{Notes, quoted};
-use crate::diagnostics::place::{Mark, Placed, Source, Word};
+use crate::diagnostics::mistake::{ErrorCollector, quoted};
+use crate::diagnostics::place::{LocatedText, LocatedValue, SourceText, TextLocation};
 use crate::expression::{self, Text, Tree};
 use crate::limits;
 use crate::plan::{FieldKind, LatePolicy, LatenessClock, Operator, Shift, Window};
@@ -17,7 +17,7 @@ use crate::time::Span;
 /// The whole file.
 #[derive(Debug, Default)]
 pub(super) struct DefinitionsDraft {
-    pub(super) project: Option<Word>,
+    pub(super) project: Option<LocatedText>,
     /// `None` if the section is invalid; unknown names are then not reported.
     pub(super) entities: Option<Vec<EntityDraft>>,
     pub(super) sources: Option<Vec<SourceDraft>>,
@@ -27,29 +27,29 @@ pub(super) struct DefinitionsDraft {
 
 #[derive(Debug)]
 pub(super) struct EntityDraft {
-    pub(super) name: Word,
-    pub(super) join_keys: Vec<Word>,
+    pub(super) name: LocatedText,
+    pub(super) join_keys: Vec<LocatedText>,
 }
 
 #[derive(Debug)]
 pub(super) struct SourceDraft {
-    pub(super) name: Word,
-    pub(super) topic: Option<Word>,
+    pub(super) name: LocatedText,
+    pub(super) topic: Option<LocatedText>,
     /// `None` where the section could not be read.
     pub(super) fields: Option<Vec<FieldDraft>>,
-    pub(super) event_timestamp: Option<Placed<Vec<String>>>,
-    pub(super) event_id: Option<Placed<Vec<String>>>,
+    pub(super) event_timestamp: Option<LocatedValue<Vec<String>>>,
+    pub(super) event_id: Option<LocatedValue<Vec<String>>>,
     /// If omitted: the default, located at the source's name.
-    pub(super) allowed_lateness: Placed<Span>,
-    pub(super) max_skew: Placed<Span>,
-    pub(super) slack: Placed<Span>,
-    pub(super) lateness_clock: Placed<LatenessClock>,
+    pub(super) allowed_lateness: LocatedValue<Span>,
+    pub(super) max_skew: LocatedValue<Span>,
+    pub(super) slack: LocatedValue<Span>,
+    pub(super) lateness_clock: LocatedValue<LatenessClock>,
     pub(super) late_policy: LatePolicy,
 }
 
 #[derive(Debug)]
 pub(super) struct FieldDraft {
-    pub(super) name: Word,
+    pub(super) name: LocatedText,
     pub(super) origin: FieldOrigin,
     pub(super) declared: DeclaredType,
 }
@@ -72,13 +72,13 @@ pub(super) enum DeclaredType {
 
 #[derive(Debug)]
 pub(super) struct ViewDraft {
-    pub(super) name: Word,
-    pub(super) entity: Option<Word>,
-    pub(super) source: Option<Word>,
+    pub(super) name: LocatedText,
+    pub(super) entity: Option<LocatedText>,
+    pub(super) source: Option<LocatedText>,
     pub(super) filter: Option<Tree>,
     pub(super) max_age: Option<Span>,
     /// How long state is kept after an entity's last event.
-    pub(super) ttl: Option<Placed<Span>>,
+    pub(super) ttl: Option<LocatedValue<Span>>,
     pub(super) features: Vec<FeatureDraft>,
     /// Whether all features are valid. Only then are unknown result names reported.
     pub(super) are_results_known: bool,
@@ -90,7 +90,7 @@ pub(super) struct ViewDraft {
 /// A line of `request`.
 #[derive(Debug)]
 pub(super) struct RequestValueDraft {
-    pub(super) name: Word,
+    pub(super) name: LocatedText,
     /// `None` if the type is invalid; the name is still defined.
     pub(super) kind: Option<FieldKind>,
 }
@@ -98,24 +98,24 @@ pub(super) struct RequestValueDraft {
 /// A line of `derived`.
 #[derive(Debug)]
 pub(super) struct DerivedDraft {
-    pub(super) name: Word,
+    pub(super) name: LocatedText,
     /// `None` if the expression is invalid; the name is still defined.
     pub(super) formula: Option<Tree>,
     /// Unparsed, because parsing needs the formula's type.
-    pub(super) default: Option<Word>,
+    pub(super) default: Option<LocatedText>,
 }
 
 /// A line of `features`: one operator over several windows.
 #[derive(Debug)]
 pub(super) struct FeatureDraft {
-    pub(super) name: Word,
+    pub(super) name: LocatedText,
     /// The operator and its argument, if it takes one.
     pub(super) operator: Option<(Operator, Option<Tree>)>,
     /// The `by` expression of operators that rank rows.
     pub(super) rank: Option<Tree>,
     pub(super) filter: Option<Tree>,
     /// Unparsed, because parsing needs the result type.
-    pub(super) default: Option<Word>,
+    pub(super) default: Option<LocatedText>,
     pub(super) results: Vec<NamedWindow>,
 }
 
@@ -123,11 +123,11 @@ pub(super) struct FeatureDraft {
 #[derive(Clone, Debug)]
 pub(super) struct NamedWindow {
     /// The result's name, for example `spend_5m`, located at the window.
-    pub(super) name: Word,
+    pub(super) name: LocatedText,
     pub(super) window: Window,
     pub(super) shift: Shift,
     /// Location of the hop, if it is explicit.
-    pub(super) hop_at: Option<Mark>,
+    pub(super) hop_at: Option<TextLocation>,
     /// Whether it was declared as `lifetime`, even if the view's `ttl` limits it.
     pub(super) is_lifetime: bool,
 }
@@ -135,8 +135,8 @@ pub(super) struct NamedWindow {
 /// An ordered list of `view` and `view:result` under one name.
 #[derive(Debug)]
 pub(super) struct ServiceDraft {
-    pub(super) entries: Vec<Word>,
-    pub(super) name: Word,
+    pub(super) entries: Vec<LocatedText>,
+    pub(super) name: LocatedText,
 }
 
 const FILE: SectionKeys = SectionKeys {
@@ -173,7 +173,7 @@ pub(super) const SECTIONS: [(&str, &SectionKeys); 15] = [
 ];
 
 /// Parses the file and reports all malformed parts.
-pub(super) fn read(root: &YamlNode, text: &Source<'_>, errors: &mut Notes) -> DefinitionsDraft {
+pub(super) fn read(root: &YamlNode, text: &SourceText<'_>, errors: &mut ErrorCollector) -> DefinitionsDraft {
     let Some(file) = YamlSection::with_keys(root, root.at, "the file", &FILE, errors) else {
         return DefinitionsDraft::default();
     };
@@ -197,7 +197,7 @@ pub(super) fn read(root: &YamlNode, text: &Source<'_>, errors: &mut Notes) -> De
 }
 
 /// Parses an expression. `owner` names its context in messages.
-fn expression(node: &YamlNode, owner: &str, text: &Source<'_>, errors: &mut Notes) -> Option<Tree> {
+fn expression(node: &YamlNode, owner: &str, text: &SourceText<'_>, errors: &mut ErrorCollector) -> Option<Tree> {
     let word = node.word(owner, errors)?;
     let YamlValue::Scalar(scalar) = &node.value else { return None };
     let marks = text.marks(&word.value, scalar.style, node.at, scalar.end);
@@ -209,8 +209,8 @@ fn section<T>(
     node: &YamlNode,
     key: &str,
     what: &str,
-    errors: &mut Notes,
-    mut part: impl FnMut(Word, &YamlNode, &mut Notes) -> Option<T>,
+    errors: &mut ErrorCollector,
+    mut part: impl FnMut(LocatedText, &YamlNode, &mut ErrorCollector) -> Option<T>,
 ) -> Option<Vec<T>> {
     let section = YamlSection::open(node, node.at, format!("`{key}`"), errors)?;
     if let Some((extra, _)) = section.entries.get(limits::VIEWS_MAX) {
@@ -224,7 +224,7 @@ fn section<T>(
     Some(parts)
 }
 
-fn entity(name: Word, node: &YamlNode, errors: &mut Notes) -> Option<EntityDraft> {
+fn entity(name: LocatedText, node: &YamlNode, errors: &mut ErrorCollector) -> Option<EntityDraft> {
     let owner = format!("entity {}", quoted(&name.value));
     let section = YamlSection::with_keys(node, name.at, owner, &ENTITY, errors);
     let keys = section.and_then(|section| {
@@ -235,15 +235,21 @@ fn entity(name: Word, node: &YamlNode, errors: &mut Notes) -> Option<EntityDraft
     Some(EntityDraft { name, join_keys })
 }
 
-fn service(name: Word, node: &YamlNode, errors: &mut Notes) -> Option<ServiceDraft> {
+fn service(name: LocatedText, node: &YamlNode, errors: &mut ErrorCollector) -> Option<ServiceDraft> {
     let owner = format!("feature service {}", quoted(&name.value));
     let entries = words(node, &owner, "[user_spend, card:count_1h]", limits::SERVICE_ENTRIES_MAX, errors)?;
     Some(ServiceDraft { entries, name })
 }
 
 /// A list of at most `most` different names.
-fn words(node: &YamlNode, what: &str, example: &str, most: usize, errors: &mut Notes) -> Option<Vec<Word>> {
-    let mut words: Vec<Word> = Vec::new();
+fn words(
+    node: &YamlNode,
+    what: &str,
+    example: &str,
+    most: usize,
+    errors: &mut ErrorCollector,
+) -> Option<Vec<LocatedText>> {
+    let mut words: Vec<LocatedText> = Vec::new();
     for node in node.list(what, example, errors)? {
         if words.len() == most {
             return reject(errors, node.at, format!("{what}: the limit is {most} names; remove some"));

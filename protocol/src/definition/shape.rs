@@ -1,8 +1,8 @@
 //! Typed access to the YAML tree, with syntax checks: sections with known keys, names, durations and paths.
 
 use super::yaml::{YamlNode, YamlScalar, YamlValue};
-use crate::diagnostics::mistake::{Notes, quoted};
-use crate::diagnostics::place::{Mark, Style, Word};
+use crate::diagnostics::mistake::{ErrorCollector, quoted};
+use crate::diagnostics::place::{LocatedText, TextLocation, YamlStyle};
 use crate::limits;
 use crate::time::Span;
 
@@ -45,13 +45,18 @@ pub(super) struct SectionKeys {
 pub(super) struct YamlSection<'n> {
     /// For messages: "feature `total`".
     owner: String,
-    at: Mark,
-    pub(super) entries: &'n [(Word, YamlNode)],
+    at: TextLocation,
+    pub(super) entries: &'n [(LocatedText, YamlNode)],
 }
 
 impl<'n> YamlSection<'n> {
     /// Opens a map with any keys. `at` is the location of its owner's name.
-    pub(super) fn open(node: &'n YamlNode, at: Mark, owner: impl Into<String>, errors: &mut Notes) -> Option<Self> {
+    pub(super) fn open(
+        node: &'n YamlNode,
+        at: TextLocation,
+        owner: impl Into<String>,
+        errors: &mut ErrorCollector,
+    ) -> Option<Self> {
         let owner = owner.into();
         match &node.value {
             YamlValue::Map(entries) if !entries.is_empty() => Some(Self { owner, at, entries }),
@@ -64,10 +69,10 @@ impl<'n> YamlSection<'n> {
     /// A map with these keys and no others.
     pub(super) fn with_keys(
         node: &'n YamlNode,
-        at: Mark,
+        at: TextLocation,
         owner: impl Into<String>,
         keys: &SectionKeys,
-        errors: &mut Notes,
+        errors: &mut ErrorCollector,
     ) -> Option<Self> {
         let section = Self::open(node, at, owner, errors)?;
         for (key, _) in section.entries {
@@ -76,7 +81,7 @@ impl<'n> YamlSection<'n> {
                 errors.add(key.at, format!("{}: `{name}` {advice}", section.owner));
             } else if !keys.known.contains(&name) {
                 let message = format!("{}: unknown key {}", section.owner, quoted(name));
-                errors.unknown(key.at, message, name, keys.known.iter().copied());
+                errors.add_unknown(key.at, message, name, keys.known.iter().copied());
             }
         }
         Some(section)
@@ -87,7 +92,7 @@ impl<'n> YamlSection<'n> {
     }
 
     /// Returns a required key. `example` is shown if it is missing.
-    pub(super) fn require(&self, key: &str, example: &str, errors: &mut Notes) -> Option<&'n YamlNode> {
+    pub(super) fn require(&self, key: &str, example: &str, errors: &mut ErrorCollector) -> Option<&'n YamlNode> {
         let node = self.get(key);
         if node.is_none() {
             errors.add(self.at, format!("{}: `{key}` is missing; add, for example, `{example}`", self.owner));
@@ -96,7 +101,7 @@ impl<'n> YamlSection<'n> {
     }
 
     /// The text of an optional key.
-    pub(super) fn text(&self, key: &str, errors: &mut Notes) -> Option<Word> {
+    pub(super) fn text(&self, key: &str, errors: &mut ErrorCollector) -> Option<LocatedText> {
         self.get(key)?.word(&self.label(key), errors)
     }
 
@@ -109,21 +114,21 @@ impl<'n> YamlSection<'n> {
 impl YamlNode {
     /// Whether the value is omitted or `null`.
     pub(super) fn is_empty(&self) -> bool {
-        let YamlValue::Scalar(YamlScalar { text, style: Style::Plain, .. }) = &self.value else { return false };
+        let YamlValue::Scalar(YamlScalar { text, style: YamlStyle::Plain, .. }) = &self.value else { return false };
         matches!(text.as_str(), "" | "~" | "null")
     }
 
     /// Expects a non-empty scalar.
-    pub(super) fn word(&self, what: &str, errors: &mut Notes) -> Option<Word> {
+    pub(super) fn word(&self, what: &str, errors: &mut ErrorCollector) -> Option<LocatedText> {
         match &self.value {
             YamlValue::Scalar(_) if self.is_empty() => reject(errors, self.at, format!("{what} is empty")),
-            YamlValue::Scalar(scalar) => Some(Word { at: self.at, value: scalar.text.clone() }),
+            YamlValue::Scalar(scalar) => Some(LocatedText { at: self.at, value: scalar.text.clone() }),
             _ => reject(errors, self.at, format!("{what}: expected one value, not a list or map")),
         }
     }
 
     /// Expects a non-empty list.
-    pub(super) fn list(&self, what: &str, example: &str, errors: &mut Notes) -> Option<&[YamlNode]> {
+    pub(super) fn list(&self, what: &str, example: &str, errors: &mut ErrorCollector) -> Option<&[YamlNode]> {
         match &self.value {
             YamlValue::List(nodes) if !nodes.is_empty() => Some(nodes),
             _ => reject(errors, self.at, format!("{what}: expected a list, for example {example}")),
@@ -132,7 +137,7 @@ impl YamlNode {
 }
 
 /// Checks that a name is valid in expressions and result names.
-pub(super) fn check_name(word: &Word, what: &str, errors: &mut Notes) -> bool {
+pub(super) fn check_name(word: &LocatedText, what: &str, errors: &mut ErrorCollector) -> bool {
     let name = word.value.as_str();
     let first = name.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_');
     let rest = name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
@@ -150,7 +155,7 @@ pub(super) fn check_name(word: &Word, what: &str, errors: &mut Notes) -> bool {
 }
 
 /// A duration within bounds.
-pub(super) fn duration(word: &Word, what: &str, errors: &mut Notes) -> Option<Span> {
+pub(super) fn duration(word: &LocatedText, what: &str, errors: &mut ErrorCollector) -> Option<Span> {
     match Span::parse(&word.value) {
         Ok(span) if span <= limits::DURATION_MAX => Some(span),
         Ok(_) => reject(
@@ -170,7 +175,13 @@ pub(super) fn duration(word: &Word, what: &str, errors: &mut Notes) -> Option<Sp
 }
 
 /// Parses a non-zero duration within bounds. `noun` names it in messages: "a window".
-pub(super) fn nonzero_duration(word: &Word, noun: &str, example: &str, what: &str, errors: &mut Notes) -> Option<Span> {
+pub(super) fn nonzero_duration(
+    word: &LocatedText,
+    noun: &str,
+    example: &str,
+    what: &str,
+    errors: &mut ErrorCollector,
+) -> Option<Span> {
     match duration(word, what, errors)? {
         Span(0) => {
             reject(errors, word.at, format!("{what}: {noun} must be longer than 0; write, for example, {example}"))
@@ -180,7 +191,7 @@ pub(super) fn nonzero_duration(word: &Word, noun: &str, example: &str, what: &st
 }
 
 /// Splits `a.b.c` into segments.
-pub(super) fn path(word: &Word, what: &str, errors: &mut Notes) -> Option<Vec<String>> {
+pub(super) fn path(word: &LocatedText, what: &str, errors: &mut ErrorCollector) -> Option<Vec<String>> {
     let steps: Vec<String> = word.value.split('.').map(str::to_owned).collect();
     if steps.iter().any(String::is_empty) {
         return reject(
@@ -196,7 +207,7 @@ pub(super) fn path(word: &Word, what: &str, errors: &mut Notes) -> Option<Vec<St
 }
 
 /// Reports an error and returns `None`.
-pub(super) fn reject<T>(errors: &mut Notes, at: Mark, message: impl Into<String>) -> Option<T> {
+pub(super) fn reject<T>(errors: &mut ErrorCollector, at: TextLocation, message: impl Into<String>) -> Option<T> {
     errors.add(at, message);
     None
 }

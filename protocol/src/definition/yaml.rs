@@ -7,13 +7,13 @@ use std::collections::BTreeMap;
 
 use saphyr_parser::{Event, Marker, Parser, ScalarStyle, ScanError};
 
-use crate::diagnostics::mistake::{Notes, quoted};
-use crate::diagnostics::place::{Mark, Style, Word};
+use crate::diagnostics::mistake::{ErrorCollector, quoted};
+use crate::diagnostics::place::{LocatedText, TextLocation, YamlStyle};
 use crate::limits;
 
 #[derive(Clone, Debug)]
 pub(super) struct YamlNode {
-    pub(super) at: Mark,
+    pub(super) at: TextLocation,
     pub(super) value: YamlValue,
 }
 
@@ -23,16 +23,16 @@ pub(super) enum YamlValue {
     /// `[a, b]` or lines with dashes.
     List(Vec<YamlNode>),
     /// `key: value`, in order of the file.
-    Map(Vec<(Word, YamlNode)>),
+    Map(Vec<(LocatedText, YamlNode)>),
 }
 
 /// The unescaped text of a scalar and its style.
 #[derive(Clone, Debug)]
 pub(super) struct YamlScalar {
     pub(super) text: String,
-    pub(super) style: Style,
+    pub(super) style: YamlStyle,
     /// The location just after it.
-    pub(super) end: Mark,
+    pub(super) end: TextLocation,
 }
 
 /// An error that stops parsing; it has been reported.
@@ -41,12 +41,17 @@ pub(super) struct FatalYamlError;
 
 /// A list or map that is still open.
 enum OpenCollection {
-    List(Mark, Vec<YamlNode>),
-    Map { at: Mark, entries: Vec<(Word, YamlNode)>, seen: BTreeMap<String, Mark>, key: Option<Word> },
+    List(TextLocation, Vec<YamlNode>),
+    Map {
+        at: TextLocation,
+        entries: Vec<(LocatedText, YamlNode)>,
+        seen: BTreeMap<String, TextLocation>,
+        key: Option<LocatedText>,
+    },
 }
 
 /// Reads the one document of a file.
-pub(super) fn parse(text: &str, errors: &mut Notes) -> Result<YamlNode, FatalYamlError> {
+pub(super) fn parse(text: &str, errors: &mut ErrorCollector) -> Result<YamlNode, FatalYamlError> {
     let mut parser = Parser::new_from_str(text);
     let mut open: Vec<OpenCollection> = Vec::new();
     let mut root: Option<YamlNode> = None;
@@ -102,7 +107,7 @@ pub(super) fn parse(text: &str, errors: &mut Notes) -> Result<YamlNode, FatalYam
         }
     }
     root.ok_or_else(|| {
-        errors.add(Mark::START, "the file is empty; begin with `project: NAME`");
+        errors.add(TextLocation::START, "the file is empty; begin with `project: NAME`");
         FatalYamlError
     })
 }
@@ -110,10 +115,10 @@ pub(super) fn parse(text: &str, errors: &mut Notes) -> Result<YamlNode, FatalYam
 /// Adds a node to a map: as a key, or as the value of the pending key.
 fn add_to_map(
     node: YamlNode,
-    entries: &mut Vec<(Word, YamlNode)>,
-    seen: &mut BTreeMap<String, Mark>,
-    key: &mut Option<Word>,
-    errors: &mut Notes,
+    entries: &mut Vec<(LocatedText, YamlNode)>,
+    seen: &mut BTreeMap<String, TextLocation>,
+    key: &mut Option<LocatedText>,
+    errors: &mut ErrorCollector,
 ) -> Result<(), FatalYamlError> {
     if let Some(key) = key.take() {
         match seen.get(&key.value) {
@@ -133,7 +138,7 @@ fn add_to_map(
         errors.add(node.at, "a key must be a name; lists and maps belong after the `:`");
         return Err(FatalYamlError);
     };
-    *key = Some(Word { at: node.at, value: scalar.text });
+    *key = Some(LocatedText { at: node.at, value: scalar.text });
     Ok(())
 }
 
@@ -146,20 +151,25 @@ impl OpenCollection {
     }
 }
 
-fn mark(marker: Marker) -> Mark {
-    Mark { line: marker.line().max(1), column: marker.col() + 1 }
+fn mark(marker: Marker) -> TextLocation {
+    TextLocation { line: marker.line().max(1), column: marker.col() + 1 }
 }
 
-fn style_of(style: ScalarStyle) -> Style {
+fn style_of(style: ScalarStyle) -> YamlStyle {
     match style {
-        ScalarStyle::Plain => Style::Plain,
-        ScalarStyle::SingleQuoted => Style::SingleQuoted,
-        ScalarStyle::DoubleQuoted => Style::DoubleQuoted,
-        ScalarStyle::Literal | ScalarStyle::Folded => Style::Block,
+        ScalarStyle::Plain => YamlStyle::Plain,
+        ScalarStyle::SingleQuoted => YamlStyle::SingleQuoted,
+        ScalarStyle::DoubleQuoted => YamlStyle::DoubleQuoted,
+        ScalarStyle::Literal | ScalarStyle::Folded => YamlStyle::Block,
     }
 }
 
-fn check_no_anchor_or_tag(at: Mark, anchor: usize, tagged: bool, errors: &mut Notes) -> Result<(), FatalYamlError> {
+fn check_no_anchor_or_tag(
+    at: TextLocation,
+    anchor: usize,
+    tagged: bool,
+    errors: &mut ErrorCollector,
+) -> Result<(), FatalYamlError> {
     match (anchor, tagged) {
         (0, false) => Ok(()),
         (0, true) => Err(refused(at, "a tag", errors)),
@@ -167,12 +177,12 @@ fn check_no_anchor_or_tag(at: Mark, anchor: usize, tagged: bool, errors: &mut No
     }
 }
 
-fn refused(at: Mark, what: &str, errors: &mut Notes) -> FatalYamlError {
+fn refused(at: TextLocation, what: &str, errors: &mut ErrorCollector) -> FatalYamlError {
     errors.add(at, format!("{what} is not allowed in definitions; write the value out"));
     FatalYamlError
 }
 
-fn syntax(error: &ScanError, errors: &mut Notes) -> FatalYamlError {
+fn syntax(error: &ScanError, errors: &mut ErrorCollector) -> FatalYamlError {
     let message =
         format!("this is not valid YAML: {}; check indentation, quotes and brackets up to here", error.info());
     errors.add(mark(*error.marker()), message);

@@ -4,7 +4,7 @@ use std::fmt;
 
 use thiserror::Error;
 
-use super::place::{Mark, Source};
+use super::place::{SourceText, TextLocation};
 use super::suggest;
 use crate::limits;
 
@@ -14,7 +14,7 @@ const SNIPPET_CHARS: usize = 120;
 const QUOTED_CHARS: usize = 60;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Mistake {
+pub struct DefinitionError {
     /// 1-based.
     pub line: usize,
     /// 1-based, in characters.
@@ -27,16 +27,16 @@ pub struct Mistake {
 
 /// All errors in a file; never empty.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub struct Mistakes {
+pub struct DefinitionErrors {
     /// The file's name, as given.
     pub file: String,
     /// Sorted by location.
-    pub list: Vec<Mistake>,
+    pub list: Vec<DefinitionError>,
     /// Number of errors omitted because of [`limits::DEFINITION_ERRORS_MAX`].
     pub more: usize,
 }
 
-impl fmt::Display for Mistakes {
+impl fmt::Display for DefinitionErrors {
     /// `file:line:column: message`, the line itself and a caret, for each.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (at, mistake) in self.list.iter().enumerate() {
@@ -56,13 +56,13 @@ impl fmt::Display for Mistakes {
 
 /// Collects errors while a file is compiled.
 #[derive(Debug, Default)]
-pub(crate) struct Notes {
-    list: Vec<(Mark, String)>,
+pub(crate) struct ErrorCollector {
+    list: Vec<(TextLocation, String)>,
     more: usize,
 }
 
-impl Notes {
-    pub(crate) fn add(&mut self, at: Mark, message: impl Into<String>) {
+impl ErrorCollector {
+    pub(crate) fn add(&mut self, at: TextLocation, message: impl Into<String>) {
         if self.list.len() < limits::DEFINITION_ERRORS_MAX {
             self.list.push((at, message.into()));
         } else {
@@ -71,9 +71,9 @@ impl Notes {
     }
 
     /// Reports that `given` is not among `known`, with a suggestion.
-    pub(crate) fn unknown<'k>(
+    pub(crate) fn add_unknown<'k>(
         &mut self,
-        at: Mark,
+        at: TextLocation,
         message: impl fmt::Display,
         given: &str,
         known: impl IntoIterator<Item = &'k str>,
@@ -95,15 +95,15 @@ impl Notes {
     }
 
     /// Sorts the errors and attaches their source lines.
-    pub(crate) fn finish(mut self, file: &str, source: &Source<'_>) -> Mistakes {
+    pub(crate) fn finish(mut self, file: &str, source: &SourceText<'_>) -> DefinitionErrors {
         self.list.sort_by_key(|(at, _)| *at);
-        let list = self.list.into_iter().map(|(at, message)| Mistake {
+        let list = self.list.into_iter().map(|(at, message)| DefinitionError {
             line: at.line,
             column: at.column,
             message,
             snippet: snippet(source.line(at.line), at.column),
         });
-        Mistakes { file: file.to_owned(), list: list.collect(), more: self.more }
+        DefinitionErrors { file: file.to_owned(), list: list.collect(), more: self.more }
     }
 }
 

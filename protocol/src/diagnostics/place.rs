@@ -2,27 +2,27 @@
 
 /// A 1-based line and column. The column counts characters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Mark {
+pub(crate) struct TextLocation {
     pub(crate) line: usize,
     pub(crate) column: usize,
 }
 
-impl Mark {
+impl TextLocation {
     pub(crate) const START: Self = Self { line: 1, column: 1 };
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Placed<T> {
-    pub(crate) at: Mark,
+pub(crate) struct LocatedValue<T> {
+    pub(crate) at: TextLocation,
     pub(crate) value: T,
 }
 
 /// A name or other text.
-pub(crate) type Word = Placed<String>;
+pub(crate) type LocatedText = LocatedValue<String>;
 
 /// The YAML style of a scalar, which determines where its text starts and how it is escaped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Style {
+pub(crate) enum YamlStyle {
     /// Without quotes.
     Plain,
     SingleQuoted,
@@ -36,7 +36,7 @@ const STRIDE: usize = 256;
 
 /// The file's text with a line index.
 #[derive(Clone, Debug)]
-pub(crate) struct Source<'t> {
+pub(crate) struct SourceText<'t> {
     text: &'t str,
     /// Byte and character offset of each line start.
     lines: Vec<(usize, usize)>,
@@ -44,7 +44,7 @@ pub(crate) struct Source<'t> {
     strides: Vec<usize>,
 }
 
-impl<'t> Source<'t> {
+impl<'t> SourceText<'t> {
     /// Splits where YAML does: after a line feed, a carriage return, or both.
     pub(crate) fn new(text: &'t str) -> Self {
         let mut lines = vec![(0, 0)];
@@ -70,7 +70,7 @@ impl<'t> Source<'t> {
     }
 
     /// The text from a location on.
-    fn from(&self, at: Mark) -> &'t str {
+    fn from(&self, at: TextLocation) -> &'t str {
         let Some((_, start)) = self.lines.get(at.line.wrapping_sub(1)) else { return "" };
         let character = start + at.column - 1;
         let rest = self.strides.get(character / STRIDE).map_or("", |byte| &self.text[*byte..]);
@@ -79,14 +79,20 @@ impl<'t> Source<'t> {
 
     /// The location of each character of a scalar, followed by that of its end. `at` is its first character in the file
     /// (the opening quote, or the first text of a block); `end` is just after its last.
-    pub(crate) fn marks(&self, value: &str, style: Style, at: Mark, end: Mark) -> Vec<Mark> {
+    pub(crate) fn marks(
+        &self,
+        value: &str,
+        style: YamlStyle,
+        at: TextLocation,
+        end: TextLocation,
+    ) -> Vec<TextLocation> {
         let mut cursor = Cursor { rest: self.from(at), at, end };
         match style {
-            Style::Plain | Style::Block => {}
-            Style::SingleQuoted | Style::DoubleQuoted => cursor.advance(1),
+            YamlStyle::Plain | YamlStyle::Block => {}
+            YamlStyle::SingleQuoted | YamlStyle::DoubleQuoted => cursor.advance(1),
         }
         // A block's location is its first non-space character, but leading empty lines are part of the value.
-        let empty = if style == Style::Block { value.len() - value.trim_start().len() } else { 0 };
+        let empty = if style == YamlStyle::Block { value.len() - value.trim_start().len() } else { 0 };
         let mut marks = vec![cursor.at; value[..empty].chars().count()];
         for wanted in value[empty..].chars() {
             // A line break with its indentation is one space of the value; the rest is skipped here.
@@ -94,7 +100,7 @@ impl<'t> Source<'t> {
                 cursor.advance(1);
             }
             marks.push(cursor.at);
-            let escape = style == Style::DoubleQuoted && cursor.peek() == Some('\\');
+            let escape = style == YamlStyle::DoubleQuoted && cursor.peek() == Some('\\');
             cursor.advance(if escape { cursor.escape_len() } else { 1 });
         }
         marks.push(cursor.at);
@@ -105,8 +111,8 @@ impl<'t> Source<'t> {
 /// A cursor over the characters of one scalar, including line ends.
 struct Cursor<'t> {
     rest: &'t str,
-    at: Mark,
-    end: Mark,
+    at: TextLocation,
+    end: TextLocation,
 }
 
 impl Cursor<'_> {
@@ -114,10 +120,10 @@ impl Cursor<'_> {
         self.rest.chars().next().filter(|_| self.at < self.end)
     }
 
-    fn is(&self, found: char, wanted: char, style: Style) -> bool {
+    fn is(&self, found: char, wanted: char, style: YamlStyle) -> bool {
         found == wanted
             || (found.is_whitespace() && wanted.is_whitespace())
-            || (found == '\\' && style == Style::DoubleQuoted)
+            || (found == '\\' && style == YamlStyle::DoubleQuoted)
     }
 
     fn escape_len(&self) -> usize {
@@ -135,8 +141,8 @@ impl Cursor<'_> {
             self.rest = &self.rest[passed.len_utf8()..];
             self.at = match passed {
                 '\r' if self.rest.starts_with('\n') => self.at,
-                '\r' | '\n' => Mark { line: self.at.line + 1, column: 1 },
-                _ => Mark { line: self.at.line, column: self.at.column + 1 },
+                '\r' | '\n' => TextLocation { line: self.at.line + 1, column: 1 },
+                _ => TextLocation { line: self.at.line, column: self.at.column + 1 },
             };
         }
     }

@@ -13,7 +13,7 @@ const COMPARED_CHARS_MAX: usize = 64;
 /// "did you mean ...", or the available names if none is similar.
 pub(crate) fn advice<'k>(given: &str, known: impl IntoIterator<Item = &'k str>) -> String {
     let known: Vec<&str> = known.into_iter().take(COMPARED_MAX).collect();
-    match near(given, known.iter().copied()) {
+    match closest(given, known.iter().copied()) {
         Some(name) => format!("did you mean {}?", quoted(name)),
         None if !known.is_empty() => {
             let listed: Vec<String> = known.iter().take(LISTED_MAX).map(|name| quoted(name)).collect();
@@ -26,7 +26,7 @@ pub(crate) fn advice<'k>(given: &str, known: impl IntoIterator<Item = &'k str>) 
 
 /// Advice for an unknown time zone.
 pub(crate) fn zone(given: &str) -> String {
-    match near(given, zone::names().iter().map(String::as_str)) {
+    match closest(given, zone::names().iter().map(String::as_str)) {
         Some(name) => format!("did you mean {}?", quoted(name)),
         None => "write a name of the IANA database, for example Europe/Berlin".to_owned(),
     }
@@ -34,7 +34,7 @@ pub(crate) fn zone(given: &str) -> String {
 
 /// The closest known name, if it is similar enough.
 #[must_use]
-pub fn near<'k>(given: &str, known: impl IntoIterator<Item = &'k str>) -> Option<&'k str> {
+pub fn closest<'k>(given: &str, known: impl IntoIterator<Item = &'k str>) -> Option<&'k str> {
     let tolerated = (given.chars().count() / 3).clamp(1, 3);
     let nearest = known.into_iter().map(|name| (distance(given, name), name)).min_by_key(|(distance, _)| *distance);
     nearest.filter(|(distance, _)| *distance <= tolerated).map(|(_, name)| name)
@@ -42,16 +42,16 @@ pub fn near<'k>(given: &str, known: impl IntoIterator<Item = &'k str>) -> Option
 
 /// Case-insensitive edit distance: insertions, deletions, substitutions and adjacent transpositions.
 fn distance(left: &str, right: &str) -> usize {
-    let letters =
+    let characters =
         |text: &str| -> Vec<char> { text.chars().take(COMPARED_CHARS_MAX).flat_map(char::to_lowercase).collect() };
-    let left = letters(left);
-    let right = letters(right);
+    let left = characters(left);
+    let right = characters(right);
     let mut rows = [Vec::new(), (0..=right.len()).collect::<Vec<usize>>()];
-    for (at, letter) in left.iter().enumerate() {
+    for (at, character) in left.iter().enumerate() {
         let mut row = vec![at + 1];
         for (to, other) in right.iter().enumerate() {
-            let mut cost = (rows[1][to] + usize::from(letter != other)).min(rows[1][to + 1] + 1).min(row[to] + 1);
-            if at > 0 && to > 0 && *letter == right[to - 1] && left[at - 1] == *other {
+            let mut cost = (rows[1][to] + usize::from(character != other)).min(rows[1][to + 1] + 1).min(row[to] + 1);
+            if at > 0 && to > 0 && *character == right[to - 1] && left[at - 1] == *other {
                 cost = cost.min(rows[0][to - 1] + 1);
             }
             row.push(cost);

@@ -6,8 +6,8 @@ mod unify;
 
 use super::parse::{Shape, Text, Tree, parse};
 use super::{CompareOp, Expression, Function, Kind, Literal, Type, functions, literal};
-use crate::diagnostics::mistake::{Mistakes, Notes, quoted};
-use crate::diagnostics::place::{Mark, Source, Style, Word};
+use crate::diagnostics::mistake::{DefinitionErrors, ErrorCollector, quoted};
+use crate::diagnostics::place::{LocatedText, SourceText, TextLocation, YamlStyle};
 
 /// A type that does not distinguish kinds of numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,7 +47,8 @@ pub(crate) trait Names {
     fn class(&self, name: &str) -> Option<Wanted>;
 
     /// Resolves a name used as `wanted`; `None` accepts any known type. Reports errors.
-    fn resolve(&mut self, word: &Word, wanted: Option<Wanted>, notes: &mut Notes) -> Option<Expression>;
+    fn resolve(&mut self, word: &LocatedText, wanted: Option<Wanted>, notes: &mut ErrorCollector)
+    -> Option<Expression>;
 
     /// Whether `event_time()` is available.
     fn has_event(&self) -> bool;
@@ -58,7 +59,7 @@ pub(crate) fn check(
     tree: &Tree,
     wanted: Option<Wanted>,
     names: &mut dyn Names,
-    notes: &mut Notes,
+    notes: &mut ErrorCollector,
 ) -> Option<Expression> {
     Checker { names, notes }.check(tree, wanted)
 }
@@ -67,12 +68,12 @@ pub(crate) fn check(
 ///
 /// # Errors
 /// All errors in the text.
-pub fn read(text: &str, inputs: &[(&str, Type)], has_event: bool) -> Result<Expression, Mistakes> {
-    let source = Source::new(text);
+pub fn read(text: &str, inputs: &[(&str, Type)], has_event: bool) -> Result<Expression, DefinitionErrors> {
+    let source = SourceText::new(text);
     let lines = text.lines().count().max(1);
-    let end = Mark { line: lines, column: text.lines().last().unwrap_or_default().chars().count() + 1 };
-    let marks = source.marks(text, Style::Plain, Mark::START, end);
-    let mut notes = Notes::default();
+    let end = TextLocation { line: lines, column: text.lines().last().unwrap_or_default().chars().count() + 1 };
+    let marks = source.marks(text, YamlStyle::Plain, TextLocation::START, end);
+    let mut notes = ErrorCollector::default();
     let tree = parse(Text { text, marks: &marks, owner: "expression" }, &mut notes);
     let checked = tree.and_then(|tree| check(&tree, None, &mut Listed { inputs, has_event }, &mut notes));
     checked.filter(|_| notes.is_empty()).ok_or_else(|| notes.finish("expression", &source))
@@ -88,11 +89,11 @@ impl Names for Listed<'_> {
         self.inputs.iter().find(|(known, _)| *known == name).map(|(_, of)| of.as_wanted())
     }
 
-    fn resolve(&mut self, word: &Word, _: Option<Wanted>, notes: &mut Notes) -> Option<Expression> {
+    fn resolve(&mut self, word: &LocatedText, _: Option<Wanted>, notes: &mut ErrorCollector) -> Option<Expression> {
         let found = self.inputs.iter().position(|(known, _)| *known == word.value);
         if found.is_none() {
             let known = self.inputs.iter().map(|(name, _)| *name);
-            notes.unknown(word.at, format!("there is no input {}", quoted(&word.value)), &word.value, known);
+            notes.add_unknown(word.at, format!("there is no input {}", quoted(&word.value)), &word.value, known);
         }
         found.map(|at| Expression::input(at, self.inputs[at].1))
     }
@@ -104,12 +105,12 @@ impl Names for Listed<'_> {
 
 struct Checker<'c> {
     names: &'c mut dyn Names,
-    notes: &'c mut Notes,
+    notes: &'c mut ErrorCollector,
 }
 
 impl Checker<'_> {
     /// Reports an error and returns `None`.
-    fn refuse<T>(&mut self, at: Mark, message: impl Into<String>) -> Option<T> {
+    fn refuse<T>(&mut self, at: TextLocation, message: impl Into<String>) -> Option<T> {
         self.notes.add(at, message);
         None
     }
@@ -117,7 +118,7 @@ impl Checker<'_> {
     fn check(&mut self, tree: &Tree, wanted: Option<Wanted>) -> Option<Expression> {
         let checked = match &tree.shape {
             Shape::Name(name) => {
-                let word = Word { at: tree.at, value: name.clone() };
+                let word = LocatedText { at: tree.at, value: name.clone() };
                 self.names.resolve(&word, wanted, self.notes)?
             }
             Shape::Null => match wanted {
@@ -148,7 +149,7 @@ impl Checker<'_> {
         checked.into_iter().collect()
     }
 
-    fn call(&mut self, at: Mark, name: &str, arguments: &[Tree], wanted: Option<Wanted>) -> Option<Expression> {
+    fn call(&mut self, at: TextLocation, name: &str, arguments: &[Tree], wanted: Option<Wanted>) -> Option<Expression> {
         let compare = CompareOp::of_sign(name);
         match (name, arguments) {
             ("&&" | "||", parts) => self.logic(name, parts),
@@ -168,7 +169,7 @@ impl Checker<'_> {
                 Some(entry) => self.function(at, entry, arguments, wanted),
                 None => {
                     let known = functions::ALL.iter().map(|entry| entry.name);
-                    self.notes.unknown(at, format!("there is no function {}", quoted(name)), name, known);
+                    self.notes.add_unknown(at, format!("there is no function {}", quoted(name)), name, known);
                     None
                 }
             },
@@ -202,7 +203,7 @@ impl Checker<'_> {
         Some(Expression::call(Function::If, [condition].into_iter().chain(branches).collect(), of))
     }
 
-    fn compare(&mut self, at: Mark, op: CompareOp, left: &Tree, right: &Tree) -> Option<Expression> {
+    fn compare(&mut self, at: TextLocation, op: CompareOp, left: &Tree, right: &Tree) -> Option<Expression> {
         if let Some(null) = [left, right].into_iter().find(|side| side.shape == Shape::Null) {
             return self.refuse(null.at, "a comparison with null is always null; write is_null(NAME)");
         }
@@ -213,7 +214,7 @@ impl Checker<'_> {
         Some(Expression::call(Function::Compare(op), sides, Type::Bool))
     }
 
-    fn is_in(&mut self, at: Mark, value: &Tree, list: &Tree) -> Option<Expression> {
+    fn is_in(&mut self, at: TextLocation, value: &Tree, list: &Tree) -> Option<Expression> {
         let Shape::List(list) = &list.shape else {
             return self.refuse(list.at, "expected a list after `in`, for example [\"web\", \"app\"]");
         };
@@ -229,7 +230,7 @@ impl Checker<'_> {
 
     fn arithmetic(
         &mut self,
-        at: Mark,
+        at: TextLocation,
         sign: &str,
         left: &Tree,
         right: &Tree,

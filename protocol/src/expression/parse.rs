@@ -9,8 +9,8 @@ use cel::common::ast::{Expr, IdedExpr, LiteralValue, SourceInfo};
 use cel::parser::{ParseErrors, Parser};
 
 use self::explain::{NO_HAS, NO_PATHS, explain};
-use crate::diagnostics::mistake::{Notes, quoted};
-use crate::diagnostics::place::{Mark, Word};
+use crate::diagnostics::mistake::{ErrorCollector, quoted};
+use crate::diagnostics::place::{LocatedText, TextLocation};
 use crate::limits;
 
 /// The prefix of request values.
@@ -24,15 +24,15 @@ pub(crate) fn request_name(name: &str) -> Option<&str> {
 /// A syntax tree node. An operation is located at its symbol, a call at its name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Tree {
-    pub(crate) at: Mark,
+    pub(crate) at: TextLocation,
     pub(crate) shape: Shape,
 }
 
 impl Tree {
     /// Every name in it, in order.
-    pub(crate) fn names(&self) -> Vec<Word> {
+    pub(crate) fn names(&self) -> Vec<LocatedText> {
         match &self.shape {
-            Shape::Name(name) => vec![Word { at: self.at, value: name.clone() }],
+            Shape::Name(name) => vec![LocatedText { at: self.at, value: name.clone() }],
             Shape::List(parts) | Shape::Call(_, parts) => parts.iter().flat_map(Tree::names).collect(),
             Shape::Null | Shape::Bool(_) | Shape::Number(_) | Shape::Text(_) => Vec::new(),
         }
@@ -57,13 +57,13 @@ pub(crate) enum Shape {
 pub(crate) struct Text<'t> {
     pub(crate) text: &'t str,
     /// The location of each character and of the end.
-    pub(crate) marks: &'t [Mark],
+    pub(crate) marks: &'t [TextLocation],
     /// The context for messages: "`where`".
     pub(crate) owner: &'t str,
 }
 
 /// Parses an expression and reports errors.
-pub(crate) fn parse(text: Text<'_>, notes: &mut Notes) -> Option<Tree> {
+pub(crate) fn parse(text: Text<'_>, notes: &mut ErrorCollector) -> Option<Tree> {
     let most = limits::EXPRESSION_BYTES_MAX;
     if text.text.len() > most {
         let message = format!("{}: the expression has {} bytes; the limit is {most}", text.owner, text.text.len());
@@ -89,7 +89,7 @@ pub(crate) fn parse(text: Text<'_>, notes: &mut Notes) -> Option<Tree> {
 }
 
 /// Reports only the parser's first error; later ones often follow from it.
-fn note(text: Text<'_>, errors: &ParseErrors, notes: &mut Notes) {
+fn note(text: Text<'_>, errors: &ParseErrors, notes: &mut ErrorCollector) {
     let first = errors.errors.iter().find(|error| error.pos.0 > 0).or(errors.errors.first());
     let (line, column) = first.map_or((1, 1), |error| error.pos);
     let characters: Vec<char> = text.text.chars().collect();
@@ -101,12 +101,12 @@ fn note(text: Text<'_>, errors: &ParseErrors, notes: &mut Notes) {
 
 impl Text<'_> {
     /// The location of a character.
-    fn mark(self, character: usize) -> Mark {
-        self.marks.get(character).or(self.marks.last()).copied().unwrap_or(Mark::START)
+    fn mark(self, character: usize) -> TextLocation {
+        self.marks.get(character).or(self.marks.last()).copied().unwrap_or(TextLocation::START)
     }
 }
 
-type Wrong = (Mark, String);
+type Wrong = (TextLocation, String);
 
 /// From the parser's tree to ours.
 struct Translation<'t> {
@@ -179,7 +179,7 @@ impl Translation<'_> {
     }
 
     /// The name and location of an operator or function.
-    fn name(&self, expression: &IdedExpr, name: &str) -> Result<(String, Mark), Wrong> {
+    fn name(&self, expression: &IdedExpr, name: &str) -> Result<(String, TextLocation), Wrong> {
         let at = self.at(expression);
         let sign = match name {
             "_?_:_" => "?",
@@ -196,7 +196,7 @@ impl Translation<'_> {
     }
 
     /// The location of a function's name. The parser returns that of the opening parenthesis.
-    fn before_parenthesis(&self, expression: &IdedExpr) -> Mark {
+    fn before_parenthesis(&self, expression: &IdedExpr) -> TextLocation {
         let open = self.start(expression);
         let before = self.text.text.get(..open).unwrap_or_default().trim_end();
         let name = before.trim_end_matches(|c: char| c.is_ascii_alphanumeric() || c == '_');
@@ -208,7 +208,7 @@ impl Translation<'_> {
         self.info.offset_for(expression.id).map_or(0, |(start, _)| start as usize)
     }
 
-    fn at(&self, expression: &IdedExpr) -> Mark {
+    fn at(&self, expression: &IdedExpr) -> TextLocation {
         self.text.mark(self.text.text.get(..self.start(expression)).map_or(0, |before| before.chars().count()))
     }
 

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use featuregrid_protocol::definition;
-use featuregrid_protocol::diagnostics::mistake::Mistakes;
+use featuregrid_protocol::diagnostics::mistake::DefinitionErrors;
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::limits::FRAME_ROWS_MAX;
 use featuregrid_protocol::time::Span;
@@ -61,7 +61,7 @@ impl Ids {
 
 /// Applies `count` events with distinct ids. Memory is measured after folding all pages, as a snapshot does, so that
 /// rows waiting to be folded do not count as growth.
-pub fn ids(count: u64) -> Result<Ids, Mistakes> {
+pub fn ids(count: u64) -> Result<Ids, DefinitionErrors> {
     let plan = Arc::new(definition::compile(DEFINITIONS, "ids", None, ControlIndex(0))?);
     let (mut shard, ranges) = shard(&plan, RANGES);
     let mut frames = Frames::new(&plan);

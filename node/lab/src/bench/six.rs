@@ -2,7 +2,7 @@
 //! ladder.
 
 use featuregrid_protocol::definition;
-use featuregrid_protocol::diagnostics::mistake::Mistakes;
+use featuregrid_protocol::diagnostics::mistake::DefinitionErrors;
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::plan::Plan;
 
@@ -13,12 +13,12 @@ pub const COUNT_AND_SUM: &[&str] = &["count: true", "sum: amount"];
 pub const FULL: &[&str] = &["count: true", "sum: amount", "stddev: amount", "min: amount", "max: amount"];
 
 /// Compiles a view with these features (such as `sum: amount`), each over all six windows.
-pub fn plan(features: &[&str]) -> Result<Plan, Mistakes> {
+pub fn plan(features: &[&str]) -> Result<Plan, DefinitionErrors> {
     over(WINDOWS, features)
 }
 
 /// Like [`plan`], with other windows.
-pub(super) fn over(windows: &str, features: &[impl AsRef<str>]) -> Result<Plan, Mistakes> {
+pub(super) fn over(windows: &str, features: &[impl AsRef<str>]) -> Result<Plan, DefinitionErrors> {
     let mut text = String::from(
         "project: bench\nentities:\n  user: { join_keys: [user_id] }\nsources:\n  events:\n    kafka: { topic: events }\n    \
          format: json\n    fields: { user_id: user_id, amount: { path: amount, type: decimal(2) } }\n    \

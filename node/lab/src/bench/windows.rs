@@ -10,7 +10,7 @@ mod read;
 
 use std::time::Duration;
 
-use featuregrid_protocol::diagnostics::mistake::Mistakes;
+use featuregrid_protocol::diagnostics::mistake::DefinitionErrors;
 
 use super::cpu;
 
@@ -33,7 +33,7 @@ impl Case {
 }
 
 /// Runs all cases. `scale` is their length in thousandths of a full run.
-pub fn windows(scale: u64) -> Result<Vec<Case>, Mistakes> {
+pub fn windows(scale: u64) -> Result<Vec<Case>, DefinitionErrors> {
     let mut cases = vec![read::case(scale)?, measures::case(scale)?];
     cases.extend(expressions::cases(scale));
     Ok(cases)

@@ -25,7 +25,7 @@ use featuregrid_actors::ownership::engine::{ProposeError, StandError};
 use featuregrid_actors::ownership::placement::Placement;
 use featuregrid_actors::ownership::{CommitError, Lapse, Message, MoveError, Snapshot};
 use featuregrid_actors::ports::StoreReply;
-use featuregrid_protocol::diagnostics::mistake::Mistakes;
+use featuregrid_protocol::diagnostics::mistake::DefinitionErrors;
 use featuregrid_protocol::ids::{Incarnation, NodeId};
 use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::plan::Plan;
@@ -54,7 +54,7 @@ const BEGIN_MAX: Duration = Duration::from_secs(60);
 pub enum KeeperError {
     /// The definitions do not compile under those in force.
     #[error(transparent)]
-    Definitions(#[from] Mistakes),
+    Definitions(#[from] DefinitionErrors),
     /// The log's earliest offsets could not be read.
     #[error(transparent)]
     Log(#[from] LogError),

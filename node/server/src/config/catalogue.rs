@@ -81,7 +81,7 @@ pub(super) fn advice(name: &str) -> String {
     let key = name.rsplit('.').next().unwrap_or(name);
     // The right key under the wrong section, or under none, is more common than a typo.
     let same_key = settings().find(|setting| setting.name.rsplit('.').next() == Some(key)).map(|it| it.name);
-    let near = same_key.or_else(|| suggest::near(name, settings().map(|setting| setting.name)));
+    let near = same_key.or_else(|| suggest::closest(name, settings().map(|setting| setting.name)));
     match near {
         Some(near) => format!("did you mean `{near}`?"),
         None => "`featuregrid config show` prints all settings".to_owned(),

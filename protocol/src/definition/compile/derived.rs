@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use super::view::default;
 use crate::definition::draft::{self, ViewDraft};
 use crate::definition::shape::reject;
-use crate::diagnostics::mistake::{Notes, quoted};
-use crate::diagnostics::place::Word;
+use crate::diagnostics::mistake::{ErrorCollector, quoted};
+use crate::diagnostics::place::LocatedText;
 use crate::expression::{self, Expression, Names, Type, Wanted, request_name};
 use crate::plan::{Answers, Derived};
 
@@ -15,7 +15,7 @@ use crate::plan::{Answers, Derived};
 pub(super) fn resolve(
     view: &ViewDraft,
     result_types: Vec<Option<Answers>>,
-    errors: &mut Notes,
+    errors: &mut ErrorCollector,
 ) -> Option<Vec<Derived>> {
     let results = view.features.iter().flat_map(|feature| &feature.results);
     let result_indexes: BTreeMap<&str, usize> =
@@ -65,7 +65,7 @@ struct DerivedResolver<'d> {
 
 impl<'d> DerivedResolver<'d> {
     /// Appends a derived feature after its dependencies. `path` is the chain of its dependents being visited.
-    fn visit(&mut self, at: usize, path: &mut Vec<usize>, errors: &mut Notes) -> Option<()> {
+    fn visit(&mut self, at: usize, path: &mut Vec<usize>, errors: &mut ErrorCollector) -> Option<()> {
         match self.state[at] {
             VisitState::Done => return Some(()),
             VisitState::Failed => return None,
@@ -84,7 +84,7 @@ impl<'d> DerivedResolver<'d> {
         done
     }
 
-    fn resolve_one(&mut self, at: usize, path: &mut Vec<usize>, errors: &mut Notes) -> Option<()> {
+    fn resolve_one(&mut self, at: usize, path: &mut Vec<usize>, errors: &mut ErrorCollector) -> Option<()> {
         let view = self.view;
         let draft::DerivedDraft { name, formula, default: written } = &view.derived[at];
         let formula = formula.as_ref()?;
@@ -107,7 +107,12 @@ impl<'d> DerivedResolver<'d> {
         Some(())
     }
 
-    fn resolve_dependency(&mut self, used: &Word, path: &mut Vec<usize>, errors: &mut Notes) -> Option<()> {
+    fn resolve_dependency(
+        &mut self,
+        used: &LocatedText,
+        path: &mut Vec<usize>,
+        errors: &mut ErrorCollector,
+    ) -> Option<()> {
         let name = used.value.as_str();
         if let Some(name) = request_name(name) {
             return self.resolve_request_value(used, name, errors);
@@ -122,12 +127,12 @@ impl<'d> DerivedResolver<'d> {
             let message = format!("this view has no result {}", quoted(name));
             let known = self.result_indexes.keys().chain(self.drafts.keys());
             let known: std::collections::BTreeSet<&str> = known.copied().collect();
-            errors.unknown(used.at, message, name, known);
+            errors.add_unknown(used.at, message, name, known);
         }
         None
     }
 
-    fn resolve_request_value(&self, used: &Word, name: &str, errors: &mut Notes) -> Option<()> {
+    fn resolve_request_value(&self, used: &LocatedText, name: &str, errors: &mut ErrorCollector) -> Option<()> {
         if let Some((_, of)) = self.request_values.get(name) {
             return of.map(|_| ());
         }
@@ -137,7 +142,7 @@ impl<'d> DerivedResolver<'d> {
             let advice = format!("declare it, for example `request: {{ {name}: decimal(2) }}`");
             return reject(errors, used.at, format!("{message}; {advice}"));
         }
-        errors.unknown(used.at, message, name, self.request_values.keys().copied());
+        errors.add_unknown(used.at, message, name, self.request_values.keys().copied());
         None
     }
 
@@ -152,7 +157,7 @@ impl<'d> DerivedResolver<'d> {
         }
     }
 
-    fn report_cycle(&self, cycle: &[usize], errors: &mut Notes) {
+    fn report_cycle(&self, cycle: &[usize], errors: &mut ErrorCollector) {
         let names = cycle.iter().chain(cycle.first()).filter_map(|at| self.view.derived.get(*at));
         let names: Vec<String> = names.map(|derived| quoted(&derived.name.value)).collect();
         if let Some(first) = cycle.first().and_then(|at| self.view.derived.get(*at)) {
@@ -170,7 +175,7 @@ impl Names for DerivedResolver<'_> {
         }
     }
 
-    fn resolve(&mut self, word: &Word, _: Option<Wanted>, errors: &mut Notes) -> Option<Expression> {
+    fn resolve(&mut self, word: &LocatedText, _: Option<Wanted>, errors: &mut ErrorCollector) -> Option<Expression> {
         match self.find(&word.value)? {
             (at, Answers::One(of)) => Some(Expression::input(at, of)),
             (_, Answers::List(_) | Answers::Counts(_)) => {

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use crate::definition::draft::{DeclaredType, FieldDraft, FieldOrigin};
 use crate::definition::shape::reject;
-use crate::diagnostics::mistake::{Notes, quoted};
-use crate::diagnostics::place::{Mark, Word};
+use crate::diagnostics::mistake::{ErrorCollector, quoted};
+use crate::diagnostics::place::{LocatedText, TextLocation};
 use crate::expression::{self, Expression, Names, Tree, Type, Wanted};
 use crate::number::DEFAULT_DOMAIN;
 use crate::plan::{FieldKind, Key, Slot};
@@ -17,11 +17,11 @@ pub(super) struct FieldResolver<'d> {
     /// `None` for a computed field with a reported error.
     computed: BTreeMap<&'d str, Option<Expression>>,
     /// Type class and location of the first use of each field without a declared type.
-    used: BTreeMap<Slot, (Wanted, Mark)>,
+    used: BTreeMap<Slot, (Wanted, TextLocation)>,
 }
 
 impl<'d> FieldResolver<'d> {
-    pub(super) fn new(all: Option<&'d [FieldDraft]>, errors: &mut Notes) -> Self {
+    pub(super) fn new(all: Option<&'d [FieldDraft]>, errors: &mut ErrorCollector) -> Self {
         let mut list = Vec::new();
         let mut computed = Vec::new();
         for field in all.unwrap_or_default() {
@@ -42,7 +42,7 @@ impl<'d> FieldResolver<'d> {
     }
 
     /// A computed field may only use fields with a path, which rules out cycles.
-    fn computed_field(&mut self, tree: &Tree, computed: &[&str], errors: &mut Notes) -> Option<Expression> {
+    fn computed_field(&mut self, tree: &Tree, computed: &[&str], errors: &mut ErrorCollector) -> Option<Expression> {
         for name in tree.names() {
             if computed.contains(&name.value.as_str()) {
                 let advice = "write its expression here instead";
@@ -52,7 +52,7 @@ impl<'d> FieldResolver<'d> {
         expression::check(tree, None, self, errors)
     }
 
-    fn report_unknown(&self, word: &Word, errors: &mut Notes) {
+    fn report_unknown(&self, word: &LocatedText, errors: &mut ErrorCollector) {
         if expression::request_name(&word.value).is_some() {
             let advice = "it can be used in `derived` only";
             errors.add(
@@ -61,7 +61,7 @@ impl<'d> FieldResolver<'d> {
             );
         } else if self.list.is_some() {
             let known = self.by_name.keys().chain(self.computed.keys()).copied();
-            errors.unknown(word.at, format!("the source has no field {}", quoted(&word.value)), &word.value, known);
+            errors.add_unknown(word.at, format!("the source has no field {}", quoted(&word.value)), &word.value, known);
         }
     }
 
@@ -74,7 +74,7 @@ impl<'d> FieldResolver<'d> {
     }
 
     /// Resolves a field used as a join key.
-    pub(super) fn key(&self, word: &Word, errors: &mut Notes) -> Option<Key> {
+    pub(super) fn key(&self, word: &LocatedText, errors: &mut ErrorCollector) -> Option<Key> {
         let name = quoted(&word.value);
         if let Some(computed) = self.computed.get(word.value.as_str()) {
             let computed = computed.clone()?;
@@ -121,7 +121,12 @@ impl Names for FieldResolver<'_> {
         }
     }
 
-    fn resolve(&mut self, word: &Word, wanted: Option<Wanted>, errors: &mut Notes) -> Option<Expression> {
+    fn resolve(
+        &mut self,
+        word: &LocatedText,
+        wanted: Option<Wanted>,
+        errors: &mut ErrorCollector,
+    ) -> Option<Expression> {
         if let Some(computed) = self.computed.get(word.value.as_str()) {
             return computed.clone();
         }

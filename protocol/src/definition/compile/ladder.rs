@@ -3,8 +3,8 @@
 //! Windows are processed from the finest hop to the coarsest. A window that existing levels cover needs no new level.
 //! The hop of a new level must be a multiple of the previous one, so that its tiles are merges of whole finer tiles.
 
-use crate::diagnostics::mistake::Notes;
-use crate::diagnostics::place::Mark;
+use crate::diagnostics::mistake::ErrorCollector;
+use crate::diagnostics::place::TextLocation;
 use crate::limits;
 use crate::plan::Level;
 use crate::time::Span;
@@ -18,16 +18,16 @@ pub(super) struct WindowRequirement {
     /// The term for the hop in error messages.
     pub(super) noun: &'static str,
     /// Location of the window.
-    pub(super) at: Mark,
+    pub(super) at: TextLocation,
     /// Location of the hop, if it is explicit.
-    pub(super) hop_at: Option<Mark>,
+    pub(super) hop_at: Option<TextLocation>,
 }
 
 /// The term for the hop of a rolling window.
 pub(super) const HOP: &str = "hop";
 
 /// The levels that cover all of `wanted`. Reports incompatible hops.
-pub(super) fn levels(wanted: &[WindowRequirement], errors: &mut Notes) -> Option<Vec<Level>> {
+pub(super) fn levels(wanted: &[WindowRequirement], errors: &mut ErrorCollector) -> Option<Vec<Level>> {
     let step = limits::EVALUATION_TIME_STEP;
     let mut wanted = wanted.to_vec();
     wanted.sort_by_key(|window| (window.hop, window.span, window.at));

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use super::ladder::{self, WindowRequirement};
 use super::view::{ResolvedResult, ResolvedView};
-use crate::diagnostics::mistake::{Notes, quoted};
+use crate::diagnostics::mistake::{ErrorCollector, quoted};
 use crate::ids::{ColumnId, ControlIndex};
 use crate::limits;
 use crate::plan::{Column, Decay, Feature, Keeps, LadderPlan, LargestEntity, LargestPage, ViewPlan, Window};
@@ -20,7 +20,7 @@ pub(super) fn plan(
     before: Option<&ViewPlan>,
     slack: Span,
     index: ControlIndex,
-    errors: &mut Notes,
+    errors: &mut ErrorCollector,
 ) -> ViewPlan {
     // Different keys or a different filter yield different rows, so the old state cannot be reused.
     let rows = |view: &ViewPlan| view.measures.first().map(|measure| measure.id);
@@ -198,7 +198,7 @@ fn choose(candidates: &[CandidateLadder], view: &ResolvedView, result: &Resolved
 }
 
 /// A new ladder for the results that no existing ladder covers, if there are any.
-fn new_ladder(unassigned: &[&ResolvedResult], exact: bool, errors: &mut Notes) -> Option<CandidateLadder> {
+fn new_ladder(unassigned: &[&ResolvedResult], exact: bool, errors: &mut ErrorCollector) -> Option<CandidateLadder> {
     unassigned.first()?;
     let windows = unassigned.iter().flat_map(|result| result.windows().map(move |window| (result, window)));
     let windows: Vec<(&&ResolvedResult, Window)> = windows.collect();
@@ -225,7 +225,7 @@ fn new_ladder(unassigned: &[&ResolvedResult], exact: bool, errors: &mut Notes) -
 }
 
 /// State expires `ttl` after the last event. No window may still need it then, at any supported evaluation time.
-fn check_ttl(view: &ResolvedView, slack: Span, errors: &mut Notes) {
+fn check_ttl(view: &ResolvedView, slack: Span, errors: &mut ErrorCollector) {
     let Some(ttl) = view.ttl else { return };
     let reaches = view.results.iter().filter_map(|result| Some((result.reach(ttl.value)?, &result.named)));
     let Some((reach, longest)) = reaches.max_by_key(|(reach, _)| *reach) else { return };
@@ -241,7 +241,7 @@ fn check_ttl(view: &ResolvedView, slack: Span, errors: &mut Notes) {
     }
 }
 
-fn check_bounds(view: &ResolvedView, ladders: &[LadderPlan], slack: Span, errors: &mut Notes) {
+fn check_bounds(view: &ResolvedView, ladders: &[LadderPlan], slack: Span, errors: &mut ErrorCollector) {
     if ladders.len() > limits::LADDERS_PER_VIEW_MAX {
         let message = format!(
             "this view would need {} groups of windows, because windows were added in many changes; the limit is {}: define the new windows in another view",

@@ -3,24 +3,29 @@
 use std::collections::BTreeMap;
 
 use crate::definition::draft::{DefinitionsDraft, ServiceDraft};
-use crate::diagnostics::mistake::{Notes, quoted};
-use crate::diagnostics::place::Word;
+use crate::diagnostics::mistake::{ErrorCollector, quoted};
+use crate::diagnostics::place::LocatedText;
 use crate::plan::{ServicePlan, ServiceResult, ViewPlan};
 
 /// Reports entries that name an unknown view.
-pub(super) fn check_views(draft: &DefinitionsDraft, errors: &mut Notes) {
+pub(super) fn check_views(draft: &DefinitionsDraft, errors: &mut ErrorCollector) {
     let Some(views) = &draft.views else { return };
     let names: Vec<&str> = views.iter().map(|view| view.name.value.as_str()).collect();
     for entry in draft.services.iter().flat_map(|service| &service.entries) {
         let (view, _) = split(entry);
         if !names.contains(&view) {
-            errors.unknown(entry.at, format!("there is no feature view {}", quoted(view)), view, names.iter().copied());
+            errors.add_unknown(
+                entry.at,
+                format!("there is no feature view {}", quoted(view)),
+                view,
+                names.iter().copied(),
+            );
         }
     }
 }
 
 /// Resolves a service. Unknown views are reported by [`check_views`].
-pub(super) fn resolve(service: &ServiceDraft, views: &[ViewPlan], errors: &mut Notes) -> ServicePlan {
+pub(super) fn resolve(service: &ServiceDraft, views: &[ViewPlan], errors: &mut ErrorCollector) -> ServicePlan {
     let mut results: Vec<ServiceResult> = Vec::new();
     let mut seen: BTreeMap<&str, usize> = BTreeMap::new();
     for entry in &service.entries {
@@ -31,7 +36,7 @@ pub(super) fn resolve(service: &ServiceDraft, views: &[ViewPlan], errors: &mut N
         let first = all.next();
         if let (None, Some(wanted)) = (first, wanted) {
             let message = format!("there is no result {} in feature view {}", quoted(wanted), quoted(name));
-            errors.unknown(entry.at, message, wanted, view.results());
+            errors.add_unknown(entry.at, message, wanted, view.results());
         }
         for (result, name) in first.into_iter().chain(all) {
             let before = *seen.entry(name).or_insert(at);
@@ -48,14 +53,21 @@ pub(super) fn resolve(service: &ServiceDraft, views: &[ViewPlan], errors: &mut N
 }
 
 /// Splits `view` or `view:result`.
-fn split(entry: &Word) -> (&str, Option<&str>) {
+fn split(entry: &LocatedText) -> (&str, Option<&str>) {
     match entry.value.split_once(':') {
         Some((view, result)) => (view, Some(result)),
         None => (&entry.value, None),
     }
 }
 
-fn report_duplicate(service: &ServiceDraft, entry: &Word, name: &str, before: &str, view: &str, errors: &mut Notes) {
+fn report_duplicate(
+    service: &ServiceDraft,
+    entry: &LocatedText,
+    name: &str,
+    before: &str,
+    view: &str,
+    errors: &mut ErrorCollector,
+) {
     let owner = quoted(&service.name.value);
     let shown = quoted(name);
     let message = if before == view {

@@ -5,12 +5,17 @@
 use std::fmt::Display;
 
 use crate::definition::draft::SourceDraft;
-use crate::diagnostics::mistake::{Notes, quoted};
-use crate::diagnostics::place::{Mark, Word};
+use crate::diagnostics::mistake::{ErrorCollector, quoted};
+use crate::diagnostics::place::{LocatedText, TextLocation};
 use crate::plan::{Plan, SourcePlan};
 
 /// Reports differences from `previous`. `sources` has the order of the previous plan.
-pub(super) fn check(project: &Word, sources: &[Option<&SourceDraft>], previous: &Plan, errors: &mut Notes) {
+pub(super) fn check(
+    project: &LocatedText,
+    sources: &[Option<&SourceDraft>],
+    previous: &Plan,
+    errors: &mut ErrorCollector,
+) {
     require_unchanged(project.at, "project", &quoted(&previous.project), project.value == previous.project, errors);
     for (draft, before) in sources.iter().zip(&previous.sources) {
         if let Some(draft) = draft {
@@ -20,7 +25,7 @@ pub(super) fn check(project: &Word, sources: &[Option<&SourceDraft>], previous: 
 }
 
 /// Skips invalid settings, which have already been reported.
-fn check_source(draft: &SourceDraft, before: &SourcePlan, errors: &mut Notes) {
+fn check_source(draft: &SourceDraft, before: &SourcePlan, errors: &mut ErrorCollector) {
     if let Some(topic) = &draft.topic {
         require_unchanged(topic.at, "topic", &quoted(&before.topic), topic.value == before.topic, errors);
     }
@@ -41,7 +46,7 @@ fn check_source(draft: &SourceDraft, before: &SourcePlan, errors: &mut Notes) {
     require_unchanged(clock.at, "lateness_clock", &was.name(), clock.value == was, errors);
 }
 
-fn require_unchanged(at: Mark, key: &str, was: &dyn Display, is_same: bool, errors: &mut Notes) {
+fn require_unchanged(at: TextLocation, key: &str, was: &dyn Display, is_same: bool, errors: &mut ErrorCollector) {
     if !is_same {
         let message = format!(
             "`{key}` is {was} in the running cluster and cannot change, because its state depends on it; keep it, or start a new cluster"

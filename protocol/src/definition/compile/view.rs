@@ -7,8 +7,8 @@ use super::fields::FieldResolver;
 use super::{canonical, derived};
 use crate::definition::draft::{DefinitionsDraft, FeatureDraft, NamedWindow, ViewDraft};
 use crate::definition::shape::reject;
-use crate::diagnostics::mistake::{Notes, quoted};
-use crate::diagnostics::place::{Mark, Placed, Word};
+use crate::diagnostics::mistake::{ErrorCollector, quoted};
+use crate::diagnostics::place::{LocatedText, LocatedValue, TextLocation};
 use crate::expression::{self, Expression, Function, Kind, Tree, Type, Wanted};
 use crate::ids::{ColumnId, SourceId, ViewId};
 use crate::limits;
@@ -22,13 +22,13 @@ const COMPUTED_SCALE_MAX: u8 = 9;
 /// A view, ready to be planned.
 pub(super) struct ResolvedView {
     pub(super) id: ViewId,
-    pub(super) name: Word,
+    pub(super) name: LocatedText,
     pub(super) entity: String,
     pub(super) source: SourceId,
     pub(super) keys: Vec<(String, Key)>,
     pub(super) filter: Option<Expression>,
     pub(super) max_age: Option<Span>,
-    pub(super) ttl: Option<Placed<Span>>,
+    pub(super) ttl: Option<LocatedValue<Span>>,
     /// Index 0 is the view's rows.
     pub(super) measures: Vec<Measure>,
     pub(super) results: Vec<ResolvedResult>,
@@ -51,7 +51,7 @@ pub(super) fn resolve(
     view: &ViewDraft,
     source: SourceId,
     fields: &mut FieldResolver<'_>,
-    errors: &mut Notes,
+    errors: &mut ErrorCollector,
 ) -> Option<ResolvedView> {
     let keys = view.entity.as_ref().and_then(|entity| keys(draft, view, entity, fields, errors));
     let filter = optional_filter(view.filter.as_ref(), fields, errors);
@@ -115,8 +115,8 @@ pub(super) fn resolve(
 }
 
 /// Resolves the request values. They are sent together with join keys, so their names must differ from those.
-fn request(draft: &DefinitionsDraft, view: &ViewDraft, errors: &mut Notes) -> Option<Vec<RequestValue>> {
-    let of_view = |name: &Word| view.entity.as_ref().is_some_and(|entity| entity.value == name.value);
+fn request(draft: &DefinitionsDraft, view: &ViewDraft, errors: &mut ErrorCollector) -> Option<Vec<RequestValue>> {
+    let of_view = |name: &LocatedText| view.entity.as_ref().is_some_and(|entity| entity.value == name.value);
     let entity = draft.entities.iter().flatten().find(|known| of_view(&known.name));
     let join_keys: Vec<&str> = entity.iter().flat_map(|of| &of.join_keys).map(|key| key.value.as_str()).collect();
     let values = view.request.as_ref()?.iter().map(|sent| {
@@ -154,9 +154,9 @@ impl MeasureSet {
 fn keys(
     draft: &DefinitionsDraft,
     view: &ViewDraft,
-    entity: &Word,
+    entity: &LocatedText,
     fields: &FieldResolver<'_>,
-    errors: &mut Notes,
+    errors: &mut ErrorCollector,
 ) -> Option<Vec<(String, Key)>> {
     let entities = draft.entities.as_ref()?;
     let Some(found) = entities.iter().find(|known| known.name.value == entity.value) else {
@@ -165,7 +165,7 @@ fn keys(
             quoted(&view.name.value),
             quoted(&entity.value)
         );
-        errors.unknown(entity.at, message, &entity.value, entities.iter().map(|known| known.name.value.as_str()));
+        errors.add_unknown(entity.at, message, &entity.value, entities.iter().map(|known| known.name.value.as_str()));
         return None;
     };
     let parts = found.join_keys.iter().map(|key| Some((key.value.clone(), fields.key(key, errors)?)));
@@ -175,8 +175,8 @@ fn keys(
 }
 
 /// Checks that result names are unique and that their number is within the limit.
-fn check_names(view: &ViewDraft, errors: &mut Notes) {
-    let mut seen: BTreeMap<&str, Mark> = BTreeMap::new();
+fn check_names(view: &ViewDraft, errors: &mut ErrorCollector) {
+    let mut seen: BTreeMap<&str, TextLocation> = BTreeMap::new();
     let results = view.features.iter().flat_map(|feature| &feature.results).map(|result| &result.name);
     for (count, name) in results.chain(view.derived.iter().map(|derived| &derived.name)).enumerate() {
         if count == limits::FEATURES_PER_VIEW_MAX {
@@ -208,7 +208,11 @@ struct ResolvedFeature {
     default: Option<Constant>,
 }
 
-fn measured(feature: &FeatureDraft, fields: &mut FieldResolver<'_>, errors: &mut Notes) -> Option<ResolvedFeature> {
+fn measured(
+    feature: &FeatureDraft,
+    fields: &mut FieldResolver<'_>,
+    errors: &mut ErrorCollector,
+) -> Option<ResolvedFeature> {
     let filter = optional_filter(feature.filter.as_ref(), fields, errors);
     let (operator, number) = feature.operator.as_ref()?;
     let value = match number {
@@ -228,7 +232,7 @@ fn measured(feature: &FeatureDraft, fields: &mut FieldResolver<'_>, errors: &mut
 }
 
 /// Parses a default, which must have the feature's result type.
-pub(super) fn default(word: &Word, answers: Answers, errors: &mut Notes) -> Option<Constant> {
+pub(super) fn default(word: &LocatedText, answers: Answers, errors: &mut ErrorCollector) -> Option<Constant> {
     let Answers::One(of) = answers else {
         return reject(errors, word.at, "`default`: this feature is never null; remove `default`");
     };
@@ -254,7 +258,7 @@ pub(super) fn default(word: &Word, answers: Answers, errors: &mut Notes) -> Opti
 }
 
 /// Parses a number in `domain`. Floats have no domain and accept any scale.
-fn number(word: &Word, domain: Option<Domain>, errors: &mut Notes) -> Option<Constant> {
+fn number(word: &LocatedText, domain: Option<Domain>, errors: &mut ErrorCollector) -> Option<Constant> {
     let read = match domain {
         None => constant::as_written(&word.value),
         Some(domain) => constant::exact(&word.value, domain).map(|unscaled| (unscaled, domain)),
@@ -280,7 +284,7 @@ fn number(word: &Word, domain: Option<Domain>, errors: &mut Notes) -> Option<Con
 fn optional_filter(
     filter: Option<&Tree>,
     fields: &mut FieldResolver<'_>,
-    errors: &mut Notes,
+    errors: &mut ErrorCollector,
 ) -> Option<Option<Expression>> {
     match filter {
         None => Some(None),
@@ -293,7 +297,7 @@ fn value(
     operator: Operator,
     tree: &Tree,
     fields: &mut FieldResolver<'_>,
-    errors: &mut Notes,
+    errors: &mut ErrorCollector,
 ) -> Option<(Expression, Items)> {
     let wanted = match operator.argument() {
         Argument::Rows | Argument::Any => None,

@@ -3,8 +3,8 @@
 use super::{DeclaredType, FieldDraft, FieldOrigin, SourceDraft, expression};
 use crate::definition::shape::{NOT_SUPPORTED, SectionKeys, YamlSection, check_name, duration, path, reject};
 use crate::definition::yaml::{YamlNode, YamlValue};
-use crate::diagnostics::mistake::{Notes, quoted};
-use crate::diagnostics::place::{Placed, Source, Word};
+use crate::diagnostics::mistake::{ErrorCollector, quoted};
+use crate::diagnostics::place::{LocatedText, LocatedValue, SourceText};
 use crate::limits;
 use crate::number::{Domain, SCALE_MAX};
 use crate::plan::{FieldKind, LatePolicy, LatenessClock};
@@ -35,7 +35,12 @@ const ALLOWED_LATENESS: Span = Span::seconds(60);
 /// Default for how far an event time may be ahead of its record's timestamp.
 const MAX_SKEW: Span = Span::seconds(300);
 
-pub(super) fn read(name: Word, node: &YamlNode, text: &Source<'_>, errors: &mut Notes) -> Option<SourceDraft> {
+pub(super) fn read(
+    name: LocatedText,
+    node: &YamlNode,
+    text: &SourceText<'_>,
+    errors: &mut ErrorCollector,
+) -> Option<SourceDraft> {
     let owner = format!("source {}", quoted(&name.value));
     let section = YamlSection::with_keys(node, name.at, owner, &SOURCE, errors)?;
     let topic = section.require("kafka", "kafka: { topic: transactions }", errors).and_then(|kafka| {
@@ -54,9 +59,9 @@ pub(super) fn read(name: Word, node: &YamlNode, text: &Source<'_>, errors: &mut 
     let event_id = section.get("event_id").and_then(|node| path_of(node, &section.label("event_id"), errors));
     let mut span = |key: &str, default: Span| {
         let word = section.text(key, errors);
-        let read =
-            word.and_then(|word| Some(Placed { at: word.at, value: duration(&word, &section.label(key), errors)? }));
-        read.unwrap_or(Placed { at: name.at, value: default })
+        let read = word
+            .and_then(|word| Some(LocatedValue { at: word.at, value: duration(&word, &section.label(key), errors)? }));
+        read.unwrap_or(LocatedValue { at: name.at, value: default })
     };
     let allowed_lateness = span("allowed_lateness", ALLOWED_LATENESS);
     let max_skew = span("max_skew", MAX_SKEW);
@@ -72,7 +77,7 @@ pub(super) fn read(name: Word, node: &YamlNode, text: &Source<'_>, errors: &mut 
     }
     let lateness_clock = section.text("lateness_clock", errors);
     let lateness_clock = lateness_clock.and_then(|word| clock(&word, &section.label("lateness_clock"), errors));
-    let lateness_clock = lateness_clock.unwrap_or(Placed { at: name.at, value: LatenessClock::default() });
+    let lateness_clock = lateness_clock.unwrap_or(LocatedValue { at: name.at, value: LatenessClock::default() });
     let late_policy = section.text("late_policy", errors);
     let late_policy =
         late_policy.and_then(|word| policy(&word, &section.label("late_policy"), errors)).unwrap_or_default();
@@ -90,39 +95,44 @@ pub(super) fn read(name: Word, node: &YamlNode, text: &Source<'_>, errors: &mut 
     })
 }
 
-fn clock(word: &Word, what: &str, errors: &mut Notes) -> Option<Placed<LatenessClock>> {
+fn clock(word: &LocatedText, what: &str, errors: &mut ErrorCollector) -> Option<LocatedValue<LatenessClock>> {
     let found = LatenessClock::ALL.into_iter().find(|clock| clock.name() == word.value);
     if found.is_none() {
         let message = format!("{what}: {} is not valid", quoted(&word.value));
-        errors.unknown(word.at, message, &word.value, LatenessClock::ALL.map(LatenessClock::name));
+        errors.add_unknown(word.at, message, &word.value, LatenessClock::ALL.map(LatenessClock::name));
     }
-    Some(Placed { at: word.at, value: found? })
+    Some(LocatedValue { at: word.at, value: found? })
 }
 
-fn policy(word: &Word, what: &str, errors: &mut Notes) -> Option<LatePolicy> {
+fn policy(word: &LocatedText, what: &str, errors: &mut ErrorCollector) -> Option<LatePolicy> {
     let found = LatePolicy::ALL.into_iter().find(|policy| policy.name() == word.value);
     if found.is_none() {
         let message = format!("{what}: {} is not valid", quoted(&word.value));
-        errors.unknown(word.at, message, &word.value, LatePolicy::ALL.map(LatePolicy::name));
+        errors.add_unknown(word.at, message, &word.value, LatePolicy::ALL.map(LatePolicy::name));
     }
     found
 }
 
-fn check_format(word: &Word, errors: &mut Notes) {
+fn check_format(word: &LocatedText, errors: &mut ErrorCollector) {
     let format = word.value.as_str();
     if UNSUPPORTED_FORMATS.contains(&format) {
         errors.add(word.at, format!("`format`: {format} is not supported yet; use json"));
     } else if format != "json" {
-        errors.unknown(word.at, format!("`format`: {} is not valid", quoted(format)), format, ["json"]);
+        errors.add_unknown(word.at, format!("`format`: {} is not valid", quoted(format)), format, ["json"]);
     }
 }
 
-fn path_of(node: &YamlNode, what: &str, errors: &mut Notes) -> Option<Placed<Vec<String>>> {
+fn path_of(node: &YamlNode, what: &str, errors: &mut ErrorCollector) -> Option<LocatedValue<Vec<String>>> {
     let word = node.word(what, errors)?;
-    Some(Placed { at: word.at, value: path(&word, what, errors)? })
+    Some(LocatedValue { at: word.at, value: path(&word, what, errors)? })
 }
 
-fn fields_of(node: &YamlNode, what: &str, text: &Source<'_>, errors: &mut Notes) -> Option<Vec<FieldDraft>> {
+fn fields_of(
+    node: &YamlNode,
+    what: &str,
+    text: &SourceText<'_>,
+    errors: &mut ErrorCollector,
+) -> Option<Vec<FieldDraft>> {
     let section = YamlSection::open(node, node.at, what, errors)?;
     if let Some((extra, _)) = section.entries.get(limits::FIELDS_MAX) {
         return reject(errors, extra.at, format!("a source can have at most {} fields", limits::FIELDS_MAX));
@@ -135,7 +145,7 @@ fn fields_of(node: &YamlNode, what: &str, text: &Source<'_>, errors: &mut Notes)
 }
 
 /// Returns a field even if it is invalid, so that its uses cause no follow-up errors.
-fn field(name: Word, node: &YamlNode, text: &Source<'_>, errors: &mut Notes) -> FieldDraft {
+fn field(name: LocatedText, node: &YamlNode, text: &SourceText<'_>, errors: &mut ErrorCollector) -> FieldDraft {
     let owner = format!("field {}", quoted(&name.value));
     if let YamlValue::Scalar(_) = node.value {
         let path = path_of(node, &owner, errors).map(|path| path.value);
@@ -169,7 +179,7 @@ fn field(name: Word, node: &YamlNode, text: &Source<'_>, errors: &mut Notes) -> 
 }
 
 /// Parses a type name.
-pub(super) fn kind(word: &Word, what: &str, errors: &mut Notes) -> Option<FieldKind> {
+pub(super) fn kind(word: &LocatedText, what: &str, errors: &mut ErrorCollector) -> Option<FieldKind> {
     let text = word.value.trim();
     let (name, argument) = match text.split_once('(') {
         Some((name, rest)) => (name.trim(), rest.strip_suffix(')').map(str::trim)),
@@ -198,7 +208,7 @@ pub(super) fn kind(word: &Word, what: &str, errors: &mut Notes) -> Option<FieldK
             format!("{what}: {later} is not supported yet; use text, bool, int, decimal(s) or timestamp"),
         ),
         _ => {
-            errors.unknown(word.at, format!("{what}: {} is not valid", quoted(text)), text, TYPES);
+            errors.add_unknown(word.at, format!("{what}: {} is not valid", quoted(text)), text, TYPES);
             None
         }
     }

@@ -5,8 +5,8 @@ use super::window::{self, HopSetting, WindowOptions};
 use super::{DerivedDraft, FeatureDraft, RequestValueDraft, ViewDraft, expression};
 use crate::definition::shape::{NOT_SUPPORTED, SectionKeys, YamlSection, check_name, nonzero_duration, reject};
 use crate::definition::yaml::{YamlNode, YamlValue};
-use crate::diagnostics::mistake::{Notes, quoted};
-use crate::diagnostics::place::{Placed, Source, Word};
+use crate::diagnostics::mistake::{ErrorCollector, quoted};
+use crate::diagnostics::place::{LocatedText, LocatedValue, SourceText};
 use crate::expression::Tree;
 use crate::limits;
 use crate::plan::{Argument, Operator};
@@ -84,7 +84,12 @@ pub(super) const FEATURE: SectionKeys = SectionKeys {
 /// The keys of operators' parameters.
 const PARAMETERS: [&str; 4] = ["n", "k", "p", "sigmas"];
 
-pub(super) fn read(name: Word, node: &YamlNode, text: &Source<'_>, errors: &mut Notes) -> Option<ViewDraft> {
+pub(super) fn read(
+    name: LocatedText,
+    node: &YamlNode,
+    text: &SourceText<'_>,
+    errors: &mut ErrorCollector,
+) -> Option<ViewDraft> {
     let owner = format!("feature view {}", quoted(&name.value));
     let section = YamlSection::with_keys(node, name.at, owner, &VIEW, errors)?;
     let mut word = |key: &str, example: &str| section.require(key, example, errors)?.word(&section.label(key), errors);
@@ -118,7 +123,7 @@ pub(super) fn read(name: Word, node: &YamlNode, text: &Source<'_>, errors: &mut 
 }
 
 /// Parses the declarations of request values.
-fn request(node: &YamlNode, what: &str, errors: &mut Notes) -> Option<Vec<RequestValueDraft>> {
+fn request(node: &YamlNode, what: &str, errors: &mut ErrorCollector) -> Option<Vec<RequestValueDraft>> {
     let section = YamlSection::open(node, node.at, what, errors)?;
     if let Some((extra, _)) = section.entries.get(limits::REQUEST_VALUES_PER_VIEW_MAX) {
         let most = limits::REQUEST_VALUES_PER_VIEW_MAX;
@@ -133,7 +138,7 @@ fn request(node: &YamlNode, what: &str, errors: &mut Notes) -> Option<Vec<Reques
     Some(values.collect())
 }
 
-fn derived(node: &YamlNode, what: &str, text: &Source<'_>, errors: &mut Notes) -> Vec<DerivedDraft> {
+fn derived(node: &YamlNode, what: &str, text: &SourceText<'_>, errors: &mut ErrorCollector) -> Vec<DerivedDraft> {
     let section = YamlSection::open(node, node.at, what, errors);
     let entries = section.iter().flat_map(|section| section.entries).take(limits::FEATURES_PER_VIEW_MAX + 1);
     let read = entries.map(|(name, node)| {
@@ -151,40 +156,40 @@ fn derived(node: &YamlNode, what: &str, text: &Source<'_>, errors: &mut Notes) -
 /// `{ expr: ..., default: ... }`
 fn with_default(
     node: &YamlNode,
-    name: &Word,
+    name: &LocatedText,
     owner: &str,
-    text: &Source<'_>,
-    errors: &mut Notes,
-) -> (Option<Tree>, Option<Word>) {
+    text: &SourceText<'_>,
+    errors: &mut ErrorCollector,
+) -> (Option<Tree>, Option<LocatedText>) {
     let Some(section) = YamlSection::with_keys(node, name.at, owner, &DERIVED, errors) else { return (None, None) };
     let formula = section.require("expr", "expr: spend_1h / purchases_1h", errors);
     let formula = formula.and_then(|node| expression(node, &section.label("expr"), text, errors));
     (formula, section.text("default", errors))
 }
 
-fn max_age(section: &YamlSection<'_>, errors: &mut Notes) -> Option<Span> {
+fn max_age(section: &YamlSection<'_>, errors: &mut ErrorCollector) -> Option<Span> {
     let word = section.text("max_age", errors)?;
     nonzero_duration(&word, "a maximum age", "1h", &section.label("max_age"), errors)
 }
 
-fn ttl(section: &YamlSection<'_>, errors: &mut Notes) -> Option<Placed<Span>> {
+fn ttl(section: &YamlSection<'_>, errors: &mut ErrorCollector) -> Option<LocatedValue<Span>> {
     let word = section.text("ttl", errors)?;
     let value = nonzero_duration(&word, "a time to live", "90d", &section.label("ttl"), errors)?;
-    Some(Placed { at: word.at, value })
+    Some(LocatedValue { at: word.at, value })
 }
 
 /// Syntax errors name only the key `where`; the line number identifies its view or feature.
-fn filter_of(node: &YamlNode, what: &str, text: &Source<'_>, errors: &mut Notes) -> Option<Tree> {
+fn filter_of(node: &YamlNode, what: &str, text: &SourceText<'_>, errors: &mut ErrorCollector) -> Option<Tree> {
     node.word(what, errors)?;
     expression(node, "`where`", text, errors)
 }
 
 fn feature(
-    name: &Word,
+    name: &LocatedText,
     node: &YamlNode,
     ttl: Option<Span>,
-    text: &Source<'_>,
-    errors: &mut Notes,
+    text: &SourceText<'_>,
+    errors: &mut ErrorCollector,
 ) -> Option<FeatureDraft> {
     check_name(name, "a feature", errors);
     let owner = format!("feature {}", quoted(&name.value));
@@ -244,10 +249,10 @@ fn feature(
 
 fn operator_of(
     (section, ttl): (&YamlSection<'_>, Option<Span>),
-    name: &Word,
+    name: &LocatedText,
     owner: &str,
-    text: &Source<'_>,
-    errors: &mut Notes,
+    text: &SourceText<'_>,
+    errors: &mut ErrorCollector,
 ) -> Option<(Operator, Option<Tree>)> {
     let mut found = Operator::ALL.into_iter().filter_map(|operator| Some((operator, section.get(operator.name())?)));
     let Some((operator, node)) = found.next() else {
@@ -283,8 +288,8 @@ fn operator_of(
 fn rank_of(
     section: &YamlSection<'_>,
     operator: Option<Operator>,
-    text: &Source<'_>,
-    errors: &mut Notes,
+    text: &SourceText<'_>,
+    errors: &mut ErrorCollector,
 ) -> Option<Tree> {
     let operator = operator?;
     if operator.is_ranked() {
@@ -299,7 +304,7 @@ fn rank_of(
 fn with_baseline(
     operator: Operator,
     (section, ttl): (&YamlSection<'_>, Option<Span>),
-    errors: &mut Notes,
+    errors: &mut ErrorCollector,
 ) -> Option<Operator> {
     match (operator.baseline(), section.get("baseline")) {
         (Some(_), _) => Some(operator.against(window::baseline(section, ttl, errors)?)),
@@ -313,7 +318,7 @@ fn with_baseline(
 }
 
 /// Adds the operator's parameter (`n`, `k`, `p` or `sigmas`) and rejects the other parameters.
-fn parameter(operator: Operator, section: &YamlSection<'_>, errors: &mut Notes) -> Option<Operator> {
+fn parameter(operator: Operator, section: &YamlSection<'_>, errors: &mut ErrorCollector) -> Option<Operator> {
     let name = operator.name();
     let own = operator.parameter();
     for key in PARAMETERS.into_iter().filter(|key| own.as_ref().is_none_or(|(own, _)| own != key)) {

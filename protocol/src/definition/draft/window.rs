@@ -8,8 +8,8 @@ use self::written::{EntryWindows, WindowEntry};
 use super::NamedWindow;
 use crate::definition::shape::{YamlSection, duration, nonzero_duration, reject};
 use crate::definition::yaml::{YamlNode, YamlValue};
-use crate::diagnostics::mistake::{Notes, quoted};
-use crate::diagnostics::place::{Mark, Word};
+use crate::diagnostics::mistake::{ErrorCollector, quoted};
+use crate::diagnostics::place::{LocatedText, TextLocation};
 use crate::limits;
 use crate::plan::{Decay, Shift, Window};
 use crate::time::Span;
@@ -22,19 +22,19 @@ pub(super) enum HopSetting {
     /// Derived from the window's length.
     Default,
     Explicit {
-        at: Mark,
+        at: TextLocation,
         value: Span,
     },
     /// No hop: the window is cut at the exact microsecond.
     Exact {
-        at: Mark,
+        at: TextLocation,
     },
     /// The error has been reported.
     Invalid,
 }
 
 /// Parses `hop: 5s` or `hop: exact`.
-pub(super) fn hop(section: &YamlSection<'_>, errors: &mut Notes) -> Option<HopSetting> {
+pub(super) fn hop(section: &YamlSection<'_>, errors: &mut ErrorCollector) -> Option<HopSetting> {
     let word = section.text("hop", errors)?;
     if word.value == "exact" {
         return Some(HopSetting::Exact { at: word.at });
@@ -53,7 +53,7 @@ pub(super) struct WindowOptions {
 }
 
 /// Parses `exclude_current: true` or `offset: 1d`.
-pub(super) fn shift(section: &YamlSection<'_>, errors: &mut Notes) -> Shift {
+pub(super) fn shift(section: &YamlSection<'_>, errors: &mut ErrorCollector) -> Shift {
     let current = section.text("exclude_current", errors);
     let offset = section.text("offset", errors);
     let excludes_current = current.as_ref().is_some_and(|word| match word.value.as_str() {
@@ -98,7 +98,7 @@ fn offset_error(window: Window) -> Option<&'static str> {
 }
 
 /// Reports an offset on a window that does not support one.
-pub(super) fn check_offset(results: &[NamedWindow], section: &YamlSection<'_>, errors: &mut Notes) {
+pub(super) fn check_offset(results: &[NamedWindow], section: &YamlSection<'_>, errors: &mut ErrorCollector) {
     let mut back = results.iter().filter(|result| matches!(result.shift, Shift::Back(_)));
     let wrong = back.find_map(|result| Some((result, offset_error(result.window)?)));
     if let Some(((result, advice), node)) = wrong.zip(section.get("offset")) {
@@ -108,11 +108,11 @@ pub(super) fn check_offset(results: &[NamedWindow], section: &YamlSection<'_>, e
 
 /// `windows: [5m, tumbling 1h]`: results are named `feature_5m`, `feature_tumbling_1h`.
 pub(super) fn several(
-    feature: &Word,
+    feature: &LocatedText,
     node: &YamlNode,
     options: WindowOptions,
     what: &str,
-    errors: &mut Notes,
+    errors: &mut ErrorCollector,
 ) -> Vec<NamedWindow> {
     let mut results: Vec<NamedWindow> = Vec::new();
     for node in node.list(what, "[5m, 1h]", errors).unwrap_or_default() {
@@ -146,11 +146,11 @@ pub(super) fn several(
 
 /// `window: 5m`: the result has the feature's name. The results of a series get a numeric suffix.
 pub(super) fn single(
-    feature: &Word,
+    feature: &LocatedText,
     node: &YamlNode,
     options: WindowOptions,
     what: &str,
-    errors: &mut Notes,
+    errors: &mut ErrorCollector,
 ) -> Vec<NamedWindow> {
     let written = written::read(node, options, what, errors);
     let results = written.map_or(Vec::new(), |written| named(&feature.value, written, options.shift));
@@ -159,7 +159,12 @@ pub(super) fn single(
 }
 
 /// `half_life: 1h`: the result has the feature's name. Windows and hops are rejected.
-pub(super) fn decayed(feature: &Word, section: &YamlSection<'_>, shift: Shift, errors: &mut Notes) -> Vec<NamedWindow> {
+pub(super) fn decayed(
+    feature: &LocatedText,
+    section: &YamlSection<'_>,
+    shift: Shift,
+    errors: &mut ErrorCollector,
+) -> Vec<NamedWindow> {
     for key in ["windows", "window", "hop"] {
         if let Some(stray) = section.get(key) {
             let what = section.label(key);
@@ -173,18 +178,18 @@ pub(super) fn decayed(feature: &Word, section: &YamlSection<'_>, shift: Shift, e
     let what = section.label("half_life");
     let Some(word) = word.and_then(|node| node.word(&what, errors)) else { return Vec::new() };
     let Some(half_life) = nonzero_duration(&word, HALF_LIFE, "1h", &what, errors) else { return Vec::new() };
-    let name = Word { at: word.at, value: feature.value.clone() };
+    let name = LocatedText { at: word.at, value: feature.value.clone() };
     vec![NamedWindow { name, window: Window::Decay(Decay { half_life }), shift, hop_at: None, is_lifetime: false }]
 }
 
 /// `baseline: 24h`: one window with the default hop, or `decay 1h`.
-pub(super) fn baseline(section: &YamlSection<'_>, ttl: Option<Span>, errors: &mut Notes) -> Option<Window> {
+pub(super) fn baseline(section: &YamlSection<'_>, ttl: Option<Span>, errors: &mut ErrorCollector) -> Option<Window> {
     let node = section.require("baseline", "baseline: 24h", errors)?;
     let what = section.label("baseline");
     if let YamlValue::Scalar(scalar) = &node.value
         && let Some(half_life) = scalar.text.strip_prefix("decay ")
     {
-        let word = Word { at: node.at, value: half_life.trim().to_owned() };
+        let word = LocatedText { at: node.at, value: half_life.trim().to_owned() };
         let half_life = nonzero_duration(&word, HALF_LIFE, "decay 1h", &what, errors)?;
         return Some(Window::Decay(Decay { half_life }));
     }
@@ -205,7 +210,7 @@ pub(super) fn check_baseline(
     results: &[NamedWindow],
     shift: Shift,
     section: &YamlSection<'_>,
-    errors: &mut Notes,
+    errors: &mut ErrorCollector,
 ) {
     let is_exact = window.is_exact() || results.iter().any(|result| result.window.is_exact());
     if let (true, Some(node)) = (is_exact, section.get("baseline")) {
@@ -224,8 +229,13 @@ pub(super) fn check_baseline(
 /// The results of one entry.
 fn named(name: &str, written: WindowEntry, shift: Shift) -> Vec<NamedWindow> {
     let WindowEntry { word, windows, hop_at, is_lifetime } = written;
-    let result =
-        |value: String, window| NamedWindow { name: Word { at: word.at, value }, window, shift, hop_at, is_lifetime };
+    let result = |value: String, window| NamedWindow {
+        name: LocatedText { at: word.at, value },
+        window,
+        shift,
+        hop_at,
+        is_lifetime,
+    };
     match windows {
         EntryWindows::One(window) => vec![result(name.to_owned(), window)],
         EntryWindows::Series(windows) => {
@@ -245,7 +255,7 @@ fn is_same(left: &NamedWindow, right: &NamedWindow) -> bool {
     }
 }
 
-fn check_hop_is_used(results: &[NamedWindow], hop: HopSetting, what: &str, errors: &mut Notes) {
+fn check_hop_is_used(results: &[NamedWindow], hop: HopSetting, what: &str, errors: &mut ErrorCollector) {
     let (HopSetting::Explicit { at, .. } | HopSetting::Exact { at }) = hop else { return };
     let has_hop = |result: &NamedWindow| matches!(result.window, Window::Rolling { .. } | Window::Exact { .. });
     if results.is_empty() || results.iter().any(has_hop) {

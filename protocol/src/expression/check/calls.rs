@@ -2,7 +2,7 @@
 
 use super::{Checker, Wanted};
 use crate::diagnostics::mistake::quoted;
-use crate::diagnostics::place::Mark;
+use crate::diagnostics::place::TextLocation;
 use crate::diagnostics::suggest;
 use crate::expression::functions::{Builds, Entry, Gives, Takes};
 use crate::expression::parse::{Shape, Tree};
@@ -16,7 +16,7 @@ const UTC: &str = "UTC";
 impl Checker<'_> {
     pub(super) fn function(
         &mut self,
-        at: Mark,
+        at: TextLocation,
         entry: &Entry,
         trees: &[Tree],
         wanted: Option<Wanted>,
@@ -65,7 +65,13 @@ impl Checker<'_> {
         checked.into_iter().collect()
     }
 
-    fn build(&mut self, at: Mark, entry: &Entry, mut arguments: Vec<Expression>, trees: &[Tree]) -> Option<Expression> {
+    fn build(
+        &mut self,
+        at: TextLocation,
+        entry: &Entry,
+        mut arguments: Vec<Expression>,
+        trees: &[Tree],
+    ) -> Option<Expression> {
         let last = trees.last();
         let first_of = arguments.first().map(|first| first.of);
         let fixed = match entry.gives {

@@ -3,13 +3,13 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::diagnostics::place::{Source, Style};
+use crate::diagnostics::place::{SourceText, YamlStyle};
 
 fn read(text: &str) -> Result<String, String> {
-    let source = Source::new(text);
-    let end = Mark { line: 9, column: 1 };
-    let marks = source.marks(text, Style::Block, Mark::START, end);
-    let mut notes = Notes::default();
+    let source = SourceText::new(text);
+    let end = TextLocation { line: 9, column: 1 };
+    let marks = source.marks(text, YamlStyle::Block, TextLocation::START, end);
+    let mut notes = ErrorCollector::default();
     let tree = parse(Text { text, marks: &marks, owner: "x" }, &mut notes);
     tree.map(|tree| shown(&tree)).ok_or_else(|| {
         let first = &notes.finish("f", &source).list[0];

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use featuregrid_protocol::diagnostics::mistake::Mistakes;
+use featuregrid_protocol::diagnostics::mistake::DefinitionErrors;
 use featuregrid_protocol::frame::Frame;
 use featuregrid_protocol::limits::FRAME_ROWS_MAX;
 use featuregrid_protocol::time::Span;
@@ -20,7 +20,7 @@ const EVENTS: u64 = 300_000;
 /// Events per second of event time: busy enough that several fall into one tile.
 const RATE: i64 = 200;
 
-pub(super) fn case(scale: u64) -> Result<Case, Mistakes> {
+pub(super) fn case(scale: u64) -> Result<Case, DefinitionErrors> {
     let events = scaled(EVENTS, scale);
     let value = folded(MANY, events)?;
     let limit = folded(FEW, events)?;
@@ -31,7 +31,7 @@ pub(super) fn case(scale: u64) -> Result<Case, Mistakes> {
 }
 
 /// CPU nanoseconds for one event.
-fn folded(measures: usize, events: u64) -> Result<f64, Mistakes> {
+fn folded(measures: usize, events: u64) -> Result<f64, DefinitionErrors> {
     let sums: Vec<String> = (1..=measures).map(|digit| format!("sum: amount * {digit}")).collect();
     let plan = Arc::new(six::over("5m, 1h, 24h", &sums)?);
     let (mut shard, ranges) = shard(&plan, 1);

@@ -7,7 +7,7 @@ use std::hint::black_box;
 use std::sync::Arc;
 
 use featuregrid_actors::window::AsOf;
-use featuregrid_protocol::diagnostics::mistake::Mistakes;
+use featuregrid_protocol::diagnostics::mistake::DefinitionErrors;
 use featuregrid_protocol::limits::FRAME_ROWS_MAX;
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_simulations::random::Random;
@@ -23,7 +23,7 @@ const WINDOWS: usize = 6;
 /// Words per tile: start, counts (two), sum, squares (two), minimum, maximum.
 const WORDS: usize = 8;
 
-pub(super) fn case(scale: u64) -> Result<Case, Mistakes> {
+pub(super) fn case(scale: u64) -> Result<Case, DefinitionErrors> {
     let plan = Arc::new(six::plan(six::FULL)?);
     let (mut shard, ranges) = shard(&plan, 1);
     let mut frames = Frames::new(&plan);

@@ -183,7 +183,7 @@ fn redacted(pair: &str) -> String {
 
 fn unknown(name: &str) -> SettingsError {
     let names = native::setting_names();
-    let advice = match suggest::near(name, names.iter().map(String::as_str)) {
+    let advice = match suggest::closest(name, names.iter().map(String::as_str)) {
         Some(near) => format!("did you mean `{near}`?"),
         None => "CONFIGURATION.md of librdkafka lists all settings".to_owned(),
     };

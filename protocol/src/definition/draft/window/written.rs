@@ -3,8 +3,8 @@
 use super::{HopSetting, WindowOptions};
 use crate::definition::shape::{SectionKeys, YamlSection, duration, nonzero_duration, reject};
 use crate::definition::yaml::{YamlNode, YamlValue};
-use crate::diagnostics::mistake::{Notes, quoted};
-use crate::diagnostics::place::{Mark, Word};
+use crate::diagnostics::mistake::{ErrorCollector, quoted};
+use crate::diagnostics::place::{LocatedText, TextLocation};
 use crate::diagnostics::suggest;
 use crate::limits;
 use crate::plan::{Calendar, Level, Session, Unit, Window, default_hop};
@@ -38,10 +38,10 @@ const UTC: &str = "UTC";
 /// One parsed entry of `windows`.
 pub(super) struct WindowEntry {
     /// The entry's location and the suffix of its result names.
-    pub(super) word: Word,
+    pub(super) word: LocatedText,
     pub(super) windows: EntryWindows,
     /// Location of the hop, if it is explicit.
-    pub(super) hop_at: Option<Mark>,
+    pub(super) hop_at: Option<TextLocation>,
     /// Whether it was declared as `lifetime`.
     pub(super) is_lifetime: bool,
 }
@@ -53,9 +53,9 @@ pub(super) enum EntryWindows {
 }
 
 impl WindowEntry {
-    fn one(at: Mark, name: impl Into<String>, window: Window) -> Self {
+    fn one(at: TextLocation, name: impl Into<String>, window: Window) -> Self {
         Self {
-            word: Word { at, value: name.into() },
+            word: LocatedText { at, value: name.into() },
             windows: EntryWindows::One(window),
             hop_at: None,
             is_lifetime: false,
@@ -67,14 +67,14 @@ pub(super) fn read(
     node: &YamlNode,
     WindowOptions { hop, ttl, .. }: WindowOptions,
     what: &str,
-    errors: &mut Notes,
+    errors: &mut ErrorCollector,
 ) -> Option<WindowEntry> {
     if let YamlValue::Map(_) = node.value {
         return map(node, (hop, ttl), what, errors);
     }
     let word = node.word(what, errors)?;
-    let parts: Vec<Word> =
-        word.value.split_whitespace().map(|part| Word { at: word.at, value: part.to_owned() }).collect();
+    let parts: Vec<LocatedText> =
+        word.value.split_whitespace().map(|part| LocatedText { at: word.at, value: part.to_owned() }).collect();
     let texts: Vec<&str> = parts.iter().map(|part| part.value.as_str()).collect();
     match (texts.as_slice(), parts.as_slice()) {
         (["lifetime"], _) => {
@@ -108,7 +108,12 @@ pub(super) fn read(
     }
 }
 
-fn map(node: &YamlNode, (hop, ttl): (HopSetting, Option<Span>), what: &str, errors: &mut Notes) -> Option<WindowEntry> {
+fn map(
+    node: &YamlNode,
+    (hop, ttl): (HopSetting, Option<Span>),
+    what: &str,
+    errors: &mut ErrorCollector,
+) -> Option<WindowEntry> {
     let entries = YamlSection::open(node, node.at, what, errors)?.entries;
     let mut named = entries.iter().filter_map(|(key, _)| {
         SHAPES.into_iter().find(|(shape, _)| *shape == key.value).map(|(shape, keys)| (key.at, shape, keys))
@@ -164,16 +169,22 @@ fn map(node: &YamlNode, (hop, ttl): (HopSetting, Option<Span>), what: &str, erro
     }
 }
 
-fn length(word: &Word, what: &str, errors: &mut Notes) -> Option<Span> {
+fn length(word: &LocatedText, what: &str, errors: &mut ErrorCollector) -> Option<Span> {
     nonzero_duration(word, "a window", "5m", what, errors)
 }
 
-fn rolling(word: Word, hop: HopSetting, what: &str, errors: &mut Notes) -> Option<WindowEntry> {
+fn rolling(word: LocatedText, hop: HopSetting, what: &str, errors: &mut ErrorCollector) -> Option<WindowEntry> {
     let span = length(&word, what, errors)?;
     rolling_by(word, span, hop, what, errors)
 }
 
-fn rolling_by(word: Word, span: Span, hop: HopSetting, what: &str, errors: &mut Notes) -> Option<WindowEntry> {
+fn rolling_by(
+    word: LocatedText,
+    span: Span,
+    hop: HopSetting,
+    what: &str,
+    errors: &mut ErrorCollector,
+) -> Option<WindowEntry> {
     let (hop, hop_at) = match hop {
         HopSetting::Default => (default_hop(span), None),
         HopSetting::Explicit { at, value } => (value, Some(at)),
@@ -192,7 +203,7 @@ fn rolling_by(word: Word, span: Span, hop: HopSetting, what: &str, errors: &mut 
 }
 
 /// An exact window falls back to the default hop where it cannot be cut exactly.
-fn exact(word: Word, span: Span, what: &str, errors: &mut Notes) -> Option<WindowEntry> {
+fn exact(word: LocatedText, span: Span, what: &str, errors: &mut ErrorCollector) -> Option<WindowEntry> {
     let hop = default_hop(span);
     if span < hop {
         return reject(
@@ -209,7 +220,12 @@ fn exact(word: Word, span: Span, what: &str, errors: &mut Notes) -> Option<Windo
     })
 }
 
-fn tumbling(word: &Word, which: Option<&Word>, what: &str, errors: &mut Notes) -> Option<WindowEntry> {
+fn tumbling(
+    word: &LocatedText,
+    which: Option<&LocatedText>,
+    what: &str,
+    errors: &mut ErrorCollector,
+) -> Option<WindowEntry> {
     let span = length(word, what, errors)?;
     let typed = &word.value;
     if is_complete(which, what, errors)? {
@@ -221,11 +237,11 @@ fn tumbling(word: &Word, which: Option<&Word>, what: &str, errors: &mut Notes) -
 
 /// Whether a word is `current`, `last` or a misspelling of them, and not a time zone.
 fn is_which(word: &str) -> bool {
-    suggest::near(word, WHICH).is_some() && zone::find(word).is_none()
+    suggest::closest(word, WHICH).is_some() && zone::find(word).is_none()
 }
 
 /// True for `last`, false for `current`, which is the default.
-fn is_complete(which: Option<&Word>, what: &str, errors: &mut Notes) -> Option<bool> {
+fn is_complete(which: Option<&LocatedText>, what: &str, errors: &mut ErrorCollector) -> Option<bool> {
     let Some(which) = which else { return Some(false) };
     match which.value.as_str() {
         "current" => Some(false),
@@ -238,16 +254,16 @@ fn is_complete(which: Option<&Word>, what: &str, errors: &mut Notes) -> Option<b
 }
 
 fn calendar(
-    word: &Word,
-    place: Option<&Word>,
-    which: Option<&Word>,
+    word: &LocatedText,
+    place: Option<&LocatedText>,
+    which: Option<&LocatedText>,
     what: &str,
-    errors: &mut Notes,
+    errors: &mut ErrorCollector,
 ) -> Option<WindowEntry> {
     let unit = Unit::ALL.into_iter().find(|unit| unit.name() == word.value);
     if unit.is_none() {
         let message = format!("{what}: {} is not a calendar unit", quoted(&word.value));
-        errors.unknown(word.at, message, &word.value, Unit::ALL.map(Unit::name));
+        errors.add_unknown(word.at, message, &word.value, Unit::ALL.map(Unit::name));
     }
     if let Some(place) = place.filter(|place| zone::find(&place.value).is_none()) {
         let name = &place.value;
@@ -261,11 +277,11 @@ fn calendar(
 }
 
 fn session(
-    word: &Word,
-    within: Option<&Word>,
-    which: Option<&Word>,
+    word: &LocatedText,
+    within: Option<&LocatedText>,
+    which: Option<&LocatedText>,
     what: &str,
-    errors: &mut Notes,
+    errors: &mut ErrorCollector,
 ) -> Option<WindowEntry> {
     let gap = duration(word, what, errors);
     let reach = within.map(|within| duration(within, what, errors));
@@ -295,7 +311,12 @@ fn session(
 }
 
 /// Without `within`, the window reaches as far back as a lifetime window.
-fn last(n: &Word, (within, ttl): (Option<&Word>, Option<Span>), what: &str, errors: &mut Notes) -> Option<WindowEntry> {
+fn last(
+    n: &LocatedText,
+    (within, ttl): (Option<&LocatedText>, Option<Span>),
+    what: &str,
+    errors: &mut ErrorCollector,
+) -> Option<WindowEntry> {
     let most = limits::LIST_ITEMS_MAX;
     let span = within.map(|within| length(within, what, errors));
     let Some(count) = n.value.parse().ok().filter(|count| (1..=most).contains(count)) else {
@@ -311,7 +332,7 @@ fn last(n: &Word, (within, ttl): (Option<&Word>, Option<Span>), what: &str, erro
     Some(WindowEntry { is_lifetime: within.is_none(), ..written })
 }
 
-fn hopping(word: &Word, every: &Word, what: &str, errors: &mut Notes) -> Option<WindowEntry> {
+fn hopping(word: &LocatedText, every: &LocatedText, what: &str, errors: &mut ErrorCollector) -> Option<WindowEntry> {
     let span = length(word, what, errors);
     let step = length(every, what, errors);
     let span = span?;
@@ -325,7 +346,7 @@ fn hopping(word: &Word, every: &Word, what: &str, errors: &mut Notes) -> Option<
     Some(WindowEntry::one(word.at, format!("hopping_{}", word.value), window))
 }
 
-fn series(word: &Word, count: &Word, what: &str, errors: &mut Notes) -> Option<WindowEntry> {
+fn series(word: &LocatedText, count: &LocatedText, what: &str, errors: &mut ErrorCollector) -> Option<WindowEntry> {
     let span = length(word, what, errors);
     let most = limits::SERIES_WINDOWS_MAX;
     let Some(count) = count.value.parse::<i64>().ok().filter(|count| (1..=most).contains(count)) else {

@@ -26,7 +26,7 @@ pub use self::derived::Derivations;
 use self::condition::Condition;
 use self::shared::Operand;
 
-use featuregrid_protocol::expression::{Absent, Expression, Type};
+use featuregrid_protocol::expression::{AbsenceReason, Expression, ValueType};
 use featuregrid_protocol::time::Timestamp;
 
 /// One input of a row, read as its type.
@@ -57,11 +57,11 @@ pub struct Row<'r> {
 
 /// The cells that expressions were compiled to read: one for each input and type.
 #[derive(Clone, Debug, Default)]
-pub struct Inputs(Vec<(usize, Type)>);
+pub struct Inputs(Vec<(usize, ValueType)>);
 
 impl Inputs {
     /// Returns the cell index of an input, assigning one if needed.
-    pub fn cell(&mut self, input: usize, of: Type) -> usize {
+    pub fn cell(&mut self, input: usize, of: ValueType) -> usize {
         self.0.iter().position(|known| *known == (input, of)).unwrap_or_else(|| {
             self.0.push((input, of));
             self.0.len() - 1
@@ -70,15 +70,15 @@ impl Inputs {
 
     /// Input and type of every cell.
     #[must_use]
-    pub fn cells(&self) -> &[(usize, Type)] {
+    pub fn cells(&self) -> &[(usize, ValueType)] {
         &self.0
     }
 }
 
 /// A closure over a row.
-type Code<T> = Arc<dyn Fn(&Row<'_>) -> Result<T, Absent> + Send + Sync>;
+type Code<T> = Arc<dyn Fn(&Row<'_>) -> Result<T, AbsenceReason> + Send + Sync>;
 /// A closure that returns text, borrowed from the row if possible.
-type TextCode = Arc<dyn for<'r> Fn(&Row<'r>) -> Result<std::borrow::Cow<'r, str>, Absent> + Send + Sync>;
+type TextCode = Arc<dyn for<'r> Fn(&Row<'r>) -> Result<std::borrow::Cow<'r, str>, AbsenceReason> + Send + Sync>;
 
 /// A compiled condition.
 #[derive(Clone)]
@@ -115,19 +115,19 @@ impl Program {
     #[must_use]
     pub fn new(expression: &Expression, inputs: &mut Inputs) -> Self {
         Self(match expression.of {
-            Type::Bool => Run::Bool(Operand::new(expression, inputs, logic::compile)),
-            Type::Int | Type::Decimal(_) => Run::Number(Operand::new(expression, inputs, exact::compile)),
-            Type::Float => Run::Float(Operand::new(expression, inputs, float::compile)),
-            Type::Text => Run::Text(text::compile(expression, inputs)),
-            Type::Timestamp => Run::Timestamp(Operand::new(expression, inputs, instant::compile)),
+            ValueType::Bool => Run::Bool(Operand::new(expression, inputs, logic::compile)),
+            ValueType::Int | ValueType::Decimal(_) => Run::Number(Operand::new(expression, inputs, exact::compile)),
+            ValueType::Float => Run::Float(Operand::new(expression, inputs, float::compile)),
+            ValueType::Text => Run::Text(text::compile(expression, inputs)),
+            ValueType::Timestamp => Run::Timestamp(Operand::new(expression, inputs, instant::compile)),
         })
     }
 
     /// Evaluates the expression and passes the result to `see`. A text is valid only during that call.
     pub fn run<T>(&self, row: &Row<'_>, see: impl FnOnce(Cell<'_>) -> T) -> T {
         let absent = |absent| match absent {
-            Absent::Null => Cell::Null,
-            Absent::Bad => Cell::Bad,
+            AbsenceReason::Null => Cell::Null,
+            AbsenceReason::Bad => Cell::Bad,
         };
         match &self.0 {
             Run::Bool(value) => see(value.of(row).map_or_else(absent, Cell::Bool)),

@@ -6,7 +6,7 @@
 //! - Every value may be null. `&&`, `||` and `!` behave as in SQL: false && null is false. Every other operation on
 //!   null yields null, except `coalesce`, `is_null` and `? :`, which treats a null condition as false.
 //! - `int` and `decimal(s)` are exact. Overflow of 38 digits, division by zero and arguments outside a function's
-//!   domain yield a *bad* value. It behaves like null, but a measure can distinguish the two ([`Absent`]).
+//!   domain yield a *bad* value. It behaves like null, but a measure can distinguish the two ([`AbsenceReason`]).
 //! - A `float` results from `/`, a mean or a function that returns floats. An exact number combined with a float is
 //!   converted to the nearest float. Floats are never infinite, `NaN` or negative zero.
 
@@ -23,16 +23,16 @@ use serde::{Deserialize, Serialize};
 
 pub use self::canonical::canonical;
 pub use self::check::read;
-pub(crate) use self::check::{Names, Wanted, check};
+pub(crate) use self::check::{NameResolver, TypeClass, check};
 pub use self::outside::pattern;
 
-pub(crate) use self::parse::{Text, Tree, parse, request_name};
+pub(crate) use self::parse::{ExpressionText, SyntaxTree, parse, request_name};
 use crate::number::Domain;
 use crate::time::Timestamp;
 
 /// The type of a non-null value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum Type {
+pub enum ValueType {
     Bool,
     Int,
     /// A number with this many digits after the point, at most [`crate::number::SCALE_MAX`].
@@ -43,7 +43,7 @@ pub enum Type {
     Timestamp,
 }
 
-impl Type {
+impl ValueType {
     /// Digits after the point of an exact number.
     #[must_use]
     pub fn scale(self) -> Option<u8> {
@@ -67,7 +67,7 @@ impl Type {
     }
 }
 
-impl From<Domain> for Type {
+impl From<Domain> for ValueType {
     fn from(domain: Domain) -> Self {
         match domain {
             Domain::Int => Self::Int,
@@ -76,7 +76,7 @@ impl From<Domain> for Type {
     }
 }
 
-impl fmt::Display for Type {
+impl fmt::Display for ValueType {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Bool => f.write_str("true or false"),
@@ -91,7 +91,7 @@ impl fmt::Display for Type {
 
 /// Why an expression has no value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Absent {
+pub enum AbsenceReason {
     /// Null, or computed from null.
     Null,
     /// The input was present but did not yield a finite number.
@@ -101,22 +101,22 @@ pub enum Absent {
 /// A typed expression.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Expression {
-    pub kind: Kind,
+    pub kind: ExpressionKind,
     /// The result type.
-    pub of: Type,
+    pub of: ValueType,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Kind {
+pub enum ExpressionKind {
     /// A field by slot, or a result or request value as defined by [`crate::plan::ViewPlan::given`].
     Input(usize),
     EventTime,
-    Literal(Literal),
-    Call(Function, Vec<Expression>),
+    Literal(ExpressionLiteral),
+    Call(ExpressionFunction, Vec<Expression>),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Literal {
+pub enum ExpressionLiteral {
     /// Null, of any type.
     Null,
     Bool(bool),
@@ -129,7 +129,7 @@ pub enum Literal {
 /// An operation. All conversions are explicit, so the exact operands of `+`, `-`, comparisons, `in` and the like have
 /// the same type.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Function {
+pub enum ExpressionFunction {
     /// Takes any number of arguments.
     And,
     /// Takes any number of arguments.
@@ -194,7 +194,7 @@ pub enum Function {
     /// The difference of two timestamps, in seconds as decimal(6).
     Between,
     /// A date or time component of a timestamp in a time zone.
-    Calendar(Part, String),
+    Calendar(DatePart, String),
     /// The number of bounds (the remaining arguments, ascending literals) that are at most the first argument.
     Bucketize,
     /// The hash of a text, in `0..n`.
@@ -222,8 +222,8 @@ impl CompareOp {
 
     /// Parses a comparison symbol.
     #[must_use]
-    pub fn of_sign(sign: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|op| op.sign() == sign)
+    pub fn from_symbol(symbol: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|op| op.symbol() == symbol)
     }
 
     /// Whether an ordering satisfies the comparison.
@@ -240,7 +240,7 @@ impl CompareOp {
     }
 
     #[must_use]
-    pub fn sign(self) -> &'static str {
+    pub fn symbol(self) -> &'static str {
         match self {
             Self::Eq => "==",
             Self::Ne => "!=",
@@ -254,7 +254,7 @@ impl CompareOp {
 
 /// A part of a date and time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Part {
+pub enum DatePart {
     /// 0 to 23
     Hour,
     /// 1 (Monday) to 7
@@ -268,26 +268,26 @@ pub enum Part {
 
 impl Expression {
     #[must_use]
-    pub fn input(at: usize, of: Type) -> Self {
-        Self { kind: Kind::Input(at), of }
+    pub fn input(at: usize, of: ValueType) -> Self {
+        Self { kind: ExpressionKind::Input(at), of }
     }
 
     #[must_use]
-    pub fn literal(literal: Literal, of: Type) -> Self {
-        Self { kind: Kind::Literal(literal), of }
+    pub fn literal(literal: ExpressionLiteral, of: ValueType) -> Self {
+        Self { kind: ExpressionKind::Literal(literal), of }
     }
 
     #[must_use]
-    pub fn call(function: Function, arguments: Vec<Self>, of: Type) -> Self {
-        Self { kind: Kind::Call(function, arguments), of }
+    pub fn call(function: ExpressionFunction, arguments: Vec<Self>, of: ValueType) -> Self {
+        Self { kind: ExpressionKind::Call(function, arguments), of }
     }
 
     /// The distinct inputs with their types, in order of first use.
     #[must_use]
-    pub fn inputs(&self) -> Vec<(usize, Type)> {
+    pub fn inputs(&self) -> Vec<(usize, ValueType)> {
         let mut found = Vec::new();
         self.visit(&mut |expression| {
-            if let Kind::Input(at) = expression.kind
+            if let ExpressionKind::Input(at) = expression.kind
                 && !found.contains(&(at, expression.of))
             {
                 found.push((at, expression.of));
@@ -297,11 +297,11 @@ impl Expression {
     }
 
     /// Visits all subexpressions in pre-order.
-    pub fn visit(&self, see: &mut impl FnMut(&Self)) {
-        see(self);
-        if let Kind::Call(_, arguments) = &self.kind {
+    pub fn visit(&self, visitor: &mut impl FnMut(&Self)) {
+        visitor(self);
+        if let ExpressionKind::Call(_, arguments) = &self.kind {
             for argument in arguments {
-                argument.visit(see);
+                argument.visit(visitor);
             }
         }
     }

@@ -21,7 +21,7 @@ pub use largest::{LargestEntity, LargestPage};
 pub use operator::{Answers, Argument, Baseline, Keeps, Operator, Percent, SECONDS, Sigmas, Spread};
 pub use session::Session;
 
-use crate::expression::{Expression, Type};
+use crate::expression::{Expression, ValueType};
 use crate::ids::{ColumnId, ControlIndex, SourceId, ViewId};
 use crate::limits;
 use crate::number::Domain;
@@ -334,7 +334,7 @@ impl Items {
     }
 }
 
-impl From<Items> for Type {
+impl From<Items> for ValueType {
     fn from(items: Items) -> Self {
         match items {
             Items::Numbers(domain) => domain.into(),

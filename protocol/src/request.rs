@@ -10,7 +10,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use crate::expression::Type;
+use crate::expression::ValueType;
 use crate::limits::{REQUEST_BYTES_MAX, REQUEST_TEXT_BYTES_MAX, REQUEST_VALUES_MAX};
 use crate::number::{Domain, Number};
 use crate::plan::{FieldKind, Plan, RequestValue, ViewPlan};
@@ -127,7 +127,7 @@ pub enum Refused {
         /// The value, truncated.
         found: String,
         view: String,
-        expected: Type,
+        expected: ValueType,
     },
     /// A text that is too long.
     #[error("request value `{name}` of row {row} is longer than {REQUEST_TEXT_BYTES_MAX} bytes, the limit")]

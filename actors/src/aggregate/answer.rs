@@ -1,6 +1,6 @@
 //! Computes a feature's value and status from an accumulator.
 
-use featuregrid_protocol::expression::Type;
+use featuregrid_protocol::expression::ValueType;
 use featuregrid_protocol::number::Domain;
 use featuregrid_protocol::plan::{Constant, Decay, Items, Operator, SECONDS, Spread};
 use featuregrid_protocol::time::{Span, Timestamp};
@@ -153,9 +153,9 @@ pub(super) fn item(word: i64, items: Items) -> Value {
 /// Converts a default from the definitions into a value of result type `of`. A number becomes a float if that type is
 /// float; other constants are unchanged.
 #[must_use]
-pub fn default(of: Type, constant: &Constant) -> Value {
+pub fn default(of: ValueType, constant: &Constant) -> Value {
     match constant {
-        Constant::Number { unscaled, domain } if of == Type::Float => {
+        Constant::Number { unscaled, domain } if of == ValueType::Float => {
             Value::Float(ratio::nearest((*unscaled).into(), 10u128.pow(domain.scale().into())))
         }
         Constant::Number { unscaled, domain } => number((*unscaled).into(), *domain),
@@ -252,7 +252,7 @@ mod tests {
                 Operator::Count | Operator::Sum | Operator::Rate => {
                     answer(&plain(operator), &Accumulator::default(), None, NOW)
                 }
-                _ if of == Type::Float => {
+                _ if of == ValueType::Float => {
                     FeatureReading { value: Value::Float(0.3), status: ValueStatus::Defaulted, ..empty }
                 }
                 _ => FeatureReading {

@@ -3,7 +3,7 @@
 //! A field of the wrong type fails an expression regardless of its other operands, so all its fields are converted
 //! before it runs.
 
-use featuregrid_protocol::expression::{Expression, Type};
+use featuregrid_protocol::expression::{Expression, ValueType};
 use featuregrid_protocol::number::{Domain, Number};
 use featuregrid_protocol::time::Timestamp;
 use smallvec::SmallVec;
@@ -63,16 +63,16 @@ impl<'r> Cells<'r> {
 }
 
 /// Converts a field to the type `of`.
-fn typed<'r>(field: &'r Field<'_>, of: Type) -> Result<Cell<'r>, WrongType> {
+fn typed<'r>(field: &'r Field<'_>, of: ValueType) -> Result<Cell<'r>, WrongType> {
     Ok(match (of, field) {
         (_, Field::Missing | Field::Null) => Cell::Null,
-        (Type::Bool, Field::Bool(value)) => Cell::Bool(*value),
-        (Type::Text, Field::Text(text)) => Cell::Text(text),
-        (Type::Int, Field::Number(text)) => number(text, Domain::Int)?,
-        (Type::Int, Field::Text(text)) => number(text, Domain::Int)?,
-        (Type::Decimal(scale), Field::Number(text)) => number(text, Domain::Decimal(scale))?,
-        (Type::Decimal(scale), Field::Text(text)) => number(text, Domain::Decimal(scale))?,
-        (Type::Timestamp, field) => Cell::Timestamp(instant(field).ok_or(WrongType)?),
+        (ValueType::Bool, Field::Bool(value)) => Cell::Bool(*value),
+        (ValueType::Text, Field::Text(text)) => Cell::Text(text),
+        (ValueType::Int, Field::Number(text)) => number(text, Domain::Int)?,
+        (ValueType::Int, Field::Text(text)) => number(text, Domain::Int)?,
+        (ValueType::Decimal(scale), Field::Number(text)) => number(text, Domain::Decimal(scale))?,
+        (ValueType::Decimal(scale), Field::Text(text)) => number(text, Domain::Decimal(scale))?,
+        (ValueType::Timestamp, field) => Cell::Timestamp(instant(field).ok_or(WrongType)?),
         _ => return Err(WrongType),
     })
 }

@@ -4,7 +4,7 @@
 //! if both are and definitely false if one is; `!a` swaps the two. So compilation removes nulls and negations and
 //! flattens chains. The result is a list of tests, in which comparisons of a field with a literal need no call.
 
-use featuregrid_protocol::expression::{CompareOp, Expression, Function, Kind, Literal};
+use featuregrid_protocol::expression::{CompareOp, Expression, ExpressionFunction, ExpressionKind, ExpressionLiteral};
 use featuregrid_protocol::mutations;
 use featuregrid_protocol::mutations::Plant;
 
@@ -87,14 +87,14 @@ fn test(expression: &Expression, wanted: bool, inputs: &mut Inputs) -> Test {
     let found = match &expression.kind {
         // This mutation is in the three-valued code, so use that path.
         _ if mutations::enabled(Plant::NullDecides) => None,
-        Kind::Call(Function::And, parts) => Some(group(!wanted, parts, wanted, inputs)),
-        Kind::Call(Function::Or, parts) => Some(group(wanted, parts, wanted, inputs)),
-        Kind::Call(Function::Not, parts) => parts.first().map(|part| test(part, !wanted, inputs)),
-        Kind::Call(Function::Compare(op), sides) => match sides.as_slice() {
+        ExpressionKind::Call(ExpressionFunction::And, parts) => Some(group(!wanted, parts, wanted, inputs)),
+        ExpressionKind::Call(ExpressionFunction::Or, parts) => Some(group(wanted, parts, wanted, inputs)),
+        ExpressionKind::Call(ExpressionFunction::Not, parts) => parts.first().map(|part| test(part, !wanted, inputs)),
+        ExpressionKind::Call(ExpressionFunction::Compare(op), sides) => match sides.as_slice() {
             [left, right] => beside(*op, left, right, wanted, inputs),
             _ => None,
         },
-        Kind::Call(Function::In, sides) => sides.split_first().and_then(|(value, list)| {
+        ExpressionKind::Call(ExpressionFunction::In, sides) => sides.split_first().and_then(|(value, list)| {
             let tests = list.iter().map(|one| beside(CompareOp::Eq, value, one, wanted, inputs));
             let tests: Vec<Test> = tests.collect::<Option<_>>()?;
             // Null is neither in nor outside a list. An empty group would miss that.
@@ -119,9 +119,11 @@ fn group(decides: bool, parts: &[Expression], wanted: bool, inputs: &mut Inputs)
 
 /// Compiles the comparison of a field with a literal, the most common test.
 fn beside(op: CompareOp, left: &Expression, right: &Expression, wanted: bool, inputs: &mut Inputs) -> Option<Test> {
-    let (Kind::Input(input), Kind::Literal(literal)) = (&left.kind, &right.kind) else { return None };
+    let (ExpressionKind::Input(input), ExpressionKind::Literal(literal)) = (&left.kind, &right.kind) else {
+        return None;
+    };
     match (literal, op) {
-        (Literal::Number(number), _) => {
+        (ExpressionLiteral::Number(number), _) => {
             let (least, most, is_within) = match op {
                 CompareOp::Eq => (*number, *number, true),
                 CompareOp::Ne => (*number, *number, false),
@@ -133,7 +135,7 @@ fn beside(op: CompareOp, left: &Expression, right: &Expression, wanted: bool, in
             let cell = inputs.cell(*input, left.of);
             Some(Test::Number { cell, least, most, is_within: is_within == wanted })
         }
-        (Literal::Text(text), CompareOp::Eq | CompareOp::Ne) => {
+        (ExpressionLiteral::Text(text), CompareOp::Eq | CompareOp::Ne) => {
             let cell = inputs.cell(*input, left.of);
             Some(Test::Text { cell, text: text.as_str().into(), is: (op == CompareOp::Eq) == wanted })
         }

@@ -1,6 +1,6 @@
 //! Derived features: expressions over other results of the same view and over request values.
 
-use featuregrid_protocol::expression::Type;
+use featuregrid_protocol::expression::ValueType;
 use featuregrid_protocol::plan::{Given, ViewPlan};
 use featuregrid_protocol::request::{Sent, SentRow};
 use featuregrid_protocol::time::Timestamp;
@@ -19,7 +19,7 @@ struct Derivation {
     /// The source of each cell.
     inputs: Vec<Given>,
     /// The result type.
-    of: Type,
+    of: ValueType,
     /// Replaces a null result.
     default: Option<Value>,
 }
@@ -125,7 +125,7 @@ fn of_request(sent: &Sent) -> Cell<'_> {
     }
 }
 
-fn number(unscaled: i128, of: Type) -> Value {
+fn number(unscaled: i128, of: ValueType) -> Value {
     match of.scale() {
         None | Some(0) => Value::Int(unscaled),
         Some(scale) => Value::Decimal { unscaled, scale },

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use featuregrid_protocol::expression::{Absent, Expression, Function, Kind, Type};
+use featuregrid_protocol::expression::{AbsenceReason, Expression, ExpressionFunction, ExpressionKind, ValueType};
 
 use super::quotient;
 use super::shared::{Operand, both, fold, operands, unchecked};
@@ -13,33 +13,33 @@ pub(super) fn compile(expression: &Expression, inputs: &mut Inputs) -> Code<f64>
     if let Some(code) = shared::compile(expression, inputs, compile) {
         return code;
     }
-    let Kind::Call(function, arguments) = &expression.kind else { unchecked(expression) };
+    let ExpressionKind::Call(function, arguments) = &expression.kind else { unchecked(expression) };
     match (function, arguments.as_slice()) {
-        (Function::Divide, [left, right]) if left.of != Type::Float => {
+        (ExpressionFunction::Divide, [left, right]) if left.of != ValueType::Float => {
             let digits = quotient::Digits { left: left.of.scale().unwrap_or(0), right: right.of.scale().unwrap_or(0) };
             let [left, right] = [left, right].map(|side| Operand::new(side, inputs, exact::compile));
             Arc::new(move |row| {
                 let (left, right) = both(left.of(row), right.of(row))?;
-                quotient::nearest(left, right, digits).ok_or(Absent::Bad)
+                quotient::nearest(left, right, digits).ok_or(AbsenceReason::Bad)
             })
         }
-        (Function::Add, [left, right]) => two(left, right, inputs, |left, right| left + right),
-        (Function::Subtract, [left, right]) => two(left, right, inputs, |left, right| left - right),
-        (Function::Multiply, [left, right]) => two(left, right, inputs, |left, right| left * right),
-        (Function::Divide, [left, right]) => two(left, right, inputs, |left, right| left / right),
-        (Function::Power, [left, right]) => two(left, right, inputs, libm::pow),
-        (Function::Negate, [value]) => one(value, inputs, |value| -value),
-        (Function::Absolute, [value]) => one(value, inputs, f64::abs),
-        (Function::Log, [value]) => one(value, inputs, libm::log),
-        (Function::Exp, [value]) => one(value, inputs, libm::exp),
-        (Function::SquareRoot, [value]) => one(value, inputs, f64::sqrt),
-        (Function::Least, values) => {
+        (ExpressionFunction::Add, [left, right]) => two(left, right, inputs, |left, right| left + right),
+        (ExpressionFunction::Subtract, [left, right]) => two(left, right, inputs, |left, right| left - right),
+        (ExpressionFunction::Multiply, [left, right]) => two(left, right, inputs, |left, right| left * right),
+        (ExpressionFunction::Divide, [left, right]) => two(left, right, inputs, |left, right| left / right),
+        (ExpressionFunction::Power, [left, right]) => two(left, right, inputs, libm::pow),
+        (ExpressionFunction::Negate, [value]) => one(value, inputs, |value| -value),
+        (ExpressionFunction::Absolute, [value]) => one(value, inputs, f64::abs),
+        (ExpressionFunction::Log, [value]) => one(value, inputs, libm::log),
+        (ExpressionFunction::Exp, [value]) => one(value, inputs, libm::exp),
+        (ExpressionFunction::SquareRoot, [value]) => one(value, inputs, f64::sqrt),
+        (ExpressionFunction::Least, values) => {
             fold(operands(values, inputs, compile), |left, right| if right < left { right } else { left })
         }
-        (Function::Greatest, values) => {
+        (ExpressionFunction::Greatest, values) => {
             fold(operands(values, inputs, compile), |left, right| if right > left { right } else { left })
         }
-        (Function::Convert, [value]) => convert(value, inputs),
+        (ExpressionFunction::Convert, [value]) => convert(value, inputs),
         _ => unchecked(expression),
     }
 }
@@ -67,16 +67,16 @@ fn convert(value: &Expression, inputs: &mut Inputs) -> Code<f64> {
         Some(scale) => {
             let value = Operand::new(value, inputs, exact::compile);
             let digits = quotient::Digits { left: scale, right: 0 };
-            Arc::new(move |row| quotient::nearest(value.of(row)?, 1, digits).ok_or(Absent::Bad))
+            Arc::new(move |row| quotient::nearest(value.of(row)?, 1, digits).ok_or(AbsenceReason::Bad))
         }
         None => {
             let value = text::compile(value, inputs);
-            Arc::new(move |row| finite(value(row)?.parse().map_err(|_| Absent::Bad)?))
+            Arc::new(move |row| finite(value(row)?.parse().map_err(|_| AbsenceReason::Bad)?))
         }
     }
 }
 
 /// Rejects non-finite values and normalizes negative zero.
-fn finite(value: f64) -> Result<f64, Absent> {
-    if value.is_finite() { Ok(value + 0.0) } else { Err(Absent::Bad) }
+fn finite(value: f64) -> Result<f64, AbsenceReason> {
+    if value.is_finite() { Ok(value + 0.0) } else { Err(AbsenceReason::Bad) }
 }

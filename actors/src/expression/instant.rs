@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use featuregrid_protocol::expression::{Absent, Expression, Function, Kind, Literal};
+use featuregrid_protocol::expression::{
+    AbsenceReason, Expression, ExpressionFunction, ExpressionKind, ExpressionLiteral,
+};
 use featuregrid_protocol::time::Timestamp;
 
 use super::shared::unchecked;
@@ -13,15 +15,15 @@ pub(super) fn compile(expression: &Expression, inputs: &mut Inputs) -> Code<Time
         return code;
     }
     match &expression.kind {
-        Kind::EventTime => Arc::new(|row| Ok(row.event_time)),
-        Kind::Literal(Literal::Timestamp(value)) => {
+        ExpressionKind::EventTime => Arc::new(|row| Ok(row.event_time)),
+        ExpressionKind::Literal(ExpressionLiteral::Timestamp(value)) => {
             let value = *value;
             Arc::new(move |_| Ok(value))
         }
-        Kind::Call(Function::Convert, arguments) => {
+        ExpressionKind::Call(ExpressionFunction::Convert, arguments) => {
             let Some(value) = arguments.first() else { unchecked(expression) };
             let value = text::compile(value, inputs);
-            Arc::new(move |row| Timestamp::parse(&value(row)?).map_err(|_| Absent::Null))
+            Arc::new(move |row| Timestamp::parse(&value(row)?).map_err(|_| AbsenceReason::Null))
         }
         _ => unchecked(expression),
     }

@@ -4,7 +4,9 @@ use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-use featuregrid_protocol::expression::{Absent, CompareOp, Expression, Function, Kind, Literal, Type, pattern};
+use featuregrid_protocol::expression::{
+    AbsenceReason, CompareOp, Expression, ExpressionFunction, ExpressionKind, ExpressionLiteral, ValueType, pattern,
+};
 use featuregrid_protocol::mutations;
 use featuregrid_protocol::mutations::Plant;
 
@@ -16,41 +18,48 @@ pub(super) fn compile(expression: &Expression, inputs: &mut Inputs) -> Code<bool
         return code;
     }
     let (function, arguments) = match &expression.kind {
-        Kind::Literal(Literal::Bool(value)) => {
+        ExpressionKind::Literal(ExpressionLiteral::Bool(value)) => {
             let value = *value;
             return Arc::new(move |_| Ok(value));
         }
-        Kind::Call(function, arguments) => (function, arguments.as_slice()),
+        ExpressionKind::Call(function, arguments) => (function, arguments.as_slice()),
         _ => unchecked(expression),
     };
     match (function, arguments) {
-        (Function::And, parts) => joined(parts, inputs, false),
-        (Function::Or, parts) => joined(parts, inputs, true),
-        (Function::Not, [part]) => {
+        (ExpressionFunction::And, parts) => joined(parts, inputs, false),
+        (ExpressionFunction::Or, parts) => joined(parts, inputs, true),
+        (ExpressionFunction::Not, [part]) => {
             let part = Operand::new(part, inputs, compile);
             Arc::new(move |row| part.of(row).map(|value| !value))
         }
-        (Function::IsNull, [value]) => {
+        (ExpressionFunction::IsNull, [value]) => {
             let value = Program::new(value, inputs);
             Arc::new(move |row| Ok(value.is_absent(row)))
         }
-        (Function::Compare(op), [left, right]) => compare(*op, left, right, inputs),
-        (Function::In, [value, list @ ..]) => is_in(value, list, inputs),
-        (Function::Matches, [value, Expression { kind: Kind::Literal(Literal::Text(text)), .. }]) => {
+        (ExpressionFunction::Compare(op), [left, right]) => compare(*op, left, right, inputs),
+        (ExpressionFunction::In, [value, list @ ..]) => is_in(value, list, inputs),
+        (
+            ExpressionFunction::Matches,
+            [value, Expression { kind: ExpressionKind::Literal(ExpressionLiteral::Text(text)), .. }],
+        ) => {
             let Ok(pattern) = pattern(text) else { unchecked(expression) };
             let value = text::compile(value, inputs);
             Arc::new(move |row| truth(value(row).map(|value| pattern.is_match(value.as_bytes()))))
         }
-        (Function::Contains, [left, right]) => texts(left, right, inputs, |left, right| left.contains(right)),
-        (Function::StartsWith, [left, right]) => texts(left, right, inputs, |left, right| left.starts_with(right)),
-        (Function::EndsWith, [left, right]) => texts(left, right, inputs, |left, right| left.ends_with(right)),
+        (ExpressionFunction::Contains, [left, right]) => texts(left, right, inputs, |left, right| left.contains(right)),
+        (ExpressionFunction::StartsWith, [left, right]) => {
+            texts(left, right, inputs, |left, right| left.starts_with(right))
+        }
+        (ExpressionFunction::EndsWith, [left, right]) => {
+            texts(left, right, inputs, |left, right| left.ends_with(right))
+        }
         _ => unchecked(expression),
     }
 }
 
 /// Maps a bad value to null: only numbers can be bad.
-fn truth<T>(value: Result<T, Absent>) -> Result<T, Absent> {
-    value.map_err(|_| Absent::Null)
+fn truth<T>(value: Result<T, AbsenceReason>) -> Result<T, AbsenceReason> {
+    value.map_err(|_| AbsenceReason::Null)
 }
 
 /// `&&` or `||`: evaluation stops at the first part equal to `decides`.
@@ -62,8 +71,8 @@ fn joined(parts: &[Expression], inputs: &mut Inputs, decides: bool) -> Code<bool
             match part.of(row) {
                 Ok(value) if value == decides => return Ok(decides),
                 Ok(_) => {}
-                Err(_) if mutations::enabled(Plant::NullDecides) => return Err(Absent::Null),
-                Err(_) => answer = Err(Absent::Null),
+                Err(_) if mutations::enabled(Plant::NullDecides) => return Err(AbsenceReason::Null),
+                Err(_) => answer = Err(AbsenceReason::Null),
             }
         }
         answer
@@ -72,7 +81,7 @@ fn joined(parts: &[Expression], inputs: &mut Inputs, decides: bool) -> Code<bool
 
 fn texts(left: &Expression, right: &Expression, inputs: &mut Inputs, is: fn(&str, &str) -> bool) -> Code<bool> {
     let left = text::compile(left, inputs);
-    if let Kind::Literal(Literal::Text(right)) = &right.kind {
+    if let ExpressionKind::Literal(ExpressionLiteral::Text(right)) = &right.kind {
         let right = right.clone();
         return Arc::new(move |row| truth(left(row).map(|left| is(&left, &right))));
     }
@@ -82,7 +91,7 @@ fn texts(left: &Expression, right: &Expression, inputs: &mut Inputs, is: fn(&str
 
 fn compare(op: CompareOp, left: &Expression, right: &Expression, inputs: &mut Inputs) -> Code<bool> {
     match (&left.kind, &right.kind) {
-        (Kind::Input(input), Kind::Literal(Literal::Text(literal))) => {
+        (ExpressionKind::Input(input), ExpressionKind::Literal(ExpressionLiteral::Text(literal))) => {
             let cell = inputs.cell(*input, left.of);
             let literal = literal.clone();
             match op {
@@ -90,22 +99,22 @@ fn compare(op: CompareOp, left: &Expression, right: &Expression, inputs: &mut In
                     let wanted = op == CompareOp::Eq;
                     Arc::new(move |row| match row.cells[cell] {
                         Cell::Text(value) => Ok((value == literal) == wanted),
-                        _ => Err(Absent::Null),
+                        _ => Err(AbsenceReason::Null),
                     })
                 }
                 _ => by_op(op, move |row| match row.cells[cell] {
                     Cell::Text(value) => Ok(value.cmp(literal.as_str())),
-                    _ => Err(Absent::Null),
+                    _ => Err(AbsenceReason::Null),
                 }),
             }
         }
         _ => match left.of {
-            Type::Bool => ordered(op, [left, right], inputs, compile, bool::cmp),
-            Type::Int | Type::Decimal(_) => ordered(op, [left, right], inputs, exact::compile, i128::cmp),
-            Type::Timestamp => ordered(op, [left, right], inputs, instant::compile, Ord::cmp),
+            ValueType::Bool => ordered(op, [left, right], inputs, compile, bool::cmp),
+            ValueType::Int | ValueType::Decimal(_) => ordered(op, [left, right], inputs, exact::compile, i128::cmp),
+            ValueType::Timestamp => ordered(op, [left, right], inputs, instant::compile, Ord::cmp),
             // There is no NaN.
-            Type::Float => ordered(op, [left, right], inputs, float::compile, f64::total_cmp),
-            Type::Text => {
+            ValueType::Float => ordered(op, [left, right], inputs, float::compile, f64::total_cmp),
+            ValueType::Text => {
                 let left = text::compile(left, inputs);
                 let right = text::compile(right, inputs);
                 by_op(op, move |row| both(left(row), right(row)).map(|(left, right)| left.cmp(&right)))
@@ -126,7 +135,10 @@ fn ordered<T: Plain>(
 }
 
 /// One closure per operator, to avoid a branch per row.
-fn by_op(op: CompareOp, order: impl Fn(&Row<'_>) -> Result<Ordering, Absent> + Send + Sync + 'static) -> Code<bool> {
+fn by_op(
+    op: CompareOp,
+    order: impl Fn(&Row<'_>) -> Result<Ordering, AbsenceReason> + Send + Sync + 'static,
+) -> Code<bool> {
     match op {
         CompareOp::Eq => Arc::new(move |row| truth(order(row).map(Ordering::is_eq))),
         CompareOp::Ne => Arc::new(move |row| truth(order(row).map(Ordering::is_ne))),
@@ -139,14 +151,14 @@ fn by_op(op: CompareOp, order: impl Fn(&Row<'_>) -> Result<Ordering, Absent> + S
 
 fn is_in(value: &Expression, list: &[Expression], inputs: &mut Inputs) -> Code<bool> {
     match value.of {
-        Type::Bool => member(value, list, inputs, compile),
-        Type::Int | Type::Decimal(_) => member(value, list, inputs, exact::compile),
-        Type::Float => member(value, list, inputs, float::compile),
-        Type::Timestamp => member(value, list, inputs, instant::compile),
-        Type::Text => {
+        ValueType::Bool => member(value, list, inputs, compile),
+        ValueType::Int | ValueType::Decimal(_) => member(value, list, inputs, exact::compile),
+        ValueType::Float => member(value, list, inputs, float::compile),
+        ValueType::Timestamp => member(value, list, inputs, instant::compile),
+        ValueType::Text => {
             let value: TextCode = text::compile(value, inputs);
             let texts = list.iter().filter_map(|one| match &one.kind {
-                Kind::Literal(Literal::Text(text)) => Some(text.clone()),
+                ExpressionKind::Literal(ExpressionLiteral::Text(text)) => Some(text.clone()),
                 _ => None,
             });
             let texts: Vec<String> = texts.collect();

@@ -4,7 +4,9 @@
 
 use std::sync::Arc;
 
-use featuregrid_protocol::expression::{Absent, Expression, Function, Kind, Literal};
+use featuregrid_protocol::expression::{
+    AbsenceReason, Expression, ExpressionFunction, ExpressionKind, ExpressionLiteral,
+};
 use featuregrid_protocol::time::Timestamp;
 
 use super::condition::Condition;
@@ -50,7 +52,7 @@ const NONE: Row<'_> = Row { cells: &[], event_time: Timestamp::MIN };
 #[derive(Clone)]
 pub(super) enum Operand<T> {
     /// The same for every row.
-    Fixed(Result<T, Absent>),
+    Fixed(Result<T, AbsenceReason>),
     /// A field of the row.
     Cell(usize),
     /// Anything else.
@@ -64,17 +66,18 @@ impl<T: Plain> Operand<T> {
         inputs: &mut Inputs,
         compile: fn(&Expression, &mut Inputs) -> Code<T>,
     ) -> Self {
-        if let Kind::Input(input) = expression.kind {
+        if let ExpressionKind::Input(input) = expression.kind {
             return Self::Cell(inputs.cell(input, expression.of));
         }
         let code = compile(expression, inputs);
         let mut is_fixed = true;
-        expression.visit(&mut |part| is_fixed &= !matches!(part.kind, Kind::Input(_) | Kind::EventTime));
+        expression
+            .visit(&mut |part| is_fixed &= !matches!(part.kind, ExpressionKind::Input(_) | ExpressionKind::EventTime));
         if is_fixed { Self::Fixed(code(&NONE)) } else { Self::Code(code) }
     }
 
     #[inline]
-    pub(super) fn of(&self, row: &Row<'_>) -> Result<T, Absent> {
+    pub(super) fn of(&self, row: &Row<'_>) -> Result<T, AbsenceReason> {
         match self {
             Self::Fixed(value) => *value,
             Self::Cell(cell) => T::of(row.cells[*cell]).ok_or_else(|| absent(row, *cell)),
@@ -90,25 +93,25 @@ pub(super) fn compile<T: Plain>(
     whole: fn(&Expression, &mut Inputs) -> Code<T>,
 ) -> Option<Code<T>> {
     Some(match &expression.kind {
-        Kind::Input(input) => {
+        ExpressionKind::Input(input) => {
             let cell = inputs.cell(*input, expression.of);
             Arc::new(move |row| T::of(row.cells[cell]).ok_or_else(|| absent(row, cell)))
         }
-        Kind::Literal(Literal::Null) => Arc::new(|_| Err(Absent::Null)),
-        Kind::Call(Function::If, arguments) => {
+        ExpressionKind::Literal(ExpressionLiteral::Null) => Arc::new(|_| Err(AbsenceReason::Null)),
+        ExpressionKind::Call(ExpressionFunction::If, arguments) => {
             let condition = Condition::new(&arguments[0], inputs);
             let [then, otherwise] = [1, 2].map(|at| Operand::new(&arguments[at], inputs, whole));
             Arc::new(move |row| if condition.holds(row) { then.of(row) } else { otherwise.of(row) })
         }
-        Kind::Call(Function::Coalesce, arguments) => {
+        ExpressionKind::Call(ExpressionFunction::Coalesce, arguments) => {
             let values = operands(arguments, inputs, whole);
             Arc::new(move |row| {
-                let mut nothing = Absent::Null;
+                let mut nothing = AbsenceReason::Null;
                 for value in &values {
                     match value.of(row) {
                         Ok(value) => return Ok(value),
-                        Err(Absent::Bad) => nothing = Absent::Bad,
-                        Err(Absent::Null) => {}
+                        Err(AbsenceReason::Bad) => nothing = AbsenceReason::Bad,
+                        Err(AbsenceReason::Null) => {}
                     }
                 }
                 Err(nothing)
@@ -132,17 +135,20 @@ pub(super) fn all<C>(values: &[Expression], inputs: &mut Inputs, compile: fn(&Ex
 
 /// Why a cell has no value.
 #[cold]
-pub(super) fn absent(row: &Row<'_>, cell: usize) -> Absent {
-    if row.cells[cell] == Cell::Bad { Absent::Bad } else { Absent::Null }
+pub(super) fn absent(row: &Row<'_>, cell: usize) -> AbsenceReason {
+    if row.cells[cell] == Cell::Bad { AbsenceReason::Bad } else { AbsenceReason::Null }
 }
 
 /// Combines two results. Null takes precedence over bad.
 #[inline]
-pub(super) fn both<L, R>(left: Result<L, Absent>, right: Result<R, Absent>) -> Result<(L, R), Absent> {
+pub(super) fn both<L, R>(
+    left: Result<L, AbsenceReason>,
+    right: Result<R, AbsenceReason>,
+) -> Result<(L, R), AbsenceReason> {
     match (left, right) {
         (Ok(left), Ok(right)) => Ok((left, right)),
-        (Err(Absent::Null), _) | (_, Err(Absent::Null)) => Err(Absent::Null),
-        _ => Err(Absent::Bad),
+        (Err(AbsenceReason::Null), _) | (_, Err(AbsenceReason::Null)) => Err(AbsenceReason::Null),
+        _ => Err(AbsenceReason::Bad),
     }
 }
 
@@ -150,14 +156,14 @@ pub(super) fn both<L, R>(left: Result<L, Absent>, right: Result<R, Absent>) -> R
 pub(super) fn fold<T: Plain>(values: Vec<Operand<T>>, choose: fn(T, T) -> T) -> Code<T> {
     Arc::new(move |row| {
         let mut values = values.iter().map(|value| value.of(row));
-        let first = values.next().unwrap_or(Err(Absent::Null));
+        let first = values.next().unwrap_or(Err(AbsenceReason::Null));
         values.fold(first, |chosen, value| both(chosen, value).map(|(chosen, value)| choose(chosen, value)))
     })
 }
 
 /// Counts the literal `bounds` that are at most `value`.
 pub(super) fn bucket<T: Plain + PartialOrd>(value: Operand<T>, bounds: Vec<Operand<T>>) -> Code<i128> {
-    match bounds.iter().map(|bound| bound.of(&NONE)).collect::<Result<Vec<T>, Absent>>() {
+    match bounds.iter().map(|bound| bound.of(&NONE)).collect::<Result<Vec<T>, AbsenceReason>>() {
         Ok(bounds) => Arc::new(move |row| {
             let value = value.of(row)?;
             Ok(bounds.iter().filter(|bound| **bound <= value).count() as i128)

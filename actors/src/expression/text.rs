@@ -4,7 +4,9 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use featuregrid_protocol::expression::{Absent, Expression, Function, Kind, Literal, Type};
+use featuregrid_protocol::expression::{
+    AbsenceReason, Expression, ExpressionFunction, ExpressionKind, ExpressionLiteral, ValueType,
+};
 use featuregrid_protocol::value::Value;
 
 use super::condition::Condition;
@@ -16,33 +18,33 @@ const SPACE: [char; 4] = [' ', '\t', '\n', '\r'];
 
 pub(super) fn compile(expression: &Expression, inputs: &mut Inputs) -> TextCode {
     let (function, arguments) = match &expression.kind {
-        Kind::Input(input) => {
+        ExpressionKind::Input(input) => {
             let cell = inputs.cell(*input, expression.of);
             return Arc::new(move |row| match row.cells[cell] {
                 Cell::Text(text) => Ok(Cow::Borrowed(text)),
-                _ => Err(Absent::Null),
+                _ => Err(AbsenceReason::Null),
             });
         }
-        Kind::Literal(Literal::Text(text)) => {
+        ExpressionKind::Literal(ExpressionLiteral::Text(text)) => {
             let text = text.clone();
             return Arc::new(move |_| Ok(Cow::Owned(text.clone())));
         }
-        Kind::Literal(Literal::Null) => return Arc::new(|_| Err(Absent::Null)),
-        Kind::Call(function, arguments) => (function, arguments.as_slice()),
+        ExpressionKind::Literal(ExpressionLiteral::Null) => return Arc::new(|_| Err(AbsenceReason::Null)),
+        ExpressionKind::Call(function, arguments) => (function, arguments.as_slice()),
         _ => unchecked(expression),
     };
     match (function, arguments) {
-        (Function::If, [condition, then, otherwise]) => {
+        (ExpressionFunction::If, [condition, then, otherwise]) => {
             let condition = Condition::new(condition, inputs);
             let then = compile(then, inputs);
             let otherwise = compile(otherwise, inputs);
             Arc::new(move |row| if condition.holds(row) { then(row) } else { otherwise(row) })
         }
-        (Function::Coalesce, values) => {
+        (ExpressionFunction::Coalesce, values) => {
             let codes = all(values, inputs, compile);
-            Arc::new(move |row| codes.iter().find_map(|code| code(row).ok()).ok_or(Absent::Null))
+            Arc::new(move |row| codes.iter().find_map(|code| code(row).ok()).ok_or(AbsenceReason::Null))
         }
-        (Function::Concat, [left, right]) => {
+        (ExpressionFunction::Concat, [left, right]) => {
             let left = compile(left, inputs);
             let right = compile(right, inputs);
             Arc::new(move |row| {
@@ -50,9 +52,9 @@ pub(super) fn compile(expression: &Expression, inputs: &mut Inputs) -> TextCode 
                 Ok(Cow::Owned([left.as_ref(), right.as_ref()].concat()))
             })
         }
-        (Function::Lower, [value]) => cased(value, inputs, u8::is_ascii_uppercase, str::to_ascii_lowercase),
-        (Function::Upper, [value]) => cased(value, inputs, u8::is_ascii_lowercase, str::to_ascii_uppercase),
-        (Function::Trim, [value]) => {
+        (ExpressionFunction::Lower, [value]) => cased(value, inputs, u8::is_ascii_uppercase, str::to_ascii_lowercase),
+        (ExpressionFunction::Upper, [value]) => cased(value, inputs, u8::is_ascii_lowercase, str::to_ascii_uppercase),
+        (ExpressionFunction::Trim, [value]) => {
             let value = compile(value, inputs);
             Arc::new(move |row| {
                 Ok(match value(row)? {
@@ -62,7 +64,7 @@ pub(super) fn compile(expression: &Expression, inputs: &mut Inputs) -> TextCode 
                 })
             })
         }
-        (Function::Convert, [value]) => convert(value, inputs),
+        (ExpressionFunction::Convert, [value]) => convert(value, inputs),
         _ => unchecked(expression),
     }
 }
@@ -79,26 +81,26 @@ fn cased(value: &Expression, inputs: &mut Inputs, moves: fn(&u8) -> bool, moved:
 fn convert(value: &Expression, inputs: &mut Inputs) -> TextCode {
     let made = |text: String| Cow::Owned(text);
     match value.of {
-        Type::Bool => {
+        ValueType::Bool => {
             let value = logic::compile(value, inputs);
             Arc::new(move |row| value(row).map(|value| Cow::Borrowed(if value { "true" } else { "false" })))
         }
-        Type::Int | Type::Decimal(_) => {
+        ValueType::Int | ValueType::Decimal(_) => {
             let scale = value.of.scale().unwrap_or(0);
             let value = exact::compile(value, inputs);
             Arc::new(move |row| {
-                let value = value(row).map_err(|_| Absent::Null)?;
+                let value = value(row).map_err(|_| AbsenceReason::Null)?;
                 Ok(made(Value::Decimal { unscaled: value, scale }.to_string()))
             })
         }
-        Type::Float => {
+        ValueType::Float => {
             let value = float::compile(value, inputs);
-            Arc::new(move |row| value(row).map(|value| made(value.to_string())).map_err(|_| Absent::Null))
+            Arc::new(move |row| value(row).map(|value| made(value.to_string())).map_err(|_| AbsenceReason::Null))
         }
-        Type::Timestamp => {
+        ValueType::Timestamp => {
             let value = instant::compile(value, inputs);
             Arc::new(move |row| value(row).map(|value| made(value.to_string())))
         }
-        Type::Text => compile(value, inputs),
+        ValueType::Text => compile(value, inputs),
     }
 }

@@ -79,7 +79,7 @@ pub(crate) fn translations(old: &Plan, new: &Plan) -> Vec<Option<(usize, Vec<Opt
 
 #[cfg(test)]
 mod tests {
-    use featuregrid_protocol::expression::{Expression, Type};
+    use featuregrid_protocol::expression::{Expression, ValueType};
     use featuregrid_protocol::ids::{ColumnId, Offset, SourceId, ViewId};
     use featuregrid_protocol::key::KeyHash;
     use featuregrid_protocol::number::Domain;
@@ -93,7 +93,7 @@ mod tests {
         let measure = |id: &u64| Measure {
             id: ColumnId(*id),
             filter: None,
-            value: (*id > 0).then(|| (Expression::input(0, Type::Int), Items::Numbers(Domain::Int))),
+            value: (*id > 0).then(|| (Expression::input(0, ValueType::Int), Items::Numbers(Domain::Int))),
             rank: None,
         };
         let column = |(measure, since): &(usize, u64)| Column {

@@ -8,7 +8,7 @@ use std::process::ExitCode;
 
 use featuregrid_protocol::definition;
 use featuregrid_protocol::diagnostics::mistake::DefinitionErrors;
-use featuregrid_protocol::expression::Type;
+use featuregrid_protocol::expression::ValueType;
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::plan::{Plan, ViewPlan};
 use featuregrid_server::files;
@@ -142,7 +142,7 @@ fn key_names(view: &ViewPlan) -> Vec<&str> {
 fn as_json(plan: &Plan) -> serde_json::Value {
     let views = plan.views.iter().map(|view| {
         let largest = plan.largest_entity(view);
-        let request = view.request.iter().map(|value| json!({"name": value.name, "type": Type::from(value.kind).to_string()}));
+        let request = view.request.iter().map(|value| json!({"name": value.name, "type": ValueType::from(value.kind).to_string()}));
         json!({
             "request": request.collect::<Vec<_>>(), "name": view.name, "entity": view.entity, "keys": key_names(view), "source": plan.source_of(view).name,
             "features": view.results().count(), "tiles": largest.tiles(), "largest_entity_bytes": largest.bytes(),

@@ -9,7 +9,7 @@ use super::shape::{NOT_SUPPORTED, SectionKeys, YamlSection, check_name, reject};
 use super::yaml::{YamlNode, YamlValue};
 use crate::diagnostics::mistake::{ErrorCollector, quoted};
 use crate::diagnostics::place::{LocatedText, LocatedValue, SourceText, TextLocation};
-use crate::expression::{self, Text, Tree};
+use crate::expression::{self, ExpressionText, SyntaxTree};
 use crate::limits;
 use crate::plan::{FieldKind, LatePolicy, LatenessClock, Operator, Shift, Window};
 use crate::time::Span;
@@ -59,7 +59,7 @@ pub(super) enum FieldOrigin {
     /// A path in the payload.
     Path(Vec<String>),
     /// An expression over other fields; `None` if it is invalid.
-    Computed(Option<Tree>),
+    Computed(Option<SyntaxTree>),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,7 +75,7 @@ pub(super) struct ViewDraft {
     pub(super) name: LocatedText,
     pub(super) entity: Option<LocatedText>,
     pub(super) source: Option<LocatedText>,
-    pub(super) filter: Option<Tree>,
+    pub(super) filter: Option<SyntaxTree>,
     pub(super) max_age: Option<Span>,
     /// How long state is kept after an entity's last event.
     pub(super) ttl: Option<LocatedValue<Span>>,
@@ -100,7 +100,7 @@ pub(super) struct RequestValueDraft {
 pub(super) struct DerivedDraft {
     pub(super) name: LocatedText,
     /// `None` if the expression is invalid; the name is still defined.
-    pub(super) formula: Option<Tree>,
+    pub(super) formula: Option<SyntaxTree>,
     /// Unparsed, because parsing needs the formula's type.
     pub(super) default: Option<LocatedText>,
 }
@@ -110,10 +110,10 @@ pub(super) struct DerivedDraft {
 pub(super) struct FeatureDraft {
     pub(super) name: LocatedText,
     /// The operator and its argument, if it takes one.
-    pub(super) operator: Option<(Operator, Option<Tree>)>,
+    pub(super) operator: Option<(Operator, Option<SyntaxTree>)>,
     /// The `by` expression of operators that rank rows.
-    pub(super) rank: Option<Tree>,
-    pub(super) filter: Option<Tree>,
+    pub(super) rank: Option<SyntaxTree>,
+    pub(super) filter: Option<SyntaxTree>,
     /// Unparsed, because parsing needs the result type.
     pub(super) default: Option<LocatedText>,
     pub(super) results: Vec<NamedWindow>,
@@ -197,11 +197,11 @@ pub(super) fn read(root: &YamlNode, text: &SourceText<'_>, errors: &mut ErrorCol
 }
 
 /// Parses an expression. `owner` names its context in messages.
-fn expression(node: &YamlNode, owner: &str, text: &SourceText<'_>, errors: &mut ErrorCollector) -> Option<Tree> {
+fn expression(node: &YamlNode, owner: &str, text: &SourceText<'_>, errors: &mut ErrorCollector) -> Option<SyntaxTree> {
     let word = node.word(owner, errors)?;
     let YamlValue::Scalar(scalar) = &node.value else { return None };
     let marks = text.marks(&word.value, scalar.style, node.at, scalar.end);
-    expression::parse(Text { text: &word.value, marks: &marks, owner }, errors)
+    expression::parse(ExpressionText { text: &word.value, marks: &marks, owner }, errors)
 }
 
 /// Parses each named entry of a top-level section.

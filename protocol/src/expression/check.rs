@@ -1,24 +1,26 @@
-//! The type checker: resolves names through [`Names`], checks types and inserts conversions. It continues after an
+//! The type checker: resolves names through [`NameResolver`], checks types and inserts conversions. It continues after an
 //! error, so that one run reports all errors. `calls` checks function calls; `unify` finds common types.
 
 mod calls;
 mod unify;
 
-use super::parse::{Shape, Text, Tree, parse};
-use super::{CompareOp, Expression, Function, Kind, Literal, Type, functions, literal};
+use super::parse::{ExpressionText, SyntaxKind, SyntaxTree, parse};
+use super::{
+    CompareOp, Expression, ExpressionFunction, ExpressionKind, ExpressionLiteral, ValueType, functions, literal,
+};
 use crate::diagnostics::mistake::{DefinitionErrors, ErrorCollector, quoted};
 use crate::diagnostics::place::{LocatedText, SourceText, TextLocation, YamlStyle};
 
 /// A type that does not distinguish kinds of numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Wanted {
+pub(crate) enum TypeClass {
     Bool,
     Number,
     Text,
     Timestamp,
 }
 
-impl Wanted {
+impl TypeClass {
     /// For messages.
     pub(crate) fn name(self) -> &'static str {
         match self {
@@ -30,25 +32,29 @@ impl Wanted {
     }
 }
 
-impl Type {
-    pub(crate) fn as_wanted(self) -> Wanted {
+impl ValueType {
+    pub(crate) fn class(self) -> TypeClass {
         match self {
-            Self::Bool => Wanted::Bool,
-            Self::Int | Self::Decimal(_) | Self::Float => Wanted::Number,
-            Self::Text => Wanted::Text,
-            Self::Timestamp => Wanted::Timestamp,
+            Self::Bool => TypeClass::Bool,
+            Self::Int | Self::Decimal(_) | Self::Float => TypeClass::Number,
+            Self::Text => TypeClass::Text,
+            Self::Timestamp => TypeClass::Timestamp,
         }
     }
 }
 
 /// Resolves the names in an expression.
-pub(crate) trait Names {
+pub(crate) trait NameResolver {
     /// The type class of a name, if it is already known.
-    fn class(&self, name: &str) -> Option<Wanted>;
+    fn class(&self, name: &str) -> Option<TypeClass>;
 
     /// Resolves a name used as `wanted`; `None` accepts any known type. Reports errors.
-    fn resolve(&mut self, word: &LocatedText, wanted: Option<Wanted>, notes: &mut ErrorCollector)
-    -> Option<Expression>;
+    fn resolve(
+        &mut self,
+        word: &LocatedText,
+        wanted: Option<TypeClass>,
+        errors: &mut ErrorCollector,
+    ) -> Option<Expression>;
 
     /// Whether `event_time()` is available.
     fn has_event(&self) -> bool;
@@ -56,44 +62,44 @@ pub(crate) trait Names {
 
 /// Type-checks a tree against the expected class `wanted`.
 pub(crate) fn check(
-    tree: &Tree,
-    wanted: Option<Wanted>,
-    names: &mut dyn Names,
-    notes: &mut ErrorCollector,
+    tree: &SyntaxTree,
+    wanted: Option<TypeClass>,
+    names: &mut dyn NameResolver,
+    errors: &mut ErrorCollector,
 ) -> Option<Expression> {
-    Checker { names, notes }.check(tree, wanted)
+    TypeChecker { names, errors }.check(tree, wanted)
 }
 
 /// Parses and checks an expression over the given inputs, numbered from 0.
 ///
 /// # Errors
 /// All errors in the text.
-pub fn read(text: &str, inputs: &[(&str, Type)], has_event: bool) -> Result<Expression, DefinitionErrors> {
+pub fn read(text: &str, inputs: &[(&str, ValueType)], has_event: bool) -> Result<Expression, DefinitionErrors> {
     let source = SourceText::new(text);
     let lines = text.lines().count().max(1);
     let end = TextLocation { line: lines, column: text.lines().last().unwrap_or_default().chars().count() + 1 };
     let marks = source.marks(text, YamlStyle::Plain, TextLocation::START, end);
-    let mut notes = ErrorCollector::default();
-    let tree = parse(Text { text, marks: &marks, owner: "expression" }, &mut notes);
-    let checked = tree.and_then(|tree| check(&tree, None, &mut Listed { inputs, has_event }, &mut notes));
-    checked.filter(|_| notes.is_empty()).ok_or_else(|| notes.finish("expression", &source))
+    let mut errors = ErrorCollector::default();
+    let tree = parse(ExpressionText { text, marks: &marks, owner: "expression" }, &mut errors);
+    let checked = tree.and_then(|tree| check(&tree, None, &mut InputList { inputs, has_event }, &mut errors));
+    checked.filter(|_| errors.is_empty()).ok_or_else(|| errors.finish("expression", &source))
 }
 
-struct Listed<'l> {
-    inputs: &'l [(&'l str, Type)],
+struct InputList<'l> {
+    inputs: &'l [(&'l str, ValueType)],
     has_event: bool,
 }
 
-impl Names for Listed<'_> {
-    fn class(&self, name: &str) -> Option<Wanted> {
-        self.inputs.iter().find(|(known, _)| *known == name).map(|(_, of)| of.as_wanted())
+impl NameResolver for InputList<'_> {
+    fn class(&self, name: &str) -> Option<TypeClass> {
+        self.inputs.iter().find(|(known, _)| *known == name).map(|(_, of)| of.class())
     }
 
-    fn resolve(&mut self, word: &LocatedText, _: Option<Wanted>, notes: &mut ErrorCollector) -> Option<Expression> {
+    fn resolve(&mut self, word: &LocatedText, _: Option<TypeClass>, errors: &mut ErrorCollector) -> Option<Expression> {
         let found = self.inputs.iter().position(|(known, _)| *known == word.value);
         if found.is_none() {
             let known = self.inputs.iter().map(|(name, _)| *name);
-            notes.add_unknown(word.at, format!("there is no input {}", quoted(&word.value)), &word.value, known);
+            errors.add_unknown(word.at, format!("there is no input {}", quoted(&word.value)), &word.value, known);
         }
         found.map(|at| Expression::input(at, self.inputs[at].1))
     }
@@ -103,65 +109,73 @@ impl Names for Listed<'_> {
     }
 }
 
-struct Checker<'c> {
-    names: &'c mut dyn Names,
-    notes: &'c mut ErrorCollector,
+struct TypeChecker<'c> {
+    names: &'c mut dyn NameResolver,
+    errors: &'c mut ErrorCollector,
 }
 
-impl Checker<'_> {
+impl TypeChecker<'_> {
     /// Reports an error and returns `None`.
-    fn refuse<T>(&mut self, at: TextLocation, message: impl Into<String>) -> Option<T> {
-        self.notes.add(at, message);
+    fn reject<T>(&mut self, at: TextLocation, message: impl Into<String>) -> Option<T> {
+        self.errors.add(at, message);
         None
     }
 
-    fn check(&mut self, tree: &Tree, wanted: Option<Wanted>) -> Option<Expression> {
+    fn check(&mut self, tree: &SyntaxTree, wanted: Option<TypeClass>) -> Option<Expression> {
         let checked = match &tree.shape {
-            Shape::Name(name) => {
+            SyntaxKind::Name(name) => {
                 let word = LocatedText { at: tree.at, value: name.clone() };
-                self.names.resolve(&word, wanted, self.notes)?
+                self.names.resolve(&word, wanted, self.errors)?
             }
-            Shape::Null => match wanted {
+            SyntaxKind::Null => match wanted {
                 Some(wanted) => null(wanted),
-                None => return self.refuse(tree.at, "the type of null is unknown here"),
+                None => return self.reject(tree.at, "the type of null is unknown here"),
             },
-            Shape::Bool(value) => Expression::literal(Literal::Bool(*value), Type::Bool),
-            Shape::Text(text) => Expression::literal(Literal::Text(text.clone()), Type::Text),
-            Shape::Number(text) => match literal::number(text) {
+            SyntaxKind::Bool(value) => Expression::literal(ExpressionLiteral::Bool(*value), ValueType::Bool),
+            SyntaxKind::Text(text) => Expression::literal(ExpressionLiteral::Text(text.clone()), ValueType::Text),
+            SyntaxKind::Number(text) => match literal::number(text) {
                 Ok(number) => number,
-                Err(wrong) => return self.refuse(tree.at, format!("{} {wrong}", quoted(text))),
+                Err(wrong) => return self.reject(tree.at, format!("{} {wrong}", quoted(text))),
             },
-            Shape::List(_) => return self.refuse(tree.at, "a list is possible only after `in` and in bucketize"),
-            Shape::Call(name, arguments) => self.call(tree.at, name, arguments, wanted)?,
+            SyntaxKind::List(_) => return self.reject(tree.at, "a list is possible only after `in` and in bucketize"),
+            SyntaxKind::Call(name, arguments) => self.call(tree.at, name, arguments, wanted)?,
         };
         match wanted {
-            Some(wanted) if checked.of.as_wanted() != wanted => {
+            Some(wanted) if checked.of.class() != wanted => {
                 let message = format!("this is {}; expected {}", checked.of, wanted.name());
-                self.refuse(tree.at, message)
+                self.reject(tree.at, message)
             }
             _ => Some(checked),
         }
     }
 
     /// Checks every tree, so that all errors are reported.
-    fn all(&mut self, trees: &[Tree], wanted: Option<Wanted>) -> Option<Vec<Expression>> {
+    fn all(&mut self, trees: &[SyntaxTree], wanted: Option<TypeClass>) -> Option<Vec<Expression>> {
         let checked: Vec<Option<Expression>> = trees.iter().map(|tree| self.check(tree, wanted)).collect();
         checked.into_iter().collect()
     }
 
-    fn call(&mut self, at: TextLocation, name: &str, arguments: &[Tree], wanted: Option<Wanted>) -> Option<Expression> {
-        let compare = CompareOp::of_sign(name);
+    fn call(
+        &mut self,
+        at: TextLocation,
+        name: &str,
+        arguments: &[SyntaxTree],
+        wanted: Option<TypeClass>,
+    ) -> Option<Expression> {
+        let compare = CompareOp::from_symbol(name);
         match (name, arguments) {
             ("&&" | "||", parts) => self.logic(name, parts),
-            ("!", [part]) => {
-                Some(Expression::call(Function::Not, vec![self.check(part, Some(Wanted::Bool))?], Type::Bool))
-            }
+            ("!", [part]) => Some(Expression::call(
+                ExpressionFunction::Not,
+                vec![self.check(part, Some(TypeClass::Bool))?],
+                ValueType::Bool,
+            )),
             ("?", [condition, then, otherwise]) => self.conditional(condition, then, otherwise, wanted),
             ("in", [value, list]) => self.is_in(at, value, list),
             ("0-", [part]) => {
-                let part = self.check(part, Some(Wanted::Number))?;
+                let part = self.check(part, Some(TypeClass::Number))?;
                 let of = part.of;
-                Some(Expression::call(Function::Negate, vec![part], of))
+                Some(Expression::call(ExpressionFunction::Negate, vec![part], of))
             }
             ("+" | "-" | "*" | "/" | "%", [left, right]) => self.arithmetic(at, name, left, right, wanted),
             (_, [left, right]) if compare.is_some() => self.compare(at, compare?, left, right),
@@ -169,117 +183,125 @@ impl Checker<'_> {
                 Some(entry) => self.function(at, entry, arguments, wanted),
                 None => {
                     let known = functions::ALL.iter().map(|entry| entry.name);
-                    self.notes.add_unknown(at, format!("there is no function {}", quoted(name)), name, known);
+                    self.errors.add_unknown(at, format!("there is no function {}", quoted(name)), name, known);
                     None
                 }
             },
         }
     }
 
-    fn logic(&mut self, name: &str, parts: &[Tree]) -> Option<Expression> {
-        let function = if name == "&&" { Function::And } else { Function::Or };
+    fn logic(&mut self, name: &str, parts: &[SyntaxTree]) -> Option<Expression> {
+        let function = if name == "&&" { ExpressionFunction::And } else { ExpressionFunction::Or };
         let mut flat = Vec::new();
-        for part in self.all(parts, Some(Wanted::Bool))? {
+        for part in self.all(parts, Some(TypeClass::Bool))? {
             match part.kind {
-                Kind::Call(inner, arguments) if inner == function => flat.extend(arguments),
+                ExpressionKind::Call(inner, arguments) if inner == function => flat.extend(arguments),
                 kind => flat.push(Expression { kind, of: part.of }),
             }
         }
-        Some(Expression::call(function, flat, Type::Bool))
+        Some(Expression::call(function, flat, ValueType::Bool))
     }
 
     fn conditional(
         &mut self,
-        condition: &Tree,
-        then: &Tree,
-        otherwise: &Tree,
-        wanted: Option<Wanted>,
+        condition: &SyntaxTree,
+        then: &SyntaxTree,
+        otherwise: &SyntaxTree,
+        wanted: Option<TypeClass>,
     ) -> Option<Expression> {
-        let condition = self.check(condition, Some(Wanted::Bool));
-        let branches = self.same(&[then, otherwise], wanted);
+        let condition = self.check(condition, Some(TypeClass::Bool));
+        let branches = self.unify(&[then, otherwise], wanted);
         let [condition] = [condition?];
         let branches = branches?;
         let of = branches.first()?.of;
-        Some(Expression::call(Function::If, [condition].into_iter().chain(branches).collect(), of))
+        Some(Expression::call(ExpressionFunction::If, [condition].into_iter().chain(branches).collect(), of))
     }
 
-    fn compare(&mut self, at: TextLocation, op: CompareOp, left: &Tree, right: &Tree) -> Option<Expression> {
-        if let Some(null) = [left, right].into_iter().find(|side| side.shape == Shape::Null) {
-            return self.refuse(null.at, "a comparison with null is always null; write is_null(NAME)");
+    fn compare(
+        &mut self,
+        at: TextLocation,
+        op: CompareOp,
+        left: &SyntaxTree,
+        right: &SyntaxTree,
+    ) -> Option<Expression> {
+        if let Some(null) = [left, right].into_iter().find(|side| side.shape == SyntaxKind::Null) {
+            return self.reject(null.at, "a comparison with null is always null; write is_null(NAME)");
         }
-        let sides = self.same(&[left, right], None)?;
-        if sides.first()?.of == Type::Bool && !matches!(op, CompareOp::Eq | CompareOp::Ne) {
-            return self.refuse(at, "true and false have no order; compare with == or !=");
+        let sides = self.unify(&[left, right], None)?;
+        if sides.first()?.of == ValueType::Bool && !matches!(op, CompareOp::Eq | CompareOp::Ne) {
+            return self.reject(at, "true and false have no order; compare with == or !=");
         }
-        Some(Expression::call(Function::Compare(op), sides, Type::Bool))
+        Some(Expression::call(ExpressionFunction::Compare(op), sides, ValueType::Bool))
     }
 
-    fn is_in(&mut self, at: TextLocation, value: &Tree, list: &Tree) -> Option<Expression> {
-        let Shape::List(list) = &list.shape else {
-            return self.refuse(list.at, "expected a list after `in`, for example [\"web\", \"app\"]");
+    fn is_in(&mut self, at: TextLocation, value: &SyntaxTree, list: &SyntaxTree) -> Option<Expression> {
+        let SyntaxKind::List(list) = &list.shape else {
+            return self.reject(list.at, "expected a list after `in`, for example [\"web\", \"app\"]");
         };
         if list.is_empty() {
-            return self.refuse(at, "the list is empty; add a value");
+            return self.reject(at, "the list is empty; add a value");
         }
-        if let Some(other) = list.iter().find(|one| !is_written_down(one)) {
-            return self.refuse(other.at, "a list can contain only texts, numbers, true and false");
+        if let Some(other) = list.iter().find(|one| !is_literal(one)) {
+            return self.reject(other.at, "a list can contain only texts, numbers, true and false");
         }
-        let values: Vec<&Tree> = [value].into_iter().chain(list).collect();
-        Some(Expression::call(Function::In, self.same(&values, None)?, Type::Bool))
+        let values: Vec<&SyntaxTree> = [value].into_iter().chain(list).collect();
+        Some(Expression::call(ExpressionFunction::In, self.unify(&values, None)?, ValueType::Bool))
     }
 
     fn arithmetic(
         &mut self,
         at: TextLocation,
         sign: &str,
-        left: &Tree,
-        right: &Tree,
-        wanted: Option<Wanted>,
+        left: &SyntaxTree,
+        right: &SyntaxTree,
+        wanted: Option<TypeClass>,
     ) -> Option<Expression> {
-        let class = self.class(left).or_else(|| self.class(right)).or(wanted).unwrap_or(Wanted::Number);
+        let class = self.class(left).or_else(|| self.class(right)).or(wanted).unwrap_or(TypeClass::Number);
         match (sign, class) {
-            ("+", Wanted::Text) => {
+            ("+", TypeClass::Text) => {
                 let left = self.check(left, Some(class));
                 let right = self.check(right, Some(class));
-                return Some(Expression::call(Function::Concat, vec![left?, right?], Type::Text));
+                return Some(Expression::call(ExpressionFunction::Concat, vec![left?, right?], ValueType::Text));
             }
-            ("-", Wanted::Timestamp) => {
+            ("-", TypeClass::Timestamp) => {
                 let left = self.check(left, Some(class));
                 let right = self.check(right, Some(class));
-                return Some(Expression::call(Function::Between, vec![left?, right?], Type::Decimal(6)));
+                return Some(Expression::call(ExpressionFunction::Between, vec![left?, right?], ValueType::Decimal(6)));
             }
             _ => {}
         }
-        let number = Some(Wanted::Number);
+        let number = Some(TypeClass::Number);
         let left = self.check(left, number);
         let right = self.check(right, number);
         let left = left?;
         let right = right?;
-        let is_float = left.of == Type::Float || right.of == Type::Float;
+        let is_float = left.of == ValueType::Float || right.of == ValueType::Float;
         match sign {
-            "/" if !is_float => Some(Expression::call(Function::Divide, vec![left, right], Type::Float)),
-            "/" => Some(Expression::call(Function::Divide, unify::widened(vec![left, right])?, Type::Float)),
-            "%" if (left.of, right.of) == (Type::Int, Type::Int) => {
-                Some(Expression::call(Function::Remainder, vec![left, right], Type::Int))
+            "/" if !is_float => Some(Expression::call(ExpressionFunction::Divide, vec![left, right], ValueType::Float)),
+            "/" => {
+                Some(Expression::call(ExpressionFunction::Divide, unify::widened(vec![left, right])?, ValueType::Float))
             }
-            "%" => self.refuse(at, "`%` needs whole numbers; write int(...)"),
+            "%" if (left.of, right.of) == (ValueType::Int, ValueType::Int) => {
+                Some(Expression::call(ExpressionFunction::Remainder, vec![left, right], ValueType::Int))
+            }
+            "%" => self.reject(at, "`%` needs whole numbers; write int(...)"),
             "*" if !is_float => {
                 let of = match left.of.scale()? + right.of.scale()? {
-                    0 => Type::Int,
-                    scale if scale <= crate::number::SCALE_MAX => Type::Decimal(scale),
+                    0 => ValueType::Int,
+                    scale if scale <= crate::number::SCALE_MAX => ValueType::Decimal(scale),
                     scale => {
                         let message = format!("this product has {scale} digits after the point; the limit is 18");
-                        return self.refuse(at, format!("{message}; round a factor, for example decimal(x, 2)"));
+                        return self.reject(at, format!("{message}; round a factor, for example decimal(x, 2)"));
                     }
                 };
-                Some(Expression::call(Function::Multiply, vec![left, right], of))
+                Some(Expression::call(ExpressionFunction::Multiply, vec![left, right], of))
             }
             _ => {
                 let sides = unify::widened(vec![left, right])?;
                 let function = match sign {
-                    "+" => Function::Add,
-                    "-" => Function::Subtract,
-                    _ => Function::Multiply,
+                    "+" => ExpressionFunction::Add,
+                    "-" => ExpressionFunction::Subtract,
+                    _ => ExpressionFunction::Multiply,
                 };
                 let of = sides.first()?.of;
                 Some(Expression::call(function, sides, of))
@@ -288,25 +310,25 @@ impl Checker<'_> {
     }
 
     /// The type class of a tree, if it can be inferred without context.
-    fn class(&self, tree: &Tree) -> Option<Wanted> {
+    fn class(&self, tree: &SyntaxTree) -> Option<TypeClass> {
         match &tree.shape {
-            Shape::Name(name) => self.names.class(name),
-            Shape::Null | Shape::List(_) => None,
-            Shape::Bool(_) => Some(Wanted::Bool),
-            Shape::Number(_) => Some(Wanted::Number),
-            Shape::Text(_) => Some(Wanted::Text),
-            Shape::Call(name, arguments) => {
-                let any = |trees: &[Tree]| trees.iter().find_map(|tree| self.class(tree));
+            SyntaxKind::Name(name) => self.names.class(name),
+            SyntaxKind::Null | SyntaxKind::List(_) => None,
+            SyntaxKind::Bool(_) => Some(TypeClass::Bool),
+            SyntaxKind::Number(_) => Some(TypeClass::Number),
+            SyntaxKind::Text(_) => Some(TypeClass::Text),
+            SyntaxKind::Call(name, arguments) => {
+                let any = |trees: &[SyntaxTree]| trees.iter().find_map(|tree| self.class(tree));
                 match name.as_str() {
                     "?" => any(&arguments[1..]),
                     "+" => any(arguments),
-                    "-" | "0-" | "*" | "/" | "%" => Some(Wanted::Number),
-                    "&&" | "||" | "!" | "in" => Some(Wanted::Bool),
-                    _ if CompareOp::of_sign(name).is_some() => Some(Wanted::Bool),
-                    _ => match functions::find(name)?.gives {
-                        functions::Gives::Fixed(of) => Some(of.as_wanted()),
-                        functions::Gives::Digits => Some(Wanted::Number),
-                        functions::Gives::Same => any(arguments),
+                    "-" | "0-" | "*" | "/" | "%" => Some(TypeClass::Number),
+                    "&&" | "||" | "!" | "in" => Some(TypeClass::Bool),
+                    _ if CompareOp::from_symbol(name).is_some() => Some(TypeClass::Bool),
+                    _ => match functions::find(name)?.returns {
+                        functions::ReturnType::Fixed(of) => Some(of.class()),
+                        functions::ReturnType::Digits => Some(TypeClass::Number),
+                        functions::ReturnType::Same => any(arguments),
                     },
                 }
             }
@@ -315,18 +337,18 @@ impl Checker<'_> {
 }
 
 /// A null literal of the given class.
-fn null(wanted: Wanted) -> Expression {
+fn null(wanted: TypeClass) -> Expression {
     let of = match wanted {
-        Wanted::Bool => Type::Bool,
-        Wanted::Number => Type::Int,
-        Wanted::Text => Type::Text,
-        Wanted::Timestamp => Type::Timestamp,
+        TypeClass::Bool => ValueType::Bool,
+        TypeClass::Number => ValueType::Int,
+        TypeClass::Text => ValueType::Text,
+        TypeClass::Timestamp => ValueType::Timestamp,
     };
-    Expression::literal(Literal::Null, of)
+    Expression::literal(ExpressionLiteral::Null, of)
 }
 
-fn is_written_down(tree: &Tree) -> bool {
-    matches!(tree.shape, Shape::Bool(_) | Shape::Number(_) | Shape::Text(_))
+fn is_literal(tree: &SyntaxTree) -> bool {
+    matches!(tree.shape, SyntaxKind::Bool(_) | SyntaxKind::Number(_) | SyntaxKind::Text(_))
 }
 
 #[cfg(test)]

@@ -1,27 +1,27 @@
 //! The table of expression functions, used by the type checker and the documentation.
 
-use super::{Function, Part, Type};
+use super::{DatePart, ExpressionFunction, ValueType};
 
 #[derive(Clone, Copy, Debug)]
-pub struct Entry {
+pub struct FunctionSpec {
     /// Called as `name(a, b)` or `a.name(b)`.
     pub name: &'static str,
     /// The name in CEL, if it differs.
-    pub also: Option<&'static str>,
-    pub(super) takes: &'static [Takes],
+    pub alias: Option<&'static str>,
+    pub(super) parameters: &'static [ParameterKind],
     /// How many of the last arguments may be left out.
     pub(super) optional: usize,
     /// Whether the last argument may repeat.
     pub(super) repeats: bool,
-    pub(super) gives: Gives,
-    pub(super) builds: Builds,
-    pub does: &'static str,
+    pub(super) returns: ReturnType,
+    pub(super) lowering: CallLowering,
+    pub description: &'static str,
     /// Describes the result for a null argument.
     pub null: &'static str,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Takes {
+pub(super) enum ParameterKind {
     Any,
     /// Of one type with the other arguments of this kind.
     Same,
@@ -41,8 +41,8 @@ pub(super) enum Takes {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Gives {
-    Fixed(Type),
+pub(super) enum ReturnType {
+    Fixed(ValueType),
     /// The type of the arguments.
     Same,
     /// A decimal; the last argument is its scale.
@@ -51,13 +51,13 @@ pub(super) enum Gives {
 
 /// How the checker translates a call to operations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Builds {
+pub(super) enum CallLowering {
     /// The operation on the unchanged arguments.
-    Plain(&'static Function),
+    Plain(&'static ExpressionFunction),
     /// The operation on the arguments converted to floats.
-    OfFloats(&'static Function),
+    OfFloats(&'static ExpressionFunction),
     /// A date or time component in a time zone, UTC by default.
-    Calendar(Part),
+    Calendar(DatePart),
     IsWeekend,
     EventTime,
     Convert,
@@ -68,158 +68,216 @@ pub(super) enum Builds {
 }
 
 /// In the order of the documentation.
-pub const ALL: [Entry; 34] = {
-    use Builds::{Calendar, Plain};
-    use Takes::{Any, Ascending, Count, Digits, Number, NumberOrText, Pattern, Same, Text};
+pub const ALL: [FunctionSpec; 34] = {
+    use CallLowering::{Calendar, Plain};
+    use ParameterKind::{Any, Ascending, Count, Digits, Number, NumberOrText, Pattern, Same, Text};
     [
-        repeats("coalesce", &[Same, Same], Gives::Same, Plain(&Function::Coalesce), "first argument that is not null")
-            .null("null only if all arguments are null"),
-        plain("is_null", &[Any], Type::Bool, Plain(&Function::IsNull), "whether the value is null").null("true"),
-        repeats("least", &[Number, Number], Gives::Same, Plain(&Function::Least), "smallest argument"),
-        repeats("greatest", &[Number, Number], Gives::Same, Plain(&Function::Greatest), "largest argument"),
-        same("abs", &[Number], Plain(&Function::Absolute), "absolute value"),
-        plain("floor", &[Number], Type::Int, Plain(&Function::Floor), "largest integer that is not above the argument"),
+        repeats(
+            "coalesce",
+            &[Same, Same],
+            ReturnType::Same,
+            Plain(&ExpressionFunction::Coalesce),
+            "first argument that is not null",
+        )
+        .null("null only if all arguments are null"),
+        plain("is_null", &[Any], ValueType::Bool, Plain(&ExpressionFunction::IsNull), "whether the value is null")
+            .null("true"),
+        repeats("least", &[Number, Number], ReturnType::Same, Plain(&ExpressionFunction::Least), "smallest argument"),
+        repeats(
+            "greatest",
+            &[Number, Number],
+            ReturnType::Same,
+            Plain(&ExpressionFunction::Greatest),
+            "largest argument",
+        ),
+        same("abs", &[Number], Plain(&ExpressionFunction::Absolute), "absolute value"),
+        plain(
+            "floor",
+            &[Number],
+            ValueType::Int,
+            Plain(&ExpressionFunction::Floor),
+            "largest integer that is not above the argument",
+        ),
         plain(
             "ceil",
             &[Number],
-            Type::Int,
-            Plain(&Function::Ceiling),
+            ValueType::Int,
+            Plain(&ExpressionFunction::Ceiling),
             "smallest integer that is not below the argument",
         ),
-        floats("log", &[Number], &Function::Log, "natural logarithm; invalid for 0 and below"),
-        floats("exp", &[Number], &Function::Exp, "e to the power of the argument"),
-        floats("sqrt", &[Number], &Function::SquareRoot, "square root; invalid below 0"),
-        floats("pow", &[Number, Number], &Function::Power, "first argument to the power of the second"),
+        floats("log", &[Number], &ExpressionFunction::Log, "natural logarithm; invalid for 0 and below"),
+        floats("exp", &[Number], &ExpressionFunction::Exp, "e to the power of the argument"),
+        floats("sqrt", &[Number], &ExpressionFunction::SquareRoot, "square root; invalid below 0"),
+        floats("pow", &[Number, Number], &ExpressionFunction::Power, "first argument to the power of the second"),
         plain(
             "int",
             &[NumberOrText],
-            Type::Int,
-            Builds::Convert,
+            ValueType::Int,
+            CallLowering::Convert,
             "rounds half to even; invalid if a text is not a number",
         ),
-        Entry {
-            gives: Gives::Digits,
+        FunctionSpec {
+            returns: ReturnType::Digits,
             ..plain(
                 "decimal",
                 &[NumberOrText, Digits],
-                Type::Int,
-                Builds::Convert,
+                ValueType::Int,
+                CallLowering::Convert,
                 "rounds half to even, to this number of decimal places; a quotient is exact before it is rounded",
             )
         },
-        plain("float", &[NumberOrText], Type::Float, Builds::Convert, "nearest float").also("double"),
+        plain("float", &[NumberOrText], ValueType::Float, CallLowering::Convert, "nearest float").alias("double"),
         plain(
             "text",
             &[Any],
-            Type::Text,
-            Builds::Convert,
+            ValueType::Text,
+            CallLowering::Convert,
             "text form, for example `12.5`, `true` or `2026-01-01T12:00:00Z`",
         )
-        .also("string"),
+        .alias("string"),
         plain(
             "timestamp",
             &[Text],
-            Type::Timestamp,
-            Builds::Convert,
+            ValueType::Timestamp,
+            CallLowering::Convert,
             "parses an RFC 3339 timestamp; null if the text is not one",
         ),
-        plain("lower", &[Text], Type::Text, Plain(&Function::Lower), "changes A to Z to lower case").also("lowerAscii"),
-        plain("upper", &[Text], Type::Text, Plain(&Function::Upper), "changes a to z to upper case").also("upperAscii"),
-        plain("trim", &[Text], Type::Text, Plain(&Function::Trim), "removes spaces, tabs and line ends from both ends"),
-        plain("size", &[Text], Type::Int, Plain(&Function::Size), "number of characters"),
+        plain("lower", &[Text], ValueType::Text, Plain(&ExpressionFunction::Lower), "changes A to Z to lower case")
+            .alias("lowerAscii"),
+        plain("upper", &[Text], ValueType::Text, Plain(&ExpressionFunction::Upper), "changes a to z to upper case")
+            .alias("upperAscii"),
+        plain(
+            "trim",
+            &[Text],
+            ValueType::Text,
+            Plain(&ExpressionFunction::Trim),
+            "removes spaces, tabs and line ends from both ends",
+        ),
+        plain("size", &[Text], ValueType::Int, Plain(&ExpressionFunction::Size), "number of characters"),
         plain(
             "contains",
             &[Text, Text],
-            Type::Bool,
-            Plain(&Function::Contains),
+            ValueType::Bool,
+            Plain(&ExpressionFunction::Contains),
             "whether the first text contains the second",
         ),
         plain(
             "starts_with",
             &[Text, Text],
-            Type::Bool,
-            Plain(&Function::StartsWith),
+            ValueType::Bool,
+            Plain(&ExpressionFunction::StartsWith),
             "whether the first text begins with the second",
         )
-        .also("startsWith"),
+        .alias("startsWith"),
         plain(
             "ends_with",
             &[Text, Text],
-            Type::Bool,
-            Plain(&Function::EndsWith),
+            ValueType::Bool,
+            Plain(&ExpressionFunction::EndsWith),
             "whether the first text ends with the second",
         )
-        .also("endsWith"),
+        .alias("endsWith"),
         plain(
             "matches",
             &[Text, Pattern],
-            Type::Bool,
-            Builds::Matches,
+            ValueType::Bool,
+            CallLowering::Matches,
             "whether the regular expression matches a part of the text, in linear time; classes and `(?i)` cover ASCII only",
         ),
-        plain("event_time", &[], Type::Timestamp, Builds::EventTime, "event time; not available in derived features")
-            .null("never null"),
-        zoned("hour_of_day", Type::Int, Calendar(Part::Hour), "0 to 23"),
-        zoned("day_of_week", Type::Int, Calendar(Part::Weekday), "1 (Monday) to 7"),
-        zoned("day_of_month", Type::Int, Calendar(Part::Day), "1 to 31"),
-        zoned("month", Type::Int, Calendar(Part::Month), "1 to 12"),
-        zoned("year", Type::Int, Calendar(Part::Year), "for example 2026"),
-        zoned("is_weekend", Type::Bool, Builds::IsWeekend, "whether the day is Saturday or Sunday"),
-        plain("one_hot", &[Same, Same], Type::Int, Builds::OneHot, "1 if both arguments are equal, else 0").null("0"),
+        plain(
+            "event_time",
+            &[],
+            ValueType::Timestamp,
+            CallLowering::EventTime,
+            "event time; not available in derived features",
+        )
+        .null("never null"),
+        zoned("hour_of_day", ValueType::Int, Calendar(DatePart::Hour), "0 to 23"),
+        zoned("day_of_week", ValueType::Int, Calendar(DatePart::Weekday), "1 (Monday) to 7"),
+        zoned("day_of_month", ValueType::Int, Calendar(DatePart::Day), "1 to 31"),
+        zoned("month", ValueType::Int, Calendar(DatePart::Month), "1 to 12"),
+        zoned("year", ValueType::Int, Calendar(DatePart::Year), "for example 2026"),
+        zoned("is_weekend", ValueType::Bool, CallLowering::IsWeekend, "whether the day is Saturday or Sunday"),
+        plain("one_hot", &[Same, Same], ValueType::Int, CallLowering::OneHot, "1 if both arguments are equal, else 0")
+            .null("0"),
         plain(
             "bucketize",
             &[Number, Ascending],
-            Type::Int,
-            Builds::Bucketize,
+            ValueType::Int,
+            CallLowering::Bucketize,
             "number of bounds that are not above the first argument; bounds must ascend",
         ),
         plain(
             "hash",
             &[Any, Count],
-            Type::Int,
-            Builds::Hash,
+            ValueType::Int,
+            CallLowering::Hash,
             "xxh3 hash of the text form, from 0 to `count` - 1; the same on every machine and in every release",
         ),
     ]
 };
 
 /// Looks up a function by name or alias.
-pub(super) fn find(name: &str) -> Option<&'static Entry> {
-    ALL.iter().find(|entry| entry.name == name || entry.also == Some(name))
+pub(super) fn find(name: &str) -> Option<&'static FunctionSpec> {
+    ALL.iter().find(|entry| entry.name == name || entry.alias == Some(name))
 }
 
-const fn plain(name: &'static str, takes: &'static [Takes], gives: Type, builds: Builds, does: &'static str) -> Entry {
-    let also = None;
+const fn plain(
+    name: &'static str,
+    parameters: &'static [ParameterKind],
+    returns: ValueType,
+    lowering: CallLowering,
+    description: &'static str,
+) -> FunctionSpec {
+    let alias = None;
     let null = "null";
-    let gives = Gives::Fixed(gives);
-    Entry { name, also, takes, optional: 0, repeats: false, gives, builds, does, null }
+    let returns = ReturnType::Fixed(returns);
+    FunctionSpec { name, alias, parameters, optional: 0, repeats: false, returns, lowering, description, null }
 }
 
-const fn floats(name: &'static str, takes: &'static [Takes], function: &'static Function, does: &'static str) -> Entry {
-    plain(name, takes, Type::Float, Builds::OfFloats(function), does)
+const fn floats(
+    name: &'static str,
+    parameters: &'static [ParameterKind],
+    function: &'static ExpressionFunction,
+    description: &'static str,
+) -> FunctionSpec {
+    plain(name, parameters, ValueType::Float, CallLowering::OfFloats(function), description)
 }
 
-const fn same(name: &'static str, takes: &'static [Takes], builds: Builds, does: &'static str) -> Entry {
-    Entry { gives: Gives::Same, ..plain(name, takes, Type::Int, builds, does) }
+const fn same(
+    name: &'static str,
+    parameters: &'static [ParameterKind],
+    lowering: CallLowering,
+    description: &'static str,
+) -> FunctionSpec {
+    FunctionSpec { returns: ReturnType::Same, ..plain(name, parameters, ValueType::Int, lowering, description) }
 }
 
 const fn repeats(
     name: &'static str,
-    takes: &'static [Takes],
-    gives: Gives,
-    builds: Builds,
-    does: &'static str,
-) -> Entry {
-    Entry { gives, repeats: true, ..plain(name, takes, Type::Int, builds, does) }
+    parameters: &'static [ParameterKind],
+    returns: ReturnType,
+    lowering: CallLowering,
+    description: &'static str,
+) -> FunctionSpec {
+    FunctionSpec { returns, repeats: true, ..plain(name, parameters, ValueType::Int, lowering, description) }
 }
 
-const fn zoned(name: &'static str, gives: Type, builds: Builds, does: &'static str) -> Entry {
-    Entry { optional: 1, ..plain(name, &[Takes::Timestamp, Takes::Zone], gives, builds, does) }
+const fn zoned(
+    name: &'static str,
+    returns: ValueType,
+    lowering: CallLowering,
+    description: &'static str,
+) -> FunctionSpec {
+    FunctionSpec {
+        optional: 1,
+        ..plain(name, &[ParameterKind::Timestamp, ParameterKind::Zone], returns, lowering, description)
+    }
 }
 
-impl Entry {
-    const fn also(self, also: &'static str) -> Self {
-        Self { also: Some(also), ..self }
+impl FunctionSpec {
+    const fn alias(self, alias: &'static str) -> Self {
+        Self { alias: Some(alias), ..self }
     }
 
     const fn null(self, null: &'static str) -> Self {
@@ -229,41 +287,42 @@ impl Entry {
     /// `name(argument, ...) -> result`
     #[must_use]
     pub fn signature(&self) -> String {
-        let named = |takes: &Takes| match takes {
-            Takes::Any => "any",
-            Takes::Same => "value",
-            Takes::Number => "number",
-            Takes::NumberOrText => "number or text",
-            Takes::Text => "text",
-            Takes::Timestamp => "timestamp",
-            Takes::Pattern => "\"pattern\"",
-            Takes::Zone => "\"zone\"",
-            Takes::Digits => "digits",
-            Takes::Count => "count",
-            Takes::Ascending => "[numbers]",
+        let named = |parameters: &ParameterKind| match parameters {
+            ParameterKind::Any => "any",
+            ParameterKind::Same => "value",
+            ParameterKind::Number => "number",
+            ParameterKind::NumberOrText => "number or text",
+            ParameterKind::Text => "text",
+            ParameterKind::Timestamp => "timestamp",
+            ParameterKind::Pattern => "\"pattern\"",
+            ParameterKind::Zone => "\"zone\"",
+            ParameterKind::Digits => "digits",
+            ParameterKind::Count => "count",
+            ParameterKind::Ascending => "[numbers]",
         };
-        let required = self.takes.len() - self.optional;
-        let mut takes: Vec<String> = self.takes[..required].iter().map(|takes| named(takes).to_owned()).collect();
-        takes.extend(self.takes[required..].iter().map(|takes| format!("[{}]", named(takes))));
+        let required = self.parameters.len() - self.optional;
+        let mut parameters: Vec<String> =
+            self.parameters[..required].iter().map(|parameters| named(parameters).to_owned()).collect();
+        parameters.extend(self.parameters[required..].iter().map(|parameters| format!("[{}]", named(parameters))));
         if self.repeats {
-            takes.push("...".to_owned());
+            parameters.push("...".to_owned());
         }
-        let gives = match self.gives {
-            Gives::Fixed(Type::Bool) => "bool",
-            Gives::Fixed(Type::Int) => "int",
-            Gives::Fixed(Type::Float) => "float",
-            Gives::Fixed(Type::Text) => "text",
-            Gives::Fixed(Type::Timestamp) => "timestamp",
-            Gives::Fixed(Type::Decimal(_)) | Gives::Digits => "decimal(digits)",
-            Gives::Same => {
-                if self.takes.contains(&Takes::Number) {
+        let returns = match self.returns {
+            ReturnType::Fixed(ValueType::Bool) => "bool",
+            ReturnType::Fixed(ValueType::Int) => "int",
+            ReturnType::Fixed(ValueType::Float) => "float",
+            ReturnType::Fixed(ValueType::Text) => "text",
+            ReturnType::Fixed(ValueType::Timestamp) => "timestamp",
+            ReturnType::Fixed(ValueType::Decimal(_)) | ReturnType::Digits => "decimal(digits)",
+            ReturnType::Same => {
+                if self.parameters.contains(&ParameterKind::Number) {
                     "number"
                 } else {
                     "value"
                 }
             }
         };
-        format!("{}({}) -> {gives}", self.name, takes.join(", "))
+        format!("{}({}) -> {returns}", self.name, parameters.join(", "))
     }
 }
 
@@ -272,8 +331,8 @@ impl Entry {
 pub fn markdown() -> String {
     let mut table = "| function | result | for null |\n|---|---|---|\n".to_owned();
     for entry in &ALL {
-        let also = entry.also.map_or(String::new(), |also| format!(" (CEL: `{also}`)"));
-        table += &format!("| `{}`{also} | {} | {} |\n", entry.signature(), entry.does, entry.null);
+        let alias = entry.alias.map_or(String::new(), |alias| format!(" (CEL: `{alias}`)"));
+        table += &format!("| `{}`{alias} | {} | {} |\n", entry.signature(), entry.description, entry.null);
     }
     table
 }

@@ -57,10 +57,10 @@ mod tests {
         for wrong in
             ["(?u)\\w", "(?u:.)", "(?Uu:.)", "(?iu)a", "(?i-s:(?su).)", "(?x)( ?u:.)", "(?x)( # a\n?u).", "a|(?u)"]
         {
-            let said = pattern(wrong).unwrap_err();
+            let message = pattern(wrong).unwrap_err();
             assert!(
-                said.starts_with("the flag `u` is not supported, because Unicode tables change between versions"),
-                "{wrong}: {said}"
+                message.starts_with("the flag `u` is not supported, because Unicode tables change between versions"),
+                "{wrong}: {message}"
             );
         }
         for fine in ["(?i)u", "(?-u)u", "(?i-u:u)", r"\(?us\)?", "[(?u)]", "(?P<u>u)", "(?<u>u)", "(?:u)"] {

@@ -23,24 +23,24 @@ pub(crate) fn request_name(name: &str) -> Option<&str> {
 
 /// A syntax tree node. An operation is located at its symbol, a call at its name.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Tree {
+pub(crate) struct SyntaxTree {
     pub(crate) at: TextLocation,
-    pub(crate) shape: Shape,
+    pub(crate) shape: SyntaxKind,
 }
 
-impl Tree {
+impl SyntaxTree {
     /// Every name in it, in order.
     pub(crate) fn names(&self) -> Vec<LocatedText> {
         match &self.shape {
-            Shape::Name(name) => vec![LocatedText { at: self.at, value: name.clone() }],
-            Shape::List(parts) | Shape::Call(_, parts) => parts.iter().flat_map(Tree::names).collect(),
-            Shape::Null | Shape::Bool(_) | Shape::Number(_) | Shape::Text(_) => Vec::new(),
+            SyntaxKind::Name(name) => vec![LocatedText { at: self.at, value: name.clone() }],
+            SyntaxKind::List(parts) | SyntaxKind::Call(_, parts) => parts.iter().flat_map(SyntaxTree::names).collect(),
+            SyntaxKind::Null | SyntaxKind::Bool(_) | SyntaxKind::Number(_) | SyntaxKind::Text(_) => Vec::new(),
         }
     }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Shape {
+pub(crate) enum SyntaxKind {
     /// Also `request.name`, as one name.
     Name(String),
     Null,
@@ -48,13 +48,13 @@ pub(crate) enum Shape {
     /// The source text, including the sign.
     Number(String),
     Text(String),
-    List(Vec<Tree>),
+    List(Vec<SyntaxTree>),
     /// An operator by symbol (`0-` is negation, `?` the conditional), or a function by name.
-    Call(String, Vec<Tree>),
+    Call(String, Vec<SyntaxTree>),
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Text<'t> {
+pub(crate) struct ExpressionText<'t> {
     pub(crate) text: &'t str,
     /// The location of each character and of the end.
     pub(crate) marks: &'t [TextLocation],
@@ -63,18 +63,18 @@ pub(crate) struct Text<'t> {
 }
 
 /// Parses an expression and reports errors.
-pub(crate) fn parse(text: Text<'_>, notes: &mut ErrorCollector) -> Option<Tree> {
+pub(crate) fn parse(text: ExpressionText<'_>, collector: &mut ErrorCollector) -> Option<SyntaxTree> {
     let most = limits::EXPRESSION_BYTES_MAX;
     if text.text.len() > most {
         let message = format!("{}: the expression has {} bytes; the limit is {most}", text.owner, text.text.len());
-        notes.add(text.mark(0), message);
+        collector.add(text.mark(0), message);
         return None;
     }
     let parser = Parser::new().max_recursion_depth(limits::EXPRESSION_DEPTH_MAX as u16);
     let (root, info) = match parser.parse_with_source_info(text.text) {
         Ok(parsed) => parsed,
         Err(errors) => {
-            note(text, &errors, notes);
+            report_first_error(text, &errors, collector);
             return None;
         }
     };
@@ -82,41 +82,41 @@ pub(crate) fn parse(text: Text<'_>, notes: &mut ErrorCollector) -> Option<Tree> 
     match translation.tree(&root, 0) {
         Ok(tree) => Some(tree),
         Err((at, message)) => {
-            notes.add(at, format!("{}: {message}", text.owner));
+            collector.add(at, format!("{}: {message}", text.owner));
             None
         }
     }
 }
 
 /// Reports only the parser's first error; later ones often follow from it.
-fn note(text: Text<'_>, errors: &ParseErrors, notes: &mut ErrorCollector) {
+fn report_first_error(text: ExpressionText<'_>, errors: &ParseErrors, collector: &mut ErrorCollector) {
     let first = errors.errors.iter().find(|error| error.pos.0 > 0).or(errors.errors.first());
     let (line, column) = first.map_or((1, 1), |error| error.pos);
     let characters: Vec<char> = text.text.chars().collect();
     let lines = characters.split_inclusive(|c| *c == '\n').take(usize::try_from(line - 1).unwrap_or(0));
     let at = lines.map(<[char]>::len).sum::<usize>() + usize::try_from(column - 1).unwrap_or(0);
     let (at, message) = explain(&characters, at, first.map_or("", |error| &error.msg));
-    notes.add(text.mark(at), format!("{}: {message}", text.owner));
+    collector.add(text.mark(at), format!("{}: {message}", text.owner));
 }
 
-impl Text<'_> {
+impl ExpressionText<'_> {
     /// The location of a character.
     fn mark(self, character: usize) -> TextLocation {
         self.marks.get(character).or(self.marks.last()).copied().unwrap_or(TextLocation::START)
     }
 }
 
-type Wrong = (TextLocation, String);
+type SyntaxError = (TextLocation, String);
 
 /// From the parser's tree to ours.
 struct Translation<'t> {
-    text: Text<'t>,
+    text: ExpressionText<'t>,
     info: SourceInfo,
     parts: usize,
 }
 
 impl Translation<'_> {
-    fn tree(&mut self, expression: &IdedExpr, depth: usize) -> Result<Tree, Wrong> {
+    fn tree(&mut self, expression: &IdedExpr, depth: usize) -> Result<SyntaxTree, SyntaxError> {
         let at = self.at(expression);
         self.parts += 1;
         if depth > limits::EXPRESSION_DEPTH_MAX || self.parts > limits::EXPRESSION_PARTS_MAX {
@@ -126,9 +126,9 @@ impl Translation<'_> {
             return Err((at, format!("{message}; split it into several fields or features")));
         }
         let shape = match &expression.expr {
-            Expr::Ident(name) => Shape::Name(name.clone()),
+            Expr::Ident(name) => SyntaxKind::Name(name.clone()),
             Expr::Literal(literal) => self.literal(expression, literal)?,
-            Expr::List(list) => Shape::List(self.all(&list.elements, depth)?),
+            Expr::List(list) => SyntaxKind::List(self.all(&list.elements, depth)?),
             Expr::Call(call) => {
                 let (name, at) = self.name(expression, &call.func_name)?;
                 let mut arguments = Vec::new();
@@ -136,14 +136,14 @@ impl Translation<'_> {
                     arguments.push(self.tree(target, depth + 1)?);
                 }
                 arguments.extend(self.all(&call.args, depth)?);
-                return Ok(Tree { at, shape: Shape::Call(name, arguments) });
+                return Ok(SyntaxTree { at, shape: SyntaxKind::Call(name, arguments) });
             }
             Expr::Select(select) if select.test => {
                 return Err((at, NO_HAS.to_owned()));
             }
             Expr::Select(select) if matches!(&select.operand.expr, Expr::Ident(name) if name == REQUEST) => {
-                let shape = Shape::Name(format!("{REQUEST}.{}", select.field));
-                return Ok(Tree { at: self.at(&select.operand), shape });
+                let shape = SyntaxKind::Name(format!("{REQUEST}.{}", select.field));
+                return Ok(SyntaxTree { at: self.at(&select.operand), shape });
             }
             Expr::Select(select) => {
                 return Err((at, format!("{} cannot be selected here; {NO_PATHS}", quoted(&select.field))));
@@ -154,32 +154,32 @@ impl Translation<'_> {
             Expr::Map(_) | Expr::Struct(_) => return Err((at, "maps and messages are not supported".to_owned())),
             Expr::Unspecified => return Err((at, "a value is missing here".to_owned())),
         };
-        Ok(Tree { at, shape })
+        Ok(SyntaxTree { at, shape })
     }
 
-    fn all(&mut self, expressions: &[IdedExpr], depth: usize) -> Result<Vec<Tree>, Wrong> {
+    fn all(&mut self, expressions: &[IdedExpr], depth: usize) -> Result<Vec<SyntaxTree>, SyntaxError> {
         expressions.iter().map(|expression| self.tree(expression, depth + 1)).collect()
     }
 
-    fn literal(&self, expression: &IdedExpr, literal: &LiteralValue) -> Result<Shape, Wrong> {
+    fn literal(&self, expression: &IdedExpr, literal: &LiteralValue) -> Result<SyntaxKind, SyntaxError> {
         let number = |is_negative: bool| {
             // The parser includes the sign in the value but not in the source range.
             let sign = if is_negative { "-" } else { "" };
-            Shape::Number(format!("{sign}{}", self.source(expression)))
+            SyntaxKind::Number(format!("{sign}{}", self.source(expression)))
         };
         Ok(match literal {
-            LiteralValue::Null => Shape::Null,
-            LiteralValue::Boolean(value) => Shape::Bool(*value.inner()),
+            LiteralValue::Null => SyntaxKind::Null,
+            LiteralValue::Boolean(value) => SyntaxKind::Bool(*value.inner()),
             LiteralValue::Int(value) => number(*value.inner() < 0),
             LiteralValue::Double(value) => number(value.inner().is_sign_negative()),
-            LiteralValue::String(value) => Shape::Text(value.inner().to_owned()),
+            LiteralValue::String(value) => SyntaxKind::Text(value.inner().to_owned()),
             LiteralValue::UInt(_) => return Err((self.at(expression), "write whole numbers without `u`".to_owned())),
             LiteralValue::Bytes(_) => return Err((self.at(expression), "write texts without `b`".to_owned())),
         })
     }
 
     /// The name and location of an operator or function.
-    fn name(&self, expression: &IdedExpr, name: &str) -> Result<(String, TextLocation), Wrong> {
+    fn name(&self, expression: &IdedExpr, name: &str) -> Result<(String, TextLocation), SyntaxError> {
         let at = self.at(expression);
         let sign = match name {
             "_?_:_" => "?",

@@ -6,7 +6,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{Constant, FieldKind, ViewPlan};
-use crate::expression::{Expression, Type};
+use crate::expression::{Expression, ValueType};
 
 /// A result that is computed from others of its view and from values sent with the read.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,7 +58,7 @@ impl ViewPlan {
     }
 }
 
-impl From<FieldKind> for Type {
+impl From<FieldKind> for ValueType {
     fn from(kind: FieldKind) -> Self {
         match kind {
             FieldKind::Text => Self::Text,

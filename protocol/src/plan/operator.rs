@@ -13,7 +13,7 @@ pub use parameter::Percent;
 use serde::{Deserialize, Serialize};
 
 use super::{Decay, Items, Window};
-use crate::expression::Type;
+use crate::expression::ValueType;
 use crate::number::Domain;
 
 /// Durations are returned in seconds with microsecond precision.
@@ -112,11 +112,11 @@ pub enum Argument {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Answers {
-    One(Type),
+    One(ValueType),
     /// An ordered list of values.
-    List(Type),
+    List(ValueType),
     /// A count per value.
-    Counts(Type),
+    Counts(ValueType),
 }
 
 impl Operator {
@@ -257,20 +257,22 @@ impl Operator {
     /// The result type for inputs of type `items`.
     #[must_use]
     pub fn answers(self, items: Items) -> Answers {
-        let of = Type::from(items);
+        let of = ValueType::from(items);
         match self {
-            Self::Count | Self::DistinctCount | Self::AnomalyCount(_) => Answers::One(Type::Int),
+            Self::Count | Self::DistinctCount | Self::AnomalyCount(_) => Answers::One(ValueType::Int),
             Self::TimeSinceFirst | Self::TimeSinceLast => Answers::One(SECONDS.into()),
             Self::Sum | Self::Min | Self::Max | Self::First | Self::Last | Self::Mode => Answers::One(of),
             Self::Percentile(_) | Self::Median | Self::Any | Self::All => Answers::One(of),
             Self::MinBy | Self::MaxBy => Answers::One(of),
             Self::FirstN(_) | Self::LastN(_) | Self::LastNDistinct(_) | Self::TopK(_) => Answers::List(of),
-            Self::TopKShare(_) => Answers::List(Type::Float),
+            Self::TopKShare(_) => Answers::List(ValueType::Float),
             Self::Histogram => Answers::Counts(of),
-            Self::Mean | Self::Variance(_) | Self::Stddev(_) | Self::MeanGap | Self::Rate => Answers::One(Type::Float),
-            Self::ModeShare | Self::Entropy => Answers::One(Type::Float),
-            Self::DecayedCount | Self::DecayedSum | Self::DecayedMean => Answers::One(Type::Float),
-            Self::DecayedVariance | Self::DecayedStddev | Self::AnomalyRate(_) => Answers::One(Type::Float),
+            Self::Mean | Self::Variance(_) | Self::Stddev(_) | Self::MeanGap | Self::Rate => {
+                Answers::One(ValueType::Float)
+            }
+            Self::ModeShare | Self::Entropy => Answers::One(ValueType::Float),
+            Self::DecayedCount | Self::DecayedSum | Self::DecayedMean => Answers::One(ValueType::Float),
+            Self::DecayedVariance | Self::DecayedStddev | Self::AnomalyRate(_) => Answers::One(ValueType::Float),
         }
     }
 

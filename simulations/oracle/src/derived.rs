@@ -2,7 +2,7 @@
 //!
 //! An input that overflowed counts as null. A resulting null has the overflow status and is not replaced by a default.
 
-use featuregrid_protocol::expression::Type;
+use featuregrid_protocol::expression::ValueType;
 use featuregrid_protocol::plan::{Derived, Operator, ViewPlan};
 use featuregrid_protocol::request::Sent;
 use featuregrid_protocol::time::Timestamp;
@@ -33,7 +33,7 @@ pub(crate) fn answer(view: &ViewPlan, derived: &Derived, readings: &[FeatureRead
         (None, value::Value::Null, _) if has(ValueStatus::Overflow) => (value::Value::Null, ValueStatus::Overflow),
         (None, value::Value::Null, None) => (value::Value::Null, ValueStatus::NullValue),
         (None, value::Value::Null, Some(default)) => {
-            let operator = if derived.formula.of == Type::Float { Operator::Mean } else { Operator::Sum };
+            let operator = if derived.formula.of == ValueType::Float { Operator::Mean } else { Operator::Sum };
             (feature::default(operator, default), ValueStatus::Defaulted)
         }
         (None, value, _) if has(ValueStatus::Defaulted) => (value, ValueStatus::Defaulted),
@@ -78,9 +78,9 @@ fn of_request(sent: Option<&Sent>) -> Value {
     }
 }
 
-fn number(value: Value, of: Type) -> value::Value {
+fn number(value: Value, of: ValueType) -> value::Value {
     match (value, of) {
-        (Value::Number(unscaled), Type::Decimal(scale)) if scale > 0 => value::Value::Decimal { unscaled, scale },
+        (Value::Number(unscaled), ValueType::Decimal(scale)) if scale > 0 => value::Value::Decimal { unscaled, scale },
         (Value::Number(int), _) => value::Value::Int(int),
         (Value::Float(float), _) => value::Value::Float(float),
         _ => value::Value::Null,

@@ -1,6 +1,6 @@
 //! Typed access to the declared fields of a decoded record, for expressions and keys.
 
-use featuregrid_protocol::expression::{Expression, Type};
+use featuregrid_protocol::expression::{Expression, ValueType};
 use featuregrid_protocol::number::Domain;
 use featuregrid_protocol::plan::{Slot, SourcePlan};
 use featuregrid_protocol::time::Timestamp;
@@ -72,14 +72,14 @@ impl<'a> Fields<'a> {
     }
 
     /// A field's value as type `of`; [`Value::Null`] if it is missing.
-    fn typed(&self, slot: Slot, of: Type) -> Result<Value, WrongType> {
+    fn typed(&self, slot: Slot, of: ValueType) -> Result<Value, WrongType> {
         let value = match (of, of.domain()) {
             (_, Some(domain)) => self.number(slot, domain)?.map(|number| match number {
                 Number::Unscaled(unscaled) => Value::Number(unscaled.into()),
                 Number::Bad | Number::Nonsense => Value::Bad,
             }),
-            (Type::Bool, _) => self.bool(slot)?.map(Value::Bool),
-            (Type::Timestamp, _) => match self.value(slot) {
+            (ValueType::Bool, _) => self.bool(slot)?.map(Value::Bool),
+            (ValueType::Timestamp, _) => match self.value(slot) {
                 Json::Null => None,
                 value => Some(Value::Timestamp(instant::read(value).ok_or(WrongType)?)),
             },

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use featuregrid_protocol::expression::{Expression, Type, read};
+use featuregrid_protocol::expression::{Expression, ValueType, read};
 use featuregrid_protocol::ids::{ColumnId, ControlIndex, SourceId, ViewId};
 use featuregrid_protocol::number::Domain;
 use featuregrid_protocol::plan::{
@@ -19,12 +19,12 @@ use crate::random::Random;
 /// A hop that aligns with the calendar units of every time zone.
 const QUARTER: Span = Span::seconds(900);
 /// The fields that filters and values use. Numbers are unrestricted, so that every domain is exceeded.
-const FIELDS: [(&str, Type); 5] = [
-    ("user", Type::Text),
-    ("amount", Type::Decimal(2)),
-    ("kind", Type::Text),
-    ("vip", Type::Bool),
-    ("shop", Type::Text),
+const FIELDS: [(&str, ValueType); 5] = [
+    ("user", ValueType::Text),
+    ("amount", ValueType::Decimal(2)),
+    ("kind", ValueType::Text),
+    ("vip", ValueType::Bool),
+    ("shop", ValueType::Text),
 ];
 const FILTERS: [&str; 6] = [
     "kind == 'purchase'",
@@ -197,12 +197,12 @@ fn add_measures(view: &mut ViewPlan, index: ControlIndex, random: &mut Random) {
 }
 
 /// The item type of a measure with values of this type.
-fn items(of: Type) -> Items {
+fn items(of: ValueType) -> Items {
     match of {
-        Type::Bool => Items::Truths,
-        Type::Text => Items::Texts,
-        Type::Int => Items::Numbers(Domain::Int),
-        Type::Decimal(_) | Type::Float | Type::Timestamp => {
+        ValueType::Bool => Items::Truths,
+        ValueType::Text => Items::Texts,
+        ValueType::Int => Items::Numbers(Domain::Int),
+        ValueType::Decimal(_) | ValueType::Float | ValueType::Timestamp => {
             let Some(scale) = of.scale() else { unreachable!("the lists above have no measure of a {of:?}") };
             Items::Numbers(Domain::Decimal(scale))
         }
@@ -366,8 +366,8 @@ fn derive(view: &mut ViewPlan, random: &mut Random) {
     for at in 0..count {
         // Later results get unnamed placeholders, because request values are numbered after all results.
         let behind = names.all.len()..view.features.len() + count as usize;
-        let mut inputs: Vec<(&str, Type)> = names.all.iter().map(|(name, of)| (name.as_str(), *of)).collect();
-        inputs.extend(behind.map(|_| ("", Type::Int)));
+        let mut inputs: Vec<(&str, ValueType)> = names.all.iter().map(|(name, of)| (name.as_str(), *of)).collect();
+        inputs.extend(behind.map(|_| ("", ValueType::Int)));
         inputs.extend(sent.iter().map(String::as_str).zip(view.request.iter().map(|value| value.kind.into())));
         let mut drawn = if random.chance(700) { names.clone() } else { Names::default() };
         // Repeat the request values, so that formulas mix them with the far more numerous results.
@@ -425,7 +425,7 @@ fn answers(view: &ViewPlan, feature: &Feature) -> Answers {
 #[derive(Clone, Default)]
 struct Names {
     /// All results in order. Formulas do not use lists or counts.
-    all: Vec<(String, Type)>,
+    all: Vec<(String, ValueType)>,
     numbers: Vec<String>,
     truths: Vec<String>,
     texts: Vec<String>,
@@ -437,8 +437,8 @@ impl Names {
         let of = match answers {
             Answers::One(of) => {
                 match of {
-                    Type::Bool => &mut self.truths,
-                    Type::Text => &mut self.texts,
+                    ValueType::Bool => &mut self.truths,
+                    ValueType::Text => &mut self.texts,
                     _ => &mut self.numbers,
                 }
                 .push(name.clone());
@@ -533,13 +533,13 @@ fn name_features(view: &mut ViewPlan, random: &mut Random) {
 fn default(answers: Answers, random: &mut Random) -> Option<Constant> {
     let Answers::One(of) = answers else { return None };
     let domain = match of {
-        Type::Bool => return Some(Constant::Truth(random.chance(500))),
-        Type::Text | Type::Timestamp => {
+        ValueType::Bool => return Some(Constant::Truth(random.chance(500))),
+        ValueType::Text | ValueType::Timestamp => {
             return Some(Constant::Text(["", "unknown", "\u{e9}"][random.below(3) as usize].into()));
         }
-        Type::Int => Domain::Int,
-        Type::Decimal(scale) => Domain::Decimal(scale),
-        Type::Float => Domain::Decimal(random.below(5) as u8),
+        ValueType::Int => Domain::Int,
+        ValueType::Decimal(scale) => Domain::Decimal(scale),
+        ValueType::Float => Domain::Decimal(random.below(5) as u8),
     };
     Some(Constant::Number { unscaled: random.between(-1000, 1000), domain })
 }

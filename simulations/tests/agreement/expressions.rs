@@ -7,23 +7,23 @@ use std::collections::BTreeMap;
 
 use featuregrid_actors::expression::{Cell, Filter, Inputs, Program, Row};
 use featuregrid_oracle::expression::{Value, evaluate};
-use featuregrid_protocol::expression::{Expression, Kind, Type, read};
+use featuregrid_protocol::expression::{Expression, ExpressionKind, ValueType, read};
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_simulations::random::Random;
 
-const INPUTS: [(&str, Type); 12] = [
-    ("n", Type::Int),
-    ("m", Type::Int),
-    ("a", Type::Decimal(2)),
-    ("b", Type::Decimal(6)),
-    ("c", Type::Decimal(18)),
-    ("f", Type::Float),
-    ("g", Type::Float),
-    ("s", Type::Text),
-    ("t", Type::Text),
-    ("p", Type::Bool),
-    ("x", Type::Timestamp),
-    ("y", Type::Timestamp),
+const INPUTS: [(&str, ValueType); 12] = [
+    ("n", ValueType::Int),
+    ("m", ValueType::Int),
+    ("a", ValueType::Decimal(2)),
+    ("b", ValueType::Decimal(6)),
+    ("c", ValueType::Decimal(18)),
+    ("f", ValueType::Float),
+    ("g", ValueType::Float),
+    ("s", ValueType::Text),
+    ("t", ValueType::Text),
+    ("p", ValueType::Bool),
+    ("x", ValueType::Timestamp),
+    ("y", ValueType::Timestamp),
 ];
 const TEXTS: [&str; 9] = ["", "a", "Ab c", " é ", "12.5", "-7", "NaN", "2026-03-29T01:30:00Z", "web"];
 const EXPRESSIONS: u64 = 30_000;
@@ -46,17 +46,17 @@ fn number_literal(random: &mut Random) -> String {
     }
 }
 
-fn of_type(random: &mut Random, depth: u64, of: Type) -> String {
+fn of_type(random: &mut Random, depth: u64, of: ValueType) -> String {
     match of {
-        Type::Bool => truth(random, depth),
-        Type::Text => text(random, depth),
-        Type::Timestamp => instant(random, depth),
-        Type::Int | Type::Decimal(_) | Type::Float => number(random, depth),
+        ValueType::Bool => truth(random, depth),
+        ValueType::Text => text(random, depth),
+        ValueType::Timestamp => instant(random, depth),
+        ValueType::Int | ValueType::Decimal(_) | ValueType::Float => number(random, depth),
     }
 }
 
 fn any(random: &mut Random, depth: u64) -> String {
-    let of = [Type::Bool, Type::Int, Type::Text, Type::Timestamp][random.below(4) as usize];
+    let of = [ValueType::Bool, ValueType::Int, ValueType::Text, ValueType::Timestamp][random.below(4) as usize];
     of_type(random, depth, of)
 }
 
@@ -70,7 +70,7 @@ fn truth(random: &mut Random, depth: u64) -> String {
         1 => format!("({} || {})", truth(random, d), truth(random, d)),
         2 => format!("!({})", truth(random, d)),
         3 => {
-            let of = [Type::Int, Type::Text, Type::Timestamp][random.below(3) as usize];
+            let of = [ValueType::Int, ValueType::Text, ValueType::Timestamp][random.below(3) as usize];
             let op = one(random, &["==", "!=", "<", "<=", ">", ">="]);
             format!("({} {op} {})", of_type(random, d, of), of_type(random, d, of))
         }
@@ -166,28 +166,28 @@ fn instant(random: &mut Random, depth: u64) -> String {
 }
 
 /// One input of a row.
-fn value(random: &mut Random, of: Type) -> Value {
+fn value(random: &mut Random, of: ValueType) -> Value {
     if random.chance(100) {
         return Value::Null;
     }
     match of {
-        Type::Bool => Value::Bool(random.chance(500)),
-        Type::Text => Value::Text(one(random, &TEXTS).to_owned()),
-        Type::Timestamp => match random.below(3) {
+        ValueType::Bool => Value::Bool(random.chance(500)),
+        ValueType::Text => Value::Text(one(random, &TEXTS).to_owned()),
+        ValueType::Timestamp => match random.below(3) {
             // Near the start of summer time in Europe.
             0 => Value::Timestamp(Timestamp(1_774_746_000_000_000 + random.between(-7_200, 7_200) * 1_000_000)),
             1 => Value::Timestamp(Timestamp(random.between(-62_135_596_800_000_000, 253_402_214_400_000_000))),
             _ => Value::Timestamp(Timestamp(random.between(0, 2_000_000_000_000_000))),
         },
-        Type::Float => Value::Float(match random.below(5) {
+        ValueType::Float => Value::Float(match random.below(5) {
             0 => random.between(-4, 4) as f64 / 2.0,
             1 => random.between(-1_000_000, 1_000_000) as f64 / 1024.0,
             2 => [1e300, -1e300, 1e-300, 2f64.powi(126), 9_007_199_254_740_993.0][random.below(5) as usize],
             3 => 0.0,
             _ => f64::from_bits(random.below(u64::MAX)),
         }),
-        Type::Int | Type::Decimal(_) if random.chance(60) => Value::Bad,
-        Type::Int | Type::Decimal(_) => Value::Number(match random.below(5) {
+        ValueType::Int | ValueType::Decimal(_) if random.chance(60) => Value::Bad,
+        ValueType::Int | ValueType::Decimal(_) => Value::Number(match random.below(5) {
             0 => random.between(-4, 4).into(),
             1 => random.between(-2_000, 2_000).into(),
             2 => random.between(i64::MIN, i64::MAX).into(),
@@ -225,7 +225,7 @@ fn owned(cell: Cell<'_>) -> Value {
 /// Counts the operations of an expression by name.
 fn operations(expression: &Expression, drawn: &mut BTreeMap<String, u64>) {
     expression.visit(&mut |part| {
-        if let Kind::Call(function, _) = &part.kind {
+        if let ExpressionKind::Call(function, _) = &part.kind {
             let name = format!("{function:?}");
             *drawn.entry(name.split('(').next().unwrap_or_default().to_owned()).or_default() += 1;
         }
@@ -260,7 +260,7 @@ fn compiled_expressions_match_reference() {
         operations(&expression, &mut drawn);
         let mut inputs = Inputs::default();
         let program = Program::new(&expression, &mut inputs);
-        let filter = (expression.of == Type::Bool).then(|| Filter::new(&expression, &mut inputs));
+        let filter = (expression.of == ValueType::Bool).then(|| Filter::new(&expression, &mut inputs));
         for _ in 0..ROWS {
             let values: Vec<Value> = INPUTS.iter().map(|(_, of)| value(&mut random, *of)).collect();
             let values: Vec<Value> = values

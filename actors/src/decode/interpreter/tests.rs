@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 
-use featuregrid_protocol::expression::{Expression, Type, read};
+use featuregrid_protocol::expression::{Expression, ValueType, read};
 use featuregrid_protocol::ids::{ColumnId, ControlIndex, SourceId, ViewId};
 use featuregrid_protocol::number::Domain;
 use featuregrid_protocol::plan::{
@@ -25,7 +25,7 @@ fn view(name: &str, id: u64, filter: Option<Expression>, key: usize) -> ViewPlan
             Measure {
                 id: ColumnId(2),
                 filter: None,
-                value: Some((Expression::input(2, Type::Decimal(2)), Items::Numbers(Domain::Decimal(2)))),
+                value: Some((Expression::input(2, ValueType::Decimal(2)), Items::Numbers(Domain::Decimal(2)))),
                 rank: None,
             },
         ],
@@ -45,7 +45,8 @@ fn view(name: &str, id: u64, filter: Option<Expression>, key: usize) -> ViewPlan
 /// Views `user` (all) and `shop` (where kind == "buy"), timestamps in `t`.
 fn plan() -> Arc<Plan> {
     let field = |name: &str| FieldPlan { name: name.to_owned(), path: vec![name.to_owned()], kind: None };
-    let fields = [("user", Type::Text), ("shop", Type::Text), ("amount", Type::Int), ("kind", Type::Text)];
+    let fields =
+        [("user", ValueType::Text), ("shop", ValueType::Text), ("amount", ValueType::Int), ("kind", ValueType::Text)];
     let buys = read("kind == 'buy'", &fields, true).unwrap();
     Arc::new(Plan {
         index: ControlIndex(0),

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use featuregrid_protocol::expression::{Expression, Function, Type};
+use featuregrid_protocol::expression::{Expression, ExpressionFunction, ValueType};
 use featuregrid_protocol::plan::{Derived, Feature, LadderPlan, Level, Operator, Plan, Session, Shift, Window};
 use featuregrid_protocol::request::SentRow;
 use featuregrid_protocol::time::{Span, Timestamp};
@@ -43,8 +43,8 @@ fn groups() -> Arc<Plan> {
         Feature { name, operator, ladder, column, window, shift, default: None }
     };
     view.features = features.map(feature).into();
-    let counts = [0, 8].map(|at| Expression::input(at, Type::Int));
-    let formula = Expression::call(Function::Divide, counts.into(), Type::Float);
+    let counts = [0, 8].map(|at| Expression::input(at, ValueType::Int));
+    let formula = Expression::call(ExpressionFunction::Divide, counts.into(), ValueType::Float);
     view.derived = vec![Derived { name: "share".into(), formula, default: None }];
     plan(0, source(seconds(10), seconds(5)), vec![view])
 }

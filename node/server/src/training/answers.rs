@@ -7,7 +7,7 @@ use std::ops::Range;
 
 use anyhow::bail;
 use featuregrid_actors::shard::ViewReading;
-use featuregrid_protocol::expression::Type;
+use featuregrid_protocol::expression::ValueType;
 use featuregrid_protocol::plan::{self, Plan, ViewPlan};
 use featuregrid_protocol::value::{EdgePrecision, FeatureReading, Value, ValueStatus};
 use featuregrid_protocol::wire::v1::FeatureColumn;
@@ -289,12 +289,12 @@ fn empty(view: &ViewPlan, result: usize, rows: usize) -> Values {
         }
     };
     match answers {
-        plan::Answers::One(Type::Int) => Values::Int(Vec::with_capacity(rows)),
-        plan::Answers::One(Type::Decimal(scale)) => Values::Decimal { scale, unscaled: Vec::with_capacity(rows) },
-        plan::Answers::One(Type::Float) => Values::Float(Vec::with_capacity(rows)),
-        plan::Answers::One(Type::Bool) => Values::Bool(Vec::with_capacity(rows)),
-        plan::Answers::One(Type::Text | Type::Timestamp) | plan::Answers::List(_) | plan::Answers::Counts(_) => {
-            Values::Whole(Vec::with_capacity(rows))
-        }
+        plan::Answers::One(ValueType::Int) => Values::Int(Vec::with_capacity(rows)),
+        plan::Answers::One(ValueType::Decimal(scale)) => Values::Decimal { scale, unscaled: Vec::with_capacity(rows) },
+        plan::Answers::One(ValueType::Float) => Values::Float(Vec::with_capacity(rows)),
+        plan::Answers::One(ValueType::Bool) => Values::Bool(Vec::with_capacity(rows)),
+        plan::Answers::One(ValueType::Text | ValueType::Timestamp)
+        | plan::Answers::List(_)
+        | plan::Answers::Counts(_) => Values::Whole(Vec::with_capacity(rows)),
     }
 }

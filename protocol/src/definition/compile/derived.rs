@@ -7,7 +7,7 @@ use crate::definition::draft::{self, ViewDraft};
 use crate::definition::shape::reject;
 use crate::diagnostics::mistake::{ErrorCollector, quoted};
 use crate::diagnostics::place::LocatedText;
-use crate::expression::{self, Expression, Names, Type, Wanted, request_name};
+use crate::expression::{self, Expression, NameResolver, TypeClass, ValueType, request_name};
 use crate::plan::{Answers, Derived};
 
 /// Returns `None` after reporting an unknown name or a cycle. `result_types` has the type of each feature result, or `None`
@@ -24,7 +24,9 @@ pub(super) fn resolve(
     let values = (first + view.derived.len()..).zip(view.request.iter().flatten());
     let mut resolver = DerivedResolver {
         first,
-        request_values: values.map(|(at, sent)| (sent.name.value.as_str(), (at, sent.kind.map(Type::from)))).collect(),
+        request_values: values
+            .map(|(at, sent)| (sent.name.value.as_str(), (at, sent.kind.map(ValueType::from))))
+            .collect(),
         drafts: view.derived.iter().zip(0..).map(|(draft, at)| (draft.name.value.as_str(), at)).collect(),
         result_indexes,
         result_types,
@@ -56,7 +58,7 @@ struct DerivedResolver<'d> {
     /// Result types by index.
     result_types: Vec<Option<Answers>>,
     /// Input index (after all results) and type of each request value.
-    request_values: BTreeMap<&'d str, (usize, Option<Type>)>,
+    request_values: BTreeMap<&'d str, (usize, Option<ValueType>)>,
     /// Index of each derived feature in the draft.
     drafts: BTreeMap<&'d str, usize>,
     state: Vec<VisitState>,
@@ -96,7 +98,7 @@ impl<'d> DerivedResolver<'d> {
         // Collect first, so that all errors are reported.
         let known: Vec<Option<()>> = names.iter().map(|used| self.resolve_dependency(used, path, errors)).collect();
         known.into_iter().collect::<Option<Vec<()>>>()?;
-        let formula = expression::check(formula, Some(Wanted::Number), self, errors)?;
+        let formula = expression::check(formula, Some(TypeClass::Number), self, errors)?;
         let default = match written {
             None => None,
             Some(word) => Some(default(word, Answers::One(formula.of), errors)?),
@@ -167,15 +169,15 @@ impl<'d> DerivedResolver<'d> {
     }
 }
 
-impl Names for DerivedResolver<'_> {
-    fn class(&self, name: &str) -> Option<Wanted> {
+impl NameResolver for DerivedResolver<'_> {
+    fn class(&self, name: &str) -> Option<TypeClass> {
         match self.find(name)? {
-            (_, Answers::One(of)) => Some(Type::as_wanted(of)),
+            (_, Answers::One(of)) => Some(ValueType::class(of)),
             (_, Answers::List(_) | Answers::Counts(_)) => None,
         }
     }
 
-    fn resolve(&mut self, word: &LocatedText, _: Option<Wanted>, errors: &mut ErrorCollector) -> Option<Expression> {
+    fn resolve(&mut self, word: &LocatedText, _: Option<TypeClass>, errors: &mut ErrorCollector) -> Option<Expression> {
         match self.find(&word.value)? {
             (at, Answers::One(of)) => Some(Expression::input(at, of)),
             (_, Answers::List(_) | Answers::Counts(_)) => {

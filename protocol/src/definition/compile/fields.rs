@@ -6,7 +6,7 @@ use crate::definition::draft::{DeclaredType, FieldDraft, FieldOrigin};
 use crate::definition::shape::reject;
 use crate::diagnostics::mistake::{ErrorCollector, quoted};
 use crate::diagnostics::place::{LocatedText, TextLocation};
-use crate::expression::{self, Expression, Names, Tree, Type, Wanted};
+use crate::expression::{self, Expression, NameResolver, SyntaxTree, TypeClass, ValueType};
 use crate::number::DEFAULT_DOMAIN;
 use crate::plan::{FieldKind, Key, Slot};
 
@@ -17,7 +17,7 @@ pub(super) struct FieldResolver<'d> {
     /// `None` for a computed field with a reported error.
     computed: BTreeMap<&'d str, Option<Expression>>,
     /// Type class and location of the first use of each field without a declared type.
-    used: BTreeMap<Slot, (Wanted, TextLocation)>,
+    used: BTreeMap<Slot, (TypeClass, TextLocation)>,
 }
 
 impl<'d> FieldResolver<'d> {
@@ -42,7 +42,12 @@ impl<'d> FieldResolver<'d> {
     }
 
     /// A computed field may only use fields with a path, which rules out cycles.
-    fn computed_field(&mut self, tree: &Tree, computed: &[&str], errors: &mut ErrorCollector) -> Option<Expression> {
+    fn computed_field(
+        &mut self,
+        tree: &SyntaxTree,
+        computed: &[&str],
+        errors: &mut ErrorCollector,
+    ) -> Option<Expression> {
         for name in tree.names() {
             if computed.contains(&name.value.as_str()) {
                 let advice = "write its expression here instead";
@@ -79,7 +84,7 @@ impl<'d> FieldResolver<'d> {
         if let Some(computed) = self.computed.get(word.value.as_str()) {
             let computed = computed.clone()?;
             return match computed.of {
-                Type::Text | Type::Int => Some(Key::Computed(computed)),
+                ValueType::Text | ValueType::Int => Some(Key::Computed(computed)),
                 of => reject(
                     errors,
                     word.at,
@@ -99,24 +104,24 @@ impl<'d> FieldResolver<'d> {
 }
 
 /// The type inferred for an undeclared field from its use.
-fn inferred_type(wanted: Wanted) -> Type {
+fn inferred_type(wanted: TypeClass) -> ValueType {
     match wanted {
-        Wanted::Bool => Type::Bool,
-        Wanted::Number => DEFAULT_DOMAIN.into(),
-        Wanted::Text => Type::Text,
-        Wanted::Timestamp => Type::Timestamp,
+        TypeClass::Bool => ValueType::Bool,
+        TypeClass::Number => DEFAULT_DOMAIN.into(),
+        TypeClass::Text => ValueType::Text,
+        TypeClass::Timestamp => ValueType::Timestamp,
     }
 }
 
-impl Names for FieldResolver<'_> {
-    fn class(&self, name: &str) -> Option<Wanted> {
+impl NameResolver for FieldResolver<'_> {
+    fn class(&self, name: &str) -> Option<TypeClass> {
         if let Some(computed) = self.computed.get(name) {
-            return computed.as_ref().map(|computed| computed.of.as_wanted());
+            return computed.as_ref().map(|computed| computed.of.class());
         }
         let slot = *self.by_name.get(name)?;
         match self.declared(slot) {
             DeclaredType::Invalid => None,
-            DeclaredType::Kind(kind) => Some(Type::from(kind).as_wanted()),
+            DeclaredType::Kind(kind) => Some(ValueType::from(kind).class()),
             DeclaredType::Undeclared => self.used.get(&slot).map(|(first, _)| *first),
         }
     }
@@ -124,7 +129,7 @@ impl Names for FieldResolver<'_> {
     fn resolve(
         &mut self,
         word: &LocatedText,
-        wanted: Option<Wanted>,
+        wanted: Option<TypeClass>,
         errors: &mut ErrorCollector,
     ) -> Option<Expression> {
         if let Some(computed) = self.computed.get(word.value.as_str()) {
@@ -161,8 +166,8 @@ impl Names for FieldResolver<'_> {
             }
         };
         match wanted {
-            Some(wanted) if of.as_wanted() != wanted => {
-                let is = of.as_wanted().name();
+            Some(wanted) if of.class() != wanted => {
+                let is = of.class().name();
                 let wanted = wanted.name();
                 let advice = "change its `type` or its use";
                 reject(errors, word.at, format!("{name} is {is} and cannot be used as {wanted}; {advice}"))

@@ -9,7 +9,7 @@ use crate::definition::draft::{DefinitionsDraft, FeatureDraft, NamedWindow, View
 use crate::definition::shape::reject;
 use crate::diagnostics::mistake::{ErrorCollector, quoted};
 use crate::diagnostics::place::{LocatedText, LocatedValue, TextLocation};
-use crate::expression::{self, Expression, Function, Kind, Tree, Type, Wanted};
+use crate::expression::{self, Expression, ExpressionFunction, ExpressionKind, SyntaxTree, TypeClass, ValueType};
 use crate::ids::{ColumnId, SourceId, ViewId};
 use crate::limits;
 use crate::number::Domain;
@@ -237,12 +237,12 @@ pub(super) fn default(word: &LocatedText, answers: Answers, errors: &mut ErrorCo
         return reject(errors, word.at, "`default`: this feature is never null; remove `default`");
     };
     match (of, word.value.as_str()) {
-        (Type::Bool, "true") => Some(Constant::Truth(true)),
-        (Type::Bool, "false") => Some(Constant::Truth(false)),
-        (Type::Bool, other) => {
+        (ValueType::Bool, "true") => Some(Constant::Truth(true)),
+        (ValueType::Bool, "false") => Some(Constant::Truth(false)),
+        (ValueType::Bool, other) => {
             reject(errors, word.at, format!("`default`: {} is not `true` or `false`", quoted(other)))
         }
-        (Type::Text | Type::Timestamp, text) if text.len() > limits::TEXT_BYTES_MAX => {
+        (ValueType::Text | ValueType::Timestamp, text) if text.len() > limits::TEXT_BYTES_MAX => {
             let most = limits::TEXT_BYTES_MAX;
             reject(
                 errors,
@@ -250,10 +250,10 @@ pub(super) fn default(word: &LocatedText, answers: Answers, errors: &mut ErrorCo
                 format!("`default`: the text is longer than {most} bytes, the limit for texts of events"),
             )
         }
-        (Type::Text | Type::Timestamp, text) => Some(Constant::Text(text.to_owned())),
-        (Type::Int, _) => number(word, Some(Domain::Int), errors),
-        (Type::Decimal(scale), _) => number(word, Some(Domain::Decimal(scale)), errors),
-        (Type::Float, _) => number(word, None, errors),
+        (ValueType::Text | ValueType::Timestamp, text) => Some(Constant::Text(text.to_owned())),
+        (ValueType::Int, _) => number(word, Some(Domain::Int), errors),
+        (ValueType::Decimal(scale), _) => number(word, Some(Domain::Decimal(scale)), errors),
+        (ValueType::Float, _) => number(word, None, errors),
     }
 }
 
@@ -282,52 +282,52 @@ fn number(word: &LocatedText, domain: Option<Domain>, errors: &mut ErrorCollecto
 
 /// `Some(None)` if there is no filter, `None` if it is invalid.
 fn optional_filter(
-    filter: Option<&Tree>,
+    filter: Option<&SyntaxTree>,
     fields: &mut FieldResolver<'_>,
     errors: &mut ErrorCollector,
 ) -> Option<Option<Expression>> {
     match filter {
         None => Some(None),
-        Some(filter) => expression::check(filter, Some(Wanted::Bool), fields, errors).map(Some),
+        Some(filter) => expression::check(filter, Some(TypeClass::Bool), fields, errors).map(Some),
     }
 }
 
 /// Checks the expression that a feature aggregates.
 fn value(
     operator: Operator,
-    tree: &Tree,
+    tree: &SyntaxTree,
     fields: &mut FieldResolver<'_>,
     errors: &mut ErrorCollector,
 ) -> Option<(Expression, Items)> {
     let wanted = match operator.argument() {
         Argument::Rows | Argument::Any => None,
-        Argument::Number => Some(Wanted::Number),
-        Argument::Truth => Some(Wanted::Bool),
+        Argument::Number => Some(TypeClass::Number),
+        Argument::Truth => Some(TypeClass::Bool),
     };
     let value = expression::check(tree, wanted, fields, errors)?;
     let items = match value.of {
-        Type::Bool => Items::Truths,
+        ValueType::Bool => Items::Truths,
         // A distinct count needs only the hashes of texts.
-        Type::Text if operator == Operator::DistinctCount => {
-            let hash = Function::Hash(i64::MAX as u64);
-            return Some((Expression::call(hash, vec![value], Type::Int), Items::Numbers(Domain::Int)));
+        ValueType::Text if operator == Operator::DistinctCount => {
+            let hash = ExpressionFunction::Hash(i64::MAX as u64);
+            return Some((Expression::call(hash, vec![value], ValueType::Int), Items::Numbers(Domain::Int)));
         }
-        Type::Text => Items::Texts,
-        Type::Int => Items::Numbers(Domain::Int),
+        ValueType::Text => Items::Texts,
+        ValueType::Int => Items::Numbers(Domain::Int),
         // Such a scale leaves few integer digits in 64 bits. It is allowed only if a field declares it.
-        Type::Decimal(scale) if scale > COMPUTED_SCALE_MAX && !matches!(value.kind, Kind::Input(_)) => {
+        ValueType::Decimal(scale) if scale > COMPUTED_SCALE_MAX && !matches!(value.kind, ExpressionKind::Input(_)) => {
             let message = format!(
                 "this number has {scale} digits after the point, which leaves {} before it; round it, for example decimal(..., 4)",
                 18 - scale
             );
             return reject(errors, tree.at, message);
         }
-        Type::Decimal(scale) => Items::Numbers(Domain::Decimal(scale)),
-        Type::Float => {
+        ValueType::Decimal(scale) => Items::Numbers(Domain::Decimal(scale)),
+        ValueType::Float => {
             let message = "this is a float, but aggregates are exact; round it, for example decimal(..., 4)";
             return reject(errors, tree.at, message);
         }
-        Type::Timestamp => {
+        ValueType::Timestamp => {
             let message = "this is a timestamp; convert it to a number or text, for example epoch_seconds(...)";
             return reject(errors, tree.at, message);
         }

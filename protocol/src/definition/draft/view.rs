@@ -7,7 +7,7 @@ use crate::definition::shape::{NOT_SUPPORTED, SectionKeys, YamlSection, check_na
 use crate::definition::yaml::{YamlNode, YamlValue};
 use crate::diagnostics::mistake::{ErrorCollector, quoted};
 use crate::diagnostics::place::{LocatedText, LocatedValue, SourceText};
-use crate::expression::Tree;
+use crate::expression::SyntaxTree;
 use crate::limits;
 use crate::plan::{Argument, Operator};
 use crate::time::Span;
@@ -160,7 +160,7 @@ fn with_default(
     owner: &str,
     text: &SourceText<'_>,
     errors: &mut ErrorCollector,
-) -> (Option<Tree>, Option<LocatedText>) {
+) -> (Option<SyntaxTree>, Option<LocatedText>) {
     let Some(section) = YamlSection::with_keys(node, name.at, owner, &DERIVED, errors) else { return (None, None) };
     let formula = section.require("expr", "expr: spend_1h / purchases_1h", errors);
     let formula = formula.and_then(|node| expression(node, &section.label("expr"), text, errors));
@@ -179,7 +179,7 @@ fn ttl(section: &YamlSection<'_>, errors: &mut ErrorCollector) -> Option<Located
 }
 
 /// Syntax errors name only the key `where`; the line number identifies its view or feature.
-fn filter_of(node: &YamlNode, what: &str, text: &SourceText<'_>, errors: &mut ErrorCollector) -> Option<Tree> {
+fn filter_of(node: &YamlNode, what: &str, text: &SourceText<'_>, errors: &mut ErrorCollector) -> Option<SyntaxTree> {
     node.word(what, errors)?;
     expression(node, "`where`", text, errors)
 }
@@ -253,7 +253,7 @@ fn operator_of(
     owner: &str,
     text: &SourceText<'_>,
     errors: &mut ErrorCollector,
-) -> Option<(Operator, Option<Tree>)> {
+) -> Option<(Operator, Option<SyntaxTree>)> {
     let mut found = Operator::ALL.into_iter().filter_map(|operator| Some((operator, section.get(operator.name())?)));
     let Some((operator, node)) = found.next() else {
         // An unsupported or misspelled operator has already been reported.
@@ -290,7 +290,7 @@ fn rank_of(
     operator: Option<Operator>,
     text: &SourceText<'_>,
     errors: &mut ErrorCollector,
-) -> Option<Tree> {
+) -> Option<SyntaxTree> {
     let operator = operator?;
     if operator.is_ranked() {
         let node = section.require("by", "by: amount", errors)?;

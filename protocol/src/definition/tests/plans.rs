@@ -1,7 +1,7 @@
 //! Tests of the plans that definitions compile to.
 
 use super::*;
-use crate::expression::{Expression, Type, read};
+use crate::expression::{Expression, ValueType, read};
 use crate::number::Domain;
 use crate::plan::{
     Calendar, Column, Constant, Decay, Given, Items, Keeps, Key, LatePolicy, LatenessClock, Level, Measure, Operator,
@@ -42,10 +42,10 @@ fn the_demo_shares_four_measures_and_three_levels_among_thirty_features() {
     assert_eq!(only[0].columns, [of(0, Keeps::NOTHING), of(1, numbers), of(2, Keeps::NOTHING), of(3, numbers)]);
     let spend = &view.features[view.result_index("spend_1h").unwrap()];
     assert_eq!((spend.operator, spend.column, spend.window), (Operator::Sum, 3, rolling("1h", "1m")));
-    let amount = Expression::input(2, Type::Decimal(2));
+    let amount = Expression::input(2, ValueType::Decimal(2));
     assert_eq!(view.measures[3].value, Some((amount, Items::Numbers(Domain::Decimal(2)))));
     assert_eq!(view.measures[3].filter, view.measures[2].filter);
-    let want = read("type == 'purchase'", &[("user_id", Type::Text), ("type", Type::Text)], true).unwrap();
+    let want = read("type == 'purchase'", &[("user_id", ValueType::Text), ("type", ValueType::Text)], true).unwrap();
     assert_eq!(view.measures[3].filter, Some(want));
     assert_eq!(view.features[0].column, 0, "a count of all rows is the rows themselves");
 }
@@ -312,7 +312,7 @@ c: { count: true, where: amount > 1.5 && kind == \"x\", windows: [1h] }
 d: { max: free, where: amount >= 1.5 && kind == \"x\", windows: [1h] }",
     );
     assert_eq!(view.measures.len(), 4);
-    let free = Expression::input(5, Type::Decimal(6));
+    let free = Expression::input(5, ValueType::Decimal(6));
     assert_eq!(
         view.measures[1].value,
         Some((free, Items::Numbers(Domain::Decimal(6)))),
@@ -320,7 +320,7 @@ d: { max: free, where: amount >= 1.5 && kind == \"x\", windows: [1h] }",
     );
     let column = |at: usize| view.features[at].column;
     assert_eq!(column(0), column(1));
-    let names = [("user_id", Type::Text), ("kind", Type::Text), ("amount", Type::Decimal(2))];
+    let names = [("user_id", ValueType::Text), ("kind", ValueType::Text), ("amount", ValueType::Decimal(2))];
     let want = read("kind == 'x' && amount > 1.5", &names, true).unwrap();
     assert_eq!(view.measures[1].filter, Some(want));
 }
@@ -341,7 +341,12 @@ fn computed_fields_are_inlined() {
         text.replace("user_id: user_id, kind: kind, amount:", "user_id: user_id\n      kind: kind\n      amount:");
     let text = text.replace(" }, ok:", " }\n      ok:").replace(" }, free: free }", " }\n      free: free");
     let plan = plan(&text);
-    let names = [("user_id", Type::Text), ("kind", Type::Text), ("amount", Type::Decimal(2)), ("count", Type::Int)];
+    let names = [
+        ("user_id", ValueType::Text),
+        ("kind", ValueType::Text),
+        ("amount", ValueType::Decimal(2)),
+        ("count", ValueType::Int),
+    ];
     let read = |text: &str| read(text, &names, true).unwrap();
     let view = &plan.views[0];
     assert_eq!(view.keys, [("person".to_owned(), Key::Computed(read("lower(user_id)")))]);
@@ -490,7 +495,8 @@ fn derived_features_are_sorted_by_dependency() {
     let first = plan(&text);
     let view = &first.views[0];
     assert_eq!(view.results().collect::<Vec<_>>(), ["a_5m", "a_1h", "rest", "share", "twice"]);
-    let results = [("a_5m", Type::Int), ("a_1h", Type::Int), ("rest", Type::Int), ("share", Type::Float)];
+    let results =
+        [("a_5m", ValueType::Int), ("a_1h", ValueType::Int), ("rest", ValueType::Int), ("share", ValueType::Float)];
     for (derived, text) in view.derived.iter().zip(["a_1h - a_5m", "rest / a_1h", "2.5 * share"]) {
         assert_eq!(derived.formula, read(text, &results, false).unwrap());
     }
@@ -508,20 +514,23 @@ fn request_values_are_indexed_after_results() {
     );
     let plan = plan(&text);
     let view = &plan.views[0];
-    let declared: Vec<(&str, Type)> =
+    let declared: Vec<(&str, ValueType)> =
         view.request.iter().map(|value| (value.name.as_str(), value.kind.into())).collect();
-    assert_eq!(declared, [("amount", Type::Decimal(2)), ("country", Type::Text), ("at", Type::Timestamp)]);
+    assert_eq!(
+        declared,
+        [("amount", ValueType::Decimal(2)), ("country", ValueType::Text), ("at", ValueType::Timestamp)]
+    );
     assert_eq!(view.results().collect::<Vec<_>>(), ["a_5m", "m_1h", "ratio", "more", "de", "late"]);
     let inputs = [
-        ("a_5m", Type::Int),
-        ("m_1h", Type::Float),
-        ("ratio", Type::Float),
-        ("more", Type::Float),
-        ("de", Type::Int),
-        ("late", Type::Int),
-        ("request.amount", Type::Decimal(2)),
-        ("request.country", Type::Text),
-        ("request.at", Type::Timestamp),
+        ("a_5m", ValueType::Int),
+        ("m_1h", ValueType::Float),
+        ("ratio", ValueType::Float),
+        ("more", ValueType::Float),
+        ("de", ValueType::Int),
+        ("late", ValueType::Int),
+        ("request.amount", ValueType::Decimal(2)),
+        ("request.country", ValueType::Text),
+        ("request.at", ValueType::Timestamp),
     ];
     let texts = [
         "request.amount / m_1h",

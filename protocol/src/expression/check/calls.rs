@@ -1,47 +1,55 @@
 //! Checks the number and types of the arguments of function calls, and lowers the calls to operations.
 
-use super::{Checker, Wanted};
+use super::{TypeChecker, TypeClass};
 use crate::diagnostics::mistake::quoted;
 use crate::diagnostics::place::TextLocation;
 use crate::diagnostics::suggest;
-use crate::expression::functions::{Builds, Entry, Gives, Takes};
-use crate::expression::parse::{Shape, Tree};
-use crate::expression::{CompareOp, Expression, Function, Kind, Literal, Part, Type, literal, pattern};
+use crate::expression::functions::{CallLowering, FunctionSpec, ParameterKind, ReturnType};
+use crate::expression::parse::{SyntaxKind, SyntaxTree};
+use crate::expression::{
+    CompareOp, DatePart, Expression, ExpressionFunction, ExpressionKind, ExpressionLiteral, ValueType, literal, pattern,
+};
 use crate::number::SCALE_MAX;
 use crate::time::zone;
 
 /// The default time zone.
 const UTC: &str = "UTC";
 
-impl Checker<'_> {
+impl TypeChecker<'_> {
     pub(super) fn function(
         &mut self,
         at: TextLocation,
-        entry: &Entry,
-        trees: &[Tree],
-        wanted: Option<Wanted>,
+        entry: &FunctionSpec,
+        trees: &[SyntaxTree],
+        wanted: Option<TypeClass>,
     ) -> Option<Expression> {
-        let least = entry.takes.len() - entry.optional;
-        let most = entry.takes.len();
+        let least = entry.parameters.len() - entry.optional;
+        let most = entry.parameters.len();
         if trees.len() < least || (trees.len() > most && !entry.repeats) {
             let message = format!("wrong arguments for {}: {}", quoted(entry.name), entry.signature());
-            return self.refuse(at, message);
+            return self.reject(at, message);
         }
-        if entry.builds == Builds::EventTime && !self.names.has_event() {
-            return self.refuse(at, "there is no event here, because derived features are computed at read time");
+        if entry.lowering == CallLowering::EventTime && !self.names.has_event() {
+            return self.reject(at, "there is no event here, because derived features are computed at read time");
         }
         let arguments = self.arguments(entry, trees, wanted)?;
         self.build(at, entry, arguments, trees)
     }
 
     /// Checks the value arguments. Arguments that must be literals are checked where they are used.
-    fn arguments(&mut self, entry: &Entry, trees: &[Tree], wanted: Option<Wanted>) -> Option<Vec<Expression>> {
-        let takes = |at: usize| entry.takes.get(at).or(entry.takes.last()).copied().unwrap_or(Takes::Any);
-        let all: Vec<&Tree> = trees.iter().collect();
+    fn arguments(
+        &mut self,
+        entry: &FunctionSpec,
+        trees: &[SyntaxTree],
+        wanted: Option<TypeClass>,
+    ) -> Option<Vec<Expression>> {
+        let takes =
+            |at: usize| entry.parameters.get(at).or(entry.parameters.last()).copied().unwrap_or(ParameterKind::Any);
+        let all: Vec<&SyntaxTree> = trees.iter().collect();
         match (takes(0), entry.repeats) {
-            (Takes::Same, repeats) => return self.same(&all, wanted.filter(|_| repeats)),
-            (Takes::Number, true) => {
-                let values = self.all(trees, Some(Wanted::Number))?;
+            (ParameterKind::Same, repeats) => return self.unify(&all, wanted.filter(|_| repeats)),
+            (ParameterKind::Number, true) => {
+                let values = self.all(trees, Some(TypeClass::Number))?;
                 return super::unify::widened(values);
             }
             _ => {}
@@ -49,16 +57,22 @@ impl Checker<'_> {
         let checked = trees.iter().enumerate().filter_map(|(at, tree)| {
             Some(match takes(at) {
                 // A value of unknown type is hashed as text.
-                Takes::Any if entry.builds == Builds::Hash => self.check(tree, self.class(tree).or(Some(Wanted::Text))),
-                Takes::Any | Takes::Same => self.check(tree, self.class(tree)),
-                Takes::Number => self.check(tree, Some(Wanted::Number)),
-                Takes::NumberOrText => {
-                    let class = self.class(tree).filter(|class| *class == Wanted::Text);
-                    self.check(tree, Some(class.unwrap_or(Wanted::Number)))
+                ParameterKind::Any if entry.lowering == CallLowering::Hash => {
+                    self.check(tree, self.class(tree).or(Some(TypeClass::Text)))
                 }
-                Takes::Text => self.check(tree, Some(Wanted::Text)),
-                Takes::Timestamp => self.check(tree, Some(Wanted::Timestamp)),
-                Takes::Pattern | Takes::Zone | Takes::Digits | Takes::Count | Takes::Ascending => return None,
+                ParameterKind::Any | ParameterKind::Same => self.check(tree, self.class(tree)),
+                ParameterKind::Number => self.check(tree, Some(TypeClass::Number)),
+                ParameterKind::NumberOrText => {
+                    let class = self.class(tree).filter(|class| *class == TypeClass::Text);
+                    self.check(tree, Some(class.unwrap_or(TypeClass::Number)))
+                }
+                ParameterKind::Text => self.check(tree, Some(TypeClass::Text)),
+                ParameterKind::Timestamp => self.check(tree, Some(TypeClass::Timestamp)),
+                ParameterKind::Pattern
+                | ParameterKind::Zone
+                | ParameterKind::Digits
+                | ParameterKind::Count
+                | ParameterKind::Ascending => return None,
             })
         });
         let checked: Vec<Option<Expression>> = checked.collect();
@@ -68,47 +82,54 @@ impl Checker<'_> {
     fn build(
         &mut self,
         at: TextLocation,
-        entry: &Entry,
+        entry: &FunctionSpec,
         mut arguments: Vec<Expression>,
-        trees: &[Tree],
+        trees: &[SyntaxTree],
     ) -> Option<Expression> {
         let last = trees.last();
         let first_of = arguments.first().map(|first| first.of);
-        let fixed = match entry.gives {
-            Gives::Fixed(of) => of,
-            Gives::Digits => Type::Decimal(self.whole(last?, 0, i128::from(SCALE_MAX))? as u8),
-            Gives::Same => first_of?,
+        let fixed = match entry.returns {
+            ReturnType::Fixed(of) => of,
+            ReturnType::Digits => ValueType::Decimal(self.integer_literal(last?, 0, i128::from(SCALE_MAX))? as u8),
+            ReturnType::Same => first_of?,
         };
-        let function = match entry.builds {
-            Builds::Plain(function) => function.clone(),
-            Builds::OfFloats(function) => return floats(function.clone(), arguments),
-            Builds::Calendar(part) => Function::Calendar(part, self.zone(trees)?),
-            Builds::EventTime => return Some(Expression { kind: Kind::EventTime, of: Type::Timestamp }),
-            Builds::Convert => return Some(convert(arguments.pop()?, fixed)),
-            Builds::OneHot => {
-                let is = Expression::call(Function::Compare(CompareOp::Eq), arguments, Type::Bool);
-                let [one, zero] = [1, 0].map(|number| Expression::literal(Literal::Number(number), Type::Int));
-                return Some(Expression::call(Function::If, vec![is, one, zero], Type::Int));
+        let function = match entry.lowering {
+            CallLowering::Plain(function) => function.clone(),
+            CallLowering::OfFloats(function) => return floats(function.clone(), arguments),
+            CallLowering::Calendar(part) => ExpressionFunction::Calendar(part, self.zone(trees)?),
+            CallLowering::EventTime => {
+                return Some(Expression { kind: ExpressionKind::EventTime, of: ValueType::Timestamp });
             }
-            Builds::IsWeekend => {
-                let day = Function::Calendar(Part::Weekday, self.zone(trees)?);
-                let saturday = Expression::literal(Literal::Number(6), Type::Int);
-                let day = Expression::call(day, arguments, Type::Int);
-                return Some(Expression::call(Function::Compare(CompareOp::Ge), vec![day, saturday], Type::Bool));
+            CallLowering::Convert => return Some(convert(arguments.pop()?, fixed)),
+            CallLowering::OneHot => {
+                let is = Expression::call(ExpressionFunction::Compare(CompareOp::Eq), arguments, ValueType::Bool);
+                let [one, zero] =
+                    [1, 0].map(|number| Expression::literal(ExpressionLiteral::Number(number), ValueType::Int));
+                return Some(Expression::call(ExpressionFunction::If, vec![is, one, zero], ValueType::Int));
             }
-            Builds::Bucketize => {
+            CallLowering::IsWeekend => {
+                let day = ExpressionFunction::Calendar(DatePart::Weekday, self.zone(trees)?);
+                let saturday = Expression::literal(ExpressionLiteral::Number(6), ValueType::Int);
+                let day = Expression::call(day, arguments, ValueType::Int);
+                return Some(Expression::call(
+                    ExpressionFunction::Compare(CompareOp::Ge),
+                    vec![day, saturday],
+                    ValueType::Bool,
+                ));
+            }
+            CallLowering::Bucketize => {
                 arguments.extend(self.bounds(last?)?);
                 let values = super::unify::widened(arguments)?;
-                return Some(Expression::call(Function::Bucketize, values, Type::Int));
+                return Some(Expression::call(ExpressionFunction::Bucketize, values, ValueType::Int));
             }
-            Builds::Hash => {
-                let value = convert(arguments.pop()?, Type::Text);
-                let below = Function::Hash(self.whole(last?, 1, i128::from(i64::MAX))? as u64);
-                return Some(Expression::call(below, vec![value], Type::Int));
+            CallLowering::Hash => {
+                let value = convert(arguments.pop()?, ValueType::Text);
+                let below = ExpressionFunction::Hash(self.integer_literal(last?, 1, i128::from(i64::MAX))? as u64);
+                return Some(Expression::call(below, vec![value], ValueType::Int));
             }
-            Builds::Matches => {
+            CallLowering::Matches => {
                 arguments.push(self.pattern(last?)?);
-                Function::Matches
+                ExpressionFunction::Matches
             }
         };
         debug_assert!(!arguments.is_empty(), "{at:?}: every other function has an argument");
@@ -116,72 +137,74 @@ impl Checker<'_> {
     }
 
     /// Expects an integer literal within bounds.
-    fn whole(&mut self, tree: &Tree, least: i128, most: i128) -> Option<i128> {
-        if let Shape::Number(text) = &tree.shape
-            && let Ok(Expression { kind: Kind::Literal(Literal::Number(number)), of: Type::Int }) =
-                literal::number(text)
+    fn integer_literal(&mut self, tree: &SyntaxTree, least: i128, most: i128) -> Option<i128> {
+        if let SyntaxKind::Number(text) = &tree.shape
+            && let Ok(Expression {
+                kind: ExpressionKind::Literal(ExpressionLiteral::Number(number)),
+                of: ValueType::Int,
+            }) = literal::number(text)
             && (least..=most).contains(&number)
         {
             return Some(number);
         }
-        self.refuse(tree.at, format!("write a whole number from {least} to {most} here"))
+        self.reject(tree.at, format!("write a whole number from {least} to {most} here"))
     }
 
     /// Expects strictly ascending numeric literals.
-    fn bounds(&mut self, list: &Tree) -> Option<Vec<Expression>> {
-        let trees = self.written_down(list)?;
-        let bounds = super::unify::widened(self.all(trees, Some(Wanted::Number))?)?;
+    fn bounds(&mut self, list: &SyntaxTree) -> Option<Vec<Expression>> {
+        let trees = self.literal_list(list)?;
+        let bounds = super::unify::widened(self.all(trees, Some(TypeClass::Number))?)?;
         let unscaled = |bound: &Expression| match bound.kind {
-            Kind::Literal(Literal::Number(unscaled)) => unscaled,
+            ExpressionKind::Literal(ExpressionLiteral::Number(unscaled)) => unscaled,
             _ => 0,
         };
         match bounds.windows(2).zip(&trees[1..]).find(|(pair, _)| unscaled(&pair[0]) >= unscaled(&pair[1])) {
             None => Some(bounds),
             Some((_, tree)) => {
-                self.refuse(tree.at, "bounds must increase; this one is not larger than the previous one")
+                self.reject(tree.at, "bounds must increase; this one is not larger than the previous one")
             }
         }
     }
 
-    fn zone(&mut self, trees: &[Tree]) -> Option<String> {
+    fn zone(&mut self, trees: &[SyntaxTree]) -> Option<String> {
         let Some(tree) = trees.get(1) else { return Some(UTC.to_owned()) };
-        let Shape::Text(name) = &tree.shape else {
-            return self.refuse(tree.at, "write the name of a time zone, for example \"Europe/Berlin\"");
+        let SyntaxKind::Text(name) = &tree.shape else {
+            return self.reject(tree.at, "write the name of a time zone, for example \"Europe/Berlin\"");
         };
         if zone::find(name).is_some() {
             return Some(name.clone());
         }
-        self.refuse(tree.at, format!("{} is not a time zone; {}", quoted(name), suggest::zone(name)))
+        self.reject(tree.at, format!("{} is not a time zone; {}", quoted(name), suggest::zone(name)))
     }
 
-    fn pattern(&mut self, tree: &Tree) -> Option<Expression> {
-        let Shape::Text(text) = &tree.shape else {
-            return self.refuse(tree.at, "write the regular expression as a text, for example \"^[a-z]+$\"");
+    fn pattern(&mut self, tree: &SyntaxTree) -> Option<Expression> {
+        let SyntaxKind::Text(text) = &tree.shape else {
+            return self.reject(tree.at, "write the regular expression as a text, for example \"^[a-z]+$\"");
         };
         match pattern(text) {
-            Ok(_) => Some(Expression::literal(Literal::Text(text.clone()), Type::Text)),
-            Err(wrong) => self.refuse(tree.at, format!("{} is not a valid regular expression: {wrong}", quoted(text))),
+            Ok(_) => Some(Expression::literal(ExpressionLiteral::Text(text.clone()), ValueType::Text)),
+            Err(wrong) => self.reject(tree.at, format!("{} is not a valid regular expression: {wrong}", quoted(text))),
         }
     }
 }
 
 /// Converts a value to another type. A quotient of exact numbers is rounded directly, not through a float.
-fn convert(value: Expression, of: Type) -> Expression {
+fn convert(value: Expression, of: ValueType) -> Expression {
     if value.of == of {
         return value;
     }
     match value.kind {
-        Kind::Call(Function::Divide, sides)
+        ExpressionKind::Call(ExpressionFunction::Divide, sides)
             if of.scale().is_some() && sides.iter().all(|side| side.of.scale().is_some()) =>
         {
-            Expression::call(Function::Quotient, sides, of)
+            Expression::call(ExpressionFunction::Quotient, sides, of)
         }
-        kind => Expression::call(Function::Convert, vec![Expression { kind, of: value.of }], of),
+        kind => Expression::call(ExpressionFunction::Convert, vec![Expression { kind, of: value.of }], of),
     }
 }
 
 /// Calls a function with its arguments converted to floats.
-fn floats(function: Function, arguments: Vec<Expression>) -> Option<Expression> {
-    let arguments = arguments.into_iter().map(|argument| convert(argument, Type::Float)).collect();
-    Some(Expression::call(function, arguments, Type::Float))
+fn floats(function: ExpressionFunction, arguments: Vec<Expression>) -> Option<Expression> {
+    let arguments = arguments.into_iter().map(|argument| convert(argument, ValueType::Float)).collect();
+    Some(Expression::call(function, arguments, ValueType::Float))
 }

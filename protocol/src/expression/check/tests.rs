@@ -3,14 +3,14 @@
 use super::*;
 use crate::expression::canonical;
 
-const INPUTS: [(&str, Type); 7] = [
-    ("amount", Type::Decimal(2)),
-    ("count", Type::Int),
-    ("mean", Type::Float),
-    ("country", Type::Text),
-    ("ok", Type::Bool),
-    ("born", Type::Timestamp),
-    ("fine", Type::Decimal(12)),
+const INPUTS: [(&str, ValueType); 7] = [
+    ("amount", ValueType::Decimal(2)),
+    ("count", ValueType::Int),
+    ("mean", ValueType::Float),
+    ("country", ValueType::Text),
+    ("ok", ValueType::Bool),
+    ("born", ValueType::Timestamp),
+    ("fine", ValueType::Decimal(12)),
 ];
 
 fn shown(text: &str) -> String {
@@ -112,7 +112,7 @@ fn type_errors_state_the_expected_input() {
 
 #[test]
 fn function_names_are_unique() {
-    let names: Vec<&str> = functions::ALL.iter().flat_map(|entry| [Some(entry.name), entry.also]).flatten().collect();
+    let names: Vec<&str> = functions::ALL.iter().flat_map(|entry| [Some(entry.name), entry.alias]).flatten().collect();
     let distinct: std::collections::BTreeSet<&str> = names.iter().copied().collect();
     assert_eq!(names.len(), distinct.len());
 }

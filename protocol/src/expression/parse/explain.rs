@@ -9,20 +9,20 @@ pub(super) const NO_HAS: &str = "`has` is not supported; write !is_null(NAME)";
 pub(super) const NO_PATHS: &str = "define the path under `fields` of the source, and use its name here";
 
 /// Characters of operator symbols.
-const SIGNS: &str = "=!<>&|~+-*/%^?:;@#$\\`";
+const OPERATOR_CHARS: &str = "=!<>&|~+-*/%^?:;@#$\\`";
 
-/// Returns the position and message to report. `at` and `said` are those of the parser.
-pub(super) fn explain(text: &[char], at: usize, said: &str) -> (usize, String) {
-    if said.contains("ecursion limit") {
+/// Returns the position and message to report. `at` and `parser_message` are those of the parser.
+pub(super) fn explain(text: &[char], at: usize, parser_message: &str) -> (usize, String) {
+    if parser_message.contains("ecursion limit") {
         return (at, format!("parentheses can be nested at most {} deep", limits::EXPRESSION_DEPTH_MAX));
     }
-    if said.contains("has() macro") {
+    if parser_message.contains("has() macro") {
         return (at, NO_HAS.to_owned());
     }
-    if let Some(name) = said.strip_prefix("reserved identifier: ") {
+    if let Some(name) = parser_message.strip_prefix("reserved identifier: ") {
         return (at, format!("{} is reserved; choose another name for the field", quoted(name)));
     }
-    if said.contains("invalid int literal") || said.contains("invalid double literal") {
+    if parser_message.contains("invalid int literal") || parser_message.contains("invalid double literal") {
         return (at, format!("the number {} is out of range", quoted(&number(text, at))));
     }
     let Some(found) = text.get(at) else {
@@ -30,7 +30,7 @@ pub(super) fn explain(text: &[char], at: usize, said: &str) -> (usize, String) {
     };
     // For `not a` the parser stops after the word, for `a and b` at it.
     let before = text[..at].iter().rposition(|c| !c.is_whitespace());
-    for (start, word) in before.into_iter().chain([at]).map(|at| run(text, at, is_of_name)) {
+    for (start, word) in before.into_iter().chain([at]).map(|at| run(text, at, is_name_char)) {
         let advice = match word.as_str() {
             "and" => "write &&",
             "or" => "write ||",
@@ -42,9 +42,9 @@ pub(super) fn explain(text: &[char], at: usize, said: &str) -> (usize, String) {
     match found {
         '"' | '\'' => (at, format!("this text is not closed; end it with {found}")),
         ')' | ']' | '}' => (at, format!("unexpected `{found}`; remove it")),
-        c if SIGNS.contains(*c) => sign(text, at),
-        c if is_of_token(*c) => {
-            let (start, whole) = run(text, at, is_of_token);
+        c if OPERATOR_CHARS.contains(*c) => sign(text, at),
+        c if is_token_char(*c) => {
+            let (start, whole) = run(text, at, is_token_char);
             if whole.starts_with(|c: char| c.is_ascii_digit()) && start < at {
                 let advice = "write digits and at most one `.`, for example -12.50";
                 return (start, format!("{} is not a number; {advice}", quoted(&whole)));
@@ -54,7 +54,7 @@ pub(super) fn explain(text: &[char], at: usize, said: &str) -> (usize, String) {
             }
             match before {
                 // After an invalid operator, report the operator and not the value.
-                Some(last) if SIGNS.contains(text[last]) => sign(text, last),
+                Some(last) if OPERATOR_CHARS.contains(text[last]) => sign(text, last),
                 _ => {
                     (at, format!("unexpected {}; combine values with an operator, for example && or +", quoted(&whole)))
                 }
@@ -69,7 +69,9 @@ fn end(text: &[char]) -> String {
     let count = |sign: char| text.iter().filter(|c| **c == sign).count();
     match text.iter().rev().find(|c| !c.is_whitespace()) {
         None => "the expression is empty; write, for example, amount > 3".to_owned(),
-        Some(last) if SIGNS.contains(*last) => "the expression is incomplete; a name or a value is missing".to_owned(),
+        Some(last) if OPERATOR_CHARS.contains(*last) => {
+            "the expression is incomplete; a name or a value is missing".to_owned()
+        }
         _ if count('(') > count(')') => "expected `)` at the end".to_owned(),
         _ if count('[') > count(']') => "expected `]` at the end".to_owned(),
         _ => "the expression is incomplete".to_owned(),
@@ -78,7 +80,7 @@ fn end(text: &[char]) -> String {
 
 /// Explains the invalid operator at a position.
 fn sign(text: &[char], at: usize) -> (usize, String) {
-    let (start, run) = run(text, at, |c| SIGNS.contains(c));
+    let (start, run) = run(text, at, |c| OPERATOR_CHARS.contains(c));
     let advice = match run.as_str() {
         "=" | "===" => "write ==",
         "<>" => "write !=",
@@ -94,16 +96,16 @@ fn sign(text: &[char], at: usize) -> (usize, String) {
 /// The number at a position, with its sign.
 fn number(text: &[char], at: usize) -> String {
     let sign: String = text[at.min(text.len())..].iter().take_while(|c| **c == '-').collect();
-    sign.clone() + &run(text, (at + sign.len()).min(text.len()), is_of_token).1
+    sign.clone() + &run(text, (at + sign.len()).min(text.len()), is_token_char).1
 }
 
-fn is_of_name(c: char) -> bool {
+fn is_name_char(c: char) -> bool {
     c.is_ascii_alphanumeric() || c == '_'
 }
 
 /// Whether it can be part of a name, a number or a path.
-fn is_of_token(c: char) -> bool {
-    is_of_name(c) || c == '.'
+fn is_token_char(c: char) -> bool {
+    is_name_char(c) || c == '.'
 }
 
 /// The start and text of the run of matching characters around a position.

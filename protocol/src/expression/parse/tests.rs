@@ -9,24 +9,24 @@ fn read(text: &str) -> Result<String, String> {
     let source = SourceText::new(text);
     let end = TextLocation { line: 9, column: 1 };
     let marks = source.marks(text, YamlStyle::Block, TextLocation::START, end);
-    let mut notes = ErrorCollector::default();
-    let tree = parse(Text { text, marks: &marks, owner: "x" }, &mut notes);
+    let mut errors = ErrorCollector::default();
+    let tree = parse(ExpressionText { text, marks: &marks, owner: "x" }, &mut errors);
     tree.map(|tree| shown(&tree)).ok_or_else(|| {
-        let first = &notes.finish("f", &source).list[0];
+        let first = &errors.finish("f", &source).list[0];
         format!("{}:{} {}", first.line, first.column, first.message)
     })
 }
 
 /// Formats a tree with each operation in parentheses and with its column.
-fn shown(tree: &Tree) -> String {
-    let all = |trees: &[Tree]| trees.iter().map(shown).collect::<Vec<_>>().join(" ");
+fn shown(tree: &SyntaxTree) -> String {
+    let all = |trees: &[SyntaxTree]| trees.iter().map(shown).collect::<Vec<_>>().join(" ");
     match &tree.shape {
-        Shape::Name(name) | Shape::Number(name) => name.clone(),
-        Shape::Null => "null".to_owned(),
-        Shape::Bool(value) => value.to_string(),
-        Shape::Text(text) => format!("{text:?}"),
-        Shape::List(trees) => format!("[{}]", all(trees)),
-        Shape::Call(name, trees) => format!("({name}@{} {})", tree.at.column, all(trees)),
+        SyntaxKind::Name(name) | SyntaxKind::Number(name) => name.clone(),
+        SyntaxKind::Null => "null".to_owned(),
+        SyntaxKind::Bool(value) => value.to_string(),
+        SyntaxKind::Text(text) => format!("{text:?}"),
+        SyntaxKind::List(trees) => format!("[{}]", all(trees)),
+        SyntaxKind::Call(name, trees) => format!("({name}@{} {})", tree.at.column, all(trees)),
     }
 }
 

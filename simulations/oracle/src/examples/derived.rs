@@ -1,6 +1,6 @@
 //! Tests of derived features.
 
-use featuregrid_protocol::expression::{Type, read};
+use featuregrid_protocol::expression::{ValueType, read};
 use featuregrid_protocol::number::Domain;
 use featuregrid_protocol::plan::{Constant, Derived, FieldKind, Operator, Plan, RequestValue};
 use featuregrid_protocol::request::Sent;
@@ -14,7 +14,8 @@ use super::{AsOf, Log, none, noon, present, seconds};
 fn log(default: Option<i64>, max_age: Option<i64>) -> Log {
     let list = [(Operator::Count, 0, 300), (Operator::Count, 0, 3600), (Operator::Mean, 1, 300)];
     let mut plan = plan(&[(0, &list)], vec![rows(), amount()]);
-    let names = [("short", Type::Int), ("long", Type::Int), ("mean", Type::Float), ("share", Type::Float)];
+    let names =
+        [("short", ValueType::Int), ("long", ValueType::Int), ("mean", ValueType::Float), ("share", ValueType::Float)];
     let formulas = ["short / long", "10.0 * share - mean", "long / short"];
     let formulas = formulas.map(|formula| read(formula, &names, false).unwrap());
     let view = &mut plan.views[0];
@@ -60,15 +61,15 @@ fn result_of_defaulted_input_is_defaulted() {
 fn of_request() -> Plan {
     let mut plan = plan(&[(0, &[(Operator::Count, 0, 3600), (Operator::Mean, 1, 3600)])], vec![rows(), amount()]);
     let names = [
-        ("count", Type::Int),
-        ("mean", Type::Float),
-        ("ratio", Type::Float),
-        ("more", Type::Float),
-        ("german", Type::Int),
-        ("hour", Type::Int),
-        ("request.amount", Type::Decimal(2)),
-        ("request.country", Type::Text),
-        ("request.at", Type::Timestamp),
+        ("count", ValueType::Int),
+        ("mean", ValueType::Float),
+        ("ratio", ValueType::Float),
+        ("more", ValueType::Float),
+        ("german", ValueType::Int),
+        ("hour", ValueType::Int),
+        ("request.amount", ValueType::Decimal(2)),
+        ("request.country", ValueType::Text),
+        ("request.at", ValueType::Timestamp),
     ];
     let formulas = [
         ("request.amount / mean", Some(2)),

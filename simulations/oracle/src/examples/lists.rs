@@ -2,7 +2,7 @@
 
 use std::f64::consts::LN_2;
 
-use featuregrid_protocol::expression::{Type, read};
+use featuregrid_protocol::expression::{ValueType, read};
 use featuregrid_protocol::plan::{Constant, Derived, Measure, Operator};
 use featuregrid_protocol::time::Span;
 use featuregrid_protocol::value::{FeatureReading, Value, ValueCounts, ValueStatus};
@@ -264,7 +264,7 @@ fn overflow_is_not_hidden_by_default_or_age() {
     let Some((_, items)) = &view.measures[1].value else { panic!() };
     view.features[0].default = Some(Constant::Number { unscaled: 5, domain: items.domain() });
     view.max_age = Some(Span::seconds(1));
-    let names = [("mode", Type::Decimal(2)), ("entropy", Type::Float)];
+    let names = [("mode", ValueType::Decimal(2)), ("entropy", ValueType::Float)];
     let formulas = ["mode + 1", "coalesce(entropy, 3.0)"].map(|formula| read(formula, &names, false).unwrap());
     view.derived =
         formulas.into_iter().map(|formula| Derived { name: "derived".into(), formula, default: None }).collect();
@@ -291,7 +291,7 @@ fn defaults_and_formulas_work_on_texts_and_booleans() {
     let view = &mut plan.views[0];
     view.features[0].default = Some(Constant::Text("unknown".into()));
     view.features[1].default = Some(Constant::Truth(false));
-    let names = [("last", Type::Text), ("any", Type::Bool)];
+    let names = [("last", ValueType::Text), ("any", ValueType::Bool)];
     let formulas = ["size(last)", "any ? 1 : 2", "last == 'b' && any ? 1 : 0"];
     let formulas = formulas.map(|formula| read(formula, &names, false).unwrap());
     view.derived =

@@ -1,6 +1,6 @@
 //! Tests of percentiles and distinct counts: exact for few distinct numbers, approximate beyond.
 
-use featuregrid_protocol::expression::{Type, read};
+use featuregrid_protocol::expression::{ValueType, read};
 use featuregrid_protocol::ids::ColumnId;
 use featuregrid_protocol::number::Domain;
 use featuregrid_protocol::plan::{Items, Measure, Operator, Percent};
@@ -112,8 +112,11 @@ fn different_numbers_are_counted_to_128_and_then_estimated() {
 
 #[test]
 fn distinct_count_works_on_texts_and_booleans() {
-    let hash =
-        read("hash(type, 9223372036854775807)", &[("", Type::Text), ("", Type::Text), ("type", Type::Text)], true);
+    let hash = read(
+        "hash(type, 9223372036854775807)",
+        &[("", ValueType::Text), ("", ValueType::Text), ("type", ValueType::Text)],
+        true,
+    );
     let hash = Measure {
         id: ColumnId(9),
         filter: None,

@@ -1,6 +1,6 @@
 //! Hand-written plans for the tests, in the shape that the compiler would produce.
 
-use featuregrid_protocol::expression::{CompareOp, Expression, Function, Literal, Type};
+use featuregrid_protocol::expression::{CompareOp, Expression, ExpressionFunction, ExpressionLiteral, ValueType};
 use featuregrid_protocol::ids::{ColumnId, ControlIndex, SourceId, ViewId};
 use featuregrid_protocol::number::Domain;
 use featuregrid_protocol::plan::{
@@ -84,26 +84,34 @@ pub(super) fn rows() -> Measure {
 }
 
 pub(super) fn amount() -> Measure {
-    let amount = Expression::input(1, Type::Decimal(2));
+    let amount = Expression::input(1, ValueType::Decimal(2));
     Measure { id: ColumnId(1), filter: None, value: Some((amount, Items::Numbers(Domain::Decimal(2)))), rank: None }
 }
 
 pub(super) fn kind() -> Measure {
-    Measure { id: ColumnId(2), filter: None, value: Some((Expression::input(2, Type::Text), Items::Texts)), rank: None }
+    Measure {
+        id: ColumnId(2),
+        filter: None,
+        value: Some((Expression::input(2, ValueType::Text), Items::Texts)),
+        rank: None,
+    }
 }
 
 pub(super) fn vip() -> Measure {
     Measure {
         id: ColumnId(3),
         filter: None,
-        value: Some((Expression::input(3, Type::Bool), Items::Truths)),
+        value: Some((Expression::input(3, ValueType::Bool), Items::Truths)),
         rank: None,
     }
 }
 
 pub(super) fn is(slot: usize, text: &str) -> Expression {
-    let sides = vec![Expression::input(slot, Type::Text), Expression::literal(Literal::Text(text.into()), Type::Text)];
-    Expression::call(Function::Compare(CompareOp::Eq), sides, Type::Bool)
+    let sides = vec![
+        Expression::input(slot, ValueType::Text),
+        Expression::literal(ExpressionLiteral::Text(text.into()), ValueType::Text),
+    ];
+    Expression::call(ExpressionFunction::Compare(CompareOp::Eq), sides, ValueType::Bool)
 }
 
 /// `count_5m`, `count_1h`, `total_1h`: the definitions of the acceptance's `eval`.

@@ -1,6 +1,6 @@
 //! Big-integer arithmetic for exact numbers, and conversion to and from floats.
 
-use featuregrid_protocol::expression::Type;
+use featuregrid_protocol::expression::ValueType;
 use num_bigint::BigInt;
 
 /// 10^digits
@@ -9,7 +9,7 @@ pub(super) fn power(digits: u8) -> BigInt {
 }
 
 /// Numerator and denominator of a number.
-pub(super) fn fraction(unscaled: i128, of: Type) -> Option<(BigInt, BigInt)> {
+pub(super) fn fraction(unscaled: i128, of: ValueType) -> Option<(BigInt, BigInt)> {
     Some((unscaled.into(), power(of.scale()?)))
 }
 

@@ -7,15 +7,15 @@ use super::*;
 /// The value of a text over `a` (2.50), `n` (7), `m` (0.125), `t` ("Ab c"), `at` (a Saturday, 23:30 in UTC), `none` (a null
 /// number) and `bad`.
 fn value(text: &str) -> Value {
-    const INPUTS: [(&str, Type); 8] = [
-        ("a", Type::Decimal(2)),
-        ("n", Type::Int),
-        ("m", Type::Float),
-        ("t", Type::Text),
-        ("at", Type::Timestamp),
-        ("none", Type::Int),
-        ("bad", Type::Decimal(2)),
-        ("ok", Type::Bool),
+    const INPUTS: [(&str, ValueType); 8] = [
+        ("a", ValueType::Decimal(2)),
+        ("n", ValueType::Int),
+        ("m", ValueType::Float),
+        ("t", ValueType::Text),
+        ("at", ValueType::Timestamp),
+        ("none", ValueType::Int),
+        ("bad", ValueType::Decimal(2)),
+        ("ok", ValueType::Bool),
     ];
     let values = [
         Value::Number(250),

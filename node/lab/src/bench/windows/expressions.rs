@@ -3,14 +3,18 @@
 use std::hint::black_box;
 
 use featuregrid_actors::expression::{Cell, Filter, Inputs, Program, Row};
-use featuregrid_protocol::expression::{Expression, Type, read};
+use featuregrid_protocol::expression::{Expression, ValueType, read};
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_simulations::random::Random;
 
 use super::{Case, median, scaled};
 
-const FIELDS: [(&str, Type); 4] =
-    [("amount", Type::Decimal(2)), ("quantity", Type::Int), ("type", Type::Text), ("country", Type::Text)];
+const FIELDS: [(&str, ValueType); 4] = [
+    ("amount", ValueType::Decimal(2)),
+    ("quantity", ValueType::Int),
+    ("type", ValueType::Text),
+    ("country", ValueType::Text),
+];
 const FILTER: &str = "type == 'purchase' && amount >= 10 && country != 'DE'";
 const ARITHMETIC: &str = "amount * quantity - 1.5";
 const BUCKETS: &str = "bucketize(amount, [1, 10, 100, 1000])";

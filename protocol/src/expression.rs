@@ -27,7 +27,7 @@ pub(crate) use self::check::{NameResolver, TypeClass, check};
 pub use self::outside::pattern;
 
 pub(crate) use self::parse::{ExpressionText, SyntaxTree, parse, request_name};
-use crate::number::Domain;
+use crate::number::NumericDomain;
 use crate::time::Timestamp;
 
 /// The type of a non-null value.
@@ -47,15 +47,15 @@ impl ValueType {
     /// Digits after the point of an exact number.
     #[must_use]
     pub fn scale(self) -> Option<u8> {
-        self.domain().map(Domain::scale)
+        self.domain().map(NumericDomain::scale)
     }
 
     /// The numeric domain of an exact type.
     #[must_use]
-    pub fn domain(self) -> Option<Domain> {
+    pub fn domain(self) -> Option<NumericDomain> {
         match self {
-            Self::Int => Some(Domain::Int),
-            Self::Decimal(scale) => Some(Domain::Decimal(scale)),
+            Self::Int => Some(NumericDomain::Int),
+            Self::Decimal(scale) => Some(NumericDomain::Decimal(scale)),
             Self::Bool | Self::Float | Self::Text | Self::Timestamp => None,
         }
     }
@@ -67,11 +67,11 @@ impl ValueType {
     }
 }
 
-impl From<Domain> for ValueType {
-    fn from(domain: Domain) -> Self {
+impl From<NumericDomain> for ValueType {
+    fn from(domain: NumericDomain) -> Self {
         match domain {
-            Domain::Int => Self::Int,
-            Domain::Decimal(scale) => Self::Decimal(scale),
+            NumericDomain::Int => Self::Int,
+            NumericDomain::Decimal(scale) => Self::Decimal(scale),
         }
     }
 }

@@ -8,18 +8,18 @@ use crate::mutations::Plant;
 /// Most digits after the point: 10^18 still fits an i64.
 pub const SCALE_MAX: u8 = 18;
 /// Domain of a field that is used as a number and declares no type.
-pub const DEFAULT_DOMAIN: Domain = Domain::Decimal(6);
+pub const DEFAULT_DOMAIN: NumericDomain = NumericDomain::Decimal(6);
 
 /// The representation of a measure's numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum Domain {
+pub enum NumericDomain {
     Int,
     /// Numbers with this many digits after the point, 0 to [`SCALE_MAX`].
     Decimal(u8),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Number {
+pub enum ParsedNumber {
     /// value x 10^scale, rounded half even.
     Unscaled(i64),
     /// A number, but not a finite one of the domain (NaN, Inf, out of range): counts in `n_bad`.
@@ -27,7 +27,7 @@ pub enum Number {
     NotANumber,
 }
 
-impl Domain {
+impl NumericDomain {
     /// Digits after the point.
     #[must_use]
     pub fn scale(self) -> u8 {
@@ -37,34 +37,38 @@ impl Domain {
         }
     }
 
-    /// Reads `12`, `-12.50`, `1.25e3`; also `NaN`, `Inf`, `-Infinity` in any case, which are [`Number::Bad`].
+    /// Reads `12`, `-12.50`, `1.25e3`; also `NaN`, `Inf`, `-Infinity` in any case, which are [`ParsedNumber::Bad`].
     #[must_use]
-    pub fn parse(self, text: &str) -> Number {
+    pub fn parse(self, text: &str) -> ParsedNumber {
         let (negative, digits) = match text.as_bytes() {
             [b'-', rest @ ..] => (true, rest),
             [b'+', rest @ ..] => (false, rest),
             rest => (false, rest),
         };
-        if let Some(magnitude) = plain(digits, self.scale()) {
-            return Number::Unscaled(if negative { -magnitude } else { magnitude });
+        if let Some(magnitude) = parse_simple(digits, self.scale()) {
+            return ParsedNumber::Unscaled(if negative { -magnitude } else { magnitude });
         }
         let Some(mantissa) = Mantissa::read(digits) else {
             let word = String::from_utf8_lossy(digits).to_ascii_lowercase();
-            return if matches!(word.as_str(), "nan" | "inf" | "infinity") { Number::Bad } else { Number::NotANumber };
+            return if matches!(word.as_str(), "nan" | "inf" | "infinity") {
+                ParsedNumber::Bad
+            } else {
+                ParsedNumber::NotANumber
+            };
         };
         match mantissa.round(i64::from(self.scale())) {
             Some(magnitude) if negative && magnitude <= i64::MAX as u128 + 1 => {
-                Number::Unscaled((magnitude as i128).wrapping_neg() as i64)
+                ParsedNumber::Unscaled((magnitude as i128).wrapping_neg() as i64)
             }
-            Some(magnitude) if magnitude <= i64::MAX as u128 => Number::Unscaled(magnitude as i64),
-            _ => Number::Bad,
+            Some(magnitude) if magnitude <= i64::MAX as u128 => ParsedNumber::Unscaled(magnitude as i64),
+            _ => ParsedNumber::Bad,
         }
     }
 }
 
 /// Fast path: at most 18 digits, no exponent, and no more decimal places than the scale.
 #[inline]
-fn plain(text: &[u8], scale: u8) -> Option<i64> {
+fn parse_simple(text: &[u8], scale: u8) -> Option<i64> {
     let mut magnitude = 0i64;
     let mut point = None;
     // Eighteen digits and a point.

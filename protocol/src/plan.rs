@@ -24,7 +24,7 @@ pub use session::Session;
 use crate::expression::{Expression, ValueType};
 use crate::ids::{ColumnId, ControlIndex, SourceId, ViewId};
 use crate::limits;
-use crate::number::Domain;
+use crate::number::NumericDomain;
 use crate::time::{Span, Timestamp};
 
 /// Index of a field in [`SourcePlan::fields`].
@@ -223,7 +223,7 @@ pub struct FieldPlan {
 pub enum FieldKind {
     Text,
     Bool,
-    Number(Domain),
+    Number(NumericDomain),
     /// RFC 3339 text, or whole milliseconds since 1970.
     Timestamp,
 }
@@ -309,7 +309,7 @@ impl Measure {
     /// The type of its values; integer if rows are only counted.
     #[must_use]
     pub fn items(&self) -> Items {
-        self.value.as_ref().map_or(Items::Numbers(Domain::Int), |(_, items)| *items)
+        self.value.as_ref().map_or(Items::Numbers(NumericDomain::Int), |(_, items)| *items)
     }
 }
 
@@ -317,7 +317,7 @@ impl Measure {
 /// text that is stored separately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Items {
-    Numbers(Domain),
+    Numbers(NumericDomain),
     Truths,
     /// Texts of at most [`limits::TEXT_BYTES_MAX`] bytes.
     Texts,
@@ -326,10 +326,10 @@ pub enum Items {
 impl Items {
     /// The numeric domain of the stored words.
     #[must_use]
-    pub fn domain(self) -> Domain {
+    pub fn domain(self) -> NumericDomain {
         match self {
             Self::Numbers(domain) => domain,
-            Self::Truths | Self::Texts => Domain::Int,
+            Self::Truths | Self::Texts => NumericDomain::Int,
         }
     }
 }
@@ -467,7 +467,7 @@ pub enum Constant {
     Number {
         /// value x 10^scale
         unscaled: i64,
-        domain: Domain,
+        domain: NumericDomain,
     },
     Truth(bool),
     Text(String),

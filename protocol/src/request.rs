@@ -12,7 +12,7 @@ use thiserror::Error;
 
 use crate::expression::ValueType;
 use crate::limits::{REQUEST_BYTES_MAX, REQUEST_TEXT_BYTES_MAX, REQUEST_VALUES_MAX};
-use crate::number::{Domain, Number};
+use crate::number::{NumericDomain, ParsedNumber};
 use crate::plan::{FieldKind, Plan, RequestValue, ViewPlan};
 use crate::time::Timestamp;
 
@@ -256,10 +256,10 @@ impl Sent {
     }
 }
 
-fn number(text: &str, domain: Domain) -> Option<Sent> {
+fn number(text: &str, domain: NumericDomain) -> Option<Sent> {
     match domain.parse(text) {
-        Number::Unscaled(unscaled) => Some(Sent::Number(unscaled)),
-        Number::Bad | Number::NotANumber => None,
+        ParsedNumber::Unscaled(unscaled) => Some(Sent::Number(unscaled)),
+        ParsedNumber::Bad | ParsedNumber::NotANumber => None,
     }
 }
 

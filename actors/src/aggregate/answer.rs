@@ -1,7 +1,7 @@
 //! Computes a feature's value and status from an accumulator.
 
 use featuregrid_protocol::expression::ValueType;
-use featuregrid_protocol::number::Domain;
+use featuregrid_protocol::number::NumericDomain;
 use featuregrid_protocol::plan::{Constant, Decay, Items, Operator, SECONDS, Spread};
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::value::{FeatureReading, Value, ValueStatus};
@@ -112,7 +112,7 @@ fn value(Answer { operator, items, span, decay, .. }: &Answer, rows: &Accumulato
 }
 
 /// Requires at least one row. The sample variance of a single row is `None`.
-fn variance(rows: &Accumulator, spread: Spread, domain: Domain) -> Option<f64> {
+fn variance(rows: &Accumulator, spread: Spread, domain: NumericDomain) -> Option<f64> {
     let divisor = match spread {
         Spread::Population => rows.n,
         Spread::Sample => rows.n - 1,
@@ -134,10 +134,10 @@ impl Answer {
     }
 }
 
-fn number(unscaled: i128, domain: Domain) -> Value {
+fn number(unscaled: i128, domain: NumericDomain) -> Value {
     match domain {
-        Domain::Int => Value::Int(unscaled),
-        Domain::Decimal(scale) => Value::Decimal { unscaled, scale },
+        NumericDomain::Int => Value::Int(unscaled),
+        NumericDomain::Decimal(scale) => Value::Decimal { unscaled, scale },
     }
 }
 
@@ -165,7 +165,7 @@ pub fn default(of: ValueType, constant: &Constant) -> Value {
 }
 
 /// The scale is part of the exact ratio, so that there is one rounding and not two.
-fn mean(sum: i128, n: u64, domain: Domain) -> f64 {
+fn mean(sum: i128, n: u64, domain: NumericDomain) -> f64 {
     ratio::nearest(sum, u128::from(n) * 10u128.pow(u32::from(domain.scale())))
 }
 
@@ -186,7 +186,7 @@ mod tests {
 
     fn plain(operator: Operator) -> Answer {
         let span = Some(Span::seconds(4));
-        let items = Items::Numbers(Domain::Decimal(1));
+        let items = Items::Numbers(NumericDomain::Decimal(1));
         Answer { operator, items, span, decay: None, default: None, partial_coverage: false }
     }
 
@@ -243,7 +243,7 @@ mod tests {
 
     #[test]
     fn default_replaces_null() {
-        let constant = Constant::Number { unscaled: 3, domain: Domain::Decimal(1) };
+        let constant = Constant::Number { unscaled: 3, domain: NumericDomain::Decimal(1) };
         for operator in of_words() {
             let Answers::One(of) = operator.answers(plain(operator).items) else { continue };
             let with = Answer { default: Some(default(of, &constant)), ..plain(operator) };
@@ -272,7 +272,8 @@ mod tests {
         assert_eq!(read(Operator::Mean, &tenths).0, Value::Float(0.1));
         assert_eq!(read(Operator::Sum, &tenths).0, Value::Decimal { unscaled: 10, scale: 1 });
         tenths.bad = 1;
-        let whole = Answer { items: Items::Numbers(Domain::Int), partial_coverage: true, ..plain(Operator::Max) };
+        let whole =
+            Answer { items: Items::Numbers(NumericDomain::Int), partial_coverage: true, ..plain(Operator::Max) };
         let reading = answer(&whole, &tenths, None, NOW);
         assert!(reading.inexact_input && reading.partial_coverage);
     }

@@ -4,7 +4,7 @@
 //! before it runs.
 
 use featuregrid_protocol::expression::{Expression, ValueType};
-use featuregrid_protocol::number::{Domain, Number};
+use featuregrid_protocol::number::{NumericDomain, ParsedNumber};
 use featuregrid_protocol::time::Timestamp;
 use smallvec::SmallVec;
 
@@ -68,20 +68,20 @@ fn typed<'r>(field: &'r Field<'_>, of: ValueType) -> Result<Cell<'r>, WrongType>
         (_, Field::Missing | Field::Null) => Cell::Null,
         (ValueType::Bool, Field::Bool(value)) => Cell::Bool(*value),
         (ValueType::Text, Field::Text(text)) => Cell::Text(text),
-        (ValueType::Int, Field::Number(text)) => number(text, Domain::Int)?,
-        (ValueType::Int, Field::Text(text)) => number(text, Domain::Int)?,
-        (ValueType::Decimal(scale), Field::Number(text)) => number(text, Domain::Decimal(scale))?,
-        (ValueType::Decimal(scale), Field::Text(text)) => number(text, Domain::Decimal(scale))?,
+        (ValueType::Int, Field::Number(text)) => number(text, NumericDomain::Int)?,
+        (ValueType::Int, Field::Text(text)) => number(text, NumericDomain::Int)?,
+        (ValueType::Decimal(scale), Field::Number(text)) => number(text, NumericDomain::Decimal(scale))?,
+        (ValueType::Decimal(scale), Field::Text(text)) => number(text, NumericDomain::Decimal(scale))?,
         (ValueType::Timestamp, field) => Cell::Timestamp(instant(field).ok_or(WrongType)?),
         _ => return Err(WrongType),
     })
 }
 
-fn number(text: &str, domain: Domain) -> Result<Cell<'static>, WrongType> {
+fn number(text: &str, domain: NumericDomain) -> Result<Cell<'static>, WrongType> {
     match domain.parse(text) {
-        Number::Unscaled(unscaled) => Ok(Cell::Number(unscaled.into())),
-        Number::Bad => Ok(Cell::Bad),
-        Number::NotANumber => Err(WrongType),
+        ParsedNumber::Unscaled(unscaled) => Ok(Cell::Number(unscaled.into())),
+        ParsedNumber::Bad => Ok(Cell::Bad),
+        ParsedNumber::NotANumber => Err(WrongType),
     }
 }
 

@@ -7,7 +7,7 @@ use featuregrid_protocol::expression::{
 };
 use featuregrid_protocol::mutations;
 use featuregrid_protocol::mutations::Plant;
-use featuregrid_protocol::number::Number;
+use featuregrid_protocol::number::ParsedNumber;
 use featuregrid_protocol::time::{Timestamp, zone};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -146,8 +146,8 @@ fn convert(value: &Expression, to: ValueType, inputs: &mut Inputs) -> Code<i128>
         ValueType::Text => {
             let value = text::compile(value, inputs);
             Arc::new(move |row| match domain.parse(&value(row)?) {
-                Number::Unscaled(unscaled) => Ok(unscaled.into()),
-                Number::Bad | Number::NotANumber => Err(AbsenceReason::Bad),
+                ParsedNumber::Unscaled(unscaled) => Ok(unscaled.into()),
+                ParsedNumber::Bad | ParsedNumber::NotANumber => Err(AbsenceReason::Bad),
             })
         }
         ValueType::Bool | ValueType::Timestamp => unchecked(value),

@@ -82,7 +82,7 @@ mod tests {
     use featuregrid_protocol::expression::{Expression, ValueType};
     use featuregrid_protocol::ids::{ColumnId, Offset, SourceId, ViewId};
     use featuregrid_protocol::key::KeyHash;
-    use featuregrid_protocol::number::Domain;
+    use featuregrid_protocol::number::NumericDomain;
     use featuregrid_protocol::plan::{Column, Items, Keeps, Measure};
     use featuregrid_protocol::row::PackedTexts;
     use featuregrid_protocol::time::Timestamp;
@@ -93,7 +93,7 @@ mod tests {
         let measure = |id: &u64| Measure {
             id: ColumnId(*id),
             filter: None,
-            value: (*id > 0).then(|| (Expression::input(0, ValueType::Int), Items::Numbers(Domain::Int))),
+            value: (*id > 0).then(|| (Expression::input(0, ValueType::Int), Items::Numbers(NumericDomain::Int))),
             rank: None,
         };
         let column = |(measure, since): &(usize, u64)| Column {

@@ -6,7 +6,7 @@ use super::*;
 
 #[test]
 fn numbers_are_parsed_exactly() {
-    let cents = Domain::Decimal(2);
+    let cents = NumericDomain::Decimal(2);
     for (text, want) in [
         ("12.50", 1250),
         ("-0.005", 0),
@@ -21,15 +21,15 @@ fn numbers_are_parsed_exactly() {
         ("0e999999999999999999", 0),
         ("1e-999999999999999999", 0),
     ] {
-        assert_eq!(cents.parse(text), Number::Unscaled(want), "{text}");
+        assert_eq!(cents.parse(text), ParsedNumber::Unscaled(want), "{text}");
     }
-    assert_eq!(Domain::Int.parse("9223372036854775807"), Number::Unscaled(i64::MAX));
-    assert_eq!(Domain::Int.parse("-9223372036854775808"), Number::Unscaled(i64::MIN));
+    assert_eq!(NumericDomain::Int.parse("9223372036854775807"), ParsedNumber::Unscaled(i64::MAX));
+    assert_eq!(NumericDomain::Int.parse("-9223372036854775808"), ParsedNumber::Unscaled(i64::MIN));
     for text in ["9223372036854775808", "NaN", "-Infinity", "inf", "1e400"] {
-        assert_eq!(Domain::Int.parse(text), Number::Bad, "{text}");
+        assert_eq!(NumericDomain::Int.parse(text), ParsedNumber::Bad, "{text}");
     }
     for text in ["", "-", ".", "1.2.3", "abc", "1e", "0x10", " 1", "--1"] {
-        assert_eq!(cents.parse(text), Number::NotANumber, "{text}");
+        assert_eq!(cents.parse(text), ParsedNumber::NotANumber, "{text}");
     }
 }
 
@@ -45,6 +45,6 @@ proptest! {
         let up = rest > 500_000_000 || (rest == 500_000_000 && quotient % 2 == 1);
         let magnitude = quotient + i128::from(up);
         let want = if negative { -magnitude } else { magnitude };
-        prop_assert_eq!(Domain::Decimal(scale).parse(&text), Number::Unscaled(want as i64));
+        prop_assert_eq!(NumericDomain::Decimal(scale).parse(&text), ParsedNumber::Unscaled(want as i64));
     }
 }

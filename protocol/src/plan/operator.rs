@@ -14,10 +14,10 @@ use serde::{Deserialize, Serialize};
 
 use super::{Decay, Items, Window};
 use crate::expression::ValueType;
-use crate::number::Domain;
+use crate::number::NumericDomain;
 
 /// Durations are returned in seconds with microsecond precision.
-pub const SECONDS: Domain = Domain::Decimal(6);
+pub const SECONDS: NumericDomain = NumericDomain::Decimal(6);
 
 /// An operator of a feature.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

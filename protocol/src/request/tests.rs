@@ -60,7 +60,7 @@ fn values_convert_like_fields_and_text_converts_to_any_type() {
     let read = |kind, written: Written<'_>| Sent::read(&written, kind);
     let text = |text: &'static str| Written::Text(text.into());
     let number = |text: &'static str| Written::Number(text.into());
-    let cents = FieldKind::Number(Domain::Decimal(2));
+    let cents = FieldKind::Number(NumericDomain::Decimal(2));
     let noon = Timestamp(1_767_268_800_000_000);
     for (kind, written, want) in [
         (cents, number("1e2"), Some(Sent::Number(10_000))),

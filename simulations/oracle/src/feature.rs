@@ -33,7 +33,7 @@
 //! not counted individually, the status is OVERFLOW: a histogram reports their rows as `other`, and the other category
 //! operators are null. A default replaces only NULL_VALUE.
 
-use featuregrid_protocol::number::Domain;
+use featuregrid_protocol::number::NumericDomain;
 use featuregrid_protocol::plan::{Constant, Items, Operator, Spread, Window};
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::value::{FeatureReading, Value, ValueCounts, ValueStatus};
@@ -187,7 +187,7 @@ fn of_rows(question: &Question, rows: &[Placed], items: &[Item]) -> Option<Value
         Operator::TimeSinceFirst | Operator::TimeSinceLast => {
             let since = if question.operator == Operator::TimeSinceFirst { times.first()? } else { times.last()? };
             let micros = i128::from(question.end.0) - since;
-            Some(number(micros, Items::Numbers(Domain::Decimal(6))))
+            Some(number(micros, Items::Numbers(NumericDomain::Decimal(6))))
         }
         Operator::MeanGap => {
             let gaps: Vec<i128> = times.windows(2).map(|pair| pair[1] - pair[0]).collect();

@@ -1,7 +1,7 @@
 //! Typed access to the declared fields of a decoded record, for expressions and keys.
 
 use featuregrid_protocol::expression::{Expression, ValueType};
-use featuregrid_protocol::number::Domain;
+use featuregrid_protocol::number::NumericDomain;
 use featuregrid_protocol::plan::{Slot, SourcePlan};
 use featuregrid_protocol::time::Timestamp;
 
@@ -44,7 +44,7 @@ impl<'a> Fields<'a> {
     }
 
     /// The number of a field: missing, unscaled, or bad; never [`Number::Nonsense`].
-    pub(crate) fn number(&self, slot: Slot, domain: Domain) -> Result<Option<Number>, WrongType> {
+    pub(crate) fn number(&self, slot: Slot, domain: NumericDomain) -> Result<Option<Number>, WrongType> {
         let read = match self.value(slot) {
             Json::Null => return Ok(None),
             Json::Number(text) => number::read(text, domain.scale()),

@@ -1,6 +1,6 @@
 //! The value that a row contributes to a measure (number, boolean or text), and its hash.
 
-use featuregrid_protocol::number::Domain;
+use featuregrid_protocol::number::NumericDomain;
 use featuregrid_protocol::plan::Items;
 use featuregrid_protocol::value::Value;
 use xxhash_rust::xxh3::xxh3_64;
@@ -45,8 +45,8 @@ impl Item {
 /// Converts a number of a measure's domain to a result value.
 pub(crate) fn number(unscaled: i128, items: Items) -> Value {
     match items {
-        Items::Numbers(Domain::Decimal(scale)) => Value::Decimal { unscaled, scale },
-        Items::Numbers(Domain::Int) | Items::Truths | Items::Texts => Value::Int(unscaled),
+        Items::Numbers(NumericDomain::Decimal(scale)) => Value::Decimal { unscaled, scale },
+        Items::Numbers(NumericDomain::Int) | Items::Truths | Items::Texts => Value::Int(unscaled),
     }
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use featuregrid_protocol::expression::{Expression, ValueType, read};
 use featuregrid_protocol::ids::{ColumnId, ControlIndex, SourceId, ViewId};
-use featuregrid_protocol::number::Domain;
+use featuregrid_protocol::number::NumericDomain;
 use featuregrid_protocol::plan::{
     Answers, Argument, Calendar, Column, Constant, Decay, Derived, Feature, FieldKind, FieldPlan, Items, Keeps, Key,
     LadderPlan, LatePolicy, LatenessClock, Level, Measure, Operator, Plan, RequestValue, Session, Shift, SourcePlan,
@@ -56,8 +56,8 @@ const LENGTHS: [&str; 6] = ["1", "2", "3", "5", "20", "64"];
 
 /// The request values that views may declare.
 const SENT: [(&str, FieldKind); 5] = [
-    ("amount", FieldKind::Number(Domain::Decimal(2))),
-    ("items", FieldKind::Number(Domain::Int)),
+    ("amount", FieldKind::Number(NumericDomain::Decimal(2))),
+    ("items", FieldKind::Number(NumericDomain::Int)),
     ("country", FieldKind::Text),
     ("vip", FieldKind::Bool),
     ("at", FieldKind::Timestamp),
@@ -130,7 +130,7 @@ fn source(at: u64, extent: &Extent, random: &mut Random) -> SourcePlan {
         topic: format!("topic_{at}"),
         fields: vec![
             field("user", &["payload", "user"], None),
-            field("amount", &["payload", "amount"], Some(FieldKind::Number(Domain::Decimal(2)))),
+            field("amount", &["payload", "amount"], Some(FieldKind::Number(NumericDomain::Decimal(2)))),
             field("kind", &["kind"], None),
             field("vip", &["payload", "vip"], Some(FieldKind::Bool)),
             field("shop", &["payload", "shop"], None),
@@ -201,10 +201,10 @@ fn items(of: ValueType) -> Items {
     match of {
         ValueType::Bool => Items::Truths,
         ValueType::Text => Items::Texts,
-        ValueType::Int => Items::Numbers(Domain::Int),
+        ValueType::Int => Items::Numbers(NumericDomain::Int),
         ValueType::Decimal(_) | ValueType::Float | ValueType::Timestamp => {
             let Some(scale) = of.scale() else { unreachable!("the lists above have no measure of a {of:?}") };
-            Items::Numbers(Domain::Decimal(scale))
+            Items::Numbers(NumericDomain::Decimal(scale))
         }
     }
 }
@@ -537,9 +537,9 @@ fn default(answers: Answers, random: &mut Random) -> Option<Constant> {
         ValueType::Text | ValueType::Timestamp => {
             return Some(Constant::Text(["", "unknown", "\u{e9}"][random.below(3) as usize].into()));
         }
-        ValueType::Int => Domain::Int,
-        ValueType::Decimal(scale) => Domain::Decimal(scale),
-        ValueType::Float => Domain::Decimal(random.below(5) as u8),
+        ValueType::Int => NumericDomain::Int,
+        ValueType::Decimal(scale) => NumericDomain::Decimal(scale),
+        ValueType::Float => NumericDomain::Decimal(random.below(5) as u8),
     };
     Some(Constant::Number { unscaled: random.between(-1000, 1000), domain })
 }

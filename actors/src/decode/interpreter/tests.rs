@@ -4,7 +4,7 @@ use proptest::prelude::*;
 
 use featuregrid_protocol::expression::{Expression, ValueType, read};
 use featuregrid_protocol::ids::{ColumnId, ControlIndex, SourceId, ViewId};
-use featuregrid_protocol::number::Domain;
+use featuregrid_protocol::number::NumericDomain;
 use featuregrid_protocol::plan::{
     Column, FieldPlan, Items, Keeps, Key, LadderPlan, LatePolicy, LatenessClock, Level, Measure, SourcePlan, ViewPlan,
 };
@@ -25,7 +25,7 @@ fn view(name: &str, id: u64, filter: Option<Expression>, key: usize) -> ViewPlan
             Measure {
                 id: ColumnId(2),
                 filter: None,
-                value: Some((Expression::input(2, ValueType::Decimal(2)), Items::Numbers(Domain::Decimal(2)))),
+                value: Some((Expression::input(2, ValueType::Decimal(2)), Items::Numbers(NumericDomain::Decimal(2)))),
                 rank: None,
             },
         ],

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use featuregrid_protocol::expression::{Expression, ValueType};
 use featuregrid_protocol::ids::{ColumnId, ControlIndex, PartitionId};
-use featuregrid_protocol::number::Domain;
+use featuregrid_protocol::number::NumericDomain;
 use featuregrid_protocol::plan::{Column, Items, Keeps, LadderPlan, Level, Measure, Plan};
 use featuregrid_protocol::position::{OffsetVector, PartitionPosition, PartitionPositions};
 use featuregrid_protocol::range::RangeId;
@@ -127,7 +127,7 @@ fn changed_row_filter_discards_all_pages() {
     let mut other = new.as_ref().clone();
     other.views[0].measures[0] = Measure { id: ColumnId(900), filter: None, value: None, rank: None };
     other.views[0].measures[2].value =
-        Some((Expression::input(0, ValueType::Decimal(2)), Items::Numbers(Domain::Decimal(2))));
+        Some((Expression::input(0, ValueType::Decimal(2)), Items::Numbers(NumericDomain::Decimal(2))));
     assert!(shard.switch(Arc::new(other), &far()).is_empty());
     assert_eq!((shard.entities(), shard.digest().pages), (0, 0));
     assert_eq!(shard.rows(super::support::VIEW), rows);

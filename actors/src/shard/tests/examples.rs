@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::limits::RAW_ROWS_MAX;
-use featuregrid_protocol::number::Domain;
+use featuregrid_protocol::number::NumericDomain;
 use featuregrid_protocol::plan::{
     Column, Feature, Items, LadderPlan, Level, Operator, Plan, Shift, Spread, Window, default_hop,
 };
@@ -215,7 +215,7 @@ fn readings_flag_partial_coverage_and_inexact_input() {
         }
         match (feature.operator, &measure.value) {
             (Operator::Count, _) => assert_eq!(reading.value, Value::Int(i128::from(feature.column != 1))),
-            (Operator::Sum, Some((_, Items::Numbers(Domain::Decimal(scale))))) => {
+            (Operator::Sum, Some((_, Items::Numbers(NumericDomain::Decimal(scale))))) => {
                 assert_eq!(reading.value, Value::Decimal { unscaled: 0, scale: *scale })
             }
             (Operator::Mean | Operator::Min | Operator::Max, Some(_)) => {

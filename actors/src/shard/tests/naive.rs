@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use ethnum::{I256, U256};
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::limits::{EVALUATION_TIME_STEP, EXACT_ROWS_MAX, RAW_ROWS_MAX};
-use featuregrid_protocol::number::Domain;
+use featuregrid_protocol::number::NumericDomain;
 use featuregrid_protocol::plan::{
     Argument, Calendar, Decay, Feature, Items, Level, Operator, Plan, Session, Shift, Spread, Unit, Window,
 };
@@ -336,8 +336,8 @@ fn collected(
 fn compute(operator: Operator, items: Items, numbers: &[i128]) -> Value {
     let domain = items.domain();
     let number = |unscaled| match items {
-        Items::Numbers(Domain::Int) => Value::Int(unscaled),
-        Items::Numbers(Domain::Decimal(scale)) => Value::Decimal { unscaled, scale },
+        Items::Numbers(NumericDomain::Int) => Value::Int(unscaled),
+        Items::Numbers(NumericDomain::Decimal(scale)) => Value::Decimal { unscaled, scale },
         Items::Truths => Value::Bool(unscaled != 0),
         Items::Texts => unreachable!("texts are collected"),
     };

@@ -10,7 +10,7 @@ use featuregrid_protocol::ids::{
 };
 use featuregrid_protocol::key::{self, KeyHash};
 use featuregrid_protocol::limits::ID_OFFSETS_MAX;
-use featuregrid_protocol::number::Domain;
+use featuregrid_protocol::number::NumericDomain;
 use featuregrid_protocol::plan::{
     Argument, Calendar, Column, Decay, Feature, Items, Keeps, Key, LadderPlan, LatePolicy, LatenessClock, Level,
     Measure, Operator, Plan, Session, Shift, SourcePlan, Spread, Unit, ViewPlan, Window,
@@ -53,7 +53,7 @@ pub(super) fn key_bytes(name: u8) -> Vec<u8> {
 /// Measure 0 rows, 1 only counts, 2 decimal(2), 3 whole numbers, 4 texts, 5 truths.
 pub(super) fn measures() -> Vec<Measure> {
     let value = |items: Items| Some((Expression::input(0, items.into()), items));
-    let numbers = [Domain::Decimal(2), Domain::Int].map(|domain| value(Items::Numbers(domain)));
+    let numbers = [NumericDomain::Decimal(2), NumericDomain::Int].map(|domain| value(Items::Numbers(domain)));
     let values = [[None, None], numbers, [value(Items::Texts), value(Items::Truths)]].into_iter().flatten();
     values.zip(100..).map(|(value, id)| Measure { id: ColumnId(id), filter: None, value, rank: None }).collect()
 }

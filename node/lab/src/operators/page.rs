@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use featuregrid_actors::aggregate::narrow_bytes;
 use featuregrid_protocol::limits::{EVALUATION_TIME_STEP, TILES_MAX};
-use featuregrid_protocol::number::Domain;
+use featuregrid_protocol::number::NumericDomain;
 use featuregrid_protocol::plan::{Argument, Calendar, Items, LadderPlan, Level, Operator, Unit, Window};
 use featuregrid_protocol::time::Span;
 
@@ -12,7 +12,7 @@ use super::catalogue::{KINDS, cells};
 use super::descriptions::{STATE, describe};
 
 /// The input type that the sizes on the page assume.
-const NUMBERS: Items = Items::Numbers(Domain::Int);
+const NUMBERS: Items = Items::Numbers(NumericDomain::Int);
 /// Time zones whose midnights are multiples of a day, an hour, 30 and 15 minutes.
 const ZONES: [&str; 4] = ["UTC", "Europe/Berlin", "Asia/Kolkata", "Asia/Kathmandu"];
 

@@ -13,7 +13,7 @@ use arrow_schema::{ArrowError, DataType, Field as Column, Schema, SchemaRef, Tim
 use featuregrid_actors::decode::{Field, Fields, instant};
 use featuregrid_protocol::history::{HistoryFileMetadata, METADATA_KEY};
 use featuregrid_protocol::ids::PartitionId;
-use featuregrid_protocol::number::{Domain, Number};
+use featuregrid_protocol::number::{NumericDomain, ParsedNumber};
 use featuregrid_protocol::plan::{FieldKind, SourcePlan};
 use featuregrid_protocol::time::Timestamp;
 use parquet::arrow::ArrowWriter;
@@ -77,7 +77,7 @@ enum Cells {
     Text(StringBuilder),
     Bool(BooleanBuilder),
     Int(Int64Builder),
-    Decimal(Domain, Decimal128Builder),
+    Decimal(NumericDomain, Decimal128Builder),
     Instant(TimestampMicrosecondBuilder),
 }
 
@@ -190,7 +190,7 @@ impl Cells {
         Ok(match kind {
             None | Some(FieldKind::Text) => Self::Text(StringBuilder::new()),
             Some(FieldKind::Bool) => Self::Bool(BooleanBuilder::new()),
-            Some(FieldKind::Number(Domain::Int)) => Self::Int(Int64Builder::new()),
+            Some(FieldKind::Number(NumericDomain::Int)) => Self::Int(Int64Builder::new()),
             Some(FieldKind::Number(domain)) => {
                 let decimals = Decimal128Builder::new().with_precision_and_scale(DIGITS, domain.scale() as i8)?;
                 Self::Decimal(domain, decimals)
@@ -213,7 +213,7 @@ impl Cells {
         match self {
             Self::Text(cells) => cells.append_option(text(field)),
             Self::Bool(cells) => cells.append_option(if let Field::Bool(truth) = field { Some(*truth) } else { None }),
-            Self::Int(cells) => cells.append_option(number(field, Domain::Int)),
+            Self::Int(cells) => cells.append_option(number(field, NumericDomain::Int)),
             Self::Decimal(domain, cells) => cells.append_option(number(field, *domain).map(i128::from)),
             Self::Instant(cells) => cells.append_option(instant(field).map(|instant| instant.0)),
         }
@@ -239,10 +239,10 @@ fn text<'a>(field: &'a Field<'_>) -> Option<&'a str> {
     }
 }
 
-fn number(field: &Field<'_>, domain: Domain) -> Option<i64> {
+fn number(field: &Field<'_>, domain: NumericDomain) -> Option<i64> {
     match domain.parse(text(field)?) {
-        Number::Unscaled(unscaled) => Some(unscaled),
-        Number::Bad | Number::NotANumber => None,
+        ParsedNumber::Unscaled(unscaled) => Some(unscaled),
+        ParsedNumber::Bad | ParsedNumber::NotANumber => None,
     }
 }
 

@@ -9,7 +9,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::fields::FieldResolver;
 use crate::expression::{Expression, canonical};
 use crate::ids::{ColumnId, ViewId};
-use crate::number::Domain;
+use crate::number::NumericDomain;
 use crate::plan::{Items, Key, Slot};
 
 pub(super) fn view_id(project: &str, view: &str, entity: &str) -> ViewId {
@@ -55,8 +55,8 @@ fn path(slot: Slot, fields: &FieldResolver<'_>) -> String {
 
 fn items(items: Items) -> String {
     match items {
-        Items::Numbers(Domain::Int) => "int".to_owned(),
-        Items::Numbers(Domain::Decimal(scale)) => format!("decimal({scale})"),
+        Items::Numbers(NumericDomain::Int) => "int".to_owned(),
+        Items::Numbers(NumericDomain::Decimal(scale)) => format!("decimal({scale})"),
         Items::Truths => "bool".to_owned(),
         Items::Texts => "text".to_owned(),
     }

@@ -1,6 +1,6 @@
 //! Parses numeric constants in definitions. A constant that would need rounding is rejected.
 
-use crate::number::{Domain, Number, SCALE_MAX};
+use crate::number::{NumericDomain, ParsedNumber, SCALE_MAX};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ConstantError {
@@ -11,28 +11,28 @@ pub(super) enum ConstantError {
 }
 
 /// Parses `text` to an unscaled value in `domain`.
-pub(super) fn exact(text: &str, domain: Domain) -> Result<i64, ConstantError> {
+pub(super) fn exact(text: &str, domain: NumericDomain) -> Result<i64, ConstantError> {
     if fraction(text)?.len() > usize::from(domain.scale()) {
         return Err(ConstantError::TooPrecise);
     }
     match domain.parse(text) {
-        Number::Unscaled(unscaled) => Ok(unscaled),
-        Number::Bad | Number::NotANumber => Err(ConstantError::OutOfRange),
+        ParsedNumber::Unscaled(unscaled) => Ok(unscaled),
+        ParsedNumber::Bad | ParsedNumber::NotANumber => Err(ConstantError::OutOfRange),
     }
 }
 
 /// Parses `text` to an unscaled value and the domain that its decimal places need.
-pub(super) fn as_written(text: &str) -> Result<(i64, Domain), ConstantError> {
+pub(super) fn as_written(text: &str) -> Result<(i64, NumericDomain), ConstantError> {
     let digits = u8::try_from(fraction(text)?.len()).unwrap_or(u8::MAX).min(SCALE_MAX);
-    let domain = if digits == 0 { Domain::Int } else { Domain::Decimal(digits) };
+    let domain = if digits == 0 { NumericDomain::Int } else { NumericDomain::Decimal(digits) };
     Ok((exact(text, domain)?, domain))
 }
 
 /// Describes the scale of a domain, for messages.
-pub(super) fn describe_scale(domain: Domain) -> String {
+pub(super) fn describe_scale(domain: NumericDomain) -> String {
     match domain {
-        Domain::Int => "no digits after the point".to_owned(),
-        Domain::Decimal(scale) => format!("{scale} digits after the point"),
+        NumericDomain::Int => "no digits after the point".to_owned(),
+        NumericDomain::Decimal(scale) => format!("{scale} digits after the point"),
     }
 }
 

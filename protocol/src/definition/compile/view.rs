@@ -12,7 +12,7 @@ use crate::diagnostics::place::{LocatedText, LocatedValue, TextLocation};
 use crate::expression::{self, Expression, ExpressionFunction, ExpressionKind, SyntaxTree, TypeClass, ValueType};
 use crate::ids::{ColumnId, SourceId, ViewId};
 use crate::limits;
-use crate::number::Domain;
+use crate::number::NumericDomain;
 use crate::plan::{Answers, Argument, Constant, Derived, Items, Key, Measure, Operator, RequestValue};
 use crate::time::Span;
 
@@ -197,7 +197,7 @@ fn check_names(view: &ViewDraft, errors: &mut ErrorCollector) {
 
 /// The input type of a feature; integer if it only counts rows.
 fn items(value: Option<&(Expression, Items)>) -> Items {
-    value.map_or(Items::Numbers(Domain::Int), |(_, items)| *items)
+    value.map_or(Items::Numbers(NumericDomain::Int), |(_, items)| *items)
 }
 
 struct ResolvedFeature {
@@ -251,14 +251,14 @@ pub(super) fn default(word: &LocatedText, answers: Answers, errors: &mut ErrorCo
             )
         }
         (ValueType::Text | ValueType::Timestamp, text) => Some(Constant::Text(text.to_owned())),
-        (ValueType::Int, _) => number(word, Some(Domain::Int), errors),
-        (ValueType::Decimal(scale), _) => number(word, Some(Domain::Decimal(scale)), errors),
+        (ValueType::Int, _) => number(word, Some(NumericDomain::Int), errors),
+        (ValueType::Decimal(scale), _) => number(word, Some(NumericDomain::Decimal(scale)), errors),
         (ValueType::Float, _) => number(word, None, errors),
     }
 }
 
 /// Parses a number in `domain`. Floats have no domain and accept any scale.
-fn number(word: &LocatedText, domain: Option<Domain>, errors: &mut ErrorCollector) -> Option<Constant> {
+fn number(word: &LocatedText, domain: Option<NumericDomain>, errors: &mut ErrorCollector) -> Option<Constant> {
     let read = match domain {
         None => constant::as_written(&word.value),
         Some(domain) => constant::exact(&word.value, domain).map(|unscaled| (unscaled, domain)),
@@ -272,7 +272,7 @@ fn number(word: &LocatedText, domain: Option<Domain>, errors: &mut ErrorCollecto
         Err(ConstantError::TooPrecise) => {
             format!(
                 "`default`: {text} has too many digits: values of this feature have {}",
-                constant::describe_scale(domain.unwrap_or(Domain::Int))
+                constant::describe_scale(domain.unwrap_or(NumericDomain::Int))
             )
         }
         Err(ConstantError::OutOfRange) => format!("`default`: {text} is out of range for this feature"),
@@ -310,10 +310,10 @@ fn value(
         // A distinct count needs only the hashes of texts.
         ValueType::Text if operator == Operator::DistinctCount => {
             let hash = ExpressionFunction::Hash(i64::MAX as u64);
-            return Some((Expression::call(hash, vec![value], ValueType::Int), Items::Numbers(Domain::Int)));
+            return Some((Expression::call(hash, vec![value], ValueType::Int), Items::Numbers(NumericDomain::Int)));
         }
         ValueType::Text => Items::Texts,
-        ValueType::Int => Items::Numbers(Domain::Int),
+        ValueType::Int => Items::Numbers(NumericDomain::Int),
         // Such a scale leaves few integer digits in 64 bits. It is allowed only if a field declares it.
         ValueType::Decimal(scale) if scale > COMPUTED_SCALE_MAX && !matches!(value.kind, ExpressionKind::Input(_)) => {
             let message = format!(
@@ -322,7 +322,7 @@ fn value(
             );
             return reject(errors, tree.at, message);
         }
-        ValueType::Decimal(scale) => Items::Numbers(Domain::Decimal(scale)),
+        ValueType::Decimal(scale) => Items::Numbers(NumericDomain::Decimal(scale)),
         ValueType::Float => {
             let message = "this is a float, but aggregates are exact; round it, for example decimal(..., 4)";
             return reject(errors, tree.at, message);

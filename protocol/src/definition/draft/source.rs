@@ -6,7 +6,7 @@ use crate::definition::yaml::{YamlNode, YamlValue};
 use crate::diagnostics::mistake::{ErrorCollector, quoted};
 use crate::diagnostics::place::{LocatedText, LocatedValue, SourceText};
 use crate::limits;
-use crate::number::{Domain, SCALE_MAX};
+use crate::number::{NumericDomain, SCALE_MAX};
 use crate::plan::{FieldKind, LatePolicy, LatenessClock};
 use crate::time::Span;
 
@@ -189,9 +189,9 @@ pub(super) fn kind(word: &LocatedText, what: &str, errors: &mut ErrorCollector) 
         ("text", None) => Some(FieldKind::Text),
         ("bool", None) => Some(FieldKind::Bool),
         ("timestamp", None) => Some(FieldKind::Timestamp),
-        ("int", None) => Some(FieldKind::Number(Domain::Int)),
+        ("int", None) => Some(FieldKind::Number(NumericDomain::Int)),
         ("decimal", Some(digits)) => match digits.parse::<u8>() {
-            Ok(scale) if scale <= SCALE_MAX => Some(FieldKind::Number(Domain::Decimal(scale))),
+            Ok(scale) if scale <= SCALE_MAX => Some(FieldKind::Number(NumericDomain::Decimal(scale))),
             _ => {
                 let advice = format!("write 0 to {SCALE_MAX} digits after the point, for example decimal(2)");
                 reject(errors, word.at, format!("{what}: {} is not valid; {advice}", quoted(text)))

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::expression::{Expression, ValueType, read};
-use crate::number::Domain;
+use crate::number::NumericDomain;
 use crate::plan::{
     Calendar, Column, Constant, Decay, Given, Items, Keeps, Key, LatePolicy, LatenessClock, Level, Measure, Operator,
     Plan, Session, Shift, Unit, ViewPlan, Window,
@@ -43,7 +43,7 @@ fn the_demo_shares_four_measures_and_three_levels_among_thirty_features() {
     let spend = &view.features[view.result_index("spend_1h").unwrap()];
     assert_eq!((spend.operator, spend.column, spend.window), (Operator::Sum, 3, rolling("1h", "1m")));
     let amount = Expression::input(2, ValueType::Decimal(2));
-    assert_eq!(view.measures[3].value, Some((amount, Items::Numbers(Domain::Decimal(2)))));
+    assert_eq!(view.measures[3].value, Some((amount, Items::Numbers(NumericDomain::Decimal(2)))));
     assert_eq!(view.measures[3].filter, view.measures[2].filter);
     let want = read("type == 'purchase'", &[("user_id", ValueType::Text), ("type", ValueType::Text)], true).unwrap();
     assert_eq!(view.measures[3].filter, Some(want));
@@ -315,7 +315,7 @@ d: { max: free, where: amount >= 1.5 && kind == \"x\", windows: [1h] }",
     let free = Expression::input(5, ValueType::Decimal(6));
     assert_eq!(
         view.measures[1].value,
-        Some((free, Items::Numbers(Domain::Decimal(6)))),
+        Some((free, Items::Numbers(NumericDomain::Decimal(6)))),
         "undeclared, used as a number"
     );
     let column = |at: usize| view.features[at].column;
@@ -351,7 +351,10 @@ fn computed_fields_are_inlined() {
     let view = &plan.views[0];
     assert_eq!(view.keys, [("person".to_owned(), Key::Computed(read("lower(user_id)")))]);
     let measure = &view.measures[1];
-    assert_eq!(measure.value, Some((read("decimal(amount * count / 3, 2)"), Items::Numbers(Domain::Decimal(2)))));
+    assert_eq!(
+        measure.value,
+        Some((read("decimal(amount * count / 3, 2)"), Items::Numbers(NumericDomain::Decimal(2))))
+    );
     assert_eq!(measure.filter, Some(read("kind in ['web', 'app']")));
     assert_eq!(plan.sources[0].fields.len(), 6, "they have no path to look for");
 }
@@ -384,9 +387,9 @@ d: { sum: free, windows: [5m] }",
     );
     let constant = |unscaled, domain| Some(Constant::Number { unscaled, domain });
     let defaults: Vec<_> = view.features.iter().map(|feature| feature.default.clone()).collect();
-    let amount = constant(-150, Domain::Decimal(2));
-    let mean = constant(375, Domain::Decimal(3));
-    assert_eq!(defaults, [amount.clone(), amount, mean, constant(0, Domain::Int), None]);
+    let amount = constant(-150, NumericDomain::Decimal(2));
+    let mean = constant(375, NumericDomain::Decimal(3));
+    assert_eq!(defaults, [amount.clone(), amount, mean, constant(0, NumericDomain::Int), None]);
 }
 
 #[test]
@@ -402,8 +405,8 @@ g: { top_k: lower(kind), k: 3, windows: [5m] }
 h: { mode_share: lower(kind), windows: [5m] }",
     );
     let items: Vec<_> = view.measures.iter().map(Measure::items).collect();
-    let int = Items::Numbers(Domain::Int);
-    assert_eq!(items, [int, Items::Texts, Items::Truths, int, Items::Numbers(Domain::Decimal(2))]);
+    let int = Items::Numbers(NumericDomain::Int);
+    assert_eq!(items, [int, Items::Texts, Items::Truths, int, Items::Numbers(NumericDomain::Decimal(2))]);
     let columns = &view.ladders[0].columns;
     let texts = Keeps::last_rows(5).and(Keeps::CATEGORIES);
     assert_eq!(columns[1].keeps, texts, "what several features keep of one measure is kept once");
@@ -412,7 +415,7 @@ h: { mode_share: lower(kind), windows: [5m] }",
     assert_eq!(operators[2], Some(("n", "5".to_owned())));
     assert_eq!(operators[5], Some(("p", "99.9".to_owned())));
     let defaults: Vec<_> = view.features.iter().filter_map(|feature| feature.default.clone()).collect();
-    let number = Constant::Number { unscaled: 150, domain: Domain::Decimal(2) };
+    let number = Constant::Number { unscaled: 150, domain: NumericDomain::Decimal(2) };
     assert_eq!(defaults, [Constant::Text("unknown".to_owned()), Constant::Truth(false), number]);
 }
 
@@ -544,7 +547,7 @@ fn request_values_are_indexed_after_results() {
     assert_eq!([view.given(5), view.given(6), view.given(8)], [Given::Result(5), Given::Sent(0), Given::Sent(2)]);
     let alone: Vec<usize> = (0..6).filter(|result| view.is_of_request_alone(*result)).collect();
     assert_eq!(alone, [4, 5]);
-    let half = Constant::Number { unscaled: -5, domain: Domain::Decimal(1) };
+    let half = Constant::Number { unscaled: -5, domain: NumericDomain::Decimal(1) };
     assert_eq!(
         view.derived.iter().map(|derived| derived.default.clone()).collect::<Vec<_>>(),
         [Some(half), None, None, None]

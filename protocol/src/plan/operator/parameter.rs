@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Baseline, Operator, Sigmas};
 use crate::limits::LIST_ITEMS_MAX;
-use crate::number::{Domain, Number};
+use crate::number::{NumericDomain, ParsedNumber};
 
 /// A percentage strictly between 0 and 100, with four decimal places.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -47,9 +47,9 @@ pub(super) const PARTS: u32 = 10_000;
 /// Parses a number scaled by [`PARTS`]; `None` if it is invalid, negative, too precise or too large.
 pub(super) fn parts(text: &str) -> Option<u32> {
     let fraction = text.split_once('.').map_or(0, |(_, fraction)| fraction.len());
-    match Domain::Decimal(4).parse(text) {
-        Number::Unscaled(parts) if fraction <= 4 => u32::try_from(parts).ok(),
-        Number::Unscaled(_) | Number::Bad | Number::NotANumber => None,
+    match NumericDomain::Decimal(4).parse(text) {
+        ParsedNumber::Unscaled(parts) if fraction <= 4 => u32::try_from(parts).ok(),
+        ParsedNumber::Unscaled(_) | ParsedNumber::Bad | ParsedNumber::NotANumber => None,
     }
 }
 

@@ -1,7 +1,7 @@
 //! Tests of derived features.
 
 use featuregrid_protocol::expression::{ValueType, read};
-use featuregrid_protocol::number::Domain;
+use featuregrid_protocol::number::NumericDomain;
 use featuregrid_protocol::plan::{Constant, Derived, FieldKind, Operator, Plan, RequestValue};
 use featuregrid_protocol::request::Sent;
 use featuregrid_protocol::time::Span;
@@ -21,7 +21,7 @@ fn log(default: Option<i64>, max_age: Option<i64>) -> Log {
     let view = &mut plan.views[0];
     view.derived =
         formulas.into_iter().map(|formula| Derived { name: "derived".into(), formula, default: None }).collect();
-    view.features[2].default = default.map(|unscaled| Constant::Number { unscaled, domain: Domain::Int });
+    view.features[2].default = default.map(|unscaled| Constant::Number { unscaled, domain: NumericDomain::Int });
     view.max_age = max_age.map(Span::seconds);
     Log::new(plan)
 }
@@ -83,10 +83,10 @@ fn of_request() -> Plan {
         .map(|(formula, default)| Derived {
             name: "derived".into(),
             formula: read(formula, &names, false).unwrap(),
-            default: default.map(|unscaled| Constant::Number { unscaled, domain: Domain::Int }),
+            default: default.map(|unscaled| Constant::Number { unscaled, domain: NumericDomain::Int }),
         })
         .collect();
-    let kinds = [FieldKind::Number(Domain::Decimal(2)), FieldKind::Text, FieldKind::Timestamp];
+    let kinds = [FieldKind::Number(NumericDomain::Decimal(2)), FieldKind::Text, FieldKind::Timestamp];
     view.request = kinds.map(|kind| RequestValue { name: "value".into(), kind }).into();
     view.max_age = Some(Span::seconds(60));
     plan

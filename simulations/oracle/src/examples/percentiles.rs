@@ -2,7 +2,7 @@
 
 use featuregrid_protocol::expression::{ValueType, read};
 use featuregrid_protocol::ids::ColumnId;
-use featuregrid_protocol::number::Domain;
+use featuregrid_protocol::number::NumericDomain;
 use featuregrid_protocol::plan::{Items, Measure, Operator, Percent};
 use featuregrid_protocol::value::{FeatureReading, Value};
 
@@ -120,7 +120,7 @@ fn distinct_count_works_on_texts_and_booleans() {
     let hash = Measure {
         id: ColumnId(9),
         filter: None,
-        value: Some((hash.unwrap(), Items::Numbers(Domain::Int))),
+        value: Some((hash.unwrap(), Items::Numbers(NumericDomain::Int))),
         rank: None,
     };
     let list = [1, 2, 3].map(|column| (Operator::DistinctCount, column, 300));

@@ -2,7 +2,7 @@
 
 use featuregrid_protocol::expression::{CompareOp, Expression, ExpressionFunction, ExpressionLiteral, ValueType};
 use featuregrid_protocol::ids::{ColumnId, ControlIndex, SourceId, ViewId};
-use featuregrid_protocol::number::Domain;
+use featuregrid_protocol::number::NumericDomain;
 use featuregrid_protocol::plan::{
     Column, Feature, FieldKind, FieldPlan, Items, Keeps, Key, LadderPlan, LatePolicy, LatenessClock, Level, Measure,
     Operator, Plan, Shift, SourcePlan, ViewPlan, Window, default_hop,
@@ -22,7 +22,7 @@ pub(super) fn plan(ladders: &[(u64, Features<'_>)], measures: Vec<Measure>) -> P
         topic: "payments".into(),
         fields: vec![
             field("user_id", None),
-            field("amount", Some(FieldKind::Number(Domain::Decimal(2)))),
+            field("amount", Some(FieldKind::Number(NumericDomain::Decimal(2)))),
             field("type", None),
             field("vip", Some(FieldKind::Bool)),
         ],
@@ -85,7 +85,12 @@ pub(super) fn rows() -> Measure {
 
 pub(super) fn amount() -> Measure {
     let amount = Expression::input(1, ValueType::Decimal(2));
-    Measure { id: ColumnId(1), filter: None, value: Some((amount, Items::Numbers(Domain::Decimal(2)))), rank: None }
+    Measure {
+        id: ColumnId(1),
+        filter: None,
+        value: Some((amount, Items::Numbers(NumericDomain::Decimal(2)))),
+        rank: None,
+    }
 }
 
 pub(super) fn kind() -> Measure {

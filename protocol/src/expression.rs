@@ -108,7 +108,7 @@ pub struct Expression {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ExpressionKind {
-    /// A field by slot, or a result or request value as defined by [`crate::plan::ViewPlan::given`].
+    /// A field by slot, or a result or request value as defined by [`crate::plan::ViewPlan::formula_input`].
     Input(usize),
     EventTime,
     Literal(ExpressionLiteral),

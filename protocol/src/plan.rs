@@ -15,11 +15,14 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-pub use calendar::{Calendar, Unit, Zone};
-pub use derived::{Derived, Given, RequestValue};
+pub use calendar::{CalendarUnit, CalendarWindow, ZoneName};
+pub use derived::{DerivedFeature, FormulaInput, RequestValue};
 pub use largest::{LargestEntity, LargestPage};
-pub use operator::{Answers, Argument, Baseline, Keeps, Operator, Percent, SECONDS, Sigmas, Spread};
-pub use session::Session;
+pub use operator::{
+    AccumulatorSet, AnomalyBaseline, Operator, OperatorArgument, PercentileLevel, ResultType, SECONDS, SigmaThreshold,
+    VarianceKind,
+};
+pub use session::SessionWindow;
 
 use crate::expression::{Expression, ValueType};
 use crate::ids::{ColumnId, ControlIndex, SourceId, ViewId};
@@ -28,7 +31,7 @@ use crate::number::NumericDomain;
 use crate::time::{Span, Timestamp};
 
 /// Index of a field in [`SourcePlan::fields`].
-pub type Slot = usize;
+pub type FieldSlot = usize;
 
 /// The executable definitions of a project at one control index.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -99,11 +102,11 @@ impl Plan {
     /// If the plan has no such view.
     #[must_use]
     pub fn result_names(&self, views: &[usize]) -> Vec<Vec<String>> {
-        let mut times: BTreeMap<&str, usize> = BTreeMap::new();
+        let mut occurrences: BTreeMap<&str, usize> = BTreeMap::new();
         for result in views.iter().flat_map(|view| self.views[*view].results()) {
-            *times.entry(result).or_default() += 1;
+            *occurrences.entry(result).or_default() += 1;
         }
-        let name = |view: &ViewPlan, result: &str| match times.get(result) {
+        let name = |view: &ViewPlan, result: &str| match occurrences.get(result) {
             Some(2..) => format!("{}__{result}", view.name),
             _ => result.to_owned(),
         };
@@ -193,7 +196,7 @@ impl SourcePlan {
     /// How far the partition's maximum event time may pass an event before its id is dropped; any duplicate is late by
     /// then. That maximum is at most `max_skew` ahead of its record's append time.
     #[must_use]
-    pub fn ids_known_for(&self) -> Span {
+    pub fn id_retention(&self) -> Span {
         match self.lateness_clock {
             LatenessClock::EventTime => self.allowed_lateness,
             LatenessClock::AppendTime => self.allowed_lateness + self.max_skew,
@@ -255,7 +258,7 @@ pub struct ViewPlan {
     pub entity: String,
     pub source: SourceId,
     /// Join keys in the entity's order, by name.
-    pub keys: Vec<(String, Key)>,
+    pub keys: Vec<(String, JoinKey)>,
     pub filter: Option<Expression>,
     /// Values get the status `OUTSIDE_MAX_AGE` if the newest event is older.
     pub max_age: Option<Span>,
@@ -264,9 +267,9 @@ pub struct ViewPlan {
     /// Never empty; a view whose windows were extended after activation has several.
     pub ladders: Vec<LadderPlan>,
     /// In order of definition.
-    pub features: Vec<Feature>,
+    pub features: Vec<FeaturePlan>,
     /// In order of definition, but each after those it uses.
-    pub derived: Vec<Derived>,
+    pub derived: Vec<DerivedFeature>,
     /// The request values that a read may send per entity, in order of definition.
     pub request: Vec<RequestValue>,
 }
@@ -293,7 +296,7 @@ pub struct Measure {
     /// The feature's own filter.
     pub filter: Option<Expression>,
     /// The aggregated expression; `None` if rows are only counted.
-    pub value: Option<(Expression, Items)>,
+    pub value: Option<(Expression, MeasureType)>,
     /// The number that ranks rows. If set, it is stored as the row's word, and the value is stored as a text (in digits
     /// if it is not one).
     pub rank: Option<Expression>,
@@ -303,52 +306,52 @@ impl Measure {
     /// Whether rows have a text in addition to their number.
     #[must_use]
     pub fn has_text(&self) -> bool {
-        self.rank.is_some() || self.items() == Items::Texts
+        self.rank.is_some() || self.items() == MeasureType::Texts
     }
 
     /// The type of its values; integer if rows are only counted.
     #[must_use]
-    pub fn items(&self) -> Items {
-        self.value.as_ref().map_or(Items::Numbers(NumericDomain::Int), |(_, items)| *items)
+    pub fn items(&self) -> MeasureType {
+        self.value.as_ref().map_or(MeasureType::Numbers(NumericDomain::Int), |(_, items)| *items)
     }
 }
 
 /// The type of a measure's values. Rows and cells store each as one word: an unscaled number, 0 or 1, or the hash of a
 /// text that is stored separately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum Items {
+pub enum MeasureType {
     Numbers(NumericDomain),
-    Truths,
+    Bools,
     /// Texts of at most [`limits::TEXT_BYTES_MAX`] bytes.
     Texts,
 }
 
-impl Items {
+impl MeasureType {
     /// The numeric domain of the stored words.
     #[must_use]
     pub fn domain(self) -> NumericDomain {
         match self {
             Self::Numbers(domain) => domain,
-            Self::Truths | Self::Texts => NumericDomain::Int,
+            Self::Bools | Self::Texts => NumericDomain::Int,
         }
     }
 }
 
-impl From<Items> for ValueType {
-    fn from(items: Items) -> Self {
+impl From<MeasureType> for ValueType {
+    fn from(items: MeasureType) -> Self {
         match items {
-            Items::Numbers(domain) => domain.into(),
-            Items::Truths => Self::Bool,
-            Items::Texts => Self::Text,
+            MeasureType::Numbers(domain) => domain.into(),
+            MeasureType::Bools => Self::Bool,
+            MeasureType::Texts => Self::Text,
         }
     }
 }
 
 /// One part of a key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Key {
+pub enum JoinKey {
     /// A field's text, or its number verbatim.
-    Field(Slot),
+    Field(FieldSlot),
     /// An expression of type text or integer.
     Computed(Expression),
 }
@@ -358,7 +361,7 @@ pub enum Key {
 pub struct LadderPlan {
     /// Finest first; level 0 has a hop that divides [`limits::EVALUATION_TIME_STEP`]; each hop divides the next; no span is shorter
     /// than the one before.
-    pub levels: Vec<Level>,
+    pub levels: Vec<LadderLevel>,
     /// Whether lifetime features use it. If so, tiles that leave level 0 are also merged into a permanent aggregate in
     /// the header.
     pub lifetime: bool,
@@ -366,30 +369,30 @@ pub struct LadderPlan {
     pub exact: bool,
     /// Column 0 is always measure 0, the view's rows. A measure has several columns if a later feature needed
     /// additional accumulators.
-    pub columns: Vec<Column>,
+    pub columns: Vec<ColumnPlan>,
 }
 
 impl LadderPlan {
     /// The level that reaches furthest back; `None` if the ladder only has lifetime aggregates.
     #[must_use]
-    pub fn longest(&self) -> Option<Level> {
+    pub fn longest(&self) -> Option<LadderLevel> {
         self.levels.last().copied().filter(|level| level.span > Span(0) || !self.lifetime)
     }
 
     /// The maximum age of a row that can affect a read, including rounding; `None` with lifetime windows.
     #[must_use]
     pub fn reach(&self) -> Option<Span> {
-        let Level { hop, span } = self.levels.last().copied().filter(|_| !self.lifetime)?;
+        let LadderLevel { hop, span } = self.levels.last().copied().filter(|_| !self.lifetime)?;
         Some(span + hop + limits::EVALUATION_TIME_STEP)
     }
 
     /// Whether its levels can separate the rows of a window from all other rows. Exact ladders serve only exact
     /// windows.
     #[must_use]
-    pub fn answers(&self, window: Window, shift: Shift) -> bool {
+    pub fn covers(&self, window: Window, shift: WindowShift) -> bool {
         match window.tail() {
             _ if window.is_exact() != self.exact => false,
-            Some(Level { hop, span }) => self.levels.iter().any(|level| level.answers(shift.reach(span), hop)),
+            Some(LadderLevel { hop, span }) => self.levels.iter().any(|level| level.covers(shift.reach(span), hop)),
             None => self.lifetime,
         }
     }
@@ -409,18 +412,18 @@ impl LadderPlan {
 
 /// One resolution of a ladder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Level {
+pub struct LadderLevel {
     /// Length of its tiles.
     pub hop: Span,
     /// The longest window served at this hop; 0 for a level that only covers the slack and one partial tile.
     pub span: Span,
 }
 
-impl Level {
+impl LadderLevel {
     /// Whether this level and the finer ones can compute a window with this tail. A coarser tail edge lies up to the
     /// difference of the hops further back.
     #[must_use]
-    pub fn answers(self, window: Span, hop: Span) -> bool {
+    pub fn covers(self, window: Span, hop: Span) -> bool {
         hop.0 % self.hop.0 == 0 && self.span.0 >= window.0.saturating_add(hop.0 - self.hop.0)
     }
 
@@ -435,18 +438,18 @@ impl Level {
 
 /// A measure kept in a ladder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Column {
+pub struct ColumnPlan {
     /// Index into [`ViewPlan::measures`].
     pub measure: usize,
     /// The accumulators in addition to the row count.
-    pub keeps: Keeps,
+    pub accumulators: AccumulatorSet,
     /// The control index at whose activation the column started. Earlier rows are not included.
     pub since: ControlIndex,
 }
 
 /// One named result.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Feature {
+pub struct FeaturePlan {
     /// `name_window` (`spend_5m`, `spend_lifetime`), or just `name` if the definition uses `window:`.
     pub name: String,
     pub operator: Operator,
@@ -455,21 +458,21 @@ pub struct Feature {
     /// Index into that ladder's columns.
     pub column: usize,
     pub window: Window,
-    pub shift: Shift,
+    pub shift: WindowShift,
     /// Replaces null. It has the result type; for a float result it keeps its written scale.
-    pub default: Option<Constant>,
+    pub default: Option<ConstantValue>,
 }
 
 /// A value written in definitions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Constant {
+pub enum ConstantValue {
     /// A number, exactly: unscaled x 10^-scale.
     Number {
         /// value x 10^scale
         unscaled: i64,
         domain: NumericDomain,
     },
-    Truth(bool),
+    Bool(bool),
     Text(String),
 }
 
@@ -502,13 +505,13 @@ pub enum Window {
     },
     /// The calendar unit that contains `t`, up to `t`, or the previous unit.
     Calendar {
-        calendar: Calendar,
+        calendar: CalendarWindow,
         /// Selects the previous unit.
         is_complete: bool,
     },
     /// The session in progress at `t`, or the last one closed by then.
     Session {
-        session: Session,
+        session: SessionWindow,
         /// Whether it is the last closed one.
         is_last: bool,
     },
@@ -519,11 +522,11 @@ pub enum Window {
         /// How many; at most [`limits::LIST_ITEMS_MAX`].
         n: u8,
         /// If set, only rows with `floor_hop(t - span) <= ts < t` count.
-        within: Option<Level>,
+        within: Option<LadderLevel>,
     },
-    /// `ts < t`, with weights that halve every half-life: see [`Decay`]. Rows older than [`limits::DECAY_PERIODS_MAX`]
+    /// `ts < t`, with weights that halve every half-life: see [`ExponentialDecay`]. Rows older than [`limits::DECAY_PERIODS_MAX`]
     /// half-lives are ignored.
-    Decay(Decay),
+    Decay(ExponentialDecay),
 }
 
 impl Window {
@@ -549,37 +552,38 @@ impl Window {
 
     /// The accumulators needed over all rows of the view: sessions need the row times to find their boundaries.
     #[must_use]
-    pub fn keeps_of_rows(self) -> Keeps {
+    pub fn row_accumulators(self) -> AccumulatorSet {
         match self {
-            Self::Session { .. } => Keeps::TIMES,
-            _ => Keeps::NOTHING,
+            Self::Session { .. } => AccumulatorSet::TIMES,
+            _ => AccumulatorSet::NOTHING,
         }
     }
 
     /// The level whose `floor_hop(t - span)` is the window's tail edge at `t`. For exact, session and calendar windows
     /// this is a lower bound; a calendar edge is also aligned to the hop. `None` if the window is unbounded.
     #[must_use]
-    pub fn tail(self) -> Option<Level> {
+    pub fn tail(self) -> Option<LadderLevel> {
         match self {
-            Self::Rolling { span, hop } | Self::Exact { span, hop } => Some(Level { hop, span }),
-            Self::Tumbling { span } => Some(Level { hop: span, span: Span(0) }),
-            Self::Complete { span, every, ago } => Some(Level { hop: every, span: span + ago }),
+            Self::Rolling { span, hop } | Self::Exact { span, hop } => Some(LadderLevel { hop, span }),
+            Self::Tumbling { span } => Some(LadderLevel { hop: span, span: Span(0) }),
+            Self::Complete { span, every, ago } => Some(LadderLevel { hop: every, span: span + ago }),
             Self::Calendar { calendar, is_complete } => {
                 let reach = calendar.reach();
                 let longest = calendar.longest();
-                Some(Level { hop: calendar.hop, span: if is_complete { reach + longest } else { reach } })
+                Some(LadderLevel { hop: calendar.hop, span: if is_complete { reach + longest } else { reach } })
             }
-            Self::Session { session, .. } => Some(Level { hop: session.hop, span: session.within }),
-            Self::Decay(Decay { half_life }) => {
-                Some(Level { hop: half_life, span: Span(half_life.0.saturating_mul(limits::DECAY_PERIODS_MAX - 1)) })
-            }
+            Self::Session { session, .. } => Some(LadderLevel { hop: session.hop, span: session.within }),
+            Self::Decay(ExponentialDecay { half_life }) => Some(LadderLevel {
+                hop: half_life,
+                span: Span(half_life.0.saturating_mul(limits::DECAY_PERIODS_MAX - 1)),
+            }),
             Self::LastN { within, .. } => within,
             Self::Lifetime => None,
         }
     }
 
     #[must_use]
-    pub fn decay(self) -> Option<Decay> {
+    pub fn decay(self) -> Option<ExponentialDecay> {
         if let Self::Decay(decay) = self { Some(decay) } else { None }
     }
 }
@@ -590,13 +594,13 @@ impl Window {
 /// 2^20 steps: with `f = floor((ts mod half_life) x 2^20 / half_life)` the weight `w(ts)` is `floor(2^24 x 2^(f / 2^20))`.
 /// At `t` a row of `ts` counts `w(ts) / w(t)`, halved for each half-life that begins after `ts` and not after `t`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Decay {
+pub struct ExponentialDecay {
     pub half_life: Span,
 }
 
 /// Moves a feature's window back from the evaluation time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Shift {
+pub enum WindowShift {
     #[default]
     Nothing,
     /// Evaluates one tick earlier, so that a read one tick after the triggering event excludes that event.
@@ -606,7 +610,7 @@ pub enum Shift {
     Back(Span),
 }
 
-impl Shift {
+impl WindowShift {
     /// How far before the evaluation time a window of this span starts. Excluding the current event adds nothing,
     /// because the earlier tick must itself be a supported evaluation time.
     #[must_use]

@@ -6,14 +6,14 @@
 use std::cmp::Ordering;
 
 use ethnum::{I256, U256};
-use featuregrid_protocol::plan::Sigmas;
+use featuregrid_protocol::plan::SigmaThreshold;
 
 use super::collection::Quantiles;
 use super::moments::Moments;
 use super::wide::U512;
 
 /// Counts the anomalies in `numbers`; `None` if the baseline has fewer than two rows or zero variance.
-pub(super) fn count(numbers: &Quantiles, baseline: &Moments, sigmas: Sigmas) -> Option<u64> {
+pub(super) fn count(numbers: &Quantiles, baseline: &Moments, sigmas: SigmaThreshold) -> Option<u64> {
     let bound = Bound::new(baseline, sigmas)?;
     // The anomalies are a prefix and a suffix of the sorted numbers.
     let below = numbers.ascending().take_while(|(number, _)| bound.side(*number).is_lt());
@@ -23,12 +23,12 @@ pub(super) fn count(numbers: &Quantiles, baseline: &Moments, sigmas: Sigmas) -> 
 
 struct Bound<'m> {
     baseline: &'m Moments,
-    /// The square of the distance times `W` and [`Sigmas::ONE`].
+    /// The square of the distance times `W` and [`SigmaThreshold::ONE`].
     square: U512,
 }
 
 impl<'m> Bound<'m> {
-    fn new(baseline: &'m Moments, sigmas: Sigmas) -> Option<Self> {
+    fn new(baseline: &'m Moments, sigmas: SigmaThreshold) -> Option<Self> {
         let spread = baseline.spread();
         // Below 2^392 and 2^47.
         let square = spread.times(u64::from(sigmas.parts()).pow(2));
@@ -39,7 +39,7 @@ impl<'m> Bound<'m> {
     fn side(&self, number: i64) -> Ordering {
         // Below 2^136 x 2^63; below 2^214 after subtracting the sum and scaling.
         let distance = self.baseline.weight.as_i256() * I256::from(number) - self.baseline.sum;
-        let magnitude = distance.unsigned_abs() * U256::from(Sigmas::ONE);
+        let magnitude = distance.unsigned_abs() * U256::from(SigmaThreshold::ONE);
         match U512::product(magnitude, magnitude) > self.square {
             true => distance.cmp(&I256::ZERO),
             false => Ordering::Equal,
@@ -63,7 +63,7 @@ mod tests {
     fn of(numbers: &[i64], baseline: &[i64], sigmas: &str) -> Option<u64> {
         let mut quantiles = Quantiles::default();
         numbers.iter().for_each(|number| quantiles.add(*number));
-        count(&quantiles, &moments(baseline), Sigmas::read(sigmas).unwrap())
+        count(&quantiles, &moments(baseline), SigmaThreshold::read(sigmas).unwrap())
     }
 
     #[test]
@@ -92,7 +92,9 @@ mod tests {
             ..Accumulator::default()
         };
         let most = Moments::decayed(&Accumulator { weighted_squares: U256::MAX, ..most });
-        assert!(Bound::new(&most, Sigmas::read("1000").unwrap()).is_some_and(|bound| bound.side(i64::MAX).is_eq()));
+        assert!(
+            Bound::new(&most, SigmaThreshold::read("1000").unwrap()).is_some_and(|bound| bound.side(i64::MAX).is_eq())
+        );
     }
 
     proptest! {
@@ -101,11 +103,11 @@ mod tests {
             numbers in prop::collection::vec(-1000i64..1000, 0..100), baseline in prop::collection::vec(-1000i64..1000, 2..20),
             sigmas in 1u32..40_000,
         ) {
-            let sigmas = Sigmas::read(&format!("{}.{:04}", sigmas / 10_000, sigmas % 10_000)).unwrap();
+            let sigmas = SigmaThreshold::read(&format!("{}.{:04}", sigmas / 10_000, sigmas % 10_000)).unwrap();
             let n = baseline.len() as f64;
             let mean = baseline.iter().sum::<i64>() as f64 / n;
             let variance = baseline.iter().map(|number| (*number as f64 - mean).powi(2)).sum::<f64>() / n;
-            let far = f64::from(sigmas.parts()) / f64::from(Sigmas::ONE) * variance.sqrt();
+            let far = f64::from(sigmas.parts()) / f64::from(SigmaThreshold::ONE) * variance.sqrt();
             // Floats are too imprecise close to the threshold.
             let is_near = |number: &i64| ((*number as f64 - mean).abs() - far).abs() < 1e-6;
             prop_assume!(variance > 0.0 && !numbers.iter().any(is_near));

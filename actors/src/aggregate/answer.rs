@@ -2,7 +2,7 @@
 
 use featuregrid_protocol::expression::ValueType;
 use featuregrid_protocol::number::NumericDomain;
-use featuregrid_protocol::plan::{Constant, Decay, Items, Operator, SECONDS, Spread};
+use featuregrid_protocol::plan::{ConstantValue, ExponentialDecay, MeasureType, Operator, SECONDS, VarianceKind};
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::value::{FeatureReading, Value, ValueStatus};
 
@@ -16,10 +16,10 @@ use super::{decay, moments, ratio};
 pub struct Answer {
     pub operator: Operator,
     /// The type of the measure's values; integers if it has no value.
-    pub items: Items,
+    pub items: MeasureType,
     /// The window length, if it has one.
     pub span: Option<Span>,
-    pub decay: Option<Decay>,
+    pub decay: Option<ExponentialDecay>,
     /// Replaces a null result.
     pub default: Option<Value>,
     /// Whether the column was added by an activation and lacks earlier rows.
@@ -112,10 +112,10 @@ fn value(Answer { operator, items, span, decay, .. }: &Answer, rows: &Accumulato
 }
 
 /// Requires at least one row. The sample variance of a single row is `None`.
-fn variance(rows: &Accumulator, spread: Spread, domain: NumericDomain) -> Option<f64> {
+fn variance(rows: &Accumulator, spread: VarianceKind, domain: NumericDomain) -> Option<f64> {
     let divisor = match spread {
-        Spread::Population => rows.n,
-        Spread::Sample => rows.n - 1,
+        VarianceKind::Population => rows.n,
+        VarianceKind::Sample => rows.n - 1,
     };
     (divisor > 0).then(|| moments::variance(rows, divisor, domain.scale()))
 }
@@ -142,25 +142,25 @@ fn number(unscaled: i128, domain: NumericDomain) -> Value {
 }
 
 /// Decodes a cell word. Null for texts, whose word is only a hash: the text is in a collection.
-pub(super) fn item(word: i64, items: Items) -> Value {
+pub(super) fn item(word: i64, items: MeasureType) -> Value {
     match items {
-        Items::Numbers(domain) => number(word.into(), domain),
-        Items::Truths => Value::Bool(word != 0),
-        Items::Texts => Value::Null,
+        MeasureType::Numbers(domain) => number(word.into(), domain),
+        MeasureType::Bools => Value::Bool(word != 0),
+        MeasureType::Texts => Value::Null,
     }
 }
 
 /// Converts a default from the definitions into a value of result type `of`. A number becomes a float if that type is
 /// float; other constants are unchanged.
 #[must_use]
-pub fn default(of: ValueType, constant: &Constant) -> Value {
+pub fn default(of: ValueType, constant: &ConstantValue) -> Value {
     match constant {
-        Constant::Number { unscaled, domain } if of == ValueType::Float => {
+        ConstantValue::Number { unscaled, domain } if of == ValueType::Float => {
             Value::Float(ratio::nearest((*unscaled).into(), 10u128.pow(domain.scale().into())))
         }
-        Constant::Number { unscaled, domain } => number((*unscaled).into(), *domain),
-        Constant::Truth(truth) => Value::Bool(*truth),
-        Constant::Text(text) => Value::Text(text.as_str().into()),
+        ConstantValue::Number { unscaled, domain } => number((*unscaled).into(), *domain),
+        ConstantValue::Bool(truth) => Value::Bool(*truth),
+        ConstantValue::Text(text) => Value::Text(text.as_str().into()),
     }
 }
 
@@ -176,7 +176,7 @@ fn rate(n: u64, span: Span) -> f64 {
 
 #[cfg(test)]
 mod tests {
-    use featuregrid_protocol::plan::Answers;
+    use featuregrid_protocol::plan::ResultType;
     use featuregrid_protocol::row::Position;
 
     use super::*;
@@ -186,7 +186,7 @@ mod tests {
 
     fn plain(operator: Operator) -> Answer {
         let span = Some(Span::seconds(4));
-        let items = Items::Numbers(NumericDomain::Decimal(1));
+        let items = MeasureType::Numbers(NumericDomain::Decimal(1));
         Answer { operator, items, span, decay: None, default: None, partial_coverage: false }
     }
 
@@ -197,7 +197,7 @@ mod tests {
 
     /// The operators that need only fixed-size state.
     fn of_words() -> impl Iterator<Item = Operator> {
-        let collects = |operator: &Operator| Collects::of(operator.keeps(plain(*operator).items)).next();
+        let collects = |operator: &Operator| Collects::of(operator.accumulators(plain(*operator).items)).next();
         let all = Operator::ALL.into_iter().filter(|operator| !operator.is_decayed());
         all.filter(move |operator| collects(operator).is_none())
     }
@@ -228,7 +228,8 @@ mod tests {
     #[test]
     fn two_row_operators_are_null_for_one_row() {
         let needs_two = of_words().filter(|operator| read(*operator, &rows(1, 1)).0 == Value::Null);
-        let wanted = [Operator::Variance(Spread::Sample), Operator::Stddev(Spread::Sample), Operator::MeanGap];
+        let wanted =
+            [Operator::Variance(VarianceKind::Sample), Operator::Stddev(VarianceKind::Sample), Operator::MeanGap];
         assert_eq!(needs_two.collect::<Vec<_>>(), wanted);
     }
 
@@ -243,9 +244,9 @@ mod tests {
 
     #[test]
     fn default_replaces_null() {
-        let constant = Constant::Number { unscaled: 3, domain: NumericDomain::Decimal(1) };
+        let constant = ConstantValue::Number { unscaled: 3, domain: NumericDomain::Decimal(1) };
         for operator in of_words() {
-            let Answers::One(of) = operator.answers(plain(operator).items) else { continue };
+            let ResultType::Scalar(of) = operator.result_type(plain(operator).items) else { continue };
             let with = Answer { default: Some(default(of, &constant)), ..plain(operator) };
             let empty = answer(&with, &Accumulator::default(), None, NOW);
             let want = match operator {
@@ -273,7 +274,7 @@ mod tests {
         assert_eq!(read(Operator::Sum, &tenths).0, Value::Decimal { unscaled: 10, scale: 1 });
         tenths.bad = 1;
         let whole =
-            Answer { items: Items::Numbers(NumericDomain::Int), partial_coverage: true, ..plain(Operator::Max) };
+            Answer { items: MeasureType::Numbers(NumericDomain::Int), partial_coverage: true, ..plain(Operator::Max) };
         let reading = answer(&whole, &tenths, None, NOW);
         assert!(reading.inexact_input && reading.partial_coverage);
     }

@@ -23,7 +23,7 @@ mod merge;
 
 use ethnum::{I256, U256};
 use featuregrid_protocol::ids::PartitionId;
-use featuregrid_protocol::plan::Keeps;
+use featuregrid_protocol::plan::AccumulatorSet;
 use featuregrid_protocol::row::Position;
 use featuregrid_protocol::time::Timestamp;
 
@@ -44,7 +44,7 @@ pub(crate) enum Form {
 pub(crate) struct Kept {
     /// Whether the measure has a value, which may be bad.
     pub(crate) has_value: bool,
-    pub(crate) keeps: Keeps,
+    pub(crate) keeps: AccumulatorSet,
 }
 
 /// The layout of a ladder's columns within the cells of a tile, in both forms.
@@ -189,7 +189,7 @@ impl CellShape {
 
 /// A column's bytes per tile in narrow form.
 #[must_use]
-pub fn narrow_bytes(has_value: bool, keeps: Keeps) -> usize {
+pub fn narrow_bytes(has_value: bool, keeps: AccumulatorSet) -> usize {
     // A count is half a word: two equal columns fill whole ones.
     let two = CellShape::new(vec![Kept { has_value, keeps }; 2]);
     two.words(Form::Narrow) * size_of::<u64>() / 2

@@ -1,6 +1,6 @@
 //! Computes a feature's value from a collection.
 
-use featuregrid_protocol::plan::{Items, Operator};
+use featuregrid_protocol::plan::{MeasureType, Operator};
 use featuregrid_protocol::value::{Value, ValueCounts};
 
 use super::anomaly;
@@ -14,7 +14,7 @@ use super::ratio;
 pub(super) struct Overflow(pub(super) Value);
 
 /// Applies `operator` to the collection of `n` rows.
-pub(super) fn value(operator: Operator, items: Items, n: u64, collected: &Collection) -> Result<Value, Overflow> {
+pub(super) fn value(operator: Operator, items: MeasureType, n: u64, collected: &Collection) -> Result<Value, Overflow> {
     let of = |word, text: &Option<Box<str>>| match text {
         Some(text) => Value::Text(text.clone()),
         None => item(word, items),
@@ -46,10 +46,10 @@ pub(super) fn value(operator: Operator, items: Items, n: u64, collected: &Collec
 }
 
 /// Decodes the label of a ranked row.
-fn labelled(label: &str, items: Items) -> Value {
+fn labelled(label: &str, items: MeasureType) -> Value {
     match items {
-        Items::Texts => Value::Text(label.into()),
-        Items::Numbers(_) | Items::Truths => label.parse().map_or(Value::Null, |word| item(word, items)),
+        MeasureType::Texts => Value::Text(label.into()),
+        MeasureType::Numbers(_) | MeasureType::Bools => label.parse().map_or(Value::Null, |word| item(word, items)),
     }
 }
 

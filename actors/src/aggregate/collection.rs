@@ -10,7 +10,7 @@ mod quantiles;
 mod rows;
 
 use featuregrid_protocol::limits::TEXT_BYTES_MAX;
-use featuregrid_protocol::plan::Keeps;
+use featuregrid_protocol::plan::AccumulatorSet;
 use featuregrid_protocol::row::{Position, text_word};
 use featuregrid_protocol::time::Timestamp;
 
@@ -53,16 +53,16 @@ pub(crate) enum Collects {
 
 impl Collects {
     /// The collections that `keeps` requires, in a fixed order.
-    pub(crate) fn of(keeps: Keeps) -> impl Iterator<Item = Self> {
+    pub(crate) fn of(keeps: AccumulatorSet) -> impl Iterator<Item = Self> {
         let [first, last, distinct] = keeps.rows();
         let rows = [(first, Self::FirstRows as fn(u8) -> Self), (last, Self::LastRows), (distinct, Self::LastDistinct)];
         let rows = rows.into_iter().filter(|(most, _)| *most > 0).map(|(most, collects)| collects(most));
         let others = [
-            (Keeps::LEAST_ROW, Self::LeastRow),
-            (Keeps::GREATEST_ROW, Self::GreatestRow),
-            (Keeps::DISTINCT, Self::Distinct),
-            (Keeps::QUANTILES, Self::Quantiles),
-            (Keeps::CATEGORIES, Self::Categories),
+            (AccumulatorSet::LEAST_ROW, Self::LeastRow),
+            (AccumulatorSet::GREATEST_ROW, Self::GreatestRow),
+            (AccumulatorSet::DISTINCT, Self::Distinct),
+            (AccumulatorSet::QUANTILES, Self::Quantiles),
+            (AccumulatorSet::CATEGORIES, Self::Categories),
         ];
         rows.chain(others.into_iter().filter(move |(what, _)| keeps.has(*what)).map(|(_, collects)| collects))
     }

@@ -5,7 +5,7 @@
 
 use ethnum::{I256, U256};
 use featuregrid_protocol::limits::DECAY_PERIODS_MAX;
-use featuregrid_protocol::plan::Decay;
+use featuregrid_protocol::plan::ExponentialDecay;
 use featuregrid_protocol::time::Timestamp;
 
 use super::moments::Moments;
@@ -59,7 +59,7 @@ fn power(step: u64) -> u64 {
 
 /// A row's weight within its half-life period: 2^24 at the start, almost 2^25 at the end.
 #[must_use]
-pub(crate) fn weight(Decay { half_life }: Decay, ts: Timestamp) -> u64 {
+pub(crate) fn weight(ExponentialDecay { half_life }: ExponentialDecay, ts: Timestamp) -> u64 {
     let passed = ts.0.rem_euclid(half_life.0) as u128;
     let step = (passed << STEP_BITS) / half_life.0 as u128;
     power(step as u64) >> (POWER_BITS - WEIGHT_BITS)
@@ -81,12 +81,12 @@ pub(crate) fn add(total: &mut Accumulator, cell: &Accumulator, halvings: u32) {
 }
 
 /// The decayed count at `t`, from the total over all half-lives.
-pub(super) fn count(total: &Accumulator, decay: Decay, t: Timestamp) -> f64 {
+pub(super) fn count(total: &Accumulator, decay: ExponentialDecay, t: Timestamp) -> f64 {
     signed(total.weights, U256::from(weight(decay, t)) << HALVINGS)
 }
 
 /// The decayed sum at `t`.
-pub(super) fn sum(total: &Accumulator, decay: Decay, t: Timestamp, scale: u8) -> f64 {
+pub(super) fn sum(total: &Accumulator, decay: ExponentialDecay, t: Timestamp, scale: u8) -> f64 {
     signed(total.weighted, (U256::from(weight(decay, t)) << HALVINGS) * ten_to(scale))
 }
 
@@ -117,7 +117,7 @@ mod tests {
     use super::*;
 
     /// A step is a microsecond long.
-    const STEPS: Decay = Decay { half_life: Span(1 << STEP_BITS) };
+    const STEPS: ExponentialDecay = ExponentialDecay { half_life: Span(1 << STEP_BITS) };
 
     #[test]
     fn every_weight_is_the_power_rounded_down() {

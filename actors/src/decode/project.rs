@@ -9,7 +9,7 @@ use featuregrid_protocol::expression::Expression;
 use featuregrid_protocol::ids::{Offset, SourceId, ViewId};
 use featuregrid_protocol::key::{self, KeyHash};
 use featuregrid_protocol::limits::{KEY_PART_BYTES_MAX, TEXT_BYTES_MAX};
-use featuregrid_protocol::plan::{Key, Plan, Slot, ViewPlan};
+use featuregrid_protocol::plan::{FieldSlot, JoinKey, Plan, ViewPlan};
 use featuregrid_protocol::row::{EventId, RowBatch, RowHead, TextBuffer, text_word};
 use featuregrid_protocol::time::Timestamp;
 
@@ -68,7 +68,7 @@ struct Condition {
 
 #[derive(Clone, Debug)]
 enum Part {
-    Field(Slot),
+    Field(FieldSlot),
     Computed(Needs, Program),
 }
 
@@ -102,8 +102,8 @@ impl Projector {
         let mut inputs = Inputs::default();
         let filter = view.filter.as_ref().map(|filter| Condition::new(filter, &mut inputs));
         let keys = view.keys.iter().map(|(_, key)| match key {
-            Key::Field(slot) => Part::Field(*slot),
-            Key::Computed(key) => Part::Computed(Needs::of(key, &mut inputs), Program::new(key, &mut inputs)),
+            JoinKey::Field(slot) => Part::Field(*slot),
+            JoinKey::Computed(key) => Part::Computed(Needs::of(key, &mut inputs), Program::new(key, &mut inputs)),
         });
         let keys = keys.collect();
         let mut different: Vec<&Expression> = Vec::new();

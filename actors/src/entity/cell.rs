@@ -13,7 +13,7 @@
 
 use ethnum::{I256, U256};
 use featuregrid_protocol::ids::PartitionId;
-use featuregrid_protocol::plan::Keeps;
+use featuregrid_protocol::plan::AccumulatorSet;
 use featuregrid_protocol::row::Position;
 use featuregrid_protocol::time::Timestamp;
 
@@ -21,11 +21,12 @@ use crate::aggregate::{Accumulator, Kept, Placed, Squares};
 use featuregrid_protocol::varint::{ByteReader, CorruptState, put, put_signed};
 
 /// Accumulators of numbers. For a single row, one number determines them all.
-const NUMBERS: Keeps = Keeps::SUM.and(Keeps::SQUARES).and(Keeps::MIN).and(Keeps::MAX).and(ROWS);
+const NUMBERS: AccumulatorSet =
+    AccumulatorSet::SUM.and(AccumulatorSet::SQUARES).and(AccumulatorSet::MIN).and(AccumulatorSet::MAX).and(ROWS);
 /// First and last row, which are equal for a single row.
-const ROWS: Keeps = Keeps::FIRST_ROW.and(Keeps::LAST_ROW);
+const ROWS: AccumulatorSet = AccumulatorSet::FIRST_ROW.and(AccumulatorSet::LAST_ROW);
 /// Accumulators of times, those of rows included.
-const TIMES: Keeps = Keeps::TIMES.and(ROWS);
+const TIMES: AccumulatorSet = AccumulatorSet::TIMES.and(ROWS);
 
 /// Appends the accumulators that the column tracks.
 pub(super) fn put_cell(kept: Kept, cell: &Accumulator, out: &mut Vec<u8>) {
@@ -53,30 +54,34 @@ pub(super) fn put_cell(kept: Kept, cell: &Accumulator, out: &mut Vec<u8>) {
     }
 }
 
-fn put_weights(keeps: Keeps, cell: &Accumulator, out: &mut Vec<u8>) {
-    if keeps.has(Keeps::WEIGHTS) {
+fn put_weights(keeps: AccumulatorSet, cell: &Accumulator, out: &mut Vec<u8>) {
+    if keeps.has(AccumulatorSet::WEIGHTS) {
         put(out, *cell.weights.low() as u128);
     }
-    if keeps.has(Keeps::WEIGHTED) {
+    if keeps.has(AccumulatorSet::WEIGHTED) {
         put_signed(out, *cell.weighted.high());
         put(out, *cell.weighted.low() as u128);
     }
-    if keeps.has(Keeps::WEIGHTED_SQUARES) {
+    if keeps.has(AccumulatorSet::WEIGHTED_SQUARES) {
         put(out, *cell.weighted_squares.high());
         put(out, *cell.weighted_squares.low());
     }
 }
 
-fn put_many(keeps: Keeps, cell: &Accumulator, out: &mut Vec<u8>) {
-    if keeps.has(Keeps::SUM) {
+fn put_many(keeps: AccumulatorSet, cell: &Accumulator, out: &mut Vec<u8>) {
+    if keeps.has(AccumulatorSet::SUM) {
         put_signed(out, cell.sum);
     }
-    if keeps.has(Keeps::SQUARES) {
+    if keeps.has(AccumulatorSet::SQUARES) {
         put(out, cell.squares.high.into());
         put(out, cell.squares.low);
     }
-    let words =
-        [(Keeps::MIN, cell.min), (Keeps::MAX, cell.max), (Keeps::FIRST, cell.first.0), (Keeps::LAST, cell.last.0)];
+    let words = [
+        (AccumulatorSet::MIN, cell.min),
+        (AccumulatorSet::MAX, cell.max),
+        (AccumulatorSet::FIRST, cell.first.0),
+        (AccumulatorSet::LAST, cell.last.0),
+    ];
     for (_, word) in words.into_iter().filter(|(what, _)| keeps.has(*what)) {
         put_signed(out, word.into());
     }
@@ -97,21 +102,21 @@ fn take_position(input: &mut ByteReader<'_>) -> Result<Position, CorruptState> {
 }
 
 /// The number of a single-row cell. If only the square is tracked, its root is used: the lost sign is never needed.
-fn only_number(keeps: Keeps, cell: &Accumulator) -> Option<i128> {
+fn only_number(keeps: AccumulatorSet, cell: &Accumulator) -> Option<i128> {
     let kept = [
-        (Keeps::SUM, cell.sum),
-        (Keeps::MIN, cell.min.into()),
-        (Keeps::MAX, cell.max.into()),
-        (Keeps::FIRST_ROW, cell.first_row.map_or(0, |row| row.number.into())),
-        (Keeps::LAST_ROW, cell.last_row.map_or(0, |row| row.number.into())),
-        (Keeps::SQUARES, cell.squares.low.isqrt() as i128),
+        (AccumulatorSet::SUM, cell.sum),
+        (AccumulatorSet::MIN, cell.min.into()),
+        (AccumulatorSet::MAX, cell.max.into()),
+        (AccumulatorSet::FIRST_ROW, cell.first_row.map_or(0, |row| row.number.into())),
+        (AccumulatorSet::LAST_ROW, cell.last_row.map_or(0, |row| row.number.into())),
+        (AccumulatorSet::SQUARES, cell.squares.low.isqrt() as i128),
     ];
     kept.into_iter().find(|(what, _)| keeps.has(*what)).map(|(_, number)| number)
 }
 
-fn only_time(keeps: Keeps, cell: &Accumulator) -> Option<Timestamp> {
+fn only_time(keeps: AccumulatorSet, cell: &Accumulator) -> Option<Timestamp> {
     let row = cell.first_row.or(cell.last_row).map(|row| row.ts);
-    let kept = [(Keeps::FIRST, cell.first), (Keeps::LAST, cell.last)];
+    let kept = [(AccumulatorSet::FIRST, cell.first), (AccumulatorSet::LAST, cell.last)];
     kept.into_iter().find(|(what, _)| keeps.has(*what)).map(|(_, time)| time).or(row)
 }
 
@@ -136,21 +141,21 @@ pub(super) fn take_cell(
 }
 
 /// Rejects weights that are impossible for the row count.
-fn take_weights(keeps: Keeps, input: &mut ByteReader<'_>, cell: &mut Accumulator) -> Result<(), CorruptState> {
-    if keeps.has(Keeps::WEIGHTS) {
+fn take_weights(keeps: AccumulatorSet, input: &mut ByteReader<'_>, cell: &mut Accumulator) -> Result<(), CorruptState> {
+    if keeps.has(AccumulatorSet::WEIGHTS) {
         let weights = input.unsigned()?;
         if !(u128::from(cell.n) << 24..u128::from(cell.n) << 25).contains(&weights) {
             return Err(CorruptState("a sum of weights does not match the count"));
         }
         cell.weights = I256::from(weights);
     }
-    if keeps.has(Keeps::WEIGHTED) {
+    if keeps.has(AccumulatorSet::WEIGHTED) {
         cell.weighted = I256::from_words(input.signed()?, input.unsigned()? as i128);
         if cell.weighted.unsigned_abs() > U256::from(cell.n) << (25 + 63) {
             return Err(CorruptState("a weighted sum does not match the count"));
         }
     }
-    if keeps.has(Keeps::WEIGHTED_SQUARES) {
+    if keeps.has(AccumulatorSet::WEIGHTED_SQUARES) {
         cell.weighted_squares = U256::from_words(input.unsigned()?, input.unsigned()?);
         if cell.weighted_squares > U256::from(cell.n) << (25 + 126) {
             return Err(CorruptState("a weighted sum of squares does not match the count"));
@@ -159,62 +164,62 @@ fn take_weights(keeps: Keeps, input: &mut ByteReader<'_>, cell: &mut Accumulator
     Ok(())
 }
 
-fn take_one(keeps: Keeps, input: &mut ByteReader<'_>, cell: &mut Accumulator) -> Result<(), CorruptState> {
+fn take_one(keeps: AccumulatorSet, input: &mut ByteReader<'_>, cell: &mut Accumulator) -> Result<(), CorruptState> {
     let mut row = Placed { ts: Timestamp::MIN, position: Position::default(), number: 0 };
-    if keeps.only(NUMBERS) != Keeps::NOTHING {
+    if keeps.intersection(NUMBERS) != AccumulatorSet::NOTHING {
         let number = input.word()?;
-        if keeps.only(NUMBERS) == Keeps::SQUARES && number < 0 {
+        if keeps.intersection(NUMBERS) == AccumulatorSet::SQUARES && number < 0 {
             return Err(CorruptState("a root is negative"));
         }
         row.number = number;
-        if keeps.has(Keeps::SUM) {
+        if keeps.has(AccumulatorSet::SUM) {
             cell.sum = number.into();
         }
-        if keeps.has(Keeps::SQUARES) {
+        if keeps.has(AccumulatorSet::SQUARES) {
             cell.squares = Squares::of(number);
         }
-        if keeps.has(Keeps::MIN) {
+        if keeps.has(AccumulatorSet::MIN) {
             cell.min = number;
         }
-        if keeps.has(Keeps::MAX) {
+        if keeps.has(AccumulatorSet::MAX) {
             cell.max = number;
         }
     }
-    if keeps.only(TIMES) != Keeps::NOTHING {
+    if keeps.intersection(TIMES) != AccumulatorSet::NOTHING {
         let time = Timestamp(input.word()?);
         row.ts = time;
-        if keeps.has(Keeps::FIRST) {
+        if keeps.has(AccumulatorSet::FIRST) {
             cell.first = time;
         }
-        if keeps.has(Keeps::LAST) {
+        if keeps.has(AccumulatorSet::LAST) {
             cell.last = time;
         }
     }
-    if keeps.only(ROWS) != Keeps::NOTHING {
+    if keeps.intersection(ROWS) != AccumulatorSet::NOTHING {
         row.position = take_position(input)?;
     }
-    cell.first_row = keeps.has(Keeps::FIRST_ROW).then_some(row);
-    cell.last_row = keeps.has(Keeps::LAST_ROW).then_some(row);
+    cell.first_row = keeps.has(AccumulatorSet::FIRST_ROW).then_some(row);
+    cell.last_row = keeps.has(AccumulatorSet::LAST_ROW).then_some(row);
     Ok(())
 }
 
-fn take_many(keeps: Keeps, input: &mut ByteReader<'_>, cell: &mut Accumulator) -> Result<(), CorruptState> {
-    if keeps.has(Keeps::SUM) {
+fn take_many(keeps: AccumulatorSet, input: &mut ByteReader<'_>, cell: &mut Accumulator) -> Result<(), CorruptState> {
+    if keeps.has(AccumulatorSet::SUM) {
         cell.sum = input.signed()?;
     }
-    if keeps.has(Keeps::SQUARES) {
+    if keeps.has(AccumulatorSet::SQUARES) {
         cell.squares = Squares { high: input.small()?, low: input.unsigned()? };
     }
-    if keeps.has(Keeps::MIN) {
+    if keeps.has(AccumulatorSet::MIN) {
         cell.min = input.word()?;
     }
-    if keeps.has(Keeps::MAX) {
+    if keeps.has(AccumulatorSet::MAX) {
         cell.max = input.word()?;
     }
-    if keeps.has(Keeps::FIRST) {
+    if keeps.has(AccumulatorSet::FIRST) {
         cell.first = Timestamp(input.word()?);
     }
-    if keeps.has(Keeps::LAST) {
+    if keeps.has(AccumulatorSet::LAST) {
         cell.last = Timestamp(input.word()?);
     }
     let mut row = |what| match keeps.has(what) {
@@ -225,26 +230,26 @@ fn take_many(keeps: Keeps, input: &mut ByteReader<'_>, cell: &mut Accumulator) -
             Ok(Some(Placed { ts, position, number: input.word()? }))
         }
     };
-    (cell.first_row, cell.last_row) = (row(Keeps::FIRST_ROW)?, row(Keeps::LAST_ROW)?);
+    (cell.first_row, cell.last_row) = (row(AccumulatorSet::FIRST_ROW)?, row(AccumulatorSet::LAST_ROW)?);
     check(keeps, cell)
 }
 
 /// Rejects a cell that no set of rows can produce, since reads assume consistency.
-fn check(keeps: Keeps, cell: &Accumulator) -> Result<(), CorruptState> {
+fn check(keeps: AccumulatorSet, cell: &Accumulator) -> Result<(), CorruptState> {
     let n = i128::from(cell.n);
     // An untracked extreme imposes no bound.
-    let low = if keeps.has(Keeps::MIN) { cell.min } else { i64::MIN };
-    let high = if keeps.has(Keeps::MAX) { cell.max } else { i64::MAX };
+    let low = if keeps.has(AccumulatorSet::MIN) { cell.min } else { i64::MIN };
+    let high = if keeps.has(AccumulatorSet::MAX) { cell.max } else { i64::MAX };
     let are_rows_swapped = keeps.has(ROWS) && cell.first_row >= cell.last_row;
-    if low > high || are_rows_swapped || (keeps.has(Keeps::TIMES) && cell.first > cell.last) {
+    if low > high || are_rows_swapped || (keeps.has(AccumulatorSet::TIMES) && cell.first > cell.last) {
         return Err(CorruptState("a minimum is larger than the maximum"));
     }
-    if keeps.has(Keeps::SUM) && !(i128::from(low) * n..=i128::from(high) * n).contains(&cell.sum) {
+    if keeps.has(AccumulatorSet::SUM) && !(i128::from(low) * n..=i128::from(high) * n).contains(&cell.sum) {
         return Err(CorruptState("a sum does not match minimum and maximum"));
     }
-    if keeps.has(Keeps::SQUARES) {
+    if keeps.has(AccumulatorSet::SQUARES) {
         let most = Squares::of(i64::MIN).times(cell.n);
-        let least = if keeps.has(Keeps::SUM) { Squares::least(cell.sum, cell.n) } else { Squares::default() };
+        let least = if keeps.has(AccumulatorSet::SUM) { Squares::least(cell.sum, cell.n) } else { Squares::default() };
         if cell.squares > most || cell.squares < least {
             return Err(CorruptState("a sum of squares does not match the sum"));
         }
@@ -253,12 +258,12 @@ fn check(keeps: Keeps, cell: &Accumulator) -> Result<(), CorruptState> {
 }
 
 /// A magnitude such that `n` rows of it bound both the cell's sum and its sum of squares.
-pub(super) fn magnitude(keeps: Keeps, cell: &Accumulator) -> u64 {
+pub(super) fn magnitude(keeps: AccumulatorSet, cell: &Accumulator) -> u64 {
     // Only sums can overflow.
-    if cell.n == 0 || !(keeps.has(Keeps::SUM) || keeps.has(Keeps::SQUARES)) {
+    if cell.n == 0 || !(keeps.has(AccumulatorSet::SUM) || keeps.has(AccumulatorSet::SQUARES)) {
         return 0;
     }
-    if keeps.has(Keeps::MIN.and(Keeps::MAX)) {
+    if keeps.has(AccumulatorSet::MIN.and(AccumulatorSet::MAX)) {
         return cell.min.unsigned_abs() | cell.max.unsigned_abs();
     }
     let of_sum = cell.sum.unsigned_abs().div_ceil(cell.n.into());

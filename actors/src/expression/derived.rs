@@ -1,7 +1,7 @@
 //! Derived features: expressions over other results of the same view and over request values.
 
 use featuregrid_protocol::expression::ValueType;
-use featuregrid_protocol::plan::{Given, ViewPlan};
+use featuregrid_protocol::plan::{FormulaInput, ViewPlan};
 use featuregrid_protocol::request::{Sent, SentRow};
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::value::{FeatureReading, Value, ValueStatus};
@@ -17,7 +17,7 @@ pub struct Derivations(Vec<Derivation>);
 struct Derivation {
     program: Program,
     /// The source of each cell.
-    inputs: Vec<Given>,
+    inputs: Vec<FormulaInput>,
     /// The result type.
     of: ValueType,
     /// Replaces a null result.
@@ -30,7 +30,7 @@ impl Derivations {
         let compiled = view.derived.iter().map(|derived| {
             let mut inputs = Inputs::default();
             let program = Program::new(&derived.formula, &mut inputs);
-            let inputs = inputs.cells().iter().map(|(input, _)| view.given(*input)).collect();
+            let inputs = inputs.cells().iter().map(|(input, _)| view.formula_input(*input)).collect();
             let of = derived.formula.of;
             Derivation {
                 program,
@@ -65,8 +65,8 @@ impl Derivation {
         let mut absent = ValueStatus::NullValue;
         for given in &self.inputs {
             cells.push(match *given {
-                Given::Sent(value) => of_request(sent.get(value)),
-                Given::Result(result) => {
+                FormulaInput::Request(value) => of_request(sent.get(value)),
+                FormulaInput::Result(result) => {
                     let reading = &readings[result];
                     shared.inexact_input |= reading.inexact_input;
                     shared.rounded |= reading.rounded;

@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use featuregrid_protocol::ids::{SourceId, ViewId};
-use featuregrid_protocol::plan::{Answers, Given, Plan, Shift, ViewPlan, Window};
+use featuregrid_protocol::plan::{FormulaInput, Plan, ResultType, ViewPlan, Window, WindowShift};
 use featuregrid_protocol::time::{Span, Timestamp};
 
 use super::frontier::t_of;
@@ -46,7 +46,7 @@ pub(crate) struct FeatureLayout {
     /// Index among the view's ladders.
     pub(crate) ladder: usize,
     pub(crate) column: usize,
-    pub(crate) shift: Shift,
+    pub(crate) shift: WindowShift,
     /// The feature's own window.
     pub(crate) own: Look,
     /// The baseline window of an anomaly feature.
@@ -84,7 +84,7 @@ impl Layout {
             let all = (0..needs.len()).collect();
             let derivations = Derivations::new(view);
             let ladders = first..shapes.len();
-            let is_of_request_alone = (0..needs.len()).map(|result| view.is_of_request_alone(result)).collect();
+            let is_of_request_alone = (0..needs.len()).map(|result| view.is_request_only(result)).collect();
             views.push(ViewLayout {
                 id,
                 source,
@@ -129,9 +129,9 @@ fn needs(view: &ViewPlan) -> Vec<Vec<usize>> {
     let mut needs: Vec<Vec<usize>> = (0..view.features.len()).map(|feature| vec![feature]).collect();
     for derived in &view.derived {
         let mut inputs: Vec<usize> = Vec::new();
-        let results = derived.formula.inputs().into_iter().filter_map(|(input, _)| match view.given(input) {
-            Given::Result(result) => needs.get(result),
-            Given::Sent(_) => None,
+        let results = derived.formula.inputs().into_iter().filter_map(|(input, _)| match view.formula_input(input) {
+            FormulaInput::Result(result) => needs.get(result),
+            FormulaInput::Request(_) => None,
         });
         inputs.extend(results.flatten());
         inputs.push(needs.len());
@@ -143,7 +143,7 @@ fn needs(view: &ViewPlan) -> Vec<Vec<usize>> {
 }
 
 fn features(view: &ViewPlan, shapes: &[Shape]) -> Vec<FeatureLayout> {
-    let layout = |feature: &featuregrid_protocol::plan::Feature| {
+    let layout = |feature: &featuregrid_protocol::plan::FeaturePlan| {
         let column = view.ladders[feature.ladder].columns[feature.column];
         let items = view.measures[column.measure].items();
         let shape = &shapes[feature.ladder];
@@ -161,7 +161,7 @@ fn features(view: &ViewPlan, shapes: &[Shape]) -> Vec<FeatureLayout> {
         let baseline = feature.operator.baseline();
         let asked = match baseline {
             Some(_) => Some(Collects::Quantiles),
-            None => Collects::of(feature.operator.keeps(items)).next(),
+            None => Collects::of(feature.operator.accumulators(items)).next(),
         };
         FeatureLayout {
             ladder: feature.ladder,
@@ -174,8 +174,8 @@ fn features(view: &ViewPlan, shapes: &[Shape]) -> Vec<FeatureLayout> {
                 items,
                 span: feature.window.span(),
                 decay: feature.operator.decay(feature.window),
-                default: match (feature.operator.answers(items), &feature.default) {
-                    (Answers::One(of), Some(constant)) => Some(aggregate::default(of, constant)),
+                default: match (feature.operator.result_type(items), &feature.default) {
+                    (ResultType::Scalar(of), Some(constant)) => Some(aggregate::default(of, constant)),
                     _ => None,
                 },
                 partial_coverage: column.since.0 > 0,

@@ -182,7 +182,7 @@ impl RangeState {
 /// How far an event may lag behind its partition's maximum event time while its id is retained.
 pub(crate) fn ids_known_for(plan: &Plan, partition: PartitionId) -> Span {
     // The source always exists, because later plans never remove one.
-    plan.source(partition.source()).map_or(Span(0), SourcePlan::ids_known_for)
+    plan.source(partition.source()).map_or(Span(0), SourcePlan::id_retention)
 }
 
 /// A partition's deduplication horizon at `positions`.

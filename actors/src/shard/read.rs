@@ -7,7 +7,7 @@ use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::mutations;
 use featuregrid_protocol::mutations::Plant;
-use featuregrid_protocol::plan::{Plan, Shift};
+use featuregrid_protocol::plan::{Plan, WindowShift};
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::request::SentRow;
 use featuregrid_protocol::time::{Span, Timestamp};
@@ -287,7 +287,7 @@ impl Shard {
         feature: &FeatureLayout,
         before: Option<Instant>,
     ) -> FeatureReading {
-        if feature.shift == Shift::Current && before.is_none() {
+        if feature.shift == WindowShift::Current && before.is_none() {
             return feature.answer.nothing(ValueStatus::OutOfRange);
         }
         let shape = &layout.shapes[view.ladders.start + feature.ladder];
@@ -319,7 +319,7 @@ impl ViewLayout {
     /// Whether the evaluation time of any feature was rounded.
     fn edge(&self, instant: Instant, before: Option<Instant>) -> EdgePrecision {
         let is_rounded = before.is_some_and(|before| before.edge == EdgePrecision::Rounded)
-            && self.features.iter().any(|feature| feature.shift == Shift::Current);
+            && self.features.iter().any(|feature| feature.shift == WindowShift::Current);
         if is_rounded { EdgePrecision::Rounded } else { instant.edge }
     }
 }

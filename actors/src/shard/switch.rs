@@ -131,10 +131,10 @@ fn ancestor(old: &ViewPlan, new: &ViewPlan, index: usize) -> Option<(usize, Rema
     let rank = new.ladders[..index].iter().filter(|ladder| identity(new, ladder) == wanted).count();
     let mut equal = (0..old.ladders.len()).filter(|ladder| identity(old, &old.ladders[*ladder]) == wanted);
     let from = equal.nth(rank)?;
-    let column_of = |column: &featuregrid_protocol::plan::Column| {
+    let column_of = |column: &featuregrid_protocol::plan::ColumnPlan| {
         old.ladders[from].columns.iter().position(|other| {
             let is_same = old.measures[other.measure].id == new.measures[column.measure].id;
-            is_same && other.since == column.since && other.keeps.has(column.keeps)
+            is_same && other.since == column.since && other.accumulators.has(column.accumulators)
         })
     };
     Some((from, Remap(new.ladders[index].columns.iter().map(column_of).collect())))

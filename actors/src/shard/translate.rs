@@ -83,7 +83,7 @@ mod tests {
     use featuregrid_protocol::ids::{ColumnId, Offset, SourceId, ViewId};
     use featuregrid_protocol::key::KeyHash;
     use featuregrid_protocol::number::NumericDomain;
-    use featuregrid_protocol::plan::{Column, Items, Keeps, Measure};
+    use featuregrid_protocol::plan::{AccumulatorSet, ColumnPlan, Measure, MeasureType};
     use featuregrid_protocol::row::PackedTexts;
     use featuregrid_protocol::time::Timestamp;
 
@@ -93,12 +93,12 @@ mod tests {
         let measure = |id: &u64| Measure {
             id: ColumnId(*id),
             filter: None,
-            value: (*id > 0).then(|| (Expression::input(0, ValueType::Int), Items::Numbers(NumericDomain::Int))),
+            value: (*id > 0).then(|| (Expression::input(0, ValueType::Int), MeasureType::Numbers(NumericDomain::Int))),
             rank: None,
         };
-        let column = |(measure, since): &(usize, u64)| Column {
+        let column = |(measure, since): &(usize, u64)| ColumnPlan {
             measure: *measure,
-            keeps: Keeps::ALL,
+            accumulators: AccumulatorSet::ALL,
             since: ControlIndex(*since),
         };
         let columns = columns.iter().map(column).collect();

@@ -178,7 +178,7 @@ impl History {
         let plan = &self.questions.plan;
         let source = plan.source(id.source()).ok_or(HistoryError::UnknownSource(id))?;
         let partition = Partition {
-            known_for: SourcePlan::ids_known_for(source),
+            known_for: SourcePlan::id_retention(source),
             interpreter: Interpreter::new(Arc::clone(plan), id, PartitionPosition::start(0)),
             marks: Marks::new(self.questions.offsets(id), Arc::clone(&self.instants)),
         };

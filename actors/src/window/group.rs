@@ -5,7 +5,7 @@ use std::ops::Range;
 use featuregrid_protocol::limits::DECAY_PERIODS_MAX;
 use featuregrid_protocol::mutations;
 use featuregrid_protocol::mutations::Plant;
-use featuregrid_protocol::plan::{Calendar, Decay, Level, Session, Shift, Window};
+use featuregrid_protocol::plan::{CalendarWindow, ExponentialDecay, LadderLevel, SessionWindow, Window, WindowShift};
 use featuregrid_protocol::time::{Span, Timestamp};
 
 use super::units::Units;
@@ -35,9 +35,9 @@ impl Group {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Tail {
     /// At `floor_hop(from - span)`, where `from` is the group's reference time.
-    Level(Level),
+    Level(LadderLevel),
     /// At `from - span`, rounded down if that hop has too many rows.
-    Exact(Level),
+    Exact(LadderLevel),
     /// At the start of the current calendar unit, or of the previous one.
     Calendar { units: Units, is_complete: bool },
 }
@@ -46,9 +46,11 @@ impl Tail {
     /// The window's start at reference time `from`.
     pub(crate) fn edge(&self, from: Timestamp) -> Timestamp {
         match self {
-            Self::Level(Level { hop, span }) => (from - *span).floor(*hop),
-            Self::Exact(Level { hop, span }) if mutations::enabled(Plant::ExactNotCut) => (from - *span).floor(*hop),
-            Self::Exact(Level { span, .. }) => from - *span,
+            Self::Level(LadderLevel { hop, span }) => (from - *span).floor(*hop),
+            Self::Exact(LadderLevel { hop, span }) if mutations::enabled(Plant::ExactNotCut) => {
+                (from - *span).floor(*hop)
+            }
+            Self::Exact(LadderLevel { span, .. }) => from - *span,
             Self::Calendar { units, is_complete: false } => units.start(from),
             Self::Calendar { units, is_complete: true } => units.start_before(from),
         }
@@ -65,7 +67,7 @@ impl Tail {
     /// For an exact window, the hop that contains its edge. If the hop has too many rows, the edge is rounded to its
     /// start.
     pub(crate) fn piece(&self, from: Timestamp) -> Option<Range<Timestamp>> {
-        let Self::Exact(Level { hop, span }) = self else { return None };
+        let Self::Exact(LadderLevel { hop, span }) = self else { return None };
         let begin = (from - *span).floor(*hop);
         Some(begin..begin + *hop)
     }
@@ -89,9 +91,9 @@ enum Head {
     /// Disjoint windows of one `hop` each, shifted by `back`.
     Panes { hop: Span, back: Span },
     /// At the start of the current calendar unit.
-    Calendar(Calendar),
+    Calendar(CalendarWindow),
     /// The open or the last closed session. The group's tail is the lookback limit.
-    Session { session: Session, is_last: bool },
+    Session { session: SessionWindow, is_last: bool },
     /// Adjacent windows of one half-life each. The newest ends at the evaluation time.
     HalfLives(Span),
 }
@@ -101,11 +103,11 @@ impl Sight {
     pub(super) const INSTANT: Self = Self { is_before: false, head: Head::Instant };
 
     /// The anchor and tail of a window. Without a tail its start is unbounded.
-    pub(super) fn of(window: Window, shift: Shift) -> (Self, Option<Tail>) {
+    pub(super) fn of(window: Window, shift: WindowShift) -> (Self, Option<Tail>) {
         let (is_before, back) = match shift {
-            Shift::Nothing => (false, None),
-            Shift::Current => (true, None),
-            Shift::Back(back) => (false, Some(back)),
+            WindowShift::Nothing => (false, None),
+            WindowShift::Current => (true, None),
+            WindowShift::Back(back) => (false, Some(back)),
         };
         let (head, tail) = match (window, back) {
             (Window::Complete { span, every, ago }, _) => {
@@ -113,25 +115,25 @@ impl Sight {
                 if span == every {
                     // Panes of a series are whole hops apart, so those with the same remainder never overlap.
                     let rest = Span(back.0 % every.0);
-                    let tail = Level { hop: every, span: Span(back.0 - rest.0) + span };
+                    let tail = LadderLevel { hop: every, span: Span(back.0 - rest.0) + span };
                     (Head::Panes { hop: every, back: rest }, Some(Tail::Level(tail)))
                 } else {
-                    (Head::Hop { hop: every, back }, Some(Tail::Level(Level { hop: every, span })))
+                    (Head::Hop { hop: every, back }, Some(Tail::Level(LadderLevel { hop: every, span })))
                 }
             }
             (Window::Rolling { span, hop }, Some(back)) => {
-                (Head::Hop { hop, back }, Some(Tail::Level(Level { hop, span })))
+                (Head::Hop { hop, back }, Some(Tail::Level(LadderLevel { hop, span })))
             }
             (Window::Calendar { calendar, is_complete }, _) => {
                 let head = if is_complete { Head::Calendar(calendar) } else { Head::Instant };
                 (head, Some(Tail::Calendar { units: Units::new(calendar), is_complete }))
             }
-            (Window::Exact { span, hop }, _) => (Head::Instant, Some(Tail::Exact(Level { hop, span }))),
+            (Window::Exact { span, hop }, _) => (Head::Instant, Some(Tail::Exact(LadderLevel { hop, span }))),
             (Window::Session { session, is_last }, _) => {
                 (Head::Session { session, is_last }, window.tail().map(Tail::Level))
             }
-            (Window::Decay(Decay { half_life }), _) => {
-                let under_way = Level { hop: half_life, span: Span(0) };
+            (Window::Decay(ExponentialDecay { half_life }), _) => {
+                let under_way = LadderLevel { hop: half_life, span: Span(0) };
                 (Head::HalfLives(half_life), Some(Tail::Level(under_way)))
             }
             _ => (Head::Instant, window.tail().map(Tail::Level)),
@@ -148,7 +150,7 @@ impl Sight {
     }
 
     /// For a session window: its definition, and whether it selects the last closed session.
-    pub(crate) fn session(self) -> Option<(Session, bool)> {
+    pub(crate) fn session(self) -> Option<(SessionWindow, bool)> {
         match self.head {
             Head::Session { session, is_last } => Some((session, is_last)),
             _ => None,
@@ -171,6 +173,8 @@ impl Sight {
     /// The windows that the anchor implies: all retained half-lives, newest first.
     pub(super) fn windows(self) -> Vec<Tail> {
         let Head::HalfLives(hop) = self.head else { return Vec::new() };
-        (0..DECAY_PERIODS_MAX).map(|ago| Tail::Level(Level { hop, span: Span(hop.0.saturating_mul(ago)) })).collect()
+        (0..DECAY_PERIODS_MAX)
+            .map(|ago| Tail::Level(LadderLevel { hop, span: Span(hop.0.saturating_mul(ago)) }))
+            .collect()
     }
 }

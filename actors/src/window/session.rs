@@ -4,7 +4,7 @@
 //! Sessions are found at read time from the set of events, so arrival order does not matter, even if a late event joins
 //! two sessions.
 
-use featuregrid_protocol::plan::Session;
+use featuregrid_protocol::plan::SessionWindow;
 use featuregrid_protocol::time::Timestamp;
 
 /// A raw row or a tile. All its events belong to one session.
@@ -36,8 +36,13 @@ impl Extent {
     }
 
     /// Finds the session open at `at`, or the last closed one. `pieces` must be newest first.
-    pub(crate) fn find(session: Session, is_last: bool, at: Timestamp, pieces: impl Iterator<Item = Piece>) -> Self {
-        let furthest = session.furthest(at);
+    pub(crate) fn find(
+        session: SessionWindow,
+        is_last: bool,
+        at: Timestamp,
+        pieces: impl Iterator<Item = Piece>,
+    ) -> Self {
+        let furthest = session.lookback_start(at);
         let before = pieces.skip_while(|piece| piece.place >= at);
         let mut pieces = before.take_while(|piece| piece.place >= furthest).peekable();
         let is_cut = |oldest: &Piece| oldest.first - session.gap < furthest;
@@ -70,7 +75,7 @@ mod tests {
 
     use super::*;
 
-    const SESSION: Session = Session { gap: Span(30), within: Span(300), hop: Span(10) };
+    const SESSION: SessionWindow = SessionWindow { gap: Span(30), within: Span(300), hop: Span(10) };
 
     /// Events before `raw_from` become tiles of `hop` ticks; the rest become rows.
     fn pieces(times: &[i64], raw_from: i64, hop: i64) -> Vec<Piece> {

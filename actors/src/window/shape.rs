@@ -1,7 +1,9 @@
 //! A ladder of the plan, prepared for execution: word layouts, window groups and the mapping from measures to columns.
 
 use featuregrid_protocol::limits::EVALUATION_TIME_STEP;
-use featuregrid_protocol::plan::{Column, Keeps, LadderPlan, Level, Shift, SourcePlan, ViewPlan, Window};
+use featuregrid_protocol::plan::{
+    AccumulatorSet, ColumnPlan, LadderLevel, LadderPlan, SourcePlan, ViewPlan, Window, WindowShift,
+};
 use featuregrid_protocol::time::{Span, Timestamp};
 
 use super::group::{Group, Sight, Tail};
@@ -13,7 +15,7 @@ const PACKED_COLUMNS_MAX: usize = 16;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Shape {
     /// Finest first.
-    pub(crate) levels: Vec<Level>,
+    pub(crate) levels: Vec<LadderLevel>,
     /// Whether tiles that leave level 0 are also merged into a lifetime aggregate.
     pub(crate) lifetime: bool,
     /// Whether tiles store their rows, for exact window edges.
@@ -85,9 +87,9 @@ impl Shape {
             "every ladder covers the slack and counts rows"
         );
         let has_value = |measure: usize| view.measures[measure].value.is_some();
-        let kept = |column: &Column| match has_value(column.measure) {
-            true => Kept { has_value: true, keeps: column.keeps },
-            false => Kept { has_value: false, keeps: column.keeps.of_rows() },
+        let kept = |column: &ColumnPlan| match has_value(column.measure) {
+            true => Kept { has_value: true, keeps: column.accumulators },
+            false => Kept { has_value: false, keeps: column.accumulators.of_rows() },
         };
         let kept: Vec<Kept> = plan.columns.iter().map(kept).collect();
         let mut value_columns = 0;
@@ -109,7 +111,9 @@ impl Shape {
         let gather =
             |(column, kept): (usize, &Kept)| Collects::of(kept.keeps).map(move |collects| Gather { column, collects });
         let gathers = kept.iter().enumerate().flat_map(gather).collect();
-        let sums = |column: &&Column| column.keeps.has(Keeps::SUM) || column.keeps.has(Keeps::SQUARES);
+        let sums = |column: &&ColumnPlan| {
+            column.accumulators.has(AccumulatorSet::SUM) || column.accumulators.has(AccumulatorSet::SQUARES)
+        };
         let summed = plan.columns.iter().filter(sums).fold(0, |bits, column| bits | 1 << column.measure);
         let texts = (0..view.measures.len()).filter(|measure| has_text(*measure));
         let mut groups = vec![Group { sight: Sight::INSTANT, windows: Vec::new() }];
@@ -151,7 +155,7 @@ impl Shape {
     }
 
     /// Locates a window, which must belong to a feature of this ladder.
-    pub(crate) fn target(&self, window: Window, shift: Shift) -> Target {
+    pub(crate) fn target(&self, window: Window, shift: WindowShift) -> Target {
         let (sight, window) = Sight::of(window, shift);
         let group = self.groups.iter().position(|group| group.sight == sight).unwrap_or_default();
         let window = window.and_then(|window| self.groups[group].windows.iter().position(|known| *known == window));

@@ -1,6 +1,6 @@
 //! Computes the start of calendar units (hour, day, week, month) in the built-in time zones.
 
-use featuregrid_protocol::plan::{Calendar, Unit};
+use featuregrid_protocol::plan::{CalendarUnit, CalendarWindow};
 use featuregrid_protocol::time::{Span, Timestamp, zone};
 use jiff::Timestamp as Instant;
 use jiff::civil::Time;
@@ -11,13 +11,13 @@ const HOUR: Span = Span::seconds(3600);
 /// The units of one kind in one zone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Units {
-    calendar: Calendar,
+    calendar: CalendarWindow,
     zone: TimeZone,
 }
 
 impl Units {
     /// Falls back to UTC for an unknown zone, which a compiled plan does not contain.
-    pub(super) fn new(calendar: Calendar) -> Self {
+    pub(super) fn new(calendar: CalendarWindow) -> Self {
         Self { calendar, zone: zone::find(calendar.zone.name()).unwrap_or(TimeZone::UTC) }
     }
 
@@ -42,16 +42,16 @@ impl Units {
         let instant = Instant::from_microsecond(t.0).ok()?;
         let date = self.zone.to_datetime(instant).date();
         let first = match self.calendar.unit {
-            Unit::Hour => {
+            CalendarUnit::Hour => {
                 let ahead = Span::seconds(self.zone.to_offset(instant).seconds().into());
                 return Some((t + ahead).floor(HOUR) - ahead);
             }
-            Unit::Day => date,
-            Unit::Week => {
+            CalendarUnit::Day => date,
+            CalendarUnit::Week => {
                 let days = i64::from(date.weekday().to_monday_zero_offset());
                 date.checked_sub(jiff::Span::new().days(days)).ok()?
             }
-            Unit::Month => date.first_of_month(),
+            CalendarUnit::Month => date.first_of_month(),
         };
         let midnight = self.zone.to_timestamp(first.to_datetime(Time::midnight())).ok()?;
         Some(Timestamp(midnight.as_microsecond()))

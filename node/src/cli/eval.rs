@@ -159,7 +159,7 @@ fn read_events(
     (counters, duplicate): (&mut PartitionCounters, &mut u64),
 ) -> anyhow::Result<()> {
     let source = plan.source(partition.source());
-    let known_for = source.map_or(Span(0), SourcePlan::ids_known_for);
+    let known_for = source.map_or(Span(0), SourcePlan::id_retention);
     // Files have no append times, so no line is in the future or late by append time.
     let admit = source.is_some_and(|source| source.lateness_clock == LatenessClock::AppendTime);
     let mut known = KnownIds::default();

@@ -4,7 +4,7 @@ use std::fmt;
 
 use crate::expression::canonical;
 use crate::ids::{ColumnId, ControlIndex};
-use crate::plan::{Decay, Given, Plan, ServiceResult, SourcePlan, ViewPlan, Window};
+use crate::plan::{ExponentialDecay, FormulaInput, Plan, ServiceResult, SourcePlan, ViewPlan, Window};
 
 /// One difference between two plans.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -199,7 +199,7 @@ fn signatures(view: &ViewPlan) -> Vec<(&str, String)> {
         let window = match feature.window {
             Window::Lifetime => "lifetime".to_owned(),
             Window::LastN { n, within } => format!("the last {n} within {within:?}"),
-            Window::Decay(Decay { half_life }) => format!("decaying by half in {half_life}"),
+            Window::Decay(ExponentialDecay { half_life }) => format!("decaying by half in {half_life}"),
             Window::Rolling { span, hop } => format!("{span} by {hop}"),
             Window::Exact { span, hop } => format!("{span} exact, by {hop}"),
             Window::Calendar { calendar, is_complete } => format!("{calendar:?} {is_complete}"),
@@ -211,9 +211,11 @@ fn signatures(view: &ViewPlan) -> Vec<(&str, String)> {
         format!("{operator:?} of {measure} over {window} shifted {shift:?} default {:?}", feature.default)
     });
     let derived = view.derived.iter().map(|derived| {
-        let input = |input| match view.given(input) {
-            Given::Result(result) => view.results().nth(result).unwrap_or_default().to_owned(),
-            Given::Sent(sent) => format!("request.{}", view.request.get(sent).map_or("", |value| &value.name)),
+        let input = |input| match view.formula_input(input) {
+            FormulaInput::Result(result) => view.results().nth(result).unwrap_or_default().to_owned(),
+            FormulaInput::Request(sent) => {
+                format!("request.{}", view.request.get(sent).map_or("", |value| &value.name))
+            }
         };
         format!("{} default {:?}", canonical(&derived.formula, &input), derived.default)
     });
@@ -229,9 +231,9 @@ fn start_index(view: &ViewPlan, result: usize) -> ControlIndex {
             .get(result - view.features.len())
             .into_iter()
             .flat_map(|derived| derived.formula.inputs())
-            .filter_map(|(input, _)| match view.given(input) {
-                Given::Result(used) => Some(start_index(view, used)),
-                Given::Sent(_) => None,
+            .filter_map(|(input, _)| match view.formula_input(input) {
+                FormulaInput::Result(used) => Some(start_index(view, used)),
+                FormulaInput::Request(_) => None,
             })
             .max()
             .unwrap_or_default(),

@@ -11,7 +11,7 @@ use crate::diagnostics::mistake::{ErrorCollector, quoted};
 use crate::diagnostics::place::{LocatedText, LocatedValue, SourceText, TextLocation};
 use crate::expression::{self, ExpressionText, SyntaxTree};
 use crate::limits;
-use crate::plan::{FieldKind, LatePolicy, LatenessClock, Operator, Shift, Window};
+use crate::plan::{FieldKind, LatePolicy, LatenessClock, Operator, Window, WindowShift};
 use crate::time::Span;
 
 /// The whole file.
@@ -125,7 +125,7 @@ pub(super) struct NamedWindow {
     /// The result's name, for example `spend_5m`, located at the window.
     pub(super) name: LocatedText,
     pub(super) window: Window,
-    pub(super) shift: Shift,
+    pub(super) shift: WindowShift,
     /// Location of the hop, if it is explicit.
     pub(super) hop_at: Option<TextLocation>,
     /// Whether it was declared as `lifetime`, even if the view's `ttl` limits it.

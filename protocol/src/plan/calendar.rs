@@ -13,21 +13,21 @@ const SET_BACK: Span = Span::seconds(3 * 3600);
 
 /// A unit of the calendar in a time zone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Calendar {
-    pub unit: Unit,
-    pub zone: Zone,
+pub struct CalendarWindow {
+    pub unit: CalendarUnit,
+    pub zone: ZoneName,
     /// Units start at multiples of the hop. A start that is not aligned is rounded down.
     pub hop: Span,
 }
 
-impl Calendar {
+impl CalendarWindow {
     /// `None` if the time zone is unknown.
     #[must_use]
-    pub fn new(unit: Unit, name: &str) -> Option<Self> {
+    pub fn new(unit: CalendarUnit, name: &str) -> Option<Self> {
         let found = zone::find(name)?;
         let step = zone::step(&found);
-        let hop = if unit == Unit::Hour { step.min(HOUR) } else { step };
-        Some(Self { unit, zone: Zone::new(found.iana_name()?)?, hop })
+        let hop = if unit == CalendarUnit::Hour { step.min(HOUR) } else { step };
+        Some(Self { unit, zone: ZoneName::new(found.iana_name()?)?, hop })
     }
 
     /// The maximum length of a unit, a multiple of the hop. A longer unit (a date that occurred twice in a zone) is
@@ -35,10 +35,10 @@ impl Calendar {
     #[must_use]
     pub fn longest(self) -> Span {
         let usual = match self.unit {
-            Unit::Hour => return HOUR,
-            Unit::Day => DAY,
-            Unit::Week => Span(7 * DAY.0),
-            Unit::Month => Span(31 * DAY.0),
+            CalendarUnit::Hour => return HOUR,
+            CalendarUnit::Day => DAY,
+            CalendarUnit::Week => Span(7 * DAY.0),
+            CalendarUnit::Month => Span(31 * DAY.0),
         };
         // A zone with a hop of one day has no clock changes.
         if self.hop == DAY { usual } else { usual + SET_BACK }
@@ -53,7 +53,7 @@ impl Calendar {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Unit {
+pub enum CalendarUnit {
     /// By the clock of the zone.
     Hour,
     /// From midnight.
@@ -64,7 +64,7 @@ pub enum Unit {
     Month,
 }
 
-impl Unit {
+impl CalendarUnit {
     pub const ALL: [Self; 4] = [Self::Hour, Self::Day, Self::Week, Self::Month];
 
     /// The name in definitions.
@@ -82,11 +82,11 @@ impl Unit {
 /// The IANA name of a time zone.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
-pub struct Zone {
+pub struct ZoneName {
     bytes: [u8; Self::BYTES_MAX],
 }
 
-impl Zone {
+impl ZoneName {
     /// The longest name in use has 32 characters.
     pub const BYTES_MAX: usize = 40;
 
@@ -105,20 +105,20 @@ impl Zone {
     }
 }
 
-impl TryFrom<String> for Zone {
+impl TryFrom<String> for ZoneName {
     type Error = String;
     fn try_from(name: String) -> Result<Self, String> {
         Self::new(&name).ok_or(name)
     }
 }
 
-impl From<Zone> for String {
-    fn from(zone: Zone) -> Self {
+impl From<ZoneName> for String {
+    fn from(zone: ZoneName) -> Self {
         zone.name().to_owned()
     }
 }
 
-impl fmt::Debug for Zone {
+impl fmt::Debug for ZoneName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.name())
     }

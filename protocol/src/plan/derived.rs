@@ -5,17 +5,17 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Constant, FieldKind, ViewPlan};
+use super::{ConstantValue, FieldKind, ViewPlan};
 use crate::expression::{Expression, ValueType};
 
 /// A result that is computed from others of its view and from values sent with the read.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Derived {
+pub struct DerivedFeature {
     pub name: String,
-    /// A numeric expression over earlier results and request values. See [`ViewPlan::given`].
+    /// A numeric expression over earlier results and request values. See [`ViewPlan::formula_input`].
     pub formula: Expression,
     /// Replaces null. It has the formula's type; for a float it keeps its written scale.
-    pub default: Option<Constant>,
+    pub default: Option<ConstantValue>,
 }
 
 /// A value that a read may send for each entity.
@@ -28,31 +28,31 @@ pub struct RequestValue {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Given {
+pub enum FormulaInput {
     /// By its index among [`ViewPlan::results`].
     Result(usize),
     /// By its index in [`ViewPlan::request`].
-    Sent(usize),
+    Request(usize),
 }
 
 impl ViewPlan {
     /// Resolves the input number of a formula.
     #[must_use]
-    pub fn given(&self, input: usize) -> Given {
+    pub fn formula_input(&self, input: usize) -> FormulaInput {
         match input.checked_sub(self.features.len() + self.derived.len()) {
-            None => Given::Result(input),
-            Some(sent) => Given::Sent(sent),
+            None => FormulaInput::Result(input),
+            Some(sent) => FormulaInput::Request(sent),
         }
     }
 
     /// Whether a result depends, directly or indirectly, only on request values and not on the entity's state.
     #[must_use]
-    pub fn is_of_request_alone(&self, result: usize) -> bool {
+    pub fn is_request_only(&self, result: usize) -> bool {
         let derived = result.checked_sub(self.features.len()).and_then(|derived| self.derived.get(derived));
         derived.is_some_and(|derived| {
-            derived.formula.inputs().into_iter().all(|(input, _)| match self.given(input) {
-                Given::Sent(_) => true,
-                Given::Result(used) => self.is_of_request_alone(used),
+            derived.formula.inputs().into_iter().all(|(input, _)| match self.formula_input(input) {
+                FormulaInput::Request(_) => true,
+                FormulaInput::Result(used) => self.is_request_only(used),
             })
         })
     }

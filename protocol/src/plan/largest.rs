@@ -3,7 +3,7 @@
 //! It assumes that every tile exists, every cell has its maximum width and the raw rows are full. The constants mirror
 //! the page layout in `actors`, where a test checks them.
 
-use super::{Keeps, LadderPlan, Level, Measure};
+use super::{AccumulatorSet, LadderLevel, LadderPlan, Measure};
 use crate::limits::{EXACT_ROWS_MAX, RAW_ROWS_MAX, TEXT_BYTES_MAX};
 use crate::time::Span;
 
@@ -27,18 +27,18 @@ const LIST_BYTES: u64 = 24;
 const TILE_ROWS_BYTES: u64 = 56;
 
 /// Maximum words of each accumulator, in addition to the column's counts.
-const WORDS: [(Keeps, usize); 11] = [
-    (Keeps::SUM, 2),
-    (Keeps::SQUARES, 3),
-    (Keeps::MIN, 1),
-    (Keeps::MAX, 1),
-    (Keeps::FIRST, 1),
-    (Keeps::LAST, 1),
-    (Keeps::FIRST_ROW, 4),
-    (Keeps::LAST_ROW, 4),
-    (Keeps::WEIGHTS, 4),
-    (Keeps::WEIGHTED, 4),
-    (Keeps::WEIGHTED_SQUARES, 4),
+const WORDS: [(AccumulatorSet, usize); 11] = [
+    (AccumulatorSet::SUM, 2),
+    (AccumulatorSet::SQUARES, 3),
+    (AccumulatorSet::MIN, 1),
+    (AccumulatorSet::MAX, 1),
+    (AccumulatorSet::FIRST, 1),
+    (AccumulatorSet::LAST, 1),
+    (AccumulatorSet::FIRST_ROW, 4),
+    (AccumulatorSet::LAST_ROW, 4),
+    (AccumulatorSet::WEIGHTS, 4),
+    (AccumulatorSet::WEIGHTED, 4),
+    (AccumulatorSet::WEIGHTED_SQUARES, 4),
 ];
 
 /// The largest entity of a view.
@@ -52,7 +52,7 @@ pub struct LargestEntity {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LargestPage {
     /// Its levels, each with the most tiles it can have.
-    pub levels: Vec<(Level, u64)>,
+    pub levels: Vec<(LadderLevel, u64)>,
     /// Size of one tile, including its collections and stored rows.
     pub tile_bytes: u64,
     /// Maximum rows stored per tile; 0 without exact windows.
@@ -95,7 +95,7 @@ impl LargestPage {
         let mut collected = 0;
         for column in &ladder.columns {
             let value = has_value(column.measure);
-            let keeps = if value { column.keeps } else { column.keeps.of_rows() };
+            let keeps = if value { column.accumulators } else { column.accumulators.of_rows() };
             // The row count and the count of bad values.
             cells += 1 + usize::from(value);
             cells += WORDS.iter().filter(|(what, _)| keeps.has(*what)).map(|(_, words)| words).sum::<usize>();

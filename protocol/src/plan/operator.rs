@@ -7,12 +7,12 @@ mod baseline;
 mod keeps;
 mod parameter;
 
-pub use baseline::{Baseline, Sigmas};
-pub use keeps::Keeps;
-pub use parameter::Percent;
+pub use baseline::{AnomalyBaseline, SigmaThreshold};
+pub use keeps::AccumulatorSet;
+pub use parameter::PercentileLevel;
 use serde::{Deserialize, Serialize};
 
-use super::{Decay, Items, Window};
+use super::{ExponentialDecay, MeasureType, Window};
 use crate::expression::ValueType;
 use crate::number::NumericDomain;
 
@@ -45,10 +45,10 @@ pub enum Operator {
     MinBy,
     /// The value of the row with the largest `by`, the latest on ties; null when empty.
     MaxBy,
-    Variance(Spread),
-    Stddev(Spread),
+    Variance(VarianceKind),
+    Stddev(VarianceKind),
     /// The nearest-rank percentile; null when empty.
-    Percentile(Percent),
+    Percentile(PercentileLevel),
     /// The 50th percentile.
     Median,
     DistinctCount,
@@ -87,13 +87,13 @@ pub enum Operator {
     /// The square root of the weighted variance.
     DecayedStddev,
     /// The number of outliers relative to a baseline; null if the baseline has no variance.
-    AnomalyCount(Baseline),
+    AnomalyCount(AnomalyBaseline),
     /// The fraction of rows that are outliers.
-    AnomalyRate(Baseline),
+    AnomalyRate(AnomalyBaseline),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Spread {
+pub enum VarianceKind {
     /// Divides by n; null when empty.
     Population,
     /// Divides by n - 1; null for fewer than two rows.
@@ -101,18 +101,18 @@ pub enum Spread {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Argument {
+pub enum OperatorArgument {
     /// No argument: the operator uses only the number or the times of rows.
     Rows,
     Number,
-    Truth,
+    Bool,
     /// A number, boolean or text.
     Any,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Answers {
-    One(ValueType),
+pub enum ResultType {
+    Scalar(ValueType),
     /// An ordered list of values.
     List(ValueType),
     /// A count per value.
@@ -134,11 +134,11 @@ impl Operator {
         Self::LastNDistinct(3),
         Self::MinBy,
         Self::MaxBy,
-        Self::Variance(Spread::Population),
-        Self::Variance(Spread::Sample),
-        Self::Stddev(Spread::Population),
-        Self::Stddev(Spread::Sample),
-        Self::Percentile(Percent::whole(95)),
+        Self::Variance(VarianceKind::Population),
+        Self::Variance(VarianceKind::Sample),
+        Self::Stddev(VarianceKind::Population),
+        Self::Stddev(VarianceKind::Sample),
+        Self::Percentile(PercentileLevel::whole(95)),
         Self::Median,
         Self::DistinctCount,
         Self::Mode,
@@ -158,8 +158,8 @@ impl Operator {
         Self::DecayedMean,
         Self::DecayedVariance,
         Self::DecayedStddev,
-        Self::AnomalyCount(Baseline::EXAMPLE),
-        Self::AnomalyRate(Baseline::EXAMPLE),
+        Self::AnomalyCount(AnomalyBaseline::EXAMPLE),
+        Self::AnomalyRate(AnomalyBaseline::EXAMPLE),
     ];
 
     /// The key in definitions.
@@ -178,10 +178,10 @@ impl Operator {
             Self::LastNDistinct(_) => "last_n_distinct",
             Self::MinBy => "min_by",
             Self::MaxBy => "max_by",
-            Self::Variance(Spread::Population) => "variance",
-            Self::Variance(Spread::Sample) => "variance_sample",
-            Self::Stddev(Spread::Population) => "stddev",
-            Self::Stddev(Spread::Sample) => "stddev_sample",
+            Self::Variance(VarianceKind::Population) => "variance",
+            Self::Variance(VarianceKind::Sample) => "variance_sample",
+            Self::Stddev(VarianceKind::Population) => "stddev",
+            Self::Stddev(VarianceKind::Sample) => "stddev_sample",
             Self::Percentile(_) => "percentile",
             Self::Median => "median",
             Self::DistinctCount => "distinct_count",
@@ -215,7 +215,7 @@ impl Operator {
     }
 
     #[must_use]
-    pub fn baseline(self) -> Option<Baseline> {
+    pub fn baseline(self) -> Option<AnomalyBaseline> {
         match self {
             Self::AnomalyCount(baseline) | Self::AnomalyRate(baseline) => Some(baseline),
             _ => None,
@@ -224,27 +224,35 @@ impl Operator {
 
     /// Replaces the baseline window, if the operator has one.
     #[must_use]
-    pub fn against(self, window: Window) -> Self {
+    pub fn with_baseline(self, window: Window) -> Self {
         match self {
-            Self::AnomalyCount(baseline) => Self::AnomalyCount(Baseline { window, ..baseline }),
-            Self::AnomalyRate(baseline) => Self::AnomalyRate(Baseline { window, ..baseline }),
+            Self::AnomalyCount(baseline) => Self::AnomalyCount(AnomalyBaseline { window, ..baseline }),
+            Self::AnomalyRate(baseline) => Self::AnomalyRate(AnomalyBaseline { window, ..baseline }),
             other => other,
         }
     }
 
     #[must_use]
-    pub fn argument(self) -> Argument {
+    pub fn argument(self) -> OperatorArgument {
         match self {
-            Self::Count | Self::TimeSinceFirst | Self::TimeSinceLast | Self::MeanGap | Self::Rate => Argument::Rows,
-            Self::DecayedCount => Argument::Rows,
-            Self::Sum | Self::Mean | Self::Min | Self::Max | Self::Variance(_) | Self::Stddev(_) => Argument::Number,
-            Self::Percentile(_) | Self::Median | Self::DecayedSum | Self::DecayedMean => Argument::Number,
-            Self::DecayedVariance | Self::DecayedStddev => Argument::Number,
-            Self::AnomalyCount(_) | Self::AnomalyRate(_) => Argument::Number,
-            Self::Any | Self::All => Argument::Truth,
-            Self::First | Self::Last | Self::FirstN(_) | Self::LastN(_) | Self::LastNDistinct(_) => Argument::Any,
-            Self::DistinctCount | Self::Mode | Self::ModeShare | Self::TopK(_) | Self::TopKShare(_) => Argument::Any,
-            Self::Histogram | Self::Entropy | Self::MinBy | Self::MaxBy => Argument::Any,
+            Self::Count | Self::TimeSinceFirst | Self::TimeSinceLast | Self::MeanGap | Self::Rate => {
+                OperatorArgument::Rows
+            }
+            Self::DecayedCount => OperatorArgument::Rows,
+            Self::Sum | Self::Mean | Self::Min | Self::Max | Self::Variance(_) | Self::Stddev(_) => {
+                OperatorArgument::Number
+            }
+            Self::Percentile(_) | Self::Median | Self::DecayedSum | Self::DecayedMean => OperatorArgument::Number,
+            Self::DecayedVariance | Self::DecayedStddev => OperatorArgument::Number,
+            Self::AnomalyCount(_) | Self::AnomalyRate(_) => OperatorArgument::Number,
+            Self::Any | Self::All => OperatorArgument::Bool,
+            Self::First | Self::Last | Self::FirstN(_) | Self::LastN(_) | Self::LastNDistinct(_) => {
+                OperatorArgument::Any
+            }
+            Self::DistinctCount | Self::Mode | Self::ModeShare | Self::TopK(_) | Self::TopKShare(_) => {
+                OperatorArgument::Any
+            }
+            Self::Histogram | Self::Entropy | Self::MinBy | Self::MaxBy => OperatorArgument::Any,
         }
     }
 
@@ -256,75 +264,77 @@ impl Operator {
 
     /// The result type for inputs of type `items`.
     #[must_use]
-    pub fn answers(self, items: Items) -> Answers {
+    pub fn result_type(self, items: MeasureType) -> ResultType {
         let of = ValueType::from(items);
         match self {
-            Self::Count | Self::DistinctCount | Self::AnomalyCount(_) => Answers::One(ValueType::Int),
-            Self::TimeSinceFirst | Self::TimeSinceLast => Answers::One(SECONDS.into()),
-            Self::Sum | Self::Min | Self::Max | Self::First | Self::Last | Self::Mode => Answers::One(of),
-            Self::Percentile(_) | Self::Median | Self::Any | Self::All => Answers::One(of),
-            Self::MinBy | Self::MaxBy => Answers::One(of),
-            Self::FirstN(_) | Self::LastN(_) | Self::LastNDistinct(_) | Self::TopK(_) => Answers::List(of),
-            Self::TopKShare(_) => Answers::List(ValueType::Float),
-            Self::Histogram => Answers::Counts(of),
+            Self::Count | Self::DistinctCount | Self::AnomalyCount(_) => ResultType::Scalar(ValueType::Int),
+            Self::TimeSinceFirst | Self::TimeSinceLast => ResultType::Scalar(SECONDS.into()),
+            Self::Sum | Self::Min | Self::Max | Self::First | Self::Last | Self::Mode => ResultType::Scalar(of),
+            Self::Percentile(_) | Self::Median | Self::Any | Self::All => ResultType::Scalar(of),
+            Self::MinBy | Self::MaxBy => ResultType::Scalar(of),
+            Self::FirstN(_) | Self::LastN(_) | Self::LastNDistinct(_) | Self::TopK(_) => ResultType::List(of),
+            Self::TopKShare(_) => ResultType::List(ValueType::Float),
+            Self::Histogram => ResultType::Counts(of),
             Self::Mean | Self::Variance(_) | Self::Stddev(_) | Self::MeanGap | Self::Rate => {
-                Answers::One(ValueType::Float)
+                ResultType::Scalar(ValueType::Float)
             }
-            Self::ModeShare | Self::Entropy => Answers::One(ValueType::Float),
-            Self::DecayedCount | Self::DecayedSum | Self::DecayedMean => Answers::One(ValueType::Float),
-            Self::DecayedVariance | Self::DecayedStddev | Self::AnomalyRate(_) => Answers::One(ValueType::Float),
+            Self::ModeShare | Self::Entropy => ResultType::Scalar(ValueType::Float),
+            Self::DecayedCount | Self::DecayedSum | Self::DecayedMean => ResultType::Scalar(ValueType::Float),
+            Self::DecayedVariance | Self::DecayedStddev | Self::AnomalyRate(_) => ResultType::Scalar(ValueType::Float),
         }
     }
 
     /// The accumulators needed for this input type and window, in addition to the row count.
     #[must_use]
-    pub fn keeps_over(self, items: Items, window: Window) -> Keeps {
-        let keeps = match (window.last_n(), self.baseline()) {
-            (None, _) => self.keeps(items),
+    pub fn accumulators_for_window(self, items: MeasureType, window: Window) -> AccumulatorSet {
+        let accumulators = match (window.last_n(), self.baseline()) {
+            (None, _) => self.accumulators(items),
             // The last n rows are stored and aggregated at read time.
-            (Some(n), None) => Keeps::last_rows(n),
-            (Some(n), Some(baseline)) => Keeps::last_rows(n).and(baseline.keeps()),
+            (Some(n), None) => AccumulatorSet::last_rows(n),
+            (Some(n), Some(baseline)) => AccumulatorSet::last_rows(n).and(baseline.accumulators()),
         };
-        keeps.decaying(self.decay(window))
+        accumulators.decaying(self.decay(window))
     }
 
     /// The decay of the window, or else of the baseline.
     #[must_use]
-    pub fn decay(self, window: Window) -> Option<Decay> {
+    pub fn decay(self, window: Window) -> Option<ExponentialDecay> {
         window.decay().or(self.baseline().and_then(|baseline| baseline.window.decay()))
     }
 
     /// The accumulators needed for this input type, in addition to the row count. The window supplies the decay.
     #[must_use]
-    pub fn keeps(self, items: Items) -> Keeps {
+    pub fn accumulators(self, items: MeasureType) -> AccumulatorSet {
         // A text does not fit in one word.
-        let is_word = items != Items::Texts;
+        let is_word = items != MeasureType::Texts;
         match self {
-            Self::Count | Self::Rate => Keeps::NOTHING,
-            Self::Sum | Self::Mean => Keeps::SUM,
-            Self::Min | Self::All => Keeps::MIN,
-            Self::Max | Self::Any => Keeps::MAX,
-            Self::First if is_word => Keeps::FIRST_ROW,
-            Self::Last if is_word => Keeps::LAST_ROW,
-            Self::First => Keeps::first_rows(1),
-            Self::Last => Keeps::last_rows(1),
-            Self::FirstN(n) => Keeps::first_rows(n),
-            Self::LastN(n) => Keeps::last_rows(n),
-            Self::LastNDistinct(n) => Keeps::last_distinct(n),
-            Self::MinBy => Keeps::LEAST_ROW,
-            Self::MaxBy => Keeps::GREATEST_ROW,
-            Self::Variance(_) | Self::Stddev(_) => Keeps::SUM.and(Keeps::SQUARES),
-            Self::Percentile(_) | Self::Median => Keeps::QUANTILES,
-            Self::DistinctCount => Keeps::DISTINCT,
-            Self::Mode | Self::ModeShare | Self::TopK(_) | Self::TopKShare(_) => Keeps::CATEGORIES,
-            Self::Histogram | Self::Entropy => Keeps::CATEGORIES,
-            Self::TimeSinceFirst => Keeps::FIRST,
-            Self::TimeSinceLast => Keeps::LAST,
-            Self::MeanGap => Keeps::TIMES,
-            Self::DecayedCount => Keeps::WEIGHTS,
-            Self::DecayedSum | Self::DecayedMean => Keeps::WEIGHTS.and(Keeps::WEIGHTED),
-            Self::DecayedVariance | Self::DecayedStddev => Keeps::WEIGHTED_MOMENTS,
-            Self::AnomalyCount(baseline) | Self::AnomalyRate(baseline) => Keeps::QUANTILES.and(baseline.keeps()),
+            Self::Count | Self::Rate => AccumulatorSet::NOTHING,
+            Self::Sum | Self::Mean => AccumulatorSet::SUM,
+            Self::Min | Self::All => AccumulatorSet::MIN,
+            Self::Max | Self::Any => AccumulatorSet::MAX,
+            Self::First if is_word => AccumulatorSet::FIRST_ROW,
+            Self::Last if is_word => AccumulatorSet::LAST_ROW,
+            Self::First => AccumulatorSet::first_rows(1),
+            Self::Last => AccumulatorSet::last_rows(1),
+            Self::FirstN(n) => AccumulatorSet::first_rows(n),
+            Self::LastN(n) => AccumulatorSet::last_rows(n),
+            Self::LastNDistinct(n) => AccumulatorSet::last_distinct(n),
+            Self::MinBy => AccumulatorSet::LEAST_ROW,
+            Self::MaxBy => AccumulatorSet::GREATEST_ROW,
+            Self::Variance(_) | Self::Stddev(_) => AccumulatorSet::SUM.and(AccumulatorSet::SQUARES),
+            Self::Percentile(_) | Self::Median => AccumulatorSet::QUANTILES,
+            Self::DistinctCount => AccumulatorSet::DISTINCT,
+            Self::Mode | Self::ModeShare | Self::TopK(_) | Self::TopKShare(_) => AccumulatorSet::CATEGORIES,
+            Self::Histogram | Self::Entropy => AccumulatorSet::CATEGORIES,
+            Self::TimeSinceFirst => AccumulatorSet::FIRST,
+            Self::TimeSinceLast => AccumulatorSet::LAST,
+            Self::MeanGap => AccumulatorSet::TIMES,
+            Self::DecayedCount => AccumulatorSet::WEIGHTS,
+            Self::DecayedSum | Self::DecayedMean => AccumulatorSet::WEIGHTS.and(AccumulatorSet::WEIGHTED),
+            Self::DecayedVariance | Self::DecayedStddev => AccumulatorSet::WEIGHTED_MOMENTS,
+            Self::AnomalyCount(baseline) | Self::AnomalyRate(baseline) => {
+                AccumulatorSet::QUANTILES.and(baseline.accumulators())
+            }
         }
     }
 }

@@ -15,7 +15,7 @@ const TILES: i64 = 1440;
 const GAPS: i64 = 48;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Session {
+pub struct SessionWindow {
     /// The maximum distance between consecutive events of one session.
     pub gap: Span,
     /// The lookback: only events with `floor_hop(t - within) <= ts < t` count.
@@ -24,11 +24,11 @@ pub struct Session {
     pub hop: Span,
 }
 
-impl Session {
+impl SessionWindow {
     /// The shortest gap: the shortest tile of all default hops.
     pub const GAP_MIN: Span = Span::seconds(1);
 
-    /// `None` if the gap is shorter than [`Session::GAP_MIN`] or longer than `within`.
+    /// `None` if the gap is shorter than [`SessionWindow::GAP_MIN`] or longer than `within`.
     #[must_use]
     pub fn new(gap: Span, within: Option<Span>) -> Option<Self> {
         let hop = hop(gap);
@@ -38,7 +38,7 @@ impl Session {
 
     /// The earliest event time that counts at evaluation time `at`.
     #[must_use]
-    pub fn furthest(&self, at: Timestamp) -> Timestamp {
+    pub fn lookback_start(&self, at: Timestamp) -> Timestamp {
         (at - self.within).floor(self.hop)
     }
 }
@@ -50,12 +50,12 @@ const HOPS: [Span; 6] = [
     Span::seconds(1800),
     Span::seconds(60),
     Span::seconds(5),
-    Session::GAP_MIN,
+    SessionWindow::GAP_MIN,
 ];
 
 /// The longest default hop that is at most the gap.
 fn hop(gap: Span) -> Span {
-    HOPS.into_iter().find(|hop| *hop <= gap).unwrap_or(Session::GAP_MIN)
+    HOPS.into_iter().find(|hop| *hop <= gap).unwrap_or(SessionWindow::GAP_MIN)
 }
 
 #[cfg(test)]
@@ -67,14 +67,14 @@ mod tests {
     fn a_tile_is_a_default_hop_and_no_longer_than_the_gap() {
         for seconds in (1..4000).chain([6 * 3600 - 1, 6 * 3600, 86_399, 86_400, 10_000_000]) {
             let gap = Span::seconds(seconds);
-            let session = Session::new(gap, None).unwrap();
+            let session = SessionWindow::new(gap, None).unwrap();
             assert!(session.hop <= gap && HOPS.contains(&session.hop), "{session:?}");
             assert_eq!(session.within, Span::seconds(seconds * GAPS).max(Span(session.hop.0 * TILES)));
         }
         let defaults =
             [60, 600, 7200, 48 * 3600, 14 * 86_400, 15 * 86_400].map(|window| default_hop(Span::seconds(window)));
         assert!(defaults.iter().rev().eq(&HOPS));
-        assert_eq!(Session::new(Span(999_999), None), None);
-        assert_eq!(Session::new(Span::seconds(60), Some(Span::seconds(59))), None);
+        assert_eq!(SessionWindow::new(Span(999_999), None), None);
+        assert_eq!(SessionWindow::new(Span::seconds(60), Some(Span::seconds(59))), None);
     }
 }

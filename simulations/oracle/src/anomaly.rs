@@ -4,11 +4,11 @@
 //! The mean is `S / W` and the variance `sum(w (b - S / W)^2) / W`. Squaring and multiplying by `W^3` leaves only
 //! integers: `x` is an anomaly if `(W x - S)^2 W > k^2 sum(w (W b - S)^2)`.
 
-use featuregrid_protocol::plan::Sigmas;
+use featuregrid_protocol::plan::SigmaThreshold;
 use num_bigint::{BigInt, BigUint};
 
 /// Counts the anomalies; `None` if the baseline has fewer than two numbers or zero variance.
-pub(crate) fn count(numbers: &[i64], baseline: &[(BigUint, i64)], sigmas: Sigmas) -> Option<usize> {
+pub(crate) fn count(numbers: &[i64], baseline: &[(BigUint, i64)], sigmas: SigmaThreshold) -> Option<usize> {
     let total: BigInt = baseline.iter().map(|(weight, _)| BigInt::from(weight.clone())).sum();
     let sum: BigInt = baseline.iter().map(|(weight, number)| BigInt::from(weight.clone()) * *number).sum();
     let square = |number: i64| (&total * number - &sum).pow(2);
@@ -17,7 +17,7 @@ pub(crate) fn count(numbers: &[i64], baseline: &[(BigUint, i64)], sigmas: Sigmas
         return None;
     }
     let bound = squares * BigInt::from(sigmas.parts()).pow(2);
-    let parts = BigInt::from(Sigmas::ONE).pow(2);
+    let parts = BigInt::from(SigmaThreshold::ONE).pow(2);
     Some(numbers.iter().filter(|number| square(**number) * &total * &parts > bound).count())
 }
 
@@ -27,7 +27,7 @@ mod tests {
 
     fn of(numbers: &[i64], baseline: &[i64], sigmas: &str) -> Option<usize> {
         let baseline: Vec<(BigUint, i64)> = baseline.iter().map(|number| (BigUint::from(1u8), *number)).collect();
-        count(numbers, &baseline, Sigmas::read(sigmas).unwrap())
+        count(numbers, &baseline, SigmaThreshold::read(sigmas).unwrap())
     }
 
     #[test]
@@ -49,7 +49,7 @@ mod tests {
     fn weights_move_the_mean() {
         // 0 three times and 4: the mean is 1, the variance 3.
         let baseline = [(BigUint::from(3u8), 0), (BigUint::from(1u8), 4)];
-        assert_eq!(count(&[4, 2, -2], &baseline, Sigmas::read("1.732").unwrap()), Some(2));
-        assert_eq!(count(&[4, 2, -2], &baseline, Sigmas::read("1.7321").unwrap()), Some(0));
+        assert_eq!(count(&[4, 2, -2], &baseline, SigmaThreshold::read("1.732").unwrap()), Some(2));
+        assert_eq!(count(&[4, 2, -2], &baseline, SigmaThreshold::read("1.7321").unwrap()), Some(0));
     }
 }

@@ -1,6 +1,6 @@
 //! Finds the start of a calendar unit by checking the local date at each hop.
 
-use featuregrid_protocol::plan::{Calendar, Unit};
+use featuregrid_protocol::plan::{CalendarUnit, CalendarWindow};
 use featuregrid_protocol::time::{Span, Timestamp, zone};
 use jiff::tz::TimeZone;
 
@@ -12,12 +12,12 @@ const DAY: i64 = 24 * 3600;
 type Page = (i64, i64);
 
 /// The start of the unit that contains `t`, aligned to the hop and less than the maximum unit length before `t`.
-pub(crate) fn begin(calendar: Calendar, t: Timestamp) -> Timestamp {
-    let Calendar { unit, zone, hop } = calendar;
+pub(crate) fn begin(calendar: CalendarWindow, t: Timestamp) -> Timestamp {
+    let CalendarWindow { unit, zone, hop } = calendar;
     let furthest = floor(t - longest(calendar), hop) + hop;
     let zone = zone::find(zone.name()).unwrap_or(TimeZone::UTC);
     let Some(now) = page(unit, &zone, t) else { return furthest };
-    if unit == Unit::Hour {
+    if unit == CalendarUnit::Hour {
         return floor(Timestamp(now.0), hop).max(furthest);
     }
     let is_of_it = |at: Timestamp| page(unit, &zone, at) == Some(now);
@@ -38,30 +38,30 @@ pub(crate) fn begin(calendar: Calendar, t: Timestamp) -> Timestamp {
 }
 
 /// Maximum unit length, with three hours for clocks being set back. Zones with a hop of one day never set them back.
-fn longest(Calendar { unit, hop, .. }: Calendar) -> Span {
+fn longest(CalendarWindow { unit, hop, .. }: CalendarWindow) -> Span {
     let usual = match unit {
-        Unit::Hour => return Span::seconds(3600),
-        Unit::Day => DAY,
-        Unit::Week => 7 * DAY,
-        Unit::Month => 31 * DAY,
+        CalendarUnit::Hour => return Span::seconds(3600),
+        CalendarUnit::Day => DAY,
+        CalendarUnit::Week => 7 * DAY,
+        CalendarUnit::Month => 31 * DAY,
     };
     Span::seconds(if hop == Span::seconds(DAY) { usual } else { usual + 3 * 3600 })
 }
 
-fn page(unit: Unit, zone: &TimeZone, t: Timestamp) -> Option<Page> {
+fn page(unit: CalendarUnit, zone: &TimeZone, t: Timestamp) -> Option<Page> {
     let instant = jiff::Timestamp::from_microsecond(t.0).ok()?;
     let date = zone.to_datetime(instant).date();
     Some(match unit {
-        Unit::Hour => {
+        CalendarUnit::Hour => {
             let ahead = i64::from(zone.to_offset(instant).seconds()) * 1_000_000;
             ((t.0 + ahead).div_euclid(3_600_000_000) * 3_600_000_000 - ahead, 0)
         }
-        Unit::Day => (date.year().into(), date.day_of_year().into()),
-        Unit::Week => {
+        CalendarUnit::Day => (date.year().into(), date.day_of_year().into()),
+        CalendarUnit::Week => {
             let week = date.iso_week_date();
             (week.year().into(), week.week().into())
         }
-        Unit::Month => (date.year().into(), date.month().into()),
+        CalendarUnit::Month => (date.year().into(), date.month().into()),
     })
 }
 

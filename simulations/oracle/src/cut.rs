@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use featuregrid_protocol::ids::{ControlIndex, PartitionId, SourceId};
 use featuregrid_protocol::limits;
-use featuregrid_protocol::plan::{Feature, LadderPlan, Plan, Shift, ViewPlan, Window};
+use featuregrid_protocol::plan::{FeaturePlan, LadderPlan, Plan, ViewPlan, Window, WindowShift};
 use featuregrid_protocol::position::{OffsetVector, PartitionCounters};
 use featuregrid_protocol::request::Sent;
 use featuregrid_protocol::time::{Span, Timestamp};
@@ -210,7 +210,7 @@ impl<'a> Cut<'a> {
         let (instant, edge) = settled(asked);
         // A feature that excludes the current event is evaluated one tick earlier.
         let before = Some(asked - Span::TICK).filter(|before| *before >= t_max - source.slack).map(settled);
-        let is_used = view.features.iter().any(|feature| feature.shift == Shift::Current);
+        let is_used = view.features.iter().any(|feature| feature.shift == WindowShift::Current);
         let is_edge_rounded =
             edge == EdgePrecision::Rounded || is_used && before.is_some_and(|(_, edge)| edge == EdgePrecision::Rounded);
         let shown_edge = if is_edge_rounded { EdgePrecision::Rounded } else { EdgePrecision::Exact };
@@ -226,11 +226,11 @@ impl<'a> Cut<'a> {
         let is_outside = edge == EdgePrecision::Exact && view.max_age.is_some_and(|max_age| instant - newest > max_age);
         // Cache the bounds: features share windows, and finding the start of a month or session is slow.
         let mut known: Vec<((usize, Window, Timestamp), Reach)> = Vec::new();
-        let mut reach = |feature: &Feature, window: Window| {
+        let mut reach = |feature: &FeaturePlan, window: Window| {
             let at = match feature.shift {
-                Shift::Nothing => instant,
-                Shift::Current => before?.0,
-                Shift::Back(back) => return Some(Reach::from(window::edges_back(window, back, instant))),
+                WindowShift::Nothing => instant,
+                WindowShift::Current => before?.0,
+                WindowShift::Back(back) => return Some(Reach::from(window::edges_back(window, back, instant))),
             };
             let asked = (feature.ladder, window, at);
             let found = known.iter().find(|(other, _)| *other == asked).map(|(_, reach)| *reach);
@@ -278,7 +278,7 @@ impl<'a> Cut<'a> {
     fn feature(
         &self,
         view: &ViewPlan,
-        feature: &Feature,
+        feature: &FeaturePlan,
         rows: &[&Row],
         own: Reach,
         baseline: Option<Reach>,
@@ -317,7 +317,7 @@ fn asked(ladders: &[Vec<&Row>], as_of: AsOf, max_skew: Span) -> Timestamp {
 }
 
 /// Whether a feature's column began at an activation, so that earlier rows are not in it.
-fn is_partial(view: &ViewPlan, feature: &Feature) -> bool {
+fn is_partial(view: &ViewPlan, feature: &FeaturePlan) -> bool {
     view.ladders[feature.ladder].columns[feature.column].since > ControlIndex(0)
 }
 
@@ -330,7 +330,7 @@ fn with_derived(view: &ViewPlan, mut readings: Vec<FeatureReading>, sent: &[Sent
 }
 
 /// Replaces a null value with the feature's default.
-fn defaulted(reading: FeatureReading, feature: &Feature) -> FeatureReading {
+fn defaulted(reading: FeatureReading, feature: &FeaturePlan) -> FeatureReading {
     match &feature.default {
         Some(default) if reading.status == ValueStatus::NullValue => FeatureReading {
             value: feature::default(feature.operator, default),

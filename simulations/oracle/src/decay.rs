@@ -9,7 +9,7 @@ use std::iter::successors;
 use std::sync::LazyLock;
 
 use featuregrid_protocol::limits;
-use featuregrid_protocol::plan::Decay;
+use featuregrid_protocol::plan::ExponentialDecay;
 use featuregrid_protocol::time::Timestamp;
 use num_bigint::{BigInt, BigUint};
 
@@ -22,20 +22,20 @@ const HALVINGS: i64 = limits::DECAY_PERIODS_MAX - 1;
 pub(crate) type Weighted = (Timestamp, i64);
 
 /// The weighted sum at `t` of numbers with `scale` decimal places.
-pub(crate) fn sum(decay: Decay, t: Timestamp, rows: &[Weighted], scale: u8) -> f64 {
+pub(crate) fn sum(decay: ExponentialDecay, t: Timestamp, rows: &[Weighted], scale: u8) -> f64 {
     let (_, weighted) = totals(decay, t, rows);
     nearest(&weighted, &((weight(decay, t) << HALVINGS) * BigUint::from(10u8).pow(scale.into())))
 }
 
 /// The weighted mean; `None` without rows.
-pub(crate) fn mean(decay: Decay, t: Timestamp, rows: &[Weighted], scale: u8) -> Option<f64> {
+pub(crate) fn mean(decay: ExponentialDecay, t: Timestamp, rows: &[Weighted], scale: u8) -> Option<f64> {
     let (weights, weighted) = totals(decay, t, rows);
     // The factor for `t` cancels out.
     (!rows.is_empty()).then(|| nearest(&weighted, &(weights * BigUint::from(10u8).pow(scale.into()))))
 }
 
 /// The weighted variance; `None` without rows.
-pub(crate) fn variance(decay: Decay, t: Timestamp, rows: &[Weighted], scale: u8) -> Option<f64> {
+pub(crate) fn variance(decay: ExponentialDecay, t: Timestamp, rows: &[Weighted], scale: u8) -> Option<f64> {
     let (weights, weighted) = totals(decay, t, rows);
     let weights = BigInt::from(weights);
     // Multiply each distance from the mean by the total weight to stay in integers.
@@ -46,7 +46,7 @@ pub(crate) fn variance(decay: Decay, t: Timestamp, rows: &[Weighted], scale: u8)
 }
 
 /// The total weight and the weighted sum.
-fn totals(decay: Decay, t: Timestamp, rows: &[Weighted]) -> (BigUint, BigInt) {
+fn totals(decay: ExponentialDecay, t: Timestamp, rows: &[Weighted]) -> (BigUint, BigInt) {
     let mut weights = BigUint::ZERO;
     let mut weighted = BigInt::ZERO;
     for (ts, number) in rows {
@@ -58,13 +58,13 @@ fn totals(decay: Decay, t: Timestamp, rows: &[Weighted]) -> (BigUint, BigInt) {
 }
 
 /// The weight at `t` of a row with event time `ts`, in units of the smallest counted weight.
-pub(crate) fn left(decay: Decay, t: Timestamp, ts: Timestamp) -> BigUint {
+pub(crate) fn left(decay: ExponentialDecay, t: Timestamp, ts: Timestamp) -> BigUint {
     let half_lives = |of: Timestamp| i128::from(of.0).div_euclid(decay.half_life.0.into());
     weight(decay, ts) << (i128::from(HALVINGS) - half_lives(t) + half_lives(ts))
 }
 
 /// `w(ts)`.
-fn weight(decay: Decay, ts: Timestamp) -> BigUint {
+fn weight(decay: ExponentialDecay, ts: Timestamp) -> BigUint {
     let half_life = i128::from(decay.half_life.0);
     let steps = (i128::from(ts.0).rem_euclid(half_life) << 20) / half_life;
     // 2^(steps / 2^20) by its binary digits.
@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     const HOUR: i64 = 3_600_000_000;
-    const HOURLY: Decay = Decay { half_life: Span(HOUR) };
+    const HOURLY: ExponentialDecay = ExponentialDecay { half_life: Span(HOUR) };
 
     fn count(t: i64, times: &[i64]) -> f64 {
         let rows: Vec<Weighted> = times.iter().map(|ts| (Timestamp(*ts), 1)).collect();

@@ -3,7 +3,7 @@
 //! An input that overflowed counts as null. A resulting null has the overflow status and is not replaced by a default.
 
 use featuregrid_protocol::expression::ValueType;
-use featuregrid_protocol::plan::{Derived, Operator, ViewPlan};
+use featuregrid_protocol::plan::{DerivedFeature, Operator, ViewPlan};
 use featuregrid_protocol::request::Sent;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::value::{self, FeatureReading, ValueStatus};
@@ -12,7 +12,12 @@ use crate::expression::{Value, evaluate};
 use crate::feature;
 
 /// Evaluates a derived feature; `readings` are the preceding results.
-pub(crate) fn answer(view: &ViewPlan, derived: &Derived, readings: &[FeatureReading], sent: &[Sent]) -> FeatureReading {
+pub(crate) fn answer(
+    view: &ViewPlan,
+    derived: &DerivedFeature,
+    readings: &[FeatureReading],
+    sent: &[Sent],
+) -> FeatureReading {
     // Inputs are numbered with the view's results first, then the request values.
     let results = view.features.len() + view.derived.len();
     let named = derived.formula.inputs();

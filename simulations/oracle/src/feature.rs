@@ -34,7 +34,7 @@
 //! operators are null. A default replaces only NULL_VALUE.
 
 use featuregrid_protocol::number::NumericDomain;
-use featuregrid_protocol::plan::{Constant, Items, Operator, Spread, Window};
+use featuregrid_protocol::plan::{ConstantValue, MeasureType, Operator, VarianceKind, Window};
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::value::{FeatureReading, Value, ValueCounts, ValueStatus};
 use num_bigint::{BigInt, BigUint};
@@ -47,21 +47,21 @@ use crate::statistics::{mean, nearest, variance};
 use crate::{anomaly, decay, distinct, list, percentile};
 
 /// Converts a default to the operator's result type: a float for ratios, otherwise unchanged.
-pub(crate) fn default(operator: Operator, constant: &Constant) -> Value {
+pub(crate) fn default(operator: Operator, constant: &ConstantValue) -> Value {
     use Operator::{
         AnomalyRate, DecayedCount, DecayedMean, DecayedStddev, DecayedSum, DecayedVariance, Entropy, Mean, MeanGap,
         ModeShare, Rate, Stddev, Variance,
     };
 
     match (operator, constant) {
-        (_, Constant::Truth(truth)) => Value::Bool(*truth),
-        (_, Constant::Text(text)) => Value::Text(text.as_str().into()),
+        (_, ConstantValue::Bool(truth)) => Value::Bool(*truth),
+        (_, ConstantValue::Text(text)) => Value::Text(text.as_str().into()),
         (
             Mean | Variance(_) | Stddev(_) | MeanGap | Rate | ModeShare | Entropy | DecayedCount | DecayedSum
             | DecayedMean | DecayedVariance | DecayedStddev | AnomalyRate(_),
-            Constant::Number { unscaled, domain },
+            ConstantValue::Number { unscaled, domain },
         ) => mean(i128::from(*unscaled), 1, domain.scale()).map_or(Value::Null, Value::Float),
-        (_, Constant::Number { unscaled, domain }) => number(i128::from(*unscaled), Items::Numbers(*domain)),
+        (_, ConstantValue::Number { unscaled, domain }) => number(i128::from(*unscaled), MeasureType::Numbers(*domain)),
     }
 }
 
@@ -69,7 +69,7 @@ pub(crate) fn default(operator: Operator, constant: &Constant) -> Value {
 pub(crate) struct Question {
     pub(crate) operator: Operator,
     /// The measure's value type.
-    pub(crate) items: Items,
+    pub(crate) items: MeasureType,
     pub(crate) window: Window,
     /// End of the window.
     pub(crate) end: Timestamp,
@@ -160,8 +160,8 @@ fn of_rows(question: &Question, rows: &[Placed], items: &[Item]) -> Option<Value
     let shown = |item: &Item| item.value(question.items);
     let listed = |items: Vec<Item>| Some(Value::List(items.iter().map(shown).collect()));
     let exact = |unscaled: i128| number(unscaled, question.items);
-    let scale = if let Items::Numbers(domain) = question.items { domain.scale() } else { 0 };
-    let less = |spread| if spread == Spread::Sample { 1 } else { 0 };
+    let scale = if let MeasureType::Numbers(domain) = question.items { domain.scale() } else { 0 };
+    let less = |spread| if spread == VarianceKind::Sample { 1 } else { 0 };
     match question.operator {
         Operator::Count => Some(Value::Int(rows.len() as i128)),
         Operator::Sum => Some(exact(sum)),
@@ -187,7 +187,7 @@ fn of_rows(question: &Question, rows: &[Placed], items: &[Item]) -> Option<Value
         Operator::TimeSinceFirst | Operator::TimeSinceLast => {
             let since = if question.operator == Operator::TimeSinceFirst { times.first()? } else { times.last()? };
             let micros = i128::from(question.end.0) - since;
-            Some(number(micros, Items::Numbers(NumericDomain::Decimal(6))))
+            Some(number(micros, MeasureType::Numbers(NumericDomain::Decimal(6))))
         }
         Operator::MeanGap => {
             let gaps: Vec<i128> = times.windows(2).map(|pair| pair[1] - pair[0]).collect();

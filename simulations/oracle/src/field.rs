@@ -2,7 +2,7 @@
 
 use featuregrid_protocol::expression::{Expression, ValueType};
 use featuregrid_protocol::number::NumericDomain;
-use featuregrid_protocol::plan::{Slot, SourcePlan};
+use featuregrid_protocol::plan::{FieldSlot, SourcePlan};
 use featuregrid_protocol::time::Timestamp;
 
 use crate::expression::{Value, evaluate};
@@ -23,11 +23,11 @@ impl<'a> Fields<'a> {
         Self(source.fields.iter().map(|field| json.at(&field.path)).collect())
     }
 
-    fn value(&self, slot: Slot) -> &Json<'a> {
+    fn value(&self, slot: FieldSlot) -> &Json<'a> {
         self.0.get(slot).unwrap_or(&Json::Null)
     }
 
-    fn text(&self, slot: Slot) -> Result<Option<&str>, WrongType> {
+    fn text(&self, slot: FieldSlot) -> Result<Option<&str>, WrongType> {
         match self.value(slot) {
             Json::Null => Ok(None),
             Json::Text(text) => Ok(Some(text)),
@@ -35,7 +35,7 @@ impl<'a> Fields<'a> {
         }
     }
 
-    fn bool(&self, slot: Slot) -> Result<Option<bool>, WrongType> {
+    fn bool(&self, slot: FieldSlot) -> Result<Option<bool>, WrongType> {
         match self.value(slot) {
             Json::Null => Ok(None),
             Json::Bool(bool) => Ok(Some(*bool)),
@@ -44,7 +44,7 @@ impl<'a> Fields<'a> {
     }
 
     /// The number of a field: missing, unscaled, or bad; never [`Number::Nonsense`].
-    pub(crate) fn number(&self, slot: Slot, domain: NumericDomain) -> Result<Option<Number>, WrongType> {
+    pub(crate) fn number(&self, slot: FieldSlot, domain: NumericDomain) -> Result<Option<Number>, WrongType> {
         let read = match self.value(slot) {
             Json::Null => return Ok(None),
             Json::Number(text) => number::read(text, domain.scale()),
@@ -55,7 +55,7 @@ impl<'a> Fields<'a> {
     }
 
     /// One part of a key: text, or a number verbatim.
-    pub(crate) fn key_part(&self, slot: Slot) -> Result<Option<&str>, WrongType> {
+    pub(crate) fn key_part(&self, slot: FieldSlot) -> Result<Option<&str>, WrongType> {
         match self.value(slot) {
             Json::Number(text) => Ok(Some(text)),
             _ => self.text(slot),
@@ -72,7 +72,7 @@ impl<'a> Fields<'a> {
     }
 
     /// A field's value as type `of`; [`Value::Null`] if it is missing.
-    fn typed(&self, slot: Slot, of: ValueType) -> Result<Value, WrongType> {
+    fn typed(&self, slot: FieldSlot, of: ValueType) -> Result<Value, WrongType> {
         let value = match (of, of.domain()) {
             (_, Some(domain)) => self.number(slot, domain)?.map(|number| match number {
                 Number::Unscaled(unscaled) => Value::Number(unscaled.into()),

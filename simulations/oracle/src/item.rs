@@ -1,7 +1,7 @@
 //! The value that a row contributes to a measure (number, boolean or text), and its hash.
 
 use featuregrid_protocol::number::NumericDomain;
-use featuregrid_protocol::plan::Items;
+use featuregrid_protocol::plan::MeasureType;
 use featuregrid_protocol::value::Value;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -33,7 +33,7 @@ impl Item {
     }
 
     /// Converts to a result value.
-    pub(crate) fn value(&self, items: Items) -> Value {
+    pub(crate) fn value(&self, items: MeasureType) -> Value {
         match self {
             Self::Number(number) => self::number(i128::from(*number), items),
             Self::Truth(truth) => Value::Bool(*truth),
@@ -43,10 +43,10 @@ impl Item {
 }
 
 /// Converts a number of a measure's domain to a result value.
-pub(crate) fn number(unscaled: i128, items: Items) -> Value {
+pub(crate) fn number(unscaled: i128, items: MeasureType) -> Value {
     match items {
-        Items::Numbers(NumericDomain::Decimal(scale)) => Value::Decimal { unscaled, scale },
-        Items::Numbers(NumericDomain::Int) | Items::Truths | Items::Texts => Value::Int(unscaled),
+        MeasureType::Numbers(NumericDomain::Decimal(scale)) => Value::Decimal { unscaled, scale },
+        MeasureType::Numbers(NumericDomain::Int) | MeasureType::Bools | MeasureType::Texts => Value::Int(unscaled),
     }
 }
 

@@ -5,7 +5,7 @@ use featuregrid_protocol::expression::Expression;
 use featuregrid_protocol::ids::{ColumnId, PartitionId, ViewId};
 use featuregrid_protocol::key;
 use featuregrid_protocol::limits;
-use featuregrid_protocol::plan::{Key, LatenessClock, Plan, ViewPlan};
+use featuregrid_protocol::plan::{JoinKey, LatenessClock, Plan, ViewPlan};
 use featuregrid_protocol::row::Position;
 use featuregrid_protocol::time::Timestamp;
 
@@ -158,8 +158,8 @@ fn row(
     for (_, key) in &view.keys {
         // A null key is as unusable as one of a wrong type.
         let part = match key {
-            Key::Field(slot) => fields.key_part(*slot)?.ok_or(WrongType)?.to_owned(),
-            Key::Computed(expression) => match fields.evaluate(expression, ts)? {
+            JoinKey::Field(slot) => fields.key_part(*slot)?.ok_or(WrongType)?.to_owned(),
+            JoinKey::Computed(expression) => match fields.evaluate(expression, ts)? {
                 Value::Text(text) => text,
                 Value::Number(number) => number.to_string(),
                 _ => return Err(WrongType),

@@ -12,12 +12,12 @@
 //!   `width` its size. The sign is restored and the result clamped to i64.
 
 use featuregrid_protocol::limits;
-use featuregrid_protocol::plan::Percent;
+use featuregrid_protocol::plan::PercentileLevel;
 
 use crate::number::{self, Number};
 
 /// `None` without numbers.
-pub(crate) fn of(numbers: &[i64], percent: Percent) -> Option<i64> {
+pub(crate) fn of(numbers: &[i64], percent: PercentileLevel) -> Option<i64> {
     let known = known(numbers);
     known.get(rank(percent, known.len()).checked_sub(1)?).copied()
 }
@@ -38,7 +38,7 @@ pub(crate) fn known(numbers: &[i64]) -> Vec<i64> {
 }
 
 /// The 1-based rank among `n` numbers.
-fn rank(percent: Percent, n: usize) -> usize {
+fn rank(percent: PercentileLevel, n: usize) -> usize {
     let Number::Unscaled(parts) = number::read(&percent.to_string(), 4) else {
         unreachable!("{percent} is a number with four digits after the point")
     };
@@ -93,7 +93,7 @@ mod tests {
 
     #[test]
     fn a_rank_is_rounded_up() {
-        let rank = |percent, n| rank(Percent::read(percent).unwrap(), n);
+        let rank = |percent, n| rank(PercentileLevel::read(percent).unwrap(), n);
         assert_eq!([rank("50", 0), rank("50", 1), rank("50", 2), rank("50", 3)], [0, 1, 1, 2]);
         assert_eq!([rank("99.9999", 999_999), rank("0.0001", 1_000_000), rank("0.0001", 1_000_001)], [999_999, 1, 2]);
     }

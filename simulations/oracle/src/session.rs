@@ -5,19 +5,19 @@
 //! closed. A closed session ends `gap` after its newest row. A session is *truncated* iff a row just before
 //! `floor_hop(t - within)` would belong to it.
 
-use featuregrid_protocol::plan::Session;
+use featuregrid_protocol::plan::SessionWindow;
 use featuregrid_protocol::time::{Span, Timestamp};
 
 use crate::window::floor;
 
 /// Bounds at `t` of the open session, or of the last closed one if `is_last`; empty if there is none.
 pub(crate) fn edges(
-    session: Session,
+    session: SessionWindow,
     is_last: bool,
     t: Timestamp,
     times: impl Iterator<Item = Timestamp>,
 ) -> (Timestamp, Timestamp) {
-    let Session { gap, within, hop } = session;
+    let SessionWindow { gap, within, hop } = session;
     let furthest = floor(t - within, hop);
     let mut times: Vec<Timestamp> = times.filter(|ts| furthest <= *ts && *ts < t).collect();
     times.sort_unstable();
@@ -34,7 +34,7 @@ pub(crate) fn edges(
 }
 
 /// Whether a session with these bounds may have begun before the lookback limit at `t`.
-pub(crate) fn is_cut(session: Session, t: Timestamp, (start, end): (Timestamp, Timestamp)) -> bool {
+pub(crate) fn is_cut(session: SessionWindow, t: Timestamp, (start, end): (Timestamp, Timestamp)) -> bool {
     let uncounted = floor(t - session.within, session.hop) - Span::TICK;
     start < end && start - uncounted <= session.gap
 }
@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     fn found(is_last: bool, t: i64, times: &[i64]) -> Option<(i64, i64)> {
-        let session = Session { gap: Span(30), within: Span(100), hop: Span(10) };
+        let session = SessionWindow { gap: Span(30), within: Span(100), hop: Span(10) };
         let (start, end) = edges(session, is_last, Timestamp(t), times.iter().map(|ts| Timestamp(*ts)));
         (start < end).then_some((start.0, end.0))
     }
@@ -73,7 +73,7 @@ mod tests {
 
     #[test]
     fn session_near_lookback_limit_is_truncated() {
-        let session = Session { gap: Span(30), within: Span(100), hop: Span(10) };
+        let session = SessionWindow { gap: Span(30), within: Span(100), hop: Span(10) };
         let cut = |t: i64, times: &[i64]| {
             is_cut(session, Timestamp(t), edges(session, false, Timestamp(t), times.iter().map(|ts| Timestamp(*ts))))
         };

@@ -1,7 +1,7 @@
 //! The time bounds of each kind of window.
 
 use featuregrid_protocol::limits;
-use featuregrid_protocol::plan::{Decay, Level, Window};
+use featuregrid_protocol::plan::{ExponentialDecay, LadderLevel, Window};
 use featuregrid_protocol::time::{Span, Timestamp};
 
 use crate::{calendar, session};
@@ -11,11 +11,11 @@ pub(crate) fn edges(window: Window, t: Timestamp, times: impl Iterator<Item = Ti
     match window {
         // The last n rows are selected later, among the rows within these bounds.
         Window::Lifetime | Window::LastN { within: None, .. } => (Timestamp::MIN, t),
-        Window::LastN { within: Some(Level { hop, span }), .. } => (floor(t - span, hop), t),
+        Window::LastN { within: Some(LadderLevel { hop, span }), .. } => (floor(t - span, hop), t),
         Window::Rolling { span, hop } => (floor(t - span, hop), t),
         Window::Exact { .. } => unreachable!("{window:?} depends on rows"),
         // The current half-life and the preceding ones.
-        Window::Decay(Decay { half_life }) => {
+        Window::Decay(ExponentialDecay { half_life }) => {
             let before = Span(half_life.0 * (limits::DECAY_PERIODS_MAX - 1));
             (floor(t, half_life) - before, t)
         }

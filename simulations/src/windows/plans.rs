@@ -6,9 +6,10 @@ use featuregrid_protocol::expression::{Expression, ValueType, read};
 use featuregrid_protocol::ids::{ColumnId, ControlIndex, SourceId, ViewId};
 use featuregrid_protocol::number::NumericDomain;
 use featuregrid_protocol::plan::{
-    Answers, Argument, Calendar, Column, Constant, Decay, Derived, Feature, FieldKind, FieldPlan, Items, Keeps, Key,
-    LadderPlan, LatePolicy, LatenessClock, Level, Measure, Operator, Plan, RequestValue, Session, Shift, SourcePlan,
-    Unit, ViewPlan, Window,
+    AccumulatorSet, CalendarUnit, CalendarWindow, ColumnPlan, ConstantValue, DerivedFeature, ExponentialDecay,
+    FeaturePlan, FieldKind, FieldPlan, JoinKey, LadderLevel, LadderPlan, LatePolicy, LatenessClock, Measure,
+    MeasureType, Operator, OperatorArgument, Plan, RequestValue, ResultType, SessionWindow, SourcePlan, ViewPlan,
+    Window, WindowShift,
 };
 use featuregrid_protocol::request::Sent;
 use featuregrid_protocol::time::{Span, Timestamp};
@@ -73,9 +74,9 @@ fn of_fields(text: &str) -> Expression {
 pub fn draw(random: &mut Random, extent: &Extent) -> Vec<Arc<Plan>> {
     let sources: Vec<SourcePlan> = (0..=random.below(2)).map(|at| source(at, extent, random)).collect();
     let mut views: Vec<ViewPlan> = Vec::new();
-    let user = ("user", Key::Field(0));
-    let kind = ("kind", Key::Field(2));
-    let computed = ("name", Key::Computed(of_fields("lower(user) + coalesce(kind, '')")));
+    let user = ("user", JoinKey::Field(0));
+    let kind = ("kind", JoinKey::Field(2));
+    let computed = ("name", JoinKey::Computed(of_fields("lower(user) + coalesce(kind, '')")));
     for (at, keys) in [vec![user.clone()], vec![kind, user], vec![computed]].into_iter().enumerate() {
         views.push(ViewPlan {
             id: ViewId(at as u64 + 1),
@@ -188,23 +189,23 @@ fn add_measures(view: &mut ViewPlan, index: ControlIndex, random: &mut Random) {
         let measure = view.measures.len();
         let added = Measure { id, filter, value, rank };
         for ladder in &mut view.ladders {
-            ladder.columns.push(Column { measure, keeps: keeps(&added, random), since: index });
+            ladder.columns.push(ColumnPlan { measure, accumulators: keeps(&added, random), since: index });
             let decayed = decayed(ladder, &added, random);
-            ladder.columns.extend(decayed.map(|keeps| Column { measure, keeps, since: index }));
+            ladder.columns.extend(decayed.map(|keeps| ColumnPlan { measure, accumulators: keeps, since: index }));
         }
         view.measures.push(added);
     }
 }
 
 /// The item type of a measure with values of this type.
-fn items(of: ValueType) -> Items {
+fn items(of: ValueType) -> MeasureType {
     match of {
-        ValueType::Bool => Items::Truths,
-        ValueType::Text => Items::Texts,
-        ValueType::Int => Items::Numbers(NumericDomain::Int),
+        ValueType::Bool => MeasureType::Bools,
+        ValueType::Text => MeasureType::Texts,
+        ValueType::Int => MeasureType::Numbers(NumericDomain::Int),
         ValueType::Decimal(_) | ValueType::Float | ValueType::Timestamp => {
             let Some(scale) = of.scale() else { unreachable!("the lists above have no measure of a {of:?}") };
-            Items::Numbers(NumericDomain::Decimal(scale))
+            MeasureType::Numbers(NumericDomain::Decimal(scale))
         }
     }
 }
@@ -216,11 +217,13 @@ fn fits(operator: Operator, measure: &Measure) -> bool {
         return false;
     }
     match operator.argument() {
-        Argument::Rows => true,
-        Argument::Number => matches!(items, Some(Items::Numbers(_))),
-        Argument::Truth => items == Some(Items::Truths),
+        OperatorArgument::Rows => true,
+        OperatorArgument::Number => matches!(items, Some(MeasureType::Numbers(_))),
+        OperatorArgument::Bool => items == Some(MeasureType::Bools),
         // Different texts are counted by their hashes, which are numbers.
-        Argument::Any => items.is_some() && !(operator == Operator::DistinctCount && items == Some(Items::Texts)),
+        OperatorArgument::Any => {
+            items.is_some() && !(operator == Operator::DistinctCount && items == Some(MeasureType::Texts))
+        }
     }
 }
 
@@ -234,34 +237,47 @@ fn operators<'m>(measure: &'m Measure, random: &'m mut Random) -> impl Iterator<
             Some(("sigmas", _)) => random.pick(&SIGMAS),
             Some(_) => random.pick(&LENGTHS),
         };
-        let operator = written.and_then(|written| operator.with(written));
+        let operator = written.and_then(|written| operator.with_parameter(written));
         operator.unwrap_or_else(|| unreachable!("the lists above are of parameters"))
     })
 }
 
 /// Draws the aggregates of a column: all, or those that a few operators need.
-fn keeps(measure: &Measure, random: &mut Random) -> Keeps {
+fn keeps(measure: &Measure, random: &mut Random) -> AccumulatorSet {
     let most = if random.chance(500) { 1000 } else { 400 };
-    let needed: Vec<Keeps> = operators(measure, random).map(|operator| operator.keeps(measure.items())).collect();
-    let asked = needed.into_iter().filter(|_| random.chance(most)).fold(Keeps::NOTHING, Keeps::and);
+    let needed: Vec<AccumulatorSet> =
+        operators(measure, random).map(|operator| operator.accumulators(measure.items())).collect();
+    let asked = needed.into_iter().filter(|_| random.chance(most)).fold(AccumulatorSet::NOTHING, AccumulatorSet::and);
     // A last-n window needs its rows even if no operator reads their values.
-    asked.and(Keeps::last_rows(if random.chance(300) { random.between(1, 6) as u8 } else { 0 }))
+    asked.and(AccumulatorSet::last_rows(if random.chance(300) { random.between(1, 6) as u8 } else { 0 }))
 }
 
 /// Draws decayed aggregates that the ladder supports for a measure.
-fn decayed(ladder: &LadderPlan, measure: &Measure, random: &mut Random) -> Option<Keeps> {
+fn decayed(ladder: &LadderPlan, measure: &Measure, random: &mut Random) -> Option<AccumulatorSet> {
     let hops = ladder.levels.iter().flat_map(|level| (1..=3).map(move |times| Span(level.hop.0 * times)));
-    let decays = hops.map(|half_life| Decay { half_life });
-    let able: Vec<Decay> = decays.filter(|of| ladder.answers(Window::Decay(*of), Shift::Nothing)).collect();
+    let decays = hops.map(|half_life| ExponentialDecay { half_life });
+    let able: Vec<ExponentialDecay> =
+        decays.filter(|of| ladder.covers(Window::Decay(*of), WindowShift::Nothing)).collect();
     // Ranked measures have no decayed operators.
     let decay = random.pick(&able).copied().filter(|_| measure.rank.is_none())?;
     let is_kept = random.chance(700);
-    let weighted =
-        if fits(Operator::DecayedSum, measure) && random.chance(800) { Keeps::WEIGHTED } else { Keeps::NOTHING };
-    let squares = if weighted == Keeps::WEIGHTED && random.chance(700) { Keeps::WEIGHTED_SQUARES } else { weighted };
+    let weighted = if fits(Operator::DecayedSum, measure) && random.chance(800) {
+        AccumulatorSet::WEIGHTED
+    } else {
+        AccumulatorSet::NOTHING
+    };
+    let squares = if weighted == AccumulatorSet::WEIGHTED && random.chance(700) {
+        AccumulatorSet::WEIGHTED_SQUARES
+    } else {
+        weighted
+    };
     // Needed for a decaying baseline.
-    let numbers = if squares == Keeps::WEIGHTED_SQUARES && random.chance(500) { Keeps::QUANTILES } else { squares };
-    is_kept.then(|| Keeps::WEIGHTS.and(weighted).and(squares).and(numbers).decaying(Some(decay)))
+    let numbers = if squares == AccumulatorSet::WEIGHTED_SQUARES && random.chance(500) {
+        AccumulatorSet::QUANTILES
+    } else {
+        squares
+    };
+    is_kept.then(|| AccumulatorSet::WEIGHTS.and(weighted).and(squares).and(numbers).decaying(Some(decay)))
 }
 
 /// Adds columns as a new feature would, and drops aggregates as a removed feature would.
@@ -271,11 +287,11 @@ fn change_columns(view: &mut ViewPlan, index: ControlIndex, random: &mut Random)
         let is_new = ladder.columns.iter().any(|column| column.measure == measure && column.since == index);
         if !is_new && random.chance(300) {
             let keeps = keeps(&view.measures[measure], random);
-            ladder.columns.push(Column { measure, keeps, since: index });
+            ladder.columns.push(ColumnPlan { measure, accumulators: keeps, since: index });
         }
         for column in &mut ladder.columns {
-            if column.keeps.decay().is_none() && random.chance(150) {
-                column.keeps = column.keeps.only(keeps(&view.measures[column.measure], random));
+            if column.accumulators.decay().is_none() && random.chance(150) {
+                column.accumulators = column.accumulators.intersection(keeps(&view.measures[column.measure], random));
             }
         }
     }
@@ -296,7 +312,7 @@ fn forget_a_measure(view: &mut ViewPlan, random: &mut Random) {
 fn add_ladder(view: &mut ViewPlan, index: ControlIndex, extent: &Extent, random: &mut Random) {
     let second = Span::seconds(1);
     let five = Span::seconds(5);
-    let level = |hop, span| Level { hop, span: Span::seconds(span) };
+    let level = |hop, span| LadderLevel { hop, span: Span::seconds(span) };
     let levels = match random.below(7) {
         0 => vec![level(second, 3), level(five, 20)],
         1 => vec![level(five, 0), level(Span::seconds(10), 30)],
@@ -310,12 +326,12 @@ fn add_ladder(view: &mut ViewPlan, index: ControlIndex, extent: &Extent, random:
     let levels = if random.chance(400) { levels_up_to(extent.longest, random) } else { levels };
     let exact = levels.iter().any(|level| level.span > Span(0)) && random.chance(300);
     let lifetime = !exact && (levels.len() == 1 && random.chance(800) || random.chance(300));
-    let column = |(measure, of)| Column { measure, keeps: keeps(of, random), since: index };
+    let column = |(measure, of)| ColumnPlan { measure, accumulators: keeps(of, random), since: index };
     let columns = (0..).zip(&view.measures).map(column).collect();
     let mut ladder = LadderPlan { levels, lifetime, exact, columns };
     for (measure, of) in (0..).zip(&view.measures) {
         let decayed = decayed(&ladder, of, random);
-        ladder.columns.extend(decayed.map(|keeps| Column { measure, keeps, since: index }));
+        ladder.columns.extend(decayed.map(|keeps| ColumnPlan { measure, accumulators: keeps, since: index }));
     }
     let kind = |ladder: &LadderPlan| (ladder.levels.clone(), ladder.lifetime, ladder.exact);
     let lives = |other: &LadderPlan| kind(other) == kind(&ladder);
@@ -325,23 +341,23 @@ fn add_ladder(view: &mut ViewPlan, index: ControlIndex, extent: &Extent, random:
 }
 
 /// Draws levels for windows of up to `longest`.
-fn levels_up_to(longest: Span, random: &mut Random) -> Vec<Level> {
+fn levels_up_to(longest: Span, random: &mut Random) -> Vec<LadderLevel> {
     // Each hop divides the later ones, and the first few divide the rounding step of evaluation times.
     const HOPS_MS: [i64; 10] =
         [500, 1_000, 5_000, 10_000, 20_000, 60_000, 900_000, 1_800_000, 6 * 3_600_000, 86_400_000];
     let first = random.below(3) as usize;
-    let mut levels: Vec<Level> = Vec::new();
+    let mut levels: Vec<LadderLevel> = Vec::new();
     for (at, hop) in (0..).zip(HOPS_MS.map(Span::millis)).skip(first) {
         if at > first && (hop.0 * 2 > longest.0 || !random.chance(450)) {
             continue;
         }
-        let before = levels.last().map_or(Span(0), |level: &Level| level.span);
+        let before = levels.last().map_or(Span(0), |level: &LadderLevel| level.span);
         let most = (longest.0 / hop.0).clamp(1, 40);
         // Only the first level may have a span of zero, covering just the slack.
         let least =
             (before.0.div_euclid(hop.0) + i64::from(before.0.rem_euclid(hop.0) != 0)).max((at - first).min(1) as i64);
         let span = Span(hop.0 * random.between(least, least.max(most)));
-        levels.push(Level { hop, span });
+        levels.push(LadderLevel { hop, span });
     }
     levels
 }
@@ -377,10 +393,10 @@ fn derive(view: &mut ViewPlan, random: &mut Random) {
         // A product with too many digits is refused, and another formula drawn.
         let formula = std::iter::repeat_with(|| read(&drawn.number(3, random), &inputs, false)).find_map(Result::ok);
         let Some(formula) = formula else { unreachable!("the source of formulas is endless") };
-        let of = Answers::One(formula.of);
+        let of = ResultType::Scalar(formula.of);
         let default = default(of, random).filter(|_| random.chance(300));
         names.add(of);
-        view.derived.push(Derived { name: format!("derived_{at}"), formula, default });
+        view.derived.push(DerivedFeature { name: format!("derived_{at}"), formula, default });
     }
 }
 
@@ -416,9 +432,9 @@ pub fn send(view: &ViewPlan, random: &mut Random) -> Vec<Sent> {
 }
 
 /// The result type of a feature.
-fn answers(view: &ViewPlan, feature: &Feature) -> Answers {
+fn answers(view: &ViewPlan, feature: &FeaturePlan) -> ResultType {
     let column = view.ladders[feature.ladder].columns[feature.column];
-    feature.operator.answers(view.measures[column.measure].items())
+    feature.operator.result_type(view.measures[column.measure].items())
 }
 
 /// The inputs available to formulas.
@@ -432,10 +448,10 @@ struct Names {
 }
 
 impl Names {
-    fn add(&mut self, answers: Answers) {
+    fn add(&mut self, answers: ResultType) {
         let name = format!("r{}", self.all.len());
         let of = match answers {
-            Answers::One(of) => {
+            ResultType::Scalar(of) => {
                 match of {
                     ValueType::Bool => &mut self.truths,
                     ValueType::Text => &mut self.texts,
@@ -444,7 +460,7 @@ impl Names {
                 .push(name.clone());
                 of
             }
-            Answers::List(of) | Answers::Counts(of) => of,
+            ResultType::List(of) | ResultType::Counts(of) => of,
         };
         self.all.push((name, of));
     }
@@ -483,14 +499,18 @@ fn name_features(view: &mut ViewPlan, random: &mut Random) {
     view.features.clear();
     for (ladder, plan) in view.ladders.iter().enumerate() {
         for (column, kept) in plan.columns.iter().enumerate() {
-            let Some(decay) = kept.keeps.decay() else { continue };
+            let Some(decay) = kept.accumulators.decay() else { continue };
             let operators = Operator::ALL.into_iter().filter(|operator| operator.is_decayed());
             let items = view.measures[kept.measure].items();
-            for operator in operators.filter(|operator| kept.keeps.has(operator.keeps(items).decaying(Some(decay)))) {
-                for (window, shift) in [Shift::Nothing, Shift::Current].map(|shift| (Window::Decay(decay), shift)) {
-                    let default = default(operator.answers(items), random).filter(|_| random.chance(300));
+            for operator in
+                operators.filter(|operator| kept.accumulators.has(operator.accumulators(items).decaying(Some(decay))))
+            {
+                for (window, shift) in
+                    [WindowShift::Nothing, WindowShift::Current].map(|shift| (Window::Decay(decay), shift))
+                {
+                    let default = default(operator.result_type(items), random).filter(|_| random.chance(300));
                     let name = format!("{operator:?}_{ladder}_{column}_{shift:?}");
-                    view.features.push(Feature { name, operator, ladder, column, window, shift, default });
+                    view.features.push(FeaturePlan { name, operator, ladder, column, window, shift, default });
                 }
             }
         }
@@ -505,24 +525,25 @@ fn name_features(view: &mut ViewPlan, random: &mut Random) {
                 let able = |operator: &Operator| {
                     let is_asked = has_length || *operator != Operator::Rate;
                     let is_asked = is_asked && !(operator.is_ranked() && window.last_n().is_some());
-                    is_asked && kept.keeps.has(operator.keeps_over(measure.items(), window))
+                    is_asked && kept.accumulators.has(operator.accumulators_for_window(measure.items(), window))
                 };
                 // A decaying baseline is not among these windows, and supports any shift except an offset.
-                let decay = kept.keeps.decay().filter(|_| !matches!(shift, Shift::Back(_))).map(Window::Decay);
+                let decay =
+                    kept.accumulators.decay().filter(|_| !matches!(shift, WindowShift::Back(_))).map(Window::Decay);
                 let operators: Vec<Operator> = operators(measure, random).collect();
                 for operator in operators {
                     let baseline = decay.or_else(|| random.pick(&beside).copied()).unwrap_or(window);
-                    let operator = operator.against(baseline);
+                    let operator = operator.with_baseline(baseline);
                     if !able(&operator) {
                         continue;
                     }
                     if !random.chance(450) {
                         continue;
                     }
-                    let default = default(operator.answers(measure.items()), random);
+                    let default = default(operator.result_type(measure.items()), random);
                     let default = default.filter(|_| random.chance(300));
                     let name = format!("{operator:?}_{ladder}_{column}_{window:?}_{shift:?}");
-                    view.features.push(Feature { name, operator, ladder, column, window, shift, default });
+                    view.features.push(FeaturePlan { name, operator, ladder, column, window, shift, default });
                 }
             }
         }
@@ -530,42 +551,42 @@ fn name_features(view: &mut ViewPlan, random: &mut Random) {
 }
 
 /// Draws a default of the feature's result type. Lists and counts are never null and have none.
-fn default(answers: Answers, random: &mut Random) -> Option<Constant> {
-    let Answers::One(of) = answers else { return None };
+fn default(answers: ResultType, random: &mut Random) -> Option<ConstantValue> {
+    let ResultType::Scalar(of) = answers else { return None };
     let domain = match of {
-        ValueType::Bool => return Some(Constant::Truth(random.chance(500))),
+        ValueType::Bool => return Some(ConstantValue::Bool(random.chance(500))),
         ValueType::Text | ValueType::Timestamp => {
-            return Some(Constant::Text(["", "unknown", "\u{e9}"][random.below(3) as usize].into()));
+            return Some(ConstantValue::Text(["", "unknown", "\u{e9}"][random.below(3) as usize].into()));
         }
         ValueType::Int => NumericDomain::Int,
         ValueType::Decimal(scale) => NumericDomain::Decimal(scale),
         ValueType::Float => NumericDomain::Decimal(random.below(5) as u8),
     };
-    Some(Constant::Number { unscaled: random.between(-1000, 1000), domain })
+    Some(ConstantValue::Number { unscaled: random.between(-1000, 1000), domain })
 }
 
 /// Draws windows that a ladder supports, some without the current event and some with an offset.
-fn windows(plan: &LadderPlan, random: &mut Random) -> Vec<(Window, Shift)> {
+fn windows(plan: &LadderPlan, random: &mut Random) -> Vec<(Window, WindowShift)> {
     let mut windows = Vec::new();
-    for Level { hop, span } in plan.levels.iter().copied().filter(|level| level.span > Span(0)) {
+    for LadderLevel { hop, span } in plan.levels.iter().copied().filter(|level| level.span > Span(0)) {
         if plan.exact {
             // Any length from the hop to the level's span.
             let shorter = Span(random.between(hop.0, span.0));
             let exact = [span, shorter].map(|span| Window::Exact { span, hop });
-            windows.push((exact[0], Shift::Nothing));
-            let more = [(exact[1], Shift::Nothing), (exact[0], Shift::Current)];
+            windows.push((exact[0], WindowShift::Nothing));
+            let more = [(exact[1], WindowShift::Nothing), (exact[0], WindowShift::Current)];
             windows.extend(more.into_iter().filter(|_| random.chance(400)));
             continue;
         }
-        windows.push((Window::Rolling { span, hop }, Shift::Nothing));
+        windows.push((Window::Rolling { span, hop }, WindowShift::Nothing));
         let back = Span(random.between(1, span.0 - 1));
         let shifts = [
-            (Window::Rolling { span, hop }, Shift::Current),
-            (Window::Rolling { span: Span(span.0 - back.0), hop }, Shift::Back(back)),
+            (Window::Rolling { span, hop }, WindowShift::Current),
+            (Window::Rolling { span: Span(span.0 - back.0), hop }, WindowShift::Back(back)),
         ];
         windows.extend(shifts.into_iter().filter(|_| random.chance(400)));
     }
-    for Level { hop, .. } in plan.levels.iter().copied() {
+    for LadderLevel { hop, .. } in plan.levels.iter().copied() {
         let hops = |random: &mut Random, most| Span(hop.0 * random.between(1, most));
         let every = hops(random, 3);
         let span = Span(every.0 * random.between(1, 4));
@@ -573,41 +594,43 @@ fn windows(plan: &LadderPlan, random: &mut Random) -> Vec<(Window, Shift)> {
         let series = (0..3).map(|nth| Window::Complete { span: every, every, ago: Span(every.0 * nth) });
         let drawn = [Window::Tumbling { span: every }, Window::Complete { span, every, ago }];
         for window in drawn.into_iter().chain(series) {
-            let back = Shift::Back(Span(random.between(1, every.0 * 2)));
-            let shift = [Shift::Nothing, Shift::Nothing, Shift::Current, back][random.below(4) as usize];
-            let is_meant = !matches!((window, shift), (Window::Tumbling { .. }, Shift::Back(_)));
-            if is_meant && plan.answers(window, shift) && random.chance(400) {
+            let back = WindowShift::Back(Span(random.between(1, every.0 * 2)));
+            let shift =
+                [WindowShift::Nothing, WindowShift::Nothing, WindowShift::Current, back][random.below(4) as usize];
+            let is_meant = !matches!((window, shift), (Window::Tumbling { .. }, WindowShift::Back(_)));
+            if is_meant && plan.covers(window, shift) && random.chance(400) {
                 windows.push((window, shift));
             }
         }
     }
     // Sessions require tiles that store the times of their rows.
-    let tells = plan.columns.first().is_some_and(|rows| rows.keeps.has(Keeps::TIMES));
-    for Level { hop, span } in plan.levels.iter().copied().filter(|level| tells && level.span >= level.hop) {
+    let tells = plan.columns.first().is_some_and(|rows| rows.accumulators.has(AccumulatorSet::TIMES));
+    for LadderLevel { hop, span } in plan.levels.iter().copied().filter(|level| tells && level.span >= level.hop) {
         let gap = Span(random.between(hop.0, span.0.min(hop.0 * 3)));
-        let session = Session { gap, within: Span(random.between(gap.0, span.0)), hop };
+        let session = SessionWindow { gap, within: Span(random.between(gap.0, span.0)), hop };
         for is_last in [false, true] {
-            let shift = [Shift::Nothing, Shift::Nothing, Shift::Current][random.below(3) as usize];
+            let shift = [WindowShift::Nothing, WindowShift::Nothing, WindowShift::Current][random.below(3) as usize];
             windows.extend(random.chance(600).then_some((Window::Session { session, is_last }, shift)));
         }
     }
     if plan.levels.iter().any(|level| level.hop >= QUARTER) {
-        let drawn = (0..3).map(|_| (calendar(random), [Shift::Nothing, Shift::Current][random.below(2) as usize]));
-        windows.extend(drawn.filter(|(window, shift)| plan.answers(*window, *shift)));
+        let drawn =
+            (0..3).map(|_| (calendar(random), [WindowShift::Nothing, WindowShift::Current][random.below(2) as usize]));
+        windows.extend(drawn.filter(|(window, shift)| plan.covers(*window, *shift)));
     }
     if plan.levels.len() == 1 && !plan.lifetime && !plan.exact {
         // The only window that a single level with a span of zero supports.
-        windows.push((Window::Tumbling { span: plan.levels[0].hop }, Shift::Nothing));
+        windows.push((Window::Tumbling { span: plan.levels[0].hop }, WindowShift::Nothing));
     }
     if plan.lifetime {
-        windows.push((Window::Lifetime, Shift::Nothing));
-        windows.extend(random.chance(400).then_some((Window::Lifetime, Shift::Current)));
+        windows.push((Window::Lifetime, WindowShift::Nothing));
+        windows.extend(random.chance(400).then_some((Window::Lifetime, WindowShift::Current)));
     }
     let reaching = plan.levels.iter().copied().filter(|level| level.span > Span(0)).map(Some);
     for within in reaching.chain([None]).collect::<Vec<_>>() {
         let window = Window::LastN { n: random.between(1, 6) as u8, within };
-        let shift = [Shift::Nothing, Shift::Nothing, Shift::Current][random.below(3) as usize];
-        if plan.answers(window, shift) && random.chance(500) {
+        let shift = [WindowShift::Nothing, WindowShift::Nothing, WindowShift::Current][random.below(3) as usize];
+        if plan.covers(window, shift) && random.chance(500) {
             windows.push((window, shift));
         }
     }
@@ -619,8 +642,8 @@ fn calendar(random: &mut Random) -> Window {
     const PLACES: [&str; 6] =
         ["UTC", "Europe/Berlin", "America/New_York", "Asia/Kolkata", "Asia/Kathmandu", "Pacific/Auckland"];
     let place = random.pick(&PLACES);
-    let unit = random.pick(&Unit::ALL);
-    let calendar = place.zip(unit).and_then(|(place, unit)| Calendar::new(*unit, place));
+    let unit = random.pick(&CalendarUnit::ALL);
+    let calendar = place.zip(unit).and_then(|(place, unit)| CalendarWindow::new(*unit, place));
     let Some(calendar) = calendar else { unreachable!("every place of the list is there") };
     Window::Calendar { calendar, is_complete: random.chance(500) }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use featuregrid_oracle::Answer;
 use featuregrid_protocol::limits::{BUCKETS_MAX, DISTINCT_EXACT_MAX};
-use featuregrid_protocol::plan::{Items, Measure, Operator, Plan, Shift, ViewPlan, Window};
+use featuregrid_protocol::plan::{Measure, MeasureType, Operator, Plan, ViewPlan, Window, WindowShift};
 use featuregrid_protocol::position::PartitionCounters;
 use featuregrid_protocol::time::Span;
 use featuregrid_protocol::value::{EdgePrecision, Value, ValueStatus};
@@ -71,9 +71,9 @@ fn is_there(status: ValueStatus) -> bool {
 fn read_by(measure: &Measure) -> &'static str {
     match measure.value {
         None => "rows",
-        Some((_, Items::Numbers(_))) => "numbers",
-        Some((_, Items::Truths)) => "truths",
-        Some((_, Items::Texts)) => "texts",
+        Some((_, MeasureType::Numbers(_))) => "numbers",
+        Some((_, MeasureType::Bools)) => "truths",
+        Some((_, MeasureType::Texts)) => "texts",
     }
 }
 
@@ -138,9 +138,9 @@ impl Counted {
             *self.by_window.entry(kind(feature.window)).or_default() += 1;
             *self.by_length.entry(feature.window.span().map_or("no length", length)).or_default() += 1;
             let shift = match feature.shift {
-                Shift::Nothing => "at the instant",
-                Shift::Current => "without the current event",
-                Shift::Back(_) => "back",
+                WindowShift::Nothing => "at the instant",
+                WindowShift::Current => "without the current event",
+                WindowShift::Back(_) => "back",
             };
             *self.by_shift.entry(shift).or_default() += 1;
             if let (Operator::DistinctCount, Value::Int(different)) = (feature.operator, &reading.value) {

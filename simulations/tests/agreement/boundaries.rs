@@ -7,7 +7,7 @@ use featuregrid_oracle::{AsOf, Oracle, Record};
 use featuregrid_protocol::definition::compile;
 use featuregrid_protocol::ids::{ControlIndex, PartitionId};
 use featuregrid_protocol::key;
-use featuregrid_protocol::plan::{Argument, Operator};
+use featuregrid_protocol::plan::{Operator, OperatorArgument};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::request::SentRow;
 use featuregrid_protocol::time::{Span, Timestamp};
@@ -58,11 +58,12 @@ fn definitions(zone: &str) -> String {
         {
             let name = operator.name();
             let of = match operator.argument() {
-                Argument::Rows => "true",
-                Argument::Truth => "amount > 0",
-                Argument::Number | Argument::Any => "amount",
+                OperatorArgument::Rows => "true",
+                OperatorArgument::Bool => "amount > 0",
+                OperatorArgument::Number | OperatorArgument::Any => "amount",
             };
-            let beside = operator.beside("amount").replace("baseline: 1h", &format!("baseline: calendar day {zone}"));
+            let beside =
+                operator.example_options("amount").replace("baseline: 1h", &format!("baseline: calendar day {zone}"));
             let window = format!("{beside}window: calendar {unit} {zone} {which}");
             text += &format!("      {name}_{unit}_{which}: {{ {name}: {of}, {window} }}\n");
         }

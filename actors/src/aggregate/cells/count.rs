@@ -1,7 +1,7 @@
 //! Adds rows to a column's cell. One loop computes all numeric statistics.
 
 use ethnum::I256;
-use featuregrid_protocol::plan::Decay;
+use featuregrid_protocol::plan::ExponentialDecay;
 use featuregrid_protocol::row::Position;
 use featuregrid_protocol::time::Timestamp;
 
@@ -121,7 +121,7 @@ fn take_row(place: &Place, cells: &mut [u64], One { ts, position, number, .. }: 
 }
 
 #[inline]
-fn add_weight(place: &Place, cells: &mut [u64], decay: Decay, row: One) {
+fn add_weight(place: &Place, cells: &mut [u64], decay: ExponentialDecay, row: One) {
     let weight = decay::weight(decay, row.ts);
     let number = i128::from(row.number);
     let mut add = |at: Option<usize>, product: fn(i128, u64) -> I256| {

@@ -1,6 +1,6 @@
 //! Assigns each accumulator of each column to words of a tile, for one cell form.
 
-use featuregrid_protocol::plan::{Decay, Keeps};
+use featuregrid_protocol::plan::{AccumulatorSet, ExponentialDecay};
 
 use super::{Form, Kept, ROW_WORDS, WEIGHT_WORDS};
 
@@ -37,7 +37,7 @@ pub(super) struct Place {
     pub(super) weights: Option<usize>,
     pub(super) weighted: Option<usize>,
     pub(super) weighted_squares: Option<usize>,
-    pub(super) decay: Option<Decay>,
+    pub(super) decay: Option<ExponentialDecay>,
 }
 
 /// The location of a count: half a word, or a whole one.
@@ -78,10 +78,10 @@ impl Count {
 
 impl Layout {
     pub(super) fn new(kept: &[Kept], form: Form) -> Self {
-        let of = |what: Keeps| kept.iter().filter(|kept| kept.keeps.has(what)).count();
+        let of = |what: AccumulatorSet| kept.iter().filter(|kept| kept.keeps.has(what)).count();
         let counts = kept.len() + kept.iter().filter(|kept| kept.has_value).count();
-        let sums = of(Keeps::SUM);
-        let squares = of(Keeps::SQUARES);
+        let sums = of(AccumulatorSet::SUM);
+        let squares = of(AccumulatorSet::SQUARES);
         // Section sizes, in layout order.
         let [counts, sums_words, pairs, triples] = match form {
             Form::Narrow => [counts.div_ceil(2), sums, 2 * squares, 0],
@@ -91,7 +91,10 @@ impl Layout {
         let first_pair = first_sum + sums_words;
         let first_triple = first_pair + pairs;
         let first_weight = first_triple + triples;
-        let weights = [Keeps::WEIGHTS, Keeps::WEIGHTED, Keeps::WEIGHTED_SQUARES].into_iter().map(of).sum::<usize>();
+        let weights = [AccumulatorSet::WEIGHTS, AccumulatorSet::WEIGHTED, AccumulatorSet::WEIGHTED_SQUARES]
+            .into_iter()
+            .map(of)
+            .sum::<usize>();
         let extremes = first_weight + WEIGHT_WORDS * weights;
         let [mut sum, mut square] = match form {
             Form::Narrow => [first_sum, first_pair],
@@ -101,7 +104,11 @@ impl Layout {
             Form::Narrow => [1, 2],
             Form::Wide => [2, 3],
         };
-        let rows = extremes + [Keeps::MIN, Keeps::MAX, Keeps::FIRST, Keeps::LAST].into_iter().map(of).sum::<usize>();
+        let rows = extremes
+            + [AccumulatorSet::MIN, AccumulatorSet::MAX, AccumulatorSet::FIRST, AccumulatorSet::LAST]
+                .into_iter()
+                .map(of)
+                .sum::<usize>();
         let mut count = 0;
         let mut weight = first_weight;
         let mut extreme = extremes;
@@ -119,17 +126,17 @@ impl Layout {
             places.push(Place {
                 n,
                 bad,
-                sum: take(&mut sum, sum_step, keeps.has(Keeps::SUM)),
-                squares: take(&mut square, square_step, keeps.has(Keeps::SQUARES)),
-                min: take(&mut extreme, 1, keeps.has(Keeps::MIN)),
-                max: take(&mut extreme, 1, keeps.has(Keeps::MAX)),
-                first: take(&mut extreme, 1, keeps.has(Keeps::FIRST)),
-                last: take(&mut extreme, 1, keeps.has(Keeps::LAST)),
-                first_row: take(&mut row, ROW_WORDS, keeps.has(Keeps::FIRST_ROW)),
-                last_row: take(&mut row, ROW_WORDS, keeps.has(Keeps::LAST_ROW)),
-                weights: take(&mut weight, WEIGHT_WORDS, keeps.has(Keeps::WEIGHTS)),
-                weighted: take(&mut weight, WEIGHT_WORDS, keeps.has(Keeps::WEIGHTED)),
-                weighted_squares: take(&mut weight, WEIGHT_WORDS, keeps.has(Keeps::WEIGHTED_SQUARES)),
+                sum: take(&mut sum, sum_step, keeps.has(AccumulatorSet::SUM)),
+                squares: take(&mut square, square_step, keeps.has(AccumulatorSet::SQUARES)),
+                min: take(&mut extreme, 1, keeps.has(AccumulatorSet::MIN)),
+                max: take(&mut extreme, 1, keeps.has(AccumulatorSet::MAX)),
+                first: take(&mut extreme, 1, keeps.has(AccumulatorSet::FIRST)),
+                last: take(&mut extreme, 1, keeps.has(AccumulatorSet::LAST)),
+                first_row: take(&mut row, ROW_WORDS, keeps.has(AccumulatorSet::FIRST_ROW)),
+                last_row: take(&mut row, ROW_WORDS, keeps.has(AccumulatorSet::LAST_ROW)),
+                weights: take(&mut weight, WEIGHT_WORDS, keeps.has(AccumulatorSet::WEIGHTS)),
+                weighted: take(&mut weight, WEIGHT_WORDS, keeps.has(AccumulatorSet::WEIGHTED)),
+                weighted_squares: take(&mut weight, WEIGHT_WORDS, keeps.has(AccumulatorSet::WEIGHTED_SQUARES)),
                 decay: keeps.decay(),
             });
         }

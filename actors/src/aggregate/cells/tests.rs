@@ -1,13 +1,13 @@
 //! Checks narrow and wide cells against a naive aggregation, after adding rows and after merging.
 
-use featuregrid_protocol::plan::Decay;
+use featuregrid_protocol::plan::ExponentialDecay;
 use featuregrid_protocol::time::Span;
 use proptest::prelude::*;
 
 use super::*;
 use crate::aggregate::decay;
 
-const DECAY: Decay = Decay { half_life: Span(1000) };
+const DECAY: ExponentialDecay = ExponentialDecay { half_life: Span(1000) };
 
 /// A row of one of five columns: a number, or none, and its place in the total order.
 type Row = (usize, Option<i64>, (Timestamp, Position));
@@ -24,14 +24,26 @@ fn rows(partition: u32) -> impl Strategy<Value = Vec<Row>> {
 }
 
 fn kept() -> impl Strategy<Value = Vec<Kept>> {
-    let all = [Keeps::SUM, Keeps::SQUARES, Keeps::MIN, Keeps::MAX, Keeps::FIRST, Keeps::LAST];
-    let all = [&all[..], &[Keeps::FIRST_ROW, Keeps::LAST_ROW]].concat();
-    let weighted = Keeps::WEIGHTS.and(Keeps::WEIGHTED);
-    let weights = vec![Keeps::NOTHING, Keeps::WEIGHTS, weighted, weighted.and(Keeps::WEIGHTED_SQUARES)];
+    let all = [
+        AccumulatorSet::SUM,
+        AccumulatorSet::SQUARES,
+        AccumulatorSet::MIN,
+        AccumulatorSet::MAX,
+        AccumulatorSet::FIRST,
+        AccumulatorSet::LAST,
+    ];
+    let all = [&all[..], &[AccumulatorSet::FIRST_ROW, AccumulatorSet::LAST_ROW]].concat();
+    let weighted = AccumulatorSet::WEIGHTS.and(AccumulatorSet::WEIGHTED);
+    let weights = vec![
+        AccumulatorSet::NOTHING,
+        AccumulatorSet::WEIGHTS,
+        weighted,
+        weighted.and(AccumulatorSet::WEIGHTED_SQUARES),
+    ];
     let weights = prop::sample::select(weights);
     let keeps = (prop::sample::subsequence(all, 0..=8), weights).prop_map(|(some, weights)| {
-        let decay = (weights != Keeps::NOTHING).then_some(DECAY);
-        some.into_iter().fold(weights.decaying(decay), Keeps::and)
+        let decay = (weights != AccumulatorSet::NOTHING).then_some(DECAY);
+        some.into_iter().fold(weights.decaying(decay), AccumulatorSet::and)
     });
     let kept = (any::<bool>(), keeps).prop_map(|(has_value, keeps)| match has_value {
         true => Kept { has_value, keeps },
@@ -75,37 +87,37 @@ fn naive<'r>(kept: Kept, rows: impl Iterator<Item = &'r Row>) -> Accumulator {
         let number = number.filter(|_| kept.has_value);
         kept_of.n += 1;
         let weight = I256::from(decay::weight(DECAY, ts));
-        if kept.keeps.has(Keeps::WEIGHTS) {
+        if kept.keeps.has(AccumulatorSet::WEIGHTS) {
             kept_of.weights += weight;
         }
         if let Some(number) = number {
             let when = |what, value: i128| if kept.keeps.has(what) { value } else { 0 };
-            kept_of.sum += when(Keeps::SUM, number.into());
-            kept_of.squares.low += when(Keeps::SQUARES, i128::from(number) * i128::from(number)) as u128;
-            if kept.keeps.has(Keeps::WEIGHTED) {
+            kept_of.sum += when(AccumulatorSet::SUM, number.into());
+            kept_of.squares.low += when(AccumulatorSet::SQUARES, i128::from(number) * i128::from(number)) as u128;
+            if kept.keeps.has(AccumulatorSet::WEIGHTED) {
                 kept_of.weighted += weight * I256::from(number);
             }
-            if kept.keeps.has(Keeps::WEIGHTED_SQUARES) {
+            if kept.keeps.has(AccumulatorSet::WEIGHTED_SQUARES) {
                 kept_of.weighted_squares += (weight * I256::from(number).pow(2)).as_u256();
             }
-            if kept.keeps.has(Keeps::MIN) {
+            if kept.keeps.has(AccumulatorSet::MIN) {
                 kept_of.min = kept_of.min.min(number);
             }
-            if kept.keeps.has(Keeps::MAX) {
+            if kept.keeps.has(AccumulatorSet::MAX) {
                 kept_of.max = kept_of.max.max(number);
             }
             let row = Placed { ts, position, number };
-            if kept.keeps.has(Keeps::FIRST_ROW) {
+            if kept.keeps.has(AccumulatorSet::FIRST_ROW) {
                 kept_of.first_row = Some(kept_of.first_row.map_or(row, |first| first.min(row)));
             }
-            if kept.keeps.has(Keeps::LAST_ROW) {
+            if kept.keeps.has(AccumulatorSet::LAST_ROW) {
                 kept_of.last_row = kept_of.last_row.max(Some(row));
             }
         }
-        if kept.keeps.has(Keeps::FIRST) {
+        if kept.keeps.has(AccumulatorSet::FIRST) {
             kept_of.first = kept_of.first.min(ts);
         }
-        if kept.keeps.has(Keeps::LAST) {
+        if kept.keeps.has(AccumulatorSet::LAST) {
             kept_of.last = kept_of.last.max(ts);
         }
     }
@@ -160,7 +172,7 @@ proptest! {
 
     #[test]
     fn sums_carry_into_every_word(numbers in prop::collection::vec(prop_oneof![Just(i64::MIN), Just(i64::MAX), Just(-1)], 1..40)) {
-        let kept = Kept { has_value: true, keeps: Keeps::SUM.and(Keeps::SQUARES) };
+        let kept = Kept { has_value: true, keeps: AccumulatorSet::SUM.and(AccumulatorSet::SQUARES) };
         let shape = CellShape::new(vec![kept]);
         let mut cells = vec![0; shape.words(Form::Wide)];
         let mut doubled = cells.clone();

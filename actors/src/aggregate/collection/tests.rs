@@ -146,8 +146,8 @@ proptest! {
     #[test]
     fn collection_size_is_within_the_planned_bound(list in events(), n in 1u8..=64, are_texts: bool) {
         let keeps = [
-            Keeps::first_rows(n), Keeps::last_rows(n), Keeps::last_distinct(n), Keeps::DISTINCT, Keeps::QUANTILES, Keeps::CATEGORIES,
-            Keeps::LEAST_ROW, Keeps::GREATEST_ROW,
+            AccumulatorSet::first_rows(n), AccumulatorSet::last_rows(n), AccumulatorSet::last_distinct(n), AccumulatorSet::DISTINCT, AccumulatorSet::QUANTILES, AccumulatorSet::CATEGORIES,
+            AccumulatorSet::LEAST_ROW, AccumulatorSet::GREATEST_ROW,
         ];
         let long = |event: &Event| {
             let text = format!("{:>width$}", event.word, width = TEXT_BYTES_MAX);

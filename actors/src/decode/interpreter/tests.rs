@@ -6,7 +6,8 @@ use featuregrid_protocol::expression::{Expression, ValueType, read};
 use featuregrid_protocol::ids::{ColumnId, ControlIndex, SourceId, ViewId};
 use featuregrid_protocol::number::NumericDomain;
 use featuregrid_protocol::plan::{
-    Column, FieldPlan, Items, Keeps, Key, LadderPlan, LatePolicy, LatenessClock, Level, Measure, SourcePlan, ViewPlan,
+    AccumulatorSet, ColumnPlan, FieldPlan, JoinKey, LadderLevel, LadderPlan, LatePolicy, LatenessClock, Measure,
+    MeasureType, SourcePlan, ViewPlan,
 };
 use featuregrid_protocol::time::Span;
 
@@ -18,14 +19,17 @@ fn view(name: &str, id: u64, filter: Option<Expression>, key: usize) -> ViewPlan
         name: name.to_owned(),
         entity: name.to_owned(),
         source: SourceId(0),
-        keys: vec![(name.to_owned(), Key::Field(key))],
+        keys: vec![(name.to_owned(), JoinKey::Field(key))],
         filter,
         measures: vec![
             Measure { id: ColumnId(1), filter: None, value: None, rank: None },
             Measure {
                 id: ColumnId(2),
                 filter: None,
-                value: Some((Expression::input(2, ValueType::Decimal(2)), Items::Numbers(NumericDomain::Decimal(2)))),
+                value: Some((
+                    Expression::input(2, ValueType::Decimal(2)),
+                    MeasureType::Numbers(NumericDomain::Decimal(2)),
+                )),
                 rank: None,
             },
         ],
@@ -33,10 +37,10 @@ fn view(name: &str, id: u64, filter: Option<Expression>, key: usize) -> ViewPlan
         derived: Vec::new(),
         request: Vec::new(),
         ladders: vec![LadderPlan {
-            levels: vec![Level { hop: Span::seconds(1), span: Span::seconds(60) }],
+            levels: vec![LadderLevel { hop: Span::seconds(1), span: Span::seconds(60) }],
             lifetime: false,
             exact: false,
-            columns: vec![Column { measure: 0, keeps: Keeps::ALL, since: ControlIndex(0) }],
+            columns: vec![ColumnPlan { measure: 0, accumulators: AccumulatorSet::ALL, since: ControlIndex(0) }],
         }],
         features: vec![],
     }

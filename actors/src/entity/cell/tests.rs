@@ -1,63 +1,75 @@
 //! Checks that cells round-trip and that inconsistent cells are rejected.
 
-use featuregrid_protocol::plan::Decay;
+use featuregrid_protocol::plan::ExponentialDecay;
 use featuregrid_protocol::time::Span;
 use proptest::prelude::*;
 
 use super::*;
 use crate::aggregate::decay;
 
-const DECAY: Decay = Decay { half_life: Span(1000) };
+const DECAY: ExponentialDecay = ExponentialDecay { half_life: Span(1000) };
 
-fn keeps() -> impl Strategy<Value = Keeps> {
-    let all = [Keeps::SUM, Keeps::SQUARES, Keeps::MIN, Keeps::MAX, Keeps::FIRST, Keeps::LAST];
-    let all = [&all[..], &[Keeps::FIRST_ROW, Keeps::LAST_ROW]].concat();
-    let weighted = Keeps::WEIGHTS.and(Keeps::WEIGHTED);
-    let weights = vec![Keeps::NOTHING, Keeps::WEIGHTS, weighted, weighted.and(Keeps::WEIGHTED_SQUARES)];
+fn keeps() -> impl Strategy<Value = AccumulatorSet> {
+    let all = [
+        AccumulatorSet::SUM,
+        AccumulatorSet::SQUARES,
+        AccumulatorSet::MIN,
+        AccumulatorSet::MAX,
+        AccumulatorSet::FIRST,
+        AccumulatorSet::LAST,
+    ];
+    let all = [&all[..], &[AccumulatorSet::FIRST_ROW, AccumulatorSet::LAST_ROW]].concat();
+    let weighted = AccumulatorSet::WEIGHTS.and(AccumulatorSet::WEIGHTED);
+    let weights = vec![
+        AccumulatorSet::NOTHING,
+        AccumulatorSet::WEIGHTS,
+        weighted,
+        weighted.and(AccumulatorSet::WEIGHTED_SQUARES),
+    ];
     let weights = prop::sample::select(weights);
     (prop::sample::subsequence(all, 0..=8), weights).prop_map(|(some, weights)| {
-        let decay = (weights != Keeps::NOTHING).then_some(DECAY);
-        some.into_iter().fold(weights.decaying(decay), Keeps::and)
+        let decay = (weights != AccumulatorSet::NOTHING).then_some(DECAY);
+        some.into_iter().fold(weights.decaying(decay), AccumulatorSet::and)
     })
 }
 
-fn cell(keeps: Keeps, numbers: &[i64], times: &[i64]) -> Accumulator {
+fn cell(keeps: AccumulatorSet, numbers: &[i64], times: &[i64]) -> Accumulator {
     let mut cell = Accumulator { n: numbers.len() as u64, bad: 3, ..Accumulator::default() };
     for (offset, (number, time)) in numbers.iter().zip(times).enumerate() {
         let position = Position { partition: PartitionId(7), offset: offset as u64 };
         let row = Placed { ts: Timestamp(*time), position, number: *number };
-        if keeps.has(Keeps::FIRST_ROW) {
+        if keeps.has(AccumulatorSet::FIRST_ROW) {
             cell.first_row = Some(cell.first_row.map_or(row, |first| first.min(row)));
         }
-        if keeps.has(Keeps::LAST_ROW) {
+        if keeps.has(AccumulatorSet::LAST_ROW) {
             cell.last_row = cell.last_row.max(Some(row));
         }
         let weight = I256::from(decay::weight(DECAY, Timestamp(*time)));
-        if keeps.has(Keeps::WEIGHTS) {
+        if keeps.has(AccumulatorSet::WEIGHTS) {
             cell.weights += weight;
         }
-        if keeps.has(Keeps::WEIGHTED) {
+        if keeps.has(AccumulatorSet::WEIGHTED) {
             cell.weighted += weight * I256::from(*number);
         }
-        if keeps.has(Keeps::WEIGHTED_SQUARES) {
+        if keeps.has(AccumulatorSet::WEIGHTED_SQUARES) {
             cell.weighted_squares += (weight * I256::from(*number).pow(2)).as_u256();
         }
-        if keeps.has(Keeps::SUM) {
+        if keeps.has(AccumulatorSet::SUM) {
             cell.sum += i128::from(*number);
         }
-        if keeps.has(Keeps::SQUARES) {
+        if keeps.has(AccumulatorSet::SQUARES) {
             cell.squares = cell.squares.plus(Squares::of(*number));
         }
-        if keeps.has(Keeps::MIN) {
+        if keeps.has(AccumulatorSet::MIN) {
             cell.min = cell.min.min(*number);
         }
-        if keeps.has(Keeps::MAX) {
+        if keeps.has(AccumulatorSet::MAX) {
             cell.max = cell.max.max(*number);
         }
-        if keeps.has(Keeps::FIRST) {
+        if keeps.has(AccumulatorSet::FIRST) {
             cell.first = cell.first.min(Timestamp(*time));
         }
-        if keeps.has(Keeps::LAST) {
+        if keeps.has(AccumulatorSet::LAST) {
             cell.last = cell.last.max(Timestamp(*time));
         }
     }
@@ -93,7 +105,7 @@ proptest! {
 
 #[test]
 fn impossible_sum_of_squares_is_rejected() {
-    let kept = Kept { has_value: true, keeps: Keeps::SUM.and(Keeps::SQUARES) };
+    let kept = Kept { has_value: true, keeps: AccumulatorSet::SUM.and(AccumulatorSet::SQUARES) };
     for (squares, reads) in [(12, true), (11, false)] {
         let mut out = Vec::new();
         let squares = Squares { high: 0, low: squares };

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use featuregrid_protocol::expression::{Expression, ValueType};
 use featuregrid_protocol::ids::{ColumnId, ControlIndex, PartitionId};
 use featuregrid_protocol::number::NumericDomain;
-use featuregrid_protocol::plan::{Column, Items, Keeps, LadderPlan, Level, Measure, Plan};
+use featuregrid_protocol::plan::{AccumulatorSet, ColumnPlan, LadderLevel, LadderPlan, Measure, MeasureType, Plan};
 use featuregrid_protocol::position::{OffsetVector, PartitionPosition, PartitionPositions};
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::time::Span;
@@ -21,15 +21,15 @@ use crate::window::AsOf;
 /// (lifetime, exact).
 pub(super) type Kind = (bool, bool);
 
-fn ladder(levels: &[(i64, i64)], (lifetime, exact): Kind, columns: Vec<Column>) -> (LadderPlan, Vec<(Span, Span)>) {
-    let levels: Vec<Level> =
-        levels.iter().map(|(hop, span)| Level { hop: Span(hop * SECOND), span: Span(span * SECOND) }).collect();
+fn ladder(levels: &[(i64, i64)], (lifetime, exact): Kind, columns: Vec<ColumnPlan>) -> (LadderPlan, Vec<(Span, Span)>) {
+    let levels: Vec<LadderLevel> =
+        levels.iter().map(|(hop, span)| LadderLevel { hop: Span(hop * SECOND), span: Span(span * SECOND) }).collect();
     let windows = levels.iter().filter(|level| level.span > Span(0)).map(|level| (level.span, level.hop)).collect();
     (LadderPlan { levels, lifetime, exact, columns }, windows)
 }
 
-fn kept(measure: usize, since: u64) -> Column {
-    Column { measure, keeps: Keeps::ALL, since: ControlIndex(since) }
+fn kept(measure: usize, since: u64) -> ColumnPlan {
+    ColumnPlan { measure, accumulators: AccumulatorSet::ALL, since: ControlIndex(since) }
 }
 
 /// Index 1 drops one measure, adds another between the old ones, and adds a ladder of longer windows.
@@ -127,7 +127,7 @@ fn changed_row_filter_discards_all_pages() {
     let mut other = new.as_ref().clone();
     other.views[0].measures[0] = Measure { id: ColumnId(900), filter: None, value: None, rank: None };
     other.views[0].measures[2].value =
-        Some((Expression::input(0, ValueType::Decimal(2)), Items::Numbers(NumericDomain::Decimal(2))));
+        Some((Expression::input(0, ValueType::Decimal(2)), MeasureType::Numbers(NumericDomain::Decimal(2))));
     assert!(shard.switch(Arc::new(other), &far()).is_empty());
     assert_eq!((shard.entities(), shard.digest().pages), (0, 0));
     assert_eq!(shard.rows(super::support::VIEW), rows);

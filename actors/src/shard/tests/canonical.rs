@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use featuregrid_protocol::ids::PartitionId;
-use featuregrid_protocol::plan::Keeps;
+use featuregrid_protocol::plan::AccumulatorSet;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::{OffsetVector, offsets};
 use featuregrid_protocol::range::{RangeId, RangeSet};
@@ -218,11 +218,11 @@ fn the_bytes_of_a_page_are_fixed() {
 fn pages_of_six_events(exact: bool) -> Vec<String> {
     // The statistics needed for count, sum, mean, min and max.
     let mut plan = super::support::two_level_plan(0).as_ref().clone();
-    let numbers = Keeps::SUM.and(Keeps::MIN).and(Keeps::MAX);
+    let numbers = AccumulatorSet::SUM.and(AccumulatorSet::MIN).and(AccumulatorSet::MAX);
     let view = &mut plan.views[0];
     view.features.clear();
     (view.ladders[0].lifetime, view.ladders[0].exact) = (!exact, exact);
-    view.ladders[0].columns.iter_mut().for_each(|column| column.keeps = numbers);
+    view.ladders[0].columns.iter_mut().for_each(|column| column.accumulators = numbers);
     let plan = std::sync::Arc::new(plan);
     let (mut shard, set) = shard(&plan, 1);
     let log = Log::new(&super::support::six_events());

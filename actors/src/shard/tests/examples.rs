@@ -6,7 +6,8 @@ use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::limits::RAW_ROWS_MAX;
 use featuregrid_protocol::number::NumericDomain;
 use featuregrid_protocol::plan::{
-    Column, Feature, Items, LadderPlan, Level, Operator, Plan, Shift, Spread, Window, default_hop,
+    ColumnPlan, FeaturePlan, LadderLevel, LadderPlan, MeasureType, Operator, Plan, VarianceKind, Window, WindowShift,
+    default_hop,
 };
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::value::{EdgePrecision, Value, ValueStatus};
@@ -18,8 +19,8 @@ use crate::window::AsOf;
 const MINUTE: Span = Span::seconds(60);
 const HOUR: Span = Span::seconds(3600);
 
-fn level(span: Span) -> Level {
-    Level { hop: default_hop(span), span }
+fn level(span: Span) -> LadderLevel {
+    LadderLevel { hop: default_hop(span), span }
 }
 
 fn event(offset: u64, ts: i64, number: i64) -> Event {
@@ -51,13 +52,13 @@ fn a_window_begins_after_its_event_and_ends_on_a_hop() {
     };
     let mut spend = view(vec![ladder], &[vec![]], measures());
     let rolling = |span| Window::Rolling { span, hop: default_hop(span) };
-    let feature = |name: &str, operator, column, window| Feature {
+    let feature = |name: &str, operator, column, window| FeaturePlan {
         name: name.into(),
         operator,
         ladder: 0,
         column,
         window,
-        shift: Shift::Nothing,
+        shift: WindowShift::Nothing,
         default: None,
     };
     spend.features = vec![
@@ -189,7 +190,7 @@ fn old_rows_do_not_widen_a_page() {
 #[test]
 fn readings_flag_partial_coverage_and_inexact_input() {
     let mut late = two_level_plan(0).as_ref().clone();
-    late.views[0].ladders[0].columns[1] = Column { since: ControlIndex(3), ..late.views[0].ladders[0].columns[1] };
+    late.views[0].ladders[0].columns[1] = ColumnPlan { since: ControlIndex(3), ..late.views[0].ladders[0].columns[1] };
     let plan = std::sync::Arc::new(late);
     let (mut shard, set) = shard(&plan, 1);
     let mut bad = event(0, SECOND, 5);
@@ -203,7 +204,7 @@ fn readings_flag_partial_coverage_and_inexact_input() {
         if feature.column == 2 {
             let needs_two = matches!(
                 feature.operator,
-                Operator::MeanGap | Operator::Variance(Spread::Sample) | Operator::Stddev(Spread::Sample)
+                Operator::MeanGap | Operator::Variance(VarianceKind::Sample) | Operator::Stddev(VarianceKind::Sample)
             );
             let has_no_length = feature.operator == Operator::Rate && feature.window.span().is_none();
             // The measure has no rank, and one event is too few for a baseline.
@@ -215,7 +216,7 @@ fn readings_flag_partial_coverage_and_inexact_input() {
         }
         match (feature.operator, &measure.value) {
             (Operator::Count, _) => assert_eq!(reading.value, Value::Int(i128::from(feature.column != 1))),
-            (Operator::Sum, Some((_, Items::Numbers(NumericDomain::Decimal(scale))))) => {
+            (Operator::Sum, Some((_, MeasureType::Numbers(NumericDomain::Decimal(scale))))) => {
                 assert_eq!(reading.value, Value::Decimal { unscaled: 0, scale: *scale })
             }
             (Operator::Mean | Operator::Min | Operator::Max, Some(_)) => {

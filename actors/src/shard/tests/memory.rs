@@ -5,7 +5,8 @@ use std::sync::Arc;
 use featuregrid_protocol::ids::{ColumnId, ControlIndex};
 use featuregrid_protocol::limits::{EXACT_ROWS_MAX, RAW_ROWS_MAX};
 use featuregrid_protocol::plan::{
-    Calendar, Column, Decay, Keeps, LadderPlan, Level, Measure, Operator, Plan, Unit, Window, default_hop,
+    AccumulatorSet, CalendarUnit, CalendarWindow, ColumnPlan, ExponentialDecay, LadderLevel, LadderPlan, Measure,
+    Operator, Plan, Window, default_hop,
 };
 use featuregrid_protocol::time::{Span, Timestamp};
 use proptest::prelude::*;
@@ -17,16 +18,17 @@ use crate::window::{AsOf, Shape};
 
 /// The shape of workload W1: 5 minutes, an hour, a day over all events and over purchases.
 pub(super) fn w1() -> Arc<Plan> {
-    let levels: Vec<Level> = [300, 3600, 86_400]
+    let levels: Vec<LadderLevel> = [300, 3600, 86_400]
         .into_iter()
-        .map(|seconds| Level { hop: default_hop(Span::seconds(seconds)), span: Span::seconds(seconds) })
+        .map(|seconds| LadderLevel { hop: default_hop(Span::seconds(seconds)), span: Span::seconds(seconds) })
         .collect();
     let windows = levels.iter().map(|level| (level.span, level.hop)).collect();
     let mut two_amounts = measures();
     two_amounts[3].value = two_amounts[2].value.clone();
     // The statistics for W1's features: count, sum, mean, min, max.
-    let numbers = Keeps::SUM.and(Keeps::MIN).and(Keeps::MAX);
-    let columns = columns([0, 1, 2, 3]).into_iter().map(|column| Column { keeps: numbers, ..column }).collect();
+    let numbers = AccumulatorSet::SUM.and(AccumulatorSet::MIN).and(AccumulatorSet::MAX);
+    let columns =
+        columns([0, 1, 2, 3]).into_iter().map(|column| ColumnPlan { accumulators: numbers, ..column }).collect();
     let ladder = LadderPlan { levels, lifetime: false, exact: false, columns };
     plan(0, source(Span::seconds(300), Span::seconds(300)), vec![view(vec![ladder], &[windows], two_amounts)])
 }
@@ -67,12 +69,16 @@ fn one_hot_key_over_thirty_days() {
 /// One key with an event every 20 minutes for 70 days. The previous-month window needs one tile per hour.
 #[test]
 fn calendar_month_uses_hourly_tiles() {
-    let calendar = Calendar::new(Unit::Month, "Europe/Berlin").unwrap();
+    let calendar = CalendarWindow::new(CalendarUnit::Month, "Europe/Berlin").unwrap();
     let last_month = Window::Calendar { calendar, is_complete: true };
     let tail = last_month.tail().unwrap();
-    let levels = vec![Level { hop: Span::seconds(5), span: Span(0) }, tail];
-    let numbers = Keeps::SUM.and(Keeps::SQUARES).and(Keeps::MIN).and(Keeps::MAX).and(Keeps::LAST_ROW);
-    let columns = columns([0, 3]).into_iter().map(|column| Column { keeps: numbers, ..column }).collect();
+    let levels = vec![LadderLevel { hop: Span::seconds(5), span: Span(0) }, tail];
+    let numbers = AccumulatorSet::SUM
+        .and(AccumulatorSet::SQUARES)
+        .and(AccumulatorSet::MIN)
+        .and(AccumulatorSet::MAX)
+        .and(AccumulatorSet::LAST_ROW);
+    let columns = columns([0, 3]).into_iter().map(|column| ColumnPlan { accumulators: numbers, ..column }).collect();
     let ladder = LadderPlan { levels, lifetime: false, exact: false, columns };
     let mut one = view(vec![ladder], &[vec![(tail.span, tail.hop)]], measures());
     one.features.iter_mut().for_each(|feature| feature.window = last_month);
@@ -106,12 +112,12 @@ fn calendar_month_uses_hourly_tiles() {
 #[test]
 fn exact_tiles_stay_within_the_planned_size() {
     let levels = vec![
-        Level { hop: Span::seconds(1), span: Span::seconds(60) },
-        Level { hop: Span::seconds(2), span: Span::seconds(300) },
+        LadderLevel { hop: Span::seconds(1), span: Span::seconds(60) },
+        LadderLevel { hop: Span::seconds(2), span: Span::seconds(300) },
     ];
-    let numbers = Keeps::SUM.and(Keeps::MAX);
-    let columns = columns([0, 3, 4]).into_iter().zip([Keeps::NOTHING, numbers, Keeps::NOTHING]);
-    let columns = columns.map(|(column, keeps)| Column { keeps, ..column }).collect();
+    let numbers = AccumulatorSet::SUM.and(AccumulatorSet::MAX);
+    let columns = columns([0, 3, 4]).into_iter().zip([AccumulatorSet::NOTHING, numbers, AccumulatorSet::NOTHING]);
+    let columns = columns.map(|(column, keeps)| ColumnPlan { accumulators: keeps, ..column }).collect();
     let windows = vec![levels.iter().map(|level| (level.span, level.hop)).collect()];
     let ladder = LadderPlan { levels, lifetime: false, exact: true, columns };
     let mut one = view(vec![ladder], &windows, measures());
@@ -148,15 +154,27 @@ fn exact_tiles_stay_within_the_planned_size() {
     assert_eq!(counts, ["6000", "30000"]);
 }
 
-fn keeps() -> impl Strategy<Value = Keeps> {
-    let all = [Keeps::SUM, Keeps::SQUARES, Keeps::MIN, Keeps::MAX, Keeps::FIRST, Keeps::LAST];
-    let all = [&all[..], &[Keeps::FIRST_ROW, Keeps::LAST_ROW]].concat();
-    let weighted = Keeps::WEIGHTS.and(Keeps::WEIGHTED);
-    let weights = vec![Keeps::NOTHING, Keeps::WEIGHTS, weighted, weighted.and(Keeps::WEIGHTED_SQUARES)];
+fn keeps() -> impl Strategy<Value = AccumulatorSet> {
+    let all = [
+        AccumulatorSet::SUM,
+        AccumulatorSet::SQUARES,
+        AccumulatorSet::MIN,
+        AccumulatorSet::MAX,
+        AccumulatorSet::FIRST,
+        AccumulatorSet::LAST,
+    ];
+    let all = [&all[..], &[AccumulatorSet::FIRST_ROW, AccumulatorSet::LAST_ROW]].concat();
+    let weighted = AccumulatorSet::WEIGHTS.and(AccumulatorSet::WEIGHTED);
+    let weights = vec![
+        AccumulatorSet::NOTHING,
+        AccumulatorSet::WEIGHTS,
+        weighted,
+        weighted.and(AccumulatorSet::WEIGHTED_SQUARES),
+    ];
     let weights = prop::sample::select(weights);
     (prop::sample::subsequence(all, 0..=8), weights).prop_map(|(some, weights)| {
-        let decay = (weights != Keeps::NOTHING).then_some(Decay { half_life: Span::seconds(1) });
-        some.into_iter().fold(weights.decaying(decay), Keeps::and)
+        let decay = (weights != AccumulatorSet::NOTHING).then_some(ExponentialDecay { half_life: Span::seconds(1) });
+        some.into_iter().fold(weights.decaying(decay), AccumulatorSet::and)
     })
 }
 
@@ -168,14 +186,14 @@ proptest! {
         lifetime: bool, exact: bool,
     ) {
         let number = measures().remove(3);
-        let measure = |((has_value, _), id): (&(bool, Keeps), u64)| {
+        let measure = |((has_value, _), id): (&(bool, AccumulatorSet), u64)| {
             let value = number.value.clone().filter(|_| *has_value);
             Measure { id: ColumnId(id), filter: None, value, rank: None }
         };
         let measures: Vec<Measure> = kept.iter().zip(0..).map(measure).collect();
-        let column = |(measure, (_, keeps)): (usize, &(bool, Keeps))| Column { measure, keeps: *keeps, since: ControlIndex(0) };
+        let column = |(measure, (_, keeps)): (usize, &(bool, AccumulatorSet))| ColumnPlan { measure, accumulators: *keeps, since: ControlIndex(0) };
         let columns = kept.iter().enumerate().map(column).collect();
-        let levels = (0..levels).map(|at| Level { hop: Span::seconds(1 << at), span: Span::seconds(8 << at) }).collect();
+        let levels = (0..levels).map(|at| LadderLevel { hop: Span::seconds(1 << at), span: Span::seconds(8 << at) }).collect();
         let ladder = LadderPlan { levels, lifetime, exact, columns };
         let plan = plan(0, source(Span::seconds(300), Span::seconds(300)), vec![view(vec![ladder], &[vec![]], measures)]);
         let source = &plan.sources[0];

@@ -7,7 +7,8 @@ use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::limits::{EVALUATION_TIME_STEP, EXACT_ROWS_MAX, RAW_ROWS_MAX};
 use featuregrid_protocol::number::NumericDomain;
 use featuregrid_protocol::plan::{
-    Argument, Calendar, Decay, Feature, Items, Level, Operator, Plan, Session, Shift, Spread, Unit, Window,
+    CalendarUnit, CalendarWindow, ExponentialDecay, FeaturePlan, LadderLevel, MeasureType, Operator, OperatorArgument,
+    Plan, SessionWindow, VarianceKind, Window, WindowShift,
 };
 use featuregrid_protocol::row::{Position, text_word};
 use featuregrid_protocol::time::{Span, Timestamp};
@@ -78,27 +79,27 @@ pub(super) fn read(
     };
     let (instant, edge) = settled(at);
     let before = (at - Span(1) >= t_max - plan.sources[0].slack).then(|| settled(at - Span(1)));
-    let leaves_out = view.features.iter().any(|feature| feature.shift == Shift::Current);
+    let leaves_out = view.features.iter().any(|feature| feature.shift == WindowShift::Current);
     let is_rounded = |(_, edge)| edge == EdgePrecision::Rounded;
     let edge = if leaves_out && before.is_some_and(is_rounded) { EdgePrecision::Rounded } else { edge };
-    let seen_from = |shift: Shift| match (shift, before) {
-        (Shift::Current, Some((before, _))) => before,
-        (Shift::Back(back), _) => instant - back,
+    let seen_from = |shift: WindowShift| match (shift, before) {
+        (WindowShift::Current, Some((before, _))) => before,
+        (WindowShift::Back(back), _) => instant - back,
         _ => instant,
     };
     // Whether the hop that contains the window's start has too many rows to store them individually.
-    let is_crowded = |ladder: usize, window: Window, shift: Shift| {
+    let is_crowded = |ladder: usize, window: Window, shift: WindowShift| {
         let Window::Exact { span, hop } = window else { return false };
         let begin = (seen_from(shift) - span).floor(hop);
         let about = events.iter().filter(|event| begin <= event.ts && event.ts < begin + hop);
         about.filter(|event| in_ladder(ladder, event)).count() > EXACT_ROWS_MAX
     };
-    let edges = |ladder: usize, window: Window, shift: Shift| {
+    let edges = |ladder: usize, window: Window, shift: WindowShift| {
         let from = seen_from(shift);
-        let is_back = matches!(shift, Shift::Back(_));
+        let is_back = matches!(shift, WindowShift::Back(_));
         match window {
             Window::Lifetime | Window::LastN { within: None, .. } => (Timestamp::MIN, from),
-            Window::LastN { within: Some(Level { hop, span }), .. } => ((from - span).floor(hop), from),
+            Window::LastN { within: Some(LadderLevel { hop, span }), .. } => ((from - span).floor(hop), from),
             Window::Exact { span, .. } if !is_crowded(ladder, window, shift) => (from - span, from),
             Window::Exact { span, hop } => ((from - span).floor(hop), from),
             Window::Rolling { span, hop } => ((from - span).floor(hop), if is_back { from.floor(hop) } else { from }),
@@ -112,7 +113,7 @@ pub(super) fn read(
                 walk(session, is_last, from, rows.map(|event| event.ts))
             }
             Window::Tumbling { span } => (from.floor(span), from),
-            Window::Decay(Decay { half_life }) => (from.floor(half_life) - Span(47 * half_life.0), from),
+            Window::Decay(ExponentialDecay { half_life }) => (from.floor(half_life) - Span(47 * half_life.0), from),
             Window::Complete { span, every, ago } => {
                 let end = from.floor(every) - ago;
                 (end - span, end)
@@ -120,27 +121,27 @@ pub(super) fn read(
         }
     };
     // Whether an event just before the lookback limit could belong to the session.
-    let is_cut = |feature: &Feature, window: Window| match window {
-        Window::Session { session: Session { gap, within, hop }, .. } => {
+    let is_cut = |feature: &FeaturePlan, window: Window| match window {
+        Window::Session { session: SessionWindow { gap, within, hop }, .. } => {
             let (start, end) = edges(feature.ladder, window, feature.shift);
             start < end && start - ((seen_from(feature.shift) - within).floor(hop) - Span::TICK) <= gap
         }
         _ => false,
     };
-    let within = |ladder: usize, column: usize, window: Window, shift: Shift| {
+    let within = |ladder: usize, column: usize, window: Window, shift: WindowShift| {
         let (start, end) = edges(ladder, window, shift);
         let rows = events.iter().filter(move |event| start <= event.ts && event.ts < end);
         rows.filter(move |event| event.offset >= begins(ladder, column, event.partition))
     };
     let found = view.ladders.iter().enumerate().any(|(ladder, plan)| {
-        let longest = plan.longest().map(|Level { span, hop }| match plan.exact {
+        let longest = plan.longest().map(|LadderLevel { span, hop }| match plan.exact {
             true => Window::Exact { span, hop },
             false => Window::Rolling { span, hop },
         });
         let windows = longest.into_iter().chain(plan.lifetime.then_some(Window::Lifetime));
-        windows.into_iter().any(|window| within(ladder, 0, window, Shift::Nothing).next().is_some())
+        windows.into_iter().any(|window| within(ladder, 0, window, WindowShift::Nothing).next().is_some())
     });
-    let shown = |feature: &Feature, value, status, inexact_input| {
+    let shown = |feature: &FeaturePlan, value, status, inexact_input| {
         let nothing = nothing(plan, feature, status);
         let baseline = feature.operator.baseline().map(|baseline| baseline.window);
         let windows = || [feature.window].into_iter().chain(baseline);
@@ -152,7 +153,7 @@ pub(super) fn read(
         if !found {
             return nothing(plan, feature, ValueStatus::NotFound);
         }
-        if feature.shift == Shift::Current && before.is_none() {
+        if feature.shift == WindowShift::Current && before.is_none() {
             return nothing(plan, feature, ValueStatus::OutOfRange);
         }
         let measure = &view.measures[view.ladders[feature.ladder].columns[feature.column].measure];
@@ -165,7 +166,7 @@ pub(super) fn read(
         good.drain(..feature.window.last_n().map_or(0, |n| good.len().saturating_sub(n.into())));
         let items = measure.items();
         let times: Vec<Timestamp> = good.iter().map(|event| event.ts).collect();
-        if Collects::of(feature.operator.keeps(items)).next().is_some() {
+        if Collects::of(feature.operator.accumulators(items)).next().is_some() {
             let baseline = feature.operator.baseline().map(|baseline| baseline.window);
             let beside = baseline.into_iter().flat_map(|window| {
                 within(feature.ladder, feature.column, window, feature.shift).filter(|e| e.present >> original & 1 == 1)
@@ -182,7 +183,7 @@ pub(super) fn read(
         let end = edges(feature.ladder, feature.window, feature.shift).1;
         let value = match feature.operator.argument() {
             _ if feature.operator.is_decayed() => decayed(feature, end, items, &good, original as usize),
-            Argument::Number | Argument::Any | Argument::Truth => {
+            OperatorArgument::Number | OperatorArgument::Any | OperatorArgument::Bool => {
                 let mut ordered: Vec<(_, i128)> = good
                     .iter()
                     .map(|event| {
@@ -193,7 +194,7 @@ pub(super) fn read(
                 let numbers: Vec<i128> = ordered.into_iter().map(|(_, number)| number).collect();
                 compute(feature.operator, items, &numbers)
             }
-            Argument::Rows => look(feature, end, &times),
+            OperatorArgument::Rows => look(feature, end, &times),
         };
         let status = if value == Value::Null { ValueStatus::NullValue } else { ValueStatus::Present };
         shown(feature, value, status, !bad.is_empty())
@@ -202,7 +203,7 @@ pub(super) fn read(
 }
 
 /// The start of a calendar unit in a fixed-offset zone, from October 1969 to April 1970.
-fn began(calendar: Calendar, t: Timestamp) -> Timestamp {
+fn began(calendar: CalendarWindow, t: Timestamp) -> Timestamp {
     let hour = Span::seconds(3600);
     let day = Span(24 * hour.0);
     let ahead = match calendar.zone.name() {
@@ -212,11 +213,11 @@ fn began(calendar: Calendar, t: Timestamp) -> Timestamp {
     };
     let there = t + ahead;
     let began = match calendar.unit {
-        Unit::Hour => there.floor(hour),
-        Unit::Day => there.floor(day),
+        CalendarUnit::Hour => there.floor(hour),
+        CalendarUnit::Day => there.floor(day),
         // The first Monday of 1970 was the fifth.
-        Unit::Week => (there - Span(4 * day.0)).floor(Span(7 * day.0)) + Span(4 * day.0),
-        Unit::Month => {
+        CalendarUnit::Week => (there - Span(4 * day.0)).floor(Span(7 * day.0)) + Span(4 * day.0),
+        CalendarUnit::Month => {
             // October 1969 to April 1970: (first day since the epoch, length in days).
             let months = [(-92, 31), (-61, 30), (-31, 31), (0, 31), (31, 28), (59, 31), (90, 30)];
             let months = months.map(|(first, days)| (first * day.0, days * day.0));
@@ -229,12 +230,12 @@ fn began(calendar: Calendar, t: Timestamp) -> Timestamp {
 
 /// The bounds of the open or last closed session, from rows in time order.
 fn walk(
-    session: Session,
+    session: SessionWindow,
     is_last: bool,
     from: Timestamp,
     rows: impl Iterator<Item = Timestamp>,
 ) -> (Timestamp, Timestamp) {
-    let Session { gap, within, hop } = session;
+    let SessionWindow { gap, within, hop } = session;
     let mut sessions: Vec<(Timestamp, Timestamp)> = Vec::new();
     for ts in rows.filter(|ts| *ts < from && (from - within).floor(hop) <= *ts) {
         match sessions.last_mut() {
@@ -250,13 +251,13 @@ fn walk(
     }
 }
 
-fn nothing(plan: &Plan, feature: &Feature, status: ValueStatus) -> FeatureReading {
+fn nothing(plan: &Plan, feature: &FeaturePlan, status: ValueStatus) -> FeatureReading {
     let column = plan.views[0].ladders[feature.ladder].columns[feature.column];
     let partial_coverage = column.since.0 > 0;
     FeatureReading { value: Value::Null, status, inexact_input: false, partial_coverage, rounded: false }
 }
 
-fn look(feature: &Feature, end: Timestamp, times: &[Timestamp]) -> Value {
+fn look(feature: &FeaturePlan, end: Timestamp, times: &[Timestamp]) -> Value {
     let first = times.iter().min();
     let last = times.iter().max();
     let seconds = |micros: i64| Value::Decimal { unscaled: i128::from(micros), scale: 6 };
@@ -274,7 +275,7 @@ fn look(feature: &Feature, end: Timestamp, times: &[Timestamp]) -> Value {
 }
 
 /// Computes a decayed feature row by row. Weights and rounding are tested separately.
-fn decayed(feature: &Feature, end: Timestamp, items: Items, rows: &[&&Event], measure: usize) -> Value {
+fn decayed(feature: &FeaturePlan, end: Timestamp, items: MeasureType, rows: &[&&Event], measure: usize) -> Value {
     let Some(decay) = feature.window.decay() else { return Value::Null };
     let total = weighed(Some(decay), end, rows, measure);
     let plain = Answer {
@@ -289,7 +290,7 @@ fn decayed(feature: &Feature, end: Timestamp, items: Items, rows: &[&&Event], me
 }
 
 /// The totals of the rows at the window's end, with decay weights if given.
-fn weighed(decay: Option<Decay>, end: Timestamp, rows: &[&&Event], measure: usize) -> Accumulator {
+fn weighed(decay: Option<ExponentialDecay>, end: Timestamp, rows: &[&&Event], measure: usize) -> Accumulator {
     let mut total = Accumulator { n: rows.len() as u64, ..Accumulator::default() };
     for event in rows {
         let number = event.numbers[measure];
@@ -308,16 +309,16 @@ fn weighed(decay: Option<Decay>, end: Timestamp, rows: &[&&Event], measure: usiz
 
 /// Computes a feature by collecting the rows one by one. Collections and baseline comparison are tested separately.
 fn collected(
-    feature: &Feature,
-    items: Items,
+    feature: &FeaturePlan,
+    items: MeasureType,
     rows: &[&&Event],
     measure: usize,
     baseline: Option<&Accumulator>,
 ) -> FeatureReading {
-    let mut collection = Collects::of(feature.operator.keeps(items)).next().unwrap().nothing();
+    let mut collection = Collects::of(feature.operator.accumulators(items)).next().unwrap().nothing();
     for event in rows {
         let number = event.numbers[measure];
-        let text = (items == Items::Texts).then(|| text_of(number));
+        let text = (items == MeasureType::Texts).then(|| text_of(number));
         let position = Position { partition: PartitionId(event.partition), offset: event.offset };
         let word = text.as_deref().map_or(number, text_word);
         collection.add(&Item { ts: event.ts, position, word, text: text.as_deref() });
@@ -333,13 +334,13 @@ fn collected(
 }
 
 /// `numbers` must be in the total order.
-fn compute(operator: Operator, items: Items, numbers: &[i128]) -> Value {
+fn compute(operator: Operator, items: MeasureType, numbers: &[i128]) -> Value {
     let domain = items.domain();
     let number = |unscaled| match items {
-        Items::Numbers(NumericDomain::Int) => Value::Int(unscaled),
-        Items::Numbers(NumericDomain::Decimal(scale)) => Value::Decimal { unscaled, scale },
-        Items::Truths => Value::Bool(unscaled != 0),
-        Items::Texts => unreachable!("texts are collected"),
+        MeasureType::Numbers(NumericDomain::Int) => Value::Int(unscaled),
+        MeasureType::Numbers(NumericDomain::Decimal(scale)) => Value::Decimal { unscaled, scale },
+        MeasureType::Bools => Value::Bool(unscaled != 0),
+        MeasureType::Texts => unreachable!("texts are collected"),
     };
     let sum = numbers.iter().sum::<i128>();
     let n = numbers.len() as u64;
@@ -350,17 +351,17 @@ fn compute(operator: Operator, items: Items, numbers: &[i128]) -> Value {
     };
     match operator {
         Operator::Sum => number(sum),
-        Operator::Variance(Spread::Sample) | Operator::Stddev(Spread::Sample) if n < 2 => Value::Null,
+        Operator::Variance(VarianceKind::Sample) | Operator::Stddev(VarianceKind::Sample) if n < 2 => Value::Null,
         _ if n == 0 => Value::Null,
         Operator::Min | Operator::All => numbers.iter().min().copied().map_or(Value::Null, number),
         Operator::Max | Operator::Any => numbers.iter().max().copied().map_or(Value::Null, number),
         Operator::First => numbers.first().copied().map_or(Value::Null, number),
         Operator::Last => numbers.last().copied().map_or(Value::Null, number),
         Operator::Mean => Value::Float(ratio::nearest(sum, u128::from(n) * 10u128.pow(domain.scale().into()))),
-        Operator::Variance(Spread::Population) => Value::Float(variance(n)),
-        Operator::Variance(Spread::Sample) => Value::Float(variance(n - 1)),
-        Operator::Stddev(Spread::Population) => Value::Float(variance(n).sqrt()),
-        Operator::Stddev(Spread::Sample) => Value::Float(variance(n - 1).sqrt()),
+        Operator::Variance(VarianceKind::Population) => Value::Float(variance(n)),
+        Operator::Variance(VarianceKind::Sample) => Value::Float(variance(n - 1)),
+        Operator::Stddev(VarianceKind::Population) => Value::Float(variance(n).sqrt()),
+        Operator::Stddev(VarianceKind::Sample) => Value::Float(variance(n - 1).sqrt()),
         Operator::Count | Operator::TimeSinceFirst | Operator::TimeSinceLast | Operator::MeanGap | Operator::Rate => {
             unreachable!("{operator:?} looks at rows")
         }

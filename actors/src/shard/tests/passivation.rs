@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use featuregrid_protocol::frame::Frame;
 use featuregrid_protocol::key::KeyHash;
-use featuregrid_protocol::plan::{LadderPlan, Level, Plan};
+use featuregrid_protocol::plan::{LadderLevel, LadderPlan, Plan};
 use featuregrid_protocol::position::{OffsetVector, offsets};
 use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::time::{Span, Timestamp};
@@ -227,7 +227,7 @@ fn eviction_frees_memory_and_expired_records_are_dropped() {
 /// Text hashes are large, so their sum needs a wide cell, also in a page that is reloaded before its rows are tiled.
 #[test]
 fn reloaded_page_keeps_the_magnitude_of_text_hashes() {
-    let levels = vec![Level { hop: Span::seconds(1), span: Span::seconds(60) }];
+    let levels = vec![LadderLevel { hop: Span::seconds(1), span: Span::seconds(60) }];
     let windows = levels.iter().map(|level| (level.span, level.hop)).collect();
     let ladder = LadderPlan { levels, lifetime: false, exact: false, columns: columns([0, 4]) };
     let plan = plan(0, source(Span::seconds(5), Span::seconds(3)), vec![view(vec![ladder], &[windows], measures())]);

@@ -2,27 +2,30 @@
 
 use std::sync::Arc;
 
-use featuregrid_protocol::plan::{Feature, Keeps, LadderPlan, Level, Operator, Plan, Session, Shift, Window};
+use featuregrid_protocol::plan::{
+    AccumulatorSet, FeaturePlan, LadderLevel, LadderPlan, Operator, Plan, SessionWindow, Window, WindowShift,
+};
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::value::{Value, ValueStatus};
 
 use super::support::{Event, Log, SECOND, columns, key_bytes, measures, plan, shard, source, view};
 use crate::window::AsOf;
 
-const SESSION: Session = Session { gap: Span::seconds(30), within: Span::seconds(600), hop: Span::seconds(5) };
+const SESSION: SessionWindow =
+    SessionWindow { gap: Span::seconds(30), within: Span::seconds(600), hop: Span::seconds(5) };
 
 /// Count and time since the first event of the open and the last closed session, and the sum of the open one.
 fn sessions() -> Arc<Plan> {
-    let levels = vec![Level { hop: SESSION.hop, span: SESSION.within }];
+    let levels = vec![LadderLevel { hop: SESSION.hop, span: SESSION.within }];
     let ladder = LadderPlan { levels, lifetime: false, exact: false, columns: columns([0, 3]) };
     let mut view = view(vec![ladder], &[vec![]], measures());
-    let feature = |operator: Operator, column: usize, is_last: bool| Feature {
+    let feature = |operator: Operator, column: usize, is_last: bool| FeaturePlan {
         name: format!("{operator:?} {is_last}"),
         operator,
         ladder: 0,
         column,
         window: Window::Session { session: SESSION, is_last },
-        shift: Shift::Nothing,
+        shift: WindowShift::Nothing,
         default: None,
     };
     view.features = vec![
@@ -32,7 +35,7 @@ fn sessions() -> Arc<Plan> {
         feature(Operator::Count, 0, true),
         feature(Operator::TimeSinceFirst, 0, true),
     ];
-    assert!(view.ladders[0].columns[0].keeps.has(Keeps::TIMES));
+    assert!(view.ladders[0].columns[0].accumulators.has(AccumulatorSet::TIMES));
     // Enough slack for all evaluation times used here. Rows stay raw for ten seconds.
     plan(0, source(Span::seconds(300), Span::seconds(300)), vec![view])
 }

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use featuregrid_protocol::expression::{Expression, ExpressionFunction, ValueType};
-use featuregrid_protocol::plan::{Derived, Feature, LadderPlan, Level, Operator, Plan, Session, Shift, Window};
+use featuregrid_protocol::plan::{
+    DerivedFeature, FeaturePlan, LadderLevel, LadderPlan, Operator, Plan, SessionWindow, Window, WindowShift,
+};
 use featuregrid_protocol::request::SentRow;
 use featuregrid_protocol::time::{Span, Timestamp};
 use proptest::prelude::*;
@@ -17,35 +19,35 @@ const fn seconds(seconds: i64) -> Span {
 
 /// One feature per window group of two ladders, and one derived from the first and the last.
 fn groups() -> Arc<Plan> {
-    let near = Level { hop: seconds(1), span: seconds(10) };
-    let far = Level { hop: seconds(5), span: seconds(60) };
+    let near = LadderLevel { hop: seconds(1), span: seconds(10) };
+    let far = LadderLevel { hop: seconds(5), span: seconds(60) };
     let ladder = |levels, lifetime| LadderPlan { levels, lifetime, exact: false, columns: columns([0, 2]) };
     let mut view = view(vec![ladder(vec![near, far], true), ladder(vec![near], false)], &[vec![], vec![]], measures());
     let rolling = |span, hop| Window::Rolling { span: seconds(span), hop: seconds(hop) };
     let pane = |ago| Window::Complete { span: seconds(5), every: seconds(5), ago: seconds(ago) };
     let hopping = Window::Complete { span: seconds(20), every: seconds(5), ago: seconds(0) };
-    let session = Session { gap: seconds(2), within: seconds(10), hop: seconds(1) };
+    let session = SessionWindow { gap: seconds(2), within: seconds(10), hop: seconds(1) };
     let session = Window::Session { session, is_last: true };
     let features = [
-        (0, Operator::Count, rolling(60, 5), Shift::Nothing),
-        (0, Operator::Max, rolling(60, 5), Shift::Current),
-        (0, Operator::Sum, rolling(30, 5), Shift::Back(seconds(30))),
-        (0, Operator::Last, pane(5), Shift::Nothing),
-        (0, Operator::Sum, hopping, Shift::Nothing),
-        (0, Operator::Sum, session, Shift::Nothing),
-        (0, Operator::Count, Window::Lifetime, Shift::Current),
-        (1, Operator::Sum, rolling(10, 1), Shift::Nothing),
-        (1, Operator::Count, rolling(10, 1), Shift::Current),
+        (0, Operator::Count, rolling(60, 5), WindowShift::Nothing),
+        (0, Operator::Max, rolling(60, 5), WindowShift::Current),
+        (0, Operator::Sum, rolling(30, 5), WindowShift::Back(seconds(30))),
+        (0, Operator::Last, pane(5), WindowShift::Nothing),
+        (0, Operator::Sum, hopping, WindowShift::Nothing),
+        (0, Operator::Sum, session, WindowShift::Nothing),
+        (0, Operator::Count, Window::Lifetime, WindowShift::Current),
+        (1, Operator::Sum, rolling(10, 1), WindowShift::Nothing),
+        (1, Operator::Count, rolling(10, 1), WindowShift::Current),
     ];
-    let feature = |(ladder, operator, window, shift): (usize, Operator, Window, Shift)| {
+    let feature = |(ladder, operator, window, shift): (usize, Operator, Window, WindowShift)| {
         let name = format!("{ladder} {operator:?} {window:?} {shift:?}");
         let column = usize::from(operator != Operator::Count);
-        Feature { name, operator, ladder, column, window, shift, default: None }
+        FeaturePlan { name, operator, ladder, column, window, shift, default: None }
     };
     view.features = features.map(feature).into();
     let counts = [0, 8].map(|at| Expression::input(at, ValueType::Int));
     let formula = Expression::call(ExpressionFunction::Divide, counts.into(), ValueType::Float);
-    view.derived = vec![Derived { name: "share".into(), formula, default: None }];
+    view.derived = vec![DerivedFeature { name: "share".into(), formula, default: None }];
     plan(0, source(seconds(10), seconds(5)), vec![view])
 }
 

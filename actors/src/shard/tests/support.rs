@@ -12,8 +12,9 @@ use featuregrid_protocol::key::{self, KeyHash};
 use featuregrid_protocol::limits::ID_OFFSETS_MAX;
 use featuregrid_protocol::number::NumericDomain;
 use featuregrid_protocol::plan::{
-    Argument, Calendar, Column, Decay, Feature, Items, Keeps, Key, LadderPlan, LatePolicy, LatenessClock, Level,
-    Measure, Operator, Plan, Session, Shift, SourcePlan, Spread, Unit, ViewPlan, Window,
+    AccumulatorSet, CalendarUnit, CalendarWindow, ColumnPlan, ExponentialDecay, FeaturePlan, JoinKey, LadderLevel,
+    LadderPlan, LatePolicy, LatenessClock, Measure, MeasureType, Operator, OperatorArgument, Plan, SessionWindow,
+    SourcePlan, VarianceKind, ViewPlan, Window, WindowShift,
 };
 use featuregrid_protocol::position::{PartitionCounters, PartitionPosition, PartitionPositions, ViewCounters};
 use featuregrid_protocol::range::{RangeId, RangeSet};
@@ -52,9 +53,9 @@ pub(super) fn key_bytes(name: u8) -> Vec<u8> {
 
 /// Measure 0 rows, 1 only counts, 2 decimal(2), 3 whole numbers, 4 texts, 5 truths.
 pub(super) fn measures() -> Vec<Measure> {
-    let value = |items: Items| Some((Expression::input(0, items.into()), items));
-    let numbers = [NumericDomain::Decimal(2), NumericDomain::Int].map(|domain| value(Items::Numbers(domain)));
-    let values = [[None, None], numbers, [value(Items::Texts), value(Items::Truths)]].into_iter().flatten();
+    let value = |items: MeasureType| Some((Expression::input(0, items.into()), items));
+    let numbers = [NumericDomain::Decimal(2), NumericDomain::Int].map(|domain| value(MeasureType::Numbers(domain)));
+    let values = [[None, None], numbers, [value(MeasureType::Texts), value(MeasureType::Bools)]].into_iter().flatten();
     values.zip(100..).map(|(value, id)| Measure { id: ColumnId(id), filter: None, value, rank: None }).collect()
 }
 
@@ -73,8 +74,11 @@ pub(super) fn source(slack: Span, max_skew: Span) -> SourcePlan {
     }
 }
 
-pub(super) fn columns(measures: impl IntoIterator<Item = usize>) -> Vec<Column> {
-    measures.into_iter().map(|measure| Column { measure, keeps: Keeps::ALL, since: ControlIndex(0) }).collect()
+pub(super) fn columns(measures: impl IntoIterator<Item = usize>) -> Vec<ColumnPlan> {
+    measures
+        .into_iter()
+        .map(|measure| ColumnPlan { measure, accumulators: AccumulatorSet::ALL, since: ControlIndex(0) })
+        .collect()
 }
 
 /// The text for an event's number in a text measure.
@@ -83,11 +87,12 @@ pub(super) fn text_of(number: i64) -> String {
 }
 
 /// Whether the operator accepts this value type.
-pub(super) fn reads(operator: Operator, items: Option<Items>) -> bool {
+pub(super) fn reads(operator: Operator, items: Option<MeasureType>) -> bool {
     match (operator.argument(), items) {
-        (Argument::Rows, _) | (Argument::Any, Some(_)) => true,
-        (Argument::Number, Some(Items::Numbers(_))) | (Argument::Truth, Some(Items::Truths)) => true,
-        (Argument::Number | Argument::Truth | Argument::Any, _) => false,
+        (OperatorArgument::Rows, _) | (OperatorArgument::Any, Some(_)) => true,
+        (OperatorArgument::Number, Some(MeasureType::Numbers(_)))
+        | (OperatorArgument::Bool, Some(MeasureType::Bools)) => true,
+        (OperatorArgument::Number | OperatorArgument::Bool | OperatorArgument::Any, _) => false,
     }
 }
 
@@ -102,7 +107,7 @@ pub(super) fn view(ladders: Vec<LadderPlan>, windows: &[Vec<(Span, Span)>], meas
         let windows: Vec<Window> = rolling.chain(plan.lifetime.then_some(Window::Lifetime)).collect();
         for (column, kept) in plan.columns.iter().enumerate() {
             let items = measures[kept.measure].value.as_ref().map(|(_, items)| *items);
-            let decay = kept.keeps.decay();
+            let decay = kept.accumulators.decay();
             let fits = |operator: &Operator| {
                 let has_baseline = operator.baseline().is_some();
                 reads(*operator, items) && (has_baseline || operator.is_decayed() == decay.is_some())
@@ -115,11 +120,23 @@ pub(super) fn view(ladders: Vec<LadderPlan>, windows: &[Vec<(Span, Span)>], meas
                 // The baseline is the next window, or the decay window.
                 let next = windows.iter().cycle().skip(1).copied();
                 let baselines = next.map(|window| decay.map_or(window, Window::Decay));
-                windows.iter().zip(baselines).map(|(window, baseline)| (operator.against(baseline), *window)).collect()
+                windows
+                    .iter()
+                    .zip(baselines)
+                    .map(|(window, baseline)| (operator.with_baseline(baseline), *window))
+                    .collect()
             };
             for (operator, window) in Operator::ALL.into_iter().filter(fits).flat_map(features_of) {
                 let name = format!("l{ladder}_c{column}_{operator:?}_{window:?}");
-                features.push(Feature { name, operator, ladder, column, window, shift: Shift::Nothing, default: None });
+                features.push(FeaturePlan {
+                    name,
+                    operator,
+                    ladder,
+                    column,
+                    window,
+                    shift: WindowShift::Nothing,
+                    default: None,
+                });
             }
         }
     }
@@ -128,7 +145,7 @@ pub(super) fn view(ladders: Vec<LadderPlan>, windows: &[Vec<(Span, Span)>], meas
         name: "view".into(),
         entity: "user".into(),
         source: SourceId(0),
-        keys: vec![("user_id".into(), Key::Field(0))],
+        keys: vec![("user_id".into(), JoinKey::Field(0))],
         filter: None,
         measures,
         max_age: None,
@@ -158,9 +175,9 @@ fn with_stepping(mut view: ViewPlan) -> ViewPlan {
             Window::Rolling { span, hop } => stepping(span, hop),
             _ => Vec::new(),
         };
-        windows.into_iter().map(|window| Feature { window, ..feature.clone() })
+        windows.into_iter().map(|window| FeaturePlan { window, ..feature.clone() })
     });
-    let more: Vec<Feature> = more.collect();
+    let more: Vec<FeaturePlan> = more.collect();
     view.features.extend(more);
     view
 }
@@ -175,18 +192,18 @@ fn with_sessions(mut view: ViewPlan) -> ViewPlan {
             _ => Vec::new(),
         };
         let sessions = gaps.into_iter().flat_map(|(gap, within, hop)| {
-            [false, true].map(|is_last| Window::Session { session: Session { gap, within, hop }, is_last })
+            [false, true].map(|is_last| Window::Session { session: SessionWindow { gap, within, hop }, is_last })
         });
-        sessions.map(|window| Feature { name: format!("{} {window:?}", feature.name), window, ..feature.clone() })
+        sessions.map(|window| FeaturePlan { name: format!("{} {window:?}", feature.name), window, ..feature.clone() })
     });
-    let more: Vec<Feature> = more.collect();
+    let more: Vec<FeaturePlan> = more.collect();
     view.features.extend(more);
     view
 }
 
 /// Adds last-n features within the lifetime and each rolling window.
 fn with_last_n(mut view: ViewPlan) -> ViewPlan {
-    let spread = Operator::Variance(Spread::Population);
+    let spread = Operator::Variance(VarianceKind::Population);
     let of_rows = [Operator::Count, Operator::MeanGap, Operator::TimeSinceFirst].map(|operator| (operator, 0));
     let of_values = [spread, Operator::First, Operator::Last, Operator::Median, Operator::Mode, Operator::LastN(3)];
     let of: Vec<(Operator, usize)> =
@@ -194,14 +211,14 @@ fn with_last_n(mut view: ViewPlan) -> ViewPlan {
     let again = view.features.iter().filter(|feature| of.contains(&(feature.operator, feature.column)));
     let more = again.flat_map(|feature| {
         let within = match feature.window {
-            Window::Rolling { span, hop } => Some(Some(Level { hop, span })),
+            Window::Rolling { span, hop } => Some(Some(LadderLevel { hop, span })),
             Window::Lifetime => Some(None),
             _ => None,
         };
         let windows = within.into_iter().flat_map(|within| [1, 4].map(|n| Window::LastN { n, within }));
-        windows.map(|window| Feature { name: format!("{} {window:?}", feature.name), window, ..feature.clone() })
+        windows.map(|window| FeaturePlan { name: format!("{} {window:?}", feature.name), window, ..feature.clone() })
     });
-    let more: Vec<Feature> = more.collect();
+    let more: Vec<FeaturePlan> = more.collect();
     view.features.extend(more);
     view
 }
@@ -210,16 +227,16 @@ fn with_last_n(mut view: ViewPlan) -> ViewPlan {
 fn with_calendar(mut view: ViewPlan, windows: &[Option<Window>]) -> ViewPlan {
     let of = [(Operator::Count, 0), (Operator::Max, 1), (Operator::TimeSinceLast, 0)];
     for (ladder, plan) in view.ladders.iter().enumerate() {
-        let window = windows[ladder].filter(|window| plan.answers(*window, Shift::Nothing));
+        let window = windows[ladder].filter(|window| plan.covers(*window, WindowShift::Nothing));
         for ((operator, column), window) in of.into_iter().flat_map(|of| window.map(|window| (of, window))) {
             let name = format!("l{ladder}_c{column}_{operator:?}_{window:?}");
-            view.features.push(Feature {
+            view.features.push(FeaturePlan {
                 name,
                 operator,
                 ladder,
                 column,
                 window,
-                shift: Shift::Nothing,
+                shift: WindowShift::Nothing,
                 default: None,
             });
         }
@@ -230,41 +247,42 @@ fn with_calendar(mut view: ViewPlan, windows: &[Option<Window>]) -> ViewPlan {
 /// Calendar windows in fixed-offset zones, which naive arithmetic can compute.
 fn calendars() -> impl Strategy<Value = Option<Window>> {
     let place = prop::sample::select(&["UTC", "Asia/Tokyo"][..]);
-    let window = (prop::sample::select(&Unit::ALL[..]), place, any::<bool>()).prop_map(|(unit, place, is_complete)| {
-        Window::Calendar { calendar: Calendar::new(unit, place).unwrap(), is_complete }
-    });
+    let window =
+        (prop::sample::select(&CalendarUnit::ALL[..]), place, any::<bool>()).prop_map(|(unit, place, is_complete)| {
+            Window::Calendar { calendar: CalendarWindow::new(unit, place).unwrap(), is_complete }
+        });
     prop::option::weighted(0.3, window)
 }
 
 /// Adds variants of some features that exclude the current event or are shifted back in time.
 fn with_shifted(mut view: ViewPlan) -> ViewPlan {
     // One of each window is enough to count rows, and one with values.
-    let is_enough = |feature: &&Feature| {
+    let is_enough = |feature: &&FeaturePlan| {
         let counts = feature.column == 0 && feature.operator == Operator::Count;
         let is_compared = matches!(feature.operator, Operator::AnomalyRate(_));
         counts || is_compared || [Operator::Max, Operator::DecayedSum].contains(&feature.operator)
     };
     let again = view.features.iter().filter(is_enough);
     let shifted = again.flat_map(|feature| {
-        let current = Feature { shift: Shift::Current, ..feature.clone() };
+        let current = FeaturePlan { shift: WindowShift::Current, ..feature.clone() };
         let back = match feature.window {
             // The baseline already spans the whole ladder.
             _ if feature.operator.baseline().is_some() => None,
             Window::Rolling { span, hop } if span.0 > 1 => {
                 let back = Span(span.0 / 2);
                 let window = Window::Rolling { span: Span(span.0 - back.0), hop };
-                Some(Feature { window, shift: Shift::Back(back), ..feature.clone() })
+                Some(FeaturePlan { window, shift: WindowShift::Back(back), ..feature.clone() })
             }
             // A half-hop shift puts a window of the same series into another group.
             Window::Complete { span, every, ago } if ago.0 > 0 => {
                 let window = Window::Complete { span, every, ago: Span(ago.0 - every.0) };
-                Some(Feature { window, shift: Shift::Back(Span(every.0 / 2)), ..feature.clone() })
+                Some(FeaturePlan { window, shift: WindowShift::Back(Span(every.0 / 2)), ..feature.clone() })
             }
             _ => None,
         };
         [Some(current), back].into_iter().flatten()
     });
-    let shifted: Vec<Feature> = shifted.collect();
+    let shifted: Vec<FeaturePlan> = shifted.collect();
     view.features.extend(shifted);
     view
 }
@@ -290,13 +308,13 @@ pub(super) fn plans() -> impl Strategy<Value = Arc<Plan>> {
         let plans = ladders.into_iter().enumerate().map(
             |(index, (finest, span, coarser, [lifetime, narrower, exact], (calendar, half_life)))| {
                 let hop = [SECOND / 2, SECOND, 5 * SECOND][finest];
-                let mut levels = vec![Level { hop: Span(hop), span: Span(hop * span) }];
+                let mut levels = vec![LadderLevel { hop: Span(hop), span: Span(hop * span) }];
                 for (times, more) in coarser {
                     let last = levels[levels.len() - 1];
                     let hop = last.hop.0 * times;
                     // No exact window is shorter than its hop.
                     let more = more.max(i64::from(exact));
-                    levels.push(Level { hop: Span(hop), span: Span(last.span.0 + hop * more) });
+                    levels.push(LadderLevel { hop: Span(hop), span: Span(last.span.0 + hop * more) });
                 }
                 let serving = levels.iter().filter(|level| level.span.0 > 0);
                 let mut of_ladder: Vec<(Span, Span)> = serving.map(|level| (level.span, level.hop)).collect();
@@ -313,18 +331,20 @@ pub(super) fn plans() -> impl Strategy<Value = Arc<Plan>> {
                 let last = levels[levels.len() - 1];
                 let calendar = calendar.and_then(|window| Some((window, window.tail()?)));
                 let calendar = calendar.filter(|(_, tail)| tail.hop.0 % last.hop.0 == 0 && !exact);
-                levels.extend(calendar.map(|(_, tail)| Level { span: tail.span.max(last.span), ..tail }));
+                levels.extend(calendar.map(|(_, tail)| LadderLevel { span: tail.span.max(last.span), ..tail }));
                 calendars.push(calendar.map(|(window, _)| window));
                 let hop = levels[levels.len() - 1].hop;
-                let decay =
-                    half_life.filter(|_| calendar.is_none()).map(|times| Decay { half_life: Span(hop.0 * times) });
+                let decay = half_life
+                    .filter(|_| calendar.is_none())
+                    .map(|times| ExponentialDecay { half_life: Span(hop.0 * times) });
                 let tail = decay.and_then(|decay| Window::Decay(decay).tail());
-                levels.extend(tail.map(|tail| Level { span: tail.span.max(last.span), ..tail }));
+                levels.extend(tail.map(|tail| LadderLevel { span: tail.span.max(last.span), ..tail }));
                 let mut kept = if index == 0 { columns([0, 2, 1, 4, 3]) } else { columns([0, 3, 4, 5]) };
-                let weighted = Keeps::WEIGHTS.and(Keeps::WEIGHTED).and(Keeps::WEIGHTED_SQUARES);
-                let weighted = weighted.and(Keeps::QUANTILES).decaying(decay);
+                let weighted =
+                    AccumulatorSet::WEIGHTS.and(AccumulatorSet::WEIGHTED).and(AccumulatorSet::WEIGHTED_SQUARES);
+                let weighted = weighted.and(AccumulatorSet::QUANTILES).decaying(decay);
                 let decayed = decay.into_iter().flat_map(|_| columns([0, 3]));
-                kept.extend(decayed.map(|column| Column { keeps: weighted, ..column }));
+                kept.extend(decayed.map(|column| ColumnPlan { accumulators: weighted, ..column }));
                 let lifetime = lifetime || levels[levels.len() - 1].span.0 == 0;
                 LadderPlan { levels, lifetime, exact, columns: kept }
             },
@@ -483,7 +503,7 @@ fn push(rows: &mut RowBatch, view: usize, plan: &ViewPlan, event: &Event, key: u
         bad |= is_bad << at;
         if takes == 1 && is_bad == 0 && measure.value.is_some() {
             let number = event.numbers[original as usize];
-            if measure.items() == Items::Texts {
+            if measure.items() == MeasureType::Texts {
                 texts.push(&text_of(number));
                 numbers.push(text_word(&text_of(number)));
             } else {
@@ -547,8 +567,8 @@ pub(super) fn shard(plan: &Arc<Plan>, count: u32) -> (Shard, RangeSet) {
 /// Hops of 1 s and 5 s, windows of 10 s and 60 s, lifetime, slack 10 s; columns rows, decimal(2) and whole numbers.
 pub(super) fn two_level_plan(index: u64) -> Arc<Plan> {
     let levels = vec![
-        Level { hop: Span::seconds(1), span: Span::seconds(10) },
-        Level { hop: Span::seconds(5), span: Span::seconds(60) },
+        LadderLevel { hop: Span::seconds(1), span: Span::seconds(10) },
+        LadderLevel { hop: Span::seconds(5), span: Span::seconds(60) },
     ];
     let windows = levels.iter().map(|level| (level.span, level.hop)).collect();
     let ladder = LadderPlan { levels, lifetime: true, exact: false, columns: columns([0, 2, 3]) };

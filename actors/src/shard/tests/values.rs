@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use featuregrid_protocol::plan::{Keeps, LadderPlan, Level, Operator, Plan, Shift, Window};
+use featuregrid_protocol::plan::{AccumulatorSet, LadderLevel, LadderPlan, Operator, Plan, Window, WindowShift};
 use featuregrid_protocol::time::{Span, Timestamp};
 use proptest::prelude::*;
 
@@ -31,10 +31,10 @@ fn instants(plan: &Plan, t_max: Timestamp, event: &Event) -> Vec<AsOf> {
             let closes = event.ts + session.gap;
             at.extend([closes, closes + Span(1), closes + Span(2)]);
         }
-        if let Some(Level { span, hop }) = feature.window.tail() {
+        if let Some(LadderLevel { span, hop }) = feature.window.tail() {
             let is_stepping =
                 matches!(feature.window, Window::Complete { .. } | Window::Calendar { .. } | Window::Decay(_));
-            let lies_back = matches!(feature.shift, Shift::Back(_)) || is_stepping;
+            let lies_back = matches!(feature.shift, WindowShift::Back(_)) || is_stepping;
             let head = lies_back.then_some(feature.shift.reach(Span(0)));
             for back in head.into_iter().chain([feature.shift.reach(span)]) {
                 let edge = event.ts.floor(hop) + hop + back;
@@ -119,11 +119,12 @@ fn some_of(plan: &Plan, first: usize) -> Arc<Plan> {
         for (at, column) in of.columns.iter_mut().enumerate() {
             let items = view.measures[column.measure].items();
             let own = view.features.iter().filter(|feature| (feature.ladder, feature.column) == (ladder, at));
-            let asked = own
-                .fold(Keeps::NOTHING, |keeps, feature| keeps.and(feature.operator.keeps_over(items, feature.window)));
+            let asked = own.fold(AccumulatorSet::NOTHING, |keeps, feature| {
+                keeps.and(feature.operator.accumulators_for_window(items, feature.window))
+            });
             let rows = view.features.iter().filter(|feature| feature.ladder == ladder && at == 0);
-            let asked = rows.fold(asked, |keeps, feature| keeps.and(feature.window.keeps_of_rows()));
-            column.keeps = asked.decaying(column.keeps.decay());
+            let asked = rows.fold(asked, |keeps, feature| keeps.and(feature.window.row_accumulators()));
+            column.accumulators = asked.decaying(column.accumulators.decay());
         }
     }
     Arc::new(plan)
@@ -187,7 +188,7 @@ proptest! {
         steps in prop::collection::vec((0u32..3, 0i64..14_000, 0i64..SECOND), 400..800), slack in 0i64..8,
         schedule in schedules(), picks: [prop::sample::Index; 1],
     ) {
-        let level = |hop, span| Level { hop: Span(hop * SECOND), span: Span(span * SECOND) };
+        let level = |hop, span| LadderLevel { hop: Span(hop * SECOND), span: Span(span * SECOND) };
         let levels = vec![level(1, 2), level(5, 9)];
         let ladder = LadderPlan { levels, lifetime: false, exact: true, columns: columns([0, 3, 4]) };
         let windows = [(2, 1), (7, 5), (9, 5)].map(|(span, hop)| (Span(span * SECOND), Span(hop * SECOND)));

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use featuregrid_protocol::plan::{Argument, Operator};
+use featuregrid_protocol::plan::{Operator, OperatorArgument};
 use featuregrid_simulations::workload::w1::DEFINITIONS;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -188,12 +188,12 @@ pub(super) fn definitions() -> String {
         let name = operator.name();
         let _ = writeln!(text, "  {name}:\n    entity: user\n    source: transactions\n    features:");
         let argument = match operator.argument() {
-            Argument::Rows => "true",
-            Argument::Number => "amount",
-            Argument::Truth => "amount > 20",
-            Argument::Any => "lower(type)",
+            OperatorArgument::Rows => "true",
+            OperatorArgument::Number => "amount",
+            OperatorArgument::Bool => "amount > 20",
+            OperatorArgument::Any => "lower(type)",
         };
-        let beside = operator.beside("amount");
+        let beside = operator.example_options("amount");
         for (feature, kind) in features(operator).zip(kinds(operator)) {
             let _ = writeln!(text, "      {feature}: {{ {name}: {argument}, {beside}{} }}", kind.syntax);
         }

@@ -1,6 +1,6 @@
 //! Texts of `protocol/OPERATORS.md`: what each operator returns, and how the state of tiles is merged.
 
-use featuregrid_protocol::plan::{Keeps, Operator, Spread};
+use featuregrid_protocol::plan::{AccumulatorSet, Operator, VarianceKind};
 
 const RATIO: &str = "exact quotient, rounded once";
 const QUANTILES: &str = "exact up to 256 distinct numbers, then a relative error of 1/64 to 1/4";
@@ -35,12 +35,14 @@ pub(super) fn describe(operator: Operator) -> Description {
         Operator::LastNDistinct(_) => of("`n` most recent distinct values, latest first", "empty list", "exact"),
         Operator::MinBy => of("value of the event with the smallest `by`; if equal, the earliest", "null", "exact"),
         Operator::MaxBy => of("value of the event with the largest `by`; if equal, the latest", "null", "exact"),
-        Operator::Variance(Spread::Population) => of("population variance", "null", RATIO),
-        Operator::Variance(Spread::Sample) => {
+        Operator::Variance(VarianceKind::Population) => of("population variance", "null", RATIO),
+        Operator::Variance(VarianceKind::Sample) => {
             of("sample variance (divided by n - 1)", "null, also for one event", RATIO)
         }
-        Operator::Stddev(Spread::Population) => of("square root of `variance`", "null", "root of a rounded number"),
-        Operator::Stddev(Spread::Sample) => {
+        Operator::Stddev(VarianceKind::Population) => {
+            of("square root of `variance`", "null", "root of a rounded number")
+        }
+        Operator::Stddev(VarianceKind::Sample) => {
             of("square root of `variance_sample`", "null, also for one event", "root of a rounded number")
         }
         Operator::Percentile(_) => {
@@ -75,24 +77,32 @@ pub(super) fn describe(operator: Operator) -> Description {
 }
 
 /// State that a tile holds besides the count: its name, and how two tiles are merged.
-pub(super) const STATE: [(Keeps, &str, &str); 19] = [
-    (Keeps::SUM, "sum", "added"),
-    (Keeps::SQUARES, "sum of squares", "added"),
-    (Keeps::MIN, "minimum", "the smaller one"),
-    (Keeps::MAX, "maximum", "the larger one"),
-    (Keeps::FIRST, "first event time", "the earlier one"),
-    (Keeps::LAST, "last event time", "the later one"),
-    (Keeps::FIRST_ROW, "first event", "the earlier one in the total order"),
-    (Keeps::LAST_ROW, "last event", "the later one in the total order"),
-    (Keeps::first_rows(1), "first `n` events", "the earliest `n` of both"),
-    (Keeps::last_rows(1), "last `n` events", "the latest `n` of both"),
-    (Keeps::last_distinct(1), "last `n` distinct values", "the latest `n` of both, each value once"),
-    (Keeps::LEAST_ROW, "event with the smallest `by`", "the one with the smaller `by`"),
-    (Keeps::GREATEST_ROW, "event with the largest `by`", "the one with the larger `by`"),
-    (Keeps::DISTINCT, "distinct values", "union; above 128 values, the maximum of each of 1024 HyperLogLog registers"),
-    (Keeps::QUANTILES, "number distribution", "counts added; above 256 distinct numbers, in wider buckets"),
-    (Keeps::WEIGHTS, "sum of weights", "added"),
-    (Keeps::WEIGHTED, "weighted sum", "added"),
-    (Keeps::WEIGHTED_SQUARES, "weighted sum of squares", "added"),
-    (Keeps::CATEGORIES, "counts per value", "added for the 64 values with the smallest hashes, the others together"),
+pub(super) const STATE: [(AccumulatorSet, &str, &str); 19] = [
+    (AccumulatorSet::SUM, "sum", "added"),
+    (AccumulatorSet::SQUARES, "sum of squares", "added"),
+    (AccumulatorSet::MIN, "minimum", "the smaller one"),
+    (AccumulatorSet::MAX, "maximum", "the larger one"),
+    (AccumulatorSet::FIRST, "first event time", "the earlier one"),
+    (AccumulatorSet::LAST, "last event time", "the later one"),
+    (AccumulatorSet::FIRST_ROW, "first event", "the earlier one in the total order"),
+    (AccumulatorSet::LAST_ROW, "last event", "the later one in the total order"),
+    (AccumulatorSet::first_rows(1), "first `n` events", "the earliest `n` of both"),
+    (AccumulatorSet::last_rows(1), "last `n` events", "the latest `n` of both"),
+    (AccumulatorSet::last_distinct(1), "last `n` distinct values", "the latest `n` of both, each value once"),
+    (AccumulatorSet::LEAST_ROW, "event with the smallest `by`", "the one with the smaller `by`"),
+    (AccumulatorSet::GREATEST_ROW, "event with the largest `by`", "the one with the larger `by`"),
+    (
+        AccumulatorSet::DISTINCT,
+        "distinct values",
+        "union; above 128 values, the maximum of each of 1024 HyperLogLog registers",
+    ),
+    (AccumulatorSet::QUANTILES, "number distribution", "counts added; above 256 distinct numbers, in wider buckets"),
+    (AccumulatorSet::WEIGHTS, "sum of weights", "added"),
+    (AccumulatorSet::WEIGHTED, "weighted sum", "added"),
+    (AccumulatorSet::WEIGHTED_SQUARES, "weighted sum of squares", "added"),
+    (
+        AccumulatorSet::CATEGORIES,
+        "counts per value",
+        "added for the 64 values with the smallest hashes, the others together",
+    ),
 ];

@@ -5,14 +5,16 @@ use std::fmt::Write as _;
 use featuregrid_actors::aggregate::narrow_bytes;
 use featuregrid_protocol::limits::{EVALUATION_TIME_STEP, TILES_MAX};
 use featuregrid_protocol::number::NumericDomain;
-use featuregrid_protocol::plan::{Argument, Calendar, Items, LadderPlan, Level, Operator, Unit, Window};
+use featuregrid_protocol::plan::{
+    CalendarUnit, CalendarWindow, LadderLevel, LadderPlan, MeasureType, Operator, OperatorArgument, Window,
+};
 use featuregrid_protocol::time::Span;
 
 use super::catalogue::{KINDS, cells};
 use super::descriptions::{STATE, describe};
 
 /// The input type that the sizes on the page assume.
-const NUMBERS: Items = Items::Numbers(NumericDomain::Int);
+const NUMBERS: MeasureType = MeasureType::Numbers(NumericDomain::Int);
 /// Time zones whose midnights are multiples of a day, an hour, 30 and 15 minutes.
 const ZONES: [&str; 4] = ["UTC", "Europe/Berlin", "Asia/Kolkata", "Asia/Kathmandu"];
 
@@ -83,12 +85,12 @@ pub fn markdown() -> String {
     for operator in Operator::ALL {
         let description = describe(operator);
         let input = match operator.argument() {
-            Argument::Rows => "events",
-            Argument::Number => "number",
-            Argument::Truth => "boolean",
-            Argument::Any => "number, text, boolean",
+            OperatorArgument::Rows => "events",
+            OperatorArgument::Number => "number",
+            OperatorArgument::Bool => "boolean",
+            OperatorArgument::Any => "number, text, boolean",
         };
-        let keeps = operator.keeps(NUMBERS);
+        let keeps = operator.accumulators(NUMBERS);
         let state = STATE.iter().filter(|(state, ..)| keeps.has(*state)).map(|(_, name, _)| *name);
         let state: Vec<&str> = std::iter::once("count").chain(state).collect();
         // Writing to a string cannot fail.
@@ -132,8 +134,8 @@ fn keys(operator: Operator) -> String {
 
 /// Size of one tile: its cell in narrow form, and its collections of numbers.
 fn bytes(operator: Operator) -> String {
-    let keeps = operator.keeps(NUMBERS);
-    let cell = narrow_bytes(operator.argument() != Argument::Rows, keeps);
+    let keeps = operator.accumulators(NUMBERS);
+    let cell = narrow_bytes(operator.argument() != OperatorArgument::Rows, keeps);
     match keeps.collected_bytes_max(operator.is_ranked()) {
         0 => cell.to_string(),
         most => format!("{cell} + up to {most}"),
@@ -144,19 +146,19 @@ fn bytes(operator: Operator) -> String {
 fn tiles() -> String {
     let mut text = String::from(TILES);
     for zone in ZONES {
-        let tile = |unit| Calendar::new(unit, zone).map(|calendar| calendar.hop.to_string()).unwrap_or_default();
+        let tile = |unit| CalendarWindow::new(unit, zone).map(|calendar| calendar.hop.to_string()).unwrap_or_default();
         let most = |unit, is_complete| {
-            let tail = Window::Calendar { calendar: Calendar::new(unit, zone)?, is_complete }.tail()?;
+            let tail = Window::Calendar { calendar: CalendarWindow::new(unit, zone)?, is_complete }.tail()?;
             // The finer level holds the slack.
-            let levels = vec![Level { hop: EVALUATION_TIME_STEP, span: Span(0) }, tail];
+            let levels = vec![LadderLevel { hop: EVALUATION_TIME_STEP, span: Span(0) }, tail];
             let tiles =
                 LadderPlan { levels, lifetime: false, exact: false, columns: Vec::new() }.tiles_max(Span(0)).last()?;
             Some(if tiles > TILES_MAX as i64 { format!("{tiles} (refused)") } else { tiles.to_string() })
         };
-        let current = Unit::ALL.map(|unit| most(unit, false).unwrap_or_default());
-        let last = most(Unit::Month, true).unwrap_or_default();
-        let hour = tile(Unit::Hour);
-        let day = tile(Unit::Day);
+        let current = CalendarUnit::ALL.map(|unit| most(unit, false).unwrap_or_default());
+        let last = most(CalendarUnit::Month, true).unwrap_or_default();
+        let hour = tile(CalendarUnit::Hour);
+        let day = tile(CalendarUnit::Day);
         let tile = if hour == day { day } else { format!("{day} (hours: {hour})") };
         let _ = writeln!(text, "| {zone} | {tile} | {} | {last} |", current.join(" | "));
     }

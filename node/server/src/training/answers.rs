@@ -282,19 +282,21 @@ impl Values {
 /// An empty column of the result's type, with capacity for `rows`.
 fn empty(view: &ViewPlan, result: usize, rows: usize) -> Values {
     let answers = match view.features.get(result) {
-        None => plan::Answers::One(view.derived[result - view.features.len()].formula.of),
+        None => plan::ResultType::Scalar(view.derived[result - view.features.len()].formula.of),
         Some(feature) => {
             let column = view.ladders[feature.ladder].columns[feature.column];
-            feature.operator.answers(view.measures[column.measure].items())
+            feature.operator.result_type(view.measures[column.measure].items())
         }
     };
     match answers {
-        plan::Answers::One(ValueType::Int) => Values::Int(Vec::with_capacity(rows)),
-        plan::Answers::One(ValueType::Decimal(scale)) => Values::Decimal { scale, unscaled: Vec::with_capacity(rows) },
-        plan::Answers::One(ValueType::Float) => Values::Float(Vec::with_capacity(rows)),
-        plan::Answers::One(ValueType::Bool) => Values::Bool(Vec::with_capacity(rows)),
-        plan::Answers::One(ValueType::Text | ValueType::Timestamp)
-        | plan::Answers::List(_)
-        | plan::Answers::Counts(_) => Values::Whole(Vec::with_capacity(rows)),
+        plan::ResultType::Scalar(ValueType::Int) => Values::Int(Vec::with_capacity(rows)),
+        plan::ResultType::Scalar(ValueType::Decimal(scale)) => {
+            Values::Decimal { scale, unscaled: Vec::with_capacity(rows) }
+        }
+        plan::ResultType::Scalar(ValueType::Float) => Values::Float(Vec::with_capacity(rows)),
+        plan::ResultType::Scalar(ValueType::Bool) => Values::Bool(Vec::with_capacity(rows)),
+        plan::ResultType::Scalar(ValueType::Text | ValueType::Timestamp)
+        | plan::ResultType::List(_)
+        | plan::ResultType::Counts(_) => Values::Whole(Vec::with_capacity(rows)),
     }
 }

@@ -22,7 +22,7 @@ pub(super) fn as_json(plan: &Plan, view: &ViewPlan) -> Json {
     };
     // Event ids are stored outside the entities and are bounded per partition.
     let ids = source.event_id.is_some().then(|| {
-        let known_for = source.ids_known_for().to_string();
+        let known_for = source.id_retention().to_string();
         json!({"bytes_per_id": ID_BYTES_MAX, "per_partition_max": ID_OFFSETS_MAX, "known_for": known_for})
     });
     json!({

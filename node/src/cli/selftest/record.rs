@@ -1,6 +1,6 @@
 //! Builds a valid test record, and the key of its entity, from the definition of a source.
 
-use featuregrid_protocol::plan::{FieldKind, FieldPlan, Key, SourcePlan, ViewPlan};
+use featuregrid_protocol::plan::{FieldKind, FieldPlan, JoinKey, SourcePlan, ViewPlan};
 use featuregrid_protocol::time::Timestamp;
 use serde_json::{Map, Value, json};
 
@@ -22,13 +22,13 @@ pub(super) fn record(source: &SourcePlan, now: Timestamp) -> Value {
 
 /// The parts of the key that such a record has in a view.
 pub(super) fn key_of(view: &ViewPlan, source: &SourcePlan) -> Vec<String> {
-    let part = |(_, key): &(String, Key)| match key {
-        Key::Field(slot) => match source.fields.get(*slot).map(|field| value(field, Timestamp(0))) {
+    let part = |(_, key): &(String, JoinKey)| match key {
+        JoinKey::Field(slot) => match source.fields.get(*slot).map(|field| value(field, Timestamp(0))) {
             Some(Value::String(text)) => text,
             Some(other) => other.to_string(),
             None => NAME.to_owned(),
         },
-        Key::Computed(_) => NAME.to_owned(),
+        JoinKey::Computed(_) => NAME.to_owned(),
     };
     view.keys.iter().map(part).collect()
 }

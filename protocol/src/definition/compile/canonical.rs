@@ -10,7 +10,7 @@ use super::fields::FieldResolver;
 use crate::expression::{Expression, canonical};
 use crate::ids::{ColumnId, ViewId};
 use crate::number::NumericDomain;
-use crate::plan::{Items, Key, Slot};
+use crate::plan::{FieldSlot, JoinKey, MeasureType};
 
 pub(super) fn view_id(project: &str, view: &str, entity: &str) -> ViewId {
     ViewId(xxh3_64([text("view"), text(project), text(view), text(entity)].concat().as_bytes()))
@@ -19,13 +19,13 @@ pub(super) fn view_id(project: &str, view: &str, entity: &str) -> ViewId {
 /// The part that all measures of a view share: source, keys and view filter.
 pub(super) fn rows(
     source: &str,
-    keys: &[(String, Key)],
+    keys: &[(String, JoinKey)],
     filter: Option<&Expression>,
     fields: &FieldResolver<'_>,
 ) -> String {
-    let part = |key: &Key| match key {
-        Key::Field(slot) => path(*slot, fields),
-        Key::Computed(expression) => expression_text(expression, fields),
+    let part = |key: &JoinKey| match key {
+        JoinKey::Field(slot) => path(*slot, fields),
+        JoinKey::Computed(expression) => expression_text(expression, fields),
     };
     let keys: String = keys.iter().map(|(name, key)| text(name) + &part(key)).collect();
     format!("rows {} keys({keys}) {}", text(source), condition(filter, fields))
@@ -35,7 +35,7 @@ pub(super) fn rows(
 pub(super) fn column_id(
     rows: &str,
     filter: Option<&Expression>,
-    value: Option<&(Expression, Items)>,
+    value: Option<&(Expression, MeasureType)>,
     rank: Option<&Expression>,
     fields: &FieldResolver<'_>,
 ) -> ColumnId {
@@ -48,17 +48,17 @@ fn text(text: &str) -> String {
     format!("{}:{text}", text.len())
 }
 
-fn path(slot: Slot, fields: &FieldResolver<'_>) -> String {
+fn path(slot: FieldSlot, fields: &FieldResolver<'_>) -> String {
     let steps: String = fields.path(slot).iter().map(|step| text(step)).collect();
     format!("[{steps}]")
 }
 
-fn items(items: Items) -> String {
+fn items(items: MeasureType) -> String {
     match items {
-        Items::Numbers(NumericDomain::Int) => "int".to_owned(),
-        Items::Numbers(NumericDomain::Decimal(scale)) => format!("decimal({scale})"),
-        Items::Truths => "bool".to_owned(),
-        Items::Texts => "text".to_owned(),
+        MeasureType::Numbers(NumericDomain::Int) => "int".to_owned(),
+        MeasureType::Numbers(NumericDomain::Decimal(scale)) => format!("decimal({scale})"),
+        MeasureType::Bools => "bool".to_owned(),
+        MeasureType::Texts => "text".to_owned(),
     }
 }
 

@@ -8,15 +8,15 @@ use crate::definition::shape::reject;
 use crate::diagnostics::mistake::{ErrorCollector, quoted};
 use crate::diagnostics::place::LocatedText;
 use crate::expression::{self, Expression, NameResolver, TypeClass, ValueType, request_name};
-use crate::plan::{Answers, Derived};
+use crate::plan::{DerivedFeature, ResultType};
 
 /// Returns `None` after reporting an unknown name or a cycle. `result_types` has the type of each feature result, or `None`
 /// if the feature has a reported error.
 pub(super) fn resolve(
     view: &ViewDraft,
-    result_types: Vec<Option<Answers>>,
+    result_types: Vec<Option<ResultType>>,
     errors: &mut ErrorCollector,
-) -> Option<Vec<Derived>> {
+) -> Option<Vec<DerivedFeature>> {
     let results = view.features.iter().flat_map(|feature| &feature.results);
     let result_indexes: BTreeMap<&str, usize> =
         results.zip(0..).map(|(result, at)| (result.name.value.as_str(), at)).collect();
@@ -56,13 +56,13 @@ struct DerivedResolver<'d> {
     /// Result indexes by name: features first, then derived features in sorted order.
     result_indexes: BTreeMap<&'d str, usize>,
     /// Result types by index.
-    result_types: Vec<Option<Answers>>,
+    result_types: Vec<Option<ResultType>>,
     /// Input index (after all results) and type of each request value.
     request_values: BTreeMap<&'d str, (usize, Option<ValueType>)>,
     /// Index of each derived feature in the draft.
     drafts: BTreeMap<&'d str, usize>,
     state: Vec<VisitState>,
-    sorted: Vec<Derived>,
+    sorted: Vec<DerivedFeature>,
 }
 
 impl<'d> DerivedResolver<'d> {
@@ -101,11 +101,11 @@ impl<'d> DerivedResolver<'d> {
         let formula = expression::check(formula, Some(TypeClass::Number), self, errors)?;
         let default = match written {
             None => None,
-            Some(word) => Some(default(word, Answers::One(formula.of), errors)?),
+            Some(word) => Some(default(word, ResultType::Scalar(formula.of), errors)?),
         };
-        self.result_types.push(Some(Answers::One(formula.of)));
+        self.result_types.push(Some(ResultType::Scalar(formula.of)));
         self.result_indexes.insert(&name.value, self.first + self.sorted.len());
-        self.sorted.push(Derived { name: name.value.clone(), formula, default });
+        self.sorted.push(DerivedFeature { name: name.value.clone(), formula, default });
         Some(())
     }
 
@@ -149,9 +149,9 @@ impl<'d> DerivedResolver<'d> {
     }
 
     /// The input index and type of a name.
-    fn find(&self, name: &str) -> Option<(usize, Answers)> {
+    fn find(&self, name: &str) -> Option<(usize, ResultType)> {
         match request_name(name) {
-            Some(name) => self.request_values.get(name).and_then(|(at, of)| Some((*at, Answers::One((*of)?)))),
+            Some(name) => self.request_values.get(name).and_then(|(at, of)| Some((*at, ResultType::Scalar((*of)?)))),
             None => {
                 let place = *self.result_indexes.get(name)?;
                 Some((place, self.result_types.get(place).copied().flatten()?))
@@ -172,15 +172,15 @@ impl<'d> DerivedResolver<'d> {
 impl NameResolver for DerivedResolver<'_> {
     fn class(&self, name: &str) -> Option<TypeClass> {
         match self.find(name)? {
-            (_, Answers::One(of)) => Some(ValueType::class(of)),
-            (_, Answers::List(_) | Answers::Counts(_)) => None,
+            (_, ResultType::Scalar(of)) => Some(ValueType::class(of)),
+            (_, ResultType::List(_) | ResultType::Counts(_)) => None,
         }
     }
 
     fn resolve(&mut self, word: &LocatedText, _: Option<TypeClass>, errors: &mut ErrorCollector) -> Option<Expression> {
         match self.find(&word.value)? {
-            (at, Answers::One(of)) => Some(Expression::input(at, of)),
-            (_, Answers::List(_) | Answers::Counts(_)) => {
+            (at, ResultType::Scalar(of)) => Some(Expression::input(at, of)),
+            (_, ResultType::List(_) | ResultType::Counts(_)) => {
                 let message = format!("{} has several values; an expression needs a single value", quoted(&word.value));
                 reject(errors, word.at, message)
             }

@@ -8,16 +8,16 @@ use crate::diagnostics::mistake::{ErrorCollector, quoted};
 use crate::diagnostics::place::{LocatedText, TextLocation};
 use crate::expression::{self, Expression, NameResolver, SyntaxTree, TypeClass, ValueType};
 use crate::number::DEFAULT_DOMAIN;
-use crate::plan::{FieldKind, Key, Slot};
+use crate::plan::{FieldKind, FieldSlot, JoinKey};
 
 pub(super) struct FieldResolver<'d> {
     /// Fields with a path, by slot. `None` if the section is invalid; unknown names are then not reported.
     list: Option<Vec<(&'d FieldDraft, &'d [String])>>,
-    by_name: BTreeMap<&'d str, Slot>,
+    by_name: BTreeMap<&'d str, FieldSlot>,
     /// `None` for a computed field with a reported error.
     computed: BTreeMap<&'d str, Option<Expression>>,
     /// Type class and location of the first use of each field without a declared type.
-    used: BTreeMap<Slot, (TypeClass, TextLocation)>,
+    used: BTreeMap<FieldSlot, (TypeClass, TextLocation)>,
 }
 
 impl<'d> FieldResolver<'d> {
@@ -70,21 +70,21 @@ impl<'d> FieldResolver<'d> {
         }
     }
 
-    pub(super) fn path(&self, slot: Slot) -> &'d [String] {
+    pub(super) fn path(&self, slot: FieldSlot) -> &'d [String] {
         self.list.as_ref().and_then(|list| list.get(slot)).map_or(&[], |(_, path)| path)
     }
 
-    fn declared(&self, slot: Slot) -> DeclaredType {
+    fn declared(&self, slot: FieldSlot) -> DeclaredType {
         self.list.as_ref().and_then(|list| list.get(slot)).map_or(DeclaredType::Invalid, |(field, _)| field.declared)
     }
 
     /// Resolves a field used as a join key.
-    pub(super) fn key(&self, word: &LocatedText, errors: &mut ErrorCollector) -> Option<Key> {
+    pub(super) fn key(&self, word: &LocatedText, errors: &mut ErrorCollector) -> Option<JoinKey> {
         let name = quoted(&word.value);
         if let Some(computed) = self.computed.get(word.value.as_str()) {
             let computed = computed.clone()?;
             return match computed.of {
-                ValueType::Text | ValueType::Int => Some(Key::Computed(computed)),
+                ValueType::Text | ValueType::Int => Some(JoinKey::Computed(computed)),
                 of => reject(
                     errors,
                     word.at,
@@ -99,7 +99,7 @@ impl<'d> FieldResolver<'d> {
         if self.declared(slot) == DeclaredType::Kind(FieldKind::Bool) {
             return reject(errors, word.at, format!("{name} is a boolean and cannot be a join key"));
         }
-        Some(Key::Field(slot))
+        Some(JoinKey::Field(slot))
     }
 }
 

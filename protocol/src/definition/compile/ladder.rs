@@ -6,7 +6,7 @@
 use crate::diagnostics::mistake::ErrorCollector;
 use crate::diagnostics::place::TextLocation;
 use crate::limits;
-use crate::plan::Level;
+use crate::plan::LadderLevel;
 use crate::time::Span;
 
 /// The tail edge of a window that a ladder must cover.
@@ -27,11 +27,11 @@ pub(super) struct WindowRequirement {
 pub(super) const HOP: &str = "hop";
 
 /// The levels that cover all of `wanted`. Reports incompatible hops.
-pub(super) fn levels(wanted: &[WindowRequirement], errors: &mut ErrorCollector) -> Option<Vec<Level>> {
+pub(super) fn levels(wanted: &[WindowRequirement], errors: &mut ErrorCollector) -> Option<Vec<LadderLevel>> {
     let step = limits::EVALUATION_TIME_STEP;
     let mut wanted = wanted.to_vec();
     wanted.sort_by_key(|window| (window.hop, window.span, window.at));
-    let mut levels: Vec<Level> = Vec::new();
+    let mut levels: Vec<LadderLevel> = Vec::new();
     // Evaluation times are rounded to the step, so the newest tiles must be at least as fine.
     match wanted.first() {
         Some(finest) if step.0 % finest.hop.0 == 0 => {}
@@ -43,12 +43,12 @@ pub(super) fn levels(wanted: &[WindowRequirement], errors: &mut ErrorCollector) 
             errors.add(finest.hop_at.unwrap_or(finest.at), message);
             return None;
         }
-        _ => levels.push(Level { hop: step, span: Span(0) }),
+        _ => levels.push(LadderLevel { hop: step, span: Span(0) }),
     }
     let mut level_origin: Option<WindowRequirement> = None;
     for window in wanted {
         if let Some(last) = levels.last_mut() {
-            if last.answers(window.span, window.hop) {
+            if last.covers(window.span, window.hop) {
                 continue;
             }
             if window.hop == last.hop {
@@ -76,7 +76,7 @@ pub(super) fn levels(wanted: &[WindowRequirement], errors: &mut ErrorCollector) 
         }
         // A window that is only coarser, not longer, gets the few tiles its coarser tail edge needs.
         let span = levels.last().map_or(window.span, |last| last.span.max(window.span));
-        levels.push(Level { hop: window.hop, span });
+        levels.push(LadderLevel { hop: window.hop, span });
         level_origin = Some(window);
     }
     Some(levels)

@@ -11,7 +11,9 @@ use super::view::{ResolvedResult, ResolvedView};
 use crate::diagnostics::mistake::{ErrorCollector, quoted};
 use crate::ids::{ColumnId, ControlIndex};
 use crate::limits;
-use crate::plan::{Column, Decay, Feature, Keeps, LadderPlan, LargestEntity, LargestPage, ViewPlan, Window};
+use crate::plan::{
+    AccumulatorSet, ColumnPlan, ExponentialDecay, FeaturePlan, LadderPlan, LargestEntity, LargestPage, ViewPlan, Window,
+};
 use crate::time::Span;
 
 /// Plans a view as control entry `index`; `before` is the view of the same id, if there was one.
@@ -55,12 +57,13 @@ pub(super) fn plan(
     check_ttl(&view, slack, errors);
     let features = view.results.iter().zip(assignments).filter_map(|(result, assignment)| {
         let ladder = *places.get(&assignment?)?;
-        let answers = |column: &Column| column.measure == result.measure && column.keeps.has(view.needs(result));
+        let answers =
+            |column: &ColumnPlan| column.measure == result.measure && column.accumulators.has(view.needs(result));
         let column = ladders[ladder].columns.iter().position(answers)?;
         let name = result.named.name.value.clone();
         let window = result.named.window;
         let shift = result.named.shift;
-        Some(Feature {
+        Some(FeaturePlan {
             name,
             operator: result.operator,
             ladder,
@@ -88,8 +91,8 @@ pub(super) fn plan(
 
 impl ResolvedView {
     /// The accumulators that a result needs.
-    fn needs(&self, result: &ResolvedResult) -> Keeps {
-        result.operator.keeps_over(self.measures[result.measure].items(), result.named.window)
+    fn needs(&self, result: &ResolvedResult) -> AccumulatorSet {
+        result.operator.accumulators_for_window(self.measures[result.measure].items(), result.named.window)
     }
 }
 
@@ -110,8 +113,8 @@ impl ResolvedResult {
     }
 
     /// The accumulators needed over all rows of the view.
-    fn row_accumulators(&self) -> Keeps {
-        self.windows().map(Window::keeps_of_rows).fold(Keeps::NOTHING, Keeps::and)
+    fn row_accumulators(&self) -> AccumulatorSet {
+        self.windows().map(Window::row_accumulators).fold(AccumulatorSet::NOTHING, AccumulatorSet::and)
     }
 }
 
@@ -122,34 +125,34 @@ struct CandidateLadder {
     /// Its columns in the previous plan.
     existing: Vec<ExistingColumn>,
     /// The accumulators that features need, by measure, decay and start index.
-    wanted: BTreeMap<(usize, Option<Decay>, ControlIndex), Keeps>,
+    wanted: BTreeMap<(usize, Option<ExponentialDecay>, ControlIndex), AccumulatorSet>,
     /// The accumulators over all rows of the view, which every ladder counts.
-    rows: Keeps,
+    rows: AccumulatorSet,
 }
 
 struct ExistingColumn {
     id: ColumnId,
-    keeps: Keeps,
+    keeps: AccumulatorSet,
     since: ControlIndex,
 }
 
 impl CandidateLadder {
     fn all(before: &ViewPlan) -> Vec<Self> {
-        let existing = |column: &Column| {
+        let existing = |column: &ColumnPlan| {
             let id = before.measures.get(column.measure)?.id;
-            Some(ExistingColumn { id, keeps: column.keeps, since: column.since })
+            Some(ExistingColumn { id, keeps: column.accumulators, since: column.since })
         };
         let candidate = |ladder: &LadderPlan| Self {
             existing: ladder.columns.iter().filter_map(existing).collect(),
             shape: LadderPlan { columns: Vec::new(), ..ladder.clone() },
             wanted: BTreeMap::new(),
-            rows: Keeps::NOTHING,
+            rows: AccumulatorSet::NOTHING,
         };
         before.ladders.iter().map(candidate).collect()
     }
 
     /// The earliest start index of an existing column that has the needed accumulators.
-    fn since(&self, view: &ResolvedView, measure: usize, needs: Keeps) -> Option<ControlIndex> {
+    fn since(&self, view: &ResolvedView, measure: usize, needs: AccumulatorSet) -> Option<ControlIndex> {
         let id = view.measures[measure].id;
         let has_same_decay = |existing: &&ExistingColumn| existing.id == id && existing.keeps.decay() == needs.decay();
         let able = self.existing.iter().filter(has_same_decay).filter(|existing| existing.keeps.has(needs));
@@ -160,8 +163,8 @@ impl CandidateLadder {
     /// start.
     fn covers(&self, view: &ResolvedView, result: &ResolvedResult) -> bool {
         let rows = |needs| self.since(view, 0, needs);
-        let reaches = result.windows().all(|window| self.shape.answers(window, result.named.shift));
-        reaches && rows(result.row_accumulators()) == rows(Keeps::NOTHING)
+        let reaches = result.windows().all(|window| self.shape.covers(window, result.named.shift));
+        reaches && rows(result.row_accumulators()) == rows(AccumulatorSet::NOTHING)
     }
 
     /// Assigns a result to an existing column with the needed accumulators, or to one that starts at `index`.
@@ -175,14 +178,18 @@ impl CandidateLadder {
 
     /// Every ladder counts the view's rows from its own start.
     fn add_row_column(&mut self, view: &ResolvedView, index: ControlIndex) {
-        let since = self.since(view, 0, Keeps::NOTHING).unwrap_or(index);
+        let since = self.since(view, 0, AccumulatorSet::NOTHING).unwrap_or(index);
         let keeps = self.wanted.entry((0, None, since)).or_default();
         *keeps = keeps.and(self.rows);
     }
 
     /// Columns are ordered by measure, decay and start index, so the view's rows come first.
     fn ladder(self) -> LadderPlan {
-        let columns = self.wanted.into_iter().map(|((measure, _, since), keeps)| Column { measure, keeps, since });
+        let columns = self.wanted.into_iter().map(|((measure, _, since), keeps)| ColumnPlan {
+            measure,
+            accumulators: keeps,
+            since,
+        });
         LadderPlan { columns: columns.collect(), ..self.shape }
     }
 }
@@ -221,7 +228,7 @@ fn new_ladder(unassigned: &[&ResolvedResult], exact: bool, errors: &mut ErrorCol
     let lifetime = windows.iter().any(|(_, window)| window.tail().is_none());
     let levels = ladder::levels(&wanted, errors)?;
     let shape = LadderPlan { levels, lifetime, exact, columns: Vec::new() };
-    Some(CandidateLadder { shape, existing: Vec::new(), wanted: BTreeMap::new(), rows: Keeps::NOTHING })
+    Some(CandidateLadder { shape, existing: Vec::new(), wanted: BTreeMap::new(), rows: AccumulatorSet::NOTHING })
 }
 
 /// State expires `ttl` after the last event. No window may still need it then, at any supported evaluation time.

@@ -13,7 +13,9 @@ use crate::expression::{self, Expression, ExpressionFunction, ExpressionKind, Sy
 use crate::ids::{ColumnId, SourceId, ViewId};
 use crate::limits;
 use crate::number::NumericDomain;
-use crate::plan::{Answers, Argument, Constant, Derived, Items, Key, Measure, Operator, RequestValue};
+use crate::plan::{
+    ConstantValue, DerivedFeature, JoinKey, Measure, MeasureType, Operator, OperatorArgument, RequestValue, ResultType,
+};
 use crate::time::Span;
 
 /// Maximum scale of a computed number that is aggregated; leaves nine integer digits.
@@ -25,14 +27,14 @@ pub(super) struct ResolvedView {
     pub(super) name: LocatedText,
     pub(super) entity: String,
     pub(super) source: SourceId,
-    pub(super) keys: Vec<(String, Key)>,
+    pub(super) keys: Vec<(String, JoinKey)>,
     pub(super) filter: Option<Expression>,
     pub(super) max_age: Option<Span>,
     pub(super) ttl: Option<LocatedValue<Span>>,
     /// Index 0 is the view's rows.
     pub(super) measures: Vec<Measure>,
     pub(super) results: Vec<ResolvedResult>,
-    pub(super) derived: Vec<Derived>,
+    pub(super) derived: Vec<DerivedFeature>,
     pub(super) request: Vec<RequestValue>,
 }
 
@@ -41,7 +43,7 @@ pub(super) struct ResolvedResult {
     pub(super) operator: Operator,
     /// Index into [`ResolvedView::measures`].
     pub(super) measure: usize,
-    pub(super) default: Option<Constant>,
+    pub(super) default: Option<ConstantValue>,
     pub(super) named: NamedWindow,
 }
 
@@ -57,10 +59,10 @@ pub(super) fn resolve(
     let filter = optional_filter(view.filter.as_ref(), fields, errors);
     let features: Vec<_> = view.features.iter().map(|feature| (feature, measured(feature, fields, errors))).collect();
     check_names(view, errors);
-    let answers: Vec<Option<Answers>> = features
+    let answers: Vec<Option<ResultType>> = features
         .iter()
         .flat_map(|(feature, measured)| {
-            let answers = measured.as_ref().map(|it| it.operator.answers(items(it.value.as_ref())));
+            let answers = measured.as_ref().map(|it| it.operator.result_type(items(it.value.as_ref())));
             feature.results.iter().map(move |_| answers)
         })
         .collect();
@@ -157,7 +159,7 @@ fn keys(
     entity: &LocatedText,
     fields: &FieldResolver<'_>,
     errors: &mut ErrorCollector,
-) -> Option<Vec<(String, Key)>> {
+) -> Option<Vec<(String, JoinKey)>> {
     let entities = draft.entities.as_ref()?;
     let Some(found) = entities.iter().find(|known| known.name.value == entity.value) else {
         let message = format!(
@@ -170,7 +172,7 @@ fn keys(
     };
     let parts = found.join_keys.iter().map(|key| Some((key.value.clone(), fields.key(key, errors)?)));
     // Collect first, so that all errors are reported.
-    let parts: Vec<Option<(String, Key)>> = parts.collect();
+    let parts: Vec<Option<(String, JoinKey)>> = parts.collect();
     parts.into_iter().collect::<Option<Vec<_>>>().filter(|keys| !keys.is_empty())
 }
 
@@ -196,16 +198,16 @@ fn check_names(view: &ViewDraft, errors: &mut ErrorCollector) {
 }
 
 /// The input type of a feature; integer if it only counts rows.
-fn items(value: Option<&(Expression, Items)>) -> Items {
-    value.map_or(Items::Numbers(NumericDomain::Int), |(_, items)| *items)
+fn items(value: Option<&(Expression, MeasureType)>) -> MeasureType {
+    value.map_or(MeasureType::Numbers(NumericDomain::Int), |(_, items)| *items)
 }
 
 struct ResolvedFeature {
     operator: Operator,
     filter: Option<Expression>,
-    value: Option<(Expression, Items)>,
+    value: Option<(Expression, MeasureType)>,
     rank: Option<Expression>,
-    default: Option<Constant>,
+    default: Option<ConstantValue>,
 }
 
 fn measured(
@@ -226,19 +228,19 @@ fn measured(
     };
     let default = match &feature.default {
         None => None,
-        Some(word) => Some(default(word, operator.answers(items(value.as_ref())), errors)?),
+        Some(word) => Some(default(word, operator.result_type(items(value.as_ref())), errors)?),
     };
     Some(ResolvedFeature { operator: *operator, filter: filter?, value, rank, default })
 }
 
 /// Parses a default, which must have the feature's result type.
-pub(super) fn default(word: &LocatedText, answers: Answers, errors: &mut ErrorCollector) -> Option<Constant> {
-    let Answers::One(of) = answers else {
+pub(super) fn default(word: &LocatedText, answers: ResultType, errors: &mut ErrorCollector) -> Option<ConstantValue> {
+    let ResultType::Scalar(of) = answers else {
         return reject(errors, word.at, "`default`: this feature is never null; remove `default`");
     };
     match (of, word.value.as_str()) {
-        (ValueType::Bool, "true") => Some(Constant::Truth(true)),
-        (ValueType::Bool, "false") => Some(Constant::Truth(false)),
+        (ValueType::Bool, "true") => Some(ConstantValue::Bool(true)),
+        (ValueType::Bool, "false") => Some(ConstantValue::Bool(false)),
         (ValueType::Bool, other) => {
             reject(errors, word.at, format!("`default`: {} is not `true` or `false`", quoted(other)))
         }
@@ -250,7 +252,7 @@ pub(super) fn default(word: &LocatedText, answers: Answers, errors: &mut ErrorCo
                 format!("`default`: the text is longer than {most} bytes, the limit for texts of events"),
             )
         }
-        (ValueType::Text | ValueType::Timestamp, text) => Some(Constant::Text(text.to_owned())),
+        (ValueType::Text | ValueType::Timestamp, text) => Some(ConstantValue::Text(text.to_owned())),
         (ValueType::Int, _) => number(word, Some(NumericDomain::Int), errors),
         (ValueType::Decimal(scale), _) => number(word, Some(NumericDomain::Decimal(scale)), errors),
         (ValueType::Float, _) => number(word, None, errors),
@@ -258,14 +260,14 @@ pub(super) fn default(word: &LocatedText, answers: Answers, errors: &mut ErrorCo
 }
 
 /// Parses a number in `domain`. Floats have no domain and accept any scale.
-fn number(word: &LocatedText, domain: Option<NumericDomain>, errors: &mut ErrorCollector) -> Option<Constant> {
+fn number(word: &LocatedText, domain: Option<NumericDomain>, errors: &mut ErrorCollector) -> Option<ConstantValue> {
     let read = match domain {
         None => constant::as_written(&word.value),
         Some(domain) => constant::exact(&word.value, domain).map(|unscaled| (unscaled, domain)),
     };
     let text = quoted(&word.value);
     let message = match read {
-        Ok((unscaled, domain)) => return Some(Constant::Number { unscaled, domain }),
+        Ok((unscaled, domain)) => return Some(ConstantValue::Number { unscaled, domain }),
         Err(ConstantError::NotANumber) => {
             format!("`default`: {text} is not a number; write digits and at most one `.`, for example -12.50")
         }
@@ -298,22 +300,25 @@ fn value(
     tree: &SyntaxTree,
     fields: &mut FieldResolver<'_>,
     errors: &mut ErrorCollector,
-) -> Option<(Expression, Items)> {
+) -> Option<(Expression, MeasureType)> {
     let wanted = match operator.argument() {
-        Argument::Rows | Argument::Any => None,
-        Argument::Number => Some(TypeClass::Number),
-        Argument::Truth => Some(TypeClass::Bool),
+        OperatorArgument::Rows | OperatorArgument::Any => None,
+        OperatorArgument::Number => Some(TypeClass::Number),
+        OperatorArgument::Bool => Some(TypeClass::Bool),
     };
     let value = expression::check(tree, wanted, fields, errors)?;
     let items = match value.of {
-        ValueType::Bool => Items::Truths,
+        ValueType::Bool => MeasureType::Bools,
         // A distinct count needs only the hashes of texts.
         ValueType::Text if operator == Operator::DistinctCount => {
             let hash = ExpressionFunction::Hash(i64::MAX as u64);
-            return Some((Expression::call(hash, vec![value], ValueType::Int), Items::Numbers(NumericDomain::Int)));
+            return Some((
+                Expression::call(hash, vec![value], ValueType::Int),
+                MeasureType::Numbers(NumericDomain::Int),
+            ));
         }
-        ValueType::Text => Items::Texts,
-        ValueType::Int => Items::Numbers(NumericDomain::Int),
+        ValueType::Text => MeasureType::Texts,
+        ValueType::Int => MeasureType::Numbers(NumericDomain::Int),
         // Such a scale leaves few integer digits in 64 bits. It is allowed only if a field declares it.
         ValueType::Decimal(scale) if scale > COMPUTED_SCALE_MAX && !matches!(value.kind, ExpressionKind::Input(_)) => {
             let message = format!(
@@ -322,7 +327,7 @@ fn value(
             );
             return reject(errors, tree.at, message);
         }
-        ValueType::Decimal(scale) => Items::Numbers(NumericDomain::Decimal(scale)),
+        ValueType::Decimal(scale) => MeasureType::Numbers(NumericDomain::Decimal(scale)),
         ValueType::Float => {
             let message = "this is a float, but aggregates are exact; round it, for example decimal(..., 4)";
             return reject(errors, tree.at, message);

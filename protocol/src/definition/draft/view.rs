@@ -9,7 +9,7 @@ use crate::diagnostics::mistake::{ErrorCollector, quoted};
 use crate::diagnostics::place::{LocatedText, LocatedValue, SourceText};
 use crate::expression::SyntaxTree;
 use crate::limits;
-use crate::plan::{Argument, Operator};
+use crate::plan::{Operator, OperatorArgument};
 use crate::time::Span;
 
 pub(super) const VIEW: SectionKeys = SectionKeys {
@@ -273,7 +273,7 @@ fn operator_of(
         );
     }
     let operator = with_baseline(parameter(operator, section, errors)?, (section, ttl), errors)?;
-    if operator.argument() != Argument::Rows {
+    if operator.argument() != OperatorArgument::Rows {
         return Some((operator, Some(expression(node, &section.label(key), text, errors)?)));
     }
     let word = node.word(&section.label(key), errors)?;
@@ -307,7 +307,7 @@ fn with_baseline(
     errors: &mut ErrorCollector,
 ) -> Option<Operator> {
     match (operator.baseline(), section.get("baseline")) {
-        (Some(_), _) => Some(operator.against(window::baseline(section, ttl, errors)?)),
+        (Some(_), _) => Some(operator.with_baseline(window::baseline(section, ttl, errors)?)),
         (None, None) => Some(operator),
         (None, Some(node)) => {
             let what = section.label("baseline");
@@ -332,11 +332,11 @@ fn parameter(operator: Operator, section: &YamlSection<'_>, errors: &mut ErrorCo
     }
     let Some((key, example)) = own else { return Some(operator) };
     let word = section.require(key, &format!("{key}: {example}"), errors)?.word(&section.label(key), errors)?;
-    match operator.with(&word.value) {
+    match operator.with_parameter(&word.value) {
         Some(operator) => Some(operator),
         None => {
             let written = quoted(&word.value);
-            let takes = operator.parameters();
+            let takes = operator.describe_parameter();
             reject(errors, word.at, format!("{}: {written} is not {takes}", section.label(key)))
         }
     }

@@ -11,7 +11,7 @@ use crate::definition::yaml::{YamlNode, YamlValue};
 use crate::diagnostics::mistake::{ErrorCollector, quoted};
 use crate::diagnostics::place::{LocatedText, TextLocation};
 use crate::limits;
-use crate::plan::{Decay, Shift, Window};
+use crate::plan::{ExponentialDecay, Window, WindowShift};
 use crate::time::Span;
 
 const HALF_LIFE: &str = "a half-life";
@@ -47,13 +47,13 @@ pub(super) fn hop(section: &YamlSection<'_>, errors: &mut ErrorCollector) -> Opt
 #[derive(Clone, Copy, Debug)]
 pub(super) struct WindowOptions {
     pub(super) hop: HopSetting,
-    pub(super) shift: Shift,
+    pub(super) shift: WindowShift,
     /// Limits lifetime windows.
     pub(super) ttl: Option<Span>,
 }
 
 /// Parses `exclude_current: true` or `offset: 1d`.
-pub(super) fn shift(section: &YamlSection<'_>, errors: &mut ErrorCollector) -> Shift {
+pub(super) fn shift(section: &YamlSection<'_>, errors: &mut ErrorCollector) -> WindowShift {
     let current = section.text("exclude_current", errors);
     let offset = section.text("offset", errors);
     let excludes_current = current.as_ref().is_some_and(|word| match word.value.as_str() {
@@ -65,7 +65,7 @@ pub(super) fn shift(section: &YamlSection<'_>, errors: &mut ErrorCollector) -> S
             false
         }
     });
-    let Some(word) = offset else { return if excludes_current { Shift::Current } else { Shift::Nothing } };
+    let Some(word) = offset else { return if excludes_current { WindowShift::Current } else { WindowShift::Nothing } };
     let what = section.label("offset");
     if excludes_current {
         errors.add(
@@ -73,7 +73,7 @@ pub(super) fn shift(section: &YamlSection<'_>, errors: &mut ErrorCollector) -> S
             format!("{what}: a window in the past does not contain the current event; remove `exclude_current`"),
         );
     }
-    nonzero_duration(&word, "an offset", "1d", &what, errors).map_or(Shift::Nothing, Shift::Back)
+    nonzero_duration(&word, "an offset", "1d", &what, errors).map_or(WindowShift::Nothing, WindowShift::Back)
 }
 
 /// The error message if the window cannot have an offset. A lifetime window cannot end in the past because old tiles
@@ -99,7 +99,7 @@ fn offset_error(window: Window) -> Option<&'static str> {
 
 /// Reports an offset on a window that does not support one.
 pub(super) fn check_offset(results: &[NamedWindow], section: &YamlSection<'_>, errors: &mut ErrorCollector) {
-    let mut back = results.iter().filter(|result| matches!(result.shift, Shift::Back(_)));
+    let mut back = results.iter().filter(|result| matches!(result.shift, WindowShift::Back(_)));
     let wrong = back.find_map(|result| Some((result, offset_error(result.window)?)));
     if let Some(((result, advice), node)) = wrong.zip(section.get("offset")) {
         errors.add(node.at, format!("{}: {} {advice}", section.label("offset"), quoted(&result.name.value)));
@@ -162,7 +162,7 @@ pub(super) fn single(
 pub(super) fn decayed(
     feature: &LocatedText,
     section: &YamlSection<'_>,
-    shift: Shift,
+    shift: WindowShift,
     errors: &mut ErrorCollector,
 ) -> Vec<NamedWindow> {
     for key in ["windows", "window", "hop"] {
@@ -179,7 +179,13 @@ pub(super) fn decayed(
     let Some(word) = word.and_then(|node| node.word(&what, errors)) else { return Vec::new() };
     let Some(half_life) = nonzero_duration(&word, HALF_LIFE, "1h", &what, errors) else { return Vec::new() };
     let name = LocatedText { at: word.at, value: feature.value.clone() };
-    vec![NamedWindow { name, window: Window::Decay(Decay { half_life }), shift, hop_at: None, is_lifetime: false }]
+    vec![NamedWindow {
+        name,
+        window: Window::Decay(ExponentialDecay { half_life }),
+        shift,
+        hop_at: None,
+        is_lifetime: false,
+    }]
 }
 
 /// `baseline: 24h`: one window with the default hop, or `decay 1h`.
@@ -191,9 +197,9 @@ pub(super) fn baseline(section: &YamlSection<'_>, ttl: Option<Span>, errors: &mu
     {
         let word = LocatedText { at: node.at, value: half_life.trim().to_owned() };
         let half_life = nonzero_duration(&word, HALF_LIFE, "decay 1h", &what, errors)?;
-        return Some(Window::Decay(Decay { half_life }));
+        return Some(Window::Decay(ExponentialDecay { half_life }));
     }
-    let options = WindowOptions { hop: HopSetting::Default, ttl, shift: Shift::Nothing };
+    let options = WindowOptions { hop: HopSetting::Default, ttl, shift: WindowShift::Nothing };
     let written = written::read(node, options, &what, errors)?;
     match written.windows {
         EntryWindows::One(window) => Some(window),
@@ -208,7 +214,7 @@ pub(super) fn baseline(section: &YamlSection<'_>, ttl: Option<Span>, errors: &mu
 pub(super) fn check_baseline(
     window: Window,
     results: &[NamedWindow],
-    shift: Shift,
+    shift: WindowShift,
     section: &YamlSection<'_>,
     errors: &mut ErrorCollector,
 ) {
@@ -217,7 +223,7 @@ pub(super) fn check_baseline(
         let what = section.label("baseline");
         errors.add(node.at, format!("{what}: features with a baseline cannot have exact windows; remove `hop: exact`"));
     }
-    let is_back = matches!(shift, Shift::Back(_));
+    let is_back = matches!(shift, WindowShift::Back(_));
     if let (true, Some(advice), Some(node)) = (is_back, offset_error(window), section.get("baseline")) {
         errors.add(
             node.at,
@@ -227,7 +233,7 @@ pub(super) fn check_baseline(
 }
 
 /// The results of one entry.
-fn named(name: &str, written: WindowEntry, shift: Shift) -> Vec<NamedWindow> {
+fn named(name: &str, written: WindowEntry, shift: WindowShift) -> Vec<NamedWindow> {
     let WindowEntry { word, windows, hop_at, is_lifetime } = written;
     let result = |value: String, window| NamedWindow {
         name: LocatedText { at: word.at, value },

@@ -4,13 +4,14 @@ use super::*;
 use crate::expression::{Expression, ValueType, read};
 use crate::number::NumericDomain;
 use crate::plan::{
-    Calendar, Column, Constant, Decay, Given, Items, Keeps, Key, LatePolicy, LatenessClock, Level, Measure, Operator,
-    Plan, Session, Shift, Unit, ViewPlan, Window,
+    AccumulatorSet, CalendarUnit, CalendarWindow, ColumnPlan, ConstantValue, ExponentialDecay, FormulaInput, JoinKey,
+    LadderLevel, LatePolicy, LatenessClock, Measure, MeasureType, Operator, Plan, SessionWindow, ViewPlan, Window,
+    WindowShift,
 };
 use crate::time::Span;
 
-fn level(hop: &str, span: &str) -> Level {
-    Level { hop: Span::parse(hop).unwrap(), span: Span::parse(span).unwrap() }
+fn level(hop: &str, span: &str) -> LadderLevel {
+    LadderLevel { hop: Span::parse(hop).unwrap(), span: Span::parse(span).unwrap() }
 }
 
 fn rolling(span: &str, hop: &str) -> Window {
@@ -31,19 +32,22 @@ fn the_demo_shares_four_measures_and_three_levels_among_thirty_features() {
     assert_eq!((plan.project.as_str(), plan.sources[0].topic.as_str()), ("payments", "payments"));
     assert_eq!(plan.sources[0].slack, Span::seconds(300), "max_skew, where it is longer");
     let view = plan.view("user_spend").unwrap();
-    assert_eq!(view.keys, [("user_id".to_owned(), Key::Field(0))]);
+    assert_eq!(view.keys, [("user_id".to_owned(), JoinKey::Field(0))]);
     assert_eq!(view.features.len(), 30);
     assert_eq!(view.measures.len(), 4, "rows, amount, purchases, amount of purchases");
     let only = &view.ladders[..];
     assert_eq!(only.len(), 1);
     assert_eq!(only[0].levels, [level("5s", "5m"), level("1m", "1h"), level("30m", "24h")]);
-    let of = |measure, keeps| Column { measure, keeps, since: ControlIndex(0) };
-    let numbers = Keeps::SUM.and(Keeps::MIN).and(Keeps::MAX);
-    assert_eq!(only[0].columns, [of(0, Keeps::NOTHING), of(1, numbers), of(2, Keeps::NOTHING), of(3, numbers)]);
+    let of = |measure, keeps| ColumnPlan { measure, accumulators: keeps, since: ControlIndex(0) };
+    let numbers = AccumulatorSet::SUM.and(AccumulatorSet::MIN).and(AccumulatorSet::MAX);
+    assert_eq!(
+        only[0].columns,
+        [of(0, AccumulatorSet::NOTHING), of(1, numbers), of(2, AccumulatorSet::NOTHING), of(3, numbers)]
+    );
     let spend = &view.features[view.result_index("spend_1h").unwrap()];
     assert_eq!((spend.operator, spend.column, spend.window), (Operator::Sum, 3, rolling("1h", "1m")));
     let amount = Expression::input(2, ValueType::Decimal(2));
-    assert_eq!(view.measures[3].value, Some((amount, Items::Numbers(NumericDomain::Decimal(2)))));
+    assert_eq!(view.measures[3].value, Some((amount, MeasureType::Numbers(NumericDomain::Decimal(2)))));
     assert_eq!(view.measures[3].filter, view.measures[2].filter);
     let want = read("type == 'purchase'", &[("user_id", ValueType::Text), ("type", ValueType::Text)], true).unwrap();
     assert_eq!(view.measures[3].filter, Some(want));
@@ -60,9 +64,12 @@ fn a_shifted_window_is_a_feature_over_the_same_columns() {
     ];
     let view = view(&features.join("\n"));
     assert_eq!(names(&view), ["a_1h", "b_1h", "b_24h", "c_1h", "c_lifetime", "d"]);
-    let day = Shift::Back(Span::seconds(86_400));
-    let shifts: Vec<Shift> = view.features.iter().map(|feature| feature.shift).collect();
-    assert_eq!(shifts, [Shift::Current, day, day, Shift::Nothing, Shift::Nothing, Shift::Current]);
+    let day = WindowShift::Back(Span::seconds(86_400));
+    let shifts: Vec<WindowShift> = view.features.iter().map(|feature| feature.shift).collect();
+    assert_eq!(
+        shifts,
+        [WindowShift::Current, day, day, WindowShift::Nothing, WindowShift::Nothing, WindowShift::Current]
+    );
     assert_eq!(view.measures.len(), 2);
     assert!(view.features[..5].iter().all(|feature| feature.column == view.features[0].column));
     // A level spans the window plus its offset.
@@ -93,7 +100,7 @@ fn exact_windows_have_a_ladder_that_keeps_rows() {
         |span: &str, hop: &str| Window::Exact { span: Span::parse(span).unwrap(), hop: Span::parse(hop).unwrap() };
     assert_eq!(view.features[2].window, exact("5m", "5s"));
     assert_eq!(view.features[3].window, exact("1h", "1m"));
-    assert_eq!((view.features[3].shift, view.features[5].window), (Shift::Current, exact("90s", "5s")));
+    assert_eq!((view.features[3].shift, view.features[5].window), (WindowShift::Current, exact("90s", "5s")));
     let homes: Vec<usize> = view.features.iter().map(|feature| feature.ladder).collect();
     assert_eq!(homes, [0, 0, 1, 1, 0, 1], "only exact rolling windows store rows");
     let kinds: Vec<_> = view.ladders.iter().map(|ladder| (ladder.lifetime, ladder.exact)).collect();
@@ -127,8 +134,8 @@ fn tumbling_hopping_and_series_are_windows_with_names_of_their_own() {
     ];
     let named: Vec<_> = view.features.iter().map(|feature| (feature.name.as_str(), feature.window)).collect();
     assert_eq!(named, want);
-    assert_eq!(view.features[7].shift, Shift::Back(Span::seconds(86_400)));
-    assert_eq!(view.features[9].shift, Shift::Current);
+    assert_eq!(view.features[7].shift, WindowShift::Back(Span::seconds(86_400)));
+    assert_eq!(view.features[9].shift, WindowShift::Current);
     assert_eq!(view.ladders[0].levels, [level("5s", "0s"), level("5m", "1h"), level("1h", "26h")]);
     assert_eq!(view.measures.len(), 1, "they are counts of the same rows");
 }
@@ -144,20 +151,20 @@ fn half_life_sets_hop_and_gets_its_own_column() {
     ];
     let view = view(&features.join("\n"));
     assert_eq!(names(&view), ["a", "b", "c", "d", "e_5m"]);
-    let decay = |text| Some(Decay { half_life: Span::parse(text).unwrap() });
+    let decay = |text| Some(ExponentialDecay { half_life: Span::parse(text).unwrap() });
     let hour = decay("1h");
     let day = decay("1d");
     let windows = view.features.iter().map(|feature| feature.window.decay());
     assert_eq!(windows.collect::<Vec<_>>(), [hour, hour, day, hour, None]);
-    assert_eq!(view.features[1].shift, Shift::Current);
+    assert_eq!(view.features[1].shift, WindowShift::Current);
     assert_eq!(view.ladders[0].levels, [level("5s", "5m"), level("1h", "47h"), level("1d", "47d")]);
-    let of = |measure, keeps| Column { measure, keeps, since: ControlIndex(0) };
-    let weights = Keeps::WEIGHTS;
-    let weighted = Keeps::WEIGHTS.and(Keeps::WEIGHTED);
+    let of = |measure, keeps| ColumnPlan { measure, accumulators: keeps, since: ControlIndex(0) };
+    let weights = AccumulatorSet::WEIGHTS;
+    let weighted = AccumulatorSet::WEIGHTS.and(AccumulatorSet::WEIGHTED);
     let want = [
-        of(0, Keeps::NOTHING),
+        of(0, AccumulatorSet::NOTHING),
         of(0, weights.decaying(hour)),
-        of(1, Keeps::SUM),
+        of(1, AccumulatorSet::SUM),
         of(1, weighted.decaying(hour)),
         of(1, weighted.decaying(day)),
     ];
@@ -176,15 +183,18 @@ fn anomaly_columns_have_quantiles_and_baseline_moments() {
     let view = view(&features.join("\n"));
     assert_eq!(names(&view), ["a_5m", "a_lifetime", "b", "c"]);
     let day = Window::Rolling { span: Span::parse("24h").unwrap(), hop: Span::parse("30m").unwrap() };
-    let decay = Decay { half_life: Span::parse("1h").unwrap() };
+    let decay = ExponentialDecay { half_life: Span::parse("1h").unwrap() };
     let baselines = view.features.iter().map(|feature| feature.operator.baseline().map(|baseline| baseline.window));
     assert_eq!(baselines.collect::<Vec<_>>(), [Some(day), Some(day), Some(Window::Decay(decay)), None]);
     assert_eq!(view.ladders[0].levels, [level("5s", "5m"), level("30m", "24h"), level("1h", "47h")]);
     assert!(view.ladders[0].lifetime);
-    let moments = Keeps::QUANTILES.and(Keeps::SUM).and(Keeps::SQUARES);
-    let weighted = Keeps::WEIGHTS.and(Keeps::WEIGHTED).and(Keeps::WEIGHTED_SQUARES);
-    let retained: Vec<Keeps> = view.ladders[0].columns.iter().map(|column| column.keeps).collect();
-    assert_eq!(retained, [Keeps::NOTHING, moments, Keeps::QUANTILES.and(weighted).decaying(Some(decay))]);
+    let moments = AccumulatorSet::QUANTILES.and(AccumulatorSet::SUM).and(AccumulatorSet::SQUARES);
+    let weighted = AccumulatorSet::WEIGHTS.and(AccumulatorSet::WEIGHTED).and(AccumulatorSet::WEIGHTED_SQUARES);
+    let retained: Vec<AccumulatorSet> = view.ladders[0].columns.iter().map(|column| column.accumulators).collect();
+    assert_eq!(
+        retained,
+        [AccumulatorSet::NOTHING, moments, AccumulatorSet::QUANTILES.and(weighted).decaying(Some(decay))]
+    );
     let columns: Vec<usize> = view.features.iter().map(|feature| feature.column).collect();
     assert_eq!(columns, [1, 1, 2, 1]);
 }
@@ -197,14 +207,14 @@ b: { count: true, window: calendar hour last }",
     );
     assert_eq!(names(&view), ["a_calendar_day", "a_last_calendar_day", "b"]);
     let of = |unit, zone: &str, hop: &str, is_complete| {
-        let calendar = Calendar::new(unit, zone).unwrap();
+        let calendar = CalendarWindow::new(unit, zone).unwrap();
         assert_eq!((calendar.zone.name(), calendar.hop), (zone, Span::parse(hop).unwrap()));
         Window::Calendar { calendar, is_complete }
     };
     let want = [
-        of(Unit::Day, "Europe/Berlin", "1h", false),
-        of(Unit::Day, "Asia/Kolkata", "30m", true),
-        of(Unit::Hour, "UTC", "1h", true),
+        of(CalendarUnit::Day, "Europe/Berlin", "1h", false),
+        of(CalendarUnit::Day, "Asia/Kolkata", "30m", true),
+        of(CalendarUnit::Hour, "UTC", "1h", true),
     ];
     assert_eq!(view.features.iter().map(|feature| feature.window).collect::<Vec<_>>(), want);
     // Twice the 27 hours that a day may have, less one tile.
@@ -220,13 +230,16 @@ b: { count: true, where: kind == \"x\", window: session 45s within 10m last, exc
     assert_eq!(names(&view), ["a_session_30m", "a_last_session_30m", "b"]);
     let of = |gap: &str, within: &str, hop: &str, is_last| {
         let [gap, within, hop] = [gap, within, hop].map(|span| Span::parse(span).unwrap());
-        Window::Session { session: Session { gap, within, hop }, is_last }
+        Window::Session { session: SessionWindow { gap, within, hop }, is_last }
     };
     let want = [of("30m", "30d", "30m", false), of("30m", "30d", "30m", true), of("45s", "10m", "5s", true)];
     assert_eq!(view.features.iter().map(|feature| feature.window).collect::<Vec<_>>(), want);
     assert_eq!(view.ladders[0].levels, [level("5s", "10m"), level("30m", "30d")]);
     // Session starts are determined by the times of all rows of the view, regardless of a feature's filter.
-    assert_eq!((view.ladders[0].columns[0].measure, view.ladders[0].columns[0].keeps), (0, Keeps::TIMES));
+    assert_eq!(
+        (view.ladders[0].columns[0].measure, view.ladders[0].columns[0].accumulators),
+        (0, AccumulatorSet::TIMES)
+    );
 }
 
 #[test]
@@ -244,9 +257,12 @@ d: { anomaly_count: amount, window: last 7, sigmas: 3, baseline: 5m }",
     assert!(view.ladders[0].lifetime);
     assert_eq!(view.ladders[0].levels, [level("5s", "5m"), level("1d", "30d")]);
     // The last rows and the last amounts are in separate columns.
-    let retained: Vec<Keeps> = view.ladders[0].columns.iter().map(|column| column.keeps).collect();
-    let moments = Keeps::SUM.and(Keeps::SQUARES);
-    assert_eq!(retained, [Keeps::last_rows(5), Keeps::last_rows(30).and(Keeps::QUANTILES).and(moments)]);
+    let retained: Vec<AccumulatorSet> = view.ladders[0].columns.iter().map(|column| column.accumulators).collect();
+    let moments = AccumulatorSet::SUM.and(AccumulatorSet::SQUARES);
+    assert_eq!(
+        retained,
+        [AccumulatorSet::last_rows(5), AccumulatorSet::last_rows(30).and(AccumulatorSet::QUANTILES).and(moments)]
+    );
     // The ttl limits the window.
     let text =
         with_features("a: { count: true, window: last 3 }").replace("    source: s\n", "    source: s\n    ttl: 7d\n");
@@ -315,7 +331,7 @@ d: { max: free, where: amount >= 1.5 && kind == \"x\", windows: [1h] }",
     let free = Expression::input(5, ValueType::Decimal(6));
     assert_eq!(
         view.measures[1].value,
-        Some((free, Items::Numbers(NumericDomain::Decimal(6)))),
+        Some((free, MeasureType::Numbers(NumericDomain::Decimal(6)))),
         "undeclared, used as a number"
     );
     let column = |at: usize| view.features[at].column;
@@ -349,11 +365,11 @@ fn computed_fields_are_inlined() {
     ];
     let read = |text: &str| read(text, &names, true).unwrap();
     let view = &plan.views[0];
-    assert_eq!(view.keys, [("person".to_owned(), Key::Computed(read("lower(user_id)")))]);
+    assert_eq!(view.keys, [("person".to_owned(), JoinKey::Computed(read("lower(user_id)")))]);
     let measure = &view.measures[1];
     assert_eq!(
         measure.value,
-        Some((read("decimal(amount * count / 3, 2)"), Items::Numbers(NumericDomain::Decimal(2))))
+        Some((read("decimal(amount * count / 3, 2)"), MeasureType::Numbers(NumericDomain::Decimal(2))))
     );
     assert_eq!(measure.filter, Some(read("kind in ['web', 'app']")));
     assert_eq!(plan.sources[0].fields.len(), 6, "they have no path to look for");
@@ -385,7 +401,7 @@ b: { mean: amount, windows: [5m], default: 0.3750 }
 c: { count: true, windows: [5m], default: 0 }
 d: { sum: free, windows: [5m] }",
     );
-    let constant = |unscaled, domain| Some(Constant::Number { unscaled, domain });
+    let constant = |unscaled, domain| Some(ConstantValue::Number { unscaled, domain });
     let defaults: Vec<_> = view.features.iter().map(|feature| feature.default.clone()).collect();
     let amount = constant(-150, NumericDomain::Decimal(2));
     let mean = constant(375, NumericDomain::Decimal(3));
@@ -405,18 +421,21 @@ g: { top_k: lower(kind), k: 3, windows: [5m] }
 h: { mode_share: lower(kind), windows: [5m] }",
     );
     let items: Vec<_> = view.measures.iter().map(Measure::items).collect();
-    let int = Items::Numbers(NumericDomain::Int);
-    assert_eq!(items, [int, Items::Texts, Items::Truths, int, Items::Numbers(NumericDomain::Decimal(2))]);
+    let int = MeasureType::Numbers(NumericDomain::Int);
+    assert_eq!(
+        items,
+        [int, MeasureType::Texts, MeasureType::Bools, int, MeasureType::Numbers(NumericDomain::Decimal(2))]
+    );
     let columns = &view.ladders[0].columns;
-    let texts = Keeps::last_rows(5).and(Keeps::CATEGORIES);
-    assert_eq!(columns[1].keeps, texts, "what several features keep of one measure is kept once");
-    assert_eq!(columns[3].keeps, Keeps::DISTINCT);
+    let texts = AccumulatorSet::last_rows(5).and(AccumulatorSet::CATEGORIES);
+    assert_eq!(columns[1].accumulators, texts, "what several features keep of one measure is kept once");
+    assert_eq!(columns[3].accumulators, AccumulatorSet::DISTINCT);
     let operators: Vec<_> = view.features.iter().map(|feature| feature.operator.parameter()).collect();
     assert_eq!(operators[2], Some(("n", "5".to_owned())));
     assert_eq!(operators[5], Some(("p", "99.9".to_owned())));
     let defaults: Vec<_> = view.features.iter().filter_map(|feature| feature.default.clone()).collect();
-    let number = Constant::Number { unscaled: 150, domain: NumericDomain::Decimal(2) };
-    assert_eq!(defaults, [Constant::Text("unknown".to_owned()), Constant::Truth(false), number]);
+    let number = ConstantValue::Number { unscaled: 150, domain: NumericDomain::Decimal(2) };
+    assert_eq!(defaults, [ConstantValue::Text("unknown".to_owned()), ConstantValue::Bool(false), number]);
 }
 
 #[test]
@@ -485,8 +504,8 @@ fn lateness_clock_defaults_to_event_time() {
     let text = with_features("a: { count: true, windows: [5m] }");
     let [first, second] = ["", "    lateness_clock: append_time\n"]
         .map(|clock| plan(&text.replace("ts\n", &format!("ts\n{clock}"))).sources.remove(0));
-    assert_eq!((first.lateness_clock, first.ids_known_for()), (LatenessClock::EventTime, Span::seconds(60)));
-    assert_eq!((second.lateness_clock, second.ids_known_for()), (LatenessClock::AppendTime, Span::seconds(360)));
+    assert_eq!((first.lateness_clock, first.id_retention()), (LatenessClock::EventTime, Span::seconds(60)));
+    assert_eq!((second.lateness_clock, second.id_retention()), (LatenessClock::AppendTime, Span::seconds(360)));
 }
 
 #[test]
@@ -544,10 +563,13 @@ fn request_values_are_indexed_after_results() {
     for (derived, text) in view.derived.iter().zip(texts) {
         assert_eq!(derived.formula, read(text, &inputs, false).unwrap());
     }
-    assert_eq!([view.given(5), view.given(6), view.given(8)], [Given::Result(5), Given::Sent(0), Given::Sent(2)]);
-    let alone: Vec<usize> = (0..6).filter(|result| view.is_of_request_alone(*result)).collect();
+    assert_eq!(
+        [view.formula_input(5), view.formula_input(6), view.formula_input(8)],
+        [FormulaInput::Result(5), FormulaInput::Request(0), FormulaInput::Request(2)]
+    );
+    let alone: Vec<usize> = (0..6).filter(|result| view.is_request_only(*result)).collect();
     assert_eq!(alone, [4, 5]);
-    let half = Constant::Number { unscaled: -5, domain: NumericDomain::Decimal(1) };
+    let half = ConstantValue::Number { unscaled: -5, domain: NumericDomain::Decimal(1) };
     assert_eq!(
         view.derived.iter().map(|derived| derived.default.clone()).collect::<Vec<_>>(),
         [Some(half), None, None, None]
@@ -557,7 +579,10 @@ fn request_values_are_indexed_after_results() {
 #[test]
 fn entities_may_have_several_keys() {
     let text = with_features("a: { count: true, windows: [5m] }").replace("[user_id]", "[kind, user_id]");
-    assert_eq!(plan(&text).views[0].keys, [("kind".to_owned(), Key::Field(1)), ("user_id".to_owned(), Key::Field(0))]);
+    assert_eq!(
+        plan(&text).views[0].keys,
+        [("kind".to_owned(), JoinKey::Field(1)), ("user_id".to_owned(), JoinKey::Field(0))]
+    );
 }
 
 #[test]

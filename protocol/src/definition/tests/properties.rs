@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::plan::{Feature, LadderPlan, Level, Shift, Window};
+use crate::plan::{FeaturePlan, LadderLevel, LadderPlan, Window, WindowShift};
 use crate::time::{Span, Timestamp};
 
 const HOPS: [&str; 8] = ["1s", "5s", "15s", "1m", "30m", "6h", "exact", "exact"];
@@ -106,7 +106,7 @@ fn text(features: &[String]) -> String {
 }
 
 /// The state that a feature's values depend on: its ladder's levels and start, its column's measure and start.
-fn state(plan: &Plan, feature: &Feature) -> impl PartialEq + std::fmt::Debug + use<> {
+fn state(plan: &Plan, feature: &FeaturePlan) -> impl PartialEq + std::fmt::Debug + use<> {
     let view = &plan.views[0];
     let ladder = &view.ladders[feature.ladder];
     let column = ladder.columns[feature.column];
@@ -131,7 +131,7 @@ fn check(plan: &Plan) {
             assert!(pair[0].hop < pair[1].hop && pair[1].hop.0 % pair[0].hop.0 == 0 && pair[0].span <= pair[1].span);
         }
         assert_eq!(ladder.columns[0].measure, 0);
-        let order = |column: &crate::plan::Column| (column.measure, column.keeps.decay(), column.since);
+        let order = |column: &crate::plan::ColumnPlan| (column.measure, column.accumulators.decay(), column.since);
         assert!(ladder.columns.windows(2).all(|pair| order(&pair[0]) < order(&pair[1])));
         assert!(ladder.tiles_max(plan.sources[0].slack).sum::<i64>() <= limits::TILES_MAX as i64);
     }
@@ -140,20 +140,24 @@ fn check(plan: &Plan) {
         let ladder = &view.ladders[feature.ladder];
         assert!(!(ladder.exact && ladder.lifetime));
         let items = view.measures[ladder.columns[feature.column].measure].items();
-        assert!(ladder.columns[feature.column].keeps.has(feature.operator.keeps_over(items, feature.window)));
+        assert!(
+            ladder.columns[feature.column]
+                .accumulators
+                .has(feature.operator.accumulators_for_window(items, feature.window))
+        );
         for window in [feature.window].into_iter().chain(feature.operator.baseline().map(|baseline| baseline.window)) {
-            assert!(ladder.answers(window, feature.shift), "{feature:?}");
-            assert!(ladder.columns[0].keeps.has(window.keeps_of_rows()), "{feature:?}");
+            assert!(ladder.covers(window, feature.shift), "{feature:?}");
+            assert!(ladder.columns[0].accumulators.has(window.row_accumulators()), "{feature:?}");
             check_tail(ladder, window, feature.shift, plan.sources[0].slack);
         }
     }
 }
 
 /// At every supported evaluation time, the tiles that a window needs are still in a level that is fine enough.
-fn check_tail(ladder: &LadderPlan, window: Window, shift: Shift, slack: Span) {
-    let Some(Level { span, hop }) = window.tail() else { return };
+fn check_tail(ladder: &LadderPlan, window: Window, shift: WindowShift, slack: Span) {
+    let Some(LadderLevel { span, hop }) = window.tail() else { return };
     let reach = shift.reach(span);
-    let level = ladder.levels.iter().find(|level| level.answers(reach, hop)).unwrap();
+    let level = ladder.levels.iter().find(|level| level.covers(reach, hop)).unwrap();
     for t_max in [0, 1, 4_999_999, 59_999_999, 123_456_789, 86_399_999_999, 1_234_567_890_123].map(Timestamp) {
         let oldest = (t_max - slack).floor(limits::EVALUATION_TIME_STEP);
         for t in [oldest, oldest + Span(1), t_max, t_max + Span(1)] {

@@ -1,10 +1,10 @@
 //! Tests of how a plan reuses the ladders and columns of the previous plan.
 
 use super::*;
-use crate::plan::{Column, Keeps, LadderPlan, ViewPlan};
+use crate::plan::{AccumulatorSet, ColumnPlan, LadderPlan, ViewPlan};
 
 fn columns(ladder: &LadderPlan) -> Vec<(usize, u64)> {
-    ladder.columns.iter().map(|column: &Column| (column.measure, column.since.0)).collect()
+    ladder.columns.iter().map(|column: &ColumnPlan| (column.measure, column.since.0)).collect()
 }
 
 fn next(text: &str, previous: &Plan, index: u64) -> ViewPlan {
@@ -38,14 +38,17 @@ fn new_accumulators_get_a_new_column() {
     let second = after(&with_features(&more), &first, 3);
     let view = &second.views[0];
     assert_eq!(columns(&view.ladders[0]), [(0, 0), (1, 0), (1, 3)]);
-    let keeps: Vec<Keeps> = view.ladders[0].columns.iter().map(|column| column.keeps).collect();
-    assert_eq!(keeps[1..], [Keeps::SUM, Keeps::SUM.and(Keeps::SQUARES).and(Keeps::MAX)]);
+    let keeps: Vec<AccumulatorSet> = view.ladders[0].columns.iter().map(|column| column.accumulators).collect();
+    assert_eq!(
+        keeps[1..],
+        [AccumulatorSet::SUM, AccumulatorSet::SUM.and(AccumulatorSet::SQUARES).and(AccumulatorSet::MAX)]
+    );
     let column = |name: &str| view.features[view.result_index(name).unwrap()].column;
     assert_eq!([column("s_1h"), column("v_1h"), column("x_1h")], [1, 2, 2]);
     // Removing the sum removes its column. The other column keeps its start index.
     let third = next("n: { count: true, windows: [5m, 1h] }\nv: { max: amount, windows: [1h] }", &second, 4);
     assert_eq!(columns(&third.ladders[0]), [(0, 0), (1, 3)]);
-    assert_eq!(third.ladders[0].columns[1].keeps, Keeps::MAX);
+    assert_eq!(third.ladders[0].columns[1].accumulators, AccumulatorSet::MAX);
 }
 
 #[test]

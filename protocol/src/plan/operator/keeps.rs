@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::limits::{BUCKETS_MAX, CATEGORIES_MAX, DISTINCT_EXACT_MAX, LIST_ITEMS_MAX, TEXT_BYTES_MAX};
-use crate::plan::Decay;
+use crate::plan::ExponentialDecay;
 
 /// Sizes of an empty collection, a row in a list, and a counted value.
 const COLLECTION_BYTES: u64 = 40;
@@ -12,19 +12,19 @@ const CATEGORY_BYTES: u64 = 40;
 
 /// The accumulators and collections of a column, in addition to its counts of rows and bad values.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Keeps {
+pub struct AccumulatorSet {
     bits: u16,
     first_rows: u8,
     last_rows: u8,
     last_distinct: u8,
-    decay: Option<Decay>,
+    decay: Option<ExponentialDecay>,
 }
 
-const fn bits(bits: u16) -> Keeps {
-    Keeps { bits, first_rows: 0, last_rows: 0, last_distinct: 0, decay: None }
+const fn bits(bits: u16) -> AccumulatorSet {
+    AccumulatorSet { bits, first_rows: 0, last_rows: 0, last_distinct: 0, decay: None }
 }
 
-impl Keeps {
+impl AccumulatorSet {
     /// Only the counts.
     pub const NOTHING: Self = bits(0);
     pub const SUM: Self = bits(1);
@@ -73,20 +73,20 @@ impl Keeps {
 
     /// Sets or clears the decay.
     #[must_use]
-    pub const fn decaying(self, decay: Option<Decay>) -> Self {
+    pub const fn decaying(self, decay: Option<ExponentialDecay>) -> Self {
         Self { decay, ..self }
     }
 
     #[must_use]
-    pub const fn decay(self) -> Option<Decay> {
+    pub const fn decay(self) -> Option<ExponentialDecay> {
         self.decay
     }
 
     /// The subset that applies to rows without a value.
     #[must_use]
     pub fn of_rows(self) -> Self {
-        let asked = Self::TIMES.and(Self::WEIGHTS).and(Self::last_rows(LIST_ITEMS_MAX));
-        Self { decay: self.decay, ..self.only(asked) }
+        let applicable = Self::TIMES.and(Self::WEIGHTS).and(Self::last_rows(LIST_ITEMS_MAX));
+        Self { decay: self.decay, ..self.intersection(applicable) }
     }
 
     /// The `n` earliest rows in the total order.
@@ -150,7 +150,7 @@ impl Keeps {
 
     /// The intersection.
     #[must_use]
-    pub fn only(self, other: Self) -> Self {
+    pub fn intersection(self, other: Self) -> Self {
         Self {
             bits: self.bits & other.bits,
             first_rows: self.first_rows.min(other.first_rows),
@@ -163,6 +163,6 @@ impl Keeps {
     /// Whether `other` is a subset.
     #[must_use]
     pub fn has(self, other: Self) -> bool {
-        self.only(other) == other
+        self.intersection(other) == other
     }
 }

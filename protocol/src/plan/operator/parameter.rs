@@ -4,15 +4,15 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Baseline, Operator, Sigmas};
+use super::{AnomalyBaseline, Operator, SigmaThreshold};
 use crate::limits::LIST_ITEMS_MAX;
 use crate::number::{NumericDomain, ParsedNumber};
 
 /// A percentage strictly between 0 and 100, with four decimal places.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Percent(u32);
+pub struct PercentileLevel(u32);
 
-impl Percent {
+impl PercentileLevel {
     const ALL: u32 = 100 * PARTS;
 
     #[must_use]
@@ -35,7 +35,7 @@ impl Percent {
     }
 }
 
-impl fmt::Display for Percent {
+impl fmt::Display for PercentileLevel {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         show(self.0, f)
     }
@@ -66,7 +66,7 @@ pub(super) fn show(parts: u32, f: &mut fmt::Formatter<'_>) -> fmt::Result {
 
 impl Operator {
     /// The percentage of [`Operator::Median`].
-    pub const HALF: Percent = Percent::whole(50);
+    pub const HALF: PercentileLevel = PercentileLevel::whole(50);
 
     /// The key and formatted value of its parameter.
     #[must_use]
@@ -83,7 +83,7 @@ impl Operator {
     /// The additional YAML entries that a definition needs, each followed by a comma: the parameter or `by`, and a
     /// baseline of one hour.
     #[must_use]
-    pub fn beside(self, by: &str) -> String {
+    pub fn example_options(self, by: &str) -> String {
         let by = self.is_ranked().then(|| ("by", by.to_owned()));
         let baseline = self.baseline().map(|_| ("baseline", "1h".to_owned()));
         let all = self.parameter().or(by).into_iter().chain(baseline);
@@ -92,7 +92,7 @@ impl Operator {
 
     /// Describes the valid parameter values, for messages.
     #[must_use]
-    pub fn parameters(self) -> String {
+    pub fn describe_parameter(self) -> String {
         match self {
             Self::Percentile(_) => "a number above 0 and below 100 with at most four digits after the point".to_owned(),
             Self::AnomalyCount(_) | Self::AnomalyRate(_) => {
@@ -104,7 +104,7 @@ impl Operator {
 
     /// Replaces the parameter; `None` if the value is invalid or the operator has no parameter.
     #[must_use]
-    pub fn with(self, written: &str) -> Option<Self> {
+    pub fn with_parameter(self, written: &str) -> Option<Self> {
         let many = || written.parse().ok().filter(|n| (1..=LIST_ITEMS_MAX).contains(n));
         match self {
             Self::FirstN(_) => many().map(Self::FirstN),
@@ -112,9 +112,13 @@ impl Operator {
             Self::LastNDistinct(_) => many().map(Self::LastNDistinct),
             Self::TopK(_) => many().map(Self::TopK),
             Self::TopKShare(_) => many().map(Self::TopKShare),
-            Self::Percentile(_) => Percent::read(written).map(Self::Percentile),
-            Self::AnomalyCount(of) => Sigmas::read(written).map(|sigmas| Self::AnomalyCount(Baseline { sigmas, ..of })),
-            Self::AnomalyRate(of) => Sigmas::read(written).map(|sigmas| Self::AnomalyRate(Baseline { sigmas, ..of })),
+            Self::Percentile(_) => PercentileLevel::read(written).map(Self::Percentile),
+            Self::AnomalyCount(of) => {
+                SigmaThreshold::read(written).map(|sigmas| Self::AnomalyCount(AnomalyBaseline { sigmas, ..of }))
+            }
+            Self::AnomalyRate(of) => {
+                SigmaThreshold::read(written).map(|sigmas| Self::AnomalyRate(AnomalyBaseline { sigmas, ..of }))
+            }
             _ => None,
         }
     }
@@ -127,16 +131,20 @@ mod tests {
     #[test]
     fn percentage_is_parsed_within_bounds() {
         for (text, shown) in [("95", "95"), ("99.9", "99.9"), ("0.0001", "0.0001"), ("50.00", "50"), (".5", "0.5")] {
-            assert_eq!(Percent::read(text).map(|percent| percent.to_string()).as_deref(), Some(shown), "{text}");
+            assert_eq!(
+                PercentileLevel::read(text).map(|percent| percent.to_string()).as_deref(),
+                Some(shown),
+                "{text}"
+            );
         }
         for text in ["0", "100", "-1", "99.99999", "x", "", "NaN"] {
-            assert_eq!(Percent::read(text), None, "{text}");
+            assert_eq!(PercentileLevel::read(text), None, "{text}");
         }
     }
 
     #[test]
     fn a_rank_covers_its_percentage() {
-        let rank = |percent: &str, n| Percent::read(percent).unwrap().rank(n);
+        let rank = |percent: &str, n| PercentileLevel::read(percent).unwrap().rank(n);
         assert_eq!([rank("50", 1), rank("50", 2), rank("50", 3), rank("50", 4)], [1, 1, 2, 2]);
         assert_eq!([rank("95", 20), rank("95", 21), rank("0.0001", 5), rank("99.9999", 5)], [19, 20, 1, 5]);
         assert_eq!(rank("99.9999", u64::MAX), u64::MAX - u64::MAX / 1_000_000);
@@ -146,10 +154,10 @@ mod tests {
     fn parameters_round_trip() {
         for operator in Operator::ALL {
             if let Some((_, written)) = operator.parameter() {
-                assert_eq!(operator.with(&written), Some(operator));
-                assert_eq!(operator.with("0"), None);
+                assert_eq!(operator.with_parameter(&written), Some(operator));
+                assert_eq!(operator.with_parameter("0"), None);
             }
         }
-        assert_eq!(Operator::LastN(3).with("65"), None);
+        assert_eq!(Operator::LastN(3).with_parameter("65"), None);
     }
 }

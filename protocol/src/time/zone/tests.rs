@@ -1,7 +1,7 @@
 //! Tests over the bundled time zones.
 
 use super::*;
-use crate::plan::Zone;
+use crate::plan::ZoneName;
 
 #[test]
 fn step_follows_from_zone_offsets() {
@@ -26,7 +26,7 @@ fn every_zone_is_found_by_a_name_that_fits() {
     let names = names();
     assert!(names.len() > 500, "{}", names.len());
     for name in &names {
-        assert!(Zone::new(name).is_some(), "{name}");
+        assert!(ZoneName::new(name).is_some(), "{name}");
         let found = find(name).map(|zone| zone.iana_name().map(str::to_owned));
         assert!(found.is_some_and(|found| found.as_deref() == Some(name)), "{name}");
     }

@@ -1,7 +1,7 @@
 //! Tests of definitions changes: columns count from their activation, and each control index has its own state.
 
 use featuregrid_protocol::ids::{ColumnId, ControlIndex};
-use featuregrid_protocol::plan::{Column, Keeps, Operator, Plan};
+use featuregrid_protocol::plan::{AccumulatorSet, ColumnPlan, Operator, Plan};
 use featuregrid_protocol::value::{FeatureReading, Value};
 
 use super::plans::{amount, is, plan, rows};
@@ -19,7 +19,8 @@ fn counts() -> Plan {
 /// The same and, since entry 1, the sum of amounts in the same ladder.
 fn with_sum() -> Plan {
     let mut plan = plan(&[(0, &[(Operator::Count, 0, 300), (Operator::Sum, 1, 300)])], vec![rows(), amount()]);
-    plan.views[0].ladders[0].columns[1] = Column { measure: 1, keeps: Keeps::ALL, since: ControlIndex(1) };
+    plan.views[0].ladders[0].columns[1] =
+        ColumnPlan { measure: 1, accumulators: AccumulatorSet::ALL, since: ControlIndex(1) };
     at(1, plan)
 }
 

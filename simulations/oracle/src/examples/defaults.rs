@@ -1,7 +1,7 @@
 //! Tests of default values and the maximum age.
 
 use featuregrid_protocol::number::NumericDomain;
-use featuregrid_protocol::plan::{Constant, Operator};
+use featuregrid_protocol::plan::{ConstantValue, Operator};
 use featuregrid_protocol::time::Span;
 use featuregrid_protocol::value::{EdgePrecision, FeatureReading, Value, ValueStatus};
 
@@ -18,9 +18,9 @@ fn log(max_age: Option<i64>, with_defaults: bool) -> Log {
     view.max_age = max_age.map(Span::seconds);
     for feature in &mut view.features {
         let default = match feature.operator {
-            Count => Constant::Number { unscaled: 7, domain: NumericDomain::Int },
-            Mean => Constant::Number { unscaled: 75, domain: NumericDomain::Decimal(1) },
-            _ => Constant::Number { unscaled: 750, domain: NumericDomain::Decimal(2) },
+            Count => ConstantValue::Number { unscaled: 7, domain: NumericDomain::Int },
+            Mean => ConstantValue::Number { unscaled: 75, domain: NumericDomain::Decimal(1) },
+            _ => ConstantValue::Number { unscaled: 750, domain: NumericDomain::Decimal(2) },
         };
         feature.default = with_defaults.then_some(default);
     }

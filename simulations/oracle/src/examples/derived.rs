@@ -2,7 +2,7 @@
 
 use featuregrid_protocol::expression::{ValueType, read};
 use featuregrid_protocol::number::NumericDomain;
-use featuregrid_protocol::plan::{Constant, Derived, FieldKind, Operator, Plan, RequestValue};
+use featuregrid_protocol::plan::{ConstantValue, DerivedFeature, FieldKind, Operator, Plan, RequestValue};
 use featuregrid_protocol::request::Sent;
 use featuregrid_protocol::time::Span;
 use featuregrid_protocol::value::{FeatureReading, Value, ValueStatus};
@@ -20,8 +20,8 @@ fn log(default: Option<i64>, max_age: Option<i64>) -> Log {
     let formulas = formulas.map(|formula| read(formula, &names, false).unwrap());
     let view = &mut plan.views[0];
     view.derived =
-        formulas.into_iter().map(|formula| Derived { name: "derived".into(), formula, default: None }).collect();
-    view.features[2].default = default.map(|unscaled| Constant::Number { unscaled, domain: NumericDomain::Int });
+        formulas.into_iter().map(|formula| DerivedFeature { name: "derived".into(), formula, default: None }).collect();
+    view.features[2].default = default.map(|unscaled| ConstantValue::Number { unscaled, domain: NumericDomain::Int });
     view.max_age = max_age.map(Span::seconds);
     Log::new(plan)
 }
@@ -80,10 +80,10 @@ fn of_request() -> Plan {
     let view = &mut plan.views[0];
     view.derived = formulas
         .into_iter()
-        .map(|(formula, default)| Derived {
+        .map(|(formula, default)| DerivedFeature {
             name: "derived".into(),
             formula: read(formula, &names, false).unwrap(),
-            default: default.map(|unscaled| Constant::Number { unscaled, domain: NumericDomain::Int }),
+            default: default.map(|unscaled| ConstantValue::Number { unscaled, domain: NumericDomain::Int }),
         })
         .collect();
     let kinds = [FieldKind::Number(NumericDomain::Decimal(2)), FieldKind::Text, FieldKind::Timestamp];

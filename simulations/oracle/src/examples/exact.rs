@@ -1,7 +1,7 @@
 //! Tests of exact windows, and of their rounding when there are too many rows.
 
 use featuregrid_protocol::limits::EXACT_ROWS_MAX;
-use featuregrid_protocol::plan::{Feature, Measure, Operator, Plan, Shift, Window};
+use featuregrid_protocol::plan::{FeaturePlan, Measure, Operator, Plan, Window, WindowShift};
 use featuregrid_protocol::time::Span;
 use featuregrid_protocol::value::{EdgePrecision, FeatureReading, ValueStatus};
 
@@ -12,13 +12,13 @@ use crate::AsOf;
 const SPAN: Span = Span::seconds(300);
 
 /// A plan with exact five-minute windows and a hop of five seconds.
-fn exact(list: &[(Operator, usize, Shift)], measures: Vec<Measure>) -> Plan {
+fn exact(list: &[(Operator, usize, WindowShift)], measures: Vec<Measure>) -> Plan {
     let mut plan = plan(&[(0, &[(Operator::Count, 0, 300)])], measures);
     let view = &mut plan.views[0];
     view.ladders[0].exact = true;
     let window = Window::Exact { span: SPAN, hop: Span::seconds(5) };
     let name = |operator, shift| format!("{operator:?} {shift:?}");
-    let of = |(operator, column, shift): &(Operator, usize, Shift)| Feature {
+    let of = |(operator, column, shift): &(Operator, usize, WindowShift)| FeaturePlan {
         name: name(*operator, *shift),
         operator: *operator,
         column: *column,
@@ -36,7 +36,7 @@ fn rounded(reading: FeatureReading) -> FeatureReading {
 
 #[test]
 fn a_row_leaves_after_the_tick_at_which_it_is_as_old_as_the_window() {
-    let list = [(Operator::Count, 0, Shift::Nothing), (Operator::Count, 0, Shift::Current)];
+    let list = [(Operator::Count, 0, WindowShift::Nothing), (Operator::Count, 0, WindowShift::Current)];
     let mut log = Log::new(exact(&list, vec![rows()]));
     let first = seconds(2) + 1;
     let second = seconds(4);
@@ -56,7 +56,7 @@ fn a_row_leaves_after_the_tick_at_which_it_is_as_old_as_the_window() {
 #[test]
 fn too_many_rows_in_tail_hop_round_the_start() {
     let most = EXACT_ROWS_MAX as i64;
-    let list = [(Operator::Count, 0, Shift::Nothing), (Operator::Sum, 1, Shift::Nothing)];
+    let list = [(Operator::Count, 0, WindowShift::Nothing), (Operator::Sum, 1, WindowShift::Nothing)];
     let mut log = Log::new(exact(&list, vec![rows(), amount()]));
     // Rows count towards the limit with or without an amount. The limit applies per five-second hop.
     let amount = |nth: i64| if nth == 0 { "1" } else { "null" };
@@ -86,7 +86,7 @@ fn too_many_rows_in_tail_hop_round_the_start() {
 
 #[test]
 fn key_is_found_until_rounded_tail_expires() {
-    let mut log = Log::new(exact(&[(Operator::Count, 0, Shift::Nothing)], vec![rows()]));
+    let mut log = Log::new(exact(&[(Operator::Count, 0, WindowShift::Nothing)], vec![rows()]));
     let all = EXACT_ROWS_MAX as i64 + 1;
     (0..all).for_each(|nth| log.event(0, nth as u64, "u", nth, "1"));
     assert_eq!(log.first("u", seconds(5) + SPAN.0 - 1), rounded(count(all.into())));

@@ -1,6 +1,6 @@
 //! Tests of last-n windows: the last rows of a measure in the total order, with an optional time limit.
 
-use featuregrid_protocol::plan::{Feature, Level, Operator, Plan, Window};
+use featuregrid_protocol::plan::{FeaturePlan, LadderLevel, Operator, Plan, Window};
 use featuregrid_protocol::time::Span;
 use featuregrid_protocol::value::{FeatureReading, Value, ValueStatus};
 
@@ -12,12 +12,12 @@ fn last_three(list: &[(Operator, usize)], within: Option<i64>) -> Plan {
     let lifetime: Vec<(Operator, usize, i64)> = list.iter().map(|(of, measure)| (*of, *measure, 0)).collect();
     let mut plan = plan(&[(0, &lifetime)], vec![rows(), amount()]);
     let view = &mut plan.views[0];
-    let within = within.map(|span| Level { hop: Span::seconds(5), span: Span::seconds(span) });
+    let within = within.map(|span| LadderLevel { hop: Span::seconds(5), span: Span::seconds(span) });
     if let Some(level) = within {
         (view.ladders[0].levels, view.ladders[0].lifetime) = (vec![level], false);
     }
     let window = Window::LastN { n: 3, within };
-    view.features = view.features.iter().map(|feature| Feature { window, ..feature.clone() }).collect();
+    view.features = view.features.iter().map(|feature| FeaturePlan { window, ..feature.clone() }).collect();
     plan
 }
 

@@ -3,7 +3,7 @@
 use std::f64::consts::LN_2;
 
 use featuregrid_protocol::expression::{ValueType, read};
-use featuregrid_protocol::plan::{Constant, Derived, Measure, Operator};
+use featuregrid_protocol::plan::{ConstantValue, DerivedFeature, Measure, Operator};
 use featuregrid_protocol::time::Span;
 use featuregrid_protocol::value::{FeatureReading, Value, ValueCounts, ValueStatus};
 
@@ -262,12 +262,12 @@ fn overflow_is_not_hidden_by_default_or_age() {
     );
     let view = &mut plan.views[0];
     let Some((_, items)) = &view.measures[1].value else { panic!() };
-    view.features[0].default = Some(Constant::Number { unscaled: 5, domain: items.domain() });
+    view.features[0].default = Some(ConstantValue::Number { unscaled: 5, domain: items.domain() });
     view.max_age = Some(Span::seconds(1));
     let names = [("mode", ValueType::Decimal(2)), ("entropy", ValueType::Float)];
     let formulas = ["mode + 1", "coalesce(entropy, 3.0)"].map(|formula| read(formula, &names, false).unwrap());
     view.derived =
-        formulas.into_iter().map(|formula| Derived { name: "derived".into(), formula, default: None }).collect();
+        formulas.into_iter().map(|formula| DerivedFeature { name: "derived".into(), formula, default: None }).collect();
     let mut log = Log::new(plan);
     amounts(&mut log, 0, 0..65);
     let mut at = |micros| log.read(0, &[100], "u", AsOf::At(noon(micros))).readings;
@@ -289,13 +289,13 @@ fn overflow_is_not_hidden_by_default_or_age() {
 fn defaults_and_formulas_work_on_texts_and_booleans() {
     let mut plan = plan(&[(0, &[(Operator::Last, 1, 300), (Operator::Any, 2, 300)])], vec![rows(), kind(), vip()]);
     let view = &mut plan.views[0];
-    view.features[0].default = Some(Constant::Text("unknown".into()));
-    view.features[1].default = Some(Constant::Truth(false));
+    view.features[0].default = Some(ConstantValue::Text("unknown".into()));
+    view.features[1].default = Some(ConstantValue::Bool(false));
     let names = [("last", ValueType::Text), ("any", ValueType::Bool)];
     let formulas = ["size(last)", "any ? 1 : 2", "last == 'b' && any ? 1 : 0"];
     let formulas = formulas.map(|formula| read(formula, &names, false).unwrap());
     view.derived =
-        formulas.into_iter().map(|formula| Derived { name: "derived".into(), formula, default: None }).collect();
+        formulas.into_iter().map(|formula| DerivedFeature { name: "derived".into(), formula, default: None }).collect();
     let mut log = Log::new(plan);
     log.says(0, r#""type":null,"vip":null"#);
     let defaults = [text("unknown"), Value::Bool(false), Value::Int(7), Value::Int(2), Value::Int(0)];

@@ -3,7 +3,7 @@
 use featuregrid_protocol::expression::{ValueType, read};
 use featuregrid_protocol::ids::ColumnId;
 use featuregrid_protocol::number::NumericDomain;
-use featuregrid_protocol::plan::{Items, Measure, Operator, Percent};
+use featuregrid_protocol::plan::{Measure, MeasureType, Operator, PercentileLevel};
 use featuregrid_protocol::value::{FeatureReading, Value};
 
 use super::plans::{amount, kind, plan, rows, vip};
@@ -16,7 +16,7 @@ fn log<const N: usize>(percents: [&str; N]) -> Log {
 }
 
 fn percentile(percent: &str) -> Operator {
-    Operator::Percentile(Percent::read(percent).unwrap())
+    Operator::Percentile(PercentileLevel::read(percent).unwrap())
 }
 
 /// Reads at the end of the log, in hundredths.
@@ -120,7 +120,7 @@ fn distinct_count_works_on_texts_and_booleans() {
     let hash = Measure {
         id: ColumnId(9),
         filter: None,
-        value: Some((hash.unwrap(), Items::Numbers(NumericDomain::Int))),
+        value: Some((hash.unwrap(), MeasureType::Numbers(NumericDomain::Int))),
         rank: None,
     };
     let list = [1, 2, 3].map(|column| (Operator::DistinctCount, column, 300));

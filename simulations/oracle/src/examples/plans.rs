@@ -4,8 +4,8 @@ use featuregrid_protocol::expression::{CompareOp, Expression, ExpressionFunction
 use featuregrid_protocol::ids::{ColumnId, ControlIndex, SourceId, ViewId};
 use featuregrid_protocol::number::NumericDomain;
 use featuregrid_protocol::plan::{
-    Column, Feature, FieldKind, FieldPlan, Items, Keeps, Key, LadderPlan, LatePolicy, LatenessClock, Level, Measure,
-    Operator, Plan, Shift, SourcePlan, ViewPlan, Window, default_hop,
+    AccumulatorSet, ColumnPlan, FeaturePlan, FieldKind, FieldPlan, JoinKey, LadderLevel, LadderPlan, LatePolicy,
+    LatenessClock, Measure, MeasureType, Operator, Plan, SourcePlan, ViewPlan, Window, WindowShift, default_hop,
 };
 use featuregrid_protocol::time::Span;
 
@@ -45,7 +45,7 @@ pub(super) fn plan(ladders: &[(u64, Features<'_>)], measures: Vec<Measure>) -> P
         id: ViewId(1),
         name: "spend".into(),
         entity: "user".into(),
-        keys: vec![("user_id".into(), Key::Field(0))],
+        keys: vec![("user_id".into(), JoinKey::Field(0))],
         filter: None,
         measures,
         max_age: None,
@@ -63,19 +63,21 @@ pub(super) fn plan(ladders: &[(u64, Features<'_>)], measures: Vec<Measure>) -> P
     }
 }
 
-fn feature(operator: Operator, ladder: usize, column: usize, window: WindowSeconds) -> Feature {
+fn feature(operator: Operator, ladder: usize, column: usize, window: WindowSeconds) -> FeaturePlan {
     let span = Span::seconds(window);
     let window = if window == 0 { Window::Lifetime } else { Window::Rolling { span, hop: default_hop(span) } };
     let name = format!("{operator:?}_{column}_{window:?}");
-    Feature { name, operator, ladder, column, window, shift: Shift::Nothing, default: None }
+    FeaturePlan { name, operator, ladder, column, window, shift: WindowShift::Nothing, default: None }
 }
 
 fn ladder(since: ControlIndex, list: Features<'_>, columns: usize) -> LadderPlan {
     let mut spans: Vec<Span> = list.iter().map(|(_, _, window)| Span::seconds(*window)).collect();
     spans.sort();
     spans.dedup();
-    let levels = spans.iter().filter(|span| span.0 > 0).map(|span| Level { hop: default_hop(*span), span: *span });
-    let columns = (0..columns).map(|measure| Column { measure, keeps: Keeps::ALL, since }).collect();
+    let levels =
+        spans.iter().filter(|span| span.0 > 0).map(|span| LadderLevel { hop: default_hop(*span), span: *span });
+    let columns =
+        (0..columns).map(|measure| ColumnPlan { measure, accumulators: AccumulatorSet::ALL, since }).collect();
     LadderPlan { levels: levels.collect(), lifetime: spans.contains(&Span(0)), exact: false, columns }
 }
 
@@ -88,7 +90,7 @@ pub(super) fn amount() -> Measure {
     Measure {
         id: ColumnId(1),
         filter: None,
-        value: Some((amount, Items::Numbers(NumericDomain::Decimal(2)))),
+        value: Some((amount, MeasureType::Numbers(NumericDomain::Decimal(2)))),
         rank: None,
     }
 }
@@ -97,7 +99,7 @@ pub(super) fn kind() -> Measure {
     Measure {
         id: ColumnId(2),
         filter: None,
-        value: Some((Expression::input(2, ValueType::Text), Items::Texts)),
+        value: Some((Expression::input(2, ValueType::Text), MeasureType::Texts)),
         rank: None,
     }
 }
@@ -106,7 +108,7 @@ pub(super) fn vip() -> Measure {
     Measure {
         id: ColumnId(3),
         filter: None,
-        value: Some((Expression::input(3, ValueType::Bool), Items::Truths)),
+        value: Some((Expression::input(3, ValueType::Bool), MeasureType::Bools)),
         rank: None,
     }
 }

@@ -1,6 +1,6 @@
 //! Tests of window bounds and of the basic operators.
 
-use featuregrid_protocol::plan::{Feature, LadderPlan, Level, Operator, Plan, Shift, Window};
+use featuregrid_protocol::plan::{FeaturePlan, LadderLevel, LadderPlan, Operator, Plan, Window, WindowShift};
 use featuregrid_protocol::time::Span;
 use featuregrid_protocol::value::{EdgePrecision, FeatureReading, Value, ValueStatus};
 
@@ -48,9 +48,10 @@ fn every_operator_over_half_even_amounts() {
 }
 
 /// The features of a plan, and after them the same ones with a shift.
-fn with_shifted(mut plan: Plan, shift: Shift) -> Plan {
+fn with_shifted(mut plan: Plan, shift: WindowShift) -> Plan {
     let view = &mut plan.views[0];
-    let shifted: Vec<Feature> = view.features.iter().map(|feature| Feature { shift, ..feature.clone() }).collect();
+    let shifted: Vec<FeaturePlan> =
+        view.features.iter().map(|feature| FeaturePlan { shift, ..feature.clone() }).collect();
     view.features.extend(shifted);
     plan
 }
@@ -58,7 +59,7 @@ fn with_shifted(mut plan: Plan, shift: Shift) -> Plan {
 #[test]
 fn the_event_that_triggers_a_read_is_left_out() {
     let counts = &[(Operator::Count, 0, 300), (Operator::Count, 0, 0)];
-    let mut log = Log::new(with_shifted(plan(&[(0, counts)], vec![rows()]), Shift::Current));
+    let mut log = Log::new(with_shifted(plan(&[(0, counts)], vec![rows()]), WindowShift::Current));
     let read = |log: &mut Log, micros| {
         let answer = log.read(0, &[1000], "u", super::AsOf::At(super::noon(micros)));
         let values = answer.readings.iter().map(|reading| (reading.value.clone(), reading.status)).collect::<Vec<_>>();
@@ -87,7 +88,7 @@ fn the_event_that_triggers_a_read_is_left_out() {
 #[test]
 fn shifted_feature_is_out_of_range_at_oldest_time() {
     let counts = &[(Operator::Count, 0, 300)];
-    let mut log = Log::new(with_shifted(plan(&[(0, counts)], vec![rows()]), Shift::Current));
+    let mut log = Log::new(with_shifted(plan(&[(0, counts)], vec![rows()]), WindowShift::Current));
     log.event(0, 0, "u", 0, "1");
     log.event(0, 1, "u", seconds(699), "1");
     // The slack is five minutes.
@@ -105,10 +106,10 @@ fn shifted_feature_is_out_of_range_at_oldest_time() {
 #[test]
 fn offset_window_aligns_both_edges_to_hop() {
     let mut plan =
-        with_shifted(plan(&[(0, &[(Operator::Count, 0, 300)])], vec![rows()]), Shift::Back(Span(seconds(600))));
+        with_shifted(plan(&[(0, &[(Operator::Count, 0, 300)])], vec![rows()]), WindowShift::Back(Span(seconds(600))));
     // Five minutes, ten minutes ago, at a hop of five seconds.
     let ladder: &mut LadderPlan = &mut plan.views[0].ladders[0];
-    ladder.levels = vec![Level { hop: Span(seconds(5)), span: Span(seconds(900)) }];
+    ladder.levels = vec![LadderLevel { hop: Span(seconds(5)), span: Span(seconds(900)) }];
     let mut log = Log::new(plan);
     log.event(0, 0, "u", seconds(2), "1");
     let mut at = |micros| {
@@ -168,12 +169,16 @@ fn a_feature_filter_takes_its_rows_only() {
 }
 
 /// Counts over these windows, in a ladder with tiles of five minutes and an hour of them.
-fn counts_over(windows: &[(Window, Shift)]) -> Plan {
+fn counts_over(windows: &[(Window, WindowShift)]) -> Plan {
     let mut plan = plan(&[(0, &[(Operator::Count, 0, 300)])], vec![rows()]);
     let view = &mut plan.views[0];
-    let level = |hop, span| Level { hop: Span(seconds(hop)), span: Span(seconds(span)) };
+    let level = |hop, span| LadderLevel { hop: Span(seconds(hop)), span: Span(seconds(span)) };
     view.ladders[0].levels = vec![level(5, 0), level(300, 3600)];
-    let of = |(window, shift): &(Window, Shift)| Feature { window: *window, shift: *shift, ..view.features[0].clone() };
+    let of = |(window, shift): &(Window, WindowShift)| FeaturePlan {
+        window: *window,
+        shift: *shift,
+        ..view.features[0].clone()
+    };
     view.features = windows.iter().map(of).collect();
     plan
 }
@@ -183,7 +188,7 @@ fn tumbling_windows_begin_and_end_on_multiples_of_their_length() {
     let span = Span(seconds(300));
     let complete = |ago: i64| Window::Complete { span, every: span, ago: Span(ago * span.0) };
     let windows = [Window::Tumbling { span }, complete(0), complete(1), complete(2)];
-    let mut log = Log::new(counts_over(&windows.map(|window| (window, Shift::Nothing))));
+    let mut log = Log::new(counts_over(&windows.map(|window| (window, WindowShift::Nothing))));
     for (offset, second) in [0, 299, 300, 301, 900].into_iter().enumerate() {
         log.event(0, offset as u64, "u", seconds(second), "1");
     }
@@ -206,9 +211,12 @@ fn tumbling_windows_begin_and_end_on_multiples_of_their_length() {
 fn hopping_windows_complete_at_each_step() {
     let hopping =
         |ago| Window::Complete { span: Span(seconds(600)), every: Span(seconds(300)), ago: Span(seconds(ago)) };
-    let back = Shift::Back(Span(seconds(299)));
-    let mut log =
-        Log::new(counts_over(&[(hopping(0), Shift::Nothing), (hopping(0), back), (hopping(0), Shift::Current)]));
+    let back = WindowShift::Back(Span(seconds(299)));
+    let mut log = Log::new(counts_over(&[
+        (hopping(0), WindowShift::Nothing),
+        (hopping(0), back),
+        (hopping(0), WindowShift::Current),
+    ]));
     log.event(0, 0, "u", seconds(1), "1");
     log.event(0, 1, "u", seconds(300), "1");
     let mut at = |micros| {
@@ -228,7 +236,7 @@ fn hopping_windows_complete_at_each_step() {
 
 #[test]
 fn key_is_found_only_within_tumbling_window() {
-    let mut plan = counts_over(&[(Window::Tumbling { span: Span(seconds(300)) }, Shift::Nothing)]);
+    let mut plan = counts_over(&[(Window::Tumbling { span: Span(seconds(300)) }, WindowShift::Nothing)]);
     plan.views[0].ladders[0].levels[1].span = Span(0);
     let mut log = Log::new(plan);
     log.event(0, 0, "u", seconds(1), "1");

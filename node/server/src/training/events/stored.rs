@@ -46,7 +46,7 @@ fn first(library: &Library, source: &SourcePlan, names: &[HistoryFileName], from
         return Ok(counts);
     }
     let max_before = |file: usize| library.file(&names[file]).map(|(_, contents)| contents.from.max);
-    let forgotten = max_before(counts)? - source.ids_known_for();
+    let forgotten = max_before(counts)? - source.id_retention();
     let mut first = counts;
     let mut step = 1;
     while first > 0 {

@@ -7,7 +7,7 @@ use crate::diagnostics::mistake::{ErrorCollector, quoted};
 use crate::diagnostics::place::{LocatedText, TextLocation};
 use crate::diagnostics::suggest;
 use crate::limits;
-use crate::plan::{Calendar, Level, Session, Unit, Window, default_hop};
+use crate::plan::{CalendarUnit, CalendarWindow, LadderLevel, SessionWindow, Window, default_hop};
 use crate::time::{Span, zone};
 
 pub(in super::super) const ROLLING: SectionKeys = SectionKeys { known: &["rolling", "hop"], unsupported: &[] };
@@ -260,10 +260,10 @@ fn calendar(
     what: &str,
     errors: &mut ErrorCollector,
 ) -> Option<WindowEntry> {
-    let unit = Unit::ALL.into_iter().find(|unit| unit.name() == word.value);
+    let unit = CalendarUnit::ALL.into_iter().find(|unit| unit.name() == word.value);
     if unit.is_none() {
         let message = format!("{what}: {} is not a calendar unit", quoted(&word.value));
-        errors.add_unknown(word.at, message, &word.value, Unit::ALL.map(Unit::name));
+        errors.add_unknown(word.at, message, &word.value, CalendarUnit::ALL.map(CalendarUnit::name));
     }
     if let Some(place) = place.filter(|place| zone::find(&place.value).is_none()) {
         let name = &place.value;
@@ -271,7 +271,7 @@ fn calendar(
     }
     let is_complete = is_complete(which, what, errors)?;
     let unit = unit?;
-    let calendar = Calendar::new(unit, place.map_or(UTC, |place| place.value.as_str()))?;
+    let calendar = CalendarWindow::new(unit, place.map_or(UTC, |place| place.value.as_str()))?;
     let name = if is_complete { "last_calendar" } else { "calendar" };
     Some(WindowEntry::one(word.at, format!("{name}_{}", unit.name()), Window::Calendar { calendar, is_complete }))
 }
@@ -288,12 +288,14 @@ fn session(
     let is_last = is_complete(which, what, errors)?;
     let gap = gap?;
     let reach = reach.map_or(Some(None), |reach| reach.map(Some))?;
-    if gap < Session::GAP_MIN {
-        let message =
-            format!("{what}: the gap of a session must be at least {}; write, for example, 30m", Session::GAP_MIN);
+    if gap < SessionWindow::GAP_MIN {
+        let message = format!(
+            "{what}: the gap of a session must be at least {}; write, for example, 30m",
+            SessionWindow::GAP_MIN
+        );
         return reject(errors, word.at, message);
     }
-    let Some(session) = Session::new(gap, reach).filter(|session| session.within <= limits::DURATION_MAX) else {
+    let Some(session) = SessionWindow::new(gap, reach).filter(|session| session.within <= limits::DURATION_MAX) else {
         let at = within.unwrap_or(word).at;
         let message = match reach {
             Some(reach) if reach < gap => {
@@ -324,8 +326,8 @@ fn last(
         return reject(errors, n.at, format!("{what}: {text} is not a number of events from 1 to {most}"));
     };
     let reach = span.map_or(Some(ttl), |span| span.map(Some))?;
-    let reach = reach.map(|span| Level { hop: default_hop(span), span });
-    if let Some(Level { hop, span }) = reach.filter(|level| level.span < level.hop) {
+    let reach = reach.map(|span| LadderLevel { hop: default_hop(span), span });
+    if let Some(LadderLevel { hop, span }) = reach.filter(|level| level.span < level.hop) {
         return reject(errors, n.at, format!("{what}: {span} is too short for `within`; write at least {hop}"));
     }
     let written = WindowEntry::one(n.at, format!("last_{count}"), Window::LastN { n: count, within: reach });

@@ -21,7 +21,7 @@ const QUOTED_CHARS: usize = 60;
 
 /// A request value before conversion.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Written<'r> {
+pub enum RawRequestValue<'r> {
     Null,
     Bool(bool),
     /// A number in its original text form.
@@ -34,16 +34,16 @@ pub enum Written<'r> {
 
 /// The values of one name, one for each entity of the read.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Column<'r> {
+pub struct RawRequestColumn<'r> {
     /// As declared by at least one view of the read.
     pub name: &'r str,
     /// In the order of the entities.
-    pub values: Vec<Written<'r>>,
+    pub values: Vec<RawRequestValue<'r>>,
 }
 
 /// A request value converted to its declared type.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Sent {
+pub enum TypedRequestValue {
     #[default]
     Null,
     Bool(bool),
@@ -55,12 +55,12 @@ pub enum Sent {
 
 /// The request values of one view: one column per declared value, empty if it was not sent.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SentColumns(Vec<Vec<Sent>>);
+pub struct TypedRequestColumns(Vec<Vec<TypedRequestValue>>);
 
-impl SentColumns {
+impl TypedRequestColumns {
     /// Values of one entity, in the order in which its view declares them.
     #[must_use]
-    pub fn of_one(values: Vec<Sent>) -> Self {
+    pub fn of_one(values: Vec<TypedRequestValue>) -> Self {
         Self(values.into_iter().map(|value| vec![value]).collect())
     }
 
@@ -78,35 +78,35 @@ impl SentColumns {
     /// Selects the values of the given entities, in that order.
     #[must_use]
     pub fn rows(&self, rows: &[usize]) -> Self {
-        let of = |column: &Vec<Sent>| rows.iter().filter_map(|row| column.get(*row).cloned()).collect();
+        let of = |column: &Vec<TypedRequestValue>| rows.iter().filter_map(|row| column.get(*row).cloned()).collect();
         Self(self.0.iter().map(of).collect())
     }
 
     /// The values of one entity.
     #[must_use]
-    pub fn row(&self, row: usize) -> SentRow<'_> {
-        SentRow { columns: &self.0, row }
+    pub fn row(&self, row: usize) -> TypedRequestRow<'_> {
+        TypedRequestRow { columns: &self.0, row }
     }
 }
 
 /// The request values of one view for one entity; by default nothing was sent.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct SentRow<'r> {
-    columns: &'r [Vec<Sent>],
+pub struct TypedRequestRow<'r> {
+    columns: &'r [Vec<TypedRequestValue>],
     row: usize,
 }
 
-impl<'r> SentRow<'r> {
+impl<'r> TypedRequestRow<'r> {
     /// The value with this index in [`crate::plan::ViewPlan::request`]; null where none was sent.
     #[must_use]
-    pub fn get(self, value: usize) -> &'r Sent {
-        self.columns.get(value).and_then(|column| column.get(self.row)).unwrap_or(&Sent::Null)
+    pub fn get(self, value: usize) -> &'r TypedRequestValue {
+        self.columns.get(value).and_then(|column| column.get(self.row)).unwrap_or(&TypedRequestValue::Null)
     }
 }
 
 /// Invalid request values. The read is not executed.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub enum Refused {
+pub enum RequestValueError {
     /// No requested view declares the name.
     #[error("the requested views have no request value `{name}`; {}", listed(.known))]
     Undeclared { name: String, known: Vec<String> },
@@ -114,13 +114,13 @@ pub enum Refused {
     #[error("request value `{name}`: {why}")]
     Malformed { name: String, why: &'static str },
     #[error("request value `{0}` is sent twice; send it once")]
-    Twice(String),
+    Duplicate(String),
     /// The column's length differs from the number of entities.
     #[error("request value `{name}` has {count} values for {entities} entities; send one for each entity, or null")]
-    Ragged { name: String, count: usize, entities: usize },
+    LengthMismatch { name: String, count: usize, entities: usize },
     /// A value cannot be converted to the declared type.
     #[error("request value `{name}` of row {row} is {found}, but feature view `{view}` declares {expected}")]
-    Unfit {
+    TypeMismatch {
         name: String,
         /// 0-based entity index.
         row: usize,
@@ -158,8 +158,8 @@ pub fn values(
     plan: &Plan,
     views: &[usize],
     entities: usize,
-    columns: &[Column<'_>],
-) -> Result<Vec<SentColumns>, Refused> {
+    columns: &[RawRequestColumn<'_>],
+) -> Result<Vec<TypedRequestColumns>, RequestValueError> {
     check(plan, views, entities, columns)?;
     views.iter().map(|view| of_view(&plan.views[*view].name, &plan.views[*view].request, columns)).collect()
 }
@@ -171,84 +171,99 @@ pub fn values(
 pub fn of_row<'r>(
     plan: &'r Plan,
     view: usize,
-    sent: impl Fn(&str) -> Option<Written<'r>>,
-) -> Result<SentColumns, Refused> {
+    sent: impl Fn(&str) -> Option<RawRequestValue<'r>>,
+) -> Result<TypedRequestColumns, RequestValueError> {
     let ViewPlan { name, request, .. } = &plan.views[view];
     if request.is_empty() {
-        return Ok(SentColumns::default());
+        return Ok(TypedRequestColumns::default());
     }
     let sent = request.iter().filter_map(|RequestValue { name, .. }| Some((name, sent(name)?)));
-    let columns: Vec<Column<'_>> = sent.map(|(name, value)| Column { name, values: vec![value] }).collect();
+    let columns: Vec<RawRequestColumn<'_>> =
+        sent.map(|(name, value)| RawRequestColumn { name, values: vec![value] }).collect();
     check(plan, &[view], 1, &columns)?;
     of_view(name, request, &columns)
 }
 
 /// Checks the number of values, which is possible before the columns are decoded.
-pub fn check_count(columns: usize, entities: usize) -> Result<(), Refused> {
+pub fn check_count(columns: usize, entities: usize) -> Result<(), RequestValueError> {
     match columns.saturating_mul(entities.max(1)) {
         0..=REQUEST_VALUES_MAX => Ok(()),
-        _ => Err(Refused::TooMany { columns, entities }),
+        _ => Err(RequestValueError::TooMany { columns, entities }),
     }
 }
 
-fn check(plan: &Plan, views: &[usize], entities: usize, columns: &[Column<'_>]) -> Result<(), Refused> {
+fn check(
+    plan: &Plan,
+    views: &[usize],
+    entities: usize,
+    columns: &[RawRequestColumn<'_>],
+) -> Result<(), RequestValueError> {
     check_count(columns.len(), entities)?;
     let declared = || views.iter().flat_map(|view| &plan.views[*view].request).map(|value| value.name.as_str());
     let mut seen = BTreeSet::new();
     let mut bytes = 0;
-    for Column { name, values } in columns {
+    for RawRequestColumn { name, values } in columns {
         let owned = || (*name).to_owned();
         if !declared().any(|known| known == *name) {
             let known: BTreeSet<&str> = declared().collect();
-            return Err(Refused::Undeclared { name: cut(name), known: known.into_iter().map(str::to_owned).collect() });
+            return Err(RequestValueError::Undeclared {
+                name: truncate(name),
+                known: known.into_iter().map(str::to_owned).collect(),
+            });
         }
         if !seen.insert(*name) {
-            return Err(Refused::Twice(owned()));
+            return Err(RequestValueError::Duplicate(owned()));
         }
         if values.len() != entities {
-            return Err(Refused::Ragged { name: owned(), count: values.len(), entities });
+            return Err(RequestValueError::LengthMismatch { name: owned(), count: values.len(), entities });
         }
         for (row, value) in values.iter().enumerate() {
-            let (Written::Text(text) | Written::Number(text)) = value else { continue };
+            let (RawRequestValue::Text(text) | RawRequestValue::Number(text)) = value else { continue };
             if text.len() > REQUEST_TEXT_BYTES_MAX {
-                return Err(Refused::TooLong { name: owned(), row });
+                return Err(RequestValueError::TooLong { name: owned(), row });
             }
             bytes += text.len();
         }
     }
-    if bytes > REQUEST_BYTES_MAX { Err(Refused::TooLarge(bytes)) } else { Ok(()) }
+    if bytes > REQUEST_BYTES_MAX { Err(RequestValueError::TooLarge(bytes)) } else { Ok(()) }
 }
 
-fn of_view(view: &str, declared: &[RequestValue], columns: &[Column<'_>]) -> Result<SentColumns, Refused> {
+fn of_view(
+    view: &str,
+    declared: &[RequestValue],
+    columns: &[RawRequestColumn<'_>],
+) -> Result<TypedRequestColumns, RequestValueError> {
     let typed = |RequestValue { name, kind }: &RequestValue| {
         let Some(column) = columns.iter().find(|column| column.name == *name) else { return Ok(Vec::new()) };
-        let values = column.values.iter().enumerate().map(|(row, written)| {
-            Sent::read(written, *kind).ok_or_else(|| Refused::Unfit {
+        let values = column.values.iter().enumerate().map(|(row, raw)| {
+            TypedRequestValue::read(raw, *kind).ok_or_else(|| RequestValueError::TypeMismatch {
                 name: name.clone(),
                 row,
-                found: written.to_string(),
+                found: raw.to_string(),
                 view: view.to_owned(),
                 expected: (*kind).into(),
             })
         });
         values.collect()
     };
-    Ok(SentColumns(declared.iter().map(typed).collect::<Result<_, _>>()?))
+    Ok(TypedRequestColumns(declared.iter().map(typed).collect::<Result<_, _>>()?))
 }
 
-impl Sent {
+impl TypedRequestValue {
     /// Converts a value to `kind`; `None` if it is invalid for that type.
     #[must_use]
-    pub fn read(written: &Written<'_>, kind: FieldKind) -> Option<Self> {
-        Some(match (kind, written) {
-            (_, Written::Null) => Self::Null,
-            (FieldKind::Bool, Written::Bool(value)) => Self::Bool(*value),
-            (FieldKind::Bool, Written::Text(text)) => Self::Bool(text.parse().ok()?),
-            (FieldKind::Text, Written::Text(text)) => Self::Text(text.as_ref().into()),
-            (FieldKind::Number(domain), Written::Number(text) | Written::Text(text)) => number(text, domain)?,
-            (FieldKind::Timestamp, Written::Timestamp(at)) => Self::Timestamp(*at),
-            (FieldKind::Timestamp, Written::Text(text)) => Self::Timestamp(Timestamp::parse(text).ok()?),
-            (FieldKind::Timestamp, Written::Number(text)) => {
+    pub fn read(raw: &RawRequestValue<'_>, kind: FieldKind) -> Option<Self> {
+        Some(match (kind, raw) {
+            (_, RawRequestValue::Null) => Self::Null,
+            (FieldKind::Bool, RawRequestValue::Bool(value)) => Self::Bool(*value),
+            (FieldKind::Bool, RawRequestValue::Text(text)) => Self::Bool(text.parse().ok()?),
+            (FieldKind::Text, RawRequestValue::Text(text)) => Self::Text(text.as_ref().into()),
+            (FieldKind::Number(domain), RawRequestValue::Number(text) | RawRequestValue::Text(text)) => {
+                number(text, domain)?
+            }
+            (FieldKind::Timestamp, RawRequestValue::Timestamp(at)) => Self::Timestamp(*at),
+            (FieldKind::Timestamp, RawRequestValue::Text(text)) => Self::Timestamp(Timestamp::parse(text).ok()?),
+            (FieldKind::Timestamp, RawRequestValue::Number(text)) => {
                 Self::Timestamp(Timestamp::from_millis(text.parse().ok()?)?)
             }
             _ => return None,
@@ -256,15 +271,15 @@ impl Sent {
     }
 }
 
-fn number(text: &str, domain: NumericDomain) -> Option<Sent> {
+fn number(text: &str, domain: NumericDomain) -> Option<TypedRequestValue> {
     match domain.parse(text) {
-        ParsedNumber::Unscaled(unscaled) => Some(Sent::Number(unscaled)),
+        ParsedNumber::Unscaled(unscaled) => Some(TypedRequestValue::Number(unscaled)),
         ParsedNumber::Bad | ParsedNumber::NotANumber => None,
     }
 }
 
 /// Truncates user text and puts it on one line.
-fn cut(text: &str) -> String {
+fn truncate(text: &str) -> String {
     let mut shown: String = text.chars().take(QUOTED_CHARS).map(|c| if c.is_control() { ' ' } else { c }).collect();
     if text.chars().nth(QUOTED_CHARS).is_some() {
         shown.push('…');
@@ -272,14 +287,14 @@ fn cut(text: &str) -> String {
     shown
 }
 
-impl fmt::Display for Written<'_> {
+impl fmt::Display for RawRequestValue<'_> {
     /// Truncates long values, for messages.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Null => f.write_str("null"),
             Self::Bool(value) => write!(f, "{value}"),
-            Self::Number(text) => f.write_str(&cut(text)),
-            Self::Text(text) => write!(f, "\"{}\"", cut(text)),
+            Self::Number(text) => f.write_str(&truncate(text)),
+            Self::Text(text) => write!(f, "\"{}\"", truncate(text)),
             Self::Timestamp(at) => write!(f, "the timestamp {at}"),
             Self::Composite => f.write_str("a list or an object"),
         }

@@ -11,7 +11,7 @@ use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::{OffsetVector, PartitionCounters, PartitionPosition, PartitionPositions, offsets};
 use featuregrid_protocol::range::{RangeId, RangeSet};
-use featuregrid_protocol::request::{self, Column};
+use featuregrid_protocol::request::{self, RawRequestColumn};
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::value::{EdgePrecision, Value};
 use featuregrid_protocol::wire::v1::FeatureColumn;
@@ -183,8 +183,11 @@ impl World {
     fn reading(&mut self, user: &str, as_of: AsOf, sent: &[(String, String)]) -> Result<ViewReading, String> {
         let json = |value: &'_ String| serde_json::from_str(value).map_err(|error| error.to_string());
         let values = sent.iter().map(|(_, value)| json(value)).collect::<Result<Vec<Box<RawValue>>, String>>()?;
-        let columns: Vec<Column<'_>> =
-            sent.iter().zip(&values).map(|((name, _), value)| Column { name, values: vec![written(value)] }).collect();
+        let columns: Vec<RawRequestColumn<'_>> = sent
+            .iter()
+            .zip(&values)
+            .map(|((name, _), value)| RawRequestColumn { name, values: vec![written(value)] })
+            .collect();
         let sent = request::values(&self.plan, &[0], 1, &columns).map_err(|refused| refused.to_string())?;
         let mut bytes = Vec::new();
         key::encode([user], &mut bytes);

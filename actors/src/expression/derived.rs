@@ -2,7 +2,7 @@
 
 use featuregrid_protocol::expression::ValueType;
 use featuregrid_protocol::plan::{FormulaInput, ViewPlan};
-use featuregrid_protocol::request::{Sent, SentRow};
+use featuregrid_protocol::request::{TypedRequestRow, TypedRequestValue};
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::value::{FeatureReading, Value, ValueStatus};
 
@@ -47,13 +47,13 @@ impl Derivations {
     /// # Panics
     /// If the view has no such derived feature.
     #[must_use]
-    pub fn answer(&self, derived: usize, readings: &[FeatureReading], sent: SentRow<'_>) -> FeatureReading {
+    pub fn answer(&self, derived: usize, readings: &[FeatureReading], sent: TypedRequestRow<'_>) -> FeatureReading {
         self.0[derived].answer(readings, sent)
     }
 }
 
 impl Derivation {
-    fn answer(&self, readings: &[FeatureReading], sent: SentRow<'_>) -> FeatureReading {
+    fn answer(&self, readings: &[FeatureReading], sent: TypedRequestRow<'_>) -> FeatureReading {
         let mut shared = FeatureReading {
             value: Value::Null,
             status: ValueStatus::Present,
@@ -115,13 +115,13 @@ fn of_result(value: &Value) -> Cell<'_> {
     }
 }
 
-fn of_request(sent: &Sent) -> Cell<'_> {
+fn of_request(sent: &TypedRequestValue) -> Cell<'_> {
     match sent {
-        Sent::Null => Cell::Null,
-        Sent::Bool(value) => Cell::Bool(*value),
-        Sent::Number(unscaled) => Cell::Number((*unscaled).into()),
-        Sent::Text(text) => Cell::Text(text),
-        Sent::Timestamp(at) => Cell::Timestamp(*at),
+        TypedRequestValue::Null => Cell::Null,
+        TypedRequestValue::Bool(value) => Cell::Bool(*value),
+        TypedRequestValue::Number(unscaled) => Cell::Number((*unscaled).into()),
+        TypedRequestValue::Text(text) => Cell::Text(text),
+        TypedRequestValue::Timestamp(at) => Cell::Timestamp(*at),
     }
 }
 

@@ -11,7 +11,7 @@ use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::{OffsetVector, PartitionPositions};
 use featuregrid_protocol::range::{RangeId, RangeSet};
-use featuregrid_protocol::request::SentColumns;
+use featuregrid_protocol::request::TypedRequestColumns;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
@@ -69,7 +69,7 @@ pub struct Read {
     /// The requested views and results.
     pub selections: Arc<[Selection]>,
     /// The request values per selection. Missing entries count as empty.
-    pub sent: Arc<[SentColumns]>,
+    pub sent: Arc<[TypedRequestColumns]>,
     pub items: Arc<[Item]>,
     /// The offsets that the state must have reached.
     pub at_least: Arc<OffsetVector>,

@@ -9,7 +9,7 @@ use featuregrid_protocol::mutations;
 use featuregrid_protocol::mutations::Plant;
 use featuregrid_protocol::plan::{Plan, WindowShift};
 use featuregrid_protocol::range::RangeId;
-use featuregrid_protocol::request::SentRow;
+use featuregrid_protocol::request::TypedRequestRow;
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::value::{EdgePrecision, FeatureReading, Value, ValueStatus};
 use serde::{Deserialize, Serialize};
@@ -70,11 +70,17 @@ impl Shard {
     /// Reads all results of `view`, an index into the plan of the key's range, without request values. `key` is
     /// canonical. `None` if the range or view is absent.
     pub fn read(&mut self, view: usize, key: &[u8], as_of: AsOf) -> Option<ViewReading> {
-        self.read_with(view, key, as_of, SentRow::default())
+        self.read_with(view, key, as_of, TypedRequestRow::default())
     }
 
     /// Like [`Shard::read`], with request values.
-    pub fn read_with(&mut self, view: usize, key: &[u8], as_of: AsOf, sent: SentRow<'_>) -> Option<ViewReading> {
+    pub fn read_with(
+        &mut self,
+        view: usize,
+        key: &[u8],
+        as_of: AsOf,
+        sent: TypedRequestRow<'_>,
+    ) -> Option<ViewReading> {
         let at = self.find(KeyHash::of(key))?;
         let all = Arc::clone(&self.ranges[at].layout.views.get(view)?.all);
         self.read_results(view, &all, key, as_of, sent)
@@ -87,7 +93,7 @@ impl Shard {
         results: &[usize],
         key: &[u8],
         as_of: AsOf,
-        sent: SentRow<'_>,
+        sent: TypedRequestRow<'_>,
     ) -> Option<ViewReading> {
         let hash = KeyHash::of(key);
         let at = self.find(hash)?;
@@ -263,7 +269,7 @@ impl Shard {
         &mut self,
         view: &ViewLayout,
         result: usize,
-        sent: SentRow<'_>,
+        sent: TypedRequestRow<'_>,
         of_feature: impl Fn(&Self, &FeatureLayout) -> FeatureReading,
     ) -> Option<FeatureReading> {
         let mut known = std::mem::take(&mut self.scratch.readings);

@@ -7,7 +7,7 @@ use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::plan::{Plan, ViewPlan};
 use featuregrid_protocol::position::OffsetVector;
-use featuregrid_protocol::request::SentColumns;
+use featuregrid_protocol::request::TypedRequestColumns;
 use featuregrid_protocol::row::RowBatch;
 use featuregrid_protocol::time::{Span, Timestamp};
 use hashbrown::HashTable;
@@ -67,8 +67,8 @@ struct Slot {
 /// Supplies the request values of each query and receives its result.
 pub trait Asker {
     /// The request values for the query's view; none by default.
-    fn sent(&self, _question: usize) -> SentColumns {
-        SentColumns::default()
+    fn sent(&self, _question: usize) -> TypedRequestColumns {
+        TypedRequestColumns::default()
     }
 
     fn answered(&mut self, question: usize, reading: ViewReading);

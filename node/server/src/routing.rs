@@ -25,7 +25,7 @@ use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::{OffsetVector, PartitionPositions};
 use featuregrid_protocol::range::{RangeId, RangeSet};
-use featuregrid_protocol::request::SentColumns;
+use featuregrid_protocol::request::TypedRequestColumns;
 use featuregrid_protocol::time::Span;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
@@ -85,7 +85,7 @@ pub struct GridRead {
     pub index: ControlIndex,
     pub selections: Arc<[Selection]>,
     /// Request values per selection, one row per entity. Selections beyond the end of the list have none.
-    pub sent: Arc<[SentColumns]>,
+    pub sent: Arc<[TypedRequestColumns]>,
     pub entities: Vec<Asked>,
     /// Minimum offsets of the state.
     pub at_least: OffsetVector,

@@ -21,7 +21,7 @@ use featuregrid_protocol::key::{self, KeyHash};
 use featuregrid_protocol::limits::{KEY_PART_BYTES_MAX, TRAINING_PARTS_MAX};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::PartitionCounters;
-use featuregrid_protocol::request::SentColumns;
+use featuregrid_protocol::request::TypedRequestColumns;
 
 use self::answers::Answers;
 use self::events::Events;
@@ -134,7 +134,7 @@ struct Row<'a> {
 }
 
 impl Asker for Row<'_> {
-    fn sent(&self, question: usize) -> SentColumns {
+    fn sent(&self, question: usize) -> TypedRequestColumns {
         let (row, view) = self.places[question];
         // Cannot fail: the values were validated when the query was built.
         self.spine.sent(self.plan, view.into(), row as usize).unwrap_or_default()

@@ -30,70 +30,80 @@ fn plan() -> Plan {
     compile(DEFINITIONS, "p", None, ControlIndex(0)).unwrap()
 }
 
-fn texts<'r>(name: &'r str, values: &[&'r str]) -> Column<'r> {
-    Column { name, values: values.iter().map(|text| Written::Text((*text).into())).collect() }
+fn texts<'r>(name: &'r str, values: &[&'r str]) -> RawRequestColumn<'r> {
+    RawRequestColumn { name, values: values.iter().map(|text| RawRequestValue::Text((*text).into())).collect() }
 }
 
-fn numbers<'r>(name: &'r str, values: &[&'r str]) -> Column<'r> {
-    Column { name, values: values.iter().map(|text| Written::Number((*text).into())).collect() }
+fn numbers<'r>(name: &'r str, values: &[&'r str]) -> RawRequestColumn<'r> {
+    RawRequestColumn { name, values: values.iter().map(|text| RawRequestValue::Number((*text).into())).collect() }
 }
 
 #[test]
 fn each_view_reads_its_own_type() {
     let columns = [numbers("amount", &["12.505", "-0.5"]), texts("device", &["web", ""])];
     let of = values(&plan(), &[0, 1], 2, &columns).unwrap();
-    assert_eq!([of[0].row(0).get(0), of[0].row(1).get(0)], [&Sent::Number(1250), &Sent::Number(-50)]);
-    assert_eq!([of[1].row(0).get(0), of[1].row(1).get(0)], [&Sent::Number(13), &Sent::Number(0)]);
-    assert_eq!([of[1].row(0).get(1), of[1].row(1).get(1)], [&Sent::Text("web".into()), &Sent::Text("".into())]);
+    assert_eq!(
+        [of[0].row(0).get(0), of[0].row(1).get(0)],
+        [&TypedRequestValue::Number(1250), &TypedRequestValue::Number(-50)]
+    );
+    assert_eq!(
+        [of[1].row(0).get(0), of[1].row(1).get(0)],
+        [&TypedRequestValue::Number(13), &TypedRequestValue::Number(0)]
+    );
+    assert_eq!(
+        [of[1].row(0).get(1), of[1].row(1).get(1)],
+        [&TypedRequestValue::Text("web".into()), &TypedRequestValue::Text("".into())]
+    );
     // Not sent, not declared, and an entity out of range.
-    assert_eq!([of[0].row(0).get(1), of[0].row(0).get(9), of[0].row(2).get(0)], [&Sent::Null; 3]);
-    assert_eq!(SentRow::default().get(0), &Sent::Null);
+    assert_eq!([of[0].row(0).get(1), of[0].row(0).get(9), of[0].row(2).get(0)], [&TypedRequestValue::Null; 3]);
+    assert_eq!(TypedRequestRow::default().get(0), &TypedRequestValue::Null);
     let twice = of[0].repeated(2);
     assert_eq!(
         [twice.row(0).get(0), twice.row(1).get(0), twice.row(1).get(1)],
-        [&Sent::Number(1250), &Sent::Number(1250), &Sent::Null]
+        [&TypedRequestValue::Number(1250), &TypedRequestValue::Number(1250), &TypedRequestValue::Null]
     );
 }
 
 #[test]
 fn values_convert_like_fields_and_text_converts_to_any_type() {
-    let read = |kind, written: Written<'_>| Sent::read(&written, kind);
-    let text = |text: &'static str| Written::Text(text.into());
-    let number = |text: &'static str| Written::Number(text.into());
+    let read = |kind, written: RawRequestValue<'_>| TypedRequestValue::read(&written, kind);
+    let text = |text: &'static str| RawRequestValue::Text(text.into());
+    let number = |text: &'static str| RawRequestValue::Number(text.into());
     let cents = FieldKind::Number(NumericDomain::Decimal(2));
     let noon = Timestamp(1_767_268_800_000_000);
     for (kind, written, want) in [
-        (cents, number("1e2"), Some(Sent::Number(10_000))),
-        (cents, text("1.50"), Some(Sent::Number(150))),
+        (cents, number("1e2"), Some(TypedRequestValue::Number(10_000))),
+        (cents, text("1.50"), Some(TypedRequestValue::Number(150))),
         (cents, text(""), None),
         (cents, number("NaN"), None),
         (cents, number("1e400"), None),
-        (cents, Written::Bool(true), None),
-        (cents, Written::Timestamp(noon), None),
-        (FieldKind::Text, text("7"), Some(Sent::Text("7".into()))),
+        (cents, RawRequestValue::Bool(true), None),
+        (cents, RawRequestValue::Timestamp(noon), None),
+        (FieldKind::Text, text("7"), Some(TypedRequestValue::Text("7".into()))),
         (FieldKind::Text, number("7"), None),
-        (FieldKind::Bool, Written::Bool(false), Some(Sent::Bool(false))),
-        (FieldKind::Bool, text("true"), Some(Sent::Bool(true))),
+        (FieldKind::Bool, RawRequestValue::Bool(false), Some(TypedRequestValue::Bool(false))),
+        (FieldKind::Bool, text("true"), Some(TypedRequestValue::Bool(true))),
         (FieldKind::Bool, text("yes"), None),
         (FieldKind::Bool, number("1"), None),
-        (FieldKind::Timestamp, text("2026-01-01T12:00:00Z"), Some(Sent::Timestamp(noon))),
-        (FieldKind::Timestamp, number("1767268800000"), Some(Sent::Timestamp(noon))),
-        (FieldKind::Timestamp, Written::Timestamp(noon), Some(Sent::Timestamp(noon))),
+        (FieldKind::Timestamp, text("2026-01-01T12:00:00Z"), Some(TypedRequestValue::Timestamp(noon))),
+        (FieldKind::Timestamp, number("1767268800000"), Some(TypedRequestValue::Timestamp(noon))),
+        (FieldKind::Timestamp, RawRequestValue::Timestamp(noon), Some(TypedRequestValue::Timestamp(noon))),
         (FieldKind::Timestamp, number("1.5"), None),
         (FieldKind::Timestamp, text("noon"), None),
     ] {
         assert_eq!(read(kind, written.clone()), want, "{written} as {kind:?}");
     }
     for kind in [cents, FieldKind::Text, FieldKind::Bool, FieldKind::Timestamp] {
-        assert_eq!(read(kind, Written::Null), Some(Sent::Null));
-        assert_eq!(read(kind, Written::Composite), None);
+        assert_eq!(read(kind, RawRequestValue::Null), Some(TypedRequestValue::Null));
+        assert_eq!(read(kind, RawRequestValue::Composite), None);
     }
 }
 
 #[test]
 fn error_names_value_row_and_expected_type() {
     let plan = plan();
-    let refused = |entities, columns: &[Column<'_>]| values(&plan, &[0], entities, columns).unwrap_err().to_string();
+    let refused =
+        |entities, columns: &[RawRequestColumn<'_>]| values(&plan, &[0], entities, columns).unwrap_err().to_string();
     let long = "x".repeat(REQUEST_TEXT_BYTES_MAX + 1);
     let many = vec!["x"; REQUEST_VALUES_MAX + 1];
     let large = "x".repeat(REQUEST_TEXT_BYTES_MAX);

@@ -3,7 +3,7 @@
 use super::v1::request_column::Values;
 use super::v1::{RequestColumn, Texts};
 use crate::number::SCALE_MAX;
-use crate::request::{Column, Refused, Written};
+use crate::request::{RawRequestColumn, RawRequestValue, RequestValueError};
 use crate::time::Timestamp;
 use crate::value::Value;
 
@@ -16,10 +16,10 @@ impl RequestColumn {
     }
 
     /// Decodes the column for `entities` entities, without type conversion.
-    pub fn written(&self, entities: usize) -> Result<Column<'_>, Refused> {
-        let malformed = |why| Refused::Malformed { name: self.name.clone(), why };
-        let mut values: Vec<Written<'_>> = match &self.values {
-            None => vec![Written::Null; entities],
+    pub fn written(&self, entities: usize) -> Result<RawRequestColumn<'_>, RequestValueError> {
+        let malformed = |why| RequestValueError::Malformed { name: self.name.clone(), why };
+        let mut values: Vec<RawRequestValue<'_>> = match &self.values {
+            None => vec![RawRequestValue::Null; entities],
             Some(Values::Ints(ints)) => ints.values.iter().map(|int| number(int)).collect(),
             Some(Values::Floats(floats)) => floats.values.iter().map(|float| number(float)).collect(),
             Some(Values::Decimals(decimals)) => {
@@ -28,23 +28,25 @@ impl RequestColumn {
                 let decimal = |unscaled: &i64| number(&Value::Decimal { unscaled: (*unscaled).into(), scale });
                 decimals.unscaled.iter().map(decimal).collect()
             }
-            Some(Values::Texts(texts)) => texts.values.iter().map(|text| Written::Text(text.as_str().into())).collect(),
-            Some(Values::Bools(bools)) => bools.values.iter().map(|value| Written::Bool(*value)).collect(),
+            Some(Values::Texts(texts)) => {
+                texts.values.iter().map(|text| RawRequestValue::Text(text.as_str().into())).collect()
+            }
+            Some(Values::Bools(bools)) => bools.values.iter().map(|value| RawRequestValue::Bool(*value)).collect(),
             Some(Values::TimestampsMicros(at)) => {
-                at.values.iter().map(|micros| Written::Timestamp(Timestamp(*micros))).collect()
+                at.values.iter().map(|micros| RawRequestValue::Timestamp(Timestamp(*micros))).collect()
             }
         };
         for place in &self.nulls {
             let value = usize::try_from(*place).ok().and_then(|place| values.get_mut(place));
-            *value.ok_or(malformed("nulls name an entity that has no value anyway"))? = Written::Null;
+            *value.ok_or(malformed("nulls name an entity that has no value anyway"))? = RawRequestValue::Null;
         }
-        Ok(Column { name: &self.name, values })
+        Ok(RawRequestColumn { name: &self.name, values })
     }
 }
 
 /// A number as text; for a float, the shortest form that round-trips.
-fn number(value: &dyn ToString) -> Written<'static> {
-    Written::Number(value.to_string().into())
+fn number(value: &dyn ToString) -> RawRequestValue<'static> {
+    RawRequestValue::Number(value.to_string().into())
 }
 
 #[cfg(test)]
@@ -67,18 +69,21 @@ mod tests {
         assert_eq!(shown(Values::Bools(Bools { values: vec![true, false] })), ["true", "false"]);
         let instants = shown(Values::TimestampsMicros(Ints { values: vec![0, 1] }));
         assert_eq!(instants, ["the timestamp 1970-01-01T00:00:00Z", "the timestamp 1970-01-01T00:00:00.000001Z"]);
-        assert_eq!(RequestColumn::texts("x", ["a".to_owned()]).written(1).unwrap().values, [Written::Text("a".into())]);
+        assert_eq!(
+            RequestColumn::texts("x", ["a".to_owned()]).written(1).unwrap().values,
+            [RawRequestValue::Text("a".into())]
+        );
     }
 
     #[test]
     fn listed_entities_are_null() {
         let some = column(Values::Ints(Ints { values: vec![1, 2] }), &[1]);
-        assert_eq!(some.written(2).unwrap().values, [Written::Number("1".into()), Written::Null]);
+        assert_eq!(some.written(2).unwrap().values, [RawRequestValue::Number("1".into()), RawRequestValue::Null]);
         let none = RequestColumn { name: "x".to_owned(), values: None, nulls: Vec::new() };
-        assert_eq!(none.written(2).unwrap().values, [Written::Null, Written::Null]);
+        assert_eq!(none.written(2).unwrap().values, [RawRequestValue::Null, RawRequestValue::Null]);
         let misplaced = column(Values::Ints(Ints { values: vec![1, 2] }), &[2]);
         let outside = misplaced.written(2);
-        assert!(matches!(outside, Err(Refused::Malformed { .. })));
+        assert!(matches!(outside, Err(RequestValueError::Malformed { .. })));
         let fine = column(Values::Decimals(Decimals { unscaled: vec![1], scale: 19 }), &[]).written(1).unwrap_err();
         assert_eq!(fine.to_string(), "request value `x`: a scale is at most 18");
     }

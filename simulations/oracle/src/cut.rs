@@ -7,7 +7,7 @@ use featuregrid_protocol::ids::{ControlIndex, PartitionId, SourceId};
 use featuregrid_protocol::limits;
 use featuregrid_protocol::plan::{FeaturePlan, LadderPlan, Plan, ViewPlan, Window, WindowShift};
 use featuregrid_protocol::position::{OffsetVector, PartitionCounters};
-use featuregrid_protocol::request::Sent;
+use featuregrid_protocol::request::TypedRequestValue;
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::value::{EdgePrecision, FeatureReading, Value, ValueStatus};
 
@@ -159,7 +159,13 @@ impl<'a> Cut<'a> {
     ///
     /// # Errors
     /// [`OracleError::UnknownView`] when the plan has no such view.
-    pub fn read_with(&self, view: &str, key: &[u8], as_of: AsOf, sent: &[Sent]) -> Result<Answer, OracleError> {
+    pub fn read_with(
+        &self,
+        view: &str,
+        key: &[u8],
+        as_of: AsOf,
+        sent: &[TypedRequestValue],
+    ) -> Result<Answer, OracleError> {
         self.answer(view, key, as_of, sent, false)
     }
 
@@ -177,7 +183,7 @@ impl<'a> Cut<'a> {
         view: &str,
         key: &[u8],
         as_of: AsOf,
-        sent: &[Sent],
+        sent: &[TypedRequestValue],
         is_exact: bool,
     ) -> Result<Answer, OracleError> {
         let view = self.view(view)?;
@@ -322,7 +328,7 @@ fn is_partial(view: &ViewPlan, feature: &FeaturePlan) -> bool {
 }
 
 /// Appends the derived features to the readings.
-fn with_derived(view: &ViewPlan, mut readings: Vec<FeatureReading>, sent: &[Sent]) -> Vec<FeatureReading> {
+fn with_derived(view: &ViewPlan, mut readings: Vec<FeatureReading>, sent: &[TypedRequestValue]) -> Vec<FeatureReading> {
     for derived in &view.derived {
         readings.push(derived::answer(view, derived, &readings, sent));
     }

@@ -4,7 +4,7 @@
 
 use featuregrid_protocol::expression::ValueType;
 use featuregrid_protocol::plan::{DerivedFeature, Operator, ViewPlan};
-use featuregrid_protocol::request::Sent;
+use featuregrid_protocol::request::TypedRequestValue;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::value::{self, FeatureReading, ValueStatus};
 
@@ -16,7 +16,7 @@ pub(crate) fn answer(
     view: &ViewPlan,
     derived: &DerivedFeature,
     readings: &[FeatureReading],
-    sent: &[Sent],
+    sent: &[TypedRequestValue],
 ) -> FeatureReading {
     // Inputs are numbered with the view's results first, then the request values.
     let results = view.features.len() + view.derived.len();
@@ -73,13 +73,13 @@ fn result(reading: Option<&FeatureReading>) -> Value {
     }
 }
 
-fn of_request(sent: Option<&Sent>) -> Value {
+fn of_request(sent: Option<&TypedRequestValue>) -> Value {
     match sent {
-        None | Some(Sent::Null) => Value::Null,
-        Some(Sent::Bool(value)) => Value::Bool(*value),
-        Some(Sent::Number(unscaled)) => Value::Number(i128::from(*unscaled)),
-        Some(Sent::Text(text)) => Value::Text(text.to_string()),
-        Some(Sent::Timestamp(at)) => Value::Timestamp(*at),
+        None | Some(TypedRequestValue::Null) => Value::Null,
+        Some(TypedRequestValue::Bool(value)) => Value::Bool(*value),
+        Some(TypedRequestValue::Number(unscaled)) => Value::Number(i128::from(*unscaled)),
+        Some(TypedRequestValue::Text(text)) => Value::Text(text.to_string()),
+        Some(TypedRequestValue::Timestamp(at)) => Value::Timestamp(*at),
     }
 }
 

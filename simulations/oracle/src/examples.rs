@@ -18,7 +18,7 @@ use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId};
 use featuregrid_protocol::key;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
-use featuregrid_protocol::request::Sent;
+use featuregrid_protocol::request::TypedRequestValue;
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::value::{FeatureReading, Value, ValueStatus};
 
@@ -73,7 +73,14 @@ impl Log {
     }
 
     /// Reads with request values.
-    fn read_with(&mut self, index: u64, v: &[Offset], user: &str, as_of: AsOf, sent: &[Sent]) -> Vec<FeatureReading> {
+    fn read_with(
+        &mut self,
+        index: u64,
+        v: &[Offset],
+        user: &str,
+        as_of: AsOf,
+        sent: &[TypedRequestValue],
+    ) -> Vec<FeatureReading> {
         let mut bytes = Vec::new();
         key::encode([user], &mut bytes);
         let cut = self.0.cut(ControlIndex(index), &vector(v)).unwrap();

@@ -9,7 +9,7 @@ use featuregrid_protocol::key;
 use featuregrid_protocol::limits::EVALUATION_TIME_STEP;
 use featuregrid_protocol::plan::{Plan, ViewPlan, Window};
 use featuregrid_protocol::position::{OffsetVector, PartitionCounters};
-use featuregrid_protocol::request::{Sent, SentColumns};
+use featuregrid_protocol::request::{TypedRequestColumns, TypedRequestValue};
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::value::FeatureReading;
 
@@ -201,7 +201,7 @@ impl Run {
             for key in keys {
                 let (chosen, as_of) = instant(&cut, plan, &self.seen, random);
                 let sent = plans::send(plan, random);
-                let columns = SentColumns::of_one(sent.clone());
+                let columns = TypedRequestColumns::of_one(sent.clone());
                 let want = cut.read_with(&plan.name, key, as_of, &sent)?;
                 let got = self.product.read(view, key, as_of, columns.row(0));
                 counted.add(chosen, plan, &want);
@@ -258,7 +258,14 @@ fn same<T: PartialEq + Debug>(what: &str, got: T, want: T) -> Result<(), Stop> {
 }
 
 /// Every result that differs, as `view key feature as_of want got`.
-fn lines(view: &ViewPlan, key: &[u8], as_of: AsOf, sent: &[Sent], want: &Answer, got: &Answer) -> Vec<String> {
+fn lines(
+    view: &ViewPlan,
+    key: &[u8],
+    as_of: AsOf,
+    sent: &[TypedRequestValue],
+    want: &Answer,
+    got: &Answer,
+) -> Vec<String> {
     let key = key::parts(key).join("/");
     let (AsOf::At(at) | AsOf::Now(at)) = as_of;
     let mut lines = Vec::new();

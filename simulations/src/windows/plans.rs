@@ -11,7 +11,7 @@ use featuregrid_protocol::plan::{
     MeasureType, Operator, OperatorArgument, Plan, RequestValue, ResultType, SessionWindow, SourcePlan, ViewPlan,
     Window, WindowShift,
 };
-use featuregrid_protocol::request::Sent;
+use featuregrid_protocol::request::TypedRequestValue;
 use featuregrid_protocol::time::{Span, Timestamp};
 
 use super::log::Extent;
@@ -416,17 +416,17 @@ fn of_request(value: &RequestValue, random: &mut Random) -> String {
 }
 
 /// Draws the request values of one read, some of them null.
-pub fn send(view: &ViewPlan, random: &mut Random) -> Vec<Sent> {
+pub fn send(view: &ViewPlan, random: &mut Random) -> Vec<TypedRequestValue> {
     let value = |value: &RequestValue| match value.kind {
-        _ if random.chance(200) => Sent::Null,
-        FieldKind::Number(_) => Sent::Number(match random.below(3) {
+        _ if random.chance(200) => TypedRequestValue::Null,
+        FieldKind::Number(_) => TypedRequestValue::Number(match random.below(3) {
             0 => random.between(-3, 3),
             1 => random.between(-100_000, 100_000),
             _ => random.between(i64::MIN, i64::MAX),
         }),
-        FieldKind::Text => Sent::Text(["DE", "", "Ab é"][random.below(3) as usize].into()),
-        FieldKind::Bool => Sent::Bool(random.chance(500)),
-        FieldKind::Timestamp => Sent::Timestamp(Timestamp(random.between(0, 2_000_000_000_000_000))),
+        FieldKind::Text => TypedRequestValue::Text(["DE", "", "Ab é"][random.below(3) as usize].into()),
+        FieldKind::Bool => TypedRequestValue::Bool(random.chance(500)),
+        FieldKind::Timestamp => TypedRequestValue::Timestamp(Timestamp(random.between(0, 2_000_000_000_000_000))),
     };
     view.request.iter().map(value).collect()
 }

@@ -12,7 +12,7 @@ use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::{self, OffsetVector, PartitionCounters, PartitionPosition};
 use featuregrid_protocol::range::{RangeId, RangeSet};
-use featuregrid_protocol::request::SentRow;
+use featuregrid_protocol::request::TypedRequestRow;
 use featuregrid_protocol::time::Timestamp;
 
 use crate::random::Random;
@@ -206,7 +206,7 @@ impl Product {
         (rows.applied, rows.duplicate)
     }
 
-    pub fn read(&mut self, view: usize, key: &[u8], as_of: AsOf, sent: SentRow<'_>) -> Answer {
+    pub fn read(&mut self, view: usize, key: &[u8], as_of: AsOf, sent: TypedRequestRow<'_>) -> Answer {
         let as_of = match as_of {
             AsOf::At(t) => window::AsOf::At(t),
             AsOf::Now(clock) => window::AsOf::Now { clock },

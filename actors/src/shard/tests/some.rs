@@ -6,7 +6,7 @@ use featuregrid_protocol::expression::{Expression, ExpressionFunction, ValueType
 use featuregrid_protocol::plan::{
     DerivedFeature, FeaturePlan, LadderLevel, LadderPlan, Operator, Plan, SessionWindow, Window, WindowShift,
 };
-use featuregrid_protocol::request::SentRow;
+use featuregrid_protocol::request::TypedRequestRow;
 use featuregrid_protocol::time::{Span, Timestamp};
 use proptest::prelude::*;
 
@@ -76,7 +76,7 @@ proptest! {
                 // Scratch data from another entity's read must not leak.
                 shard.read(0, &other, AsOf::At(at + Span(1)));
                 let some: Vec<usize> = (0..results).filter(|result| selection >> result & 1 == 1).collect();
-                let got = shard.read_results(0, &some, &own, AsOf::At(at), SentRow::default()).unwrap();
+                let got = shard.read_results(0, &some, &own, AsOf::At(at), TypedRequestRow::default()).unwrap();
                 let want: Vec<_> = some.iter().map(|result| whole.readings[*result].clone()).collect();
                 prop_assert_eq!(&got.readings, &want, "{:?} at {}", some, at);
                 prop_assert_eq!((got.instant, got.edge, got.newest_event), (whole.instant, whole.edge, whole.newest_event));

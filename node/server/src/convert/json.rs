@@ -2,23 +2,22 @@
 
 use std::borrow::Cow;
 
-use featuregrid_protocol::request::Written;
+use featuregrid_protocol::request::RawRequestValue;
 use featuregrid_protocol::value::Value;
 use serde_json::value::RawValue;
 
 /// A JSON value; numbers keep their digits.
-pub fn written(value: &RawValue) -> Written<'_> {
+pub fn written(value: &RawValue) -> RawRequestValue<'_> {
     let text = value.get();
     match text.as_bytes().first() {
-        Some(b'n') => Written::Null,
-        Some(b't') => Written::Bool(true),
-        Some(b'f') => Written::Bool(false),
+        Some(b'n') => RawRequestValue::Null,
+        Some(b't') => RawRequestValue::Bool(true),
+        Some(b'f') => RawRequestValue::Bool(false),
         // A string that cannot be decoded (a lone surrogate) is not treated as text.
-        Some(b'"') => {
-            serde_json::from_str::<String>(text).map_or(Written::Composite, |text| Written::Text(text.into()))
-        }
-        Some(b'[' | b'{') | None => Written::Composite,
-        Some(_) => Written::Number(Cow::Borrowed(text)),
+        Some(b'"') => serde_json::from_str::<String>(text)
+            .map_or(RawRequestValue::Composite, |text| RawRequestValue::Text(text.into())),
+        Some(b'[' | b'{') | None => RawRequestValue::Composite,
+        Some(_) => RawRequestValue::Number(Cow::Borrowed(text)),
     }
 }
 

@@ -11,7 +11,7 @@ use featuregrid_protocol::codec::StoredRecord;
 use featuregrid_protocol::ids::{ControlIndex, ViewId};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::range::RangeId;
-use featuregrid_protocol::request::SentColumns;
+use featuregrid_protocol::request::TypedRequestColumns;
 use featuregrid_protocol::time::Span;
 use serde::{Deserialize, Serialize};
 
@@ -24,7 +24,7 @@ const PAGES_BYTES_MAX: usize = 1 << 20;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Wanted {
     selections: Vec<(usize, Vec<usize>)>,
-    sent: Vec<SentColumns>,
+    sent: Vec<TypedRequestColumns>,
     entities: Vec<(Vec<u8>, AsOf)>,
     at_least: OffsetVector,
     max_staleness: Option<Span>,

@@ -11,7 +11,7 @@ use featuregrid_protocol::ids::{PartitionId, SourceId};
 use featuregrid_protocol::key;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::{OffsetVector, PartitionPosition};
-use featuregrid_protocol::request::SentColumns;
+use featuregrid_protocol::request::TypedRequestColumns;
 use featuregrid_protocol::row::Position;
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::wire::v1;
@@ -30,7 +30,7 @@ use crate::routing::{Asked, GridRead, ReadError};
 /// The selected results and the request values of a view.
 struct Selected {
     selection: Selection,
-    sent: SentColumns,
+    sent: TypedRequestColumns,
 }
 
 struct Seen {
@@ -158,7 +158,7 @@ async fn read(
     let mut afters = Vec::new();
     for (key, group) in groups {
         let asked = |at| Asked { key: Arc::clone(key), as_of: AsOf::At(at) };
-        let (group, sent): (Vec<Selection>, Vec<SentColumns>) =
+        let (group, sent): (Vec<Selection>, Vec<TypedRequestColumns>) =
             group.into_iter().map(|Selected { selection, sent }| (selection, sent)).unzip();
         let read = GridRead {
             index: plan.index,

@@ -8,7 +8,7 @@ use featuregrid_actors::window::AsOf;
 use featuregrid_protocol::key;
 use featuregrid_protocol::limits::{KEY_PART_BYTES_MAX, READ_ENTITIES_MAX};
 use featuregrid_protocol::plan::Plan;
-use featuregrid_protocol::request::{self, SentColumns};
+use featuregrid_protocol::request::{self, TypedRequestColumns};
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::wire::v1;
 use featuregrid_protocol::wire::v1::feature_grid_server::FeatureGrid;
@@ -175,7 +175,7 @@ pub(super) fn sent(
     selections: &[Selection],
     entities: usize,
     columns: &[v1::RequestColumn],
-) -> Result<Arc<[SentColumns]>, Status> {
+) -> Result<Arc<[TypedRequestColumns]>, Status> {
     if columns.is_empty() {
         return Ok(Arc::default());
     }

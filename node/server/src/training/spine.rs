@@ -15,7 +15,7 @@ use featuregrid_actors::training::Knowledge;
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
-use featuregrid_protocol::request::{self, SentColumns};
+use featuregrid_protocol::request::{self, TypedRequestColumns};
 use featuregrid_protocol::time::Timestamp;
 use serde_json::Value as Json;
 
@@ -164,7 +164,7 @@ impl Spine {
     }
 
     /// The request values of a row for a view, from the columns with the declared names.
-    pub(super) fn sent(&self, plan: &Plan, view: usize, row: usize) -> anyhow::Result<SentColumns> {
+    pub(super) fn sent(&self, plan: &Plan, view: usize, row: usize) -> anyhow::Result<TypedRequestColumns> {
         request::of_row(plan, view, |name| Some(self.columns[self.column(name)?].cells.written(row)))
             .with_context(|| self.place(row))
     }

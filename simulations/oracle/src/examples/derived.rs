@@ -3,7 +3,7 @@
 use featuregrid_protocol::expression::{ValueType, read};
 use featuregrid_protocol::number::NumericDomain;
 use featuregrid_protocol::plan::{ConstantValue, DerivedFeature, FieldKind, Operator, Plan, RequestValue};
-use featuregrid_protocol::request::Sent;
+use featuregrid_protocol::request::TypedRequestValue;
 use featuregrid_protocol::time::Span;
 use featuregrid_protocol::value::{FeatureReading, Value, ValueStatus};
 
@@ -97,12 +97,17 @@ fn request_values_are_inputs() {
     let mut log = Log::new(of_request());
     log.event(0, 0, "u", 0, "1.50");
     log.event(0, 1, "u", seconds(1), "2.50");
-    let mut read = |micros, sent: &[Sent]| log.read_with(0, &[100], "u", AsOf::At(noon(micros)), sent).split_off(2);
+    let mut read =
+        |micros, sent: &[TypedRequestValue]| log.read_with(0, &[100], "u", AsOf::At(noon(micros)), sent).split_off(2);
     let int = |int| present(Value::Int(int));
     let defaulted = |value| FeatureReading { status: ValueStatus::Defaulted, ..present(value) };
-    let sent = [Sent::Number(500), Sent::Text("DE".into()), Sent::Timestamp(noon(seconds(7200)))];
+    let sent = [
+        TypedRequestValue::Number(500),
+        TypedRequestValue::Text("DE".into()),
+        TypedRequestValue::Timestamp(noon(seconds(7200))),
+    ];
     assert_eq!(read(seconds(2), &sent), [float(2.5), float(4.5), int(1), int(14)]);
-    let sent = [Sent::Null, Sent::Text("FR".into())];
+    let sent = [TypedRequestValue::Null, TypedRequestValue::Text("FR".into())];
     let hour = none(ValueStatus::NullValue);
     assert_eq!(
         read(seconds(2), &sent),
@@ -116,9 +121,11 @@ fn request_values_are_inputs() {
 fn request_only_result_ignores_entity_status() {
     let mut log = Log::new(of_request());
     log.event(0, 0, "u", 0, "1.50");
-    let mut read =
-        |user: &str, micros, sent: &[Sent]| log.read_with(0, &[100], user, AsOf::At(noon(micros)), sent).split_off(2);
-    let sent = [Sent::Number(300), Sent::Text("DE".into()), Sent::Timestamp(noon(0))];
+    let mut read = |user: &str, micros, sent: &[TypedRequestValue]| {
+        log.read_with(0, &[100], user, AsOf::At(noon(micros)), sent).split_off(2)
+    };
+    let sent =
+        [TypedRequestValue::Number(300), TypedRequestValue::Text("DE".into()), TypedRequestValue::Timestamp(noon(0))];
     let one = present(Value::Int(1));
     let noon = present(Value::Int(12));
     let old = |reading| FeatureReading { status: ValueStatus::OutsideMaxAge, ..reading };

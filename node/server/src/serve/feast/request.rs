@@ -12,7 +12,7 @@ use featuregrid_actors::shard::Selection;
 use featuregrid_protocol::key;
 use featuregrid_protocol::limits::{FEAST_VALUES_MAX, KEY_PART_BYTES_MAX, READ_ENTITIES_MAX, SERVICE_ENTRIES_MAX};
 use featuregrid_protocol::plan::{Plan, ServiceResult, ViewPlan};
-use featuregrid_protocol::request::{self, Column, SentColumns};
+use featuregrid_protocol::request::{self, RawRequestColumn, TypedRequestColumns};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
@@ -50,7 +50,7 @@ pub(super) struct Group {
     /// The selected results of each view.
     pub(super) selections: Vec<Selection>,
     /// The request values of each view.
-    pub(super) sent: Vec<SentColumns>,
+    pub(super) sent: Vec<TypedRequestColumns>,
     /// Canonical key bytes, one for each row.
     pub(super) keys: Vec<Arc<[u8]>>,
 }
@@ -157,7 +157,7 @@ fn request_values(
     views: &[usize],
     rows: usize,
     entities: &BTreeMap<String, Vec<&RawValue>>,
-) -> Result<Vec<SentColumns>, Refusal> {
+) -> Result<Vec<TypedRequestColumns>, Refusal> {
     let declares = |view: &ViewPlan, name: &str| view.request.iter().any(|value| value.name == name);
     let is_keyed = |view: &ViewPlan, name: &str| view.keys.iter().any(|(key, _)| key == name);
     let asked = || views.iter().map(|view| &plan.views[*view]);
@@ -166,7 +166,7 @@ fn request_values(
         if asked().any(|view| declares(view, name)) {
             request::check_count(columns.len() + 1, rows).map_err(|refused| Refusal::wrong(refused.to_string()))?;
             let values = values.iter().map(|value| json::written(value)).collect();
-            columns.push(Column { name, values });
+            columns.push(RawRequestColumn { name, values });
         } else if asked().any(|view| !view.request.is_empty())
             && !plan.views.iter().any(|view| declares(view, name) || is_keyed(view, name))
         {

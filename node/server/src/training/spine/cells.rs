@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use anyhow::bail;
-use featuregrid_protocol::request::Written;
+use featuregrid_protocol::request::RawRequestValue;
 use featuregrid_protocol::time::Timestamp;
 use serde_json::Value as Json;
 
@@ -78,22 +78,22 @@ impl Cells {
     }
 
     /// The cell as an unparsed request value; numbers keep their digits.
-    pub(super) fn written(&self, row: usize) -> Written<'_> {
+    pub(super) fn written(&self, row: usize) -> RawRequestValue<'_> {
         let written = match self {
-            Self::Text(cells) => cells[row].as_deref().map(|text| Written::Text(Cow::Borrowed(text))),
-            Self::Int(cells) => cells[row].map(|int| Written::Number(int.to_string().into())),
-            Self::Float(cells) => cells[row].map(|float| Written::Number(float.to_string().into())),
-            Self::Bool(cells) => cells[row].map(Written::Bool),
-            Self::Instant(cells) => cells[row].map(|micros| Written::Timestamp(Timestamp(micros))),
+            Self::Text(cells) => cells[row].as_deref().map(|text| RawRequestValue::Text(Cow::Borrowed(text))),
+            Self::Int(cells) => cells[row].map(|int| RawRequestValue::Number(int.to_string().into())),
+            Self::Float(cells) => cells[row].map(|float| RawRequestValue::Number(float.to_string().into())),
+            Self::Bool(cells) => cells[row].map(RawRequestValue::Bool),
+            Self::Instant(cells) => cells[row].map(|micros| RawRequestValue::Timestamp(Timestamp(micros))),
             Self::Json(cells) => cells[row].as_ref().map(|value| match value {
-                Json::Null => Written::Null,
-                Json::Bool(truth) => Written::Bool(*truth),
-                Json::Number(number) => Written::Number(number.to_string().into()),
-                Json::String(text) => Written::Text(Cow::Borrowed(text)),
-                Json::Array(_) | Json::Object(_) => Written::Composite,
+                Json::Null => RawRequestValue::Null,
+                Json::Bool(truth) => RawRequestValue::Bool(*truth),
+                Json::Number(number) => RawRequestValue::Number(number.to_string().into()),
+                Json::String(text) => RawRequestValue::Text(Cow::Borrowed(text)),
+                Json::Array(_) | Json::Object(_) => RawRequestValue::Composite,
             }),
         };
-        written.unwrap_or(Written::Null)
+        written.unwrap_or(RawRequestValue::Null)
     }
 
     /// A join key in the decoder's form: text, or the digits of a number.

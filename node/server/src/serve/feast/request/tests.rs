@@ -1,7 +1,7 @@
 //! Tests of parsing valid and invalid request bodies.
 use featuregrid_protocol::definition::compile;
 use featuregrid_protocol::ids::ControlIndex;
-use featuregrid_protocol::request::Sent;
+use featuregrid_protocol::request::TypedRequestValue;
 
 use super::*;
 
@@ -66,12 +66,12 @@ fn views_with_the_same_keys_are_read_together() {
     let spend = of("spend", &["total_1h", "total_24h"]);
     let users = Group {
         selections: vec![of("visits", &["visits_1h"]), spend],
-        sent: vec![SentColumns::default(); 2],
+        sent: vec![TypedRequestColumns::default(); 2],
         keys: vec![key(&["u1"]), key(&["7.50"])],
     };
     let baskets = Group {
         selections: vec![of("bought", &["count_1h"])],
-        sent: vec![SentColumns::default()],
+        sent: vec![TypedRequestColumns::default()],
         keys: vec![key(&["u1", "-3"]), key(&["7.50", "é"])],
     };
     assert_eq!(question.groups, [users, baskets]);
@@ -85,10 +85,10 @@ fn request_values_are_further_columns() {
     let question = question(&plan, body).unwrap();
     assert_eq!(question.entities, [("user_id", vec!["\"u1\"", "\"u2\""])], "they are no part of the reply");
     let [users] = &question.groups[..] else { panic!("{question:?}") };
-    assert_eq!(users.sent[0], SentColumns::default());
+    assert_eq!(users.sent[0], TypedRequestColumns::default());
     let row = |row: usize| [0, 1].map(|value| users.sent[1].row(row).get(value).clone());
-    assert_eq!(row(0), [Sent::Number(1250), Sent::Text("DE".into())]);
-    assert_eq!(row(1), [Sent::Null, Sent::Text("é".into())]);
+    assert_eq!(row(0), [TypedRequestValue::Number(1250), TypedRequestValue::Text("DE".into())]);
+    assert_eq!(row(1), [TypedRequestValue::Null, TypedRequestValue::Text("é".into())]);
 }
 
 #[test]

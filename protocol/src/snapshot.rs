@@ -14,7 +14,7 @@
 //! because the older page folds to nothing at T(v).
 //!
 //! Parts support ranged reads: the footer locates the head ([`RangeHead`]) and the index, and the index locates the
-//! [`Block`] of a key. Input is not trusted: lengths are bounded, checksums are verified before decompression, and
+//! [`PartBlock`] of a key. Input is not trusted: lengths are bounded, checksums are verified before decompression, and
 //! output beyond the declared length is rejected.
 
 mod head;
@@ -26,8 +26,8 @@ pub use head::{RangeHead, RowCounts};
 pub use ids::{IdList, KnownId};
 pub use page::{SnapshotPage, seal_pages, unseal_pages};
 pub use part::{
-    Block, FOOTER_BYTES, Footer, HEADER_BYTES, PartError, PartIndex, PartWriter, Place, check_order, check_start,
-    read_part,
+    FOOTER_BYTES, HEADER_BYTES, PartBlock, PartError, PartFooter, PartIndex, PartSection, PartWriter, check_order,
+    check_start, read_part,
 };
 
 #[cfg(test)]

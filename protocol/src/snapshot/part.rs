@@ -33,21 +33,21 @@ pub enum PartError {
     Version(u32),
     /// Corrupted at rest or in transit.
     #[error("the checksum of {0} does not match")]
-    Checksum(Place),
+    Checksum(PartSection),
     /// The checksum matches, but the content is invalid.
     #[error("{0}: {1}")]
-    Body(Place, CorruptState),
+    Body(PartSection, CorruptState),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Place {
+pub enum PartSection {
     Head,
     Index,
     /// One block, by number.
     Block(usize),
 }
 
-impl std::fmt::Display for Place {
+impl std::fmt::Display for PartSection {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Head => write!(f, "the head"),
@@ -59,7 +59,7 @@ impl std::fmt::Display for Place {
 
 /// One block of pages.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Block {
+pub struct PartBlock {
     /// Hash of its first key.
     pub first: KeyHash,
     /// Its byte range in the part.
@@ -74,7 +74,7 @@ pub struct Block {
 #[derive(Debug)]
 pub struct PartWriter {
     out: Vec<u8>,
-    blocks: Vec<Block>,
+    blocks: Vec<PartBlock>,
     /// The pages of the current block, and its first and last key hash.
     raw: Vec<u8>,
     first: KeyHash,
@@ -97,7 +97,7 @@ impl PartWriter {
         let hash = KeyHash::of(&page.key);
         // The pages of one key share a block, so that one read fetches them all.
         if self.raw.len() >= BLOCK_BYTES && hash != self.last {
-            self.cut()?;
+            self.flush_block()?;
         }
         if self.pages == 0 {
             self.first = hash;
@@ -114,7 +114,7 @@ impl PartWriter {
     /// As [`Self::push`].
     pub fn finish(mut self, head: &RangeHead) -> io::Result<Vec<u8>> {
         if self.pages > 0 {
-            self.cut()?;
+            self.flush_block()?;
         }
         let mut raw = Vec::new();
         head.put(&mut raw);
@@ -143,10 +143,10 @@ impl PartWriter {
         Ok(self.out)
     }
 
-    fn cut(&mut self) -> io::Result<()> {
+    fn flush_block(&mut self) -> io::Result<()> {
         let stored = bulk::compress(&self.raw, LEVEL)?;
         let at = self.out.len() as u64;
-        self.blocks.push(Block {
+        self.blocks.push(PartBlock {
             first: self.first,
             stored: at..at + stored.len() as u64,
             raw: self.raw.len() as u64,
@@ -161,7 +161,7 @@ impl PartWriter {
 
 /// The last [`FOOTER_BYTES`] of a part.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Footer {
+pub struct PartFooter {
     head: Range<u64>,
     head_raw: u64,
     head_crc32c: u32,
@@ -169,7 +169,7 @@ pub struct Footer {
     index_crc32c: u32,
 }
 
-impl Footer {
+impl PartFooter {
     /// Parses the footer of a part of length `part_bytes`.
     pub fn read(bytes: &[u8], part_bytes: u64) -> Result<Self, PartError> {
         let (fields, []) = bytes.as_chunks::<4>() else { return Err(PartError::Foreign) };
@@ -202,13 +202,13 @@ impl Footer {
         self.head.start..self.index.end
     }
 
-    /// The byte range of the head or the index. For a block, see [`Block::stored`].
+    /// The byte range of the head or the index. For a block, see [`PartBlock::stored`].
     #[must_use]
-    pub fn find(&self, place: Place) -> Option<Range<u64>> {
-        match place {
-            Place::Head => Some(self.head.clone()),
-            Place::Index => Some(self.index.clone()),
-            Place::Block(_) => None,
+    pub fn find(&self, section: PartSection) -> Option<Range<u64>> {
+        match section {
+            PartSection::Head => Some(self.head.clone()),
+            PartSection::Index => Some(self.index.clone()),
+            PartSection::Block(_) => None,
         }
     }
 }
@@ -218,25 +218,26 @@ impl Footer {
 pub struct PartIndex {
     pub head: RangeHead,
     /// In order of hash.
-    pub blocks: Vec<Block>,
+    pub blocks: Vec<PartBlock>,
 }
 
 impl PartIndex {
-    /// Parses the bytes at [`Footer::index`].
-    pub fn read(footer: &Footer, bytes: &[u8]) -> Result<Self, PartError> {
+    /// Parses the bytes at [`PartFooter::index`].
+    pub fn read(footer: &PartFooter, bytes: &[u8]) -> Result<Self, PartError> {
         let cut = usize::try_from(footer.head.end - footer.head.start).ok();
         let (head, index) = cut.and_then(|cut| bytes.split_at_checked(cut)).ok_or(PartError::Foreign)?;
         if crc32c::crc32c(index) != footer.index_crc32c {
-            return Err(PartError::Checksum(Place::Index));
+            return Err(PartError::Checksum(PartSection::Index));
         }
         if crc32c::crc32c(head) != footer.head_crc32c {
-            return Err(PartError::Checksum(Place::Head));
+            return Err(PartError::Checksum(PartSection::Head));
         }
-        let blocks = take_blocks(index, footer.head.start).map_err(|damaged| PartError::Body(Place::Index, damaged))?;
-        let raw = decompress(head, footer.head_raw).map_err(|damaged| PartError::Body(Place::Head, damaged))?;
+        let blocks =
+            take_blocks(index, footer.head.start).map_err(|damaged| PartError::Body(PartSection::Index, damaged))?;
+        let raw = decompress(head, footer.head_raw).map_err(|damaged| PartError::Body(PartSection::Head, damaged))?;
         let mut input = ByteReader(&raw);
-        let head = RangeHead::take(&mut input).and_then(|head| ended(&input).map(|()| head));
-        Ok(Self { head: head.map_err(|damaged| PartError::Body(Place::Head, damaged))?, blocks })
+        let head = RangeHead::take(&mut input).and_then(|head| expect_end(&input).map(|()| head));
+        Ok(Self { head: head.map_err(|damaged| PartError::Body(PartSection::Head, damaged))?, blocks })
     }
 
     /// The block that holds the pages of a key, if one does.
@@ -247,12 +248,12 @@ impl PartIndex {
 
     /// Verifies and decodes block `number`.
     pub fn read_block(&self, number: usize, bytes: &[u8]) -> Result<Vec<SnapshotPage>, PartError> {
-        let place = Place::Block(number);
+        let section = PartSection::Block(number);
         let block = self.blocks.get(number).ok_or(PartError::Foreign)?;
         if crc32c::crc32c(bytes) != block.crc32c {
-            return Err(PartError::Checksum(place));
+            return Err(PartError::Checksum(section));
         }
-        take_pages(self.head.range, block, bytes).map_err(|damaged| PartError::Body(place, damaged))
+        take_pages(self.head.range, block, bytes).map_err(|damaged| PartError::Body(section, damaged))
     }
 }
 
@@ -265,7 +266,7 @@ pub fn check_start(bytes: &[u8]) -> Result<(), PartError> {
 pub fn check_order(number: usize, last: Option<&SnapshotPage>, pages: &[SnapshotPage]) -> Result<(), PartError> {
     match (last, pages.first()) {
         (Some(last), Some(next)) if last.order() >= next.order() => {
-            Err(PartError::Body(Place::Block(number), OUT_OF_ORDER))
+            Err(PartError::Body(PartSection::Block(number), OUT_OF_ORDER))
         }
         _ => Ok(()),
     }
@@ -275,7 +276,7 @@ pub fn check_order(number: usize, last: Option<&SnapshotPage>, pages: &[Snapshot
 pub fn read_part(bytes: &[u8]) -> Result<(RangeHead, Vec<SnapshotPage>), PartError> {
     check_start(bytes)?;
     let (front, footer) = bytes.split_last_chunk::<{ FOOTER_BYTES as usize }>().ok_or(PartError::Foreign)?;
-    let footer = Footer::read(footer, bytes.len() as u64)?;
+    let footer = PartFooter::read(footer, bytes.len() as u64)?;
     let within = |range: &Range<u64>| front.get(range.start as usize..range.end as usize).ok_or(PartError::Foreign);
     let index = PartIndex::read(&footer, within(&footer.index())?)?;
     let mut pages: Vec<SnapshotPage> = Vec::new();
@@ -289,10 +290,10 @@ pub fn read_part(bytes: &[u8]) -> Result<(RangeHead, Vec<SnapshotPage>), PartErr
 
 const OUT_OF_ORDER: CorruptState = CorruptState("pages are not sorted");
 
-fn take_blocks(index: &[u8], end: u64) -> Result<Vec<Block>, CorruptState> {
+fn take_blocks(index: &[u8], end: u64) -> Result<Vec<PartBlock>, CorruptState> {
     let mut input = ByteReader(index);
     let mut at = HEADER_BYTES;
-    let mut blocks = Vec::<Block>::new();
+    let mut blocks = Vec::<PartBlock>::new();
     for _ in 0..input.count()? {
         let first = KeyHash(u64::from_le_bytes(input.array()?));
         let length: u64 = input.small()?;
@@ -304,13 +305,13 @@ fn take_blocks(index: &[u8], end: u64) -> Result<Vec<Block>, CorruptState> {
             return Err(CorruptState("its blocks are not sorted, empty or too large"));
         }
         let crc32c = u32::from_le_bytes(input.array()?);
-        blocks.push(Block { first, stored: std::mem::replace(&mut at, next)..next, raw, pages, crc32c });
+        blocks.push(PartBlock { first, stored: std::mem::replace(&mut at, next)..next, raw, pages, crc32c });
     }
-    ended(&input)?;
+    expect_end(&input)?;
     if at == end { Ok(blocks) } else { Err(CorruptState("the size of its blocks does not match")) }
 }
 
-fn take_pages(range: RangeId, block: &Block, stored: &[u8]) -> Result<Vec<SnapshotPage>, CorruptState> {
+fn take_pages(range: RangeId, block: &PartBlock, stored: &[u8]) -> Result<Vec<SnapshotPage>, CorruptState> {
     let raw = decompress(stored, block.raw)?;
     let mut input = ByteReader(&raw);
     let mut pages: Vec<SnapshotPage> = Vec::new();
@@ -325,10 +326,10 @@ fn take_pages(range: RangeId, block: &Block, stored: &[u8]) -> Result<Vec<Snapsh
         }
         pages.push(page);
     }
-    ended(&input).map(|()| pages)
+    expect_end(&input).map(|()| pages)
 }
 
-fn ended(input: &ByteReader<'_>) -> Result<(), CorruptState> {
+fn expect_end(input: &ByteReader<'_>) -> Result<(), CorruptState> {
     if input.0.is_empty() { Ok(()) } else { Err(CorruptState("it has trailing bytes")) }
 }
 

@@ -83,7 +83,7 @@ proptest! {
         let bytes = write(&head, &pages);
         prop_assert_eq!(read_part(&bytes), Ok((head.clone(), pages.clone())));
         let end = bytes.len() as u64;
-        let footer = Footer::read(slice(&bytes, end - FOOTER_BYTES..end), end).unwrap();
+        let footer = PartFooter::read(slice(&bytes, end - FOOTER_BYTES..end), end).unwrap();
         let index = PartIndex::read(&footer, slice(&bytes, footer.index())).unwrap();
         prop_assert_eq!(&index.head, &head);
         for page in &pages {

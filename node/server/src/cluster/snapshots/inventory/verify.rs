@@ -13,7 +13,7 @@ use featuregrid_protocol::manifest::{Manifest, SnapshotPart};
 use featuregrid_protocol::position::offsets;
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::snapshot::{
-    FOOTER_BYTES, Footer, HEADER_BYTES, PartError, PartIndex, RangeHead, SnapshotPage, check_order, check_start,
+    FOOTER_BYTES, HEADER_BYTES, PartError, PartFooter, PartIndex, RangeHead, SnapshotPage, check_order, check_start,
 };
 
 use super::{InventoryError, each_range, manifest};
@@ -146,7 +146,7 @@ impl Look<'_> {
         let tail = end.saturating_sub(FOOTER_BYTES)..end;
         // Request one extra byte to detect an object that is too long.
         let Some(footer) = self.bytes(tail.start..end + 1).await? else { return Ok(None) };
-        let footer = match Footer::read(&footer, end) {
+        let footer = match PartFooter::read(&footer, end) {
             Ok(footer) => footer,
             Err(error) => {
                 self.damaged(tail, error);

@@ -23,7 +23,7 @@ pub struct Span(pub i64);
 pub enum TimeError {
     /// Not RFC 3339 with an offset, or outside the years 1 to 9999.
     #[error("`{0}` is not a time; write RFC 3339 with an offset, for example 2026-01-01T12:00:00Z")]
-    Instant(String),
+    Timestamp(String),
     /// Not a whole number followed by a unit.
     #[error("`{0}` is not a duration; write a whole number and one of us, ms, s, m, h, d, for example 5m")]
     Duration(String),
@@ -52,8 +52,8 @@ impl Timestamp {
     /// Parses RFC 3339 (`2026-01-01T12:00:00.000001+02:00`), truncating to microseconds.
     pub fn parse(text: &str) -> Result<Self, TimeError> {
         text.parse::<jiff::Timestamp>()
-            .map(|instant| Self(instant.as_nanosecond().div_euclid(1_000) as i64))
-            .map_err(|_| TimeError::Instant(text.to_owned()))
+            .map(|timestamp| Self(timestamp.as_nanosecond().div_euclid(1_000) as i64))
+            .map_err(|_| TimeError::Timestamp(text.to_owned()))
     }
 }
 
@@ -125,7 +125,7 @@ impl fmt::Display for Timestamp {
     /// RFC 3339 where the year fits four digits, else the number of microseconds.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match jiff::Timestamp::from_microsecond(self.0) {
-            Ok(instant) => write!(f, "{instant}"),
+            Ok(timestamp) => write!(f, "{timestamp}"),
             Err(_) => write!(f, "{}us", self.0),
         }
     }

@@ -8,7 +8,7 @@ use super::Span;
 /// Possible alignments of a zone's midnights, in seconds. A day applies to zones that always equal UTC.
 const STEPS: [i64; 4] = [86_400, 3_600, 1_800, 900];
 /// The period whose offsets determine the alignment, in seconds since 1970: until 2100.
-const KNOWN: (i64, i64) = (0, 4_102_444_800);
+const CHECKED_PERIOD: (i64, i64) = (0, 4_102_444_800);
 
 /// The zone of an IANA name.
 #[must_use]
@@ -19,7 +19,8 @@ pub fn find(name: &str) -> Option<TimeZone> {
 /// The largest step to which all midnights of the zone since 1970 are aligned, or else the smallest step.
 #[must_use]
 pub fn step(zone: &TimeZone) -> Span {
-    let [from, to] = [KNOWN.0, KNOWN.1].map(|second| Instant::from_second(second).unwrap_or(Instant::MAX));
+    let [from, to] =
+        [CHECKED_PERIOD.0, CHECKED_PERIOD.1].map(|second| Instant::from_second(second).unwrap_or(Instant::MAX));
     let later = zone.following(from).take_while(|transition| transition.timestamp() < to);
     let offsets: Vec<i64> = std::iter::once(zone.to_offset(from))
         .chain(later.map(|transition| transition.offset()))

@@ -65,10 +65,10 @@ fn mixed<'v>(values: impl Iterator<Item = &'v Value>) -> Values {
 }
 
 fn all<'v>(values: impl Iterator<Item = &'v Value>) -> Mixed {
-    Mixed { values: values.map(one).collect() }
+    Mixed { values: values.map(encode_value).collect() }
 }
 
-fn one(value: &Value) -> v1::Value {
+fn encode_value(value: &Value) -> v1::Value {
     let kind = match value {
         Value::Null => None,
         Value::Bool(truth) => Some(Kind::Bool(*truth)),
@@ -78,7 +78,7 @@ fn one(value: &Value) -> v1::Value {
         Value::Text(text) => Some(Kind::Text(text.to_string())),
         Value::List(values) => Some(Kind::List(all(values.iter()))),
         Value::Counts(counts) => {
-            let (values, each) = counts.values.iter().map(|(value, count)| (one(value), *count)).unzip();
+            let (values, each) = counts.values.iter().map(|(value, count)| (encode_value(value), *count)).unzip();
             Some(Kind::Counts(v1::Counts { values, counts: each, other: counts.other }))
         }
     };
@@ -150,7 +150,7 @@ fn item<T: Copy>(items: &[T], entity: usize) -> Option<T> {
     }
 }
 
-fn single(kind: &Kind) -> Option<Value> {
+fn decode_kind(kind: &Kind) -> Option<Value> {
     match kind {
         Kind::Int(int) => Some(Value::Int(i128::from(*int))),
         Kind::Float(float) => Some(Value::Float(*float)),
@@ -172,7 +172,7 @@ fn single(kind: &Kind) -> Option<Value> {
 
 /// `None` if this release cannot decode the value.
 fn known(value: &v1::Value) -> Option<Value> {
-    value.kind.as_ref().map_or(Some(Value::Null), single)
+    value.kind.as_ref().map_or(Some(Value::Null), decode_kind)
 }
 
 #[cfg(test)]

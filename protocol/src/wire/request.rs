@@ -16,7 +16,7 @@ impl RequestColumn {
     }
 
     /// Decodes the column for `entities` entities, without type conversion.
-    pub fn written(&self, entities: usize) -> Result<RawRequestColumn<'_>, RequestValueError> {
+    pub fn to_raw(&self, entities: usize) -> Result<RawRequestColumn<'_>, RequestValueError> {
         let malformed = |why| RequestValueError::Malformed { name: self.name.clone(), why };
         let mut values: Vec<RawRequestValue<'_>> = match &self.values {
             None => vec![RawRequestValue::Null; entities],
@@ -61,7 +61,7 @@ mod tests {
     #[test]
     fn numbers_keep_their_digits() {
         let shown = |values| -> Vec<String> {
-            column(values, &[]).written(2).unwrap().values.iter().map(ToString::to_string).collect()
+            column(values, &[]).to_raw(2).unwrap().values.iter().map(ToString::to_string).collect()
         };
         assert_eq!(shown(Values::Ints(Ints { values: vec![i64::MIN, 7] })), ["-9223372036854775808", "7"]);
         assert_eq!(shown(Values::Decimals(Decimals { unscaled: vec![-5, 1230], scale: 2 })), ["-0.05", "12.3"]);
@@ -70,7 +70,7 @@ mod tests {
         let instants = shown(Values::TimestampsMicros(Ints { values: vec![0, 1] }));
         assert_eq!(instants, ["the timestamp 1970-01-01T00:00:00Z", "the timestamp 1970-01-01T00:00:00.000001Z"]);
         assert_eq!(
-            RequestColumn::texts("x", ["a".to_owned()]).written(1).unwrap().values,
+            RequestColumn::texts("x", ["a".to_owned()]).to_raw(1).unwrap().values,
             [RawRequestValue::Text("a".into())]
         );
     }
@@ -78,13 +78,13 @@ mod tests {
     #[test]
     fn listed_entities_are_null() {
         let some = column(Values::Ints(Ints { values: vec![1, 2] }), &[1]);
-        assert_eq!(some.written(2).unwrap().values, [RawRequestValue::Number("1".into()), RawRequestValue::Null]);
+        assert_eq!(some.to_raw(2).unwrap().values, [RawRequestValue::Number("1".into()), RawRequestValue::Null]);
         let none = RequestColumn { name: "x".to_owned(), values: None, nulls: Vec::new() };
-        assert_eq!(none.written(2).unwrap().values, [RawRequestValue::Null, RawRequestValue::Null]);
+        assert_eq!(none.to_raw(2).unwrap().values, [RawRequestValue::Null, RawRequestValue::Null]);
         let misplaced = column(Values::Ints(Ints { values: vec![1, 2] }), &[2]);
-        let outside = misplaced.written(2);
+        let outside = misplaced.to_raw(2);
         assert!(matches!(outside, Err(RequestValueError::Malformed { .. })));
-        let fine = column(Values::Decimals(Decimals { unscaled: vec![1], scale: 19 }), &[]).written(1).unwrap_err();
+        let fine = column(Values::Decimals(Decimals { unscaled: vec![1], scale: 19 }), &[]).to_raw(1).unwrap_err();
         assert_eq!(fine.to_string(), "request value `x`: a scale is at most 18");
     }
 }

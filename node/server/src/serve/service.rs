@@ -182,7 +182,7 @@ pub(super) fn sent(
     let views: Vec<usize> = selections.iter().map(|selection| selection.view).collect();
     let values = || {
         request::check_count(columns.len(), entities)?;
-        let columns = columns.iter().map(|column| column.written(entities)).collect::<Result<Vec<_>, _>>()?;
+        let columns = columns.iter().map(|column| column.to_raw(entities)).collect::<Result<Vec<_>, _>>()?;
         request::values(plan, &views, entities, &columns)
     };
     Ok(values().map_err(|refused| Status::invalid_argument(refused.to_string()))?.into())

@@ -21,11 +21,13 @@ pub mod ratio;
 mod squares;
 mod wide;
 
-pub use accumulator::{Accumulator, Placed};
-pub use answer::{Answer, default};
-pub(crate) use answer::{answer, compared};
+pub use accumulator::{MeasureAccumulator, PositionedNumber};
+pub use answer::{AnswerSpec, default};
+pub(crate) use answer::{answer, compare_with_baseline};
 pub use cells::narrow_bytes;
-pub(crate) use cells::{CellShape, Form, Kept, One};
-pub(crate) use collection::{Collection, Collections, Collects, Item, merge, put_text, take_text};
+pub(crate) use cells::{CellForm, CellInput, CellShape, CellSpec};
+pub(crate) use collection::{
+    CollectionItem, CollectionKind, TileCollections, ValueCollection, merge, put_text, take_text,
+};
 pub(crate) use last_n::last_n;
-pub use squares::Squares;
+pub use squares::SumOfSquares;

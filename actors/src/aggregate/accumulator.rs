@@ -4,11 +4,11 @@ use ethnum::{I256, U256};
 use featuregrid_protocol::row::Position;
 use featuregrid_protocol::time::Timestamp;
 
-use super::squares::Squares;
+use super::squares::SumOfSquares;
 
 /// A column's aggregate of a multiset of rows. Fields that the column does not track keep their default.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Accumulator {
+pub struct MeasureAccumulator {
     /// Rows with a finite number; all rows where the measure has no value.
     pub n: u64,
     /// Rows whose number is outside the domain.
@@ -16,7 +16,7 @@ pub struct Accumulator {
     /// Exact sum of the unscaled numbers.
     pub sum: i128,
     /// Exact sum of their squares.
-    pub squares: Squares,
+    pub squares: SumOfSquares,
     /// The smallest; [`i64::MAX`] while `n` is 0.
     pub min: i64,
     /// The largest; [`i64::MIN`] while `n` is 0.
@@ -26,9 +26,9 @@ pub struct Accumulator {
     /// Time of the last row counted in `n`; [`Timestamp::MIN`] while `n` is 0.
     pub last: Timestamp,
     /// The first row in the total order.
-    pub first_row: Option<Placed>,
+    pub first_row: Option<PositionedNumber>,
     /// The last row in the total order.
-    pub last_row: Option<Placed>,
+    pub last_row: Option<PositionedNumber>,
     /// Sum of the rows' decay weights, each relative to its half-life period.
     pub weights: I256,
     /// Weighted sum of the numbers.
@@ -39,19 +39,19 @@ pub struct Accumulator {
 
 /// A number with its row's sort key: event time, then position in the source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Placed {
+pub struct PositionedNumber {
     pub ts: Timestamp,
     pub position: Position,
     pub number: i64,
 }
 
-impl Default for Accumulator {
+impl Default for MeasureAccumulator {
     fn default() -> Self {
         Self {
             n: 0,
             bad: 0,
             sum: 0,
-            squares: Squares::default(),
+            squares: SumOfSquares::default(),
             min: i64::MAX,
             max: i64::MIN,
             first: Timestamp::MAX,

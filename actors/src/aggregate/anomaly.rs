@@ -8,31 +8,31 @@ use std::cmp::Ordering;
 use ethnum::{I256, U256};
 use featuregrid_protocol::plan::SigmaThreshold;
 
-use super::collection::Quantiles;
-use super::moments::Moments;
-use super::wide::U512;
+use super::collection::QuantileSketch;
+use super::moments::WeightedMoments;
+use super::wide::WideUint;
 
 /// Counts the anomalies in `numbers`; `None` if the baseline has fewer than two rows or zero variance.
-pub(super) fn count(numbers: &Quantiles, baseline: &Moments, sigmas: SigmaThreshold) -> Option<u64> {
-    let bound = Bound::new(baseline, sigmas)?;
+pub(super) fn count(numbers: &QuantileSketch, baseline: &WeightedMoments, sigmas: SigmaThreshold) -> Option<u64> {
+    let bound = AnomalyThreshold::new(baseline, sigmas)?;
     // The anomalies are a prefix and a suffix of the sorted numbers.
     let below = numbers.ascending().take_while(|(number, _)| bound.side(*number).is_lt());
     let above = numbers.ascending().rev().take_while(|(number, _)| bound.side(*number).is_gt());
     Some(below.chain(above).map(|(_, n)| n).sum())
 }
 
-struct Bound<'m> {
-    baseline: &'m Moments,
+struct AnomalyThreshold<'m> {
+    baseline: &'m WeightedMoments,
     /// The square of the distance times `W` and [`SigmaThreshold::ONE`].
-    square: U512,
+    square: WideUint,
 }
 
-impl<'m> Bound<'m> {
-    fn new(baseline: &'m Moments, sigmas: SigmaThreshold) -> Option<Self> {
+impl<'m> AnomalyThreshold<'m> {
+    fn new(baseline: &'m WeightedMoments, sigmas: SigmaThreshold) -> Option<Self> {
         let spread = baseline.spread();
         // Below 2^392 and 2^47.
         let square = spread.times(u64::from(sigmas.parts()).pow(2));
-        (baseline.rows > 1 && !spread.is_nothing()).then_some(Self { baseline, square })
+        (baseline.rows > 1 && !spread.is_zero()).then_some(Self { baseline, square })
     }
 
     /// The side of the mean on which `number` is an anomaly; `Equal` if it is not an anomaly.
@@ -40,7 +40,7 @@ impl<'m> Bound<'m> {
         // Below 2^136 x 2^63; below 2^214 after subtracting the sum and scaling.
         let distance = self.baseline.weight.as_i256() * I256::from(number) - self.baseline.sum;
         let magnitude = distance.unsigned_abs() * U256::from(SigmaThreshold::ONE);
-        match U512::product(magnitude, magnitude) > self.square {
+        match WideUint::product(magnitude, magnitude) > self.square {
             true => distance.cmp(&I256::ZERO),
             false => Ordering::Equal,
         }
@@ -52,16 +52,21 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::aggregate::{Accumulator, Squares};
+    use crate::aggregate::{MeasureAccumulator, SumOfSquares};
 
-    fn moments(numbers: &[i64]) -> Moments {
+    fn moments(numbers: &[i64]) -> WeightedMoments {
         let sum = numbers.iter().map(|number| i128::from(*number)).sum();
-        let squares = numbers.iter().fold(Squares::default(), |sum, number| sum.plus(Squares::of(*number)));
-        Moments::of(&Accumulator { n: numbers.len() as u64, sum, squares, ..Accumulator::default() })
+        let squares = numbers.iter().fold(SumOfSquares::default(), |sum, number| sum.plus(SumOfSquares::of(*number)));
+        WeightedMoments::of(&MeasureAccumulator {
+            n: numbers.len() as u64,
+            sum,
+            squares,
+            ..MeasureAccumulator::default()
+        })
     }
 
     fn of(numbers: &[i64], baseline: &[i64], sigmas: &str) -> Option<u64> {
-        let mut quantiles = Quantiles::default();
+        let mut quantiles = QuantileSketch::default();
         numbers.iter().for_each(|number| quantiles.add(*number));
         count(&quantiles, &moments(baseline), SigmaThreshold::read(sigmas).unwrap())
     }
@@ -85,15 +90,16 @@ mod tests {
     fn the_ends_of_the_range_do_not_overflow() {
         let ends = [i64::MIN, i64::MAX];
         assert_eq!((of(&ends, &ends, "1000"), of(&ends, &ends, "0.9999")), (Some(0), Some(2)));
-        let most = Accumulator {
+        let most = MeasureAccumulator {
             n: u64::MAX,
             weights: I256::from(u64::MAX) << 72,
             weighted: -(I256::ONE << 195u32),
-            ..Accumulator::default()
+            ..MeasureAccumulator::default()
         };
-        let most = Moments::decayed(&Accumulator { weighted_squares: U256::MAX, ..most });
+        let most = WeightedMoments::decayed(&MeasureAccumulator { weighted_squares: U256::MAX, ..most });
         assert!(
-            Bound::new(&most, SigmaThreshold::read("1000").unwrap()).is_some_and(|bound| bound.side(i64::MAX).is_eq())
+            AnomalyThreshold::new(&most, SigmaThreshold::read("1000").unwrap())
+                .is_some_and(|bound| bound.side(i64::MAX).is_eq())
         );
     }
 
@@ -112,7 +118,7 @@ mod tests {
             let is_near = |number: &i64| ((*number as f64 - mean).abs() - far).abs() < 1e-6;
             prop_assume!(variance > 0.0 && !numbers.iter().any(is_near));
             let wanted = numbers.iter().filter(|number| (**number as f64 - mean).abs() > far).count();
-            let mut quantiles = Quantiles::default();
+            let mut quantiles = QuantileSketch::default();
             numbers.iter().for_each(|number| quantiles.add(*number));
             prop_assert_eq!(count(&quantiles, &moments(&baseline), sigmas), Some(wanted as u64));
         }

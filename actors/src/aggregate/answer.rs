@@ -6,14 +6,14 @@ use featuregrid_protocol::plan::{ConstantValue, ExponentialDecay, MeasureType, O
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::value::{FeatureReading, Value, ValueStatus};
 
-use super::collected::{self, Overflow};
-use super::moments::Moments;
-use super::{Accumulator, Collection};
+use super::collected::{self, CategoryOverflow};
+use super::moments::WeightedMoments;
+use super::{MeasureAccumulator, ValueCollection};
 use super::{decay, moments, ratio};
 
 /// How a feature's value is computed. Fixed by the plan.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Answer {
+pub struct AnswerSpec {
     pub operator: Operator,
     /// The type of the measure's values; integers if it has no value.
     pub items: MeasureType,
@@ -30,33 +30,36 @@ pub struct Answer {
 /// or max is null.
 #[must_use]
 pub(crate) fn answer(
-    answer: &Answer,
-    rows: &Accumulator,
-    collected: Option<&Collection>,
-    instant: Timestamp,
+    answer: &AnswerSpec,
+    rows: &MeasureAccumulator,
+    collected: Option<&ValueCollection>,
+    evaluation_time: Timestamp,
 ) -> FeatureReading {
-    let Some(collected) = collected else { return read(answer, value(answer, rows, instant), rows.bad > 0) };
+    let Some(collected) = collected else { return read(answer, value(answer, rows, evaluation_time), rows.bad > 0) };
     match collected::value(answer.operator, answer.items, rows.n, collected) {
         Ok(value) => read(answer, value, rows.bad > 0),
-        Err(Overflow(known)) => FeatureReading { value: known, ..answer.absent(ValueStatus::Overflow, rows.bad > 0) },
+        Err(CategoryOverflow(known)) => {
+            FeatureReading { value: known, ..answer.absent(ValueStatus::Overflow, rows.bad > 0) }
+        }
     }
 }
 
 /// Computes an anomaly feature by comparing the collected `rows` with `baseline`.
 #[must_use]
-pub(crate) fn compared(
-    answer: &Answer,
-    rows: &Accumulator,
-    collected: &Collection,
-    baseline: &Accumulator,
+pub(crate) fn compare_with_baseline(
+    answer: &AnswerSpec,
+    rows: &MeasureAccumulator,
+    collected: &ValueCollection,
+    baseline: &MeasureAccumulator,
 ) -> FeatureReading {
-    let moments = if answer.decay.is_some() { Moments::decayed(baseline) } else { Moments::of(baseline) };
+    let moments =
+        if answer.decay.is_some() { WeightedMoments::decayed(baseline) } else { WeightedMoments::of(baseline) };
     let value = collected::anomalies(answer.operator, rows.n, collected, &moments);
     read(answer, value, rows.bad > 0 || baseline.bad > 0)
 }
 
 #[inline]
-fn read(answer: &Answer, value: Value, inexact_input: bool) -> FeatureReading {
+fn read(answer: &AnswerSpec, value: Value, inexact_input: bool) -> FeatureReading {
     if !matches!(value, Value::Null) {
         return FeatureReading { value, ..answer.absent(ValueStatus::Present, inexact_input) };
     }
@@ -70,7 +73,11 @@ fn read(answer: &Answer, value: Value, inexact_input: bool) -> FeatureReading {
 
 /// Computes a value from fixed-size state; null if the operator needs a collection.
 #[inline]
-fn value(Answer { operator, items, span, decay, .. }: &Answer, rows: &Accumulator, instant: Timestamp) -> Value {
+fn value(
+    AnswerSpec { operator, items, span, decay, .. }: &AnswerSpec,
+    rows: &MeasureAccumulator,
+    evaluation_time: Timestamp,
+) -> Value {
     let domain = items.domain();
     let item = |word| item(word, *items);
     match (operator, rows.n) {
@@ -78,10 +85,10 @@ fn value(Answer { operator, items, span, decay, .. }: &Answer, rows: &Accumulato
         (Operator::Sum, _) => number(rows.sum, domain),
         (Operator::Rate, n) => span.map_or(Value::Null, |span| Value::Float(rate(n, span))),
         (Operator::DecayedCount, _) => {
-            decay.map_or(Value::Null, |decay| Value::Float(decay::count(rows, decay, instant)))
+            decay.map_or(Value::Null, |decay| Value::Float(decay::count(rows, decay, evaluation_time)))
         }
         (Operator::DecayedSum, _) => {
-            decay.map_or(Value::Null, |decay| Value::Float(decay::sum(rows, decay, instant, domain.scale())))
+            decay.map_or(Value::Null, |decay| Value::Float(decay::sum(rows, decay, evaluation_time, domain.scale())))
         }
         (_, 0) => Value::Null,
         (Operator::DecayedMean, _) => Value::Float(decay::mean(rows, domain.scale())),
@@ -92,8 +99,8 @@ fn value(Answer { operator, items, span, decay, .. }: &Answer, rows: &Accumulato
         (Operator::Max | Operator::Any, _) => item(rows.max),
         (Operator::First, _) => rows.first_row.map_or(Value::Null, |row| item(row.number)),
         (Operator::Last, _) => rows.last_row.map_or(Value::Null, |row| item(row.number)),
-        (Operator::TimeSinceFirst, _) => number(i128::from(instant.0) - i128::from(rows.first.0), SECONDS),
-        (Operator::TimeSinceLast, _) => number(i128::from(instant.0) - i128::from(rows.last.0), SECONDS),
+        (Operator::TimeSinceFirst, _) => number(i128::from(evaluation_time.0) - i128::from(rows.first.0), SECONDS),
+        (Operator::TimeSinceLast, _) => number(i128::from(evaluation_time.0) - i128::from(rows.last.0), SECONDS),
         (Operator::Variance(spread), _) => variance(rows, *spread, domain).map_or(Value::Null, Value::Float),
         (Operator::Stddev(spread), _) => {
             variance(rows, *spread, domain).map_or(Value::Null, |variance| Value::Float(variance.sqrt()))
@@ -112,7 +119,7 @@ fn value(Answer { operator, items, span, decay, .. }: &Answer, rows: &Accumulato
 }
 
 /// Requires at least one row. The sample variance of a single row is `None`.
-fn variance(rows: &Accumulator, spread: VarianceKind, domain: NumericDomain) -> Option<f64> {
+fn variance(rows: &MeasureAccumulator, spread: VarianceKind, domain: NumericDomain) -> Option<f64> {
     let divisor = match spread {
         VarianceKind::Population => rows.n,
         VarianceKind::Sample => rows.n - 1,
@@ -120,10 +127,10 @@ fn variance(rows: &Accumulator, spread: VarianceKind, domain: NumericDomain) -> 
     (divisor > 0).then(|| moments::variance(rows, divisor, domain.scale()))
 }
 
-impl Answer {
+impl AnswerSpec {
     /// A null result with the given status.
     #[must_use]
-    pub fn nothing(&self, status: ValueStatus) -> FeatureReading {
+    pub fn null_with_status(&self, status: ValueStatus) -> FeatureReading {
         self.absent(status, false)
     }
 
@@ -180,43 +187,51 @@ mod tests {
     use featuregrid_protocol::row::Position;
 
     use super::*;
-    use crate::aggregate::{Collects, Placed};
+    use crate::aggregate::{CollectionKind, PositionedNumber};
 
     const NOW: Timestamp = Timestamp(10_000_000);
 
-    fn plain(operator: Operator) -> Answer {
+    fn plain(operator: Operator) -> AnswerSpec {
         let span = Some(Span::seconds(4));
         let items = MeasureType::Numbers(NumericDomain::Decimal(1));
-        Answer { operator, items, span, decay: None, default: None, partial_coverage: false }
+        AnswerSpec { operator, items, span, decay: None, default: None, partial_coverage: false }
     }
 
-    fn read(operator: Operator, accumulator: &Accumulator) -> (Value, ValueStatus) {
+    fn read(operator: Operator, accumulator: &MeasureAccumulator) -> (Value, ValueStatus) {
         let reading = answer(&plain(operator), accumulator, None, NOW);
         (reading.value, reading.status)
     }
 
     /// The operators that need only fixed-size state.
-    fn of_words() -> impl Iterator<Item = Operator> {
-        let collects = |operator: &Operator| Collects::of(operator.accumulators(plain(*operator).items)).next();
+    fn fixed_size_operators() -> impl Iterator<Item = Operator> {
+        let collects = |operator: &Operator| CollectionKind::of(operator.accumulators(plain(*operator).items)).next();
         let all = Operator::ALL.into_iter().filter(|operator| !operator.is_decayed());
         all.filter(move |operator| collects(operator).is_none())
     }
 
-    fn rows(n: u64, sum: i128) -> Accumulator {
-        let at = |ts| Placed { ts: Timestamp(ts), position: Position::default(), number: 1 };
+    fn rows(n: u64, sum: i128) -> MeasureAccumulator {
+        let at = |ts| PositionedNumber { ts: Timestamp(ts), position: Position::default(), number: 1 };
         let first = at(1);
         let last = at(9_000_001);
-        let rows = Accumulator { n, sum, min: 1, max: 1, first: first.ts, last: last.ts, ..Accumulator::default() };
-        Accumulator { first_row: Some(first), last_row: Some(last), ..rows }
+        let rows = MeasureAccumulator {
+            n,
+            sum,
+            min: 1,
+            max: 1,
+            first: first.ts,
+            last: last.ts,
+            ..MeasureAccumulator::default()
+        };
+        MeasureAccumulator { first_row: Some(first), last_row: Some(last), ..rows }
     }
 
     #[test]
     fn empty_answers() {
-        let empty = Accumulator::default();
+        let empty = MeasureAccumulator::default();
         assert_eq!(read(Operator::Count, &empty), (Value::Int(0), ValueStatus::Present));
         assert_eq!(read(Operator::Sum, &empty), (Value::Decimal { unscaled: 0, scale: 1 }, ValueStatus::Present));
         assert_eq!(read(Operator::Rate, &empty), (Value::Float(0.0), ValueStatus::Present));
-        for operator in of_words() {
+        for operator in fixed_size_operators() {
             let wanted = match operator {
                 Operator::Count | Operator::Sum | Operator::Rate => ValueStatus::Present,
                 _ => ValueStatus::NullValue,
@@ -227,7 +242,7 @@ mod tests {
 
     #[test]
     fn two_row_operators_are_null_for_one_row() {
-        let needs_two = of_words().filter(|operator| read(*operator, &rows(1, 1)).0 == Value::Null);
+        let needs_two = fixed_size_operators().filter(|operator| read(*operator, &rows(1, 1)).0 == Value::Null);
         let wanted =
             [Operator::Variance(VarianceKind::Sample), Operator::Stddev(VarianceKind::Sample), Operator::MeanGap];
         assert_eq!(needs_two.collect::<Vec<_>>(), wanted);
@@ -245,13 +260,13 @@ mod tests {
     #[test]
     fn default_replaces_null() {
         let constant = ConstantValue::Number { unscaled: 3, domain: NumericDomain::Decimal(1) };
-        for operator in of_words() {
+        for operator in fixed_size_operators() {
             let ResultType::Scalar(of) = operator.result_type(plain(operator).items) else { continue };
-            let with = Answer { default: Some(default(of, &constant)), ..plain(operator) };
-            let empty = answer(&with, &Accumulator::default(), None, NOW);
+            let with = AnswerSpec { default: Some(default(of, &constant)), ..plain(operator) };
+            let empty = answer(&with, &MeasureAccumulator::default(), None, NOW);
             let want = match operator {
                 Operator::Count | Operator::Sum | Operator::Rate => {
-                    answer(&plain(operator), &Accumulator::default(), None, NOW)
+                    answer(&plain(operator), &MeasureAccumulator::default(), None, NOW)
                 }
                 _ if of == ValueType::Float => {
                     FeatureReading { value: Value::Float(0.3), status: ValueStatus::Defaulted, ..empty }
@@ -273,8 +288,11 @@ mod tests {
         assert_eq!(read(Operator::Mean, &tenths).0, Value::Float(0.1));
         assert_eq!(read(Operator::Sum, &tenths).0, Value::Decimal { unscaled: 10, scale: 1 });
         tenths.bad = 1;
-        let whole =
-            Answer { items: MeasureType::Numbers(NumericDomain::Int), partial_coverage: true, ..plain(Operator::Max) };
+        let whole = AnswerSpec {
+            items: MeasureType::Numbers(NumericDomain::Int),
+            partial_coverage: true,
+            ..plain(Operator::Max)
+        };
         let reading = answer(&whole, &tenths, None, NOW);
         assert!(reading.inexact_input && reading.partial_coverage);
     }

@@ -27,12 +27,12 @@ use featuregrid_protocol::plan::AccumulatorSet;
 use featuregrid_protocol::row::Position;
 use featuregrid_protocol::time::Timestamp;
 
-pub(crate) use self::count::One;
-use self::layout::Layout;
-use super::{Accumulator, Placed, Squares};
+pub(crate) use self::count::CellInput;
+use self::layout::CellLayout;
+use super::{MeasureAccumulator, PositionedNumber, SumOfSquares};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Form {
+pub(crate) enum CellForm {
     /// Counts of 32 bits, sums of 64, squares of 128.
     Narrow,
     /// Counts of 64 bits, sums of 128, squares of 192.
@@ -41,7 +41,7 @@ pub(crate) enum Form {
 
 /// The statistics that a column tracks for its measure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Kept {
+pub(crate) struct CellSpec {
     /// Whether the measure has a value, which may be bad.
     pub(crate) has_value: bool,
     pub(crate) keeps: AccumulatorSet,
@@ -50,59 +50,60 @@ pub(crate) struct Kept {
 /// The layout of a ladder's columns within the cells of a tile, in both forms.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct CellShape {
-    kept: Vec<Kept>,
-    narrow: Layout,
-    wide: Layout,
+    cell_spec: Vec<CellSpec>,
+    narrow: CellLayout,
+    wide: CellLayout,
 }
 
 impl CellShape {
-    pub(crate) fn new(kept: Vec<Kept>) -> Self {
-        let narrow = Layout::new(&kept, Form::Narrow);
-        let wide = Layout::new(&kept, Form::Wide);
-        Self { kept, narrow, wide }
+    pub(crate) fn new(specs: Vec<CellSpec>) -> Self {
+        let narrow = CellLayout::new(&specs, CellForm::Narrow);
+        let wide = CellLayout::new(&specs, CellForm::Wide);
+        Self { cell_spec: specs, narrow, wide }
     }
 
     pub(crate) fn columns(&self) -> usize {
-        self.kept.len()
+        self.cell_spec.len()
     }
 
-    pub(crate) fn kept(&self, column: usize) -> Kept {
-        self.kept[column]
+    pub(crate) fn cell_spec(&self, column: usize) -> CellSpec {
+        self.cell_spec[column]
     }
 
     /// The size of one tile's cells, in words.
     #[inline]
-    pub(crate) fn words(&self, form: Form) -> usize {
+    pub(crate) fn words(&self, form: CellForm) -> usize {
         self.layout(form).words()
     }
 
     #[inline]
-    fn layout(&self, form: Form) -> &Layout {
+    fn layout(&self, form: CellForm) -> &CellLayout {
         match form {
-            Form::Narrow => &self.narrow,
-            Form::Wide => &self.wide,
+            CellForm::Narrow => &self.narrow,
+            CellForm::Wide => &self.wide,
         }
     }
 
     /// The row count of a column.
     #[inline]
-    pub(crate) fn n(&self, cells: &[u64], form: Form, column: usize) -> u64 {
+    pub(crate) fn n(&self, cells: &[u64], form: CellForm, column: usize) -> u64 {
         self.layout(form).places[column].n.read(cells)
     }
 
-    pub(crate) fn load(&self, cells: &[u64], form: Form, column: usize) -> Accumulator {
+    pub(crate) fn load(&self, cells: &[u64], form: CellForm, column: usize) -> MeasureAccumulator {
         let place = &self.layout(form).places[column];
-        let mut read = Accumulator { n: place.n.read(cells), ..Accumulator::default() };
+        let mut read = MeasureAccumulator { n: place.n.read(cells), ..MeasureAccumulator::default() };
         read.bad = place.bad.map_or(0, |bad| bad.read(cells));
         if read.n == 0 {
             return read;
         }
         let pair = |at: usize| u128::from(cells[at + 1]) << 64 | u128::from(cells[at]);
         if let Some(at) = place.sum {
-            read.sum = if form == Form::Narrow { i128::from(cells[at] as i64) } else { pair(at) as i128 };
+            read.sum = if form == CellForm::Narrow { i128::from(cells[at] as i64) } else { pair(at) as i128 };
         }
         if let Some(at) = place.squares {
-            read.squares = Squares { high: if form == Form::Narrow { 0 } else { cells[at + 2] }, low: pair(at) };
+            read.squares =
+                SumOfSquares { high: if form == CellForm::Narrow { 0 } else { cells[at + 2] }, low: pair(at) };
         }
         if let Some(at) = place.min {
             read.min = unmirror(cells[at]);
@@ -116,8 +117,8 @@ impl CellShape {
         if let Some(at) = place.last {
             read.last = Timestamp(unbias(cells[at]));
         }
-        read.first_row = place.first_row.map(|at| placed(&cells[at..], true));
-        read.last_row = place.last_row.map(|at| placed(&cells[at..], false));
+        read.first_row = place.first_row.map(|at| decode_row(&cells[at..], true));
+        read.last_row = place.last_row.map(|at| decode_row(&cells[at..], false));
         let weighed = |at: usize| I256::from_words(pair(at + 2) as i128, pair(at) as i128);
         read.weights = place.weights.map_or(I256::ZERO, weighed);
         read.weighted = place.weighted.map_or(I256::ZERO, weighed);
@@ -127,7 +128,7 @@ impl CellShape {
 
     /// Writes the fields of `value` that the column tracks. In narrow form the caller guarantees that counts and sums
     /// fit (see weight and magnitude in `page`).
-    pub(crate) fn store(&self, cells: &mut [u64], form: Form, column: usize, value: &Accumulator) {
+    pub(crate) fn store(&self, cells: &mut [u64], form: CellForm, column: usize, value: &MeasureAccumulator) {
         let place = &self.layout(form).places[column];
         place.n.write(cells, value.n);
         if let Some(bad) = place.bad {
@@ -137,16 +138,16 @@ impl CellShape {
         if let Some(at) = place.sum {
             cells[at] = value.sum as u64;
             match form {
-                Form::Narrow => debug_assert!(i64::try_from(value.sum).is_ok(), "narrow sums fit"),
-                Form::Wide => cells[at + 1] = (value.sum >> 64) as u64,
+                CellForm::Narrow => debug_assert!(i64::try_from(value.sum).is_ok(), "narrow sums fit"),
+                CellForm::Wide => cells[at + 1] = (value.sum >> 64) as u64,
             }
         }
         if let Some(at) = place.squares {
             cells[at] = value.squares.low as u64;
             cells[at + 1] = (value.squares.low >> 64) as u64;
             match form {
-                Form::Narrow => debug_assert!(value.squares.high == 0, "narrow squares fit"),
-                Form::Wide => cells[at + 2] = value.squares.high,
+                CellForm::Narrow => debug_assert!(value.squares.high == 0, "narrow squares fit"),
+                CellForm::Wide => cells[at + 2] = value.squares.high,
             }
         }
         let mut extreme = |at: Option<usize>, word: u64| {
@@ -177,12 +178,12 @@ impl CellShape {
 
     /// Merges the cells of a tile into others of the same form.
     #[inline]
-    pub(crate) fn merge(&self, cells: &mut [u64], form: Form, other: &[u64]) {
+    pub(crate) fn merge(&self, cells: &mut [u64], form: CellForm, other: &[u64]) {
         self.layout(form).merge(cells, self.words(form), other);
     }
 
     /// Merges all `tiles` into `cells`. Each tile is a header word followed by its cells.
-    pub(crate) fn merge_tiles(&self, cells: &mut [u64], form: Form, tiles: &[u64]) {
+    pub(crate) fn merge_tiles(&self, cells: &mut [u64], form: CellForm, tiles: &[u64]) {
         self.layout(form).merge(cells, 1 + self.words(form), tiles);
     }
 }
@@ -191,8 +192,8 @@ impl CellShape {
 #[must_use]
 pub fn narrow_bytes(has_value: bool, keeps: AccumulatorSet) -> usize {
     // A count is half a word: two equal columns fill whole ones.
-    let two = CellShape::new(vec![Kept { has_value, keeps }; 2]);
-    two.words(Form::Narrow) * size_of::<u64>() / 2
+    let two = CellShape::new(vec![CellSpec { has_value, keeps }; 2]);
+    two.words(CellForm::Narrow) * size_of::<u64>() / 2
 }
 
 /// Size of a stored row: time, partition, offset, number.
@@ -211,21 +212,21 @@ fn weight_words(sum: I256) -> [u64; WEIGHT_WORDS] {
 
 /// Encodes a row so that the words sort in the total order, or in reverse if `is_first`. An empty cell sorts first.
 #[inline]
-fn row_words(Placed { ts, position, number }: Placed, is_first: bool) -> [u64; ROW_WORDS] {
+fn row_words(PositionedNumber { ts, position, number }: PositionedNumber, is_first: bool) -> [u64; ROW_WORDS] {
     let place = [bias(ts.0), u64::from(position.partition.0) + 1, position.offset];
     let [time, partition, offset] = if is_first { place.map(|word| !word) } else { place };
     [time, partition, offset, number as u64]
 }
 
-fn placed(words: &[u64], is_first: bool) -> Placed {
+fn decode_row(words: &[u64], is_first: bool) -> PositionedNumber {
     let [time, partition, offset] = [words[0], words[1], words[2]].map(|word| if is_first { !word } else { word });
     let position = Position { partition: PartitionId(partition.wrapping_sub(1) as u32), offset };
-    Placed { ts: Timestamp(unbias(time)), position, number: words[3] as i64 }
+    PositionedNumber { ts: Timestamp(unbias(time)), position, number: words[3] as i64 }
 }
 
 /// Replaces `row` if `other` sorts after it.
 #[inline]
-fn later(row: &mut [u64], other: &[u64; ROW_WORDS]) {
+fn keep_later(row: &mut [u64], other: &[u64; ROW_WORDS]) {
     if other[..ROW_WORDS - 1] > row[..ROW_WORDS - 1] {
         row[..ROW_WORDS].copy_from_slice(other);
     }

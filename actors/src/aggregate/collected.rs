@@ -5,22 +5,27 @@ use featuregrid_protocol::value::{Value, ValueCounts};
 
 use super::anomaly;
 use super::answer::item;
-use super::collection::{Categories, Category, Collection};
-use super::moments::Moments;
+use super::collection::{CategoryCount, CategorySketch, ValueCollection};
+use super::moments::WeightedMoments;
 use super::ratio;
 
 /// There were too many distinct values to count each one. Holds the partial result, or null.
 #[derive(Debug, PartialEq)]
-pub(super) struct Overflow(pub(super) Value);
+pub(super) struct CategoryOverflow(pub(super) Value);
 
 /// Applies `operator` to the collection of `n` rows.
-pub(super) fn value(operator: Operator, items: MeasureType, n: u64, collected: &Collection) -> Result<Value, Overflow> {
+pub(super) fn value(
+    operator: Operator,
+    items: MeasureType,
+    n: u64,
+    collected: &ValueCollection,
+) -> Result<Value, CategoryOverflow> {
     let of = |word, text: &Option<Box<str>>| match text {
         Some(text) => Value::Text(text.clone()),
         None => item(word, items),
     };
     match collected {
-        Collection::Rows(rows) => {
+        ValueCollection::Rows(rows) => {
             let mut values = rows.in_order().map(|row| of(row.word, &row.text));
             Ok(match operator {
                 Operator::First | Operator::Last => values.next().unwrap_or(Value::Null),
@@ -34,12 +39,12 @@ pub(super) fn value(operator: Operator, items: MeasureType, n: u64, collected: &
                 _ => Value::Null,
             })
         }
-        Collection::Distinct(distinct) => Ok(Value::Int(distinct.count().into())),
-        Collection::Quantiles(quantiles) => {
+        ValueCollection::Distinct(distinct) => Ok(Value::Int(distinct.count().into())),
+        ValueCollection::Quantiles(quantiles) => {
             let percent = if let Operator::Percentile(percent) = operator { percent } else { Operator::HALF };
             Ok(quantiles.at_rank(percent.rank(n)).filter(|_| n > 0).map_or(Value::Null, |number| item(number, items)))
         }
-        Collection::Categories(categories) => {
+        ValueCollection::Categories(categories) => {
             categorical(operator, n, categories, |category| of(category.word, &category.text))
         }
     }
@@ -54,11 +59,13 @@ fn labelled(label: &str, items: MeasureType) -> Value {
 }
 
 /// The count or rate of anomalies among `n` rows; null if it is undefined for this baseline.
-pub(super) fn anomalies(operator: Operator, n: u64, collected: &Collection, baseline: &Moments) -> Value {
-    let (Collection::Quantiles(numbers), Some(told)) = (collected, operator.baseline()) else { return Value::Null };
-    match (operator, anomaly::count(numbers, baseline, told.sigmas)) {
+pub(super) fn anomalies(operator: Operator, n: u64, collected: &ValueCollection, baseline: &WeightedMoments) -> Value {
+    let (ValueCollection::Quantiles(numbers), Some(baseline_spec)) = (collected, operator.baseline()) else {
+        return Value::Null;
+    };
+    match (operator, anomaly::count(numbers, baseline, baseline_spec.sigmas)) {
         (Operator::AnomalyCount(_), Some(count)) => Value::Int(count.into()),
-        (Operator::AnomalyRate(_), Some(count)) if n > 0 => Value::Float(part(count, n)),
+        (Operator::AnomalyRate(_), Some(count)) if n > 0 => Value::Float(fraction(count, n)),
         _ => Value::Null,
     }
 }
@@ -66,19 +73,19 @@ pub(super) fn anomalies(operator: Operator, n: u64, collected: &Collection, base
 fn categorical(
     operator: Operator,
     n: u64,
-    categories: &Categories,
-    of: impl Fn(&Category) -> Value,
-) -> Result<Value, Overflow> {
+    categories: &CategorySketch,
+    of: impl Fn(&CategoryCount) -> Value,
+) -> Result<Value, CategoryOverflow> {
     let by_frequency = categories.by_frequency();
     if operator == Operator::Histogram {
         let values = by_frequency.into_iter().map(|category| (of(category), category.n)).collect();
         let counts = Value::Counts(Box::new(ValueCounts { values, other: categories.other }));
-        return if categories.other > 0 { Err(Overflow(counts)) } else { Ok(counts) };
+        return if categories.other > 0 { Err(CategoryOverflow(counts)) } else { Ok(counts) };
     }
     if categories.other > 0 {
-        return Err(Overflow(Value::Null));
+        return Err(CategoryOverflow(Value::Null));
     }
-    let share = |category: &&Category| Value::Float(part(category.n, n));
+    let share = |category: &&CategoryCount| Value::Float(fraction(category.n, n));
     let first = by_frequency.first();
     Ok(match operator {
         Operator::Mode => first.map_or(Value::Null, |category| of(category)),
@@ -91,16 +98,16 @@ fn categorical(
 }
 
 /// Requires at least one row. Terms are summed in hash order, so that all nodes get the same float.
-fn entropy(categories: &Categories, n: u64) -> f64 {
-    let surprise = |category: &Category| {
-        let part = part(category.n, n);
-        part * libm::log(part)
+fn entropy(categories: &CategorySketch, n: u64) -> f64 {
+    let surprise = |category: &CategoryCount| {
+        let fraction = fraction(category.n, n);
+        fraction * libm::log(fraction)
     };
     let sum = categories.by_hash().iter().fold(0.0, |sum, category| sum - surprise(category));
     // A single category has zero entropy; avoid returning -0.0.
     if sum > 0.0 { sum } else { 0.0 }
 }
 
-fn part(count: u64, n: u64) -> f64 {
+fn fraction(count: u64, n: u64) -> f64 {
     ratio::nearest(count.into(), n.into())
 }

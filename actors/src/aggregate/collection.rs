@@ -14,15 +14,15 @@ use featuregrid_protocol::plan::AccumulatorSet;
 use featuregrid_protocol::row::{Position, text_word};
 use featuregrid_protocol::time::Timestamp;
 
-pub(crate) use self::categories::{Categories, Category};
-use self::distinct::Distinct;
-pub(crate) use self::quantiles::Quantiles;
-use self::rows::Rows;
+pub(crate) use self::categories::{CategoryCount, CategorySketch};
+use self::distinct::DistinctSketch;
+pub(crate) use self::quantiles::QuantileSketch;
+use self::rows::CollectedRows;
 use featuregrid_protocol::varint::{ByteReader, CorruptState, put, put_signed};
 
 /// One value of a column and its place in the total order.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Item<'a> {
+pub(crate) struct CollectionItem<'a> {
     pub(crate) ts: Timestamp,
     pub(crate) position: Position,
     /// The value encoded as a word.
@@ -32,7 +32,7 @@ pub(crate) struct Item<'a> {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Collects {
+pub(crate) enum CollectionKind {
     /// The earliest n rows.
     FirstRows(u8),
     /// The latest n rows.
@@ -51,7 +51,7 @@ pub(crate) enum Collects {
     Categories,
 }
 
-impl Collects {
+impl CollectionKind {
     /// The collections that `keeps` requires, in a fixed order.
     pub(crate) fn of(keeps: AccumulatorSet) -> impl Iterator<Item = Self> {
         let [first, last, distinct] = keeps.rows();
@@ -67,71 +67,71 @@ impl Collects {
         rows.chain(others.into_iter().filter(move |(what, _)| keeps.has(*what)).map(|(_, collects)| collects))
     }
 
-    pub(crate) fn nothing(self) -> Collection {
+    pub(crate) fn empty(self) -> ValueCollection {
         match self {
             Self::FirstRows(_) | Self::LastRows(_) | Self::LastDistinct(_) | Self::LeastRow | Self::GreatestRow => {
-                Collection::Rows(Rows::new(self))
+                ValueCollection::Rows(CollectedRows::new(self))
             }
-            Self::Distinct => Collection::Distinct(Distinct::default()),
-            Self::Quantiles => Collection::Quantiles(Quantiles::default()),
-            Self::Categories => Collection::Categories(Categories::default()),
+            Self::Distinct => ValueCollection::Distinct(DistinctSketch::default()),
+            Self::Quantiles => ValueCollection::Quantiles(QuantileSketch::default()),
+            Self::Categories => ValueCollection::Categories(CategorySketch::default()),
         }
     }
 
     /// Whether both are the same variant, ignoring row limits.
-    pub(crate) fn serves(self, asked: Self) -> bool {
-        std::mem::discriminant(&self) == std::mem::discriminant(&asked)
+    pub(crate) fn serves(self, requested: Self) -> bool {
+        std::mem::discriminant(&self) == std::mem::discriminant(&requested)
     }
 }
 
 /// The collections of one tile.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Collections(Vec<Collection>);
+pub(crate) struct TileCollections(Vec<ValueCollection>);
 
-impl Collections {
+impl TileCollections {
     /// For a ladder without collections.
     pub(crate) const NONE: Self = Self(Vec::new());
 
-    pub(crate) fn of(collections: Vec<Collection>) -> Self {
+    pub(crate) fn of(collections: Vec<ValueCollection>) -> Self {
         Self(collections)
     }
 
     /// Heap bytes in use.
     pub(crate) fn bytes(&self) -> usize {
-        self.0.capacity() * size_of::<Collection>() + self.0.iter().map(Collection::bytes).sum::<usize>()
+        self.0.capacity() * size_of::<ValueCollection>() + self.0.iter().map(ValueCollection::bytes).sum::<usize>()
     }
 }
 
-impl std::ops::Deref for Collections {
-    type Target = [Collection];
+impl std::ops::Deref for TileCollections {
+    type Target = [ValueCollection];
 
-    fn deref(&self) -> &[Collection] {
+    fn deref(&self) -> &[ValueCollection] {
         &self.0
     }
 }
 
-impl std::ops::DerefMut for Collections {
-    fn deref_mut(&mut self) -> &mut [Collection] {
+impl std::ops::DerefMut for TileCollections {
+    fn deref_mut(&mut self) -> &mut [ValueCollection] {
         &mut self.0
     }
 }
 
 /// Adds the items of one tile's collections to those of another.
-pub(crate) fn merge(collections: &mut [Collection], other: &[Collection]) {
+pub(crate) fn merge(collections: &mut [ValueCollection], other: &[ValueCollection]) {
     collections.iter_mut().zip(other).for_each(|(collection, other)| collection.merge(other));
 }
 
 /// A bounded summary of one column's items.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Collection {
-    Rows(Rows),
-    Distinct(Distinct),
-    Quantiles(Quantiles),
-    Categories(Categories),
+pub(crate) enum ValueCollection {
+    Rows(CollectedRows),
+    Distinct(DistinctSketch),
+    Quantiles(QuantileSketch),
+    Categories(CategorySketch),
 }
 
-impl Collection {
-    pub(crate) fn add(&mut self, item: &Item<'_>) {
+impl ValueCollection {
+    pub(crate) fn add(&mut self, item: &CollectionItem<'_>) {
         match self {
             Self::Rows(rows) => rows.add(item),
             Self::Distinct(distinct) => distinct.add(item.word),
@@ -152,17 +152,17 @@ impl Collection {
     }
 
     /// Reduces the row limit to that of `collects`.
-    pub(crate) fn keep(&mut self, collects: Collects) {
+    pub(crate) fn truncate(&mut self, collects: CollectionKind) {
         if let Self::Rows(rows) = self {
-            rows.keep(collects);
+            rows.truncate(collects);
         }
     }
 
     /// Whether this collection can result from `n` rows.
-    pub(crate) fn is_of(&self, n: u64) -> bool {
+    pub(crate) fn is_valid_for_count(&self, n: u64) -> bool {
         match self {
-            Self::Rows(rows) => rows.is_of(n),
-            Self::Distinct(distinct) => distinct.is_of(n),
+            Self::Rows(rows) => rows.is_valid_for_count(n),
+            Self::Distinct(distinct) => distinct.is_valid_for_count(n),
             Self::Quantiles(quantiles) => quantiles.rows() == Some(n),
             Self::Categories(categories) => categories.rows() == Some(n),
         }
@@ -188,13 +188,13 @@ impl Collection {
         }
     }
 
-    /// Inverse of [`Collection::put`].
-    pub(crate) fn take(collects: Collects, input: &mut ByteReader<'_>) -> Result<Self, CorruptState> {
+    /// Inverse of [`ValueCollection::put`].
+    pub(crate) fn take(collects: CollectionKind, input: &mut ByteReader<'_>) -> Result<Self, CorruptState> {
         Ok(match collects {
-            Collects::Distinct => Self::Distinct(Distinct::take(input)?),
-            Collects::Quantiles => Self::Quantiles(Quantiles::take(input)?),
-            Collects::Categories => Self::Categories(Categories::take(input)?),
-            _ => Self::Rows(Rows::take(collects, input)?),
+            CollectionKind::Distinct => Self::Distinct(DistinctSketch::take(input)?),
+            CollectionKind::Quantiles => Self::Quantiles(QuantileSketch::take(input)?),
+            CollectionKind::Categories => Self::Categories(CategorySketch::take(input)?),
+            _ => Self::Rows(CollectedRows::take(collects, input)?),
         })
     }
 }

@@ -8,8 +8,8 @@ use featuregrid_protocol::limits::DECAY_PERIODS_MAX;
 use featuregrid_protocol::plan::ExponentialDecay;
 use featuregrid_protocol::time::Timestamp;
 
-use super::moments::Moments;
-use super::{Accumulator, ratio};
+use super::moments::WeightedMoments;
+use super::{MeasureAccumulator, ratio};
 
 /// Fractional bits of a weight, which lies in [1, 2).
 const WEIGHT_BITS: u32 = 24;
@@ -66,7 +66,7 @@ pub(crate) fn weight(ExponentialDecay { half_life }: ExponentialDecay, ts: Times
 }
 
 /// Adds the sums of the period `halvings` half-lives before the current one to `total`.
-pub(crate) fn add(total: &mut Accumulator, cell: &Accumulator, halvings: u32) {
+pub(crate) fn add(total: &mut MeasureAccumulator, cell: &MeasureAccumulator, halvings: u32) {
     // A weight has 25 bits and a number 64: 200 bits with 2^64 rows and all halvings. A square has 127, which leaves
     // room for 2^57 rows.
     total.n = total.n.saturating_add(cell.n);
@@ -81,23 +81,23 @@ pub(crate) fn add(total: &mut Accumulator, cell: &Accumulator, halvings: u32) {
 }
 
 /// The decayed count at `t`, from the total over all half-lives.
-pub(super) fn count(total: &Accumulator, decay: ExponentialDecay, t: Timestamp) -> f64 {
+pub(super) fn count(total: &MeasureAccumulator, decay: ExponentialDecay, t: Timestamp) -> f64 {
     signed(total.weights, U256::from(weight(decay, t)) << HALVINGS)
 }
 
 /// The decayed sum at `t`.
-pub(super) fn sum(total: &Accumulator, decay: ExponentialDecay, t: Timestamp, scale: u8) -> f64 {
+pub(super) fn sum(total: &MeasureAccumulator, decay: ExponentialDecay, t: Timestamp, scale: u8) -> f64 {
     signed(total.weighted, (U256::from(weight(decay, t)) << HALVINGS) * ten_to(scale))
 }
 
 /// The weighted mean, which is independent of the time. Requires at least one row.
-pub(super) fn mean(total: &Accumulator, scale: u8) -> f64 {
+pub(super) fn mean(total: &MeasureAccumulator, scale: u8) -> f64 {
     signed(total.weighted, total.weights.unsigned_abs() * ten_to(scale))
 }
 
 /// The weighted variance. Requires at least one row.
-pub(super) fn variance(total: &Accumulator, scale: u8) -> f64 {
-    Moments::decayed(total).variance(scale)
+pub(super) fn variance(total: &MeasureAccumulator, scale: u8) -> f64 {
+    WeightedMoments::decayed(total).variance(scale)
 }
 
 fn ten_to(scale: u8) -> U256 {
@@ -144,14 +144,14 @@ mod tests {
     proptest! {
         #[test]
         fn cells_are_added_by_their_half_lives(rows in prop::collection::vec((any::<i64>(), 0u32..48), 1..9)) {
-            let mut total = Accumulator::default();
+            let mut total = MeasureAccumulator::default();
             let mut wanted = (I256::ZERO, I256::ZERO, U256::ZERO);
             for (number, halvings) in &rows {
                 let weights = I256::from(1 << 24);
                 let weighted = weights * I256::from(*number);
                 let square = U256::from(number.unsigned_abs()).pow(2);
                 let weighted_squares = square << 24;
-                let cell = Accumulator { n: 1, weights, weighted, weighted_squares, ..Accumulator::default() };
+                let cell = MeasureAccumulator { n: 1, weights, weighted, weighted_squares, ..MeasureAccumulator::default() };
                 add(&mut total, &cell, *halvings);
                 wanted.0 += weights << (47 - halvings);
                 wanted.1 += (weights << (47 - halvings)) * I256::from(*number);

@@ -3,27 +3,27 @@
 //! The collected rows are few and already in the total order, so each read rebuilds accumulator and collection from
 //! them.
 
-use super::accumulator::{Accumulator, Placed};
-use super::collection::{Collection, Collects};
-use super::squares::Squares;
+use super::accumulator::{MeasureAccumulator, PositionedNumber};
+use super::collection::{CollectionKind, ValueCollection};
+use super::squares::SumOfSquares;
 
 /// Aggregates the last `n` rows of `collected` into an accumulator and, if requested, a collection. `bad` counts the
 /// window's rows with invalid numbers, whose positions are unknown.
 pub(crate) fn last_n(
     n: u8,
-    collected: Option<&Collection>,
+    collected: Option<&ValueCollection>,
     bad: u64,
-    asked: Option<Collects>,
-) -> (Accumulator, Option<Collection>) {
-    let mut rows = Accumulator { bad, ..Accumulator::default() };
-    let mut collection = asked.map(Collects::nothing);
-    let Some(Collection::Rows(kept)) = collected else { return (rows, collection) };
-    let latest_first = kept.in_order().take(n.into());
+    requested: Option<CollectionKind>,
+) -> (MeasureAccumulator, Option<ValueCollection>) {
+    let mut rows = MeasureAccumulator { bad, ..MeasureAccumulator::default() };
+    let mut collection = requested.map(CollectionKind::empty);
+    let Some(ValueCollection::Rows(retained)) = collected else { return (rows, collection) };
+    let latest_first = retained.in_order().take(n.into());
     for item in latest_first.map(|row| row.item()) {
-        let placed = Placed { ts: item.ts, position: item.position, number: item.word };
+        let placed = PositionedNumber { ts: item.ts, position: item.position, number: item.word };
         rows.n += 1;
         rows.sum += i128::from(item.word);
-        rows.squares = rows.squares.plus(Squares::of(item.word));
+        rows.squares = rows.squares.plus(SumOfSquares::of(item.word));
         rows.min = rows.min.min(item.word);
         rows.max = rows.max.max(item.word);
         rows.first = rows.first.min(item.ts);

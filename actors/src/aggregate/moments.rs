@@ -2,13 +2,13 @@
 
 use ethnum::{I256, U256};
 
-use super::wide::U512;
-use super::{Accumulator, ratio};
+use super::wide::WideUint;
+use super::{MeasureAccumulator, ratio};
 
 /// `(n x squares - sum^2) / (n x divisor) / 10^(2 scale)`, the nearest f64, ties to even; the divisor is n for a
 /// population, n - 1 for a sample, and not 0.
 #[must_use]
-pub(crate) fn variance(rows: &Accumulator, divisor: u64, scale: u8) -> f64 {
+pub(crate) fn variance(rows: &MeasureAccumulator, divisor: u64, scale: u8) -> f64 {
     // With n < 2^64 and magnitudes below 2^63, both products stay below 2^254. The difference is never negative
     // (Cauchy-Schwarz); decoding rejects state that violates this.
     let squares = U256::from_words(rows.squares.high.into(), rows.squares.low) * U256::from(rows.n);
@@ -21,38 +21,38 @@ pub(crate) fn variance(rows: &Accumulator, divisor: u64, scale: u8) -> f64 {
 
 /// The total weight, weighted sum and weighted sum of squares of some rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Moments {
+pub(crate) struct WeightedMoments {
     pub(super) rows: u64,
     pub(super) weight: U256,
     pub(super) sum: I256,
     squares: U256,
 }
 
-impl Moments {
+impl WeightedMoments {
     /// Every row has weight 1.
-    pub(crate) fn of(rows: &Accumulator) -> Self {
+    pub(crate) fn of(rows: &MeasureAccumulator) -> Self {
         let squares = U256::from_words(rows.squares.high.into(), rows.squares.low);
         Self { rows: rows.n, weight: rows.n.into(), sum: rows.sum.into(), squares }
     }
 
     /// From the decayed total over all half-lives.
-    pub(crate) fn decayed(total: &Accumulator) -> Self {
+    pub(crate) fn decayed(total: &MeasureAccumulator) -> Self {
         let weight = total.weights.unsigned_abs();
         Self { rows: total.n, weight, sum: total.weighted, squares: total.weighted_squares }
     }
 
     /// `weight x squares - sum^2`: the square of the weight times the variance. Weights stay below 2^136, sums below 2^199
     /// (`decay`), so that this stays below 2^392; and it is never negative (Cauchy and Schwarz).
-    pub(super) fn spread(self) -> U512 {
+    pub(super) fn spread(self) -> WideUint {
         let sum = self.sum.unsigned_abs();
-        U512::product(self.weight, self.squares).minus(U512::product(sum, sum))
+        WideUint::product(self.weight, self.squares).minus(WideUint::product(sum, sum))
     }
 
     /// The population variance of numbers with `scale` decimal places. Requires at least one row.
     pub(crate) fn variance(self, scale: u8) -> f64 {
         // Below 2^136 x 2^60.
         let divisor = self.weight * U256::from(10u128.pow(scale.into()));
-        ratio::widest(self.spread(), U512::product(divisor, divisor))
+        ratio::widest(self.spread(), WideUint::product(divisor, divisor))
     }
 }
 
@@ -61,12 +61,12 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::aggregate::Squares;
+    use crate::aggregate::SumOfSquares;
 
-    fn of(numbers: &[i64]) -> Accumulator {
+    fn of(numbers: &[i64]) -> MeasureAccumulator {
         let sum = numbers.iter().map(|number| i128::from(*number)).sum();
-        let squares = numbers.iter().fold(Squares::default(), |sum, number| sum.plus(Squares::of(*number)));
-        Accumulator { n: numbers.len() as u64, sum, squares, ..Accumulator::default() }
+        let squares = numbers.iter().fold(SumOfSquares::default(), |sum, number| sum.plus(SumOfSquares::of(*number)));
+        MeasureAccumulator { n: numbers.len() as u64, sum, squares, ..MeasureAccumulator::default() }
     }
 
     #[test]
@@ -82,7 +82,8 @@ mod tests {
         let numbers = of(&[i64::MIN, i64::MAX]);
         assert_eq!(variance(&numbers, 2, 0), (u64::MAX as f64 / 2.0).powi(2));
         assert!(variance(&numbers, 1, 18) > 0.0);
-        let many = Accumulator { n: u64::MAX, sum: 0, squares: Squares { high: 1 << 62, low: 0 }, ..of(&[]) };
+        let many =
+            MeasureAccumulator { n: u64::MAX, sum: 0, squares: SumOfSquares { high: 1 << 62, low: 0 }, ..of(&[]) };
         assert_eq!(variance(&many, u64::MAX, 0), 2f64.powi(126));
     }
 
@@ -93,14 +94,14 @@ mod tests {
         ) {
             let plain = of(&numbers);
             let weight = U256::from(weight) << halvings;
-            let weighed = Moments {
+            let weighed = WeightedMoments {
                 rows: plain.n,
                 weight: U256::from(plain.n) * weight,
                 sum: I256::from(plain.sum) * weight.as_i256(),
                 squares: U256::from_words(plain.squares.high.into(), plain.squares.low) * weight,
             };
             prop_assert_eq!(weighed.variance(scale), variance(&plain, plain.n, scale));
-            prop_assert_eq!(Moments::of(&plain).variance(scale), variance(&plain, plain.n, scale));
+            prop_assert_eq!(WeightedMoments::of(&plain).variance(scale), variance(&plain, plain.n, scale));
         }
 
         #[test]

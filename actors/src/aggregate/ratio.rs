@@ -4,12 +4,12 @@ use std::cmp::Ordering;
 
 use ethnum::U256;
 
-use super::wide::U512;
+use super::wide::WideUint;
 
 /// Integers up to here are exact as f64.
 const EXACT: U256 = U256::new(1 << f64::MANTISSA_DIGITS);
 /// Quotient bits before rounding: the mantissa and a guard bit. Lower bits matter only as zero or non-zero.
-const KEPT: u32 = f64::MANTISSA_DIGITS + 1;
+const QUOTIENT_BITS: u32 = f64::MANTISSA_DIGITS + 1;
 
 /// `numerator / denominator`, correctly rounded. The denominator lies in 1 to 2^126, as every `n x 10^scale` does;
 /// so the result is 0 or between 2^-126 and 2^127 and never subnormal.
@@ -37,7 +37,7 @@ pub(crate) fn wide(numerator: U256, denominator: U256) -> f64 {
 fn divide_words(numerator: u128, denominator: u64) -> f64 {
     // The quotient gets at least two bits more than a mantissa, and a sticky last bit for the remainder, so it rounds
     // like the exact ratio. The shift is at most 55 bits plus the denominator's length.
-    let wanted = KEPT + 1 + (u64::BITS - denominator.leading_zeros());
+    let wanted = QUOTIENT_BITS + 1 + (u64::BITS - denominator.leading_zeros());
     let shift = wanted.saturating_sub(u128::BITS - numerator.leading_zeros());
     let numerator = numerator << shift;
     let quotient = numerator / u128::from(denominator);
@@ -47,8 +47,8 @@ fn divide_words(numerator: u128, denominator: u64) -> f64 {
 
 /// Like [`wide`], for magnitudes below 2^511 that differ by a factor of less than 2^510.
 #[must_use]
-pub(super) fn widest(numerator: U512, denominator: U512) -> f64 {
-    let short = |number: U512| number.narrow().filter(|number| number.leading_zeros() > 0);
+pub(super) fn widest(numerator: WideUint, denominator: WideUint) -> f64 {
+    let short = |number: WideUint| number.narrow().filter(|number| number.leading_zeros() > 0);
     match short(numerator).zip(short(denominator)) {
         Some((numerator, denominator)) => wide(numerator, denominator),
         None => divide(numerator, denominator),
@@ -61,7 +61,7 @@ trait Magnitude: Copy + PartialOrd {
     fn shifted(self, by: u32) -> Self;
     /// Requires `self >= other`.
     fn minus(self, other: Self) -> Self;
-    fn is_nothing(self) -> bool;
+    fn is_zero(self) -> bool;
 }
 
 impl Magnitude for U256 {
@@ -77,12 +77,12 @@ impl Magnitude for U256 {
         self - other
     }
 
-    fn is_nothing(self) -> bool {
+    fn is_zero(self) -> bool {
         self == 0
     }
 }
 
-impl Magnitude for U512 {
+impl Magnitude for WideUint {
     fn bits(self) -> u32 {
         Self::BITS - self.leading_zeros()
     }
@@ -95,14 +95,14 @@ impl Magnitude for U512 {
         self.minus(other)
     }
 
-    fn is_nothing(self) -> bool {
-        self.is_nothing()
+    fn is_zero(self) -> bool {
+        self.is_zero()
     }
 }
 
 /// Long division, one bit a step.
 fn divide<M: Magnitude>(numerator: M, denominator: M) -> f64 {
-    if numerator.is_nothing() {
+    if numerator.is_zero() {
         return 0.0;
     }
     // Align both operands, so that the first or second quotient bit is set.
@@ -119,8 +119,8 @@ fn divide<M: Magnitude>(numerator: M, denominator: M) -> f64 {
             rest = rest.minus(denominator);
         }
         quotient = quotient << 1 | u64::from(bit);
-        if u64::BITS - quotient.leading_zeros() == KEPT {
-            return round(quotient, !rest.is_nothing(), exponent);
+        if u64::BITS - quotient.leading_zeros() == QUOTIENT_BITS {
+            return round(quotient, !rest.is_zero(), exponent);
         }
         // `rest < denominator`, which leaves the highest bit free, so doubling cannot overflow.
         rest = rest.shifted(1);

@@ -4,13 +4,13 @@ use ethnum::U256;
 
 /// A sum of up to 2^64 squares, each at most 2^126.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Squares {
+pub struct SumOfSquares {
     /// Bits 128 and above. Declared first, so that the derived order is numeric.
     pub(crate) high: u64,
     pub(crate) low: u128,
 }
 
-impl Squares {
+impl SumOfSquares {
     /// The square of `number`.
     #[inline]
     #[must_use]

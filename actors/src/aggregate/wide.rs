@@ -3,13 +3,13 @@
 use ethnum::U256;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct U512 {
+pub(crate) struct WideUint {
     /// Declared first, so that the derived order is numeric.
     high: U256,
     low: U256,
 }
 
-impl U512 {
+impl WideUint {
     pub(crate) const BITS: u32 = 512;
 
     pub(crate) fn product(left: U256, right: U256) -> Self {
@@ -51,7 +51,7 @@ impl U512 {
         if self.high == 0 { 256 + self.low.leading_zeros() } else { self.high.leading_zeros() }
     }
 
-    pub(crate) fn is_nothing(self) -> bool {
+    pub(crate) fn is_zero(self) -> bool {
         self.high == 0 && self.low == 0
     }
 
@@ -75,10 +75,10 @@ mod tests {
     fn all_carries_are_carried() {
         let most = U256::MAX;
         // (2^256 - 1)^2 = 2^512 - 2^257 + 1
-        assert_eq!(U512::product(most, most), U512 { high: most - 1, low: U256::ONE });
-        assert_eq!(U512::product(most, U256::from(2u8)), U512 { high: U256::ONE, low: most - 1 });
-        let one = U512::product(U256::ONE, U256::ONE);
-        assert_eq!(one.shifted(256).minus(one), U512 { high: U256::ZERO, low: most });
+        assert_eq!(WideUint::product(most, most), WideUint { high: most - 1, low: U256::ONE });
+        assert_eq!(WideUint::product(most, U256::from(2u8)), WideUint { high: U256::ONE, low: most - 1 });
+        let one = WideUint::product(U256::ONE, U256::ONE);
+        assert_eq!(one.shifted(256).minus(one), WideUint { high: U256::ZERO, low: most });
         assert_eq!(one.minus(one.shifted(511)).narrow(), Some(U256::ZERO));
         assert_eq!([0, 1, 255, 256, 511].map(|by| one.shifted(by).leading_zeros()), [511, 510, 256, 255, 0]);
     }
@@ -90,19 +90,19 @@ mod tests {
             let y = wide(a[2] >> 1, a[3]);
             let z = wide(a[3] >> 1, a[0]);
             // (x + z) y - z y = x y
-            let product = U512::product(x, y);
-            prop_assert_eq!(U512::product(x + z, y).minus(U512::product(z, y)), product);
-            prop_assert_eq!(U512::product(y, x), product);
+            let product = WideUint::product(x, y);
+            prop_assert_eq!(WideUint::product(x + z, y).minus(WideUint::product(z, y)), product);
+            prop_assert_eq!(WideUint::product(y, x), product);
             let narrow = x >> 64;
             let other = y >> 128;
-            prop_assert_eq!(U512::product(narrow, other).times(factor), U512::product(narrow * U256::from(factor), other));
+            prop_assert_eq!(WideUint::product(narrow, other).times(factor), WideUint::product(narrow * U256::from(factor), other));
         }
 
         #[test]
         fn products_of_narrow_numbers_are_narrow(left: u128, right: u128, by in 0u32..256) {
-            let product = U512::product(left.into(), right.into());
+            let product = WideUint::product(left.into(), right.into());
             prop_assert_eq!(product.narrow(), Some(U256::from(left) * U256::from(right)));
-            prop_assert_eq!(product.shifted(by), U512::product(U256::from(left) * U256::from(right), U256::ONE << by));
+            prop_assert_eq!(product.shifted(by), WideUint::product(U256::from(left) * U256::from(right), U256::ONE << by));
         }
     }
 }

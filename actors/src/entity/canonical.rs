@@ -26,7 +26,7 @@ use super::gathered::RowTexts;
 use super::page::{LoosePage, Memory, POSITION_WORDS, Page, initial_words};
 use super::raw::{Order, RawHead, RawRow};
 use super::rows::TileRows;
-use crate::aggregate::{Collection, Collections, Form, put_text, take_text};
+use crate::aggregate::{CellForm, TileCollections, ValueCollection, put_text, take_text};
 use crate::window::{Gather, Input, Shape};
 use featuregrid_protocol::varint::{ByteReader, CorruptState, put, put_signed};
 
@@ -109,9 +109,9 @@ fn values(shape: &Shape) -> impl Iterator<Item = (usize, u64)> + '_ {
     told.filter_map(|(column, input)| Some((input.value?, 1 << column)))
 }
 
-fn put_cells(shape: &Shape, form: Form, cells: &[u64], collections: &[Collection], out: &mut Vec<u8>) {
+fn put_cells(shape: &Shape, form: CellForm, cells: &[u64], collections: &[ValueCollection], out: &mut Vec<u8>) {
     for column in 0..shape.cells.columns() {
-        cell::put_cell(shape.cells.kept(column), &shape.cells.load(cells, form, column), out);
+        cell::put_cell(shape.cells.cell_spec(column), &shape.cells.load(cells, form, column), out);
     }
     collections.iter().for_each(|collection| collection.put(out));
 }
@@ -171,7 +171,7 @@ struct Total {
 impl Total {
     fn settle<M: Memory>(&self, page: &mut Page<'_, M>) {
         page.set_weight(self.weight, self.magnitude);
-        if page.form() == Form::Narrow && !page.is_ample() {
+        if page.form() == CellForm::Narrow && !page.is_ample() {
             page.widen();
         }
     }
@@ -226,7 +226,7 @@ fn take_cells(
     let mut rows = 0;
     let mut counts = Vec::with_capacity(shape.cells.columns());
     for column in 0..shape.cells.columns() {
-        let kept = shape.cells.kept(column);
+        let kept = shape.cells.cell_spec(column);
         let cell = cell::take_cell(kept, input)?;
         counts.push(cell.n);
         if column == 0 {
@@ -239,7 +239,7 @@ fn take_cells(
         total.weight = total.weight.saturating_add(if column == 0 { rows } else { 0 });
         let counts_fit = u32::try_from(cell.n.max(cell.bad)).is_ok();
         let fits = counts_fit && i64::try_from(cell.sum).is_ok() && cell.squares.high == 0;
-        if !fits && page.form() == Form::Narrow {
+        if !fits && page.form() == CellForm::Narrow {
             page.widen();
         }
         let form = page.form();
@@ -261,16 +261,20 @@ fn take_cells(
 }
 
 /// Reads the collections and validates them against the columns' row `counts`.
-fn take_collections(shape: &Shape, input: &mut ByteReader<'_>, counts: &[u64]) -> Result<Collections, CorruptState> {
+fn take_collections(
+    shape: &Shape,
+    input: &mut ByteReader<'_>,
+    counts: &[u64],
+) -> Result<TileCollections, CorruptState> {
     let take = |Gather { column, collects }: &Gather| {
-        let collection = Collection::take(*collects, input)?;
-        if collection.is_of(counts[*column]) {
+        let collection = ValueCollection::take(*collects, input)?;
+        if collection.is_valid_for_count(counts[*column]) {
             Ok(collection)
         } else {
             Err(CorruptState("a collection does not match the counts of its cell"))
         }
     };
-    shape.gathers.iter().map(take).collect::<Result<_, _>>().map(Collections::of)
+    shape.gathers.iter().map(take).collect::<Result<_, _>>().map(TileCollections::of)
 }
 
 /// Reads the `count` rows of the tile at `start`, unless there are too many to be stored.

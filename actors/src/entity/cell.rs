@@ -17,7 +17,7 @@ use featuregrid_protocol::plan::AccumulatorSet;
 use featuregrid_protocol::row::Position;
 use featuregrid_protocol::time::Timestamp;
 
-use crate::aggregate::{Accumulator, Kept, Placed, Squares};
+use crate::aggregate::{CellSpec, MeasureAccumulator, PositionedNumber, SumOfSquares};
 use featuregrid_protocol::varint::{ByteReader, CorruptState, put, put_signed};
 
 /// Accumulators of numbers. For a single row, one number determines them all.
@@ -29,7 +29,7 @@ const ROWS: AccumulatorSet = AccumulatorSet::FIRST_ROW.and(AccumulatorSet::LAST_
 const TIMES: AccumulatorSet = AccumulatorSet::TIMES.and(ROWS);
 
 /// Appends the accumulators that the column tracks.
-pub(super) fn put_cell(kept: Kept, cell: &Accumulator, out: &mut Vec<u8>) {
+pub(super) fn put_cell(kept: CellSpec, cell: &MeasureAccumulator, out: &mut Vec<u8>) {
     put(out, cell.n.into());
     if kept.has_value {
         put(out, cell.bad.into());
@@ -43,7 +43,7 @@ pub(super) fn put_cell(kept: Kept, cell: &Accumulator, out: &mut Vec<u8>) {
             if let Some(time) = only_time(kept.keeps, cell) {
                 put_signed(out, time.0.into());
             }
-            if let Some(Placed { position, .. }) = cell.first_row.or(cell.last_row) {
+            if let Some(PositionedNumber { position, .. }) = cell.first_row.or(cell.last_row) {
                 put_position(position, out);
             }
         }
@@ -54,7 +54,7 @@ pub(super) fn put_cell(kept: Kept, cell: &Accumulator, out: &mut Vec<u8>) {
     }
 }
 
-fn put_weights(keeps: AccumulatorSet, cell: &Accumulator, out: &mut Vec<u8>) {
+fn put_weights(keeps: AccumulatorSet, cell: &MeasureAccumulator, out: &mut Vec<u8>) {
     if keeps.has(AccumulatorSet::WEIGHTS) {
         put(out, *cell.weights.low() as u128);
     }
@@ -68,7 +68,7 @@ fn put_weights(keeps: AccumulatorSet, cell: &Accumulator, out: &mut Vec<u8>) {
     }
 }
 
-fn put_many(keeps: AccumulatorSet, cell: &Accumulator, out: &mut Vec<u8>) {
+fn put_many(keeps: AccumulatorSet, cell: &MeasureAccumulator, out: &mut Vec<u8>) {
     if keeps.has(AccumulatorSet::SUM) {
         put_signed(out, cell.sum);
     }
@@ -85,7 +85,7 @@ fn put_many(keeps: AccumulatorSet, cell: &Accumulator, out: &mut Vec<u8>) {
     for (_, word) in words.into_iter().filter(|(what, _)| keeps.has(*what)) {
         put_signed(out, word.into());
     }
-    for Placed { ts, position, number } in [cell.first_row, cell.last_row].into_iter().flatten() {
+    for PositionedNumber { ts, position, number } in [cell.first_row, cell.last_row].into_iter().flatten() {
         put_signed(out, ts.0.into());
         put_position(position, out);
         put_signed(out, number.into());
@@ -102,7 +102,7 @@ fn take_position(input: &mut ByteReader<'_>) -> Result<Position, CorruptState> {
 }
 
 /// The number of a single-row cell. If only the square is tracked, its root is used: the lost sign is never needed.
-fn only_number(keeps: AccumulatorSet, cell: &Accumulator) -> Option<i128> {
+fn only_number(keeps: AccumulatorSet, cell: &MeasureAccumulator) -> Option<i128> {
     let kept = [
         (AccumulatorSet::SUM, cell.sum),
         (AccumulatorSet::MIN, cell.min.into()),
@@ -114,7 +114,7 @@ fn only_number(keeps: AccumulatorSet, cell: &Accumulator) -> Option<i128> {
     kept.into_iter().find(|(what, _)| keeps.has(*what)).map(|(_, number)| number)
 }
 
-fn only_time(keeps: AccumulatorSet, cell: &Accumulator) -> Option<Timestamp> {
+fn only_time(keeps: AccumulatorSet, cell: &MeasureAccumulator) -> Option<Timestamp> {
     let row = cell.first_row.or(cell.last_row).map(|row| row.ts);
     let kept = [(AccumulatorSet::FIRST, cell.first), (AccumulatorSet::LAST, cell.last)];
     kept.into_iter().find(|(what, _)| keeps.has(*what)).map(|(_, time)| time).or(row)
@@ -122,10 +122,10 @@ fn only_time(keeps: AccumulatorSet, cell: &Accumulator) -> Option<Timestamp> {
 
 /// Inverse of [`put_cell`].
 pub(super) fn take_cell(
-    Kept { has_value, keeps }: Kept,
+    CellSpec { has_value, keeps }: CellSpec,
     input: &mut ByteReader<'_>,
-) -> Result<Accumulator, CorruptState> {
-    let mut cell = Accumulator { n: input.small()?, ..Accumulator::default() };
+) -> Result<MeasureAccumulator, CorruptState> {
+    let mut cell = MeasureAccumulator { n: input.small()?, ..MeasureAccumulator::default() };
     if has_value {
         cell.bad = input.small()?;
     }
@@ -141,7 +141,11 @@ pub(super) fn take_cell(
 }
 
 /// Rejects weights that are impossible for the row count.
-fn take_weights(keeps: AccumulatorSet, input: &mut ByteReader<'_>, cell: &mut Accumulator) -> Result<(), CorruptState> {
+fn take_weights(
+    keeps: AccumulatorSet,
+    input: &mut ByteReader<'_>,
+    cell: &mut MeasureAccumulator,
+) -> Result<(), CorruptState> {
     if keeps.has(AccumulatorSet::WEIGHTS) {
         let weights = input.unsigned()?;
         if !(u128::from(cell.n) << 24..u128::from(cell.n) << 25).contains(&weights) {
@@ -164,8 +168,12 @@ fn take_weights(keeps: AccumulatorSet, input: &mut ByteReader<'_>, cell: &mut Ac
     Ok(())
 }
 
-fn take_one(keeps: AccumulatorSet, input: &mut ByteReader<'_>, cell: &mut Accumulator) -> Result<(), CorruptState> {
-    let mut row = Placed { ts: Timestamp::MIN, position: Position::default(), number: 0 };
+fn take_one(
+    keeps: AccumulatorSet,
+    input: &mut ByteReader<'_>,
+    cell: &mut MeasureAccumulator,
+) -> Result<(), CorruptState> {
+    let mut row = PositionedNumber { ts: Timestamp::MIN, position: Position::default(), number: 0 };
     if keeps.intersection(NUMBERS) != AccumulatorSet::NOTHING {
         let number = input.word()?;
         if keeps.intersection(NUMBERS) == AccumulatorSet::SQUARES && number < 0 {
@@ -176,7 +184,7 @@ fn take_one(keeps: AccumulatorSet, input: &mut ByteReader<'_>, cell: &mut Accumu
             cell.sum = number.into();
         }
         if keeps.has(AccumulatorSet::SQUARES) {
-            cell.squares = Squares::of(number);
+            cell.squares = SumOfSquares::of(number);
         }
         if keeps.has(AccumulatorSet::MIN) {
             cell.min = number;
@@ -203,12 +211,16 @@ fn take_one(keeps: AccumulatorSet, input: &mut ByteReader<'_>, cell: &mut Accumu
     Ok(())
 }
 
-fn take_many(keeps: AccumulatorSet, input: &mut ByteReader<'_>, cell: &mut Accumulator) -> Result<(), CorruptState> {
+fn take_many(
+    keeps: AccumulatorSet,
+    input: &mut ByteReader<'_>,
+    cell: &mut MeasureAccumulator,
+) -> Result<(), CorruptState> {
     if keeps.has(AccumulatorSet::SUM) {
         cell.sum = input.signed()?;
     }
     if keeps.has(AccumulatorSet::SQUARES) {
-        cell.squares = Squares { high: input.small()?, low: input.unsigned()? };
+        cell.squares = SumOfSquares { high: input.small()?, low: input.unsigned()? };
     }
     if keeps.has(AccumulatorSet::MIN) {
         cell.min = input.word()?;
@@ -227,7 +239,7 @@ fn take_many(keeps: AccumulatorSet, input: &mut ByteReader<'_>, cell: &mut Accum
         true => {
             let ts = Timestamp(input.word()?);
             let position = take_position(input)?;
-            Ok(Some(Placed { ts, position, number: input.word()? }))
+            Ok(Some(PositionedNumber { ts, position, number: input.word()? }))
         }
     };
     (cell.first_row, cell.last_row) = (row(AccumulatorSet::FIRST_ROW)?, row(AccumulatorSet::LAST_ROW)?);
@@ -235,7 +247,7 @@ fn take_many(keeps: AccumulatorSet, input: &mut ByteReader<'_>, cell: &mut Accum
 }
 
 /// Rejects a cell that no set of rows can produce, since reads assume consistency.
-fn check(keeps: AccumulatorSet, cell: &Accumulator) -> Result<(), CorruptState> {
+fn check(keeps: AccumulatorSet, cell: &MeasureAccumulator) -> Result<(), CorruptState> {
     let n = i128::from(cell.n);
     // An untracked extreme imposes no bound.
     let low = if keeps.has(AccumulatorSet::MIN) { cell.min } else { i64::MIN };
@@ -248,8 +260,12 @@ fn check(keeps: AccumulatorSet, cell: &Accumulator) -> Result<(), CorruptState> 
         return Err(CorruptState("a sum does not match minimum and maximum"));
     }
     if keeps.has(AccumulatorSet::SQUARES) {
-        let most = Squares::of(i64::MIN).times(cell.n);
-        let least = if keeps.has(AccumulatorSet::SUM) { Squares::least(cell.sum, cell.n) } else { Squares::default() };
+        let most = SumOfSquares::of(i64::MIN).times(cell.n);
+        let least = if keeps.has(AccumulatorSet::SUM) {
+            SumOfSquares::least(cell.sum, cell.n)
+        } else {
+            SumOfSquares::default()
+        };
         if cell.squares > most || cell.squares < least {
             return Err(CorruptState("a sum of squares does not match the sum"));
         }
@@ -258,7 +274,7 @@ fn check(keeps: AccumulatorSet, cell: &Accumulator) -> Result<(), CorruptState> 
 }
 
 /// A magnitude such that `n` rows of it bound both the cell's sum and its sum of squares.
-pub(super) fn magnitude(keeps: AccumulatorSet, cell: &Accumulator) -> u64 {
+pub(super) fn magnitude(keeps: AccumulatorSet, cell: &MeasureAccumulator) -> u64 {
     // Only sums can overflow.
     if cell.n == 0 || !(keeps.has(AccumulatorSet::SUM) || keeps.has(AccumulatorSet::SQUARES)) {
         return 0;

@@ -7,7 +7,7 @@ use featuregrid_protocol::time::{Span, Timestamp};
 
 use super::gathered::Fold;
 use super::page::{Memory, Page};
-use crate::aggregate::{Collection, merge};
+use crate::aggregate::{ValueCollection, merge};
 use crate::window::{Bounds, Shape};
 
 impl<M: Memory> Page<'_, M> {
@@ -99,7 +99,7 @@ impl<M: Memory> Page<'_, M> {
 
     /// Merges the cells at `cells_at` and their collections into the lifetime aggregate. Happens once per tile, when it
     /// leaves level 0.
-    fn keep(&mut self, cells_at: usize, collections: &[Collection]) {
+    fn keep(&mut self, cells_at: usize, collections: &[ValueCollection]) {
         let shape = self.shape;
         let form = self.form();
         let words = self.tile_words() - 1;

@@ -3,7 +3,7 @@
 
 use super::raw::RawRow;
 use super::rows::TileRows;
-use crate::aggregate::{Collection, Collections, merge};
+use crate::aggregate::{TileCollections, ValueCollection, merge};
 use crate::window::Shape;
 
 /// The texts of one raw row, one per text column.
@@ -13,9 +13,9 @@ pub(crate) type RowTexts = Box<[Option<Box<str>>]>;
 #[derive(Debug, Default)]
 pub(crate) struct Gathered {
     /// Empty unless the ladder has a lifetime aggregate.
-    lifetime: Collections,
+    lifetime: TileCollections,
     /// One entry per tile, oldest first.
-    tiles: Vec<Collections>,
+    tiles: Vec<TileCollections>,
     /// One entry per tile; empty if the ladder keeps no rows.
     rows: Vec<TileRows>,
     /// One entry per raw row, oldest first; empty without text columns.
@@ -24,7 +24,7 @@ pub(crate) struct Gathered {
 }
 
 /// Applies `add` and updates the byte count.
-fn change(collections: &mut Collections, bytes: &mut usize, add: impl FnOnce(&mut [Collection])) {
+fn change(collections: &mut TileCollections, bytes: &mut usize, add: impl FnOnce(&mut [ValueCollection])) {
     *bytes -= collections.bytes();
     add(collections);
     *bytes += collections.bytes();
@@ -32,41 +32,41 @@ fn change(collections: &mut Collections, bytes: &mut usize, add: impl FnOnce(&mu
 
 impl Gathered {
     pub(crate) const NOTHING: &Self =
-        &Self { lifetime: Collections::NONE, tiles: Vec::new(), rows: Vec::new(), texts: Vec::new(), bytes: 0 };
+        &Self { lifetime: TileCollections::NONE, tiles: Vec::new(), rows: Vec::new(), texts: Vec::new(), bytes: 0 };
 
     /// Heap bytes in use.
     pub(crate) fn bytes(&self) -> usize {
-        let lists = (self.tiles.capacity() + self.texts.capacity()) * size_of::<Collections>();
+        let lists = (self.tiles.capacity() + self.texts.capacity()) * size_of::<TileCollections>();
         self.bytes + lists + self.rows.capacity() * size_of::<TileRows>()
     }
 
-    pub(super) fn lifetime(&self) -> &[Collection] {
+    pub(super) fn lifetime(&self) -> &[ValueCollection] {
         &self.lifetime
     }
 
-    pub(super) fn add_to_lifetime(&mut self, add: impl FnOnce(&mut [Collection])) {
+    pub(super) fn add_to_lifetime(&mut self, add: impl FnOnce(&mut [ValueCollection])) {
         change(&mut self.lifetime, &mut self.bytes, add);
     }
 
-    pub(super) fn set_lifetime(&mut self, collections: Collections) {
+    pub(super) fn set_lifetime(&mut self, collections: TileCollections) {
         self.bytes = self.bytes + collections.bytes() - self.lifetime.bytes();
         self.lifetime = collections;
     }
 
-    pub(super) fn tile(&self, index: usize) -> &[Collection] {
+    pub(super) fn tile(&self, index: usize) -> &[ValueCollection] {
         &self.tiles[index]
     }
 
-    pub(super) fn set_tile(&mut self, index: usize, collections: Collections) {
+    pub(super) fn set_tile(&mut self, index: usize, collections: TileCollections) {
         self.bytes = self.bytes + collections.bytes() - self.tiles[index].bytes();
         self.tiles[index] = collections;
     }
 
-    pub(super) fn add_to_tile(&mut self, index: usize, add: impl FnOnce(&mut [Collection])) {
+    pub(super) fn add_to_tile(&mut self, index: usize, add: impl FnOnce(&mut [ValueCollection])) {
         change(&mut self.tiles[index], &mut self.bytes, add);
     }
 
-    pub(super) fn insert_tile(&mut self, index: usize, collections: Collections) {
+    pub(super) fn insert_tile(&mut self, index: usize, collections: TileCollections) {
         self.bytes += collections.bytes();
         self.tiles.insert(index, collections);
     }
@@ -120,7 +120,7 @@ impl Gathered {
     pub(super) fn finish_fold(&mut self, fold: Fold) {
         (self.tiles, self.rows) = (fold.collections, fold.rows);
         let texts: usize = self.texts.iter().map(bytes_of).sum();
-        let tiles: usize = self.tiles.iter().map(Collections::bytes).sum();
+        let tiles: usize = self.tiles.iter().map(TileCollections::bytes).sum();
         let rows: usize = self.rows.iter().map(TileRows::bytes).sum();
         self.bytes = self.lifetime.bytes() + tiles + rows + texts;
     }
@@ -134,20 +134,20 @@ pub(super) fn bytes_of(texts: &RowTexts) -> usize {
 /// The heap data of tiles during a fold.
 #[derive(Debug)]
 pub(super) struct Fold {
-    left: (std::vec::IntoIter<Collections>, std::vec::IntoIter<TileRows>),
-    collections: Vec<Collections>,
+    left: (std::vec::IntoIter<TileCollections>, std::vec::IntoIter<TileRows>),
+    collections: Vec<TileCollections>,
     rows: Vec<TileRows>,
 }
 
 /// The heap data of one tile.
 #[derive(Debug, Default)]
 pub(super) struct Tile {
-    collections: Option<Collections>,
+    collections: Option<TileCollections>,
     rows: Option<TileRows>,
 }
 
 impl Tile {
-    pub(super) fn collections(&self) -> &[Collection] {
+    pub(super) fn collections(&self) -> &[ValueCollection] {
         self.collections.as_deref().unwrap_or_default()
     }
 }

@@ -22,7 +22,7 @@ use featuregrid_protocol::time::Timestamp;
 use super::gathered::Gathered;
 use super::raw::{RawRow, RawRows};
 use super::tiles::Tiles;
-use crate::aggregate::Form;
+use crate::aggregate::CellForm;
 use crate::window::Shape;
 
 /// The backing storage of one page.
@@ -82,7 +82,7 @@ pub(crate) struct Page<'a, M: Memory> {
 
 /// Words of an empty page with this key.
 pub(crate) fn initial_words(shape: &Shape, key: &[u8]) -> usize {
-    let lifetime = if shape.lifetime { shape.cells.words(Form::Narrow) } else { 0 };
+    let lifetime = if shape.lifetime { shape.cells.words(CellForm::Narrow) } else { 0 };
     // Room for one position and two rows: most keys of most sources are seen a few times.
     LEVELS + shape.level_words() + key.len().div_ceil(8) + POSITION_WORDS + lifetime + 2 * shape.row_words()
 }
@@ -138,7 +138,7 @@ impl<'a, M: Memory> Page<'a, M> {
             *word = pack(chunk);
         }
         let lifetime = at + key.len().div_ceil(8);
-        let end = lifetime + if shape.lifetime { shape.cells.words(Form::Narrow) } else { 0 };
+        let end = lifetime + if shape.lifetime { shape.cells.words(CellForm::Narrow) } else { 0 };
         words[lifetime..end].fill(0);
         words[END] = (end as u64) << 32;
         if shape.lifetime && !shape.gathers.is_empty() {
@@ -196,8 +196,8 @@ impl<'a, M: Memory> Page<'a, M> {
     }
 
     #[inline]
-    pub(super) fn form(&self) -> Form {
-        if self.word(COUNTS) & WIDE == 0 { Form::Narrow } else { Form::Wide }
+    pub(super) fn form(&self) -> CellForm {
+        if self.word(COUNTS) & WIDE == 0 { CellForm::Narrow } else { CellForm::Wide }
     }
 
     #[inline]

@@ -8,7 +8,7 @@ use featuregrid_protocol::row::{Position, Row};
 use featuregrid_protocol::time::Timestamp;
 
 use super::gathered::RowTexts;
-use crate::aggregate::{Collection, Form, Item, One};
+use crate::aggregate::{CellForm, CellInput, CollectionItem, ValueCollection};
 use crate::window::{Gather, Input, Shape};
 
 /// A row's sort key in the total order of its entity: event time, then position in the source.
@@ -60,7 +60,7 @@ impl<'a> RawRow<'a> {
     }
 
     /// Adds the row, with its `texts`, to the collections of the columns that count it.
-    pub(crate) fn gather(self, shape: &Shape, texts: &[Option<Box<str>>], collections: &mut [Collection]) {
+    pub(crate) fn gather(self, shape: &Shape, texts: &[Option<Box<str>>], collections: &mut [ValueCollection]) {
         let taken = self.present() & !self.bad();
         let (ts, position) = self.order();
         for (Gather { column, .. }, collection) in shape.gathers.iter().zip(collections) {
@@ -68,19 +68,19 @@ impl<'a> RawRow<'a> {
             if taken >> column & 1 == 1 {
                 let word = input.value.map_or(0, |value| self.number(value));
                 let text = input.text.and_then(|text| texts.get(text)?.as_deref());
-                collection.add(&Item { ts, position, word, text });
+                collection.add(&CollectionItem { ts, position, word, text });
             }
         }
     }
 
     #[inline]
-    fn one(self, column: usize, value: Option<usize>) -> One {
+    fn one(self, column: usize, value: Option<usize>) -> CellInput {
         let present = self.present() >> column & 1 == 1;
         let is_bad = self.bad() >> column & 1 == 1;
         let is_taken = present && !is_bad;
         let (ts, position) = self.order();
         let number = value.filter(|_| is_taken).map_or(0, |value| self.number(value));
-        One { is_taken, is_bad, number, ts, position }
+        CellInput { is_taken, is_bad, number, ts, position }
     }
 }
 
@@ -109,7 +109,7 @@ impl<'a> RawRows<'a> {
     }
 
     /// Adds the rows to the cells of the columns that count them.
-    pub(crate) fn add_to(self, form: Form, cells: &mut [u64]) {
+    pub(crate) fn add_to(self, form: CellForm, cells: &mut [u64]) {
         for (column, input) in self.shape.inputs.iter().enumerate() {
             self.shape.cells.count(cells, form, column, self.iter().map(|row| row.one(column, input.value)));
         }

@@ -7,7 +7,7 @@ use featuregrid_protocol::time::Timestamp;
 
 use super::page::{Memory, Page};
 use super::raw::{RawRow, RawRows};
-use crate::aggregate::{Form, merge};
+use crate::aggregate::{CellForm, merge};
 use crate::window::{Extent, Group, Pass, Piece, Reach, Shape, Snapshots, Tail};
 
 impl<M: Memory> Page<'_, M> {
@@ -113,7 +113,7 @@ impl<M: Memory> Page<'_, M> {
 }
 
 /// Feeds one row if it lies in a remaining window.
-fn feed(shape: &Shape, form: Form, (row, texts): (RawRow<'_>, &[Option<Box<str>>]), pass: &mut Pass<'_>) {
+fn feed(shape: &Shape, form: CellForm, (row, texts): (RawRow<'_>, &[Option<Box<str>>]), pass: &mut Pass<'_>) {
     if pass.reach(row.ts()).is_within {
         RawRows::new(shape, row.words()).add_to(form, pass.running());
         if !shape.gathers.is_empty() {

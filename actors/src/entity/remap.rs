@@ -5,7 +5,7 @@ use super::gathered::RowTexts;
 use super::page::{LoosePage, Memory, POSITION_WORDS, Page, initial_words};
 use super::raw::{RawHead, RawRow};
 use super::rows::TileRows;
-use crate::aggregate::Collection;
+use crate::aggregate::ValueCollection;
 use crate::window::{Gather, Input, Shape};
 
 /// For each new column of a ladder, its old index; `None` for an added column.
@@ -44,13 +44,13 @@ pub(crate) fn remap<M: Memory>(old: &Page<'_, M>, new: &Shape, map: &Remap) -> L
         }
     };
     let gathered = old.memory.gathered();
-    let collections = |old_collections: &[Collection]| {
+    let collections = |old_collections: &[ValueCollection]| {
         let mut collections = new.nothing();
         for (Gather { column, collects }, collection) in new.gathers.iter().zip(&mut *collections) {
             let from = map.0[*column].and_then(|from| old.shape.gather(from, *collects));
             if let Some(from) = from {
                 collection.clone_from(&old_collections[from]);
-                collection.keep(*collects);
+                collection.truncate(*collects);
             }
         }
         collections

@@ -8,7 +8,7 @@ use featuregrid_protocol::time::Timestamp;
 use super::gathered::RowTexts;
 use super::page::{Memory, Page};
 use super::raw::{self, Arrival, Order, RawRow, RawRows};
-use crate::aggregate::Collection;
+use crate::aggregate::ValueCollection;
 use crate::window::Bounds;
 
 /// Raw rows that accumulate before tiling. Most updates then write only one row, and a page with few events needs no
@@ -122,7 +122,7 @@ impl<M: Memory> Page<'_, M> {
         let form = self.form();
         let with_texts =
             || rows.iter().rev().enumerate().map(|(at, row)| (row, texts.get(at).map_or(&[][..], |texts| texts)));
-        let gather = |collections: &mut [Collection]| {
+        let gather = |collections: &mut [ValueCollection]| {
             with_texts().for_each(|(row, texts)| row.gather(shape, texts, collections));
         };
         let gathers = !shape.gathers.is_empty();

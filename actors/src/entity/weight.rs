@@ -2,7 +2,7 @@
 //! (magnitude), and widens its cells before an addition can overflow. Neither bound affects values.
 
 use super::page::{COUNTS, END, END_BITS, Memory, Page, WEIGHT, WIDE};
-use crate::aggregate::Form;
+use crate::aggregate::CellForm;
 
 impl<M: Memory> Page<'_, M> {
     /// Accounts for one more row with numbers up to `magnitude`. Returns whether narrow cells are still guaranteed to
@@ -18,10 +18,10 @@ impl<M: Memory> Page<'_, M> {
     /// Recounts the rows after the bound was exceeded, and widens the cells unless twice as many would fit.
     #[cold]
     pub(super) fn reweigh(&mut self) {
-        if self.form() == Form::Wide {
+        if self.form() == CellForm::Wide {
             return;
         }
-        let count = |cells: &[u64]| self.shape.cells.n(cells, Form::Narrow, 0);
+        let count = |cells: &[u64]| self.shape.cells.n(cells, CellForm::Narrow, 0);
         let kept = if self.shape.lifetime { count(self.lifetime()) } else { 0 };
         let tiled: u64 = (0..self.tiles_len()).map(|index| count(self.tile(index).1)).sum();
         let weight = kept + tiled + self.raw_len() as u64 + 1;
@@ -50,15 +50,15 @@ impl<M: Memory> Page<'_, M> {
 
     /// Rewrites every cell in wide form.
     pub(super) fn widen(&mut self) {
-        debug_assert_eq!(self.form(), Form::Narrow, "a page is widened once");
+        debug_assert_eq!(self.form(), CellForm::Narrow, "a page is widened once");
         let cells = &self.shape.cells;
         let mut low = self.memory.words()[..self.lifetime_at()].to_vec();
         let end = self.tiles_end();
         let widen = |narrow: &[u64], out: &mut Vec<u64>| {
             let at = out.len();
-            out.resize(at + cells.words(Form::Wide), 0);
+            out.resize(at + cells.words(CellForm::Wide), 0);
             for column in 0..cells.columns() {
-                cells.store(&mut out[at..], Form::Wide, column, &cells.load(narrow, Form::Narrow, column));
+                cells.store(&mut out[at..], CellForm::Wide, column, &cells.load(narrow, CellForm::Narrow, column));
             }
         };
         if self.shape.lifetime {

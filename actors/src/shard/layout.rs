@@ -8,7 +8,7 @@ use featuregrid_protocol::plan::{FormulaInput, Plan, ResultType, ViewPlan, Windo
 use featuregrid_protocol::time::{Span, Timestamp};
 
 use super::frontier::t_of;
-use crate::aggregate::{self, Answer, Collects};
+use crate::aggregate::{self, AnswerSpec, CollectionKind};
 use crate::expression::Derivations;
 use crate::window::{Bounds, Shape, Target};
 
@@ -51,7 +51,7 @@ pub(crate) struct FeatureLayout {
     pub(crate) own: Look,
     /// The baseline window of an anomaly feature.
     pub(crate) baseline: Option<Look>,
-    pub(crate) answer: Answer,
+    pub(crate) answer: AnswerSpec,
 }
 
 /// A window that a feature reads.
@@ -63,7 +63,7 @@ pub(crate) struct Look {
     /// The index of the collection to read, if any.
     pub(crate) gather: Option<usize>,
     /// For a last-n window: n, and the collection to build from those rows.
-    pub(crate) last_n: Option<(u8, Option<Collects>)>,
+    pub(crate) last_n: Option<(u8, Option<CollectionKind>)>,
 }
 
 impl Layout {
@@ -148,9 +148,9 @@ fn features(view: &ViewPlan, shapes: &[Shape]) -> Vec<FeatureLayout> {
         let items = view.measures[column.measure].items();
         let shape = &shapes[feature.ladder];
         let before = shapes[..feature.ladder].iter().map(|shape| shape.groups.len()).sum::<usize>();
-        let look = |window: Window, asked: Option<Collects>| {
+        let look = |window: Window, asked: Option<CollectionKind>| {
             let target = shape.target(window, feature.shift);
-            let collected = window.last_n().map(Collects::LastRows).or(asked);
+            let collected = window.last_n().map(CollectionKind::LastRows).or(asked);
             Look {
                 target,
                 group: before + target.group,
@@ -160,8 +160,8 @@ fn features(view: &ViewPlan, shapes: &[Shape]) -> Vec<FeatureLayout> {
         };
         let baseline = feature.operator.baseline();
         let asked = match baseline {
-            Some(_) => Some(Collects::Quantiles),
-            None => Collects::of(feature.operator.accumulators(items)).next(),
+            Some(_) => Some(CollectionKind::Quantiles),
+            None => CollectionKind::of(feature.operator.accumulators(items)).next(),
         };
         FeatureLayout {
             ladder: feature.ladder,
@@ -169,7 +169,7 @@ fn features(view: &ViewPlan, shapes: &[Shape]) -> Vec<FeatureLayout> {
             shift: feature.shift,
             own: look(feature.window, asked),
             baseline: baseline.map(|baseline| look(baseline.window, None)),
-            answer: Answer {
+            answer: AnswerSpec {
                 operator: feature.operator,
                 items,
                 span: feature.window.span(),

@@ -19,7 +19,7 @@ use super::frontier::t_of;
 use super::layout::{FeatureLayout, Layout, Look, ViewLayout};
 use super::range::{find, guess};
 use super::{Scratch, Shard};
-use crate::aggregate::{Accumulator, Collection, Form, answer, compared, last_n};
+use crate::aggregate::{CellForm, MeasureAccumulator, ValueCollection, answer, compare_with_baseline, last_n};
 use crate::entity::{Page, newest_raw_word};
 use crate::window::{AsOf, Instant, Pass, Seen, Shape, Snapshots, meant, resolve};
 
@@ -116,7 +116,7 @@ impl Shard {
         let absent = if instant.is_none() { ValueStatus::OutOfRange } else { ValueStatus::NotFound };
         let is_outside = found.is_some_and(|instant| self.is_outside_max_age(at, &layout, plan, instant));
         let of_feature = |shard: &Self, feature: &FeatureLayout| match found {
-            None => feature.answer.nothing(absent),
+            None => feature.answer.null_with_status(absent),
             Some(_) => shard.reading(&layout, plan, feature, before),
         };
         let mut readings = Vec::with_capacity(results.len());
@@ -237,7 +237,7 @@ impl Shard {
                 };
                 match &mut memory {
                     Some(memory) => Page::open(shape, memory).read(group, instant, out),
-                    None => Pass::start(out, shape, group, Form::Narrow, instant, |_| false).finish(),
+                    None => Pass::start(out, shape, group, CellForm::Narrow, instant, |_| false).finish(),
                 }
                 if tells {
                     found |= shape.longest.is_some_and(|window| out.rows(shape, Some(window)) > 0);
@@ -294,7 +294,7 @@ impl Shard {
         before: Option<Instant>,
     ) -> FeatureReading {
         if feature.shift == WindowShift::Current && before.is_none() {
-            return feature.answer.nothing(ValueStatus::OutOfRange);
+            return feature.answer.null_with_status(ValueStatus::OutOfRange);
         }
         let shape = &layout.shapes[view.ladders.start + feature.ladder];
         let seen = |look: &Look| &self.scratch.snapshots[look.group];
@@ -308,7 +308,7 @@ impl Shard {
                 is_cut |= seen(baseline).is_cut();
                 rounded |= seen(baseline).is_rounded(baseline.target.window);
                 let (beside, _) = held(shape, feature.column, baseline, seen(baseline));
-                compared(&feature.answer, &rows, collected, &beside)
+                compare_with_baseline(&feature.answer, &rows, collected, &beside)
             }
             _ => {
                 let head = seen(own).head(&shape.groups[own.target.group], window);
@@ -337,7 +337,7 @@ fn held<'s>(
     column: usize,
     look: &Look,
     seen: &'s Snapshots,
-) -> (Accumulator, Option<Cow<'s, Collection>>) {
+) -> (MeasureAccumulator, Option<Cow<'s, ValueCollection>>) {
     let rows = match shape.groups[look.target.group].sight.is_decaying() {
         true => seen.decayed(shape, column),
         false => seen.cell(shape, look.target.window, column),

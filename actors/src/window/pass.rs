@@ -11,7 +11,7 @@ use featuregrid_protocol::time::{Span, Timestamp};
 
 use super::group::Group;
 use super::{Extent, Shape};
-use crate::aggregate::{Accumulator, Collection, Collections, Form, decay, merge};
+use crate::aggregate::{CellForm, MeasureAccumulator, TileCollections, ValueCollection, decay, merge};
 
 /// The results of a pass, in buffers reused between reads: the cells of each window, the lifetime cells and the running
 /// cells. They use the page's form, since its weight bounds the sum of all its rows.
@@ -20,7 +20,7 @@ pub(crate) struct Snapshots {
     words: Vec<u64>,
     /// Words of the cells of one window.
     each: usize,
-    form: Form,
+    form: CellForm,
     /// The group's reference time.
     from: Timestamp,
     /// The end of the windows; for panes, of the newest.
@@ -32,7 +32,7 @@ pub(crate) struct Snapshots {
     /// Whether the window is a session that may have started before the lookback limit.
     is_cut: bool,
     /// The collections, in the same order as the cells. Empty if the ladder has none.
-    collections: Vec<Collections>,
+    collections: Vec<TileCollections>,
 }
 
 impl Default for Snapshots {
@@ -40,7 +40,7 @@ impl Default for Snapshots {
         Self {
             words: Vec::new(),
             each: 0,
-            form: Form::Narrow,
+            form: CellForm::Narrow,
             from: Timestamp::MIN,
             end: Timestamp::MIN,
             edges: Vec::new(),
@@ -78,14 +78,14 @@ impl Snapshots {
     }
 
     /// The cell of `column` in a window's result; `None` selects the lifetime.
-    pub(crate) fn cell(&self, shape: &Shape, window: Option<usize>, column: usize) -> Accumulator {
+    pub(crate) fn cell(&self, shape: &Shape, window: Option<usize>, column: usize) -> MeasureAccumulator {
         let at = window.unwrap_or(self.edges.len()) * self.each;
         shape.cells.load(&self.words[at..at + self.each], self.form, column)
     }
 
     /// A column's total over all half-life periods, each weighted by its age.
-    pub(crate) fn decayed(&self, shape: &Shape, column: usize) -> Accumulator {
-        let mut total = Accumulator::default();
+    pub(crate) fn decayed(&self, shape: &Shape, column: usize) -> MeasureAccumulator {
+        let mut total = MeasureAccumulator::default();
         for halvings in 0..self.edges.len() {
             decay::add(&mut total, &self.cell(shape, Some(halvings), column), halvings as u32);
         }
@@ -93,7 +93,7 @@ impl Snapshots {
     }
 
     /// A collection of a window's result; `None` selects the lifetime.
-    pub(crate) fn collection(&self, window: Option<usize>, gather: usize) -> Option<&Collection> {
+    pub(crate) fn collection(&self, window: Option<usize>, gather: usize) -> Option<&ValueCollection> {
         self.collections.get(window.unwrap_or(self.edges.len()))?.get(gather)
     }
 }
@@ -119,7 +119,7 @@ pub(crate) struct Pass<'a> {
 
 impl<'a> Pass<'a> {
     /// Starts a pass for a session window, over cells of `form`.
-    pub(crate) fn over(out: &'a mut Snapshots, shape: &Shape, group: &Group, form: Form, session: Extent) -> Self {
+    pub(crate) fn over(out: &'a mut Snapshots, shape: &Shape, group: &Group, form: CellForm, session: Extent) -> Self {
         let mut pass = Self::start(out, shape, group, form, session.end, |_| false);
         pass.out.edges.clear();
         pass.out.edges.push((session.tail, 0));
@@ -135,7 +135,7 @@ impl<'a> Pass<'a> {
         out: &'a mut Snapshots,
         shape: &Shape,
         group: &Group,
-        form: Form,
+        form: CellForm,
         at: Timestamp,
         is_crowded: impl Fn(&Range<Timestamp>) -> bool,
     ) -> Self {
@@ -212,12 +212,12 @@ impl<'a> Pass<'a> {
     }
 
     /// The running collections, to be added to.
-    pub(crate) fn collected(&mut self) -> &mut [Collection] {
+    pub(crate) fn collected(&mut self) -> &mut [ValueCollection] {
         self.out.collections.last_mut().map_or(&mut [], |running| running)
     }
 
     /// Sets the lifetime result to the running state plus the page's lifetime cells and collections.
-    pub(crate) fn close_lifetime(&mut self, shape: &Shape, kept: &[u64], collections: &[Collection]) {
+    pub(crate) fn close_lifetime(&mut self, shape: &Shape, kept: &[u64], collections: &[ValueCollection]) {
         let lifetime = self.out.edges.len();
         self.close(lifetime);
         let at = lifetime * self.out.each;

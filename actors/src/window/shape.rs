@@ -7,7 +7,7 @@ use featuregrid_protocol::plan::{
 use featuregrid_protocol::time::{Span, Timestamp};
 
 use super::group::{Group, Sight, Tail};
-use crate::aggregate::{CellShape, Collections, Collects, Kept};
+use crate::aggregate::{CellShape, CellSpec, CollectionKind, TileCollections};
 
 /// Up to this many columns, the presence and bad bits share a word with the partition.
 const PACKED_COLUMNS_MAX: usize = 16;
@@ -66,7 +66,7 @@ pub(crate) struct Input {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Gather {
     pub(crate) column: usize,
-    pub(crate) collects: Collects,
+    pub(crate) collects: CollectionKind,
 }
 
 /// The location of a feature's window in its ladder.
@@ -88,10 +88,10 @@ impl Shape {
         );
         let has_value = |measure: usize| view.measures[measure].value.is_some();
         let kept = |column: &ColumnPlan| match has_value(column.measure) {
-            true => Kept { has_value: true, keeps: column.accumulators },
-            false => Kept { has_value: false, keeps: column.accumulators.of_rows() },
+            true => CellSpec { has_value: true, keeps: column.accumulators },
+            false => CellSpec { has_value: false, keeps: column.accumulators.of_rows() },
         };
-        let kept: Vec<Kept> = plan.columns.iter().map(kept).collect();
+        let kept: Vec<CellSpec> = plan.columns.iter().map(kept).collect();
         let mut value_columns = 0;
         let mut text_columns = 0;
         let has_text = |measure: usize| view.measures[measure].has_text();
@@ -108,8 +108,9 @@ impl Shape {
                 Input { measure: column.measure as u32, value, text, is_ranked }
             })
             .collect();
-        let gather =
-            |(column, kept): (usize, &Kept)| Collects::of(kept.keeps).map(move |collects| Gather { column, collects });
+        let gather = |(column, kept): (usize, &CellSpec)| {
+            CollectionKind::of(kept.keeps).map(move |collects| Gather { column, collects })
+        };
         let gathers = kept.iter().enumerate().flat_map(gather).collect();
         let sums = |column: &&ColumnPlan| {
             column.accumulators.has(AccumulatorSet::SUM) || column.accumulators.has(AccumulatorSet::SQUARES)
@@ -163,13 +164,13 @@ impl Shape {
     }
 
     /// The index of the column's collection of the given kind.
-    pub(crate) fn gather(&self, column: usize, asked: Collects) -> Option<usize> {
+    pub(crate) fn gather(&self, column: usize, asked: CollectionKind) -> Option<usize> {
         self.gathers.iter().position(|gather| gather.column == column && gather.collects.serves(asked))
     }
 
     /// The collections of a tile without rows.
-    pub(crate) fn nothing(&self) -> Collections {
-        Collections::of(self.gathers.iter().map(|gather| gather.collects.nothing()).collect())
+    pub(crate) fn nothing(&self) -> TileCollections {
+        TileCollections::of(self.gathers.iter().map(|gather| gather.collects.empty()).collect())
     }
 
     /// The longest window, by its tail.

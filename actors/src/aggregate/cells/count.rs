@@ -5,13 +5,13 @@ use featuregrid_protocol::plan::ExponentialDecay;
 use featuregrid_protocol::row::Position;
 use featuregrid_protocol::time::Timestamp;
 
-use super::layout::Place;
-use super::{CellShape, Form, WEIGHT_WORDS, add_words, bias, later, mirror, row_words, weight_words};
-use crate::aggregate::{Placed, Squares, decay};
+use super::layout::ColumnOffsets;
+use super::{CellForm, CellShape, WEIGHT_WORDS, add_words, bias, keep_later, mirror, row_words, weight_words};
+use crate::aggregate::{PositionedNumber, SumOfSquares, decay};
 
 /// One row's input to one column.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct One {
+pub(crate) struct CellInput {
     /// Whether the row is counted.
     pub(crate) is_taken: bool,
     /// Whether its number is outside the domain. Such a row is not counted.
@@ -24,11 +24,11 @@ pub(crate) struct One {
 
 /// All numeric statistics of a batch of rows.
 #[derive(Clone, Copy, Debug, Default)]
-struct Numbers {
+struct BatchTotals {
     n: u64,
     bad: u64,
     sum: i128,
-    squares: Squares,
+    squares: SumOfSquares,
     /// Mirrored, as in a cell.
     min: u64,
     max: u64,
@@ -37,13 +37,19 @@ struct Numbers {
 impl CellShape {
     /// Adds rows to the cell of a column.
     #[inline]
-    pub(crate) fn count(&self, cells: &mut [u64], form: Form, column: usize, rows: impl Iterator<Item = One> + Clone) {
+    pub(crate) fn count(
+        &self,
+        cells: &mut [u64],
+        form: CellForm,
+        column: usize,
+        rows: impl Iterator<Item = CellInput> + Clone,
+    ) {
         let place = &self.layout(form).places[column];
         let taken = rows.clone().filter(|row| row.is_taken);
         match place.bad {
             None => place.n.add(cells, taken.clone().map(|_| 1).sum()),
             Some(bad) => {
-                let numbers = Numbers::of(rows);
+                let numbers = BatchTotals::of(rows);
                 place.n.add(cells, numbers.n);
                 bad.add(cells, numbers.bad);
                 numbers.add_to(place, cells, form);
@@ -61,34 +67,34 @@ impl CellShape {
     }
 }
 
-impl Numbers {
+impl BatchTotals {
     #[inline]
-    fn of(rows: impl Iterator<Item = One>) -> Self {
+    fn of(rows: impl Iterator<Item = CellInput>) -> Self {
         rows.fold(Self::default(), |sum, row| Self {
             n: sum.n + u64::from(row.is_taken),
             bad: sum.bad + u64::from(row.is_bad),
             // An uncounted row contributes 0 to the sums and the empty value to the extremes.
             sum: sum.sum + i128::from(row.number),
-            squares: sum.squares.plus(Squares::of(row.number)),
+            squares: sum.squares.plus(SumOfSquares::of(row.number)),
             min: sum.min.max(if row.is_taken { mirror(row.number) } else { 0 }),
             max: sum.max.max(if row.is_taken { bias(row.number) } else { 0 }),
         })
     }
 
     #[inline]
-    fn add_to(self, place: &Place, cells: &mut [u64], form: Form) {
+    fn add_to(self, place: &ColumnOffsets, cells: &mut [u64], form: CellForm) {
         if let Some(at) = place.sum {
             let [low, high] = halves(self.sum as u128);
             match form {
-                Form::Narrow => cells[at] = cells[at].wrapping_add(low),
-                Form::Wide => add_words(&mut cells[at..], &[low, high]),
+                CellForm::Narrow => cells[at] = cells[at].wrapping_add(low),
+                CellForm::Wide => add_words(&mut cells[at..], &[low, high]),
             }
         }
         if let Some(at) = place.squares {
             let [low, high] = halves(self.squares.low);
             match form {
-                Form::Narrow => add_words(&mut cells[at..], &[low, high]),
-                Form::Wide => add_words(&mut cells[at..], &[low, high, self.squares.high]),
+                CellForm::Narrow => add_words(&mut cells[at..], &[low, high]),
+                CellForm::Wide => add_words(&mut cells[at..], &[low, high, self.squares.high]),
             }
         }
         for (at, word) in [(place.min, self.min), (place.max, self.max)] {
@@ -104,7 +110,7 @@ fn halves(number: u128) -> [u64; 2] {
     [number as u64, (number >> 64) as u64]
 }
 
-fn take_time(place: &Place, cells: &mut [u64], ts: Timestamp) {
+fn take_time(place: &ColumnOffsets, cells: &mut [u64], ts: Timestamp) {
     for (at, word) in [(place.first, mirror(ts.0)), (place.last, bias(ts.0))] {
         if let Some(at) = at {
             cells[at] = cells[at].max(word);
@@ -112,16 +118,16 @@ fn take_time(place: &Place, cells: &mut [u64], ts: Timestamp) {
     }
 }
 
-fn take_row(place: &Place, cells: &mut [u64], One { ts, position, number, .. }: One) {
+fn take_row(place: &ColumnOffsets, cells: &mut [u64], CellInput { ts, position, number, .. }: CellInput) {
     for (at, is_first) in [(place.first_row, true), (place.last_row, false)] {
         if let Some(at) = at {
-            later(&mut cells[at..], &row_words(Placed { ts, position, number }, is_first));
+            keep_later(&mut cells[at..], &row_words(PositionedNumber { ts, position, number }, is_first));
         }
     }
 }
 
 #[inline]
-fn add_weight(place: &Place, cells: &mut [u64], decay: ExponentialDecay, row: One) {
+fn add_weight(place: &ColumnOffsets, cells: &mut [u64], decay: ExponentialDecay, row: CellInput) {
     let weight = decay::weight(decay, row.ts);
     let number = i128::from(row.number);
     let mut add = |at: Option<usize>, product: fn(i128, u64) -> I256| {

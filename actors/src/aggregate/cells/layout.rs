@@ -2,12 +2,12 @@
 
 use featuregrid_protocol::plan::{AccumulatorSet, ExponentialDecay};
 
-use super::{Form, Kept, ROW_WORDS, WEIGHT_WORDS};
+use super::{CellForm, CellSpec, ROW_WORDS, WEIGHT_WORDS};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Layout {
+pub(super) struct CellLayout {
     /// By column.
-    pub(super) places: Vec<Place>,
+    pub(super) places: Vec<ColumnOffsets>,
     /// First word of the pairs. Counts and sums precede it.
     pub(super) pairs: usize,
     /// First word of the triples.
@@ -23,9 +23,9 @@ pub(super) struct Layout {
 
 /// The offset, in words, of each accumulator of one column; `None` if the column does not track it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Place {
-    pub(super) n: Count,
-    pub(super) bad: Option<Count>,
+pub(super) struct ColumnOffsets {
+    pub(super) n: CountSlot,
+    pub(super) bad: Option<CountSlot>,
     pub(super) sum: Option<usize>,
     pub(super) squares: Option<usize>,
     pub(super) min: Option<usize>,
@@ -42,19 +42,19 @@ pub(super) struct Place {
 
 /// The location of a count: half a word, or a whole one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Count {
+pub(super) struct CountSlot {
     word: usize,
     shift: u32,
     mask: u64,
 }
 
-impl Count {
-    fn new(index: usize, form: Form) -> Self {
+impl CountSlot {
+    fn new(index: usize, form: CellForm) -> Self {
         match form {
-            Form::Narrow => {
+            CellForm::Narrow => {
                 Self { word: index / 2, shift: if index.is_multiple_of(2) { 0 } else { 32 }, mask: u32::MAX.into() }
             }
-            Form::Wide => Self { word: index, shift: 0, mask: u64::MAX },
+            CellForm::Wide => Self { word: index, shift: 0, mask: u64::MAX },
         }
     }
 
@@ -76,16 +76,16 @@ impl Count {
     }
 }
 
-impl Layout {
-    pub(super) fn new(kept: &[Kept], form: Form) -> Self {
-        let of = |what: AccumulatorSet| kept.iter().filter(|kept| kept.keeps.has(what)).count();
-        let counts = kept.len() + kept.iter().filter(|kept| kept.has_value).count();
+impl CellLayout {
+    pub(super) fn new(spec: &[CellSpec], form: CellForm) -> Self {
+        let of = |what: AccumulatorSet| spec.iter().filter(|spec| spec.keeps.has(what)).count();
+        let counts = spec.len() + spec.iter().filter(|spec| spec.has_value).count();
         let sums = of(AccumulatorSet::SUM);
         let squares = of(AccumulatorSet::SQUARES);
         // Section sizes, in layout order.
         let [counts, sums_words, pairs, triples] = match form {
-            Form::Narrow => [counts.div_ceil(2), sums, 2 * squares, 0],
-            Form::Wide => [counts, 0, 2 * sums, 3 * squares],
+            CellForm::Narrow => [counts.div_ceil(2), sums, 2 * squares, 0],
+            CellForm::Wide => [counts, 0, 2 * sums, 3 * squares],
         };
         let first_sum = counts;
         let first_pair = first_sum + sums_words;
@@ -97,12 +97,12 @@ impl Layout {
             .sum::<usize>();
         let extremes = first_weight + WEIGHT_WORDS * weights;
         let [mut sum, mut square] = match form {
-            Form::Narrow => [first_sum, first_pair],
-            Form::Wide => [first_pair, first_triple],
+            CellForm::Narrow => [first_sum, first_pair],
+            CellForm::Wide => [first_pair, first_triple],
         };
         let [sum_step, square_step] = match form {
-            Form::Narrow => [1, 2],
-            Form::Wide => [2, 3],
+            CellForm::Narrow => [1, 2],
+            CellForm::Wide => [2, 3],
         };
         let rows = extremes
             + [AccumulatorSet::MIN, AccumulatorSet::MAX, AccumulatorSet::FIRST, AccumulatorSet::LAST]
@@ -113,17 +113,17 @@ impl Layout {
         let mut weight = first_weight;
         let mut extreme = extremes;
         let mut row = rows;
-        let mut places = Vec::with_capacity(kept.len());
+        let mut places = Vec::with_capacity(spec.len());
         let take = |next: &mut usize, step: usize, is_kept: bool| {
             let at = *next;
             *next += if is_kept { step } else { 0 };
             is_kept.then_some(at)
         };
-        for Kept { has_value, keeps } in kept {
-            let n = Count::new(count, form);
+        for CellSpec { has_value, keeps } in spec {
+            let n = CountSlot::new(count, form);
             count += 1;
-            let bad = take(&mut count, 1, *has_value).map(|index| Count::new(index, form));
-            places.push(Place {
+            let bad = take(&mut count, 1, *has_value).map(|index| CountSlot::new(index, form));
+            places.push(ColumnOffsets {
                 n,
                 bad,
                 sum: take(&mut sum, sum_step, keeps.has(AccumulatorSet::SUM)),

@@ -3,22 +3,22 @@
 
 use std::ops::Range;
 
-use super::layout::Layout;
-use super::{ROW_WORDS, WEIGHT_WORDS, add_words, later};
+use super::layout::CellLayout;
+use super::{ROW_WORDS, WEIGHT_WORDS, add_words, keep_later};
 
 /// Chunk size, chosen so that a chunk stays in the L1 cache across the passes.
-const NEAR: usize = 2048;
+const CHUNK_WORDS: usize = 2048;
 
-impl Layout {
-    /// Merges `tiles` into `cells`. A tile has `each` words and ends with its cells.
-    pub(super) fn merge(&self, cells: &mut [u64], each: usize, tiles: &[u64]) {
-        let first = each - self.words();
-        for words in tiles.chunks((NEAR / each).max(1) * each) {
-            self.merge_near(cells, Tiles { words, each, first });
+impl CellLayout {
+    /// Merges `tiles` into `cells`. A tile has `stride` words and ends with its cells.
+    pub(super) fn merge(&self, cells: &mut [u64], stride: usize, tiles: &[u64]) {
+        let first = stride - self.words();
+        for words in tiles.chunks((CHUNK_WORDS / stride).max(1) * stride) {
+            self.merge_chunk(cells, TileChunk { words, stride, first });
         }
     }
 
-    fn merge_near(&self, cells: &mut [u64], tiles: Tiles<'_>) {
+    fn merge_chunk(&self, cells: &mut [u64], tiles: TileChunk<'_>) {
         // Both halves of a word of counts are added at once: none of them overflows.
         tiles.add_up(cells, 0..self.pairs);
         for at in (self.pairs..self.triples).step_by(2) {
@@ -32,30 +32,30 @@ impl Layout {
         }
         tiles.take_larger(cells, self.extremes..self.rows);
         for at in (self.rows..self.words()).step_by(ROW_WORDS) {
-            tiles.merge(cells, at, |row, other| later(row, other));
+            tiles.merge(cells, at, |row, other| keep_later(row, other));
         }
     }
 }
 
 /// Consecutive tiles.
 #[derive(Clone, Copy, Debug)]
-struct Tiles<'a> {
+struct TileChunk<'a> {
     words: &'a [u64],
     /// Words per tile.
-    each: usize,
+    stride: usize,
     /// Offset of the cells within a tile.
     first: usize,
 }
 
-impl Tiles<'_> {
+impl TileChunk<'_> {
     /// Merges `N` words of every tile into those of the cells.
     #[inline]
-    fn merge<const N: usize>(self, cells: &mut [u64], at: usize, law: impl Fn(&mut [u64; N], &[u64; N])) {
+    fn merge<const N: usize>(self, cells: &mut [u64], at: usize, combine: impl Fn(&mut [u64; N], &[u64; N])) {
         let Some(merged) = cells[at..].first_chunk_mut() else { return };
         let mut running = *merged;
-        for tile in self.words.chunks_exact(self.each) {
+        for tile in self.words.chunks_exact(self.stride) {
             if let Some(words) = tile[self.first + at..].first_chunk() {
-                law(&mut running, words);
+                combine(&mut running, words);
             }
         }
         *merged = running;

@@ -23,7 +23,7 @@ fn rows(partition: u32) -> impl Strategy<Value = Vec<Row>> {
     })
 }
 
-fn kept() -> impl Strategy<Value = Vec<Kept>> {
+fn spec() -> impl Strategy<Value = Vec<CellSpec>> {
     let all = [
         AccumulatorSet::SUM,
         AccumulatorSet::SQUARES,
@@ -45,27 +45,27 @@ fn kept() -> impl Strategy<Value = Vec<Kept>> {
         let decay = (weights != AccumulatorSet::NOTHING).then_some(DECAY);
         some.into_iter().fold(weights.decaying(decay), AccumulatorSet::and)
     });
-    let kept = (any::<bool>(), keeps).prop_map(|(has_value, keeps)| match has_value {
-        true => Kept { has_value, keeps },
+    let spec = (any::<bool>(), keeps).prop_map(|(has_value, keeps)| match has_value {
+        true => CellSpec { has_value, keeps },
         // Rows without a value support only times and weights.
-        false => Kept { has_value, keeps: keeps.of_rows() },
+        false => CellSpec { has_value, keeps: keeps.of_rows() },
     });
-    prop::collection::vec(kept, 5)
+    prop::collection::vec(spec, 5)
 }
 
 /// Adds the rows of each column, all at once.
-fn fill(shape: &CellShape, rows: &[Row], forms: &mut [(Form, Vec<u64>)]) {
+fn fill(shape: &CellShape, rows: &[Row], forms: &mut [(CellForm, Vec<u64>)]) {
     for column in 0..shape.columns() {
-        let ones = rows.iter().map(|row| one(shape.kept(column), row, row.0 == column));
+        let ones = rows.iter().map(|row| cell_input(shape.cell_spec(column), row, row.0 == column));
         for (form, cells) in forms.iter_mut() {
             shape.count(cells, *form, column, ones.clone());
         }
     }
 }
 
-fn one(kept: Kept, (_, number, (ts, position)): &Row, is_of_column: bool) -> One {
-    let is_bad = kept.has_value && number.is_none();
-    One {
+fn cell_input(spec: CellSpec, (_, number, (ts, position)): &Row, is_of_column: bool) -> CellInput {
+    let is_bad = spec.has_value && number.is_none();
+    CellInput {
         is_taken: is_of_column && !is_bad,
         is_bad: is_of_column && is_bad,
         number: number.filter(|_| is_of_column).unwrap_or_default(),
@@ -75,60 +75,60 @@ fn one(kept: Kept, (_, number, (ts, position)): &Row, is_of_column: bool) -> One
 }
 
 /// Aggregates the rows one by one.
-fn naive<'r>(kept: Kept, rows: impl Iterator<Item = &'r Row>) -> Accumulator {
-    let mut kept_of = Accumulator::default();
+fn naive<'r>(spec: CellSpec, rows: impl Iterator<Item = &'r Row>) -> MeasureAccumulator {
+    let mut expected = MeasureAccumulator::default();
     for (_, number, (ts, position)) in rows {
         let ts = *ts;
         let position = *position;
-        if kept.has_value && number.is_none() {
-            kept_of.bad += 1;
+        if spec.has_value && number.is_none() {
+            expected.bad += 1;
             continue;
         }
-        let number = number.filter(|_| kept.has_value);
-        kept_of.n += 1;
+        let number = number.filter(|_| spec.has_value);
+        expected.n += 1;
         let weight = I256::from(decay::weight(DECAY, ts));
-        if kept.keeps.has(AccumulatorSet::WEIGHTS) {
-            kept_of.weights += weight;
+        if spec.keeps.has(AccumulatorSet::WEIGHTS) {
+            expected.weights += weight;
         }
         if let Some(number) = number {
-            let when = |what, value: i128| if kept.keeps.has(what) { value } else { 0 };
-            kept_of.sum += when(AccumulatorSet::SUM, number.into());
-            kept_of.squares.low += when(AccumulatorSet::SQUARES, i128::from(number) * i128::from(number)) as u128;
-            if kept.keeps.has(AccumulatorSet::WEIGHTED) {
-                kept_of.weighted += weight * I256::from(number);
+            let when = |what, value: i128| if spec.keeps.has(what) { value } else { 0 };
+            expected.sum += when(AccumulatorSet::SUM, number.into());
+            expected.squares.low += when(AccumulatorSet::SQUARES, i128::from(number) * i128::from(number)) as u128;
+            if spec.keeps.has(AccumulatorSet::WEIGHTED) {
+                expected.weighted += weight * I256::from(number);
             }
-            if kept.keeps.has(AccumulatorSet::WEIGHTED_SQUARES) {
-                kept_of.weighted_squares += (weight * I256::from(number).pow(2)).as_u256();
+            if spec.keeps.has(AccumulatorSet::WEIGHTED_SQUARES) {
+                expected.weighted_squares += (weight * I256::from(number).pow(2)).as_u256();
             }
-            if kept.keeps.has(AccumulatorSet::MIN) {
-                kept_of.min = kept_of.min.min(number);
+            if spec.keeps.has(AccumulatorSet::MIN) {
+                expected.min = expected.min.min(number);
             }
-            if kept.keeps.has(AccumulatorSet::MAX) {
-                kept_of.max = kept_of.max.max(number);
+            if spec.keeps.has(AccumulatorSet::MAX) {
+                expected.max = expected.max.max(number);
             }
-            let row = Placed { ts, position, number };
-            if kept.keeps.has(AccumulatorSet::FIRST_ROW) {
-                kept_of.first_row = Some(kept_of.first_row.map_or(row, |first| first.min(row)));
+            let row = PositionedNumber { ts, position, number };
+            if spec.keeps.has(AccumulatorSet::FIRST_ROW) {
+                expected.first_row = Some(expected.first_row.map_or(row, |first| first.min(row)));
             }
-            if kept.keeps.has(AccumulatorSet::LAST_ROW) {
-                kept_of.last_row = kept_of.last_row.max(Some(row));
+            if spec.keeps.has(AccumulatorSet::LAST_ROW) {
+                expected.last_row = expected.last_row.max(Some(row));
             }
         }
-        if kept.keeps.has(AccumulatorSet::FIRST) {
-            kept_of.first = kept_of.first.min(ts);
+        if spec.keeps.has(AccumulatorSet::FIRST) {
+            expected.first = expected.first.min(ts);
         }
-        if kept.keeps.has(AccumulatorSet::LAST) {
-            kept_of.last = kept_of.last.max(ts);
+        if spec.keeps.has(AccumulatorSet::LAST) {
+            expected.last = expected.last.max(ts);
         }
     }
-    kept_of
+    expected
 }
 
 proptest! {
     #[test]
-    fn both_forms_match_naive_aggregation(kept in kept(), left in rows(0), right in rows(1)) {
-        let shape = CellShape::new(kept.clone());
-        let empty = || [Form::Narrow, Form::Wide].map(|form| (form, vec![0; shape.words(form)]));
+    fn both_forms_match_naive_aggregation(spec in spec(), left in rows(0), right in rows(1)) {
+        let shape = CellShape::new(spec.clone());
+        let empty = || [CellForm::Narrow, CellForm::Wide].map(|form| (form, vec![0; shape.words(form)]));
         let mut a = empty();
         let mut b = empty();
         fill(&shape, &left, &mut a);
@@ -136,14 +136,14 @@ proptest! {
         for ((form, cells), (_, other)) in a.iter_mut().zip(&b) {
             shape.merge(cells, *form, other);
         }
-        for (column, kept) in kept.into_iter().enumerate() {
+        for (column, spec) in spec.into_iter().enumerate() {
             let rows = left.iter().chain(&right).filter(|(of, ..)| *of == column);
-            let want = naive(kept, rows);
+            let want = naive(spec, rows);
             for (form, cells) in &mut a {
                 prop_assert_eq!(shape.load(cells, *form, column), want, "{:?} {}", form, column);
                 prop_assert_eq!(shape.n(cells, *form, column), want.n);
                 // Store and load round-trip.
-                shape.store(cells, *form, column, &Accumulator::default());
+                shape.store(cells, *form, column, &MeasureAccumulator::default());
                 shape.store(cells, *form, column, &want);
                 prop_assert_eq!(shape.load(cells, *form, column), want);
             }
@@ -151,9 +151,9 @@ proptest! {
     }
 
     #[test]
-    fn bulk_merge_equals_merging_one_by_one(kept in kept(), tiles in prop::collection::vec(rows(0), 0..9), times in 1usize..80) {
-        let shape = CellShape::new(kept);
-        for form in [Form::Narrow, Form::Wide] {
+    fn bulk_merge_equals_merging_one_by_one(spec in spec(), tiles in prop::collection::vec(rows(0), 0..9), times in 1usize..80) {
+        let shape = CellShape::new(spec);
+        for form in [CellForm::Narrow, CellForm::Wide] {
             let tile = |rows: &Vec<Row>| {
                 let mut filled = [(form, vec![0; shape.words(form)])];
                 fill(&shape, rows, &mut filled);
@@ -172,22 +172,22 @@ proptest! {
 
     #[test]
     fn sums_carry_into_every_word(numbers in prop::collection::vec(prop_oneof![Just(i64::MIN), Just(i64::MAX), Just(-1)], 1..40)) {
-        let kept = Kept { has_value: true, keeps: AccumulatorSet::SUM.and(AccumulatorSet::SQUARES) };
-        let shape = CellShape::new(vec![kept]);
-        let mut cells = vec![0; shape.words(Form::Wide)];
+        let spec = CellSpec { has_value: true, keeps: AccumulatorSet::SUM.and(AccumulatorSet::SQUARES) };
+        let shape = CellShape::new(vec![spec]);
+        let mut cells = vec![0; shape.words(CellForm::Wide)];
         let mut doubled = cells.clone();
         for number in &numbers {
             let row = (0, Some(*number), (Timestamp(0), Position::default()));
-            shape.count(&mut cells, Form::Wide, 0, std::iter::once(one(kept, &row, true)));
-            shape.merge(&mut doubled, Form::Wide, &cells);
+            shape.count(&mut cells, CellForm::Wide, 0, std::iter::once(cell_input(spec, &row, true)));
+            shape.merge(&mut doubled, CellForm::Wide, &cells);
         }
         // The k-th number was merged once for itself and once for each that came after it.
         let times = (1..=numbers.len() as i128).rev();
         let sum: i128 = numbers.iter().zip(times.clone()).map(|(number, times)| i128::from(*number) * times).sum();
-        let squares = numbers.iter().zip(times).fold(Squares::default(), |sum, (number, times)| {
-            (0..times).fold(sum, |sum, _| sum.plus(Squares::of(*number)))
+        let squares = numbers.iter().zip(times).fold(SumOfSquares::default(), |sum, (number, times)| {
+            (0..times).fold(sum, |sum, _| sum.plus(SumOfSquares::of(*number)))
         });
-        let merged = shape.load(&doubled, Form::Wide, 0);
+        let merged = shape.load(&doubled, CellForm::Wide, 0);
         prop_assert_eq!((merged.sum, merged.squares), (sum, squares));
     }
 }

@@ -8,11 +8,11 @@ use featuregrid_protocol::mutations;
 use featuregrid_protocol::mutations::Plant;
 use featuregrid_protocol::varint::{ByteReader, CorruptState, put};
 
-use super::{Item, mix, put_value, take_value};
+use super::{CollectionItem, mix, put_value, take_value};
 
 /// One value and how many rows have it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Category {
+pub(crate) struct CategoryCount {
     hash: u64,
     /// The value encoded as a word.
     pub(crate) word: i64,
@@ -27,15 +27,15 @@ fn hash_of(word: i64, text: Option<&str>) -> u64 {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Categories {
+pub(crate) struct CategorySketch {
     /// In order of hash.
-    counted: Vec<Category>,
+    counted: Vec<CategoryCount>,
     /// Rows of the values whose hashes are larger.
     pub(crate) other: u64,
 }
 
-impl Categories {
-    pub(super) fn add(&mut self, item: &Item<'_>) {
+impl CategorySketch {
+    pub(super) fn add(&mut self, item: &CollectionItem<'_>) {
         self.count(hash_of(item.word, item.text), item.word, item.text, 1);
     }
 
@@ -54,13 +54,13 @@ impl Categories {
                 if self.counted.len() == CATEGORIES_MAX {
                     self.other += self.counted.pop().map_or(0, |category| category.n);
                 }
-                self.counted.insert(at, Category { hash, word, text: text.map(Into::into), n });
+                self.counted.insert(at, CategoryCount { hash, word, text: text.map(Into::into), n });
             }
         }
     }
 
     pub(super) fn merge(&mut self, other: &Self) {
-        for Category { hash, word, text, n } in &other.counted {
+        for CategoryCount { hash, word, text, n } in &other.counted {
             self.count(*hash, *word, text.as_deref(), *n);
         }
         if !mutations::enabled(Plant::OtherForgotten) {
@@ -68,13 +68,13 @@ impl Categories {
         }
     }
 
-    pub(crate) fn by_hash(&self) -> &[Category] {
+    pub(crate) fn by_hash(&self) -> &[CategoryCount] {
         &self.counted
     }
 
     /// Most frequent first; ties in hash order.
-    pub(crate) fn by_frequency(&self) -> Vec<&Category> {
-        let mut all: Vec<&Category> = self.counted.iter().collect();
+    pub(crate) fn by_frequency(&self) -> Vec<&CategoryCount> {
+        let mut all: Vec<&CategoryCount> = self.counted.iter().collect();
         all.sort_by_key(|category| std::cmp::Reverse(category.n));
         all
     }
@@ -86,14 +86,14 @@ impl Categories {
 
     pub(super) fn bytes(&self) -> usize {
         let texts = self.counted.iter().map(|category| category.text.as_ref().map_or(0, |text| text.len()));
-        self.counted.capacity() * size_of::<Category>() + texts.sum::<usize>()
+        self.counted.capacity() * size_of::<CategoryCount>() + texts.sum::<usize>()
     }
 
     /// Format: `other`, number of categories, then count and value of each.
     pub(super) fn put(&self, out: &mut Vec<u8>) {
         put(out, self.other.into());
         put(out, self.counted.len() as u128);
-        for Category { word, text, n, .. } in &self.counted {
+        for CategoryCount { word, text, n, .. } in &self.counted {
             put(out, (*n).into());
             put_value(*word, text.as_deref(), out);
         }
@@ -101,7 +101,7 @@ impl Categories {
 
     pub(super) fn take(input: &mut ByteReader<'_>) -> Result<Self, CorruptState> {
         let other = input.small()?;
-        let mut counted: Vec<Category> = Vec::new();
+        let mut counted: Vec<CategoryCount> = Vec::new();
         for _ in 0..input.count()? {
             let n = input.small()?;
             let (word, text) = take_value(input)?;
@@ -109,7 +109,7 @@ impl Categories {
             if n == 0 || counted.last().is_some_and(|last| last.hash >= hash) {
                 return Err(CorruptState("categories are not sorted"));
             }
-            counted.push(Category { hash, word, text, n });
+            counted.push(CategoryCount { hash, word, text, n });
         }
         if counted.len() > CATEGORIES_MAX || (other > 0 && counted.len() < CATEGORIES_MAX) {
             return Err(CorruptState("the number of categories is out of range"));

@@ -15,20 +15,20 @@ const REGISTERS: usize = 1 << INDEX_BITS;
 const RANK_BITS: u32 = u64::BITS - INDEX_BITS;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Distinct {
+pub(crate) enum DistinctSketch {
     /// All hashes, ascending.
     Exact(Vec<u64>),
     /// Above [`DISTINCT_EXACT_MAX`] values: the largest rank per register.
     Registers(Box<[u8; REGISTERS]>),
 }
 
-impl Default for Distinct {
+impl Default for DistinctSketch {
     fn default() -> Self {
         Self::Exact(Vec::new())
     }
 }
 
-impl Distinct {
+impl DistinctSketch {
     pub(super) fn add(&mut self, word: i64) {
         self.add_hash(mix(word));
     }
@@ -70,7 +70,7 @@ impl Distinct {
         }
     }
 
-    pub(super) fn is_of(&self, n: u64) -> bool {
+    pub(super) fn is_valid_for_count(&self, n: u64) -> bool {
         match self {
             Self::Exact(hashes) => hashes.len() as u64 <= n && hashes.is_empty() == (n == 0),
             Self::Registers(_) => n > DISTINCT_EXACT_MAX as u64,

@@ -13,14 +13,14 @@ use featuregrid_protocol::varint::{ByteReader, CorruptState, put, put_signed};
 const EXACT: u8 = 63;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Quantiles {
+pub(crate) struct QuantileSketch {
     /// Bits of precision.
     precision: u8,
     /// (bucket bound nearest to zero, count), ascending.
     buckets: Vec<(i64, u64)>,
 }
 
-impl Default for Quantiles {
+impl Default for QuantileSketch {
     fn default() -> Self {
         Self { precision: EXACT, buckets: Vec::new() }
     }
@@ -45,7 +45,7 @@ fn count(buckets: &[(i64, u64)], precision: u8) -> usize {
     buckets.iter().filter(|(low, _)| last.replace(bucket(*low, precision)) != Some(bucket(*low, precision))).count()
 }
 
-impl Quantiles {
+impl QuantileSketch {
     pub(crate) fn add(&mut self, number: i64) {
         self.count(number, 1);
     }

@@ -8,11 +8,11 @@ use featuregrid_protocol::row::Position;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::varint::{ByteReader, CorruptState, put, put_signed};
 
-use super::{Collects, Item, put_text, put_value, take_text, take_value};
+use super::{CollectionItem, CollectionKind, put_text, put_value, take_text, take_value};
 
 /// A value and its place in the total order.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Row {
+pub(crate) struct CollectedRow {
     ts: Timestamp,
     position: Position,
     /// The value encoded as a word.
@@ -22,19 +22,19 @@ pub(crate) struct Row {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Rows {
-    collects: Collects,
+pub(crate) struct CollectedRows {
+    collects: CollectionKind,
     /// Ascending.
-    rows: Vec<Row>,
+    rows: Vec<CollectedRow>,
 }
 
-impl Row {
-    fn of(item: &Item<'_>) -> Self {
+impl CollectedRow {
+    fn of(item: &CollectionItem<'_>) -> Self {
         Self { ts: item.ts, position: item.position, word: item.word, text: item.text.map(Into::into) }
     }
 
-    pub(crate) fn item(&self) -> Item<'_> {
-        Item { ts: self.ts, position: self.position, word: self.word, text: self.text.as_deref() }
+    pub(crate) fn item(&self) -> CollectionItem<'_> {
+        CollectionItem { ts: self.ts, position: self.position, word: self.word, text: self.text.as_deref() }
     }
 
     fn is_same(&self, word: i64, text: Option<&str>) -> bool {
@@ -42,72 +42,74 @@ impl Row {
     }
 }
 
-impl Rows {
-    pub(super) fn new(collects: Collects) -> Self {
+impl CollectedRows {
+    pub(super) fn new(collects: CollectionKind) -> Self {
         Self { collects, rows: Vec::new() }
     }
 
-    fn most(&self) -> usize {
+    fn limit(&self) -> usize {
         match self.collects {
-            Collects::FirstRows(most) | Collects::LastRows(most) | Collects::LastDistinct(most) => most.into(),
-            Collects::LeastRow | Collects::GreatestRow => 1,
-            Collects::Distinct | Collects::Quantiles | Collects::Categories => 0,
+            CollectionKind::FirstRows(limit)
+            | CollectionKind::LastRows(limit)
+            | CollectionKind::LastDistinct(limit) => limit.into(),
+            CollectionKind::LeastRow | CollectionKind::GreatestRow => 1,
+            CollectionKind::Distinct | CollectionKind::Quantiles | CollectionKind::Categories => 0,
         }
     }
 
     /// Whether the list keeps the first rows rather than the last.
     fn is_first(&self) -> bool {
-        matches!(self.collects, Collects::FirstRows(_) | Collects::LeastRow)
+        matches!(self.collects, CollectionKind::FirstRows(_) | CollectionKind::LeastRow)
     }
 
     /// Whether rows are ordered by word first, then by time and position.
     fn is_ranked(&self) -> bool {
-        matches!(self.collects, Collects::LeastRow | Collects::GreatestRow)
+        matches!(self.collects, CollectionKind::LeastRow | CollectionKind::GreatestRow)
     }
 
     fn order(&self, (word, ts, position): (i64, Timestamp, Position)) -> (i64, Timestamp, Position) {
         (if self.is_ranked() { word } else { 0 }, ts, position)
     }
 
-    fn order_of(&self, row: &Row) -> (i64, Timestamp, Position) {
+    fn order_of(&self, row: &CollectedRow) -> (i64, Timestamp, Position) {
         self.order((row.word, row.ts, row.position))
     }
 
     /// Ascending if the first rows are kept, otherwise descending.
-    pub(crate) fn in_order(&self) -> impl Iterator<Item = &Row> {
+    pub(crate) fn in_order(&self) -> impl Iterator<Item = &CollectedRow> {
         let (first, last) = if self.is_first() { (&self.rows[..], &[][..]) } else { (&[][..], &self.rows[..]) };
         first.iter().chain(last.iter().rev())
     }
 
-    pub(super) fn add(&mut self, item: &Item<'_>) {
+    pub(super) fn add(&mut self, item: &CollectionItem<'_>) {
         let order = self.order((item.word, item.ts, item.position));
-        let is_before = |row: &Row| match mutations::enabled(Plant::ListsByArrival) {
+        let is_before = |row: &CollectedRow| match mutations::enabled(Plant::ListsByArrival) {
             true => row.ts <= item.ts,
             false => self.order_of(row) < order,
         };
         let at = self.rows.partition_point(is_before);
         let len = self.rows.len();
-        let most = self.most();
-        if if self.is_first() { at >= most } else { at == 0 && len >= most } {
+        let limit = self.limit();
+        if if self.is_first() { at >= limit } else { at == 0 && len >= limit } {
             return;
         }
-        if matches!(self.collects, Collects::LastDistinct(_))
+        if matches!(self.collects, CollectionKind::LastDistinct(_))
             && let Some(known) = self.rows.iter().position(|row| row.is_same(item.word, item.text))
         {
             // Keep only the latest row of each value.
             if known < at {
                 self.rows[known..at].rotate_left(1);
-                self.rows[at - 1] = Row::of(item);
+                self.rows[at - 1] = CollectedRow::of(item);
             }
             return;
         }
-        if len >= most && !self.is_first() {
+        if len >= limit && !self.is_first() {
             self.rows[..at].rotate_left(1);
-            self.rows[at - 1] = Row::of(item);
+            self.rows[at - 1] = CollectedRow::of(item);
             return;
         }
-        self.rows.truncate(most - 1);
-        self.rows.insert(at, Row::of(item));
+        self.rows.truncate(limit - 1);
+        self.rows.insert(at, CollectedRow::of(item));
     }
 
     pub(super) fn merge(&mut self, other: &Self) {
@@ -117,33 +119,33 @@ impl Rows {
     }
 
     /// Reduces the row limit to that of `collects`.
-    pub(crate) fn keep(&mut self, collects: Collects) {
+    pub(crate) fn truncate(&mut self, collects: CollectionKind) {
         self.collects = collects;
-        let most = self.most();
+        let limit = self.limit();
         if self.is_first() {
-            self.rows.truncate(most);
+            self.rows.truncate(limit);
         } else {
-            drop(self.rows.drain(..self.rows.len().saturating_sub(most)));
+            drop(self.rows.drain(..self.rows.len().saturating_sub(limit)));
         }
     }
 
-    pub(super) fn is_of(&self, n: u64) -> bool {
+    pub(super) fn is_valid_for_count(&self, n: u64) -> bool {
         let len = self.rows.len() as u64;
         match self.collects {
-            Collects::LastDistinct(_) => len <= n && (len == 0) == (n == 0),
-            _ => len == n.min(self.most() as u64),
+            CollectionKind::LastDistinct(_) => len <= n && (len == 0) == (n == 0),
+            _ => len == n.min(self.limit() as u64),
         }
     }
 
     pub(super) fn bytes(&self) -> usize {
         let texts = self.rows.iter().map(|row| row.text.as_ref().map_or(0, |text| text.len()));
-        self.rows.capacity() * size_of::<Row>() + texts.sum::<usize>()
+        self.rows.capacity() * size_of::<CollectedRow>() + texts.sum::<usize>()
     }
 
     /// Format: count, then per row time (signed), partition, offset, and either value or rank and label.
     pub(super) fn put(&self, out: &mut Vec<u8>) {
         put(out, self.rows.len() as u128);
-        for Row { ts, position, word, text } in &self.rows {
+        for CollectedRow { ts, position, word, text } in &self.rows {
             put_signed(out, ts.0.into());
             put(out, position.partition.0.into());
             put(out, position.offset.into());
@@ -155,22 +157,22 @@ impl Rows {
         }
     }
 
-    pub(super) fn take(collects: Collects, input: &mut ByteReader<'_>) -> Result<Self, CorruptState> {
+    pub(super) fn take(collects: CollectionKind, input: &mut ByteReader<'_>) -> Result<Self, CorruptState> {
         let mut rows = Self::new(collects);
         let count = input.count()?;
-        if count > rows.most() {
+        if count > rows.limit() {
             return Err(CorruptState("a list has too many rows"));
         }
         for _ in 0..count {
             let ts = Timestamp(input.word()?);
             let position = Position { partition: PartitionId(input.small()?), offset: input.small()? };
             let (word, text) = if rows.is_ranked() { take_ranked(input)? } else { take_value(input)? };
-            let row = Row { ts, position, word, text };
+            let row = CollectedRow { ts, position, word, text };
             if rows.rows.last().is_some_and(|last| rows.order_of(last) >= rows.order_of(&row)) {
                 return Err(CorruptState("rows of a list are not sorted"));
             }
-            let is_known = |other: &Row| other.is_same(row.word, row.text.as_deref());
-            if matches!(collects, Collects::LastDistinct(_)) && rows.rows.iter().any(is_known) {
+            let is_known = |other: &CollectedRow| other.is_same(row.word, row.text.as_deref());
+            if matches!(collects, CollectionKind::LastDistinct(_)) && rows.rows.iter().any(is_known) {
                 return Err(CorruptState("a value occurs twice"));
             }
             rows.rows.push(row);

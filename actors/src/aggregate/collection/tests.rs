@@ -6,15 +6,15 @@ use proptest::prelude::*;
 
 use super::*;
 
-const KINDS: [Collects; 8] = [
-    Collects::FirstRows(3),
-    Collects::LastRows(5),
-    Collects::LastDistinct(4),
-    Collects::LeastRow,
-    Collects::GreatestRow,
-    Collects::Distinct,
-    Collects::Quantiles,
-    Collects::Categories,
+const KINDS: [CollectionKind; 8] = [
+    CollectionKind::FirstRows(3),
+    CollectionKind::LastRows(5),
+    CollectionKind::LastDistinct(4),
+    CollectionKind::LeastRow,
+    CollectionKind::GreatestRow,
+    CollectionKind::Distinct,
+    CollectionKind::Quantiles,
+    CollectionKind::Categories,
 ];
 
 #[derive(Clone, Debug)]
@@ -26,9 +26,9 @@ struct Event {
 }
 
 impl Event {
-    fn item(&self) -> Item<'_> {
+    fn item(&self) -> CollectionItem<'_> {
         let Self { ts, position, word, text } = self;
-        Item { ts: Timestamp(*ts), position: *position, word: *word, text: text.as_deref() }
+        CollectionItem { ts: Timestamp(*ts), position: *position, word: *word, text: text.as_deref() }
     }
 }
 
@@ -57,8 +57,8 @@ fn events() -> impl Strategy<Value = Vec<Event>> {
     })
 }
 
-fn collect<'e>(collects: Collects, events: impl IntoIterator<Item = &'e Event>) -> Collection {
-    let mut collection = collects.nothing();
+fn collect<'e>(collects: CollectionKind, events: impl IntoIterator<Item = &'e Event>) -> ValueCollection {
+    let mut collection = collects.empty();
     events.into_iter().for_each(|event| collection.add(&event.item()));
     collection
 }
@@ -77,11 +77,11 @@ proptest! {
             let mut merged = part(parts - 1);
             (0..parts - 1).for_each(|at| merged.merge(&part(at)));
             prop_assert_eq!(&merged, &whole, "{:?}", collects);
-            prop_assert!(whole.is_of(list.len() as u64));
+            prop_assert!(whole.is_valid_for_count(list.len() as u64));
             let mut bytes = Vec::new();
             whole.put(&mut bytes);
             let mut input = ByteReader(&bytes);
-            prop_assert_eq!(Collection::take(collects, &mut input), Ok(whole));
+            prop_assert_eq!(ValueCollection::take(collects, &mut input), Ok(whole));
             prop_assert!(input.0.is_empty());
         }
     }
@@ -92,19 +92,19 @@ proptest! {
         sorted.sort_by_key(|event| (event.ts, event.position));
         let words = |events: &mut dyn Iterator<Item = &Event>| events.map(|event| event.word).collect::<Vec<_>>();
         let got = |collects| match collect(collects, &list) {
-            Collection::Rows(rows) => rows.in_order().map(|row| row.word).collect::<Vec<_>>(),
+            ValueCollection::Rows(rows) => rows.in_order().map(|row| row.word).collect::<Vec<_>>(),
             other => panic!("{other:?}"),
         };
-        prop_assert_eq!(got(Collects::FirstRows(3)), words(&mut sorted.iter().take(3)));
-        prop_assert_eq!(got(Collects::LastRows(5)), words(&mut sorted.iter().rev().take(5)));
+        prop_assert_eq!(got(CollectionKind::FirstRows(3)), words(&mut sorted.iter().take(3)));
+        prop_assert_eq!(got(CollectionKind::LastRows(5)), words(&mut sorted.iter().rev().take(5)));
         let mut latest: Vec<i64> = Vec::new();
         sorted.iter().rev().for_each(|event| if !latest.contains(&event.word) { latest.push(event.word) });
         latest.truncate(4);
-        prop_assert_eq!(got(Collects::LastDistinct(4)), latest);
+        prop_assert_eq!(got(CollectionKind::LastDistinct(4)), latest);
         // Truncating equals collecting with the smaller limit.
-        let mut fewer = collect(Collects::LastRows(5), &list);
-        fewer.keep(Collects::LastRows(2));
-        prop_assert_eq!(fewer, collect(Collects::LastRows(2), &list));
+        let mut fewer = collect(CollectionKind::LastRows(5), &list);
+        fewer.truncate(CollectionKind::LastRows(2));
+        prop_assert_eq!(fewer, collect(CollectionKind::LastRows(2), &list));
     }
 
     #[test]
@@ -113,7 +113,7 @@ proptest! {
         let mut numbers: Vec<i64> = list.iter().map(|event| event.word).collect();
         numbers.sort_unstable();
         let at = rank.index(numbers.len());
-        let Collection::Quantiles(quantiles) = collect(Collects::Quantiles, &list) else { unreachable!() };
+        let ValueCollection::Quantiles(quantiles) = collect(CollectionKind::Quantiles, &list) else { unreachable!() };
         let got = quantiles.at_rank(at as u64 + 1).unwrap();
         let distance = (i128::from(got) - i128::from(numbers[at])).unsigned_abs();
         let mut different = numbers.clone();
@@ -132,7 +132,7 @@ proptest! {
     fn arbitrary_bytes_are_rejected_or_round_trip(bytes in prop::collection::vec(any::<u8>(), 0..64)) {
         for collects in KINDS {
             let mut input = ByteReader(&bytes);
-            if let Ok(collection) = Collection::take(collects, &mut input) {
+            if let Ok(collection) = ValueCollection::take(collects, &mut input) {
                 let mut out = Vec::new();
                 collection.put(&mut out);
                 prop_assert_eq!(&out[..], &bytes[..bytes.len() - input.0.len()]);
@@ -158,9 +158,9 @@ proptest! {
             false => list.into_iter().map(|event| Event { text: None, ..event }).collect(),
         };
         for keeps in keeps {
-            let collects = Collects::of(keeps).next().unwrap();
+            let collects = CollectionKind::of(keeps).next().unwrap();
             let collection = collect(collects, &list);
-            let bytes = collection.bytes() + size_of::<Collection>();
+            let bytes = collection.bytes() + size_of::<ValueCollection>();
             prop_assert!(bytes as u64 <= keeps.collected_bytes_max(are_texts), "{:?}: {}", collects, bytes);
         }
     }
@@ -169,7 +169,7 @@ proptest! {
 #[test]
 fn different_values_are_counted_exactly_up_to_the_bound_and_closely_beyond() {
     let count = |n: i64| {
-        let mut distinct = Distinct::default();
+        let mut distinct = DistinctSketch::default();
         (0..n).chain(0..n).for_each(|number| distinct.add(number * 7_919));
         distinct.count()
     };
@@ -182,7 +182,7 @@ fn different_values_are_counted_exactly_up_to_the_bound_and_closely_beyond() {
     }
     // The standard error of HyperLogLog is 1.04 / sqrt(1024).
     let squares = (1..200).map(|times: i64| {
-        let mut distinct = Distinct::default();
+        let mut distinct = DistinctSketch::default();
         (0..3000).for_each(|number| distinct.add(number + times * 1_000_003));
         (distinct.count() as f64 / 3000.0 - 1.0).powi(2)
     });
@@ -193,8 +193,8 @@ fn different_values_are_counted_exactly_up_to_the_bound_and_closely_beyond() {
 #[test]
 fn categories_beyond_the_bound_are_counted_together() {
     let event = |number: i64| Event { ts: 0, position: Position::default(), word: number, text: None };
-    let of = |n: i64| match collect(Collects::Categories, &(0..n).chain(0..n).map(event).collect::<Vec<_>>()) {
-        Collection::Categories(categories) => (categories.by_hash().len(), categories.other),
+    let of = |n: i64| match collect(CollectionKind::Categories, &(0..n).chain(0..n).map(event).collect::<Vec<_>>()) {
+        ValueCollection::Categories(categories) => (categories.by_hash().len(), categories.other),
         other => panic!("{other:?}"),
     };
     assert_eq!(of(CATEGORIES_MAX as i64), (CATEGORIES_MAX, 0));

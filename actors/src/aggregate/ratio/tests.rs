@@ -64,7 +64,7 @@ fn scaled(value: f64) -> Big {
 }
 
 /// Compares `numerator / denominator` with the midpoint of the adjacent floats `low` and `high`.
-fn beside_middle(numerator: u128, denominator: u128, low: f64, high: f64) -> Ordering {
+fn compare_with_midpoint(numerator: u128, denominator: u128, low: f64, high: f64) -> Ordering {
     let twice = Big::of(numerator).double(301);
     let low = scaled(low);
     let high = scaled(high);
@@ -91,8 +91,8 @@ fn is_nearest_even(numerator: u128, denominator: u128, got: f64) -> bool {
     let even = got.to_bits() & 1 == 0;
     let below = f64::from_bits(got.to_bits() - 1);
     let above = f64::from_bits(got.to_bits() + 1);
-    let lower = beside_middle(numerator, denominator, below, got);
-    let upper = beside_middle(numerator, denominator, got, above);
+    let lower = compare_with_midpoint(numerator, denominator, below, got);
+    let upper = compare_with_midpoint(numerator, denominator, got, above);
     (lower.is_gt() || (lower.is_eq() && even)) && (upper.is_lt() || (upper.is_eq() && even))
 }
 
@@ -139,7 +139,7 @@ proptest! {
         let wide = wide(U256::from(numerator) << shift, U256::from(denominator) << shift);
         prop_assert_eq!(wide, nearest(numerator.into(), denominator.into()));
         let factor = U256::ONE << (shift / 2 + 190);
-        let widest = widest(U512::product(numerator.into(), factor), U512::product(denominator.into(), factor));
+        let widest = widest(WideUint::product(numerator.into(), factor), WideUint::product(denominator.into(), factor));
         prop_assert_eq!(widest, wide);
     }
 }

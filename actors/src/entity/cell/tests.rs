@@ -33,11 +33,11 @@ fn keeps() -> impl Strategy<Value = AccumulatorSet> {
     })
 }
 
-fn cell(keeps: AccumulatorSet, numbers: &[i64], times: &[i64]) -> Accumulator {
-    let mut cell = Accumulator { n: numbers.len() as u64, bad: 3, ..Accumulator::default() };
+fn cell(keeps: AccumulatorSet, numbers: &[i64], times: &[i64]) -> MeasureAccumulator {
+    let mut cell = MeasureAccumulator { n: numbers.len() as u64, bad: 3, ..MeasureAccumulator::default() };
     for (offset, (number, time)) in numbers.iter().zip(times).enumerate() {
         let position = Position { partition: PartitionId(7), offset: offset as u64 };
-        let row = Placed { ts: Timestamp(*time), position, number: *number };
+        let row = PositionedNumber { ts: Timestamp(*time), position, number: *number };
         if keeps.has(AccumulatorSet::FIRST_ROW) {
             cell.first_row = Some(cell.first_row.map_or(row, |first| first.min(row)));
         }
@@ -58,7 +58,7 @@ fn cell(keeps: AccumulatorSet, numbers: &[i64], times: &[i64]) -> Accumulator {
             cell.sum += i128::from(*number);
         }
         if keeps.has(AccumulatorSet::SQUARES) {
-            cell.squares = cell.squares.plus(Squares::of(*number));
+            cell.squares = cell.squares.plus(SumOfSquares::of(*number));
         }
         if keeps.has(AccumulatorSet::MIN) {
             cell.min = cell.min.min(*number);
@@ -80,7 +80,7 @@ proptest! {
     #[test]
     fn cell_round_trips(keeps in keeps(), rows in prop::collection::vec((any::<i64>(), any::<i64>()), 0..6)) {
         let (numbers, times): (Vec<i64>, Vec<i64>) = rows.into_iter().unzip();
-        let kept = Kept { has_value: true, keeps };
+        let kept = CellSpec { has_value: true, keeps };
         let cell = cell(keeps, &numbers, &times);
         let mut out = Vec::new();
         put_cell(kept, &cell, &mut out);
@@ -93,7 +93,7 @@ proptest! {
 
     #[test]
     fn accepted_bytes_are_canonical(keeps in keeps(), bytes in prop::collection::vec(any::<u8>(), 0..40)) {
-        let kept = Kept { has_value: true, keeps };
+        let kept = CellSpec { has_value: true, keeps };
         let mut input = ByteReader(&bytes);
         if let Ok(cell) = take_cell(kept, &mut input) {
             let mut out = Vec::new();
@@ -105,11 +105,11 @@ proptest! {
 
 #[test]
 fn impossible_sum_of_squares_is_rejected() {
-    let kept = Kept { has_value: true, keeps: AccumulatorSet::SUM.and(AccumulatorSet::SQUARES) };
+    let kept = CellSpec { has_value: true, keeps: AccumulatorSet::SUM.and(AccumulatorSet::SQUARES) };
     for (squares, reads) in [(12, true), (11, false)] {
         let mut out = Vec::new();
-        let squares = Squares { high: 0, low: squares };
-        put_cell(kept, &Accumulator { n: 3, sum: 6, squares, ..Accumulator::default() }, &mut out);
+        let squares = SumOfSquares { high: 0, low: squares };
+        put_cell(kept, &MeasureAccumulator { n: 3, sum: 6, squares, ..MeasureAccumulator::default() }, &mut out);
         assert_eq!(take_cell(kept, &mut ByteReader(&out)).is_ok(), reads, "{squares:?}");
     }
 }

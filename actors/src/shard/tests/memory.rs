@@ -12,7 +12,7 @@ use featuregrid_protocol::time::{Span, Timestamp};
 use proptest::prelude::*;
 
 use super::support::{Event, Log, SECOND, columns, key_bytes, measures, plan, shard, source, view};
-use crate::aggregate::Form;
+use crate::aggregate::CellForm;
 use crate::entity::{TileRows, initial_words};
 use crate::window::{AsOf, Shape};
 
@@ -200,8 +200,8 @@ proptest! {
         let view = &plan.views[0];
 
         let shape = Shape::new(source, view, 0);
-        let wide = shape.cells.words(Form::Wide);
-        let wider = if lifetime { wide - shape.cells.words(Form::Narrow) } else { 0 };
+        let wide = shape.cells.words(CellForm::Wide);
+        let wider = if lifetime { wide - shape.cells.words(CellForm::Narrow) } else { 0 };
         // A new page has room for two rows.
         let page = initial_words(&shape, &[0; 16]) + wider + (RAW_ROWS_MAX - 2) * shape.row_words();
         let tiles: i64 = view.ladders[0].tiles_max(source.slack).sum();

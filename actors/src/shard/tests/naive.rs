@@ -15,7 +15,10 @@ use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::value::{EdgePrecision, FeatureReading, Value, ValueStatus};
 
 use super::support::{Event, Log, text_of};
-use crate::aggregate::{Accumulator, Answer, Collects, Item, Squares, answer, compared, decay, moments, ratio};
+use crate::aggregate::{
+    AnswerSpec, CollectionItem, CollectionKind, MeasureAccumulator, SumOfSquares, answer, compare_with_baseline, decay,
+    moments, ratio,
+};
 use crate::window::AsOf;
 
 /// Next offset by partition.
@@ -166,7 +169,7 @@ pub(super) fn read(
         good.drain(..feature.window.last_n().map_or(0, |n| good.len().saturating_sub(n.into())));
         let items = measure.items();
         let times: Vec<Timestamp> = good.iter().map(|event| event.ts).collect();
-        if Collects::of(feature.operator.accumulators(items)).next().is_some() {
+        if CollectionKind::of(feature.operator.accumulators(items)).next().is_some() {
             let baseline = feature.operator.baseline().map(|baseline| baseline.window);
             let beside = baseline.into_iter().flat_map(|window| {
                 within(feature.ladder, feature.column, window, feature.shift).filter(|e| e.present >> original & 1 == 1)
@@ -278,7 +281,7 @@ fn look(feature: &FeaturePlan, end: Timestamp, times: &[Timestamp]) -> Value {
 fn decayed(feature: &FeaturePlan, end: Timestamp, items: MeasureType, rows: &[&&Event], measure: usize) -> Value {
     let Some(decay) = feature.window.decay() else { return Value::Null };
     let total = weighed(Some(decay), end, rows, measure);
-    let plain = Answer {
+    let plain = AnswerSpec {
         operator: feature.operator,
         items,
         span: None,
@@ -290,12 +293,12 @@ fn decayed(feature: &FeaturePlan, end: Timestamp, items: MeasureType, rows: &[&&
 }
 
 /// The totals of the rows at the window's end, with decay weights if given.
-fn weighed(decay: Option<ExponentialDecay>, end: Timestamp, rows: &[&&Event], measure: usize) -> Accumulator {
-    let mut total = Accumulator { n: rows.len() as u64, ..Accumulator::default() };
+fn weighed(decay: Option<ExponentialDecay>, end: Timestamp, rows: &[&&Event], measure: usize) -> MeasureAccumulator {
+    let mut total = MeasureAccumulator { n: rows.len() as u64, ..MeasureAccumulator::default() };
     for event in rows {
         let number = event.numbers[measure];
         total.sum += i128::from(number);
-        total.squares = total.squares.plus(Squares::of(number));
+        total.squares = total.squares.plus(SumOfSquares::of(number));
         if let Some(decay) = decay {
             let since = end.floor(decay.half_life) - event.ts.floor(decay.half_life);
             let left = I256::from(decay::weight(decay, event.ts)) << (47 - since.0 / decay.half_life.0) as u32;
@@ -313,22 +316,22 @@ fn collected(
     items: MeasureType,
     rows: &[&&Event],
     measure: usize,
-    baseline: Option<&Accumulator>,
+    baseline: Option<&MeasureAccumulator>,
 ) -> FeatureReading {
-    let mut collection = Collects::of(feature.operator.accumulators(items)).next().unwrap().nothing();
+    let mut collection = CollectionKind::of(feature.operator.accumulators(items)).next().unwrap().empty();
     for event in rows {
         let number = event.numbers[measure];
         let text = (items == MeasureType::Texts).then(|| text_of(number));
         let position = Position { partition: PartitionId(event.partition), offset: event.offset };
         let word = text.as_deref().map_or(number, text_word);
-        collection.add(&Item { ts: event.ts, position, word, text: text.as_deref() });
+        collection.add(&CollectionItem { ts: event.ts, position, word, text: text.as_deref() });
     }
     let operator = feature.operator;
     let decay = feature.operator.decay(feature.window);
-    let plain = Answer { operator, items, span: None, decay, default: None, partial_coverage: false };
-    let counted = Accumulator { n: rows.len() as u64, ..Accumulator::default() };
+    let plain = AnswerSpec { operator, items, span: None, decay, default: None, partial_coverage: false };
+    let counted = MeasureAccumulator { n: rows.len() as u64, ..MeasureAccumulator::default() };
     match baseline {
-        Some(baseline) => compared(&plain, &counted, &collection, baseline),
+        Some(baseline) => compare_with_baseline(&plain, &counted, &collection, baseline),
         None => answer(&plain, &counted, Some(&collection), Timestamp(0)),
     }
 }
@@ -346,8 +349,15 @@ fn compute(operator: Operator, items: MeasureType, numbers: &[i128]) -> Value {
     let n = numbers.len() as u64;
     // Rounding is tested separately against big integers; this checks only the operands.
     let variance = |divisor| {
-        let squares = numbers.iter().map(|number| Squares::of(*number as i64)).fold(Squares::default(), Squares::plus);
-        moments::variance(&Accumulator { n, sum, squares, ..Accumulator::default() }, divisor, domain.scale())
+        let squares = numbers
+            .iter()
+            .map(|number| SumOfSquares::of(*number as i64))
+            .fold(SumOfSquares::default(), SumOfSquares::plus);
+        moments::variance(
+            &MeasureAccumulator { n, sum, squares, ..MeasureAccumulator::default() },
+            divisor,
+            domain.scale(),
+        )
     };
     match operator {
         Operator::Sum => number(sum),

@@ -4,9 +4,9 @@
 //! record --parse--> fields --check time--> late? dead letter? --project--> rows of every view --cut--> chunk
 //! ```
 //!
-//! An [`Interpreter`] processes one partition in offset order. Live reads and replays produce the same rows, because
+//! An [`RecordDecoder`] processes one partition in offset order. Live reads and replays produce the same rows, because
 //! they depend only on the plan and the starting [`PartitionPosition`](featuregrid_protocol::position). [`JsonDecoder`]
-//! parses payloads, `typed` converts fields, `project` builds rows, a [`Chunk`] collects them, and [`Ends`] bounds
+//! parses payloads, `typed` converts fields, `project` builds rows, a [`DecodedChunk`] collects them, and [`LogEndHistory`] bounds
 //! staleness.
 
 mod chunk;
@@ -16,8 +16,8 @@ mod interpreter;
 mod project;
 mod typed;
 
-pub use chunk::Chunk;
-pub use ends::{Ends, Look};
-pub use interpreter::{DeadReason, Fields, Interpreter, Outcome, Record};
-pub use json::{Field, JsonDecoder};
-pub use typed::instant;
+pub use chunk::DecodedChunk;
+pub use ends::{LogEndHistory, LogEndSample};
+pub use interpreter::{DeadReason, ParsedRecord, RawRecord, RecordDecoder, RecordOutcome};
+pub use json::{DecodedField, JsonDecoder};
+pub use typed::parse_timestamp;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use featuregrid_actors::decode;
-use featuregrid_actors::decode::Interpreter;
+use featuregrid_actors::decode::RecordDecoder;
 use featuregrid_actors::shard::{RangeSnapshot, Shard, ViewReading};
 use featuregrid_actors::window::AsOf;
 use featuregrid_oracle::{Oracle, Record};
@@ -237,7 +237,7 @@ fn payload(random: &mut Random, user: u64, clock: Timestamp) -> Vec<u8> {
 /// The product's record path and its last snapshot.
 struct Node {
     plan: Arc<Plan>,
-    interpreters: BTreeMap<PartitionId, Interpreter>,
+    interpreters: BTreeMap<PartitionId, RecordDecoder>,
     shard: Shard,
     ranges: RangeSet,
     durable: Option<Vec<u8>>,
@@ -270,7 +270,7 @@ impl Node {
         }
         let stands: PartitionPositions = self.shard.positions(RangeId::WHOLE).cloned().unwrap_or_default();
         let interpreter = |(partition, position): (PartitionId, PartitionPosition)| {
-            (partition, Interpreter::new(Arc::clone(&self.plan), partition, position))
+            (partition, RecordDecoder::new(Arc::clone(&self.plan), partition, position))
         };
         self.interpreters = stands.into_iter().map(interpreter).collect();
     }
@@ -293,7 +293,7 @@ impl Node {
         due.truncate(records as usize);
         for recorded in due {
             let Record { offset, log_timestamp, admit, ref payload } = recorded.record;
-            interpreter.record(&decode::Record { offset, log_timestamp, admit, payload: payload.as_deref() });
+            interpreter.record(&decode::RawRecord { offset, log_timestamp, admit, payload: payload.as_deref() });
             let is_new = recorded.applied_at == Timestamp::MAX;
             recorded.applied_at = recorded.applied_at.min(clock);
             let Some(chunk) = interpreter.cut() else { continue };
@@ -303,7 +303,7 @@ impl Node {
                 };
                 self.late_corrections += chunk.rows.iter().filter(corrects).count() as u64;
             }
-            self.shard.apply(&chunk.alone(partition), &self.ranges);
+            self.shard.apply(&chunk.into_local_frame(partition), &self.ranges);
         }
     }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use featuregrid_actors::decode::{Chunk, Interpreter, Outcome, Record};
+use featuregrid_actors::decode::{DecodedChunk, RawRecord, RecordDecoder, RecordOutcome};
 use featuregrid_actors::shard::{RangeSnapshot, RowCounts, Shard, ViewReading};
 use featuregrid_actors::training::{History, Knowledge, Known, Questions};
 use featuregrid_actors::window::AsOf;
@@ -26,7 +26,7 @@ pub(super) struct World {
     shared: String,
     own: Vec<Definition>,
     plan: Arc<Plan>,
-    readers: BTreeMap<PartitionId, Interpreter>,
+    readers: BTreeMap<PartitionId, RecordDecoder>,
     shard: Shard,
     log: Vec<Logged>,
     asked: Vec<Asked>,
@@ -98,27 +98,27 @@ impl World {
         let outcome = self.take(&logged);
         self.log.push(logged);
         let got = match outcome.ok_or("the record was ignored")? {
-            Outcome::Routed(_) => "routed".to_owned(),
-            Outcome::Unmatched => "unmatched".to_owned(),
-            Outcome::Tombstone => "tombstone".to_owned(),
-            Outcome::Late => "late".to_owned(),
-            Outcome::Dead(reason) => format!("dead {}", reason.name()),
+            RecordOutcome::Routed(_) => "routed".to_owned(),
+            RecordOutcome::Unmatched => "unmatched".to_owned(),
+            RecordOutcome::Tombstone => "tombstone".to_owned(),
+            RecordOutcome::Late => "late".to_owned(),
+            RecordOutcome::Dead(reason) => format!("dead {}", reason.name()),
         };
         if got == *fate { Ok(()) } else { Err(format!("expected {fate}, got {got}")) }
     }
 
-    fn reader(&mut self, partition: PartitionId) -> &mut Interpreter {
+    fn reader(&mut self, partition: PartitionId) -> &mut RecordDecoder {
         let plan = &self.plan;
-        let begin = || Interpreter::new(Arc::clone(plan), partition, PartitionPosition::start(0));
+        let begin = || RecordDecoder::new(Arc::clone(plan), partition, PartitionPosition::start(0));
         self.readers.entry(partition).or_insert_with(begin)
     }
 
     /// Decodes a record of the log and applies it.
-    fn take(&mut self, logged: &Logged) -> Option<Outcome> {
+    fn take(&mut self, logged: &Logged) -> Option<RecordOutcome> {
         let Logged { partition, offset, log_timestamp, admit, ref payload } = *logged;
         let payload = payload.as_deref().map(str::as_bytes);
         let reader = self.reader(partition);
-        let outcome = reader.record(&Record { offset, log_timestamp, admit, payload });
+        let outcome = reader.record(&RawRecord { offset, log_timestamp, admit, payload });
         if let Some(chunk) = reader.cut() {
             self.apply(partition, chunk);
         }
@@ -138,7 +138,7 @@ impl World {
         self.shard.install(&[snapshot], |_| Some(Arc::clone(&self.plan))).map_err(|refused| refused.to_string())?;
         let plan = &self.plan;
         let again = |(partition, position): (PartitionId, PartitionPosition)| {
-            (partition, Interpreter::new(Arc::clone(plan), partition, position))
+            (partition, RecordDecoder::new(Arc::clone(plan), partition, position))
         };
         self.readers = positions.into_iter().map(again).collect();
         let log = std::mem::take(&mut self.log);
@@ -156,8 +156,8 @@ impl World {
         (self.shard.bytes_per_entity(), self.plan.largest_entity(&self.plan.views[0]).bytes())
     }
 
-    fn apply(&mut self, partition: PartitionId, chunk: Chunk) {
-        self.shard.apply(&chunk.alone(partition), &RangeSet::from_iter([RangeId::WHOLE]));
+    fn apply(&mut self, partition: PartitionId, chunk: DecodedChunk) {
+        self.shard.apply(&chunk.into_local_frame(partition), &RangeSet::from_iter([RangeId::WHOLE]));
     }
 
     fn change(&mut self, definition: &Definition) -> Result<(), String> {
@@ -231,7 +231,7 @@ impl World {
         for logged in &self.log {
             let Logged { partition, offset, log_timestamp, admit, ref payload } = *logged;
             let payload = payload.as_deref().map(str::as_bytes);
-            let record = Record { offset, log_timestamp, admit, payload };
+            let record = RawRecord { offset, log_timestamp, admit, payload };
             history.record(partition, &record, None).map_err(|error| error.to_string())?;
         }
         let mut answers = BTreeMap::new();

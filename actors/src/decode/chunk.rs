@@ -8,7 +8,7 @@ use featuregrid_protocol::time::Timestamp;
 
 /// Every row of `[from, to)`, decoded under one control index.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Chunk {
+pub struct DecodedChunk {
     /// The control index in force over the interval.
     pub index: ControlIndex,
     /// First offset covered.
@@ -25,10 +25,10 @@ pub struct Chunk {
     pub rows: RowBatch,
 }
 
-impl Chunk {
+impl DecodedChunk {
     /// Converts to a frame for use without the feed: it has all rows, and no leader epoch or generation.
     #[must_use]
-    pub fn alone(self, partition: PartitionId) -> Frame {
+    pub fn into_local_frame(self, partition: PartitionId) -> Frame {
         let Self { index, from, to, max_before, max_after, deltas, rows } = self;
         Frame {
             topic: TopicId::default(),

@@ -12,7 +12,7 @@ use crate::ports::Monotonic;
 
 /// One sample of the end offsets of all partitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Look {
+pub struct LogEndSample {
     /// When the query began.
     pub at: Monotonic,
     /// The end offsets at or shortly after that time. A missing partition did not exist.
@@ -20,32 +20,32 @@ pub struct Look {
 }
 
 #[derive(Clone, Debug, Default)]
-pub struct Ends {
+pub struct LogEndHistory {
     /// Oldest first.
-    looks: Vec<Look>,
+    samples: Vec<LogEndSample>,
     /// The furthest end of each partition.
     furthest: OffsetVector,
 }
 
-impl Ends {
+impl LogEndHistory {
     /// Adds a sample, which must be newer than all previous ones.
-    pub fn take(&mut self, mut look: Look) {
-        for (partition, end) in &mut look.ends.0 {
+    pub fn push(&mut self, mut sample: LogEndSample) {
+        for (partition, end) in &mut sample.ends.0 {
             // The log was truncated or re-created, so no state is known to cover it.
             if *end < self.furthest.get(*partition) {
                 *end = Offset::MAX;
             }
         }
-        let known = look.ends.0.iter().filter(|(_, end)| **end < Offset::MAX);
+        let known = sample.ends.0.iter().filter(|(_, end)| **end < Offset::MAX);
         self.furthest.raise(&OffsetVector(known.map(|(partition, end)| (*partition, *end)).collect()));
-        match self.looks.last_mut() {
-            Some(last) if last.ends == look.ends => last.at = look.at,
-            _ => self.looks.push(look),
+        match self.samples.last_mut() {
+            Some(last) if last.ends == sample.ends => last.at = sample.at,
+            _ => self.samples.push(sample),
         }
-        if self.looks.len() > LOG_END_SAMPLES_MAX {
+        if self.samples.len() > LOG_END_SAMPLES_MAX {
             // Drop every second sample of the older half, so that older samples are sparser.
             let mut place = 0;
-            self.looks.retain(|_| {
+            self.samples.retain(|_| {
                 place += 1;
                 place % 2 == 1 || place > LOG_END_SAMPLES_MAX / 2
             });
@@ -59,14 +59,15 @@ impl Ends {
         partitions: impl Iterator<Item = PartitionId> + Clone,
         v: &OffsetVector,
     ) -> Option<Span> {
-        let held = |look: &&Look| partitions.clone().all(|partition| v.get(partition) >= look.ends.get(partition));
-        self.looks.iter().rev().find(held).map(|look| now - look.at)
+        let held =
+            |sample: &&LogEndSample| partitions.clone().all(|partition| v.get(partition) >= sample.ends.get(partition));
+        self.samples.iter().rev().find(held).map(|sample| now - sample.at)
     }
 
     /// The retained samples, oldest first.
     #[must_use]
-    pub fn looks(&self) -> &[Look] {
-        &self.looks
+    pub fn samples(&self) -> &[LogEndSample] {
+        &self.samples
     }
 }
 
@@ -101,7 +102,7 @@ mod tests {
         #[test]
         fn staleness_is_never_underestimated(steps in steps(), lacks in [0..200usize, 0..200usize]) {
             let mut now = 0;
-            let mut ends = Ends::default();
+            let mut ends = LogEndHistory::default();
             // The append time of each record, and the start of the last sample.
             let (mut log, mut looked): ([Vec<i64>; 2], _) = Default::default();
             for (pause, step) in steps {
@@ -112,30 +113,30 @@ mod tests {
                         let began = Monotonic(now);
                         now += lasts;
                         looked = Some((began, log.clone()));
-                        ends.take(Look { at: began, ends: at([0, 1].map(|of| log[of].len() as u64)) });
+                        ends.push(LogEndSample { at: began, ends: at([0, 1].map(|of| log[of].len() as u64)) });
                     }
                 }
-                prop_assert!(ends.looks().len() <= LOG_END_SAMPLES_MAX);
+                prop_assert!(ends.samples().len() <= LOG_END_SAMPLES_MAX);
             }
             let v = [0, 1].map(|of| log[of].len().saturating_sub(lacks[of]));
             let oldest = [0, 1].into_iter().filter_map(|of| log[of].get(v[of])).min();
             let truly = oldest.map_or(0, |appended| now - appended);
-            let said = ends.staleness(Monotonic(now), PARTITIONS.into_iter(), &at(v.map(|next| next as u64)));
-            prop_assert!(said.is_none_or(|said| said.0 >= truly), "{said:?} and truly {truly}");
+            let reported = ends.staleness(Monotonic(now), PARTITIONS.into_iter(), &at(v.map(|next| next as u64)));
+            prop_assert!(reported.is_none_or(|reported| reported.0 >= truly), "{reported:?} and truly {truly}");
             if let Some((began, held)) = looked
                 && [0, 1].iter().all(|of| v[*of] >= held[*of].len())
             {
-                prop_assert_eq!(said, Some(Monotonic(now) - began));
+                prop_assert_eq!(reported, Some(Monotonic(now) - began));
             }
         }
     }
 
     #[test]
     fn truncation_increases_staleness_of_that_partition_only() {
-        let mut ends = Ends::default();
-        ends.take(Look { at: Monotonic(10), ends: at([7, 7]) });
+        let mut ends = LogEndHistory::default();
+        ends.push(LogEndSample { at: Monotonic(10), ends: at([7, 7]) });
         for now in [20, 30] {
-            ends.take(Look { at: Monotonic(now), ends: at([3, 7]) });
+            ends.push(LogEndSample { at: Monotonic(now), ends: at([3, 7]) });
         }
         let staleness = |of: PartitionId| ends.staleness(Monotonic(31), [of].into_iter(), &at([7, 7]));
         assert_eq!(PARTITIONS.map(staleness), [Some(Span(21)), Some(Span(1))]);
@@ -143,9 +144,9 @@ mod tests {
 
     #[test]
     fn staleness_is_unknown_until_a_sample_is_covered() {
-        let mut ends = Ends::default();
+        let mut ends = LogEndHistory::default();
         assert_eq!(ends.staleness(Monotonic(5), PARTITIONS.into_iter(), &at([0, 0])), None);
-        ends.take(Look { at: Monotonic(5), ends: at([1, 0]) });
+        ends.push(LogEndSample { at: Monotonic(5), ends: at([1, 0]) });
         assert_eq!(ends.staleness(Monotonic(9), PARTITIONS.into_iter(), &at([0, 0])), None);
         assert_eq!(ends.staleness(Monotonic(9), PARTITIONS.into_iter(), &at([1, 0])), Some(Span(4)));
     }

@@ -14,14 +14,14 @@ use featuregrid_protocol::position::{PartitionCounters, PartitionPosition, ViewC
 use featuregrid_protocol::row::{EventId, RowBatch};
 use featuregrid_protocol::time::{Span, Timestamp};
 
-use super::chunk::Chunk;
-use super::json::{Field, JsonDecoder};
-use super::project::{Event, Projection, Projector, WrongType};
-use super::typed::instant;
+use super::chunk::DecodedChunk;
+use super::json::{DecodedField, JsonDecoder};
+use super::project::{ProjectionInput, ProjectionOutcome, ViewProjector, WrongType};
+use super::typed::parse_timestamp;
 
 /// A raw record from the log.
 #[derive(Clone, Copy, Debug)]
-pub struct Record<'a> {
+pub struct RawRecord<'a> {
     /// Its offset; larger than that of every record before it, not always by one.
     pub offset: Offset,
     /// CreateTime or append time, as the topic keeps it.
@@ -32,21 +32,21 @@ pub struct Record<'a> {
     pub payload: Option<&'a [u8]>,
 }
 
-/// A [`Record`] with its payload already parsed into fields.
+/// A [`RawRecord`] with its payload already parsed into fields.
 #[derive(Clone, Copy, Debug)]
-pub struct Fields<'a> {
+pub struct ParsedRecord<'a> {
     pub offset: Offset,
     pub log_timestamp: Timestamp,
     pub admit: bool,
     /// `None` if missing or unparsable.
     pub event_time: Option<Timestamp>,
     /// The source's declared fields, one ignored slot (the event time), and the event id if the source declares one.
-    pub fields: &'a [Field<'a>],
+    pub fields: &'a [DecodedField<'a>],
 }
 
 /// The time settings of a source and its number of declared fields.
 #[derive(Clone, Copy, Debug)]
-struct Rules {
+struct SourceRules {
     fields: usize,
     allowed_lateness: Span,
     lateness_clock: LatenessClock,
@@ -55,7 +55,7 @@ struct Rules {
 
 /// The classification of a record. Each increments exactly one counter of the partition's accounting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Outcome {
+pub enum RecordOutcome {
     /// Accepted by this many views.
     Routed(usize),
     /// No view's filter holds.
@@ -68,7 +68,7 @@ pub enum Outcome {
     Dead(DeadReason),
 }
 
-impl Outcome {
+impl RecordOutcome {
     /// Whether the record passed the time checks, and so affects the lateness of later records.
     #[must_use]
     pub fn is_accepted(self) -> bool {
@@ -110,18 +110,18 @@ impl DeadReason {
 
 /// Decodes one partition, live or in a replay.
 #[derive(Debug)]
-pub struct Interpreter {
+pub struct RecordDecoder {
     partition: PartitionId,
     plan: Arc<Plan>,
     decoder: JsonDecoder,
-    projectors: Vec<Projector>,
+    projectors: Vec<ViewProjector>,
     position: PartitionPosition,
-    open: Open,
+    open: OpenChunk,
 }
 
 /// The chunk being filled.
 #[derive(Debug)]
-struct Open {
+struct OpenChunk {
     from: Offset,
     max_before: Timestamp,
     deltas: PartitionCounters,
@@ -129,7 +129,7 @@ struct Open {
     rows: RowBatch,
 }
 
-impl Open {
+impl OpenChunk {
     fn at(position: &PartitionPosition, views: usize) -> Self {
         Self {
             from: position.next,
@@ -141,12 +141,12 @@ impl Open {
     }
 }
 
-impl Interpreter {
+impl RecordDecoder {
     /// Starts at a full position, because the maximum event time determines lateness (trace A5).
     #[must_use]
     pub fn new(plan: Arc<Plan>, partition: PartitionId, start: PartitionPosition) -> Self {
         let (decoder, projectors) = compile(&plan, partition);
-        let open = Open::at(&start, projectors.len());
+        let open = OpenChunk::at(&start, projectors.len());
         Self { partition, plan, decoder, projectors, position: start, open }
     }
 
@@ -170,83 +170,87 @@ impl Interpreter {
     /// Like [`Self::new`], but only classifies records and produces no rows. For callers that archive the events.
     #[must_use]
     pub fn without_views(plan: Arc<Plan>, partition: PartitionId, start: PartitionPosition) -> Self {
-        let mut walk = Self::new(plan, partition, start);
-        walk.projectors.clear();
-        walk.open.views.clear();
-        walk
+        let mut decoder = Self::new(plan, partition, start);
+        decoder.projectors.clear();
+        decoder.open.views.clear();
+        decoder
     }
 
     /// Processes the next record. Offsets that were already processed are ignored, because a log may redeliver records
     /// after a reconnect.
-    pub fn record(&mut self, record: &Record<'_>) -> Option<Outcome> {
-        self.record_and_show(record, |_| {})
+    pub fn record(&mut self, record: &RawRecord<'_>) -> Option<RecordOutcome> {
+        self.record_and_inspect(record, |_| {})
     }
 
-    /// Like [`Self::record`], and passes the parsed record to `show` if it passed the time checks, whether or not a
+    /// Like [`Self::record`], and passes the parsed record to `inspect` if it passed the time checks, whether or not a
     /// view accepts it.
-    pub fn record_and_show(&mut self, record: &Record<'_>, show: impl FnOnce(&Fields<'_>)) -> Option<Outcome> {
-        self.take(record.offset, |this| this.judge(record, show))
+    pub fn record_and_inspect(
+        &mut self,
+        record: &RawRecord<'_>,
+        inspect: impl FnOnce(&ParsedRecord<'_>),
+    ) -> Option<RecordOutcome> {
+        self.process(record.offset, |this| this.classify(record, inspect))
     }
 
     /// Like [`Self::record`], for a record that was read from columns instead of a payload.
-    pub fn event(&mut self, event: &Fields<'_>) -> Option<Outcome> {
-        self.take(event.offset, |this| match (event.event_time, this.source()) {
-            (Some(ts), source) => this.judge_event(source, event, ts),
-            (None, _) => Outcome::Dead(DeadReason::NoTimestamp),
+    pub fn event(&mut self, event: &ParsedRecord<'_>) -> Option<RecordOutcome> {
+        self.process(event.offset, |this| match (event.event_time, this.source()) {
+            (Some(ts), source) => this.classify_event(source, event, ts),
+            (None, _) => RecordOutcome::Dead(DeadReason::NoTimestamp),
         })
     }
 
-    fn take(&mut self, offset: Offset, judge: impl FnOnce(&mut Self) -> Outcome) -> Option<Outcome> {
+    fn process(&mut self, offset: Offset, classify: impl FnOnce(&mut Self) -> RecordOutcome) -> Option<RecordOutcome> {
         if offset < self.position.next {
             return None;
         }
         self.position.next = offset + 1;
-        let outcome = judge(self);
+        let outcome = classify(self);
         let deltas = &mut self.open.deltas;
         deltas.records += 1;
         match outcome {
-            Outcome::Routed(_) => deltas.routed += 1,
-            Outcome::Unmatched => deltas.unmatched += 1,
-            Outcome::Tombstone => deltas.tombstones += 1,
-            Outcome::Late => deltas.late += 1,
-            Outcome::Dead(_) => deltas.dead_lettered += 1,
+            RecordOutcome::Routed(_) => deltas.routed += 1,
+            RecordOutcome::Unmatched => deltas.unmatched += 1,
+            RecordOutcome::Tombstone => deltas.tombstones += 1,
+            RecordOutcome::Late => deltas.late += 1,
+            RecordOutcome::Dead(_) => deltas.dead_lettered += 1,
         }
         Some(outcome)
     }
 
-    fn judge(&mut self, record: &Record<'_>, show: impl FnOnce(&Fields<'_>)) -> Outcome {
-        let Some(payload) = record.payload else { return Outcome::Tombstone };
+    fn classify(&mut self, record: &RawRecord<'_>, inspect: impl FnOnce(&ParsedRecord<'_>)) -> RecordOutcome {
+        let Some(payload) = record.payload else { return RecordOutcome::Tombstone };
         if payload.len() > RECORD_BYTES_MAX {
-            return Outcome::Dead(DeadReason::TooLarge);
+            return RecordOutcome::Dead(DeadReason::TooLarge);
         }
         let source = self.source();
         let mut fields = Vec::with_capacity(source.fields + 2);
         if !self.decoder.decode(payload, &mut fields) {
-            return Outcome::Dead(DeadReason::Undecodable);
+            return RecordOutcome::Dead(DeadReason::Undecodable);
         }
-        let Some(ts) = fields.get(source.fields).and_then(instant) else {
-            return Outcome::Dead(DeadReason::NoTimestamp);
+        let Some(ts) = fields.get(source.fields).and_then(parse_timestamp) else {
+            return RecordOutcome::Dead(DeadReason::NoTimestamp);
         };
-        let Record { offset, log_timestamp, admit, .. } = *record;
-        let event = Fields { offset, log_timestamp, admit, event_time: Some(ts), fields: &fields };
-        let outcome = self.judge_event(source, &event, ts);
+        let RawRecord { offset, log_timestamp, admit, .. } = *record;
+        let event = ParsedRecord { offset, log_timestamp, admit, event_time: Some(ts), fields: &fields };
+        let outcome = self.classify_event(source, &event, ts);
         if outcome.is_accepted() {
-            show(&event);
+            inspect(&event);
         }
         outcome
     }
 
-    fn source(&self) -> Rules {
+    fn source(&self) -> SourceRules {
         let Some(source) = self.plan.source(self.partition.source()) else {
             unreachable!("{} is read under {}, which does not have its source", self.partition, self.plan.index)
         };
         let SourcePlan { allowed_lateness, lateness_clock, max_skew, .. } = *source;
-        Rules { fields: source.fields.len(), allowed_lateness, lateness_clock, max_skew }
+        SourceRules { fields: source.fields.len(), allowed_lateness, lateness_clock, max_skew }
     }
 
-    fn judge_event(&mut self, source: Rules, event: &Fields<'_>, ts: Timestamp) -> Outcome {
+    fn classify_event(&mut self, source: SourceRules, event: &ParsedRecord<'_>, ts: Timestamp) -> RecordOutcome {
         if ts - event.log_timestamp > source.max_skew {
-            return Outcome::Dead(DeadReason::Future);
+            return RecordOutcome::Dead(DeadReason::Future);
         }
         let clock = match source.lateness_clock {
             LatenessClock::EventTime => self.position.max,
@@ -256,24 +260,24 @@ impl Interpreter {
             if mutations::enabled(Plant::LateMovesPrefix) {
                 self.position.max = ts;
             }
-            return Outcome::Late;
+            return RecordOutcome::Late;
         }
         let id = event_id(event.fields.get(source.fields + 1), self.position.max);
         self.position.max = self.position.max.max(ts);
-        self.project(&Event { fields: event.fields, ts, offset: event.offset, id })
+        self.project(&ProjectionInput { fields: event.fields, ts, offset: event.offset, id })
     }
 
-    fn project(&mut self, event: &Event<'_>) -> Outcome {
+    fn project(&mut self, event: &ProjectionInput<'_>) -> RecordOutcome {
         let mut taken = 0;
         let mut rejected = 0;
         for (projector, counters) in self.projectors.iter_mut().zip(&mut self.open.views) {
             match projector.project(event, &mut self.open.rows) {
-                Projection::Unmatched => {}
-                Projection::Row => {
+                ProjectionOutcome::Unmatched => {}
+                ProjectionOutcome::Row => {
                     counters.rows += 1;
                     taken += 1;
                 }
-                Projection::Rejected => {
+                ProjectionOutcome::Rejected => {
                     counters.rows += 1;
                     counters.rejected += 1;
                     rejected += 1;
@@ -281,9 +285,9 @@ impl Interpreter {
             }
         }
         match (taken, rejected) {
-            (0, 0) => Outcome::Unmatched,
-            (0, _) => Outcome::Dead(DeadReason::Rejected),
-            _ => Outcome::Routed(taken),
+            (0, 0) => RecordOutcome::Unmatched,
+            (0, _) => RecordOutcome::Dead(DeadReason::Rejected),
+            _ => RecordOutcome::Routed(taken),
         }
     }
 
@@ -305,18 +309,18 @@ impl Interpreter {
     }
 
     /// Ends the open chunk; `None` if it covers nothing.
-    pub fn cut(&mut self) -> Option<Chunk> {
+    pub fn cut(&mut self) -> Option<DecodedChunk> {
         if self.open.from == self.position.next {
             return None;
         }
-        let mut open = std::mem::replace(&mut self.open, Open::at(&self.position, self.projectors.len()));
+        let mut open = std::mem::replace(&mut self.open, OpenChunk::at(&self.position, self.projectors.len()));
         for (projector, counters) in self.projectors.iter().zip(&open.views) {
             if *counters != ViewCounters::default() {
                 open.deltas.views.insert(projector.view_id(), *counters);
             }
         }
         self.position.counters += &open.deltas;
-        Some(Chunk {
+        Some(DecodedChunk {
             index: self.plan.index,
             from: open.from,
             to: self.position.next,
@@ -328,10 +332,10 @@ impl Interpreter {
     }
 
     /// From the next record on, `plan` is in force; the chunk before it is returned.
-    pub fn switch(&mut self, plan: Arc<Plan>) -> Option<Chunk> {
+    pub fn switch(&mut self, plan: Arc<Plan>) -> Option<DecodedChunk> {
         let before = self.cut();
         (self.decoder, self.projectors) = compile(&plan, self.partition);
-        self.open = Open::at(&self.position, self.projectors.len());
+        self.open = OpenChunk::at(&self.position, self.projectors.len());
         self.plan = plan;
         before
     }
@@ -339,21 +343,21 @@ impl Interpreter {
 
 /// Builds the decoder and the view projectors of the partition's source. The slots are the declared fields, the event
 /// timestamp, and the event id if there is one.
-fn compile(plan: &Plan, partition: PartitionId) -> (JsonDecoder, Vec<Projector>) {
+fn compile(plan: &Plan, partition: PartitionId) -> (JsonDecoder, Vec<ViewProjector>) {
     let source = plan.source(partition.source());
     let fields = source.into_iter().flat_map(|source| &source.fields).map(|field| field.path.as_slice());
     let timestamp = source.map(|source| source.event_timestamp.as_slice());
     let id = source.and_then(|source| source.event_id.as_deref());
-    (JsonDecoder::new(fields.chain(timestamp).chain(id)), Projector::all(plan, partition.source()))
+    (JsonDecoder::new(fields.chain(timestamp).chain(id)), ViewProjector::all(plan, partition.source()))
 }
 
 /// The event id: text, or a number verbatim. `max_before` is the partition's maximum event time before the record.
-fn event_id(field: Option<&Field<'_>>, max_before: Timestamp) -> Result<Option<EventId>, WrongType> {
+fn event_id(field: Option<&DecodedField<'_>>, max_before: Timestamp) -> Result<Option<EventId>, WrongType> {
     match field {
-        None | Some(Field::Missing | Field::Null) => Ok(None),
-        Some(Field::Text(text)) => Ok(Some(EventId::of(text, max_before))),
-        Some(Field::Number(text)) => Ok(Some(EventId::of(text, max_before))),
-        Some(Field::Bool(_) | Field::Composite) => Err(WrongType),
+        None | Some(DecodedField::Missing | DecodedField::Null) => Ok(None),
+        Some(DecodedField::Text(text)) => Ok(Some(EventId::of(text, max_before))),
+        Some(DecodedField::Number(text)) => Ok(Some(EventId::of(text, max_before))),
+        Some(DecodedField::Bool(_) | DecodedField::Composite) => Err(WrongType),
     }
 }
 

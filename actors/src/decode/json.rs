@@ -15,7 +15,7 @@ use serde_json::value::RawValue;
 
 /// One field of one record.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum Field<'a> {
+pub enum DecodedField<'a> {
     /// The path does not exist.
     #[default]
     Missing,
@@ -32,13 +32,13 @@ pub enum Field<'a> {
 /// A tree of the declared paths.
 #[derive(Clone, Debug)]
 pub struct JsonDecoder {
-    root: Node,
+    root: PathNode,
     slots: usize,
 }
 
 #[derive(Clone, Debug, Default)]
-struct Node {
-    children: Vec<(String, Node)>,
+struct PathNode {
+    children: Vec<(String, PathNode)>,
     /// The slots of the paths that end here.
     leaves: Vec<usize>,
 }
@@ -47,13 +47,13 @@ impl JsonDecoder {
     /// A decoder that puts the field at `paths[slot]` into `slot`.
     #[must_use]
     pub fn new<'p>(paths: impl IntoIterator<Item = &'p [String]>) -> Self {
-        let mut root = Node::default();
+        let mut root = PathNode::default();
         let mut slots = 0;
         for (slot, path) in paths.into_iter().enumerate() {
             let mut node = &mut root;
             for name in path {
                 let at = node.children.iter().position(|(child, _)| child == name).unwrap_or_else(|| {
-                    node.children.push((name.clone(), Node::default()));
+                    node.children.push((name.clone(), PathNode::default()));
                     node.children.len() - 1
                 });
                 node = &mut node.children[at].1;
@@ -65,46 +65,46 @@ impl JsonDecoder {
     }
 
     /// Fills `fields`, one per slot. Returns whether the payload is exactly one JSON object.
-    pub fn decode<'a>(&self, payload: &'a [u8], fields: &mut Vec<Field<'a>>) -> bool {
+    pub fn decode<'a>(&self, payload: &'a [u8], fields: &mut Vec<DecodedField<'a>>) -> bool {
         let Ok(text) = std::str::from_utf8(payload) else { return false };
         if payload.contains(&b'\\') && !surrogates::are_paired(text) {
             return false;
         }
         // The fast path fails on a number beyond the float range where an object was expected. Such a payload is valid,
         // so retry on the slow path.
-        self.walk(text, fields, false) || self.walk(text, fields, true)
+        self.parse(text, fields, false) || self.parse(text, fields, true)
     }
 
-    fn walk<'a>(&self, text: &'a str, fields: &mut Vec<Field<'a>>, careful: bool) -> bool {
+    fn parse<'a>(&self, text: &'a str, fields: &mut Vec<DecodedField<'a>>, slow_path: bool) -> bool {
         fields.clear();
-        fields.resize(self.slots, Field::Missing);
+        fields.resize(self.slots, DecodedField::Missing);
         let mut json = serde_json::Deserializer::from_str(text);
-        let inner = Inner { node: &self.root, fields, careful, must_be_object: true };
+        let inner = PathVisitor { node: &self.root, fields, slow_path, must_be_object: true };
         inner.deserialize(&mut json).is_ok() && json.end().is_ok()
     }
 }
 
-impl Node {
-    fn forget(&self, fields: &mut [Field<'_>]) {
+impl PathNode {
+    fn clear_slots(&self, fields: &mut [DecodedField<'_>]) {
         for slot in &self.leaves {
-            fields[*slot] = Field::Missing;
+            fields[*slot] = DecodedField::Missing;
         }
         for (_, child) in &self.children {
-            child.forget(fields);
+            child.clear_slots(fields);
         }
     }
 }
 
 /// Reads the value at an inner node: descends into objects and skips other values.
-struct Inner<'n, 'f, 'a> {
-    node: &'n Node,
-    fields: &'f mut Vec<Field<'a>>,
+struct PathVisitor<'n, 'f, 'a> {
+    node: &'n PathNode,
+    fields: &'f mut Vec<DecodedField<'a>>,
     /// The slow path: inspects the first byte of each value before descending.
-    careful: bool,
+    slow_path: bool,
     must_be_object: bool,
 }
 
-impl<'a> DeserializeSeed<'a> for Inner<'_, '_, 'a> {
+impl<'a> DeserializeSeed<'a> for PathVisitor<'_, '_, 'a> {
     type Value = ();
 
     fn deserialize<D: serde::Deserializer<'a>>(self, deserializer: D) -> Result<(), D::Error> {
@@ -112,21 +112,21 @@ impl<'a> DeserializeSeed<'a> for Inner<'_, '_, 'a> {
     }
 }
 
-impl<'n, 'a> Inner<'n, '_, 'a> {
-    fn child<A: MapAccess<'a>>(&mut self, node: &'n Node, map: &mut A) -> Result<(), A::Error> {
-        node.forget(self.fields);
-        let careful = self.careful;
-        if node.leaves.is_empty() && !careful {
-            return map.next_value_seed(Inner { node, fields: self.fields, careful, must_be_object: false });
+impl<'n, 'a> PathVisitor<'n, '_, 'a> {
+    fn child<A: MapAccess<'a>>(&mut self, node: &'n PathNode, map: &mut A) -> Result<(), A::Error> {
+        node.clear_slots(self.fields);
+        let slow_path = self.slow_path;
+        if node.leaves.is_empty() && !slow_path {
+            return map.next_value_seed(PathVisitor { node, fields: self.fields, slow_path, must_be_object: false });
         }
         let raw: &'a RawValue = map.next_value()?;
         let field = leaf(raw.get()).map_err(A::Error::custom)?;
         for slot in &node.leaves {
             self.fields[*slot] = field.clone();
         }
-        if field == Field::Composite && !node.children.is_empty() {
+        if field == DecodedField::Composite && !node.children.is_empty() {
             let mut json = serde_json::Deserializer::from_str(raw.get());
-            let inner = Inner { node, fields: self.fields, careful, must_be_object: false };
+            let inner = PathVisitor { node, fields: self.fields, slow_path, must_be_object: false };
             json.deserialize_any(inner).map_err(A::Error::custom)?;
         }
         Ok(())
@@ -137,7 +137,7 @@ impl<'n, 'a> Inner<'n, '_, 'a> {
     }
 }
 
-impl<'a> Visitor<'a> for Inner<'_, '_, 'a> {
+impl<'a> Visitor<'a> for PathVisitor<'_, '_, 'a> {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -187,7 +187,7 @@ impl<'a> Visitor<'a> for Inner<'_, '_, 'a> {
 }
 
 /// Finds a key among a node's children without allocating it.
-struct ChildName<'n>(&'n Node);
+struct ChildName<'n>(&'n PathNode);
 
 impl<'a> DeserializeSeed<'a> for ChildName<'_> {
     type Value = Option<usize>;
@@ -209,15 +209,15 @@ impl Visitor<'_> for ChildName<'_> {
     }
 }
 
-fn leaf(raw: &str) -> Result<Field<'_>, serde_json::Error> {
+fn leaf(raw: &str) -> Result<DecodedField<'_>, serde_json::Error> {
     Ok(match raw.as_bytes() {
-        [b'"', .., b'"'] if !raw.contains('\\') => Field::Text(Cow::Borrowed(&raw[1..raw.len() - 1])),
-        [b'"', ..] => Field::Text(Cow::Owned(serde_json::from_str(raw)?)),
-        [b'n', ..] => Field::Null,
-        [b't', ..] => Field::Bool(true),
-        [b'f', ..] => Field::Bool(false),
-        [b'{' | b'[', ..] => Field::Composite,
-        _ => Field::Number(raw),
+        [b'"', .., b'"'] if !raw.contains('\\') => DecodedField::Text(Cow::Borrowed(&raw[1..raw.len() - 1])),
+        [b'"', ..] => DecodedField::Text(Cow::Owned(serde_json::from_str(raw)?)),
+        [b'n', ..] => DecodedField::Null,
+        [b't', ..] => DecodedField::Bool(true),
+        [b'f', ..] => DecodedField::Bool(false),
+        [b'{' | b'[', ..] => DecodedField::Composite,
+        _ => DecodedField::Number(raw),
     })
 }
 

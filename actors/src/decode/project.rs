@@ -13,12 +13,12 @@ use featuregrid_protocol::plan::{FieldSlot, JoinKey, Plan, ViewPlan};
 use featuregrid_protocol::row::{EventId, RowBatch, RowHead, TextBuffer, text_word};
 use featuregrid_protocol::time::Timestamp;
 
-use super::json::Field;
-use super::typed::{Cells, Needs};
+use super::json::DecodedField;
+use super::typed::{RecordCells, RequiredCells};
 use crate::expression::{Cell, Filter, Inputs, Program};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Projection {
+pub(super) enum ProjectionOutcome {
     /// The filter does not hold.
     Unmatched,
     /// The record matches but is unusable, or the filter cannot be evaluated.
@@ -33,9 +33,9 @@ pub(super) struct WrongType;
 
 /// A record that passed parsing and the time checks.
 #[derive(Debug)]
-pub(super) struct Event<'a> {
+pub(super) struct ProjectionInput<'a> {
     /// By slot.
-    pub(super) fields: &'a [Field<'a>],
+    pub(super) fields: &'a [DecodedField<'a>],
     pub(super) ts: Timestamp,
     pub(super) offset: Offset,
     pub(super) id: Result<Option<EventId>, WrongType>,
@@ -43,18 +43,18 @@ pub(super) struct Event<'a> {
 
 /// A compiled view.
 #[derive(Clone, Debug)]
-pub(super) struct Projector {
+pub(super) struct ViewProjector {
     index: u16,
     id: ViewId,
     /// The inputs of its expressions; each is read once per record.
     inputs: Inputs,
     filter: Option<Condition>,
-    keys: Vec<Part>,
+    keys: Vec<CompiledKeyPart>,
     /// The distinct filters of its measures; each is evaluated once per record.
     filters: Vec<Condition>,
-    measures: Vec<Contribution>,
+    measures: Vec<CompiledMeasure>,
     key: Vec<u8>,
-    answers: Vec<Option<bool>>,
+    filter_results: Vec<Option<bool>>,
     row: Vec<i64>,
     texts: TextBuffer,
 }
@@ -62,32 +62,32 @@ pub(super) struct Projector {
 /// A filter and its inputs.
 #[derive(Clone, Debug)]
 struct Condition {
-    needs: Needs,
+    needs: RequiredCells,
     filter: Filter,
 }
 
 #[derive(Clone, Debug)]
-enum Part {
+enum CompiledKeyPart {
     Field(FieldSlot),
-    Computed(Needs, Program),
+    Computed(RequiredCells, Program),
 }
 
 #[derive(Clone, Debug)]
-struct Contribution {
-    /// Index in [`Projector::filters`].
+struct CompiledMeasure {
+    /// Index in [`ViewProjector::filters`].
     filter: Option<usize>,
-    value: Option<(Needs, Program)>,
+    value: Option<(RequiredCells, Program)>,
     /// The expression that ranks the rows.
-    rank: Option<(Needs, Program)>,
+    rank: Option<(RequiredCells, Program)>,
 }
 
 impl Condition {
     fn new(expression: &Expression, inputs: &mut Inputs) -> Self {
-        Self { needs: Needs::of(expression, inputs), filter: Filter::new(expression, inputs) }
+        Self { needs: RequiredCells::of(expression, inputs), filter: Filter::new(expression, inputs) }
     }
 }
 
-impl Projector {
+impl ViewProjector {
     /// Every view of a source.
     pub(super) fn all(plan: &Plan, source: SourceId) -> Vec<Self> {
         let own = plan.views.iter().enumerate().filter(|(_, view)| view.source == source);
@@ -102,8 +102,10 @@ impl Projector {
         let mut inputs = Inputs::default();
         let filter = view.filter.as_ref().map(|filter| Condition::new(filter, &mut inputs));
         let keys = view.keys.iter().map(|(_, key)| match key {
-            JoinKey::Field(slot) => Part::Field(*slot),
-            JoinKey::Computed(key) => Part::Computed(Needs::of(key, &mut inputs), Program::new(key, &mut inputs)),
+            JoinKey::Field(slot) => CompiledKeyPart::Field(*slot),
+            JoinKey::Computed(key) => {
+                CompiledKeyPart::Computed(RequiredCells::of(key, &mut inputs), Program::new(key, &mut inputs))
+            }
         });
         let keys = keys.collect();
         let mut different: Vec<&Expression> = Vec::new();
@@ -116,45 +118,46 @@ impl Projector {
                 })
             });
             let value = measure.value.as_ref();
-            let value = value.map(|(value, _)| (Needs::of(value, &mut inputs), Program::new(value, &mut inputs)));
+            let value =
+                value.map(|(value, _)| (RequiredCells::of(value, &mut inputs), Program::new(value, &mut inputs)));
             let rank = measure.rank.as_ref();
-            let rank = rank.map(|rank| (Needs::of(rank, &mut inputs), Program::new(rank, &mut inputs)));
-            measures.push(Contribution { filter, value, rank });
+            let rank = rank.map(|rank| (RequiredCells::of(rank, &mut inputs), Program::new(rank, &mut inputs)));
+            measures.push(CompiledMeasure { filter, value, rank });
         }
         let filters = different.into_iter().map(|filter| Condition::new(filter, &mut inputs)).collect();
         let key = Vec::new();
-        let answers = Vec::new();
+        let filter_results = Vec::new();
         let row = Vec::new();
         let texts = TextBuffer::default();
-        Self { index, id: view.id, inputs, filter, keys, filters, measures, key, answers, row, texts }
+        Self { index, id: view.id, inputs, filter, keys, filters, measures, key, filter_results, row, texts }
     }
 
     /// Appends the view's row for a record, if the view accepts it.
-    pub(super) fn project(&mut self, event: &Event<'_>, rows: &mut RowBatch) -> Projection {
-        let mut cells = Cells::new(&self.inputs);
+    pub(super) fn project(&mut self, event: &ProjectionInput<'_>, rows: &mut RowBatch) -> ProjectionOutcome {
+        let mut cells = RecordCells::new(&self.inputs);
         match self.filter.as_ref().map_or(Ok(true), |filter| holds(filter, &self.inputs, &mut cells, event)) {
             Ok(true) => {}
-            Ok(false) => return Projection::Unmatched,
-            Err(WrongType) => return Projection::Rejected,
+            Ok(false) => return ProjectionOutcome::Unmatched,
+            Err(WrongType) => return ProjectionOutcome::Rejected,
         }
         if self.encode_key(&mut cells, event).is_err() {
-            return Projection::Rejected;
+            return ProjectionOutcome::Rejected;
         }
         let (Ok(id), Ok((present, bad))) = (event.id, self.measure(&mut cells, event)) else {
-            return Projection::Rejected;
+            return ProjectionOutcome::Rejected;
         };
         let hash = KeyHash::of(&self.key);
-        let Event { ts, offset, .. } = *event;
+        let ProjectionInput { ts, offset, .. } = *event;
         let head = RowHead { hash, ts, offset, present, bad, view: self.index, key_len: 0, number_len: 0 };
         rows.push(head, &self.key, &self.row);
         rows.set_texts(self.texts.texts());
         if let Some(id) = id {
             rows.set_event_id(id);
         }
-        Projection::Row
+        ProjectionOutcome::Row
     }
 
-    fn encode_key<'r>(&mut self, cells: &mut Cells<'r>, event: &Event<'r>) -> Result<(), WrongType> {
+    fn encode_key<'r>(&mut self, cells: &mut RecordCells<'r>, event: &ProjectionInput<'r>) -> Result<(), WrongType> {
         self.key.clear();
         let key = &mut self.key;
         let mut encode = |part: &str| {
@@ -166,12 +169,14 @@ impl Projector {
         };
         for part in &self.keys {
             match part {
-                Part::Field(slot) => match &event.fields[*slot] {
-                    Field::Text(text) => encode(text)?,
-                    Field::Number(text) => encode(text)?,
-                    Field::Missing | Field::Null | Field::Bool(_) | Field::Composite => return Err(WrongType),
+                CompiledKeyPart::Field(slot) => match &event.fields[*slot] {
+                    DecodedField::Text(text) => encode(text)?,
+                    DecodedField::Number(text) => encode(text)?,
+                    DecodedField::Missing | DecodedField::Null | DecodedField::Bool(_) | DecodedField::Composite => {
+                        return Err(WrongType);
+                    }
                 },
-                Part::Computed(needs, program) => {
+                CompiledKeyPart::Computed(needs, program) => {
                     cells.load(needs, &self.inputs, event.fields)?;
                     program.run(&cells.row(event.ts), |cell| match cell {
                         Cell::Text(text) => encode(text),
@@ -184,20 +189,24 @@ impl Projector {
         Ok(())
     }
 
-    fn measure<'r>(&mut self, cells: &mut Cells<'r>, event: &Event<'r>) -> Result<(u64, u64), WrongType> {
+    fn measure<'r>(
+        &mut self,
+        cells: &mut RecordCells<'r>,
+        event: &ProjectionInput<'r>,
+    ) -> Result<(u64, u64), WrongType> {
         self.row.clear();
         self.texts.clear();
-        self.answers.clear();
-        self.answers.resize(self.filters.len(), None);
+        self.filter_results.clear();
+        self.filter_results.resize(self.filters.len(), None);
         let mut present = 0;
         let mut bad = 0;
         for (at, measure) in self.measures.iter().enumerate() {
             if let Some(filter) = measure.filter {
-                let answer = match self.answers[filter] {
+                let answer = match self.filter_results[filter] {
                     Some(answer) => answer,
                     None => holds(&self.filters[filter], &self.inputs, cells, event)?,
                 };
-                self.answers[filter] = Some(answer);
+                self.filter_results[filter] = Some(answer);
                 if !answer {
                     continue;
                 }
@@ -266,8 +275,8 @@ fn label(cell: Cell<'_>) -> Option<Option<Cow<'_, str>>> {
 fn holds<'r>(
     condition: &Condition,
     inputs: &Inputs,
-    cells: &mut Cells<'r>,
-    event: &Event<'r>,
+    cells: &mut RecordCells<'r>,
+    event: &ProjectionInput<'r>,
 ) -> Result<bool, WrongType> {
     cells.load(&condition.needs, inputs, event.fields)?;
     Ok(condition.filter.holds(&cells.row(event.ts)))

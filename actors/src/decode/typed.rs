@@ -8,15 +8,15 @@ use featuregrid_protocol::number::{NumericDomain, ParsedNumber};
 use featuregrid_protocol::time::Timestamp;
 use smallvec::SmallVec;
 
-use super::json::Field;
+use super::json::DecodedField;
 use super::project::WrongType;
 use crate::expression::{Cell, Inputs, Row};
 
 /// Which cells an expression reads.
 #[derive(Clone, Debug)]
-pub(super) struct Needs(Vec<usize>);
+pub(super) struct RequiredCells(Vec<usize>);
 
-impl Needs {
+impl RequiredCells {
     pub(super) fn of(expression: &Expression, inputs: &mut Inputs) -> Self {
         Self(expression.inputs().into_iter().map(|(slot, of)| inputs.cell(slot, of)).collect())
     }
@@ -24,16 +24,16 @@ impl Needs {
 
 /// The cells of one record, read as they are needed.
 #[derive(Debug)]
-pub(super) struct Cells<'r> {
-    cells: SmallVec<[Cell<'r>; STACKED]>,
+pub(super) struct RecordCells<'r> {
+    cells: SmallVec<[Cell<'r>; INLINE_CELLS]>,
     /// Whether a cell was read.
-    read: SmallVec<[bool; STACKED]>,
+    read: SmallVec<[bool; INLINE_CELLS]>,
 }
 
 /// The number of cells stored without allocation; most views use fewer distinct fields.
-const STACKED: usize = 16;
+const INLINE_CELLS: usize = 16;
 
-impl<'r> Cells<'r> {
+impl<'r> RecordCells<'r> {
     #[inline]
     pub(super) fn new(inputs: &Inputs) -> Self {
         let count = inputs.cells().len();
@@ -45,7 +45,12 @@ impl<'r> Cells<'r> {
     }
 
     /// Converts the required cells that are not loaded yet.
-    pub(super) fn load(&mut self, needs: &Needs, inputs: &Inputs, fields: &'r [Field<'_>]) -> Result<(), WrongType> {
+    pub(super) fn load(
+        &mut self,
+        needs: &RequiredCells,
+        inputs: &Inputs,
+        fields: &'r [DecodedField<'_>],
+    ) -> Result<(), WrongType> {
         for cell in &needs.0 {
             if !self.read[*cell] {
                 let (slot, of) = inputs.cells()[*cell];
@@ -63,16 +68,16 @@ impl<'r> Cells<'r> {
 }
 
 /// Converts a field to the type `of`.
-fn typed<'r>(field: &'r Field<'_>, of: ValueType) -> Result<Cell<'r>, WrongType> {
+fn typed<'r>(field: &'r DecodedField<'_>, of: ValueType) -> Result<Cell<'r>, WrongType> {
     Ok(match (of, field) {
-        (_, Field::Missing | Field::Null) => Cell::Null,
-        (ValueType::Bool, Field::Bool(value)) => Cell::Bool(*value),
-        (ValueType::Text, Field::Text(text)) => Cell::Text(text),
-        (ValueType::Int, Field::Number(text)) => number(text, NumericDomain::Int)?,
-        (ValueType::Int, Field::Text(text)) => number(text, NumericDomain::Int)?,
-        (ValueType::Decimal(scale), Field::Number(text)) => number(text, NumericDomain::Decimal(scale))?,
-        (ValueType::Decimal(scale), Field::Text(text)) => number(text, NumericDomain::Decimal(scale))?,
-        (ValueType::Timestamp, field) => Cell::Timestamp(instant(field).ok_or(WrongType)?),
+        (_, DecodedField::Missing | DecodedField::Null) => Cell::Null,
+        (ValueType::Bool, DecodedField::Bool(value)) => Cell::Bool(*value),
+        (ValueType::Text, DecodedField::Text(text)) => Cell::Text(text),
+        (ValueType::Int, DecodedField::Number(text)) => number(text, NumericDomain::Int)?,
+        (ValueType::Int, DecodedField::Text(text)) => number(text, NumericDomain::Int)?,
+        (ValueType::Decimal(scale), DecodedField::Number(text)) => number(text, NumericDomain::Decimal(scale))?,
+        (ValueType::Decimal(scale), DecodedField::Text(text)) => number(text, NumericDomain::Decimal(scale))?,
+        (ValueType::Timestamp, field) => Cell::Timestamp(parse_timestamp(field).ok_or(WrongType)?),
         _ => return Err(WrongType),
     })
 }
@@ -87,10 +92,10 @@ fn number(text: &str, domain: NumericDomain) -> Result<Cell<'static>, WrongType>
 
 /// Parses RFC 3339 text or whole milliseconds since 1970, within the range of printable years.
 #[must_use]
-pub fn instant(field: &Field<'_>) -> Option<Timestamp> {
+pub fn parse_timestamp(field: &DecodedField<'_>) -> Option<Timestamp> {
     match field {
-        Field::Text(text) => Timestamp::parse(text).ok(),
-        Field::Number(text) => Timestamp::from_millis(text.parse().ok()?),
-        Field::Missing | Field::Null | Field::Bool(_) | Field::Composite => None,
+        DecodedField::Text(text) => Timestamp::parse(text).ok(),
+        DecodedField::Number(text) => Timestamp::from_millis(text.parse().ok()?),
+        DecodedField::Missing | DecodedField::Null | DecodedField::Bool(_) | DecodedField::Composite => None,
     }
 }

@@ -11,14 +11,14 @@ use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::row::RowBatch;
 use featuregrid_protocol::time::Timestamp;
 
-use crate::decode::Chunk;
+use crate::decode::DecodedChunk;
 
 /// Contiguous chunks from `tail` to `head`.
 #[derive(Clone, Debug)]
 pub(super) struct Ring {
     tail: PartitionPosition,
     head: PartitionPosition,
-    chunks: VecDeque<Arc<Chunk>>,
+    chunks: VecDeque<Arc<DecodedChunk>>,
 }
 
 impl Ring {
@@ -41,7 +41,7 @@ impl Ring {
     }
 
     /// Appends the chunk that begins at the head; drops the oldest if the buffer is full.
-    pub(super) fn push(&mut self, chunk: Arc<Chunk>) {
+    pub(super) fn push(&mut self, chunk: Arc<DecodedChunk>) {
         debug_assert!(chunk.from == self.head.next, "chunks come without a hole");
         if self.chunks.len() == RING_CHUNKS_MAX
             && let Some(oldest) = self.chunks.pop_front()
@@ -57,14 +57,14 @@ impl Ring {
     }
 
     /// The chunk that begins at `next`.
-    pub(super) fn at(&self, next: Offset) -> Option<&Arc<Chunk>> {
+    pub(super) fn at(&self, next: Offset) -> Option<&Arc<DecodedChunk>> {
         self.chunks.binary_search_by_key(&next, |chunk| chunk.from).ok().map(|index| &self.chunks[index])
     }
 
     /// The remainder of the chunk that contains `position`. A chunk can be split anywhere, because the position
     /// supplies the preceding maximum event time and counters. `None` if they contradict the chunk, or outside the
     /// buffer.
-    pub(super) fn rest(&self, position: &PartitionPosition) -> Option<Arc<Chunk>> {
+    pub(super) fn rest(&self, position: &PartitionPosition) -> Option<Arc<DecodedChunk>> {
         let index = self.chunks.partition_point(|chunk| chunk.to <= position.next);
         let chunk = self.chunks.get(index)?;
         if chunk.from == position.next {
@@ -81,8 +81,16 @@ impl Ring {
         for row in chunk.rows.iter().filter(|row| row.head.offset >= position.next) {
             rows.copy(&row);
         }
-        let Chunk { index, to, max_after, .. } = **chunk;
-        Some(Arc::new(Chunk { index, from: position.next, to, max_before: position.max, max_after, deltas, rows }))
+        let DecodedChunk { index, to, max_after, .. } = **chunk;
+        Some(Arc::new(DecodedChunk {
+            index,
+            from: position.next,
+            to,
+            max_before: position.max,
+            max_after,
+            deltas,
+            rows,
+        }))
     }
 
     /// The maximum event time before `next`, if `next` is a chunk boundary.
@@ -110,7 +118,7 @@ impl Ring {
 }
 
 /// Advances `position` past `chunk`.
-pub(super) fn pass(position: &mut PartitionPosition, chunk: &Chunk) {
+pub(super) fn pass(position: &mut PartitionPosition, chunk: &DecodedChunk) {
     position.next = chunk.to;
     position.max = chunk.max_after;
     position.counters += &chunk.deltas;

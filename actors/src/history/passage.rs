@@ -8,13 +8,13 @@ use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::{PartitionCounters, PartitionPosition};
 use featuregrid_protocol::time::Timestamp;
 
-use crate::decode::{Fields, Interpreter, Record};
+use crate::decode::{ParsedRecord, RawRecord, RecordDecoder};
 
 /// The interval of a partition that becomes one history file. A single plan applies to all of it.
 #[derive(Debug)]
 pub struct Passage {
     index: ControlIndex,
-    interpreter: Interpreter,
+    interpreter: RecordDecoder,
     from: HistoryLink,
     /// The end of the interval. Its offset and maximum event time are tracked by the interpreter instead.
     to: HistoryLink,
@@ -37,16 +37,16 @@ impl Passage {
     pub fn new(plan: Arc<Plan>, partition: PartitionId, from: HistoryLink) -> Self {
         let start = PartitionPosition { next: from.next, max: from.max, counters: PartitionCounters::default() };
         let index = plan.index;
-        Self { index, interpreter: Interpreter::without_views(plan, partition, start), from, to: from, events: 0 }
+        Self { index, interpreter: RecordDecoder::without_views(plan, partition, start), from, to: from, events: 0 }
     }
 
     /// Processes the next record, which became visible at `applied_at`. If it is an event, calls `keep` with its fields
     /// and visibility time.
     pub fn record(
         &mut self,
-        record: &Record<'_>,
+        record: &RawRecord<'_>,
         applied_at: Timestamp,
-        keep: impl FnOnce(&Fields<'_>, Timestamp),
+        keep: impl FnOnce(&ParsedRecord<'_>, Timestamp),
     ) -> Step {
         // A producer's clock may be years ahead, but a record cannot be logged after it became visible.
         let logged = record.log_timestamp.min(applied_at).max(self.to.logged);
@@ -58,7 +58,7 @@ impl Passage {
         self.to.logged = logged;
         // Records are applied in offset order, so keep this time monotonic even if the clock is set back.
         let applied = applied_at.max(self.to.applied);
-        match self.interpreter.record_and_show(record, |event| keep(event, applied)) {
+        match self.interpreter.record_and_inspect(record, |event| keep(event, applied)) {
             Some(outcome) if outcome.is_accepted() => {
                 self.to.applied = applied;
                 self.events += 1;

@@ -13,7 +13,7 @@ use thiserror::Error;
 use super::questions::{Known, Questions};
 use super::rows::{Held, Rows};
 use super::visibility::{Marks, Stand};
-use crate::decode::{Fields, Interpreter, Outcome, Record};
+use crate::decode::{ParsedRecord, RawRecord, RecordDecoder, RecordOutcome};
 use crate::dedup::{Horizon, KnownIds};
 
 /// An error in reading the history or evaluating its queries.
@@ -63,7 +63,7 @@ pub enum HistoryError {
 
 #[derive(Debug)]
 struct Partition {
-    interpreter: Interpreter,
+    interpreter: RecordDecoder,
     marks: Marks,
     known_for: Span,
 }
@@ -118,9 +118,9 @@ impl History {
     pub fn record(
         &mut self,
         partition: PartitionId,
-        record: &Record<'_>,
+        record: &RawRecord<'_>,
         applied_at: Option<Timestamp>,
-    ) -> Result<Outcome, HistoryError> {
+    ) -> Result<RecordOutcome, HistoryError> {
         self.read(partition, record.offset, applied_at, |interpreter| interpreter.record(record))
     }
 
@@ -131,9 +131,9 @@ impl History {
     pub fn event(
         &mut self,
         partition: PartitionId,
-        event: &Fields<'_>,
+        event: &ParsedRecord<'_>,
         applied_at: Option<Timestamp>,
-    ) -> Result<Outcome, HistoryError> {
+    ) -> Result<RecordOutcome, HistoryError> {
         self.read(partition, event.offset, applied_at, |interpreter| interpreter.event(event))
     }
 
@@ -148,8 +148,8 @@ impl History {
         id: PartitionId,
         offset: Offset,
         applied_at: Option<Timestamp>,
-        read: impl FnOnce(&mut Interpreter) -> Option<Outcome>,
-    ) -> Result<Outcome, HistoryError> {
+        read: impl FnOnce(&mut RecordDecoder) -> Option<RecordOutcome>,
+    ) -> Result<RecordOutcome, HistoryError> {
         self.knows(id)?;
         let Some(partition) = self.partitions.get_mut(&id) else { return Err(HistoryError::UnknownSource(id)) };
         let position = partition.interpreter.position();
@@ -179,7 +179,7 @@ impl History {
         let source = plan.source(id.source()).ok_or(HistoryError::UnknownSource(id))?;
         let partition = Partition {
             known_for: SourcePlan::id_retention(source),
-            interpreter: Interpreter::new(Arc::clone(plan), id, PartitionPosition::start(0)),
+            interpreter: RecordDecoder::new(Arc::clone(plan), id, PartitionPosition::start(0)),
             marks: Marks::new(self.questions.offsets(id), Arc::clone(&self.instants)),
         };
         self.partitions.insert(id, partition);

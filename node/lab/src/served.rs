@@ -64,7 +64,7 @@ pub fn keep(run: &Served, library: &Library) -> anyhow::Result<()> {
             for _ in 0..FILE_RECORDS {
                 let Some(Recorded { record, applied_at, .. }) = own.peek() else { break };
                 let Record { offset, log_timestamp, admit, ref payload } = *record;
-                let record = decode::Record { offset, log_timestamp, admit, payload: payload.as_deref() };
+                let record = decode::RawRecord { offset, log_timestamp, admit, payload: payload.as_deref() };
                 // The first record of a new day goes into the next file.
                 if !draft.record(&record, *applied_at) {
                     break;

@@ -28,7 +28,7 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
-use featuregrid_actors::decode::Record;
+use featuregrid_actors::decode::RawRecord;
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId, TopicId};
 use featuregrid_protocol::partitioner;
 use featuregrid_protocol::plan::Plan;
@@ -162,7 +162,7 @@ impl std::fmt::Debug for Origin<'_> {
 #[derive(Debug)]
 pub enum LogEvent<'a> {
     /// The next record of a partition, borrowed from the client's memory.
-    Record(PartitionId, Record<'a>, Origin<'a>),
+    Record(PartitionId, RawRecord<'a>, Origin<'a>),
     /// All records before this offset were delivered.
     End(PartitionId, Offset),
 }

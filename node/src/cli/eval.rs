@@ -11,7 +11,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use anyhow::{Context, bail};
-use featuregrid_actors::decode::{Interpreter, Record};
+use featuregrid_actors::decode::{RawRecord, RecordDecoder};
 use featuregrid_actors::dedup::KnownIds;
 use featuregrid_actors::shard::{Shard, ViewReading};
 use featuregrid_actors::window::AsOf;
@@ -163,11 +163,11 @@ fn read_events(
     // Files have no append times, so no line is in the future or late by append time.
     let admit = source.is_some_and(|source| source.lateness_clock == LatenessClock::AppendTime);
     let mut known = KnownIds::default();
-    let mut interpreter = Interpreter::new(Arc::clone(plan), partition, PartitionPosition::start(0));
+    let mut interpreter = RecordDecoder::new(Arc::clone(plan), partition, PartitionPosition::start(0));
     for line in lines(path)? {
         let (line, text) = line?;
         let payload = Some(text.as_bytes()).filter(|text| *text != b"null");
-        let record = Record { offset: line as u64, log_timestamp: Timestamp::MAX, admit, payload };
+        let record = RawRecord { offset: line as u64, log_timestamp: Timestamp::MAX, admit, payload };
         interpreter.record(&record);
         let Some(chunk) = interpreter.cut() else { continue };
         // Deduplicate in arrival order: the first line with an id counts, regardless of its event time.

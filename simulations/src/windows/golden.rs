@@ -15,7 +15,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use featuregrid_actors::decode::{Interpreter, Record};
+use featuregrid_actors::decode::{RawRecord, RecordDecoder};
 use featuregrid_actors::shard::{RangeSnapshot, Shard};
 use featuregrid_actors::window::AsOf;
 use featuregrid_protocol::ids::{ControlIndex, PartitionId};
@@ -243,9 +243,9 @@ impl Node {
         let start = (0..PARTITIONS).map(|number| (PartitionId(number), PartitionPosition::start(0)));
         let positions: PartitionPositions = start.collect();
         let interpreter = |(partition, position): (&PartitionId, &PartitionPosition)| {
-            (*partition, Interpreter::new(Arc::clone(&plan), *partition, position.clone()))
+            (*partition, RecordDecoder::new(Arc::clone(&plan), *partition, position.clone()))
         };
-        let mut interpreters: BTreeMap<PartitionId, Interpreter> = positions.iter().map(interpreter).collect();
+        let mut interpreters: BTreeMap<PartitionId, RecordDecoder> = positions.iter().map(interpreter).collect();
         let mut shard = Shard::new(Arc::clone(&plan));
         shard.add_range(RangeId::WHOLE, positions);
         let ranges = RangeSet::from_iter([RangeId::WHOLE]);
@@ -256,9 +256,9 @@ impl Node {
             let interpreter = interpreters.get_mut(&partition).ok_or_else(unknown)?;
             let payload = payload.as_ref().map(String::as_bytes);
             let log_timestamp = Timestamp(*log_timestamp);
-            interpreter.record(&Record { offset: *offset, log_timestamp, admit: false, payload });
+            interpreter.record(&RawRecord { offset: *offset, log_timestamp, admit: false, payload });
             if let Some(chunk) = interpreter.cut() {
-                shard.apply(&chunk.alone(partition), &ranges);
+                shard.apply(&chunk.into_local_frame(partition), &ranges);
             }
         }
         Ok(Self { plan, shard })

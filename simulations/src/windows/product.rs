@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use featuregrid_actors::decode::{Chunk, Interpreter, Outcome};
+use featuregrid_actors::decode::{DecodedChunk, RecordDecoder, RecordOutcome};
 use featuregrid_actors::shard::{Bound, BoundedShard, InMemory, RangeSnapshot, Shard};
 use featuregrid_actors::{decode, window};
 use featuregrid_oracle::{Answer, AsOf, Record};
@@ -19,7 +19,7 @@ use crate::random::Random;
 
 #[derive(Debug)]
 pub struct Product {
-    interpreters: BTreeMap<PartitionId, Interpreter>,
+    interpreters: BTreeMap<PartitionId, RecordDecoder>,
     /// Record outcomes, without the per-view counters.
     outcomes: PartitionCounters,
     shard: BoundedShard,
@@ -45,7 +45,7 @@ impl Product {
         let start = |partition: &PartitionId| (*partition, PartitionPosition::start(0));
         let positions: BTreeMap<_, _> = partitions.iter().map(start).collect();
         let interpreter = |(partition, position): (&PartitionId, &PartitionPosition)| {
-            (*partition, Interpreter::new(Arc::clone(&plan), *partition, position.clone()))
+            (*partition, RecordDecoder::new(Arc::clone(&plan), *partition, position.clone()))
         };
         let interpreters = positions.iter().map(interpreter).collect();
         let mut shard = bounded(Arc::clone(&plan));
@@ -57,20 +57,20 @@ impl Product {
     /// Decodes a record; its rows are applied at the next cut.
     pub fn record(&mut self, partition: PartitionId, record: &Record) {
         let Record { offset, log_timestamp, admit, ref payload } = *record;
-        let record = decode::Record { offset, log_timestamp, admit, payload: payload.as_deref() };
+        let record = decode::RawRecord { offset, log_timestamp, admit, payload: payload.as_deref() };
         let outcome = self.interpreter(partition).record(&record);
         self.outcomes.records += 1;
         *match outcome {
             None => unreachable!("offsets of {partition} rise"),
-            Some(Outcome::Routed(_)) => &mut self.outcomes.routed,
-            Some(Outcome::Unmatched) => &mut self.outcomes.unmatched,
-            Some(Outcome::Tombstone) => &mut self.outcomes.tombstones,
-            Some(Outcome::Late) => &mut self.outcomes.late,
-            Some(Outcome::Dead(_)) => &mut self.outcomes.dead_lettered,
+            Some(RecordOutcome::Routed(_)) => &mut self.outcomes.routed,
+            Some(RecordOutcome::Unmatched) => &mut self.outcomes.unmatched,
+            Some(RecordOutcome::Tombstone) => &mut self.outcomes.tombstones,
+            Some(RecordOutcome::Late) => &mut self.outcomes.late,
+            Some(RecordOutcome::Dead(_)) => &mut self.outcomes.dead_lettered,
         } += 1;
     }
 
-    fn interpreter(&mut self, partition: PartitionId) -> &mut Interpreter {
+    fn interpreter(&mut self, partition: PartitionId) -> &mut RecordDecoder {
         let Some(interpreter) = self.interpreters.get_mut(&partition) else { unreachable!("{partition} is known") };
         interpreter
     }
@@ -82,8 +82,8 @@ impl Product {
         }
     }
 
-    fn apply(&mut self, partition: PartitionId, chunk: Chunk) {
-        let frame = chunk.alone(partition);
+    fn apply(&mut self, partition: PartitionId, chunk: DecodedChunk) {
+        let frame = chunk.into_local_frame(partition);
         let ranges = self.ranges.clone();
         self.with(frame.rows.iter().map(|row| row.head.hash).collect()).apply(&frame, &ranges);
         self.applied += 1;
@@ -126,7 +126,7 @@ impl Product {
     /// Next offset to read, per partition.
     #[must_use]
     pub fn read_to(&self) -> OffsetVector {
-        let next = |(partition, interpreter): (&PartitionId, &Interpreter)| (*partition, interpreter.position().next);
+        let next = |(partition, interpreter): (&PartitionId, &RecordDecoder)| (*partition, interpreter.position().next);
         OffsetVector(self.interpreters.iter().map(next).collect())
     }
 

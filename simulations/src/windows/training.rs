@@ -94,7 +94,7 @@ fn history(plan: &Arc<Plan>, run: &Run, known: Known, knows: impl Fn(&Served) ->
     sorted.sort_by_key(|(step, _)| step.partition);
     for (Step { partition, record, .. }, applied_at) in sorted {
         let Record { offset, log_timestamp, admit, ref payload } = *record;
-        let record = decode::Record { offset, log_timestamp, admit, payload: payload.as_deref() };
+        let record = decode::RawRecord { offset, log_timestamp, admit, payload: payload.as_deref() };
         history.record(*partition, &record, Some(*applied_at)).map_err(|error| error.to_string())?;
     }
     Ok(history)

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use featuregrid_actors::decode::Interpreter;
+use featuregrid_actors::decode::RecordDecoder;
 use featuregrid_actors::host::{
     Child, Gone, Installed, Item, Outcome, Read, Rows, ShardActor, ShardArguments, ShardHandle, Supervisor,
 };
@@ -55,7 +55,7 @@ type Life = Arc<Mutex<Option<ShardHandle>>>;
 struct Feed {
     shard: usize,
     /// The shard incarnation that holds the range, and the decoders.
-    fed: Option<(ShardHandle, BTreeMap<PartitionId, Interpreter>)>,
+    fed: Option<(ShardHandle, BTreeMap<PartitionId, RecordDecoder>)>,
     /// The last snapshot.
     stored: Option<(Manifest, Vec<Arc<[u8]>>)>,
     walk: Option<JoinHandle<Result<Option<Walked>, Gone>>>,
@@ -194,7 +194,7 @@ impl World {
 
     fn reached(&self, range: RangeId) -> OffsetVector {
         let fed = self.feeds[&range].fed.as_ref();
-        let next = |(partition, reading): (&PartitionId, &Interpreter)| (*partition, reading.position().next);
+        let next = |(partition, reading): (&PartitionId, &RecordDecoder)| (*partition, reading.position().next);
         OffsetVector(fed.into_iter().flat_map(|(_, readings)| readings.iter().map(next)).collect())
     }
 
@@ -219,10 +219,10 @@ impl World {
                 let offset = record.offset;
                 let log_timestamp = record.timestamp;
                 let admit = record.admit;
-                reading.record(&decode::Record { offset, log_timestamp, admit, payload });
+                reading.record(&decode::RawRecord { offset, log_timestamp, admit, payload });
             }
             reading.advance_to(next);
-            frames.extend(reading.cut().map(|chunk| chunk.alone(*partition)));
+            frames.extend(reading.cut().map(|chunk| chunk.into_local_frame(*partition)));
         }
         let ranges = Arc::new(RangeSet::from_iter([range]));
         let mut waited = 0;
@@ -262,7 +262,7 @@ impl World {
         let Ok(stands) = life.install(installed).await else { return };
         stands.expect("the snapshot is restored");
         let reading =
-            |(partition, position)| (partition, Interpreter::new(Arc::clone(&self.plan), partition, position));
+            |(partition, position)| (partition, RecordDecoder::new(Arc::clone(&self.plan), partition, position));
         feed.fed = Some((life, positions.into_iter().map(reading).collect()));
         if is_restored {
             self.mark("restored");

@@ -72,39 +72,39 @@ fn plan() -> Arc<Plan> {
     })
 }
 
-fn start() -> Interpreter {
-    Interpreter::new(plan(), PartitionId(0), PartitionPosition::start(0))
+fn start() -> RecordDecoder {
+    RecordDecoder::new(plan(), PartitionId(0), PartitionPosition::start(0))
 }
 
-fn judge(walk: &mut Interpreter, offset: Offset, payload: &str) -> Outcome {
+fn classify(decoder: &mut RecordDecoder, offset: Offset, payload: &str) -> RecordOutcome {
     let record =
-        Record { offset, log_timestamp: Timestamp(100_000_000), admit: false, payload: Some(payload.as_bytes()) };
-    walk.record(&record).unwrap()
+        RawRecord { offset, log_timestamp: Timestamp(100_000_000), admit: false, payload: Some(payload.as_bytes()) };
+    decoder.record(&record).unwrap()
 }
 
 #[test]
 fn each_record_has_exactly_one_outcome() {
-    let mut walk = start();
+    let mut decoder = start();
     let mut offset = 0;
     let mut next = |payload: &str| {
         offset += 1;
-        judge(&mut walk, offset, payload)
+        classify(&mut decoder, offset, payload)
     };
-    assert_eq!(next(r#"{"user":"u","t":100000}"#), Outcome::Routed(1));
-    assert_eq!(next(r#"{"user":"u","shop":7,"kind":"buy","amount":"1.25","t":100000}"#), Outcome::Routed(2));
-    assert_eq!(next(r#"{"user":"u","kind":"buy","t":100000}"#), Outcome::Routed(1), "shop has no key");
-    assert_eq!(next(r#"{"user":"u","kind":5,"t":100000}"#), Outcome::Routed(1), "shop's filter has a wrong type");
-    assert_eq!(next(r#"{"user":"u","amount":"NaN","t":100000}"#), Outcome::Routed(1), "bad is not dead");
-    assert_eq!(next(r#"{"user":"u","amount":"abc","t":100000}"#), Outcome::Dead(DeadReason::Rejected));
-    assert_eq!(next(r#"{"user":null,"t":100000}"#), Outcome::Dead(DeadReason::Rejected));
-    assert_eq!(next(r#"{"user":"u","t":89999}"#), Outcome::Late);
-    assert_eq!(next(r#"{"user":"u","t":90000}"#), Outcome::Routed(1), "exactly the allowed lateness");
-    assert_eq!(next(r#"{"user":"u","t":160001}"#), Outcome::Dead(DeadReason::Future));
-    assert_eq!(next(r#"{"user":"u"}"#), Outcome::Dead(DeadReason::NoTimestamp));
-    assert_eq!(next(r#"{"user":"u","t":true}"#), Outcome::Dead(DeadReason::NoTimestamp));
-    assert_eq!(next(r#"{"user":"u","t":1"#), Outcome::Dead(DeadReason::Undecodable));
+    assert_eq!(next(r#"{"user":"u","t":100000}"#), RecordOutcome::Routed(1));
+    assert_eq!(next(r#"{"user":"u","shop":7,"kind":"buy","amount":"1.25","t":100000}"#), RecordOutcome::Routed(2));
+    assert_eq!(next(r#"{"user":"u","kind":"buy","t":100000}"#), RecordOutcome::Routed(1), "shop has no key");
+    assert_eq!(next(r#"{"user":"u","kind":5,"t":100000}"#), RecordOutcome::Routed(1), "shop's filter has a wrong type");
+    assert_eq!(next(r#"{"user":"u","amount":"NaN","t":100000}"#), RecordOutcome::Routed(1), "bad is not dead");
+    assert_eq!(next(r#"{"user":"u","amount":"abc","t":100000}"#), RecordOutcome::Dead(DeadReason::Rejected));
+    assert_eq!(next(r#"{"user":null,"t":100000}"#), RecordOutcome::Dead(DeadReason::Rejected));
+    assert_eq!(next(r#"{"user":"u","t":89999}"#), RecordOutcome::Late);
+    assert_eq!(next(r#"{"user":"u","t":90000}"#), RecordOutcome::Routed(1), "exactly the allowed lateness");
+    assert_eq!(next(r#"{"user":"u","t":160001}"#), RecordOutcome::Dead(DeadReason::Future));
+    assert_eq!(next(r#"{"user":"u"}"#), RecordOutcome::Dead(DeadReason::NoTimestamp));
+    assert_eq!(next(r#"{"user":"u","t":true}"#), RecordOutcome::Dead(DeadReason::NoTimestamp));
+    assert_eq!(next(r#"{"user":"u","t":1"#), RecordOutcome::Dead(DeadReason::Undecodable));
 
-    let chunk = walk.cut().unwrap();
+    let chunk = decoder.cut().unwrap();
     assert_eq!((chunk.from, chunk.to, chunk.max_after), (0, 14, Timestamp(100_000_000)));
     assert!(chunk.deltas.balanced());
     assert_eq!((chunk.deltas.records, chunk.deltas.routed, chunk.deltas.late), (13, 6, 1));
@@ -117,41 +117,45 @@ fn each_record_has_exactly_one_outcome() {
 
 #[test]
 fn tombstones_and_repeats_count_once() {
-    let mut walk = start();
-    let tombstone = Record { offset: 4, log_timestamp: Timestamp(0), admit: false, payload: None };
-    assert_eq!(walk.record(&tombstone), Some(Outcome::Tombstone));
-    assert_eq!(walk.record(&tombstone), None);
-    walk.advance_to(9);
-    let chunk = walk.cut().unwrap();
+    let mut decoder = start();
+    let tombstone = RawRecord { offset: 4, log_timestamp: Timestamp(0), admit: false, payload: None };
+    assert_eq!(decoder.record(&tombstone), Some(RecordOutcome::Tombstone));
+    assert_eq!(decoder.record(&tombstone), None);
+    decoder.advance_to(9);
+    let chunk = decoder.cut().unwrap();
     assert_eq!((chunk.from, chunk.to, chunk.deltas.tombstones), (0, 9, 1));
-    assert_eq!(walk.cut(), None);
+    assert_eq!(decoder.cut(), None);
 }
 
 #[test]
 fn a_view_without_a_match_leaves_the_record_unmatched() {
     let mut plan = Plan::clone(&plan());
     plan.views.remove(0);
-    let mut walk = Interpreter::new(Arc::new(plan), PartitionId(0), PartitionPosition::start(0));
-    assert_eq!(judge(&mut walk, 0, r#"{"user":"u","t":100000}"#), Outcome::Unmatched);
-    assert_eq!(judge(&mut walk, 1, r#"{"kind":"buy","t":100000}"#), Outcome::Dead(DeadReason::Rejected));
+    let mut decoder = RecordDecoder::new(Arc::new(plan), PartitionId(0), PartitionPosition::start(0));
+    assert_eq!(classify(&mut decoder, 0, r#"{"user":"u","t":100000}"#), RecordOutcome::Unmatched);
+    assert_eq!(classify(&mut decoder, 1, r#"{"kind":"buy","t":100000}"#), RecordOutcome::Dead(DeadReason::Rejected));
 }
 
 #[test]
 fn event_id_is_text_or_number_and_carries_the_preceding_maximum() {
     let mut plan = Plan::clone(&plan());
     plan.sources[0].event_id = Some(vec!["meta".to_owned(), "id".to_owned()]);
-    let mut walk = Interpreter::new(Arc::new(plan), PartitionId(0), PartitionPosition::start(0));
+    let mut decoder = RecordDecoder::new(Arc::new(plan), PartitionId(0), PartitionPosition::start(0));
     let payload = |id: &str, seconds: u32| format!(r#"{{"user":"u","meta":{{"id":{id}}},"t":{}}}"#, seconds * 1000);
     for (offset, (id, seconds)) in
         (0..).zip([(r#""a""#, 100), ("7", 105), (r#""7""#, 101), ("null", 103), ("7.0", 110)])
     {
-        assert_eq!(judge(&mut walk, offset, &payload(id, seconds)), Outcome::Routed(1), "{id}");
+        assert_eq!(classify(&mut decoder, offset, &payload(id, seconds)), RecordOutcome::Routed(1), "{id}");
     }
-    assert_eq!(judge(&mut walk, 5, r#"{"user":"u","meta":"no object","t":110000}"#), Outcome::Routed(1));
+    assert_eq!(classify(&mut decoder, 5, r#"{"user":"u","meta":"no object","t":110000}"#), RecordOutcome::Routed(1));
     for (offset, id) in (6..).zip(["true", "[]", r#"{"a":1}"#]) {
-        assert_eq!(judge(&mut walk, offset, &payload(id, 110)), Outcome::Dead(DeadReason::Rejected), "{id}");
+        assert_eq!(
+            classify(&mut decoder, offset, &payload(id, 110)),
+            RecordOutcome::Dead(DeadReason::Rejected),
+            "{id}"
+        );
     }
-    let chunk = walk.cut().unwrap();
+    let chunk = decoder.cut().unwrap();
     assert_eq!(chunk.deltas.views[&ViewId(1)], ViewCounters { rows: 9, rejected: 3 });
     let id = |text, seconds: i64| Some(EventId::of(text, Timestamp(seconds * 1_000_000)));
     let first = Some(EventId::of("a", Timestamp::MIN));
@@ -171,10 +175,10 @@ proptest! {
         for (offset, payload) in payloads.iter().enumerate() {
             if offset == cut {
                 rows.extend(first.cut().into_iter().flat_map(|chunk| chunk.rows.heads().to_vec()));
-                second = Some(Interpreter::new(plan(), PartitionId(0), first.position().clone()));
+                second = Some(RecordDecoder::new(plan(), PartitionId(0), first.position().clone()));
             }
-            let outcome = judge(&mut whole, offset as u64 * 2, payload);
-            prop_assert_eq!(judge(second.as_mut().unwrap_or(&mut first), offset as u64 * 2, payload), outcome);
+            let outcome = classify(&mut whole, offset as u64 * 2, payload);
+            prop_assert_eq!(classify(second.as_mut().unwrap_or(&mut first), offset as u64 * 2, payload), outcome);
         }
         let last = second.as_mut().unwrap_or(&mut first);
         rows.extend(last.cut().into_iter().flat_map(|chunk| chunk.rows.heads().to_vec()));

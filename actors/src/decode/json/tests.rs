@@ -9,7 +9,7 @@ fn paths() -> Vec<Vec<String>> {
     ["a", "b.c", "b.d.e", "a.b", "f"].iter().map(|path| path.split('.').map(str::to_owned).collect()).collect()
 }
 
-fn decode(payload: &str) -> Option<Vec<Field<'_>>> {
+fn decode(payload: &str) -> Option<Vec<DecodedField<'_>>> {
     let paths = paths();
     let decoder = JsonDecoder::new(paths.iter().map(Vec::as_slice));
     let mut fields = Vec::new();
@@ -19,20 +19,20 @@ fn decode(payload: &str) -> Option<Vec<Field<'_>>> {
 #[test]
 fn numbers_stay_text_and_escapes_are_read() {
     let fields = decode(r#"{"a":0.10,"b":{"c":"x\"y","d":{"e":null}},"f":[1,{"a":2}],"z":{"a":1}}"#).unwrap();
-    assert_eq!(fields[0], Field::Number("0.10"));
-    assert_eq!(fields[1], Field::Text("x\"y".into()));
-    assert_eq!(fields[2], Field::Null);
-    assert_eq!(fields[3], Field::Missing);
-    assert_eq!(fields[4], Field::Composite);
+    assert_eq!(fields[0], DecodedField::Number("0.10"));
+    assert_eq!(fields[1], DecodedField::Text("x\"y".into()));
+    assert_eq!(fields[2], DecodedField::Null);
+    assert_eq!(fields[3], DecodedField::Missing);
+    assert_eq!(fields[4], DecodedField::Composite);
 }
 
 #[test]
 fn last_repeated_key_replaces_the_whole_subtree() {
     let fields = decode(r#"{"b":{"c":1,"d":{"e":2}},"b":{"c":3}}"#).unwrap();
-    assert_eq!(fields[1], Field::Number("3"));
-    assert_eq!(fields[2], Field::Missing);
+    assert_eq!(fields[1], DecodedField::Number("3"));
+    assert_eq!(fields[2], DecodedField::Missing);
     let fields = decode(r#"{"a":{"b":1},"a":true}"#).unwrap();
-    assert_eq!((&fields[0], &fields[3]), (&Field::Bool(true), &Field::Missing));
+    assert_eq!((&fields[0], &fields[3]), (&DecodedField::Bool(true), &DecodedField::Missing));
 }
 
 #[test]
@@ -87,11 +87,11 @@ proptest! {
         for (path, field) in paths().iter().zip(fields.unwrap_or_default()) {
             let found = path.iter().try_fold(&tree, |node, name| node.as_object()?.get(name));
             match (found, field) {
-                (None, Field::Missing) | (Some(Value::Null), Field::Null) => {}
-                (Some(Value::Bool(want)), Field::Bool(got)) => prop_assert_eq!(*want, got),
-                (Some(Value::Number(want)), Field::Number(got)) => prop_assert_eq!(want.to_string(), got),
-                (Some(Value::String(want)), Field::Text(got)) => prop_assert_eq!(want, &got),
-                (Some(Value::Array(_) | Value::Object(_)), Field::Composite) => {}
+                (None, DecodedField::Missing) | (Some(Value::Null), DecodedField::Null) => {}
+                (Some(Value::Bool(want)), DecodedField::Bool(got)) => prop_assert_eq!(*want, got),
+                (Some(Value::Number(want)), DecodedField::Number(got)) => prop_assert_eq!(want.to_string(), got),
+                (Some(Value::String(want)), DecodedField::Text(got)) => prop_assert_eq!(want, &got),
+                (Some(Value::Array(_) | Value::Object(_)), DecodedField::Composite) => {}
                 (want, got) => prop_assert!(false, "{want:?} {got:?}"),
             }
         }

@@ -29,7 +29,7 @@ pub enum Effect {
         to: Incarnation,
         answer: Refused,
     },
-    /// Start a second [`Interpreter`](crate::decode::Interpreter) at `from`, switching plans at the known activations.
+    /// Start a second [`RecordDecoder`](crate::decode::RecordDecoder) at `from`, switching plans at the known activations.
     /// Its last chunk must end exactly at `until`. Decode chunks only when they are pulled.
     OpenReplay {
         id: ReplayId,

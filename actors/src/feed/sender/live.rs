@@ -10,13 +10,13 @@ use featuregrid_protocol::time::Timestamp;
 
 use super::subscription::{Stage, Subscription};
 use super::{Effect, Sender};
-use crate::decode::Chunk;
+use crate::decode::DecodedChunk;
 use crate::feed::ring;
 
 impl Sender {
     /// Handles the next live chunk. A chunk that does not begin at the head predates an [`Effect::Reread`] and is
     /// ignored. A chunk decoded under an outdated index triggers a reread.
-    pub fn on_chunk(&mut self, now: Timestamp, chunk: Chunk, out: &mut Vec<Effect>) {
+    pub fn on_chunk(&mut self, now: Timestamp, chunk: DecodedChunk, out: &mut Vec<Effect>) {
         if self.halted.is_some() || chunk.from != self.ring.head().next || chunk.to <= chunk.from {
             return;
         }
@@ -90,7 +90,7 @@ impl Sender {
     }
 
     /// Sends `chunk`, which begins at the cursor, filtered to the subscription's set.
-    pub(super) fn send(&mut self, now: Timestamp, generation: Generation, chunk: &Chunk, out: &mut Vec<Effect>) {
+    pub(super) fn send(&mut self, now: Timestamp, generation: Generation, chunk: &DecodedChunk, out: &mut Vec<Effect>) {
         let tag = self.tag(generation);
         let Some(subscription) = self.subscriptions.get_mut(&generation) else { return };
         let rows = subscription.coverage.filter(&chunk.rows);

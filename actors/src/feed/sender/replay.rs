@@ -7,13 +7,13 @@ use featuregrid_protocol::time::Timestamp;
 use super::effect::ReplayId;
 use super::subscription::Stage;
 use super::{Effect, Sender};
-use crate::decode::Chunk;
+use crate::decode::DecodedChunk;
 use crate::feed::messages::{Refusal, Refused};
 use crate::feed::start::start_of;
 
 impl Sender {
     /// Handles a replay chunk; chunks of closed replays are ignored.
-    pub fn on_replay_chunk(&mut self, now: Timestamp, id: ReplayId, chunk: &Chunk, out: &mut Vec<Effect>) {
+    pub fn on_replay_chunk(&mut self, now: Timestamp, id: ReplayId, chunk: &DecodedChunk, out: &mut Vec<Effect>) {
         let Some(generation) = self.replays.get(&id).copied() else { return };
         let Some(subscription) = self.subscriptions.get_mut(&generation) else { return };
         let Stage::Replay { until, pulled, .. } = &mut subscription.stage else { return };

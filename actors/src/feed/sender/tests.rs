@@ -12,7 +12,7 @@ use featuregrid_protocol::range::RangeSet;
 use featuregrid_protocol::time::Timestamp;
 
 use super::{Effect, Origin, Sender};
-use crate::decode::Chunk;
+use crate::decode::DecodedChunk;
 use crate::feed::messages::{Ack, Nack, NackReason, Subscribe, ToReader, Unsubscribe};
 use crate::feed::tests::{chunk, life, triple};
 
@@ -33,7 +33,7 @@ fn sender_from(next: Offset) -> Sender {
 }
 
 /// The n-th chunk covers `[10 n, 10 n + 10)`; the maximum event time equals the offset.
-fn tenth(n: u64) -> Chunk {
+fn tenth(n: u64) -> DecodedChunk {
     let max_before = if n == 0 { i64::MIN } else { n as i64 * 10 };
     chunk(n * 10, n * 10 + 10, max_before, n as i64 * 10 + 10)
 }
@@ -74,7 +74,7 @@ fn says(sender: &mut Sender, millis: i64, message: ToReader) -> Vec<String> {
 }
 
 /// Delivers a live chunk; returns a summary of the effects.
-fn reads(sender: &mut Sender, chunk: Chunk) -> Vec<String> {
+fn reads(sender: &mut Sender, chunk: DecodedChunk) -> Vec<String> {
     let mut out = Vec::new();
     sender.on_chunk(at(0), chunk, &mut out);
     short(out)

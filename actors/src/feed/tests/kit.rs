@@ -7,11 +7,11 @@ use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::row::{RowBatch, RowHead};
 use featuregrid_protocol::time::Timestamp;
 
-use crate::decode::Chunk;
+use crate::decode::DecodedChunk;
 use crate::feed::receiver::InForce;
 
 /// A row for every offset of `[from, to)`: offset o belongs to quarter o % 4 of the hash space.
-pub(in crate::feed) fn chunk(from: Offset, to: Offset, max_before: i64, max_after: i64) -> Chunk {
+pub(in crate::feed) fn chunk(from: Offset, to: Offset, max_before: i64, max_after: i64) -> DecodedChunk {
     let mut rows = RowBatch::default();
     for offset in from..to {
         rows.push(row(offset, offset as i64, 0), &offset.to_le_bytes(), &[]);
@@ -20,7 +20,7 @@ pub(in crate::feed) fn chunk(from: Offset, to: Offset, max_before: i64, max_afte
     let deltas = PartitionCounters { records, routed: records, ..PartitionCounters::default() };
     let max_before = Timestamp(max_before);
     let max_after = Timestamp(max_after);
-    Chunk { index: ControlIndex(0), from, to, max_before, max_after, deltas, rows }
+    DecodedChunk { index: ControlIndex(0), from, to, max_before, max_after, deltas, rows }
 }
 
 /// The row of the record at `offset`, decoded under control index `view`.

@@ -7,7 +7,7 @@ use featuregrid_protocol::row::RowBatch;
 use featuregrid_protocol::time::{Span, Timestamp};
 
 use super::kit::{Activations, row};
-use crate::decode::Chunk;
+use crate::decode::DecodedChunk;
 use crate::feed::receiver::InForce;
 use crate::feed::ring;
 
@@ -43,7 +43,7 @@ impl Log {
         records: usize,
         until: Offset,
         known: &Activations,
-    ) -> Option<Chunk> {
+    ) -> Option<DecodedChunk> {
         let index = known.index_at(PartitionId(0), from.next);
         let switch = known.0.iter().copied().filter(|at| *at > from.next).min().unwrap_or(Offset::MAX);
         let stop = until.min(switch).min(self.end);
@@ -52,7 +52,7 @@ impl Log {
         if to <= from.next {
             return None;
         }
-        let mut chunk = Chunk {
+        let mut chunk = DecodedChunk {
             index,
             from: from.next,
             to,

@@ -39,10 +39,15 @@ fn asks(known: Known, knowledge: &[Knowledge]) -> History {
     History::new(questions, usize::MAX)
 }
 
-fn event(history: &mut History, user: &str, offset: Offset, applied_at: Option<i64>) -> Result<Outcome, HistoryError> {
+fn event(
+    history: &mut History,
+    user: &str,
+    offset: Offset,
+    applied_at: Option<i64>,
+) -> Result<RecordOutcome, HistoryError> {
     let payload = format!(r#"{{"user_id":"{user}","ts":{offset},"id":{}}}"#, offset / 2);
     let payload = Some(payload.as_bytes());
-    let record = Record { offset, log_timestamp: Timestamp(0), admit: false, payload };
+    let record = RawRecord { offset, log_timestamp: Timestamp(0), admit: false, payload };
     history.record(P0, &record, applied_at.map(Timestamp))
 }
 
@@ -73,7 +78,7 @@ fn incomparable_tokens_are_evaluated_correctly() {
     for offset in [0, 2, 4] {
         event(&mut history, "u1", offset, None).unwrap();
         let payload = Some(&br#"{"user_id":"u1","ts":0}"#[..]);
-        let record = Record { offset, log_timestamp: Timestamp(0), admit: false, payload };
+        let record = RawRecord { offset, log_timestamp: Timestamp(0), admit: false, payload };
         history.record(other, &record, None).unwrap();
     }
     assert_eq!(counts(history), [3, 2, 5, 0, 2].map(|count| if count == 0 { Value::Null } else { Value::Int(count) }));
@@ -93,7 +98,7 @@ fn invalid_input_and_exceeded_budget_are_rejected() {
     let early = event(&mut history, "u1", 4, Some(8)).unwrap_err();
     assert!(matches!(early, HistoryError::AppliedOutOfOrder { offset: 4, .. }), "{early}");
     let foreign = PartitionId::of(SourceId(7), 0).unwrap();
-    let record = Record { offset: 0, log_timestamp: Timestamp(0), admit: false, payload: None };
+    let record = RawRecord { offset: 0, log_timestamp: Timestamp(0), admit: false, payload: None };
     assert_eq!(history.record(foreign, &record, None), Err(HistoryError::UnknownSource(foreign)));
     let questions = asks(Known::AsHappened, &at).questions;
     let budget = questions.bytes() + 100;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use featuregrid_actors::decode::{Interpreter, Record};
+use featuregrid_actors::decode::{RawRecord, RecordDecoder};
 use featuregrid_protocol::history::HistoryLink;
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::limits::HISTORY_FILE_BYTES;
@@ -34,7 +34,7 @@ pub fn history(plan: &Arc<Plan>, events: u64) -> Result<Kept, HistoryError> {
     let produced: Vec<Produced> = W1::new(Parameters { partitions: 1, ..Parameters::new(7, events) }).collect();
     let records = || {
         let numbered = (0..).zip(&produced);
-        numbered.map(|(offset, Produced { log_timestamp, payload, .. })| Record {
+        numbered.map(|(offset, Produced { log_timestamp, payload, .. })| RawRecord {
             offset,
             log_timestamp: *log_timestamp,
             admit: false,
@@ -42,7 +42,7 @@ pub fn history(plan: &Arc<Plan>, events: u64) -> Result<Kept, HistoryError> {
         })
     };
     let begin = cpu::used();
-    let mut reader = Interpreter::new(Arc::clone(plan), PARTITION, PartitionPosition::start(0));
+    let mut reader = RecordDecoder::new(Arc::clone(plan), PARTITION, PartitionPosition::start(0));
     for record in records() {
         reader.record(&record);
         if reader.is_full() {

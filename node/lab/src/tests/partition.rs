@@ -2,7 +2,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use featuregrid_actors::decode::Record;
+use featuregrid_actors::decode::RawRecord;
 use featuregrid_actors::feed::Between;
 use featuregrid_actors::feed::sender::ReplayId;
 use featuregrid_actors::ownership::control::History;
@@ -31,7 +31,7 @@ fn records() -> Vec<Produced> {
 fn read(walk: &mut Walk, records: &[Produced], until: Offset) {
     for offset in walk.next()..until {
         let Produced { log_timestamp, payload, .. } = &records[offset as usize];
-        let record = Record { offset, log_timestamp: *log_timestamp, admit: false, payload: payload.as_deref() };
+        let record = RawRecord { offset, log_timestamp: *log_timestamp, admit: false, payload: payload.as_deref() };
         walk.record(&record);
     }
     walk.cut();

@@ -2,7 +2,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use featuregrid_actors::decode::Record;
+use featuregrid_actors::decode::RawRecord;
 use featuregrid_actors::training::Known;
 use featuregrid_protocol::definition;
 use featuregrid_protocol::history::HistoryLink;
@@ -212,7 +212,7 @@ fn days_that_cannot_count_are_not_read() {
         let mut draft = Draft::new(&plan, partition, chain.end(), usize::MAX).unwrap();
         for (offset, (at, id)) in (0..).zip(&events).skip(chain.end().next as usize) {
             let payload = format!(r#"{{"user_id":"u1","amount":1,"ts":"{at}","id":"{id}"}}"#);
-            let record = Record { offset, log_timestamp: *at, admit: false, payload: Some(payload.as_bytes()) };
+            let record = RawRecord { offset, log_timestamp: *at, admit: false, payload: Some(payload.as_bytes()) };
             if !draft.record(&record, *at) {
                 break;
             }

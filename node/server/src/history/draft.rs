@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use featuregrid_actors::decode::Record;
+use featuregrid_actors::decode::RawRecord;
 use featuregrid_actors::history::{Passage, Step};
 use featuregrid_protocol::history::{HistoryFileMetadata, HistoryLink};
 use featuregrid_protocol::ids::{Offset, PartitionId};
@@ -49,7 +49,7 @@ impl Draft {
 
     /// Adds the next record, visible since `applied_at`, and returns whether the file accepts more. A record of a later
     /// day closes the file and is not added.
-    pub fn record(&mut self, record: &Record<'_>, applied_at: Timestamp) -> bool {
+    pub fn record(&mut self, record: &RawRecord<'_>, applied_at: Timestamp) -> bool {
         let sheet = &mut self.sheet;
         let failed = &mut self.failed;
         let step = self.passage.record(record, applied_at, |event, applied| {

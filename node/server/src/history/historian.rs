@@ -9,7 +9,7 @@ use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use featuregrid_actors::decode::Record;
+use featuregrid_actors::decode::RawRecord;
 use featuregrid_actors::history::Visibility;
 use featuregrid_actors::ports::{Key, Prefix, Requests, StoreRequest};
 use featuregrid_protocol::history::{HistoryLink, UtcDay};
@@ -190,7 +190,7 @@ struct Writer {
 }
 
 enum Met<'r, 'a> {
-    Record(&'r Record<'a>),
+    Record(&'r RawRecord<'a>),
     /// There are no more records before this offset.
     Nothing(Offset),
 }

@@ -10,7 +10,7 @@ use arrow_array::builder::{
 };
 use arrow_array::{ArrayRef, RecordBatch};
 use arrow_schema::{ArrowError, DataType, Field as Column, Schema, SchemaRef, TimeUnit};
-use featuregrid_actors::decode::{Field, Fields, instant};
+use featuregrid_actors::decode::{DecodedField, ParsedRecord, parse_timestamp};
 use featuregrid_protocol::history::{HistoryFileMetadata, METADATA_KEY};
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::number::{NumericDomain, ParsedNumber};
@@ -130,7 +130,7 @@ impl Sheet {
     /// Appends an event, visible since `applied_at`.
     pub(super) fn push(
         &mut self,
-        event: &Fields<'_>,
+        event: &ParsedRecord<'_>,
         applied_at: Timestamp,
         payload: &[u8],
     ) -> Result<(), ParquetError> {
@@ -209,13 +209,15 @@ impl Cells {
         }
     }
 
-    fn push(&mut self, field: &Field<'_>) {
+    fn push(&mut self, field: &DecodedField<'_>) {
         match self {
             Self::Text(cells) => cells.append_option(text(field)),
-            Self::Bool(cells) => cells.append_option(if let Field::Bool(truth) = field { Some(*truth) } else { None }),
+            Self::Bool(cells) => {
+                cells.append_option(if let DecodedField::Bool(truth) = field { Some(*truth) } else { None })
+            }
             Self::Int(cells) => cells.append_option(number(field, NumericDomain::Int)),
             Self::Decimal(domain, cells) => cells.append_option(number(field, *domain).map(i128::from)),
-            Self::Instant(cells) => cells.append_option(instant(field).map(|instant| instant.0)),
+            Self::Instant(cells) => cells.append_option(parse_timestamp(field).map(|instant| instant.0)),
         }
     }
 
@@ -231,15 +233,15 @@ impl Cells {
 }
 
 /// Text, and numbers as they are written: a key may be either.
-fn text<'a>(field: &'a Field<'_>) -> Option<&'a str> {
+fn text<'a>(field: &'a DecodedField<'_>) -> Option<&'a str> {
     match field {
-        Field::Text(text) => Some(text),
-        Field::Number(text) => Some(text),
-        Field::Missing | Field::Null | Field::Bool(_) | Field::Composite => None,
+        DecodedField::Text(text) => Some(text),
+        DecodedField::Number(text) => Some(text),
+        DecodedField::Missing | DecodedField::Null | DecodedField::Bool(_) | DecodedField::Composite => None,
     }
 }
 
-fn number(field: &Field<'_>, domain: NumericDomain) -> Option<i64> {
+fn number(field: &DecodedField<'_>, domain: NumericDomain) -> Option<i64> {
     match domain.parse(text(field)?) {
         ParsedNumber::Unscaled(unscaled) => Some(unscaled),
         ParsedNumber::Bad | ParsedNumber::NotANumber => None,

@@ -8,7 +8,7 @@ use std::task::{Context, Poll, Waker};
 use arrow_array::RecordBatch;
 use arrow_array::cast::AsArray as _;
 use arrow_array::types::{Int64Type, TimestampMicrosecondType};
-use featuregrid_actors::decode::Record;
+use featuregrid_actors::decode::RawRecord;
 use featuregrid_actors::ports::objects::Objects;
 use featuregrid_actors::ports::{GetOutcome, Key, Monotonic, PutOutcome, StoreReply, StoreRequest};
 use featuregrid_protocol::definition;
@@ -196,7 +196,7 @@ async fn write(store: &Arc<Hostile>, log: &Log, plan: &Arc<Plan>, random: &mut T
         } else {
             for record in log.from(from.next).take_while(|record| record.offset < until) {
                 let payload = record.payload.as_deref().map(str::as_bytes);
-                let known = Record { offset: record.offset, log_timestamp: record.at, admit: false, payload };
+                let known = RawRecord { offset: record.offset, log_timestamp: record.at, admit: false, payload };
                 if !draft.record(&known, record.at + Span::seconds(1)) {
                     break;
                 }
@@ -314,7 +314,9 @@ fn columns_are_typed_and_the_payload_is_whole() {
     ];
     for (offset, payload) in (0..).zip(payloads) {
         let payload = Some(payload.as_bytes());
-        assert!(draft.record(&Record { offset, log_timestamp: Timestamp::MAX, admit: false, payload }, Timestamp(5)));
+        assert!(
+            draft.record(&RawRecord { offset, log_timestamp: Timestamp::MAX, admit: false, payload }, Timestamp(5))
+        );
     }
     let file = draft.finish().unwrap();
     let [batch] = &rows(&file.bytes)[..] else { panic!("one batch") };

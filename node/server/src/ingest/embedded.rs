@@ -9,7 +9,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use featuregrid_actors::decode::Record;
+use featuregrid_actors::decode::RawRecord;
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId, TopicId};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::row::Position;
@@ -270,12 +270,12 @@ impl EmbeddedReader {
     }
 }
 
-fn decode(offset: Offset, value: &[u8]) -> Option<(Record<'_>, Option<&[u8]>)> {
+fn decode(offset: Offset, value: &[u8]) -> Option<(RawRecord<'_>, Option<&[u8]>)> {
     let (timestamp, rest) = value.split_first_chunk::<8>()?;
     let (flags, rest) = rest.split_first()?;
     let (length, rest) = rest.split_first_chunk::<4>()?;
     let (key, payload) = rest.split_at_checked(u32::from_le_bytes(*length) as usize)?;
-    let record = Record {
+    let record = RawRecord {
         offset,
         log_timestamp: Timestamp(i64::from_le_bytes(*timestamp)),
         admit: flags & ADMITTED != 0,

@@ -1,6 +1,6 @@
 //! Builds the dead letter for a rejected record.
 
-use featuregrid_actors::decode::{Outcome, Record};
+use featuregrid_actors::decode::{RawRecord, RecordOutcome};
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::plan::LatePolicy;
 
@@ -13,15 +13,16 @@ const BESIDE_BYTES_MAX: usize = 1 << 20;
 /// The dead letter for a record with this outcome, if it needs one.
 pub(super) fn letter(
     partition: PartitionId,
-    record: &Record<'_>,
+    record: &RawRecord<'_>,
     origin: Origin<'_>,
-    outcome: Outcome,
+    outcome: RecordOutcome,
     late: LatePolicy,
 ) -> Option<DeadLetter> {
     let reason = match (outcome, late) {
-        (Outcome::Late, LatePolicy::DeadLetter | LatePolicy::SideOutput) => "late",
-        (Outcome::Dead(reason), _) => reason.name(),
-        (Outcome::Late, LatePolicy::Drop) | (Outcome::Routed(_) | Outcome::Unmatched | Outcome::Tombstone, _) => {
+        (RecordOutcome::Late, LatePolicy::DeadLetter | LatePolicy::SideOutput) => "late",
+        (RecordOutcome::Dead(reason), _) => reason.name(),
+        (RecordOutcome::Late, LatePolicy::Drop)
+        | (RecordOutcome::Routed(_) | RecordOutcome::Unmatched | RecordOutcome::Tombstone, _) => {
             return None;
         }
     };
@@ -50,18 +51,18 @@ mod tests {
 
     #[test]
     fn only_late_records_follow_the_policy() {
-        let record = Record { offset: 7, log_timestamp: Timestamp(0), admit: false, payload: Some(b"{}") };
+        let record = RawRecord { offset: 7, log_timestamp: Timestamp(0), admit: false, payload: Some(b"{}") };
         let reason = |outcome, late| {
             let letter = letter(PartitionId(0), &record, Origin::new(None, None), outcome, late);
             letter.map(|letter| letter.reason.to_string())
         };
         let late = Some("late".to_owned());
         let policies = [LatePolicy::DeadLetter, LatePolicy::SideOutput, LatePolicy::Drop];
-        assert_eq!(policies.map(|policy| reason(Outcome::Late, policy)), [late.clone(), late, None]);
+        assert_eq!(policies.map(|policy| reason(RecordOutcome::Late, policy)), [late.clone(), late, None]);
         for policy in policies {
-            assert_eq!(reason(Outcome::Dead(DeadReason::Future), policy).as_deref(), Some("future"));
-            assert_eq!(reason(Outcome::Routed(1), policy), None);
-            assert_eq!(reason(Outcome::Tombstone, policy), None);
+            assert_eq!(reason(RecordOutcome::Dead(DeadReason::Future), policy).as_deref(), Some("future"));
+            assert_eq!(reason(RecordOutcome::Routed(1), policy), None);
+            assert_eq!(reason(RecordOutcome::Tombstone, policy), None);
         }
     }
 }

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use featuregrid_actors::decode::Look;
+use featuregrid_actors::decode::LogEndSample;
 use featuregrid_actors::ports::write::{Verdict, Write};
 use featuregrid_actors::ports::{Etag, Key, Monotonic, PutCondition, Requests};
 use featuregrid_protocol::codec;
@@ -25,7 +25,7 @@ const PATIENCE: Duration = Duration::from_secs(10);
 
 /// Loads the samples of earlier incarnations, converted to this process's monotonic clock. If they do not decode, the
 /// age of the state is unknown.
-pub async fn known(store: &dyn ObjectStore) -> Result<Vec<Look>, SilentError> {
+pub async fn known(store: &dyn ObjectStore) -> Result<Vec<LogEndSample>, SilentError> {
     let Some(object) = get(store, &Key::LogEnds, None).await? else { return Ok(Vec::new()) };
     let kept = codec::decode(&object.bytes).unwrap_or_else(|error| {
         tracing::warn!(%error, "the age of the restored state is unknown until the log is read to its end");
@@ -36,7 +36,7 @@ pub async fn known(store: &dyn ObjectStore) -> Result<Vec<Look>, SilentError> {
     let look = |(at, ends): (Timestamp, _)| {
         // If the clock has gone back, clamp the sample to now.
         let age = Span((wall - at).0.max(0));
-        Look { at: Monotonic(now.0.saturating_sub(age.0)), ends }
+        LogEndSample { at: Monotonic(now.0.saturating_sub(age.0)), ends }
     };
     Ok(kept.samples.into_iter().map(look).collect())
 }
@@ -108,7 +108,7 @@ mod tests {
             known(&*store).await.unwrap().into_iter().for_each(|look| progress.looked(look));
             let staleness = progress.staleness(SourceId(0), &at(10 * life - 1)).map(|staleness| staleness.0);
             assert_eq!(staleness.is_some(), life > 1, "nothing was seen before the first");
-            progress.looked(Look { at: clock::monotonic(), ends: at(10 * life) });
+            progress.looked(LogEndSample { at: clock::monotonic(), ends: at(10 * life) });
             let _keeping = Keeping::start(Arc::clone(&store), Arc::clone(&progress));
             while known(&*store).await.unwrap().last().is_none_or(|look| look.ends != at(10 * life)) {
                 tokio::task::yield_now().await;

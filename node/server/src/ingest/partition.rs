@@ -12,7 +12,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use featuregrid_actors::decode::Chunk;
+use featuregrid_actors::decode::DecodedChunk;
 use featuregrid_actors::feed::choice::{Choice, Standing};
 use featuregrid_actors::feed::receiver::Effect as ReceiverEffect;
 use featuregrid_actors::feed::sender::{Effect as SenderEffect, Origin, ReplayId};
@@ -142,14 +142,14 @@ impl PartitionFeed {
     }
 
     /// The chunks decoded since the last call. They must be passed back through [`Self::chunk`].
-    pub fn decoded(&mut self) -> Vec<Chunk> {
+    pub fn decoded(&mut self) -> Vec<DecodedChunk> {
         let Some(walk) = self.walk() else { return Vec::new() };
         walk.cut();
         walk.take()
     }
 
     /// Takes a decoded chunk, in order, once its dead letters are written.
-    pub fn chunk(&mut self, now: Timestamp, chunk: Chunk, wants: &mut Vec<Want>) {
+    pub fn chunk(&mut self, now: Timestamp, chunk: DecodedChunk, wants: &mut Vec<Want>) {
         self.with_sender(now, wants, |sender, out| sender.on_chunk(now, chunk, out));
         if std::mem::take(&mut self.begins) {
             self.listen_to(now, self.me.node, wants);
@@ -157,7 +157,7 @@ impl PartitionFeed {
     }
 
     /// Takes a chunk of a replay.
-    pub fn replayed(&mut self, now: Timestamp, id: ReplayId, chunk: &Chunk, wants: &mut Vec<Want>) {
+    pub fn replayed(&mut self, now: Timestamp, id: ReplayId, chunk: &DecodedChunk, wants: &mut Vec<Want>) {
         self.with_sender(now, wants, |sender, out| sender.on_replay_chunk(now, id, chunk, out));
     }
 

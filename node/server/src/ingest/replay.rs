@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use featuregrid_actors::decode::Chunk;
+use featuregrid_actors::decode::DecodedChunk;
 use featuregrid_actors::feed::ReplayId;
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::position::PartitionPosition;
@@ -21,12 +21,12 @@ struct Replay {
     reader: Box<dyn LogReader>,
     walk: Walk,
     until: Offset,
-    ready: VecDeque<Chunk>,
+    ready: VecDeque<DecodedChunk>,
     wanted: bool,
 }
 
 /// A chunk, or the log's earliest offset if the required records were deleted.
-pub(super) type Pulled = (PartitionId, ReplayId, Result<Chunk, Offset>);
+pub(super) type Pulled = (PartitionId, ReplayId, Result<DecodedChunk, Offset>);
 
 /// The replays of one thread.
 #[derive(Default)]

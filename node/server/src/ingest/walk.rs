@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use featuregrid_actors::decode::{Chunk, Interpreter, Outcome, Record};
+use featuregrid_actors::decode::{DecodedChunk, RawRecord, RecordDecoder, RecordOutcome};
 use featuregrid_actors::ownership::control::History;
 use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId};
 use featuregrid_protocol::plan::LatePolicy;
@@ -13,13 +13,13 @@ use featuregrid_protocol::position::PartitionPosition;
 pub struct Walk {
     history: Arc<History>,
     partition: PartitionId,
-    interpreter: Interpreter,
+    interpreter: RecordDecoder,
     next_switch: Option<(Offset, ControlIndex)>,
     /// Offsets of ranges that are ahead, the nearest last. A chunk ends exactly at each, so that they can join there.
     stands: Vec<Offset>,
     /// The nearer of the next plan switch and the next such offset.
     next_end: Offset,
-    ready: Vec<Chunk>,
+    ready: Vec<DecodedChunk>,
 }
 
 impl Walk {
@@ -27,7 +27,7 @@ impl Walk {
     pub fn new(history: Arc<History>, partition: PartitionId, start: PartitionPosition) -> Self {
         let plan = Arc::clone(history.plan_at(partition, start.next));
         let next_switch = history.next_switch(partition, start.next);
-        let interpreter = Interpreter::new(plan, partition, start);
+        let interpreter = RecordDecoder::new(plan, partition, start);
         let next_end = next_switch.map_or(Offset::MAX, |(at, _)| at);
         Self { history, partition, interpreter, next_switch, stands: Vec::new(), next_end, ready: Vec::new() }
     }
@@ -55,7 +55,7 @@ impl Walk {
     }
 
     /// Takes the next record.
-    pub fn record(&mut self, record: &Record<'_>) -> Option<Outcome> {
+    pub fn record(&mut self, record: &RawRecord<'_>) -> Option<RecordOutcome> {
         self.pass_ends(record.offset);
         let outcome = self.interpreter.record(record);
         if self.interpreter.is_full() {
@@ -82,7 +82,7 @@ impl Walk {
     }
 
     /// The chunks that ended, in order.
-    pub fn take(&mut self) -> Vec<Chunk> {
+    pub fn take(&mut self) -> Vec<DecodedChunk> {
         std::mem::take(&mut self.ready)
     }
 

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use featuregrid_actors::decode::Look;
+use featuregrid_actors::decode::LogEndSample;
 use featuregrid_protocol::limits::LOG_POLL_EVERY;
 
 use super::begins::Begins;
@@ -93,7 +93,7 @@ impl Watched {
         // The sample is complete only if no partition was added meanwhile.
         if self.progress.partitions() == known {
             ends.0.iter().for_each(|(partition, end)| self.progress.set_log_end(*partition, *end));
-            self.progress.looked(Look { at, ends });
+            self.progress.looked(LogEndSample { at, ends });
         }
         Ok(())
     }

@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering;
 use std::sync::mpsc::Receiver;
 use std::time::{Duration, Instant};
 
-use featuregrid_actors::decode::Chunk;
+use featuregrid_actors::decode::DecodedChunk;
 use featuregrid_actors::feed::Between;
 use featuregrid_actors::host::{Gone, Rows, ShardHandle};
 use featuregrid_actors::ownership::control::{Activation, History};
@@ -85,7 +85,7 @@ struct Lane {
     behind: Offset,
     tally: Tally,
     /// Decoded chunks in order. Each is released once its dead letters are written.
-    decoded: VecDeque<(Chunk, Ticket)>,
+    decoded: VecDeque<(DecodedChunk, Ticket)>,
     halted: bool,
 }
 
@@ -426,7 +426,7 @@ impl Worker {
         Ok(())
     }
 
-    fn next_released(&mut self, partition: PartitionId) -> Result<Option<Chunk>, WorkerError> {
+    fn next_released(&mut self, partition: PartitionId) -> Result<Option<DecodedChunk>, WorkerError> {
         let Some(lane) = self.feeds.get_mut(&partition) else { return Ok(None) };
         let Some((_, ticket)) = lane.decoded.front() else { return Ok(None) };
         if let Some(writer) = self.around.letters.as_ref().filter(|writer| !writer.is_written(*ticket)) {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use featuregrid_actors::decode::Look;
+use featuregrid_actors::decode::LogEndSample;
 use featuregrid_actors::ports::Monotonic;
 use featuregrid_protocol::ids::NodeId;
 use featuregrid_protocol::plan::Plan;
@@ -163,7 +163,7 @@ impl OpenedLog {
         log_ends::known(&**objects).await?.into_iter().for_each(|sample| progress.looked(sample));
         let mut topics = KnownTopics::of(Arc::clone(objects));
         watch::identify(&mut topics, log.identities()?, &progress).await?;
-        progress.looked(Look { at: inspected_at, ends: ends.clone() });
+        progress.looked(LogEndSample { at: inspected_at, ends: ends.clone() });
         progress.rebuild.begin(started_at, ends.clone());
         Ok(Self { log, progress, ends, start_offsets, topics })
     }

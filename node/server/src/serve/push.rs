@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use featuregrid_actors::decode::{DeadReason, Interpreter, Outcome, Record};
+use featuregrid_actors::decode::{DeadReason, RawRecord, RecordDecoder, RecordOutcome};
 use featuregrid_actors::shard::Selection;
 use featuregrid_actors::window::AsOf;
 use featuregrid_protocol::ids::{PartitionId, SourceId};
@@ -85,10 +85,10 @@ fn find_source(plan: &Plan, name: &str) -> Result<SourceId, Status> {
 /// the time of the append.
 fn look(plan: &Arc<Plan>, source: SourceId, now: Timestamp, payload: &[u8]) -> Result<Seen, Status> {
     let partition = PartitionId::of(source, 0).unwrap_or_default();
-    let mut reader = Interpreter::new(Arc::clone(plan), partition, PartitionPosition::start(0));
-    let record = Record { offset: 0, log_timestamp: now, admit: true, payload: Some(payload) };
+    let mut reader = RecordDecoder::new(Arc::clone(plan), partition, PartitionPosition::start(0));
+    let record = RawRecord { offset: 0, log_timestamp: now, admit: true, payload: Some(payload) };
     let outcome = reader.record(&record);
-    if let Some(Outcome::Dead(reason)) = outcome {
+    if let Some(RecordOutcome::Dead(reason)) = outcome {
         return Err(dead(reason));
     }
     let rows = reader.cut().map(|chunk| (chunk.max_after, chunk.rows));

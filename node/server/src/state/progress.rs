@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
-use featuregrid_actors::decode::{Ends, Look};
+use featuregrid_actors::decode::{LogEndHistory, LogEndSample};
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::position::{OffsetVector, PartitionPosition};
 use featuregrid_protocol::time::Span;
@@ -17,7 +17,7 @@ use crate::clock;
 pub struct Progress {
     known: RwLock<Known>,
     /// Samples of the log's end offsets over time.
-    ends: RwLock<Ends>,
+    ends: RwLock<LogEndHistory>,
     /// Progress of the initial replay.
     pub rebuild: Rebuild,
     /// Whether any partition has halted. Checked by every read.
@@ -115,16 +115,16 @@ impl Progress {
 
     /// Records a sample of log ends, after the topic ids were verified. Halted partitions get an unreachable end, so
     /// that no state counts as up to date with them.
-    pub fn looked(&self, mut look: Look) {
+    pub fn looked(&self, mut look: LogEndSample) {
         let halted = self.partitions().into_iter().filter(|partition| self.halted(*partition).is_some());
         look.ends.0.extend(halted.map(|partition| (partition, Offset::MAX)));
-        self.ends.write().take(look);
+        self.ends.write().push(look);
     }
 
     /// The samples of log ends, oldest first.
     #[must_use]
-    pub fn looks(&self) -> Vec<Look> {
-        self.ends.read().looks().to_vec()
+    pub fn looks(&self) -> Vec<LogEndSample> {
+        self.ends.read().samples().to_vec()
     }
 
     /// An upper bound on how long the source's log has held records that a state at `v` lacks; `None` if unknown.

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use featuregrid_actors::decode::{DeadReason, Outcome};
+use featuregrid_actors::decode::{DeadReason, RecordOutcome};
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::plan::{LatePolicy, Plan};
 use featuregrid_protocol::position::PartitionCounters;
@@ -55,11 +55,11 @@ pub struct Tally {
 
 impl Tally {
     /// Counts the outcome of a record past the high-water mark.
-    pub fn add(&mut self, outcome: Outcome, policy: LatePolicy) {
+    pub fn add(&mut self, outcome: RecordOutcome, policy: LatePolicy) {
         match outcome {
-            Outcome::Dead(reason) => self.dead[reason as usize] += 1,
-            Outcome::Late => self.late[policy as usize] += 1,
-            Outcome::Routed(_) | Outcome::Unmatched | Outcome::Tombstone => {}
+            RecordOutcome::Dead(reason) => self.dead[reason as usize] += 1,
+            RecordOutcome::Late => self.late[policy as usize] += 1,
+            RecordOutcome::Routed(_) | RecordOutcome::Unmatched | RecordOutcome::Tombstone => {}
         }
     }
 }
@@ -150,8 +150,8 @@ mod tests {
         let meter = metrics.partition(partition, 100, &counters(50, 5)).unwrap();
         assert_eq!(meter.next(), 100);
         let mut tally = Tally::default();
-        tally.add(Outcome::Late, LatePolicy::Drop);
-        tally.add(Outcome::Dead(DeadReason::Future), LatePolicy::Drop);
+        tally.add(RecordOutcome::Late, LatePolicy::Drop);
+        tally.add(RecordOutcome::Dead(DeadReason::Future), LatePolicy::Drop);
         assert_eq!(meter.read_to(110, &counters(60, 6), &mut tally), 110);
         // The log reader restarts from an earlier offset.
         let again = metrics.partition(partition, 90, &counters(40, 4)).unwrap();

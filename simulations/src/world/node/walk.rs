@@ -1,6 +1,6 @@
 //! Fetches and decodes one partition, switching plans at activation offsets. Used for live reading and replays.
 
-use featuregrid_actors::decode::{Chunk, Interpreter, Record};
+use featuregrid_actors::decode::{DecodedChunk, RawRecord, RecordDecoder};
 use featuregrid_actors::ownership::control::History;
 use featuregrid_protocol::ids::{LeaderEpoch, Offset, PartitionId};
 use featuregrid_protocol::position::PartitionPosition;
@@ -16,7 +16,7 @@ pub(super) struct Lost {
 
 #[derive(Debug)]
 pub(super) struct Walk {
-    interpreter: Interpreter,
+    interpreter: RecordDecoder,
     index: featuregrid_protocol::ids::ControlIndex,
 }
 
@@ -24,7 +24,7 @@ impl Walk {
     pub(super) fn new(history: &History, partition: PartitionId, start: PartitionPosition) -> Self {
         let plan = history.plan_at(partition, start.next);
         let index = plan.index;
-        Self { interpreter: Interpreter::new(plan.clone(), partition, start), index }
+        Self { interpreter: RecordDecoder::new(plan.clone(), partition, start), index }
     }
 
     /// The current position; the counters are those of the last cut.
@@ -43,7 +43,7 @@ impl Walk {
         history: &History,
         records: usize,
         until: Offset,
-        chunks: &mut Vec<Chunk>,
+        chunks: &mut Vec<DecodedChunk>,
     ) -> Result<LeaderEpoch, Lost> {
         let partition = self.interpreter.partition();
         let mut left = records;
@@ -67,7 +67,7 @@ impl Walk {
             };
             for record in found.iter().take_while(|record| record.offset < limit) {
                 left -= 1;
-                self.interpreter.record(&Record {
+                self.interpreter.record(&RawRecord {
                     offset: record.offset,
                     log_timestamp: record.timestamp,
                     admit: record.admit,

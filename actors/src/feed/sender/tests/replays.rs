@@ -15,7 +15,7 @@ fn replaying() -> Sender {
     sender
 }
 
-fn replays(sender: &mut Sender, id: u64, chunk: &Chunk) -> Vec<String> {
+fn replays(sender: &mut Sender, id: u64, chunk: &DecodedChunk) -> Vec<String> {
     let mut out = Vec::new();
     sender.on_replay_chunk(at(0), ReplayId(id), chunk, &mut out);
     short(out)

@@ -9,7 +9,7 @@ use std::ffi::CStr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use featuregrid_actors::decode::Record;
+use featuregrid_actors::decode::RawRecord;
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId, TopicId};
 use featuregrid_protocol::time::Timestamp;
 use rdkafka::config::RDKafkaLogLevel;
@@ -212,9 +212,9 @@ impl Poll for &mut Handed<'_, '_> {
 }
 
 /// A message as a record; payload bytes stay where librdkafka has them.
-fn record(message: Message<'_>) -> Record<'_> {
+fn record(message: Message<'_>) -> RawRecord<'_> {
     // Only brokers of ten years ago leave the timestamp out; such a record is never in the future.
     let log_timestamp = message.timestamp.map_or(Timestamp::MAX, |ms| Timestamp(ms.saturating_mul(1000)));
     let Message { offset, payload, admit, .. } = message;
-    Record { offset: offset as Offset, log_timestamp, admit, payload }
+    RawRecord { offset: offset as Offset, log_timestamp, admit, payload }
 }

@@ -1,7 +1,7 @@
 //! Reads events from JSON lines of payloads or of log records.
 
 use anyhow::Context;
-use featuregrid_actors::decode::Record;
+use featuregrid_actors::decode::RawRecord;
 use featuregrid_protocol::ids::Offset;
 use featuregrid_protocol::time::Timestamp;
 use serde::Deserialize;
@@ -39,7 +39,7 @@ pub(super) fn read(file: &File<'_>, sink: &mut Sink<'_>) -> anyhow::Result<()> {
             let (partition, offset) = sink.place(file.source, 0, None)?;
             let payload = Some(text.as_bytes()).filter(|text| *text != b"null");
             let admit = sink.admits_undated(file.source);
-            let record = Record { offset, log_timestamp: Timestamp::MAX, admit, payload };
+            let record = RawRecord { offset, log_timestamp: Timestamp::MAX, admit, payload };
             sink.history.record(partition, &record, None).with_context(place)?;
         }
     }
@@ -73,7 +73,7 @@ fn logged(file: &File<'_>, sink: &mut Sink<'_>, text: &str) -> anyhow::Result<()
         Some(raw) => Some(raw.as_bytes()),
     };
     let admit = logged.admit || log_timestamp.is_none() && sink.admits_undated(source);
-    let record = Record { offset, log_timestamp: log_timestamp.unwrap_or(Timestamp::MAX), admit, payload };
+    let record = RawRecord { offset, log_timestamp: log_timestamp.unwrap_or(Timestamp::MAX), admit, payload };
     sink.history.record(partition, &record, applied_at)?;
     Ok(())
 }

@@ -7,7 +7,7 @@ use std::path::Path;
 use anyhow::{Context, bail};
 use arrow_array::{Array as _, BooleanArray, Int64Array, StringArray};
 use arrow_schema::Schema;
-use featuregrid_actors::decode::{Field, Fields, Record};
+use featuregrid_actors::decode::{DecodedField, ParsedRecord, RawRecord};
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::time::Timestamp;
 use parquet::file::reader::ChunkReader;
@@ -56,7 +56,7 @@ pub(super) fn rows(file: &File<'_>, content: impl ChunkReader + 'static, sink: &
         for (at, (column, texts)) in columns.iter().zip(&mut texts).enumerate() {
             texts.print(column.filter(|_| at != timestamp), batch.num_rows());
         }
-        let mut fields: Vec<Field<'_>> = Vec::with_capacity(names.len());
+        let mut fields: Vec<DecodedField<'_>> = Vec::with_capacity(names.len());
         for row in 0..batch.num_rows() {
             let place = || file.place(row_of_file + row);
             let source = logged.source(sink, file.source, row).with_context(place)?;
@@ -70,7 +70,7 @@ pub(super) fn rows(file: &File<'_>, content: impl ChunkReader + 'static, sink: &
             let taken = match payload {
                 Some(payload) => {
                     let payload = bytes(payload, row).with_context(place)?;
-                    let record = Record { offset, log_timestamp, admit, payload };
+                    let record = RawRecord { offset, log_timestamp, admit, payload };
                     sink.history.record(partition, &record, applied_at)
                 }
                 None if source != file.source => {
@@ -80,7 +80,7 @@ pub(super) fn rows(file: &File<'_>, content: impl ChunkReader + 'static, sink: &
                     fields.clear();
                     fields.extend(columns.iter().zip(&texts).map(|(column, texts)| field(*column, row, texts)));
                     let event_time = columns[timestamp].and_then(|array| event_time(array, row));
-                    let fields = Fields { offset, log_timestamp, admit, event_time, fields: &fields };
+                    let fields = ParsedRecord { offset, log_timestamp, admit, event_time, fields: &fields };
                     sink.history.event(partition, &fields, applied_at)
                 }
             };
@@ -234,18 +234,18 @@ fn decimal(unscaled: i128, scale: u8, out: &mut String) {
 }
 
 /// Converts a cell to the field that the decoder would produce from a payload.
-fn field<'a>(array: Option<&'a Array>, row: usize, texts: &'a Texts) -> Field<'a> {
+fn field<'a>(array: Option<&'a Array>, row: usize, texts: &'a Texts) -> DecodedField<'a> {
     let text = texts.of(row);
     match array {
-        None => Field::Missing,
-        Some(array) if array.is_null(row) => Field::Null,
-        Some(Array::Text(array)) => Field::Text(Cow::Borrowed(array.value(row))),
-        Some(Array::Bool(array)) => Field::Bool(array.value(row)),
+        None => DecodedField::Missing,
+        Some(array) if array.is_null(row) => DecodedField::Null,
+        Some(Array::Text(array)) => DecodedField::Text(Cow::Borrowed(array.value(row))),
+        Some(Array::Bool(array)) => DecodedField::Bool(array.value(row)),
         // NaN, infinities and timestamps are not JSON numbers, so a payload has them as text too.
-        Some(Array::Float(array)) if !array.value(row).is_finite() => Field::Text(Cow::Borrowed(text)),
-        Some(Array::Instant(_)) => Field::Text(Cow::Borrowed(text)),
-        Some(Array::Int(_) | Array::Float(_) | Array::Decimal(..)) => Field::Number(text),
-        Some(Array::Bytes(_)) => Field::Composite,
+        Some(Array::Float(array)) if !array.value(row).is_finite() => DecodedField::Text(Cow::Borrowed(text)),
+        Some(Array::Instant(_)) => DecodedField::Text(Cow::Borrowed(text)),
+        Some(Array::Int(_) | Array::Float(_) | Array::Decimal(..)) => DecodedField::Number(text),
+        Some(Array::Bytes(_)) => DecodedField::Composite,
     }
 }
 

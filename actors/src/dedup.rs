@@ -20,25 +20,25 @@ use featuregrid_protocol::row::Row;
 use featuregrid_protocol::snapshot::KnownId;
 use featuregrid_protocol::time::{Span, Timestamp};
 
-use self::list::List;
+use self::list::EventIdList;
 
 /// The retained event ids of a range, by partition and view.
 #[derive(Debug, Default)]
 pub struct KnownIds {
-    lists: BTreeMap<(PartitionId, ViewId), List>,
+    lists: BTreeMap<(PartitionId, ViewId), EventIdList>,
     bytes: usize,
 }
 
 /// The lower bounds of the retained ids of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Horizon {
+pub(crate) struct DedupHorizon {
     /// The oldest event time.
     pub(crate) ts: Timestamp,
     /// The first offset.
     pub(crate) offset: Offset,
 }
 
-impl Horizon {
+impl DedupHorizon {
     /// The horizon at `offset`, where `max` is the maximum event time before it.
     pub(crate) fn of(max: Timestamp, offset: Offset, known_for: Span) -> Self {
         let ts = if mutations::enabled(Plant::IdKeptTooShort) { max } else { max - known_for };
@@ -46,7 +46,7 @@ impl Horizon {
     }
 
     /// Whether the id is within the horizon.
-    pub(crate) fn holds(&self, known: &KnownId) -> bool {
+    pub(crate) fn contains(&self, known: &KnownId) -> bool {
         known.ts >= self.ts && known.offset >= self.offset
     }
 }
@@ -56,7 +56,7 @@ impl KnownIds {
     /// partition must arrive in offset order.
     pub fn admit(&mut self, partition: PartitionId, view: ViewId, row: &Row<'_>, known_for: Span) -> bool {
         let Some(id) = row.id else { return true };
-        let mut horizon = Horizon::of(id.max_before, row.head.offset, known_for);
+        let mut horizon = DedupHorizon::of(id.max_before, row.head.offset, known_for);
         if mutations::enabled(Plant::IdKeptByArrival) {
             horizon.offset = 0;
         }
@@ -66,7 +66,7 @@ impl KnownIds {
             return false;
         }
         // A late event that was accepted is already outside the horizon.
-        if horizon.holds(&known) {
+        if horizon.contains(&known) {
             self.insert(partition, view, known);
         }
         true
@@ -74,8 +74,8 @@ impl KnownIds {
 
     pub(crate) fn insert(&mut self, partition: PartitionId, view: ViewId, known: KnownId) {
         let list = self.lists.entry((partition, view)).or_insert_with(|| {
-            self.bytes += List::EMPTY_BYTES;
-            List::default()
+            self.bytes += EventIdList::EMPTY_BYTES;
+            EventIdList::default()
         });
         let before = list.bytes();
         list.push(known);
@@ -84,12 +84,12 @@ impl KnownIds {
 
     /// Removes a partition's ids outside `horizon`. An expired id queued behind a newer one may stay in memory, but
     /// lookups ignore it.
-    pub(crate) fn forget(&mut self, partition: PartitionId, horizon: Horizon) {
+    pub(crate) fn expire(&mut self, partition: PartitionId, horizon: DedupHorizon) {
         let mut empty = Vec::new();
         let all = (partition, ViewId(u64::MIN))..=(partition, ViewId(u64::MAX));
         for (place, list) in self.lists.range_mut(all) {
             let before = list.bytes();
-            if list.forget(horizon) {
+            if list.expire(horizon) {
                 self.bytes -= before - list.bytes();
             }
             if list.is_empty() {
@@ -98,7 +98,7 @@ impl KnownIds {
         }
         for place in empty {
             if let Some(list) = self.lists.remove(&place) {
-                self.bytes -= list.bytes() + List::EMPTY_BYTES;
+                self.bytes -= list.bytes() + EventIdList::EMPTY_BYTES;
             }
         }
     }
@@ -106,11 +106,11 @@ impl KnownIds {
     /// The ids within their partition's horizon, in offset order per partition and view.
     pub(crate) fn known(
         &self,
-        horizon_of: impl Fn(PartitionId) -> Horizon,
+        horizon_of: impl Fn(PartitionId) -> DedupHorizon,
     ) -> impl Iterator<Item = (PartitionId, ViewId, KnownId)> {
         self.lists.iter().flat_map(move |((partition, view), list)| {
             let horizon = horizon_of(*partition);
-            list.iter().filter(move |known| horizon.holds(known)).map(|known| (*partition, *view, *known))
+            list.iter().filter(move |known| horizon.contains(known)).map(|known| (*partition, *view, *known))
         })
     }
 

@@ -8,13 +8,13 @@ use std::collections::VecDeque;
 
 use hashbrown::HashTable;
 
-use super::{Horizon, KnownId};
+use super::{DedupHorizon, KnownId};
 
 /// Capacities up to this are not worth shrinking.
-const SMALL: usize = 64;
+const SHRINK_THRESHOLD: usize = 64;
 
 #[derive(Debug, Default)]
-pub(super) struct List {
+pub(super) struct EventIdList {
     known: VecDeque<KnownId>,
     /// Sequence number of the front entry. Wraps on overflow.
     first: u32,
@@ -22,17 +22,17 @@ pub(super) struct List {
     index: HashTable<u32>,
 }
 
-impl List {
+impl EventIdList {
     /// The size of an empty list, including its map entry.
     pub(super) const EMPTY_BYTES: usize = size_of::<Self>() + 16;
 
     /// Whether this id of this key is present and within `horizon`.
-    pub(super) fn contains(&self, id: &KnownId, horizon: Horizon) -> bool {
+    pub(super) fn contains(&self, id: &KnownId, horizon: DedupHorizon) -> bool {
         let is_it = |number: &u32| {
             let known = &self.known[number.wrapping_sub(self.first) as usize];
-            known.hash == id.hash && known.key == id.key && horizon.holds(known)
+            known.hash == id.hash && known.key == id.key && horizon.contains(known)
         };
-        self.index.find(place(id), is_it).is_some()
+        self.index.find(index_hash(id), is_it).is_some()
     }
 
     pub(super) fn push(&mut self, id: KnownId) {
@@ -40,25 +40,26 @@ impl List {
         self.known.push_back(id);
         let known = &self.known;
         let first = self.first;
-        self.index.insert_unique(place(&id), number, |number| place(&known[number.wrapping_sub(first) as usize]));
+        self.index
+            .insert_unique(index_hash(&id), number, |number| index_hash(&known[number.wrapping_sub(first) as usize]));
     }
 
     /// Pops ids outside `horizon` from the front. Returns whether any was removed.
-    pub(super) fn forget(&mut self, horizon: Horizon) -> bool {
+    pub(super) fn expire(&mut self, horizon: DedupHorizon) -> bool {
         let before = self.known.len();
-        while let Some(oldest) = self.known.front().filter(|oldest| !horizon.holds(oldest)) {
-            if let Ok(entry) = self.index.find_entry(place(oldest), |number| *number == self.first) {
+        while let Some(oldest) = self.known.front().filter(|oldest| !horizon.contains(oldest)) {
+            if let Ok(entry) = self.index.find_entry(index_hash(oldest), |number| *number == self.first) {
                 entry.remove();
             }
             self.known.pop_front();
             self.first = self.first.wrapping_add(1);
         }
         let len = self.known.len();
-        if len < before && self.known.capacity() > SMALL.max(len * 4) {
+        if len < before && self.known.capacity() > SHRINK_THRESHOLD.max(len * 4) {
             self.known.shrink_to(len * 2);
             let known = &self.known;
             let first = self.first;
-            self.index.shrink_to(len * 2, |number| place(&known[number.wrapping_sub(first) as usize]));
+            self.index.shrink_to(len * 2, |number| index_hash(&known[number.wrapping_sub(first) as usize]));
         }
         len < before
     }
@@ -78,7 +79,7 @@ impl List {
 
 /// Combines id and key, because ids may be unique only per key. The keys of a range share their leading bits, so these
 /// are rotated away from the bits that the table uses.
-fn place(id: &KnownId) -> u64 {
+fn index_hash(id: &KnownId) -> u64 {
     id.hash as u64 ^ id.key.0.rotate_left(32)
 }
 
@@ -99,7 +100,7 @@ mod tests {
             let key = KeyHash(xxh3_64(&key.to_le_bytes()) >> 5);
             KnownId { key, ts: Timestamp(0), offset: 0, hash: xxh3_128(&id.to_le_bytes()) }
         };
-        let buckets = |ids: &[KnownId]| ids.iter().map(|id| place(id) % 1024).collect::<BTreeSet<_>>().len();
+        let buckets = |ids: &[KnownId]| ids.iter().map(|id| index_hash(id) % 1024).collect::<BTreeSet<_>>().len();
         for ids in [(0..1024).map(|n| known(n, 1)).collect::<Vec<_>>(), (0..1024).map(|n| known(1, n)).collect()] {
             // A uniform hash hits 1024 * (1 - 1/e) = 647 buckets.
             assert!(buckets(&ids) > 600, "{}", buckets(&ids));

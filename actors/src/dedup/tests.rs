@@ -10,9 +10,16 @@ use super::*;
 const LATENESS: Span = Span(10);
 
 /// Partition, offset, and the partition's maximum event time before the record.
-type Place = (u32, Offset, i64);
+type RecordPosition = (u32, Offset, i64);
 
-fn admit(ids: &mut KnownIds, (partition, offset, max): Place, view: u64, key: u64, ts: i64, hash: u128) -> bool {
+fn admit(
+    ids: &mut KnownIds,
+    (partition, offset, max): RecordPosition,
+    view: u64,
+    key: u64,
+    ts: i64,
+    hash: u128,
+) -> bool {
     let head = RowHead {
         hash: KeyHash(key),
         ts: Timestamp(ts),
@@ -37,7 +44,7 @@ proptest! {
     #[test]
     fn agrees_with_a_scan(
         steps in prop::collection::vec((0u32..2, 0u64..2, 0u64..3, -12i64..6, 0u128..5, 0usize..4, gaps()), 1..200),
-        (forget_every, stands_still) in (1usize..20, any::<bool>()),
+        (forget_every, is_time_frozen) in (1usize..20, any::<bool>()),
     ) {
         let mut ids = KnownIds::default();
         let mut max = [0i64; 2];
@@ -46,7 +53,7 @@ proptest! {
         for (at, (partition, view, key, by, hash, leap, gap)) in steps.into_iter().enumerate() {
             let before = max[partition as usize];
             let offset = next[partition as usize] + gap - 1;
-            let (ts, leap) = if stands_still { (before, 0) } else { (before + by, leap) };
+            let (ts, leap) = if is_time_frozen { (before, 0) } else { (before + by, leap) };
             let is_new = !applied.iter().any(|(p, o, v, k, first, h)| {
                 let is_copy = (*p, *v, *k, *h) == (partition, view, key, hash);
                 is_copy && before - first <= LATENESS.0 && offset - o <= ID_OFFSETS_MAX
@@ -60,11 +67,11 @@ proptest! {
             if at % forget_every == 0 {
                 let max = max[partition as usize];
                 let next = next[partition as usize];
-                ids.forget(PartitionId(partition), Horizon::of(Timestamp(max), next, LATENESS));
+                ids.expire(PartitionId(partition), DedupHorizon::of(Timestamp(max), next, LATENESS));
             }
         }
         // Only retained ids are listed, in offset order.
-        let now = |p: PartitionId| Horizon::of(Timestamp(max[p.0 as usize]), next[p.0 as usize], LATENESS);
+        let now = |p: PartitionId| DedupHorizon::of(Timestamp(max[p.0 as usize]), next[p.0 as usize], LATENESS);
         let known: Vec<_> = ids.known(now).collect();
         let mut want: Vec<_> = applied.into_iter().map(|(p, offset, v, key, ts, hash)| {
             (PartitionId(p), ViewId(v), KnownId { key: KeyHash(key), ts: Timestamp(ts), offset, hash })
@@ -79,7 +86,7 @@ proptest! {
         ids.known(now).for_each(|(p, v, id)| copy.insert(p, v, id));
         prop_assert!(copy.known(now).eq(ids.known(now)));
         for partition in [0, 1] {
-            ids.forget(PartitionId(partition), Horizon::of(Timestamp::MAX, 0, Span(0)));
+            ids.expire(PartitionId(partition), DedupHorizon::of(Timestamp::MAX, 0, Span(0)));
         }
         prop_assert_eq!(ids.bytes(), 0);
     }
@@ -95,7 +102,7 @@ fn memory_is_bounded_by_the_horizon() {
         let ts = event / 100;
         let hash = u128::from(event.unsigned_abs()).wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c834);
         assert!(admit(&mut ids, (0, event.unsigned_abs(), ts), 0, 7, ts, hash));
-        ids.forget(PartitionId(0), Horizon::of(Timestamp(ts), 0, LATENESS));
+        ids.expire(PartitionId(0), DedupHorizon::of(Timestamp(ts), 0, LATENESS));
         if event == 250_000 {
             quarter = ids.bytes();
         }
@@ -109,7 +116,7 @@ fn memory_is_bounded_by_the_horizon() {
     let each = ids.bytes() / 100_000;
     assert!((40..ID_BYTES_MAX as usize).contains(&each), "{each}");
     assert!(admit(&mut ids, (0, 1_100_000, 30_000), 0, 7, 30_000, 1));
-    ids.forget(PartitionId(0), Horizon::of(Timestamp(30_000), 1_100_001, LATENESS));
+    ids.expire(PartitionId(0), DedupHorizon::of(Timestamp(30_000), 1_100_001, LATENESS));
     assert!(ids.bytes() < 4_000, "{}", ids.bytes());
 }
 
@@ -121,7 +128,7 @@ fn memory_is_bounded_by_offsets_if_event_time_is_frozen() {
     for event in 0..100_000 {
         let offset = event * (ID_OFFSETS_MAX / 1_000);
         assert!(admit(&mut ids, (0, offset, 0), 0, 7, 0, spread(event)));
-        ids.forget(PartitionId(0), Horizon::of(Timestamp(0), offset + 1, LATENESS));
+        ids.expire(PartitionId(0), DedupHorizon::of(Timestamp(0), offset + 1, LATENESS));
         most = most.max(ids.bytes());
     }
     assert!(most <= 120_000, "{most}");

@@ -43,7 +43,7 @@ impl Shard {
                 continue;
             }
             let positions = self.frontiers.positions(state.frontier);
-            state.ids.forget(frame.partition, horizon_of(&state.layout.plan, frame.partition, positions));
+            state.ids.expire(frame.partition, horizon_of(&state.layout.plan, frame.partition, positions));
         }
         self.reunite(last);
         Applied { rows }

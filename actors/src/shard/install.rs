@@ -94,7 +94,7 @@ impl Shard {
         let state = &mut self.ranges[at];
         self.frontiers.leave(std::mem::replace(&mut state.frontier, frontier));
         for partition in positions.keys() {
-            state.ids.forget(*partition, horizon_of(&state.layout.plan, *partition, positions));
+            state.ids.expire(*partition, horizon_of(&state.layout.plan, *partition, positions));
         }
     }
 
@@ -120,7 +120,7 @@ impl Shard {
             if list.known.iter().any(|known| !range.contains(known.key)) {
                 return Err(InstallError::ForeignKey { range });
             }
-            if list.known.iter().any(|known| !horizon.holds(known)) {
+            if list.known.iter().any(|known| !horizon.contains(known)) {
                 let damaged = CorruptState("the expiry of an event id is out of range");
                 return Err(InstallError::Damaged { range, damaged });
             }

@@ -19,7 +19,7 @@ use super::mark::Mark;
 use super::passive::Passives;
 use super::slab::{Slab, Slot};
 use super::walk::{FIRST, Marks, Walk};
-use crate::dedup::{Horizon, KnownIds};
+use crate::dedup::{DedupHorizon, KnownIds};
 use crate::entity::{Arrival, Page, has_key, initial_words};
 use crate::window::{Bounds, Shape};
 
@@ -186,9 +186,9 @@ pub(crate) fn ids_known_for(plan: &Plan, partition: PartitionId) -> Span {
 }
 
 /// A partition's deduplication horizon at `positions`.
-pub(crate) fn horizon_of(plan: &Plan, partition: PartitionId, positions: &PartitionPositions) -> Horizon {
+pub(crate) fn horizon_of(plan: &Plan, partition: PartitionId, positions: &PartitionPositions) -> DedupHorizon {
     let (max, next) = positions.get(&partition).map_or((Timestamp::MIN, 0), |position| (position.max, position.next));
-    Horizon::of(max, next, ids_known_for(plan, partition))
+    DedupHorizon::of(max, next, ids_known_for(plan, partition))
 }
 
 /// The bucket of a key's page.

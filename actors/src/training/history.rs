@@ -14,7 +14,7 @@ use super::questions::{Known, Questions};
 use super::rows::{Held, Rows};
 use super::visibility::{Marks, Stand};
 use crate::decode::{ParsedRecord, RawRecord, RecordDecoder, RecordOutcome};
-use crate::dedup::{Horizon, KnownIds};
+use crate::dedup::{DedupHorizon, KnownIds};
 
 /// An error in reading the history or evaluating its queries.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -201,7 +201,7 @@ impl History {
             let RowHead { ts, offset, present, bad, .. } = *row.head;
             self.rows.push(Held::new(id, entity, ts, offset, (present, bad)), row.numbers, row.texts);
         }
-        self.known.forget(id, Horizon::of(chunk.max_after, chunk.to, partition.known_for));
+        self.known.expire(id, DedupHorizon::of(chunk.max_after, chunk.to, partition.known_for));
         self.check()
     }
 

@@ -1,7 +1,7 @@
 //! The state of an entity: one page per view and ladder. An entity is identified by its view and canonical key bytes,
 //! independently of node and range.
 //!
-//! [`Page::turn`] applies one row without consulting a clock, an index or another entity. The physical state of a page
+//! [`EntityPage::apply_row`] applies one row without consulting a clock, an index or another entity. The physical state of a page
 //! (untiled rows, unfolded tiles, cell width) is not observable: every read and encoding first folds the page to T(v),
 //! the maximum event time at offsets v.
 //!
@@ -26,10 +26,12 @@ mod turn;
 mod weight;
 
 pub(crate) use canonical::{decode, encode};
-pub(crate) use gathered::Gathered;
+pub(crate) use gathered::PageHeap;
 pub use inspect::{LastApplied, LevelFacts, PageFacts};
-pub(crate) use page::{LoosePage, Memory, Page, has_key, initial_words, key_in, newest_raw_word, tail_words};
-pub(crate) use raw::Arrival;
-pub(crate) use remap::{Remap, remap};
+pub(crate) use page::{
+    EntityPage, PageMemory, StandalonePage, has_key, initial_words, key_in, newest_raw_word, tail_words,
+};
+pub(crate) use raw::IncomingRow;
+pub(crate) use remap::{ColumnRemap, remap};
 #[cfg(test)]
 pub(crate) use rows::TileRows;

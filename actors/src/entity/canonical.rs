@@ -23,8 +23,8 @@ use featuregrid_protocol::time::Timestamp;
 
 use super::cell;
 use super::gathered::RowTexts;
-use super::page::{LoosePage, Memory, POSITION_WORDS, Page, initial_words};
-use super::raw::{Order, RawHead, RawRow};
+use super::page::{EntityPage, POSITION_WORDS, PageMemory, StandalonePage, initial_words};
+use super::raw::{RawHead, RawRow, RowOrder};
 use super::rows::TileRows;
 use crate::aggregate::{CellForm, TileCollections, ValueCollection, put_text, take_text};
 use crate::window::{Gather, Input, Shape};
@@ -33,7 +33,7 @@ use featuregrid_protocol::varint::{ByteReader, CorruptState, put, put_signed};
 const VERSION: u8 = 1;
 
 /// Appends the canonical bytes of a folded page.
-pub(crate) fn encode<M: Memory>(page: &Page<'_, M>, out: &mut Vec<u8>) {
+pub(crate) fn encode<M: PageMemory>(page: &EntityPage<'_, M>, out: &mut Vec<u8>) {
     let shape = page.shape;
     out.push(VERSION);
     match page.newest_tiled() {
@@ -51,7 +51,7 @@ pub(crate) fn encode<M: Memory>(page: &Page<'_, M>, out: &mut Vec<u8>) {
         put_signed(out, (entry[2] as i64).into());
     }
     put(out, 0);
-    let gathered = page.memory.gathered();
+    let gathered = page.memory.heap();
     if shape.lifetime {
         put_cells(shape, page.form(), page.lifetime(), gathered.lifetime(), out);
     }
@@ -69,7 +69,7 @@ pub(crate) fn encode<M: Memory>(page: &Page<'_, M>, out: &mut Vec<u8>) {
             }
             let collections = if shape.gathers.is_empty() { &[] } else { gathered.tile(index) };
             put_cells(shape, page.form(), cells, collections, out);
-            if let Some(rows) = shape.exact.then(|| gathered.rows(index).kept(shape)).flatten() {
+            if let Some(rows) = shape.exact.then(|| gathered.rows(index).stored(shape)).flatten() {
                 put_rows(shape, rows, out);
             }
             last = Some(start);
@@ -105,8 +105,8 @@ fn put_rows<'a>(shape: &Shape, rows: impl Iterator<Item = (RawRow<'a>, &'a [Opti
 
 /// (number index, column bit) of the columns whose number is stored and not derived from a text.
 fn values(shape: &Shape) -> impl Iterator<Item = (usize, u64)> + '_ {
-    let told = shape.inputs.iter().enumerate().filter(|(_, input)| input.text.is_none() || input.is_ranked);
-    told.filter_map(|(column, input)| Some((input.value?, 1 << column)))
+    let stored = shape.inputs.iter().enumerate().filter(|(_, input)| input.text.is_none() || input.is_ranked);
+    stored.filter_map(|(column, input)| Some((input.value?, 1 << column)))
 }
 
 fn put_cells(shape: &Shape, form: CellForm, cells: &[u64], collections: &[ValueCollection], out: &mut Vec<u8>) {
@@ -120,13 +120,13 @@ fn put_cells(shape: &Shape, form: CellForm, cells: &[u64], collections: &[ValueC
 ///
 /// # Errors
 /// [`CorruptState`] if the bytes are not an output of [`encode`].
-pub(crate) fn decode(shape: &Shape, key: &[u8], bytes: &[u8]) -> Result<LoosePage, CorruptState> {
+pub(crate) fn decode(shape: &Shape, key: &[u8], bytes: &[u8]) -> Result<StandalonePage, CorruptState> {
     let mut input = ByteReader(bytes);
     if input.take(1)? != [VERSION] {
         return Err(CorruptState("a page has an unknown version"));
     }
-    let mut memory = LoosePage { words: vec![0; initial_words(shape, key)], ..LoosePage::default() };
-    let mut page = Page::create(shape, &mut memory, key);
+    let mut memory = StandalonePage { words: vec![0; initial_words(shape, key)], ..StandalonePage::default() };
+    let mut page = EntityPage::create(shape, &mut memory, key);
     let newest = match input.take(1)? {
         [0] => Timestamp::MIN,
         [1] => Timestamp(input.word()?),
@@ -140,12 +140,12 @@ pub(crate) fn decode(shape: &Shape, key: &[u8], bytes: &[u8]) -> Result<LoosePag
             return Err(CorruptState("positions are not sorted"));
         }
         before = Some(partition);
-        page.note(partition, input.small()?, Timestamp(input.word()?));
+        page.record_position(partition, input.small()?, Timestamp(input.word()?));
     }
     if input.unsigned()? != 0 {
         return Err(CorruptState("a page has data of a newer release; upgrade first"));
     }
-    let mut total = Total::default();
+    let mut total = PageWeight::default();
     if shape.lifetime {
         take_cells(&mut input, &mut page, &mut total, None)?;
     }
@@ -157,21 +157,21 @@ pub(crate) fn decode(shape: &Shape, key: &[u8], bytes: &[u8]) -> Result<LoosePag
     if page.is_empty() {
         return Err(CorruptState("a page is empty"));
     }
-    total.settle(&mut page);
+    total.apply_to(&mut page);
     Ok(memory)
 }
 
 /// Row count and magnitude of a page, which determine whether narrow cells suffice.
 #[derive(Debug, Default)]
-struct Total {
+struct PageWeight {
     weight: u64,
     magnitude: u64,
 }
 
-impl Total {
-    fn settle<M: Memory>(&self, page: &mut Page<'_, M>) {
+impl PageWeight {
+    fn apply_to<M: PageMemory>(&self, page: &mut EntityPage<'_, M>) {
         page.set_weight(self.weight, self.magnitude);
-        if page.form() == CellForm::Narrow && !page.is_ample() {
+        if page.form() == CellForm::Narrow && !page.fits_narrow() {
             page.widen();
         }
     }
@@ -179,8 +179,8 @@ impl Total {
 
 fn take_levels(
     input: &mut ByteReader<'_>,
-    page: &mut Page<'_, LoosePage>,
-    total: &mut Total,
+    page: &mut EntityPage<'_, StandalonePage>,
+    total: &mut PageWeight,
 ) -> Result<(), CorruptState> {
     let shape = page.shape;
     let mut newest: Option<i64> = None;
@@ -208,7 +208,7 @@ fn take_levels(
             let count = take_cells(input, page, total, Some(index))?;
             if shape.exact {
                 let rows = take_tile_rows(shape, input, (Timestamp(start), count), total)?;
-                page.memory.gathered_mut().set_rows(index, rows);
+                page.memory.heap_mut().set_rows(index, rows);
             }
         }
     }
@@ -218,16 +218,16 @@ fn take_levels(
 /// Reads the cells of a tile, or the lifetime cells if `tile` is `None`. Returns the row count.
 fn take_cells(
     input: &mut ByteReader<'_>,
-    page: &mut Page<'_, LoosePage>,
-    total: &mut Total,
+    page: &mut EntityPage<'_, StandalonePage>,
+    total: &mut PageWeight,
     tile: Option<usize>,
 ) -> Result<u64, CorruptState> {
     let shape = page.shape;
     let mut rows = 0;
     let mut counts = Vec::with_capacity(shape.cells.columns());
     for column in 0..shape.cells.columns() {
-        let kept = shape.cells.cell_spec(column);
-        let cell = cell::take_cell(kept, input)?;
+        let spec = shape.cells.cell_spec(column);
+        let cell = cell::take_cell(spec, input)?;
         counts.push(cell.n);
         if column == 0 {
             rows = cell.n;
@@ -235,7 +235,7 @@ fn take_cells(
         if cell.n.checked_add(cell.bad).is_none_or(|n| n > rows) || (tile.is_some() && rows == 0) {
             return Err(CorruptState("the counts of a cell do not match"));
         }
-        total.magnitude |= cell::magnitude(kept.keeps, &cell);
+        total.magnitude |= cell::magnitude(spec.keeps, &cell);
         total.weight = total.weight.saturating_add(if column == 0 { rows } else { 0 });
         let counts_fit = u32::try_from(cell.n.max(cell.bad)).is_ok();
         let fits = counts_fit && i64::try_from(cell.sum).is_ok() && cell.squares.high == 0;
@@ -251,7 +251,7 @@ fn take_cells(
     }
     if !shape.gathers.is_empty() {
         let collections = take_collections(shape, input, &counts)?;
-        let gathered = page.memory.gathered_mut();
+        let gathered = page.memory.heap_mut();
         match tile {
             Some(tile) => gathered.set_tile(tile, collections),
             None => gathered.set_lifetime(collections),
@@ -282,10 +282,10 @@ fn take_tile_rows(
     shape: &Shape,
     input: &mut ByteReader<'_>,
     (start, count): (Timestamp, u64),
-    total: &mut Total,
+    total: &mut PageWeight,
 ) -> Result<TileRows, CorruptState> {
     if count > EXACT_ROWS_MAX as u64 {
-        return Ok(TileRows::Many);
+        return Ok(TileRows::TooMany);
     }
     let mut rows = TileRows::default();
     let mut last = None;
@@ -301,7 +301,11 @@ fn take_tile_rows(
     Ok(rows)
 }
 
-fn take_raw(input: &mut ByteReader<'_>, page: &mut Page<'_, LoosePage>, total: &mut Total) -> Result<(), CorruptState> {
+fn take_raw(
+    input: &mut ByteReader<'_>,
+    page: &mut EntityPage<'_, StandalonePage>,
+    total: &mut PageWeight,
+) -> Result<(), CorruptState> {
     let shape = page.shape;
     let count = input.count()?;
     if count > RAW_ROWS_MAX {
@@ -314,7 +318,7 @@ fn take_raw(input: &mut ByteReader<'_>, page: &mut Page<'_, LoosePage>, total: &
         let (place, index) = page.insert_raw(RawRow::new(shape, &words).order());
         place.copy_from_slice(&words);
         if shape.text_columns > 0 {
-            page.memory.gathered_mut().insert_texts(index, texts);
+            page.memory.heap_mut().insert_texts(index, texts);
         }
         total.weight = total.weight.saturating_add(1);
     }
@@ -325,9 +329,9 @@ fn take_raw(input: &mut ByteReader<'_>, page: &mut Page<'_, LoosePage>, total: &
 fn take_row(
     shape: &Shape,
     input: &mut ByteReader<'_>,
-    last: &mut Option<Order>,
+    last: &mut Option<RowOrder>,
     words: &mut [u64],
-    total: &mut Total,
+    total: &mut PageWeight,
 ) -> Result<RowTexts, CorruptState> {
     let ts = match *last {
         None => input.word()?,

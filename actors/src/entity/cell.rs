@@ -29,28 +29,28 @@ const ROWS: AccumulatorSet = AccumulatorSet::FIRST_ROW.and(AccumulatorSet::LAST_
 const TIMES: AccumulatorSet = AccumulatorSet::TIMES.and(ROWS);
 
 /// Appends the accumulators that the column tracks.
-pub(super) fn put_cell(kept: CellSpec, cell: &MeasureAccumulator, out: &mut Vec<u8>) {
+pub(super) fn put_cell(tracked: CellSpec, cell: &MeasureAccumulator, out: &mut Vec<u8>) {
     put(out, cell.n.into());
-    if kept.has_value {
+    if tracked.has_value {
         put(out, cell.bad.into());
     }
     match cell.n {
         0 => {}
         1 => {
-            if let Some(number) = only_number(kept.keeps, cell) {
+            if let Some(number) = only_number(tracked.keeps, cell) {
                 put_signed(out, number);
             }
-            if let Some(time) = only_time(kept.keeps, cell) {
+            if let Some(time) = only_time(tracked.keeps, cell) {
                 put_signed(out, time.0.into());
             }
             if let Some(PositionedNumber { position, .. }) = cell.first_row.or(cell.last_row) {
                 put_position(position, out);
             }
         }
-        _ => put_many(kept.keeps, cell, out),
+        _ => put_many(tracked.keeps, cell, out),
     }
     if cell.n > 0 {
-        put_weights(kept.keeps, cell, out);
+        put_weights(tracked.keeps, cell, out);
     }
 }
 
@@ -103,7 +103,7 @@ fn take_position(input: &mut ByteReader<'_>) -> Result<Position, CorruptState> {
 
 /// The number of a single-row cell. If only the square is tracked, its root is used: the lost sign is never needed.
 fn only_number(keeps: AccumulatorSet, cell: &MeasureAccumulator) -> Option<i128> {
-    let kept = [
+    let tracked = [
         (AccumulatorSet::SUM, cell.sum),
         (AccumulatorSet::MIN, cell.min.into()),
         (AccumulatorSet::MAX, cell.max.into()),
@@ -111,13 +111,13 @@ fn only_number(keeps: AccumulatorSet, cell: &MeasureAccumulator) -> Option<i128>
         (AccumulatorSet::LAST_ROW, cell.last_row.map_or(0, |row| row.number.into())),
         (AccumulatorSet::SQUARES, cell.squares.low.isqrt() as i128),
     ];
-    kept.into_iter().find(|(what, _)| keeps.has(*what)).map(|(_, number)| number)
+    tracked.into_iter().find(|(what, _)| keeps.has(*what)).map(|(_, number)| number)
 }
 
 fn only_time(keeps: AccumulatorSet, cell: &MeasureAccumulator) -> Option<Timestamp> {
     let row = cell.first_row.or(cell.last_row).map(|row| row.ts);
-    let kept = [(AccumulatorSet::FIRST, cell.first), (AccumulatorSet::LAST, cell.last)];
-    kept.into_iter().find(|(what, _)| keeps.has(*what)).map(|(_, time)| time).or(row)
+    let tracked = [(AccumulatorSet::FIRST, cell.first), (AccumulatorSet::LAST, cell.last)];
+    tracked.into_iter().find(|(what, _)| keeps.has(*what)).map(|(_, time)| time).or(row)
 }
 
 /// Inverse of [`put_cell`].

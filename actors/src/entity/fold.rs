@@ -5,22 +5,22 @@ use featuregrid_protocol::mutations;
 use featuregrid_protocol::mutations::Plant;
 use featuregrid_protocol::time::{Span, Timestamp};
 
-use super::gathered::Fold;
-use super::page::{Memory, Page};
+use super::gathered::HeapFold;
+use super::page::{EntityPage, PageMemory};
 use crate::aggregate::{ValueCollection, merge};
 use crate::window::{Bounds, Shape};
 
-impl<M: Memory> Page<'_, M> {
+impl<M: PageMemory> EntityPage<'_, M> {
     /// Brings the page to its canonical form at T.
     pub(crate) fn fold(&mut self, bounds: &Bounds, leaving: &mut Vec<u64>) {
-        self.graduate(bounds, leaving);
+        self.flush_raw_rows(bounds, leaving);
         self.fold_tiles(bounds);
         if !self.shape.lifetime {
             // Without lifetime cells a fully expired page is deleted. A page that escaped deletion must look the same.
             if self.newest_tiled() < bounds.prune() {
                 self.set_newest_tiled(Timestamp::MIN);
             }
-            self.forget_before(bounds.prune());
+            self.prune_positions(bounds.prune());
         }
         self.shrink();
     }
@@ -53,21 +53,21 @@ impl<M: Memory> Page<'_, M> {
         let mut read = 0;
         let mut lens = [0usize; featuregrid_protocol::limits::LEVELS_MAX];
         let is_gathered = !shape.gathers.is_empty() || shape.exact;
-        let mut gathered = is_gathered.then(|| self.memory.gathered_mut().start_fold());
+        let mut gathered = is_gathered.then(|| self.memory.heap_mut().start_fold());
         for from in (0..levels).rev() {
             for _ in 0..self.level_len(from) {
                 let source = at + read * words;
                 read += 1;
                 let start = Timestamp(self.word(source) as i64);
-                let place = leave(shape, bounds, from, start);
-                let tile = gathered.as_mut().map(Fold::take).unwrap_or_default();
+                let place = target_tile(shape, bounds, from, start);
+                let tile = gathered.as_mut().map(HeapFold::take).unwrap_or_default();
                 if shape.lifetime && from == 0 && place.is_none_or(|(level, _)| level > 0) {
-                    self.keep(source + 1, tile.collections());
+                    self.merge_into_lifetime(source + 1, tile.collections());
                 }
                 let Some(place) = place else { continue };
                 match &mut gathered {
-                    Some(gathered) if last == Some(place) => gathered.join(shape, tile),
-                    Some(gathered) => gathered.keep(tile),
+                    Some(gathered) if last == Some(place) => gathered.merge_into_last(shape, tile),
+                    Some(gathered) => gathered.push(tile),
                     None => {}
                 }
                 if last == Some(place) {
@@ -89,7 +89,7 @@ impl<M: Memory> Page<'_, M> {
         }
         debug_assert_eq!(read, total, "every tile belongs to a level");
         if let Some(gathered) = gathered {
-            self.memory.gathered_mut().finish_fold(gathered);
+            self.memory.heap_mut().finish_fold(gathered);
         }
         self.set_tiles_end(at + written * words);
         for (level, len) in lens.iter().enumerate().take(levels) {
@@ -99,7 +99,7 @@ impl<M: Memory> Page<'_, M> {
 
     /// Merges the cells at `cells_at` and their collections into the lifetime aggregate. Happens once per tile, when it
     /// leaves level 0.
-    fn keep(&mut self, cells_at: usize, collections: &[ValueCollection]) {
+    fn merge_into_lifetime(&mut self, cells_at: usize, collections: &[ValueCollection]) {
         let shape = self.shape;
         let form = self.form();
         let words = self.tile_words() - 1;
@@ -107,13 +107,13 @@ impl<M: Memory> Page<'_, M> {
         let (before, after) = self.memory.words_mut().split_at_mut(cells_at);
         shape.cells.merge(&mut before[lifetime..lifetime + words], form, &after[..words]);
         if !collections.is_empty() {
-            self.memory.gathered_mut().add_to_lifetime(|lifetime| merge(lifetime, collections));
+            self.memory.heap_mut().add_to_lifetime(|lifetime| merge(lifetime, collections));
         }
     }
 }
 
 /// The level and start a tile of level `from` has at these bounds; `None` where it is pruned.
-fn leave(shape: &Shape, bounds: &Bounds, from: usize, start: Timestamp) -> Option<(usize, Timestamp)> {
+fn target_tile(shape: &Shape, bounds: &Bounds, from: usize, start: Timestamp) -> Option<(usize, Timestamp)> {
     let mut level = from;
     let mut start = start;
     while start < bounds.levels[level] {

@@ -11,7 +11,7 @@ pub(crate) type RowTexts = Box<[Option<Box<str>>]>;
 
 /// The heap data of one page. Empty if its ladder needs none.
 #[derive(Debug, Default)]
-pub(crate) struct Gathered {
+pub(crate) struct PageHeap {
     /// Empty unless the ladder has a lifetime aggregate.
     lifetime: TileCollections,
     /// One entry per tile, oldest first.
@@ -30,8 +30,8 @@ fn change(collections: &mut TileCollections, bytes: &mut usize, add: impl FnOnce
     *bytes += collections.bytes();
 }
 
-impl Gathered {
-    pub(crate) const NOTHING: &Self =
+impl PageHeap {
+    pub(crate) const EMPTY: &Self =
         &Self { lifetime: TileCollections::NONE, tiles: Vec::new(), rows: Vec::new(), texts: Vec::new(), bytes: 0 };
 
     /// Heap bytes in use.
@@ -110,14 +110,14 @@ impl Gathered {
     }
 
     /// Moves the tiles' data out, to be folded oldest first.
-    pub(super) fn start_fold(&mut self) -> Fold {
+    pub(super) fn start_fold(&mut self) -> HeapFold {
         let collections = std::mem::take(&mut self.tiles).into_iter();
         let rows = std::mem::take(&mut self.rows).into_iter();
-        Fold { left: (collections, rows), collections: Vec::new(), rows: Vec::new() }
+        HeapFold { left: (collections, rows), collections: Vec::new(), rows: Vec::new() }
     }
 
     /// Stores the folded tiles and recounts the bytes.
-    pub(super) fn finish_fold(&mut self, fold: Fold) {
+    pub(super) fn finish_fold(&mut self, fold: HeapFold) {
         (self.tiles, self.rows) = (fold.collections, fold.rows);
         let texts: usize = self.texts.iter().map(bytes_of).sum();
         let tiles: usize = self.tiles.iter().map(TileCollections::bytes).sum();
@@ -133,7 +133,7 @@ pub(super) fn bytes_of(texts: &RowTexts) -> usize {
 
 /// The heap data of tiles during a fold.
 #[derive(Debug)]
-pub(super) struct Fold {
+pub(super) struct HeapFold {
     left: (std::vec::IntoIter<TileCollections>, std::vec::IntoIter<TileRows>),
     collections: Vec<TileCollections>,
     rows: Vec<TileRows>,
@@ -141,31 +141,31 @@ pub(super) struct Fold {
 
 /// The heap data of one tile.
 #[derive(Debug, Default)]
-pub(super) struct Tile {
+pub(super) struct TileHeap {
     collections: Option<TileCollections>,
     rows: Option<TileRows>,
 }
 
-impl Tile {
+impl TileHeap {
     pub(super) fn collections(&self) -> &[ValueCollection] {
         self.collections.as_deref().unwrap_or_default()
     }
 }
 
-impl Fold {
+impl HeapFold {
     /// The next tile.
-    pub(super) fn take(&mut self) -> Tile {
-        Tile { collections: self.left.0.next(), rows: self.left.1.next() }
+    pub(super) fn take(&mut self) -> TileHeap {
+        TileHeap { collections: self.left.0.next(), rows: self.left.1.next() }
     }
 
     /// Appends `tile` as a separate tile.
-    pub(super) fn keep(&mut self, tile: Tile) {
+    pub(super) fn push(&mut self, tile: TileHeap) {
         self.collections.extend(tile.collections);
         self.rows.extend(tile.rows);
     }
 
     /// Merges `tile` into the last appended one.
-    pub(super) fn join(&mut self, shape: &Shape, tile: Tile) {
+    pub(super) fn merge_into_last(&mut self, shape: &Shape, tile: TileHeap) {
         if let (Some(last), Some(later)) = (self.collections.last_mut(), tile.collections) {
             merge(last, &later);
         }

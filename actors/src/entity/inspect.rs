@@ -5,7 +5,7 @@ use featuregrid_protocol::row::Position;
 use featuregrid_protocol::time::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use super::page::{Memory, POSITION_WORDS, Page};
+use super::page::{EntityPage, POSITION_WORDS, PageMemory};
 
 /// The tiles of one level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,7 +43,7 @@ pub struct PageFacts {
     pub positions: Vec<LastApplied>,
 }
 
-impl<M: Memory> Page<'_, M> {
+impl<M: PageMemory> EntityPage<'_, M> {
     /// The page must be folded.
     pub(crate) fn inspect(&self) -> PageFacts {
         let levels = self.shape.levels.iter().enumerate();
@@ -53,7 +53,7 @@ impl<M: Memory> Page<'_, M> {
             newest: Timestamp(entry[2] as i64),
         };
         PageFacts {
-            bytes: size_of_val(self.memory.words()) + self.memory.gathered().bytes(),
+            bytes: size_of_val(self.memory.words()) + self.memory.heap().bytes(),
             raw_rows: self.raw_len(),
             levels: levels
                 .map(|(at, level)| LevelFacts { hop: level.hop, span: level.span, tiles: self.level_len(at) })

@@ -1,5 +1,5 @@
 //! A page: the state of one entity for one ladder. It consists of flat words in borrowed memory, plus variable-size
-//! data in [`Gathered`].
+//! data in [`PageHeap`].
 //!
 //! ```text
 //! word 0        newest tiled event time (i64::MIN: none)
@@ -19,30 +19,30 @@
 
 use featuregrid_protocol::time::Timestamp;
 
-use super::gathered::Gathered;
+use super::gathered::PageHeap;
 use super::raw::{RawRow, RawRows};
-use super::tiles::Tiles;
+use super::tiles::TileSlice;
 use crate::aggregate::CellForm;
 use crate::window::Shape;
 
 /// The backing storage of one page.
-pub(crate) trait Memory {
+pub(crate) trait PageMemory {
     fn words(&self) -> &[u64];
     fn words_mut(&mut self) -> &mut [u64];
     /// Resizes to at least `words` words, preserving the prefix that fits.
     fn resize(&mut self, words: usize);
-    fn gathered(&self) -> &Gathered;
-    fn gathered_mut(&mut self) -> &mut Gathered;
+    fn heap(&self) -> &PageHeap;
+    fn heap_mut(&mut self) -> &mut PageHeap;
 }
 
 /// Storage for a standalone page, outside the slab.
 #[derive(Debug, Default)]
-pub(crate) struct LoosePage {
+pub(crate) struct StandalonePage {
     pub(crate) words: Vec<u64>,
-    pub(crate) gathered: Gathered,
+    pub(crate) heap: PageHeap,
 }
 
-impl Memory for LoosePage {
+impl PageMemory for StandalonePage {
     fn words(&self) -> &[u64] {
         &self.words
     }
@@ -55,12 +55,12 @@ impl Memory for LoosePage {
         self.words.resize(words, 0);
     }
 
-    fn gathered(&self) -> &Gathered {
-        &self.gathered
+    fn heap(&self) -> &PageHeap {
+        &self.heap
     }
 
-    fn gathered_mut(&mut self) -> &mut Gathered {
-        &mut self.gathered
+    fn heap_mut(&mut self) -> &mut PageHeap {
+        &mut self.heap
     }
 }
 
@@ -75,7 +75,7 @@ pub(super) const WIDE: u64 = 1 << 48;
 
 /// A mutable view of a page.
 #[derive(Debug)]
-pub(crate) struct Page<'a, M: Memory> {
+pub(crate) struct EntityPage<'a, M: PageMemory> {
     pub(super) shape: &'a Shape,
     pub(super) memory: &'a mut M,
 }
@@ -121,7 +121,7 @@ fn pack(chunk: &[u8]) -> u64 {
     chunk.iter().rev().fold(0, |word, byte| word << 8 | u64::from(*byte))
 }
 
-impl<'a, M: Memory> Page<'a, M> {
+impl<'a, M: PageMemory> EntityPage<'a, M> {
     /// Opens the existing page in `memory`.
     pub(crate) fn open(shape: &'a Shape, memory: &'a mut M) -> Self {
         Self { shape, memory }
@@ -142,7 +142,7 @@ impl<'a, M: Memory> Page<'a, M> {
         words[lifetime..end].fill(0);
         words[END] = (end as u64) << 32;
         if shape.lifetime && !shape.gathers.is_empty() {
-            memory.gathered_mut().set_lifetime(shape.nothing());
+            memory.heap_mut().set_lifetime(shape.nothing());
         }
         Self { shape, memory }
     }
@@ -164,16 +164,16 @@ impl<'a, M: Memory> Page<'a, M> {
 
     /// The newest event time before the evaluation time, which must be after all tiled events; [`Timestamp::MIN`] if
     /// none.
-    pub(crate) fn newest_before(&self, instant: Timestamp) -> Timestamp {
-        debug_assert!(self.newest_tiled() < instant, "tiles do not store event times");
-        let raw = (0..self.raw_len()).rev().map(|index| self.raw(index).ts()).find(|ts| *ts < instant);
+    pub(crate) fn newest_before(&self, evaluation_time: Timestamp) -> Timestamp {
+        debug_assert!(self.newest_tiled() < evaluation_time, "tiles do not store event times");
+        let raw = (0..self.raw_len()).rev().map(|index| self.raw(index).ts()).find(|ts| *ts < evaluation_time);
         raw.map_or(self.newest_tiled(), |raw| raw.max(self.newest_tiled()))
     }
 
     /// Whether the page holds no data that a read could observe.
     pub(crate) fn is_empty(&self) -> bool {
-        let kept = self.shape.lifetime && self.shape.cells.n(self.lifetime(), self.form(), 0) > 0;
-        self.raw_len() == 0 && self.tiles_len() == 0 && !kept
+        let has_lifetime_rows = self.shape.lifetime && self.shape.cells.n(self.lifetime(), self.form(), 0) > 0;
+        self.raw_len() == 0 && self.tiles_len() == 0 && !has_lifetime_rows
     }
 
     #[inline]
@@ -297,8 +297,8 @@ impl<'a, M: Memory> Page<'a, M> {
 
     /// All tiles, 0 the oldest.
     #[inline]
-    pub(super) fn tiles(&self) -> Tiles<'_> {
-        Tiles::new(&self.memory.words()[self.tiles_at()..self.tiles_end()], self.tile_words())
+    pub(super) fn tiles(&self) -> TileSlice<'_> {
+        TileSlice::new(&self.memory.words()[self.tiles_at()..self.tiles_end()], self.tile_words())
     }
 
     /// Start and cells of tile `index`, 0 the oldest.
@@ -326,10 +326,10 @@ impl<'a, M: Memory> Page<'a, M> {
         self.set_tiles_end(end + words);
         self.set_level_len(level, self.level_len(level) + 1);
         if !self.shape.gathers.is_empty() {
-            self.memory.gathered_mut().insert_tile(index, self.shape.nothing());
+            self.memory.heap_mut().insert_tile(index, self.shape.nothing());
         }
         if self.shape.exact {
-            self.memory.gathered_mut().insert_rows(index);
+            self.memory.heap_mut().insert_rows(index);
         }
     }
 
@@ -393,7 +393,7 @@ impl<'a, M: Memory> Page<'a, M> {
 
     /// Records that the event at `offset` of `partition`, with time `ts`, was applied.
     #[inline]
-    pub(super) fn note(&mut self, partition: u32, offset: u64, ts: Timestamp) {
+    pub(super) fn record_position(&mut self, partition: u32, offset: u64, ts: Timestamp) {
         let at = self.positions_at();
         let len = self.positions_len();
         let list = &mut self.memory.words_mut()[at..at + len * POSITION_WORDS];
@@ -417,7 +417,7 @@ impl<'a, M: Memory> Page<'a, M> {
     }
 
     /// Removes the positions whose newest event is before `boundary`.
-    pub(super) fn forget_before(&mut self, boundary: Timestamp) {
+    pub(super) fn prune_positions(&mut self, boundary: Timestamp) {
         for index in (0..self.positions_len()).rev() {
             let at = self.positions_at() + index * POSITION_WORDS;
             if (self.word(at + 2) as i64) < boundary.0 {

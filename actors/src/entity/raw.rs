@@ -12,7 +12,7 @@ use crate::aggregate::{CellForm, CellInput, CollectionItem, ValueCollection};
 use crate::window::{Gather, Input, Shape};
 
 /// A row's sort key in the total order of its entity: event time, then position in the source.
-pub(crate) type Order = (Timestamp, Position);
+pub(crate) type RowOrder = (Timestamp, Position);
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RawRow<'a> {
@@ -36,7 +36,7 @@ impl<'a> RawRow<'a> {
     }
 
     #[inline]
-    pub(crate) fn order(self) -> Order {
+    pub(crate) fn order(self) -> RowOrder {
         let partition = if self.packed { self.words[2] >> 32 } else { self.words[2] };
         (self.ts(), Position { partition: PartitionId(partition as u32), offset: self.words[1] })
     }
@@ -74,7 +74,7 @@ impl<'a> RawRow<'a> {
     }
 
     #[inline]
-    fn one(self, column: usize, value: Option<usize>) -> CellInput {
+    fn cell_input(self, column: usize, value: Option<usize>) -> CellInput {
         let present = self.present() >> column & 1 == 1;
         let is_bad = self.bad() >> column & 1 == 1;
         let is_taken = present && !is_bad;
@@ -111,7 +111,7 @@ impl<'a> RawRows<'a> {
     /// Adds the rows to the cells of the columns that count them.
     pub(crate) fn add_to(self, form: CellForm, cells: &mut [u64]) {
         for (column, input) in self.shape.inputs.iter().enumerate() {
-            self.shape.cells.count(cells, form, column, self.iter().map(|row| row.one(column, input.value)));
+            self.shape.cells.count(cells, form, column, self.iter().map(|row| row.cell_input(column, input.value)));
         }
     }
 }
@@ -119,7 +119,7 @@ impl<'a> RawRows<'a> {
 /// The fixed-size header of a raw row.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RawHead {
-    pub(crate) order: Order,
+    pub(crate) order: RowOrder,
     /// One bit per column.
     pub(crate) present: u64,
     /// One bit per column.
@@ -144,7 +144,7 @@ impl RawHead {
 
 /// A row to be applied to a page.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Arrival<'a> {
+pub(crate) struct IncomingRow<'a> {
     pub(crate) partition: PartitionId,
     pub(crate) row: &'a Row<'a>,
     /// Bit c is set if column c existed when the row was decoded.
@@ -153,7 +153,7 @@ pub(crate) struct Arrival<'a> {
 
 /// Writes a row in the column layout of `shape`.
 #[inline]
-pub(crate) fn write(shape: &Shape, Arrival { partition, row, columns }: Arrival<'_>, words: &mut [u64]) {
+pub(crate) fn write(shape: &Shape, IncomingRow { partition, row, columns }: IncomingRow<'_>, words: &mut [u64]) {
     let head = row.head;
     let by_column = |bits: u64| {
         let taken = if shape.is_straight {
@@ -182,7 +182,7 @@ pub(crate) fn write(shape: &Shape, Arrival { partition, row, columns }: Arrival<
 }
 
 /// The row's texts, one per text column of `shape`.
-pub(crate) fn texts(shape: &Shape, Arrival { row, columns, .. }: Arrival<'_>) -> RowTexts {
+pub(crate) fn texts(shape: &Shape, IncomingRow { row, columns, .. }: IncomingRow<'_>) -> RowTexts {
     let with_text = row.head.present & !row.head.bad & shape.text_measures;
     let of = |(column, input): (usize, &Input)| {
         input.text?;
@@ -194,7 +194,7 @@ pub(crate) fn texts(shape: &Shape, Arrival { row, columns, .. }: Arrival<'_>) ->
 }
 
 #[inline]
-pub(crate) fn order(partition: PartitionId, row: &Row<'_>) -> Order {
+pub(crate) fn order(partition: PartitionId, row: &Row<'_>) -> RowOrder {
     (row.head.ts, Position { partition, offset: row.head.offset })
 }
 

@@ -5,18 +5,18 @@ use std::ops::Range;
 use featuregrid_protocol::limits::EXACT_ROWS_MAX;
 use featuregrid_protocol::time::Timestamp;
 
-use super::page::{Memory, Page};
+use super::page::{EntityPage, PageMemory};
 use super::raw::{RawRow, RawRows};
 use crate::aggregate::{CellForm, merge};
 use crate::window::{Extent, Group, Pass, Piece, Reach, Shape, Snapshots, Tail};
 
-impl<M: Memory> Page<'_, M> {
+impl<M: PageMemory> EntityPage<'_, M> {
     /// Evaluates all windows of `group` at `at` into `out`.
     pub(crate) fn read(&self, group: &Group, at: Timestamp, out: &mut Snapshots) {
         let shape: &Shape = self.shape;
         let form = self.form();
         let gathers = !shape.gathers.is_empty();
-        let gathered = self.memory.gathered();
+        let gathered = self.memory.heap();
         let mut pass = match self.session(group, at) {
             Some(session) => Pass::over(out, shape, group, form, session),
             None => Pass::start(out, shape, group, form, at, |piece| self.is_crowded(piece)),
@@ -30,7 +30,8 @@ impl<M: Memory> Page<'_, M> {
             let is_whole = level == 0 && shape.lifetime;
             while first < end {
                 // A tile without stored rows contains no edge, because edges in crowded intervals are rounded.
-                let cut = (shape.exact && pass.cuts(tiles.start(end - 1))).then(|| gathered.rows(end - 1).kept(shape));
+                let cut =
+                    (shape.exact && pass.cuts(tiles.start(end - 1))).then(|| gathered.rows(end - 1).stored(shape));
                 if let Some(rows) = cut.flatten() {
                     rows.rev().for_each(|row| feed(shape, form, row, &mut pass));
                     end -= 1;
@@ -60,17 +61,17 @@ impl<M: Memory> Page<'_, M> {
     /// Feeds the raw rows, in one batch per interval between two window edges.
     fn read_rows(&self, pass: &mut Pass<'_>) {
         let gathers = !self.shape.gathers.is_empty();
-        let gathered = self.memory.gathered();
+        let gathered = self.memory.heap();
         let mut left = self.raw_rows();
         while let Some(newest) = left.iter().next() {
             let Reach { is_within, down_to } = pass.reach(newest.ts());
-            let alike = left.iter().take_while(|row| row.ts() >= down_to).count();
-            let (rows, others) = left.split_at(alike);
+            let batch_len = left.iter().take_while(|row| row.ts() >= down_to).count();
+            let (rows, others) = left.split_at(batch_len);
             if is_within {
                 rows.add_to(self.form(), pass.running());
                 if gathers {
                     let older = others.iter().len();
-                    for (row, index) in rows.iter().zip((older..older + alike).rev()) {
+                    for (row, index) in rows.iter().zip((older..older + batch_len).rev()) {
                         row.gather(self.shape, gathered.texts(index), pass.collected());
                     }
                 }
@@ -80,10 +81,10 @@ impl<M: Memory> Page<'_, M> {
     }
 
     /// Whether an event at `ts`, before the evaluation time, lies in the longest window.
-    pub(crate) fn finds(&self, ts: Timestamp, instant: Timestamp) -> bool {
+    pub(crate) fn is_in_longest_window(&self, ts: Timestamp, evaluation_time: Timestamp) -> bool {
         let begins = |tail: &Tail| {
-            let crowded = tail.piece(instant).filter(|piece| self.is_crowded(piece));
-            crowded.map_or_else(|| tail.edge(instant), |piece| piece.start)
+            let crowded = tail.piece(evaluation_time).filter(|piece| self.is_crowded(piece));
+            crowded.map_or_else(|| tail.edge(evaluation_time), |piece| piece.start)
         };
         self.shape.lifetime || self.shape.longest().is_some_and(|tail| begins(tail) <= ts)
     }

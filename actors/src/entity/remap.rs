@@ -2,7 +2,7 @@
 //! and new ones start empty.
 
 use super::gathered::RowTexts;
-use super::page::{LoosePage, Memory, POSITION_WORDS, Page, initial_words};
+use super::page::{EntityPage, POSITION_WORDS, PageMemory, StandalonePage, initial_words};
 use super::raw::{RawHead, RawRow};
 use super::rows::TileRows;
 use crate::aggregate::ValueCollection;
@@ -10,9 +10,9 @@ use crate::window::{Gather, Input, Shape};
 
 /// For each new column of a ladder, its old index; `None` for an added column.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Remap(pub(crate) Vec<Option<usize>>);
+pub(crate) struct ColumnRemap(pub(crate) Vec<Option<usize>>);
 
-impl Remap {
+impl ColumnRemap {
     /// Whether no page needs to change.
     pub(crate) fn is_identity(&self, old: &Shape, new: &Shape) -> bool {
         old.inputs.len() == new.inputs.len()
@@ -23,13 +23,13 @@ impl Remap {
 }
 
 /// Returns a standalone copy of `old` in the layout `new`. Both ladders must have the same levels.
-pub(crate) fn remap<M: Memory>(old: &Page<'_, M>, new: &Shape, map: &Remap) -> LoosePage {
+pub(crate) fn remap<M: PageMemory>(old: &EntityPage<'_, M>, new: &Shape, map: &ColumnRemap) -> StandalonePage {
     let key = old.key();
-    let mut memory = LoosePage { words: vec![0; initial_words(new, &key)], ..LoosePage::default() };
-    let mut page = Page::create(new, &mut memory, &key);
+    let mut memory = StandalonePage { words: vec![0; initial_words(new, &key)], ..StandalonePage::default() };
+    let mut page = EntityPage::create(new, &mut memory, &key);
     page.set_newest_tiled(old.newest_tiled());
     for entry in old.memory.words()[old.positions_at()..].chunks_exact(POSITION_WORDS).take(old.positions_len()) {
-        page.note(entry[0] as u32, entry[1], featuregrid_protocol::time::Timestamp(entry[2] as i64));
+        page.record_position(entry[0] as u32, entry[1], featuregrid_protocol::time::Timestamp(entry[2] as i64));
     }
     page.copy_weight(old);
     let form = old.form();
@@ -43,7 +43,7 @@ pub(crate) fn remap<M: Memory>(old: &Page<'_, M>, new: &Shape, map: &Remap) -> L
             }
         }
     };
-    let gathered = old.memory.gathered();
+    let gathered = old.memory.heap();
     let collections = |old_collections: &[ValueCollection]| {
         let mut collections = new.nothing();
         for (Gather { column, collects }, collection) in new.gathers.iter().zip(&mut *collections) {
@@ -59,7 +59,7 @@ pub(crate) fn remap<M: Memory>(old: &Page<'_, M>, new: &Shape, map: &Remap) -> L
     if new.lifetime {
         columns(old.lifetime(), page.lifetime_mut());
         if gathers {
-            page.memory.gathered_mut().set_lifetime(collections(gathered.lifetime()));
+            page.memory.heap_mut().set_lifetime(collections(gathered.lifetime()));
         }
     }
     let mut index = 0;
@@ -70,10 +70,10 @@ pub(crate) fn remap<M: Memory>(old: &Page<'_, M>, new: &Shape, map: &Remap) -> L
             columns(cells, page.tile_mut(index));
             if gathers {
                 let before = if old.shape.gathers.is_empty() { &[] } else { gathered.tile(index) };
-                page.memory.gathered_mut().set_tile(index, collections(before));
+                page.memory.heap_mut().set_tile(index, collections(before));
             }
             if new.exact {
-                page.memory.gathered_mut().set_rows(index, move_rows((old.shape, new), map, gathered.rows(index)));
+                page.memory.heap_mut().set_rows(index, move_rows((old.shape, new), map, gathered.rows(index)));
             }
             index += 1;
         }
@@ -85,18 +85,18 @@ pub(crate) fn remap<M: Memory>(old: &Page<'_, M>, new: &Shape, map: &Remap) -> L
         let (place, at) = page.insert_raw(row.order());
         place.copy_from_slice(&words);
         if new.text_columns > 0 {
-            page.memory.gathered_mut().insert_texts(at, texts);
+            page.memory.heap_mut().insert_texts(at, texts);
         }
     }
     memory
 }
 
 /// Converts the stored rows of a tile, if any.
-fn move_rows((old, new): (&Shape, &Shape), map: &Remap, rows: &TileRows) -> TileRows {
-    let Some(kept) = rows.kept(old) else { return TileRows::Many };
+fn move_rows((old, new): (&Shape, &Shape), map: &ColumnRemap, rows: &TileRows) -> TileRows {
+    let Some(stored) = rows.stored(old) else { return TileRows::TooMany };
     let mut moved = TileRows::default();
     let mut words = vec![0; new.row_words()];
-    for row in kept {
+    for row in stored {
         let texts = move_row((old, new), map, row, &mut words);
         moved.add(new, RawRow::new(new, &words), &texts);
     }
@@ -106,7 +106,7 @@ fn move_rows((old, new): (&Shape, &Shape), map: &Remap, rows: &TileRows) -> Tile
 /// Writes a row in the new layout and returns its texts.
 fn move_row(
     (old, new): (&Shape, &Shape),
-    map: &Remap,
+    map: &ColumnRemap,
     (row, texts): (RawRow<'_>, &[Option<Box<str>>]),
     words: &mut [u64],
 ) -> RowTexts {

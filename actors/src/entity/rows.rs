@@ -12,14 +12,14 @@ use crate::window::Shape;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum TileRows {
     /// All rows of the tile.
-    Few(Few),
+    Stored(StoredRows),
     /// Too many rows to store.
-    Many,
+    TooMany,
 }
 
 /// Rows in the total order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Few {
+pub(crate) struct StoredRows {
     /// Contiguous raw rows.
     words: Vec<u64>,
     /// One entry per row; empty without text columns.
@@ -29,54 +29,62 @@ pub(crate) struct Few {
 
 impl Default for TileRows {
     fn default() -> Self {
-        Self::Few(Few::default())
+        Self::Stored(StoredRows::default())
     }
 }
 
 impl TileRows {
     pub(super) fn add(&mut self, shape: &Shape, row: RawRow<'_>, texts: &[Option<Box<str>>]) {
         match self {
-            Self::Few(few) if few.len(shape) < EXACT_ROWS_MAX => few.add(shape, row, texts),
-            _ => *self = Self::Many,
+            Self::Stored(stored_rows) if stored_rows.len(shape) < EXACT_ROWS_MAX => stored_rows.add(shape, row, texts),
+            _ => *self = Self::TooMany,
         }
     }
 
     /// Appends the rows of the following tile.
     pub(super) fn join(&mut self, shape: &Shape, later: Self) {
         match (&mut *self, later) {
-            (Self::Few(few), Self::Few(later)) if few.len(shape) + later.len(shape) <= EXACT_ROWS_MAX => {
-                few.words.reserve_exact(later.words.len());
-                few.words.extend_from_slice(&later.words);
-                few.texts.reserve_exact(later.texts.len());
-                few.texts.extend(later.texts);
-                few.text_bytes += later.text_bytes;
+            (Self::Stored(stored_rows), Self::Stored(later))
+                if stored_rows.len(shape) + later.len(shape) <= EXACT_ROWS_MAX =>
+            {
+                stored_rows.words.reserve_exact(later.words.len());
+                stored_rows.words.extend_from_slice(&later.words);
+                stored_rows.texts.reserve_exact(later.texts.len());
+                stored_rows.texts.extend(later.texts);
+                stored_rows.text_bytes += later.text_bytes;
             }
-            _ => *self = Self::Many,
+            _ => *self = Self::TooMany,
         }
     }
 
     /// The rows with their texts, oldest first; `None` if there are too many.
-    pub(super) fn kept<'a>(
+    pub(super) fn stored<'a>(
         &'a self,
         shape: &'a Shape,
     ) -> Option<impl DoubleEndedIterator<Item = (RawRow<'a>, &'a [Option<Box<str>>])>> {
-        let Self::Few(few) = self else { return None };
-        let rows = few.words.chunks_exact(shape.row_words()).enumerate();
-        Some(rows.map(|(at, words)| (RawRow::new(shape, words), few.texts.get(at).map_or(&[][..], |texts| texts))))
+        let Self::Stored(stored_rows) = self else { return None };
+        let rows = stored_rows.words.chunks_exact(shape.row_words()).enumerate();
+        Some(
+            rows.map(|(at, words)| {
+                (RawRow::new(shape, words), stored_rows.texts.get(at).map_or(&[][..], |texts| texts))
+            }),
+        )
     }
 
     /// Heap bytes in use.
     pub(super) fn bytes(&self) -> usize {
         match self {
-            Self::Few(few) => {
-                few.words.capacity() * size_of::<u64>() + few.texts.capacity() * size_of::<RowTexts>() + few.text_bytes
+            Self::Stored(stored_rows) => {
+                stored_rows.words.capacity() * size_of::<u64>()
+                    + stored_rows.texts.capacity() * size_of::<RowTexts>()
+                    + stored_rows.text_bytes
             }
-            Self::Many => 0,
+            Self::TooMany => 0,
         }
     }
 }
 
-impl Few {
+impl StoredRows {
     fn len(&self, shape: &Shape) -> usize {
         self.words.len() / shape.row_words()
     }

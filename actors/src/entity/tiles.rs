@@ -6,31 +6,31 @@ use featuregrid_protocol::time::Timestamp;
 
 /// Each tile is its start time followed by its cells.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Tiles<'a> {
+pub(super) struct TileSlice<'a> {
     words: &'a [u64],
-    each: usize,
+    stride: usize,
 }
 
-impl<'a> Tiles<'a> {
-    /// `each` is the number of words per tile.
+impl<'a> TileSlice<'a> {
+    /// `stride` is the number of words per tile.
     #[inline]
-    pub(super) fn new(words: &'a [u64], each: usize) -> Self {
-        Self { words, each }
+    pub(super) fn new(words: &'a [u64], stride: usize) -> Self {
+        Self { words, stride }
     }
 
     #[inline]
     pub(super) fn start(self, index: usize) -> Timestamp {
-        Timestamp(self.words[index * self.each] as i64)
+        Timestamp(self.words[index * self.stride] as i64)
     }
 
     #[inline]
     pub(super) fn cells(self, index: usize) -> &'a [u64] {
-        &self.words[index * self.each..][1..self.each]
+        &self.words[index * self.stride..][1..self.stride]
     }
 
     #[inline]
     pub(super) fn words(self, range: Range<usize>) -> &'a [u64] {
-        &self.words[range.start * self.each..range.end * self.each]
+        &self.words[range.start * self.stride..range.end * self.stride]
     }
 
     /// The first tile in `range` that starts at or after `ts`, or `range.end`.

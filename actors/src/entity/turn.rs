@@ -6,45 +6,45 @@ use featuregrid_protocol::mutations::Plant;
 use featuregrid_protocol::time::Timestamp;
 
 use super::gathered::RowTexts;
-use super::page::{Memory, Page};
-use super::raw::{self, Arrival, Order, RawRow, RawRows};
+use super::page::{EntityPage, PageMemory};
+use super::raw::{self, IncomingRow, RawRow, RawRows, RowOrder};
 use crate::aggregate::ValueCollection;
 use crate::window::Bounds;
 
 /// Raw rows that accumulate before tiling. Most updates then write only one row, and a page with few events needs no
 /// tiles.
-const ROWS_HELD: usize = RAW_ROWS_MAX + 16;
+const RAW_FLUSH_THRESHOLD: usize = RAW_ROWS_MAX + 16;
 
 #[derive(Clone, Copy, Debug)]
-struct Open {
+struct TargetTile {
     level: usize,
     index: usize,
 }
 
-impl<M: Memory> Page<'_, M> {
+impl<M: PageMemory> EntityPage<'_, M> {
     /// Applies one row. `bounds` are those of T after the frame: any row that they tile is also tiled in the canonical
     /// page.
-    pub(crate) fn turn(&mut self, bounds: &Bounds, leaving: &mut Vec<u64>, arrival: Arrival<'_>) {
-        let Arrival { partition, row, .. } = arrival;
-        if !self.weigh(raw::magnitude(self.shape, row)) {
-            self.reweigh();
+    pub(crate) fn apply_row(&mut self, bounds: &Bounds, leaving: &mut Vec<u64>, arrival: IncomingRow<'_>) {
+        let IncomingRow { partition, row, .. } = arrival;
+        if !self.add_weight(raw::magnitude(self.shape, row)) {
+            self.recount_or_widen();
         }
-        self.note(partition.0, row.head.offset, row.head.ts);
-        if self.raw_len() >= ROWS_HELD {
-            self.graduate(bounds, leaving);
+        self.record_position(partition.0, row.head.offset, row.head.ts);
+        if self.raw_len() >= RAW_FLUSH_THRESHOLD {
+            self.flush_raw_rows(bounds, leaving);
         }
         let shape = self.shape;
         let (words, index) = self.insert_raw(raw::order(partition, row));
         raw::write(shape, arrival, words);
         if shape.text_columns > 0 {
-            self.memory.gathered_mut().insert_texts(index, raw::texts(shape, arrival));
+            self.memory.heap_mut().insert_texts(index, raw::texts(shape, arrival));
         }
     }
 
     /// Inserts space for a row at its place in the total order, usually last. Returns the words to fill and the index
     /// at which to insert its texts.
     #[inline]
-    pub(super) fn insert_raw(&mut self, order: Order) -> (&mut [u64], usize) {
+    pub(super) fn insert_raw(&mut self, order: RowOrder) -> (&mut [u64], usize) {
         let words = self.shape.row_words();
         self.reserve(words);
         let shape = self.shape;
@@ -61,7 +61,7 @@ impl<M: Memory> Page<'_, M> {
     }
 
     /// Moves raw rows into tiles: those before the raw edge, and the oldest beyond the row limit.
-    pub(super) fn graduate(&mut self, bounds: &Bounds, leaving: &mut Vec<u64>) {
+    pub(super) fn flush_raw_rows(&mut self, bounds: &Bounds, leaving: &mut Vec<u64>) {
         let len = self.raw_len();
         let before = (0..len).position(|index| self.raw(index).ts() >= bounds.raw).unwrap_or(len);
         let leave = before.max(len.saturating_sub(RAW_ROWS_MAX));
@@ -77,7 +77,7 @@ impl<M: Memory> Page<'_, M> {
         leaving.extend_from_slice(&all[first..]);
         all.copy_within(at..first, at + leave * words);
         self.set_raw_len(len - leave);
-        let texts = if self.shape.text_columns > 0 { self.memory.gathered_mut().take_texts(leave) } else { Vec::new() };
+        let texts = if self.shape.text_columns > 0 { self.memory.heap_mut().take_texts(leave) } else { Vec::new() };
         // The oldest row is last. Levels above 0 must be folded before rows are added to them.
         let rows = RawRows::new(self.shape, leaving);
         let times = rows.iter().map(RawRow::ts);
@@ -100,24 +100,24 @@ impl<M: Memory> Page<'_, M> {
         while let Some(oldest) = left.iter().next_back() {
             let (open, end) = self.tile_of(bounds, oldest.ts());
             // Always include the oldest row, since `end` may have saturated.
-            let alike = 1 + left.iter().rev().skip(1).take_while(|row| row.ts() < end).count();
-            let (newer, rows) = left.split_at(left.iter().len() - alike);
-            self.add_to_tile(open, rows, texts.get(done..done + alike).unwrap_or_default());
-            (left, done) = (newer, done + alike);
+            let batch_len = 1 + left.iter().rev().skip(1).take_while(|row| row.ts() < end).count();
+            let (newer, rows) = left.split_at(left.iter().len() - batch_len);
+            self.add_to_tile(open, rows, texts.get(done..done + batch_len).unwrap_or_default());
+            (left, done) = (newer, done + batch_len);
         }
     }
 
     /// The tile for time `oldest` (`None` if it is pruned) and the end of its interval.
-    fn tile_of(&mut self, bounds: &Bounds, oldest: Timestamp) -> (Option<Open>, Timestamp) {
+    fn tile_of(&mut self, bounds: &Bounds, oldest: Timestamp) -> (Option<TargetTile>, Timestamp) {
         let Some((level, start)) = bounds.place(self.shape, oldest) else { return (None, bounds.prune()) };
         let end = start + self.shape.levels[level].hop;
         // A coarse tile ends early where a finer level begins.
         let end = level.checked_sub(1).map_or(end, |finer| end.min(bounds.levels[finer]));
-        (Some(Open { level, index: self.find_or_insert(level, start) }), end)
+        (Some(TargetTile { level, index: self.find_or_insert(level, start) }), end)
     }
 
     /// Adds rows to a tile and, unless it is in level 0, to the lifetime aggregate. `texts` are in reverse order.
-    fn add_to_tile(&mut self, open: Option<Open>, rows: RawRows<'_>, texts: &[RowTexts]) {
+    fn add_to_tile(&mut self, open: Option<TargetTile>, rows: RawRows<'_>, texts: &[RowTexts]) {
         let shape = self.shape;
         let form = self.form();
         let with_texts =
@@ -129,16 +129,16 @@ impl<M: Memory> Page<'_, M> {
         if shape.lifetime && open.is_none_or(|open| open.level > 0) {
             rows.add_to(form, self.lifetime_mut());
             if gathers {
-                self.memory.gathered_mut().add_to_lifetime(gather);
+                self.memory.heap_mut().add_to_lifetime(gather);
             }
         }
-        let Some(Open { index, .. }) = open else { return };
+        let Some(TargetTile { index, .. }) = open else { return };
         rows.add_to(form, self.tile_mut(index));
         if gathers {
-            self.memory.gathered_mut().add_to_tile(index, gather);
+            self.memory.heap_mut().add_to_tile(index, gather);
         }
         if shape.exact {
-            with_texts().for_each(|(row, texts)| self.memory.gathered_mut().add_row(index, shape, row, texts));
+            with_texts().for_each(|(row, texts)| self.memory.heap_mut().add_row(index, shape, row, texts));
         }
     }
 

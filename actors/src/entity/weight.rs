@@ -1,14 +1,14 @@
 //! Overflow prevention for narrow cells. A page tracks upper bounds of its row count (weight) and of its numbers
 //! (magnitude), and widens its cells before an addition can overflow. Neither bound affects values.
 
-use super::page::{COUNTS, END, END_BITS, Memory, Page, WEIGHT, WIDE};
+use super::page::{COUNTS, END, END_BITS, EntityPage, PageMemory, WEIGHT, WIDE};
 use crate::aggregate::CellForm;
 
-impl<M: Memory> Page<'_, M> {
+impl<M: PageMemory> EntityPage<'_, M> {
     /// Accounts for one more row with numbers up to `magnitude`. Returns whether narrow cells are still guaranteed to
     /// fit.
     #[inline]
-    pub(super) fn weigh(&mut self, magnitude: u64) -> bool {
+    pub(super) fn add_weight(&mut self, magnitude: u64) -> bool {
         let words = self.memory.words_mut();
         words[WEIGHT] += 1;
         words[END] = words[END].max(words[END] & END_BITS | u64::from(bits(magnitude)));
@@ -17,14 +17,14 @@ impl<M: Memory> Page<'_, M> {
 
     /// Recounts the rows after the bound was exceeded, and widens the cells unless twice as many would fit.
     #[cold]
-    pub(super) fn reweigh(&mut self) {
+    pub(super) fn recount_or_widen(&mut self) {
         if self.form() == CellForm::Wide {
             return;
         }
         let count = |cells: &[u64]| self.shape.cells.n(cells, CellForm::Narrow, 0);
-        let kept = if self.shape.lifetime { count(self.lifetime()) } else { 0 };
+        let lifetime_rows = if self.shape.lifetime { count(self.lifetime()) } else { 0 };
         let tiled: u64 = (0..self.tiles_len()).map(|index| count(self.tile(index).1)).sum();
-        let weight = kept + tiled + self.raw_len() as u64 + 1;
+        let weight = lifetime_rows + tiled + self.raw_len() as u64 + 1;
         self.set_word(WEIGHT, weight);
         if !fits(weight.saturating_mul(2), self.word(END) as u32) {
             self.widen();
@@ -38,13 +38,13 @@ impl<M: Memory> Page<'_, M> {
     }
 
     /// Takes the bounds from a page with the same rows.
-    pub(super) fn copy_weight<N: Memory>(&mut self, other: &Page<'_, N>) {
+    pub(super) fn copy_weight<N: PageMemory>(&mut self, other: &EntityPage<'_, N>) {
         self.set_word(WEIGHT, other.word(WEIGHT));
         self.set_word(END, self.word(END) & END_BITS | other.word(END) & !END_BITS);
     }
 
     /// Whether narrow cells are guaranteed to fit.
-    pub(super) fn is_ample(&self) -> bool {
+    pub(super) fn fits_narrow(&self) -> bool {
         fits(self.word(WEIGHT), self.word(END) as u32)
     }
 

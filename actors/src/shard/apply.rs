@@ -13,7 +13,7 @@ use super::router::Router;
 use super::slab::Slab;
 use super::translate::{Values, translations};
 use super::{Scratch, Shard};
-use crate::entity::{Arrival, newest_raw_word};
+use crate::entity::{IncomingRow, newest_raw_word};
 
 /// Rows whose pages are prefetched together.
 const BATCH: usize = 32;
@@ -157,7 +157,7 @@ fn apply_row(
     }
     for ladder in layout.ladders.clone() {
         let bounds = &scratch.bounds[ladder];
-        let arrival = Arrival { partition: frame.partition, row, columns: u64::MAX };
+        let arrival = IncomingRow { partition: frame.partition, row, columns: u64::MAX };
         state.turn(ladder, slab, (bounds, &mut scratch.leaving), arrival, hint.take());
     }
     state.rows[view].applied += 1;
@@ -195,7 +195,7 @@ fn apply_older(
         let Values { numbers, texts } = &scratch.values;
         let row = Row { head: &head, key: row.key, numbers, texts: texts.texts(), id: row.id };
         let bounds = &scratch.bounds[ladder];
-        let arrival = Arrival { partition: frame.partition, row: &row, columns: translation.columns };
+        let arrival = IncomingRow { partition: frame.partition, row: &row, columns: translation.columns };
         state.turn(ladder, slab, (bounds, &mut scratch.leaving), arrival, None);
     }
     state.rows[*view].applied += 1;

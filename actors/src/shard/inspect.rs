@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Shard;
 use super::frontier::t_of;
-use crate::entity::{Page, PageFacts};
+use crate::entity::{EntityPage, PageFacts};
 
 /// One view of one entity.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,7 +41,7 @@ impl Shard {
             let entry = bucket.and_then(|bucket| self.ranges[at].tables[ladder].get_bucket_mut(bucket));
             ladders.push(entry.and_then(|entry| {
                 let mut memory = self.slab.lend(&mut entry.slot);
-                let page = Page::open(shape, &mut memory);
+                let page = EntityPage::open(shape, &mut memory);
                 // Report an empty page as absent: the time of its removal must not be observable.
                 (!page.is_empty()).then(|| page.inspect())
             }));

@@ -17,7 +17,7 @@ use super::range::{Entry, RangeState, find, horizon_of, spread};
 use super::slab::Slab;
 use super::walk::{FIRST, Marks};
 use super::{RangeSnapshot, Shard};
-use crate::entity::{LoosePage, decode, tail_words};
+use crate::entity::{StandalonePage, decode, tail_words};
 
 /// Why a part cannot be installed.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -60,7 +60,7 @@ pub(super) struct Placed {
     ladder: usize,
     hash: KeyHash,
     key: Vec<u8>,
-    page: LoosePage,
+    page: StandalonePage,
 }
 
 impl Shard {

@@ -17,7 +17,7 @@ use super::mark::Mark;
 use super::range::{RangeState, spread};
 use super::snapshot::canonical;
 use super::{InstallError, Shard};
-use crate::entity::Page;
+use crate::entity::EntityPage;
 use crate::window::Bounds;
 
 #[derive(Clone, Copy, Debug)]
@@ -162,7 +162,7 @@ impl Shard {
                 let slab = &mut self.slab;
                 let leaving = &mut self.scratch.leaving;
                 if let Some(page) = canonical((&layout, ladder), &bounds[ladder], &mut entry.slot, slab, leaving) {
-                    let newest = Page::open(shape, &mut slab.lend(&mut entry.slot)).newest();
+                    let newest = EntityPage::open(shape, &mut slab.lend(&mut entry.slot)).newest();
                     passive.until = passive.until.max(shape.forgets_at(newest));
                     passive.mark = passive.mark.later(entry.mark);
                     let is_known = |other: &SnapshotPage| (other.view, &other.key) == (page.view, &page.key);

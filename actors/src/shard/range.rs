@@ -20,7 +20,7 @@ use super::passive::Passives;
 use super::slab::{Slab, Slot};
 use super::walk::{FIRST, Marks, Walk};
 use crate::dedup::{DedupHorizon, KnownIds};
-use crate::entity::{Arrival, Page, has_key, initial_words};
+use crate::entity::{EntityPage, IncomingRow, has_key, initial_words};
 use crate::window::{Bounds, Shape};
 
 #[derive(Clone, Copy, Debug)]
@@ -143,7 +143,7 @@ impl RangeState {
         ladder: usize,
         slab: &mut Slab,
         (bounds, leaving): (&Bounds, &mut Vec<u64>),
-        arrival: Arrival<'_>,
+        arrival: IncomingRow<'_>,
         hint: Option<usize>,
     ) {
         let table = &mut self.tables[ladder];
@@ -157,7 +157,7 @@ impl RangeState {
             }
             entry.mark = now;
             let mut memory = slab.lend(&mut entry.slot);
-            Page::open(shape, &mut memory).turn(bounds, leaving, arrival);
+            EntityPage::open(shape, &mut memory).apply_row(bounds, leaving, arrival);
         }
     }
 
@@ -167,7 +167,7 @@ impl RangeState {
         self.tables[ladder].retain(|entry| {
             let empty = {
                 let mut memory = slab.lend(&mut entry.slot);
-                let mut page = Page::open(shape, &mut memory);
+                let mut page = EntityPage::open(shape, &mut memory);
                 page.fold(bounds, leaving);
                 page.is_empty()
             };
@@ -220,7 +220,7 @@ fn find_or_create(
         TableEntry::Occupied(found) => found.bucket_index(),
         TableEntry::Vacant(place) => {
             let mut slot = slab.allocate(initial_words(shape, key));
-            Page::create(shape, &mut slab.lend(&mut slot), key);
+            EntityPage::create(shape, &mut slab.lend(&mut slot), key);
             place.insert(Entry { hash: hash.0, slot, mark: now }).bucket_index()
         }
     }

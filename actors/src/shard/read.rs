@@ -20,7 +20,7 @@ use super::layout::{FeatureLayout, Layout, Look, ViewLayout};
 use super::range::{find, guess};
 use super::{Scratch, Shard};
 use crate::aggregate::{CellForm, MeasureAccumulator, ValueCollection, answer, compare_with_baseline, last_n};
-use crate::entity::{Page, newest_raw_word};
+use crate::entity::{EntityPage, newest_raw_word};
 use crate::window::{AsOf, Instant, Pass, Seen, Shape, Snapshots, meant, resolve};
 
 /// Which results of a view are read, and in which order.
@@ -182,7 +182,7 @@ impl Shard {
             }
             entry.mark = entry.mark.used();
             let mut memory = self.slab.lend(&mut entry.slot);
-            let mut page = Page::open(shape, &mut memory);
+            let mut page = EntityPage::open(shape, &mut memory);
             page.fold(&self.scratch.bounds[ladder - view.ladders.start], &mut self.scratch.leaving);
             let event = |ts: Timestamp| Some(ts).filter(|ts| *ts > Timestamp::MIN);
             seen.newest = seen.newest.max(event(page.newest()));
@@ -236,7 +236,7 @@ impl Shard {
                     (true, None) => continue,
                 };
                 match &mut memory {
-                    Some(memory) => Page::open(shape, memory).read(group, instant, out),
+                    Some(memory) => EntityPage::open(shape, memory).read(group, instant, out),
                     None => Pass::start(out, shape, group, CellForm::Narrow, instant, |_| false).finish(),
                 }
                 if tells {
@@ -256,10 +256,10 @@ impl Shard {
             let shape = &layout.shapes[ladder];
             let entry = self.ranges[at].tables[ladder].get_bucket_mut((*bucket)?)?;
             let mut memory = self.slab.lend(&mut entry.slot);
-            let page = Page::open(shape, &mut memory);
+            let page = EntityPage::open(shape, &mut memory);
             let newest = page.newest_before(instant.at);
             // Ignore rows outside the longest window: they may be pruned at any time.
-            (newest > Timestamp::MIN && page.finds(newest, instant.at)).then_some(newest)
+            (newest > Timestamp::MIN && page.is_in_longest_window(newest, instant.at)).then_some(newest)
         });
         newest.max().is_some_and(|newest| instant.at - newest > max_age)
     }

@@ -3,7 +3,7 @@
 //! There are eight size classes per doubling, so a slot wastes at most an eighth. Slots of one class share chunks, so a
 //! page needs no allocation of its own.
 
-use crate::entity::{Gathered, LoosePage, Memory};
+use crate::entity::{PageHeap, PageMemory, StandalonePage};
 
 /// The smallest slot, in words.
 const SMALLEST: usize = 16;
@@ -36,7 +36,7 @@ struct Class {
 #[derive(Debug, Default)]
 pub(crate) struct Slab {
     classes: Vec<Class>,
-    gathered: Vec<Gathered>,
+    gathered: Vec<PageHeap>,
     /// Unused indexes in `gathered`.
     free_gathered: Vec<u32>,
     gathered_bytes: usize,
@@ -89,7 +89,7 @@ impl Slab {
 
     fn gather(&mut self) -> u32 {
         self.free_gathered.pop().unwrap_or_else(|| {
-            self.gathered.push(Gathered::default());
+            self.gathered.push(PageHeap::default());
             self.gathered.len() as u32 - 1
         })
     }
@@ -101,7 +101,7 @@ impl Slab {
     }
 
     /// Moves a page into a new slot, keeping its last `tail` words at the end.
-    pub(crate) fn store(&mut self, LoosePage { words, gathered }: LoosePage, tail: usize) -> Slot {
+    pub(crate) fn store(&mut self, StandalonePage { words, heap: gathered }: StandalonePage, tail: usize) -> Slot {
         let mut slot = self.allocate(words.len());
         let mut lent = self.lend(&mut slot);
         let all = lent.words_mut();
@@ -110,7 +110,7 @@ impl Slab {
         all[..front].copy_from_slice(&words[..front]);
         all[end - tail..].copy_from_slice(&words[front..]);
         if gathered.bytes() > 0 {
-            *lent.gathered_mut() = gathered;
+            *lent.heap_mut() = gathered;
         }
         drop(lent);
         slot
@@ -121,19 +121,19 @@ impl Slab {
     pub(crate) fn lend<'a>(&'a mut self, slot: &'a mut Slot) -> Lent<'a> {
         let chunk = self.take(*slot);
         let (from, to) = span(*slot);
-        let gathered_bytes = self.gathered.get(slot.gathered as usize).map_or(0, Gathered::bytes);
+        let gathered_bytes = self.gathered.get(slot.gathered as usize).map_or(0, PageHeap::bytes);
         Lent { slab: self, slot, chunk, from, to, gathered_bytes }
     }
 
     /// Bytes of the slots in use, including heap data.
     pub(crate) fn used_bytes(&self) -> usize {
         let gathering = self.gathered.len() - self.free_gathered.len();
-        self.used_words * size_of::<u64>() + self.gathered_bytes + gathering * size_of::<Gathered>()
+        self.used_words * size_of::<u64>() + self.gathered_bytes + gathering * size_of::<PageHeap>()
     }
 
     /// Bytes of all slots, including heap data.
     pub(crate) fn reserved_bytes(&self) -> usize {
-        let gathered = self.gathered_bytes + self.gathered.capacity() * size_of::<Gathered>();
+        let gathered = self.gathered_bytes + self.gathered.capacity() * size_of::<PageHeap>();
         self.reserved_words * size_of::<u64>() + gathered
     }
 
@@ -164,7 +164,7 @@ pub(crate) struct Lent<'a> {
     gathered_bytes: usize,
 }
 
-impl Memory for Lent<'_> {
+impl PageMemory for Lent<'_> {
     #[inline]
     fn words(&self) -> &[u64] {
         &self.chunk[self.from..self.to]
@@ -195,11 +195,11 @@ impl Memory for Lent<'_> {
         (self.from, self.to) = (from, to);
     }
 
-    fn gathered(&self) -> &Gathered {
-        self.slab.gathered.get(self.slot.gathered as usize).unwrap_or(Gathered::NOTHING)
+    fn heap(&self) -> &PageHeap {
+        self.slab.gathered.get(self.slot.gathered as usize).unwrap_or(PageHeap::EMPTY)
     }
 
-    fn gathered_mut(&mut self) -> &mut Gathered {
+    fn heap_mut(&mut self) -> &mut PageHeap {
         if self.slot.gathered == NONE {
             self.slot.gathered = self.slab.gather();
         }
@@ -212,7 +212,7 @@ impl Drop for Lent<'_> {
         let chunk = std::mem::take(&mut self.chunk);
         self.slab.put(*self.slot, chunk);
         if self.slot.gathered != NONE {
-            self.slab.gathered_bytes += self.gathered().bytes();
+            self.slab.gathered_bytes += self.heap().bytes();
             self.slab.gathered_bytes -= self.gathered_bytes;
         }
     }

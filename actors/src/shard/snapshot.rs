@@ -13,7 +13,7 @@ use super::digest::PageBytes;
 use super::layout::Layout;
 use super::range::Entry;
 use super::slab::{Slab, Slot};
-use crate::entity::{Page, encode, key_in};
+use crate::entity::{EntityPage, encode, key_in};
 use crate::window::Bounds;
 
 /// A range at (control index, positions). Canonical, so equal on all replicas.
@@ -51,7 +51,7 @@ pub(super) fn canonical(
     leaving: &mut Vec<u64>,
 ) -> Option<SnapshotPage> {
     let mut memory = slab.lend(slot);
-    let mut page = Page::open(&layout.shapes[ladder], &mut memory);
+    let mut page = EntityPage::open(&layout.shapes[ladder], &mut memory);
     page.fold(bounds, leaving);
     if page.is_empty() {
         return None;
@@ -100,7 +100,7 @@ impl Shard {
         for (mut entry, ladder) in entries {
             let shape = &layout.shapes[ladder];
             let mut memory = self.slab.lend(&mut entry.slot);
-            let page = Page::open(shape, &mut memory);
+            let page = EntityPage::open(shape, &mut memory);
             bytes.clear();
             encode(&page, &mut bytes);
             let key = page.key();

@@ -18,7 +18,7 @@ use super::Shard;
 use super::layout::Layout;
 use super::range::{Entry, RangeState, Table, spread};
 use super::slab::Slab;
-use crate::entity::{Page, Remap, remap, tail_words};
+use crate::entity::{ColumnRemap, EntityPage, remap, tail_words};
 
 impl Shard {
     /// Activates `plan` at `at` for all ranges with an older index, and for ranges added later.
@@ -121,7 +121,7 @@ fn switch_state(state: &mut RangeState, slab: &mut Slab, new: Arc<Layout>) {
 }
 
 /// The ladder of `old` that becomes ladder `index` of `new`, and its column mapping.
-fn ancestor(old: &ViewPlan, new: &ViewPlan, index: usize) -> Option<(usize, Remap)> {
+fn ancestor(old: &ViewPlan, new: &ViewPlan, index: usize) -> Option<(usize, ColumnRemap)> {
     let identity = |view: &ViewPlan, ladder: &LadderPlan| {
         let rows = ladder.columns.first().map(|column| (view.measures[column.measure].id, column.since));
         (ladder.levels.clone(), ladder.lifetime, ladder.exact, rows)
@@ -137,7 +137,7 @@ fn ancestor(old: &ViewPlan, new: &ViewPlan, index: usize) -> Option<(usize, Rema
             is_same && other.since == column.since && other.accumulators.has(column.accumulators)
         })
     };
-    Some((from, Remap(new.ladders[index].columns.iter().map(column_of).collect())))
+    Some((from, ColumnRemap(new.ladders[index].columns.iter().map(column_of).collect())))
 }
 
 fn move_pages(
@@ -145,7 +145,7 @@ fn move_pages(
     slab: &mut Slab,
     (old, from): (&Layout, usize),
     (new, to): (&Layout, usize),
-    map: &Remap,
+    map: &ColumnRemap,
 ) -> Table {
     let before = &old.shapes[from];
     let after = &new.shapes[to];
@@ -154,7 +154,7 @@ fn move_pages(
     }
     let mut moved = Table::with_capacity(pages.len());
     for mut entry in pages.drain() {
-        let page = remap(&Page::open(before, &mut slab.lend(&mut entry.slot)), after, map);
+        let page = remap(&EntityPage::open(before, &mut slab.lend(&mut entry.slot)), after, map);
         slab.free(entry.slot);
         let tail = tail_words(after, &page.words);
         let slot = slab.store(page, tail);

@@ -80,12 +80,12 @@ proptest! {
     #[test]
     fn cell_round_trips(keeps in keeps(), rows in prop::collection::vec((any::<i64>(), any::<i64>()), 0..6)) {
         let (numbers, times): (Vec<i64>, Vec<i64>) = rows.into_iter().unzip();
-        let kept = CellSpec { has_value: true, keeps };
+        let spec = CellSpec { has_value: true, keeps };
         let cell = cell(keeps, &numbers, &times);
         let mut out = Vec::new();
-        put_cell(kept, &cell, &mut out);
+        put_cell(spec, &cell, &mut out);
         let mut input = ByteReader(&out);
-        prop_assert_eq!(take_cell(kept, &mut input), Ok(cell));
+        prop_assert_eq!(take_cell(spec, &mut input), Ok(cell));
         prop_assert!(input.0.is_empty());
         let magnitude = u128::from(magnitude(keeps, &cell));
         prop_assert!(cell.sum.unsigned_abs() <= magnitude.saturating_mul(cell.n.into()));
@@ -93,11 +93,11 @@ proptest! {
 
     #[test]
     fn accepted_bytes_are_canonical(keeps in keeps(), bytes in prop::collection::vec(any::<u8>(), 0..40)) {
-        let kept = CellSpec { has_value: true, keeps };
+        let spec = CellSpec { has_value: true, keeps };
         let mut input = ByteReader(&bytes);
-        if let Ok(cell) = take_cell(kept, &mut input) {
+        if let Ok(cell) = take_cell(spec, &mut input) {
             let mut out = Vec::new();
-            put_cell(kept, &cell, &mut out);
+            put_cell(spec, &cell, &mut out);
             prop_assert_eq!(&out, &bytes[..bytes.len() - input.0.len()]);
         }
     }
@@ -105,11 +105,11 @@ proptest! {
 
 #[test]
 fn impossible_sum_of_squares_is_rejected() {
-    let kept = CellSpec { has_value: true, keeps: AccumulatorSet::SUM.and(AccumulatorSet::SQUARES) };
+    let spec = CellSpec { has_value: true, keeps: AccumulatorSet::SUM.and(AccumulatorSet::SQUARES) };
     for (squares, reads) in [(12, true), (11, false)] {
         let mut out = Vec::new();
         let squares = SumOfSquares { high: 0, low: squares };
-        put_cell(kept, &MeasureAccumulator { n: 3, sum: 6, squares, ..MeasureAccumulator::default() }, &mut out);
-        assert_eq!(take_cell(kept, &mut ByteReader(&out)).is_ok(), reads, "{squares:?}");
+        put_cell(spec, &MeasureAccumulator { n: 3, sum: 6, squares, ..MeasureAccumulator::default() }, &mut out);
+        assert_eq!(take_cell(spec, &mut ByteReader(&out)).is_ok(), reads, "{squares:?}");
     }
 }

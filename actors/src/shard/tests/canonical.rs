@@ -12,7 +12,7 @@ use featuregrid_protocol::snapshot::SnapshotPage;
 use proptest::prelude::*;
 
 use super::support::{Log, Schedule, VIEW, events, key_bytes, plans, schedules, shard};
-use crate::entity::{Page, decode, encode};
+use crate::entity::{EntityPage, decode, encode};
 use crate::shard::{InstallError, RangeSnapshot, Shard};
 use crate::window::{AsOf, Shape};
 
@@ -142,7 +142,7 @@ proptest! {
             for bytes in [&bytes, &noise] {
                 if let Ok(mut memory) = decode(&shape, &key, bytes) {
                     let mut again = Vec::new();
-                    encode(&Page::open(&shape, &mut memory), &mut again);
+                    encode(&EntityPage::open(&shape, &mut memory), &mut again);
                     prop_assert_eq!(&again, bytes);
                 }
             }

@@ -1,6 +1,6 @@
 //! Compiles expressions to closures over a row of typed cells.
 //!
-//! Operations, cell indexes, scales and literals are resolved at compile time. A row is a slice of [`Cell`]s, each
+//! Operations, cell indexes, scales and literals are resolved at compile time. A row is a slice of [`ExpressionCell`]s, each
 //! decoded once however many expressions use it; field texts are borrowed. The semantics are defined in
 //! [`featuregrid_protocol::expression`].
 //!
@@ -21,17 +21,17 @@ mod text;
 use std::fmt;
 use std::sync::Arc;
 
-pub use self::derived::Derivations;
+pub use self::derived::DerivedEvaluators;
 
-use self::condition::Condition;
-use self::shared::Operand;
+use self::condition::CompiledCondition;
+use self::shared::CompiledOperand;
 
 use featuregrid_protocol::expression::{AbsenceReason, Expression, ValueType};
 use featuregrid_protocol::time::Timestamp;
 
 /// One input of a row, read as its type.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub enum Cell<'r> {
+pub enum ExpressionCell<'r> {
     /// Missing or null.
     #[default]
     Null,
@@ -48,18 +48,18 @@ pub enum Cell<'r> {
 
 /// The input of an expression.
 #[derive(Clone, Copy, Debug)]
-pub struct Row<'r> {
-    /// Indexed as assigned by [`Inputs`].
-    pub cells: &'r [Cell<'r>],
+pub struct ExpressionRow<'r> {
+    /// Indexed as assigned by [`ExpressionInputs`].
+    pub cells: &'r [ExpressionCell<'r>],
     /// Meaningless if the row is not an event.
     pub event_time: Timestamp,
 }
 
 /// The cells that expressions were compiled to read: one for each input and type.
 #[derive(Clone, Debug, Default)]
-pub struct Inputs(Vec<(usize, ValueType)>);
+pub struct ExpressionInputs(Vec<(usize, ValueType)>);
 
-impl Inputs {
+impl ExpressionInputs {
     /// Returns the cell index of an input, assigning one if needed.
     pub fn cell(&mut self, input: usize, of: ValueType) -> usize {
         self.0.iter().position(|known| *known == (input, of)).unwrap_or_else(|| {
@@ -76,83 +76,86 @@ impl Inputs {
 }
 
 /// A closure over a row.
-type Code<T> = Arc<dyn Fn(&Row<'_>) -> Result<T, AbsenceReason> + Send + Sync>;
+type Code<T> = Arc<dyn Fn(&ExpressionRow<'_>) -> Result<T, AbsenceReason> + Send + Sync>;
 /// A closure that returns text, borrowed from the row if possible.
-type TextCode = Arc<dyn for<'r> Fn(&Row<'r>) -> Result<std::borrow::Cow<'r, str>, AbsenceReason> + Send + Sync>;
+type TextCode =
+    Arc<dyn for<'r> Fn(&ExpressionRow<'r>) -> Result<std::borrow::Cow<'r, str>, AbsenceReason> + Send + Sync>;
 
 /// A compiled condition.
 #[derive(Clone)]
-pub struct Filter(Condition);
+pub struct CompiledFilter(CompiledCondition);
 
-impl Filter {
+impl CompiledFilter {
     /// Compiles a boolean expression.
     #[must_use]
-    pub fn new(expression: &Expression, inputs: &mut Inputs) -> Self {
-        Self(Condition::new(expression, inputs))
+    pub fn new(expression: &Expression, inputs: &mut ExpressionInputs) -> Self {
+        Self(CompiledCondition::new(expression, inputs))
     }
 
     /// Whether the condition is true. Null counts as false.
     #[must_use]
-    pub fn holds(&self, row: &Row<'_>) -> bool {
+    pub fn holds(&self, row: &ExpressionRow<'_>) -> bool {
         self.0.holds(row)
     }
 }
 
 /// A compiled expression of any type.
 #[derive(Clone)]
-pub struct Program(Run);
+pub struct CompiledExpression(TypedCode);
 
 #[derive(Clone)]
-enum Run {
-    Bool(Operand<bool>),
-    Number(Operand<i128>),
-    Float(Operand<f64>),
+enum TypedCode {
+    Bool(CompiledOperand<bool>),
+    Number(CompiledOperand<i128>),
+    Float(CompiledOperand<f64>),
     Text(TextCode),
-    Timestamp(Operand<Timestamp>),
+    Timestamp(CompiledOperand<Timestamp>),
 }
 
-impl Program {
+impl CompiledExpression {
     #[must_use]
-    pub fn new(expression: &Expression, inputs: &mut Inputs) -> Self {
+    pub fn new(expression: &Expression, inputs: &mut ExpressionInputs) -> Self {
         Self(match expression.of {
-            ValueType::Bool => Run::Bool(Operand::new(expression, inputs, logic::compile)),
-            ValueType::Int | ValueType::Decimal(_) => Run::Number(Operand::new(expression, inputs, exact::compile)),
-            ValueType::Float => Run::Float(Operand::new(expression, inputs, float::compile)),
-            ValueType::Text => Run::Text(text::compile(expression, inputs)),
-            ValueType::Timestamp => Run::Timestamp(Operand::new(expression, inputs, instant::compile)),
+            ValueType::Bool => TypedCode::Bool(CompiledOperand::new(expression, inputs, logic::compile)),
+            ValueType::Int | ValueType::Decimal(_) => {
+                TypedCode::Number(CompiledOperand::new(expression, inputs, exact::compile))
+            }
+            ValueType::Float => TypedCode::Float(CompiledOperand::new(expression, inputs, float::compile)),
+            ValueType::Text => TypedCode::Text(text::compile(expression, inputs)),
+            ValueType::Timestamp => TypedCode::Timestamp(CompiledOperand::new(expression, inputs, instant::compile)),
         })
     }
 
-    /// Evaluates the expression and passes the result to `see`. A text is valid only during that call.
-    pub fn run<T>(&self, row: &Row<'_>, see: impl FnOnce(Cell<'_>) -> T) -> T {
+    /// Evaluates the expression and passes the result to `consume`. A text is valid only during that call.
+    pub fn run<T>(&self, row: &ExpressionRow<'_>, consume: impl FnOnce(ExpressionCell<'_>) -> T) -> T {
         let absent = |absent| match absent {
-            AbsenceReason::Null => Cell::Null,
-            AbsenceReason::Bad => Cell::Bad,
+            AbsenceReason::Null => ExpressionCell::Null,
+            AbsenceReason::Bad => ExpressionCell::Bad,
         };
         match &self.0 {
-            Run::Bool(value) => see(value.of(row).map_or_else(absent, Cell::Bool)),
-            Run::Number(value) => see(value.of(row).map_or_else(absent, Cell::Number)),
-            Run::Float(value) => see(value.of(row).map_or_else(absent, Cell::Float)),
-            Run::Timestamp(value) => see(value.of(row).map_or_else(absent, Cell::Timestamp)),
-            Run::Text(code) => match code(row) {
-                Ok(text) => see(Cell::Text(&text)),
-                Err(reason) => see(absent(reason)),
+            TypedCode::Bool(value) => consume(value.evaluate(row).map_or_else(absent, ExpressionCell::Bool)),
+            TypedCode::Number(value) => consume(value.evaluate(row).map_or_else(absent, ExpressionCell::Number)),
+            TypedCode::Float(value) => consume(value.evaluate(row).map_or_else(absent, ExpressionCell::Float)),
+            TypedCode::Timestamp(value) => consume(value.evaluate(row).map_or_else(absent, ExpressionCell::Timestamp)),
+            TypedCode::Text(code) => match code(row) {
+                Ok(text) => consume(ExpressionCell::Text(&text)),
+                Err(reason) => consume(absent(reason)),
             },
         }
     }
 
-    fn is_absent(&self, row: &Row<'_>) -> bool {
-        self.run(row, |cell| matches!(cell, Cell::Null | Cell::Bad))
+    fn is_absent(&self, row: &ExpressionRow<'_>) -> bool {
+        self.run(row, |cell| matches!(cell, ExpressionCell::Null | ExpressionCell::Bad))
     }
 }
 
-impl fmt::Debug for Filter {
+impl fmt::Debug for CompiledFilter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Filter")
     }
 }
 
-impl fmt::Debug for Program {
+impl fmt::Debug for CompiledExpression {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Program")
     }

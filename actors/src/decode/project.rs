@@ -15,7 +15,7 @@ use featuregrid_protocol::time::Timestamp;
 
 use super::json::DecodedField;
 use super::typed::{RecordCells, RequiredCells};
-use crate::expression::{Cell, Filter, Inputs, Program};
+use crate::expression::{CompiledExpression, CompiledFilter, ExpressionCell, ExpressionInputs};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ProjectionOutcome {
@@ -47,7 +47,7 @@ pub(super) struct ViewProjector {
     index: u16,
     id: ViewId,
     /// The inputs of its expressions; each is read once per record.
-    inputs: Inputs,
+    inputs: ExpressionInputs,
     filter: Option<Condition>,
     keys: Vec<CompiledKeyPart>,
     /// The distinct filters of its measures; each is evaluated once per record.
@@ -63,27 +63,27 @@ pub(super) struct ViewProjector {
 #[derive(Clone, Debug)]
 struct Condition {
     needs: RequiredCells,
-    filter: Filter,
+    filter: CompiledFilter,
 }
 
 #[derive(Clone, Debug)]
 enum CompiledKeyPart {
     Field(FieldSlot),
-    Computed(RequiredCells, Program),
+    Computed(RequiredCells, CompiledExpression),
 }
 
 #[derive(Clone, Debug)]
 struct CompiledMeasure {
     /// Index in [`ViewProjector::filters`].
     filter: Option<usize>,
-    value: Option<(RequiredCells, Program)>,
+    value: Option<(RequiredCells, CompiledExpression)>,
     /// The expression that ranks the rows.
-    rank: Option<(RequiredCells, Program)>,
+    rank: Option<(RequiredCells, CompiledExpression)>,
 }
 
 impl Condition {
-    fn new(expression: &Expression, inputs: &mut Inputs) -> Self {
-        Self { needs: RequiredCells::of(expression, inputs), filter: Filter::new(expression, inputs) }
+    fn new(expression: &Expression, inputs: &mut ExpressionInputs) -> Self {
+        Self { needs: RequiredCells::of(expression, inputs), filter: CompiledFilter::new(expression, inputs) }
     }
 }
 
@@ -99,13 +99,14 @@ impl ViewProjector {
     }
 
     fn new(index: u16, view: &ViewPlan) -> Self {
-        let mut inputs = Inputs::default();
+        let mut inputs = ExpressionInputs::default();
         let filter = view.filter.as_ref().map(|filter| Condition::new(filter, &mut inputs));
         let keys = view.keys.iter().map(|(_, key)| match key {
             JoinKey::Field(slot) => CompiledKeyPart::Field(*slot),
-            JoinKey::Computed(key) => {
-                CompiledKeyPart::Computed(RequiredCells::of(key, &mut inputs), Program::new(key, &mut inputs))
-            }
+            JoinKey::Computed(key) => CompiledKeyPart::Computed(
+                RequiredCells::of(key, &mut inputs),
+                CompiledExpression::new(key, &mut inputs),
+            ),
         });
         let keys = keys.collect();
         let mut different: Vec<&Expression> = Vec::new();
@@ -118,10 +119,11 @@ impl ViewProjector {
                 })
             });
             let value = measure.value.as_ref();
-            let value =
-                value.map(|(value, _)| (RequiredCells::of(value, &mut inputs), Program::new(value, &mut inputs)));
+            let value = value
+                .map(|(value, _)| (RequiredCells::of(value, &mut inputs), CompiledExpression::new(value, &mut inputs)));
             let rank = measure.rank.as_ref();
-            let rank = rank.map(|rank| (RequiredCells::of(rank, &mut inputs), Program::new(rank, &mut inputs)));
+            let rank =
+                rank.map(|rank| (RequiredCells::of(rank, &mut inputs), CompiledExpression::new(rank, &mut inputs)));
             measures.push(CompiledMeasure { filter, value, rank });
         }
         let filters = different.into_iter().map(|filter| Condition::new(filter, &mut inputs)).collect();
@@ -179,9 +181,13 @@ impl ViewProjector {
                 CompiledKeyPart::Computed(needs, program) => {
                     cells.load(needs, &self.inputs, event.fields)?;
                     program.run(&cells.row(event.ts), |cell| match cell {
-                        Cell::Text(text) => encode(text),
-                        Cell::Number(number) => encode(&number.to_string()),
-                        Cell::Null | Cell::Bad | Cell::Bool(_) | Cell::Float(_) | Cell::Timestamp(_) => Err(WrongType),
+                        ExpressionCell::Text(text) => encode(text),
+                        ExpressionCell::Number(number) => encode(&number.to_string()),
+                        ExpressionCell::Null
+                        | ExpressionCell::Bad
+                        | ExpressionCell::Bool(_)
+                        | ExpressionCell::Float(_)
+                        | ExpressionCell::Timestamp(_) => Err(WrongType),
                     })?;
                 }
             }
@@ -220,25 +226,27 @@ impl ViewProjector {
             let texts = &mut self.texts;
             let is_good = match &measure.rank {
                 None => program.run(&cells.row(event.ts), |cell| match cell {
-                    Cell::Number(number) => Some(i64::try_from(number).map(|number| row.push(number)).is_ok()),
-                    Cell::Bool(truth) => {
+                    ExpressionCell::Number(number) => {
+                        Some(i64::try_from(number).map(|number| row.push(number)).is_ok())
+                    }
+                    ExpressionCell::Bool(truth) => {
                         row.push(truth.into());
                         Some(true)
                     }
-                    Cell::Text(text) if text.len() <= TEXT_BYTES_MAX => {
+                    ExpressionCell::Text(text) if text.len() <= TEXT_BYTES_MAX => {
                         row.push(text_word(text));
                         texts.push(text);
                         Some(true)
                     }
-                    Cell::Text(_) | Cell::Bad => Some(false),
-                    Cell::Null | Cell::Float(_) | Cell::Timestamp(_) => None,
+                    ExpressionCell::Text(_) | ExpressionCell::Bad => Some(false),
+                    ExpressionCell::Null | ExpressionCell::Float(_) | ExpressionCell::Timestamp(_) => None,
                 }),
                 Some((needs, rank)) => {
                     cells.load(needs, &self.inputs, event.fields)?;
                     let cells = cells.row(event.ts);
                     let rank = rank.run(&cells, |cell| match cell {
-                        Cell::Number(number) => Some(i64::try_from(number).ok()),
-                        Cell::Bad => Some(None),
+                        ExpressionCell::Number(number) => Some(i64::try_from(number).ok()),
+                        ExpressionCell::Bad => Some(None),
                         _ => None,
                     });
                     rank.and_then(|rank| {
@@ -261,20 +269,20 @@ impl ViewProjector {
 }
 
 /// The label stored with a rank: text, or the digits of an integer. `None` for null, `Some(None)` for a bad value.
-fn label(cell: Cell<'_>) -> Option<Option<Cow<'_, str>>> {
+fn label(cell: ExpressionCell<'_>) -> Option<Option<Cow<'_, str>>> {
     match cell {
-        Cell::Number(number) => Some(i64::try_from(number).ok().map(|number| number.to_string().into())),
-        Cell::Bool(truth) => Some(Some(Cow::Borrowed(if truth { "1" } else { "0" }))),
-        Cell::Text(text) => Some((text.len() <= TEXT_BYTES_MAX).then_some(Cow::Borrowed(text))),
-        Cell::Bad => Some(None),
-        Cell::Null | Cell::Float(_) | Cell::Timestamp(_) => None,
+        ExpressionCell::Number(number) => Some(i64::try_from(number).ok().map(|number| number.to_string().into())),
+        ExpressionCell::Bool(truth) => Some(Some(Cow::Borrowed(if truth { "1" } else { "0" }))),
+        ExpressionCell::Text(text) => Some((text.len() <= TEXT_BYTES_MAX).then_some(Cow::Borrowed(text))),
+        ExpressionCell::Bad => Some(None),
+        ExpressionCell::Null | ExpressionCell::Float(_) | ExpressionCell::Timestamp(_) => None,
     }
 }
 
 /// Evaluates a condition. All its fields are loaded first, so short-circuiting cannot hide a wrong type.
 fn holds<'r>(
     condition: &Condition,
-    inputs: &Inputs,
+    inputs: &ExpressionInputs,
     cells: &mut RecordCells<'r>,
     event: &ProjectionInput<'r>,
 ) -> Result<bool, WrongType> {

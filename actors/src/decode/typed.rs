@@ -10,14 +10,14 @@ use smallvec::SmallVec;
 
 use super::json::DecodedField;
 use super::project::WrongType;
-use crate::expression::{Cell, Inputs, Row};
+use crate::expression::{ExpressionCell, ExpressionInputs, ExpressionRow};
 
 /// Which cells an expression reads.
 #[derive(Clone, Debug)]
 pub(super) struct RequiredCells(Vec<usize>);
 
 impl RequiredCells {
-    pub(super) fn of(expression: &Expression, inputs: &mut Inputs) -> Self {
+    pub(super) fn of(expression: &Expression, inputs: &mut ExpressionInputs) -> Self {
         Self(expression.inputs().into_iter().map(|(slot, of)| inputs.cell(slot, of)).collect())
     }
 }
@@ -25,7 +25,7 @@ impl RequiredCells {
 /// The cells of one record, read as they are needed.
 #[derive(Debug)]
 pub(super) struct RecordCells<'r> {
-    cells: SmallVec<[Cell<'r>; INLINE_CELLS]>,
+    cells: SmallVec<[ExpressionCell<'r>; INLINE_CELLS]>,
     /// Whether a cell was read.
     read: SmallVec<[bool; INLINE_CELLS]>,
 }
@@ -35,11 +35,11 @@ const INLINE_CELLS: usize = 16;
 
 impl<'r> RecordCells<'r> {
     #[inline]
-    pub(super) fn new(inputs: &Inputs) -> Self {
+    pub(super) fn new(inputs: &ExpressionInputs) -> Self {
         let count = inputs.cells().len();
         // Resize in place: moving finished vectors here would also copy their unused capacity.
         let mut cells = Self { cells: SmallVec::new(), read: SmallVec::new() };
-        cells.cells.resize(count, Cell::Null);
+        cells.cells.resize(count, ExpressionCell::Null);
         cells.read.resize(count, false);
         cells
     }
@@ -48,7 +48,7 @@ impl<'r> RecordCells<'r> {
     pub(super) fn load(
         &mut self,
         needs: &RequiredCells,
-        inputs: &Inputs,
+        inputs: &ExpressionInputs,
         fields: &'r [DecodedField<'_>],
     ) -> Result<(), WrongType> {
         for cell in &needs.0 {
@@ -62,30 +62,30 @@ impl<'r> RecordCells<'r> {
     }
 
     /// The row that expressions run over.
-    pub(super) fn row(&self, event_time: Timestamp) -> Row<'_> {
-        Row { cells: &self.cells, event_time }
+    pub(super) fn row(&self, event_time: Timestamp) -> ExpressionRow<'_> {
+        ExpressionRow { cells: &self.cells, event_time }
     }
 }
 
 /// Converts a field to the type `of`.
-fn typed<'r>(field: &'r DecodedField<'_>, of: ValueType) -> Result<Cell<'r>, WrongType> {
+fn typed<'r>(field: &'r DecodedField<'_>, of: ValueType) -> Result<ExpressionCell<'r>, WrongType> {
     Ok(match (of, field) {
-        (_, DecodedField::Missing | DecodedField::Null) => Cell::Null,
-        (ValueType::Bool, DecodedField::Bool(value)) => Cell::Bool(*value),
-        (ValueType::Text, DecodedField::Text(text)) => Cell::Text(text),
+        (_, DecodedField::Missing | DecodedField::Null) => ExpressionCell::Null,
+        (ValueType::Bool, DecodedField::Bool(value)) => ExpressionCell::Bool(*value),
+        (ValueType::Text, DecodedField::Text(text)) => ExpressionCell::Text(text),
         (ValueType::Int, DecodedField::Number(text)) => number(text, NumericDomain::Int)?,
         (ValueType::Int, DecodedField::Text(text)) => number(text, NumericDomain::Int)?,
         (ValueType::Decimal(scale), DecodedField::Number(text)) => number(text, NumericDomain::Decimal(scale))?,
         (ValueType::Decimal(scale), DecodedField::Text(text)) => number(text, NumericDomain::Decimal(scale))?,
-        (ValueType::Timestamp, field) => Cell::Timestamp(parse_timestamp(field).ok_or(WrongType)?),
+        (ValueType::Timestamp, field) => ExpressionCell::Timestamp(parse_timestamp(field).ok_or(WrongType)?),
         _ => return Err(WrongType),
     })
 }
 
-fn number(text: &str, domain: NumericDomain) -> Result<Cell<'static>, WrongType> {
+fn number(text: &str, domain: NumericDomain) -> Result<ExpressionCell<'static>, WrongType> {
     match domain.parse(text) {
-        ParsedNumber::Unscaled(unscaled) => Ok(Cell::Number(unscaled.into())),
-        ParsedNumber::Bad => Ok(Cell::Bad),
+        ParsedNumber::Unscaled(unscaled) => Ok(ExpressionCell::Number(unscaled.into())),
+        ParsedNumber::Bad => Ok(ExpressionCell::Bad),
         ParsedNumber::NotANumber => Err(WrongType),
     }
 }

@@ -8,20 +8,20 @@ use featuregrid_protocol::expression::{CompareOp, Expression, ExpressionFunction
 use featuregrid_protocol::mutations;
 use featuregrid_protocol::mutations::Plant;
 
-use super::shared::Operand;
-use super::{Cell, Inputs, Row, logic};
+use super::shared::CompiledOperand;
+use super::{ExpressionCell, ExpressionInputs, ExpressionRow, logic};
 
 /// A disjunction or conjunction of tests.
 #[derive(Clone)]
-pub(super) struct Condition {
+pub(super) struct CompiledCondition {
     /// The test result that ends evaluation: true for a disjunction, false for a conjunction.
-    decides: bool,
-    tests: Vec<Test>,
+    short_circuit: bool,
+    tests: Vec<RowPredicate>,
 }
 
 /// A predicate on a row. False for null.
 #[derive(Clone)]
-enum Test {
+enum RowPredicate {
     /// A number is inside, or outside, an inclusive range.
     Number {
         cell: usize,
@@ -36,25 +36,25 @@ enum Test {
         is: bool,
     },
     /// Any other expression has the given truth value.
-    Other(Operand<bool>, bool),
-    Group(Condition),
+    Other(CompiledOperand<bool>, bool),
+    Group(CompiledCondition),
 }
 
-impl Condition {
-    pub(super) fn new(expression: &Expression, inputs: &mut Inputs) -> Self {
+impl CompiledCondition {
+    pub(super) fn new(expression: &Expression, inputs: &mut ExpressionInputs) -> Self {
         match test(expression, true, inputs) {
-            Test::Group(condition) => condition,
-            test => Self { decides: false, tests: vec![test] },
+            RowPredicate::Group(condition) => condition,
+            test => Self { short_circuit: false, tests: vec![test] },
         }
     }
 
-    pub(super) fn holds(&self, row: &Row<'_>) -> bool {
+    pub(super) fn holds(&self, row: &ExpressionRow<'_>) -> bool {
         for test in &self.tests {
             // An `if` chain, because a jump table costs more than either of the two most common tests.
-            let holds = if let Test::Text { cell, text, is } = test {
-                if let Cell::Text(value) = row.cells[*cell] { (*value == **text) == *is } else { false }
-            } else if let Test::Number { cell, least, most, is_within } = test {
-                if let Cell::Number(value) = row.cells[*cell] {
+            let holds = if let RowPredicate::Text { cell, text, is } = test {
+                if let ExpressionCell::Text(value) = row.cells[*cell] { (*value == **text) == *is } else { false }
+            } else if let RowPredicate::Number { cell, least, most, is_within } = test {
+                if let ExpressionCell::Number(value) = row.cells[*cell] {
                     ((*least <= value) & (value <= *most)) == *is_within
                 } else {
                     false
@@ -62,20 +62,20 @@ impl Condition {
             } else {
                 test.holds(row)
             };
-            if holds == self.decides {
-                return self.decides;
+            if holds == self.short_circuit {
+                return self.short_circuit;
             }
         }
-        !self.decides
+        !self.short_circuit
     }
 }
 
-impl Test {
+impl RowPredicate {
     /// The slow path, for tests other than a field against a literal.
     #[inline(never)]
-    fn holds(&self, row: &Row<'_>) -> bool {
+    fn holds(&self, row: &ExpressionRow<'_>) -> bool {
         match self {
-            Self::Other(code, wanted) => code.of(row) == Ok(*wanted),
+            Self::Other(code, wanted) => code.evaluate(row) == Ok(*wanted),
             Self::Group(condition) => condition.holds(row),
             Self::Number { .. } | Self::Text { .. } => false,
         }
@@ -83,7 +83,7 @@ impl Test {
 }
 
 /// Compiles the test that `expression` is definitely `wanted`.
-fn test(expression: &Expression, wanted: bool, inputs: &mut Inputs) -> Test {
+fn test(expression: &Expression, wanted: bool, inputs: &mut ExpressionInputs) -> RowPredicate {
     let found = match &expression.kind {
         // This mutation is in the three-valued code, so use that path.
         _ if mutations::enabled(Plant::NullDecides) => None,
@@ -91,34 +91,40 @@ fn test(expression: &Expression, wanted: bool, inputs: &mut Inputs) -> Test {
         ExpressionKind::Call(ExpressionFunction::Or, parts) => Some(group(wanted, parts, wanted, inputs)),
         ExpressionKind::Call(ExpressionFunction::Not, parts) => parts.first().map(|part| test(part, !wanted, inputs)),
         ExpressionKind::Call(ExpressionFunction::Compare(op), sides) => match sides.as_slice() {
-            [left, right] => beside(*op, left, right, wanted, inputs),
+            [left, right] => compare_with_literal(*op, left, right, wanted, inputs),
             _ => None,
         },
         ExpressionKind::Call(ExpressionFunction::In, sides) => sides.split_first().and_then(|(value, list)| {
-            let tests = list.iter().map(|one| beside(CompareOp::Eq, value, one, wanted, inputs));
-            let tests: Vec<Test> = tests.collect::<Option<_>>()?;
+            let tests = list.iter().map(|one| compare_with_literal(CompareOp::Eq, value, one, wanted, inputs));
+            let tests: Vec<RowPredicate> = tests.collect::<Option<_>>()?;
             // Null is neither in nor outside a list. An empty group would miss that.
-            (!tests.is_empty()).then_some(Test::Group(Condition { decides: wanted, tests }))
+            (!tests.is_empty()).then_some(RowPredicate::Group(CompiledCondition { short_circuit: wanted, tests }))
         }),
         _ => None,
     };
-    found.unwrap_or_else(|| Test::Other(Operand::new(expression, inputs, logic::compile), wanted))
+    found.unwrap_or_else(|| RowPredicate::Other(CompiledOperand::new(expression, inputs, logic::compile), wanted))
 }
 
-/// Tests each part for `wanted`, short-circuiting on `decides`. Nested groups of the same kind are flattened.
-fn group(decides: bool, parts: &[Expression], wanted: bool, inputs: &mut Inputs) -> Test {
+/// Tests each part for `wanted`, short-circuiting on `short_circuit`. Nested groups of the same kind are flattened.
+fn group(short_circuit: bool, parts: &[Expression], wanted: bool, inputs: &mut ExpressionInputs) -> RowPredicate {
     let mut tests = Vec::new();
     for part in parts {
         match test(part, wanted, inputs) {
-            Test::Group(inner) if inner.decides == decides => tests.extend(inner.tests),
+            RowPredicate::Group(inner) if inner.short_circuit == short_circuit => tests.extend(inner.tests),
             test => tests.push(test),
         }
     }
-    Test::Group(Condition { decides, tests })
+    RowPredicate::Group(CompiledCondition { short_circuit, tests })
 }
 
 /// Compiles the comparison of a field with a literal, the most common test.
-fn beside(op: CompareOp, left: &Expression, right: &Expression, wanted: bool, inputs: &mut Inputs) -> Option<Test> {
+fn compare_with_literal(
+    op: CompareOp,
+    left: &Expression,
+    right: &Expression,
+    wanted: bool,
+    inputs: &mut ExpressionInputs,
+) -> Option<RowPredicate> {
     let (ExpressionKind::Input(input), ExpressionKind::Literal(literal)) = (&left.kind, &right.kind) else {
         return None;
     };
@@ -133,11 +139,11 @@ fn beside(op: CompareOp, left: &Expression, right: &Expression, wanted: bool, in
                 CompareOp::Gt => (i128::MIN, *number, false),
             };
             let cell = inputs.cell(*input, left.of);
-            Some(Test::Number { cell, least, most, is_within: is_within == wanted })
+            Some(RowPredicate::Number { cell, least, most, is_within: is_within == wanted })
         }
         (ExpressionLiteral::Text(text), CompareOp::Eq | CompareOp::Ne) => {
             let cell = inputs.cell(*input, left.of);
-            Some(Test::Text { cell, text: text.as_str().into(), is: (op == CompareOp::Eq) == wanted })
+            Some(RowPredicate::Text { cell, text: text.as_str().into(), is: (op == CompareOp::Eq) == wanted })
         }
         _ => None,
     }

@@ -6,16 +6,16 @@ use featuregrid_protocol::request::{TypedRequestRow, TypedRequestValue};
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::value::{FeatureReading, Value, ValueStatus};
 
-use super::{Cell, Inputs, Program, Row};
+use super::{CompiledExpression, ExpressionCell, ExpressionInputs, ExpressionRow};
 use crate::aggregate;
 
 /// The compiled derived features of a view, in dependency order.
 #[derive(Debug)]
-pub struct Derivations(Vec<Derivation>);
+pub struct DerivedEvaluators(Vec<DerivedEvaluator>);
 
 #[derive(Debug)]
-struct Derivation {
-    program: Program,
+struct DerivedEvaluator {
+    program: CompiledExpression,
     /// The source of each cell.
     inputs: Vec<FormulaInput>,
     /// The result type.
@@ -24,15 +24,15 @@ struct Derivation {
     default: Option<Value>,
 }
 
-impl Derivations {
+impl DerivedEvaluators {
     #[must_use]
     pub fn new(view: &ViewPlan) -> Self {
         let compiled = view.derived.iter().map(|derived| {
-            let mut inputs = Inputs::default();
-            let program = Program::new(&derived.formula, &mut inputs);
+            let mut inputs = ExpressionInputs::default();
+            let program = CompiledExpression::new(&derived.formula, &mut inputs);
             let inputs = inputs.cells().iter().map(|(input, _)| view.formula_input(*input)).collect();
             let of = derived.formula.of;
-            Derivation {
+            DerivedEvaluator {
                 program,
                 inputs,
                 of,
@@ -47,13 +47,13 @@ impl Derivations {
     /// # Panics
     /// If the view has no such derived feature.
     #[must_use]
-    pub fn answer(&self, derived: usize, readings: &[FeatureReading], sent: TypedRequestRow<'_>) -> FeatureReading {
-        self.0[derived].answer(readings, sent)
+    pub fn evaluate(&self, derived: usize, readings: &[FeatureReading], sent: TypedRequestRow<'_>) -> FeatureReading {
+        self.0[derived].evaluate(readings, sent)
     }
 }
 
-impl Derivation {
-    fn answer(&self, readings: &[FeatureReading], sent: TypedRequestRow<'_>) -> FeatureReading {
+impl DerivedEvaluator {
+    fn evaluate(&self, readings: &[FeatureReading], sent: TypedRequestRow<'_>) -> FeatureReading {
         let mut shared = FeatureReading {
             value: Value::Null,
             status: ValueStatus::Present,
@@ -61,7 +61,7 @@ impl Derivation {
             partial_coverage: false,
             rounded: false,
         };
-        let mut cells: smallvec::SmallVec<[Cell<'_>; 8]> = smallvec::SmallVec::new();
+        let mut cells: smallvec::SmallVec<[ExpressionCell<'_>; 8]> = smallvec::SmallVec::new();
         let mut absent = ValueStatus::NullValue;
         for given in &self.inputs {
             cells.push(match *given {
@@ -89,10 +89,14 @@ impl Derivation {
         if matches!(shared.status, ValueStatus::NotFound | ValueStatus::OutOfRange) {
             return shared;
         }
-        let value = self.program.run(&Row { cells: &cells, event_time: Timestamp::MIN }, |cell| match cell {
-            Cell::Number(unscaled) => number(unscaled, self.of),
-            Cell::Float(value) => Value::Float(value),
-            Cell::Null | Cell::Bad | Cell::Bool(_) | Cell::Text(_) | Cell::Timestamp(_) => Value::Null,
+        let value = self.program.run(&ExpressionRow { cells: &cells, event_time: Timestamp::MIN }, |cell| match cell {
+            ExpressionCell::Number(unscaled) => number(unscaled, self.of),
+            ExpressionCell::Float(value) => Value::Float(value),
+            ExpressionCell::Null
+            | ExpressionCell::Bad
+            | ExpressionCell::Bool(_)
+            | ExpressionCell::Text(_)
+            | ExpressionCell::Timestamp(_) => Value::Null,
         });
         match (value, &self.default) {
             (Value::Null, Some(value)) if absent == ValueStatus::NullValue => {
@@ -104,24 +108,24 @@ impl Derivation {
     }
 }
 
-fn of_result(value: &Value) -> Cell<'_> {
+fn of_result(value: &Value) -> ExpressionCell<'_> {
     match value {
         // The definitions reject formulas over lists and histograms.
-        Value::Null | Value::List(_) | Value::Counts(_) => Cell::Null,
-        Value::Bool(truth) => Cell::Bool(*truth),
-        Value::Int(value) | Value::Decimal { unscaled: value, .. } => Cell::Number(*value),
-        Value::Float(value) => Cell::Float(*value),
-        Value::Text(text) => Cell::Text(text),
+        Value::Null | Value::List(_) | Value::Counts(_) => ExpressionCell::Null,
+        Value::Bool(truth) => ExpressionCell::Bool(*truth),
+        Value::Int(value) | Value::Decimal { unscaled: value, .. } => ExpressionCell::Number(*value),
+        Value::Float(value) => ExpressionCell::Float(*value),
+        Value::Text(text) => ExpressionCell::Text(text),
     }
 }
 
-fn of_request(sent: &TypedRequestValue) -> Cell<'_> {
+fn of_request(sent: &TypedRequestValue) -> ExpressionCell<'_> {
     match sent {
-        TypedRequestValue::Null => Cell::Null,
-        TypedRequestValue::Bool(value) => Cell::Bool(*value),
-        TypedRequestValue::Number(unscaled) => Cell::Number((*unscaled).into()),
-        TypedRequestValue::Text(text) => Cell::Text(text),
-        TypedRequestValue::Timestamp(at) => Cell::Timestamp(*at),
+        TypedRequestValue::Null => ExpressionCell::Null,
+        TypedRequestValue::Bool(value) => ExpressionCell::Bool(*value),
+        TypedRequestValue::Number(unscaled) => ExpressionCell::Number((*unscaled).into()),
+        TypedRequestValue::Text(text) => ExpressionCell::Text(text),
+        TypedRequestValue::Timestamp(at) => ExpressionCell::Timestamp(*at),
     }
 }
 

@@ -11,10 +11,10 @@ use featuregrid_protocol::number::ParsedNumber;
 use featuregrid_protocol::time::{Timestamp, zone};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::shared::{Operand, both, bucket, fold, operands, unchecked};
-use super::{Code, Inputs, float, instant, quotient, shared, text};
+use super::shared::{CompiledOperand, both, bucket, fold, operands, unchecked};
+use super::{Code, ExpressionInputs, float, instant, quotient, shared, text};
 
-pub(super) fn compile(expression: &Expression, inputs: &mut Inputs) -> Code<i128> {
+pub(super) fn compile(expression: &Expression, inputs: &mut ExpressionInputs) -> Code<i128> {
     if let Some(code) = shared::compile(expression, inputs, compile) {
         return code;
     }
@@ -28,29 +28,29 @@ pub(super) fn compile(expression: &Expression, inputs: &mut Inputs) -> Code<i128
     };
     let scale = |of: ValueType| of.scale().unwrap_or_else(|| unchecked(expression));
     match (function, arguments) {
-        (ExpressionFunction::Add, [left, right]) => two(left, right, inputs, |left, right| left.checked_add(right)),
+        (ExpressionFunction::Add, [left, right]) => binary(left, right, inputs, |left, right| left.checked_add(right)),
         (ExpressionFunction::Subtract, [left, right]) => {
-            two(left, right, inputs, |left, right| left.checked_sub(right))
+            binary(left, right, inputs, |left, right| left.checked_sub(right))
         }
-        (ExpressionFunction::Multiply, [left, right]) => two(left, right, inputs, product),
+        (ExpressionFunction::Multiply, [left, right]) => binary(left, right, inputs, product),
         (ExpressionFunction::Remainder, [left, right]) => {
             // `i128::MIN % -1` is 0, although the quotient overflows.
-            two(left, right, inputs, |left, right| (right != 0).then(|| left.wrapping_rem(right)))
+            binary(left, right, inputs, |left, right| (right != 0).then(|| left.wrapping_rem(right)))
         }
         (ExpressionFunction::Quotient, [left, right]) => {
-            let digits = quotient::Digits { left: scale(left.of), right: scale(right.of) };
+            let digits = quotient::OperandScales { left: scale(left.of), right: scale(right.of) };
             let left = operand(left, inputs);
             let right = operand(right, inputs);
             let to = scale(expression.of);
             Arc::new(move |row| {
-                let (left, right) = both(left.of(row), right.of(row))?;
+                let (left, right) = both(left.evaluate(row), right.evaluate(row))?;
                 quotient::rounded(left, right, digits, to).ok_or(AbsenceReason::Bad)
             })
         }
-        (ExpressionFunction::Negate, [value]) => one(value, inputs, i128::checked_neg),
-        (ExpressionFunction::Absolute, [value]) => one(value, inputs, i128::checked_abs),
-        (ExpressionFunction::Floor, [value]) => whole(value, inputs, f64::floor, i128::div_euclid),
-        (ExpressionFunction::Ceiling, [value]) => whole(value, inputs, f64::ceil, |value, power| {
+        (ExpressionFunction::Negate, [value]) => unary(value, inputs, i128::checked_neg),
+        (ExpressionFunction::Absolute, [value]) => unary(value, inputs, i128::checked_abs),
+        (ExpressionFunction::Floor, [value]) => round_to_integer(value, inputs, f64::floor, i128::div_euclid),
+        (ExpressionFunction::Ceiling, [value]) => round_to_integer(value, inputs, f64::ceil, |value, power| {
             value.div_euclid(power) + i128::from(value.rem_euclid(power) != 0)
         }),
         (ExpressionFunction::Least, values) => fold(operands(values, inputs, compile), |left, right| left.min(right)),
@@ -58,15 +58,15 @@ pub(super) fn compile(expression: &Expression, inputs: &mut Inputs) -> Code<i128
             fold(operands(values, inputs, compile), |left, right| left.max(right))
         }
         (ExpressionFunction::Bucketize, [value, bounds @ ..]) if value.of == ValueType::Float => {
-            bucket(Operand::new(value, inputs, float::compile), operands(bounds, inputs, float::compile))
+            bucket(CompiledOperand::new(value, inputs, float::compile), operands(bounds, inputs, float::compile))
         }
         (ExpressionFunction::Bucketize, [value, bounds @ ..]) => {
             bucket(operand(value, inputs), operands(bounds, inputs, compile))
         }
         (ExpressionFunction::Between, [left, right]) => {
-            let [left, right] = [left, right].map(|side| Operand::new(side, inputs, instant::compile));
+            let [left, right] = [left, right].map(|side| CompiledOperand::new(side, inputs, instant::compile));
             Arc::new(move |row| {
-                let (left, right) = both(left.of(row), right.of(row))?;
+                let (left, right) = both(left.evaluate(row), right.evaluate(row))?;
                 Ok(i128::from(left.0) - i128::from(right.0))
             })
         }
@@ -87,8 +87,8 @@ pub(super) fn compile(expression: &Expression, inputs: &mut Inputs) -> Code<i128
     }
 }
 
-fn operand(expression: &Expression, inputs: &mut Inputs) -> Operand<i128> {
-    Operand::new(expression, inputs, compile)
+fn operand(expression: &Expression, inputs: &mut ExpressionInputs) -> CompiledOperand<i128> {
+    CompiledOperand::new(expression, inputs, compile)
 }
 
 /// Most operands fit in 64 bits, and their product needs no overflow check.
@@ -101,24 +101,24 @@ fn product(left: i128, right: i128) -> Option<i128> {
     }
 }
 
-fn two(
+fn binary(
     left: &Expression,
     right: &Expression,
-    inputs: &mut Inputs,
+    inputs: &mut ExpressionInputs,
     compute: impl Fn(i128, i128) -> Option<i128> + Send + Sync + 'static,
 ) -> Code<i128> {
     let left = operand(left, inputs);
     let right = operand(right, inputs);
     Arc::new(move |row| {
-        let (left, right) = both(left.of(row), right.of(row))?;
+        let (left, right) = both(left.evaluate(row), right.evaluate(row))?;
         compute(left, right).ok_or(AbsenceReason::Bad)
     })
 }
 
 /// Rounds to an integer with `of_float` or `of_exact`, depending on the type.
-fn whole(
+fn round_to_integer(
     value: &Expression,
-    inputs: &mut Inputs,
+    inputs: &mut ExpressionInputs,
     of_float: fn(f64) -> f64,
     of_exact: fn(i128, i128) -> i128,
 ) -> Code<i128> {
@@ -126,22 +126,22 @@ fn whole(
         Some(scale) => {
             let value = operand(value, inputs);
             let power = 10i128.pow(scale.into());
-            Arc::new(move |row| Ok(of_exact(value.of(row)?, power)))
+            Arc::new(move |row| Ok(of_exact(value.evaluate(row)?, power)))
         }
         None => {
-            let value = Operand::new(value, inputs, float::compile);
-            Arc::new(move |row| quotient::of_float(of_float(value.of(row)?), 0).ok_or(AbsenceReason::Bad))
+            let value = CompiledOperand::new(value, inputs, float::compile);
+            Arc::new(move |row| quotient::of_float(of_float(value.evaluate(row)?), 0).ok_or(AbsenceReason::Bad))
         }
     }
 }
 
-fn convert(value: &Expression, to: ValueType, inputs: &mut Inputs) -> Code<i128> {
+fn convert(value: &Expression, to: ValueType, inputs: &mut ExpressionInputs) -> Code<i128> {
     let Some(domain) = to.domain() else { unchecked(value) };
     let scale = domain.scale();
     match value.of {
         ValueType::Float => {
-            let value = Operand::new(value, inputs, float::compile);
-            Arc::new(move |row| quotient::of_float(value.of(row)?, scale).ok_or(AbsenceReason::Bad))
+            let value = CompiledOperand::new(value, inputs, float::compile);
+            Arc::new(move |row| quotient::of_float(value.evaluate(row)?, scale).ok_or(AbsenceReason::Bad))
         }
         ValueType::Text => {
             let value = text::compile(value, inputs);
@@ -156,35 +156,35 @@ fn convert(value: &Expression, to: ValueType, inputs: &mut Inputs) -> Code<i128>
             match scale.checked_sub(from) {
                 Some(more) => {
                     let power = 10i128.pow(more.into());
-                    one(value, inputs, move |value| value.checked_mul(power))
+                    unary(value, inputs, move |value| value.checked_mul(power))
                 }
                 None => {
                     let power = 10i128.pow((from - scale).into());
-                    one(value, inputs, move |value| Some(quotient::half_even(value, power)))
+                    unary(value, inputs, move |value| Some(quotient::half_even(value, power)))
                 }
             }
         }
     }
 }
 
-fn one(
+fn unary(
     value: &Expression,
-    inputs: &mut Inputs,
+    inputs: &mut ExpressionInputs,
     compute: impl Fn(i128) -> Option<i128> + Send + Sync + 'static,
 ) -> Code<i128> {
     let value = operand(value, inputs);
-    Arc::new(move |row| compute(value.of(row)?).ok_or(AbsenceReason::Bad))
+    Arc::new(move |row| compute(value.evaluate(row)?).ok_or(AbsenceReason::Bad))
 }
 
 /// `None` if the time zone is unknown.
-fn calendar(part: DatePart, name: &str, at: &Expression, inputs: &mut Inputs) -> Option<Code<i128>> {
+fn calendar(part: DatePart, name: &str, at: &Expression, inputs: &mut ExpressionInputs) -> Option<Code<i128>> {
     let name = if mutations::enabled(Plant::ZoneForgotten) { "UTC" } else { name };
     let zone = zone::find(name)?;
-    let at = Operand::new(at, inputs, instant::compile);
+    let at = CompiledOperand::new(at, inputs, instant::compile);
     Some(Arc::new(move |row| {
-        let Timestamp(micros) = at.of(row)?;
-        let instant = jiff::Timestamp::from_microsecond(micros).map_err(|_| AbsenceReason::Bad)?;
-        let date = zone.to_datetime(instant);
+        let Timestamp(micros) = at.evaluate(row)?;
+        let timestamp = jiff::Timestamp::from_microsecond(micros).map_err(|_| AbsenceReason::Bad)?;
+        let date = zone.to_datetime(timestamp);
         Ok(match part {
             DatePart::Hour => date.hour().into(),
             DatePart::Weekday => date.weekday().to_monday_one_offset().into(),

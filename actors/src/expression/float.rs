@@ -6,33 +6,34 @@ use std::sync::Arc;
 use featuregrid_protocol::expression::{AbsenceReason, Expression, ExpressionFunction, ExpressionKind, ValueType};
 
 use super::quotient;
-use super::shared::{Operand, both, fold, operands, unchecked};
-use super::{Code, Inputs, exact, shared, text};
+use super::shared::{CompiledOperand, both, fold, operands, unchecked};
+use super::{Code, ExpressionInputs, exact, shared, text};
 
-pub(super) fn compile(expression: &Expression, inputs: &mut Inputs) -> Code<f64> {
+pub(super) fn compile(expression: &Expression, inputs: &mut ExpressionInputs) -> Code<f64> {
     if let Some(code) = shared::compile(expression, inputs, compile) {
         return code;
     }
     let ExpressionKind::Call(function, arguments) = &expression.kind else { unchecked(expression) };
     match (function, arguments.as_slice()) {
         (ExpressionFunction::Divide, [left, right]) if left.of != ValueType::Float => {
-            let digits = quotient::Digits { left: left.of.scale().unwrap_or(0), right: right.of.scale().unwrap_or(0) };
-            let [left, right] = [left, right].map(|side| Operand::new(side, inputs, exact::compile));
+            let digits =
+                quotient::OperandScales { left: left.of.scale().unwrap_or(0), right: right.of.scale().unwrap_or(0) };
+            let [left, right] = [left, right].map(|side| CompiledOperand::new(side, inputs, exact::compile));
             Arc::new(move |row| {
-                let (left, right) = both(left.of(row), right.of(row))?;
+                let (left, right) = both(left.evaluate(row), right.evaluate(row))?;
                 quotient::nearest(left, right, digits).ok_or(AbsenceReason::Bad)
             })
         }
-        (ExpressionFunction::Add, [left, right]) => two(left, right, inputs, |left, right| left + right),
-        (ExpressionFunction::Subtract, [left, right]) => two(left, right, inputs, |left, right| left - right),
-        (ExpressionFunction::Multiply, [left, right]) => two(left, right, inputs, |left, right| left * right),
-        (ExpressionFunction::Divide, [left, right]) => two(left, right, inputs, |left, right| left / right),
-        (ExpressionFunction::Power, [left, right]) => two(left, right, inputs, libm::pow),
-        (ExpressionFunction::Negate, [value]) => one(value, inputs, |value| -value),
-        (ExpressionFunction::Absolute, [value]) => one(value, inputs, f64::abs),
-        (ExpressionFunction::Log, [value]) => one(value, inputs, libm::log),
-        (ExpressionFunction::Exp, [value]) => one(value, inputs, libm::exp),
-        (ExpressionFunction::SquareRoot, [value]) => one(value, inputs, f64::sqrt),
+        (ExpressionFunction::Add, [left, right]) => binary(left, right, inputs, |left, right| left + right),
+        (ExpressionFunction::Subtract, [left, right]) => binary(left, right, inputs, |left, right| left - right),
+        (ExpressionFunction::Multiply, [left, right]) => binary(left, right, inputs, |left, right| left * right),
+        (ExpressionFunction::Divide, [left, right]) => binary(left, right, inputs, |left, right| left / right),
+        (ExpressionFunction::Power, [left, right]) => binary(left, right, inputs, libm::pow),
+        (ExpressionFunction::Negate, [value]) => unary(value, inputs, |value| -value),
+        (ExpressionFunction::Absolute, [value]) => unary(value, inputs, f64::abs),
+        (ExpressionFunction::Log, [value]) => unary(value, inputs, libm::log),
+        (ExpressionFunction::Exp, [value]) => unary(value, inputs, libm::exp),
+        (ExpressionFunction::SquareRoot, [value]) => unary(value, inputs, f64::sqrt),
         (ExpressionFunction::Least, values) => {
             fold(operands(values, inputs, compile), |left, right| if right < left { right } else { left })
         }
@@ -44,30 +45,30 @@ pub(super) fn compile(expression: &Expression, inputs: &mut Inputs) -> Code<f64>
     }
 }
 
-fn one(value: &Expression, inputs: &mut Inputs, compute: fn(f64) -> f64) -> Code<f64> {
-    let value = Operand::new(value, inputs, compile);
-    Arc::new(move |row| finite(compute(value.of(row)?)))
+fn unary(value: &Expression, inputs: &mut ExpressionInputs, compute: fn(f64) -> f64) -> Code<f64> {
+    let value = CompiledOperand::new(value, inputs, compile);
+    Arc::new(move |row| finite(compute(value.evaluate(row)?)))
 }
 
-fn two(
+fn binary(
     left: &Expression,
     right: &Expression,
-    inputs: &mut Inputs,
+    inputs: &mut ExpressionInputs,
     compute: impl Fn(f64, f64) -> f64 + Send + Sync + 'static,
 ) -> Code<f64> {
-    let [left, right] = [left, right].map(|side| Operand::new(side, inputs, compile));
+    let [left, right] = [left, right].map(|side| CompiledOperand::new(side, inputs, compile));
     Arc::new(move |row| {
-        let (left, right) = both(left.of(row), right.of(row))?;
+        let (left, right) = both(left.evaluate(row), right.evaluate(row))?;
         finite(compute(left, right))
     })
 }
 
-fn convert(value: &Expression, inputs: &mut Inputs) -> Code<f64> {
+fn convert(value: &Expression, inputs: &mut ExpressionInputs) -> Code<f64> {
     match value.of.scale() {
         Some(scale) => {
-            let value = Operand::new(value, inputs, exact::compile);
-            let digits = quotient::Digits { left: scale, right: 0 };
-            Arc::new(move |row| quotient::nearest(value.of(row)?, 1, digits).ok_or(AbsenceReason::Bad))
+            let value = CompiledOperand::new(value, inputs, exact::compile);
+            let digits = quotient::OperandScales { left: scale, right: 0 };
+            Arc::new(move |row| quotient::nearest(value.evaluate(row)?, 1, digits).ok_or(AbsenceReason::Bad))
         }
         None => {
             let value = text::compile(value, inputs);

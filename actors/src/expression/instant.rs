@@ -8,9 +8,9 @@ use featuregrid_protocol::expression::{
 use featuregrid_protocol::time::Timestamp;
 
 use super::shared::unchecked;
-use super::{Code, Inputs, shared, text};
+use super::{Code, ExpressionInputs, shared, text};
 
-pub(super) fn compile(expression: &Expression, inputs: &mut Inputs) -> Code<Timestamp> {
+pub(super) fn compile(expression: &Expression, inputs: &mut ExpressionInputs) -> Code<Timestamp> {
     if let Some(code) = shared::compile(expression, inputs, compile) {
         return code;
     }

@@ -10,10 +10,13 @@ use featuregrid_protocol::expression::{
 use featuregrid_protocol::mutations;
 use featuregrid_protocol::mutations::Plant;
 
-use super::shared::{Operand, Plain, both, operands, unchecked};
-use super::{Cell, Code, Inputs, Program, Row, TextCode, exact, float, instant, shared, text};
+use super::shared::{CellScalar, CompiledOperand, both, operands, unchecked};
+use super::{
+    Code, CompiledExpression, ExpressionCell, ExpressionInputs, ExpressionRow, TextCode, exact, float, instant, shared,
+    text,
+};
 
-pub(super) fn compile(expression: &Expression, inputs: &mut Inputs) -> Code<bool> {
+pub(super) fn compile(expression: &Expression, inputs: &mut ExpressionInputs) -> Code<bool> {
     if let Some(code) = shared::compile(expression, inputs, compile) {
         return code;
     }
@@ -29,11 +32,11 @@ pub(super) fn compile(expression: &Expression, inputs: &mut Inputs) -> Code<bool
         (ExpressionFunction::And, parts) => joined(parts, inputs, false),
         (ExpressionFunction::Or, parts) => joined(parts, inputs, true),
         (ExpressionFunction::Not, [part]) => {
-            let part = Operand::new(part, inputs, compile);
-            Arc::new(move |row| part.of(row).map(|value| !value))
+            let part = CompiledOperand::new(part, inputs, compile);
+            Arc::new(move |row| part.evaluate(row).map(|value| !value))
         }
         (ExpressionFunction::IsNull, [value]) => {
-            let value = Program::new(value, inputs);
+            let value = CompiledExpression::new(value, inputs);
             Arc::new(move |row| Ok(value.is_absent(row)))
         }
         (ExpressionFunction::Compare(op), [left, right]) => compare(*op, left, right, inputs),
@@ -44,7 +47,7 @@ pub(super) fn compile(expression: &Expression, inputs: &mut Inputs) -> Code<bool
         ) => {
             let Ok(pattern) = pattern(text) else { unchecked(expression) };
             let value = text::compile(value, inputs);
-            Arc::new(move |row| truth(value(row).map(|value| pattern.is_match(value.as_bytes()))))
+            Arc::new(move |row| bad_to_null(value(row).map(|value| pattern.is_match(value.as_bytes()))))
         }
         (ExpressionFunction::Contains, [left, right]) => texts(left, right, inputs, |left, right| left.contains(right)),
         (ExpressionFunction::StartsWith, [left, right]) => {
@@ -58,18 +61,18 @@ pub(super) fn compile(expression: &Expression, inputs: &mut Inputs) -> Code<bool
 }
 
 /// Maps a bad value to null: only numbers can be bad.
-fn truth<T>(value: Result<T, AbsenceReason>) -> Result<T, AbsenceReason> {
+fn bad_to_null<T>(value: Result<T, AbsenceReason>) -> Result<T, AbsenceReason> {
     value.map_err(|_| AbsenceReason::Null)
 }
 
-/// `&&` or `||`: evaluation stops at the first part equal to `decides`.
-fn joined(parts: &[Expression], inputs: &mut Inputs, decides: bool) -> Code<bool> {
+/// `&&` or `||`: evaluation stops at the first part equal to `short_circuit`.
+fn joined(parts: &[Expression], inputs: &mut ExpressionInputs, short_circuit: bool) -> Code<bool> {
     let parts = operands(parts, inputs, compile);
     Arc::new(move |row| {
-        let mut answer = Ok(!decides);
+        let mut answer = Ok(!short_circuit);
         for part in &parts {
-            match part.of(row) {
-                Ok(value) if value == decides => return Ok(decides),
+            match part.evaluate(row) {
+                Ok(value) if value == short_circuit => return Ok(short_circuit),
                 Ok(_) => {}
                 Err(_) if mutations::enabled(Plant::NullDecides) => return Err(AbsenceReason::Null),
                 Err(_) => answer = Err(AbsenceReason::Null),
@@ -79,17 +82,22 @@ fn joined(parts: &[Expression], inputs: &mut Inputs, decides: bool) -> Code<bool
     })
 }
 
-fn texts(left: &Expression, right: &Expression, inputs: &mut Inputs, is: fn(&str, &str) -> bool) -> Code<bool> {
+fn texts(
+    left: &Expression,
+    right: &Expression,
+    inputs: &mut ExpressionInputs,
+    is: fn(&str, &str) -> bool,
+) -> Code<bool> {
     let left = text::compile(left, inputs);
     if let ExpressionKind::Literal(ExpressionLiteral::Text(right)) = &right.kind {
         let right = right.clone();
-        return Arc::new(move |row| truth(left(row).map(|left| is(&left, &right))));
+        return Arc::new(move |row| bad_to_null(left(row).map(|left| is(&left, &right))));
     }
     let right = text::compile(right, inputs);
-    Arc::new(move |row| truth(both(left(row), right(row)).map(|(left, right)| is(&left, &right))))
+    Arc::new(move |row| bad_to_null(both(left(row), right(row)).map(|(left, right)| is(&left, &right))))
 }
 
-fn compare(op: CompareOp, left: &Expression, right: &Expression, inputs: &mut Inputs) -> Code<bool> {
+fn compare(op: CompareOp, left: &Expression, right: &Expression, inputs: &mut ExpressionInputs) -> Code<bool> {
     match (&left.kind, &right.kind) {
         (ExpressionKind::Input(input), ExpressionKind::Literal(ExpressionLiteral::Text(literal))) => {
             let cell = inputs.cell(*input, left.of);
@@ -98,12 +106,12 @@ fn compare(op: CompareOp, left: &Expression, right: &Expression, inputs: &mut In
                 CompareOp::Eq | CompareOp::Ne => {
                     let wanted = op == CompareOp::Eq;
                     Arc::new(move |row| match row.cells[cell] {
-                        Cell::Text(value) => Ok((value == literal) == wanted),
+                        ExpressionCell::Text(value) => Ok((value == literal) == wanted),
                         _ => Err(AbsenceReason::Null),
                     })
                 }
                 _ => by_op(op, move |row| match row.cells[cell] {
-                    Cell::Text(value) => Ok(value.cmp(literal.as_str())),
+                    ExpressionCell::Text(value) => Ok(value.cmp(literal.as_str())),
                     _ => Err(AbsenceReason::Null),
                 }),
             }
@@ -123,33 +131,33 @@ fn compare(op: CompareOp, left: &Expression, right: &Expression, inputs: &mut In
     }
 }
 
-fn ordered<T: Plain>(
+fn ordered<T: CellScalar>(
     op: CompareOp,
     sides: [&Expression; 2],
-    inputs: &mut Inputs,
-    compile: fn(&Expression, &mut Inputs) -> Code<T>,
+    inputs: &mut ExpressionInputs,
+    compile: fn(&Expression, &mut ExpressionInputs) -> Code<T>,
     order: impl Fn(&T, &T) -> Ordering + Send + Sync + 'static,
 ) -> Code<bool> {
-    let [left, right] = sides.map(|side| Operand::new(side, inputs, compile));
-    by_op(op, move |row| both(left.of(row), right.of(row)).map(|(left, right)| order(&left, &right)))
+    let [left, right] = sides.map(|side| CompiledOperand::new(side, inputs, compile));
+    by_op(op, move |row| both(left.evaluate(row), right.evaluate(row)).map(|(left, right)| order(&left, &right)))
 }
 
 /// One closure per operator, to avoid a branch per row.
 fn by_op(
     op: CompareOp,
-    order: impl Fn(&Row<'_>) -> Result<Ordering, AbsenceReason> + Send + Sync + 'static,
+    order: impl Fn(&ExpressionRow<'_>) -> Result<Ordering, AbsenceReason> + Send + Sync + 'static,
 ) -> Code<bool> {
     match op {
-        CompareOp::Eq => Arc::new(move |row| truth(order(row).map(Ordering::is_eq))),
-        CompareOp::Ne => Arc::new(move |row| truth(order(row).map(Ordering::is_ne))),
-        CompareOp::Lt => Arc::new(move |row| truth(order(row).map(Ordering::is_lt))),
-        CompareOp::Le => Arc::new(move |row| truth(order(row).map(Ordering::is_le))),
-        CompareOp::Gt => Arc::new(move |row| truth(order(row).map(Ordering::is_gt))),
-        CompareOp::Ge => Arc::new(move |row| truth(order(row).map(Ordering::is_ge))),
+        CompareOp::Eq => Arc::new(move |row| bad_to_null(order(row).map(Ordering::is_eq))),
+        CompareOp::Ne => Arc::new(move |row| bad_to_null(order(row).map(Ordering::is_ne))),
+        CompareOp::Lt => Arc::new(move |row| bad_to_null(order(row).map(Ordering::is_lt))),
+        CompareOp::Le => Arc::new(move |row| bad_to_null(order(row).map(Ordering::is_le))),
+        CompareOp::Gt => Arc::new(move |row| bad_to_null(order(row).map(Ordering::is_gt))),
+        CompareOp::Ge => Arc::new(move |row| bad_to_null(order(row).map(Ordering::is_ge))),
     }
 }
 
-fn is_in(value: &Expression, list: &[Expression], inputs: &mut Inputs) -> Code<bool> {
+fn is_in(value: &Expression, list: &[Expression], inputs: &mut ExpressionInputs) -> Code<bool> {
     match value.of {
         ValueType::Bool => member(value, list, inputs, compile),
         ValueType::Int | ValueType::Decimal(_) => member(value, list, inputs, exact::compile),
@@ -162,21 +170,23 @@ fn is_in(value: &Expression, list: &[Expression], inputs: &mut Inputs) -> Code<b
                 _ => None,
             });
             let texts: Vec<String> = texts.collect();
-            Arc::new(move |row| truth(value(row).map(|value: Cow<'_, str>| texts.iter().any(|text| *text == *value))))
+            Arc::new(move |row| {
+                bad_to_null(value(row).map(|value: Cow<'_, str>| texts.iter().any(|text| *text == *value)))
+            })
         }
     }
 }
 
-fn member<T: Plain + PartialEq>(
+fn member<T: CellScalar + PartialEq>(
     value: &Expression,
     list: &[Expression],
-    inputs: &mut Inputs,
-    compile: fn(&Expression, &mut Inputs) -> Code<T>,
+    inputs: &mut ExpressionInputs,
+    compile: fn(&Expression, &mut ExpressionInputs) -> Code<T>,
 ) -> Code<bool> {
-    let value = Operand::new(value, inputs, compile);
+    let value = CompiledOperand::new(value, inputs, compile);
     let list = operands(list, inputs, compile);
     Arc::new(move |row| {
-        let value = truth(value.of(row))?;
-        Ok(list.iter().any(|one| one.of(row).is_ok_and(|one| one == value)))
+        let value = bad_to_null(value.evaluate(row))?;
+        Ok(list.iter().any(|one| one.evaluate(row).is_ok_and(|one| one == value)))
     })
 }

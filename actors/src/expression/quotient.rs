@@ -12,38 +12,38 @@ use crate::aggregate::ratio;
 
 /// The scales of dividend and divisor.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Digits {
+pub(super) struct OperandScales {
     pub(super) left: u8,
     pub(super) right: u8,
 }
 
 /// `left / right` as the nearest float, ties to even; `None` where the right side is zero.
-pub(super) fn nearest(left: i128, right: i128, digits: Digits) -> Option<f64> {
+pub(super) fn nearest(left: i128, right: i128, digits: OperandScales) -> Option<f64> {
     if right == 0 {
         return None;
     }
     if left == 0 {
         return Some(0.0);
     }
-    let (above, below) = fraction(left.unsigned_abs(), right.unsigned_abs(), digits);
-    let magnitude = ratio::wide(above, below);
+    let (numerator, denominator) = fraction(left.unsigned_abs(), right.unsigned_abs(), digits);
+    let magnitude = ratio::wide(numerator, denominator);
     Some(if (left < 0) == (right < 0) { magnitude } else { -magnitude })
 }
 
 /// `left / right` with `to` digits after the point, half even; `None` where the right side is zero, or it does not fit.
-pub(super) fn rounded(left: i128, right: i128, digits: Digits, to: u8) -> Option<i128> {
+pub(super) fn rounded(left: i128, right: i128, digits: OperandScales, to: u8) -> Option<i128> {
     if right == 0 {
         return None;
     }
     // (left / 10^l) / (right / 10^r) x 10^to
-    let digits = Digits { left: digits.left, right: digits.right + to };
-    let (above, below) = fraction(left.unsigned_abs(), right.unsigned_abs(), digits);
-    let (whole, rest) = match (u128::try_from(above), u128::try_from(below)) {
-        (Ok(above), Ok(below)) => (above / below, U256::from(above % below)),
-        _ => (u128::try_from(above / below).ok()?, above % below),
+    let digits = OperandScales { left: digits.left, right: digits.right + to };
+    let (numerator, denominator) = fraction(left.unsigned_abs(), right.unsigned_abs(), digits);
+    let (whole, rest) = match (u128::try_from(numerator), u128::try_from(denominator)) {
+        (Ok(numerator), Ok(denominator)) => (numerator / denominator, U256::from(numerator % denominator)),
+        _ => (u128::try_from(numerator / denominator).ok()?, numerator % denominator),
     };
     // The remainder is below the divisor, which has at most 187 bits, so it can be doubled.
-    let up = match (rest << 1u32).cmp(&below) {
+    let up = match (rest << 1u32).cmp(&denominator) {
         Ordering::Less => false,
         _ if mutations::enabled(Plant::QuotientTruncated) => false,
         Ordering::Equal => whole % 2 == 1,
@@ -55,7 +55,7 @@ pub(super) fn rounded(left: i128, right: i128, digits: Digits, to: u8) -> Option
 }
 
 /// Numerator and denominator at a common scale.
-fn fraction(left: u128, right: u128, digits: Digits) -> (U256, U256) {
+fn fraction(left: u128, right: u128, digits: OperandScales) -> (U256, U256) {
     let power = |digits: u8| U256::from(10u128.pow(digits.into()));
     let left = U256::from(left);
     let right = U256::from(right);

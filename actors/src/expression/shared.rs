@@ -1,6 +1,6 @@
 //! Compilation common to all types: inputs, null, conditionals and the propagation of absent values.
 //!
-//! A nested closure call costs more than most operations, so an [`Operand`] reads fields and constants without one.
+//! A nested closure call costs more than most operations, so an [`CompiledOperand`] reads fields and constants without one.
 
 use std::sync::Arc;
 
@@ -9,48 +9,48 @@ use featuregrid_protocol::expression::{
 };
 use featuregrid_protocol::time::Timestamp;
 
-use super::condition::Condition;
-use super::{Cell, Code, Inputs, Row};
+use super::condition::CompiledCondition;
+use super::{Code, ExpressionCell, ExpressionInputs, ExpressionRow};
 
 /// A `Copy` type that a cell can hold.
-pub(super) trait Plain: Copy + Send + Sync + 'static {
+pub(super) trait CellScalar: Copy + Send + Sync + 'static {
     /// `None` if the cell holds no value of this type.
-    fn of(cell: Cell<'_>) -> Option<Self>;
+    fn of(cell: ExpressionCell<'_>) -> Option<Self>;
 }
 
-impl Plain for bool {
+impl CellScalar for bool {
     #[inline]
-    fn of(cell: Cell<'_>) -> Option<Self> {
-        if let Cell::Bool(value) = cell { Some(value) } else { None }
+    fn of(cell: ExpressionCell<'_>) -> Option<Self> {
+        if let ExpressionCell::Bool(value) = cell { Some(value) } else { None }
     }
 }
 
-impl Plain for i128 {
+impl CellScalar for i128 {
     #[inline]
-    fn of(cell: Cell<'_>) -> Option<Self> {
-        if let Cell::Number(value) = cell { Some(value) } else { None }
+    fn of(cell: ExpressionCell<'_>) -> Option<Self> {
+        if let ExpressionCell::Number(value) = cell { Some(value) } else { None }
     }
 }
 
-impl Plain for f64 {
+impl CellScalar for f64 {
     #[inline]
-    fn of(cell: Cell<'_>) -> Option<Self> {
-        if let Cell::Float(value) = cell { Some(value) } else { None }
+    fn of(cell: ExpressionCell<'_>) -> Option<Self> {
+        if let ExpressionCell::Float(value) = cell { Some(value) } else { None }
     }
 }
 
-impl Plain for Timestamp {
+impl CellScalar for Timestamp {
     #[inline]
-    fn of(cell: Cell<'_>) -> Option<Self> {
-        if let Cell::Timestamp(value) = cell { Some(value) } else { None }
+    fn of(cell: ExpressionCell<'_>) -> Option<Self> {
+        if let ExpressionCell::Timestamp(value) = cell { Some(value) } else { None }
     }
 }
 
 /// The row for evaluating constant expressions.
-const NONE: Row<'_> = Row { cells: &[], event_time: Timestamp::MIN };
+const EMPTY_ROW: ExpressionRow<'_> = ExpressionRow { cells: &[], event_time: Timestamp::MIN };
 
 #[derive(Clone)]
-pub(super) enum Operand<T> {
+pub(super) enum CompiledOperand<T> {
     /// The same for every row.
     Fixed(Result<T, AbsenceReason>),
     /// A field of the row.
@@ -59,12 +59,12 @@ pub(super) enum Operand<T> {
     Code(Code<T>),
 }
 
-impl<T: Plain> Operand<T> {
+impl<T: CellScalar> CompiledOperand<T> {
     /// Compiles an operand with the `compile` function of its type.
     pub(super) fn new(
         expression: &Expression,
-        inputs: &mut Inputs,
-        compile: fn(&Expression, &mut Inputs) -> Code<T>,
+        inputs: &mut ExpressionInputs,
+        compile: fn(&Expression, &mut ExpressionInputs) -> Code<T>,
     ) -> Self {
         if let ExpressionKind::Input(input) = expression.kind {
             return Self::Cell(inputs.cell(input, expression.of));
@@ -73,11 +73,11 @@ impl<T: Plain> Operand<T> {
         let mut is_fixed = true;
         expression
             .visit(&mut |part| is_fixed &= !matches!(part.kind, ExpressionKind::Input(_) | ExpressionKind::EventTime));
-        if is_fixed { Self::Fixed(code(&NONE)) } else { Self::Code(code) }
+        if is_fixed { Self::Fixed(code(&EMPTY_ROW)) } else { Self::Code(code) }
     }
 
     #[inline]
-    pub(super) fn of(&self, row: &Row<'_>) -> Result<T, AbsenceReason> {
+    pub(super) fn evaluate(&self, row: &ExpressionRow<'_>) -> Result<T, AbsenceReason> {
         match self {
             Self::Fixed(value) => *value,
             Self::Cell(cell) => T::of(row.cells[*cell]).ok_or_else(|| absent(row, *cell)),
@@ -87,10 +87,10 @@ impl<T: Plain> Operand<T> {
 }
 
 /// Compiles an input, a null, `? :` or `coalesce`; `None` for other expressions.
-pub(super) fn compile<T: Plain>(
+pub(super) fn compile<T: CellScalar>(
     expression: &Expression,
-    inputs: &mut Inputs,
-    whole: fn(&Expression, &mut Inputs) -> Code<T>,
+    inputs: &mut ExpressionInputs,
+    whole: fn(&Expression, &mut ExpressionInputs) -> Code<T>,
 ) -> Option<Code<T>> {
     Some(match &expression.kind {
         ExpressionKind::Input(input) => {
@@ -99,16 +99,16 @@ pub(super) fn compile<T: Plain>(
         }
         ExpressionKind::Literal(ExpressionLiteral::Null) => Arc::new(|_| Err(AbsenceReason::Null)),
         ExpressionKind::Call(ExpressionFunction::If, arguments) => {
-            let condition = Condition::new(&arguments[0], inputs);
-            let [then, otherwise] = [1, 2].map(|at| Operand::new(&arguments[at], inputs, whole));
-            Arc::new(move |row| if condition.holds(row) { then.of(row) } else { otherwise.of(row) })
+            let condition = CompiledCondition::new(&arguments[0], inputs);
+            let [then, otherwise] = [1, 2].map(|at| CompiledOperand::new(&arguments[at], inputs, whole));
+            Arc::new(move |row| if condition.holds(row) { then.evaluate(row) } else { otherwise.evaluate(row) })
         }
         ExpressionKind::Call(ExpressionFunction::Coalesce, arguments) => {
             let values = operands(arguments, inputs, whole);
             Arc::new(move |row| {
                 let mut nothing = AbsenceReason::Null;
                 for value in &values {
-                    match value.of(row) {
+                    match value.evaluate(row) {
                         Ok(value) => return Ok(value),
                         Err(AbsenceReason::Bad) => nothing = AbsenceReason::Bad,
                         Err(AbsenceReason::Null) => {}
@@ -121,22 +121,26 @@ pub(super) fn compile<T: Plain>(
     })
 }
 
-pub(super) fn operands<T: Plain>(
+pub(super) fn operands<T: CellScalar>(
     values: &[Expression],
-    inputs: &mut Inputs,
-    compile: fn(&Expression, &mut Inputs) -> Code<T>,
-) -> Vec<Operand<T>> {
-    values.iter().map(|value| Operand::new(value, inputs, compile)).collect()
+    inputs: &mut ExpressionInputs,
+    compile: fn(&Expression, &mut ExpressionInputs) -> Code<T>,
+) -> Vec<CompiledOperand<T>> {
+    values.iter().map(|value| CompiledOperand::new(value, inputs, compile)).collect()
 }
 
-pub(super) fn all<C>(values: &[Expression], inputs: &mut Inputs, compile: fn(&Expression, &mut Inputs) -> C) -> Vec<C> {
+pub(super) fn all<C>(
+    values: &[Expression],
+    inputs: &mut ExpressionInputs,
+    compile: fn(&Expression, &mut ExpressionInputs) -> C,
+) -> Vec<C> {
     values.iter().map(|value| compile(value, inputs)).collect()
 }
 
 /// Why a cell has no value.
 #[cold]
-pub(super) fn absent(row: &Row<'_>, cell: usize) -> AbsenceReason {
-    if row.cells[cell] == Cell::Bad { AbsenceReason::Bad } else { AbsenceReason::Null }
+pub(super) fn absent(row: &ExpressionRow<'_>, cell: usize) -> AbsenceReason {
+    if row.cells[cell] == ExpressionCell::Bad { AbsenceReason::Bad } else { AbsenceReason::Null }
 }
 
 /// Combines two results. Null takes precedence over bad.
@@ -153,22 +157,25 @@ pub(super) fn both<L, R>(
 }
 
 /// Reduces the values with `choose`.
-pub(super) fn fold<T: Plain>(values: Vec<Operand<T>>, choose: fn(T, T) -> T) -> Code<T> {
+pub(super) fn fold<T: CellScalar>(values: Vec<CompiledOperand<T>>, choose: fn(T, T) -> T) -> Code<T> {
     Arc::new(move |row| {
-        let mut values = values.iter().map(|value| value.of(row));
+        let mut values = values.iter().map(|value| value.evaluate(row));
         let first = values.next().unwrap_or(Err(AbsenceReason::Null));
         values.fold(first, |chosen, value| both(chosen, value).map(|(chosen, value)| choose(chosen, value)))
     })
 }
 
 /// Counts the literal `bounds` that are at most `value`.
-pub(super) fn bucket<T: Plain + PartialOrd>(value: Operand<T>, bounds: Vec<Operand<T>>) -> Code<i128> {
-    match bounds.iter().map(|bound| bound.of(&NONE)).collect::<Result<Vec<T>, AbsenceReason>>() {
+pub(super) fn bucket<T: CellScalar + PartialOrd>(
+    value: CompiledOperand<T>,
+    bounds: Vec<CompiledOperand<T>>,
+) -> Code<i128> {
+    match bounds.iter().map(|bound| bound.evaluate(&EMPTY_ROW)).collect::<Result<Vec<T>, AbsenceReason>>() {
         Ok(bounds) => Arc::new(move |row| {
-            let value = value.of(row)?;
+            let value = value.evaluate(row)?;
             Ok(bounds.iter().filter(|bound| **bound <= value).count() as i128)
         }),
-        Err(absent) => Arc::new(move |row| value.of(row).and(Err(absent))),
+        Err(absent) => Arc::new(move |row| value.evaluate(row).and(Err(absent))),
     }
 }
 

@@ -9,19 +9,19 @@ use featuregrid_protocol::expression::{
 };
 use featuregrid_protocol::value::Value;
 
-use super::condition::Condition;
+use super::condition::CompiledCondition;
 use super::shared::{all, both, unchecked};
-use super::{Cell, Inputs, TextCode, exact, float, instant, logic};
+use super::{ExpressionCell, ExpressionInputs, TextCode, exact, float, instant, logic};
 
 /// The characters that `trim` removes.
 const SPACE: [char; 4] = [' ', '\t', '\n', '\r'];
 
-pub(super) fn compile(expression: &Expression, inputs: &mut Inputs) -> TextCode {
+pub(super) fn compile(expression: &Expression, inputs: &mut ExpressionInputs) -> TextCode {
     let (function, arguments) = match &expression.kind {
         ExpressionKind::Input(input) => {
             let cell = inputs.cell(*input, expression.of);
             return Arc::new(move |row| match row.cells[cell] {
-                Cell::Text(text) => Ok(Cow::Borrowed(text)),
+                ExpressionCell::Text(text) => Ok(Cow::Borrowed(text)),
                 _ => Err(AbsenceReason::Null),
             });
         }
@@ -35,7 +35,7 @@ pub(super) fn compile(expression: &Expression, inputs: &mut Inputs) -> TextCode 
     };
     match (function, arguments) {
         (ExpressionFunction::If, [condition, then, otherwise]) => {
-            let condition = Condition::new(condition, inputs);
+            let condition = CompiledCondition::new(condition, inputs);
             let then = compile(then, inputs);
             let otherwise = compile(otherwise, inputs);
             Arc::new(move |row| if condition.holds(row) { then(row) } else { otherwise(row) })
@@ -70,15 +70,20 @@ pub(super) fn compile(expression: &Expression, inputs: &mut Inputs) -> TextCode 
 }
 
 /// Converts the case. Allocates only if a character changes.
-fn cased(value: &Expression, inputs: &mut Inputs, moves: fn(&u8) -> bool, moved: fn(&str) -> String) -> TextCode {
+fn cased(
+    value: &Expression,
+    inputs: &mut ExpressionInputs,
+    needs_change: fn(&u8) -> bool,
+    change_case: fn(&str) -> String,
+) -> TextCode {
     let value = compile(value, inputs);
     Arc::new(move |row| {
         let text = value(row)?;
-        Ok(if text.as_bytes().iter().any(moves) { Cow::Owned(moved(&text)) } else { text })
+        Ok(if text.as_bytes().iter().any(needs_change) { Cow::Owned(change_case(&text)) } else { text })
     })
 }
 
-fn convert(value: &Expression, inputs: &mut Inputs) -> TextCode {
+fn convert(value: &Expression, inputs: &mut ExpressionInputs) -> TextCode {
     let made = |text: String| Cow::Owned(text);
     match value.of {
         ValueType::Bool => {

@@ -9,7 +9,7 @@ use featuregrid_protocol::time::{Span, Timestamp};
 
 use super::frontier::t_of;
 use crate::aggregate::{self, AnswerSpec, CollectionKind};
-use crate::expression::Derivations;
+use crate::expression::DerivedEvaluators;
 use crate::window::{Bounds, Shape, Target};
 
 #[derive(Debug)]
@@ -38,7 +38,7 @@ pub(crate) struct ViewLayout {
     pub(crate) is_of_request_alone: Vec<bool>,
     /// The indices of all results.
     pub(crate) all: Arc<[usize]>,
-    pub(crate) derivations: Derivations,
+    pub(crate) derivations: DerivedEvaluators,
 }
 
 #[derive(Debug)]
@@ -82,7 +82,7 @@ impl Layout {
             let max_age = view.max_age;
             let needs = needs(view);
             let all = (0..needs.len()).collect();
-            let derivations = Derivations::new(view);
+            let derivations = DerivedEvaluators::new(view);
             let ladders = first..shapes.len();
             let is_of_request_alone = (0..needs.len()).map(|result| view.is_request_only(result)).collect();
             views.push(ViewLayout {

@@ -277,7 +277,7 @@ impl Shard {
         for needed in view.needs.get(result)? {
             known[*needed] = match view.features.get(*needed) {
                 Some(feature) => of_feature(self, feature),
-                None => view.derivations.answer(*needed - view.features.len(), &known, sent),
+                None => view.derivations.evaluate(*needed - view.features.len(), &known, sent),
             };
         }
         let derived = known[result].clone();

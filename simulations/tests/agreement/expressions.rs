@@ -5,7 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use featuregrid_actors::expression::{Cell, Filter, Inputs, Program, Row};
+use featuregrid_actors::expression::{
+    CompiledExpression, CompiledFilter, ExpressionCell, ExpressionInputs, ExpressionRow,
+};
 use featuregrid_oracle::expression::{Value, evaluate};
 use featuregrid_protocol::expression::{Expression, ExpressionKind, ValueType, read};
 use featuregrid_protocol::time::Timestamp;
@@ -198,27 +200,27 @@ fn value(random: &mut Random, of: ValueType) -> Value {
 }
 
 /// Converts to the product's representation.
-fn cell(value: &Value) -> Cell<'_> {
+fn cell(value: &Value) -> ExpressionCell<'_> {
     match value {
-        Value::Null => Cell::Null,
-        Value::Bad => Cell::Bad,
-        Value::Bool(value) => Cell::Bool(*value),
-        Value::Number(value) => Cell::Number(*value),
-        Value::Float(value) => Cell::Float(*value),
-        Value::Text(value) => Cell::Text(value),
-        Value::Timestamp(value) => Cell::Timestamp(*value),
+        Value::Null => ExpressionCell::Null,
+        Value::Bad => ExpressionCell::Bad,
+        Value::Bool(value) => ExpressionCell::Bool(*value),
+        Value::Number(value) => ExpressionCell::Number(*value),
+        Value::Float(value) => ExpressionCell::Float(*value),
+        Value::Text(value) => ExpressionCell::Text(value),
+        Value::Timestamp(value) => ExpressionCell::Timestamp(*value),
     }
 }
 
-fn owned(cell: Cell<'_>) -> Value {
+fn owned(cell: ExpressionCell<'_>) -> Value {
     match cell {
-        Cell::Null => Value::Null,
-        Cell::Bad => Value::Bad,
-        Cell::Bool(value) => Value::Bool(value),
-        Cell::Number(value) => Value::Number(value),
-        Cell::Float(value) => Value::Float(value),
-        Cell::Text(value) => Value::Text(value.to_owned()),
-        Cell::Timestamp(value) => Value::Timestamp(value),
+        ExpressionCell::Null => Value::Null,
+        ExpressionCell::Bad => Value::Bad,
+        ExpressionCell::Bool(value) => Value::Bool(value),
+        ExpressionCell::Number(value) => Value::Number(value),
+        ExpressionCell::Float(value) => Value::Float(value),
+        ExpressionCell::Text(value) => Value::Text(value.to_owned()),
+        ExpressionCell::Timestamp(value) => Value::Timestamp(value),
     }
 }
 
@@ -258,9 +260,9 @@ fn compiled_expressions_match_reference() {
             continue;
         };
         operations(&expression, &mut drawn);
-        let mut inputs = Inputs::default();
-        let program = Program::new(&expression, &mut inputs);
-        let filter = (expression.of == ValueType::Bool).then(|| Filter::new(&expression, &mut inputs));
+        let mut inputs = ExpressionInputs::default();
+        let program = CompiledExpression::new(&expression, &mut inputs);
+        let filter = (expression.of == ValueType::Bool).then(|| CompiledFilter::new(&expression, &mut inputs));
         for _ in 0..ROWS {
             let values: Vec<Value> = INPUTS.iter().map(|(_, of)| value(&mut random, *of)).collect();
             let values: Vec<Value> = values
@@ -273,15 +275,16 @@ fn compiled_expressions_match_reference() {
                 .collect();
             let event_time = Timestamp(random.between(0, 2_000_000_000_000_000));
             let want = evaluate(&expression, &|input, _| values[input].clone(), event_time);
-            let cells: Vec<Cell<'_>> = inputs.cells().iter().map(|(input, _)| cell(&values[*input])).collect();
-            let got = program.run(&Row { cells: &cells, event_time }, owned);
+            let cells: Vec<ExpressionCell<'_>> =
+                inputs.cells().iter().map(|(input, _)| cell(&values[*input])).collect();
+            let got = program.run(&ExpressionRow { cells: &cells, event_time }, owned);
             let same = match (&got, &want) {
                 (Value::Float(got), Value::Float(want)) => got.to_bits() == want.to_bits(),
                 _ => got == want,
             };
             assert!(same, "expression {at}: {text}\n got {got:?}\nwant {want:?}\nover {values:?} at {event_time}");
             if let Some(filter) = &filter {
-                let holds = filter.holds(&Row { cells: &cells, event_time });
+                let holds = filter.holds(&ExpressionRow { cells: &cells, event_time });
                 let is_true = want == Value::Bool(true);
                 assert_eq!(holds, is_true, "filter {at}: {text}\nover {values:?} at {event_time}");
             }

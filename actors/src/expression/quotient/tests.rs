@@ -6,7 +6,7 @@ use super::*;
 
 #[test]
 fn roundings_by_hand() {
-    let whole = Digits { left: 0, right: 0 };
+    let whole = OperandScales { left: 0, right: 0 };
     for (left, right, to, want) in [
         (1, 8, 2, Some(12)),
         (3, 8, 2, Some(38)),
@@ -20,7 +20,7 @@ fn roundings_by_hand() {
         assert_eq!(rounded(left, right, whole, to), want, "{left} / {right}");
     }
     // A float would lose this tiny excess over the midpoint.
-    let digits = Digits { left: 18, right: 0 };
+    let digits = OperandScales { left: 18, right: 0 };
     assert_eq!(rounded(125_000_000_000_000_000 + 1, 1, digits, 2), Some(13));
     for (value, scale, want) in [
         (0.125, 2, Some(12)),
@@ -43,9 +43,9 @@ proptest! {
     fn both_ways_to_a_rounded_quotient_agree(left: i64, right in 1i64.., shift in 0u32..62, to in 0u8..18) {
         let left = i128::from(left);
         let right = i128::from((right >> shift).max(1));
-        let whole = Digits { left: 0, right: 0 };
+        let whole = OperandScales { left: 0, right: 0 };
         // The same quotient, with operands that need 256 bits.
-        let large = Digits { left: 18, right: 18 };
+        let large = OperandScales { left: 18, right: 18 };
         let up = 10i128.pow(18);
         prop_assert_eq!(rounded(left * up, right * up, large, to), rounded(left, right, whole, to));
     }

@@ -2,7 +2,9 @@
 
 use std::hint::black_box;
 
-use featuregrid_actors::expression::{Cell, Filter, Inputs, Program, Row};
+use featuregrid_actors::expression::{
+    CompiledExpression, CompiledFilter, ExpressionCell, ExpressionInputs, ExpressionRow,
+};
 use featuregrid_protocol::expression::{Expression, ValueType, read};
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_simulations::random::Random;
@@ -44,9 +46,9 @@ impl Payment {
         }
     }
 
-    fn cell(&self, field: usize) -> Cell<'static> {
-        let number = |number: Option<i128>| number.map_or(Cell::Null, Cell::Number);
-        let text = |text: Option<&'static str>| text.map_or(Cell::Null, Cell::Text);
+    fn cell(&self, field: usize) -> ExpressionCell<'static> {
+        let number = |number: Option<i128>| number.map_or(ExpressionCell::Null, ExpressionCell::Number);
+        let text = |text: Option<&'static str>| text.map_or(ExpressionCell::Null, ExpressionCell::Text);
         match field {
             0 => number(self.amount),
             1 => number(self.quantity),
@@ -62,8 +64,8 @@ pub(super) fn cases(scale: u64) -> Vec<Case> {
     let rounds = scaled(ROUNDS, scale);
     let mut cases = Vec::new();
     if let Ok(filter) = read(FILTER, &FIELDS, false) {
-        let mut inputs = Inputs::default();
-        let compiled = Filter::new(&filter, &mut inputs);
+        let mut inputs = ExpressionInputs::default();
+        let compiled = CompiledFilter::new(&filter, &mut inputs);
         cases.push(case(
             "filter",
             FILTER,
@@ -82,7 +84,9 @@ pub(super) fn cases(scale: u64) -> Vec<Case> {
     let mut number = |name, text, by_hand: fn(&Payment) -> i128| {
         let Ok(expression) = read(text, &FIELDS, false) else { return };
         let (compiled, inputs) = program(&expression);
-        let run = |row: &Row<'_>| compiled.run(row, |cell| if let Cell::Number(number) = cell { number } else { 0 });
+        let run = |row: &ExpressionRow<'_>| {
+            compiled.run(row, |cell| if let ExpressionCell::Number(number) = cell { number } else { 0 })
+        };
         cases.push(case(name, text, &rows, &inputs, rounds, run, by_hand));
     };
     number("arithmetic", ARITHMETIC, |payment| {
@@ -96,22 +100,22 @@ pub(super) fn cases(scale: u64) -> Vec<Case> {
     cases
 }
 
-fn program(expression: &Expression) -> (Program, Inputs) {
-    let mut inputs = Inputs::default();
-    (Program::new(expression, &mut inputs), inputs)
+fn program(expression: &Expression) -> (CompiledExpression, ExpressionInputs) {
+    let mut inputs = ExpressionInputs::default();
+    (CompiledExpression::new(expression, &mut inputs), inputs)
 }
 
 fn case(
     case: &'static str,
     text: &str,
     payments: &[Payment],
-    inputs: &Inputs,
+    inputs: &ExpressionInputs,
     rounds: u64,
-    compiled: impl Fn(&Row<'_>) -> i128,
+    compiled: impl Fn(&ExpressionRow<'_>) -> i128,
     by_hand: impl Fn(&Payment) -> i128,
 ) -> Case {
     let cells = |payment: &Payment| inputs.cells().iter().map(|(field, _)| payment.cell(*field)).collect();
-    let rows: Vec<Vec<Cell<'_>>> = payments.iter().map(cells).collect();
+    let rows: Vec<Vec<ExpressionCell<'_>>> = payments.iter().map(cells).collect();
     let count = rounds * payments.len() as u64;
     let both = rows.iter().zip(payments).all(|(cells, payment)| compiled(&row(cells)) == by_hand(payment));
     debug_assert!(both, "compiled and hand-written results differ: {text}");
@@ -120,8 +124,8 @@ fn case(
     Case { case, workload: format!("`{text}` of a row of cells; limit: a closure over a struct"), value, limit }
 }
 
-fn row<'r>(cells: &'r [Cell<'r>]) -> Row<'r> {
-    Row { cells, event_time: Timestamp(0) }
+fn row<'r>(cells: &'r [ExpressionCell<'r>]) -> ExpressionRow<'r> {
+    ExpressionRow { cells, event_time: Timestamp(0) }
 }
 
 /// Sums `worth` over all items, `rounds` times.

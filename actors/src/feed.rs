@@ -12,7 +12,7 @@
 //! zombie processes cause delay but never lose a row.
 //!
 //! `now` is the node's monotonic clock; only differences matter. Effects are pushed to `out` and must be executed in
-//! order. The [`Sender`] does not depend on range ownership.
+//! order. The [`FeedSender`] does not depend on range ownership.
 //!
 //! Parts: [`messages`], [`halt`], [`receiver`], [`sender`], and [`choice`], which selects the log reader.
 
@@ -27,14 +27,15 @@ pub mod sender;
 mod start;
 mod throttle;
 
-pub use choice::Choice;
-pub use coverage::Coverage;
+pub use choice::ReaderSelection;
+pub use coverage::HashCoverage;
 pub use halt::HaltReason;
 pub use messages::{
-    Ack, Between, Included, Nack, NackReason, Refusal, Refused, Subscribe, ToReader, ToReceiver, Unsubscribe,
+    FeedMessage, FrameAck, FrameNack, NackReason, SubscribeRequest, SubscriptionAccepted, SubscriptionRefusalReason,
+    SubscriptionRefused, ToReader, ToReceiver, UnsubscribeRequest,
 };
-pub use receiver::{Dropped, InForce, Opinion, Receiver, Verdict};
-pub use sender::{ReplayId, Sender};
+pub use receiver::{ControlIndexLookup, CrossCheck, DropReason, FeedReceiver, FrameVerdict};
+pub use sender::{FeedSender, ReplayId};
 pub use start::start_of;
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! A shard: the entities of several ranges.
 //!
-//! Frames are applied unchecked, because `feed::Receiver` has admitted them. Each range has its own plan and frontier,
+//! Frames are applied unchecked, because `feed::FeedReceiver` has admitted them. Each range has its own plan and frontier,
 //! because a replaying range may lag behind.
 //!
 //! - `range`, `slab`, `router`, `frontier`, `layout`: data structures.

@@ -7,11 +7,11 @@ use featuregrid_protocol::row::RowBatch;
 /// Disjoint, ascending, inclusive intervals of hashes. Ranges that overlap or touch are merged, so a whole hash space
 /// costs one comparison.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Coverage {
+pub struct HashCoverage {
     intervals: Vec<(u64, u64)>,
 }
 
-impl Coverage {
+impl HashCoverage {
     /// The union of `ranges`, which come in ascending order of prefix and may overlap.
     #[must_use]
     pub fn of(ranges: impl IntoIterator<Item = RangeId>) -> Self {
@@ -38,11 +38,11 @@ impl Coverage {
         if rows.heads().iter().all(|head| self.contains(head.hash)) {
             return rows.clone();
         }
-        let mut kept = RowBatch::default();
+        let mut covered = RowBatch::default();
         for row in rows.iter().filter(|row| self.contains(row.head.hash)) {
-            kept.copy(&row);
+            covered.copy(&row);
         }
-        kept
+        covered
     }
 }
 
@@ -59,7 +59,7 @@ mod tests {
         ) {
             let mut ranges: Vec<RangeId> = picks.into_iter().map(|(bits, at)| RangeId::of(KeyHash(at << 58), bits)).collect();
             ranges.sort();
-            let coverage = Coverage::of(ranges.iter().copied());
+            let coverage = HashCoverage::of(ranges.iter().copied());
             let edge = ranges.get(near).map_or(hash, |range| range.prefix);
             for hash in [hash, edge, edge.wrapping_sub(1), edge | (u64::MAX >> 6)].map(KeyHash) {
                 prop_assert_eq!(coverage.contains(hash), ranges.iter().any(|range| range.contains(hash)));
@@ -69,7 +69,7 @@ mod tests {
 
     #[test]
     fn a_whole_space_is_one_interval() {
-        assert_eq!(Coverage::of(RangeId::split_evenly(256)).intervals, [(0, u64::MAX)]);
-        assert!(Coverage::of([RangeId::WHOLE]).contains(KeyHash(u64::MAX)));
+        assert_eq!(HashCoverage::of(RangeId::split_evenly(256)).intervals, [(0, u64::MAX)]);
+        assert!(HashCoverage::of([RangeId::WHOLE]).contains(KeyHash(u64::MAX)));
     }
 }

@@ -7,17 +7,17 @@ use featuregrid_protocol::mutations::Plant;
 /// A counter within one incarnation of the receiver. The incarnation is part of the id and is persisted before use, so
 /// a generation is never reused for another set.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Generations {
+pub(super) struct GenerationAllocator {
     incarnation: Incarnation,
     counter: u64,
 }
 
-impl Generations {
+impl GenerationAllocator {
     pub(super) fn new(incarnation: Incarnation) -> Self {
         Self { incarnation, counter: 0 }
     }
 
-    pub(super) fn next_name(&mut self) -> Generation {
+    pub(super) fn allocate(&mut self) -> Generation {
         self.counter += 1;
         let mut incarnation = self.incarnation;
         if mutations::enabled(Plant::A1GenerationRestarts) {
@@ -35,10 +35,10 @@ mod tests {
 
     #[test]
     fn restart_never_repeats_a_generation() {
-        let life = |boot| Generations::new(Incarnation { node: NodeId(1), boot });
-        let mut first = life(1);
-        let mut second = life(2);
-        let names = [first.next_name(), first.next_name(), second.next_name(), second.next_name()];
-        assert!(names.windows(2).all(|pair| pair[0] < pair[1]), "{names:?}");
+        let allocator = |boot| GenerationAllocator::new(Incarnation { node: NodeId(1), boot });
+        let mut first = allocator(1);
+        let mut second = allocator(2);
+        let generations = [first.allocate(), first.allocate(), second.allocate(), second.allocate()];
+        assert!(generations.windows(2).all(|pair| pair[0] < pair[1]), "{generations:?}");
     }
 }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 /// Requests all rows of a set of ranges from a position on.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Subscribe {
+pub struct SubscribeRequest {
     pub partition: PartitionId,
     pub subscriber: Incarnation,
     /// Identifies `set`; never reused.
@@ -20,14 +20,14 @@ pub struct Subscribe {
 
 /// Ends a subscription. If it is lost, the log reader only sends some unneeded frames.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Unsubscribe {
+pub struct UnsubscribeRequest {
     pub partition: PartitionId,
     pub generation: Generation,
 }
 
 /// Requests a resend from the receiver's position.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Nack {
+pub struct FrameNack {
     pub partition: PartitionId,
     pub generation: Generation,
     pub position: PartitionPosition,
@@ -46,7 +46,7 @@ pub enum NackReason {
 
 /// Acknowledges frames and returns credit. Cumulative, so the next one replaces a lost one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Ack {
+pub struct FrameAck {
     pub partition: PartitionId,
     pub generation: Generation,
     /// The receiver's next offset.
@@ -55,7 +55,7 @@ pub struct Ack {
 
 /// Confirms a subscription.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Included {
+pub struct SubscriptionAccepted {
     pub partition: PartitionId,
     pub reader: Incarnation,
     pub generation: Generation,
@@ -65,14 +65,14 @@ pub struct Included {
 
 /// The log reader cannot serve a subscription.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Refused {
+pub struct SubscriptionRefused {
     pub partition: PartitionId,
     pub generation: Generation,
-    pub reason: Refusal,
+    pub reason: SubscriptionRefusalReason,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Refusal {
+pub enum SubscriptionRefusalReason {
     /// The log begins after the subscriber's position.
     RetentionPassed {
         /// First offset the log still has.
@@ -85,10 +85,10 @@ pub enum Refusal {
 /// A message from a receiver to a log reader.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ToReader {
-    Subscribe(Subscribe),
-    Unsubscribe(Unsubscribe),
-    Nack(Nack),
-    Ack(Ack),
+    Subscribe(SubscribeRequest),
+    Unsubscribe(UnsubscribeRequest),
+    Nack(FrameNack),
+    Ack(FrameAck),
 }
 
 impl ToReader {
@@ -107,8 +107,8 @@ impl ToReader {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ToReceiver {
     Frame(Frame),
-    Included(Included),
-    Refused(Refused),
+    Included(SubscriptionAccepted),
+    Refused(SubscriptionRefused),
 }
 
 impl ToReceiver {
@@ -124,12 +124,12 @@ impl ToReceiver {
 
 /// A feed message between two nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Between {
+pub enum FeedMessage {
     ToReader(ToReader),
     ToReceiver { to: Incarnation, message: ToReceiver },
 }
 
-impl Between {
+impl FeedMessage {
     #[must_use]
     pub fn partition(&self) -> PartitionId {
         match self {

@@ -19,7 +19,7 @@ mod tick;
 
 use std::collections::BTreeMap;
 
-pub use effect::{Dropped, Effect, Verdict};
+pub use effect::{DropReason, FrameVerdict, ReceiverEffect};
 use featuregrid_protocol::ids::{
     ControlIndex, Generation, Incarnation, LeaderEpoch, NodeId, Offset, PartitionId, TopicId,
 };
@@ -28,16 +28,16 @@ use featuregrid_protocol::mutations::Plant;
 use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::time::Timestamp;
-use group::Group;
-pub use opinion::Opinion;
+use group::RangeGroup;
+pub use opinion::CrossCheck;
 
-use super::generation::Generations;
+use super::generation::GenerationAllocator;
 use super::halt::HaltReason;
-use super::messages::{Ack, Nack, NackReason, Subscribe, ToReader, Unsubscribe};
-use super::throttle::Throttle;
+use super::messages::{FrameAck, FrameNack, NackReason, SubscribeRequest, ToReader, UnsubscribeRequest};
+use super::throttle::RequestThrottle;
 
 /// Looks up the activations known to a node.
-pub trait InForce {
+pub trait ControlIndexLookup {
     /// The control index in force at `offset` of `partition`.
     fn index_at(&self, partition: PartitionId, offset: Offset) -> ControlIndex;
     /// The latest known activated entry.
@@ -46,7 +46,7 @@ pub trait InForce {
 
 /// Monotonic counters of a receiver.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Statistics {
+pub struct ReceiverStatistics {
     /// Frames applied.
     pub applied: u64,
     /// Frames at or before `v`.
@@ -77,29 +77,29 @@ pub struct Statistics {
 
 /// The feed of one source partition, on one node.
 #[derive(Clone, Debug)]
-pub struct Receiver {
+pub struct FeedReceiver {
     me: Incarnation,
     topic: TopicId,
     partition: PartitionId,
     leader: Option<LeaderEpoch>,
     reader: Option<NodeId>,
-    generations: Generations,
-    groups: BTreeMap<Generation, Group>,
+    generations: GenerationAllocator,
+    groups: BTreeMap<Generation, RangeGroup>,
     /// The group that is the node's frontier; `None` only if there are no groups.
     shared: Option<Generation>,
     /// Nothing at or after it is applied.
     hold: Option<Offset>,
-    joining: join::Joining,
-    control_asked: Throttle,
-    leader_asked: Throttle,
-    second_asked: Throttle,
+    joining: join::JoinState,
+    control_throttle: RequestThrottle,
+    leader_throttle: RequestThrottle,
+    cross_check_throttle: RequestThrottle,
     /// The largest `to` seen; used only by a mutation.
     to_largest: Offset,
     halted: Option<HaltReason>,
-    statistics: Statistics,
+    statistics: ReceiverStatistics,
 }
 
-impl Receiver {
+impl FeedReceiver {
     /// Creates a receiver without ranges. `me` must differ from all earlier incarnations.
     #[must_use]
     pub fn new(me: Incarnation, topic: TopicId, partition: PartitionId) -> Self {
@@ -109,17 +109,17 @@ impl Receiver {
             partition,
             leader: None,
             reader: None,
-            generations: Generations::new(me),
+            generations: GenerationAllocator::new(me),
             groups: BTreeMap::new(),
             shared: None,
             hold: None,
-            joining: join::Joining::default(),
-            control_asked: Throttle::default(),
-            leader_asked: Throttle::default(),
-            second_asked: Throttle::default(),
+            joining: join::JoinState::default(),
+            control_throttle: RequestThrottle::default(),
+            leader_throttle: RequestThrottle::default(),
+            cross_check_throttle: RequestThrottle::default(),
             to_largest: 0,
             halted: None,
-            statistics: Statistics::default(),
+            statistics: ReceiverStatistics::default(),
         }
     }
 
@@ -164,47 +164,47 @@ impl Receiver {
     }
 
     #[must_use]
-    pub fn statistics(&self) -> &Statistics {
+    pub fn statistics(&self) -> &ReceiverStatistics {
         &self.statistics
     }
 
-    fn halt(&mut self, reason: HaltReason, out: &mut Vec<Effect>) {
+    fn halt(&mut self, reason: HaltReason, out: &mut Vec<ReceiverEffect>) {
         self.halted = Some(reason.clone());
-        out.push(Effect::Halt(reason));
+        out.push(ReceiverEffect::Halt(reason));
     }
 
-    fn say(&self, message: ToReader, out: &mut Vec<Effect>) {
+    fn send_to_reader(&self, message: ToReader, out: &mut Vec<ReceiverEffect>) {
         if let Some(to) = self.reader {
-            out.push(Effect::Send { to, message });
+            out.push(ReceiverEffect::Send { to, message });
         }
     }
 
-    fn subscribe(&mut self, now: Timestamp, generation: Generation, out: &mut Vec<Effect>) {
+    fn subscribe(&mut self, now: Timestamp, generation: Generation, out: &mut Vec<ReceiverEffect>) {
         let Some(group) = self.groups.get_mut(&generation) else { return };
-        group.spoke = now;
+        group.last_subscribed = now;
         let set = (*group.set).clone();
         let position = group.position.clone();
-        let message = Subscribe { partition: self.partition, subscriber: self.me, generation, set, position };
-        self.say(ToReader::Subscribe(message), out);
+        let message = SubscribeRequest { partition: self.partition, subscriber: self.me, generation, set, position };
+        self.send_to_reader(ToReader::Subscribe(message), out);
     }
 
-    fn unsubscribe(&self, generation: Generation, out: &mut Vec<Effect>) {
-        self.say(ToReader::Unsubscribe(Unsubscribe { partition: self.partition, generation }), out);
+    fn unsubscribe(&self, generation: Generation, out: &mut Vec<ReceiverEffect>) {
+        self.send_to_reader(ToReader::Unsubscribe(UnsubscribeRequest { partition: self.partition, generation }), out);
     }
 
-    fn acknowledge(&self, generation: Generation, out: &mut Vec<Effect>) {
+    fn acknowledge(&self, generation: Generation, out: &mut Vec<ReceiverEffect>) {
         if let Some(group) = self.groups.get(&generation) {
-            let ack = Ack { partition: self.partition, generation, next: group.position.next };
-            self.say(ToReader::Ack(ack), out);
+            let ack = FrameAck { partition: self.partition, generation, next: group.position.next };
+            self.send_to_reader(ToReader::Ack(ack), out);
         }
     }
 
-    fn nack(&mut self, generation: Generation, reason: NackReason, out: &mut Vec<Effect>) {
+    fn nack(&mut self, generation: Generation, reason: NackReason, out: &mut Vec<ReceiverEffect>) {
         let Some(group) = self.groups.get_mut(&generation) else { return };
         group.skipped = false;
         self.statistics.nacks += 1;
-        let nack = Nack { partition: self.partition, generation, position: group.position.clone(), reason };
-        self.say(ToReader::Nack(nack), out);
+        let nack = FrameNack { partition: self.partition, generation, position: group.position.clone(), reason };
+        self.send_to_reader(ToReader::Nack(nack), out);
     }
 }
 

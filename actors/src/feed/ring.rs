@@ -15,13 +15,13 @@ use crate::decode::DecodedChunk;
 
 /// Contiguous chunks from `tail` to `head`.
 #[derive(Clone, Debug)]
-pub(super) struct Ring {
+pub(super) struct ChunkRing {
     tail: PartitionPosition,
     head: PartitionPosition,
     chunks: VecDeque<Arc<DecodedChunk>>,
 }
 
-impl Ring {
+impl ChunkRing {
     pub(super) fn new(start: PartitionPosition) -> Self {
         Self { tail: start.clone(), head: start, chunks: VecDeque::new() }
     }
@@ -46,9 +46,9 @@ impl Ring {
         if self.chunks.len() == RING_CHUNKS_MAX
             && let Some(oldest) = self.chunks.pop_front()
         {
-            pass(&mut self.tail, &oldest);
+            advance_position(&mut self.tail, &oldest);
         }
-        pass(&mut self.head, &chunk);
+        advance_position(&mut self.head, &chunk);
         self.chunks.push_back(chunk);
     }
 
@@ -64,7 +64,7 @@ impl Ring {
     /// The remainder of the chunk that contains `position`. A chunk can be split anywhere, because the position
     /// supplies the preceding maximum event time and counters. `None` if they contradict the chunk, or outside the
     /// buffer.
-    pub(super) fn rest(&self, position: &PartitionPosition) -> Option<Arc<DecodedChunk>> {
+    pub(super) fn remainder(&self, position: &PartitionPosition) -> Option<Arc<DecodedChunk>> {
         let index = self.chunks.partition_point(|chunk| chunk.to <= position.next);
         let chunk = self.chunks.get(index)?;
         if chunk.from == position.next {
@@ -75,7 +75,7 @@ impl Ring {
             return None;
         }
         let mut end = self.tail.clone();
-        self.chunks.range(..=index).for_each(|chunk| pass(&mut end, chunk));
+        self.chunks.range(..=index).for_each(|chunk| advance_position(&mut end, chunk));
         let deltas = end.counters.since(&position.counters)?;
         let mut rows = RowBatch::default();
         for row in chunk.rows.iter().filter(|row| row.head.offset >= position.next) {
@@ -103,11 +103,11 @@ impl Ring {
         if self.head.next <= at {
             return false;
         }
-        let kept = self.chunks.partition_point(|chunk| chunk.to <= at);
-        self.chunks.truncate(kept);
+        let retained = self.chunks.partition_point(|chunk| chunk.to <= at);
+        self.chunks.truncate(retained);
         self.head = self.tail.clone();
         for chunk in &self.chunks {
-            pass(&mut self.head, chunk);
+            advance_position(&mut self.head, chunk);
         }
         true
     }
@@ -118,7 +118,7 @@ impl Ring {
 }
 
 /// Advances `position` past `chunk`.
-pub(super) fn pass(position: &mut PartitionPosition, chunk: &DecodedChunk) {
+pub(super) fn advance_position(position: &mut PartitionPosition, chunk: &DecodedChunk) {
     position.next = chunk.to;
     position.max = chunk.max_after;
     position.counters += &chunk.deltas;

@@ -22,20 +22,20 @@ mod tick;
 
 use std::collections::BTreeMap;
 
-pub use effect::{Effect, ReplayId};
+pub use effect::{ReplayId, SenderEffect};
 use featuregrid_protocol::ids::{ControlIndex, Generation, Incarnation, LeaderEpoch, Offset, PartitionId, TopicId};
 use featuregrid_protocol::mutations;
 use featuregrid_protocol::mutations::Plant;
 use featuregrid_protocol::position::PartitionPosition;
-use subscription::Subscription;
+use subscription::FeedSubscription;
 
 use super::halt::HaltReason;
-use super::ring::Ring;
+use super::ring::ChunkRing;
 use super::start::start_of;
 
 /// Identifies the log that a sender reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Origin {
+pub struct FeedOrigin {
     pub topic: TopicId,
     pub partition: PartitionId,
     /// The leader the log is read from.
@@ -44,7 +44,7 @@ pub struct Origin {
 
 /// Monotonic counters of a sender.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Statistics {
+pub struct SenderStatistics {
     /// Frames that cover at least one offset.
     pub frames: u64,
     /// Empty frames.
@@ -65,11 +65,11 @@ pub struct Statistics {
 
 /// The feed of one source partition, on its reader's node.
 #[derive(Clone, Debug)]
-pub struct Sender {
+pub struct FeedSender {
     me: Incarnation,
-    origin: Origin,
-    ring: Ring,
-    subscriptions: BTreeMap<Generation, Subscription>,
+    origin: FeedOrigin,
+    ring: ChunkRing,
+    subscriptions: BTreeMap<Generation, FeedSubscription>,
     replays: BTreeMap<ReplayId, Generation>,
     replay_last: u64,
     /// The latest known active entry and its activation offset in this partition.
@@ -78,17 +78,17 @@ pub struct Sender {
     /// Chunks were refused: the log must be read again from the head.
     refused_chunks: bool,
     halted: Option<HaltReason>,
-    statistics: Statistics,
+    statistics: SenderStatistics,
     #[cfg(feature = "plants")]
-    stale_map: BTreeMap<featuregrid_protocol::ids::NodeId, super::coverage::Coverage>,
+    stale_map: BTreeMap<featuregrid_protocol::ids::NodeId, super::coverage::HashCoverage>,
 }
 
-impl Sender {
+impl FeedSender {
     /// Creates a sender at position `start`, with `index` in force from `index_from` on.
     #[must_use]
     pub fn new(
         me: Incarnation,
-        origin: Origin,
+        origin: FeedOrigin,
         start: &PartitionPosition,
         index: ControlIndex,
         index_from: Offset,
@@ -96,7 +96,7 @@ impl Sender {
         Self {
             me,
             origin,
-            ring: Ring::new(start_of(start)),
+            ring: ChunkRing::new(start_of(start)),
             subscriptions: BTreeMap::new(),
             replays: BTreeMap::new(),
             replay_last: 0,
@@ -104,7 +104,7 @@ impl Sender {
             hold: None,
             refused_chunks: false,
             halted: None,
-            statistics: Statistics::default(),
+            statistics: SenderStatistics::default(),
             #[cfg(feature = "plants")]
             stale_map: BTreeMap::new(),
         }
@@ -129,7 +129,7 @@ impl Sender {
     }
 
     #[must_use]
-    pub fn origin(&self) -> &Origin {
+    pub fn origin(&self) -> &FeedOrigin {
         &self.origin
     }
 
@@ -144,7 +144,7 @@ impl Sender {
     }
 
     #[must_use]
-    pub fn statistics(&self) -> &Statistics {
+    pub fn statistics(&self) -> &SenderStatistics {
         &self.statistics
     }
 
@@ -154,15 +154,16 @@ impl Sender {
         &mut self,
         owned: &BTreeMap<featuregrid_protocol::ids::NodeId, featuregrid_protocol::range::RangeSet>,
     ) {
-        self.stale_map = owned.iter().map(|(node, set)| (*node, super::coverage::Coverage::of(set.iter()))).collect();
+        self.stale_map =
+            owned.iter().map(|(node, set)| (*node, super::coverage::HashCoverage::of(set.iter()))).collect();
     }
 
-    fn halt(&mut self, reason: HaltReason, out: &mut Vec<Effect>) {
+    fn halt(&mut self, reason: HaltReason, out: &mut Vec<SenderEffect>) {
         for id in std::mem::take(&mut self.replays).into_keys() {
-            out.push(Effect::CloseReplay { id });
+            out.push(SenderEffect::CloseReplay { id });
         }
         self.halted = Some(reason.clone());
-        out.push(Effect::Halt(reason));
+        out.push(SenderEffect::Halt(reason));
     }
 }
 

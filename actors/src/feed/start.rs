@@ -7,9 +7,9 @@ use featuregrid_protocol::position::PartitionPosition;
 /// Live reads, replays and cross-checks start from a full position of a receiver or manifest: an offset alone does not
 /// determine which records are late (trace A5).
 #[must_use]
-pub fn start_of(triple: &PartitionPosition) -> PartitionPosition {
+pub fn start_of(position: &PartitionPosition) -> PartitionPosition {
     if mutations::enabled(Plant::A5NoPrefixMax) {
-        return PartitionPosition::start(triple.next);
+        return PartitionPosition::start(position.next);
     }
-    triple.clone()
+    position.clone()
 }

@@ -6,4 +6,4 @@ mod log;
 mod traces;
 mod world;
 
-pub(super) use kit::{chunk, life, node_indexes, quarters, triple};
+pub(super) use kit::{chunk, incarnation, node_indexes, position_at, quarters};

@@ -25,7 +25,7 @@ pub struct Applied {
 }
 
 impl Shard {
-    /// Applies the rows of `frame` that lie in `ranges`, and advances those ranges to the frame's end. `feed::Receiver`
+    /// Applies the rows of `frame` that lie in `ranges`, and advances those ranges to the frame's end. `feed::FeedReceiver`
     /// must have admitted the frame for exactly these ranges. If the frame precedes a range's activation, its older
     /// plan must be registered.
     pub fn apply(&mut self, frame: &Frame, ranges: &RangeSet) -> Applied {

@@ -1,6 +1,6 @@
 //! Messages between simulated nodes: the product's own, and substitutes for gossip and the read path.
 
-use featuregrid_actors::feed::Opinion;
+use featuregrid_actors::feed::CrossCheck;
 use featuregrid_actors::feed::messages::{ToReader, ToReceiver};
 use featuregrid_actors::ownership;
 use featuregrid_actors::shard::ViewReading;
@@ -35,7 +35,7 @@ pub enum Message {
         frame_to: Offset,
     },
     /// The result of a cross-check.
-    SecondReader { partition: PartitionId, opinion: Opinion },
+    SecondReader { partition: PartitionId, opinion: CrossCheck },
 }
 
 impl Message {

@@ -14,7 +14,7 @@ mod walk;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use copies::Copy;
-use featuregrid_actors::feed::receiver::Receiver;
+use featuregrid_actors::feed::receiver::FeedReceiver;
 use featuregrid_actors::ownership::Progress;
 use featuregrid_actors::ownership::control::History;
 use featuregrid_actors::ownership::engine::Steward;
@@ -110,7 +110,7 @@ pub struct Node {
     pub history: Option<History>,
     pub shard: Option<Shard>,
     /// Protocol A, receiving side.
-    pub receivers: BTreeMap<PartitionId, Receiver>,
+    pub receivers: BTreeMap<PartitionId, FeedReceiver>,
     readings: BTreeMap<PartitionId, Reading>,
     copies: BTreeMap<RangeId, Copy>,
     /// When the offsets of idle ranges are next advanced.

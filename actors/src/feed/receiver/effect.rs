@@ -11,15 +11,15 @@ use crate::feed::messages::ToReader;
 
 /// Whether to apply a frame. Act on it before executing the effects of the same call.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum FrameVerdict {
     /// Apply its rows to these ranges and advance their position now; the receiver has already advanced its own.
     Apply(Arc<RangeSet>),
-    Dropped(Dropped),
+    Dropped(DropReason),
 }
 
 /// Why a frame is not applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Dropped {
+pub enum DropReason {
     /// Everything it covers was applied.
     Duplicate,
     /// It is empty and at `v`: nothing was lost.
@@ -46,17 +46,17 @@ pub enum Dropped {
 
 /// To be performed in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Effect {
+pub enum ReceiverEffect {
     /// Send `message` to the reader on `to`.
     Send { to: NodeId, message: ToReader },
     /// Read the control log up to `index` at least, then call
-    /// [`Receiver::on_control`](super::Receiver::on_control).
+    /// [`FeedReceiver::on_control`](super::FeedReceiver::on_control).
     FetchControl {
         /// The control index of the frame.
         index: ControlIndex,
     },
     /// Ask the broker, as `leader`, where the log of leader `since` ends, then call
-    /// [`Receiver::on_leader_checked`](super::Receiver::on_leader_checked).
+    /// [`FeedReceiver::on_leader_checked`](super::FeedReceiver::on_leader_checked).
     CheckTruncation {
         /// The newer leader.
         leader: LeaderEpoch,
@@ -65,8 +65,8 @@ pub enum Effect {
     },
     /// Have a second log reader compute the position at `at.next`, starting from [`start_of`](crate::feed::start_of)
     /// the latest manifest position at or before it, then call
-    /// [`Receiver::on_second_reader`](super::Receiver::on_second_reader).
-    AskSecondReader {
+    /// [`FeedReceiver::on_cross_check`](super::FeedReceiver::on_cross_check).
+    RequestCrossCheck {
         /// The local position.
         at: PartitionPosition,
         /// The log reader that disagrees; it should not perform the cross-check.

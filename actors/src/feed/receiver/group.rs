@@ -8,30 +8,38 @@ use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::range::RangeSet;
 use featuregrid_protocol::time::Timestamp;
 
-use crate::feed::throttle::Throttle;
+use crate::feed::throttle::RequestThrottle;
 
 #[derive(Clone, Debug)]
-pub(super) struct Group {
+pub(super) struct RangeGroup {
     pub(super) set: Arc<RangeSet>,
     pub(super) position: PartitionPosition,
     /// When the last frame or confirmation of this generation arrived.
-    pub(super) heard: Timestamp,
-    pub(super) spoke: Timestamp,
+    pub(super) last_received: Timestamp,
+    pub(super) last_subscribed: Timestamp,
     /// The offset of the last reported gap.
     pub(super) gap_at: Offset,
-    pub(super) gap_reported: Throttle,
+    pub(super) gap_reported: RequestThrottle,
     /// A frame was dropped that has to be sent again.
     pub(super) skipped: bool,
 }
 
-impl Group {
+impl RangeGroup {
     pub(super) fn new(set: Arc<RangeSet>, position: PartitionPosition, now: Timestamp) -> Self {
-        let gap_reported = Throttle::default();
-        Self { set, gap_at: position.next, position, heard: now, spoke: now, gap_reported, skipped: false }
+        let gap_reported = RequestThrottle::default();
+        Self {
+            set,
+            gap_at: position.next,
+            position,
+            last_received: now,
+            last_subscribed: now,
+            gap_reported,
+            skipped: false,
+        }
     }
 
     /// Advances the position past `frame`.
-    pub(super) fn pass(&mut self, frame: &Frame) {
+    pub(super) fn advance(&mut self, frame: &Frame) {
         self.position.next = frame.to;
         self.position.max = frame.max_after;
         self.position.counters += &frame.deltas;

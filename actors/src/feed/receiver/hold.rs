@@ -3,32 +3,38 @@
 use featuregrid_protocol::ids::{LeaderEpoch, Offset};
 use featuregrid_protocol::time::Timestamp;
 
-use super::Receiver;
-use super::effect::Effect;
+use super::FeedReceiver;
+use super::effect::ReceiverEffect;
 use crate::feed::halt::HaltReason;
 
-impl Receiver {
+impl FeedReceiver {
     /// An entry is prepared and this node has reported: nothing past `at` is applied until a decision.
     pub fn hold(&mut self, at: Offset) {
         self.hold = Some(at);
     }
 
     /// Ends the hold after either decision and requests the dropped frames again. From an activation on, only frames of
-    /// the index in force are accepted; see [`InForce`](super::InForce).
-    pub fn release(&mut self, now: Timestamp, out: &mut Vec<Effect>) {
+    /// the index in force are accepted; see [`ControlIndexLookup`](super::ControlIndexLookup).
+    pub fn release(&mut self, now: Timestamp, out: &mut Vec<ReceiverEffect>) {
         self.hold = None;
-        self.settle(now, out);
+        self.reconcile(now, out);
     }
 
     /// The control log was read, so frames with a previously unknown index may be acceptable now.
-    pub fn on_control(&mut self, now: Timestamp, out: &mut Vec<Effect>) {
-        self.control_asked.answered();
-        self.settle(now, out);
+    pub fn on_control(&mut self, now: Timestamp, out: &mut Vec<ReceiverEffect>) {
+        self.control_throttle.reset();
+        self.reconcile(now, out);
     }
 
     /// Handles a truncation check: according to `leader`, the previous leader's log ends at `end`.
-    pub fn on_leader_checked(&mut self, now: Timestamp, leader: LeaderEpoch, end: Offset, out: &mut Vec<Effect>) {
-        self.leader_asked.answered();
+    pub fn on_leader_checked(
+        &mut self,
+        now: Timestamp,
+        leader: LeaderEpoch,
+        end: Offset,
+        out: &mut Vec<ReceiverEffect>,
+    ) {
+        self.leader_throttle.reset();
         if self.halted.is_some() || self.leader.is_some_and(|since| leader <= since) {
             return;
         }
@@ -38,6 +44,6 @@ impl Receiver {
             return;
         }
         self.leader = Some(leader);
-        self.settle(now, out);
+        self.reconcile(now, out);
     }
 }

@@ -11,36 +11,36 @@ use featuregrid_protocol::limits::{FRAME_RECORDS_MAX, JOIN_HOLD_BACKOFF, JOIN_HO
 use featuregrid_protocol::range::RangeSet;
 use featuregrid_protocol::time::Timestamp;
 
-use super::Receiver;
-use super::effect::Effect;
-use super::group::Group;
+use super::FeedReceiver;
+use super::effect::ReceiverEffect;
+use super::group::RangeGroup;
 use crate::feed::halt::HaltReason;
 
 /// Whether a group waits for a merge; one state per partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Joining {
+pub(super) enum JoinState {
     /// No groups are close.
     #[default]
     Apart,
     /// The leading group has been waiting since this time.
     Waiting(Timestamp),
     /// The wait timed out; no group waits until this time.
-    Resting(Timestamp),
+    Backoff(Timestamp),
 }
 
-impl Receiver {
+impl FeedReceiver {
     /// Whether `generation` must wait for a lagging group that it is about to merge with.
     pub(super) fn waits_for_join(&self, now: Timestamp, generation: Generation) -> bool {
         let waiting = match self.joining {
-            Joining::Waiting(since) => now - since < JOIN_HOLD_MAX,
-            Joining::Apart | Joining::Resting(_) => false,
+            JoinState::Waiting(since) => now - since < JOIN_HOLD_MAX,
+            JoinState::Apart | JoinState::Backoff(_) => false,
         };
         waiting && self.is_ahead(generation)
     }
 
     fn is_ahead(&self, generation: Generation) -> bool {
         let (Some(shared), Some(mine)) = (self.shared, self.groups.get(&generation)) else { return false };
-        let close = |behind: &Group| {
+        let close = |behind: &RangeGroup| {
             let distance = mine.position.next.saturating_sub(behind.position.next);
             distance > 0 && distance <= FRAME_RECORDS_MAX
         };
@@ -53,29 +53,29 @@ impl Receiver {
 
     /// Runs after a position or the time changed: merges equal groups, starts or ends the wait, and requests the frames
     /// dropped during it.
-    pub(super) fn settle(&mut self, now: Timestamp, out: &mut Vec<Effect>) {
+    pub(super) fn reconcile(&mut self, now: Timestamp, out: &mut Vec<ReceiverEffect>) {
         if self.halted.is_some() {
             return;
         }
         self.join_equals(now, out);
         let close = self.groups.keys().any(|name| self.is_ahead(*name));
         self.joining = match (self.joining, close) {
-            (Joining::Resting(until), _) if now < until => Joining::Resting(until),
-            (_, false) => Joining::Apart,
-            (Joining::Waiting(since), true) if now - since < JOIN_HOLD_MAX => Joining::Waiting(since),
-            (Joining::Waiting(_), true) => Joining::Resting(now + JOIN_HOLD_BACKOFF),
-            (Joining::Apart | Joining::Resting(_), true) => {
+            (JoinState::Backoff(until), _) if now < until => JoinState::Backoff(until),
+            (_, false) => JoinState::Apart,
+            (JoinState::Waiting(since), true) if now - since < JOIN_HOLD_MAX => JoinState::Waiting(since),
+            (JoinState::Waiting(_), true) => JoinState::Backoff(now + JOIN_HOLD_BACKOFF),
+            (JoinState::Apart | JoinState::Backoff(_), true) => {
                 self.statistics.holds += 1;
-                Joining::Waiting(now)
+                JoinState::Waiting(now)
             }
         };
         if self.hold.is_none() {
-            self.ask_for_skipped(now, out);
+            self.request_skipped(now, out);
         }
     }
 
     /// Merges the frontier with all groups at the same offset. Returns whether any were merged.
-    pub(super) fn join_equals(&mut self, now: Timestamp, out: &mut Vec<Effect>) -> bool {
+    pub(super) fn join_equals(&mut self, now: Timestamp, out: &mut Vec<ReceiverEffect>) -> bool {
         let Some(frontier) = self.shared.and_then(|name| self.groups.get(&name)) else { return false };
         let next = frontier.position.next;
         let equal: Vec<Generation> =
@@ -91,7 +91,7 @@ impl Receiver {
             self.halt(HaltReason::PositionsDiffer { partition: self.partition, next, one, other }, out);
             return false;
         }
-        let joined: Vec<Group> = equal.iter().filter_map(|name| self.groups.remove(name)).collect();
+        let joined: Vec<RangeGroup> = equal.iter().filter_map(|name| self.groups.remove(name)).collect();
         let set: RangeSet = joined.iter().flat_map(|group| group.set.iter()).collect();
         self.statistics.joins += joined.len() as u64 - 1;
         let name = self.open(now, Arc::new(set), position);

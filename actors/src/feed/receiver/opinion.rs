@@ -6,20 +6,20 @@ use featuregrid_protocol::limits::REQUEST_RETRY_AFTER;
 use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::time::Timestamp;
 
-use super::Receiver;
-use super::effect::{Dropped, Effect, Verdict};
+use super::FeedReceiver;
+use super::effect::{DropReason, FrameVerdict, ReceiverEffect};
 use crate::feed::halt::HaltReason;
 use crate::feed::messages::NackReason;
 
 /// The result of a second log reader.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Opinion {
+pub struct CrossCheck {
     pub topic: TopicId,
     /// The position that it computed for the requested offset.
     pub position: PartitionPosition,
 }
 
-impl Receiver {
+impl FeedReceiver {
     /// Requests a cross-check. A single log reader cannot halt the partition, because it may have started without the
     /// maximum event time (trace A5).
     pub(super) fn mismatch(
@@ -27,43 +27,47 @@ impl Receiver {
         now: Timestamp,
         generation: Generation,
         frame: &Frame,
-        out: &mut Vec<Effect>,
-    ) -> Verdict {
+        out: &mut Vec<ReceiverEffect>,
+    ) -> FrameVerdict {
         if let Some(group) = self.groups.get(&generation)
-            && self.second_asked.due(now, REQUEST_RETRY_AFTER)
+            && self.cross_check_throttle.due(now, REQUEST_RETRY_AFTER)
         {
             self.statistics.second_readers += 1;
-            out.push(Effect::AskSecondReader { at: group.position.clone(), first: self.reader, frame_to: frame.to });
+            out.push(ReceiverEffect::RequestCrossCheck {
+                at: group.position.clone(),
+                first: self.reader,
+                frame_to: frame.to,
+            });
         }
-        Verdict::Dropped(Dropped::Mismatch)
+        FrameVerdict::Dropped(DropReason::Mismatch)
     }
 
     /// Handles a cross-check. If it confirms the local position, the first log reader must restart from there;
     /// otherwise the partition halts. A result for an offset that all groups have left is ignored.
-    pub fn on_second_reader(&mut self, opinion: &Opinion, out: &mut Vec<Effect>) {
-        self.second_asked.answered();
+    pub fn on_cross_check(&mut self, cross_check: &CrossCheck, out: &mut Vec<ReceiverEffect>) {
+        self.cross_check_throttle.reset();
         if self.halted.is_some() {
             return;
         }
         let partition = self.partition;
-        if opinion.topic != self.topic {
+        if cross_check.topic != self.topic {
             let expected = self.topic;
-            let found = opinion.topic;
+            let found = cross_check.topic;
             self.halt(HaltReason::TopicRecreated { partition, expected, found }, out);
             return;
         }
-        let next = opinion.position.next;
-        let here: Vec<(Generation, Timestamp)> = self
+        let next = cross_check.position.next;
+        let at_offset: Vec<(Generation, Timestamp)> = self
             .groups
             .iter()
             .filter(|(_, group)| group.position.next == next)
             .map(|(name, group)| (*name, group.position.max))
             .collect();
-        for (name, max) in here {
-            if max == opinion.position.max {
+        for (name, max) in at_offset {
+            if max == cross_check.position.max {
                 self.nack(name, NackReason::WrongPrefix, out);
             } else {
-                let found = opinion.position.max;
+                let found = cross_check.position.max;
                 self.halt(HaltReason::PrefixDiffers { partition, next, expected: max, found }, out);
                 return;
             }

@@ -7,85 +7,99 @@ use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::time::Timestamp;
 
-use super::effect::Effect;
-use super::group::Group;
-use super::{InForce, Receiver};
+use super::effect::ReceiverEffect;
+use super::group::RangeGroup;
+use super::{ControlIndexLookup, FeedReceiver};
 use crate::feed::halt::HaltReason;
-use crate::feed::messages::{Included, NackReason, Refusal, Refused, ToReceiver};
+use crate::feed::messages::{
+    NackReason, SubscriptionAccepted, SubscriptionRefusalReason, SubscriptionRefused, ToReceiver,
+};
 
-impl Receiver {
+impl FeedReceiver {
     /// Follows `range` from `position`, the position of its state. A range that is already followed restarts there.
-    pub fn add_range(&mut self, now: Timestamp, range: RangeId, position: PartitionPosition, out: &mut Vec<Effect>) {
+    pub fn add_range(
+        &mut self,
+        now: Timestamp,
+        range: RangeId,
+        position: PartitionPosition,
+        out: &mut Vec<ReceiverEffect>,
+    ) {
         self.add_ranges(now, &RangeSet::from_iter([range]), position, out);
     }
 
     /// Follows `set` from one common `position` on: one group, hence one replay, for all of it.
-    pub fn add_ranges(&mut self, now: Timestamp, set: &RangeSet, position: PartitionPosition, out: &mut Vec<Effect>) {
+    pub fn add_ranges(
+        &mut self,
+        now: Timestamp,
+        set: &RangeSet,
+        position: PartitionPosition,
+        out: &mut Vec<ReceiverEffect>,
+    ) {
         if set.is_empty() {
             return;
         }
-        self.take_out(now, set, out);
-        let name = self.open(now, Arc::new(set.clone()), position);
-        self.shared.get_or_insert(name);
+        self.remove_from_groups(now, set, out);
+        let generation = self.open(now, Arc::new(set.clone()), position);
+        self.shared.get_or_insert(generation);
         if !self.join_equals(now, out) {
-            self.subscribe(now, name, out);
+            self.subscribe(now, generation, out);
         }
-        self.settle(now, out);
+        self.reconcile(now, out);
     }
 
     /// Stops following `range`.
-    pub fn drop_range(&mut self, now: Timestamp, range: RangeId, out: &mut Vec<Effect>) {
+    pub fn drop_range(&mut self, now: Timestamp, range: RangeId, out: &mut Vec<ReceiverEffect>) {
         self.drop_ranges(now, &RangeSet::from_iter([range]), out);
     }
 
     /// Stops following `set`. The rest of a group gets a new generation, so that a frame in flight cannot be mistaken
     /// for one of the smaller set.
-    pub fn drop_ranges(&mut self, now: Timestamp, set: &RangeSet, out: &mut Vec<Effect>) {
-        self.take_out(now, set, out);
-        self.settle(now, out);
+    pub fn drop_ranges(&mut self, now: Timestamp, set: &RangeSet, out: &mut Vec<ReceiverEffect>) {
+        self.remove_from_groups(now, set, out);
+        self.reconcile(now, out);
     }
 
-    fn take_out(&mut self, now: Timestamp, set: &RangeSet, out: &mut Vec<Effect>) {
-        let touches = |group: &Group| set.iter().any(|range| group.set.contains(range));
+    fn remove_from_groups(&mut self, now: Timestamp, set: &RangeSet, out: &mut Vec<ReceiverEffect>) {
+        let touches = |group: &RangeGroup| set.iter().any(|range| group.set.contains(range));
         let touched: Vec<Generation> =
-            self.groups.iter().filter(|(_, group)| touches(group)).map(|(name, _)| *name).collect();
-        for name in touched {
-            let Some(group) = self.groups.remove(&name) else { continue };
+            self.groups.iter().filter(|(_, group)| touches(group)).map(|(generation, _)| *generation).collect();
+        for generation in touched {
+            let Some(group) = self.groups.remove(&generation) else { continue };
             let rest: RangeSet = group.set.iter().filter(|range| !set.contains(*range)).collect();
             let renamed = (!rest.is_empty()).then(|| self.open(now, Arc::new(rest), group.position));
             if let Some(renamed) = renamed {
                 self.subscribe(now, renamed, out);
             }
-            self.unsubscribe(name, out);
-            if self.shared == Some(name) {
+            self.unsubscribe(generation, out);
+            if self.shared == Some(generation) {
                 self.shared = renamed.or_else(|| self.largest());
             }
         }
     }
 
     /// Switches to `reader` and subscribes all groups there.
-    pub fn on_reader(&mut self, now: Timestamp, reader: NodeId, out: &mut Vec<Effect>) {
+    pub fn on_reader(&mut self, now: Timestamp, reader: NodeId, out: &mut Vec<ReceiverEffect>) {
         if self.reader == Some(reader) {
             return;
         }
-        let names: Vec<Generation> = self.groups.keys().copied().collect();
-        for name in &names {
-            self.unsubscribe(*name, out);
+        let generations: Vec<Generation> = self.groups.keys().copied().collect();
+        for generation in &generations {
+            self.unsubscribe(*generation, out);
         }
         self.reader = Some(reader);
-        for name in names {
-            self.subscribe(now, name, out);
+        for generation in generations {
+            self.subscribe(now, generation, out);
         }
     }
 
-    /// Handles a message from a log reader. Only a frame has a verdict; see [`Receiver::on_frame`].
+    /// Handles a message from a log reader. Only a frame has a verdict; see [`FeedReceiver::on_frame`].
     pub fn on_message(
         &mut self,
         now: Timestamp,
         message: &ToReceiver,
-        indexes: &impl InForce,
-        out: &mut Vec<Effect>,
-    ) -> Option<super::Verdict> {
+        indexes: &impl ControlIndexLookup,
+        out: &mut Vec<ReceiverEffect>,
+    ) -> Option<super::FrameVerdict> {
         match message {
             ToReceiver::Frame(frame) => return Some(self.on_frame(now, frame, indexes, out)),
             ToReceiver::Included(answer) => self.on_included(now, answer),
@@ -94,45 +108,45 @@ impl Receiver {
         None
     }
 
-    fn on_included(&mut self, now: Timestamp, answer: &Included) {
+    fn on_included(&mut self, now: Timestamp, answer: &SubscriptionAccepted) {
         if let Some(group) = self.groups.get_mut(&answer.generation) {
-            group.heard = now;
+            group.last_received = now;
         }
     }
 
-    fn on_refused(&mut self, answer: &Refused, out: &mut Vec<Effect>) {
+    fn on_refused(&mut self, answer: &SubscriptionRefused, out: &mut Vec<ReceiverEffect>) {
         let Some(group) = self.groups.get(&answer.generation) else { return };
         let next = group.position.next;
         match answer.reason {
-            Refusal::RetentionPassed { earliest } if earliest > next && self.halted.is_none() => {
+            SubscriptionRefusalReason::RetentionPassed { earliest } if earliest > next && self.halted.is_none() => {
                 let partition = self.partition;
                 self.halt(HaltReason::RetentionPassed { partition, next, earliest }, out);
             }
             // A late reply about an older position, or a transient refusal.
-            Refusal::RetentionPassed { .. } | Refusal::TooMany => {}
+            SubscriptionRefusalReason::RetentionPassed { .. } | SubscriptionRefusalReason::TooMany => {}
         }
     }
 
     /// Creates a group with a new generation.
     pub(super) fn open(&mut self, now: Timestamp, set: Arc<RangeSet>, position: PartitionPosition) -> Generation {
-        let name = self.generations.next_name();
-        self.groups.insert(name, Group::new(set, position, now));
-        name
+        let generation = self.generations.allocate();
+        self.groups.insert(generation, RangeGroup::new(set, position, now));
+        generation
     }
 
     /// The group that becomes the frontier when the frontier's last range left.
     fn largest(&self) -> Option<Generation> {
-        let size = |group: &Group| (group.set.len(), group.position.next);
-        self.groups.iter().max_by_key(|(_, group)| size(group)).map(|(name, _)| *name)
+        let size = |group: &RangeGroup| (group.set.len(), group.position.next);
+        self.groups.iter().max_by_key(|(_, group)| size(group)).map(|(generation, _)| *generation)
     }
 
     /// Requests a resend for every group that dropped a frame during a temporary stop.
-    pub(super) fn ask_for_skipped(&mut self, now: Timestamp, out: &mut Vec<Effect>) {
+    pub(super) fn request_skipped(&mut self, now: Timestamp, out: &mut Vec<ReceiverEffect>) {
         let skipped: Vec<Generation> =
-            self.groups.iter().filter(|(_, group)| group.skipped).map(|(name, _)| *name).collect();
-        for name in skipped {
-            if !self.waits_for_join(now, name) {
-                self.nack(name, NackReason::Resume, out);
+            self.groups.iter().filter(|(_, group)| group.skipped).map(|(generation, _)| *generation).collect();
+        for generation in skipped {
+            if !self.waits_for_join(now, generation) {
+                self.nack(generation, NackReason::Resume, out);
             }
         }
     }

@@ -12,9 +12,9 @@ use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::range::RangeSet;
 use featuregrid_protocol::time::Timestamp;
 
-use super::{Dropped, Effect, Receiver, Verdict};
+use super::{DropReason, FeedReceiver, FrameVerdict, ReceiverEffect};
 use crate::feed::messages::ToReader;
-use crate::feed::tests::{chunk, life, node_indexes, quarters, triple};
+use crate::feed::tests::{chunk, incarnation, node_indexes, position_at, quarters};
 
 const PARTITION: PartitionId = PartitionId(0);
 const TOPIC: TopicId = TopicId([7; 16]);
@@ -24,12 +24,12 @@ fn at(millis: i64) -> Timestamp {
 }
 
 /// A receiver with log reader 0 that follows each set from its offset; generations count from 1.
-fn receiver<const N: usize>(sets: [(RangeSet, Offset); N]) -> Receiver {
-    let mut receiver = Receiver::new(life(1, 1), TOPIC, PARTITION);
+fn receiver<const N: usize>(sets: [(RangeSet, Offset); N]) -> FeedReceiver {
+    let mut receiver = FeedReceiver::new(incarnation(1, 1), TOPIC, PARTITION);
     let mut out = Vec::new();
     receiver.on_reader(at(0), NodeId(0), &mut out);
     for (set, next) in sets {
-        receiver.add_ranges(at(0), &set, triple(next, next as i64), &mut out);
+        receiver.add_ranges(at(0), &set, position_at(next, next as i64), &mut out);
     }
     receiver
 }
@@ -43,7 +43,7 @@ fn frame(counter: u64, from: Offset, to: Offset) -> Frame {
         partition: PARTITION,
         leader_epoch: LeaderEpoch(1),
         index: ControlIndex(0),
-        generation: Generation { incarnation: life(1, 1), counter },
+        generation: Generation { incarnation: incarnation(1, 1), counter },
         from,
         to,
         max_before: chunk.max_before,
@@ -54,48 +54,52 @@ fn frame(counter: u64, from: Offset, to: Offset) -> Frame {
 }
 
 /// Delivers a frame with only entry 0 active; returns the verdict and a summary of the effects.
-fn takes(receiver: &mut Receiver, millis: i64, frame: &Frame) -> (Verdict, Vec<String>) {
+fn receive(receiver: &mut FeedReceiver, millis: i64, frame: &Frame) -> (FrameVerdict, Vec<String>) {
     let mut out = Vec::new();
     let verdict = receiver.on_frame(at(millis), frame, &node_indexes([]), &mut out);
-    (verdict, short(out))
+    (verdict, summarize(out))
 }
 
-fn apply(set: &RangeSet) -> Verdict {
-    Verdict::Apply(std::sync::Arc::new(set.clone()))
+fn apply(set: &RangeSet) -> FrameVerdict {
+    FrameVerdict::Apply(std::sync::Arc::new(set.clone()))
 }
 
 /// The groups as (counter of the generation, number of ranges, next offset).
-fn groups(receiver: &Receiver) -> Vec<(u64, usize, Offset)> {
+fn groups(receiver: &FeedReceiver) -> Vec<(u64, usize, Offset)> {
     receiver.groups().map(|(name, set, position)| (name.counter, set.len(), position.next)).collect()
 }
 
-fn ticks(receiver: &mut Receiver, millis: i64) -> Vec<String> {
+fn ticks(receiver: &mut FeedReceiver, millis: i64) -> Vec<String> {
     let mut out = Vec::new();
     receiver.on_tick(at(millis), &mut out);
-    short(out)
+    summarize(out)
 }
 
-fn short(effects: Vec<Effect>) -> Vec<String> {
+fn summarize(effects: Vec<ReceiverEffect>) -> Vec<String> {
     let text = |effect| match effect {
-        Effect::Send { to, message } => match message {
+        ReceiverEffect::Send { to, message } => match message {
             ToReader::Subscribe(m) => {
                 format!("{to} subscribe #{} {} ranges at {}", m.generation.counter, m.set.len(), m.position.next)
             }
             ToReader::Unsubscribe(m) => format!("{to} unsubscribe #{}", m.generation.counter),
             ToReader::Nack(m) => {
-                assert_eq!(m.position, triple(m.position.next, m.position.max.0), "a nack carries the full position");
+                assert_eq!(
+                    m.position,
+                    position_at(m.position.next, m.position.max.0),
+                    "a nack carries the full position"
+                );
                 format!("{to} nack #{} at {} {:?}", m.generation.counter, m.position.next, m.reason)
             }
             ToReader::Ack(m) => format!("{to} ack #{} {}", m.generation.counter, m.next),
         },
-        Effect::FetchControl { index } => format!("fetch {index}"),
-        Effect::CheckTruncation { leader, since } => format!("check {leader} after {since}"),
-        Effect::AskSecondReader { at, first, .. } => format!("ask at {} not {first:?}", at.next),
-        Effect::Halt(reason) => format!("halt {reason}"),
+        ReceiverEffect::FetchControl { index } => format!("fetch {index}"),
+        ReceiverEffect::CheckTruncation { leader, since } => format!("check {leader} after {since}"),
+        ReceiverEffect::RequestCrossCheck { at, first, .. } => format!("ask at {} not {first:?}", at.next),
+        ReceiverEffect::Halt(reason) => format!("halt {reason}"),
     };
     effects.into_iter().map(text).collect()
 }
 
 fn position(next: Offset) -> PartitionPosition {
-    triple(next, next as i64)
+    position_at(next, next as i64)
 }

@@ -1,10 +1,10 @@
 //! Tests of lookup, overflow and truncation of the ring buffer.
 
 use super::*;
-use crate::feed::tests::{chunk, triple};
+use crate::feed::tests::{chunk, position_at};
 
-fn filled(chunks: u64) -> Ring {
-    let mut ring = Ring::new(PartitionPosition::start(0));
+fn filled(chunks: u64) -> ChunkRing {
+    let mut ring = ChunkRing::new(PartitionPosition::start(0));
     for n in 0..chunks {
         ring.push(Arc::new(chunk(n * 10, n * 10 + 10, n as i64, n as i64 + 1)));
     }
@@ -17,7 +17,7 @@ fn finds_chunks_by_start_and_inner_offset() {
     assert_eq!(ring.at(10).map(|chunk| chunk.to), Some(20));
     assert_eq!(ring.at(11), None);
     let rest = |next: Offset| {
-        ring.rest(&triple(next, next as i64 / 10 + 1)).map(|chunk| (chunk.from, chunk.to, chunk.rows.len()))
+        ring.remainder(&position_at(next, next as i64 / 10 + 1)).map(|chunk| (chunk.from, chunk.to, chunk.rows.len()))
     };
     assert_eq!((rest(10), rest(11), rest(19)), (Some((10, 20, 10)), Some((11, 20, 9)), Some((19, 20, 1))));
     assert_eq!((rest(30), rest(31)), (None, None));

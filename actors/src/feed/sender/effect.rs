@@ -5,7 +5,7 @@ use featuregrid_protocol::ids::{Incarnation, Offset};
 use featuregrid_protocol::position::PartitionPosition;
 
 use crate::feed::halt::HaltReason;
-use crate::feed::messages::{Included, Refused};
+use crate::feed::messages::{SubscriptionAccepted, SubscriptionRefused};
 
 /// Identifies a replay within one sender. Never reused, so late chunks are ignored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -13,7 +13,7 @@ pub struct ReplayId(pub u64);
 
 /// To be performed in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Effect {
+pub enum SenderEffect {
     /// Send `frame` to `to`. Frames to one subscriber should keep their order; nothing breaks if they do not.
     Send {
         to: Incarnation,
@@ -22,12 +22,12 @@ pub enum Effect {
     /// Confirm a subscription.
     Included {
         to: Incarnation,
-        answer: Included,
+        answer: SubscriptionAccepted,
     },
     /// Refuse a subscription.
     Refused {
         to: Incarnation,
-        answer: Refused,
+        answer: SubscriptionRefused,
     },
     /// Start a second [`RecordDecoder`](crate::decode::RecordDecoder) at `from`, switching plans at the known activations.
     /// Its last chunk must end exactly at `until`. Decode chunks only when they are pulled.
@@ -38,7 +38,7 @@ pub enum Effect {
         /// Where a chunk of the ring begins.
         until: Offset,
     },
-    /// Decode one more chunk of a replay and hand it to [`Sender::on_replay_chunk`](super::Sender::on_replay_chunk).
+    /// Decode one more chunk of a replay and hand it to [`FeedSender::on_replay_chunk`](super::FeedSender::on_replay_chunk).
     PullReplay {
         id: ReplayId,
     },
@@ -48,7 +48,7 @@ pub enum Effect {
     /// Seek the live decoder to `from` and decode again under the index in force there. Discard chunks that were
     /// decoded but not yet passed to the sender.
     Reread {
-        /// Equals [`Sender::head`](super::Sender::head).
+        /// Equals [`FeedSender::head`](super::FeedSender::head).
         from: PartitionPosition,
     },
     /// The partition is halted and needs an operator; no more frames are sent.

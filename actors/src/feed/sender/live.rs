@@ -8,15 +8,15 @@ use featuregrid_protocol::mutations;
 use featuregrid_protocol::mutations::Plant;
 use featuregrid_protocol::time::Timestamp;
 
-use super::subscription::{Stage, Subscription};
-use super::{Effect, Sender};
+use super::subscription::{FeedSubscription, SubscriptionStage};
+use super::{FeedSender, SenderEffect};
 use crate::decode::DecodedChunk;
 use crate::feed::ring;
 
-impl Sender {
-    /// Handles the next live chunk. A chunk that does not begin at the head predates an [`Effect::Reread`] and is
+impl FeedSender {
+    /// Handles the next live chunk. A chunk that does not begin at the head predates an [`SenderEffect::Reread`] and is
     /// ignored. A chunk decoded under an outdated index triggers a reread.
-    pub fn on_chunk(&mut self, now: Timestamp, chunk: DecodedChunk, out: &mut Vec<Effect>) {
+    pub fn on_chunk(&mut self, now: Timestamp, chunk: DecodedChunk, out: &mut Vec<SenderEffect>) {
         if self.halted.is_some() || chunk.from != self.ring.head().next || chunk.to <= chunk.from {
             return;
         }
@@ -39,47 +39,51 @@ impl Sender {
     }
 
     /// Decides where the next frame of a subscription comes from.
-    pub(super) fn place(&mut self, generation: Generation, out: &mut Vec<Effect>) {
+    pub(super) fn update_stage(&mut self, generation: Generation, out: &mut Vec<SenderEffect>) {
         self.close_replay(generation, out);
         let Some(subscription) = self.subscriptions.get_mut(&generation) else { return };
         let next = subscription.cursor.next;
         let head = self.ring.head().next;
         subscription.stage = if next > head {
-            Stage::Ahead
-        } else if next == head || self.ring.rest(&subscription.cursor).is_some() {
-            Stage::Live
+            SubscriptionStage::Ahead
+        } else if next == head || self.ring.remainder(&subscription.cursor).is_some() {
+            SubscriptionStage::Live
         } else {
-            Stage::Queued
+            SubscriptionStage::Queued
         };
     }
 
     /// Sends the available chunks, as far as credit allows.
-    pub(super) fn pump(&mut self, now: Timestamp, generation: Generation, out: &mut Vec<Effect>) {
+    pub(super) fn pump(&mut self, now: Timestamp, generation: Generation, out: &mut Vec<SenderEffect>) {
         let Some(stage) = self.subscriptions.get(&generation).map(|subscription| subscription.stage) else { return };
         match stage {
-            Stage::Live => self.pump_live(now, generation, out),
-            Stage::Ahead => {
-                self.place(generation, out);
-                if self.subscriptions.get(&generation).is_some_and(|subscription| subscription.stage == Stage::Live) {
+            SubscriptionStage::Live => self.pump_live(now, generation, out),
+            SubscriptionStage::Ahead => {
+                self.update_stage(generation, out);
+                if self
+                    .subscriptions
+                    .get(&generation)
+                    .is_some_and(|subscription| subscription.stage == SubscriptionStage::Live)
+                {
                     self.pump_live(now, generation, out);
                 }
             }
-            Stage::Replay { .. } => self.pull(generation, out),
-            Stage::Queued | Stage::Parked => {}
+            SubscriptionStage::Replay { .. } => self.pull(generation, out),
+            SubscriptionStage::Queued | SubscriptionStage::Parked => {}
         }
     }
 
-    fn pump_live(&mut self, now: Timestamp, generation: Generation, out: &mut Vec<Effect>) {
+    fn pump_live(&mut self, now: Timestamp, generation: Generation, out: &mut Vec<SenderEffect>) {
         let head = self.ring.head().next;
         while let Some(subscription) = self.subscriptions.get_mut(&generation) {
             let next = subscription.cursor.next;
             if next == head {
                 return;
             }
-            let Some(chunk) = self.ring.rest(&subscription.cursor) else {
+            let Some(chunk) = self.ring.remainder(&subscription.cursor) else {
                 // The cursor left the ring buffer. Only this slow subscriber needs a replay.
                 self.statistics.fell_behind += u64::from(next < self.ring.tail());
-                self.place(generation, out);
+                self.update_stage(generation, out);
                 return;
             };
             if !subscription.has_credit() || self.hold.is_some_and(|at| chunk.to > at) {
@@ -90,7 +94,13 @@ impl Sender {
     }
 
     /// Sends `chunk`, which begins at the cursor, filtered to the subscription's set.
-    pub(super) fn send(&mut self, now: Timestamp, generation: Generation, chunk: &DecodedChunk, out: &mut Vec<Effect>) {
+    pub(super) fn send(
+        &mut self,
+        now: Timestamp,
+        generation: Generation,
+        chunk: &DecodedChunk,
+        out: &mut Vec<SenderEffect>,
+    ) {
         let tag = self.tag(generation);
         let Some(subscription) = self.subscriptions.get_mut(&generation) else { return };
         let rows = subscription.coverage.filter(&chunk.rows);
@@ -99,9 +109,9 @@ impl Sender {
             Some(owned) if mutations::enabled(Plant::A6StaleMap) => owned.filter(&rows),
             _ => rows,
         };
-        ring::pass(&mut subscription.cursor, chunk);
+        ring::advance_position(&mut subscription.cursor, chunk);
         subscription.outstanding.push_back(chunk.to);
-        subscription.sent = now;
+        subscription.last_sent = now;
         self.statistics.frames += 1;
         let frame = Frame {
             topic: self.origin.topic,
@@ -116,14 +126,14 @@ impl Sender {
             deltas: chunk.deltas.clone(),
             rows,
         };
-        out.push(Effect::Send { to: subscription.subscriber, frame });
+        out.push(SenderEffect::Send { to: subscription.subscriber, frame });
     }
 
     /// The generation for a frame: always that of the set that its rows were filtered by (trace A4).
     fn tag(&self, generation: Generation) -> Generation {
         let Some(subscription) = self.subscriptions.get(&generation) else { return generation };
-        if mutations::enabled(Plant::A4ReplayShared) && matches!(subscription.stage, Stage::Replay { .. }) {
-            let of_same = |(_, other): &(&Generation, &Subscription)| other.subscriber == subscription.subscriber;
+        if mutations::enabled(Plant::A4ReplayShared) && matches!(subscription.stage, SubscriptionStage::Replay { .. }) {
+            let of_same = |(_, other): &(&Generation, &FeedSubscription)| other.subscriber == subscription.subscriber;
             let largest = self.subscriptions.iter().rev().filter(of_same).max_by_key(|(_, other)| other.set.len());
             return largest.map_or(generation, |(name, _)| *name);
         }

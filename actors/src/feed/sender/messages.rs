@@ -5,13 +5,16 @@ use featuregrid_protocol::limits::SUBSCRIPTIONS_MAX;
 use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::time::Timestamp;
 
-use super::subscription::Subscription;
-use super::{Effect, Sender};
-use crate::feed::messages::{Ack, Included, Nack, NackReason, Refusal, Refused, Subscribe, ToReader, Unsubscribe};
+use super::subscription::FeedSubscription;
+use super::{FeedSender, SenderEffect};
+use crate::feed::messages::{
+    FrameAck, FrameNack, NackReason, SubscribeRequest, SubscriptionAccepted, SubscriptionRefusalReason,
+    SubscriptionRefused, ToReader, UnsubscribeRequest,
+};
 
-impl Sender {
+impl FeedSender {
     /// Handles a message from a receiver; messages for other partitions are ignored.
-    pub fn on_message(&mut self, now: Timestamp, message: ToReader, out: &mut Vec<Effect>) {
+    pub fn on_message(&mut self, now: Timestamp, message: ToReader, out: &mut Vec<SenderEffect>) {
         if message.partition() != self.origin.partition || self.halted.is_some() {
             return;
         }
@@ -23,52 +26,52 @@ impl Sender {
         }
     }
 
-    fn on_subscribe(&mut self, now: Timestamp, message: Subscribe, out: &mut Vec<Effect>) {
-        let Subscribe { subscriber, generation, set, position, .. } = message;
-        let lives = |other: &Subscription| other.subscriber.node == subscriber.node;
-        if self.subscriptions.values().any(|other| lives(other) && other.subscriber.boot > subscriber.boot) {
+    fn on_subscribe(&mut self, now: Timestamp, message: SubscribeRequest, out: &mut Vec<SenderEffect>) {
+        let SubscribeRequest { subscriber, generation, set, position, .. } = message;
+        let is_same_node = |other: &FeedSubscription| other.subscriber.node == subscriber.node;
+        if self.subscriptions.values().any(|other| is_same_node(other) && other.subscriber.boot > subscriber.boot) {
             return;
         }
-        let dead = |other: &Subscription| lives(other) && other.subscriber.boot < subscriber.boot;
+        let dead = |other: &FeedSubscription| is_same_node(other) && other.subscriber.boot < subscriber.boot;
         let gone: Vec<Generation> =
             self.subscriptions.iter().filter(|(_, other)| dead(other)).map(|(name, _)| *name).collect();
         for name in gone {
-            self.forget(name, out);
+            self.remove_subscription(name, out);
         }
         if let Some(known) = self.subscriptions.get_mut(&generation) {
             // A generation always identifies the same set, so the set of a repeated request is ignored.
-            known.heard = now;
+            known.last_received = now;
             if position.next < known.acked {
                 return;
             }
-            self.relocate(now, generation, position, out);
+            self.reset_cursor(now, generation, position, out);
         } else {
             if self.subscriptions.len() >= SUBSCRIPTIONS_MAX {
                 self.statistics.refused += 1;
                 let partition = self.origin.partition;
-                let answer = Refused { partition, generation, reason: Refusal::TooMany };
-                out.push(Effect::Refused { to: subscriber, answer });
+                let answer = SubscriptionRefused { partition, generation, reason: SubscriptionRefusalReason::TooMany };
+                out.push(SenderEffect::Refused { to: subscriber, answer });
                 return;
             }
-            self.subscriptions.insert(generation, Subscription::new(subscriber, set, position, now));
+            self.subscriptions.insert(generation, FeedSubscription::new(subscriber, set, position, now));
         }
         let partition = self.origin.partition;
         let included_from = self.ring.tail();
-        let answer = Included { partition, reader: self.me, generation, included_from };
-        out.push(Effect::Included { to: subscriber, answer });
-        self.place(generation, out);
+        let answer = SubscriptionAccepted { partition, reader: self.me, generation, included_from };
+        out.push(SenderEffect::Included { to: subscriber, answer });
+        self.update_stage(generation, out);
         self.pump(now, generation, out);
         self.open_queued(now, out);
     }
 
-    fn on_unsubscribe(&mut self, now: Timestamp, message: Unsubscribe, out: &mut Vec<Effect>) {
-        self.forget(message.generation, out);
+    fn on_unsubscribe(&mut self, now: Timestamp, message: UnsubscribeRequest, out: &mut Vec<SenderEffect>) {
+        self.remove_subscription(message.generation, out);
         self.open_queued(now, out);
     }
 
-    fn on_nack(&mut self, now: Timestamp, message: Nack, out: &mut Vec<Effect>) {
+    fn on_nack(&mut self, now: Timestamp, message: FrameNack, out: &mut Vec<SenderEffect>) {
         let Some(subscription) = self.subscriptions.get_mut(&message.generation) else { return };
-        subscription.heard = now;
+        subscription.last_received = now;
         if message.position.next < subscription.acked {
             return;
         }
@@ -78,33 +81,39 @@ impl Sender {
         if wrong {
             self.reread(message.position.clone(), out);
         }
-        self.relocate(now, message.generation, message.position, out);
-        self.place(message.generation, out);
+        self.reset_cursor(now, message.generation, message.position, out);
+        self.update_stage(message.generation, out);
         self.pump(now, message.generation, out);
         self.open_queued(now, out);
     }
 
-    fn on_ack(&mut self, now: Timestamp, message: Ack, out: &mut Vec<Effect>) {
+    fn on_ack(&mut self, now: Timestamp, message: FrameAck, out: &mut Vec<SenderEffect>) {
         let Some(subscription) = self.subscriptions.get_mut(&message.generation) else { return };
-        subscription.heard = now;
+        subscription.last_received = now;
         subscription.acknowledge(message.next);
         self.pump(now, message.generation, out);
         self.open_queued(now, out);
     }
 
     /// Resets the cursor to `position`; frames sent after it are considered lost.
-    fn relocate(&mut self, now: Timestamp, generation: Generation, position: PartitionPosition, out: &mut Vec<Effect>) {
+    fn reset_cursor(
+        &mut self,
+        now: Timestamp,
+        generation: Generation,
+        position: PartitionPosition,
+        out: &mut Vec<SenderEffect>,
+    ) {
         self.close_replay(generation, out);
         if let Some(subscription) = self.subscriptions.get_mut(&generation) {
             subscription.outstanding.clear();
             subscription.acked = position.next;
             subscription.cursor = position;
-            subscription.heard = now;
+            subscription.last_received = now;
         }
     }
 
     /// Removes a subscription and closes its replay.
-    pub(super) fn forget(&mut self, generation: Generation, out: &mut Vec<Effect>) {
+    pub(super) fn remove_subscription(&mut self, generation: Generation, out: &mut Vec<SenderEffect>) {
         self.close_replay(generation, out);
         self.subscriptions.remove(&generation);
     }

@@ -5,33 +5,33 @@ use featuregrid_protocol::limits::REPLAYS_MAX;
 use featuregrid_protocol::time::Timestamp;
 
 use super::effect::ReplayId;
-use super::subscription::Stage;
-use super::{Effect, Sender};
+use super::subscription::SubscriptionStage;
+use super::{FeedSender, SenderEffect};
 use crate::decode::DecodedChunk;
-use crate::feed::messages::{Refusal, Refused};
+use crate::feed::messages::{SubscriptionRefusalReason, SubscriptionRefused};
 use crate::feed::start::start_of;
 
-impl Sender {
+impl FeedSender {
     /// Handles a replay chunk; chunks of closed replays are ignored.
-    pub fn on_replay_chunk(&mut self, now: Timestamp, id: ReplayId, chunk: &DecodedChunk, out: &mut Vec<Effect>) {
+    pub fn on_replay_chunk(&mut self, now: Timestamp, id: ReplayId, chunk: &DecodedChunk, out: &mut Vec<SenderEffect>) {
         let Some(generation) = self.replays.get(&id).copied() else { return };
         let Some(subscription) = self.subscriptions.get_mut(&generation) else { return };
-        let Stage::Replay { until, pulled, .. } = &mut subscription.stage else { return };
+        let SubscriptionStage::Replay { until, pulled, .. } = &mut subscription.stage else { return };
         let until = *until;
         *pulled = false;
         let fits = chunk.from == subscription.cursor.next && chunk.to > chunk.from;
         let outdated = chunk.index < self.active.0 && chunk.to > self.active.1;
         if !fits || outdated {
-            self.place(generation, out);
+            self.update_stage(generation, out);
         } else if self.hold.is_some_and(|at| chunk.to > at) {
             self.close_replay(generation, out);
             if let Some(subscription) = self.subscriptions.get_mut(&generation) {
-                subscription.stage = Stage::Parked;
+                subscription.stage = SubscriptionStage::Parked;
             }
         } else {
             self.send(now, generation, chunk, out);
             if chunk.to >= until {
-                self.place(generation, out);
+                self.update_stage(generation, out);
             }
             self.pump(now, generation, out);
         }
@@ -39,22 +39,26 @@ impl Sender {
     }
 
     /// Refuses the subscription of a replay that needs records before `earliest`, the start of the log.
-    pub fn on_replay_lost(&mut self, now: Timestamp, id: ReplayId, earliest: Offset, out: &mut Vec<Effect>) {
+    pub fn on_replay_lost(&mut self, now: Timestamp, id: ReplayId, earliest: Offset, out: &mut Vec<SenderEffect>) {
         let Some(generation) = self.replays.get(&id).copied() else { return };
         if let Some(subscription) = self.subscriptions.get(&generation) {
             self.statistics.refused += 1;
             let partition = self.origin.partition;
-            let answer = Refused { partition, generation, reason: Refusal::RetentionPassed { earliest } };
-            out.push(Effect::Refused { to: subscription.subscriber, answer });
+            let answer = SubscriptionRefused {
+                partition,
+                generation,
+                reason: SubscriptionRefusalReason::RetentionPassed { earliest },
+            };
+            out.push(SenderEffect::Refused { to: subscription.subscriber, answer });
         }
-        self.forget(generation, out);
+        self.remove_subscription(generation, out);
         self.open_queued(now, out);
     }
 
     /// Opens replays for queued subscriptions, up to the limit.
-    pub(super) fn open_queued(&mut self, now: Timestamp, out: &mut Vec<Effect>) {
+    pub(super) fn open_queued(&mut self, now: Timestamp, out: &mut Vec<SenderEffect>) {
         while self.replays.len() < REPLAYS_MAX {
-            let waits = |stage: Stage| stage == Stage::Queued;
+            let waits = |stage: SubscriptionStage| stage == SubscriptionStage::Queued;
             let Some((name, subscription)) = self.subscriptions.iter_mut().find(|(_, waiting)| waits(waiting.stage))
             else {
                 return;
@@ -64,34 +68,34 @@ impl Sender {
             let id = ReplayId(self.replay_last);
             // Replay to the head, because the tail advances meanwhile.
             let until = self.ring.head().next;
-            subscription.stage = Stage::Replay { id, until, pulled: false };
+            subscription.stage = SubscriptionStage::Replay { id, until, pulled: false };
             self.replays.insert(id, name);
             self.statistics.replays += 1;
-            out.push(Effect::OpenReplay { id, from: start_of(&subscription.cursor), until });
+            out.push(SenderEffect::OpenReplay { id, from: start_of(&subscription.cursor), until });
             self.pump(now, name, out);
         }
     }
 
     /// Asks for one chunk if credit allows.
-    pub(super) fn pull(&mut self, generation: Generation, out: &mut Vec<Effect>) {
+    pub(super) fn pull(&mut self, generation: Generation, out: &mut Vec<SenderEffect>) {
         let Some(subscription) = self.subscriptions.get_mut(&generation) else { return };
         let credit = subscription.has_credit();
-        if let Stage::Replay { id, pulled, .. } = &mut subscription.stage
+        if let SubscriptionStage::Replay { id, pulled, .. } = &mut subscription.stage
             && credit
             && !*pulled
         {
             *pulled = true;
-            out.push(Effect::PullReplay { id: *id });
+            out.push(SenderEffect::PullReplay { id: *id });
         }
     }
 
     /// Closes the replay of a subscription, if any, and queues the subscription.
-    pub(super) fn close_replay(&mut self, generation: Generation, out: &mut Vec<Effect>) {
+    pub(super) fn close_replay(&mut self, generation: Generation, out: &mut Vec<SenderEffect>) {
         let Some(subscription) = self.subscriptions.get_mut(&generation) else { return };
-        if let Stage::Replay { id, .. } = subscription.stage {
-            subscription.stage = Stage::Queued;
+        if let SubscriptionStage::Replay { id, .. } = subscription.stage {
+            subscription.stage = SubscriptionStage::Queued;
             self.replays.remove(&id);
-            out.push(Effect::CloseReplay { id });
+            out.push(SenderEffect::CloseReplay { id });
         }
     }
 }

@@ -9,11 +9,11 @@ use featuregrid_protocol::range::RangeSet;
 use featuregrid_protocol::time::Timestamp;
 
 use super::effect::ReplayId;
-use crate::feed::coverage::Coverage;
+use crate::feed::coverage::HashCoverage;
 
 /// The source of a subscription's next frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Stage {
+pub(super) enum SubscriptionStage {
     /// From the ring.
     Live,
     /// None yet: the subscriber is ahead of this log reader.
@@ -32,33 +32,33 @@ pub(super) enum Stage {
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Subscription {
+pub(super) struct FeedSubscription {
     pub(super) subscriber: Incarnation,
     pub(super) set: RangeSet,
-    pub(super) coverage: Coverage,
+    pub(super) coverage: HashCoverage,
     /// The position after the last frame sent.
     pub(super) cursor: PartitionPosition,
-    pub(super) stage: Stage,
+    pub(super) stage: SubscriptionStage,
     /// Ends of the frames sent and not acknowledged; at most [`FRAME_CREDITS`].
     pub(super) outstanding: VecDeque<Offset>,
     /// The highest acknowledged next offset.
     pub(super) acked: Offset,
-    pub(super) heard: Timestamp,
-    pub(super) sent: Timestamp,
+    pub(super) last_received: Timestamp,
+    pub(super) last_sent: Timestamp,
 }
 
-impl Subscription {
+impl FeedSubscription {
     pub(super) fn new(subscriber: Incarnation, set: RangeSet, cursor: PartitionPosition, now: Timestamp) -> Self {
         Self {
             subscriber,
-            coverage: Coverage::of(set.iter()),
+            coverage: HashCoverage::of(set.iter()),
             set,
             acked: cursor.next,
             cursor,
-            stage: Stage::Queued,
+            stage: SubscriptionStage::Queued,
             outstanding: VecDeque::with_capacity(FRAME_CREDITS),
-            heard: now,
-            sent: now,
+            last_received: now,
+            last_sent: now,
         }
     }
 

@@ -7,28 +7,28 @@ use featuregrid_protocol::position::PartitionCounters;
 use featuregrid_protocol::row::RowBatch;
 use featuregrid_protocol::time::Timestamp;
 
-use super::{Effect, Sender};
+use super::{FeedSender, SenderEffect};
 
-impl Sender {
+impl FeedSender {
     /// Call it at least every [`IDLE_FRAME_EVERY`]. A subscription idle for that long gets an empty frame at its
     /// cursor, even without credit. The frame reveals a lost last frame as a gap, and its acknowledgement replaces lost
     /// ones.
-    pub fn on_tick(&mut self, now: Timestamp, out: &mut Vec<Effect>) {
+    pub fn on_tick(&mut self, now: Timestamp, out: &mut Vec<SenderEffect>) {
         if self.halted.is_some() {
             return;
         }
-        let silent = |heard| now - heard >= SUBSCRIPTION_TIMEOUT;
+        let silent = |last_received| now - last_received >= SUBSCRIPTION_TIMEOUT;
         let gone: Vec<Generation> =
-            self.subscriptions.iter().filter(|(_, who)| silent(who.heard)).map(|(name, _)| *name).collect();
+            self.subscriptions.iter().filter(|(_, who)| silent(who.last_received)).map(|(name, _)| *name).collect();
         for name in gone {
             self.statistics.expired += 1;
-            self.forget(name, out);
+            self.remove_subscription(name, out);
         }
         for (name, subscription) in &mut self.subscriptions {
-            if now - subscription.sent < IDLE_FRAME_EVERY {
+            if now - subscription.last_sent < IDLE_FRAME_EVERY {
                 continue;
             }
-            subscription.sent = now;
+            subscription.last_sent = now;
             self.statistics.idle_frames += 1;
             let next = subscription.cursor.next;
             let max = subscription.cursor.max;
@@ -45,7 +45,7 @@ impl Sender {
                 deltas: PartitionCounters::default(),
                 rows: RowBatch::default(),
             };
-            out.push(Effect::Send { to: subscription.subscriber, frame });
+            out.push(SenderEffect::Send { to: subscription.subscriber, frame });
         }
         self.open_queued(now, out);
     }

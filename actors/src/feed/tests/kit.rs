@@ -8,7 +8,7 @@ use featuregrid_protocol::row::{RowBatch, RowHead};
 use featuregrid_protocol::time::Timestamp;
 
 use crate::decode::DecodedChunk;
-use crate::feed::receiver::InForce;
+use crate::feed::receiver::ControlIndexLookup;
 
 /// A row for every offset of `[from, to)`: offset o belongs to quarter o % 4 of the hash space.
 pub(in crate::feed) fn chunk(from: Offset, to: Offset, max_before: i64, max_after: i64) -> DecodedChunk {
@@ -35,25 +35,25 @@ pub(in crate::feed) fn quarters<const N: usize>(chosen: [usize; N]) -> RangeSet 
     chosen.iter().map(|quarter| all[*quarter]).collect()
 }
 
-pub(in crate::feed) fn life(node: u32, boot: u64) -> Incarnation {
+pub(in crate::feed) fn incarnation(node: u32, boot: u64) -> Incarnation {
     Incarnation { node: NodeId(node), boot }
 }
 
 /// The position after `next` records of [`chunk`]s from offset 0, with maximum event time `max`.
-pub(in crate::feed) fn triple(next: Offset, max: i64) -> PartitionPosition {
+pub(in crate::feed) fn position_at(next: Offset, max: i64) -> PartitionPosition {
     let counters = PartitionCounters { records: next, routed: next, ..PartitionCounters::default() };
     PartitionPosition { next, max: if next == 0 { Timestamp::MIN } else { Timestamp(max) }, counters }
 }
 
 /// Known activations: entry n is in force from the n-th offset on, entry 0 from the start.
-pub(in crate::feed) struct Activations(pub(in crate::feed) Vec<Offset>);
+pub(in crate::feed) struct TestActivations(pub(in crate::feed) Vec<Offset>);
 
 /// Entry 0 and those that begin at `offsets`.
-pub(in crate::feed) fn node_indexes<const N: usize>(offsets: [Offset; N]) -> Activations {
-    Activations(offsets.to_vec())
+pub(in crate::feed) fn node_indexes<const N: usize>(offsets: [Offset; N]) -> TestActivations {
+    TestActivations(offsets.to_vec())
 }
 
-impl InForce for Activations {
+impl ControlIndexLookup for TestActivations {
     fn index_at(&self, _: PartitionId, offset: Offset) -> ControlIndex {
         ControlIndex(self.0.iter().filter(|from| **from <= offset).count() as u64)
     }

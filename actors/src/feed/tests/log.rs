@@ -6,9 +6,9 @@ use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::row::RowBatch;
 use featuregrid_protocol::time::{Span, Timestamp};
 
-use super::kit::{Activations, row};
+use super::kit::{TestActivations, row};
 use crate::decode::DecodedChunk;
-use crate::feed::receiver::InForce;
+use crate::feed::receiver::ControlIndexLookup;
 use crate::feed::ring;
 
 /// The allowed lateness. Late records produce no row, so a reader without the maximum event time produces too many.
@@ -16,15 +16,15 @@ const LATENESS: Span = Span(5);
 
 /// Records at sparse offsets.
 #[derive(Default)]
-pub(super) struct Log {
+pub(super) struct FeedTestLog {
     records: Vec<(Offset, Timestamp)>,
     end: Offset,
 }
 
 /// The rows of a range: (offset, index it was decoded under).
-pub(super) type Rows = Vec<(Offset, u64)>;
+pub(super) type ModelRows = Vec<(Offset, u64)>;
 
-impl Log {
+impl FeedTestLog {
     /// Appends a record after a hole of `hole` offsets.
     pub(super) fn append(&mut self, hole: u64, ts: i64) {
         self.end += hole;
@@ -42,7 +42,7 @@ impl Log {
         from: &PartitionPosition,
         records: usize,
         until: Offset,
-        known: &Activations,
+        known: &TestActivations,
     ) -> Option<DecodedChunk> {
         let index = known.index_at(PartitionId(0), from.next);
         let switch = known.0.iter().copied().filter(|at| *at > from.next).min().unwrap_or(Offset::MAX);
@@ -77,11 +77,16 @@ impl Log {
     }
 
     /// The expected position at `next` and the rows of `range` before it, computed from the log alone.
-    pub(super) fn truth(&self, range: RangeId, next: Offset, truth: &Activations) -> (PartitionPosition, Rows) {
+    pub(super) fn expected_state(
+        &self,
+        range: RangeId,
+        next: Offset,
+        truth: &TestActivations,
+    ) -> (PartitionPosition, ModelRows) {
         let mut position = PartitionPosition::start(0);
-        let mut rows = Rows::new();
+        let mut rows = ModelRows::new();
         while let Some(chunk) = self.decode(&position, 1, next, truth) {
-            ring::pass(&mut position, &chunk);
+            ring::advance_position(&mut position, &chunk);
             let mine = chunk.rows.iter().filter(|row| range.contains(row.head.hash));
             rows.extend(mine.map(|row| (row.head.offset, ControlIndex(u64::from(row.head.view)).0)));
         }

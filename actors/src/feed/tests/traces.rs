@@ -3,12 +3,12 @@
 use featuregrid_protocol::range::{RangeId, RangeSet};
 
 use super::kit::quarters;
-use super::world::{Letter, State, World};
+use super::world::{FeedTestMessage, FeedTestWorld, ModelRangeState};
 use crate::feed::messages::ToReceiver;
 
 /// Two nodes that read from node 0, a log of 40 records of which some are late.
-fn world() -> World {
-    let mut world = World::new(2);
+fn world() -> FeedTestWorld {
+    let mut world = FeedTestWorld::new(2);
     for offset in 0..40 {
         world.log.append(0, if offset % 7 == 6 { offset - 9 } else { offset });
     }
@@ -18,36 +18,36 @@ fn world() -> World {
     world
 }
 
-fn follow(world: &mut World, node: usize, set: &RangeSet) {
-    world.add(node, set, |_| World::empty());
+fn follow(world: &mut FeedTestWorld, node: usize, set: &RangeSet) {
+    world.add(node, set, |_| FeedTestWorld::empty());
 }
 
 fn only(set: &RangeSet) -> RangeId {
     set.iter().next().unwrap()
 }
 
-fn next(world: &World, node: usize, set: &RangeSet) -> u64 {
+fn next(world: &FeedTestWorld, node: usize, set: &RangeSet) -> u64 {
     world.nodes[node].ranges[&only(set)].position.next
 }
 
 /// Delivers messages in order until none are in flight.
-fn quiesce(world: &mut World) {
-    while !world.letters.is_empty() {
+fn quiesce(world: &mut FeedTestWorld) {
+    while !world.in_flight.is_empty() {
         world.deliver(0);
     }
 }
 
 /// Removes the frames in flight to `node`, to be delivered late or never.
-fn intercept(world: &mut World, node: usize) -> Vec<Letter> {
-    let frame = |letter: &Letter| matches!(letter, Letter::ToReceiver(to, ToReceiver::Frame(_)) if *to == node);
-    let (taken, left) = std::mem::take(&mut world.letters).into_iter().partition(frame);
-    world.letters = left;
+fn intercept(world: &mut FeedTestWorld, node: usize) -> Vec<FeedTestMessage> {
+    let frame = |message: &FeedTestMessage| matches!(message, FeedTestMessage::ToReceiver(to, ToReceiver::Frame(_)) if *to == node);
+    let (taken, left) = std::mem::take(&mut world.in_flight).into_iter().partition(frame);
+    world.in_flight = left;
     taken
 }
 
-fn arrive(world: &mut World, letters: Vec<Letter>) {
-    for letter in letters {
-        world.letters.insert(0, letter);
+fn arrive(world: &mut FeedTestWorld, messages: Vec<FeedTestMessage>) {
+    for message in messages {
+        world.in_flight.insert(0, message);
         world.deliver(0);
     }
 }
@@ -72,7 +72,7 @@ fn a1_frame_for_an_earlier_incarnation_is_dropped() {
 }
 
 /// The state of the first quarter on node 0 after its log reader has read ten records and restarted.
-fn begun_anew(world: &mut World) -> State {
+fn restart_reader(world: &mut FeedTestWorld) -> ModelRangeState {
     follow(world, 0, &quarters([0]));
     quiesce(world);
     world.read(0, 10);
@@ -85,7 +85,7 @@ fn begun_anew(world: &mut World) -> State {
 #[test]
 fn a2_records_before_the_ring_are_replayed() {
     let mut world = world();
-    begun_anew(&mut world);
+    restart_reader(&mut world);
     follow(&mut world, 1, &quarters([0, 1]));
     quiesce(&mut world);
     assert!(world.nodes[0].sender.statistics().replays > 0, "the ring has no rows of before");
@@ -131,7 +131,7 @@ fn a3_a_frame_of_an_old_generation_does_not_move_the_frontier() {
 #[test]
 fn a4_a_replay_of_one_range_does_not_move_the_frontier() {
     let mut world = world();
-    let state = begun_anew(&mut world);
+    let state = restart_reader(&mut world);
     world.add(1, &quarters([0]), |_| state.clone());
     quiesce(&mut world);
     world.read(0, 10);

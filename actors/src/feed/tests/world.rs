@@ -8,48 +8,48 @@ use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::time::{Span, Timestamp};
 
-use super::kit::{Activations, life};
-use super::log::{Log, Rows};
+use super::kit::{TestActivations, incarnation};
+use super::log::{FeedTestLog, ModelRows};
 use crate::feed::messages::{ToReader, ToReceiver};
-use crate::feed::receiver::{self, InForce, Opinion, Receiver, Verdict};
-use crate::feed::sender::{self, Origin, ReplayId, Sender};
+use crate::feed::receiver::{self, ControlIndexLookup, CrossCheck, FeedReceiver, FrameVerdict};
+use crate::feed::sender::{self, FeedOrigin, FeedSender, ReplayId};
 
 const PARTITION: PartitionId = PartitionId(0);
 const TOPIC: TopicId = TopicId([7; 16]);
 
 /// The state of a range, as a snapshot stores it.
 #[derive(Clone, Debug)]
-pub(super) struct State {
+pub(super) struct ModelRangeState {
     pub(super) position: PartitionPosition,
-    pub(super) rows: Rows,
+    pub(super) rows: ModelRows,
 }
 
 #[derive(Clone, Debug)]
-pub(super) enum Letter {
+pub(super) enum FeedTestMessage {
     ToReader(usize, ToReader),
     ToReceiver(usize, ToReceiver),
 }
 
-struct Walk {
+struct ReplayCursor {
     position: PartitionPosition,
     until: Offset,
 }
 
-pub(super) struct Node {
+pub(super) struct FeedTestNode {
     boot: u64,
-    pub(super) receiver: Receiver,
-    pub(super) ranges: BTreeMap<RangeId, State>,
-    pub(super) sender: Sender,
-    walks: BTreeMap<ReplayId, Walk>,
+    pub(super) receiver: FeedReceiver,
+    pub(super) ranges: BTreeMap<RangeId, ModelRangeState>,
+    pub(super) sender: FeedSender,
+    replays: BTreeMap<ReplayId, ReplayCursor>,
     pulls: Vec<ReplayId>,
     /// The activations it knows.
-    known: Activations,
+    known: TestActivations,
     held: bool,
     /// Its sender misses the pending entry: it neither reports nor holds, and continues with the old index.
     zombie: bool,
 }
 
-impl Node {
+impl FeedTestNode {
     /// The next offset after all it sent or applied; under a hold, that does not change.
     fn report(&self) -> Offset {
         let sent = if self.zombie { 0 } else { self.sender.next_offset() };
@@ -57,47 +57,47 @@ impl Node {
     }
 }
 
-pub(super) struct World {
+pub(super) struct FeedTestWorld {
     pub(super) now: Timestamp,
-    pub(super) log: Log,
-    pub(super) nodes: Vec<Node>,
-    pub(super) letters: Vec<Letter>,
+    pub(super) log: FeedTestLog,
+    pub(super) nodes: Vec<FeedTestNode>,
+    pub(super) in_flight: Vec<FeedTestMessage>,
     /// Activations as decided; nodes learn of them one by one.
-    truth: Activations,
+    truth: TestActivations,
     /// A decision is pending.
     prepared: bool,
 }
 
-impl World {
+impl FeedTestWorld {
     pub(super) fn new(nodes: usize) -> Self {
         let start = PartitionPosition::start(0);
-        let node = |number| Node {
+        let node = |number| FeedTestNode {
             boot: 1,
-            receiver: Receiver::new(life(number, 1), TOPIC, PARTITION),
+            receiver: FeedReceiver::new(incarnation(number, 1), TOPIC, PARTITION),
             ranges: BTreeMap::new(),
-            sender: sender(number, 1, &start, &Activations(Vec::new())),
-            walks: BTreeMap::new(),
+            sender: sender(number, 1, &start, &TestActivations(Vec::new())),
+            replays: BTreeMap::new(),
             pulls: Vec::new(),
-            known: Activations(Vec::new()),
+            known: TestActivations(Vec::new()),
             held: false,
             zombie: false,
         };
         Self {
             now: Timestamp(0),
-            log: Log::default(),
+            log: FeedTestLog::default(),
             nodes: (0..nodes as u32).map(node).collect(),
-            letters: Vec::new(),
-            truth: Activations(Vec::new()),
+            in_flight: Vec::new(),
+            truth: TestActivations(Vec::new()),
             prepared: false,
         }
     }
 
     /// The initial state of a range.
-    pub(super) fn empty() -> State {
-        State { position: PartitionPosition::start(0), rows: Rows::new() }
+    pub(super) fn empty() -> ModelRangeState {
+        ModelRangeState { position: PartitionPosition::start(0), rows: ModelRows::new() }
     }
 
-    pub(super) fn add(&mut self, node: usize, ranges: &RangeSet, state: impl Fn(RangeId) -> State) {
+    pub(super) fn add(&mut self, node: usize, ranges: &RangeSet, state: impl Fn(RangeId) -> ModelRangeState) {
         for range in ranges.iter() {
             let state = state(range);
             let mut out = Vec::new();
@@ -121,11 +121,15 @@ impl World {
     }
 
     /// Restarts the receiver as a new incarnation; `state` supplies the state of each range.
-    pub(super) fn restart_receiver(&mut self, number: usize, state: impl Fn(RangeId, &State) -> State) {
+    pub(super) fn restart_receiver(
+        &mut self,
+        number: usize,
+        state: impl Fn(RangeId, &ModelRangeState) -> ModelRangeState,
+    ) {
         let node = &mut self.nodes[number];
         node.boot += 1;
         let reader = node.receiver.reader();
-        node.receiver = Receiver::new(life(number as u32, node.boot), TOPIC, PARTITION);
+        node.receiver = FeedReceiver::new(incarnation(number as u32, node.boot), TOPIC, PARTITION);
         if let Some(reader) = reader {
             node.receiver.on_reader(self.now, reader, &mut Vec::new());
         }
@@ -138,18 +142,18 @@ impl World {
 
     /// Restarts the sender at `start`.
     pub(super) fn restart_sender(&mut self, number: usize, start: &PartitionPosition) {
-        self.learn(number);
+        self.read_control_log(number);
         let node = &mut self.nodes[number];
         node.boot += 1;
         node.sender = sender(number as u32, node.boot, start, &node.known);
-        node.walks.clear();
+        node.replays.clear();
         node.pulls.clear();
         self.rehold(number);
     }
 
     /// A node that starts under a prepared entry is held by it.
     fn rehold(&mut self, number: usize) {
-        self.learn(number);
+        self.read_control_log(number);
         if self.prepared {
             self.hold(number);
         }
@@ -170,7 +174,7 @@ impl World {
         if !self.prepared {
             self.prepared = true;
             for number in 0..self.nodes.len() {
-                self.learn(number);
+                self.read_control_log(number);
                 self.nodes[number].zombie = zombie == Some(number);
                 self.hold(number);
             }
@@ -180,14 +184,14 @@ impl World {
     /// The pending entry is decided: aborted, or in force `beyond` offsets after every report.
     pub(super) fn decide(&mut self, active: bool, beyond: u64) {
         if std::mem::take(&mut self.prepared) && active {
-            let reported = self.nodes.iter().map(Node::report).max().unwrap_or(0);
+            let reported = self.nodes.iter().map(FeedTestNode::report).max().unwrap_or(0);
             let previous = self.truth.0.last().copied().unwrap_or(0);
             self.truth.0.push(reported.max(previous) + beyond);
         }
     }
 
     /// A node reads the control log.
-    pub(super) fn learn(&mut self, number: usize) {
+    pub(super) fn read_control_log(&mut self, number: usize) {
         let node = &mut self.nodes[number];
         let mut to_sender = Vec::new();
         let mut to_receiver = Vec::new();
@@ -220,10 +224,10 @@ impl World {
         let node = &mut self.nodes[number];
         let mut out = Vec::new();
         if let Some(id) = node.pulls.pop()
-            && let Some(walk) = node.walks.get_mut(&id)
-            && let Some(chunk) = self.log.decode(&walk.position, records, walk.until, &node.known)
+            && let Some(cursor) = node.replays.get_mut(&id)
+            && let Some(chunk) = self.log.decode(&cursor.position, records, cursor.until, &node.known)
         {
-            crate::feed::ring::pass(&mut walk.position, &chunk);
+            crate::feed::ring::advance_position(&mut cursor.position, &chunk);
             node.sender.on_replay_chunk(self.now, id, &chunk, &mut out);
         }
         self.send(number, out);
@@ -243,17 +247,17 @@ impl World {
 
     /// Delivers the message at `index`.
     pub(super) fn deliver(&mut self, index: usize) {
-        match self.letters.remove(index) {
-            Letter::ToReader(number, message) => {
+        match self.in_flight.remove(index) {
+            FeedTestMessage::ToReader(number, message) => {
                 let mut out = Vec::new();
                 self.nodes[number].sender.on_message(self.now, message, &mut out);
                 self.send(number, out);
             }
-            Letter::ToReceiver(number, message) => {
+            FeedTestMessage::ToReceiver(number, message) => {
                 let mut out = Vec::new();
                 let node = &mut self.nodes[number];
                 let verdict = node.receiver.on_message(self.now, &message, &node.known, &mut out);
-                if let (Some(Verdict::Apply(ranges)), ToReceiver::Frame(frame)) = (verdict, &message) {
+                if let (Some(FrameVerdict::Apply(ranges)), ToReceiver::Frame(frame)) = (verdict, &message) {
                     for range in ranges.iter() {
                         let state = node.ranges.get_mut(&range).expect("only ranges that are here are applied to");
                         let mine = frame.rows.iter().filter(|row| range.contains(row.head.hash));
@@ -261,7 +265,7 @@ impl World {
                         state.position.next = frame.to;
                         state.position.max = frame.max_after;
                         state.position.counters += &frame.deltas;
-                        let (position, rows) = self.log.truth(range, frame.to, &self.truth);
+                        let (position, rows) = self.log.expected_state(range, frame.to, &self.truth);
                         assert_eq!(state.rows, rows, "rows of {range} on {number} at {}", frame.to);
                         assert_eq!(state.position, position, "position of {range} on {number}");
                     }
@@ -271,48 +275,52 @@ impl World {
         }
     }
 
-    fn send(&mut self, number: usize, effects: Vec<sender::Effect>) {
+    fn send(&mut self, number: usize, effects: Vec<sender::SenderEffect>) {
         let node = &mut self.nodes[number];
         for effect in effects {
             match effect {
-                sender::Effect::Send { to, frame } => {
-                    self.letters.push(Letter::ToReceiver(to.node.0 as usize, ToReceiver::Frame(frame)));
+                sender::SenderEffect::Send { to, frame } => {
+                    self.in_flight.push(FeedTestMessage::ToReceiver(to.node.0 as usize, ToReceiver::Frame(frame)));
                 }
-                sender::Effect::Included { to, answer } => {
-                    self.letters.push(Letter::ToReceiver(to.node.0 as usize, ToReceiver::Included(answer)));
+                sender::SenderEffect::Included { to, answer } => {
+                    self.in_flight.push(FeedTestMessage::ToReceiver(to.node.0 as usize, ToReceiver::Included(answer)));
                 }
-                sender::Effect::Refused { to, answer } => {
-                    self.letters.push(Letter::ToReceiver(to.node.0 as usize, ToReceiver::Refused(answer)));
+                sender::SenderEffect::Refused { to, answer } => {
+                    self.in_flight.push(FeedTestMessage::ToReceiver(to.node.0 as usize, ToReceiver::Refused(answer)));
                 }
-                sender::Effect::OpenReplay { id, from, until } => {
+                sender::SenderEffect::OpenReplay { id, from, until } => {
                     assert!(until > from.next, "a replay has something to read");
-                    node.walks.insert(id, Walk { position: from, until });
+                    node.replays.insert(id, ReplayCursor { position: from, until });
                 }
-                sender::Effect::PullReplay { id } => node.pulls.push(id),
-                sender::Effect::CloseReplay { id } => assert!(node.walks.remove(&id).is_some(), "{id:?} was open"),
+                sender::SenderEffect::PullReplay { id } => node.pulls.push(id),
+                sender::SenderEffect::CloseReplay { id } => {
+                    assert!(node.replays.remove(&id).is_some(), "{id:?} was open")
+                }
                 // This host always decodes from the head.
-                sender::Effect::Reread { from } => assert_eq!(&from, node.sender.head()),
-                sender::Effect::Halt(reason) => panic!("false halt: {reason}"),
+                sender::SenderEffect::Reread { from } => assert_eq!(&from, node.sender.head()),
+                sender::SenderEffect::Halt(reason) => panic!("false halt: {reason}"),
             }
         }
     }
 
-    fn perform(&mut self, number: usize, effects: Vec<receiver::Effect>) {
+    fn perform(&mut self, number: usize, effects: Vec<receiver::ReceiverEffect>) {
         for effect in effects {
             match effect {
-                receiver::Effect::Send { to, message } => {
-                    self.letters.push(Letter::ToReader(to.0 as usize, message));
+                receiver::ReceiverEffect::Send { to, message } => {
+                    self.in_flight.push(FeedTestMessage::ToReader(to.0 as usize, message));
                 }
-                receiver::Effect::FetchControl { .. } => self.learn(number),
-                receiver::Effect::AskSecondReader { at, .. } => {
-                    let position = self.log.truth(RangeId::WHOLE, at.next, &self.truth).0;
-                    let opinion = Opinion { topic: TOPIC, position };
+                receiver::ReceiverEffect::FetchControl { .. } => self.read_control_log(number),
+                receiver::ReceiverEffect::RequestCrossCheck { at, .. } => {
+                    let position = self.log.expected_state(RangeId::WHOLE, at.next, &self.truth).0;
+                    let opinion = CrossCheck { topic: TOPIC, position };
                     let mut out = Vec::new();
-                    self.nodes[number].receiver.on_second_reader(&opinion, &mut out);
+                    self.nodes[number].receiver.on_cross_check(&opinion, &mut out);
                     self.perform(number, out);
                 }
-                receiver::Effect::CheckTruncation { leader, since } => panic!("no leader changed: {leader} {since}"),
-                receiver::Effect::Halt(reason) => panic!("false halt: {reason}"),
+                receiver::ReceiverEffect::CheckTruncation { leader, since } => {
+                    panic!("no leader changed: {leader} {since}")
+                }
+                receiver::ReceiverEffect::Halt(reason) => panic!("false halt: {reason}"),
             }
         }
     }
@@ -321,13 +329,13 @@ impl World {
     pub(super) fn settle(&mut self) {
         self.decide(false, 0);
         for number in 0..self.nodes.len() {
-            self.learn(number);
+            self.read_control_log(number);
         }
         for _ in 0..400 {
             if self.is_settled() {
                 return;
             }
-            for _ in 0..self.letters.len() {
+            for _ in 0..self.in_flight.len() {
                 self.deliver(0);
             }
             for number in 0..self.nodes.len() {
@@ -343,13 +351,13 @@ impl World {
     }
 
     fn is_settled(&self) -> bool {
-        let there = |state: &State| state.position.next == self.log.end();
+        let there = |state: &ModelRangeState| state.position.next == self.log.end();
         self.nodes.iter().all(|node| node.receiver.is_joined() && node.ranges.values().all(there))
     }
 }
 
-fn sender(node: u32, boot: u64, start: &PartitionPosition, known: &Activations) -> Sender {
-    let origin = Origin { topic: TOPIC, partition: PARTITION, leader: LeaderEpoch(1) };
+fn sender(node: u32, boot: u64, start: &PartitionPosition, known: &TestActivations) -> FeedSender {
+    let origin = FeedOrigin { topic: TOPIC, partition: PARTITION, leader: LeaderEpoch(1) };
     let from = known.0.last().copied().unwrap_or(0);
-    Sender::new(life(node, boot), origin, start, known.newest(), from)
+    FeedSender::new(incarnation(node, boot), origin, start, known.newest(), from)
 }

@@ -101,7 +101,7 @@ impl History {
     }
 }
 
-impl crate::feed::InForce for History {
+impl crate::feed::ControlIndexLookup for History {
     fn index_at(&self, partition: PartitionId, offset: Offset) -> ControlIndex {
         self.index_at(partition, offset)
     }

@@ -3,7 +3,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use featuregrid_actors::decode::RawRecord;
-use featuregrid_actors::feed::Between;
+use featuregrid_actors::feed::FeedMessage;
 use featuregrid_actors::feed::sender::ReplayId;
 use featuregrid_actors::ownership::control::History;
 use featuregrid_actors::ownership::placement::Candidate;
@@ -131,7 +131,7 @@ impl Holder {
     }
 
     /// Performs the pending actions and returns the messages for other nodes.
-    fn perform(&mut self, now: Timestamp, records: &[Produced]) -> Vec<(NodeId, Between)> {
+    fn perform(&mut self, now: Timestamp, records: &[Produced]) -> Vec<(NodeId, FeedMessage)> {
         let mut said = Vec::new();
         let mut wants = VecDeque::from(std::mem::take(&mut self.wants));
         while let Some(want) = wants.pop_front() {

@@ -17,7 +17,7 @@ use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
-use featuregrid_actors::feed::Between;
+use featuregrid_actors::feed::FeedMessage;
 use featuregrid_actors::ownership::Message;
 use featuregrid_actors::ownership::placement::{Candidate, Claims, Intent, Member};
 use featuregrid_protocol::client::UnresponsiveNodes;
@@ -50,7 +50,7 @@ const SETTLED_AFTER: Duration = Duration::from_millis(1500);
 const ANY: &str = "0.0.0.0:0";
 
 /// Handles feed messages from other nodes.
-pub type Feeding = Box<dyn Fn(Between) + Send + Sync>;
+pub type Feeding = Box<dyn Fn(FeedMessage) + Send + Sync>;
 
 /// Why a node cannot join a cluster.
 #[derive(Debug, Error)]
@@ -375,7 +375,7 @@ impl OtherReaders for Neighbours {
         self.hearsay.readers()
     }
 
-    fn say(&self, to: NodeId, said: Between) {
+    fn say(&self, to: NodeId, said: FeedMessage) {
         self.feeds.say(to, Word::Feed(said));
     }
 }

@@ -13,10 +13,12 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use featuregrid_actors::decode::DecodedChunk;
-use featuregrid_actors::feed::choice::{Choice, Standing};
-use featuregrid_actors::feed::receiver::Effect as ReceiverEffect;
-use featuregrid_actors::feed::sender::{Effect as SenderEffect, Origin, ReplayId};
-use featuregrid_actors::feed::{Between, HaltReason, Receiver, Sender, Subscribe, ToReader, ToReceiver, Verdict};
+use featuregrid_actors::feed::choice::{ReaderSelection, SelectionInput};
+use featuregrid_actors::feed::receiver::ReceiverEffect;
+use featuregrid_actors::feed::sender::{FeedOrigin, ReplayId, SenderEffect};
+use featuregrid_actors::feed::{
+    FeedMessage, FeedReceiver, FeedSender, FrameVerdict, HaltReason, SubscribeRequest, ToReader, ToReceiver,
+};
 use featuregrid_actors::ownership::control::History;
 use featuregrid_actors::ownership::placement::{Candidate, reader_of};
 use featuregrid_protocol::frame::Frame;
@@ -33,7 +35,7 @@ pub enum Want {
     /// Apply the frame to these ranges, before the next frame of this partition.
     Apply(Frame, Arc<RangeSet>),
     /// Send a message to another node, best effort.
-    Say(NodeId, Between),
+    Say(NodeId, FeedMessage),
     /// Read the log from the decoder's position; discard chunks that were not yet passed back.
     Read,
     /// Stop reading the log: there are no subscribers.
@@ -55,16 +57,16 @@ pub enum Want {
 /// Exists while this node reads the partition.
 struct Reading {
     walk: Walk,
-    sender: Sender,
+    sender: FeedSender,
 }
 
 pub struct PartitionFeed {
     me: Incarnation,
-    origin: Origin,
+    origin: FeedOrigin,
     pub history: Arc<History>,
     reading: Option<Reading>,
-    receiver: Receiver,
-    choice: Choice,
+    receiver: FeedReceiver,
+    choice: ReaderSelection,
     /// This node is switching to reading the partition itself. A consumer takes a while to start, so the remote
     /// subscription stays until the first local chunk.
     begins: bool,
@@ -87,14 +89,14 @@ impl PartitionFeed {
     ) -> Self {
         // The receiver's frontier is the group that comes first.
         groups.sort_by_key(|(position, _)| position.next);
-        let origin = Origin { topic, partition, leader: LeaderEpoch(0) };
-        let mut receiver = Receiver::new(me, topic, partition);
+        let origin = FeedOrigin { topic, partition, leader: LeaderEpoch(0) };
+        let mut receiver = FeedReceiver::new(me, topic, partition);
         let mut out = Vec::new();
         for (position, set) in groups {
             receiver.add_ranges(now, &set, position, &mut out);
         }
         receiver.on_reader(now, me.node, &mut out);
-        let choice = Choice::new(me.node, partition);
+        let choice = ReaderSelection::new(me.node, partition);
         let from_sender = VecDeque::new();
         let reading = None;
         let begins = false;
@@ -167,15 +169,15 @@ impl PartitionFeed {
     }
 
     /// Handles a feed message from another node.
-    pub fn hear(&mut self, now: Timestamp, said: Between, wants: &mut Vec<Want>) {
+    pub fn hear(&mut self, now: Timestamp, said: FeedMessage, wants: &mut Vec<Want>) {
         match said {
-            Between::ToReader(message) => self.on_to_reader(now, message, wants),
-            Between::ToReceiver { message: ToReceiver::Frame(frame), .. } if !frame.rows.is_consistent() => {
+            FeedMessage::ToReader(message) => self.on_to_reader(now, message, wants),
+            FeedMessage::ToReceiver { message: ToReceiver::Frame(frame), .. } if !frame.rows.is_consistent() => {
                 tracing::warn!(partition = %self.origin.partition, "received a damaged frame from another node");
             }
-            Between::ToReceiver { to, message } if to == self.me => self.on_to_receiver(now, message, wants),
+            FeedMessage::ToReceiver { to, message } if to == self.me => self.on_to_receiver(now, message, wants),
             // Addressed to an earlier incarnation, whose subscription ids do not apply to this one.
-            Between::ToReceiver { .. } => {}
+            FeedMessage::ToReceiver { .. } => {}
         }
         self.settle(now, wants);
     }
@@ -185,17 +187,17 @@ impl PartitionFeed {
     pub fn tick(&mut self, now: Timestamp, candidates: &[Candidate], end: Offset, wants: &mut Vec<Want>) {
         self.with_sender(now, wants, |sender, out| sender.on_tick(now, out));
         let asked = self.receiver.reader().unwrap_or(self.me.node);
-        let standing = Standing {
-            asked,
+        let standing = SelectionInput {
+            current: asked,
             stays: candidates.iter().any(|it| it.node == asked),
             placed: reader_of(self.origin.partition, candidates),
             next: self.receiver.frontier().map_or(Offset::MAX, |position| position.next),
             end,
             is_joined: self.receiver.is_joined(),
         };
-        let wanted = self.choice.turn(standing);
-        self.begins = wanted == self.me.node && standing.asked != wanted && !self.reads_on(end, wants);
-        self.listen_to(now, if self.begins { standing.asked } else { wanted }, wants);
+        let wanted = self.choice.tick(standing);
+        self.begins = wanted == self.me.node && standing.current != wanted && !self.reads_on(end, wants);
+        self.listen_to(now, if self.begins { standing.current } else { wanted }, wants);
         self.with_receiver(now, wants, |receiver, out| receiver.on_tick(now, out));
         if !self.begins && self.reading.as_ref().is_some_and(|reading| reading.sender.subscriptions() == 0) {
             self.reading = None;
@@ -245,7 +247,7 @@ impl PartitionFeed {
         &mut self,
         now: Timestamp,
         wants: &mut Vec<Want>,
-        act: impl FnOnce(&mut Sender, &mut Vec<SenderEffect>),
+        act: impl FnOnce(&mut FeedSender, &mut Vec<SenderEffect>),
     ) {
         let Some(reading) = &mut self.reading else { return };
         let mut out = Vec::new();
@@ -258,7 +260,7 @@ impl PartitionFeed {
         &mut self,
         now: Timestamp,
         wants: &mut Vec<Want>,
-        act: impl FnOnce(&mut Receiver, &mut Vec<ReceiverEffect>),
+        act: impl FnOnce(&mut FeedReceiver, &mut Vec<ReceiverEffect>),
     ) {
         let mut out = Vec::new();
         act(&mut self.receiver, &mut out);
@@ -301,7 +303,7 @@ impl PartitionFeed {
         if to == self.me {
             self.on_to_receiver(now, message, wants);
         } else {
-            wants.push(Want::Say(to.node, Between::ToReceiver { to, message }));
+            wants.push(Want::Say(to.node, FeedMessage::ToReceiver { to, message }));
         }
     }
 
@@ -309,8 +311,8 @@ impl PartitionFeed {
         let mut out = Vec::new();
         let verdict = self.receiver.on_message(now, &message, &*self.history, &mut out);
         match (message, verdict) {
-            (ToReceiver::Frame(frame), Some(Verdict::Apply(ranges))) => wants.push(Want::Apply(frame, ranges)),
-            (_, Some(Verdict::Dropped(why))) => {
+            (ToReceiver::Frame(frame), Some(FrameVerdict::Apply(ranges))) => wants.push(Want::Apply(frame, ranges)),
+            (_, Some(FrameVerdict::Dropped(why))) => {
                 tracing::trace!(partition = %self.origin.partition, ?why, "frame dropped");
             }
             _ => {}
@@ -322,7 +324,7 @@ impl PartitionFeed {
         let partition = self.origin.partition;
         match effect {
             ReceiverEffect::Send { to, message } if to == self.me.node => self.on_to_reader(now, message, wants),
-            ReceiverEffect::Send { to, message } => wants.push(Want::Say(to, Between::ToReader(message))),
+            ReceiverEffect::Send { to, message } => wants.push(Want::Say(to, FeedMessage::ToReader(message))),
             // Every node follows the control log anyway; `activate` is called when the entry arrives.
             ReceiverEffect::FetchControl { .. } => {}
             // All readers use leader epoch 0, so a newer one is unexpected.
@@ -330,14 +332,14 @@ impl PartitionFeed {
                 wants.push(Want::Halt(format!("{partition}: unknown leader epoch {leader}")));
             }
             // The second reader is this node.
-            ReceiverEffect::AskSecondReader { at, first, .. } if first != Some(self.me.node) => {
+            ReceiverEffect::RequestCrossCheck { at, first, .. } if first != Some(self.me.node) => {
                 tracing::warn!(%partition, next = at.next, "the reader of this partition has a different history; this node reads the partition itself");
-                self.choice.give_up();
+                self.choice.back_off();
                 let mut out = Vec::new();
                 self.receiver.on_reader(now, self.me.node, &mut out);
                 self.from_receiver.extend(out);
             }
-            ReceiverEffect::AskSecondReader { at, .. } => {
+            ReceiverEffect::RequestCrossCheck { at, .. } => {
                 let why = format!(
                     "{partition}: the log and the state differ before offset {}; restart the node, and report this as a bug",
                     at.next
@@ -361,12 +363,12 @@ impl PartitionFeed {
     }
 
     /// Starts at the remote subscriber's position, or else at the lowest position of the local ranges.
-    fn read_for(&self, other: Option<&Subscribe>) -> Option<Reading> {
+    fn read_for(&self, other: Option<&SubscribeRequest>) -> Option<Reading> {
         let own = || self.receiver.groups().map(|(_, _, at)| at).filter(|_| other.is_none());
         let start = own().min_by_key(|position| position.next).or(other.map(|other| &other.position))?.clone();
         let latest = self.history.latest();
-        let Origin { partition, .. } = self.origin;
-        let sender = Sender::new(self.me, self.origin, &start, latest.index, latest.at.get(partition));
+        let FeedOrigin { partition, .. } = self.origin;
+        let sender = FeedSender::new(self.me, self.origin, &start, latest.index, latest.at.get(partition));
         let walk =
             Walk::new(Arc::clone(&self.history), partition, start).ending_at(own().map(|position| position.next));
         Some(Reading { walk, sender })

@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::time::Duration;
 
-use featuregrid_actors::feed::Between;
+use featuregrid_actors::feed::FeedMessage;
 use featuregrid_actors::host::ShardHandle;
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::range::{RangeId, RangeSet};
@@ -38,7 +38,7 @@ pub struct Listeners(Arc<Mutex<BTreeMap<usize, Listener>>>);
 
 struct Listener {
     commands: SyncSender<Command>,
-    heard: SyncSender<Between>,
+    heard: SyncSender<FeedMessage>,
 }
 
 impl Listeners {
@@ -62,7 +62,7 @@ impl Listeners {
     }
 
     /// Routes a feed message to the thread of the partition with this discovery index.
-    pub fn pass(&self, place: usize, said: Between) {
+    pub fn pass(&self, place: usize, said: FeedMessage) {
         let listeners = self.0.lock();
         if let Some(listener) = listeners.get(&(place % listeners.len().max(1))) {
             let _ = listener.heard.try_send(said);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 
-use featuregrid_actors::feed::Between;
+use featuregrid_actors::feed::FeedMessage;
 use featuregrid_actors::host::ShardHandle;
 use featuregrid_actors::ownership::placement::Candidate;
 use featuregrid_protocol::ids::{Incarnation, NodeId, PartitionId};
@@ -63,7 +63,7 @@ pub trait OtherReaders: Send + Sync {
     /// The nodes eligible to read partitions for the cluster, including this one.
     fn candidates(&self) -> Vec<Candidate>;
     /// Sends a feed message, best effort.
-    fn say(&self, to: NodeId, said: Between);
+    fn say(&self, to: NodeId, said: FeedMessage);
 }
 
 #[derive(Clone)]

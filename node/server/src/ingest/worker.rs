@@ -11,7 +11,7 @@ use std::sync::mpsc::Receiver;
 use std::time::{Duration, Instant};
 
 use featuregrid_actors::decode::DecodedChunk;
-use featuregrid_actors::feed::Between;
+use featuregrid_actors::feed::FeedMessage;
 use featuregrid_actors::host::{Gone, Rows, ShardHandle};
 use featuregrid_actors::ownership::control::{Activation, History};
 use featuregrid_actors::ports::Monotonic;
@@ -51,7 +51,7 @@ const RESUME_PERCENT: usize = 90;
 pub struct Ears {
     pub commands: Receiver<Command>,
     /// Feed messages from other nodes. Any of them may be lost.
-    pub heard: Receiver<Between>,
+    pub heard: Receiver<FeedMessage>,
 }
 
 /// One reading thread.

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use featuregrid_actors::feed::messages::{Refusal, Refused, ToReader, ToReceiver};
-use featuregrid_actors::feed::receiver::{Effect, InForce, Receiver, Verdict};
-use featuregrid_actors::feed::{HaltReason, Opinion, start_of};
+use featuregrid_actors::feed::messages::{SubscriptionRefusalReason, SubscriptionRefused, ToReader, ToReceiver};
+use featuregrid_actors::feed::receiver::{ControlIndexLookup, FeedReceiver, FrameVerdict, ReceiverEffect};
+use featuregrid_actors::feed::{CrossCheck, HaltReason, start_of};
 use featuregrid_actors::ownership::control::History;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, NodeId, Offset, PartitionId};
 use featuregrid_protocol::limits::{RING_CHUNKS_MAX, SUBSCRIPTIONS_MAX};
@@ -20,7 +20,7 @@ use crate::world::message::Message;
 /// Gives receivers the control index in force at an offset.
 struct Indexes<'a>(&'a History);
 
-impl InForce for Indexes<'_> {
+impl ControlIndexLookup for Indexes<'_> {
     fn index_at(&self, partition: PartitionId, offset: Offset) -> ControlIndex {
         self.0.index_at(partition, offset)
     }
@@ -59,7 +59,7 @@ impl Node {
             if self.receivers.contains_key(&partition) {
                 continue;
             }
-            let mut receiver = Receiver::new(self.me, around.log.topic(), partition);
+            let mut receiver = FeedReceiver::new(self.me, around.log.topic(), partition);
             if let Some(limit) = self.steward.limit(partition) {
                 receiver.hold(limit);
             }
@@ -144,7 +144,11 @@ impl Node {
             if subscribe.position.next < earliest {
                 let to = subscribe.subscriber;
                 let generation = subscribe.generation;
-                let answer = Refused { partition, generation, reason: Refusal::RetentionPassed { earliest } };
+                let answer = SubscriptionRefused {
+                    partition,
+                    generation,
+                    reason: SubscriptionRefusalReason::RetentionPassed { earliest },
+                };
                 return self.send_out(around, vec![(to, ToReceiver::Refused(answer))]);
             }
             let mut reading = Reading::new(self.me, partition, &subscribe.position, surroundings);
@@ -174,7 +178,7 @@ impl Node {
         around.acts.push(Act::Mark("other_index_frames", after.other_index_frames - before.other_index_frames));
         around.acts.push(Act::Mark("joins", after.joins - before.joins));
         around.acts.push(Act::Mark("duplicates", after.duplicates - before.duplicates));
-        if let (ToReceiver::Frame(frame), Some(Verdict::Apply(ranges))) = (message, verdict)
+        if let (ToReceiver::Frame(frame), Some(FrameVerdict::Apply(ranges))) = (message, verdict)
             && let Some(shard) = &mut self.shard
         {
             shard.apply(frame, &ranges);
@@ -186,7 +190,7 @@ impl Node {
         &mut self,
         around: &mut Around<'_>,
         partition: PartitionId,
-        act: impl FnOnce(&mut Receiver, &Around<'_>, &mut Vec<Effect>),
+        act: impl FnOnce(&mut FeedReceiver, &Around<'_>, &mut Vec<ReceiverEffect>),
     ) {
         let Some(receiver) = self.receivers.get_mut(&partition) else { return };
         let mut effects = Vec::new();
@@ -194,21 +198,21 @@ impl Node {
         self.perform_feed(around, partition, effects);
     }
 
-    fn perform_feed(&mut self, around: &mut Around<'_>, partition: PartitionId, effects: Vec<Effect>) {
+    fn perform_feed(&mut self, around: &mut Around<'_>, partition: PartitionId, effects: Vec<ReceiverEffect>) {
         for effect in effects {
             match effect {
-                Effect::Send { to, message } => around.acts.push(Act::Send(to, Message::ToReader(message))),
-                Effect::FetchControl { index } => {
+                ReceiverEffect::Send { to, message } => around.acts.push(Act::Send(to, Message::ToReader(message))),
+                ReceiverEffect::FetchControl { index } => {
                     let effects = self.steward.saw_index(around.mono, index);
                     self.perform(around, effects);
                 }
-                Effect::CheckTruncation { leader, .. } => {
+                ReceiverEffect::CheckTruncation { leader, .. } => {
                     let end = around.log.partitions().get(&partition).map_or(0, |log| log.end());
                     self.with_receiver(around, partition, |receiver, around, out| {
                         receiver.on_leader_checked(around.feed, leader, end, out);
                     });
                 }
-                Effect::AskSecondReader { at, first, frame_to } => {
+                ReceiverEffect::RequestCrossCheck { at, first, frame_to } => {
                     around.acts.push(Act::Mark("second_readers", 1));
                     let living = self.living(around);
                     let others: Vec<NodeId> = living.into_iter().filter(|node| Some(*node) != first).collect();
@@ -217,8 +221,8 @@ impl Node {
                         around.acts.push(Act::Send(to, message));
                     }
                 }
-                Effect::Halt(HaltReason::RetentionPassed { .. }) => around.acts.push(Act::Restart),
-                Effect::Halt(reason) => around.acts.push(Act::Halted(reason.to_string())),
+                ReceiverEffect::Halt(HaltReason::RetentionPassed { .. }) => around.acts.push(Act::Restart),
+                ReceiverEffect::Halt(reason) => around.acts.push(Act::Halted(reason.to_string())),
             }
         }
     }
@@ -251,13 +255,13 @@ impl Node {
                 return;
             }
         }
-        let opinion = Opinion { topic: around.log.topic(), position: walk.position().clone() };
+        let opinion = CrossCheck { topic: around.log.topic(), position: walk.position().clone() };
         around.acts.push(Act::Send(from, Message::SecondReader { partition, opinion }));
     }
 
     /// Handles the result of a cross-check.
-    pub(super) fn on_second(&mut self, around: &mut Around<'_>, partition: PartitionId, opinion: &Opinion) {
-        self.with_receiver(around, partition, |receiver, _, out| receiver.on_second_reader(opinion, out));
+    pub(super) fn on_second(&mut self, around: &mut Around<'_>, partition: PartitionId, opinion: &CrossCheck) {
+        self.with_receiver(around, partition, |receiver, _, out| receiver.on_cross_check(opinion, out));
     }
 
     /// An entry is in force: readers switch at its offsets.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use featuregrid_actors::feed::ReplayId;
 use featuregrid_actors::feed::messages::{ToReader, ToReceiver};
-use featuregrid_actors::feed::sender::{Effect, Origin, Sender, Statistics};
+use featuregrid_actors::feed::sender::{FeedOrigin, FeedSender, SenderEffect, SenderStatistics};
 use featuregrid_actors::ownership::control::History;
 use featuregrid_protocol::ids::{Incarnation, Offset, PartitionId};
 use featuregrid_protocol::position::PartitionPosition;
@@ -16,14 +16,14 @@ use crate::world::log::SimLog;
 #[derive(Debug)]
 pub(super) struct Reading {
     partition: PartitionId,
-    pub(super) sender: Sender,
+    pub(super) sender: FeedSender,
     live: Walk,
     replays: BTreeMap<ReplayId, (Walk, Offset)>,
     pulls: VecDeque<ReplayId>,
     /// When the last message from a receiver arrived.
     heard: Timestamp,
     /// The sender's counters as last reported.
-    told: Statistics,
+    told: SenderStatistics,
 }
 
 pub(super) type Outgoing = Vec<(Incarnation, ToReceiver)>;
@@ -50,9 +50,9 @@ impl Reading {
             crate::world::log::Fetched::Records { leader_epoch, .. } => leader_epoch,
             _ => featuregrid_protocol::ids::LeaderEpoch(0),
         };
-        let origin = Origin { topic: around.log.topic(), partition, leader };
+        let origin = FeedOrigin { topic: around.log.topic(), partition, leader };
         let latest = around.history.latest();
-        let sender = Sender::new(me, origin, start, latest.index, latest.at.get(partition));
+        let sender = FeedSender::new(me, origin, start, latest.index, latest.at.get(partition));
         let live = Walk::new(around.history, partition, sender.head().clone());
         Self {
             partition,
@@ -61,7 +61,7 @@ impl Reading {
             replays: BTreeMap::new(),
             pulls: VecDeque::new(),
             heard: around.now,
-            told: Statistics::default(),
+            told: SenderStatistics::default(),
         }
     }
 
@@ -99,7 +99,7 @@ impl Reading {
         &mut self,
         around: Surroundings<'_>,
         out: &mut Outgoing,
-        tell: impl FnOnce(&mut Sender, &mut Vec<Effect>),
+        tell: impl FnOnce(&mut FeedSender, &mut Vec<SenderEffect>),
     ) {
         let mut effects = Vec::new();
         tell(&mut self.sender, &mut effects);
@@ -148,22 +148,22 @@ impl Reading {
         self.perform(around, effects, out);
     }
 
-    fn perform(&mut self, around: Surroundings<'_>, effects: Vec<Effect>, out: &mut Outgoing) {
+    fn perform(&mut self, around: Surroundings<'_>, effects: Vec<SenderEffect>, out: &mut Outgoing) {
         for effect in effects {
             match effect {
-                Effect::Send { to, frame } => out.push((to, ToReceiver::Frame(frame))),
-                Effect::Included { to, answer } => out.push((to, ToReceiver::Included(answer))),
-                Effect::Refused { to, answer } => out.push((to, ToReceiver::Refused(answer))),
-                Effect::OpenReplay { id, from, until } => {
+                SenderEffect::Send { to, frame } => out.push((to, ToReceiver::Frame(frame))),
+                SenderEffect::Included { to, answer } => out.push((to, ToReceiver::Included(answer))),
+                SenderEffect::Refused { to, answer } => out.push((to, ToReceiver::Refused(answer))),
+                SenderEffect::OpenReplay { id, from, until } => {
                     let walk = Walk::new(around.history, self.partition, from);
                     self.replays.insert(id, (walk, until));
                 }
-                Effect::PullReplay { id } => self.pulls.push_back(id),
-                Effect::CloseReplay { id } => {
+                SenderEffect::PullReplay { id } => self.pulls.push_back(id),
+                SenderEffect::CloseReplay { id } => {
                     self.replays.remove(&id);
                 }
-                Effect::Reread { from } => self.live = Walk::new(around.history, self.partition, from),
-                Effect::Halt(_) => {}
+                SenderEffect::Reread { from } => self.live = Walk::new(around.history, self.partition, from),
+                SenderEffect::Halt(_) => {}
             }
         }
     }

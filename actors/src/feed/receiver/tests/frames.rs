@@ -2,14 +2,14 @@
 
 use super::*;
 
-fn one() -> Receiver {
+fn one() -> FeedReceiver {
     receiver([(quarters([0, 1]), 10)])
 }
 
 #[test]
 fn next_frame_advances_the_whole_position() {
     let mut receiver = one();
-    let (verdict, effects) = takes(&mut receiver, 1, &frame(1, 10, 20));
+    let (verdict, effects) = receive(&mut receiver, 1, &frame(1, 10, 20));
     assert_eq!((verdict, &effects[..]), (apply(&quarters([0, 1])), &["n0 ack #1 20".to_owned()][..]));
     assert_eq!(receiver.frontier(), Some(&position(20)));
     assert_eq!(receiver.position(quarters([1]).iter().next().unwrap()), Some(&position(20)));
@@ -20,8 +20,11 @@ fn next_frame_advances_the_whole_position() {
 fn duplicate_frame_is_dropped_and_acknowledged() {
     let mut receiver = one();
     for old in [frame(1, 0, 10), frame(1, 5, 8)] {
-        let (verdict, effects) = takes(&mut receiver, 1, &old);
-        assert_eq!((verdict, &effects[..]), (Verdict::Dropped(Dropped::Duplicate), &["n0 ack #1 10".to_owned()][..]));
+        let (verdict, effects) = receive(&mut receiver, 1, &old);
+        assert_eq!(
+            (verdict, &effects[..]),
+            (FrameVerdict::Dropped(DropReason::Duplicate), &["n0 ack #1 10".to_owned()][..])
+        );
     }
     assert_eq!(receiver.statistics().duplicates, 2);
 }
@@ -30,10 +33,13 @@ fn duplicate_frame_is_dropped_and_acknowledged() {
 fn nacks_for_the_same_gap_are_throttled() {
     for wrong in [frame(1, 20, 30), frame(1, 5, 15), frame(1, 11, 11)] {
         let mut receiver = one();
-        let (verdict, effects) = takes(&mut receiver, 0, &wrong);
-        assert_eq!((verdict, &effects[..]), (Verdict::Dropped(Dropped::Gap), &["n0 nack #1 at 10 Gap".to_owned()][..]));
-        assert_eq!(takes(&mut receiver, 49, &wrong), (Verdict::Dropped(Dropped::Gap), vec![]));
-        assert_eq!(takes(&mut receiver, 50, &wrong).1, ["n0 nack #1 at 10 Gap"], "the first one may be lost");
+        let (verdict, effects) = receive(&mut receiver, 0, &wrong);
+        assert_eq!(
+            (verdict, &effects[..]),
+            (FrameVerdict::Dropped(DropReason::Gap), &["n0 nack #1 at 10 Gap".to_owned()][..])
+        );
+        assert_eq!(receive(&mut receiver, 49, &wrong), (FrameVerdict::Dropped(DropReason::Gap), vec![]));
+        assert_eq!(receive(&mut receiver, 50, &wrong).1, ["n0 nack #1 at 10 Gap"], "the first one may be lost");
         assert_eq!(receiver.statistics().gaps, 3);
     }
 }
@@ -41,41 +47,49 @@ fn nacks_for_the_same_gap_are_throttled() {
 #[test]
 fn gap_after_progress_is_reported_immediately() {
     let mut receiver = one();
-    takes(&mut receiver, 0, &frame(1, 20, 30));
-    takes(&mut receiver, 1, &frame(1, 10, 20));
-    assert_eq!(takes(&mut receiver, 2, &frame(1, 30, 40)).1, ["n0 nack #1 at 20 Gap"]);
+    receive(&mut receiver, 0, &frame(1, 20, 30));
+    receive(&mut receiver, 1, &frame(1, 10, 20));
+    assert_eq!(receive(&mut receiver, 2, &frame(1, 30, 40)).1, ["n0 nack #1 at 20 Gap"]);
 }
 
 #[test]
 fn an_empty_frame_at_v_proves_that_nothing_was_lost() {
     let mut receiver = one();
-    let (verdict, effects) = takes(&mut receiver, 1, &frame(1, 10, 10));
-    assert_eq!((verdict, &effects[..]), (Verdict::Dropped(Dropped::Idle), &["n0 ack #1 10".to_owned()][..]));
+    let (verdict, effects) = receive(&mut receiver, 1, &frame(1, 10, 10));
+    assert_eq!((verdict, &effects[..]), (FrameVerdict::Dropped(DropReason::Idle), &["n0 ack #1 10".to_owned()][..]));
 }
 
 #[test]
 fn unknown_generation_is_dropped_and_unsubscribed() {
     let mut receiver = one();
-    let (verdict, effects) = takes(&mut receiver, 1, &frame(2, 10, 20));
-    assert_eq!(verdict, Verdict::Dropped(Dropped::StaleGeneration));
+    let (verdict, effects) = receive(&mut receiver, 1, &frame(2, 10, 20));
+    assert_eq!(verdict, FrameVerdict::Dropped(DropReason::StaleGeneration));
     assert_eq!(effects, ["n0 unsubscribe #2"]);
     let mut earlier = frame(1, 10, 20);
-    earlier.generation.incarnation = life(1, 0);
-    assert_eq!(takes(&mut receiver, 1, &earlier).0, Verdict::Dropped(Dropped::StaleGeneration));
+    earlier.generation.incarnation = incarnation(1, 0);
+    assert_eq!(receive(&mut receiver, 1, &earlier).0, FrameVerdict::Dropped(DropReason::StaleGeneration));
     assert_eq!(receiver.statistics().stale_generation_frames, 2);
 }
 
 #[test]
 fn only_the_index_in_force_over_the_whole_interval_is_applied() {
-    let takes_under = |receiver: &mut Receiver, frame: &Frame| {
+    let takes_under = |receiver: &mut FeedReceiver, frame: &Frame| {
         let mut out = Vec::new();
         let verdict = receiver.on_frame(at(1), frame, &node_indexes([15]), &mut out);
-        (verdict, short(out))
+        (verdict, summarize(out))
     };
     let mut receiver = one();
-    assert_eq!(takes_under(&mut receiver, &frame(1, 10, 16)).0, Verdict::Dropped(Dropped::OtherIndex), "across A");
+    assert_eq!(
+        takes_under(&mut receiver, &frame(1, 10, 16)).0,
+        FrameVerdict::Dropped(DropReason::OtherIndex),
+        "across A"
+    );
     assert_eq!(takes_under(&mut receiver, &frame(1, 10, 15)).0, apply(&quarters([0, 1])), "up to A");
-    assert_eq!(takes_under(&mut receiver, &frame(1, 15, 20)).0, Verdict::Dropped(Dropped::OtherIndex), "a zombie's");
+    assert_eq!(
+        takes_under(&mut receiver, &frame(1, 15, 20)).0,
+        FrameVerdict::Dropped(DropReason::OtherIndex),
+        "a zombie's"
+    );
     let mut past = frame(1, 15, 20);
     past.index = ControlIndex(1);
     assert_eq!(takes_under(&mut receiver, &past).0, apply(&quarters([0, 1])));
@@ -87,39 +101,42 @@ fn an_index_that_is_not_known_yet_is_fetched_and_the_frame_asked_for_again() {
     let mut receiver = one();
     let mut newer = frame(1, 10, 20);
     newer.index = ControlIndex(1);
-    assert_eq!(takes(&mut receiver, 1, &newer), (Verdict::Dropped(Dropped::NewerIndex), vec!["fetch k1".to_owned()]));
-    assert_eq!(takes(&mut receiver, 2, &newer).1, [""; 0], "asked already");
+    assert_eq!(
+        receive(&mut receiver, 1, &newer),
+        (FrameVerdict::Dropped(DropReason::NewerIndex), vec!["fetch k1".to_owned()])
+    );
+    assert_eq!(receive(&mut receiver, 2, &newer).1, [""; 0], "asked already");
     let mut out = Vec::new();
     receiver.on_control(at(3), &mut out);
-    assert_eq!(short(out), ["n0 nack #1 at 10 Resume"]);
+    assert_eq!(summarize(out), ["n0 nack #1 at 10 Resume"]);
 }
 
 #[test]
 fn older_leader_is_rejected_and_newer_leader_is_checked() {
     let mut receiver = one();
-    takes(&mut receiver, 1, &frame(1, 10, 20));
+    receive(&mut receiver, 1, &frame(1, 10, 20));
     let under = |leader| Frame { leader_epoch: LeaderEpoch(leader), ..frame(1, 20, 30) };
-    assert_eq!(takes(&mut receiver, 2, &under(0)), (Verdict::Dropped(Dropped::LowerLeaderEpoch), vec![]));
-    let (verdict, effects) = takes(&mut receiver, 3, &under(2));
+    assert_eq!(receive(&mut receiver, 2, &under(0)), (FrameVerdict::Dropped(DropReason::LowerLeaderEpoch), vec![]));
+    let (verdict, effects) = receive(&mut receiver, 3, &under(2));
     assert_eq!(
         (verdict, &effects[..]),
-        (Verdict::Dropped(Dropped::LeaderUnchecked), &["check l2 after l1".to_owned()][..])
+        (FrameVerdict::Dropped(DropReason::LeaderUnchecked), &["check l2 after l1".to_owned()][..])
     );
     let mut out = Vec::new();
     receiver.on_leader_checked(at(4), LeaderEpoch(2), 20, &mut out);
-    assert_eq!(short(out), ["n0 nack #1 at 20 Resume"]);
-    assert_eq!(takes(&mut receiver, 5, &under(2)).0, apply(&quarters([0, 1])));
-    assert_eq!(takes(&mut receiver, 6, &frame(1, 30, 40)).0, Verdict::Dropped(Dropped::LowerLeaderEpoch));
+    assert_eq!(summarize(out), ["n0 nack #1 at 20 Resume"]);
+    assert_eq!(receive(&mut receiver, 5, &under(2)).0, apply(&quarters([0, 1])));
+    assert_eq!(receive(&mut receiver, 6, &frame(1, 30, 40)).0, FrameVerdict::Dropped(DropReason::LowerLeaderEpoch));
 }
 
 #[test]
 fn truncation_of_applied_records_halts() {
     let mut receiver = one();
-    takes(&mut receiver, 1, &frame(1, 10, 20));
+    receive(&mut receiver, 1, &frame(1, 10, 20));
     let mut out = Vec::new();
     receiver.on_leader_checked(at(2), LeaderEpoch(2), 19, &mut out);
-    assert!(short(out)[0].starts_with("halt p0: the log of leader l2 ends at 19, but offsets up to"));
-    assert_eq!(takes(&mut receiver, 3, &frame(1, 20, 30)), (Verdict::Dropped(Dropped::Halted), vec![]));
+    assert!(summarize(out)[0].starts_with("halt p0: the log of leader l2 ends at 19, but offsets up to"));
+    assert_eq!(receive(&mut receiver, 3, &frame(1, 20, 30)), (FrameVerdict::Dropped(DropReason::Halted), vec![]));
     assert_eq!(ticks(&mut receiver, 10_000), [""; 0]);
 }
 
@@ -127,5 +144,5 @@ fn truncation_of_applied_records_halts() {
 fn frame_of_another_partition_is_dropped() {
     let mut receiver = one();
     let other = Frame { partition: PartitionId(1), ..frame(1, 10, 20) };
-    assert_eq!(takes(&mut receiver, 1, &other), (Verdict::Dropped(Dropped::OtherPartition), vec![]));
+    assert_eq!(receive(&mut receiver, 1, &other), (FrameVerdict::Dropped(DropReason::OtherPartition), vec![]));
 }

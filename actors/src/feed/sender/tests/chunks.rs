@@ -5,9 +5,9 @@ use featuregrid_protocol::limits::{FRAME_CREDITS, RING_CHUNKS_MAX};
 use super::*;
 use crate::feed::tests::quarters;
 
-fn live() -> Sender {
+fn live() -> FeedSender {
     let mut sender = sender();
-    says(&mut sender, 0, subscribe(1, &quarters([0]), triple(0, 0)));
+    deliver(&mut sender, 0, subscribe(1, &quarters([0]), position_at(0, 0)));
     sender
 }
 
@@ -15,9 +15,9 @@ fn live() -> Sender {
 fn frame_carries_all_fields_that_a_receiver_checks() {
     let mut sender = live();
     let mut out = Vec::new();
-    sender.on_chunk(at(5), tenth(0), &mut out);
-    let [Effect::Send { to, frame }] = &out[..] else { panic!("{out:?}") };
-    assert_eq!((*to, frame.topic, frame.partition), (life(1, 1), TopicId([7; 16]), PARTITION));
+    sender.on_chunk(at(5), nth_chunk(0), &mut out);
+    let [SenderEffect::Send { to, frame }] = &out[..] else { panic!("{out:?}") };
+    assert_eq!((*to, frame.topic, frame.partition), (incarnation(1, 1), TopicId([7; 16]), PARTITION));
     assert_eq!((frame.leader_epoch, frame.index, frame.generation), (LeaderEpoch(1), ControlIndex(0), name(1)));
     assert_eq!((frame.from, frame.to, frame.max_before, frame.max_after), (0, 10, Timestamp::MIN, Timestamp(10)));
     assert_eq!(frame.deltas.records, 10, "the accounting is of all ranges");
@@ -27,7 +27,7 @@ fn frame_carries_all_fields_that_a_receiver_checks() {
 #[test]
 fn non_contiguous_chunk_is_ignored() {
     let mut sender = live();
-    assert_eq!(reads(&mut sender, tenth(1)), [""; 0]);
+    assert_eq!(push_chunk(&mut sender, nth_chunk(1)), [""; 0]);
     assert_eq!(sender.head().next, 0);
 }
 
@@ -35,42 +35,42 @@ fn non_contiguous_chunk_is_ignored() {
 fn sending_needs_credit_and_acks_are_cumulative() {
     let mut sender = live();
     for n in 0..FRAME_CREDITS as u64 {
-        assert_eq!(reads(&mut sender, tenth(n)).len(), 1);
+        assert_eq!(push_chunk(&mut sender, nth_chunk(n)).len(), 1);
     }
-    assert_eq!(reads(&mut sender, tenth(8)), [""; 0]);
-    assert_eq!(says(&mut sender, 0, ack(1, 10)), ["frame #1 80..90 3 rows"]);
-    assert_eq!(says(&mut sender, 0, ack(1, 10)), [""; 0], "a copy gives nothing back");
-    reads(&mut sender, tenth(9));
-    assert_eq!(says(&mut sender, 0, ack(1, 90)), ["frame #1 90..100 2 rows"]);
+    assert_eq!(push_chunk(&mut sender, nth_chunk(8)), [""; 0]);
+    assert_eq!(deliver(&mut sender, 0, ack(1, 10)), ["frame #1 80..90 3 rows"]);
+    assert_eq!(deliver(&mut sender, 0, ack(1, 10)), [""; 0], "a copy gives nothing back");
+    push_chunk(&mut sender, nth_chunk(9));
+    assert_eq!(deliver(&mut sender, 0, ack(1, 90)), ["frame #1 90..100 2 rows"]);
 }
 
 #[test]
 fn slow_subscriber_gets_a_replay_without_delaying_the_fast_one() {
     let mut sender = live();
-    says(&mut sender, 0, subscribe(2, &quarters([1]), triple(0, 0)));
+    deliver(&mut sender, 0, subscribe(2, &quarters([1]), position_at(0, 0)));
     let mut seen = 0;
     for n in 0..=(RING_CHUNKS_MAX + FRAME_CREDITS) as u64 {
-        seen += reads(&mut sender, tenth(n)).iter().filter(|effect| effect.starts_with("frame #2")).count();
-        says(&mut sender, 0, ack(2, n * 10 + 10));
+        seen += push_chunk(&mut sender, nth_chunk(n)).iter().filter(|effect| effect.starts_with("frame #2")).count();
+        deliver(&mut sender, 0, ack(2, n * 10 + 10));
     }
     assert_eq!(seen, RING_CHUNKS_MAX + FRAME_CREDITS + 1, "the quick one got everything at once");
     assert_eq!((sender.statistics().fell_behind, sender.statistics().replays), (1, 1));
-    assert_eq!(says(&mut sender, 0, ack(1, 80)), ["pull 1"], "credit is what a replay waits for");
+    assert_eq!(deliver(&mut sender, 0, ack(1, 80)), ["pull 1"], "credit is what a replay waits for");
     let mut out = Vec::new();
-    sender.on_replay_chunk(at(0), super::super::ReplayId(1), &tenth(8), &mut out);
-    assert_eq!(short(out), ["frame #1 80..90 3 rows", "pull 1"]);
+    sender.on_replay_chunk(at(0), super::super::ReplayId(1), &nth_chunk(8), &mut out);
+    assert_eq!(summarize(out), ["frame #1 80..90 3 rows", "pull 1"]);
 }
 
 #[test]
 fn nack_resends_from_the_receivers_position() {
     let mut sender = live();
-    reads(&mut sender, tenth(0));
-    reads(&mut sender, tenth(1));
-    let again = says(&mut sender, 0, nack(1, triple(0, 0), NackReason::Gap));
+    push_chunk(&mut sender, nth_chunk(0));
+    push_chunk(&mut sender, nth_chunk(1));
+    let again = deliver(&mut sender, 0, nack(1, position_at(0, 0), NackReason::Gap));
     assert_eq!(again, ["frame #1 0..10 3 rows", "frame #1 10..20 2 rows"]);
-    let inside = says(&mut sender, 0, nack(1, triple(4, 4), NackReason::Gap));
+    let inside = deliver(&mut sender, 0, nack(1, position_at(4, 4), NackReason::Gap));
     assert_eq!(inside, ["frame #1 4..10 2 rows", "frame #1 10..20 2 rows"], "the reader re-cuts at v");
-    let other = says(&mut sender, 0, nack(1, tenth_triple(10), NackReason::Resume));
+    let other = deliver(&mut sender, 0, nack(1, boundary_position(10), NackReason::Resume));
     assert_eq!(other, ["frame #1 10..20 2 rows"]);
     assert_eq!(sender.statistics().nacks, 3);
 }
@@ -78,21 +78,21 @@ fn nack_resends_from_the_receivers_position() {
 #[test]
 fn nack_older_than_an_ack_is_ignored() {
     let mut sender = live();
-    reads(&mut sender, tenth(0));
-    says(&mut sender, 0, ack(1, 10));
-    assert_eq!(says(&mut sender, 0, nack(1, triple(0, 0), NackReason::Gap)), [""; 0]);
-    assert_eq!(says(&mut sender, 0, nack(2, triple(0, 0), NackReason::Gap)), [""; 0], "unknown generation");
+    push_chunk(&mut sender, nth_chunk(0));
+    deliver(&mut sender, 0, ack(1, 10));
+    assert_eq!(deliver(&mut sender, 0, nack(1, position_at(0, 0), NackReason::Gap)), [""; 0]);
+    assert_eq!(deliver(&mut sender, 0, nack(2, position_at(0, 0), NackReason::Gap)), [""; 0], "unknown generation");
 }
 
 #[test]
 fn wrong_maximum_event_time_rereads_from_the_confirmed_position() {
     let mut sender = live();
-    reads(&mut sender, chunk(0, 10, i64::MIN, 3));
-    says(&mut sender, 0, ack(1, 10));
-    let confirmed = says(&mut sender, 0, nack(1, tenth_triple(10), NackReason::WrongPrefix));
+    push_chunk(&mut sender, chunk(0, 10, i64::MIN, 3));
+    deliver(&mut sender, 0, ack(1, 10));
+    let confirmed = deliver(&mut sender, 0, nack(1, boundary_position(10), NackReason::WrongPrefix));
     assert_eq!(confirmed, ["reread 10"]);
-    assert_eq!(sender.head(), &tenth_triple(10));
-    assert_eq!(reads(&mut sender, tenth(1)), ["frame #1 10..20 2 rows"]);
-    let agreed = says(&mut sender, 0, nack(1, tenth_triple(20), NackReason::WrongPrefix));
+    assert_eq!(sender.head(), &boundary_position(10));
+    assert_eq!(push_chunk(&mut sender, nth_chunk(1)), ["frame #1 10..20 2 rows"]);
+    let agreed = deliver(&mut sender, 0, nack(1, boundary_position(20), NackReason::WrongPrefix));
     assert_eq!(agreed, [""; 0], "it is right by now");
 }

@@ -3,17 +3,17 @@
 use super::*;
 use crate::feed::tests::quarters;
 
-fn ticks(sender: &mut Sender, millis: i64) -> Vec<String> {
+fn ticks(sender: &mut FeedSender, millis: i64) -> Vec<String> {
     let mut out = Vec::new();
     sender.on_tick(at(millis), &mut out);
-    short(out)
+    summarize(out)
 }
 
 #[test]
 fn idle_subscription_gets_empty_frames() {
     let mut sender = sender();
-    says(&mut sender, 0, subscribe(1, &quarters([0]), triple(0, 0)));
-    reads(&mut sender, tenth(0));
+    deliver(&mut sender, 0, subscribe(1, &quarters([0]), position_at(0, 0)));
+    push_chunk(&mut sender, nth_chunk(0));
     assert_eq!(ticks(&mut sender, 99), [""; 0]);
     assert_eq!(ticks(&mut sender, 100), ["frame #1 10..10 0 rows"], "a lost last frame shows as a gap");
     assert_eq!(ticks(&mut sender, 150), [""; 0]);
@@ -24,10 +24,10 @@ fn idle_subscription_gets_empty_frames() {
 #[test]
 fn silent_subscription_expires() {
     let mut sender = sender();
-    says(&mut sender, 0, subscribe(1, &quarters([0]), triple(0, 0)));
-    says(&mut sender, 0, subscribe(2, &quarters([1]), triple(0, 0)));
-    reads(&mut sender, tenth(0));
-    says(&mut sender, 2_000, ack(2, 10));
+    deliver(&mut sender, 0, subscribe(1, &quarters([0]), position_at(0, 0)));
+    deliver(&mut sender, 0, subscribe(2, &quarters([1]), position_at(0, 0)));
+    push_chunk(&mut sender, nth_chunk(0));
+    deliver(&mut sender, 2_000, ack(2, 10));
     ticks(&mut sender, 3_000);
     assert_eq!((sender.subscriptions(), sender.statistics().expired), (1, 1));
 }

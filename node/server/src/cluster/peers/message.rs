@@ -1,6 +1,6 @@
 //! Messages on the streams between nodes. Any of them may be lost, duplicated or delayed.
 
-use featuregrid_actors::feed::Between;
+use featuregrid_actors::feed::FeedMessage;
 use featuregrid_actors::ownership::Message;
 use featuregrid_actors::ownership::placement::Intent;
 use featuregrid_protocol::codec::StoredRecord;
@@ -46,7 +46,7 @@ pub(super) enum Word {
         to: Incarnation,
     },
     /// Protocol A.
-    Feed(Between),
+    Feed(FeedMessage),
 }
 
 /// A message with its sender.

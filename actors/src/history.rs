@@ -7,5 +7,5 @@
 mod passage;
 mod visibility;
 
-pub use passage::{Passage, Step};
-pub use visibility::Visibility;
+pub use passage::{HistorySegment, SegmentStep};
+pub use visibility::VisibilityTracker;

@@ -12,7 +12,7 @@ use crate::decode::{ParsedRecord, RawRecord, RecordDecoder};
 
 /// The interval of a partition that becomes one history file. A single plan applies to all of it.
 #[derive(Debug)]
-pub struct Passage {
+pub struct HistorySegment {
     index: ControlIndex,
     interpreter: RecordDecoder,
     from: HistoryLink,
@@ -22,16 +22,16 @@ pub struct Passage {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Step {
+pub enum SegmentStep {
     /// The record is an event and was passed to the callback.
-    Kept,
+    Archived,
     /// The record is not an event.
-    Passed,
+    Skipped,
     /// The record was logged on a later day. It is not consumed, and the file ends before it.
     NextDay,
 }
 
-impl Passage {
+impl HistorySegment {
     /// Starts at the end of the previous file.
     #[must_use]
     pub fn new(plan: Arc<Plan>, partition: PartitionId, from: HistoryLink) -> Self {
@@ -47,13 +47,13 @@ impl Passage {
         record: &RawRecord<'_>,
         applied_at: Timestamp,
         keep: impl FnOnce(&ParsedRecord<'_>, Timestamp),
-    ) -> Step {
+    ) -> SegmentStep {
         // A producer's clock may be years ahead, but a record cannot be logged after it became visible.
         let logged = record.log_timestamp.min(applied_at).max(self.to.logged);
         if UtcDay::of(logged) > UtcDay::of(self.from.logged) {
             self.interpreter.advance_to(record.offset);
             self.to.logged = logged;
-            return Step::NextDay;
+            return SegmentStep::NextDay;
         }
         self.to.logged = logged;
         // Records are applied in offset order, so keep this time monotonic even if the clock is set back.
@@ -62,9 +62,9 @@ impl Passage {
             Some(outcome) if outcome.is_accepted() => {
                 self.to.applied = applied;
                 self.events += 1;
-                Step::Kept
+                SegmentStep::Archived
             }
-            _ => Step::Passed,
+            _ => SegmentStep::Skipped,
         }
     }
 

@@ -8,11 +8,11 @@ use featuregrid_protocol::time::Timestamp;
 
 /// Samples of (first offset not yet visible, time).
 #[derive(Clone, Debug, Default)]
-pub struct Visibility(VecDeque<(Offset, Timestamp)>);
+pub struct VisibilityTracker(VecDeque<(Offset, Timestamp)>);
 
-impl Visibility {
+impl VisibilityTracker {
     /// Records that all offsets before `next` are visible at `now`.
-    pub fn note(&mut self, next: Offset, now: Timestamp) {
+    pub fn record(&mut self, next: Offset, now: Timestamp) {
         if next <= self.next() {
             return;
         }
@@ -36,12 +36,12 @@ impl Visibility {
     /// When the record at `offset` was first seen to be visible; `None` while it is not.
     #[must_use]
     pub fn applied_at(&self, offset: Offset) -> Option<Timestamp> {
-        let look = self.0.partition_point(|(next, _)| *next <= offset);
-        self.0.get(look).map(|(_, now)| *now)
+        let sample = self.0.partition_point(|(next, _)| *next <= offset);
+        self.0.get(sample).map(|(_, now)| *now)
     }
 
     /// Discards the samples for offsets before `next`.
-    pub fn forget(&mut self, next: Offset) {
+    pub fn discard_before(&mut self, next: Offset) {
         // Keep the last sample: it holds the visible offset.
         while self.0.len() > 1 && self.0.front().is_some_and(|(seen, _)| *seen <= next) {
             self.0.pop_front();
@@ -55,26 +55,26 @@ mod tests {
 
     #[test]
     fn first_sample_covering_an_offset_gives_its_time() {
-        let mut seen = Visibility::default();
+        let mut seen = VisibilityTracker::default();
         assert_eq!((seen.next(), seen.applied_at(0)), (0, None));
         for (next, now) in [(3, 100), (3, 200), (7, 300)] {
-            seen.note(next, Timestamp(now));
+            seen.record(next, Timestamp(now));
         }
-        let at = |seen: &Visibility, offset| seen.applied_at(offset).map(|at| at.0);
+        let at = |seen: &VisibilityTracker, offset| seen.applied_at(offset).map(|at| at.0);
         assert_eq!([0, 2, 3, 6, 7].map(|offset| at(&seen, offset)), [Some(100), Some(100), Some(300), Some(300), None]);
-        seen.forget(7);
+        seen.discard_before(7);
         assert_eq!((seen.next(), at(&seen, 5)), (7, Some(300)));
     }
 
     #[test]
     fn samples_are_bounded_and_never_too_early() {
-        let mut seen = Visibility::default();
-        let looks = 3 * VISIBILITY_SAMPLES_MAX as u64;
-        for look in 1..=looks {
-            seen.note(look, Timestamp(look as i64));
+        let mut seen = VisibilityTracker::default();
+        let samples = 3 * VISIBILITY_SAMPLES_MAX as u64;
+        for sample in 1..=samples {
+            seen.record(sample, Timestamp(sample as i64));
             assert!(seen.0.len() <= VISIBILITY_SAMPLES_MAX);
         }
-        assert_eq!(seen.next(), looks);
-        assert!((0..looks).all(|offset| seen.applied_at(offset).unwrap() > Timestamp(offset as i64)));
+        assert_eq!(seen.next(), samples);
+        assert!((0..samples).all(|offset| seen.applied_at(offset).unwrap() > Timestamp(offset as i64)));
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use featuregrid_actors::decode::RawRecord;
-use featuregrid_actors::history::{Passage, Step};
+use featuregrid_actors::history::{HistorySegment, SegmentStep};
 use featuregrid_protocol::history::{HistoryFileMetadata, HistoryLink};
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::plan::Plan;
@@ -15,7 +15,7 @@ use super::sheet::Sheet;
 
 /// A file being written, under one plan.
 pub struct Draft {
-    passage: Passage,
+    passage: HistorySegment,
     sheet: Sheet,
     /// The size at which the file is closed.
     bytes_max: usize,
@@ -43,7 +43,7 @@ impl Draft {
     ) -> Result<Self, HistoryError> {
         let source = plan.source(partition.source()).ok_or(HistoryError::NoSource(partition))?;
         let sheet = Sheet::new(source, partition)?;
-        let passage = Passage::new(Arc::clone(plan), partition, from);
+        let passage = HistorySegment::new(Arc::clone(plan), partition, from);
         Ok(Self { passage, sheet, bytes_max, is_open: true, failed: None })
     }
 
@@ -55,7 +55,7 @@ impl Draft {
         let step = self.passage.record(record, applied_at, |event, applied| {
             *failed = sheet.push(event, applied, record.payload.unwrap_or_default()).err();
         });
-        self.is_open = step != Step::NextDay && self.failed.is_none() && self.sheet.bytes() < self.bytes_max;
+        self.is_open = step != SegmentStep::NextDay && self.failed.is_none() && self.sheet.bytes() < self.bytes_max;
         self.is_open
     }
 

@@ -10,7 +10,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use featuregrid_actors::decode::RawRecord;
-use featuregrid_actors::history::Visibility;
+use featuregrid_actors::history::VisibilityTracker;
 use featuregrid_actors::ports::{Key, Prefix, Requests, StoreRequest};
 use featuregrid_protocol::history::{HistoryLink, UtcDay};
 use featuregrid_protocol::ids::{Offset, PartitionId};
@@ -85,7 +85,7 @@ pub struct Facts {
     pub lag: BTreeMap<PartitionId, u64>,
 }
 
-type Seen = Arc<Mutex<BTreeMap<PartitionId, Visibility>>>;
+type Seen = Arc<Mutex<BTreeMap<PartitionId, VisibilityTracker>>>;
 
 /// The handle of the writer thread, which runs until this is dropped.
 pub struct Historian {
@@ -172,7 +172,7 @@ async fn look(around: Arc<Surroundings>, seen: Seen) {
         let now = clock::wall();
         let mut seen = seen.lock();
         for (partition, next) in shown.0 {
-            seen.entry(partition).or_default().note(next, now);
+            seen.entry(partition).or_default().record(next, now);
         }
     }
 }
@@ -235,12 +235,17 @@ impl Writer {
         self.chains.insert(partition, chain);
         self.done.ends.lock().insert(partition, end);
         if let Some(seen) = self.seen.lock().get_mut(&partition) {
-            seen.forget(end);
+            seen.discard_before(end);
         }
         written
     }
 
-    fn append(&self, chain: &mut Chain, partition: PartitionId, seen: &Visibility) -> Result<bool, HistoryError> {
+    fn append(
+        &self,
+        chain: &mut Chain,
+        partition: PartitionId,
+        seen: &VisibilityTracker,
+    ) -> Result<bool, HistoryError> {
         let around = Arc::clone(&self.around);
         self.runtime.block_on(chain.follow())?;
         if seen.next() <= chain.end().next || !self.may_write(partition) {
@@ -283,7 +288,7 @@ impl Writer {
         &self,
         from: HistoryLink,
         partition: PartitionId,
-        seen: &Visibility,
+        seen: &VisibilityTracker,
     ) -> Result<Option<Written>, HistoryError> {
         let Surroundings { log, plans, .. } = &*self.around;
         // Loaded after the visible offsets were sampled, so the plans for those offsets are included.
@@ -310,7 +315,7 @@ impl Writer {
     }
 
     /// Opens or creates the chain of a partition. Returns `None` if there is nothing to write yet.
-    fn open(&self, partition: PartitionId, seen: &Visibility) -> Result<Option<Chain>, HistoryError> {
+    fn open(&self, partition: PartitionId, seen: &VisibilityTracker) -> Result<Option<Chain>, HistoryError> {
         let Surroundings { log, plans, progress, store, .. } = &*self.around;
         let plan = plans.latest();
         let source = plan.source(partition.source()).ok_or(HistoryError::NoSource(partition))?;

@@ -18,7 +18,10 @@ pub mod handle;
 pub mod shard;
 pub mod supervisor;
 
-pub use handle::{Gone, ShardHandle};
-pub use message::{Changed, Installed, Item, Outcome, OwnedPage, RangePages, Read, Rows, ShardStatus};
-pub use shard::{ShardActor, ShardArguments, Slicing};
-pub use supervisor::{Child, Supervisor};
+pub use handle::{ShardHandle, ShardStopped};
+pub use message::{
+    InstallRequest, OwnedPage, RangeActivity, RangePages, ShardRead, ShardReadItem, ShardReadOutcome, ShardStatus,
+    SharedFrame,
+};
+pub use shard::{ShardActor, ShardArguments, SliceHook};
+pub use supervisor::{ActorSupervisor, SupervisedChild};

@@ -14,14 +14,16 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use crate::shard::ActorFacts;
 
-use super::message::{Changed, Installed, Outcome, RangePages, Read, Rows, ShardMessage, ShardStatus};
+use super::message::{
+    InstallRequest, RangeActivity, RangePages, ShardMessage, ShardRead, ShardReadOutcome, ShardStatus, SharedFrame,
+};
 use crate::shard::Walked;
 use crate::snapshot::RebuildError;
 
 /// The shard actor has stopped. The supervisor starts a replacement with a new handle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("the shard is restarting; try again")]
-pub struct Gone;
+pub struct ShardStopped;
 
 /// A handle to one instance of a shard actor. It is invalid after a restart.
 #[derive(Clone, Debug)]
@@ -45,73 +47,73 @@ impl ShardHandle {
     /// Waits for a permit and enqueues the frame. Frames are applied in order.
     ///
     /// # Errors
-    /// [`Gone`]: the frame was not applied here.
-    pub async fn apply(&self, rows: Arc<Rows>) -> Result<(), Gone> {
+    /// [`ShardStopped`]: the frame was not applied here.
+    pub async fn apply(&self, rows: Arc<SharedFrame>) -> Result<(), ShardStopped> {
         let permit = permit(&self.rows).await?;
-        self.actor.cast(ShardMessage::Rows(rows, permit)).map_err(|_| Gone)
+        self.actor.cast(ShardMessage::Apply(rows, permit)).map_err(|_| ShardStopped)
     }
 
     /// Enqueues the frame if a permit is free, and returns whether it did.
-    pub fn try_apply(&self, rows: &Arc<Rows>) -> Result<bool, Gone> {
+    pub fn try_apply(&self, rows: &Arc<SharedFrame>) -> Result<bool, ShardStopped> {
         let Ok(permit) = Arc::clone(&self.rows).try_acquire_owned() else { return Ok(false) };
-        self.actor.cast(ShardMessage::Rows(Arc::clone(rows), permit)).map_err(|_| Gone)?;
+        self.actor.cast(ShardMessage::Apply(Arc::clone(rows), permit)).map_err(|_| ShardStopped)?;
         Ok(true)
     }
 
     /// Simulates a stuck shard by holding all frame permits until the result is dropped.
     #[cfg(feature = "plants")]
-    pub async fn stall(&self) -> Result<OwnedSemaphorePermit, Gone> {
-        Arc::clone(&self.rows).acquire_many_owned(SHARD_ROW_BATCHES_MAX as u32).await.map_err(|_| Gone)
+    pub async fn stall(&self) -> Result<OwnedSemaphorePermit, ShardStopped> {
+        Arc::clone(&self.rows).acquire_many_owned(SHARD_ROW_BATCHES_MAX as u32).await.map_err(|_| ShardStopped)
     }
 
     /// Waits for a permit, then for the results.
-    pub async fn read(&self, read: Read) -> Result<Vec<(usize, Outcome)>, Gone> {
-        self.ask(|permit, reply| ShardMessage::Read(read, permit, reply)).await
+    pub async fn read(&self, read: ShardRead) -> Result<Vec<(usize, ShardReadOutcome)>, ShardStopped> {
+        self.call_with_permit(|permit, reply| ShardMessage::Read(read, permit, reply)).await
     }
 
     /// The canonical pages of one view in a range.
-    pub async fn pages(&self, view: ViewId, range: RangeId) -> Result<Option<RangePages>, Gone> {
-        self.ask(|permit, reply| ShardMessage::Pages(view, range, permit, reply)).await
+    pub async fn pages(&self, view: ViewId, range: RangeId) -> Result<Option<RangePages>, ShardStopped> {
+        self.call_with_permit(|permit, reply| ShardMessage::Pages(view, range, permit, reply)).await
     }
 
     /// Diagnostics for one view of an entity; `None` if the shard lacks the range or view.
-    pub async fn inspect(&self, view: usize, key: Arc<[u8]>) -> Result<Option<ActorFacts>, Gone> {
-        self.ask(|permit, reply| ShardMessage::Inspect(view, key, permit, reply)).await
+    pub async fn inspect(&self, view: usize, key: Arc<[u8]>) -> Result<Option<ActorFacts>, ShardStopped> {
+        self.call_with_permit(|permit, reply| ShardMessage::Inspect(view, key, permit, reply)).await
     }
 
     /// Restores a range from its snapshot. Takes no permit: it is rare, and the range is not read before.
     ///
     /// # Errors
     /// The inner error is the reason why the range cannot be restored.
-    pub async fn install(&self, installed: Installed) -> Result<Result<(), RebuildError>, Gone> {
-        self.tell(|reply| ShardMessage::Install(Box::new(installed), reply)).await
+    pub async fn install(&self, installed: InstallRequest) -> Result<Result<(), RebuildError>, ShardStopped> {
+        self.call(|reply| ShardMessage::Install(Box::new(installed), reply)).await
     }
 
     /// Removes a range after all queued messages. No reader may still feed it. Rare, so it takes no permit.
-    pub fn remove(&self, range: RangeId) -> Result<(), Gone> {
-        self.actor.cast(ShardMessage::Remove(range)).map_err(|_| Gone)
+    pub fn remove(&self, range: RangeId) -> Result<(), ShardStopped> {
+        self.actor.cast(ShardMessage::Remove(range)).map_err(|_| ShardStopped)
     }
 
     /// Takes a snapshot of a range at its offsets when the message is processed: a full one, or the changes since
     /// `since`. `None` if the range is absent or already being scanned. The scan runs in slices between other messages.
     /// Few run concurrently, so it takes no permit.
-    pub async fn walk(&self, range: RangeId, since: Option<OffsetVector>) -> Result<Option<Walked>, Gone> {
-        self.tell(|reply| ShardMessage::Walk(range, since, reply)).await
+    pub async fn scan(&self, range: RangeId, since: Option<OffsetVector>) -> Result<Option<Walked>, ShardStopped> {
+        self.call(|reply| ShardMessage::Scan(range, since, reply)).await
     }
 
     /// Whether a range received rows since these offsets; `None` if unknown.
-    pub async fn changed(&self, range: RangeId, since: OffsetVector) -> Result<Option<Changed>, Gone> {
-        self.tell(|reply| ShardMessage::Changed(range, since, reply)).await
+    pub async fn changed(&self, range: RangeId, since: OffsetVector) -> Result<Option<RangeActivity>, ShardStopped> {
+        self.call(|reply| ShardMessage::Changed(range, since, reply)).await
     }
 
     /// The shard's status after all queued messages.
-    pub async fn status(&self) -> Result<ShardStatus, Gone> {
-        self.ask(ShardMessage::Status).await
+    pub async fn status(&self) -> Result<ShardStatus, ShardStopped> {
+        self.call_with_permit(ShardMessage::Status).await
     }
 
     /// Activates a plan after all queued messages. Takes no permit: each activation first needs a control log decision.
-    pub fn switch(&self, plan: Arc<Plan>, at: OffsetVector) -> Result<(), Gone> {
-        self.actor.cast(ShardMessage::Switch(plan, at)).map_err(|_| Gone)
+    pub fn switch(&self, plan: Arc<Plan>, at: OffsetVector) -> Result<(), ShardStopped> {
+        self.actor.cast(ShardMessage::Switch(plan, at)).map_err(|_| ShardStopped)
     }
 
     pub(super) fn actor(&self) -> &ActorRef<ShardMessage> {
@@ -126,7 +128,7 @@ impl ShardHandle {
 
     /// Whether both handles refer to the same actor instance.
     #[must_use]
-    pub fn is_same_life(&self, other: &Self) -> bool {
+    pub fn is_same_instance(&self, other: &Self) -> bool {
         self.actor.get_id() == other.actor.get_id()
     }
 
@@ -136,21 +138,21 @@ impl ShardHandle {
         self.bytes.load(Ordering::Relaxed)
     }
 
-    async fn ask<T>(
+    async fn call_with_permit<T>(
         &self,
         message: impl FnOnce(OwnedSemaphorePermit, oneshot::Sender<T>) -> ShardMessage,
-    ) -> Result<T, Gone> {
+    ) -> Result<T, ShardStopped> {
         let permit = permit(&self.reads).await?;
-        self.tell(|reply| message(permit, reply)).await
+        self.call(|reply| message(permit, reply)).await
     }
 
-    async fn tell<T>(&self, message: impl FnOnce(oneshot::Sender<T>) -> ShardMessage) -> Result<T, Gone> {
+    async fn call<T>(&self, message: impl FnOnce(oneshot::Sender<T>) -> ShardMessage) -> Result<T, ShardStopped> {
         let (reply, answer) = oneshot::channel();
-        self.actor.cast(message(reply)).map_err(|_| Gone)?;
-        answer.await.map_err(|_| Gone)
+        self.actor.cast(message(reply)).map_err(|_| ShardStopped)?;
+        answer.await.map_err(|_| ShardStopped)
     }
 }
 
-async fn permit(semaphore: &Arc<Semaphore>) -> Result<OwnedSemaphorePermit, Gone> {
-    Arc::clone(semaphore).acquire_owned().await.map_err(|_| Gone)
+async fn permit(semaphore: &Arc<Semaphore>) -> Result<OwnedSemaphorePermit, ShardStopped> {
+    Arc::clone(semaphore).acquire_owned().await.map_err(|_| ShardStopped)
 }

@@ -23,67 +23,67 @@ use crate::window::AsOf;
 
 /// An admitted frame, shared by the shards of a node.
 #[derive(Debug)]
-pub struct Rows {
+pub struct SharedFrame {
     pub frame: Frame,
     /// The ranges that it advances.
     pub ranges: Arc<RangeSet>,
     /// The dispatch time on the sender's clock. Not used by shards.
-    pub handed: Monotonic,
+    pub dispatched_at: Monotonic,
     /// Shards that have not applied it yet.
     waiting: AtomicUsize,
 }
 
-impl Rows {
+impl SharedFrame {
     /// A frame for `shards` shards.
     #[must_use]
-    pub fn new(frame: Frame, ranges: Arc<RangeSet>, shards: usize, handed: Monotonic) -> Self {
-        Self { frame, ranges, handed, waiting: AtomicUsize::new(shards) }
+    pub fn new(frame: Frame, ranges: Arc<RangeSet>, shards: usize, dispatched_at: Monotonic) -> Self {
+        Self { frame, ranges, dispatched_at, waiting: AtomicUsize::new(shards) }
     }
 
     /// Records that one shard applied the frame. Returns true for the last one, when the frame is fully visible.
-    pub(super) fn applied(&self) -> bool {
+    pub(super) fn mark_applied(&self) -> bool {
         self.waiting.fetch_sub(1, Ordering::AcqRel) == 1
     }
 }
 
 /// A read of one view of one entity.
 #[derive(Clone, Debug)]
-pub struct Item {
+pub struct ShardReadItem {
     /// The caller's index for this item, returned with its outcome.
     pub slot: usize,
-    /// Index into [`Read::selections`].
+    /// Index into [`ShardRead::selections`].
     pub selection: usize,
     /// Canonical key bytes.
     pub key: Arc<[u8]>,
     /// The evaluation time.
     pub as_of: AsOf,
-    /// The entity's row in [`Read::sent`].
+    /// The entity's row in [`ShardRead::sent`].
     pub row: usize,
 }
 
 /// A batch of reads, all answered from the same state, even at different evaluation times.
 #[derive(Clone, Debug)]
-pub struct Read {
+pub struct ShardRead {
     /// The plan by which views and results are numbered.
     pub index: ControlIndex,
     /// The requested views and results.
     pub selections: Arc<[Selection]>,
     /// The request values per selection. Missing entries count as empty.
     pub sent: Arc<[TypedRequestColumns]>,
-    pub items: Arc<[Item]>,
+    pub items: Arc<[ShardReadItem]>,
     /// The offsets that the state must have reached.
     pub at_least: Arc<OffsetVector>,
 }
 
 /// The outcome of one item.
 #[derive(Clone, Debug)]
-pub enum Outcome {
+pub enum ShardReadOutcome {
     /// The values, and the offsets at which they were computed.
     Reading(ViewReading, Arc<OffsetVector>),
     /// The state has not reached the required offsets.
     Behind,
     /// The shard lacks the key's range, or the range's plan lacks the view.
-    Elsewhere,
+    NotLocal,
     /// The shard uses another plan, so the request's indexes are invalid.
     Redefined,
 }
@@ -117,9 +117,9 @@ pub struct ShardStatus {
     /// Keys that have a page, counted once for each view.
     pub entities: usize,
     /// The number of those that are evicted to disk.
-    pub passivated: usize,
+    pub evicted: usize,
     /// Bytes evicted to disk.
-    pub passivated_bytes: u64,
+    pub evicted_bytes: u64,
     /// Bytes of pages and index in memory.
     pub bytes: usize,
     /// The recent hot keys of each range that has any.
@@ -128,7 +128,7 @@ pub struct ShardStatus {
 
 /// The snapshot from which a range is restored.
 #[derive(Debug)]
-pub struct Installed {
+pub struct InstallRequest {
     pub range: RangeId,
     /// `None` if the range never had an owner.
     pub manifest: Option<Arc<Manifest>>,
@@ -142,16 +142,16 @@ pub struct Installed {
 
 /// Whether a range received rows since given offsets, and its current positions.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Changed {
+pub struct RangeActivity {
     pub has_rows: bool,
     pub positions: PartitionPositions,
 }
 
 pub enum ShardMessage {
     /// Apply a frame.
-    Rows(Arc<Rows>, OwnedSemaphorePermit),
+    Apply(Arc<SharedFrame>, OwnedSemaphorePermit),
     /// Read a batch. Each outcome is paired with its item's slot.
-    Read(Read, OwnedSemaphorePermit, oneshot::Sender<Vec<(usize, Outcome)>>),
+    Read(ShardRead, OwnedSemaphorePermit, oneshot::Sender<Vec<(usize, ShardReadOutcome)>>),
     /// Activate a plan at these offsets.
     Switch(Arc<Plan>, OffsetVector),
     /// Return the canonical pages of one view in a range; `None` if the range is absent.
@@ -159,15 +159,15 @@ pub enum ShardMessage {
     /// Return diagnostics for one view of an entity; `None` if the range or view is absent.
     Inspect(usize, Arc<[u8]>, OwnedSemaphorePermit, oneshot::Sender<Option<ActorFacts>>),
     /// Restore a range from its snapshot and switch it to the newest plan.
-    Install(Box<Installed>, oneshot::Sender<Result<(), RebuildError>>),
+    Install(Box<InstallRequest>, oneshot::Sender<Result<(), RebuildError>>),
     /// Remove a range.
     Remove(RangeId),
     /// Take a full snapshot of a range, or the changes since these offsets. `None` if the range is absent or already
     /// being scanned.
-    Walk(RangeId, Option<OffsetVector>, oneshot::Sender<Option<Walked>>),
+    Scan(RangeId, Option<OffsetVector>, oneshot::Sender<Option<Walked>>),
     /// Run the next slice of a range's snapshot scan.
     Slice(RangeId),
     /// Whether a range received rows since these offsets; `None` if unknown.
-    Changed(RangeId, OffsetVector, oneshot::Sender<Option<Changed>>),
+    Changed(RangeId, OffsetVector, oneshot::Sender<Option<RangeActivity>>),
     Status(OwnedSemaphorePermit, oneshot::Sender<ShardStatus>),
 }

@@ -16,19 +16,22 @@ use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, SpawnErr};
 use tokio::sync::oneshot;
 
 use super::handle::ShardHandle;
-use super::message::{Changed, Installed, Outcome, OwnedPage, RangePages, Read, Rows, ShardMessage, ShardStatus};
+use super::message::{
+    InstallRequest, OwnedPage, RangeActivity, RangePages, ShardMessage, ShardRead, ShardReadOutcome, ShardStatus,
+    SharedFrame,
+};
 use crate::shard::{ActorFacts, Bound, BoundedShard, Progress, Selection, Shard, Walked};
 use crate::snapshot::{RebuildError, rebuild};
 
 /// Pages prefetched together: about the number of cache misses that a CPU can have in flight.
-const FETCHED: usize = 16;
+const PREFETCH_BATCH: usize = 16;
 
 /// Instrumentation hook that wraps the application of each frame. It must call the closure once, be fast and not block.
 /// The closure returns whether all shards have now applied the frame.
-pub type Folding = Arc<dyn Fn(&Rows, &mut dyn FnMut() -> bool) + Send + Sync>;
+pub type ApplyHook = Arc<dyn Fn(&SharedFrame, &mut dyn FnMut() -> bool) + Send + Sync>;
 
 /// Instrumentation hook that wraps each snapshot slice. It must call the closure once, be fast and not block.
-pub type Slicing = Arc<dyn Fn(&mut dyn FnMut()) + Send + Sync>;
+pub type SliceHook = Arc<dyn Fn(&mut dyn FnMut()) + Send + Sync>;
 
 /// The start arguments of a shard actor. Ranges are installed later.
 pub struct ShardArguments {
@@ -36,17 +39,17 @@ pub struct ShardArguments {
     pub plan: Arc<Plan>,
     /// The memory limit; `None` if there is no store to evict to.
     pub bound: Option<Bound>,
-    pub folding: Folding,
-    pub slicing: Slicing,
+    pub apply_hook: ApplyHook,
+    pub slice_hook: SliceHook,
 }
 
 pub struct ShardActor;
 
 pub struct ShardState {
     shard: BoundedShard,
-    folding: Folding,
-    slicing: Slicing,
-    walks: BTreeMap<RangeId, oneshot::Sender<Option<Walked>>>,
+    apply_hook: ApplyHook,
+    slice_hook: SliceHook,
+    scans: BTreeMap<RangeId, oneshot::Sender<Option<Walked>>>,
     bytes: Arc<AtomicUsize>,
 }
 
@@ -80,9 +83,9 @@ impl Actor for ShardActor {
         _: ActorRef<ShardMessage>,
         (arguments, bytes): Self::Arguments,
     ) -> Result<ShardState, ActorProcessingErr> {
-        let ShardArguments { plan, bound, folding, slicing } = arguments;
+        let ShardArguments { plan, bound, apply_hook, slice_hook } = arguments;
         let shard = BoundedShard::new(Shard::new(plan), bound);
-        Ok(ShardState { shard, folding, slicing, walks: BTreeMap::new(), bytes })
+        Ok(ShardState { shard, apply_hook, slice_hook, scans: BTreeMap::new(), bytes })
     }
 
     async fn handle(
@@ -93,7 +96,7 @@ impl Actor for ShardActor {
     ) -> Result<(), ActorProcessingErr> {
         // Send errors are ignored: the caller no longer waits for the reply.
         match message {
-            ShardMessage::Rows(rows, permit) => {
+            ShardMessage::Apply(rows, permit) => {
                 state.apply(&rows)?;
                 drop(permit);
             }
@@ -124,15 +127,15 @@ impl Actor for ShardActor {
             }
             ShardMessage::Install(installed, reply) => {
                 let _ = reply.send(state.install(&installed));
-                state.settle()?;
+                state.enforce_memory_limit()?;
             }
             ShardMessage::Remove(range) => {
                 state.shard.shard_mut().remove_range(range);
-                state.settle()?;
+                state.enforce_memory_limit()?;
             }
-            ShardMessage::Walk(range, since, reply) => {
+            ShardMessage::Scan(range, since, reply) => {
                 if state.shard.shard_mut().begin_walk(range, since.as_ref()).is_some() {
-                    state.walks.insert(range, reply);
+                    state.scans.insert(range, reply);
                     myself.cast(ShardMessage::Slice(range))?;
                 } else {
                     let _ = reply.send(None);
@@ -148,7 +151,7 @@ impl Actor for ShardActor {
                 let shard = state.shard.shard();
                 let has_rows = shard.has_changed_since(range, &since);
                 let changed = has_rows.zip(shard.positions(range).cloned());
-                let _ = reply.send(changed.map(|(has_rows, positions)| Changed { has_rows, positions }));
+                let _ = reply.send(changed.map(|(has_rows, positions)| RangeActivity { has_rows, positions }));
             }
             ShardMessage::Status(permit, reply) => {
                 let status = state.status();
@@ -161,8 +164,8 @@ impl Actor for ShardActor {
 }
 
 impl ShardState {
-    fn install(&mut self, installed: &Installed) -> Result<(), RebuildError> {
-        let Installed { range, manifest, parts, history, positions } = installed;
+    fn install(&mut self, installed: &InstallRequest) -> Result<(), RebuildError> {
+        let InstallRequest { range, manifest, parts, history, positions } = installed;
         let shard = self.shard.shard_mut();
         history.iter().for_each(|activation| shard.remember(Arc::clone(&activation.plan)));
         match manifest {
@@ -177,7 +180,7 @@ impl ShardState {
     }
 
     /// Evicts idle entities if needed and publishes the memory use. Call after any operation that allocates.
-    fn settle(&mut self) -> io::Result<()> {
+    fn enforce_memory_limit(&mut self) -> io::Result<()> {
         self.bytes.store(self.shard.settle()?, Ordering::Relaxed);
         Ok(())
     }
@@ -185,43 +188,43 @@ impl ShardState {
     /// Runs one slice of a snapshot scan. Returns whether more remain.
     fn slice(&mut self, range: RangeId) -> io::Result<bool> {
         let mut progress = Ok(None);
-        (self.slicing)(&mut || progress = self.shard.walk(range, SLICE_WORDS));
+        (self.slice_hook)(&mut || progress = self.shard.walk(range, SLICE_WORDS));
         if progress? == Some(Progress::More) {
             return Ok(true);
         }
-        let walked = self.shard.shard_mut().take_walk(range);
-        if let Some(reply) = self.walks.remove(&range) {
-            let _ = reply.send(walked);
+        let scanned = self.shard.shard_mut().take_walk(range);
+        if let Some(reply) = self.scans.remove(&range) {
+            let _ = reply.send(scanned);
         }
         Ok(false)
     }
 
-    fn apply(&mut self, rows: &Rows) -> io::Result<()> {
+    fn apply(&mut self, rows: &SharedFrame) -> io::Result<()> {
         let shard = self.shard.with(rows.frame.rows.iter().map(|row| row.head.hash))?;
-        (self.folding)(rows, &mut || {
+        (self.apply_hook)(rows, &mut || {
             shard.apply(&rows.frame, &rows.ranges);
-            rows.applied()
+            rows.mark_applied()
         });
-        self.settle()
+        self.enforce_memory_limit()
     }
 
-    fn read(&mut self, read: &Read) -> io::Result<Vec<(usize, Outcome)>> {
+    fn read(&mut self, read: &ShardRead) -> io::Result<Vec<(usize, ShardReadOutcome)>> {
         if read.index != self.shard.shard().plan().index {
-            return Ok(read.items.iter().map(|item| (item.slot, Outcome::Redefined)).collect());
+            return Ok(read.items.iter().map(|item| (item.slot, ShardReadOutcome::Redefined)).collect());
         }
         let shard = self.shard.with(read.items.iter().map(|item| KeyHash::of(&item.key)))?;
         // Keys of one range share a token and callers sort by range, so it is computed once per run.
         let mut token: Option<(RangeId, Arc<OffsetVector>)> = None;
         let mut outcomes = Vec::with_capacity(read.items.len());
         for (at, item) in read.items.iter().enumerate() {
-            if at % FETCHED == 0 {
-                let next = read.items[at..].iter().take(FETCHED);
+            if at % PREFETCH_BATCH == 0 {
+                let next = read.items[at..].iter().take(PREFETCH_BATCH);
                 shard.fetch_for_read(next.map(|item| (read.selections[item.selection].view, &*item.key)));
             }
             let Selection { view, results } = &read.selections[item.selection];
             let sent = read.sent.get(item.selection).map(|sent| sent.row(item.row)).unwrap_or_default();
             let Some(reading) = shard.read_results(*view, results, &item.key, item.as_of, sent) else {
-                outcomes.push((item.slot, Outcome::Elsewhere));
+                outcomes.push((item.slot, ShardReadOutcome::NotLocal));
                 continue;
             };
             let known = token.take().filter(|(range, _)| *range == reading.range);
@@ -229,24 +232,27 @@ impl ShardState {
                 let positions = shard.positions(reading.range);
                 (reading.range, Arc::new(positions.map(offsets).unwrap_or_default()))
             });
-            let outcome =
-                if v.covers(&read.at_least) { Outcome::Reading(reading, Arc::clone(&v)) } else { Outcome::Behind };
+            let outcome = if v.covers(&read.at_least) {
+                ShardReadOutcome::Reading(reading, Arc::clone(&v))
+            } else {
+                ShardReadOutcome::Behind
+            };
             token = Some((range, v));
             outcomes.push((item.slot, outcome));
         }
         // A read adds memory only if it reloads evicted entities.
         if self.shard.shard().has_passive() {
-            self.settle()?;
+            self.enforce_memory_limit()?;
         }
         Ok(outcomes)
     }
 
     fn inspect(&mut self, view: usize, key: &[u8]) -> io::Result<Option<ActorFacts>> {
         let hash = KeyHash::of(key);
-        let is_passive = !self.shard.shard().missing(once(hash)).is_empty();
+        let is_evicted = !self.shard.shard().missing(once(hash)).is_empty();
         let facts = self.shard.with(once(hash))?.inspect(view, key);
-        self.settle()?;
-        Ok(facts.map(|facts| ActorFacts { is_passive, ..facts }))
+        self.enforce_memory_limit()?;
+        Ok(facts.map(|facts| ActorFacts { is_passive: is_evicted, ..facts }))
     }
 
     fn pages(&mut self, view: ViewId, range: RangeId) -> io::Result<Option<RangePages>> {
@@ -261,7 +267,7 @@ impl ShardState {
                 bytes: page.bytes.to_vec(),
             });
         });
-        self.settle()?;
+        self.enforce_memory_limit()?;
         Ok(Some(RangePages { positions, pages }))
     }
 
@@ -275,8 +281,8 @@ impl ShardState {
             ranges,
             rows,
             entities: shard.entities(),
-            passivated: shard.passivated(),
-            passivated_bytes: self.shard.passivated_bytes(),
+            evicted: shard.passivated(),
+            evicted_bytes: self.shard.passivated_bytes(),
             bytes: shard.bytes(),
         }
     }

@@ -9,53 +9,55 @@ use ractor::{Actor, ActorCell, ActorId, ActorProcessingErr, ActorRef, SpawnErr, 
 use tokio::sync::oneshot;
 
 /// Starts an instance of a child under the given supervisor.
-pub type Start =
+pub type ChildStarter =
     Box<dyn Fn(ActorCell) -> Pin<Box<dyn Future<Output = Result<ActorCell, SpawnErr>> + Send>> + Send + Sync>;
 
-pub struct Child {
+pub struct SupervisedChild {
     /// Used in log and error messages.
     pub name: String,
     /// Called for the first start and each restart.
-    pub start: Start,
+    pub start: ChildStarter,
 }
 
-pub struct Supervisor;
+pub struct ActorSupervisor;
 
 /// The running children and their restart counts.
-pub struct State {
-    children: Vec<(Child, u32)>,
+pub struct SupervisorState {
+    children: Vec<(SupervisedChild, u32)>,
     running: BTreeMap<ActorId, usize>,
     /// Receives the reason when a child exceeds the restart limit.
     gave_up: Option<oneshot::Sender<String>>,
 }
 
 /// Never sent: the supervisor handles only supervision events.
-pub struct Nothing;
+pub struct SupervisorMessage;
 
-impl Supervisor {
+impl ActorSupervisor {
     /// Starts all children in order. If one exceeds [`CHILD_RESTARTS_MAX`], the receiver gets the reason and the node
     /// should stop.
     ///
     /// # Errors
     /// When a child does not start.
-    pub async fn start(children: Vec<Child>) -> Result<(ActorRef<Nothing>, oneshot::Receiver<String>), SpawnErr> {
-        let (gave_up, told) = oneshot::channel();
+    pub async fn start(
+        children: Vec<SupervisedChild>,
+    ) -> Result<(ActorRef<SupervisorMessage>, oneshot::Receiver<String>), SpawnErr> {
+        let (gave_up, failure) = oneshot::channel();
         let (actor, _) = Self::spawn(None, Self, (children, gave_up)).await?;
-        Ok((actor, told))
+        Ok((actor, failure))
     }
 }
 
-impl Actor for Supervisor {
-    type Msg = Nothing;
-    type State = State;
-    type Arguments = (Vec<Child>, oneshot::Sender<String>);
+impl Actor for ActorSupervisor {
+    type Msg = SupervisorMessage;
+    type State = SupervisorState;
+    type Arguments = (Vec<SupervisedChild>, oneshot::Sender<String>);
 
     async fn pre_start(
         &self,
-        myself: ActorRef<Nothing>,
+        myself: ActorRef<SupervisorMessage>,
         (children, gave_up): Self::Arguments,
-    ) -> Result<State, ActorProcessingErr> {
-        let mut state = State { children: Vec::new(), running: BTreeMap::new(), gave_up: Some(gave_up) };
+    ) -> Result<SupervisorState, ActorProcessingErr> {
+        let mut state = SupervisorState { children: Vec::new(), running: BTreeMap::new(), gave_up: Some(gave_up) };
         for child in children {
             let cell = (child.start)(myself.get_cell()).await?;
             state.running.insert(cell.get_id(), state.children.len());
@@ -66,16 +68,18 @@ impl Actor for Supervisor {
 
     async fn handle_supervisor_evt(
         &self,
-        myself: ActorRef<Nothing>,
+        myself: ActorRef<SupervisorMessage>,
         event: SupervisionEvent,
-        state: &mut State,
+        state: &mut SupervisorState,
     ) -> Result<(), ActorProcessingErr> {
-        let (who, why) = match event {
-            SupervisionEvent::ActorFailed(who, error) => (who, error.to_string()),
-            SupervisionEvent::ActorTerminated(who, _, why) => (who, why.unwrap_or_else(|| "it stopped".to_owned())),
+        let (stopped, why) = match event {
+            SupervisionEvent::ActorFailed(stopped, error) => (stopped, error.to_string()),
+            SupervisionEvent::ActorTerminated(stopped, _, why) => {
+                (stopped, why.unwrap_or_else(|| "it stopped".to_owned()))
+            }
             _ => return Ok(()),
         };
-        let Some(at) = state.running.remove(&who.get_id()) else { return Ok(()) };
+        let Some(at) = state.running.remove(&stopped.get_id()) else { return Ok(()) };
         let (child, restarts) = &mut state.children[at];
         *restarts += 1;
         if *restarts > CHILD_RESTARTS_MAX {

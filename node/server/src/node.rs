@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use featuregrid_actors::host::supervisor::Nothing;
+use featuregrid_actors::host::supervisor::SupervisorMessage;
 use featuregrid_protocol::ids::{Incarnation, PartitionId};
 use featuregrid_protocol::position::{OffsetVector, PartitionPositions};
 use featuregrid_protocol::range::RangeId;
@@ -157,7 +157,7 @@ pub struct Node {
     stop: Arc<AtomicBool>,
     /// Number of running reader threads.
     reading: Arc<AtomicUsize>,
-    supervisor: ActorRef<Nothing>,
+    supervisor: ActorRef<SupervisorMessage>,
     _watch: Watch,
     pub recovery: Arc<Recovery>,
     pub snapshots: Snapshots,

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
-use featuregrid_actors::host::{Item, Outcome, Read, ShardHandle, ShardStatus};
+use featuregrid_actors::host::{ShardHandle, ShardRead, ShardReadItem, ShardReadOutcome, ShardStatus};
 use featuregrid_actors::shard::{ActorFacts, Selection, ViewReading};
 use featuregrid_actors::window::AsOf;
 use featuregrid_protocol::ids::{ControlIndex, PartitionId};
@@ -284,9 +284,9 @@ impl Grid {
     }
 
     /// Groups the items of a read by shard, in range order.
-    fn items(&self, read: &GridRead) -> BTreeMap<usize, Vec<Item>> {
+    fn items(&self, read: &GridRead) -> BTreeMap<usize, Vec<ShardReadItem>> {
         let views = read.selections.len();
-        let mut items: BTreeMap<usize, Vec<Item>> = BTreeMap::new();
+        let mut items: BTreeMap<usize, Vec<ShardReadItem>> = BTreeMap::new();
         let mut order: Vec<(KeyHash, usize)> =
             read.entities.iter().enumerate().map(|(at, entity)| (KeyHash::of(&entity.key), at)).collect();
         order.sort_unstable();
@@ -295,7 +295,7 @@ impl Grid {
             let of_shard = items.entry(at).or_default();
             for selection in 0..views {
                 let Asked { key, as_of } = read.entities[entity].clone();
-                of_shard.push(Item { slot: entity * views + selection, selection, key, as_of, row: entity });
+                of_shard.push(ShardReadItem { slot: entity * views + selection, selection, key, as_of, row: entity });
             }
         }
         items
@@ -307,9 +307,9 @@ impl Grid {
         &self,
         read: &GridRead,
         accepts: Accepts,
-        items: BTreeMap<usize, Vec<Item>>,
+        items: BTreeMap<usize, Vec<ShardReadItem>>,
         answers: &mut [Option<Answer>],
-    ) -> Result<(BTreeMap<usize, Vec<Item>>, bool), ReadError> {
+    ) -> Result<(BTreeMap<usize, Vec<ShardReadItem>>, bool), ReadError> {
         let mut asked = FuturesUnordered::new();
         for (at, items) in items {
             let mut at_least = read.at_least.clone();
@@ -319,10 +319,10 @@ impl Grid {
             let handle = self.shards[at].handle.read().clone();
             // Check before querying the shard: a range could be restored between its reply and a later check.
             let awaited: Vec<bool> = items.iter().map(|item| self.awaits(item)).collect();
-            let items: Arc<[Item]> = items.into();
+            let items: Arc<[ShardReadItem]> = items.into();
             let selections = Arc::clone(&read.selections);
             let at_least = Arc::new(at_least);
-            let request = Read {
+            let request = ShardRead {
                 index: read.index,
                 selections,
                 sent: Arc::clone(&read.sent),
@@ -341,18 +341,18 @@ impl Grid {
             };
             for (((slot, outcome), item), awaited) in outcomes.into_iter().zip(&*items).zip(awaited) {
                 match outcome {
-                    Outcome::Reading(reading, token) if self.accepts(accepts, read, item, &token) => {
+                    ShardReadOutcome::Reading(reading, token) if self.accepts(accepts, read, item, &token) => {
                         answers[slot] = Some((reading, token));
                     }
-                    Outcome::Elsewhere if awaited => {
+                    ShardReadOutcome::NotLocal if awaited => {
                         gone = true;
                         again.entry(at).or_insert_with(Vec::new).push(item.clone());
                     }
-                    Outcome::Reading(..) | Outcome::Behind => {
+                    ShardReadOutcome::Reading(..) | ShardReadOutcome::Behind => {
                         again.entry(at).or_insert_with(Vec::new).push(item.clone());
                     }
-                    Outcome::Elsewhere => return Err(ReadError::Elsewhere),
-                    Outcome::Redefined => return Err(ReadError::Redefined),
+                    ShardReadOutcome::NotLocal => return Err(ReadError::Elsewhere),
+                    ShardReadOutcome::Redefined => return Err(ReadError::Redefined),
                 }
             }
         }
@@ -360,11 +360,11 @@ impl Grid {
     }
 
     /// Whether the item's range has yet to be restored.
-    fn awaits(&self, item: &Item) -> bool {
+    fn awaits(&self, item: &ShardReadItem) -> bool {
         !self.recovery.is_complete() && self.recovery.awaits(RangeId::of(KeyHash::of(&item.key), self.bits))
     }
 
-    fn accepts(&self, accepts: Accepts, read: &GridRead, item: &Item, v: &OffsetVector) -> bool {
+    fn accepts(&self, accepts: Accepts, read: &GridRead, item: &ShardReadItem, v: &OffsetVector) -> bool {
         let Accepts::Fresh(max) = accepts else { return true };
         let plan = self.plan();
         let view = plan.views.get(read.selections[item.selection].view);

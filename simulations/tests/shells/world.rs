@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use featuregrid_actors::decode::RecordDecoder;
 use featuregrid_actors::host::{
-    Child, Gone, Installed, Item, Outcome, Read, Rows, ShardActor, ShardArguments, ShardHandle, Supervisor,
+    ActorSupervisor, InstallRequest, ShardActor, ShardArguments, ShardHandle, ShardRead, ShardReadItem,
+    ShardReadOutcome, ShardStopped, SharedFrame, SupervisedChild,
 };
 use featuregrid_actors::ownership::control::History;
 use featuregrid_actors::ports::Monotonic;
@@ -58,7 +59,7 @@ struct Feed {
     fed: Option<(ShardHandle, BTreeMap<PartitionId, RecordDecoder>)>,
     /// The last snapshot.
     stored: Option<(Manifest, Vec<Arc<[u8]>>)>,
-    walk: Option<JoinHandle<Result<Option<Walked>, Gone>>>,
+    walk: Option<JoinHandle<Result<Option<Walked>, ShardStopped>>>,
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -83,17 +84,17 @@ pub(crate) struct World {
     told: Told,
 }
 
-fn child(number: usize, life: &Life, plan: &Arc<Plan>) -> Child {
+fn child(number: usize, life: &Life, plan: &Arc<Plan>) -> SupervisedChild {
     let life = Arc::clone(life);
     let plan = Arc::clone(plan);
     let start = move |supervisor| {
         let life = Arc::clone(&life);
         let plan = Arc::clone(&plan);
         let bound = Some(Bound { bytes: MEMORY, store: Box::new(InMemory::default()) });
-        let folding = Arc::new(|_: &Rows, fold: &mut dyn FnMut() -> bool| {
+        let folding = Arc::new(|_: &SharedFrame, fold: &mut dyn FnMut() -> bool| {
             fold();
         });
-        let arguments = ShardArguments { plan, bound, folding, slicing: Arc::new(|slice| slice()) };
+        let arguments = ShardArguments { plan, bound, apply_hook: folding, slice_hook: Arc::new(|slice| slice()) };
         let starting = async move {
             let handle = ShardActor::start(arguments, supervisor).await?;
             let cell = handle.cell();
@@ -102,7 +103,7 @@ fn child(number: usize, life: &Life, plan: &Arc<Plan>) -> Child {
         };
         Box::pin(starting) as _
     };
-    Child { name: format!("shard {number}"), start: Box::new(start) }
+    SupervisedChild { name: format!("shard {number}"), start: Box::new(start) }
 }
 
 impl World {
@@ -113,7 +114,7 @@ impl World {
         judge.activate(OffsetVector::default(), Arc::clone(&plan));
         let lives: Vec<Life> = (0..SHARDS).map(|_| Life::default()).collect();
         let children = lives.iter().enumerate().map(|(number, life)| child(number, life, &plan)).collect();
-        Supervisor::start(children).await.expect("shards start");
+        ActorSupervisor::start(children).await.expect("shards start");
         let feed = |(at, range)| (range, Feed { shard: at % SHARDS, fed: None, stored: None, walk: None });
         Self {
             now: 0,
@@ -163,7 +164,7 @@ impl World {
         }
         for shard in 0..SHARDS {
             let status = self.life(shard).status().await.expect("the shard is running");
-            *self.told.marks.entry("passivated").or_default() += status.passivated as u64;
+            *self.told.marks.entry("passivated").or_default() += status.evicted as u64;
             for (range, positions) in &status.ranges {
                 let truth = self.judge.range(self.plan.index, &offsets(positions), *range).expect("it is known").0;
                 let here = positions.iter().map(|(partition, position)| (*partition, position.counters.clone()));
@@ -201,7 +202,7 @@ impl World {
     /// Feeds a range some records of each partition. A restarted shard first gets the last snapshot.
     async fn feed(&mut self, range: RangeId) {
         let life = self.life(self.feeds[&range].shard);
-        if self.feeds[&range].fed.as_ref().is_none_or(|(fed, _)| !fed.is_same_life(&life)) {
+        if self.feeds[&range].fed.as_ref().is_none_or(|(fed, _)| !fed.is_same_instance(&life)) {
             self.install(range, life).await;
             return;
         }
@@ -228,14 +229,14 @@ impl World {
         let mut waited = 0;
         let mut is_gone = false;
         for frame in frames {
-            let rows = Arc::new(Rows::new(frame, Arc::clone(&ranges), 1, Monotonic(0)));
+            let rows = Arc::new(SharedFrame::new(frame, Arc::clone(&ranges), 1, Monotonic(0)));
             match life.try_apply(&rows) {
                 Ok(true) => {}
                 Ok(false) => {
                     waited += 1;
                     is_gone |= life.apply(rows).await.is_err();
                 }
-                Err(Gone) => is_gone = true,
+                Err(ShardStopped) => is_gone = true,
             }
         }
         if is_gone {
@@ -251,7 +252,7 @@ impl World {
             feed.stored.as_ref().map_or_else(start, |(manifest, _)| manifest.positions.clone());
         let (manifest, parts) = feed.stored.clone().unzip();
         let is_restored = manifest.is_some();
-        let installed = Installed {
+        let installed = InstallRequest {
             range,
             manifest: manifest.map(Arc::new),
             parts: parts.unwrap_or_default(),
@@ -278,7 +279,7 @@ impl World {
             let is_delta = self.random.chance(700);
             let since = feed.stored.as_ref().filter(|_| is_delta).map(|(manifest, _)| manifest.parts_offsets());
             #[expect(clippy::disallowed_methods, reason = "this is the host: a copy takes as long as there are pages")]
-            let walk = tokio::spawn(async move { life.walk(range, since).await });
+            let walk = tokio::spawn(async move { life.scan(range, since).await });
             feed.walk = Some(walk);
             return;
         };
@@ -349,8 +350,8 @@ impl World {
             AsOf::At(at) => window::AsOf::At(at),
             AsOf::Now(clock) => window::AsOf::Now { clock },
         };
-        let item = Item { slot: 0, selection: 0, key: bytes.as_slice().into(), as_of: seen_from, row: 0 };
-        let asked = Read {
+        let item = ShardReadItem { slot: 0, selection: 0, key: bytes.as_slice().into(), as_of: seen_from, row: 0 };
+        let asked = ShardRead {
             index: self.plan.index,
             selections: [Selection::whole(&self.plan, at)].into(),
             sent: [].into(),
@@ -362,7 +363,7 @@ impl World {
             return false;
         };
         match &outcomes[..] {
-            [(0, Outcome::Reading(got, v))] => {
+            [(0, ShardReadOutcome::Reading(got, v))] => {
                 let want = self.judge.read(got.index, v, view, &bytes, as_of).expect("the index and view exist");
                 assert!(v.covers(&at_least), "{view} {name}: {v:?} is older than {at_least:?}");
                 let got = (got.instant, got.edge, &got.readings);
@@ -371,9 +372,9 @@ impl World {
                 self.mark("answers");
                 return true;
             }
-            [(0, Outcome::Behind)] => self.mark("behind"),
+            [(0, ShardReadOutcome::Behind)] => self.mark("behind"),
             // Not installed yet.
-            [(0, Outcome::Elsewhere)] => self.mark("elsewhere"),
+            [(0, ShardReadOutcome::NotLocal)] => self.mark("elsewhere"),
             other => unreachable!("{other:?}"),
         }
         false

@@ -17,7 +17,8 @@ use tokio::task::yield_now;
 
 use super::support::{Log, SECOND, events, key_bytes, plans, schedules, shard, start};
 use crate::host::{
-    Child, Gone, Installed, Item, Outcome, Read, Rows, ShardActor, ShardArguments, ShardHandle, Supervisor,
+    ActorSupervisor, InstallRequest, ShardActor, ShardArguments, ShardHandle, ShardRead, ShardReadItem,
+    ShardReadOutcome, ShardStopped, SharedFrame, SupervisedChild,
 };
 use crate::ownership::control::History;
 use crate::ports::Monotonic;
@@ -46,7 +47,7 @@ struct World {
     kills: AtomicU32,
 }
 
-fn child(plan: &Arc<Plan>, slot: &Slot) -> Child {
+fn child(plan: &Arc<Plan>, slot: &Slot) -> SupervisedChild {
     let plan = Arc::clone(plan);
     let slot = Arc::clone(slot);
     let start = move |supervisor| {
@@ -56,10 +57,10 @@ fn child(plan: &Arc<Plan>, slot: &Slot) -> Child {
             let arguments = ShardArguments {
                 plan,
                 bound: None,
-                folding: Arc::new(|_, fold| {
+                apply_hook: Arc::new(|_, fold| {
                     fold();
                 }),
-                slicing: Arc::new(|slice| slice()),
+                slice_hook: Arc::new(|slice| slice()),
             };
             let handle = ShardActor::start(arguments, supervisor).await?;
             let cell = handle.cell();
@@ -68,7 +69,7 @@ fn child(plan: &Arc<Plan>, slot: &Slot) -> Child {
         };
         Box::pin(started) as Pin<Box<dyn Future<Output = _> + Send>>
     };
-    Child { name: "shard".to_owned(), start: Box::new(start) }
+    SupervisedChild { name: "shard".to_owned(), start: Box::new(start) }
 }
 
 impl World {
@@ -81,17 +82,20 @@ impl World {
     }
 
     /// Feeds the whole log to one shard instance.
-    async fn feed_life(&self, shard: usize, handle: &ShardHandle, pauses: &[u8]) -> Result<(), Gone> {
+    async fn feed_life(&self, shard: usize, handle: &ShardHandle, pauses: &[u8]) -> Result<(), ShardStopped> {
         for range in self.ranges_of(shard) {
             let history = Arc::new(History::new(Arc::clone(&self.plan)));
             let range = *range;
             let positions = start();
-            handle.install(Installed { range, manifest: None, parts: Vec::new(), history, positions }).await?.unwrap();
+            handle
+                .install(InstallRequest { range, manifest: None, parts: Vec::new(), history, positions })
+                .await?
+                .unwrap();
         }
         let ranges: Arc<RangeSet> = Arc::new(self.ranges.iter().copied().collect());
         for (turn, (partition, from, to)) in self.cuts.iter().enumerate() {
             let frame = self.log.frame(&self.plan, *partition, *from, *to);
-            handle.apply(Arc::new(Rows::new(frame, Arc::clone(&ranges), 1, Monotonic(0)))).await?;
+            handle.apply(Arc::new(SharedFrame::new(frame, Arc::clone(&ranges), 1, Monotonic(0)))).await?;
             for _ in 0..pauses[turn % pauses.len()] % 4 {
                 yield_now().await;
             }
@@ -106,7 +110,7 @@ impl World {
             if self.feed_life(shard, &handle, pauses).await.is_ok() {
                 return;
             }
-            while self.handle(shard).is_same_life(&handle) {
+            while self.handle(shard).is_same_instance(&handle) {
                 yield_now().await;
             }
         }
@@ -116,15 +120,15 @@ impl World {
         let key = key_bytes(number % 3);
         let as_of = AsOf::Now { clock: Timestamp(i64::from(number) * SECOND) };
         let home = self.ranges.iter().position(|range| range.contains(KeyHash::of(&key))).unwrap() / RANGES;
-        let item = Item { slot: 0, selection: 0, key: key.clone().into(), as_of, row: 0 };
-        let read = Read {
+        let item = ShardReadItem { slot: 0, selection: 0, key: key.clone().into(), as_of, row: 0 };
+        let read = ShardRead {
             index: self.plan.index,
             selections: [Selection::whole(&self.plan, 0)].into(),
             sent: Arc::default(),
             items: [item].into(),
             at_least: Arc::default(),
         };
-        if let Ok([(_, Outcome::Reading(reading, token))]) = self.handle(home).read(read).await.as_deref() {
+        if let Ok([(_, ShardReadOutcome::Reading(reading, token))]) = self.handle(home).read(read).await.as_deref() {
             let reading = reading.clone();
             let token = (**token).clone();
             self.told.lock().push(Told::Reading { key, as_of, reading, token });
@@ -134,7 +138,7 @@ impl World {
     async fn snapshot(&self, number: u8) {
         let range = self.ranges[usize::from(number) % self.ranges.len()];
         let home = usize::from(number) % self.ranges.len() / RANGES;
-        if let Ok(Some(walked)) = self.handle(home).walk(range, None).await {
+        if let Ok(Some(walked)) = self.handle(home).scan(range, None).await {
             self.told.lock().push(Told::Snapshot(range, Box::new(walked.into_snapshot())));
         }
     }
@@ -166,7 +170,7 @@ impl World {
 
 async fn run(world: &World, pauses: &[u8], acts: [&[(u8, u8)]; 2]) {
     let children = world.slots.iter().map(|slot| child(&world.plan, slot)).collect();
-    let (supervisor, _gave_up) = Supervisor::start(children).await.unwrap();
+    let (supervisor, _gave_up) = ActorSupervisor::start(children).await.unwrap();
     tokio::join!(world.feed(0, pauses), world.feed(1, pauses), world.disturb(acts[0]), world.disturb(acts[1]));
     // Refill any shard that was killed after its feed finished.
     tokio::join!(world.feed(0, pauses), world.feed(1, pauses));

@@ -125,7 +125,7 @@ async fn a_killed_shard_comes_back_to_the_same_state() {
         assert!(token.covers(&before.v));
         world.append(3000);
         tokio::time::sleep(Duration::from_millis(150)).await;
-        assert!(!node.grid.handles()[at].is_same_life(&killed));
+        assert!(!node.grid.handles()[at].is_same_instance(&killed));
     }
     world.append(3000);
     let after = world.digest(&node).await;

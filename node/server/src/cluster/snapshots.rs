@@ -246,7 +246,7 @@ impl Shared {
             return Ok(Turn::Quiet);
         }
         let since = (!base_is_due(&manifest.parts)).then_some(v);
-        let walked = shard.walk(range, since).await.map_err(|_| FailedError::Gone)?.ok_or(FailedError::Gone)?;
+        let walked = shard.scan(range, since).await.map_err(|_| FailedError::Gone)?.ok_or(FailedError::Gone)?;
         let is_delta = walked.head().since.is_some();
         // An upper bound: length prefixes enlarge pages and ids before compression.
         let ids: usize = walked.head().ids.iter().map(|list| list.known.len() * ID_BYTES_MAX as usize).sum();

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use featuregrid_actors::decode::DecodedChunk;
 use featuregrid_actors::feed::FeedMessage;
-use featuregrid_actors::host::{Gone, Rows, ShardHandle};
+use featuregrid_actors::host::{ShardHandle, ShardStopped, SharedFrame};
 use featuregrid_actors::ownership::control::{Activation, History};
 use featuregrid_actors::ports::Monotonic;
 use featuregrid_protocol::ids::{Offset, PartitionId};
@@ -482,7 +482,7 @@ impl Worker {
 
     fn restarted(&mut self, at: usize, handle: ShardHandle, stands: &[Stand]) {
         // If this thread started with the restarted shard, it already tracks those ranges.
-        if self.shards[at].as_ref().is_some_and(|known| known.is_same_life(&handle)) {
+        if self.shards[at].as_ref().is_some_and(|known| known.is_same_instance(&handle)) {
             return;
         }
         tell(&handle, self.plans.iter());
@@ -514,7 +514,7 @@ impl Worker {
             match want {
                 Want::Apply(frame, ranges) => {
                     let handed = clock::monotonic();
-                    self.apply(Arc::new(Rows::new(frame, ranges, self.shards.len(), handed)));
+                    self.apply(Arc::new(SharedFrame::new(frame, ranges, self.shards.len(), handed)));
                 }
                 Want::OpenReplay { id, from, until } => self.replays.open(&self.around, partition, id, from, until),
                 Want::PullReplay(id) => self.replays.want(partition, id),
@@ -542,7 +542,7 @@ impl Worker {
     }
 
     /// Every shard gets every frame, so that shards without rows in it advance too.
-    fn apply(&mut self, rows: Arc<Rows>) {
+    fn apply(&mut self, rows: Arc<SharedFrame>) {
         for at in 0..self.shards.len() {
             let Some(handle) = &self.shards[at] else { continue };
             let done = match handle.try_apply(&rows) {
@@ -556,7 +556,7 @@ impl Worker {
                 Err(gone) => Err(gone),
             };
             // A command delivers the restarted shard; until then its ranges get no frames.
-            if done == Err(Gone) {
+            if done == Err(ShardStopped) {
                 self.shards[at] = None;
             }
         }
@@ -564,7 +564,7 @@ impl Worker {
 
     /// Delivers a frame to a shard that has no free permit. A long wait pauses consumption, so that fetched records do
     /// not pile up.
-    fn wait_for_shard(&mut self, at: usize, handle: &ShardHandle, rows: &Arc<Rows>) -> Result<(), Gone> {
+    fn wait_for_shard(&mut self, at: usize, handle: &ShardHandle, rows: &Arc<SharedFrame>) -> Result<(), ShardStopped> {
         if let Some(done) = self.try_for(PAUSE_AFTER, handle, rows) {
             return done;
         }
@@ -581,7 +581,12 @@ impl Worker {
         done
     }
 
-    fn try_for(&self, patience: Duration, handle: &ShardHandle, rows: &Arc<Rows>) -> Option<Result<(), Gone>> {
+    fn try_for(
+        &self,
+        patience: Duration,
+        handle: &ShardHandle,
+        rows: &Arc<SharedFrame>,
+    ) -> Option<Result<(), ShardStopped>> {
         let applied = async { tokio::time::timeout(patience, handle.apply(Arc::clone(rows))).await };
         self.around.runtime.block_on(applied).ok()
     }

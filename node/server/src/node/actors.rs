@@ -4,8 +4,8 @@
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 
-use featuregrid_actors::host::supervisor::Nothing;
-use featuregrid_actors::host::{Child, ShardActor, ShardArguments, ShardHandle, Supervisor};
+use featuregrid_actors::host::supervisor::SupervisorMessage;
+use featuregrid_actors::host::{ActorSupervisor, ShardActor, ShardArguments, ShardHandle, SupervisedChild};
 use featuregrid_actors::shard::Bound;
 use featuregrid_protocol::range::RangeId;
 use parking_lot::Mutex;
@@ -32,7 +32,7 @@ pub(super) struct Started {
     pub(super) grid: Arc<Grid>,
     /// How many readers there are.
     pub(super) readers: usize,
-    pub(super) supervisor: ActorRef<Nothing>,
+    pub(super) supervisor: ActorRef<SupervisorMessage>,
     /// Receives the reason when the supervisor gives up.
     pub(super) gave_up: oneshot::Receiver<String>,
 }
@@ -77,7 +77,7 @@ impl Needs {
                 let set = set.clone();
                 Box::pin(async move { needs.shard(at, set, supervisor, &firsts).await }) as Spawning
             };
-            children.push(Child { name: format!("shard {at}"), start: Box::new(start) });
+            children.push(SupervisedChild { name: format!("shard {at}"), start: Box::new(start) });
         }
         let around = &self.around;
         let readers = if around.one_after_the_other { 1 } else { cores.min(around.progress.partitions().len()) };
@@ -89,9 +89,9 @@ impl Needs {
                 let firsts = firsts.clone();
                 Box::pin(async move { needs.reader(reader, readers, supervisor, &firsts).await }) as Spawning
             };
-            children.push(Child { name: format!("reader {reader}"), start: Box::new(start) });
+            children.push(SupervisedChild { name: format!("reader {reader}"), start: Box::new(start) });
         }
-        let (supervisor, gave_up) = Supervisor::start(children).await?;
+        let (supervisor, gave_up) = ActorSupervisor::start(children).await?;
         let no_partition = || StartError::System("readers", std::io::Error::other("the log has no partition"));
         let grid = firsts.grid.get().map(Arc::clone).ok_or_else(no_partition)?;
         Ok(Started { grid, readers, supervisor, gave_up })
@@ -126,8 +126,8 @@ impl Needs {
         let arguments = ShardArguments {
             plan: self.around.plans.latest(),
             bound: self.bound(),
-            folding: folding(&self.observed, &firsts.grid),
-            slicing: slicing(&self.observed),
+            apply_hook: folding(&self.observed, &firsts.grid),
+            slice_hook: slicing(&self.observed),
         };
         let handle = ShardActor::start(arguments, supervisor).await?;
         let cell = handle.cell();

@@ -3,9 +3,9 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use featuregrid_actors::host::message::Rows;
-use featuregrid_actors::host::shard::Folding;
-use featuregrid_actors::host::{ShardHandle, Slicing};
+use featuregrid_actors::host::message::SharedFrame;
+use featuregrid_actors::host::shard::ApplyHook;
+use featuregrid_actors::host::{ShardHandle, SliceHook};
 use featuregrid_protocol::position::OffsetVector;
 use parking_lot::Mutex;
 
@@ -37,7 +37,7 @@ impl Observed {
     }
 
     /// Runs the fold and records its duration. Empty frames arrive ten times a second and are not measured.
-    fn fold(&self, rows: &Rows, fold: &mut dyn FnMut() -> bool) -> bool {
+    fn fold(&self, rows: &SharedFrame, fold: &mut dyn FnMut() -> bool) -> bool {
         let frame = &rows.frame;
         if frame.rows.is_empty() {
             return fold();
@@ -51,7 +51,7 @@ impl Observed {
         let now = clock::monotonic();
         self.metrics.spent(Stage::Fold, now - begin);
         if everywhere {
-            let took = now - rows.handed;
+            let took = now - rows.dispatched_at;
             self.metrics.spent(Stage::Visible, took);
             if let Some(traced) = &self.metrics.traced {
                 let wall = clock::wall();
@@ -63,10 +63,10 @@ impl Observed {
 }
 
 /// The hook that wraps each fold of a frame in a shard.
-pub(super) fn folding(observed: &Arc<Observed>, grid: &Arc<OnceLock<Arc<Grid>>>) -> Folding {
+pub(super) fn folding(observed: &Arc<Observed>, grid: &Arc<OnceLock<Arc<Grid>>>) -> ApplyHook {
     let observed = Arc::clone(observed);
     let grid = Arc::clone(grid);
-    Arc::new(move |rows: &Rows, fold: &mut dyn FnMut() -> bool| {
+    Arc::new(move |rows: &SharedFrame, fold: &mut dyn FnMut() -> bool| {
         let everywhere = observed.fold(rows, fold);
         if everywhere {
             observed.frames.fetch_add(1, Ordering::Relaxed);
@@ -87,7 +87,7 @@ pub(super) fn folding(observed: &Arc<Observed>, grid: &Arc<OnceLock<Arc<Grid>>>)
 }
 
 /// The hook that times each snapshot slice, during which the shard's other messages wait.
-pub(super) fn slicing(observed: &Arc<Observed>) -> Slicing {
+pub(super) fn slicing(observed: &Arc<Observed>) -> SliceHook {
     let observed = Arc::clone(observed);
     Arc::new(move |slice: &mut dyn FnMut()| {
         let begin = clock::monotonic();

@@ -53,7 +53,7 @@ impl Shared {
         let since = (!base_is_due(&manifest.parts)).then(|| manifest.parts_offsets());
         let walked = loop {
             let shard = self.grid.shard_of(range);
-            match shard.walk(range, since.clone()).await.map_err(|_| FailedError::Gone)? {
+            match shard.scan(range, since.clone()).await.map_err(|_| FailedError::Gone)? {
                 Some(walked) => break walked,
                 None => tokio::time::sleep(AGAIN).await,
             }

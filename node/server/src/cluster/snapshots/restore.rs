@@ -1,7 +1,7 @@
 //! Restores ranges into a shard from their snapshots, a few at a time to bound memory. The ownership task loads the
 //! parts, the shard decodes them, and [`Recovery`] sets the order.
 
-use featuregrid_actors::host::{Installed, ShardHandle};
+use featuregrid_actors::host::{InstallRequest, ShardHandle};
 use featuregrid_actors::snapshot::RebuildError;
 use featuregrid_protocol::position::{PartitionPositions, offsets};
 use featuregrid_protocol::range::RangeId;
@@ -63,8 +63,13 @@ pub async fn restore(
         let index = stored.manifest.as_ref().map(|manifest| manifest.index).unwrap_or_default();
         let history = plans.with(index).await;
         let positions_then = positions.clone();
-        let installed =
-            Installed { range, manifest: stored.manifest, parts: stored.parts, history, positions: positions_then };
+        let installed = InstallRequest {
+            range,
+            manifest: stored.manifest,
+            parts: stored.parts,
+            history,
+            positions: positions_then,
+        };
         shard.install(installed).await.map_err(|_| RestoreError::Gone)??;
         recovery.stands(range, bytes);
         #[cfg(feature = "plants")]

@@ -2,9 +2,9 @@
 //!
 //! A node may act on a range only while its lease is valid and the range's manifest names it as owner.
 //!
-//! [`LeaseHolder`] renews this incarnation's lease; [`Observer`] and [`Takeover`] fence that of a failed one. Per
-//! range, [`Claim`] acquires ownership, [`Commit`] writes a snapshot or releases the range, [`planned_move`] hands it
-//! over, and [`Tenure`] runs one of these at a time. [`Restore`] reads a snapshot back. The positions of idle ranges
+//! [`LeaseHolder`] renews this incarnation's lease; [`LeaseObserver`] and [`LeaseTakeover`] fence that of a failed one. Per
+//! range, [`RangeClaim`] acquires ownership, [`ManifestCommit`] writes a snapshot or releases the range, [`planned_move`] hands it
+//! over, and [`RangeOwnership`] runs one of these at a time. [`RangeRestore`] reads a snapshot back. The positions of idle ranges
 //! are stored in the lease, so fencing freezes them (traces C4 to C6).
 
 pub mod claim;
@@ -24,12 +24,12 @@ pub(crate) mod script;
 mod takeover;
 pub mod tenure;
 
-pub use claim::Claim;
-pub use commit::{Commit, CommitError, Known, Snapshot};
-pub use effect::{Conclusion, Effect};
-pub use lease_holder::{Lapse, LeaseHolder, Progress};
-pub use message::Message;
-pub use observer::Observer;
-pub use restore::Restore;
-pub use takeover::{Cleared, Takeover};
-pub use tenure::{MoveError, Role, Tenure};
+pub use claim::RangeClaim;
+pub use commit::{CommitError, EncodedSnapshot, ManifestCommit, VersionedManifest};
+pub use effect::{OwnershipEffect, ProposalOutcome};
+pub use lease_holder::{LeaseHolder, LeaseLoss, ProgressSource};
+pub use message::OwnershipMessage;
+pub use observer::LeaseObserver;
+pub use restore::RangeRestore;
+pub use takeover::{FencedNodes, LeaseTakeover};
+pub use tenure::{RangeOwnership, RangeRole, TransferError};

@@ -1,6 +1,6 @@
 //! A model checker for ownership and transfer of one range between two nodes. It visits every state within a [`Size`].
 //!
-//! Each process runs the product's [`Steward`](featuregrid_actors::ownership::engine::Steward), and the store enforces the port's
+//! Each process runs the product's [`OwnershipEngine`](featuregrid_actors::ownership::engine::OwnershipEngine), and the store enforces the port's
 //! write conditions. Time advances in steps, 10 % faster on one node (5 % drift each way). Within a step, everything in
 //! flight may arrive in any order, and a bounded number of faults may occur: a request, reply or message is lost or
 //! late; a write is applied after it timed out; a process pauses, possibly forever, loses access to the store, or is

@@ -15,7 +15,7 @@ use featuregrid_protocol::request::TypedRequestColumns;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
-use crate::ownership::control::History;
+use crate::ownership::control::ActivationHistory;
 use crate::ports::Monotonic;
 use crate::shard::{ActorFacts, BusyKey, RowCounts, Selection, ViewReading, Walked};
 use crate::snapshot::RebuildError;
@@ -135,7 +135,7 @@ pub struct InstallRequest {
     /// The parts that the manifest names, in its order.
     pub parts: Vec<Arc<[u8]>>,
     /// All plans with their activation offsets.
-    pub history: Arc<History>,
+    pub history: Arc<ActivationHistory>,
     /// The manifest's positions, plus the start of each partition that it lacks.
     pub positions: PartitionPositions,
 }

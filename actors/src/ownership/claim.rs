@@ -9,14 +9,14 @@ use featuregrid_protocol::mutations::{Plant, enabled};
 use featuregrid_protocol::position::{OffsetVector, PartitionPosition};
 use featuregrid_protocol::range::RangeId;
 
-use super::control::participant::{decoded, encoded};
-use super::{Cleared, Effect, Known};
+use super::control::participant::{decode_or_report, encode_or_report};
+use super::{FencedNodes, OwnershipEffect, VersionedManifest};
 use crate::ports::write::{Verdict, Write};
 use crate::ports::{GetOutcome, Key, Monotonic, Object, PutCondition, RequestId, Requests, StoreReply, StoreRequest};
 
 /// The claiming node, and the initial state for a range that was never claimed.
 #[derive(Clone, Debug)]
-pub struct Claimant {
+pub struct ClaimRequest {
     pub me: Incarnation,
     /// Distinguishes this write from all other writes.
     pub nonce: Nonce,
@@ -29,8 +29,8 @@ pub struct Claimant {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Claimed {
-    Mine(Known),
+pub enum ClaimOutcome {
+    Acquired(VersionedManifest),
     /// The range was not free, or another node claimed it first.
     Refused {
         /// The epoch of the current or last owner.
@@ -42,127 +42,142 @@ pub enum Claimed {
 
 /// A claim in progress.
 #[derive(Clone, Debug)]
-pub struct Claim {
+pub struct RangeClaim {
     range: RangeId,
-    claimant: Claimant,
-    phase: Phase,
+    claimant: ClaimRequest,
+    phase: ClaimPhase,
 }
 
 #[derive(Clone, Debug)]
-enum Phase {
+enum ClaimPhase {
     Reading { reading: Option<RequestId>, due: Monotonic },
     Writing { write: Write, manifest: Box<Manifest> },
-    Ended(Claimed),
+    Ended(ClaimOutcome),
 }
 
-impl Claim {
+impl RangeClaim {
     #[must_use]
-    pub fn new(range: RangeId, claimant: Claimant) -> Self {
-        Self { range, claimant, phase: Phase::Reading { reading: None, due: Monotonic::MIN } }
+    pub fn new(range: RangeId, claimant: ClaimRequest) -> Self {
+        Self { range, claimant, phase: ClaimPhase::Reading { reading: None, due: Monotonic::MIN } }
     }
 
     /// The outcome, once it is certain.
     #[must_use]
-    pub fn outcome(&self) -> Option<&Claimed> {
+    pub fn outcome(&self) -> Option<&ClaimOutcome> {
         match &self.phase {
-            Phase::Ended(outcome) => Some(outcome),
+            ClaimPhase::Ended(outcome) => Some(outcome),
             _ => None,
         }
     }
 
     /// Issues due requests. A new write starts only if `leased` is true.
-    pub fn advance(&mut self, now: Monotonic, leased: bool, requests: &mut Requests, out: &mut Vec<Effect>) {
+    pub fn advance(&mut self, now: Monotonic, leased: bool, requests: &mut Requests, out: &mut Vec<OwnershipEffect>) {
         match &mut self.phase {
-            Phase::Reading { reading: reading @ None, due } if *due <= now => {
+            ClaimPhase::Reading { reading: reading @ None, due } if *due <= now => {
                 let id = requests.next_id();
                 *reading = Some(id);
                 *due = now + RECONCILE_EVERY;
-                out.push(Effect::Store(StoreRequest::Get { id, key: Key::Manifest(self.range), bytes: None }));
+                out.push(OwnershipEffect::Store(StoreRequest::Get { id, key: Key::Manifest(self.range), bytes: None }));
             }
-            Phase::Writing { write, .. } if leased || write.was_sent() => {
-                out.extend(write.poll(now, requests).map(Effect::Store));
+            ClaimPhase::Writing { write, .. } if leased || write.was_sent() => {
+                out.extend(write.poll(now, requests).map(OwnershipEffect::Store));
             }
             _ => {}
         }
     }
 
     /// Handles a store reply. Returns whether it belongs to a pending request.
-    pub fn reply(&mut self, now: Monotonic, reply: &StoreReply, cleared: &Cleared, out: &mut Vec<Effect>) -> bool {
+    pub fn reply(
+        &mut self,
+        now: Monotonic,
+        reply: &StoreReply,
+        fenced: &FencedNodes,
+        out: &mut Vec<OwnershipEffect>,
+    ) -> bool {
         match (&mut self.phase, reply) {
-            (Phase::Reading { reading, .. }, StoreReply::Get { id, outcome }) if *reading == Some(*id) => {
+            (ClaimPhase::Reading { reading, .. }, StoreReply::Get { id, outcome }) if *reading == Some(*id) => {
                 *reading = None;
                 let found = match outcome {
                     GetOutcome::Unavailable => return true,
                     GetOutcome::Absent => None,
                     GetOutcome::Found(object) => Some(object),
                 };
-                if let Some(phase) = self.judge(found, cleared, out) {
+                if let Some(phase) = self.evaluate_manifest(found, fenced, out) {
                     self.phase = phase;
                 }
                 true
             }
-            (Phase::Writing { write, manifest }, _) => {
+            (ClaimPhase::Writing { write, manifest }, _) => {
                 if !write.accept(now, reply) {
                     return false;
                 }
                 let ended = match write.verdict() {
                     None => return true,
-                    Some(Verdict::Done { etag, .. }) => {
-                        Some(Claimed::Mine(Known { manifest: (**manifest).clone(), etag: etag.clone() }))
-                    }
+                    Some(Verdict::Done { etag, .. }) => Some(ClaimOutcome::Acquired(VersionedManifest {
+                        manifest: (**manifest).clone(),
+                        etag: etag.clone(),
+                    })),
                     Some(Verdict::Lost { found }) => {
                         let key = Key::Manifest(self.range);
-                        found.as_ref().and_then(|object| decoded(&key, object, out)).map(|found| refused(&found))
+                        found
+                            .as_ref()
+                            .and_then(|object| decode_or_report(&key, object, out))
+                            .map(|found| refused(&found))
                     }
                 };
                 // A manifest that vanished or does not decode is read again.
-                let again = Phase::Reading { reading: None, due: now + RECONCILE_EVERY };
-                self.phase = ended.map_or(again, Phase::Ended);
+                let again = ClaimPhase::Reading { reading: None, due: now + RECONCILE_EVERY };
+                self.phase = ended.map_or(again, ClaimPhase::Ended);
                 true
             }
             _ => false,
         }
     }
 
-    fn judge(&self, found: Option<&Object>, cleared: &Cleared, out: &mut Vec<Effect>) -> Option<Phase> {
+    fn evaluate_manifest(
+        &self,
+        found: Option<&Object>,
+        fenced: &FencedNodes,
+        out: &mut Vec<OwnershipEffect>,
+    ) -> Option<ClaimPhase> {
         let key = Key::Manifest(self.range);
         let (manifest, condition) = match found {
-            None => (self.first(), PutCondition::Absent),
+            None => (self.first_manifest(), PutCondition::Absent),
             Some(object) => {
-                let mut found: Manifest = decoded(&key, object, out)?;
+                let mut found: Manifest = decode_or_report(&key, object, out)?;
                 if found.owner == Some(self.claimant.me) {
-                    let known = Known { manifest: found, etag: object.etag.clone() };
-                    return Some(Phase::Ended(Claimed::Mine(known)));
+                    let known = VersionedManifest { manifest: found, etag: object.etag.clone() };
+                    return Some(ClaimPhase::Ended(ClaimOutcome::Acquired(known)));
                 }
-                if !self.may_claim(&found, cleared) {
-                    return Some(Phase::Ended(refused(&found)));
+                if !self.may_claim(&found, fenced) {
+                    return Some(ClaimPhase::Ended(refused(&found)));
                 }
                 // The last owner may have advanced the range in its lease only, and retention may have deleted earlier
                 // records.
-                if let Some(record) = found.owner.and_then(|owner| cleared.get(&owner))
+                if let Some(record) = found.owner.and_then(|owner| fenced.get(&owner))
                     && !enabled(Plant::C6RecordIgnored)
                 {
                     record.raise(&mut found);
                 }
-                (self.next(found), PutCondition::Matches(object.etag.clone()))
+                (self.next_manifest(found), PutCondition::Matches(object.etag.clone()))
             }
         };
-        let write = Write::new(key.clone(), encoded(&key, &manifest, out)?, condition);
-        Some(Phase::Writing { write, manifest: Box::new(manifest) })
+        let write = Write::new(key.clone(), encode_or_report(&key, &manifest, out)?, condition);
+        Some(ClaimPhase::Writing { write, manifest: Box::new(manifest) })
     }
 
     /// Whether the range is free, released to or by this incarnation, or assigned to a fenced one.
-    fn may_claim(&self, found: &Manifest, cleared: &Cleared) -> bool {
+    fn may_claim(&self, found: &Manifest, fenced: &FencedNodes) -> bool {
         match (found.owner, found.released_to) {
-            (Some(owner), _) => cleared.contains_key(&owner),
+            (Some(owner), _) => fenced.contains_key(&owner),
             (None, None) => true,
             (None, Some(to)) => {
-                to == self.claimant.me || cleared.contains_key(&to) || self.claimant.released == Some(found.epoch)
+                to == self.claimant.me || fenced.contains_key(&to) || self.claimant.released == Some(found.epoch)
             }
         }
     }
 
-    fn first(&self) -> Manifest {
+    fn first_manifest(&self) -> Manifest {
         let starts = self.claimant.v0.0.iter();
         Manifest {
             range: self.range,
@@ -176,7 +191,7 @@ impl Claim {
         }
     }
 
-    fn next(&self, found: Manifest) -> Manifest {
+    fn next_manifest(&self, found: Manifest) -> Manifest {
         Manifest {
             epoch: Epoch(found.epoch.0 + 1),
             owner: Some(self.claimant.me),
@@ -187,8 +202,8 @@ impl Claim {
     }
 }
 
-fn refused(found: &Manifest) -> Claimed {
-    Claimed::Refused { epoch: found.epoch, owner: found.owner, released_to: found.released_to }
+fn refused(found: &Manifest) -> ClaimOutcome {
+    ClaimOutcome::Refused { epoch: found.epoch, owner: found.owner, released_to: found.released_to }
 }
 
 #[cfg(test)]

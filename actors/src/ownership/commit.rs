@@ -16,14 +16,14 @@ use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::snapshot::RangeHead;
 use thiserror::Error;
 
-use super::Effect;
-use super::control::participant::decoded;
+use super::OwnershipEffect;
+use super::control::participant::decode_or_report;
 use crate::ports::write::{Verdict, Write};
 use crate::ports::{Etag, Key, Monotonic, Object, PutCondition, PutOutcome, Requests, StoreReply, StoreRequest};
 use crate::shard::RangeSnapshot;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Known {
+pub struct VersionedManifest {
     /// The owner also advances these positions with the node record, so every later write includes them.
     pub manifest: Manifest,
     /// The condition for the next write.
@@ -32,7 +32,7 @@ pub struct Known {
 
 /// The state of a range at one `v`: everything up to there, and nothing after.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Snapshot {
+pub struct EncodedSnapshot {
     /// Offsets, maximum event times and counters.
     pub positions: PartitionPositions,
     /// The control index its pages were written under.
@@ -42,7 +42,7 @@ pub struct Snapshot {
     pub part: Arc<[u8]>,
 }
 
-impl Snapshot {
+impl EncodedSnapshot {
     /// Encodes a range snapshot.
     ///
     /// # Errors
@@ -54,11 +54,11 @@ impl Snapshot {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Change {
+pub enum ManifestChange {
     /// A newer state.
-    State(Snapshot),
+    State(EncodedSnapshot),
     /// A newer state, and the end of the ownership.
-    Release(Snapshot, Incarnation),
+    Release(EncodedSnapshot, Incarnation),
     /// The index in force and nothing else, so that the next entry can be prepared.
     Index(ControlIndex),
 }
@@ -97,36 +97,41 @@ pub enum CommitError {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Committed {
-    Done(Known),
+pub enum CommitOutcome {
+    Done(VersionedManifest),
     /// The manifest was replaced by another writer; the ownership has ended.
-    Lost(Option<Known>),
+    Lost(Option<VersionedManifest>),
 }
 
 /// A commit in progress.
 #[derive(Clone, Debug)]
-pub struct Commit {
+pub struct ManifestCommit {
     next: Manifest,
     part: Option<Write>,
     write: Write,
     releases: bool,
     /// Whether to delete the part after an unknown outcome: the mutation of trace C2.
-    gives_up: bool,
+    deletes_part: bool,
 }
 
-impl Commit {
+impl ManifestCommit {
     /// Validates the change and prepares both writes. `name` becomes the name of the part.
-    pub fn new(known: &Known, change: Change, name: Nonce, nonce: Nonce) -> Result<Self, CommitError> {
+    pub fn new(
+        known: &VersionedManifest,
+        change: ManifestChange,
+        name: Nonce,
+        nonce: Nonce,
+    ) -> Result<Self, CommitError> {
         let old = &known.manifest;
         let range = old.range;
         let mut next = Manifest { nonce, ..old.clone() };
         let mut part = None;
-        let releases = matches!(change, Change::Release(..));
+        let releases = matches!(change, ManifestChange::Release(..));
         match change {
-            Change::Index(index) => next.index = index.max(old.index),
-            Change::State(snapshot) => part = Some(replace(&mut next, snapshot, name)?),
-            Change::Release(snapshot, to) => {
-                part = Some(replace(&mut next, snapshot, name)?);
+            ManifestChange::Index(index) => next.index = index.max(old.index),
+            ManifestChange::State(snapshot) => part = Some(add_snapshot(&mut next, snapshot, name)?),
+            ManifestChange::Release(snapshot, to) => {
+                part = Some(add_snapshot(&mut next, snapshot, name)?);
                 (next.owner, next.released_to) = (None, Some(to));
             }
         }
@@ -134,7 +139,7 @@ impl Commit {
         let key = Key::Manifest(range);
         let condition = PutCondition::Matches(known.etag.clone());
         let write = if releases { Write::release(key, body, condition) } else { Write::new(key, body, condition) };
-        Ok(Self { next, part, write, releases, gives_up: false })
+        Ok(Self { next, part, write, releases, deletes_part: false })
     }
 
     /// Whether it ends the ownership.
@@ -156,10 +161,12 @@ impl Commit {
     }
 
     /// The outcome, once it is certain.
-    pub fn outcome(&self, out: &mut Vec<Effect>) -> Option<Committed> {
+    pub fn outcome(&self, out: &mut Vec<OwnershipEffect>) -> Option<CommitOutcome> {
         Some(match self.write.verdict()? {
-            Verdict::Done { etag, .. } => Committed::Done(Known { manifest: self.next.clone(), etag: etag.clone() }),
-            Verdict::Lost { found } => Committed::Lost(found.as_ref().and_then(|object| self.found(object, out))),
+            Verdict::Done { etag, .. } => {
+                CommitOutcome::Done(VersionedManifest { manifest: self.next.clone(), etag: etag.clone() })
+            }
+            Verdict::Lost { found } => CommitOutcome::Lost(found.as_ref().and_then(|object| self.found(object, out))),
         })
     }
 
@@ -176,35 +183,35 @@ impl Commit {
         }
         let is_unknown = matches!(reply, StoreReply::Put { outcome: PutOutcome::Unknown, .. });
         let awaited = self.write.accept(now, reply);
-        self.gives_up = awaited && is_unknown && enabled(Plant::C2PartsDeleted);
+        self.deletes_part = awaited && is_unknown && enabled(Plant::C2PartsDeleted);
         awaited
     }
 
     /// Issues due requests. The manifest write starts only if `leased` is true.
-    pub fn advance(&mut self, now: Monotonic, leased: bool, requests: &mut Requests, out: &mut Vec<Effect>) {
+    pub fn advance(&mut self, now: Monotonic, leased: bool, requests: &mut Requests, out: &mut Vec<OwnershipEffect>) {
         let request = match &mut self.part {
             Some(part) => part.poll(now, requests),
             None if leased || self.write.was_sent() => self.write.poll(now, requests),
             None => None,
         };
-        out.extend(request.map(Effect::Store));
-        if std::mem::take(&mut self.gives_up)
+        out.extend(request.map(OwnershipEffect::Store));
+        if std::mem::take(&mut self.deletes_part)
             && let Some(part) = self.next.parts.last()
         {
             let id = requests.next_id();
             let key = Key::Part(self.next.range, part.name.clone());
-            out.push(Effect::Store(StoreRequest::Delete { id, key }));
+            out.push(OwnershipEffect::Store(StoreRequest::Delete { id, key }));
         }
     }
 
-    fn found(&self, object: &Object, out: &mut Vec<Effect>) -> Option<Known> {
-        let manifest = decoded(&Key::Manifest(self.next.range), object, out)?;
-        Some(Known { manifest, etag: object.etag.clone() })
+    fn found(&self, object: &Object, out: &mut Vec<OwnershipEffect>) -> Option<VersionedManifest> {
+        let manifest = decode_or_report(&Key::Manifest(self.next.range), object, out)?;
+        Some(VersionedManifest { manifest, etag: object.etag.clone() })
     }
 }
 
 /// Adds a snapshot to the manifest and prepares the upload of its part.
-fn replace(next: &mut Manifest, snapshot: Snapshot, name: Nonce) -> Result<Write, CommitError> {
+fn add_snapshot(next: &mut Manifest, snapshot: EncodedSnapshot, name: Nonce) -> Result<Write, CommitError> {
     let range = next.range;
     let parts_v = next.parts_offsets();
     let want = next.index;

@@ -14,6 +14,6 @@ pub mod coordinator;
 pub mod history;
 pub mod participant;
 
-pub use coordinator::{Coordinator, Proposal};
-pub use history::{Activation, History};
-pub use participant::Participant;
+pub use coordinator::{ControlCoordinator, ControlProposal};
+pub use history::{ActivationHistory, PlanActivation};
+pub use participant::ControlParticipant;

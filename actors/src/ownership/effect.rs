@@ -9,58 +9,58 @@ use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::range::RangeId;
 
-use super::Message;
-use crate::ownership::Lapse;
+use super::OwnershipMessage;
+use crate::ownership::LeaseLoss;
 use crate::ports::{Key, StoreRequest};
 
 /// The caller executes effects in order. If a variant names a response, the engine waits for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Effect {
-    /// Execute a store request and respond with `Steward::reply`.
+pub enum OwnershipEffect {
+    /// Execute a store request and respond with `OwnershipEngine::reply`.
     Store(StoreRequest),
     /// Send a message to an incarnation; delivery is best effort.
-    Send { to: Incarnation, message: Message },
+    Send { to: Incarnation, message: OwnershipMessage },
     /// A stored object is undecodable and needs an operator. The operation that depends on it is retried.
     Damaged { key: Key, error: CodecError },
 
     /// The lease of this incarnation was created. Nothing may be sent or applied yet.
     Leased(Incarnation),
     /// Drop all state built without a lease, restore the required ranges from their manifests, and respond with
-    /// `Steward::restored` (trace B7).
+    /// `OwnershipEngine::on_restored` (trace B7).
     Restore,
     /// Send, apply and serve from now on, but not past a hold.
     Run,
-    /// The lease is lost for good. Continuing requires a new engine; until that emits [`Effect::Restore`], applied and
+    /// The lease is lost for good. Continuing requires a new engine; until that emits [`OwnershipEffect::Restore`], applied and
     /// served state is provisional.
-    End(Lapse),
+    End(LeaseLoss),
 
-    /// Stop sending and applying immediately, then respond with `Steward::held` and the next offsets after everything
-    /// sent or applied. Nothing may pass `Steward::limit` until the decision.
+    /// Stop sending and applying immediately, then respond with `OwnershipEngine::on_held` and the next offsets after everything
+    /// sent or applied. Nothing may pass `OwnershipEngine::limit` until the decision.
     Hold { index: ControlIndex },
-    /// The entry is in force from `at` on: compile it, add it to the [`History`](crate::ownership::control::History), and switch
+    /// The entry is in force from `at` on: compile it, add it to the [`ActivationHistory`](crate::ownership::control::ActivationHistory), and switch
     /// at these offsets. Ends its hold.
     Activate { entry: ControlEntry, at: OffsetVector },
     /// The entry was aborted. Ends its hold.
     Abort { index: ControlIndex },
     /// This node's proposal ended, or will be tried again.
-    Proposed { index: ControlIndex, conclusion: Conclusion },
+    Proposed { index: ControlIndex, conclusion: ProposalOutcome },
 
     /// Maintain and serve a replica of this range, which is about to be transferred to this node.
     StandBy { range: RangeId },
     /// The transfer was cancelled; the replica may be dropped.
     LeaveStandby { range: RangeId },
     /// This node now owns the range. State behind the manifest's positions must catch up or be restored before a
-    /// commit. Effects are allowed while `Steward::may_have_effects` is true.
+    /// commit. Effects are allowed while `OwnershipEngine::may_have_effects` is true.
     Promote { range: RangeId, manifest: Arc<Manifest> },
-    /// Stop the effects of this range and pass its final snapshot to `Steward::cut`.
+    /// Stop the effects of this range and pass its final snapshot to `OwnershipEngine::commit_and_release`.
     StopEffects { range: RangeId },
     /// The transfer was cancelled before the release; resume the effects of this range.
     ResumeEffects { range: RangeId },
     /// State up to `v` is durable.
     Committed { range: RangeId, epoch: Epoch, v: OffsetVector },
-    /// The node record was stored in the lease: these ranges are durable up to their positions in `Steward::manifest`.
+    /// The node record was stored in the lease: these ranges are durable up to their positions in `OwnershipEngine::manifest`.
     Recorded { ranges: Vec<RangeId> },
-    /// This node no longer owns the range. Its replica continues as a standby until [`Effect::Forget`].
+    /// This node no longer owns the range. Its replica continues as a standby until [`OwnershipEffect::Forget`].
     Demote {
         range: RangeId,
         /// The epoch that ended here.
@@ -72,7 +72,7 @@ pub enum Effect {
     Moved { range: RangeId, to: Incarnation },
     /// All nodes have had time to learn the new owner; the replica may be dropped.
     Forget { range: RangeId },
-    /// The result of `Steward::restore`: the latest durable state.
+    /// The result of `OwnershipEngine::restore`: the latest durable state.
     Restored {
         range: RangeId,
         /// `None` if the range was never claimed: it begins at genesis' offsets.
@@ -83,7 +83,7 @@ pub enum Effect {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Conclusion {
+pub enum ProposalOutcome {
     Decided(ControlDecision),
     /// Another proposal took the index or was activated first. Review it, and propose again if needed.
     Superseded,

@@ -2,8 +2,8 @@
 //! control log, and claims, commits and transfers ranges. It only sequences the state machines that implement these
 //! steps.
 //!
-//! The caller invokes an input method with its monotonic time, executes the returned [`Effect`]s in order, and calls
-//! [`Steward::tick`] at least every 50 ms. Each effect is returned once, and late replies are dropped by their id.
+//! The caller invokes an input method with its monotonic time, executes the returned [`OwnershipEffect`]s in order, and calls
+//! [`OwnershipEngine::tick`] at least every 50 ms. Each effect is returned once, and late replies are dropped by their id.
 //!
 //! Parts: `start` (boot sequence), `turn` (input dispatch), `standing`, `holdings`, `effect` and `message`.
 
@@ -19,23 +19,24 @@ use featuregrid_protocol::ids::{ControlIndex, Incarnation, NodeId, Offset, Parti
 use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::range::{RangeId, RangeSet};
-pub use standing::StandError;
-pub use start::{Achieved, Birth, Step};
+pub use standing::IdleAdvanceError;
+pub use start::{BootPlan, BootProgress, BootStep};
 use thiserror::Error;
 
-use super::control::{Coordinator, Participant};
-use super::garbage::{Collector, Pace};
-use super::{Effect, Message};
+use super::control::{ControlCoordinator, ControlParticipant};
+use super::garbage::{GarbageCollector, GarbageSettings};
+use super::{OwnershipEffect, OwnershipMessage};
 use crate::ownership::{
-    Cleared, CommitError, Lapse, LeaseHolder, MoveError, Progress, Restore, Role, Snapshot, Takeover, Tenure,
+    CommitError, EncodedSnapshot, FencedNodes, LeaseHolder, LeaseLoss, LeaseTakeover, ProgressSource, RangeOwnership,
+    RangeRestore, RangeRole, TransferError,
 };
 use crate::ports::gather::Gather;
 use crate::ports::{Monotonic, Nonces, Requests, StoreReply};
 
-/// A range's state machine has this id plus the range index; all other machines are numbered from [`LANES`] on.
-const RANGE_LANES: u32 = 1 << 16;
-/// See [`RANGE_LANES`].
-const LANES: u32 = 1 << 17;
+/// A range's state machine has this id plus the range index; all other machines are numbered from [`OTHER_MACHINE_IDS`] on.
+const RANGE_MACHINE_IDS: u32 = 1 << 16;
+/// See [`RANGE_MACHINE_IDS`].
+const OTHER_MACHINE_IDS: u32 = 1 << 17;
 
 /// Why a proposal was refused. Nothing changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
@@ -48,41 +49,41 @@ pub enum ProposeError {
 
 /// The engine of one incarnation. The next incarnation needs a new engine with a new seed.
 #[derive(Clone, Debug)]
-pub struct Steward {
+pub struct OwnershipEngine {
     node: NodeId,
-    life: u64,
+    engine_id: u64,
     nonces: Nonces,
-    lanes: u32,
+    last_machine_id: u32,
     genesis: Option<ControlChange>,
-    step: Step,
-    achieved: Achieved,
+    step: BootStep,
+    boot_progress: BootProgress,
     /// The pending read of the leases of earlier incarnations.
-    births: Option<(Gather, Requests)>,
+    previous_leases: Option<(Gather, Requests)>,
     /// Earlier incarnations to fence once this one is running.
     predecessors: Vec<Incarnation>,
     lease: Option<LeaseHolder>,
-    participant: Option<Participant>,
-    proposal: Option<Proposed>,
-    coordinator: Option<Coordinator>,
+    participant: Option<ControlParticipant>,
+    proposal: Option<PendingProposal>,
+    coordinator: Option<ControlCoordinator>,
     /// By index; empty until genesis is known.
-    tenures: Vec<Tenure>,
+    ownerships: Vec<RangeOwnership>,
     v0: OffsetVector,
-    takeovers: BTreeMap<Incarnation, Takeover>,
+    takeovers: BTreeMap<Incarnation, LeaseTakeover>,
     /// Grows by one entry per completed takeover.
-    cleared: Cleared,
+    fenced: FencedNodes,
     /// The idle ranges that the pending node record advances.
-    standing: Option<Vec<RangeId>>,
-    restores: BTreeMap<RangeId, Restore>,
-    pace: Pace,
+    pending_idle: Option<Vec<RangeId>>,
+    restores: BTreeMap<RangeId, RangeRestore>,
+    garbage_settings: GarbageSettings,
     /// Created once the incarnation is running.
-    collector: Option<Collector>,
-    ended: Option<Lapse>,
+    collector: Option<GarbageCollector>,
+    lease_loss: Option<LeaseLoss>,
     /// The effects of a call that returned an error; the next call returns them.
-    owed: Vec<Effect>,
+    deferred_effects: Vec<OwnershipEffect>,
 }
 
 #[derive(Clone, Debug)]
-struct Proposed {
+struct PendingProposal {
     change: ControlChange,
     /// The active entry that the change is based on.
     after: ControlIndex,
@@ -90,43 +91,43 @@ struct Proposed {
     due: Monotonic,
 }
 
-impl Steward {
+impl OwnershipEngine {
     /// Starts an incarnation of `node`. `seed` must be random; nonces and request ids derive from it. `genesis`
     /// initializes the cluster if the control log is empty.
     #[must_use]
     pub fn new(node: NodeId, seed: u64, genesis: Option<ControlChange>) -> Self {
-        let mut steward = Self {
+        let mut engine = Self {
             node,
-            life: seed,
+            engine_id: seed,
             nonces: Nonces::new(seed),
-            lanes: LANES,
+            last_machine_id: OTHER_MACHINE_IDS,
             genesis,
-            step: Step::FindBoot,
-            achieved: Achieved::default(),
-            births: None,
+            step: BootStep::FindBoot,
+            boot_progress: BootProgress::default(),
+            previous_leases: None,
             predecessors: Vec::new(),
             lease: None,
             participant: None,
             proposal: None,
             coordinator: None,
-            tenures: Vec::new(),
+            ownerships: Vec::new(),
             v0: OffsetVector::default(),
             takeovers: BTreeMap::new(),
-            cleared: Cleared::new(),
-            standing: None,
+            fenced: FencedNodes::new(),
+            pending_idle: None,
             restores: BTreeMap::new(),
-            pace: Pace::default(),
+            garbage_settings: GarbageSettings::default(),
             collector: None,
-            ended: None,
-            owed: Vec::new(),
+            lease_loss: None,
+            deferred_effects: Vec::new(),
         };
-        steward.find_boot();
-        steward
+        engine.find_boot();
+        engine
     }
 
     #[must_use]
-    pub fn collecting(mut self, pace: Pace) -> Self {
-        self.pace = pace;
+    pub fn with_garbage_settings(mut self, garbage_settings: GarbageSettings) -> Self {
+        self.garbage_settings = garbage_settings;
         self
     }
 
@@ -135,64 +136,64 @@ impl Steward {
     /// The incarnation, once it is leased.
     #[must_use]
     pub fn incarnation(&self) -> Option<Incarnation> {
-        self.lease.as_ref().filter(|_| self.step > Step::Lease).map(LeaseHolder::holder)
+        self.lease.as_ref().filter(|_| self.step > BootStep::Lease).map(LeaseHolder::holder)
     }
 
     #[must_use]
-    pub fn step(&self) -> Step {
+    pub fn step(&self) -> BootStep {
         self.step
     }
 
     /// Whether the node may send, apply and claim: it has booted and has not lost its lease.
     #[must_use]
     pub fn is_running(&self) -> bool {
-        self.step == Step::Running && self.ended.is_none()
+        self.step == BootStep::Running && self.lease_loss.is_none()
     }
 
     /// Why the lease was lost, if it was.
     #[must_use]
-    pub fn ended(&self) -> Option<Lapse> {
-        self.ended
+    pub fn lease_loss(&self) -> Option<LeaseLoss> {
+        self.lease_loss
     }
 
     /// Whether the lease is valid at `now`.
     #[must_use]
     pub fn is_leased(&self, now: Monotonic) -> bool {
-        self.ended.is_none() && self.lease.as_ref().is_some_and(|lease| lease.is_valid(now))
+        self.lease_loss.is_none() && self.lease.as_ref().is_some_and(|lease| lease.is_valid(now))
     }
 
     /// Whether effects for this range are allowed at `now`. Check it immediately before each effect.
     #[must_use]
     pub fn may_have_effects(&self, now: Monotonic, range: RangeId) -> bool {
-        self.is_running() && self.is_leased(now) && self.tenure(range).is_some_and(Tenure::may_act)
+        self.is_running() && self.is_leased(now) && self.ownership(range).is_some_and(RangeOwnership::may_act)
     }
 
     #[must_use]
-    pub fn role(&self, range: RangeId) -> Role {
-        self.tenure(range).filter(|_| self.is_running()).map_or(Role::None, Tenure::role)
+    pub fn role(&self, range: RangeId) -> RangeRole {
+        self.ownership(range).filter(|_| self.is_running()).map_or(RangeRole::None, RangeOwnership::role)
     }
 
     /// The manifest of an owned range. Its positions include advances by the node record.
     #[must_use]
     pub fn manifest(&self, range: RangeId) -> Option<&Manifest> {
-        self.tenure(range)?.manifest()
+        self.ownership(range)?.manifest()
     }
 
     /// The node that a range was transferred to, as a hint for reads.
     #[must_use]
     pub fn hint(&self, range: RangeId) -> Option<Incarnation> {
-        self.tenure(range)?.hint()
+        self.ownership(range)?.hint()
     }
 
     #[must_use]
-    pub fn tenure(&self, range: RangeId) -> Option<&Tenure> {
-        self.tenures.get(range.index()).filter(|_| self.tenures.len() == 1 << range.bits)
+    pub fn ownership(&self, range: RangeId) -> Option<&RangeOwnership> {
+        self.ownerships.get(range.index()).filter(|_| self.ownerships.len() == 1 << range.bits)
     }
 
     /// All ranges of the cluster; empty until genesis is known.
     #[must_use]
     pub fn ranges(&self) -> Vec<RangeId> {
-        if self.tenures.is_empty() { Vec::new() } else { RangeId::split_evenly(self.tenures.len() as u32) }
+        if self.ownerships.is_empty() { Vec::new() } else { RangeId::split_evenly(self.ownerships.len() as u32) }
     }
 
     /// The next offset this node may reach by sending or applying; `None` without a hold.
@@ -204,52 +205,52 @@ impl Steward {
     /// The undecided entry that holds this node.
     #[must_use]
     pub fn held_by(&self) -> Option<ControlIndex> {
-        self.participant.as_ref().and_then(Participant::held_by)
+        self.participant.as_ref().and_then(ControlParticipant::held_by)
     }
 
     // Inputs.
 
-    pub fn tick(&mut self, now: Monotonic) -> Vec<Effect> {
-        self.turn(now, |_, _| {})
+    pub fn tick(&mut self, now: Monotonic) -> Vec<OwnershipEffect> {
+        self.dispatch(now, |_, _| {})
     }
 
-    pub fn reply(&mut self, now: Monotonic, reply: &StoreReply) -> Vec<Effect> {
-        self.turn(now, |steward, out| {
-            if reply.id().life == steward.life {
-                steward.route(now, reply, out);
+    pub fn reply(&mut self, now: Monotonic, reply: &StoreReply) -> Vec<OwnershipEffect> {
+        self.dispatch(now, |engine, out| {
+            if reply.id().life == engine.engine_id {
+                engine.route(now, reply, out);
             }
         })
     }
 
-    pub fn receive(&mut self, now: Monotonic, from: Incarnation, message: &Message) -> Vec<Effect> {
-        self.turn(now, |steward, out| steward.take(now, from, message, out))
+    pub fn receive(&mut self, now: Monotonic, from: Incarnation, message: &OwnershipMessage) -> Vec<OwnershipEffect> {
+        self.dispatch(now, |engine, out| engine.handle_message(now, from, message, out))
     }
 
     /// Records progress of a data path loop. The lease is renewed only if all three report.
-    pub fn progressed(&mut self, what: Progress) {
+    pub fn report_progress(&mut self, source: ProgressSource) {
         if let Some(lease) = &mut self.lease {
-            lease.progressed(what);
+            lease.report_progress(source);
         }
     }
 
-    /// Confirms [`Effect::Restore`]: all state built without a lease has been dropped.
-    pub fn restored(&mut self, now: Monotonic) -> Vec<Effect> {
-        self.turn(now, |steward, _| steward.achieved.restored = true)
+    /// Confirms [`OwnershipEffect::Restore`]: all state built without a lease has been dropped.
+    pub fn on_restored(&mut self, now: Monotonic) -> Vec<OwnershipEffect> {
+        self.dispatch(now, |engine, _| engine.boot_progress.restored = true)
     }
 
-    /// Confirms [`Effect::Hold`]: nothing is sent or applied past these next offsets.
-    pub fn held(&mut self, now: Monotonic, index: ControlIndex, frontier: OffsetVector) -> Vec<Effect> {
-        self.turn(now, |steward, out| {
-            if let Some(participant) = &mut steward.participant {
-                participant.held(now, index, frontier, out);
+    /// Confirms [`OwnershipEffect::Hold`]: nothing is sent or applied past these next offsets.
+    pub fn on_held(&mut self, now: Monotonic, index: ControlIndex, frontier: OffsetVector) -> Vec<OwnershipEffect> {
+        self.dispatch(now, |engine, out| {
+            if let Some(participant) = &mut engine.participant {
+                participant.on_held(now, index, frontier, out);
             }
         })
     }
 
     /// A frame or a reply named a control index this node does not know.
-    pub fn saw_index(&mut self, now: Monotonic, index: ControlIndex) -> Vec<Effect> {
-        self.turn(now, |steward, out| {
-            if let Some(participant) = &mut steward.participant {
+    pub fn on_unknown_index(&mut self, now: Monotonic, index: ControlIndex) -> Vec<OwnershipEffect> {
+        self.dispatch(now, |engine, out| {
+            if let Some(participant) = &mut engine.participant {
                 participant.hint(now, index, out);
             }
         })
@@ -262,14 +263,14 @@ impl Steward {
         now: Monotonic,
         change: ControlChange,
         overridden: bool,
-    ) -> Result<Vec<Effect>, ProposeError> {
+    ) -> Result<Vec<OwnershipEffect>, ProposeError> {
         if !self.is_running() {
             return Err(ProposeError::NotRunning);
         }
         if self.proposal.is_some() {
             return Err(ProposeError::Busy);
         }
-        self.proposal = Some(Proposed { change, after: self.index(), overridden, due: now });
+        self.proposal = Some(PendingProposal { change, after: self.index(), overridden, due: now });
         Ok(self.tick(now))
     }
 
@@ -279,74 +280,89 @@ impl Steward {
     }
 
     /// Sets the ranges that placement assigns to this node. Ranges with a live owner arrive only by transfer.
-    pub fn wish(&mut self, now: Monotonic, ranges: &RangeSet) -> Vec<Effect> {
+    pub fn set_desired(&mut self, now: Monotonic, ranges: &RangeSet) -> Vec<OwnershipEffect> {
         let all = self.ranges();
-        self.turn(now, |steward, _| {
-            for (tenure, range) in steward.tenures.iter_mut().zip(all) {
-                tenure.wish(ranges.contains(range));
+        self.dispatch(now, |engine, _| {
+            for (ownership, range) in engine.ownerships.iter_mut().zip(all) {
+                ownership.set_desired(ranges.contains(range));
             }
         })
     }
 
     /// Sets the next offsets of a local replica. Must be called at least during a transfer.
-    pub fn applied(&mut self, range: RangeId, v: OffsetVector) {
-        if let Some(tenure) = self.tenure_mut(range) {
-            tenure.applied(v);
+    pub fn set_applied(&mut self, range: RangeId, v: OffsetVector) {
+        if let Some(ownership) = self.ownership_mut(range) {
+            ownership.applied(v);
         }
     }
 
     /// Starts the transfer of an owned range.
-    pub fn give(&mut self, now: Monotonic, range: RangeId, to: Incarnation) -> Result<Vec<Effect>, MoveError> {
-        let mut result = Err(MoveError::NotOwner(range));
-        let effects = self.turn(now, |steward, out| {
-            if steward.is_running() {
-                let given = steward.with(now, range, |tenure, with| tenure.give(with, to, out));
-                result = given.unwrap_or(Err(MoveError::NotOwner(range)));
+    pub fn transfer(
+        &mut self,
+        now: Monotonic,
+        range: RangeId,
+        to: Incarnation,
+    ) -> Result<Vec<OwnershipEffect>, TransferError> {
+        let mut result = Err(TransferError::NotOwner(range));
+        let effects = self.dispatch(now, |engine, out| {
+            if engine.is_running() {
+                let started = engine.with_range(now, range, |ownership, context| ownership.transfer(context, to, out));
+                result = started.unwrap_or(Err(TransferError::NotOwner(range)));
             }
         });
-        self.unless_refused(result, effects)
+        self.defer_effects_on_error(result, effects)
     }
 
     /// Commits a snapshot of an owned range.
-    pub fn commit(&mut self, now: Monotonic, range: RangeId, snapshot: Snapshot) -> Result<Vec<Effect>, CommitError> {
-        self.commit_by(now, range, |tenure, with, out| tenure.commit(with, snapshot, out))
+    pub fn commit(
+        &mut self,
+        now: Monotonic,
+        range: RangeId,
+        snapshot: EncodedSnapshot,
+    ) -> Result<Vec<OwnershipEffect>, CommitError> {
+        self.commit_by(now, range, |ownership, context, out| ownership.commit(context, snapshot, out))
     }
 
-    /// Responds to [`Effect::StopEffects`] with the final snapshot, from which the transfer target continues.
-    pub fn cut(&mut self, now: Monotonic, range: RangeId, snapshot: Snapshot) -> Result<Vec<Effect>, CommitError> {
-        self.commit_by(now, range, |tenure, with, out| tenure.cut(with, snapshot, out))
+    /// Responds to [`OwnershipEffect::StopEffects`] with the final snapshot, from which the transfer target continues.
+    pub fn commit_and_release(
+        &mut self,
+        now: Monotonic,
+        range: RangeId,
+        snapshot: EncodedSnapshot,
+    ) -> Result<Vec<OwnershipEffect>, CommitError> {
+        self.commit_by(now, range, |ownership, context, out| ownership.commit_and_release(context, snapshot, out))
     }
 
-    /// Reads the newest durable state of a range; answered by [`Effect::Restored`].
-    pub fn restore(&mut self, now: Monotonic, range: RangeId) -> Vec<Effect> {
-        self.turn(now, |steward, _| {
-            let requests = steward.lane();
-            let manifest = steward.manifest(range).cloned();
-            steward.restores.insert(range, Restore::new(range, requests, manifest));
+    /// Reads the newest durable state of a range; answered by [`OwnershipEffect::Restored`].
+    pub fn restore(&mut self, now: Monotonic, range: RangeId) -> Vec<OwnershipEffect> {
+        self.dispatch(now, |engine, _| {
+            let requests = engine.new_request_ids();
+            let manifest = engine.manifest(range).cloned();
+            engine.restores.insert(range, RangeRestore::new(range, requests, manifest));
         })
     }
 
     /// Starts polling the lease of a suspected incarnation, which shortens a later takeover.
-    pub fn suspect(&mut self, now: Monotonic, life: Incarnation) -> Vec<Effect> {
-        self.turn(now, |steward, _| {
-            steward.takeover(now, life);
+    pub fn suspect(&mut self, now: Monotonic, incarnation: Incarnation) -> Vec<OwnershipEffect> {
+        self.dispatch(now, |engine, _| {
+            engine.takeover(now, incarnation);
         })
     }
 
     /// Fences a failed incarnation and waits for its lease to expire. Repeat the call while the failure detector
     /// reports it as down.
-    pub fn down(&mut self, now: Monotonic, life: Incarnation) -> Vec<Effect> {
-        self.turn(now, |steward, _| {
-            if let Some(takeover) = steward.takeover(now, life) {
+    pub fn report_down(&mut self, now: Monotonic, incarnation: Incarnation) -> Vec<OwnershipEffect> {
+        self.dispatch(now, |engine, _| {
+            if let Some(takeover) = engine.takeover(now, incarnation) {
                 takeover.down(now);
             }
         })
     }
 
     /// Releases the lease. All ranges must have been transferred; the engine does nothing afterwards.
-    pub fn leave(&mut self, now: Monotonic) -> Vec<Effect> {
-        self.turn(now, |steward, out| {
-            if let Some(lease) = &mut steward.lease {
+    pub fn leave(&mut self, now: Monotonic) -> Vec<OwnershipEffect> {
+        self.dispatch(now, |engine, out| {
+            if let Some(lease) = &mut engine.lease {
                 lease.leave(now, out);
             }
         })

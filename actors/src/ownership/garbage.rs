@@ -18,27 +18,27 @@ use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::time::Span;
 
-use super::Effect;
-use super::control::participant::decoded;
+use super::OwnershipEffect;
+use super::control::participant::decode_or_report;
 use crate::ports::gather::Gather;
 use crate::ports::{Key, ListOutcome, Monotonic, Prefix, RequestId, Requests, StoreReply, StoreRequest};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Pace {
+pub struct GarbageSettings {
     /// The interval between collections.
     pub every: Span,
     /// The minimum age of a part, since its upload, for deletion.
     pub age: Span,
 }
 
-impl Default for Pace {
+impl Default for GarbageSettings {
     fn default() -> Self {
         Self { every: GARBAGE_EVERY, age: GARBAGE_AGE }
     }
 }
 
 /// The local ownership state that garbage collection needs.
-pub trait Holdings {
+pub trait PartReferences {
     /// Whether the range is owned here.
     fn owns(&self, range: RangeId) -> bool;
     /// Whether a pending write refers to this part.
@@ -46,108 +46,114 @@ pub trait Holdings {
 }
 
 #[derive(Clone, Debug)]
-pub struct Collector {
+pub struct GarbageCollector {
     me: Incarnation,
-    pace: Pace,
+    settings: GarbageSettings,
     requests: Requests,
-    phase: Phase,
+    phase: CollectorPhase,
 }
 
 #[derive(Clone, Debug)]
-enum Phase {
-    Resting { until: Monotonic },
+enum CollectorPhase {
+    Idle { until: Monotonic },
     Listing { listing: Option<RequestId>, due: Monotonic },
     Reading { old: BTreeMap<RangeId, Vec<String>>, gather: Gather },
     Removing { garbage: VecDeque<Key>, removing: BTreeSet<RequestId> },
 }
 
-impl Collector {
+impl GarbageCollector {
     /// The first collection starts after one interval.
     #[must_use]
-    pub fn new(now: Monotonic, me: Incarnation, pace: Pace, requests: Requests) -> Self {
-        Self { me, pace, requests, phase: Phase::Resting { until: now + pace.every } }
+    pub fn new(now: Monotonic, me: Incarnation, settings: GarbageSettings, requests: Requests) -> Self {
+        Self { me, settings, requests, phase: CollectorPhase::Idle { until: now + settings.every } }
     }
 
     /// Issues due requests. Call it only while the lease is valid.
-    pub fn advance(&mut self, now: Monotonic, held: &dyn Holdings, out: &mut Vec<Effect>) {
-        if let Some(next) = self.step(now, held, out) {
+    pub fn advance(&mut self, now: Monotonic, references: &dyn PartReferences, out: &mut Vec<OwnershipEffect>) {
+        if let Some(next) = self.step(now, references, out) {
             self.phase = next;
         }
         match &mut self.phase {
-            Phase::Listing { listing: listing @ None, due } if *due <= now => {
+            CollectorPhase::Listing { listing: listing @ None, due } if *due <= now => {
                 let id = self.requests.next_id();
                 *listing = Some(id);
-                out.push(Effect::Store(StoreRequest::List { id, prefix: Prefix::Parts }));
+                out.push(OwnershipEffect::Store(StoreRequest::List { id, prefix: Prefix::Parts }));
             }
-            Phase::Reading { gather, .. } => {
-                out.extend(gather.poll(now, &mut self.requests).into_iter().map(Effect::Store));
+            CollectorPhase::Reading { gather, .. } => {
+                out.extend(gather.poll(now, &mut self.requests).into_iter().map(OwnershipEffect::Store));
             }
-            Phase::Removing { garbage, removing } => {
+            CollectorPhase::Removing { garbage, removing } => {
                 while removing.len() < STORE_READS_MAX
                     && let Some(key) = garbage.pop_front()
                 {
                     let id = self.requests.next_id();
                     removing.insert(id);
-                    out.push(Effect::Store(StoreRequest::Delete { id, key }));
+                    out.push(OwnershipEffect::Store(StoreRequest::Delete { id, key }));
                 }
             }
-            Phase::Resting { .. } | Phase::Listing { .. } => {}
+            CollectorPhase::Idle { .. } | CollectorPhase::Listing { .. } => {}
         }
     }
 
     /// Handles a store reply. Returns whether it belongs to a pending request.
-    pub fn reply(&mut self, now: Monotonic, reply: &StoreReply, held: &dyn Holdings) -> bool {
+    pub fn reply(&mut self, now: Monotonic, reply: &StoreReply, references: &dyn PartReferences) -> bool {
         match (&mut self.phase, reply) {
-            (Phase::Listing { listing, due }, StoreReply::List { id, outcome }) if *listing == Some(*id) => {
+            (CollectorPhase::Listing { listing, due }, StoreReply::List { id, outcome }) if *listing == Some(*id) => {
                 *listing = None;
                 match outcome {
                     ListOutcome::Unavailable => *due = now + STORE_RETRY_AFTER,
                     ListOutcome::Objects(objects) => {
                         let mut old: BTreeMap<RangeId, Vec<String>> = BTreeMap::new();
-                        for listed in objects.iter().filter(|listed| listed.age >= self.pace.age) {
+                        for listed in objects.iter().filter(|listed| listed.age >= self.settings.age) {
                             if let Key::Part(range, name) = &listed.key
-                                && held.owns(*range)
-                                && !held.may_refer_to(*range, name)
+                                && references.owns(*range)
+                                && !references.may_refer_to(*range, name)
                             {
                                 old.entry(*range).or_default().push(name.clone());
                             }
                         }
                         let gather = Gather::keys(old.keys().map(|range| Key::Manifest(*range)));
-                        self.phase = Phase::Reading { old, gather };
+                        self.phase = CollectorPhase::Reading { old, gather };
                     }
                 }
                 true
             }
-            (Phase::Reading { gather, .. }, _) => gather.accept(now, reply),
-            (Phase::Removing { removing, .. }, StoreReply::Delete { id, .. }) => removing.remove(id),
+            (CollectorPhase::Reading { gather, .. }, _) => gather.accept(now, reply),
+            (CollectorPhase::Removing { removing, .. }, StoreReply::Delete { id, .. }) => removing.remove(id),
             _ => false,
         }
     }
 
-    fn step(&self, now: Monotonic, held: &dyn Holdings, out: &mut Vec<Effect>) -> Option<Phase> {
+    fn step(
+        &self,
+        now: Monotonic,
+        references: &dyn PartReferences,
+        out: &mut Vec<OwnershipEffect>,
+    ) -> Option<CollectorPhase> {
         match &self.phase {
-            Phase::Resting { until } => (*until <= now).then_some(Phase::Listing { listing: None, due: now }),
-            Phase::Listing { .. } => None,
-            Phase::Reading { old, gather } => {
+            CollectorPhase::Idle { until } => {
+                (*until <= now).then_some(CollectorPhase::Listing { listing: None, due: now })
+            }
+            CollectorPhase::Listing { .. } => None,
+            CollectorPhase::Reading { old, gather } => {
                 let read = gather.done()?;
                 let mut garbage = VecDeque::new();
                 for (range, names) in old {
                     let key = Key::Manifest(*range);
                     let Some(object) = read.get(&key).and_then(Option::as_ref) else { continue };
-                    let Some(manifest) = decoded::<Manifest>(&key, object, out) else { continue };
-                    if manifest.owner != Some(self.me) || !held.owns(*range) {
+                    let Some(manifest) = decode_or_report::<Manifest>(&key, object, out) else { continue };
+                    if manifest.owner != Some(self.me) || !references.owns(*range) {
                         continue;
                     }
                     let refers = |name: &str| manifest.parts.iter().any(|part| part.name == name);
                     let unused = names.iter().filter(|name| !refers(name));
                     garbage.extend(unused.map(|name| Key::Part(*range, name.clone())));
                 }
-                Some(Phase::Removing { garbage, removing: BTreeSet::new() })
+                Some(CollectorPhase::Removing { garbage, removing: BTreeSet::new() })
             }
             // Failed deletions are retried by the next collection.
-            Phase::Removing { garbage, removing } => {
-                (garbage.is_empty() && removing.is_empty()).then_some(Phase::Resting { until: now + self.pace.every })
-            }
+            CollectorPhase::Removing { garbage, removing } => (garbage.is_empty() && removing.is_empty())
+                .then_some(CollectorPhase::Idle { until: now + self.settings.every }),
         }
     }
 }

@@ -12,14 +12,14 @@ use featuregrid_protocol::limits::{LEASE_HOLDER, LEASE_RENEW_EVERY, LEASE_SUCCES
 use featuregrid_protocol::mutations::{Plant, enabled};
 use featuregrid_protocol::node_record::NodeRecord;
 
-use super::Effect;
-use super::control::participant::{decoded, encoded};
+use super::OwnershipEffect;
+use super::control::participant::{decode_or_report, encode_or_report};
 use crate::ports::write::{Verdict, Write};
 use crate::ports::{Etag, Key, Monotonic, Nonces, Object, PutCondition, Requests, StoreReply};
 
 /// A loop of the data path that must report progress, even when idle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Progress {
+pub enum ProgressSource {
     /// Polls the log.
     Reader,
     /// Applies rows.
@@ -30,7 +30,7 @@ pub enum Progress {
 
 /// Why an incarnation lost its lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Lapse {
+pub enum LeaseLoss {
     /// A successor fenced the lease.
     Fenced,
     /// Another process has, or had, the same incarnation.
@@ -38,7 +38,7 @@ pub enum Lapse {
     /// The node released the lease.
     Left,
     /// Another process of the same incarnation wrote a manifest: neither can be trusted.
-    Twin,
+    DuplicateProcess,
 }
 
 /// The lease of one incarnation.
@@ -49,17 +49,17 @@ pub struct LeaseHolder {
     record: NodeRecord,
     requests: Requests,
     nonces: Nonces,
-    state: State,
+    state: HolderState,
     /// The loops that reported progress since the last renewal was sent.
     fresh: [bool; 3],
     /// When the last renewal was sent, successful or not.
-    tried: Monotonic,
+    last_attempt: Monotonic,
     /// Whether the next write releases the lease.
     leaving: bool,
 }
 
 #[derive(Clone, Debug)]
-enum State {
+enum HolderState {
     Creating(Write),
     /// The lease exists, and no foreign write has been observed.
     Held {
@@ -69,30 +69,30 @@ enum State {
         renewing: Option<(Write, Lease)>,
     },
     /// The final state.
-    Lapsed(Lapse),
+    Lost(LeaseLoss),
 }
 
 impl LeaseHolder {
     /// Creates the lease of a new incarnation.
     #[must_use]
-    pub fn new(me: Incarnation, requests: Requests, mut nonces: Nonces, out: &mut Vec<Effect>) -> Self {
+    pub fn new(me: Incarnation, requests: Requests, mut nonces: Nonces, out: &mut Vec<OwnershipEffect>) -> Self {
         let nonce = nonces.next_nonce();
         let record = NodeRecord::default();
         let lease = Lease { holder: me, sequence: 0, state: LeaseState::Active, nonce, record: record.clone() };
         let key = Key::Lease(me);
-        let state = match encoded(&key, &lease, out) {
-            Some(body) => State::Creating(Write::new(key, body, PutCondition::Absent)),
-            None => State::Lapsed(Lapse::Foreign),
+        let state = match encode_or_report(&key, &lease, out) {
+            Some(body) => HolderState::Creating(Write::new(key, body, PutCondition::Absent)),
+            None => HolderState::Lost(LeaseLoss::Foreign),
         };
-        Self { lease, record, requests, nonces, state, fresh: [false; 3], tried: Monotonic::MIN, leaving: false }
+        Self { lease, record, requests, nonces, state, fresh: [false; 3], last_attempt: Monotonic::MIN, leaving: false }
     }
 
     /// Continues the lease of the previous process: the mutation of trace C9.
     #[must_use]
     pub fn adopt(lease: Lease, etag: Etag, requests: Requests, nonces: Nonces) -> Self {
-        let state = State::Held { etag, renewed: Monotonic::MIN, renewing: None };
+        let state = HolderState::Held { etag, renewed: Monotonic::MIN, renewing: None };
         let record = lease.record.clone();
-        Self { lease, record, requests, nonces, state, fresh: [true; 3], tried: Monotonic::MIN, leaving: false }
+        Self { lease, record, requests, nonces, state, fresh: [true; 3], last_attempt: Monotonic::MIN, leaving: false }
     }
 
     #[must_use]
@@ -103,7 +103,7 @@ impl LeaseHolder {
     /// Whether the lease was created and has not been lost.
     #[must_use]
     pub fn is_held(&self) -> bool {
-        matches!(self.state, State::Held { .. })
+        matches!(self.state, HolderState::Held { .. })
     }
 
     /// Whether effects are allowed at `now`. Check it immediately before each effect.
@@ -111,22 +111,22 @@ impl LeaseHolder {
     pub fn is_valid(&self, now: Monotonic) -> bool {
         let length = if enabled(Plant::C8EqualClocks) { LEASE_SUCCESSOR } else { LEASE_HOLDER };
         match &self.state {
-            State::Held { renewed, .. } => now < *renewed + length && !self.leaving,
-            State::Creating(_) | State::Lapsed(_) => false,
+            HolderState::Held { renewed, .. } => now < *renewed + length && !self.leaving,
+            HolderState::Creating(_) | HolderState::Lost(_) => false,
         }
     }
 
     #[must_use]
-    pub fn lapse(&self) -> Option<Lapse> {
+    pub fn loss(&self) -> Option<LeaseLoss> {
         match self.state {
-            State::Lapsed(lapse) => Some(lapse),
+            HolderState::Lost(loss) => Some(loss),
             _ => None,
         }
     }
 
     /// Sets the node record for the following renewals. Returns `false` if it is too large.
     #[must_use]
-    pub fn carry(&mut self, record: NodeRecord) -> bool {
+    pub fn set_record(&mut self, record: NodeRecord) -> bool {
         let lease = Lease { record, ..self.lease.clone() };
         let fits = codec::encode(&lease).is_ok_and(|bytes| bytes.len() <= NODE_RECORD_BYTES_MAX);
         if fits {
@@ -141,85 +141,86 @@ impl LeaseHolder {
         self.is_held() && self.lease.record == self.record
     }
 
-    pub fn progressed(&mut self, what: Progress) {
-        self.fresh[what as usize] = true;
+    pub fn report_progress(&mut self, source: ProgressSource) {
+        self.fresh[source as usize] = true;
     }
 
     /// Releases the lease, so that successors need not wait. Effects must have stopped and all ranges must be released.
-    pub fn leave(&mut self, now: Monotonic, out: &mut Vec<Effect>) {
+    pub fn leave(&mut self, now: Monotonic, out: &mut Vec<OwnershipEffect>) {
         self.leaving = true;
         self.advance(now, out);
     }
 
     /// Ends the lease after a duplicate process of this incarnation was detected.
-    pub fn end(&mut self, lapse: Lapse) {
-        self.state = State::Lapsed(lapse);
+    pub fn end(&mut self, loss: LeaseLoss) {
+        self.state = HolderState::Lost(loss);
     }
 
     /// Handles a store reply. Returns whether it belongs to a pending request.
-    pub fn reply(&mut self, now: Monotonic, reply: &StoreReply, out: &mut Vec<Effect>) -> bool {
+    pub fn reply(&mut self, now: Monotonic, reply: &StoreReply, out: &mut Vec<OwnershipEffect>) -> bool {
         let write = match &mut self.state {
-            State::Creating(write) | State::Held { renewing: Some((write, _)), .. } => write,
-            State::Held { renewing: None, .. } | State::Lapsed(_) => return false,
+            HolderState::Creating(write) | HolderState::Held { renewing: Some((write, _)), .. } => write,
+            HolderState::Held { renewing: None, .. } | HolderState::Lost(_) => return false,
         };
         if !write.accept(now, reply) {
             return false;
         }
         if let Some(verdict) = write.verdict().cloned() {
-            self.decided(verdict, out);
+            self.apply_verdict(verdict, out);
         }
         self.advance(now, out);
         true
     }
 
-    pub fn advance(&mut self, now: Monotonic, out: &mut Vec<Effect>) {
-        if matches!(self.state, State::Held { renewing: None, .. }) {
+    pub fn advance(&mut self, now: Monotonic, out: &mut Vec<OwnershipEffect>) {
+        if matches!(self.state, HolderState::Held { renewing: None, .. }) {
             // A node with a stalled data path must not keep renewing its lease.
             if self.leaving {
                 self.write(LeaseState::Released, out);
-            } else if now - self.tried >= LEASE_RENEW_EVERY && self.fresh == [true; 3] {
+            } else if now - self.last_attempt >= LEASE_RENEW_EVERY && self.fresh == [true; 3] {
                 self.write(LeaseState::Active, out);
             }
         }
-        if let State::Creating(write) | State::Held { renewing: Some((write, _)), .. } = &mut self.state
+        if let HolderState::Creating(write) | HolderState::Held { renewing: Some((write, _)), .. } = &mut self.state
             && let Some(request) = write.poll(now, &mut self.requests)
         {
-            self.tried = now;
-            out.push(Effect::Store(request));
+            self.last_attempt = now;
+            out.push(OwnershipEffect::Store(request));
         }
     }
 
-    fn write(&mut self, state: LeaseState, out: &mut Vec<Effect>) {
-        let State::Held { etag, renewing, .. } = &mut self.state else { return };
+    fn write(&mut self, state: LeaseState, out: &mut Vec<OwnershipEffect>) {
+        let HolderState::Held { etag, renewing, .. } = &mut self.state else { return };
         let sequence = self.lease.sequence + 1;
         let nonce = self.nonces.next_nonce();
         let record = self.record.clone();
         let next = Lease { holder: self.lease.holder, sequence, state, nonce, record };
         let key = Key::Lease(next.holder);
-        if let Some(body) = encoded(&key, &next, out) {
+        if let Some(body) = encode_or_report(&key, &next, out) {
             *renewing = Some((Write::new(key, body, PutCondition::Matches(etag.clone())), next));
             self.fresh = [false; 3];
         }
     }
 
-    fn decided(&mut self, verdict: Verdict, out: &mut Vec<Effect>) {
+    fn apply_verdict(&mut self, verdict: Verdict, out: &mut Vec<OwnershipEffect>) {
         let next = match &mut self.state {
-            State::Held { renewing, .. } => renewing.take().map(|(_, next)| next),
-            State::Creating(_) | State::Lapsed(_) => None,
+            HolderState::Held { renewing, .. } => renewing.take().map(|(_, next)| next),
+            HolderState::Creating(_) | HolderState::Lost(_) => None,
         };
         self.lease = next.unwrap_or_else(|| self.lease.clone());
         self.state = match verdict {
-            Verdict::Done { .. } if self.lease.state == LeaseState::Released => State::Lapsed(Lapse::Left),
-            Verdict::Done { etag, sent } => State::Held { etag, renewed: sent, renewing: None },
-            Verdict::Lost { found } => State::Lapsed(self.lost(found.as_ref(), out)),
+            Verdict::Done { .. } if self.lease.state == LeaseState::Released => HolderState::Lost(LeaseLoss::Left),
+            Verdict::Done { etag, sent } => HolderState::Held { etag, renewed: sent, renewing: None },
+            Verdict::Lost { found } => HolderState::Lost(self.classify_loss(found.as_ref(), out)),
         };
     }
 
-    fn lost(&self, found: Option<&Object>, out: &mut Vec<Effect>) -> Lapse {
-        let found: Option<Lease> = found.and_then(|object| decoded(&Key::Lease(self.lease.holder), object, out));
+    fn classify_loss(&self, found: Option<&Object>, out: &mut Vec<OwnershipEffect>) -> LeaseLoss {
+        let found: Option<Lease> =
+            found.and_then(|object| decode_or_report(&Key::Lease(self.lease.holder), object, out));
         match found.map(|lease| lease.state) {
-            Some(LeaseState::Fenced) => Lapse::Fenced,
-            Some(LeaseState::Active | LeaseState::Released) | None => Lapse::Foreign,
+            Some(LeaseState::Fenced) => LeaseLoss::Fenced,
+            Some(LeaseState::Active | LeaseState::Released) | None => LeaseLoss::Foreign,
         }
     }
 }

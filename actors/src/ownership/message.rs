@@ -7,9 +7,9 @@ use featuregrid_protocol::range::RangeId;
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Message {
+pub enum OwnershipMessage {
     /// From the coordinator to all nodes: the entry or its decision was written, poll now.
-    Look { index: ControlIndex },
+    PollControlLog { index: ControlIndex },
     /// To the coordinator, repeated until the decision: the offsets at which this node has stopped.
     Report {
         index: ControlIndex,

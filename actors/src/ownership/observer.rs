@@ -6,11 +6,11 @@ use crate::ports::{Etag, Monotonic};
 
 /// The last observed change. The first observation counts as a change, because its age is unknown.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Observer {
+pub struct LeaseObserver {
     seen: Option<(Etag, Monotonic)>,
 }
 
-impl Observer {
+impl LeaseObserver {
     /// Records the version in a reply that arrived at `now`.
     pub fn observe(&mut self, now: Monotonic, etag: &Etag) {
         if self.seen.as_ref().is_none_or(|(known, _)| known != etag) {
@@ -26,13 +26,13 @@ impl Observer {
 
     /// Whether renewals are missing.
     #[must_use]
-    pub fn is_still(&self, now: Monotonic) -> bool {
+    pub fn is_stale(&self, now: Monotonic) -> bool {
         self.seen.as_ref().is_some_and(|(_, at)| now - *at >= LEASE_STALE_AFTER)
     }
 
     /// Whether the lease has been unchanged for so long that its holder must have stopped.
     #[must_use]
-    pub fn has_run_out(&self, now: Monotonic) -> bool {
+    pub fn has_expired(&self, now: Monotonic) -> bool {
         self.seen.as_ref().is_some_and(|(_, at)| now - *at >= LEASE_SUCCESSOR)
     }
 }
@@ -45,16 +45,16 @@ mod tests {
 
     #[test]
     fn the_wait_begins_with_the_last_change() {
-        let mut observer = Observer::default();
+        let mut observer = LeaseObserver::default();
         let etag = |n: u8| Etag(n.to_string());
         let at = |ms| Monotonic(0) + Span::millis(ms);
-        assert!(!observer.has_run_out(at(99_999)));
+        assert!(!observer.has_expired(at(99_999)));
         observer.observe(at(100), &etag(1));
         observer.observe(at(1_000), &etag(1));
-        assert!(!observer.has_run_out(at(3_099)));
-        assert!(observer.has_run_out(at(3_100)));
+        assert!(!observer.has_expired(at(3_099)));
+        assert!(observer.has_expired(at(3_100)));
         observer.observe(at(3_100), &etag(2));
-        assert!(!observer.has_run_out(at(6_099)));
-        assert!(observer.has_run_out(at(6_100)));
+        assert!(!observer.has_expired(at(6_099)));
+        assert!(observer.has_expired(at(6_100)));
     }
 }

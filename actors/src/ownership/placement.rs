@@ -15,13 +15,13 @@ use std::sync::Arc;
 use featuregrid_protocol::ids::{Incarnation, NodeId};
 use serde::{Deserialize, Serialize};
 
-pub use adviser::Adviser;
-pub use claims::Claims;
-pub use rendezvous::{Candidate, Placement, heir_of, reader_of};
+pub use adviser::Rebalancer;
+pub use claims::AnnouncedClaims;
+pub use rendezvous::{Placement, PlacementCandidate, fallback_owner, reader_of};
 
 /// The state of a node according to the failure detector.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Liveness {
+pub enum MemberLiveness {
     Alive,
     /// Unreachable for at least one node. Reads are routed elsewhere immediately, but no range moves.
     Suspect,
@@ -31,7 +31,7 @@ pub enum Liveness {
 
 /// Whether a node intends to stay in the cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Intent {
+pub enum MemberIntent {
     #[default]
     Stay,
     /// Shutting down, possibly to restart: other nodes own its ranges meanwhile, but its placement is reserved.
@@ -42,24 +42,24 @@ pub enum Intent {
 
 /// A cluster member, as input to placement.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Member {
-    pub life: Incarnation,
-    pub liveness: Liveness,
+pub struct PlacementMember {
+    pub incarnation: Incarnation,
+    pub liveness: MemberLiveness,
     /// Replicas of a range are placed in different zones if possible. Empty if zones are not used.
     pub zone: Arc<str>,
     /// Its relative share of the ranges.
     pub weight: u32,
-    pub intent: Intent,
+    pub intent: MemberIntent,
 }
 
-impl Member {
+impl PlacementMember {
     #[must_use]
     pub fn node(&self) -> NodeId {
-        self.life.node
+        self.incarnation.node
     }
 
     #[must_use]
-    pub fn candidate(&self, is_away: bool) -> Candidate {
-        Candidate { node: self.node(), zone: Arc::clone(&self.zone), weight: self.weight, is_away }
+    pub fn candidate(&self, is_absent: bool) -> PlacementCandidate {
+        PlacementCandidate { node: self.node(), zone: Arc::clone(&self.zone), weight: self.weight, is_absent }
     }
 }

@@ -1,5 +1,5 @@
 //! The transfer of a range between live nodes (PROTOCOLS C7): there is always a serving replica and never two owners.
-//! `giver` and `taker` track the phases of the two sides; [`Tenure`](super::Tenure) performs the writes.
+//! `giver` and `taker` track the phases of the two sides; [`RangeOwnership`](super::RangeOwnership) performs the writes.
 //!
 //! ```text
 //! source: prepare ->            stop effects, final snapshot, release by CAS -> released ->        hint 10 s -> forget
@@ -12,5 +12,5 @@
 mod giver;
 mod taker;
 
-pub use giver::{Giver, GiverPhase};
-pub use taker::Taker;
+pub use giver::{TransferPhase, TransferSource};
+pub use taker::TransferTarget;

@@ -7,21 +7,21 @@ use featuregrid_protocol::limits::RECONCILE_EVERY;
 use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::range::RangeId;
 
-use super::Effect;
-use super::control::participant::decoded;
+use super::OwnershipEffect;
+use super::control::participant::decode_or_report;
 use crate::ports::gather::Gather;
 use crate::ports::{Key, Monotonic, Requests, StoreReply};
 
 /// A restore in progress.
 #[derive(Clone, Debug)]
-pub struct Restore {
+pub struct RangeRestore {
     range: RangeId,
     requests: Requests,
-    phase: Phase,
+    phase: RestorePhase,
 }
 
 #[derive(Clone, Debug)]
-enum Phase {
+enum RestorePhase {
     /// Starts or retries at this time.
     Due(Monotonic),
     Manifest(Gather),
@@ -31,23 +31,25 @@ enum Phase {
     Ended,
 }
 
-impl Restore {
-    /// Starts a restore, which ends with [`Effect::Restored`]. An owner passes its `manifest` to skip reading it.
+impl RangeRestore {
+    /// Starts a restore, which ends with [`OwnershipEffect::Restored`]. An owner passes its `manifest` to skip reading it.
     #[must_use]
     pub fn new(range: RangeId, requests: Requests, manifest: Option<Manifest>) -> Self {
-        Self { range, requests, phase: manifest.map_or(Phase::Due(Monotonic::MIN), parts_of) }
+        Self { range, requests, phase: manifest.map_or(RestorePhase::Due(Monotonic::MIN), parts_of) }
     }
 
     #[must_use]
     pub fn has_ended(&self) -> bool {
-        matches!(self.phase, Phase::Ended)
+        matches!(self.phase, RestorePhase::Ended)
     }
 
     /// Handles a store reply. Returns whether it belongs to a pending request.
-    pub fn reply(&mut self, now: Monotonic, reply: &StoreReply, out: &mut Vec<Effect>) -> bool {
+    pub fn reply(&mut self, now: Monotonic, reply: &StoreReply, out: &mut Vec<OwnershipEffect>) -> bool {
         let awaited = match &mut self.phase {
-            Phase::Manifest(gather) | Phase::Lease(_, _, gather) | Phase::Parts(_, gather) => gather.accept(now, reply),
-            Phase::Due(_) | Phase::Ended => false,
+            RestorePhase::Manifest(gather) | RestorePhase::Lease(_, _, gather) | RestorePhase::Parts(_, gather) => {
+                gather.accept(now, reply)
+            }
+            RestorePhase::Due(_) | RestorePhase::Ended => false,
         };
         if awaited {
             self.advance(now, out);
@@ -55,65 +57,67 @@ impl Restore {
         awaited
     }
 
-    pub fn advance(&mut self, now: Monotonic, out: &mut Vec<Effect>) {
+    pub fn advance(&mut self, now: Monotonic, out: &mut Vec<OwnershipEffect>) {
         while let Some(next) = self.step(now, out) {
             self.phase = next;
         }
-        if let Phase::Manifest(gather) | Phase::Lease(_, _, gather) | Phase::Parts(_, gather) = &mut self.phase {
-            out.extend(gather.poll(now, &mut self.requests).into_iter().map(Effect::Store));
+        if let RestorePhase::Manifest(gather) | RestorePhase::Lease(_, _, gather) | RestorePhase::Parts(_, gather) =
+            &mut self.phase
+        {
+            out.extend(gather.poll(now, &mut self.requests).into_iter().map(OwnershipEffect::Store));
         }
     }
 
-    fn step(&self, now: Monotonic, out: &mut Vec<Effect>) -> Option<Phase> {
+    fn step(&self, now: Monotonic, out: &mut Vec<OwnershipEffect>) -> Option<RestorePhase> {
         let range = self.range;
         let key = Key::Manifest(self.range);
         match &self.phase {
-            Phase::Due(due) => (*due <= now).then(|| Phase::Manifest(Gather::keys([key]))),
-            Phase::Manifest(gather) => match gather.done()?.get(&key)? {
+            RestorePhase::Due(due) => (*due <= now).then(|| RestorePhase::Manifest(Gather::keys([key]))),
+            RestorePhase::Manifest(gather) => match gather.done()?.get(&key)? {
                 None => {
-                    out.push(Effect::Restored { range, manifest: None, parts: Vec::new() });
-                    Some(Phase::Ended)
+                    out.push(OwnershipEffect::Restored { range, manifest: None, parts: Vec::new() });
+                    Some(RestorePhase::Ended)
                 }
-                Some(object) => Some(match decoded::<Manifest>(&key, object, out) {
-                    None => Phase::Due(now + RECONCILE_EVERY),
+                Some(object) => Some(match decode_or_report::<Manifest>(&key, object, out) {
+                    None => RestorePhase::Due(now + RECONCILE_EVERY),
                     Some(manifest) => match manifest.owner.map(Key::Lease) {
                         None => parts_of(manifest),
-                        Some(lease) => Phase::Lease(manifest, lease.clone(), Gather::keys([lease])),
+                        Some(lease) => RestorePhase::Lease(manifest, lease.clone(), Gather::keys([lease])),
                     },
                 }),
             },
-            Phase::Lease(manifest, key, gather) => {
+            RestorePhase::Lease(manifest, key, gather) => {
                 let mut manifest = manifest.clone();
                 if let Some(object) = gather.done()?.get(key)? {
-                    let lease = decoded::<Lease>(key, object, out);
+                    let lease = decode_or_report::<Lease>(key, object, out);
                     // Retry if the manifest is outdated: retention may have deleted records that it needs.
                     let Some(Lease { record, .. }) = lease.filter(|lease| !lease.record.is_newer_than(&manifest))
                     else {
-                        return Some(Phase::Due(now + RECONCILE_EVERY));
+                        return Some(RestorePhase::Due(now + RECONCILE_EVERY));
                     };
                     record.raise(&mut manifest);
                 }
                 Some(parts_of(manifest))
             }
-            Phase::Parts(manifest, gather) => {
+            RestorePhase::Parts(manifest, gather) => {
                 let read = gather.done()?;
                 let named = manifest.parts.iter().map(|part| {
                     let object = read.get(&Key::Part(range, part.name.clone())).and_then(Option::as_ref);
                     object.filter(|object| object.bytes.len() as u64 == part.bytes).map(|o| Arc::clone(&o.bytes))
                 });
                 // A missing part means that the manifest was replaced: read it again.
-                let Some(parts) = named.collect() else { return Some(Phase::Due(now + RECONCILE_EVERY)) };
-                out.push(Effect::Restored { range, manifest: Some(Arc::clone(manifest)), parts });
-                Some(Phase::Ended)
+                let Some(parts) = named.collect() else { return Some(RestorePhase::Due(now + RECONCILE_EVERY)) };
+                out.push(OwnershipEffect::Restored { range, manifest: Some(Arc::clone(manifest)), parts });
+                Some(RestorePhase::Ended)
             }
-            Phase::Ended => None,
+            RestorePhase::Ended => None,
         }
     }
 }
 
-fn parts_of(manifest: Manifest) -> Phase {
+fn parts_of(manifest: Manifest) -> RestorePhase {
     let parts = Gather::keys(manifest.parts.iter().map(|part| Key::Part(manifest.range, part.name.clone())));
-    Phase::Parts(Arc::new(manifest), parts)
+    RestorePhase::Parts(Arc::new(manifest), parts)
 }
 
 #[cfg(test)]

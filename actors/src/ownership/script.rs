@@ -7,7 +7,7 @@ use featuregrid_protocol::ids::{Incarnation, NodeId, PartitionId};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::Span;
 
-use super::Effect;
+use super::OwnershipEffect;
 use crate::ports::objects::Objects;
 use crate::ports::{Etag, GetOutcome, Key, Monotonic, Object, PutCondition, PutOutcome, StoreReply, StoreRequest};
 
@@ -15,7 +15,7 @@ pub(crate) fn ms(ms: i64) -> Monotonic {
     Monotonic(0) + Span::millis(ms)
 }
 
-pub(crate) fn life(node: u32, boot: u64) -> Incarnation {
+pub(crate) fn incarnation(node: u32, boot: u64) -> Incarnation {
     Incarnation { node: NodeId(node), boot }
 }
 
@@ -28,17 +28,17 @@ pub(crate) fn bytes<T: StoredRecord>(record: &T) -> Arc<[u8]> {
 }
 
 /// The requests among effects.
-pub(crate) fn requests(effects: &[Effect]) -> Vec<StoreRequest> {
-    effects.iter().filter_map(|e| if let Effect::Store(r) = e { Some(r.clone()) } else { None }).collect()
+pub(crate) fn requests(effects: &[OwnershipEffect]) -> Vec<StoreRequest> {
+    effects.iter().filter_map(|e| if let OwnershipEffect::Store(r) = e { Some(r.clone()) } else { None }).collect()
 }
 
 /// Everything but requests.
-pub(crate) fn others(effects: &[Effect]) -> Vec<Effect> {
-    effects.iter().filter(|e| !matches!(e, Effect::Store(_))).cloned().collect()
+pub(crate) fn other_effects(effects: &[OwnershipEffect]) -> Vec<OwnershipEffect> {
+    effects.iter().filter(|e| !matches!(e, OwnershipEffect::Store(_))).cloned().collect()
 }
 
 /// The one request among effects.
-pub(crate) fn request(effects: &[Effect]) -> StoreRequest {
+pub(crate) fn request(effects: &[OwnershipEffect]) -> StoreRequest {
     let requests = requests(effects);
     assert_eq!(requests.len(), 1, "{effects:?}");
     requests[0].clone()
@@ -87,9 +87,9 @@ pub(crate) fn absent(request: &StoreRequest) -> StoreReply {
 
 /// A store without faults.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Shelf(Objects);
+pub(crate) struct ScriptedStore(Objects);
 
-impl Shelf {
+impl ScriptedStore {
     /// Writes a record unconditionally.
     pub(crate) fn put<T: StoredRecord>(&mut self, key: Key, record: &T) -> Etag {
         self.write(key, bytes(record))
@@ -97,8 +97,8 @@ impl Shelf {
 
     /// Writes bytes unconditionally.
     pub(crate) fn write(&mut self, key: Key, bytes: Arc<[u8]>) -> Etag {
-        let standing = self.0.object(&key).map(|object| PutCondition::Matches(object.etag.clone()));
-        match self.0.put(Monotonic(0), &key, bytes, &standing.unwrap_or(PutCondition::Absent)) {
+        let current = self.0.object(&key).map(|object| PutCondition::Matches(object.etag.clone()));
+        match self.0.put(Monotonic(0), &key, bytes, &current.unwrap_or(PutCondition::Absent)) {
             PutOutcome::Done(etag) => etag,
             other => panic!("{key}: {other:?}"),
         }
@@ -115,17 +115,17 @@ impl Shelf {
     /// Serves store requests until none are left; returns the other effects.
     pub(crate) fn serve(
         &mut self,
-        effects: Vec<Effect>,
-        mut reply: impl FnMut(&StoreReply, &mut Vec<Effect>),
-    ) -> Vec<Effect> {
-        let mut seen = others(&effects);
+        effects: Vec<OwnershipEffect>,
+        mut reply: impl FnMut(&StoreReply, &mut Vec<OwnershipEffect>),
+    ) -> Vec<OwnershipEffect> {
+        let mut seen = other_effects(&effects);
         let mut open = requests(&effects);
         while !open.is_empty() {
             let mut out = Vec::new();
             for request in std::mem::take(&mut open) {
                 reply(&self.answer(&request), &mut out);
             }
-            seen.extend(others(&out));
+            seen.extend(other_effects(&out));
             open = requests(&out);
         }
         seen

@@ -3,7 +3,7 @@
 //! A node that gossip reports as down is not fenced while it renews its lease; otherwise the two sides of a network
 //! partition would fence each other. A node fences only its own earlier incarnations immediately.
 //!
-//! Invariant: once [`Takeover::is_cleared`], the victim has stopped all effects and can never renew its lease. The
+//! Invariant: once [`LeaseTakeover::is_complete`], the victim has stopped all effects and can never renew its lease. The
 //! fenced version is the last that it wrote, and was first observed at least [`LEASE_SUCCESSOR`] ago.
 
 use std::collections::BTreeMap;
@@ -14,23 +14,23 @@ use featuregrid_protocol::limits::{LEASE_STALE_AFTER, LEASE_SUCCESSOR, RECONCILE
 use featuregrid_protocol::mutations::{Plant, enabled};
 use featuregrid_protocol::node_record::NodeRecord;
 
-use super::control::participant::{decoded, encoded};
-use super::{Effect, Observer};
+use super::control::participant::{decode_or_report, encode_or_report};
+use super::{LeaseObserver, OwnershipEffect};
 use crate::ports::write::{Verdict, Write};
 use crate::ports::{
     GetOutcome, Key, Monotonic, Nonces, Object, PutCondition, RequestId, Requests, StoreReply, StoreRequest,
 };
 
 /// Incarnations that are known to have stopped, each with the final node record of its lease.
-pub type Cleared = BTreeMap<Incarnation, NodeRecord>;
+pub type FencedNodes = BTreeMap<Incarnation, NodeRecord>;
 
 /// The takeover of one incarnation.
 #[derive(Clone, Debug)]
-pub struct Takeover {
+pub struct LeaseTakeover {
     victim: Incarnation,
     requests: Requests,
     nonces: Nonces,
-    observer: Observer,
+    observer: LeaseObserver,
     /// The node record in the last observed version of the victim's lease.
     record: Option<NodeRecord>,
     /// When the victim was last suspected.
@@ -39,29 +39,29 @@ pub struct Takeover {
     down: Monotonic,
     /// Whether the node has a newer incarnation; the victim is then fenced even if it is alive.
     is_replaced: bool,
-    phase: Phase,
+    phase: TakeoverPhase,
 }
 
 #[derive(Clone, Debug)]
-enum Phase {
+enum TakeoverPhase {
     /// Polls the lease while the victim is only suspected.
-    Looking { reading: Option<RequestId>, due: Monotonic },
+    Polling { reading: Option<RequestId>, due: Monotonic },
     /// Writes FENCED over the version seen last.
     Fencing(Write),
     /// The lease is fenced but may not have expired yet.
     Waiting,
     /// The victim has stopped.
-    Cleared,
+    Complete,
     /// The lease was renewed before the fence.
     Alive,
 }
 
-impl Takeover {
+impl LeaseTakeover {
     /// Starts polling the lease of a suspected incarnation. An early start shortens the later wait.
     #[must_use]
     pub fn new(victim: Incarnation, requests: Requests, nonces: Nonces) -> Self {
-        let phase = Phase::Looking { reading: None, due: Monotonic::MIN };
-        let observer = Observer::default();
+        let phase = TakeoverPhase::Polling { reading: None, due: Monotonic::MIN };
+        let observer = LeaseObserver::default();
         let suspected = Monotonic::MIN;
         Self {
             victim,
@@ -84,7 +84,9 @@ impl Takeover {
     /// Whether it is only polling and the suspicion has not been renewed for [`LEASE_SUCCESSOR`].
     #[must_use]
     pub fn is_idle(&self, now: Monotonic) -> bool {
-        matches!(self.phase, Phase::Looking { .. }) && !self.is_down(now) && now - self.suspected > LEASE_SUCCESSOR
+        matches!(self.phase, TakeoverPhase::Polling { .. })
+            && !self.is_down(now)
+            && now - self.suspected > LEASE_SUCCESSOR
     }
 
     /// Whether the victim must be fenced. Old reports are ignored, because it may have recovered.
@@ -95,7 +97,7 @@ impl Takeover {
     /// Records that the failure detector reports the victim as down. Repeat the call while it does.
     pub fn down(&mut self, now: Monotonic) {
         self.down = now;
-        if let (Phase::Looking { due, .. }, None) = (&mut self.phase, self.observer.last()) {
+        if let (TakeoverPhase::Polling { due, .. }, None) = (&mut self.phase, self.observer.last()) {
             *due = Monotonic::MIN;
         }
     }
@@ -108,8 +110,8 @@ impl Takeover {
 
     /// Whether its ranges may be claimed.
     #[must_use]
-    pub fn is_cleared(&self) -> bool {
-        matches!(self.phase, Phase::Cleared)
+    pub fn is_complete(&self) -> bool {
+        matches!(self.phase, TakeoverPhase::Complete)
     }
 
     /// The positions of the victim's idle ranges; final once the takeover is complete.
@@ -121,22 +123,22 @@ impl Takeover {
     /// Whether a renewal won against the fence. The takeover is cancelled until the victim is reported as down again.
     #[must_use]
     pub fn is_alive(&self) -> bool {
-        matches!(self.phase, Phase::Alive)
+        matches!(self.phase, TakeoverPhase::Alive)
     }
 
     /// Handles a store reply. Returns whether it belongs to a pending request.
-    pub fn reply(&mut self, now: Monotonic, reply: &StoreReply, out: &mut Vec<Effect>) -> bool {
+    pub fn reply(&mut self, now: Monotonic, reply: &StoreReply, out: &mut Vec<OwnershipEffect>) -> bool {
         let awaited = match (&mut self.phase, reply) {
-            (Phase::Looking { reading, .. }, StoreReply::Get { id, outcome }) if *reading == Some(*id) => {
+            (TakeoverPhase::Polling { reading, .. }, StoreReply::Get { id, outcome }) if *reading == Some(*id) => {
                 *reading = None;
                 match outcome {
-                    GetOutcome::Found(object) => self.saw(now, object, out),
+                    GetOutcome::Found(object) => self.on_lease(now, object, out),
                     GetOutcome::Absent => self.fence(now, PutCondition::Absent, 0, out),
                     GetOutcome::Unavailable => {}
                 }
                 true
             }
-            (Phase::Fencing(write), _) => write.accept(now, reply),
+            (TakeoverPhase::Fencing(write), _) => write.accept(now, reply),
             _ => false,
         };
         if awaited {
@@ -145,43 +147,45 @@ impl Takeover {
         awaited
     }
 
-    pub fn advance(&mut self, now: Monotonic, out: &mut Vec<Effect>) {
-        if let Phase::Fencing(write) = &self.phase
+    pub fn advance(&mut self, now: Monotonic, out: &mut Vec<OwnershipEffect>) {
+        if let TakeoverPhase::Fencing(write) = &self.phase
             && let Some(verdict) = write.verdict().cloned()
         {
-            self.fenced(now, verdict, out);
+            self.on_fence_verdict(now, verdict, out);
         }
-        if matches!(self.phase, Phase::Waiting)
-            && (self.observer.has_run_out(now) || enabled(Plant::ClaimWithoutWaiting))
+        if matches!(self.phase, TakeoverPhase::Waiting)
+            && (self.observer.has_expired(now) || enabled(Plant::ClaimWithoutWaiting))
         {
-            self.phase = Phase::Cleared;
+            self.phase = TakeoverPhase::Complete;
         }
         match &mut self.phase {
-            Phase::Looking { reading: reading @ None, due } if *due <= now => {
+            TakeoverPhase::Polling { reading: reading @ None, due } if *due <= now => {
                 let id = self.requests.next_id();
                 *reading = Some(id);
                 *due = now + RECONCILE_EVERY;
-                out.push(Effect::Store(StoreRequest::Get { id, key: Key::Lease(self.victim), bytes: None }));
+                out.push(OwnershipEffect::Store(StoreRequest::Get { id, key: Key::Lease(self.victim), bytes: None }));
             }
-            Phase::Fencing(write) => out.extend(write.poll(now, &mut self.requests).map(Effect::Store)),
+            TakeoverPhase::Fencing(write) => {
+                out.extend(write.poll(now, &mut self.requests).map(OwnershipEffect::Store))
+            }
             _ => {}
         }
     }
 
-    fn saw(&mut self, now: Monotonic, object: &Object, out: &mut Vec<Effect>) {
-        let Some(lease) = decoded::<Lease>(&Key::Lease(self.victim), object, out) else { return };
+    fn on_lease(&mut self, now: Monotonic, object: &Object, out: &mut Vec<OwnershipEffect>) {
+        let Some(lease) = decode_or_report::<Lease>(&Key::Lease(self.victim), object, out) else { return };
         self.observer.observe(now, &object.etag);
-        self.remember(lease.record);
+        self.update_record(lease.record);
         match lease.state {
-            LeaseState::Active if !self.is_replaced && !self.observer.is_still(now) => {}
+            LeaseState::Active if !self.is_replaced && !self.observer.is_stale(now) => {}
             LeaseState::Active => self.fence(now, PutCondition::Matches(object.etag.clone()), lease.sequence, out),
-            LeaseState::Fenced => self.phase = Phase::Waiting,
+            LeaseState::Fenced => self.phase = TakeoverPhase::Waiting,
             // A holder stops before it releases its lease.
-            LeaseState::Released => self.phase = Phase::Cleared,
+            LeaseState::Released => self.phase = TakeoverPhase::Complete,
         }
     }
 
-    fn fence(&mut self, now: Monotonic, condition: PutCondition, sequence: u64, out: &mut Vec<Effect>) {
+    fn fence(&mut self, now: Monotonic, condition: PutCondition, sequence: u64, out: &mut Vec<OwnershipEffect>) {
         if !self.is_down(now) {
             return;
         }
@@ -190,37 +194,37 @@ impl Takeover {
         let record = self.record();
         let lease = Lease { holder, sequence, state: LeaseState::Fenced, nonce, record };
         let key = Key::Lease(self.victim);
-        if let Some(body) = encoded(&key, &lease, out) {
-            self.phase = Phase::Fencing(Write::new(key, body, condition));
+        if let Some(body) = encode_or_report(&key, &lease, out) {
+            self.phase = TakeoverPhase::Fencing(Write::new(key, body, condition));
         }
     }
 
-    fn fenced(&mut self, now: Monotonic, verdict: Verdict, out: &mut Vec<Effect>) {
+    fn on_fence_verdict(&mut self, now: Monotonic, verdict: Verdict, out: &mut Vec<OwnershipEffect>) {
         match verdict {
             // The fence is not a renewal: the wait counts from the victim's last write.
             Verdict::Done { etag, .. } => {
                 if self.observer.last().is_none() {
                     self.observer.observe(now, &etag);
                 }
-                self.phase = Phase::Waiting;
+                self.phase = TakeoverPhase::Waiting;
             }
             Verdict::Lost { found } => {
                 let lease = found.and_then(|object| {
                     self.observer.observe(now, &object.etag);
-                    decoded::<Lease>(&Key::Lease(self.victim), &object, out)
+                    decode_or_report::<Lease>(&Key::Lease(self.victim), &object, out)
                 });
                 self.phase = match lease.as_ref().map(|lease| lease.state) {
-                    Some(LeaseState::Fenced) => Phase::Waiting,
-                    Some(LeaseState::Released) => Phase::Cleared,
-                    Some(LeaseState::Active) | None => Phase::Alive,
+                    Some(LeaseState::Fenced) => TakeoverPhase::Waiting,
+                    Some(LeaseState::Released) => TakeoverPhase::Complete,
+                    Some(LeaseState::Active) | None => TakeoverPhase::Alive,
                 };
-                lease.into_iter().for_each(|lease| self.remember(lease.record));
+                lease.into_iter().for_each(|lease| self.update_record(lease.record));
             }
         }
     }
 
     /// Keeps the latest record, because the victim may advance its ranges until it is fenced (trace C5).
-    fn remember(&mut self, record: NodeRecord) {
+    fn update_record(&mut self, record: NodeRecord) {
         if self.record.is_none() || !enabled(Plant::C5RecordOutsideFence) {
             self.record = Some(record);
         }

@@ -14,16 +14,16 @@ use featuregrid_protocol::position::{OffsetVector, PartitionPositions, offsets};
 use featuregrid_protocol::range::RangeId;
 use thiserror::Error;
 
-use super::claim::{Claim, Claimant, Claimed};
-use super::commit::{Change, Commit, CommitError, Committed, Known, Snapshot};
-use super::planned_move::{Giver, GiverPhase, Taker};
-use super::takeover::Cleared;
-use super::{Effect, Message};
+use super::claim::{ClaimOutcome, ClaimRequest, RangeClaim};
+use super::commit::{CommitError, CommitOutcome, EncodedSnapshot, ManifestChange, ManifestCommit, VersionedManifest};
+use super::planned_move::{TransferPhase, TransferSource, TransferTarget};
+use super::takeover::FencedNodes;
+use super::{OwnershipEffect, OwnershipMessage};
 use crate::ports::{Monotonic, Nonces, Requests, StoreReply};
 
 /// The role of an incarnation for a range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Role {
+pub enum RangeRole {
     /// May write while its lease is valid.
     Owner,
     /// Applies rows and serves reads, because the range is being transferred to this node or has just left it.
@@ -34,13 +34,13 @@ pub enum Role {
 
 /// The node-wide inputs that all ranges share during one call.
 #[derive(Clone, Copy, Debug)]
-pub struct Circumstances<'a> {
+pub struct OwnershipContext<'a> {
     /// The node's clock.
     pub now: Monotonic,
     /// Whether its lease is valid.
     pub leased: bool,
     /// Incarnations that are known to have stopped.
-    pub cleared: &'a Cleared,
+    pub fenced: &'a FencedNodes,
     /// The start offsets from genesis.
     pub v0: &'a OffsetVector,
     /// The index in force.
@@ -49,51 +49,51 @@ pub struct Circumstances<'a> {
 
 /// Why a transfer was not started. Nothing changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-pub enum MoveError {
+pub enum TransferError {
     #[error("range {0} is not owned by this node; send the request to its owner")]
     NotOwner(RangeId),
     #[error("range {0} is already being moved; wait until it has moved")]
-    Moving(RangeId),
+    InProgress(RangeId),
     #[error("range {0} is already owned by that node")]
-    Here(RangeId),
+    TargetIsSelf(RangeId),
 }
 
 #[derive(Clone, Debug)]
-pub struct Tenure {
+pub struct RangeOwnership {
     range: RangeId,
     me: Incarnation,
     requests: Requests,
     nonces: Nonces,
     /// Whether placement assigns the range to this node.
-    wished: bool,
+    desired: bool,
     /// The manifest, while it names this incarnation as owner and no release is confirmed.
-    known: Option<Known>,
+    known: Option<VersionedManifest>,
     /// Whether the current positions are, or soon will be, stored only in the node record.
     recorded: bool,
-    writing: Option<Writing>,
-    moving: Option<Moving>,
+    pending_write: Option<PendingManifestWrite>,
+    active_transfer: Option<ActiveTransfer>,
     /// The next offsets of the local replica.
     applied: OffsetVector,
     /// When to claim (again).
     claim_due: Monotonic,
     blocked_by: Option<Incarnation>,
     /// Whether another process of this incarnation was seen.
-    twin: bool,
+    duplicate_process: bool,
 }
 
 #[derive(Clone, Debug)]
-enum Writing {
-    Claim(Box<Claim>),
-    Commit(Box<Commit>),
+enum PendingManifestWrite {
+    Claim(Box<RangeClaim>),
+    Commit(Box<ManifestCommit>),
 }
 
 #[derive(Clone, Debug)]
-enum Moving {
-    Giving(Giver),
-    Taking(Taker),
+enum ActiveTransfer {
+    Outgoing(TransferSource),
+    Incoming(TransferTarget),
 }
 
-impl Tenure {
+impl RangeOwnership {
     #[must_use]
     pub fn new(range: RangeId, me: Incarnation, requests: Requests, nonces: Nonces) -> Self {
         Self {
@@ -101,24 +101,24 @@ impl Tenure {
             me,
             requests,
             nonces,
-            wished: false,
+            desired: false,
             known: None,
             recorded: false,
-            writing: None,
-            moving: None,
+            pending_write: None,
+            active_transfer: None,
             applied: OffsetVector::default(),
             claim_due: Monotonic::MIN,
             blocked_by: None,
-            twin: false,
+            duplicate_process: false,
         }
     }
 
     #[must_use]
-    pub fn role(&self) -> Role {
-        match (&self.known, &self.moving) {
-            (Some(_), _) => Role::Owner,
-            (None, Some(_)) => Role::Standby,
-            (None, None) => Role::None,
+    pub fn role(&self) -> RangeRole {
+        match (&self.known, &self.active_transfer) {
+            (Some(_), _) => RangeRole::Owner,
+            (None, Some(_)) => RangeRole::Standby,
+            (None, None) => RangeRole::None,
         }
     }
 
@@ -131,19 +131,21 @@ impl Tenure {
     /// Whether the range's state allows effects. The lease must be checked separately.
     #[must_use]
     pub fn may_act(&self) -> bool {
-        self.known.is_some() && self.giving().is_none_or(|giver| giver.phase() == GiverPhase::Preparing)
+        self.known.is_some() && self.outgoing_transfer().is_none_or(|source| source.phase() == TransferPhase::Preparing)
     }
 
     /// The node that the range was transferred to, as a hint for reads.
     #[must_use]
     pub fn hint(&self) -> Option<Incarnation> {
-        self.giving().filter(|giver| matches!(giver.phase(), GiverPhase::Released | GiverPhase::Moved)).map(Giver::to)
+        self.outgoing_transfer()
+            .filter(|source| matches!(source.phase(), TransferPhase::Released | TransferPhase::Moved))
+            .map(TransferSource::to)
     }
 
     #[must_use]
-    pub fn giving(&self) -> Option<&Giver> {
-        match &self.moving {
-            Some(Moving::Giving(giver)) => Some(giver),
+    pub fn outgoing_transfer(&self) -> Option<&TransferSource> {
+        match &self.active_transfer {
+            Some(ActiveTransfer::Outgoing(source)) => Some(source),
             _ => None,
         }
     }
@@ -156,19 +158,19 @@ impl Tenure {
 
     /// Whether a manifest showed that another process of this incarnation acts.
     #[must_use]
-    pub fn has_twin(&self) -> bool {
-        self.twin
+    pub fn has_duplicate_process(&self) -> bool {
+        self.duplicate_process
     }
 
     /// Whether a pending write refers to this part.
     #[must_use]
     pub fn may_refer_to(&self, name: &str) -> bool {
-        matches!(&self.writing, Some(Writing::Commit(commit)) if commit.refers_to(name))
+        matches!(&self.pending_write, Some(PendingManifestWrite::Commit(commit)) if commit.refers_to(name))
     }
 
     /// Sets whether placement assigns the range to this node.
-    pub fn wish(&mut self, wished: bool) {
-        self.wished = wished;
+    pub fn set_desired(&mut self, desired: bool) {
+        self.desired = desired;
     }
 
     /// Sets the next offsets of the local replica.
@@ -177,40 +179,46 @@ impl Tenure {
     }
 
     /// Starts a transfer to `to`.
-    pub fn give(&mut self, with: Circumstances, to: Incarnation, out: &mut Vec<Effect>) -> Result<(), MoveError> {
-        let Some(known) = &self.known else { return Err(MoveError::NotOwner(self.range)) };
+    pub fn transfer(
+        &mut self,
+        context: OwnershipContext,
+        to: Incarnation,
+        out: &mut Vec<OwnershipEffect>,
+    ) -> Result<(), TransferError> {
+        let Some(known) = &self.known else { return Err(TransferError::NotOwner(self.range)) };
         if to == self.me {
-            return Err(MoveError::Here(self.range));
+            return Err(TransferError::TargetIsSelf(self.range));
         }
-        if self.moving.is_some() {
-            return Err(MoveError::Moving(self.range));
+        if self.active_transfer.is_some() {
+            return Err(TransferError::InProgress(self.range));
         }
-        self.moving = Some(Moving::Giving(Giver::new(with.now, self.range, known.manifest.epoch, to)));
-        self.advance(with, out);
+        self.active_transfer =
+            Some(ActiveTransfer::Outgoing(TransferSource::new(context.now, self.range, known.manifest.epoch, to)));
+        self.advance(context, out);
         Ok(())
     }
 
     pub fn commit(
         &mut self,
-        with: Circumstances,
-        snapshot: Snapshot,
-        out: &mut Vec<Effect>,
+        context: OwnershipContext,
+        snapshot: EncodedSnapshot,
+        out: &mut Vec<OwnershipEffect>,
     ) -> Result<(), CommitError> {
         if !self.may_act() {
             return Err(CommitError::NotOwner(self.range));
         }
-        self.begin(with, Change::State(snapshot), out)
+        self.begin(context, ManifestChange::State(snapshot), out)
     }
 
     /// Whether the node record may advance the range: it is owned and no manifest write is pending. A write that landed
     /// later would store lower positions and invalidate the record's entry (trace C4).
     #[must_use]
-    pub fn may_stand(&self) -> bool {
-        self.may_act() && (self.writing.is_none() || enabled(Plant::C4RecordOvertakes))
+    pub fn may_advance_idle(&self) -> bool {
+        self.may_act() && (self.pending_write.is_none() || enabled(Plant::C4RecordOvertakes))
     }
 
     /// Advances the range through the node record. No later manifest write has lower positions.
-    pub fn stand(&mut self, positions: &PartitionPositions) {
+    pub fn advance_idle(&mut self, positions: &PartitionPositions) {
         if let Some(known) = &mut self.known {
             known.manifest.advance(positions);
             self.recorded = true;
@@ -223,255 +231,287 @@ impl Tenure {
         self.manifest().filter(|_| self.recorded)
     }
 
-    /// Commits the final snapshot that [`Effect::StopEffects`] requested and releases the range.
+    /// Commits the final snapshot that [`OwnershipEffect::StopEffects`] requested and releases the range.
     ///
     /// # Errors
     /// After an error effects stay stopped, and the call may be retried until the phase's deadline.
-    pub fn cut(&mut self, with: Circumstances, snapshot: Snapshot, out: &mut Vec<Effect>) -> Result<(), CommitError> {
-        match self.giving() {
-            Some(giver) if giver.phase() == GiverPhase::Cutting => {
-                let to = giver.to();
-                self.begin(with, Change::Release(snapshot, to), out)
+    pub fn commit_and_release(
+        &mut self,
+        context: OwnershipContext,
+        snapshot: EncodedSnapshot,
+        out: &mut Vec<OwnershipEffect>,
+    ) -> Result<(), CommitError> {
+        match self.outgoing_transfer() {
+            Some(source) if source.phase() == TransferPhase::Cutting => {
+                let to = source.to();
+                self.begin(context, ManifestChange::Release(snapshot, to), out)
             }
             _ => Err(CommitError::NotOwner(self.range)),
         }
     }
 
     /// Handles a message about this range.
-    pub fn receive(&mut self, with: Circumstances, from: Incarnation, message: &Message, out: &mut Vec<Effect>) {
-        let now = with.now;
-        match (message, &mut self.moving) {
-            (Message::Prepare { epoch, .. }, Some(Moving::Taking(taker)))
-                if (taker.from(), taker.epoch()) == (from, *epoch) =>
+    pub fn receive(
+        &mut self,
+        context: OwnershipContext,
+        from: Incarnation,
+        message: &OwnershipMessage,
+        out: &mut Vec<OwnershipEffect>,
+    ) {
+        let now = context.now;
+        match (message, &mut self.active_transfer) {
+            (OwnershipMessage::Prepare { epoch, .. }, Some(ActiveTransfer::Incoming(target)))
+                if (target.from(), target.epoch()) == (from, *epoch) =>
             {
-                taker.heard(now);
+                target.contacted_at(now);
             }
-            (Message::Prepare { epoch, .. }, moving) if self.known.is_none() && may_take(moving.as_ref(), *epoch) => {
-                let is_new = !matches!(moving, Some(Moving::Taking(_)));
-                self.moving = Some(Moving::Taking(Taker::new(now, self.range, from, *epoch)));
+            (OwnershipMessage::Prepare { epoch, .. }, active_transfer)
+                if self.known.is_none() && may_accept_transfer(active_transfer.as_ref(), *epoch) =>
+            {
+                let is_new = !matches!(active_transfer, Some(ActiveTransfer::Incoming(_)));
+                self.active_transfer =
+                    Some(ActiveTransfer::Incoming(TransferTarget::new(now, self.range, from, *epoch)));
                 if is_new {
-                    out.push(Effect::StandBy { range: self.range });
+                    out.push(OwnershipEffect::StandBy { range: self.range });
                 }
             }
-            (Message::CatchingUp { epoch, v, .. }, Some(Moving::Giving(giver))) => {
-                giver.catching_up(from, *epoch, v.clone());
+            (OwnershipMessage::CatchingUp { epoch, v, .. }, Some(ActiveTransfer::Outgoing(source))) => {
+                source.catching_up(from, *epoch, v.clone());
             }
-            (Message::Released { epoch, .. }, _) => match &self.known {
+            (OwnershipMessage::Released { epoch, .. }, _) => match &self.known {
                 Some(known) if known.manifest.epoch > *epoch => {
-                    let message = Message::Claimed { range: self.range, epoch: known.manifest.epoch };
-                    out.push(Effect::Send { to: from, message });
+                    let message = OwnershipMessage::Claimed { range: self.range, epoch: known.manifest.epoch };
+                    out.push(OwnershipEffect::Send { to: from, message });
                 }
                 Some(_) => {}
-                None => self.claim(with, None),
+                None => self.claim(context, None),
             },
-            (Message::Claimed { epoch, .. }, Some(Moving::Giving(giver)))
-                if *epoch > giver.epoch() && giver.phase() == GiverPhase::Released =>
+            (OwnershipMessage::Claimed { epoch, .. }, Some(ActiveTransfer::Outgoing(source)))
+                if *epoch > source.epoch() && source.phase() == TransferPhase::Released =>
             {
-                giver.moved(now, from, out);
+                source.moved(now, from, out);
             }
-            (Message::Cancelled { epoch, .. }, Some(Moving::Taking(taker)))
-                if (taker.from(), taker.epoch()) == (from, *epoch) =>
+            (OwnershipMessage::Cancelled { epoch, .. }, Some(ActiveTransfer::Incoming(target)))
+                if (target.from(), target.epoch()) == (from, *epoch) =>
             {
                 self.leave_standby(out);
             }
             _ => {}
         }
-        self.advance(with, out);
+        self.advance(context, out);
     }
 
     /// Handles a store reply. Returns whether it belongs to a pending request.
-    pub fn reply(&mut self, with: Circumstances, reply: &StoreReply, out: &mut Vec<Effect>) -> bool {
-        let awaited = match &mut self.writing {
-            Some(Writing::Claim(claim)) => claim.reply(with.now, reply, with.cleared, out),
-            Some(Writing::Commit(commit)) => commit.reply(with.now, reply),
+    pub fn reply(&mut self, context: OwnershipContext, reply: &StoreReply, out: &mut Vec<OwnershipEffect>) -> bool {
+        let awaited = match &mut self.pending_write {
+            Some(PendingManifestWrite::Claim(claim)) => claim.reply(context.now, reply, context.fenced, out),
+            Some(PendingManifestWrite::Commit(commit)) => commit.reply(context.now, reply),
             None => false,
         };
         if awaited {
-            self.advance(with, out);
+            self.advance(context, out);
         }
         awaited
     }
 
-    pub fn advance(&mut self, with: Circumstances, out: &mut Vec<Effect>) {
-        self.settle(with, out);
-        self.proceed(with, out);
-        let index_is_old = self.known.as_ref().is_some_and(|known| known.manifest.index < with.index);
-        if index_is_old && self.writing.is_none() && self.may_act() && with.leased {
+    pub fn advance(&mut self, context: OwnershipContext, out: &mut Vec<OwnershipEffect>) {
+        self.complete_write(context, out);
+        self.advance_transfer(context, out);
+        let index_is_old = self.known.as_ref().is_some_and(|known| known.manifest.index < context.index);
+        if index_is_old && self.pending_write.is_none() && self.may_act() && context.leased {
             // This fails only if the manifest is too large, which the next snapshot commit reports.
-            let _ = self.begin(with, Change::Index(with.index), out);
+            let _ = self.begin(context, ManifestChange::Index(context.index), out);
         }
-        if self.blocked_by.is_some_and(|life| with.cleared.contains_key(&life)) {
+        if self.blocked_by.is_some_and(|incarnation| context.fenced.contains_key(&incarnation)) {
             self.blocked_by = None;
-            self.claim_due = with.now;
+            self.claim_due = context.now;
         }
-        let waits = match &self.moving {
-            Some(Moving::Giving(giver)) => giver.phase() != GiverPhase::Moved,
-            Some(Moving::Taking(_)) => true,
+        let waits = match &self.active_transfer {
+            Some(ActiveTransfer::Outgoing(source)) => source.phase() != TransferPhase::Moved,
+            Some(ActiveTransfer::Incoming(_)) => true,
             None => false,
         };
-        if self.wished && self.known.is_none() && !waits && self.claim_due <= with.now {
-            self.claim(with, None);
+        if self.desired && self.known.is_none() && !waits && self.claim_due <= context.now {
+            self.claim(context, None);
         }
-        match &mut self.writing {
-            Some(Writing::Claim(claim)) => claim.advance(with.now, with.leased, &mut self.requests, out),
-            Some(Writing::Commit(commit)) => commit.advance(with.now, with.leased, &mut self.requests, out),
+        match &mut self.pending_write {
+            Some(PendingManifestWrite::Claim(claim)) => {
+                claim.advance(context.now, context.leased, &mut self.requests, out)
+            }
+            Some(PendingManifestWrite::Commit(commit)) => {
+                commit.advance(context.now, context.leased, &mut self.requests, out)
+            }
             None => {}
         }
     }
 
-    fn begin(&mut self, with: Circumstances, change: Change, out: &mut Vec<Effect>) -> Result<(), CommitError> {
+    fn begin(
+        &mut self,
+        context: OwnershipContext,
+        change: ManifestChange,
+        out: &mut Vec<OwnershipEffect>,
+    ) -> Result<(), CommitError> {
         let Some(known) = &self.known else { return Err(CommitError::NotOwner(self.range)) };
-        if self.writing.is_some() {
+        if self.pending_write.is_some() {
             return Err(CommitError::Undecided(self.range));
         }
-        if !with.leased {
+        if !context.leased {
             return Err(CommitError::NotLeased(self.range));
         }
-        let mut commit = Commit::new(known, change, self.nonces.next_nonce(), self.nonces.next_nonce())?;
-        commit.advance(with.now, with.leased, &mut self.requests, out);
-        self.writing = Some(Writing::Commit(Box::new(commit)));
+        let mut commit = ManifestCommit::new(known, change, self.nonces.next_nonce(), self.nonces.next_nonce())?;
+        commit.advance(context.now, context.leased, &mut self.requests, out);
+        self.pending_write = Some(PendingManifestWrite::Commit(Box::new(commit)));
         Ok(())
     }
 
-    fn claim(&mut self, with: Circumstances, released: Option<Epoch>) {
-        if self.writing.is_none() && self.known.is_none() {
+    fn claim(&mut self, context: OwnershipContext, released: Option<Epoch>) {
+        if self.pending_write.is_none() && self.known.is_none() {
             let me = self.me;
             let nonce = self.nonces.next_nonce();
-            let claimant = Claimant { me, nonce, released, v0: with.v0.clone(), index: with.index };
-            self.writing = Some(Writing::Claim(Box::new(Claim::new(self.range, claimant))));
+            let claimant = ClaimRequest { me, nonce, released, v0: context.v0.clone(), index: context.index };
+            self.pending_write = Some(PendingManifestWrite::Claim(Box::new(RangeClaim::new(self.range, claimant))));
         }
     }
 
     /// Completes the pending write if its outcome is known.
-    fn settle(&mut self, with: Circumstances, out: &mut Vec<Effect>) {
-        match &self.writing {
-            Some(Writing::Claim(claim)) => {
+    fn complete_write(&mut self, context: OwnershipContext, out: &mut Vec<OwnershipEffect>) {
+        match &self.pending_write {
+            Some(PendingManifestWrite::Claim(claim)) => {
                 if let Some(outcome) = claim.outcome().cloned() {
-                    self.writing = None;
-                    self.claimed(with, outcome, out);
+                    self.pending_write = None;
+                    self.on_claim_outcome(context, outcome, out);
                 }
             }
-            Some(Writing::Commit(commit)) => {
+            Some(PendingManifestWrite::Commit(commit)) => {
                 let releases = commit.releases();
                 if let Some(outcome) = commit.outcome(out) {
-                    self.writing = None;
-                    self.committed(with, releases, outcome, out);
+                    self.pending_write = None;
+                    self.on_commit_outcome(context, releases, outcome, out);
                 }
             }
             None => {}
         }
     }
 
-    fn claimed(&mut self, with: Circumstances, outcome: Claimed, out: &mut Vec<Effect>) {
+    fn on_claim_outcome(&mut self, context: OwnershipContext, outcome: ClaimOutcome, out: &mut Vec<OwnershipEffect>) {
         let range = self.range;
-        self.claim_due = with.now + RECONCILE_EVERY;
+        self.claim_due = context.now + RECONCILE_EVERY;
         self.blocked_by = None;
         match outcome {
-            Claimed::Mine(known) => {
-                if let Some(Moving::Taking(taker)) = &self.moving {
-                    let message = Message::Claimed { range, epoch: known.manifest.epoch };
-                    out.push(Effect::Send { to: taker.from(), message });
+            ClaimOutcome::Acquired(known) => {
+                if let Some(ActiveTransfer::Incoming(target)) = &self.active_transfer {
+                    let message = OwnershipMessage::Claimed { range, epoch: known.manifest.epoch };
+                    out.push(OwnershipEffect::Send { to: target.from(), message });
                 }
-                self.moving = None;
-                out.push(Effect::Promote { range, manifest: Arc::new(known.manifest.clone()) });
-                self.stands(known);
+                self.active_transfer = None;
+                out.push(OwnershipEffect::Promote { range, manifest: Arc::new(known.manifest.clone()) });
+                self.adopt_manifest(known);
             }
-            Claimed::Refused { epoch, owner, released_to } => {
+            ClaimOutcome::Refused { epoch, owner, released_to } => {
                 self.blocked_by = owner.or(released_to);
                 if let (None, Some(to)) = (owner, released_to) {
                     // The former owner may have crashed before notifying the target.
-                    out.push(Effect::Send { to, message: Message::Released { range, epoch } });
+                    out.push(OwnershipEffect::Send { to, message: OwnershipMessage::Released { range, epoch } });
                 }
-                match &mut self.moving {
-                    Some(Moving::Giving(giver)) => match owner {
-                        Some(owner) => giver.moved(with.now, owner, out),
-                        None if giver.phase() == GiverPhase::Reclaiming => {
-                            giver.enter(with.now, GiverPhase::Released);
+                match &mut self.active_transfer {
+                    Some(ActiveTransfer::Outgoing(source)) => match owner {
+                        Some(owner) => source.moved(context.now, owner, out),
+                        None if source.phase() == TransferPhase::Reclaiming => {
+                            source.enter(context.now, TransferPhase::Released);
                         }
                         None => {}
                     },
-                    Some(Moving::Taking(taker)) if epoch > taker.epoch() => self.leave_standby(out),
+                    Some(ActiveTransfer::Incoming(target)) if epoch > target.epoch() => self.leave_standby(out),
                     _ => {}
                 }
             }
         }
     }
 
-    fn committed(&mut self, with: Circumstances, releases: bool, outcome: Committed, out: &mut Vec<Effect>) {
+    fn on_commit_outcome(
+        &mut self,
+        context: OwnershipContext,
+        releases: bool,
+        outcome: CommitOutcome,
+        out: &mut Vec<OwnershipEffect>,
+    ) {
         let range = self.range;
         match outcome {
-            Committed::Done(known) => {
+            CommitOutcome::Done(known) => {
                 let epoch = known.manifest.epoch;
-                out.push(Effect::Committed { range, epoch, v: offsets(&known.manifest.positions) });
+                out.push(OwnershipEffect::Committed { range, epoch, v: offsets(&known.manifest.positions) });
                 if releases {
                     self.known = None;
-                    out.push(Effect::Demote { range, epoch, to: known.manifest.released_to });
-                    if let Some(Moving::Giving(giver)) = &mut self.moving {
-                        giver.enter(with.now, GiverPhase::Released);
+                    out.push(OwnershipEffect::Demote { range, epoch, to: known.manifest.released_to });
+                    if let Some(ActiveTransfer::Outgoing(source)) = &mut self.active_transfer {
+                        source.enter(context.now, TransferPhase::Released);
                     }
                 } else {
-                    self.stands(known);
+                    self.adopt_manifest(known);
                 }
             }
-            Committed::Lost(found) => {
-                let is_old = |found: &Known| self.known.as_ref().is_some_and(|known| known.etag == found.etag);
+            CommitOutcome::Lost(found) => {
+                let is_old =
+                    |found: &VersionedManifest| self.known.as_ref().is_some_and(|known| known.etag == found.etag);
                 if enabled(Plant::C1UnknownRelease) && found.as_ref().is_some_and(is_old) {
                     self.resume(out);
                     return;
                 }
                 let epoch = self.known.take().map(|known| known.manifest.epoch).unwrap_or_default();
-                self.moving = None;
+                self.active_transfer = None;
                 let found = found.map(|known| known.manifest);
-                self.twin = found.as_ref().is_some_and(|found| found.owner == Some(self.me));
-                out.push(Effect::Demote { range, epoch, to: found.and_then(|found| found.owner) });
+                self.duplicate_process = found.as_ref().is_some_and(|found| found.owner == Some(self.me));
+                out.push(OwnershipEffect::Demote { range, epoch, to: found.and_then(|found| found.owner) });
             }
         }
     }
 
     /// Adopts a stored manifest version, which includes all positions of the node record.
-    fn stands(&mut self, known: Known) {
+    fn adopt_manifest(&mut self, known: VersionedManifest) {
         self.known = Some(known);
         self.recorded = false;
     }
 
-    fn proceed(&mut self, with: Circumstances, out: &mut Vec<Effect>) {
-        let now = with.now;
+    fn advance_transfer(&mut self, context: OwnershipContext, out: &mut Vec<OwnershipEffect>) {
+        let now = context.now;
         let range = self.range;
         // A write that was sent may still land, so its outcome must be awaited (trace C1).
-        let undecided = matches!(&self.writing, Some(Writing::Commit(commit)) if commit.was_sent());
-        match &mut self.moving {
-            Some(Moving::Giving(giver)) => {
-                giver.remind(now, out);
-                let overdue = giver.is_overdue(now);
-                match giver.phase() {
+        let undecided = matches!(&self.pending_write, Some(PendingManifestWrite::Commit(commit)) if commit.was_sent());
+        match &mut self.active_transfer {
+            Some(ActiveTransfer::Outgoing(source)) => {
+                source.resend_if_due(now, out);
+                let overdue = source.is_overdue(now);
+                match source.phase() {
                     // A pending write would block the commit of the final snapshot.
-                    GiverPhase::Preparing if self.writing.is_none() && with.leased && giver.is_close(&self.applied) => {
-                        giver.enter(now, GiverPhase::Cutting);
-                        out.push(Effect::StopEffects { range });
+                    TransferPhase::Preparing
+                        if self.pending_write.is_none() && context.leased && source.is_caught_up(&self.applied) =>
+                    {
+                        source.enter(now, TransferPhase::Cutting);
+                        out.push(OwnershipEffect::StopEffects { range });
                     }
-                    GiverPhase::Preparing if overdue => {
-                        giver.cancel(out);
-                        self.moving = None;
+                    TransferPhase::Preparing if overdue => {
+                        source.cancel(out);
+                        self.active_transfer = None;
                     }
-                    GiverPhase::Cutting if overdue && !undecided => self.resume(out),
-                    GiverPhase::Released if overdue => {
-                        let released = giver.epoch();
-                        giver.enter(now, GiverPhase::Reclaiming);
-                        self.claim(with, Some(released));
+                    TransferPhase::Cutting if overdue && !undecided => self.resume(out),
+                    TransferPhase::Released if overdue => {
+                        let released = source.epoch();
+                        source.enter(now, TransferPhase::Reclaiming);
+                        self.claim(context, Some(released));
                     }
-                    GiverPhase::Moved if overdue => {
-                        self.moving = None;
-                        out.push(Effect::Forget { range });
+                    TransferPhase::Moved if overdue => {
+                        self.active_transfer = None;
+                        out.push(OwnershipEffect::Forget { range });
                     }
                     _ => {}
                 }
             }
-            Some(Moving::Taking(taker)) => {
-                taker.remind(now, &self.applied, out);
-                if taker.is_overdue(now) && self.writing.is_none() {
+            Some(ActiveTransfer::Incoming(target)) => {
+                target.resend_if_due(now, &self.applied, out);
+                if target.is_overdue(now) && self.pending_write.is_none() {
                     self.leave_standby(out);
-                } else if taker.should_look(now) && self.claim_due <= now {
-                    self.claim(with, None);
+                } else if target.should_poll_manifest(now) && self.claim_due <= now {
+                    self.claim(context, None);
                 }
             }
             None => {}
@@ -479,25 +519,25 @@ impl Tenure {
     }
 
     /// Cancels the transfer and resumes as owner.
-    fn resume(&mut self, out: &mut Vec<Effect>) {
-        if let Some(Moving::Giving(giver)) = self.moving.take() {
-            giver.cancel(out);
+    fn resume(&mut self, out: &mut Vec<OwnershipEffect>) {
+        if let Some(ActiveTransfer::Outgoing(source)) = self.active_transfer.take() {
+            source.cancel(out);
         }
-        self.writing = None;
-        out.push(Effect::ResumeEffects { range: self.range });
+        self.pending_write = None;
+        out.push(OwnershipEffect::ResumeEffects { range: self.range });
     }
 
-    fn leave_standby(&mut self, out: &mut Vec<Effect>) {
-        self.moving = None;
-        out.push(Effect::LeaveStandby { range: self.range });
+    fn leave_standby(&mut self, out: &mut Vec<OwnershipEffect>) {
+        self.active_transfer = None;
+        out.push(OwnershipEffect::LeaveStandby { range: self.range });
     }
 }
 
 /// Whether an incoming transfer may start. A completed outgoing transfer only provides a hint and can be replaced.
-fn may_take(moving: Option<&Moving>, epoch: Epoch) -> bool {
-    match moving {
-        None | Some(Moving::Taking(_)) => true,
-        Some(Moving::Giving(giver)) => giver.phase() == GiverPhase::Moved && epoch > giver.epoch(),
+fn may_accept_transfer(active_transfer: Option<&ActiveTransfer>, epoch: Epoch) -> bool {
+    match active_transfer {
+        None | Some(ActiveTransfer::Incoming(_)) => true,
+        Some(ActiveTransfer::Outgoing(source)) => source.phase() == TransferPhase::Moved && epoch > source.epoch(),
     }
 }
 

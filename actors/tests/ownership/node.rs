@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use featuregrid_actors::ownership::Snapshot;
-use featuregrid_actors::ownership::engine::Steward;
+use featuregrid_actors::ownership::EncodedSnapshot;
+use featuregrid_actors::ownership::engine::OwnershipEngine;
 use featuregrid_actors::ports::Monotonic;
 use featuregrid_protocol::control::ControlChange;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, NodeId, Offset, PartitionId};
@@ -23,7 +23,7 @@ pub(crate) struct Stretch {
 
 pub(crate) struct Node {
     pub(crate) id: NodeId,
-    pub(crate) steward: Steward,
+    pub(crate) steward: OwnershipEngine,
     /// Local microseconds per second of the world.
     pub(crate) rate: i64,
     pub(crate) next: OffsetVector,
@@ -43,7 +43,7 @@ impl Node {
         let genesis = ControlChange::Genesis { ranges: 2, v0, definitions: String::new() };
         Self {
             id,
-            steward: Steward::new(id, seed, Some(genesis)),
+            steward: OwnershipEngine::new(id, seed, Some(genesis)),
             rate,
             next: OffsetVector::default(),
             stretches: Vec::new(),
@@ -57,7 +57,7 @@ impl Node {
 
     /// Starts a new incarnation, with or without the previous one's state.
     pub(crate) fn reborn(&mut self, seed: u64, keeps_memory: bool) {
-        self.steward = Steward::new(self.id, seed, None);
+        self.steward = OwnershipEngine::new(self.id, seed, None);
         self.cutting.clear();
         self.holding = None;
         self.alive = true;
@@ -110,10 +110,10 @@ impl Node {
         self.active.keys().next_back().copied().unwrap_or_default()
     }
 
-    pub(crate) fn snapshot(&self) -> Snapshot {
+    pub(crate) fn snapshot(&self) -> EncodedSnapshot {
         let positions: PartitionPositions =
             self.next.0.iter().map(|(p, next)| (*p, PartitionPosition::start(*next))).collect();
-        Snapshot { positions, index: self.newest(), since: None, part: Arc::from(self.newest().0.to_le_bytes()) }
+        EncodedSnapshot { positions, index: self.newest(), since: None, part: Arc::from(self.newest().0.to_le_bytes()) }
     }
 
     pub(crate) fn incarnation(&self) -> Option<Incarnation> {

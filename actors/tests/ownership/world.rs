@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use featuregrid_actors::ownership::{Conclusion, Effect, Message, Progress, Role};
+use featuregrid_actors::ownership::{OwnershipEffect, OwnershipMessage, ProgressSource, ProposalOutcome, RangeRole};
 use featuregrid_actors::ports::{GetOutcome, Key, ListOutcome, Monotonic, PutOutcome, StoreReply, StoreRequest};
 use featuregrid_protocol::control::{ControlChange, ControlDecision};
 use featuregrid_protocol::ids::{ControlIndex, Epoch, Incarnation, NodeId, PartitionId};
@@ -76,7 +76,7 @@ enum Event {
     Message {
         from: Incarnation,
         to: Incarnation,
-        message: Message,
+        message: OwnershipMessage,
     },
 }
 
@@ -245,12 +245,12 @@ impl World {
             return;
         }
         let clock = self.nodes[node].clock(self.now);
-        for what in [Progress::Reader, Progress::Fold, Progress::Disk] {
-            self.nodes[node].steward.progressed(what);
+        for what in [ProgressSource::Reader, ProgressSource::Fold, ProgressSource::Disk] {
+            self.nodes[node].steward.report_progress(what);
         }
         let effects = self.nodes[node].steward.tick(clock);
         self.perform(node, effects);
-        if self.nodes[node].steward.ended().is_some() {
+        if self.nodes[node].steward.lease_loss().is_some() {
             // The process continues; its state is provisional until the next incarnation runs.
             if self.dice.permille(50) {
                 self.figures.fenced += 1;
@@ -261,7 +261,7 @@ impl World {
         }
         if let Some(index) = self.nodes[node].holding.take() {
             let frontier = self.nodes[node].next.clone();
-            let effects = self.nodes[node].steward.held(clock, index, frontier);
+            let effects = self.nodes[node].steward.on_held(clock, index, frontier);
             self.perform(node, effects);
         }
         // Provisional processing continues until the new incarnation restores, unless the node has lost its state.
@@ -289,17 +289,17 @@ impl World {
         let clock = self.nodes[node].clock(self.now);
         let all = RangeId::split_evenly(2);
         let wishes: RangeSet = all.into_iter().filter(|range| self.home(*range) == node).collect();
-        let effects = self.nodes[node].steward.wish(clock, &wishes);
+        let effects = self.nodes[node].steward.set_desired(clock, &wishes);
         self.perform(node, effects);
         let next = self.nodes[node].next.clone();
         for range in RangeId::split_evenly(2) {
-            self.nodes[node].steward.applied(range, next.clone());
+            self.nodes[node].steward.set_applied(range, next.clone());
             let home = self.home(range);
             if home != node
                 && self.dice.permille(30)
-                && self.nodes[node].steward.role(range) == Role::Owner
+                && self.nodes[node].steward.role(range) == RangeRole::Owner
                 && let Some(to) = self.nodes[home].incarnation().filter(|_| self.nodes[home].alive)
-                && let Ok(effects) = self.nodes[node].steward.give(clock, range, to)
+                && let Ok(effects) = self.nodes[node].steward.transfer(clock, range, to)
             {
                 self.perform(node, effects);
             }
@@ -316,7 +316,7 @@ impl World {
                 self.perform(node, effects);
             }
             if gone || wrongly {
-                let effects = self.nodes[node].steward.down(clock, life);
+                let effects = self.nodes[node].steward.report_down(clock, life);
                 self.perform(node, effects);
             }
         }
@@ -350,7 +350,7 @@ impl World {
         let clock = self.nodes[node].clock(self.now);
         let snapshot = self.nodes[node].snapshot();
         let done = if self.nodes[node].cutting.contains(&range) {
-            self.nodes[node].steward.cut(clock, range, snapshot)
+            self.nodes[node].steward.commit_and_release(clock, range, snapshot)
         } else {
             self.nodes[node].steward.commit(clock, range, snapshot)
         };
@@ -360,42 +360,42 @@ impl World {
         }
     }
 
-    fn perform(&mut self, node: usize, effects: Vec<Effect>) {
+    fn perform(&mut self, node: usize, effects: Vec<OwnershipEffect>) {
         for effect in effects {
             match effect {
-                Effect::Store(request) => self.ask(node, request),
-                Effect::Send { to, message } => {
+                OwnershipEffect::Store(request) => self.ask(node, request),
+                OwnershipEffect::Send { to, message } => {
                     let lost = self.now < CALM && self.dice.permille(150);
                     if let (false, Some(from)) = (lost, self.nodes[node].incarnation()) {
                         let delay = self.dice.between(500, 80_000);
                         self.schedule(delay, Event::Message { from, to, message });
                     }
                 }
-                Effect::Restore => {
+                OwnershipEffect::Restore => {
                     self.nodes[node].forget();
                     let clock = self.nodes[node].clock(self.now);
-                    let effects = self.nodes[node].steward.restored(clock);
+                    let effects = self.nodes[node].steward.on_restored(clock);
                     self.perform(node, effects);
                 }
-                Effect::Hold { index } => self.nodes[node].holding = Some(index),
-                Effect::Activate { entry, at } => {
+                OwnershipEffect::Hold { index } => self.nodes[node].holding = Some(index),
+                OwnershipEffect::Activate { entry, at } => {
                     self.nodes[node].active.insert(entry.index, at.clone());
                     if entry.index > ControlIndex(0) {
                         self.decided(entry.index, ControlDecision::Active(at));
                     }
                 }
-                Effect::Abort { index } => self.decided(index, ControlDecision::Aborted),
-                Effect::StopEffects { range } => {
+                OwnershipEffect::Abort { index } => self.decided(index, ControlDecision::Aborted),
+                OwnershipEffect::StopEffects { range } => {
                     if self.dice.permille(900) {
                         self.nodes[node].cutting.push(range);
                     }
                 }
-                Effect::ResumeEffects { range } => self.nodes[node].cutting.retain(|cut| *cut != range),
-                Effect::Demote { range, .. } => {
+                OwnershipEffect::ResumeEffects { range } => self.nodes[node].cutting.retain(|cut| *cut != range),
+                OwnershipEffect::Demote { range, .. } => {
                     self.nodes[node].cutting.retain(|cut| *cut != range);
                     self.figures.moves += 1;
                 }
-                Effect::Promote { range, manifest } => {
+                OwnershipEffect::Promote { range, manifest } => {
                     if !self.nodes[node].next.covers(&offsets(&manifest.positions)) {
                         let clock = self.nodes[node].clock(self.now);
                         let effects = self.nodes[node].steward.restore(clock, range);
@@ -405,21 +405,23 @@ impl World {
                         self.figures.reclaims += 1;
                     }
                 }
-                Effect::Proposed { conclusion: Conclusion::Decided(ControlDecision::Active(_)), .. } => {
+                OwnershipEffect::Proposed {
+                    conclusion: ProposalOutcome::Decided(ControlDecision::Active(_)), ..
+                } => {
                     self.figures.activations += 1;
                 }
-                Effect::Damaged { key, error } => self.violations.push(format!("{key}: {error}")),
-                Effect::Leased(_)
-                | Effect::Run
-                | Effect::End(_)
-                | Effect::Proposed { .. }
-                | Effect::StandBy { .. }
-                | Effect::LeaveStandby { .. }
-                | Effect::Committed { .. }
-                | Effect::Recorded { .. }
-                | Effect::Moved { .. }
-                | Effect::Forget { .. } => {}
-                Effect::Restored { manifest, parts, .. } => {
+                OwnershipEffect::Damaged { key, error } => self.violations.push(format!("{key}: {error}")),
+                OwnershipEffect::Leased(_)
+                | OwnershipEffect::Run
+                | OwnershipEffect::End(_)
+                | OwnershipEffect::Proposed { .. }
+                | OwnershipEffect::StandBy { .. }
+                | OwnershipEffect::LeaveStandby { .. }
+                | OwnershipEffect::Committed { .. }
+                | OwnershipEffect::Recorded { .. }
+                | OwnershipEffect::Moved { .. }
+                | OwnershipEffect::Forget { .. } => {}
+                OwnershipEffect::Restored { manifest, parts, .. } => {
                     let index = parts.last().map_or(0, |part| u64::from_le_bytes(part[..].try_into().unwrap()));
                     let v = manifest.map_or(OffsetVector::default(), |manifest| offsets(&manifest.positions));
                     self.nodes[node].restore(&v, ControlIndex(index));
@@ -577,8 +579,8 @@ impl World {
             }
         }
         for range in RangeId::split_evenly(2) {
-            let owners = self.nodes.iter().filter(|node| node.steward.role(range) == Role::Owner).count();
-            let moving = self.nodes.iter().any(|node| node.steward.role(range) == Role::Standby);
+            let owners = self.nodes.iter().filter(|node| node.steward.role(range) == RangeRole::Owner).count();
+            let moving = self.nodes.iter().any(|node| node.steward.role(range) == RangeRole::Standby);
             if owners != 1 && !moving {
                 let manifest =
                     self.store.manifest(range).map(|manifest| (manifest.epoch, manifest.owner, manifest.released_to));

@@ -50,7 +50,7 @@ impl World {
         if process.owns() && self.size.news > 0 {
             steps.extend([Step::Commit(who), Step::Stand(who)]);
         }
-        let is_giving = process.steward.tenure(RANGE).is_some_and(|tenure| tenure.giving().is_some());
+        let is_giving = process.steward.ownership(RANGE).is_some_and(|tenure| tenure.outgoing_transfer().is_some());
         for (whom, other) in self.processes.iter().enumerate().filter(|(_, other)| other.node != process.node) {
             let Some(life) = other.steward.incarnation() else { continue };
             if !process.accused.contains(&life) {

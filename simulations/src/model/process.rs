@@ -3,9 +3,11 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use featuregrid_actors::ownership::engine::Steward;
-use featuregrid_actors::ownership::garbage::Pace;
-use featuregrid_actors::ownership::{CommitError, Effect, Message, Progress, Role, Snapshot};
+use featuregrid_actors::ownership::engine::OwnershipEngine;
+use featuregrid_actors::ownership::garbage::GarbageSettings;
+use featuregrid_actors::ownership::{
+    CommitError, EncodedSnapshot, OwnershipEffect, OwnershipMessage, ProgressSource, RangeRole,
+};
 use featuregrid_actors::ports::{Key, Monotonic, StoreReply, StoreRequest};
 use featuregrid_protocol::control::ControlChange;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, NodeId, PartitionId};
@@ -41,7 +43,7 @@ pub(super) enum Patience {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Letter {
     pub(super) from: Incarnation,
-    pub(super) message: Message,
+    pub(super) message: OwnershipMessage,
     /// Whether any number of time steps may pass before delivery.
     pub(super) is_slow: bool,
 }
@@ -49,13 +51,13 @@ pub(super) struct Letter {
 #[derive(Clone, Debug)]
 pub(super) struct Process {
     pub(super) node: NodeId,
-    pub(super) steward: Steward,
+    pub(super) steward: OwnershipEngine,
     pub(super) now: Monotonic,
     pub(super) is_awake: bool,
     pub(super) reaches_store: bool,
     pub(super) flights: Vec<Flight>,
     pub(super) letters: Vec<Letter>,
-    pub(super) outbox: Vec<(Incarnation, Message)>,
+    pub(super) outbox: Vec<(Incarnation, OwnershipMessage)>,
     /// The next offset of the only partition.
     applied: u64,
     /// Whether effects have stopped for a cut that has not been submitted yet.
@@ -68,10 +70,10 @@ impl Process {
     pub(super) fn new(node: NodeId, seed: u64) -> Self {
         let genesis = ControlChange::Genesis { ranges: 1, v0: at(0), definitions: String::new() };
         // Disable garbage collection: the time since its last run would distinguish states.
-        let never = Pace { every: Span(i64::MAX), age: GARBAGE_AGE };
+        let never = GarbageSettings { every: Span(i64::MAX), age: GARBAGE_AGE };
         Self {
             node,
-            steward: Steward::new(node, seed, Some(genesis)).collecting(never),
+            steward: OwnershipEngine::new(node, seed, Some(genesis)).with_garbage_settings(never),
             now: Monotonic(0),
             is_awake: true,
             reaches_store: true,
@@ -85,7 +87,7 @@ impl Process {
     }
 
     pub(super) fn owns(&self) -> bool {
-        self.steward.role(RANGE) == Role::Owner
+        self.steward.role(RANGE) == RangeRole::Owner
     }
 
     pub(super) fn may_have_effects(&self) -> bool {
@@ -93,7 +95,7 @@ impl Process {
     }
 
     pub(super) fn has_ended(&self) -> bool {
-        self.steward.ended().is_some()
+        self.steward.lease_loss().is_some()
     }
 
     /// Whether the process is neither paused nor ended.
@@ -115,14 +117,14 @@ impl Process {
 
     /// Passes the time, the desired placement and the failure detector's results to the engine.
     pub(super) fn look(&mut self, is_wished: bool, store: &mut Shared<Store>) -> Result<(), String> {
-        for what in [Progress::Reader, Progress::Fold, Progress::Disk] {
-            self.steward.progressed(what);
+        for what in [ProgressSource::Reader, ProgressSource::Fold, ProgressSource::Disk] {
+            self.steward.report_progress(what);
         }
-        self.steward.applied(RANGE, at(self.applied));
+        self.steward.set_applied(RANGE, at(self.applied));
         let wished: RangeSet = is_wished.then_some(RANGE).into_iter().collect();
-        self.turn(store, |steward, now| steward.wish(now, &wished))?;
+        self.turn(store, |steward, now| steward.set_desired(now, &wished))?;
         for life in self.accused.clone() {
-            self.turn(store, |steward, now| steward.down(now, life))?;
+            self.turn(store, |steward, now| steward.report_down(now, life))?;
         }
         Ok(())
     }
@@ -145,14 +147,14 @@ impl Process {
     /// Advances past a record that has no row for this range. Returns whether the offset will be written to the lease.
     pub(super) fn stand(&mut self) -> bool {
         let stands = [(RANGE, positions(self.applied + 1))];
-        let begins = self.steward.stand(self.now, &stands).is_ok();
+        let begins = self.steward.advance_idle(self.now, &stands).is_ok();
         self.applied += u64::from(begins);
         begins
     }
 
     /// Submits the state at the cut, or catches up first.
     pub(super) fn cut(&mut self, store: &mut Shared<Store>) -> Result<(), String> {
-        match self.steward.cut(self.now, RANGE, snapshot(self.applied)) {
+        match self.steward.commit_and_release(self.now, RANGE, snapshot(self.applied)) {
             Ok(effects) => {
                 self.is_cutting = false;
                 self.perform(effects, store)
@@ -169,32 +171,32 @@ impl Process {
     pub(super) fn turn(
         &mut self,
         store: &mut Shared<Store>,
-        input: impl FnOnce(&mut Steward, Monotonic) -> Vec<Effect>,
+        input: impl FnOnce(&mut OwnershipEngine, Monotonic) -> Vec<OwnershipEffect>,
     ) -> Result<(), String> {
         let effects = input(&mut self.steward, self.now);
         self.perform(effects, store)
     }
 
-    fn perform(&mut self, effects: Vec<Effect>, store: &mut Shared<Store>) -> Result<(), String> {
+    fn perform(&mut self, effects: Vec<OwnershipEffect>, store: &mut Shared<Store>) -> Result<(), String> {
         let mut effects = VecDeque::from(effects);
         while let Some(effect) = effects.pop_front() {
             match effect {
-                Effect::Store(request) if !self.reaches_store => {
+                OwnershipEffect::Store(request) if !self.reaches_store => {
                     effects.extend(self.steward.reply(self.now, &request.unanswered()));
                 }
-                Effect::Store(request) if self.steward.is_running() && decides_ownership(&request) => {
+                OwnershipEffect::Store(request) if self.steward.is_running() && decides_ownership(&request) => {
                     self.flights.push(Flight { request, reply: None, patience: Patience::Usual });
                 }
-                Effect::Store(request) => {
+                OwnershipEffect::Store(request) => {
                     let (reply, _) = store.perform(&request)?;
                     effects.extend(self.steward.reply(self.now, &reply));
                 }
-                Effect::Send { to, message } => self.outbox.push((to, message)),
-                Effect::Restore => effects.extend(self.steward.restored(self.now)),
-                Effect::StopEffects { .. } => self.is_cutting = true,
-                Effect::ResumeEffects { .. } | Effect::Demote { .. } => self.is_cutting = false,
-                Effect::End(_) => self.end(),
-                Effect::Damaged { key, error } => return Err(format!("{key}: {error}")),
+                OwnershipEffect::Send { to, message } => self.outbox.push((to, message)),
+                OwnershipEffect::Restore => effects.extend(self.steward.on_restored(self.now)),
+                OwnershipEffect::StopEffects { .. } => self.is_cutting = true,
+                OwnershipEffect::ResumeEffects { .. } | OwnershipEffect::Demote { .. } => self.is_cutting = false,
+                OwnershipEffect::End(_) => self.end(),
+                OwnershipEffect::Damaged { key, error } => return Err(format!("{key}: {error}")),
                 _ => {}
             }
         }
@@ -228,6 +230,6 @@ fn positions(next: u64) -> PartitionPositions {
     [(PartitionId(0), PartitionPosition::start(next))].into()
 }
 
-fn snapshot(next: u64) -> Snapshot {
-    Snapshot { positions: positions(next), index: ControlIndex(0), since: None, part: Arc::from([]) }
+fn snapshot(next: u64) -> EncodedSnapshot {
+    EncodedSnapshot { positions: positions(next), index: ControlIndex(0), since: None, part: Arc::from([]) }
 }

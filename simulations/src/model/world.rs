@@ -128,7 +128,7 @@ impl World {
                 let to = self.processes[whom].steward.incarnation().unwrap_or_default();
                 let give = |process: &mut Process, store: &mut Shared<Store>| {
                     // A refused transfer changes nothing.
-                    process.turn(store, |steward, now| steward.give(now, super::RANGE, to).unwrap_or_default())
+                    process.turn(store, |steward, now| steward.transfer(now, super::RANGE, to).unwrap_or_default())
                 };
                 self.with(who, give)?;
             }

@@ -14,7 +14,7 @@ use crate::environment::net::MessageClass;
 #[derive(Clone, Debug)]
 pub enum Message {
     /// Protocols B and C, addressed to one incarnation.
-    Steward { from: Incarnation, to: Incarnation, message: ownership::Message },
+    Steward { from: Incarnation, to: Incarnation, message: ownership::OwnershipMessage },
     /// Protocol A, to the node's reader of the partition.
     ToReader(ToReader),
     /// Protocol A, addressed to one incarnation.
@@ -44,7 +44,9 @@ impl Message {
     pub fn class(&self) -> MessageClass {
         match self {
             Self::Steward { message, .. } => match message {
-                ownership::Message::Look { .. } | ownership::Message::Report { .. } => MessageClass::Report,
+                ownership::OwnershipMessage::PollControlLog { .. } | ownership::OwnershipMessage::Report { .. } => {
+                    MessageClass::Report
+                }
                 _ => MessageClass::Move,
             },
             Self::ToReader(ToReader::Subscribe(_) | ToReader::Unsubscribe(_)) => MessageClass::Subscribe,

@@ -15,10 +15,10 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use copies::Copy;
 use featuregrid_actors::feed::receiver::FeedReceiver;
-use featuregrid_actors::ownership::Progress;
-use featuregrid_actors::ownership::control::History;
-use featuregrid_actors::ownership::engine::Steward;
-use featuregrid_actors::ownership::garbage::Pace;
+use featuregrid_actors::ownership::ProgressSource;
+use featuregrid_actors::ownership::control::ActivationHistory;
+use featuregrid_actors::ownership::engine::OwnershipEngine;
+use featuregrid_actors::ownership::garbage::GarbageSettings;
 use featuregrid_actors::ports::{Monotonic, StoreReply, StoreRequest};
 use featuregrid_actors::shard::Shard;
 use featuregrid_protocol::control::{ControlChange, ControlDecision};
@@ -38,7 +38,7 @@ use crate::plan::Cluster;
 use crate::random::Random;
 
 /// Fast garbage collection, because runs last only seconds.
-const GARBAGE: Pace = Pace { every: Span::millis(900), age: Span::millis(1_500) };
+const GARBAGE: GarbageSettings = GarbageSettings { every: Span::millis(900), age: Span::millis(1_500) };
 
 /// Operator requests, visible to all nodes.
 #[derive(Clone, Debug, Default)]
@@ -104,10 +104,10 @@ pub struct Node {
     pub me: Incarnation,
     random: Random,
     /// Protocols B and C.
-    pub steward: Steward,
+    pub steward: OwnershipEngine,
     genesis: ControlChange,
     /// The activations known; `None` before genesis was read.
-    pub history: Option<History>,
+    pub history: Option<ActivationHistory>,
     pub shard: Option<Shard>,
     /// Protocol A, receiving side.
     pub receivers: BTreeMap<PartitionId, FeedReceiver>,
@@ -127,7 +127,7 @@ impl Node {
     /// A process that begins with empty memory.
     #[must_use]
     pub fn new(id: NodeId, mut random: Random, genesis: ControlChange, cluster: &Cluster) -> Self {
-        let steward = Steward::new(id, random.next(), Some(genesis.clone())).collecting(GARBAGE);
+        let steward = OwnershipEngine::new(id, random.next(), Some(genesis.clone())).with_garbage_settings(GARBAGE);
         Self {
             id,
             me: Incarnation { node: id, boot: 0 },
@@ -184,12 +184,12 @@ impl Node {
 
     /// One tick: advances timers, reads the log and runs periodic tasks.
     pub fn on_turn(&mut self, around: &mut Around<'_>) {
-        for progress in [Progress::Reader, Progress::Fold, Progress::Disk] {
-            self.steward.progressed(progress);
+        for progress in [ProgressSource::Reader, ProgressSource::Fold, ProgressSource::Disk] {
+            self.steward.report_progress(progress);
         }
         let effects = self.steward.tick(around.mono);
         self.perform(around, effects);
-        if self.steward.ended().is_some() {
+        if self.steward.lease_loss().is_some() {
             self.begin_again(around);
         }
         self.turn_feed(around);
@@ -205,7 +205,8 @@ impl Node {
     /// Starts a new incarnation after the lease was lost. The process keeps its state provisionally.
     fn begin_again(&mut self, around: &mut Around<'_>) {
         around.acts.push(Act::Mark("lapses", 1));
-        self.steward = Steward::new(self.id, self.random.next(), Some(self.genesis.clone())).collecting(GARBAGE);
+        self.steward = OwnershipEngine::new(self.id, self.random.next(), Some(self.genesis.clone()))
+            .with_garbage_settings(GARBAGE);
         self.running = false;
         self.readings.clear();
         if let Some((index, since)) = self.held.take() {

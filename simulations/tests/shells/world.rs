@@ -8,7 +8,7 @@ use featuregrid_actors::host::{
     ActorSupervisor, InstallRequest, ShardActor, ShardArguments, ShardHandle, ShardRead, ShardReadItem,
     ShardReadOutcome, ShardStopped, SharedFrame, SupervisedChild,
 };
-use featuregrid_actors::ownership::control::History;
+use featuregrid_actors::ownership::control::ActivationHistory;
 use featuregrid_actors::ports::Monotonic;
 use featuregrid_actors::shard::{Bound, InMemory, Selection, Walked};
 use featuregrid_actors::{decode, window};
@@ -77,7 +77,7 @@ pub(crate) struct World {
     log: SimLog,
     judge: Judge,
     plan: Arc<Plan>,
-    history: Arc<History>,
+    history: Arc<ActivationHistory>,
     lives: Vec<Life>,
     kills: [u32; SHARDS],
     feeds: BTreeMap<RangeId, Feed>,
@@ -121,7 +121,7 @@ impl World {
             producer: Producer::new(random.fork("producer"), WORKLOAD),
             log: SimLog::new(TopicId::default(), PARTITIONS),
             judge,
-            history: Arc::new(History::new(Arc::clone(&plan))),
+            history: Arc::new(ActivationHistory::new(Arc::clone(&plan))),
             plan,
             lives,
             kills: [0; SHARDS],

@@ -12,10 +12,10 @@ fn range() -> RangeId {
     RangeId::split_evenly(4)[1]
 }
 
-fn claimant() -> Claimant {
+fn claimant() -> ClaimRequest {
     let nonce = Nonce(1);
     let v0 = v(&[(0, 5)]);
-    Claimant { me: life(1, 1), nonce, released: None, v0, index: ControlIndex(2) }
+    ClaimRequest { me: incarnation(1, 1), nonce, released: None, v0, index: ControlIndex(2) }
 }
 
 fn manifest(epoch: u64, owner: Option<Incarnation>, released_to: Option<Incarnation>) -> Manifest {
@@ -26,18 +26,18 @@ fn manifest(epoch: u64, owner: Option<Incarnation>, released_to: Option<Incarnat
 }
 
 struct Script {
-    claim: Claim,
+    claim: RangeClaim,
     requests: Requests,
-    cleared: Cleared,
+    fenced: FencedNodes,
 }
 
 impl Script {
-    fn new(claimant: Claimant, cleared: &[Incarnation]) -> Self {
-        let cleared = cleared.iter().map(|life| (*life, NodeRecord::default())).collect();
-        Self { claim: Claim::new(range(), claimant), requests: Requests::new(1, 1), cleared }
+    fn new(claimant: ClaimRequest, fenced: &[Incarnation]) -> Self {
+        let fenced = fenced.iter().map(|incarnation| (*incarnation, NodeRecord::default())).collect();
+        Self { claim: RangeClaim::new(range(), claimant), requests: Requests::new(1, 1), fenced }
     }
 
-    fn at(&mut self, now: Monotonic, leased: bool) -> Vec<Effect> {
+    fn at(&mut self, now: Monotonic, leased: bool) -> Vec<OwnershipEffect> {
         let mut out = Vec::new();
         self.claim.advance(now, leased, &mut self.requests, &mut out);
         out
@@ -45,7 +45,7 @@ impl Script {
 
     fn answer(&mut self, reply: &StoreReply) {
         let mut out = Vec::new();
-        assert!(self.claim.reply(ms(10), reply, &self.cleared, &mut out));
+        assert!(self.claim.reply(ms(10), reply, &self.fenced, &mut out));
         assert_eq!(out, []);
     }
 
@@ -66,42 +66,46 @@ fn first_claim_starts_at_genesis_offsets() {
     let write = request(&script.at(ms(1), true));
     assert_eq!(condition(&write), PutCondition::Absent);
     let first: Manifest = body(&write);
-    assert_eq!((first.epoch, first.owner, first.index), (Epoch(1), Some(life(1, 1)), ControlIndex(2)));
+    assert_eq!((first.epoch, first.owner, first.index), (Epoch(1), Some(incarnation(1, 1)), ControlIndex(2)));
     assert_eq!(offsets(&first.positions), v(&[(0, 5)]));
     script.answer(&done(&write, 1));
-    assert_eq!(script.claim.outcome(), Some(&Claimed::Mine(Known { manifest: first, etag: etag(1) })));
+    assert_eq!(
+        script.claim.outcome(),
+        Some(&ClaimOutcome::Acquired(VersionedManifest { manifest: first, etag: etag(1) }))
+    );
 }
 
 #[test]
 fn a_released_range_is_taken_with_the_next_epoch_and_all_its_state() {
-    let released = manifest(6, None, Some(life(1, 1)));
+    let released = manifest(6, None, Some(incarnation(1, 1)));
     let mut script = Script::new(claimant(), &[]);
     let write = script.read(&released).unwrap();
     assert_eq!(condition(&write), PutCondition::Matches(etag(4)));
-    let next = Manifest { epoch: Epoch(7), owner: Some(life(1, 1)), released_to: None, nonce: Nonce(1), ..released };
+    let next =
+        Manifest { epoch: Epoch(7), owner: Some(incarnation(1, 1)), released_to: None, nonce: Nonce(1), ..released };
     assert_eq!(body::<Manifest>(&write), next);
 }
 
 #[test]
 fn c6_claim_merges_positions_from_the_fenced_lease() {
-    let dead = manifest(6, Some(life(2, 1)), None);
+    let dead = manifest(6, Some(incarnation(2, 1)), None);
     let mut script = Script::new(claimant(), &[]);
     let mut record = NodeRecord::default();
     record.add(&[(PartitionId(0), PartitionPosition::start(95))].into(), [&dead]);
-    script.cleared.insert(life(2, 1), record);
+    script.fenced.insert(incarnation(2, 1), record);
     let write = script.read(&dead).unwrap();
     assert_eq!(offsets(&body::<Manifest>(&write).positions), v(&[(0, 95)]));
 }
 
 #[test]
 fn claim_requires_a_free_released_or_fenced_range() {
-    let me = life(1, 1);
-    let other = life(2, 1);
-    let reclaimer = Claimant { released: Some(Epoch(6)), ..claimant() };
-    for (claimant, owner, released_to, cleared, may) in [
+    let me = incarnation(1, 1);
+    let other = incarnation(2, 1);
+    let reclaimer = ClaimRequest { released: Some(Epoch(6)), ..claimant() };
+    for (claimant, owner, released_to, fenced, may) in [
         (claimant(), Some(other), None, vec![], false),
         (claimant(), Some(other), None, vec![other], true),
-        (claimant(), Some(life(1, 0)), None, vec![], false),
+        (claimant(), Some(incarnation(1, 0)), None, vec![], false),
         (claimant(), None, None, vec![], true),
         (claimant(), None, Some(me), vec![], true),
         (claimant(), None, Some(other), vec![], false),
@@ -109,15 +113,15 @@ fn claim_requires_a_free_released_or_fenced_range() {
         (reclaimer.clone(), None, Some(other), vec![], true),
         (reclaimer, Some(other), None, vec![], false),
     ] {
-        let mut script = Script::new(claimant, &cleared);
+        let mut script = Script::new(claimant, &fenced);
         let write = script.read(&manifest(6, owner, released_to));
-        assert_eq!(write.is_some(), may, "{owner:?} {released_to:?} {cleared:?}");
+        assert_eq!(write.is_some(), may, "{owner:?} {released_to:?} {fenced:?}");
         if !may {
-            assert_eq!(script.claim.outcome(), Some(&Claimed::Refused { epoch: Epoch(6), owner, released_to }));
+            assert_eq!(script.claim.outcome(), Some(&ClaimOutcome::Refused { epoch: Epoch(6), owner, released_to }));
         }
     }
     // A release in an earlier epoch gives no right to reclaim.
-    let mut script = Script::new(Claimant { released: Some(Epoch(5)), ..self::claimant() }, &[]);
+    let mut script = Script::new(ClaimRequest { released: Some(Epoch(5)), ..self::claimant() }, &[]);
     assert_eq!(script.read(&manifest(6, None, Some(other))), None);
 }
 
@@ -136,8 +140,8 @@ fn claim_that_loses_the_race_is_refused() {
     let write = script.read(&manifest(6, None, None)).unwrap();
     script.answer(&put(&write, PutOutcome::Lost));
     let back = request(&script.at(ms(30), true));
-    script.answer(&found(&back, &manifest(7, Some(life(2, 1)), None), 5));
-    let refused = Claimed::Refused { epoch: Epoch(7), owner: Some(life(2, 1)), released_to: None };
+    script.answer(&found(&back, &manifest(7, Some(incarnation(2, 1)), None), 5));
+    let refused = ClaimOutcome::Refused { epoch: Epoch(7), owner: Some(incarnation(2, 1)), released_to: None };
     assert_eq!(script.claim.outcome(), Some(&refused));
 }
 
@@ -145,24 +149,24 @@ proptest! {
     /// Exactly one of several concurrent claims wins, with the next epoch, under any interleaving.
     #[test]
     fn one_claimant_wins(order in prop::collection::vec(0usize..3, 0..40)) {
-        let mut shelf = Shelf::default();
-        shelf.put(Key::Manifest(range()), &manifest(6, None, None));
+        let mut store = ScriptedStore::default();
+        store.put(Key::Manifest(range()), &manifest(6, None, None));
         let mut claims: Vec<_> = (0..3u32).map(|node| {
-            let claimant = Claimant { me: life(node, 1), nonce: Nonce(100 + u64::from(node)), ..claimant() };
+            let claimant = ClaimRequest { me: incarnation(node, 1), nonce: Nonce(100 + u64::from(node)), ..claimant() };
             (Script::new(claimant, &[]), None::<StoreRequest>)
         }).collect();
         for at in order.into_iter().chain((0..30).map(|i| i % 3)) {
             let (script, open) = &mut claims[at];
             match open.take() {
-                Some(request) => script.answer(&shelf.answer(&request)),
+                Some(request) => script.answer(&store.answer(&request)),
                 None => *open = requests(&script.at(ms(1_000), true)).pop(),
             }
         }
-        let winners: Vec<_> = claims.iter().filter(|(s, _)| matches!(s.claim.outcome(), Some(Claimed::Mine(_)))).collect();
+        let winners: Vec<_> = claims.iter().filter(|(s, _)| matches!(s.claim.outcome(), Some(ClaimOutcome::Acquired(_)))).collect();
         prop_assert_eq!(winners.len(), 1);
         prop_assert!(claims.iter().all(|(script, _)| script.claim.outcome().is_some()));
-        let stands: Manifest = shelf.read(&Key::Manifest(range())).unwrap();
-        prop_assert_eq!(stands.epoch, Epoch(7));
-        prop_assert_eq!(stands.owner, Some(winners[0].0.claim.claimant.me));
+        let stored: Manifest = store.read(&Key::Manifest(range())).unwrap();
+        prop_assert_eq!(stored.epoch, Epoch(7));
+        prop_assert_eq!(stored.owner, Some(winners[0].0.claim.claimant.me));
     }
 }

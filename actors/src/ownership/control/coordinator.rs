@@ -16,14 +16,14 @@ use featuregrid_protocol::mutations::{Plant, enabled};
 use featuregrid_protocol::position::{OffsetVector, offsets};
 use featuregrid_protocol::range::RangeId;
 
-use super::participant::{decoded, encoded};
-use crate::ownership::{Conclusion, Effect, Message};
+use super::participant::{decode_or_report, encode_or_report};
+use crate::ownership::{OwnershipEffect, OwnershipMessage, ProposalOutcome};
 use crate::ports::gather::{Gather, Gathered};
 use crate::ports::write::{Verdict, Write};
 use crate::ports::{Key, Monotonic, Prefix, PutCondition, Requests, StoreReply};
 
 #[derive(Clone, Debug)]
-pub struct Proposal {
+pub struct ControlProposal {
     /// The entry; its index is the first free one.
     pub entry: ControlEntry,
     /// The latest active entry and its activation offsets.
@@ -36,10 +36,10 @@ pub struct Proposal {
 
 /// Drives one proposal to its outcome.
 #[derive(Clone, Debug)]
-pub struct Coordinator {
-    proposal: Proposal,
+pub struct ControlCoordinator {
+    proposal: ControlProposal,
     requests: Requests,
-    phase: Phase,
+    phase: CoordinatorPhase,
     /// Incarnations with a lease, in any state, in the listing made after the entry was created.
     listed: BTreeSet<Incarnation>,
     /// The subset of `listed` that must report.
@@ -48,7 +48,7 @@ pub struct Coordinator {
 }
 
 #[derive(Clone, Debug)]
-enum Phase {
+enum CoordinatorPhase {
     /// Checks that all manifests store the active index.
     Checking(Gather),
     /// Creates the entry.
@@ -74,17 +74,17 @@ enum Phase {
         write: Write,
         decision: ControlDecision,
     },
-    Concluded(Conclusion),
+    Concluded(ProposalOutcome),
 }
 
-impl Coordinator {
+impl ControlCoordinator {
     #[must_use]
-    pub fn new(proposal: Proposal, requests: Requests) -> Self {
+    pub fn new(proposal: ControlProposal, requests: Requests) -> Self {
         let manifests = Gather::keys(proposal.ranges.iter().copied().map(Key::Manifest));
         Self {
             proposal,
             requests,
-            phase: Phase::Checking(manifests),
+            phase: CoordinatorPhase::Checking(manifests),
             listed: BTreeSet::new(),
             expected: BTreeSet::new(),
             reports: BTreeMap::new(),
@@ -97,9 +97,9 @@ impl Coordinator {
     }
 
     #[must_use]
-    pub fn conclusion(&self) -> Option<&Conclusion> {
+    pub fn outcome(&self) -> Option<&ProposalOutcome> {
         match &self.phase {
-            Phase::Concluded(conclusion) => Some(conclusion),
+            CoordinatorPhase::Concluded(conclusion) => Some(conclusion),
             _ => None,
         }
     }
@@ -112,7 +112,7 @@ impl Coordinator {
         from: Incarnation,
         index: ControlIndex,
         frontier: OffsetVector,
-        out: &mut Vec<Effect>,
+        out: &mut Vec<OwnershipEffect>,
     ) {
         if index == self.index() {
             self.reports.entry(from).or_insert(frontier);
@@ -121,12 +121,14 @@ impl Coordinator {
     }
 
     /// Handles a store reply. Returns whether it belongs to a pending request.
-    pub fn reply(&mut self, now: Monotonic, reply: &StoreReply, out: &mut Vec<Effect>) -> bool {
+    pub fn reply(&mut self, now: Monotonic, reply: &StoreReply, out: &mut Vec<OwnershipEffect>) -> bool {
         let awaited = match &mut self.phase {
-            Phase::Creating(write) | Phase::Deciding { write, .. } => write.accept(now, reply),
-            Phase::Checking(gather) | Phase::Reading(gather) => gather.accept(now, reply),
-            Phase::Listing { leases, .. } | Phase::Relisting { leases, .. } => leases.accept(now, reply),
-            Phase::Collecting { .. } | Phase::Concluded(_) => false,
+            CoordinatorPhase::Creating(write) | CoordinatorPhase::Deciding { write, .. } => write.accept(now, reply),
+            CoordinatorPhase::Checking(gather) | CoordinatorPhase::Reading(gather) => gather.accept(now, reply),
+            CoordinatorPhase::Listing { leases, .. } | CoordinatorPhase::Relisting { leases, .. } => {
+                leases.accept(now, reply)
+            }
+            CoordinatorPhase::Collecting { .. } | CoordinatorPhase::Concluded(_) => false,
         };
         if awaited {
             self.advance(now, out);
@@ -134,99 +136,112 @@ impl Coordinator {
         awaited
     }
 
-    pub fn advance(&mut self, now: Monotonic, out: &mut Vec<Effect>) {
+    pub fn advance(&mut self, now: Monotonic, out: &mut Vec<OwnershipEffect>) {
         while let Some(next) = self.step(now, out) {
             self.phase = next;
         }
         let requests = &mut self.requests;
         match &mut self.phase {
-            Phase::Creating(write) | Phase::Deciding { write, .. } => {
-                out.extend(write.poll(now, requests).map(Effect::Store));
+            CoordinatorPhase::Creating(write) | CoordinatorPhase::Deciding { write, .. } => {
+                out.extend(write.poll(now, requests).map(OwnershipEffect::Store));
             }
-            Phase::Checking(gather) | Phase::Reading(gather) => {
-                out.extend(gather.poll(now, requests).into_iter().map(Effect::Store));
+            CoordinatorPhase::Checking(gather) | CoordinatorPhase::Reading(gather) => {
+                out.extend(gather.poll(now, requests).into_iter().map(OwnershipEffect::Store));
             }
-            Phase::Listing { leases, .. } | Phase::Relisting { leases, .. } => {
-                out.extend(leases.poll(now, requests).into_iter().map(Effect::Store));
+            CoordinatorPhase::Listing { leases, .. } | CoordinatorPhase::Relisting { leases, .. } => {
+                out.extend(leases.poll(now, requests).into_iter().map(OwnershipEffect::Store));
             }
-            Phase::Collecting { .. } | Phase::Concluded(_) => {}
+            CoordinatorPhase::Collecting { .. } | CoordinatorPhase::Concluded(_) => {}
         }
     }
 
     /// The next phase, if the current one is complete.
-    fn step(&mut self, now: Monotonic, out: &mut Vec<Effect>) -> Option<Phase> {
+    fn step(&mut self, now: Monotonic, out: &mut Vec<OwnershipEffect>) -> Option<CoordinatorPhase> {
         match &self.phase {
-            Phase::Checking(manifests) => self.checked(manifests.done()?, out),
-            Phase::Creating(write) => match write.verdict()? {
-                Verdict::Done { .. } => Some(Phase::Listing { leases: Gather::prefix(Prefix::Leases), since: now }),
-                Verdict::Lost { .. } => Some(Phase::Concluded(Conclusion::Superseded)),
+            CoordinatorPhase::Checking(manifests) => self.check_manifests(manifests.done()?, out),
+            CoordinatorPhase::Creating(write) => match write.verdict()? {
+                Verdict::Done { .. } => {
+                    Some(CoordinatorPhase::Listing { leases: Gather::prefix(Prefix::Leases), since: now })
+                }
+                Verdict::Lost { .. } => Some(CoordinatorPhase::Concluded(ProposalOutcome::Superseded)),
             },
-            Phase::Listing { leases, since } => {
+            CoordinatorPhase::Listing { leases, since } => {
                 let since = *since;
                 let leases = leases.done()?.clone();
                 self.listed(since, &leases, out)
             }
-            Phase::Collecting { .. } if self.expected.iter().all(|life| self.reports.contains_key(life)) => {
-                Some(Phase::Reading(Gather::keys(self.proposal.ranges.iter().copied().map(Key::Manifest))))
+            CoordinatorPhase::Collecting { .. }
+                if self.expected.iter().all(|incarnation| self.reports.contains_key(incarnation)) =>
+            {
+                Some(CoordinatorPhase::Reading(Gather::keys(self.proposal.ranges.iter().copied().map(Key::Manifest))))
             }
             // The missing nodes are down or unreachable. Any node may abort now.
-            Phase::Collecting { since } if now - *since >= HOLD_MAX => self.decide(ControlDecision::Aborted, out),
-            Phase::Collecting { .. } => None,
-            Phase::Reading(manifests) => {
+            CoordinatorPhase::Collecting { since } if now - *since >= HOLD_MAX => {
+                self.decide(ControlDecision::Aborted, out)
+            }
+            CoordinatorPhase::Collecting { .. } => None,
+            CoordinatorPhase::Reading(manifests) => {
                 let manifests = manifests_of(manifests.done()?, out);
                 match manifests {
-                    Some(manifests) => Some(Phase::Relisting { manifests, leases: Gather::prefix(Prefix::Leases) }),
+                    Some(manifests) => {
+                        Some(CoordinatorPhase::Relisting { manifests, leases: Gather::prefix(Prefix::Leases) })
+                    }
                     None => self.decide(ControlDecision::Aborted, out),
                 }
             }
-            Phase::Relisting { manifests, leases } => {
-                let joined = holders(leases.done()?).filter(|life| !self.listed.contains(life)).collect();
+            CoordinatorPhase::Relisting { manifests, leases } => {
+                let joined = holders(leases.done()?).filter(|incarnation| !self.listed.contains(incarnation)).collect();
                 self.decide(self.decision(manifests, &joined), out)
             }
-            Phase::Deciding { write, decision } => {
+            CoordinatorPhase::Deciding { write, decision } => {
                 let decision = match write.verdict()? {
                     Verdict::Done { .. } => decision.clone(),
                     // Another node decided first; the stored decision is final.
-                    Verdict::Lost { found } => decoded(&Key::Decision(self.index()), found.as_ref()?, out)?,
+                    Verdict::Lost { found } => decode_or_report(&Key::Decision(self.index()), found.as_ref()?, out)?,
                 };
-                self.tell_all(out);
-                Some(Phase::Concluded(Conclusion::Decided(decision)))
+                self.notify_participants(out);
+                Some(CoordinatorPhase::Concluded(ProposalOutcome::Decided(decision)))
             }
-            Phase::Concluded(_) => None,
+            CoordinatorPhase::Concluded(_) => None,
         }
     }
 
     /// Creates the entry only if all manifests store the active index: no range may fall more than one activation
     /// behind.
-    fn checked(&self, manifests: &Gathered, out: &mut Vec<Effect>) -> Option<Phase> {
+    fn check_manifests(&self, manifests: &Gathered, out: &mut Vec<OwnershipEffect>) -> Option<CoordinatorPhase> {
         let manifests = manifests_of(manifests, out);
         let behind = manifests.and_then(|manifests| {
             manifests.values().find(|manifest| manifest.index < self.proposal.active.0).map(|manifest| manifest.range)
         });
         if let (Some(range), false) = (behind, self.proposal.overridden) {
-            return Some(Phase::Concluded(Conclusion::NotReady(range)));
+            return Some(CoordinatorPhase::Concluded(ProposalOutcome::NotReady(range)));
         }
         let key = Key::Control(self.index());
-        let body = encoded(&key, &self.proposal.entry, out)?;
-        Some(Phase::Creating(Write::new(key, body, PutCondition::Absent)))
+        let body = encode_or_report(&key, &self.proposal.entry, out)?;
+        Some(CoordinatorPhase::Creating(Write::new(key, body, PutCondition::Absent)))
     }
 
-    fn listed(&mut self, since: Monotonic, leases: &Gathered, out: &mut Vec<Effect>) -> Option<Phase> {
+    fn listed(
+        &mut self,
+        since: Monotonic,
+        leases: &Gathered,
+        out: &mut Vec<OwnershipEffect>,
+    ) -> Option<CoordinatorPhase> {
         for (key, object) in leases {
-            let Key::Lease(life) = key else { continue };
-            self.listed.insert(*life);
-            let lease: Option<Lease> = object.as_ref().and_then(|object| decoded(key, object, out));
+            let Key::Lease(incarnation) = key else { continue };
+            self.listed.insert(*incarnation);
+            let lease: Option<Lease> = object.as_ref().and_then(|object| decode_or_report(key, object, out));
             // An undecodable lease may be active. Wait for its report, and abort on timeout.
             if lease.is_none_or(|lease| lease.state == LeaseState::Active) {
-                self.expected.insert(*life);
+                self.expected.insert(*incarnation);
             }
         }
-        self.tell_all(out);
-        Some(Phase::Collecting { since })
+        self.notify_participants(out);
+        Some(CoordinatorPhase::Collecting { since })
     }
 
     fn decision(&self, manifests: &BTreeMap<RangeId, Manifest>, joined: &BTreeSet<Incarnation>) -> ControlDecision {
-        let held = |life: &Incarnation| self.reports.contains_key(life) || joined.contains(life);
+        let held = |incarnation: &Incarnation| self.reports.contains_key(incarnation) || joined.contains(incarnation);
         if !manifests.values().filter_map(|manifest| manifest.owner).all(|owner| held(&owner)) {
             return ControlDecision::Aborted;
         }
@@ -241,32 +256,36 @@ impl Coordinator {
         ControlDecision::Active(at)
     }
 
-    fn decide(&self, decision: ControlDecision, out: &mut Vec<Effect>) -> Option<Phase> {
+    fn decide(&self, decision: ControlDecision, out: &mut Vec<OwnershipEffect>) -> Option<CoordinatorPhase> {
         let key = Key::Decision(self.index());
-        let body = encoded(&key, &decision, out)?;
-        Some(Phase::Deciding { write: Write::new(key, body, PutCondition::Absent), decision })
+        let body = encode_or_report(&key, &decision, out)?;
+        Some(CoordinatorPhase::Deciding { write: Write::new(key, body, PutCondition::Absent), decision })
     }
 
     /// Notifies the participants, so that they need not wait for their next poll.
-    fn tell_all(&self, out: &mut Vec<Effect>) {
-        let message = Message::Look { index: self.index() };
-        out.extend(self.expected.iter().map(|life| Effect::Send { to: *life, message: message.clone() }));
+    fn notify_participants(&self, out: &mut Vec<OwnershipEffect>) {
+        let message = OwnershipMessage::PollControlLog { index: self.index() };
+        out.extend(
+            self.expected
+                .iter()
+                .map(|incarnation| OwnershipEffect::Send { to: *incarnation, message: message.clone() }),
+        );
     }
 }
 
 /// Decodes all existing manifests; `None` if one is undecodable.
-fn manifests_of(gathered: &Gathered, out: &mut Vec<Effect>) -> Option<BTreeMap<RangeId, Manifest>> {
+fn manifests_of(gathered: &Gathered, out: &mut Vec<OwnershipEffect>) -> Option<BTreeMap<RangeId, Manifest>> {
     let mut manifests = BTreeMap::new();
     for (key, object) in gathered {
         if let (Key::Manifest(range), Some(object)) = (key, object) {
-            manifests.insert(*range, decoded(key, object, out)?);
+            manifests.insert(*range, decode_or_report(key, object, out)?);
         }
     }
     Some(manifests)
 }
 
 fn holders(leases: &Gathered) -> impl Iterator<Item = Incarnation> {
-    leases.keys().filter_map(|key| if let Key::Lease(life) = key { Some(*life) } else { None })
+    leases.keys().filter_map(|key| if let Key::Lease(incarnation) = key { Some(*incarnation) } else { None })
 }
 
 #[cfg(test)]

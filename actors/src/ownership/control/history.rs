@@ -11,7 +11,7 @@ use featuregrid_protocol::position::OffsetVector;
 
 /// An activated control entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Activation {
+pub struct PlanActivation {
     pub index: ControlIndex,
     /// The activation offsets; a partition that is not listed switches at 0.
     pub at: OffsetVector,
@@ -20,16 +20,16 @@ pub struct Activation {
 
 /// All activations known to a node, genesis first.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct History {
-    activations: Vec<Activation>,
+pub struct ActivationHistory {
+    activations: Vec<PlanActivation>,
 }
 
-impl History {
+impl ActivationHistory {
     /// A history that begins with the plan of entry 0, in force from the first record on.
     #[must_use]
     pub fn new(genesis: Arc<Plan>) -> Self {
         let index = ControlIndex(0);
-        Self { activations: vec![Activation { index, at: OffsetVector::default(), plan: genesis }] }
+        Self { activations: vec![PlanActivation { index, at: OffsetVector::default(), plan: genesis }] }
     }
 
     /// Records the activation of entry `index`, unless it is at or before the latest one. Aborted entries are never
@@ -46,7 +46,7 @@ impl History {
             at,
             latest.at
         );
-        self.activations.push(Activation { index, at, plan });
+        self.activations.push(PlanActivation { index, at, plan });
     }
 
     /// The index in force for the record at `offset`.
@@ -78,7 +78,7 @@ impl History {
 
     /// The latest activation; reads use its plan.
     #[must_use]
-    pub fn latest(&self) -> &Activation {
+    pub fn latest(&self) -> &PlanActivation {
         // There is always genesis.
         &self.activations[self.activations.len() - 1]
     }
@@ -91,17 +91,17 @@ impl History {
     }
 
     /// Every activation, oldest first.
-    pub fn iter(&self) -> impl DoubleEndedIterator<Item = &Activation> {
+    pub fn iter(&self) -> impl DoubleEndedIterator<Item = &PlanActivation> {
         self.activations.iter()
     }
 
-    fn at(&self, partition: PartitionId, offset: Offset) -> &Activation {
+    fn at(&self, partition: PartitionId, offset: Offset) -> &PlanActivation {
         let newest = self.activations.iter().rev().find(|a| a.at.get(partition) <= offset);
         newest.unwrap_or(&self.activations[0])
     }
 }
 
-impl crate::feed::ControlIndexLookup for History {
+impl crate::feed::ControlIndexLookup for ActivationHistory {
     fn index_at(&self, partition: PartitionId, offset: Offset) -> ControlIndex {
         self.index_at(partition, offset)
     }

@@ -10,13 +10,13 @@ use featuregrid_protocol::limits::{CONTROL_POLL_EVERY, HOLD_MAX, REPORT_EVERY};
 use featuregrid_protocol::mutations::{Plant, enabled};
 use featuregrid_protocol::position::OffsetVector;
 
-use crate::ownership::{Effect, Message};
+use crate::ownership::{OwnershipEffect, OwnershipMessage};
 use crate::ports::write::{Verdict, Write};
 use crate::ports::{GetOutcome, Key, Monotonic, Object, PutCondition, RequestId, Requests, StoreReply, StoreRequest};
 
 /// One incarnation's view of the control log.
 #[derive(Clone, Debug)]
-pub struct Participant {
+pub struct ControlParticipant {
     me: Incarnation,
     requests: Requests,
     /// The entry to create if the control log is empty.
@@ -25,15 +25,15 @@ pub struct Participant {
     /// The first entry without a known decision.
     next: ControlIndex,
     active: Option<(ControlIndex, OffsetVector)>,
-    grid: Option<(u32, OffsetVector)>,
-    state: State,
+    genesis_layout: Option<(u32, OffsetVector)>,
+    state: ParticipantState,
     caught_up: bool,
     reading: Option<RequestId>,
     due: Monotonic,
 }
 
 #[derive(Clone, Debug)]
-enum State {
+enum ParticipantState {
     /// Entry `next` has not been found yet.
     Watching,
     /// The entry was found; its decision has not been read yet.
@@ -56,7 +56,7 @@ struct Hold {
     ignored: bool,
 }
 
-impl Participant {
+impl ControlParticipant {
     /// Starts reading the log at entry 0. The lease must already exist (PROTOCOLS B3): then either the coordinator
     /// lists the lease, or this read finds its entry.
     #[must_use]
@@ -68,8 +68,8 @@ impl Participant {
             creating: None,
             next: ControlIndex(0),
             active: None,
-            grid: None,
-            state: State::Watching,
+            genesis_layout: None,
+            state: ParticipantState::Watching,
             caught_up: false,
             reading: None,
             due: Monotonic::MIN,
@@ -85,7 +85,7 @@ impl Participant {
     /// The index for the next proposal; `None` while an entry is undecided or the end of the log has not been reached.
     #[must_use]
     pub fn free_index(&self) -> Option<ControlIndex> {
-        (self.caught_up && matches!(self.state, State::Watching)).then_some(self.next)
+        (self.caught_up && matches!(self.state, ParticipantState::Watching)).then_some(self.next)
     }
 
     /// The latest active entry and its activation offsets.
@@ -96,15 +96,15 @@ impl Participant {
 
     /// The number of ranges and their start offsets, as fixed by genesis.
     #[must_use]
-    pub fn grid(&self) -> Option<&(u32, OffsetVector)> {
-        self.grid.as_ref()
+    pub fn genesis_layout(&self) -> Option<&(u32, OffsetVector)> {
+        self.genesis_layout.as_ref()
     }
 
     /// The entry that holds this node.
     #[must_use]
     pub fn held_by(&self) -> Option<ControlIndex> {
         match &self.state {
-            State::Holding(hold) if !hold.ignored => Some(hold.entry.index),
+            ParticipantState::Holding(hold) if !hold.ignored => Some(hold.entry.index),
             _ => None,
         }
     }
@@ -112,7 +112,7 @@ impl Participant {
     /// How far this node may send and apply: the next offset it may reach, or `None` without a hold.
     #[must_use]
     pub fn limit(&self, partition: PartitionId) -> Option<Offset> {
-        let State::Holding(hold) = &self.state else { return None };
+        let ParticipantState::Holding(hold) = &self.state else { return None };
         if hold.ignored {
             return None;
         }
@@ -126,8 +126,14 @@ impl Participant {
     }
 
     /// Records that the data path has stopped at these next offsets.
-    pub fn held(&mut self, now: Monotonic, index: ControlIndex, frontier: OffsetVector, out: &mut Vec<Effect>) {
-        if let State::Holding(hold) = &mut self.state
+    pub fn on_held(
+        &mut self,
+        now: Monotonic,
+        index: ControlIndex,
+        frontier: OffsetVector,
+        out: &mut Vec<OwnershipEffect>,
+    ) {
+        if let ParticipantState::Holding(hold) = &mut self.state
             && hold.entry.index == index
             && hold.frontier.is_none()
         {
@@ -141,48 +147,48 @@ impl Participant {
     }
 
     /// Polls immediately because another node has seen entry `index`.
-    pub fn hint(&mut self, now: Monotonic, index: ControlIndex, out: &mut Vec<Effect>) {
+    pub fn hint(&mut self, now: Monotonic, index: ControlIndex, out: &mut Vec<OwnershipEffect>) {
         if index >= self.next {
             self.due = self.due.min(now);
         }
         self.advance(now, out);
     }
 
-    pub fn advance(&mut self, now: Monotonic, out: &mut Vec<Effect>) {
-        if let State::Holding(hold) = &mut self.state {
+    pub fn advance(&mut self, now: Monotonic, out: &mut Vec<OwnershipEffect>) {
+        if let ParticipantState::Holding(hold) = &mut self.state {
             if hold.frontier.is_some() && hold.report_due <= now {
                 hold.report_due = now + REPORT_EVERY;
-                let message = Message::Report { index: hold.entry.index, frontier: hold.report.clone() };
-                out.push(Effect::Send { to: hold.entry.coordinator, message });
+                let message = OwnershipMessage::Report { index: hold.entry.index, frontier: hold.report.clone() };
+                out.push(OwnershipEffect::Send { to: hold.entry.coordinator, message });
             }
             if !hold.ignored && now - hold.since >= HOLD_MAX {
                 if enabled(Plant::B1HoldTimesOut) {
                     hold.ignored = true;
-                    out.push(Effect::Abort { index: hold.entry.index });
+                    out.push(OwnershipEffect::Abort { index: hold.entry.index });
                 } else if hold.entry.coordinator == self.me || !enabled(Plant::B8OnlyCoordinatorAborts) {
                     let key = Key::Decision(hold.entry.index);
                     if hold.abort.is_none()
-                        && let Some(body) = encoded(&key, &ControlDecision::Aborted, out)
+                        && let Some(body) = encode_or_report(&key, &ControlDecision::Aborted, out)
                     {
                         hold.abort = Some(Write::new(key, body, PutCondition::Absent));
                     }
                 }
             }
             let request = hold.abort.as_mut().and_then(|abort| abort.poll(now, &mut self.requests));
-            out.extend(request.map(Effect::Store));
+            out.extend(request.map(OwnershipEffect::Store));
         }
         let request = self.creating.as_mut().and_then(|creating| creating.poll(now, &mut self.requests));
-        out.extend(request.map(Effect::Store));
+        out.extend(request.map(OwnershipEffect::Store));
         if self.reading.is_none() && self.creating.is_none() && self.due <= now {
             let id = self.requests.next_id();
             self.reading = Some(id);
             self.due = now + CONTROL_POLL_EVERY;
-            out.push(Effect::Store(StoreRequest::Get { id, key: self.awaited(), bytes: None }));
+            out.push(OwnershipEffect::Store(StoreRequest::Get { id, key: self.polled_key(), bytes: None }));
         }
     }
 
     /// Handles a store reply. Returns whether it belongs to a pending request.
-    pub fn reply(&mut self, now: Monotonic, reply: &StoreReply, out: &mut Vec<Effect>) -> bool {
+    pub fn reply(&mut self, now: Monotonic, reply: &StoreReply, out: &mut Vec<OwnershipEffect>) -> bool {
         let awaited = self.accept(now, reply, out);
         if awaited {
             self.advance(now, out);
@@ -190,14 +196,14 @@ impl Participant {
         awaited
     }
 
-    fn awaited(&self) -> Key {
+    fn polled_key(&self) -> Key {
         match &self.state {
-            State::Watching => Key::Control(self.next),
-            State::Seen(_) | State::Holding(_) => Key::Decision(self.next),
+            ParticipantState::Watching => Key::Control(self.next),
+            ParticipantState::Seen(_) | ParticipantState::Holding(_) => Key::Decision(self.next),
         }
     }
 
-    fn accept(&mut self, now: Monotonic, reply: &StoreReply, out: &mut Vec<Effect>) -> bool {
+    fn accept(&mut self, now: Monotonic, reply: &StoreReply, out: &mut Vec<OwnershipEffect>) -> bool {
         if let Some(creating) = self.creating.as_mut()
             && creating.accept(now, reply)
         {
@@ -208,17 +214,19 @@ impl Participant {
             }
             return true;
         }
-        if let State::Holding(hold) = &mut self.state
+        if let ParticipantState::Holding(hold) = &mut self.state
             && let Hold { abort: Some(abort), entry, .. } = &mut **hold
             && abort.accept(now, reply)
         {
             let decision = match abort.verdict() {
                 Some(Verdict::Done { .. }) => Some(ControlDecision::Aborted),
-                Some(Verdict::Lost { found: Some(object) }) => decoded(&Key::Decision(entry.index), object, out),
+                Some(Verdict::Lost { found: Some(object) }) => {
+                    decode_or_report(&Key::Decision(entry.index), object, out)
+                }
                 Some(Verdict::Lost { found: None }) | None => None,
             };
             if let Some(decision) = decision {
-                self.decided(now, decision, out);
+                self.apply_decision(now, decision, out);
             }
             return true;
         }
@@ -232,62 +240,62 @@ impl Participant {
         }
     }
 
-    /// Handles the result of reading [`Self::awaited`].
-    fn read(&mut self, now: Monotonic, outcome: &GetOutcome, out: &mut Vec<Effect>) {
+    /// Handles the result of reading [`Self::polled_key`].
+    fn read(&mut self, now: Monotonic, outcome: &GetOutcome, out: &mut Vec<OwnershipEffect>) {
         let found = match outcome {
             GetOutcome::Unavailable => return,
             GetOutcome::Absent => None,
             GetOutcome::Found(object) => Some(object),
         };
         match (&self.state, found) {
-            (State::Watching, None) => self.reached_end(out),
-            (State::Watching, Some(object)) => {
-                let Some(entry) = decoded(&Key::Control(self.next), object, out) else { return };
+            (ParticipantState::Watching, None) => self.reached_end(out),
+            (ParticipantState::Watching, Some(object)) => {
+                let Some(entry) = decode_or_report(&Key::Control(self.next), object, out) else { return };
                 self.due = now;
-                self.seen(now, entry, out);
+                self.on_entry(now, entry, out);
             }
-            (State::Seen(entry), None) => {
+            (ParticipantState::Seen(entry), None) => {
                 let entry = entry.clone();
                 self.hold(now, entry, out);
             }
-            (State::Holding(_), None) => {}
-            (State::Seen(_) | State::Holding(_), Some(object)) => {
-                if let Some(decision) = decoded(&Key::Decision(self.next), object, out) {
-                    self.decided(now, decision, out);
+            (ParticipantState::Holding(_), None) => {}
+            (ParticipantState::Seen(_) | ParticipantState::Holding(_), Some(object)) => {
+                if let Some(decision) = decode_or_report(&Key::Decision(self.next), object, out) {
+                    self.apply_decision(now, decision, out);
                 }
             }
         }
     }
 
-    fn reached_end(&mut self, out: &mut Vec<Effect>) {
+    fn reached_end(&mut self, out: &mut Vec<OwnershipEffect>) {
         if self.next > ControlIndex(0) {
             self.caught_up = true;
         } else if let Some(entry) = &self.genesis {
             let key = Key::Control(ControlIndex(0));
-            self.creating = encoded(&key, entry, out).map(|body| Write::new(key, body, PutCondition::Absent));
+            self.creating = encode_or_report(&key, entry, out).map(|body| Write::new(key, body, PutCondition::Absent));
         }
     }
 
-    fn seen(&mut self, now: Monotonic, entry: ControlEntry, out: &mut Vec<Effect>) {
+    fn on_entry(&mut self, now: Monotonic, entry: ControlEntry, out: &mut Vec<OwnershipEffect>) {
         match &entry.change {
             // Genesis needs no decision, because nothing ran before it.
             ControlChange::Genesis { ranges, v0, .. } if entry.index == ControlIndex(0) => {
                 let at = v0.clone();
-                self.grid = Some((*ranges, at.clone()));
-                self.state = State::Seen(entry);
-                self.decided(now, ControlDecision::Active(at), out);
+                self.genesis_layout = Some((*ranges, at.clone()));
+                self.state = ParticipantState::Seen(entry);
+                self.apply_decision(now, ControlDecision::Active(at), out);
             }
-            _ => self.state = State::Seen(entry),
+            _ => self.state = ParticipantState::Seen(entry),
         }
     }
 
-    fn hold(&mut self, now: Monotonic, entry: ControlEntry, out: &mut Vec<Effect>) {
+    fn hold(&mut self, now: Monotonic, entry: ControlEntry, out: &mut Vec<OwnershipEffect>) {
         let ignored = !self.caught_up && enabled(Plant::B4JoinerIgnores);
         self.caught_up = true;
         if !ignored {
-            out.push(Effect::Hold { index: entry.index });
+            out.push(OwnershipEffect::Hold { index: entry.index });
         }
-        self.state = State::Holding(Box::new(Hold {
+        self.state = ParticipantState::Holding(Box::new(Hold {
             entry,
             since: now,
             frontier: None,
@@ -298,41 +306,45 @@ impl Participant {
         }));
     }
 
-    fn decided(&mut self, now: Monotonic, decision: ControlDecision, out: &mut Vec<Effect>) {
-        let entry = match std::mem::replace(&mut self.state, State::Watching) {
-            State::Seen(entry) => entry,
-            State::Holding(hold) => hold.entry,
-            State::Watching => return,
+    fn apply_decision(&mut self, now: Monotonic, decision: ControlDecision, out: &mut Vec<OwnershipEffect>) {
+        let entry = match std::mem::replace(&mut self.state, ParticipantState::Watching) {
+            ParticipantState::Seen(entry) => entry,
+            ParticipantState::Holding(hold) => hold.entry,
+            ParticipantState::Watching => return,
         };
         self.next = ControlIndex(entry.index.0 + 1);
         self.reading = None;
         self.due = now;
         match decision {
-            ControlDecision::Aborted => out.push(Effect::Abort { index: entry.index }),
+            ControlDecision::Aborted => out.push(OwnershipEffect::Abort { index: entry.index }),
             ControlDecision::Active(at) => {
                 self.active = Some((entry.index, at.clone()));
-                out.push(Effect::Activate { entry, at });
+                out.push(OwnershipEffect::Activate { entry, at });
             }
         }
     }
 }
 
-/// Decodes an object, or emits [`Effect::Damaged`].
-pub(crate) fn decoded<T: codec::StoredRecord>(key: &Key, object: &Object, out: &mut Vec<Effect>) -> Option<T> {
+/// Decodes an object, or emits [`OwnershipEffect::Damaged`].
+pub(crate) fn decode_or_report<T: codec::StoredRecord>(
+    key: &Key,
+    object: &Object,
+    out: &mut Vec<OwnershipEffect>,
+) -> Option<T> {
     codec::decode(&object.bytes).map_err(|error| out.push(damaged(key, error))).ok()
 }
 
-/// Encodes a record, or emits [`Effect::Damaged`] if it exceeds [`featuregrid_protocol::limits::OBJECT_BYTES_MAX`].
-pub(crate) fn encoded<T: codec::StoredRecord>(
+/// Encodes a record, or emits [`OwnershipEffect::Damaged`] if it exceeds [`featuregrid_protocol::limits::OBJECT_BYTES_MAX`].
+pub(crate) fn encode_or_report<T: codec::StoredRecord>(
     key: &Key,
     record: &T,
-    out: &mut Vec<Effect>,
+    out: &mut Vec<OwnershipEffect>,
 ) -> Option<std::sync::Arc<[u8]>> {
     codec::encode(record).map(Into::into).map_err(|error| out.push(damaged(key, error))).ok()
 }
 
-fn damaged(key: &Key, error: CodecError) -> Effect {
-    Effect::Damaged { key: key.clone(), error }
+fn damaged(key: &Key, error: CodecError) -> OwnershipEffect {
+    OwnershipEffect::Damaged { key: key.clone(), error }
 }
 
 #[cfg(test)]

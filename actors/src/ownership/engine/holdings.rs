@@ -2,24 +2,24 @@
 
 use featuregrid_protocol::range::RangeId;
 
-use crate::ownership::garbage::Holdings;
-use crate::ownership::{Role, Tenure};
+use crate::ownership::garbage::PartReferences;
+use crate::ownership::{RangeOwnership, RangeRole};
 
 /// Every range, by index.
-pub(super) struct Tenures<'a>(pub(super) &'a [Tenure]);
+pub(super) struct RangeOwnerships<'a>(pub(super) &'a [RangeOwnership]);
 
-impl Tenures<'_> {
-    fn of(&self, range: RangeId) -> Option<&Tenure> {
+impl RangeOwnerships<'_> {
+    fn of(&self, range: RangeId) -> Option<&RangeOwnership> {
         self.0.get(range.index()).filter(|_| self.0.len() == 1 << range.bits)
     }
 }
 
-impl Holdings for Tenures<'_> {
+impl PartReferences for RangeOwnerships<'_> {
     fn owns(&self, range: RangeId) -> bool {
-        self.of(range).is_some_and(|tenure| tenure.role() == Role::Owner)
+        self.of(range).is_some_and(|ownership| ownership.role() == RangeRole::Owner)
     }
 
     fn may_refer_to(&self, range: RangeId, name: &str) -> bool {
-        self.of(range).is_some_and(|tenure| tenure.may_refer_to(name))
+        self.of(range).is_some_and(|ownership| ownership.may_refer_to(name))
     }
 }

@@ -6,13 +6,13 @@ use featuregrid_protocol::position::{OffsetVector, PartitionPositions, common, o
 use featuregrid_protocol::range::RangeId;
 use thiserror::Error;
 
-use super::Steward;
-use crate::ownership::{Effect, Tenure};
+use super::OwnershipEngine;
+use crate::ownership::{OwnershipEffect, RangeOwnership};
 use crate::ports::Monotonic;
 
 /// Why no range was advanced. Durable state is unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-pub enum StandError {
+pub enum IdleAdvanceError {
     #[error("the lease of this node is not valid; try again when it is renewed")]
     NotLeased,
     /// Only one node record can be pending.
@@ -23,52 +23,57 @@ pub enum StandError {
     TooLarge,
 }
 
-impl Steward {
+impl OwnershipEngine {
     /// Advances ranges that have no new rows since their last part, with the next lease renewal; confirmed by
-    /// [`Effect::Recorded`]. `stands` lists their current positions.
+    /// [`OwnershipEffect::Recorded`]. `current` lists their current positions.
     ///
     /// They advance to the positions that all of them have reached, so that one offset vector describes them. A range
     /// behind the durable offsets of another is still being rebuilt and is skipped, as is a range with a pending
     /// manifest write.
-    pub fn stand(&mut self, now: Monotonic, stands: &[(RangeId, PartitionPositions)]) -> Result<(), StandError> {
+    pub fn advance_idle(
+        &mut self,
+        now: Monotonic,
+        current: &[(RangeId, PartitionPositions)],
+    ) -> Result<(), IdleAdvanceError> {
         if !self.is_running() || !self.is_leased(now) {
-            return Err(StandError::NotLeased);
+            return Err(IdleAdvanceError::NotLeased);
         }
-        if self.standing.is_some() {
-            return Err(StandError::Undecided);
+        if self.pending_idle.is_some() {
+            return Err(IdleAdvanceError::Undecided);
         }
-        let may_stand =
-            |(range, _): &&(RangeId, PartitionPositions)| self.tenure(*range).is_some_and(Tenure::may_stand);
-        let mut level: Vec<&(RangeId, PartitionPositions)> = stands.iter().filter(may_stand).collect();
+        let may_advance = |(range, _): &&(RangeId, PartitionPositions)| {
+            self.ownership(*range).is_some_and(RangeOwnership::may_advance_idle)
+        };
+        let mut eligible: Vec<&(RangeId, PartitionPositions)> = current.iter().filter(may_advance).collect();
         let mut durable = OffsetVector::default();
-        let manifests = level.iter().filter_map(|(range, _)| self.manifest(*range));
+        let manifests = eligible.iter().filter_map(|(range, _)| self.manifest(*range));
         manifests.for_each(|manifest| durable.raise(&offsets(&manifest.positions)));
-        level.retain(|(_, stands)| offsets(stands).covers(&durable));
-        let positions = common(level.iter().map(|(_, stands)| stands));
-        let ranges: Vec<RangeId> = level.into_iter().map(|(range, _)| *range).collect();
+        eligible.retain(|(_, current)| offsets(current).covers(&durable));
+        let positions = common(eligible.iter().map(|(_, current)| current));
+        let ranges: Vec<RangeId> = eligible.into_iter().map(|(range, _)| *range).collect();
 
         let mut record = NodeRecord::default();
         if !ranges.is_empty() {
             record.add(&positions, ranges.iter().filter_map(|range| self.manifest(*range)));
         }
-        let others = self.tenures.iter().filter_map(Tenure::recorded);
+        let others = self.ownerships.iter().filter_map(RangeOwnership::recorded);
         for manifest in others.filter(|manifest| !ranges.contains(&manifest.range)) {
             record.add(&manifest.positions, [manifest]);
         }
-        if !self.lease.as_mut().is_some_and(|lease| lease.carry(record)) {
-            return Err(StandError::TooLarge);
+        if !self.lease.as_mut().is_some_and(|lease| lease.set_record(record)) {
+            return Err(IdleAdvanceError::TooLarge);
         }
         for range in &ranges {
-            self.tenure_mut(*range).into_iter().for_each(|tenure| tenure.stand(&positions));
+            self.ownership_mut(*range).into_iter().for_each(|ownership| ownership.advance_idle(&positions));
         }
-        self.standing = Some(ranges);
+        self.pending_idle = Some(ranges);
         Ok(())
     }
 
-    /// Emits [`Effect::Recorded`] once the node record is stored.
-    pub(super) fn recorded(&mut self, out: &mut Vec<Effect>) {
-        if self.standing.is_some() && self.lease.as_ref().is_some_and(|lease| lease.has_recorded()) {
-            out.extend(self.standing.take().map(|ranges| Effect::Recorded { ranges }));
+    /// Emits [`OwnershipEffect::Recorded`] once the node record is stored.
+    pub(super) fn confirm_record(&mut self, out: &mut Vec<OwnershipEffect>) {
+        if self.pending_idle.is_some() && self.lease.as_ref().is_some_and(|lease| lease.has_recorded()) {
+            out.extend(self.pending_idle.take().map(|ranges| OwnershipEffect::Recorded { ranges }));
         }
     }
 }

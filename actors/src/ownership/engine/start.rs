@@ -13,13 +13,13 @@ use featuregrid_protocol::ids::{Incarnation, NodeId};
 use featuregrid_protocol::lease::{Lease, LeaseState};
 use featuregrid_protocol::mutations::{Plant, enabled};
 
-use crate::ownership::Effect;
-use crate::ownership::control::participant::decoded;
+use crate::ownership::OwnershipEffect;
+use crate::ownership::control::participant::decode_or_report;
 use crate::ports::gather::Gathered;
 use crate::ports::{Etag, Key};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Step {
+pub enum BootStep {
     /// Lists the leases of the node's earlier incarnations.
     FindBoot,
     /// Creates the lease of this one.
@@ -33,7 +33,7 @@ pub enum Step {
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Achieved {
+pub struct BootProgress {
     /// The incarnation number is chosen.
     pub chosen: bool,
     /// Its lease exists.
@@ -44,16 +44,16 @@ pub struct Achieved {
     pub restored: bool,
 }
 
-impl Step {
+impl BootStep {
     /// The step that follows, if this one is complete.
     #[must_use]
-    pub fn next(self, achieved: Achieved) -> Option<Self> {
+    pub fn next(self, progress: BootProgress) -> Option<Self> {
         match self {
-            Self::FindBoot => achieved.chosen.then_some(Self::Lease),
-            Self::Lease => achieved.leased.then_some(Self::ReadControl),
-            Self::ReadControl if achieved.caught_up && enabled(Plant::B7NoRestore) => Some(Self::Running),
-            Self::ReadControl => achieved.caught_up.then_some(Self::RestoreManifests),
-            Self::RestoreManifests => achieved.restored.then_some(Self::Running),
+            Self::FindBoot => progress.chosen.then_some(Self::Lease),
+            Self::Lease => progress.leased.then_some(Self::ReadControl),
+            Self::ReadControl if progress.caught_up && enabled(Plant::B7NoRestore) => Some(Self::Running),
+            Self::ReadControl => progress.caught_up.then_some(Self::RestoreManifests),
+            Self::RestoreManifests => progress.restored.then_some(Self::Running),
             Self::Running => None,
         }
     }
@@ -61,7 +61,7 @@ impl Step {
 
 /// The new incarnation, derived from the leases of the earlier ones.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Birth {
+pub struct BootPlan {
     /// Greater than all earlier incarnations of the node.
     pub me: Incarnation,
     /// Earlier incarnations that still have to be fenced.
@@ -70,21 +70,24 @@ pub struct Birth {
     pub adopt: Option<(Lease, Etag)>,
 }
 
-impl Birth {
+impl BootPlan {
     #[must_use]
-    pub fn choose(node: NodeId, leases: &Gathered, out: &mut Vec<Effect>) -> Self {
-        let mut lives: BTreeMap<Incarnation, Option<(Lease, Etag)>> = BTreeMap::new();
+    pub fn choose(node: NodeId, leases: &Gathered, out: &mut Vec<OwnershipEffect>) -> Self {
+        let mut incarnations: BTreeMap<Incarnation, Option<(Lease, Etag)>> = BTreeMap::new();
         for (key, object) in leases {
-            let Key::Lease(life) = key else { continue };
-            let lease = object.as_ref().and_then(|object| Some((decoded(key, object, out)?, object.etag.clone())));
-            lives.insert(*life, lease);
+            let Key::Lease(incarnation) = key else { continue };
+            let lease =
+                object.as_ref().and_then(|object| Some((decode_or_report(key, object, out)?, object.etag.clone())));
+            incarnations.insert(*incarnation, lease);
         }
-        let boot = lives.keys().map(|life| life.boot + 1).max().unwrap_or(1);
-        lives.retain(|_, lease| lease.as_ref().is_none_or(|(lease, _)| lease.state == LeaseState::Active));
-        let adopt = lives.values().next_back().cloned().flatten().filter(|_| enabled(Plant::C9OldIncarnation));
+        let boot = incarnations.keys().map(|incarnation| incarnation.boot + 1).max().unwrap_or(1);
+        incarnations.retain(|_, lease| lease.as_ref().is_none_or(|(lease, _)| lease.state == LeaseState::Active));
+        let adopt = incarnations.values().next_back().cloned().flatten().filter(|_| enabled(Plant::C9OldIncarnation));
         match adopt {
             Some((lease, etag)) => Self { me: lease.holder, predecessors: Vec::new(), adopt: Some((lease, etag)) },
-            None => Self { me: Incarnation { node, boot }, predecessors: lives.into_keys().collect(), adopt: None },
+            None => {
+                Self { me: Incarnation { node, boot }, predecessors: incarnations.into_keys().collect(), adopt: None }
+            }
         }
     }
 }

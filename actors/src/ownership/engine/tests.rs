@@ -7,13 +7,13 @@ use featuregrid_protocol::position::{PartitionPosition, PartitionPositions, offs
 use featuregrid_protocol::time::Span;
 
 use super::*;
-use crate::ownership::Progress;
+use crate::ownership::ProgressSource;
 use crate::ownership::script::*;
 use crate::ports::{Key, StoreRequest};
 
 struct Script {
-    steward: Steward,
-    shelf: Shelf,
+    engine: OwnershipEngine,
+    store: ScriptedStore,
     now: Monotonic,
 }
 
@@ -21,51 +21,53 @@ impl Script {
     /// A node that owns four ranges.
     fn owning() -> Self {
         let genesis = ControlChange::Genesis { ranges: 4, v0: v(&[(0, 5), (1, 5)]), definitions: String::new() };
-        let steward = Steward::new(NodeId(1), 7, Some(genesis));
-        let mut script = Self { steward, shelf: Shelf::default(), now: ms(0) };
-        while !script.steward.is_running() {
-            script.turn();
+        let engine = OwnershipEngine::new(NodeId(1), 7, Some(genesis));
+        let mut script = Self { engine, store: ScriptedStore::default(), now: ms(0) };
+        while !script.engine.is_running() {
+            script.tick();
         }
-        let all: RangeSet = script.steward.ranges().into_iter().collect();
-        let effects = script.steward.wish(script.now, &all);
+        let all: RangeSet = script.engine.ranges().into_iter().collect();
+        let effects = script.engine.set_desired(script.now, &all);
         script.serve(effects);
-        assert!(script.steward.ranges().into_iter().all(|range| script.steward.manifest(range).is_some()));
+        assert!(script.engine.ranges().into_iter().all(|range| script.engine.manifest(range).is_some()));
         script
     }
 
-    fn serve(&mut self, effects: Vec<Effect>) -> Vec<Effect> {
-        let steward = &mut self.steward;
+    fn serve(&mut self, effects: Vec<OwnershipEffect>) -> Vec<OwnershipEffect> {
+        let engine = &mut self.engine;
         let now = self.now;
-        self.shelf.serve(effects, |reply, out| out.extend(steward.reply(now, reply)))
+        self.store.serve(effects, |reply, out| out.extend(engine.reply(now, reply)))
     }
 
     /// Time passes, and everything is answered at once.
-    fn turn(&mut self) -> Vec<Effect> {
+    fn tick(&mut self) -> Vec<OwnershipEffect> {
         self.now = self.now + Span::millis(100);
-        [Progress::Reader, Progress::Fold, Progress::Disk].into_iter().for_each(|what| self.steward.progressed(what));
-        let effects = self.steward.tick(self.now);
+        [ProgressSource::Reader, ProgressSource::Fold, ProgressSource::Disk]
+            .into_iter()
+            .for_each(|what| self.engine.report_progress(what));
+        let effects = self.engine.tick(self.now);
         let mut seen = self.serve(effects);
-        if seen.contains(&Effect::Restore) {
-            let effects = self.steward.restored(self.now);
+        if seen.contains(&OwnershipEffect::Restore) {
+            let effects = self.engine.on_restored(self.now);
             seen.extend(self.serve(effects));
         }
         seen
     }
 
-    fn stand(&mut self, at: &[(usize, &[(u32, u64)])]) -> Result<(), StandError> {
-        let ranges = self.steward.ranges();
+    fn advance_idle(&mut self, at: &[(usize, &[(u32, u64)])]) -> Result<(), IdleAdvanceError> {
+        let ranges = self.engine.ranges();
         let position = |(partition, next): &(u32, u64)| (PartitionId(*partition), PartitionPosition::start(*next));
-        let stands: Vec<(RangeId, PartitionPositions)> =
+        let positions: Vec<(RangeId, PartitionPositions)> =
             at.iter().map(|(range, at)| (ranges[*range], at.iter().map(position).collect())).collect();
-        self.steward.stand(self.now, &stands)
+        self.engine.advance_idle(self.now, &positions)
     }
 
     /// Ticks until the node record is stored; returns the indexes of the advanced ranges.
     fn recorded(&mut self) -> Vec<usize> {
         for _ in 0..10 {
-            let seen = self.turn();
+            let seen = self.tick();
             if let Some(ranges) =
-                seen.iter().find_map(|e| if let Effect::Recorded { ranges } = e { Some(ranges) } else { None })
+                seen.iter().find_map(|e| if let OwnershipEffect::Recorded { ranges } = e { Some(ranges) } else { None })
             {
                 return ranges.iter().map(|range| range.index()).collect();
             }
@@ -75,28 +77,28 @@ impl Script {
 
     /// The offsets of the ranges as a successor would read them from the store.
     fn stored(&self) -> Vec<OffsetVector> {
-        let lease: Lease = self.shelf.read(&Key::Lease(Incarnation { node: NodeId(1), boot: 1 })).unwrap();
-        let ranges = self.steward.ranges().into_iter();
-        let stands = ranges.map(|range| {
-            let mut manifest = self.shelf.read(&Key::Manifest(range)).unwrap();
+        let lease: Lease = self.store.read(&Key::Lease(Incarnation { node: NodeId(1), boot: 1 })).unwrap();
+        let ranges = self.engine.ranges().into_iter();
+        let positions = ranges.map(|range| {
+            let mut manifest = self.store.read(&Key::Manifest(range)).unwrap();
             lease.record.raise(&mut manifest);
             offsets(&manifest.positions)
         });
-        stands.collect()
+        positions.collect()
     }
 }
 
 #[test]
 fn idle_ranges_advance_to_their_common_positions() {
     let mut script = Script::owning();
-    assert_eq!(script.stand(&[(0, &[(0, 20), (1, 9)]), (2, &[(0, 21), (1, 8)])]), Ok(()));
-    assert_eq!(script.stand(&[]), Err(StandError::Undecided));
+    assert_eq!(script.advance_idle(&[(0, &[(0, 20), (1, 9)]), (2, &[(0, 21), (1, 8)])]), Ok(()));
+    assert_eq!(script.advance_idle(&[]), Err(IdleAdvanceError::Undecided));
     assert_eq!(script.recorded(), [0, 2]);
     let begin = v(&[(0, 5), (1, 5)]);
     let moved = v(&[(0, 20), (1, 8)]);
     assert_eq!(script.stored(), [moved.clone(), begin.clone(), moved.clone(), begin.clone()]);
     // A range that is still being rebuilt is skipped, and earlier entries of the record are preserved.
-    assert_eq!(script.stand(&[(0, &[(0, 30), (1, 30)]), (1, &[(0, 6), (1, 6)])]), Ok(()));
+    assert_eq!(script.advance_idle(&[(0, &[(0, 30), (1, 30)]), (1, &[(0, 6), (1, 6)])]), Ok(()));
     assert_eq!(script.recorded(), [0]);
     assert_eq!(script.stored(), [v(&[(0, 30), (1, 30)]), begin.clone(), moved, begin]);
 }
@@ -105,20 +107,22 @@ fn idle_ranges_advance_to_their_common_positions() {
 fn idle_ranges_do_not_advance_without_a_lease() {
     let mut script = Script::owning();
     script.now = script.now + Span::seconds(3);
-    assert_eq!(script.stand(&[(0, &[(0, 20)])]), Err(StandError::NotLeased));
+    assert_eq!(script.advance_idle(&[(0, &[(0, 20)])]), Err(IdleAdvanceError::NotLeased));
 }
 
 #[test]
 fn due_effects_survive_a_refused_input() {
     let mut script = Script::owning();
-    let range = script.steward.ranges()[0];
+    let range = script.engine.ranges()[0];
     let now = script.now + Span::seconds(1);
     let positions = PartitionPositions::new();
     let part = [][..].into();
-    let snapshot = Snapshot { positions, index: ControlIndex(0), since: None, part };
-    [Progress::Reader, Progress::Fold, Progress::Disk].into_iter().for_each(|what| script.steward.progressed(what));
-    assert!(matches!(script.steward.commit(now, range, snapshot), Err(CommitError::Behind { .. })));
+    let snapshot = EncodedSnapshot { positions, index: ControlIndex(0), since: None, part };
+    [ProgressSource::Reader, ProgressSource::Fold, ProgressSource::Disk]
+        .into_iter()
+        .for_each(|what| script.engine.report_progress(what));
+    assert!(matches!(script.engine.commit(now, range, snapshot), Err(CommitError::Behind { .. })));
     // The lease renewal was due during the refused call.
-    let asked = requests(&script.steward.tick(now));
+    let asked = requests(&script.engine.tick(now));
     assert!(asked.iter().any(|request| matches!(request, StoreRequest::Put { key: Key::Lease(_), .. })), "{asked:?}");
 }

@@ -8,16 +8,16 @@ use featuregrid_protocol::position::{OffsetVector, PartitionPositions};
 use proptest::prelude::*;
 
 use super::*;
-use crate::ownership::script::{bytes, life, requests};
+use crate::ownership::script::{bytes, incarnation, requests};
 use crate::ports::objects::Objects;
 use crate::ports::{GetOutcome, PutCondition};
 
-const PACE: Pace = Pace { every: Span::seconds(10), age: Span::seconds(60) };
+const SETTINGS: GarbageSettings = GarbageSettings { every: Span::seconds(10), age: Span::seconds(60) };
 
 /// The indexes of the owned ranges, and the parts of pending writes.
-struct Held(BTreeSet<usize>, BTreeSet<String>);
+struct FakeReferences(BTreeSet<usize>, BTreeSet<String>);
 
-impl Holdings for Held {
+impl PartReferences for FakeReferences {
     fn owns(&self, range: RangeId) -> bool {
         self.0.contains(&range.index())
     }
@@ -31,7 +31,7 @@ fn manifest(range: RangeId, owner: u32, parts: &[String]) -> Manifest {
     Manifest {
         range,
         epoch: Epoch(3),
-        owner: Some(life(owner, 1)),
+        owner: Some(incarnation(owner, 1)),
         released_to: None,
         positions: PartitionPositions::new(),
         index: ControlIndex(0),
@@ -71,8 +71,8 @@ proptest! {
             objects.put(at(0), &Key::Manifest(*range), bytes(&manifest(*range, owner, &named)), &PutCondition::Absent);
         }
         let named = parts.iter().enumerate().filter(|(_, part)| part.3).map(|(number, _)| name(number));
-        let held = Held(owned.clone(), named.collect());
-        let mut collector = Collector::new(at(90), life(1, 1), PACE, Requests::new(1, 1));
+        let held = FakeReferences(owned.clone(), named.collect());
+        let mut collector = GarbageCollector::new(at(90), incarnation(1, 1), SETTINGS, Requests::new(1, 1));
         let mut now = at(100);
         let mut refusals = refusals.into_iter();
         let mut removed = 0;
@@ -92,14 +92,14 @@ proptest! {
                 prop_assert!(!collector.reply(now, &reply, &held), "a reply counts once");
             }
             now = now + Span::millis(100);
-            if matches!(collector.phase, Phase::Resting { until } if until > at(105)) {
+            if matches!(collector.phase, CollectorPhase::Idle { until } if until > at(105)) {
                 break;
             }
         }
-        prop_assert!(matches!(collector.phase, Phase::Resting { .. }), "it rests");
+        prop_assert!(matches!(collector.phase, CollectorPhase::Idle { .. }), "it rests");
         let mut garbage = 0;
-        for (number, (range, old, in_manifest, on_its_way)) in parts.iter().enumerate() {
-            let is_garbage = *old && !in_manifest && !on_its_way && owned.contains(range) && !taken.contains(range);
+        for (number, (range, old, in_manifest, in_pending_write)) in parts.iter().enumerate() {
+            let is_garbage = *old && !in_manifest && !in_pending_write && owned.contains(range) && !taken.contains(range);
             garbage += usize::from(is_garbage);
             let is_there = objects.object(&Key::Part(ranges[*range], name(number))).is_some();
             prop_assert_eq!(is_there, !is_garbage, "part {}", number);
@@ -118,10 +118,10 @@ fn a_write_that_lands_after_the_manifest_was_read_keeps_its_part() {
     let mut objects = Objects::default();
     objects.put(at(0), &part, Arc::from(&b"x"[..]), &PutCondition::Absent);
     objects.put(at(0), &key, bytes(&manifest(range, 1, &[])), &PutCondition::Absent);
-    let undecided = Held([0].into(), [name.clone()].into());
-    let decided = Held([0].into(), BTreeSet::new());
-    let mut collector = Collector::new(at(90), life(1, 1), PACE, Requests::new(1, 1));
-    for (seconds, held) in [(100, &undecided), (101, &undecided), (102, &decided), (103, &decided)] {
+    let pending = FakeReferences([0].into(), [name.clone()].into());
+    let completed = FakeReferences([0].into(), BTreeSet::new());
+    let mut collector = GarbageCollector::new(at(90), incarnation(1, 1), SETTINGS, Requests::new(1, 1));
+    for (seconds, held) in [(100, &pending), (101, &pending), (102, &completed), (103, &completed)] {
         let mut out = Vec::new();
         collector.advance(at(seconds), held, &mut out);
         for request in requests(&out) {

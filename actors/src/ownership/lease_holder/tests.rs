@@ -10,26 +10,28 @@ use crate::ports::{PutOutcome, StoreRequest};
 
 fn created() -> (LeaseHolder, StoreRequest) {
     let mut out = Vec::new();
-    let mut holder = LeaseHolder::new(life(1, 4), Requests::new(1, 1), Nonces::new(1), &mut out);
+    let mut holder = LeaseHolder::new(incarnation(1, 4), Requests::new(1, 1), Nonces::new(1), &mut out);
     holder.advance(ms(0), &mut out);
     let create = request(&out);
     (holder, create)
 }
 
-fn answer(holder: &mut LeaseHolder, now: Monotonic, reply: &StoreReply) -> Vec<Effect> {
+fn answer(holder: &mut LeaseHolder, now: Monotonic, reply: &StoreReply) -> Vec<OwnershipEffect> {
     let mut out = Vec::new();
     assert!(holder.reply(now, reply, &mut out));
     out
 }
 
-fn at(holder: &mut LeaseHolder, now: Monotonic) -> Vec<Effect> {
+fn at(holder: &mut LeaseHolder, now: Monotonic) -> Vec<OwnershipEffect> {
     let mut out = Vec::new();
     holder.advance(now, &mut out);
     out
 }
 
-fn turn_all(holder: &mut LeaseHolder) {
-    [Progress::Reader, Progress::Fold, Progress::Disk].into_iter().for_each(|what| holder.progressed(what));
+fn report_all_progress(holder: &mut LeaseHolder) {
+    [ProgressSource::Reader, ProgressSource::Fold, ProgressSource::Disk]
+        .into_iter()
+        .for_each(|what| holder.report_progress(what));
 }
 
 /// Created: sent at 0, answered at 300 ms.
@@ -37,7 +39,7 @@ fn held() -> LeaseHolder {
     let (mut holder, create) = created();
     assert_eq!(condition(&create), PutCondition::Absent);
     let lease: Lease = body(&create);
-    assert_eq!((lease.holder, lease.sequence, lease.state), (life(1, 4), 0, LeaseState::Active));
+    assert_eq!((lease.holder, lease.sequence, lease.state), (incarnation(1, 4), 0, LeaseState::Active));
     assert!(!holder.is_valid(ms(1)), "not before it exists");
     assert_eq!(answer(&mut holder, ms(300), &done(&create, 1)), []);
     holder
@@ -46,7 +48,7 @@ fn held() -> LeaseHolder {
 /// A holder with a pending renewal, sent at 600 ms.
 fn renewing() -> (LeaseHolder, StoreRequest) {
     let mut holder = held();
-    turn_all(&mut holder);
+    report_all_progress(&mut holder);
     let renew = request(&at(&mut holder, ms(600)));
     (holder, renew)
 }
@@ -71,10 +73,10 @@ fn renewal_is_conditional_on_the_stored_version() {
 #[test]
 fn without_progress_of_every_loop_it_is_not_renewed() {
     let mut holder = held();
-    holder.progressed(Progress::Reader);
-    holder.progressed(Progress::Fold);
+    holder.report_progress(ProgressSource::Reader);
+    holder.report_progress(ProgressSource::Fold);
     assert_eq!(at(&mut holder, ms(5_000)), []);
-    holder.progressed(Progress::Disk);
+    holder.report_progress(ProgressSource::Disk);
     let renew = request(&at(&mut holder, ms(5_000)));
     answer(&mut holder, ms(5_001), &done(&renew, 2));
     assert_eq!(at(&mut holder, ms(6_000)), [], "progress counts once");
@@ -85,10 +87,10 @@ fn record_is_written_with_the_next_renewal_and_the_release() {
     let (mut holder, renew) = renewing();
     let mut record = NodeRecord::default();
     record.add(&[(PartitionId(0), PartitionPosition::start(7))].into(), []);
-    assert!(holder.carry(record.clone()));
+    assert!(holder.set_record(record.clone()));
     answer(&mut holder, ms(700), &done(&renew, 2));
     assert!(!holder.has_recorded(), "the pending renewal was sent without it");
-    turn_all(&mut holder);
+    report_all_progress(&mut holder);
     let renew = request(&at(&mut holder, ms(1_200)));
     assert_eq!(body::<Lease>(&renew).record, record);
     assert!(!holder.has_recorded());
@@ -106,7 +108,7 @@ fn oversized_record_is_refused() {
     let positions = (0..large).map(|partition| (PartitionId(partition), PartitionPosition::start(1))).collect();
     let mut record = NodeRecord::default();
     record.add(&positions, []);
-    assert!(!holder.carry(record));
+    assert!(!holder.set_record(record));
     assert!(holder.has_recorded(), "the previous record remains");
 }
 
@@ -129,9 +131,9 @@ fn fenced_lease_is_never_renewed() {
     assert!(holder.is_valid(ms(700)), "until it is read");
     let fenced = Lease { state: LeaseState::Fenced, nonce: featuregrid_protocol::ids::Nonce(9), ..body(&renew) };
     answer(&mut holder, ms(800), &found(&read, &fenced, 3));
-    assert_eq!(holder.lapse(), Some(Lapse::Fenced));
+    assert_eq!(holder.loss(), Some(LeaseLoss::Fenced));
     assert!(!holder.is_valid(ms(800)) && !holder.is_held());
-    turn_all(&mut holder);
+    report_all_progress(&mut holder);
     assert_eq!(at(&mut holder, ms(9_000)), []);
 }
 
@@ -141,7 +143,7 @@ fn c9_an_incarnation_that_exists_is_not_taken_over() {
     let read = request(&answer(&mut holder, ms(10), &put(&create, PutOutcome::Lost)));
     let other = Lease { nonce: featuregrid_protocol::ids::Nonce(9), ..body(&create) };
     assert_eq!(answer(&mut holder, ms(20), &found(&read, &other, 1)), []);
-    assert_eq!(holder.lapse(), Some(Lapse::Foreign));
+    assert_eq!(holder.loss(), Some(LeaseLoss::Foreign));
 }
 
 #[test]
@@ -154,7 +156,7 @@ fn leaving_invalidates_and_releases_the_lease() {
     let release = request(&answer(&mut holder, ms(800), &done(&renew, 2)));
     assert_eq!(body::<Lease>(&release).state, LeaseState::Released);
     answer(&mut holder, ms(900), &done(&release, 3));
-    assert_eq!(holder.lapse(), Some(Lapse::Left));
+    assert_eq!(holder.loss(), Some(LeaseLoss::Left));
 }
 
 proptest! {
@@ -166,14 +168,14 @@ proptest! {
         // The holder's clock is the slow one; the world's time is the successor's.
         let mut holder = held();
         let holder_clock = |world: i64| Monotonic(world / 1000 * slow);
-        turn_all(&mut holder);
+        report_all_progress(&mut holder);
         let at_sending = sent + 600_000 * 1000 / slow + 1000;
         let renew = request(&at(&mut holder, holder_clock(at_sending)));
         answer(&mut holder, holder_clock(at_sending + flight), &done(&renew, 2));
         let first_sight = at_sending + flight.min(seen);
-        let mut observer = crate::ownership::Observer::default();
+        let mut observer = crate::ownership::LeaseObserver::default();
         observer.observe(Monotonic(first_sight), &etag(2));
-        let acts = (0..).map(|step| first_sight + step * 1_000).find(|at| observer.has_run_out(Monotonic(*at))).unwrap_or(0);
+        let acts = (0..).map(|step| first_sight + step * 1_000).find(|at| observer.has_expired(Monotonic(*at))).unwrap_or(0);
         prop_assert!(Monotonic(acts) - Monotonic(first_sight) >= Span::seconds(3));
         prop_assert!(!holder.is_valid(holder_clock(acts)));
     }

@@ -7,22 +7,22 @@ use featuregrid_protocol::range::RangeId;
 
 /// The announced claim with the highest epoch, for each range.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Claims(BTreeMap<RangeId, Claim>);
+pub struct AnnouncedClaims(BTreeMap<RangeId, AnnouncedClaim>);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Claim {
+struct AnnouncedClaim {
     epoch: Epoch,
-    life: Incarnation,
+    incarnation: Incarnation,
     /// Whether the incarnation's latest announcement still includes the range.
-    stands: bool,
+    is_current: bool,
 }
 
-impl Claims {
+impl AnnouncedClaims {
     /// Records the complete set of ranges that `from` owns. Claims with an outdated epoch are ignored.
-    pub fn heard(&mut self, from: Incarnation, owned: impl IntoIterator<Item = (RangeId, Epoch)>) {
-        self.0.values_mut().filter(|claim| claim.life == from).for_each(|claim| claim.stands = false);
+    pub fn update(&mut self, from: Incarnation, owned: impl IntoIterator<Item = (RangeId, Epoch)>) {
+        self.0.values_mut().filter(|claim| claim.incarnation == from).for_each(|claim| claim.is_current = false);
         for (range, epoch) in owned {
-            let claim = Claim { epoch, life: from, stands: true };
+            let claim = AnnouncedClaim { epoch, incarnation: from, is_current: true };
             let known = self.0.entry(range).or_insert(claim);
             if epoch >= known.epoch {
                 *known = claim;
@@ -32,14 +32,14 @@ impl Claims {
 
     /// Whether the last known owner no longer announces the range and no new owner has announced it.
     #[must_use]
-    pub fn is_given_away(&self, range: RangeId) -> bool {
-        self.0.get(&range).is_some_and(|claim| !claim.stands)
+    pub fn is_released(&self, range: RangeId) -> bool {
+        self.0.get(&range).is_some_and(|claim| !claim.is_current)
     }
 
     /// The last known owner.
     #[must_use]
     pub fn owner(&self, range: RangeId) -> Option<Incarnation> {
-        self.0.get(&range).map(|claim| claim.life)
+        self.0.get(&range).map(|claim| claim.incarnation)
     }
 
     #[must_use]
@@ -56,15 +56,15 @@ mod tests {
 
     #[test]
     fn claim_with_an_older_epoch_is_ignored() {
-        let life = |node| Incarnation { node: NodeId(node), boot: 1 };
-        let mut claims = Claims::default();
-        claims.heard(life(1), [(RangeId::WHOLE, Epoch(3))]);
-        claims.heard(life(2), [(RangeId::WHOLE, Epoch(4))]);
-        claims.heard(life(1), [(RangeId::WHOLE, Epoch(3))]);
-        assert_eq!((claims.owner(RangeId::WHOLE), claims.epoch(RangeId::WHOLE)), (Some(life(2)), Epoch(4)));
-        claims.heard(life(1), []);
-        assert!(!claims.is_given_away(RangeId::WHOLE));
-        claims.heard(life(2), []);
-        assert!(claims.is_given_away(RangeId::WHOLE));
+        let incarnation = |node| Incarnation { node: NodeId(node), boot: 1 };
+        let mut claims = AnnouncedClaims::default();
+        claims.update(incarnation(1), [(RangeId::WHOLE, Epoch(3))]);
+        claims.update(incarnation(2), [(RangeId::WHOLE, Epoch(4))]);
+        claims.update(incarnation(1), [(RangeId::WHOLE, Epoch(3))]);
+        assert_eq!((claims.owner(RangeId::WHOLE), claims.epoch(RangeId::WHOLE)), (Some(incarnation(2)), Epoch(4)));
+        claims.update(incarnation(1), []);
+        assert!(!claims.is_released(RangeId::WHOLE));
+        claims.update(incarnation(2), []);
+        assert!(claims.is_released(RangeId::WHOLE));
     }
 }

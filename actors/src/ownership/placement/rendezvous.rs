@@ -13,22 +13,22 @@ use featuregrid_protocol::range::RangeId;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// An owner keeps its ranges up to this percentage of its share: a small imbalance is not worth a transfer.
-const KEPT_PERCENT: u64 = 110;
+const OVERLOAD_PERCENT: u64 = 110;
 /// A node below this percentage of its share receives more ranges.
-const STARVING_PERCENT: u64 = 90;
+const UNDERLOAD_PERCENT: u64 = 90;
 /// Separates the hash seeds of partitions from those of ranges, which are left-aligned.
 const READERS: u64 = 1 << 32;
 
 /// A node that may hold replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Candidate {
+pub struct PlacementCandidate {
     pub node: NodeId,
     /// Replicas of a range are placed in different zones if possible. Empty if zones are not used.
     pub zone: Arc<str>,
     /// Its relative share of the ranges.
     pub weight: u32,
     /// Temporarily absent: its placement is reserved, other nodes own its ranges meanwhile, and no other range moves.
-    pub is_away: bool,
+    pub is_absent: bool,
 }
 
 /// For each range, the nodes that should hold a replica, the owner first.
@@ -36,71 +36,72 @@ pub struct Candidate {
 pub struct Placement(Vec<Vec<NodeId>>);
 
 impl Placement {
-    /// Places all ranges with `copies` replicas each. Owners keep their ranges unless the shares are too uneven; then
+    /// Places all ranges with `replicas` replicas each. Owners keep their ranges unless the shares are too uneven; then
     /// they lose the ranges for which they rank lowest.
     #[must_use]
     pub fn of(
         ranges: &[RangeId],
-        copies: usize,
-        candidates: &[Candidate],
+        replicas: usize,
+        candidates: &[PlacementCandidate],
         owner: impl Fn(RangeId) -> Option<NodeId>,
     ) -> Self {
-        let mut candidates: Vec<&Candidate> = candidates.iter().filter(|candidate| candidate.weight > 0).collect();
+        let mut candidates: Vec<&PlacementCandidate> =
+            candidates.iter().filter(|candidate| candidate.weight > 0).collect();
         candidates.sort_by_key(|candidate| candidate.node);
-        if candidates.iter().all(|candidate| candidate.is_away) {
+        if candidates.iter().all(|candidate| candidate.is_absent) {
             return Self(vec![Vec::new(); ranges.len()]);
         }
-        let orders: Vec<Vec<usize>> = ranges.iter().map(|range| order(&candidates, number(*range))).collect();
+        let orders: Vec<Vec<usize>> = ranges.iter().map(|range| order(&candidates, range_seed(*range))).collect();
         let owned = ranges.iter().zip(&orders).map(|(range, order)| {
             let owner = owner(*range)?;
             let at = candidates.iter().position(|candidate| candidate.node == owner)?;
             // If the owner is absent, the next replica replaces it.
-            copies_of(&candidates, order, at, copies).into_iter().find(|at| !candidates[*at].is_away)
+            replicas_of(&candidates, order, at, replicas).into_iter().find(|at| !candidates[*at].is_absent)
         });
         let owners = Shares::new(&candidates, ranges.len()).owners(&orders, owned.collect());
-        let present = |at: usize| Some(candidates[at]).filter(|it| !it.is_away).map(|it| it.node);
+        let present = |at: usize| Some(candidates[at]).filter(|it| !it.is_absent).map(|it| it.node);
         let placed = |(order, owner): (&Vec<usize>, usize)| {
-            copies_of(&candidates, order, owner, copies).into_iter().filter_map(present).collect()
+            replicas_of(&candidates, order, owner, replicas).into_iter().filter_map(present).collect()
         };
         Self(orders.iter().zip(owners).map(placed).collect())
     }
 
     /// The nodes that should hold a range, the owner first.
     #[must_use]
-    pub fn copies(&self, range: RangeId) -> &[NodeId] {
+    pub fn replicas(&self, range: RangeId) -> &[NodeId] {
         self.0.get(range.index()).map_or(&[], Vec::as_slice)
     }
 
     #[must_use]
     pub fn owner(&self, range: RangeId) -> Option<NodeId> {
-        self.copies(range).first().copied()
+        self.replicas(range).first().copied()
     }
 }
 
 /// The log reader assigned to a partition.
 #[must_use]
-pub fn reader_of(partition: PartitionId, candidates: &[Candidate]) -> Option<NodeId> {
+pub fn reader_of(partition: PartitionId, candidates: &[PlacementCandidate]) -> Option<NodeId> {
     first(READERS + u64::from(partition.0), candidates)
 }
 
 /// The fallback owner of an ownerless range. It depends only on the cluster members, not on announced claims.
 #[must_use]
-pub fn heir_of(range: RangeId, candidates: &[Candidate]) -> Option<NodeId> {
-    first(number(range), candidates)
+pub fn fallback_owner(range: RangeId, candidates: &[PlacementCandidate]) -> Option<NodeId> {
+    first(range_seed(range), candidates)
 }
 
-fn first(thing: u64, candidates: &[Candidate]) -> Option<NodeId> {
-    let present: Vec<&Candidate> = candidates.iter().filter(|it| it.weight > 0 && !it.is_away).collect();
+fn first(thing: u64, candidates: &[PlacementCandidate]) -> Option<NodeId> {
+    let present: Vec<&PlacementCandidate> = candidates.iter().filter(|it| it.weight > 0 && !it.is_absent).collect();
     order(&present, thing).first().map(|first| present[*first].node)
 }
 
-fn number(range: RangeId) -> u64 {
+fn range_seed(range: RangeId) -> u64 {
     range.prefix | u64::from(range.bits)
 }
 
 /// The indexes of the candidates, highest score first.
-fn order(candidates: &[&Candidate], thing: u64) -> Vec<usize> {
-    let score = |candidate: &Candidate| {
+fn order(candidates: &[&PlacementCandidate], thing: u64) -> Vec<usize> {
+    let score = |candidate: &PlacementCandidate| {
         let hash = xxh3_64_with_seed(&candidate.node.0.to_le_bytes(), thing);
         let uniform = ((hash >> 11) as f64 + 0.5) / (1u64 << 53) as f64;
         -f64::from(candidate.weight) / libm::log(uniform)
@@ -112,7 +113,7 @@ fn order(candidates: &[&Candidate], thing: u64) -> Vec<usize> {
 
 /// How many ranges each candidate has, and should have.
 struct Shares<'c> {
-    candidates: &'c [&'c Candidate],
+    candidates: &'c [&'c PlacementCandidate],
     ranges: u64,
     /// The total weight of the present candidates.
     weight: u64,
@@ -120,8 +121,8 @@ struct Shares<'c> {
 }
 
 impl<'c> Shares<'c> {
-    fn new(candidates: &'c [&'c Candidate], ranges: usize) -> Self {
-        let weight = candidates.iter().filter(|it| !it.is_away).map(|it| u64::from(it.weight)).sum();
+    fn new(candidates: &'c [&'c PlacementCandidate], ranges: usize) -> Self {
+        let weight = candidates.iter().filter(|it| !it.is_absent).map(|it| u64::from(it.weight)).sum();
         Self { candidates, ranges: ranges as u64, weight, counts: vec![0; candidates.len()] }
     }
 
@@ -132,13 +133,13 @@ impl<'c> Shares<'c> {
 
     fn owners(mut self, orders: &[Vec<usize>], mut owners: Vec<Option<usize>>) -> Vec<usize> {
         owners.iter().flatten().for_each(|owner| self.counts[*owner] += 1);
-        let is_settled = !self.candidates.iter().any(|candidate| candidate.is_away);
+        let is_settled = !self.candidates.iter().any(|candidate| candidate.is_absent);
         if is_settled {
             self.shed(orders, &mut owners);
         }
         let place = |(owner, order): (Option<usize>, &Vec<usize>)| {
             owner.unwrap_or_else(|| {
-                let there = || order.iter().copied().filter(|at| !self.candidates[*at].is_away);
+                let there = || order.iter().copied().filter(|at| !self.candidates[*at].is_absent);
                 let has_room = |at: &usize| !is_settled || self.counts[*at] < self.share(*at, 100);
                 let owner = there().find(has_room).or_else(|| there().next()).unwrap_or_default();
                 self.counts[owner] += 1;
@@ -150,10 +151,10 @@ impl<'c> Shares<'c> {
 
     /// Unassigns the surplus ranges of overloaded owners, starting with those for which they rank lowest.
     fn shed(&mut self, orders: &[Vec<usize>], owners: &mut [Option<usize>]) {
-        let is_starving = |at: usize| self.counts[at] * 100 < self.share(at, 100) * STARVING_PERCENT;
-        let kept = if (0..self.counts.len()).any(is_starving) { 100 } else { KEPT_PERCENT };
+        let is_underloaded = |at: usize| self.counts[at] * 100 < self.share(at, 100) * UNDERLOAD_PERCENT;
+        let limit_percent = if (0..self.counts.len()).any(is_underloaded) { 100 } else { OVERLOAD_PERCENT };
         for at in 0..self.counts.len() {
-            let surplus = self.counts[at].saturating_sub(self.share(at, kept)) as usize;
+            let surplus = self.counts[at].saturating_sub(self.share(at, limit_percent)) as usize;
             if surplus == 0 {
                 continue;
             }
@@ -167,13 +168,13 @@ impl<'c> Shares<'c> {
 }
 
 /// The owner, then the best nodes of other zones, then the best of the rest. Absent nodes keep their slots.
-fn copies_of(candidates: &[&Candidate], order: &[usize], owner: usize, copies: usize) -> Vec<usize> {
+fn replicas_of(candidates: &[&PlacementCandidate], order: &[usize], owner: usize, replicas: usize) -> Vec<usize> {
     let mut taken = vec![owner];
     let mut zones = BTreeSet::from([&candidates[owner].zone]);
-    for is_choosy in [true, false] {
+    for needs_new_zone in [true, false] {
         for at in order {
             let is_new = zones.insert(&candidates[*at].zone);
-            if taken.len() < copies && !taken.contains(at) && (is_new || !is_choosy) {
+            if taken.len() < replicas && !taken.contains(at) && (is_new || !needs_new_zone) {
                 taken.push(*at);
             }
         }

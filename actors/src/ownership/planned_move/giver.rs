@@ -8,11 +8,11 @@ use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::time::Span;
 
-use crate::ownership::{Effect, Message};
+use crate::ownership::{OwnershipEffect, OwnershipMessage};
 use crate::ports::Monotonic;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum GiverPhase {
+pub enum TransferPhase {
     /// The target catches up; effects and commits continue on the source.
     Preparing,
     /// Effects have stopped; the final snapshot is awaited, then committed with the release.
@@ -27,25 +27,25 @@ pub enum GiverPhase {
 
 /// An outgoing transfer.
 #[derive(Clone, Debug)]
-pub struct Giver {
+pub struct TransferSource {
     range: RangeId,
     epoch: Epoch,
     to: Incarnation,
-    phase: GiverPhase,
+    phase: TransferPhase,
     since: Monotonic,
     resend: Monotonic,
     /// The next offsets of the target's replica.
-    theirs: Option<OffsetVector>,
+    target_offsets: Option<OffsetVector>,
 }
 
-impl Giver {
+impl TransferSource {
     #[must_use]
     pub fn new(now: Monotonic, range: RangeId, epoch: Epoch, to: Incarnation) -> Self {
-        Self { range, epoch, to, phase: GiverPhase::Preparing, since: now, resend: now, theirs: None }
+        Self { range, epoch, to, phase: TransferPhase::Preparing, since: now, resend: now, target_offsets: None }
     }
 
     #[must_use]
-    pub fn phase(&self) -> GiverPhase {
+    pub fn phase(&self) -> TransferPhase {
         self.phase
     }
 
@@ -60,31 +60,35 @@ impl Giver {
         self.epoch
     }
 
-    pub fn enter(&mut self, now: Monotonic, phase: GiverPhase) {
+    pub fn enter(&mut self, now: Monotonic, phase: TransferPhase) {
         (self.phase, self.since, self.resend) = (phase, now, now);
     }
 
     /// Records that `to` now owns the range.
-    pub fn moved(&mut self, now: Monotonic, to: Incarnation, out: &mut Vec<Effect>) {
-        if self.phase != GiverPhase::Moved || self.to != to {
+    pub fn moved(&mut self, now: Monotonic, to: Incarnation, out: &mut Vec<OwnershipEffect>) {
+        if self.phase != TransferPhase::Moved || self.to != to {
             self.to = to;
-            self.enter(now, GiverPhase::Moved);
-            out.push(Effect::Moved { range: self.range, to });
+            self.enter(now, TransferPhase::Moved);
+            out.push(OwnershipEffect::Moved { range: self.range, to });
         }
     }
 
     /// Records the progress that the target reported.
     pub fn catching_up(&mut self, from: Incarnation, epoch: Epoch, v: OffsetVector) {
         if from == self.to && epoch == self.epoch {
-            self.theirs = Some(v);
+            self.target_offsets = Some(v);
         }
     }
 
-    /// Whether the target's lag behind `mine` is small enough for the handover.
+    /// Whether the target's lag behind `source_offsets` is small enough for the handover.
     #[must_use]
-    pub fn is_close(&self, mine: &OffsetVector) -> bool {
-        self.theirs.as_ref().is_some_and(|theirs| {
-            let lag: u64 = mine.0.iter().map(|(partition, next)| next.saturating_sub(theirs.get(*partition))).sum();
+    pub fn is_caught_up(&self, source_offsets: &OffsetVector) -> bool {
+        self.target_offsets.as_ref().is_some_and(|target_offsets| {
+            let lag: u64 = source_offsets
+                .0
+                .iter()
+                .map(|(partition, next)| next.saturating_sub(target_offsets.get(*partition)))
+                .sum();
             lag <= MOVE_LAG_MAX
         })
     }
@@ -93,33 +97,33 @@ impl Giver {
     #[must_use]
     pub fn is_overdue(&self, now: Monotonic) -> bool {
         let allowed = match self.phase {
-            GiverPhase::Preparing => MOVE_CATCH_UP_MAX,
-            GiverPhase::Cutting => MOVE_CUT_MAX,
-            GiverPhase::Released => MOVE_RECLAIM_AFTER,
+            TransferPhase::Preparing => MOVE_CATCH_UP_MAX,
+            TransferPhase::Cutting => MOVE_CUT_MAX,
+            TransferPhase::Released => MOVE_RECLAIM_AFTER,
             // Only the store can end it.
-            GiverPhase::Reclaiming => Span(i64::MAX),
-            GiverPhase::Moved => MOVED_HINT,
+            TransferPhase::Reclaiming => Span(i64::MAX),
+            TransferPhase::Moved => MOVED_HINT,
         };
         now - self.since >= allowed
     }
 
     /// Resends the message of the current phase when due.
-    pub fn remind(&mut self, now: Monotonic, out: &mut Vec<Effect>) {
+    pub fn resend_if_due(&mut self, now: Monotonic, out: &mut Vec<OwnershipEffect>) {
         let range = self.range;
         let epoch = self.epoch;
         let message = match self.phase {
-            GiverPhase::Preparing => Message::Prepare { range, epoch },
-            GiverPhase::Released => Message::Released { range, epoch },
-            GiverPhase::Cutting | GiverPhase::Reclaiming | GiverPhase::Moved => return,
+            TransferPhase::Preparing => OwnershipMessage::Prepare { range, epoch },
+            TransferPhase::Released => OwnershipMessage::Released { range, epoch },
+            TransferPhase::Cutting | TransferPhase::Reclaiming | TransferPhase::Moved => return,
         };
         if self.resend <= now {
             self.resend = now + MOVE_RESEND_EVERY;
-            out.push(Effect::Send { to: self.to, message });
+            out.push(OwnershipEffect::Send { to: self.to, message });
         }
     }
 
-    pub fn cancel(&self, out: &mut Vec<Effect>) {
-        let message = Message::Cancelled { range: self.range, epoch: self.epoch };
-        out.push(Effect::Send { to: self.to, message });
+    pub fn cancel(&self, out: &mut Vec<OwnershipEffect>) {
+        let message = OwnershipMessage::Cancelled { range: self.range, epoch: self.epoch };
+        out.push(OwnershipEffect::Send { to: self.to, message });
     }
 }

@@ -5,25 +5,25 @@ use featuregrid_protocol::limits::{MOVE_CATCH_UP_MAX, MOVE_RESEND_EVERY, RECONCI
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::range::RangeId;
 
-use crate::ownership::{Effect, Message};
+use crate::ownership::{OwnershipEffect, OwnershipMessage};
 use crate::ports::Monotonic;
 
 /// An incoming transfer.
 #[derive(Clone, Debug)]
-pub struct Taker {
+pub struct TransferTarget {
     range: RangeId,
     from: Incarnation,
     epoch: Epoch,
     since: Monotonic,
     /// When the last message from the source arrived.
-    heard: Monotonic,
+    contacted_at: Monotonic,
     resend: Monotonic,
 }
 
-impl Taker {
+impl TransferTarget {
     #[must_use]
     pub fn new(now: Monotonic, range: RangeId, from: Incarnation, epoch: Epoch) -> Self {
-        Self { range, from, epoch, since: now, heard: now, resend: now }
+        Self { range, from, epoch, since: now, contacted_at: now, resend: now }
     }
 
     #[must_use]
@@ -37,14 +37,14 @@ impl Taker {
         self.epoch
     }
 
-    pub fn heard(&mut self, now: Monotonic) {
-        self.heard = now;
+    pub fn contacted_at(&mut self, now: Monotonic) {
+        self.contacted_at = now;
     }
 
     /// Whether to read the manifest because the source is silent: it may have released the range and crashed.
     #[must_use]
-    pub fn should_look(&self, now: Monotonic) -> bool {
-        now - self.heard >= RECONCILE_EVERY
+    pub fn should_poll_manifest(&self, now: Monotonic) -> bool {
+        now - self.contacted_at >= RECONCILE_EVERY
     }
 
     #[must_use]
@@ -53,11 +53,11 @@ impl Taker {
     }
 
     /// Resends the progress report when due.
-    pub fn remind(&mut self, now: Monotonic, v: &OffsetVector, out: &mut Vec<Effect>) {
+    pub fn resend_if_due(&mut self, now: Monotonic, v: &OffsetVector, out: &mut Vec<OwnershipEffect>) {
         if self.resend <= now {
             self.resend = now + MOVE_RESEND_EVERY;
-            let message = Message::CatchingUp { range: self.range, epoch: self.epoch, v: v.clone() };
-            out.push(Effect::Send { to: self.from, message });
+            let message = OwnershipMessage::CatchingUp { range: self.range, epoch: self.epoch, v: v.clone() };
+            out.push(OwnershipEffect::Send { to: self.from, message });
         }
     }
 }

@@ -7,7 +7,7 @@ use crate::ownership::script::*;
 use crate::ports::PutOutcome;
 
 fn victim() -> Incarnation {
-    life(2, 3)
+    incarnation(2, 3)
 }
 
 /// The victim's node record in the renewal with this sequence number.
@@ -21,40 +21,40 @@ fn lease(sequence: u64, state: LeaseState) -> Lease {
     Lease { holder: victim(), sequence, state, nonce: Nonce(sequence), record: record(sequence) }
 }
 
-fn at(takeover: &mut Takeover, now: Monotonic) -> Vec<Effect> {
+fn at(takeover: &mut LeaseTakeover, now: Monotonic) -> Vec<OwnershipEffect> {
     let mut out = Vec::new();
     takeover.advance(now, &mut out);
     out
 }
 
-fn answer(takeover: &mut Takeover, now: Monotonic, reply: &StoreReply) -> Vec<Effect> {
+fn answer(takeover: &mut LeaseTakeover, now: Monotonic, reply: &StoreReply) -> Vec<OwnershipEffect> {
     let mut out = Vec::new();
     assert!(takeover.reply(now, reply, &mut out));
     out
 }
 
-fn down() -> Takeover {
-    let mut takeover = Takeover::new(victim(), Requests::new(1, 1), Nonces::new(1));
+fn down() -> LeaseTakeover {
+    let mut takeover = LeaseTakeover::new(victim(), Requests::new(1, 1), Nonces::new(1));
     takeover.replaced(ms(0));
     takeover
 }
 
 #[test]
 fn lease_is_not_fenced_while_renewed() {
-    let mut takeover = Takeover::new(victim(), Requests::new(1, 1), Nonces::new(1));
-    let mut look = |now: i64, sequence: u64| {
+    let mut takeover = LeaseTakeover::new(victim(), Requests::new(1, 1), Nonces::new(1));
+    let mut poll = |now: i64, sequence: u64| {
         takeover.down(ms(now));
         let read = request(&at(&mut takeover, ms(now)));
         answer(&mut takeover, ms(now), &found(&read, &lease(sequence, LeaseState::Active), sequence))
     };
-    assert!((0..9).all(|time| look(time * 600, time as u64).is_empty()), "it renews");
-    assert_eq!(look(5_400, 8), []);
-    let fence = request(&look(6_000, 8));
+    assert!((0..9).all(|time| poll(time * 600, time as u64).is_empty()), "it renews");
+    assert_eq!(poll(5_400, 8), []);
+    let fence = request(&poll(6_000, 8));
     assert_eq!(condition(&fence), PutCondition::Matches(etag(8)), "two renewals are missing");
 }
 
 /// The lease was first observed at 100 ms; the fence is pending.
-fn fencing() -> (Takeover, StoreRequest) {
+fn fencing() -> (LeaseTakeover, StoreRequest) {
     let mut takeover = down();
     let read = request(&at(&mut takeover, ms(0)));
     assert_eq!(read, StoreRequest::Get { id: read.id(), key: Key::Lease(victim()), bytes: None });
@@ -70,9 +70,9 @@ fn wait_counts_from_the_last_observed_renewal() {
     let (mut takeover, fence) = fencing();
     answer(&mut takeover, ms(900), &done(&fence, 6));
     at(&mut takeover, ms(3_099));
-    assert!(!takeover.is_cleared());
+    assert!(!takeover.is_complete());
     at(&mut takeover, ms(3_100));
-    assert!(takeover.is_cleared());
+    assert!(takeover.is_complete());
 }
 
 #[test]
@@ -82,9 +82,9 @@ fn fence_with_unknown_outcome_is_retried() {
     let again = request(&at(&mut takeover, ms(1_000)));
     assert_eq!(body::<Lease>(&again), body::<Lease>(&fence));
     at(&mut takeover, ms(9_000));
-    assert!(!takeover.is_cleared());
+    assert!(!takeover.is_complete());
     answer(&mut takeover, ms(9_000), &done(&again, 6));
-    assert!(takeover.is_cleared(), "the wait was over long ago");
+    assert!(takeover.is_complete(), "the wait was over long ago");
 }
 
 #[test]
@@ -92,7 +92,7 @@ fn renewal_before_the_fence_cancels_the_takeover() {
     let (mut takeover, fence) = fencing();
     let read = request(&answer(&mut takeover, ms(200), &put(&fence, PutOutcome::Lost)));
     answer(&mut takeover, ms(300), &found(&read, &lease(8, LeaseState::Active), 6));
-    assert!(takeover.is_alive() && !takeover.is_cleared());
+    assert!(takeover.is_alive() && !takeover.is_complete());
 }
 
 #[test]
@@ -101,9 +101,9 @@ fn fence_by_another_node_also_requires_the_wait() {
     let read = request(&answer(&mut takeover, ms(200), &put(&fence, PutOutcome::Lost)));
     answer(&mut takeover, ms(300), &found(&read, &lease(7, LeaseState::Fenced), 6));
     at(&mut takeover, ms(3_299));
-    assert!(!takeover.is_cleared(), "the time of the last renewal is unknown");
+    assert!(!takeover.is_complete(), "the time of the last renewal is unknown");
     at(&mut takeover, ms(3_300));
-    assert!(takeover.is_cleared());
+    assert!(takeover.is_complete());
 }
 
 #[test]
@@ -111,7 +111,7 @@ fn released_lease_needs_no_wait() {
     let mut takeover = down();
     let read = request(&at(&mut takeover, ms(0)));
     assert_eq!(answer(&mut takeover, ms(1), &found(&read, &lease(7, LeaseState::Released), 5)), []);
-    assert!(takeover.is_cleared());
+    assert!(takeover.is_complete());
 }
 
 #[test]
@@ -124,7 +124,7 @@ fn missing_lease_is_created_as_fenced() {
 
 #[test]
 fn a_suspect_is_only_watched() {
-    let mut takeover = Takeover::new(victim(), Requests::new(1, 1), Nonces::new(1));
+    let mut takeover = LeaseTakeover::new(victim(), Requests::new(1, 1), Nonces::new(1));
     takeover.suspected(ms(0));
     let read = request(&at(&mut takeover, ms(0)));
     assert_eq!(answer(&mut takeover, ms(100), &found(&read, &lease(7, LeaseState::Active), 5)), []);
@@ -135,12 +135,12 @@ fn a_suspect_is_only_watched() {
     let fence = request(&answer(&mut takeover, ms(2_000), &found(&read, &lease(7, LeaseState::Active), 5)));
     answer(&mut takeover, ms(2_100), &done(&fence, 6));
     at(&mut takeover, ms(3_100));
-    assert!(takeover.is_cleared());
+    assert!(takeover.is_complete());
 }
 
 #[test]
 fn c5_the_record_is_that_of_the_version_that_was_fenced() {
-    let mut takeover = Takeover::new(victim(), Requests::new(1, 1), Nonces::new(1));
+    let mut takeover = LeaseTakeover::new(victim(), Requests::new(1, 1), Nonces::new(1));
     takeover.suspected(ms(0));
     let read = request(&at(&mut takeover, ms(0)));
     answer(&mut takeover, ms(1), &found(&read, &lease(7, LeaseState::Active), 5));
@@ -151,13 +151,13 @@ fn c5_the_record_is_that_of_the_version_that_was_fenced() {
     assert_eq!(body::<Lease>(&fence).record, record(8), "the fenced lease preserves the record");
     let read = request(&answer(&mut takeover, ms(600), &put(&fence, PutOutcome::Lost)));
     answer(&mut takeover, ms(601), &found(&read, &lease(9, LeaseState::Released), 7));
-    assert!(takeover.is_cleared());
+    assert!(takeover.is_complete());
     assert_eq!(takeover.record(), record(9));
 }
 
 #[test]
 fn takeover_becomes_idle_without_new_suspicion() {
-    let mut takeover = Takeover::new(victim(), Requests::new(1, 1), Nonces::new(1));
+    let mut takeover = LeaseTakeover::new(victim(), Requests::new(1, 1), Nonces::new(1));
     takeover.suspected(ms(1_000));
     assert!(!takeover.is_idle(ms(4_000)));
     assert!(takeover.is_idle(ms(4_001)));

@@ -20,7 +20,7 @@ use crate::host::{
     ActorSupervisor, InstallRequest, ShardActor, ShardArguments, ShardHandle, ShardRead, ShardReadItem,
     ShardReadOutcome, ShardStopped, SharedFrame, SupervisedChild,
 };
-use crate::ownership::control::History;
+use crate::ownership::control::ActivationHistory;
 use crate::ports::Monotonic;
 use crate::shard::{RangeSnapshot, Selection, Shard, ViewReading};
 use crate::window::AsOf;
@@ -84,7 +84,7 @@ impl World {
     /// Feeds the whole log to one shard instance.
     async fn feed_life(&self, shard: usize, handle: &ShardHandle, pauses: &[u8]) -> Result<(), ShardStopped> {
         for range in self.ranges_of(shard) {
-            let history = Arc::new(History::new(Arc::clone(&self.plan)));
+            let history = Arc::new(ActivationHistory::new(Arc::clone(&self.plan)));
             let range = *range;
             let positions = start();
             handle

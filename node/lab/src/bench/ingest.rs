@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
-use featuregrid_actors::ownership::control::History;
+use featuregrid_actors::ownership::control::ActivationHistory;
 use featuregrid_protocol::ids::{Incarnation, PartitionId, TopicId};
 use featuregrid_protocol::position::{OffsetVector, PartitionPosition};
 use featuregrid_protocol::range::{RangeId, RangeSet};
@@ -121,7 +121,7 @@ pub fn limit(brokers: &str, topic: &str) -> anyhow::Result<Used> {
 pub fn read(brokers: &str, topic: &str, stage: Stage) -> anyhow::Result<Used> {
     let log = KafkaLog::new(brokers, Topics::one(topic))?;
     let (from, ends) = bounds(&log)?;
-    let history = Arc::new(History::new(Arc::new(super::plan()?)));
+    let history = Arc::new(ActivationHistory::new(Arc::new(super::plan()?)));
     let all: RangeSet = RangeId::split_evenly(256).into_iter().collect();
     let mut wants = Vec::new();
     let mut lanes: BTreeMap<PartitionId, Lane> = BTreeMap::new();

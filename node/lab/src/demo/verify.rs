@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
-use featuregrid_actors::ownership::control::History;
+use featuregrid_actors::ownership::control::ActivationHistory;
 use featuregrid_actors::shard::Selection;
 use featuregrid_actors::window::AsOf;
 use featuregrid_oracle::{AsOf as OracleAsOf, Oracle, Record};
@@ -80,7 +80,7 @@ pub fn read_oracle(node: &Node, v: &OffsetVector) -> anyhow::Result<Oracle> {
 }
 
 /// Loads a log up to `v` into the reference implementation, with the given history of definitions.
-pub fn read_log(log: &dyn Log, history: &History, v: &OffsetVector) -> anyhow::Result<Oracle> {
+pub fn read_log(log: &dyn Log, history: &ActivationHistory, v: &OffsetVector) -> anyhow::Result<Oracle> {
     let mut oracle = Oracle::new();
     for activation in history.iter() {
         oracle.activate(activation.index, activation.at.clone(), Arc::clone(&activation.plan));

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use featuregrid_actors::ownership::control::History;
+use featuregrid_actors::ownership::control::ActivationHistory;
 use featuregrid_protocol::definition;
 use featuregrid_protocol::ids::{ControlIndex, PartitionId, SourceId};
 use featuregrid_protocol::plan::Plan;
@@ -18,7 +18,7 @@ use tonic::transport::Endpoint;
 const PATIENCE: Duration = Duration::from_secs(5);
 
 /// All versions with their activation offsets, from the first node that responds.
-pub async fn of_grid(dial: &Dial, addresses: &[String]) -> anyhow::Result<History> {
+pub async fn of_grid(dial: &Dial, addresses: &[String]) -> anyhow::Result<ActivationHistory> {
     let mut why = String::new();
     for address in addresses {
         let endpoint = Endpoint::from_shared(format!("http://{address}")).with_context(|| address.clone())?;
@@ -31,15 +31,15 @@ pub async fn of_grid(dial: &Dial, addresses: &[String]) -> anyhow::Result<Histor
     bail!("no node returns its definitions{why}")
 }
 
-fn history(versions: &[Definitions]) -> anyhow::Result<History> {
-    let mut history = None::<History>;
+fn history(versions: &[Definitions]) -> anyhow::Result<ActivationHistory> {
+    let mut history = None::<ActivationHistory>;
     for version in versions {
         let index = ControlIndex(version.control_index);
         let previous = history.as_ref().map(|it| &*it.latest().plan);
         let plan = Arc::new(definition::compile(&version.text, "definitions of the cluster", previous, index)?);
         match &mut history {
             Some(history) => history.activate(index, offsets(&plan, &version.at), plan),
-            None => history = Some(History::new(plan)),
+            None => history = Some(ActivationHistory::new(plan)),
         }
     }
     history.context("the cluster has no definitions")

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use featuregrid_actors::decode::RawRecord;
 use featuregrid_actors::feed::FeedMessage;
 use featuregrid_actors::feed::sender::ReplayId;
-use featuregrid_actors::ownership::control::History;
-use featuregrid_actors::ownership::placement::Candidate;
+use featuregrid_actors::ownership::control::ActivationHistory;
+use featuregrid_actors::ownership::placement::PlacementCandidate;
 use featuregrid_protocol::ids::{Incarnation, NodeId, Offset, PartitionId, TopicId};
 use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::range::{RangeId, RangeSet};
@@ -59,7 +59,7 @@ proptest! {
         polls in proptest::collection::vec(1..400_u64, 1..12),
     ) {
         let records = records();
-        let history = Arc::new(History::new(Arc::new(crate::bench::plan().unwrap())));
+        let history = Arc::new(ActivationHistory::new(Arc::new(crate::bench::plan().unwrap())));
         let walk = || Walk::new(Arc::clone(&history), PARTITION, PartitionPosition::start(0));
         let mut whole = walk();
         read(&mut whole, &records, RECORDS as Offset);
@@ -121,7 +121,7 @@ struct Holder {
 }
 
 impl Holder {
-    fn new(node: u32, history: &Arc<History>) -> Self {
+    fn new(node: u32, history: &Arc<ActivationHistory>) -> Self {
         let mut wants = Vec::new();
         let me = Incarnation { node: NodeId(node), boot: 1 };
         let groups = vec![(PartitionPosition::start(0), RangeId::split_evenly(4).into_iter().collect())];
@@ -190,7 +190,7 @@ impl Course {
 
 impl Nodes {
     fn new(nodes: u32) -> Self {
-        let history = Arc::new(History::new(Arc::new(crate::bench::plan().unwrap())));
+        let history = Arc::new(ActivationHistory::new(Arc::new(crate::bench::plan().unwrap())));
         let holders = (1..=nodes).map(|node| Holder::new(node, &history)).collect();
         Self { records: records(), holders, turn: 0, end: 0 }
     }
@@ -200,14 +200,14 @@ impl Nodes {
         let Self { records, holders, turn, end } = self;
         (*turn, *end) = (*turn + 1, (*end + 3).min(RECORDS as Offset));
         let now = Timestamp(*turn * 100_000);
-        let candidate = |node: u32| Candidate {
+        let candidate = |node: u32| PlacementCandidate {
             node: NodeId(node),
             zone: "".into(),
             weight: u32::from(node == course.placed),
-            is_away: false,
+            is_absent: false,
         };
         let stays = |node: &u32| !course.leave || *node == course.placed;
-        let candidates: Vec<Candidate> = (1..=holders.len() as u32).filter(stays).map(candidate).collect();
+        let candidates: Vec<PlacementCandidate> = (1..=holders.len() as u32).filter(stays).map(candidate).collect();
         for (at, holder) in holders.iter_mut().enumerate() {
             holder.feed.tick(now, &candidates, *end, &mut holder.wants);
             if at == 0 || !course.is_slow {

@@ -11,7 +11,7 @@ use std::net::{SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::time::Duration;
 
-use featuregrid_actors::ownership::placement::Liveness;
+use featuregrid_actors::ownership::placement::MemberLiveness;
 use featuregrid_protocol::ids::Nonce;
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
@@ -36,7 +36,7 @@ pub enum Profile {
 }
 
 /// Called with all known members whenever the list changes.
-pub type Listener = Box<dyn Fn(Vec<(Seat, Liveness)>) + Send>;
+pub type Listener = Box<dyn Fn(Vec<(Seat, MemberLiveness)>) + Send>;
 
 pub struct Beginning {
     pub socket: UdpSocket,

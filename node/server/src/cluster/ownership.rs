@@ -21,9 +21,9 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use featuregrid_actors::ownership::engine::{ProposeError, StandError};
+use featuregrid_actors::ownership::engine::{IdleAdvanceError, ProposeError};
 use featuregrid_actors::ownership::placement::Placement;
-use featuregrid_actors::ownership::{CommitError, Lapse, Message, MoveError, Snapshot};
+use featuregrid_actors::ownership::{CommitError, EncodedSnapshot, LeaseLoss, OwnershipMessage, TransferError};
 use featuregrid_actors::ports::StoreReply;
 use featuregrid_protocol::diagnostics::mistake::DefinitionErrors;
 use featuregrid_protocol::ids::{Incarnation, NodeId};
@@ -65,7 +65,7 @@ pub enum KeeperError {
     #[error(
         "another process has taken over the lease of this node ({0:?}); stop that process, then start this one again"
     )]
-    Ended(Lapse),
+    Ended(LeaseLoss),
     /// The engine rejected the proposal.
     #[error("changed definitions: {0}")]
     Propose(#[from] ProposeError),
@@ -213,7 +213,7 @@ pub enum DurableError {
     Refused(#[from] CommitError),
     /// The offsets recorded in the lease are unchanged.
     #[error(transparent)]
-    NotRecorded(#[from] StandError),
+    NotRecorded(#[from] IdleAdvanceError),
     /// Another node has replaced the manifest and owns the range.
     #[error("range {0} is now owned by another node")]
     Lost(RangeId),
@@ -233,13 +233,13 @@ pub struct Stored {
 
 enum Input {
     Reply(StoreReply),
-    Commit { range: RangeId, snapshot: Box<Snapshot>, done: oneshot::Sender<Result<(), DurableError>> },
+    Commit { range: RangeId, snapshot: Box<EncodedSnapshot>, done: oneshot::Sender<Result<(), DurableError>> },
     Stand { stands: Vec<(RangeId, PartitionPositions)>, done: oneshot::Sender<Result<Vec<RangeId>, DurableError>> },
     Restore { range: RangeId, done: oneshot::Sender<Result<Stored, StoredError>> },
-    Heard { from: Incarnation, to: Incarnation, message: Message },
+    Heard { from: Incarnation, to: Incarnation, message: OwnershipMessage },
     Applied { range: RangeId, v: OffsetVector },
-    Cut { range: RangeId, snapshot: Box<Snapshot> },
-    Give { range: RangeId, to: Incarnation, done: oneshot::Sender<Result<(), MoveError>> },
+    Cut { range: RangeId, snapshot: Box<EncodedSnapshot> },
+    Give { range: RangeId, to: Incarnation, done: oneshot::Sender<Result<(), TransferError>> },
     Apply { definitions: String, within: Duration, done: oneshot::Sender<Result<Applied, ApplyError>> },
     Stop,
 }
@@ -297,7 +297,7 @@ impl Ledger {
     }
 
     /// Delivers a message from another incarnation. Dropped if the queue is full; the protocols retry.
-    pub fn heard(&self, from: Incarnation, to: Incarnation, message: Message) {
+    pub fn heard(&self, from: Incarnation, to: Incarnation, message: OwnershipMessage) {
         let _ = self.inputs.try_send(Input::Heard { from, to, message });
     }
 
@@ -308,14 +308,14 @@ impl Ledger {
 
     /// Submits the final snapshot of a range in transfer, from which the new owner starts. It is requested again if
     /// rejected.
-    pub fn cut(&self, range: RangeId, snapshot: Snapshot) {
+    pub fn cut(&self, range: RangeId, snapshot: EncodedSnapshot) {
         let _ = self.inputs.try_send(Input::Cut { range, snapshot: Box::new(snapshot) });
     }
 
     /// Starts transferring an owned range.
-    pub async fn give(&self, range: RangeId, to: Incarnation) -> Result<(), MoveError> {
+    pub async fn give(&self, range: RangeId, to: Incarnation) -> Result<(), TransferError> {
         let (done, given) = oneshot::channel();
-        let refused = MoveError::NotOwner(range);
+        let refused = TransferError::NotOwner(range);
         self.inputs.send(Input::Give { range, to, done }).map_err(|_| refused)?;
         given.await.unwrap_or(Err(refused))
     }
@@ -329,7 +329,7 @@ impl Ledger {
     }
 
     /// Commits a snapshot of an owned range. Waits until the outcome is known, however long the store is unavailable.
-    pub async fn commit(&self, range: RangeId, snapshot: Snapshot) -> Result<(), DurableError> {
+    pub async fn commit(&self, range: RangeId, snapshot: EncodedSnapshot) -> Result<(), DurableError> {
         let (done, certain) = oneshot::channel();
         let input = Input::Commit { range, snapshot: Box::new(snapshot), done };
         self.inputs.send(input).map_err(|_| DurableError::Ended)?;

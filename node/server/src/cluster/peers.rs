@@ -18,8 +18,8 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
 use featuregrid_actors::feed::FeedMessage;
-use featuregrid_actors::ownership::Message;
-use featuregrid_actors::ownership::placement::{Candidate, Claims, Intent, Member};
+use featuregrid_actors::ownership::OwnershipMessage;
+use featuregrid_actors::ownership::placement::{AnnouncedClaims, MemberIntent, PlacementCandidate, PlacementMember};
 use featuregrid_protocol::client::UnresponsiveNodes;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, NodeId, Nonce};
 use featuregrid_protocol::position::OffsetVector;
@@ -201,14 +201,14 @@ impl Neighbours {
 
     #[must_use]
     pub fn is_leaving(&self) -> bool {
-        self.hearsay.intent() != Intent::Stay
+        self.hearsay.intent() != MemberIntent::Stay
     }
 
     /// Announces that this node is about to stop. Its placement stays reserved for a while, unless an operator has
     /// asked it to leave.
     pub fn pause(&self) {
-        if self.hearsay.intent() == Intent::Stay {
-            self.hearsay.intend(Intent::Pause);
+        if self.hearsay.intent() == MemberIntent::Stay {
+            self.hearsay.intend(MemberIntent::Pause);
         }
         // The node may exit before the next heartbeat is due.
         if let Some((me, _)) = self.joined.get() {
@@ -230,7 +230,7 @@ impl Neighbours {
 
     /// Range ownership as advertised in heartbeats.
     #[must_use]
-    pub fn claims_heard(&self) -> Claims {
+    pub fn claims_heard(&self) -> AnnouncedClaims {
         self.hearsay.claims()
     }
 
@@ -259,7 +259,9 @@ impl Neighbours {
     /// Whether some node can take over from `leaving`.
     #[must_use]
     pub fn has_heirs(&self, leaving: NodeId) -> bool {
-        self.all().iter().any(|it| it.member.node() != leaving && it.is_there() && it.member.intent == Intent::Stay)
+        self.all()
+            .iter()
+            .any(|it| it.member.node() != leaving && it.is_there() && it.member.intent == MemberIntent::Stay)
     }
 
     /// Announces departure, so that peers need not wait for failure detection.
@@ -271,7 +273,7 @@ impl Neighbours {
     }
 
     /// Sets a node's intent on behalf of an operator.
-    pub fn ask_to_intend(&self, node: NodeId, intent: Intent) {
+    pub fn ask_to_intend(&self, node: NodeId, intent: MemberIntent) {
         if node == self.node() { self.hearsay.intend(intent) } else { self.links.say(node, Word::Intend(intent)) }
     }
 
@@ -352,11 +354,11 @@ impl Company for Neighbours {
         self.hearsay.knows_everybody() || since.elapsed() >= SETTLED_AFTER
     }
 
-    fn members(&self) -> Vec<Member> {
+    fn members(&self) -> Vec<PlacementMember> {
         self.hearsay.members()
     }
 
-    fn claims(&self) -> Claims {
+    fn claims(&self) -> AnnouncedClaims {
         self.claims_heard()
     }
 
@@ -365,13 +367,13 @@ impl Company for Neighbours {
         self.all().iter().any(|it| it.member.node() != me && it.serves && it.is_there())
     }
 
-    fn send(&self, to: Incarnation, message: Message) {
+    fn send(&self, to: Incarnation, message: OwnershipMessage) {
         self.links.say(to.node, Word::Steward { to, message });
     }
 }
 
 impl OtherReaders for Neighbours {
-    fn candidates(&self) -> Vec<Candidate> {
+    fn candidates(&self) -> Vec<PlacementCandidate> {
         self.hearsay.readers()
     }
 

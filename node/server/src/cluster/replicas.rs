@@ -125,7 +125,7 @@ impl Needs {
         let placement = self.ledger.placement();
         let me = self.neighbours.node();
         let is_urgent = |range: &RangeId| owned.contains(range) || moving.contains(range);
-        let is_wanted = |range: &RangeId| is_urgent(range) || placement.copies(*range).contains(&me);
+        let is_wanted = |range: &RangeId| is_urgent(range) || placement.replicas(*range).contains(&me);
         (away.iter().filter(is_urgent).collect(), away.iter().filter(is_wanted).collect())
     }
 
@@ -203,7 +203,7 @@ impl Needs {
         let me = self.neighbours.node();
         let moving = self.ledger.moving().wanted().followed;
         let is_unwanted = |range: &RangeId| {
-            let copies = placement.copies(*range);
+            let copies = placement.replicas(*range);
             let holders = self.neighbours.holders(*range);
             let is_safe = !copies.is_empty() && copies.iter().all(|node| *node != me && holders.contains(node));
             is_safe && !owned.contains(range) && !moving.contains(range)

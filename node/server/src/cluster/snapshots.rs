@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
-use featuregrid_actors::ownership::{CommitError, Snapshot};
+use featuregrid_actors::ownership::{CommitError, EncodedSnapshot};
 use featuregrid_actors::ports::Monotonic;
 use featuregrid_actors::snapshot::cadence::Cadence;
 use featuregrid_actors::snapshot::compaction::base_is_due;
@@ -252,7 +252,7 @@ impl Shared {
         let ids: usize = walked.head().ids.iter().map(|list| list.known.len() * ID_BYTES_MAX as usize).sum();
         let most = walked.bytes() / 4 * 5 + ids + BLOCK_BYTES;
         let mut room = self.durability.debt.room_for(most).await.ok_or(FailedError::Gone)?;
-        let encoded = background::run(move || Snapshot::of(&walked.into_snapshot())).await;
+        let encoded = background::run(move || EncodedSnapshot::of(&walked.into_snapshot())).await;
         let snapshot = encoded.flatten().map_err(FailedError::Encode)?;
         if snapshot.part.len() > PART_BYTES_MAX {
             return Err(FailedError::TooLarge(snapshot.part.len()));

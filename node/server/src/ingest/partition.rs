@@ -19,8 +19,8 @@ use featuregrid_actors::feed::sender::{FeedOrigin, ReplayId, SenderEffect};
 use featuregrid_actors::feed::{
     FeedMessage, FeedReceiver, FeedSender, FrameVerdict, HaltReason, SubscribeRequest, ToReader, ToReceiver,
 };
-use featuregrid_actors::ownership::control::History;
-use featuregrid_actors::ownership::placement::{Candidate, reader_of};
+use featuregrid_actors::ownership::control::ActivationHistory;
+use featuregrid_actors::ownership::placement::{PlacementCandidate, reader_of};
 use featuregrid_protocol::frame::Frame;
 use featuregrid_protocol::ids::{Incarnation, LeaderEpoch, NodeId, Offset, PartitionId, TopicId};
 use featuregrid_protocol::position::PartitionPosition;
@@ -63,7 +63,7 @@ struct Reading {
 pub struct PartitionFeed {
     me: Incarnation,
     origin: FeedOrigin,
-    pub history: Arc<History>,
+    pub history: Arc<ActivationHistory>,
     reading: Option<Reading>,
     receiver: FeedReceiver,
     choice: ReaderSelection,
@@ -82,7 +82,7 @@ impl PartitionFeed {
         me: Incarnation,
         topic: TopicId,
         partition: PartitionId,
-        history: Arc<History>,
+        history: Arc<ActivationHistory>,
         mut groups: Vec<(PartitionPosition, RangeSet)>,
         now: Timestamp,
         wants: &mut Vec<Want>,
@@ -126,7 +126,7 @@ impl PartitionFeed {
 
     /// Activates new definitions. The decoder switches at their activation offset, which is never before
     /// [`Self::reached`].
-    pub fn activate(&mut self, now: Timestamp, history: &Arc<History>, wants: &mut Vec<Want>) {
+    pub fn activate(&mut self, now: Timestamp, history: &Arc<ActivationHistory>, wants: &mut Vec<Want>) {
         self.history = Arc::clone(history);
         let latest = history.latest();
         let mut out = Vec::new();
@@ -184,7 +184,7 @@ impl PartitionFeed {
 
     /// Must be called every [`IDLE_FRAME_EVERY`](featuregrid_protocol::limits::IDLE_FRAME_EVERY). Selects the
     /// partition's reader among `candidates`. `end` is the last known end offset.
-    pub fn tick(&mut self, now: Timestamp, candidates: &[Candidate], end: Offset, wants: &mut Vec<Want>) {
+    pub fn tick(&mut self, now: Timestamp, candidates: &[PlacementCandidate], end: Offset, wants: &mut Vec<Want>) {
         self.with_sender(now, wants, |sender, out| sender.on_tick(now, out));
         let asked = self.receiver.reader().unwrap_or(self.me.node);
         let standing = SelectionInput {

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize};
 
 use featuregrid_actors::feed::FeedMessage;
 use featuregrid_actors::host::ShardHandle;
-use featuregrid_actors::ownership::placement::Candidate;
+use featuregrid_actors::ownership::placement::PlacementCandidate;
 use featuregrid_protocol::ids::{Incarnation, NodeId, PartitionId};
 use featuregrid_protocol::position::{PartitionPosition, PartitionPositions};
 use featuregrid_protocol::range::{RangeId, RangeSet};
@@ -61,7 +61,7 @@ pub enum Command {
 /// The cluster as seen by the log readers.
 pub trait OtherReaders: Send + Sync {
     /// The nodes eligible to read partitions for the cluster, including this one.
-    fn candidates(&self) -> Vec<Candidate>;
+    fn candidates(&self) -> Vec<PlacementCandidate>;
     /// Sends a feed message, best effort.
     fn say(&self, to: NodeId, said: FeedMessage);
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use featuregrid_actors::decode::{DecodedChunk, RawRecord, RecordDecoder, RecordOutcome};
-use featuregrid_actors::ownership::control::History;
+use featuregrid_actors::ownership::control::ActivationHistory;
 use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId};
 use featuregrid_protocol::plan::LatePolicy;
 use featuregrid_protocol::position::PartitionPosition;
@@ -11,7 +11,7 @@ use featuregrid_protocol::position::PartitionPosition;
 /// Switches plans at the activation offsets of the control log.
 #[derive(Debug)]
 pub struct Walk {
-    history: Arc<History>,
+    history: Arc<ActivationHistory>,
     partition: PartitionId,
     interpreter: RecordDecoder,
     next_switch: Option<(Offset, ControlIndex)>,
@@ -24,7 +24,7 @@ pub struct Walk {
 
 impl Walk {
     #[must_use]
-    pub fn new(history: Arc<History>, partition: PartitionId, start: PartitionPosition) -> Self {
+    pub fn new(history: Arc<ActivationHistory>, partition: PartitionId, start: PartitionPosition) -> Self {
         let plan = Arc::clone(history.plan_at(partition, start.next));
         let next_switch = history.next_switch(partition, start.next);
         let interpreter = RecordDecoder::new(plan, partition, start);
@@ -33,7 +33,7 @@ impl Walk {
     }
 
     /// Adopts newer activations. None of them may start before the current offset.
-    pub fn know(&mut self, history: Arc<History>) {
+    pub fn know(&mut self, history: Arc<ActivationHistory>) {
         let next = self.next();
         if history.index_at(self.partition, next) != self.history.index_at(self.partition, next) {
             self.ready.extend(self.interpreter.switch(Arc::clone(history.plan_at(self.partition, next))));

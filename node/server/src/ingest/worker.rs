@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use featuregrid_actors::decode::DecodedChunk;
 use featuregrid_actors::feed::FeedMessage;
 use featuregrid_actors::host::{ShardHandle, ShardStopped, SharedFrame};
-use featuregrid_actors::ownership::control::{Activation, History};
+use featuregrid_actors::ownership::control::{ActivationHistory, PlanActivation};
 use featuregrid_actors::ports::Monotonic;
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::limits::IDLE_FRAME_EVERY;
@@ -59,7 +59,7 @@ pub struct Worker {
     around: Surroundings,
     pass: Pass,
     /// The activations that this thread decodes with and has sent to the shards.
-    plans: Arc<History>,
+    plans: Arc<ActivationHistory>,
     shards: Vec<Option<ShardHandle>>,
     ears: Ears,
     reader: Box<dyn LogReader>,
@@ -595,7 +595,7 @@ impl Worker {
 impl Lane {
     fn new(
         around: &Surroundings,
-        plans: &Arc<History>,
+        plans: &Arc<ActivationHistory>,
         partition: PartitionId,
         groups: Groups,
         now: Timestamp,
@@ -632,8 +632,8 @@ impl Lane {
 }
 
 /// Sends activations to a shard; idempotent. A stopped shard gets them after its restart.
-fn tell<'a>(shard: &ShardHandle, activations: impl Iterator<Item = &'a Activation>) {
-    for Activation { at, plan, .. } in activations {
+fn tell<'a>(shard: &ShardHandle, activations: impl Iterator<Item = &'a PlanActivation>) {
+    for PlanActivation { at, plan, .. } in activations {
         let _ = shard.switch(Arc::clone(plan), at.clone());
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use featuregrid_actors::ownership::control::Activation;
+use featuregrid_actors::ownership::control::PlanActivation;
 use featuregrid_protocol::definition;
 use featuregrid_protocol::ids::{ControlIndex, PartitionId};
 use featuregrid_protocol::position::OffsetVector;
@@ -40,7 +40,7 @@ pub(super) async fn apply(
 
 /// Every version, oldest first.
 pub(super) fn definitions(node: &Node) -> v1::GetDefinitionsResponse {
-    let version = |it: &Activation| v1::Definitions {
+    let version = |it: &PlanActivation| v1::Definitions {
         control_index: it.index.0,
         text: node.plans.text(it.index).to_string(),
         at: offsets(node, &it.at),

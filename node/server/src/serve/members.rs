@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use featuregrid_actors::ownership::placement::Intent;
+use featuregrid_actors::ownership::placement::MemberIntent;
 use featuregrid_actors::shard::BusyKey;
 use featuregrid_protocol::ids::NodeId;
 use featuregrid_protocol::key;
@@ -25,11 +25,11 @@ pub(super) fn members(node: &Node) -> v1::GetMembersResponse {
         weight: neighbour.member.weight,
         address: neighbour.address,
         gossip: neighbour.seat.address.to_string(),
-        boot: neighbour.member.life.boot,
+        boot: neighbour.member.incarnation.boot,
         ranges: neighbour.owned as u32,
         held: neighbour.held as u32,
         control_index: neighbour.index.0,
-        is_self: neighbour.member.life == node.me,
+        is_self: neighbour.member.incarnation == node.me,
     };
     v1::GetMembersResponse { members: all(node).into_iter().map(member).collect() }
 }
@@ -55,7 +55,7 @@ pub(super) async fn ranges(node: &Node, request: &v1::GetRangesRequest) -> v1::G
             range: range.to_string(),
             owner: owner.map(|(owner, _)| name(owner)).unwrap_or_default(),
             epoch: owner.map(|(_, epoch)| epoch.0).unwrap_or_default(),
-            placed: placement.copies(range).iter().map(|node| name(*node)).collect(),
+            placed: placement.replicas(range).iter().map(|node| name(*node)).collect(),
             busy: busy.get(&range).into_iter().flatten().map(busy_key).collect(),
         }
     };
@@ -86,7 +86,7 @@ pub(super) async fn move_range(node: &Node, request: &v1::MoveRangeRequest) -> R
             node.grid.ranges()
         )));
     }
-    let to = find(neighbours, &request.node)?.member.life;
+    let to = find(neighbours, &request.node)?.member.incarnation;
     if node.ledger.owned().of(range).is_some() {
         let given = node.ledger.give(range, to).await;
         given.map_err(|error| Status::failed_precondition(error.to_string()))?;
@@ -106,6 +106,6 @@ pub(super) fn drain(node: &Node, request: &v1::DrainRequest) -> Result<v1::Drain
     if !request.undo && !neighbours.has_heirs(leaving) {
         return Err(Status::failed_precondition("there is no other node for its ranges; start one first"));
     }
-    neighbours.ask_to_intend(leaving, if request.undo { Intent::Stay } else { Intent::Leave });
+    neighbours.ask_to_intend(leaving, if request.undo { MemberIntent::Stay } else { MemberIntent::Leave });
     Ok(v1::DrainResponse {})
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use featuregrid_actors::ownership::control::History;
+use featuregrid_actors::ownership::control::ActivationHistory;
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
@@ -12,7 +12,7 @@ use tokio::sync::watch;
 
 #[derive(Debug)]
 pub struct Plans {
-    history: watch::Sender<Arc<History>>,
+    history: watch::Sender<Arc<ActivationHistory>>,
     /// The source text of each entry.
     texts: Mutex<BTreeMap<ControlIndex, Arc<str>>>,
 }
@@ -22,12 +22,12 @@ impl Plans {
     #[must_use]
     pub fn new(genesis: Arc<Plan>, text: &str) -> Self {
         let texts = Mutex::new([(genesis.index, text.into())].into());
-        Self { history: watch::Sender::new(Arc::new(History::new(genesis))), texts }
+        Self { history: watch::Sender::new(Arc::new(ActivationHistory::new(genesis))), texts }
     }
 
     /// Every activation, as of now.
     #[must_use]
-    pub fn now(&self) -> Arc<History> {
+    pub fn now(&self) -> Arc<ActivationHistory> {
         Arc::clone(&self.history.borrow())
     }
 
@@ -45,7 +45,7 @@ impl Plans {
     }
 
     /// Waits until `index` is activated here, which may be later than on other nodes, and returns all activations.
-    pub async fn with(&self, index: ControlIndex) -> Arc<History> {
+    pub async fn with(&self, index: ControlIndex) -> Arc<ActivationHistory> {
         let mut changes = self.history.subscribe();
         let known = changes.wait_for(|history| history.latest().index >= index).await;
         // `self` holds the sender, so the channel stays open.

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use featuregrid_actors::ownership::engine::StandError;
-use featuregrid_actors::ownership::{CommitError, Role, Snapshot};
+use featuregrid_actors::ownership::engine::IdleAdvanceError;
+use featuregrid_actors::ownership::{CommitError, EncodedSnapshot, RangeRole};
 use featuregrid_actors::ports::Monotonic;
 use featuregrid_actors::shard::{Progress, Shard};
 use featuregrid_actors::snapshot::compaction::base_is_due;
@@ -36,14 +36,14 @@ impl Node {
         for range in self.steward.ranges() {
             let placed = self.is_placed(range);
             let role = self.steward.role(range);
-            let leaving = self.steward.tenure(range).is_some_and(|tenure| tenure.giving().is_some());
-            if placed || role != Role::None || leaving {
+            let leaving = self.steward.ownership(range).is_some_and(|tenure| tenure.outgoing_transfer().is_some());
+            if placed || role != RangeRole::None || leaving {
                 self.want_copy(around, range);
             } else if self.copies.contains_key(&range) {
                 self.drop_copy(around, range);
             }
             if let Some(v) = self.token(range) {
-                self.steward.applied(range, v);
+                self.steward.set_applied(range, v);
             }
         }
         let cutting: Vec<RangeId> =
@@ -88,7 +88,7 @@ impl Node {
         if let Some(index) = manifest.map(|manifest| manifest.index).filter(|index| *index > newest) {
             // The snapshot has a control index unknown to this node: fetch the control log, then retry.
             copy.restoring = Some(Monotonic(around.mono.0 - RESTORE_AGAIN.0 * 9));
-            let effects = self.steward.saw_index(around.mono, index);
+            let effects = self.steward.on_unknown_index(around.mono, index);
             self.perform(around, effects);
             return;
         }
@@ -152,7 +152,7 @@ impl Node {
 
     fn cut(&mut self, around: &mut Around<'_>, range: RangeId) {
         let Some(snapshot) = self.snapshot(range) else { return };
-        match self.steward.cut(around.mono, range, snapshot) {
+        match self.steward.commit_and_release(around.mono, range, snapshot) {
             Ok(effects) => {
                 self.end_cut(range);
                 self.perform(around, effects);
@@ -163,14 +163,14 @@ impl Node {
     }
 
     /// Takes a delta or base snapshot synchronously.
-    fn snapshot(&mut self, range: RangeId) -> Option<Snapshot> {
+    fn snapshot(&mut self, range: RangeId) -> Option<EncodedSnapshot> {
         let since = self.since(range);
         let shard = self.shard.as_mut()?;
         shard.give_up_walk(range);
         shard.begin_walk(range, since.as_ref())?;
         while shard.walk(range, usize::MAX) == Some(Progress::More) {}
         let state = shard.take_walk(range)?.into_snapshot();
-        Snapshot::of(&state).ok()
+        EncodedSnapshot::of(&state).ok()
     }
 
     /// The start offsets of the next delta; `None` if a base is due.
@@ -192,7 +192,7 @@ impl Node {
         let quiet = owned.into_iter().filter(|range| self.is_quiet(*range));
         let stands: Vec<(RangeId, PartitionPositions)> =
             quiet.filter_map(|range| Some((range, shard.positions(range)?.clone()))).collect();
-        if self.steward.stand(around.mono, &stands) == Err(StandError::Undecided) {
+        if self.steward.advance_idle(around.mono, &stands) == Err(IdleAdvanceError::Undecided) {
             around.acts.push(Act::Mark("records_undecided", 1));
         }
     }
@@ -209,7 +209,7 @@ impl Node {
             copy.walking = false;
         }
         let is_delta = walked.head().since.is_some();
-        let Ok(snapshot) = Snapshot::of(&walked.into_snapshot()) else { return };
+        let Ok(snapshot) = EncodedSnapshot::of(&walked.into_snapshot()) else { return };
         match self.steward.commit(around.mono, range, snapshot) {
             Ok(effects) => {
                 around.acts.push(Act::Mark(if is_delta { "deltas" } else { "bases" }, 1));

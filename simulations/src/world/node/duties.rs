@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use featuregrid_actors::ownership::control::History;
-use featuregrid_actors::ownership::{Conclusion, Effect, Lapse};
+use featuregrid_actors::ownership::control::ActivationHistory;
+use featuregrid_actors::ownership::{LeaseLoss, OwnershipEffect, ProposalOutcome};
 use featuregrid_protocol::control::{ControlDecision, ControlEntry};
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::position::OffsetVector;
@@ -13,83 +13,83 @@ use crate::world::message::Message;
 
 impl Node {
     /// Performs effects and whatever follows from them.
-    pub(super) fn perform(&mut self, around: &mut Around<'_>, effects: Vec<Effect>) {
+    pub(super) fn perform(&mut self, around: &mut Around<'_>, effects: Vec<OwnershipEffect>) {
         for effect in effects {
             self.perform_one(around, effect);
         }
     }
 
-    fn perform_one(&mut self, around: &mut Around<'_>, effect: Effect) {
+    fn perform_one(&mut self, around: &mut Around<'_>, effect: OwnershipEffect) {
         match effect {
-            Effect::Store(request) => around.acts.push(Act::Store(request)),
-            Effect::Send { to, message } => {
+            OwnershipEffect::Store(request) => around.acts.push(Act::Store(request)),
+            OwnershipEffect::Send { to, message } => {
                 let from = self.steward.incarnation().unwrap_or(self.me);
                 around.acts.push(Act::Send(to.node, Message::Steward { from, to, message }));
             }
-            Effect::Damaged { key, error } => around.acts.push(Act::Halted(format!("{key}: {error}"))),
-            Effect::Leased(life) => {
+            OwnershipEffect::Damaged { key, error } => around.acts.push(Act::Halted(format!("{key}: {error}"))),
+            OwnershipEffect::Leased(life) => {
                 around.acts.push(Act::Note("leased", life.to_string()));
                 self.me = life;
             }
-            Effect::Restore => {
+            OwnershipEffect::Restore => {
                 self.drop_everything();
-                let effects = self.steward.restored(around.mono);
+                let effects = self.steward.on_restored(around.mono);
                 self.perform(around, effects);
             }
-            Effect::Run => self.running = true,
-            Effect::End(lapse) => {
+            OwnershipEffect::Run => self.running = true,
+            OwnershipEffect::End(lapse) => {
                 let cause = match lapse {
-                    Lapse::Fenced => "fenced",
-                    Lapse::Foreign => "lease of another process",
-                    Lapse::Left => "left",
-                    Lapse::Twin => "manifest of another process",
+                    LeaseLoss::Fenced => "fenced",
+                    LeaseLoss::Foreign => "lease of another process",
+                    LeaseLoss::Left => "left",
+                    LeaseLoss::DuplicateProcess => "manifest of another process",
                 };
                 around.acts.push(Act::Note("ended", cause.to_owned()));
                 self.running = false;
             }
-            Effect::Hold { index } => self.hold(around, index),
-            Effect::Activate { entry, at } => self.activate(around, &entry, at),
-            Effect::Abort { index } => {
+            OwnershipEffect::Hold { index } => self.hold(around, index),
+            OwnershipEffect::Activate { entry, at } => self.activate(around, &entry, at),
+            OwnershipEffect::Abort { index } => {
                 around.acts.push(Act::Obeyed(index, ControlDecision::Aborted));
                 self.release(around, index);
             }
-            Effect::Proposed { conclusion, .. } => {
+            OwnershipEffect::Proposed { conclusion, .. } => {
                 let mark = match conclusion {
-                    Conclusion::Decided(ControlDecision::Active(_)) => "activated",
-                    Conclusion::Decided(ControlDecision::Aborted) => "aborted",
-                    Conclusion::Superseded => "superseded",
-                    Conclusion::NotReady(_) => "not_ready",
+                    ProposalOutcome::Decided(ControlDecision::Active(_)) => "activated",
+                    ProposalOutcome::Decided(ControlDecision::Aborted) => "aborted",
+                    ProposalOutcome::Superseded => "superseded",
+                    ProposalOutcome::NotReady(_) => "not_ready",
                 };
                 around.acts.push(Act::Mark(mark, 1));
             }
-            Effect::StandBy { range } => self.want_copy(around, range),
-            Effect::Moved { .. } => around.acts.push(Act::Mark("moved", 1)),
-            Effect::LeaveStandby { range } | Effect::Forget { range } => {
+            OwnershipEffect::StandBy { range } => self.want_copy(around, range),
+            OwnershipEffect::Moved { .. } => around.acts.push(Act::Mark("moved", 1)),
+            OwnershipEffect::LeaveStandby { range } | OwnershipEffect::Forget { range } => {
                 if !self.is_placed(range) {
                     self.drop_copy(around, range);
                 }
             }
-            Effect::Promote { range, manifest } => {
+            OwnershipEffect::Promote { range, manifest } => {
                 around.acts.push(Act::Note("promote", format!("{range} {}", manifest.epoch)));
                 self.want_copy(around, range);
                 self.end_cut(range);
             }
-            Effect::StopEffects { range } => {
+            OwnershipEffect::StopEffects { range } => {
                 around.acts.push(Act::Mark("moves", 1));
                 self.begin_cut(around, range);
             }
-            Effect::ResumeEffects { range } => {
+            OwnershipEffect::ResumeEffects { range } => {
                 around.acts.push(Act::Mark("moves_given_up", 1));
                 self.end_cut(range);
             }
-            Effect::Committed { .. } => around.acts.push(Act::Mark("committed", 1)),
-            Effect::Recorded { ranges } => around.acts.push(Act::Mark("recorded", ranges.len() as u64)),
-            Effect::Demote { range, epoch, to } => {
+            OwnershipEffect::Committed { .. } => around.acts.push(Act::Mark("committed", 1)),
+            OwnershipEffect::Recorded { ranges } => around.acts.push(Act::Mark("recorded", ranges.len() as u64)),
+            OwnershipEffect::Demote { range, epoch, to } => {
                 let to = to.map_or_else(|| "unknown".to_owned(), |owner| owner.to_string());
                 around.acts.push(Act::Note("demote", format!("{range} {epoch} -> {to}")));
                 self.end_cut(range);
             }
-            Effect::Restored { range, manifest, parts } => {
+            OwnershipEffect::Restored { range, manifest, parts } => {
                 self.on_restored(around, range, manifest.as_deref(), &parts);
             }
         }
@@ -114,7 +114,7 @@ impl Node {
         }
         let offsets: Vec<String> = frontier.0.iter().map(|(partition, next)| format!("{partition}={next}")).collect();
         around.acts.push(Act::Note("held", format!("{index} at {}", offsets.join(" "))));
-        let effects = self.steward.held(around.mono, index, frontier);
+        let effects = self.steward.on_held(around.mono, index, frontier);
         self.perform(around, effects);
     }
 
@@ -130,7 +130,7 @@ impl Node {
         };
         around.acts.push(Act::Obeyed(entry.index, ControlDecision::Active(at.clone())));
         match &mut self.history {
-            None => self.history = Some(History::new(Arc::clone(&plan))),
+            None => self.history = Some(ActivationHistory::new(Arc::clone(&plan))),
             Some(history) => history.activate(entry.index, at.clone(), Arc::clone(&plan)),
         }
         let past = self.shard.as_mut().map(|shard| shard.switch(plan, &at)).unwrap_or_default();

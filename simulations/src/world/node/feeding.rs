@@ -5,7 +5,7 @@ use std::sync::Arc;
 use featuregrid_actors::feed::messages::{SubscriptionRefusalReason, SubscriptionRefused, ToReader, ToReceiver};
 use featuregrid_actors::feed::receiver::{ControlIndexLookup, FeedReceiver, FrameVerdict, ReceiverEffect};
 use featuregrid_actors::feed::{CrossCheck, HaltReason, start_of};
-use featuregrid_actors::ownership::control::History;
+use featuregrid_actors::ownership::control::ActivationHistory;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, NodeId, Offset, PartitionId};
 use featuregrid_protocol::limits::{RING_CHUNKS_MAX, SUBSCRIPTIONS_MAX};
 use featuregrid_protocol::position::{OffsetVector, PartitionPosition};
@@ -18,7 +18,7 @@ use crate::world::log::Partition;
 use crate::world::message::Message;
 
 /// Gives receivers the control index in force at an offset.
-struct Indexes<'a>(&'a History);
+struct Indexes<'a>(&'a ActivationHistory);
 
 impl ControlIndexLookup for Indexes<'_> {
     fn index_at(&self, partition: PartitionId, offset: Offset) -> ControlIndex {
@@ -203,7 +203,7 @@ impl Node {
             match effect {
                 ReceiverEffect::Send { to, message } => around.acts.push(Act::Send(to, Message::ToReader(message))),
                 ReceiverEffect::FetchControl { index } => {
-                    let effects = self.steward.saw_index(around.mono, index);
+                    let effects = self.steward.on_unknown_index(around.mono, index);
                     self.perform(around, effects);
                 }
                 ReceiverEffect::CheckTruncation { leader, .. } => {

@@ -1,10 +1,12 @@
 //! A substitute for gossip: heartbeats carry ownership hints, and missing heartbeats cause suspicion. Errors here cost
-//! only time (law 5). The product's [`Adviser`] acts on the result.
+//! only time (law 5). The product's [`Rebalancer`] acts on the result.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use featuregrid_actors::ownership::placement::{Adviser, Claims, Intent, Liveness, Member, reader_of};
+use featuregrid_actors::ownership::placement::{
+    AnnouncedClaims, MemberIntent, MemberLiveness, PlacementMember, Rebalancer, reader_of,
+};
 use featuregrid_actors::ports::Monotonic;
 use featuregrid_protocol::ids::{Epoch, Incarnation, NodeId, PartitionId};
 use featuregrid_protocol::range::RangeId;
@@ -27,15 +29,15 @@ const FORGOTTEN_AFTER: Span = Span::seconds(10);
 pub(super) struct Peers {
     /// The newest incarnation of each node and the time of its last heartbeat.
     heard: BTreeMap<NodeId, (Incarnation, Monotonic)>,
-    claims: Claims,
-    adviser: Adviser,
+    claims: AnnouncedClaims,
+    adviser: Rebalancer,
     beat: Monotonic,
 }
 
 impl Peers {
     pub(super) fn new(me: NodeId, cluster: &Cluster) -> Self {
-        let adviser = Adviser::new(me, 1 + cluster.standbys as usize);
-        Self { heard: BTreeMap::new(), claims: Claims::default(), adviser, beat: Monotonic::MIN }
+        let adviser = Rebalancer::new(me, 1 + cluster.standbys as usize);
+        Self { heard: BTreeMap::new(), claims: AnnouncedClaims::default(), adviser, beat: Monotonic::MIN }
     }
 
     /// Handles a heartbeat. One from an older incarnation does not count towards liveness.
@@ -44,7 +46,7 @@ impl Peers {
         if from >= known.0 {
             *known = (from, now);
         }
-        self.claims.heard(from, owned);
+        self.claims.update(from, owned);
     }
 
     /// The owner of a range according to heartbeats.
@@ -55,41 +57,41 @@ impl Peers {
 
 impl Node {
     /// All known members, including this node.
-    fn members(&self, around: &Around<'_>) -> Vec<Member> {
+    fn members(&self, around: &Around<'_>) -> Vec<PlacementMember> {
         let suspect = Span::millis(i64::from(around.cluster.suspect_ms));
         let liveness = |heard: Monotonic| match around.mono - heard {
-            silence if silence < suspect => Liveness::Alive,
-            silence if silence < Span(suspect.0 + DOWN_AFTER_SUSPECT.0) => Liveness::Suspect,
-            _ => Liveness::Down,
+            silence if silence < suspect => MemberLiveness::Alive,
+            silence if silence < Span(suspect.0 + DOWN_AFTER_SUSPECT.0) => MemberLiveness::Suspect,
+            _ => MemberLiveness::Down,
         };
         let others = self
             .peers
             .heard
             .values()
             .filter(|(life, heard)| life.node != self.id && around.mono - *heard < FORGOTTEN_AFTER);
-        let all = others.map(|(life, heard)| (*life, liveness(*heard))).chain([(self.me, Liveness::Alive)]);
-        let member = |(life, liveness): (Incarnation, Liveness)| {
+        let all = others.map(|(life, heard)| (*life, liveness(*heard))).chain([(self.me, MemberLiveness::Alive)]);
+        let member = |(life, liveness): (Incarnation, MemberLiveness)| {
             let weight = around.cluster.weights.get(life.node.0 as usize).copied().unwrap_or(1);
-            Member { life, liveness, zone: Arc::default(), weight, intent: Intent::Stay }
+            PlacementMember { incarnation: life, liveness, zone: Arc::default(), weight, intent: MemberIntent::Stay }
         };
         all.map(member).collect()
     }
 
     /// Nodes that are not suspected, this one included.
     pub(super) fn living(&self, around: &Around<'_>) -> Vec<NodeId> {
-        let living = self.members(around).into_iter().filter(|member| member.liveness == Liveness::Alive);
+        let living = self.members(around).into_iter().filter(|member| member.liveness == MemberLiveness::Alive);
         living.map(|member| member.node()).collect()
     }
 
     /// Whether the latest placement puts a replica of the range on this node.
     pub(super) fn is_placed(&self, range: RangeId) -> bool {
-        self.peers.adviser.placement().copies(range).contains(&self.id)
+        self.peers.adviser.placement().replicas(range).contains(&self.id)
     }
 
     /// Where the reader of a partition should be.
     pub(super) fn reader_of(&self, around: &Around<'_>, partition: PartitionId) -> NodeId {
         let members = self.members(around);
-        let living = || members.iter().filter(|member| member.liveness == Liveness::Alive);
+        let living = || members.iter().filter(|member| member.liveness == MemberLiveness::Alive);
         let wish = around.wishes.readers.get(&partition).copied();
         let wish = wish.filter(|wish| living().any(|member| member.node() == *wish));
         let candidates: Vec<_> = living().map(|member| member.candidate(false)).collect();
@@ -113,7 +115,7 @@ impl Node {
         }
         let members = self.members(around);
         let Peers { adviser, claims, .. } = &mut self.peers;
-        let effects = adviser.care(around.mono, &members, claims, &mut self.steward);
+        let effects = adviser.rebalance(around.mono, &members, claims, &mut self.steward);
         self.perform(around, effects);
         self.give_as_wished(around, &members);
         self.look_after_readers(around);
@@ -131,14 +133,14 @@ impl Node {
     }
 
     /// Starts the transfers that the operator requested; they are retried until complete.
-    fn give_as_wished(&mut self, around: &mut Around<'_>, members: &[Member]) {
+    fn give_as_wished(&mut self, around: &mut Around<'_>, members: &[PlacementMember]) {
         let wishes = around.wishes;
         let me = self.id;
         for (range, to) in wishes.ranges.iter().filter(|(_, to)| **to != me) {
-            let to = members.iter().find(|member| member.node() == *to && member.liveness == Liveness::Alive);
+            let to = members.iter().find(|member| member.node() == *to && member.liveness == MemberLiveness::Alive);
             // The engine refuses if it does not own the range or is already transferring it.
             if let Some(to) = to
-                && let Ok(effects) = self.steward.give(around.mono, *range, to.life)
+                && let Ok(effects) = self.steward.transfer(around.mono, *range, to.incarnation)
             {
                 self.perform(around, effects);
             }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use featuregrid_actors::feed::ReplayId;
 use featuregrid_actors::feed::messages::{ToReader, ToReceiver};
 use featuregrid_actors::feed::sender::{FeedOrigin, FeedSender, SenderEffect, SenderStatistics};
-use featuregrid_actors::ownership::control::History;
+use featuregrid_actors::ownership::control::ActivationHistory;
 use featuregrid_protocol::ids::{Incarnation, Offset, PartitionId};
 use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::time::Timestamp;
@@ -35,7 +35,7 @@ pub(super) struct Surroundings<'a> {
     pub(super) now: Timestamp,
     pub(super) log: &'a SimLog,
     /// The activations the node knows.
-    pub(super) history: &'a History,
+    pub(super) history: &'a ActivationHistory,
 }
 
 impl Reading {

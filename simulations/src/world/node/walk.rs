@@ -1,7 +1,7 @@
 //! Fetches and decodes one partition, switching plans at activation offsets. Used for live reading and replays.
 
 use featuregrid_actors::decode::{DecodedChunk, RawRecord, RecordDecoder};
-use featuregrid_actors::ownership::control::History;
+use featuregrid_actors::ownership::control::ActivationHistory;
 use featuregrid_protocol::ids::{LeaderEpoch, Offset, PartitionId};
 use featuregrid_protocol::position::PartitionPosition;
 
@@ -21,7 +21,7 @@ pub(super) struct Walk {
 }
 
 impl Walk {
-    pub(super) fn new(history: &History, partition: PartitionId, start: PartitionPosition) -> Self {
+    pub(super) fn new(history: &ActivationHistory, partition: PartitionId, start: PartitionPosition) -> Self {
         let plan = history.plan_at(partition, start.next);
         let index = plan.index;
         Self { interpreter: RecordDecoder::new(plan.clone(), partition, start), index }
@@ -40,7 +40,7 @@ impl Walk {
     pub(super) fn step(
         &mut self,
         log: &SimLog,
-        history: &History,
+        history: &ActivationHistory,
         records: usize,
         until: Offset,
         chunks: &mut Vec<DecodedChunk>,

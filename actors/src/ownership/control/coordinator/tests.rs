@@ -12,11 +12,11 @@ fn ranges() -> Vec<RangeId> {
     RangeId::split_evenly(2)
 }
 
-fn proposal() -> Proposal {
+fn proposal() -> ControlProposal {
     let index = ControlIndex(3);
     let change = ControlChange::Definitions { definitions: "d".to_owned(), start_offsets: OffsetVector::default() };
-    Proposal {
-        entry: ControlEntry { index, change, coordinator: life(1, 1), nonce: Nonce(3) },
+    ControlProposal {
+        entry: ControlEntry { index, change, coordinator: incarnation(1, 1), nonce: Nonce(3) },
         active: (ControlIndex(1), v(&[(0, 10)])),
         ranges: ranges(),
         overridden: false,
@@ -41,140 +41,150 @@ fn manifest(range: usize, owner: Option<Incarnation>, index: u64, at: &[(u32, u6
 }
 
 /// A store with these leases and manifests.
-fn shelf(leases: &[(Key, Lease)], manifests: &[Manifest]) -> Shelf {
-    let mut shelf = Shelf::default();
+fn scripted_store(leases: &[(Key, Lease)], manifests: &[Manifest]) -> ScriptedStore {
+    let mut scripted_store = ScriptedStore::default();
     leases.iter().for_each(|(key, lease)| {
-        shelf.put(key.clone(), lease);
+        scripted_store.put(key.clone(), lease);
     });
     manifests.iter().for_each(|manifest| {
-        shelf.put(Key::Manifest(manifest.range), manifest);
+        scripted_store.put(Key::Manifest(manifest.range), manifest);
     });
-    shelf
+    scripted_store
 }
 
 /// Advances the coordinator and serves all store requests immediately.
-fn advance(coordinator: &mut Coordinator, now: Monotonic, shelf: &mut Shelf) -> Vec<Effect> {
+fn advance(
+    coordinator: &mut ControlCoordinator,
+    now: Monotonic,
+    scripted_store: &mut ScriptedStore,
+) -> Vec<OwnershipEffect> {
     let mut out = Vec::new();
     coordinator.advance(now, &mut out);
-    shelf.serve(out, |reply, out| assert!(coordinator.reply(now, reply, out)))
+    scripted_store.serve(out, |reply, out| assert!(coordinator.reply(now, reply, out)))
 }
 
-fn report(coordinator: &mut Coordinator, shelf: &mut Shelf, from: Incarnation, at: &[(u32, u64)]) {
+fn report(
+    coordinator: &mut ControlCoordinator,
+    scripted_store: &mut ScriptedStore,
+    from: Incarnation,
+    at: &[(u32, u64)],
+) {
     let mut out = Vec::new();
     coordinator.report(ms(10), from, ControlIndex(3), v(at), &mut out);
-    shelf.serve(out, |reply, out| assert!(coordinator.reply(ms(10), reply, out)));
+    scripted_store.serve(out, |reply, out| assert!(coordinator.reply(ms(10), reply, out)));
 }
 
-fn decision(coordinator: &Coordinator) -> Option<ControlDecision> {
-    match coordinator.conclusion() {
-        Some(Conclusion::Decided(decision)) => Some(decision.clone()),
+fn decision(coordinator: &ControlCoordinator) -> Option<ControlDecision> {
+    match coordinator.outcome() {
+        Some(ProposalOutcome::Decided(decision)) => Some(decision.clone()),
         _ => None,
     }
 }
 
 #[test]
 fn activation_is_maximum_of_reports_manifests_and_previous() {
-    let leases = [lease(life(1, 1), LeaseState::Active), lease(life(2, 1), LeaseState::Active)];
-    let manifests = [manifest(0, Some(life(1, 1)), 1, &[(0, 4), (1, 60)]), manifest(1, Some(life(2, 1)), 1, &[])];
-    let mut shelf = shelf(&leases, &manifests);
-    let mut coordinator = Coordinator::new(proposal(), Requests::new(1, 1));
-    let look = |to| Effect::Send { to, message: Message::Look { index: ControlIndex(3) } };
-    let seen = advance(&mut coordinator, ms(0), &mut shelf);
-    assert_eq!(seen, [look(life(1, 1)), look(life(2, 1))]);
-    assert_eq!(shelf.read::<ControlEntry>(&Key::Control(ControlIndex(3))), Some(proposal().entry));
-    report(&mut coordinator, &mut shelf, life(1, 1), &[(0, 7), (1, 50)]);
+    let leases = [lease(incarnation(1, 1), LeaseState::Active), lease(incarnation(2, 1), LeaseState::Active)];
+    let manifests =
+        [manifest(0, Some(incarnation(1, 1)), 1, &[(0, 4), (1, 60)]), manifest(1, Some(incarnation(2, 1)), 1, &[])];
+    let mut scripted_store = scripted_store(&leases, &manifests);
+    let mut coordinator = ControlCoordinator::new(proposal(), Requests::new(1, 1));
+    let look = |to| OwnershipEffect::Send { to, message: OwnershipMessage::PollControlLog { index: ControlIndex(3) } };
+    let seen = advance(&mut coordinator, ms(0), &mut scripted_store);
+    assert_eq!(seen, [look(incarnation(1, 1)), look(incarnation(2, 1))]);
+    assert_eq!(scripted_store.read::<ControlEntry>(&Key::Control(ControlIndex(3))), Some(proposal().entry));
+    report(&mut coordinator, &mut scripted_store, incarnation(1, 1), &[(0, 7), (1, 50)]);
     assert_eq!(decision(&coordinator), None);
-    report(&mut coordinator, &mut shelf, life(2, 1), &[(2, 3)]);
+    report(&mut coordinator, &mut scripted_store, incarnation(2, 1), &[(2, 3)]);
     let active = ControlDecision::Active(v(&[(0, 10), (1, 60), (2, 3)]));
     assert_eq!(decision(&coordinator), Some(active.clone()));
-    assert_eq!(shelf.read(&Key::Decision(ControlIndex(3))), Some(active));
+    assert_eq!(scripted_store.read(&Key::Decision(ControlIndex(3))), Some(active));
 }
 
 #[test]
 fn b5_the_manifest_of_a_released_or_dead_owner_counts() {
     let manifests = [manifest(0, None, 1, &[(0, 500)])];
-    let mut shelf = shelf(&[lease(life(1, 1), LeaseState::Active)], &manifests);
-    let mut coordinator = Coordinator::new(proposal(), Requests::new(1, 1));
-    advance(&mut coordinator, ms(0), &mut shelf);
-    report(&mut coordinator, &mut shelf, life(1, 1), &[(0, 20)]);
+    let mut scripted_store = scripted_store(&[lease(incarnation(1, 1), LeaseState::Active)], &manifests);
+    let mut coordinator = ControlCoordinator::new(proposal(), Requests::new(1, 1));
+    advance(&mut coordinator, ms(0), &mut scripted_store);
+    report(&mut coordinator, &mut scripted_store, incarnation(1, 1), &[(0, 20)]);
     assert_eq!(decision(&coordinator), Some(ControlDecision::Active(v(&[(0, 500)]))));
 }
 
 #[test]
 fn b9_activation_covers_the_previous_one() {
-    let mut shelf = shelf(&[lease(life(1, 1), LeaseState::Active)], &[]);
-    let mut coordinator = Coordinator::new(proposal(), Requests::new(1, 1));
-    advance(&mut coordinator, ms(0), &mut shelf);
-    report(&mut coordinator, &mut shelf, life(1, 1), &[(0, 2)]);
+    let mut scripted_store = scripted_store(&[lease(incarnation(1, 1), LeaseState::Active)], &[]);
+    let mut coordinator = ControlCoordinator::new(proposal(), Requests::new(1, 1));
+    advance(&mut coordinator, ms(0), &mut scripted_store);
+    report(&mut coordinator, &mut scripted_store, incarnation(1, 1), &[(0, 2)]);
     assert_eq!(decision(&coordinator), Some(ControlDecision::Active(v(&[(0, 10)]))));
 }
 
 #[test]
 fn entry_is_aborted_if_an_owner_is_fenced() {
-    let leases = [lease(life(1, 1), LeaseState::Active), lease(life(2, 1), LeaseState::Fenced)];
-    let mut shelf = shelf(&leases, &[manifest(0, Some(life(2, 1)), 1, &[])]);
-    let mut coordinator = Coordinator::new(proposal(), Requests::new(1, 1));
-    advance(&mut coordinator, ms(0), &mut shelf);
-    report(&mut coordinator, &mut shelf, life(1, 1), &[]);
+    let leases = [lease(incarnation(1, 1), LeaseState::Active), lease(incarnation(2, 1), LeaseState::Fenced)];
+    let mut scripted_store = scripted_store(&leases, &[manifest(0, Some(incarnation(2, 1)), 1, &[])]);
+    let mut coordinator = ControlCoordinator::new(proposal(), Requests::new(1, 1));
+    advance(&mut coordinator, ms(0), &mut scripted_store);
+    report(&mut coordinator, &mut scripted_store, incarnation(1, 1), &[]);
     assert_eq!(decision(&coordinator), Some(ControlDecision::Aborted));
 }
 
 #[test]
 fn owner_that_joined_during_the_hold_need_not_report() {
-    let mut shelf = shelf(&[lease(life(1, 1), LeaseState::Active)], &[]);
-    let mut coordinator = Coordinator::new(proposal(), Requests::new(1, 1));
-    advance(&mut coordinator, ms(0), &mut shelf);
-    let (key, joiner) = lease(life(2, 1), LeaseState::Active);
-    shelf.put(key, &joiner);
-    shelf.put(Key::Manifest(ranges()[0]), &manifest(0, Some(life(2, 1)), 1, &[(0, 30)]));
-    report(&mut coordinator, &mut shelf, life(1, 1), &[]);
+    let mut scripted_store = scripted_store(&[lease(incarnation(1, 1), LeaseState::Active)], &[]);
+    let mut coordinator = ControlCoordinator::new(proposal(), Requests::new(1, 1));
+    advance(&mut coordinator, ms(0), &mut scripted_store);
+    let (key, joiner) = lease(incarnation(2, 1), LeaseState::Active);
+    scripted_store.put(key, &joiner);
+    scripted_store.put(Key::Manifest(ranges()[0]), &manifest(0, Some(incarnation(2, 1)), 1, &[(0, 30)]));
+    report(&mut coordinator, &mut scripted_store, incarnation(1, 1), &[]);
     assert_eq!(decision(&coordinator), Some(ControlDecision::Active(v(&[(0, 30)]))));
 }
 
 #[test]
 fn entry_is_aborted_if_a_report_is_missing_for_two_seconds() {
-    let leases = [lease(life(1, 1), LeaseState::Active), lease(life(2, 1), LeaseState::Active)];
-    let mut shelf = shelf(&leases, &[]);
-    let mut coordinator = Coordinator::new(proposal(), Requests::new(1, 1));
-    advance(&mut coordinator, ms(0), &mut shelf);
-    report(&mut coordinator, &mut shelf, life(1, 1), &[]);
-    advance(&mut coordinator, ms(1_999), &mut shelf);
+    let leases = [lease(incarnation(1, 1), LeaseState::Active), lease(incarnation(2, 1), LeaseState::Active)];
+    let mut scripted_store = scripted_store(&leases, &[]);
+    let mut coordinator = ControlCoordinator::new(proposal(), Requests::new(1, 1));
+    advance(&mut coordinator, ms(0), &mut scripted_store);
+    report(&mut coordinator, &mut scripted_store, incarnation(1, 1), &[]);
+    advance(&mut coordinator, ms(1_999), &mut scripted_store);
     assert_eq!(decision(&coordinator), None);
-    advance(&mut coordinator, ms(2_000), &mut shelf);
+    advance(&mut coordinator, ms(2_000), &mut scripted_store);
     assert_eq!(decision(&coordinator), Some(ControlDecision::Aborted));
 }
 
 #[test]
 fn existing_decision_is_adopted() {
-    let mut shelf = shelf(&[lease(life(1, 1), LeaseState::Active)], &[]);
-    let mut coordinator = Coordinator::new(proposal(), Requests::new(1, 1));
-    advance(&mut coordinator, ms(0), &mut shelf);
-    shelf.put(Key::Decision(ControlIndex(3)), &ControlDecision::Aborted);
-    report(&mut coordinator, &mut shelf, life(1, 1), &[]);
+    let mut scripted_store = scripted_store(&[lease(incarnation(1, 1), LeaseState::Active)], &[]);
+    let mut coordinator = ControlCoordinator::new(proposal(), Requests::new(1, 1));
+    advance(&mut coordinator, ms(0), &mut scripted_store);
+    scripted_store.put(Key::Decision(ControlIndex(3)), &ControlDecision::Aborted);
+    report(&mut coordinator, &mut scripted_store, incarnation(1, 1), &[]);
     assert_eq!(decision(&coordinator), Some(ControlDecision::Aborted));
 }
 
 #[test]
 fn existing_entry_is_not_overwritten() {
-    let mut shelf = shelf(&[], &[]);
+    let mut scripted_store = scripted_store(&[], &[]);
     let other = ControlEntry { nonce: Nonce(99), ..proposal().entry };
-    shelf.put(Key::Control(ControlIndex(3)), &other);
-    let mut coordinator = Coordinator::new(proposal(), Requests::new(1, 1));
-    advance(&mut coordinator, ms(0), &mut shelf);
-    assert_eq!(coordinator.conclusion(), Some(&Conclusion::Superseded));
-    assert_eq!(shelf.read(&Key::Control(ControlIndex(3))), Some(other));
+    scripted_store.put(Key::Control(ControlIndex(3)), &other);
+    let mut coordinator = ControlCoordinator::new(proposal(), Requests::new(1, 1));
+    advance(&mut coordinator, ms(0), &mut scripted_store);
+    assert_eq!(coordinator.outcome(), Some(&ProposalOutcome::Superseded));
+    assert_eq!(scripted_store.read(&Key::Control(ControlIndex(3))), Some(other));
 }
 
 #[test]
 fn nothing_is_prepared_while_a_manifest_is_behind_the_index_in_force() {
     let behind = [manifest(1, None, 0, &[])];
-    let mut store = shelf(&[], &behind);
-    let mut coordinator = Coordinator::new(proposal(), Requests::new(1, 1));
+    let mut store = scripted_store(&[], &behind);
+    let mut coordinator = ControlCoordinator::new(proposal(), Requests::new(1, 1));
     advance(&mut coordinator, ms(0), &mut store);
-    assert_eq!(coordinator.conclusion(), Some(&Conclusion::NotReady(ranges()[1])));
+    assert_eq!(coordinator.outcome(), Some(&ProposalOutcome::NotReady(ranges()[1])));
     assert_eq!(store.read::<ControlEntry>(&Key::Control(ControlIndex(3))), None);
-    let overridden = Proposal { overridden: true, ..proposal() };
-    let mut coordinator = Coordinator::new(overridden, Requests::new(1, 1));
+    let overridden = ControlProposal { overridden: true, ..proposal() };
+    let mut coordinator = ControlCoordinator::new(overridden, Requests::new(1, 1));
     advance(&mut coordinator, ms(0), &mut store);
     assert_eq!(store.read::<ControlEntry>(&Key::Control(ControlIndex(3))), Some(proposal().entry));
 }
@@ -186,15 +196,15 @@ proptest! {
         reports in prop::collection::vec(prop::collection::btree_map(0u32..4, 0u64..100, 0..4), 1..4),
         stored in prop::collection::vec(prop::collection::btree_map(0u32..4, 0u64..100, 0..4), 2),
     ) {
-        let lives: Vec<Incarnation> = (0..reports.len() as u32).map(|node| life(node, 1)).collect();
-        let leases: Vec<_> = lives.iter().map(|life| lease(*life, LeaseState::Active)).collect();
+        let incarnations: Vec<Incarnation> = (0..reports.len() as u32).map(|node| incarnation(node, 1)).collect();
+        let leases: Vec<_> = incarnations.iter().map(|incarnation| lease(*incarnation, LeaseState::Active)).collect();
         let pairs = |map: &BTreeMap<u32, u64>| map.iter().map(|(p, next)| (*p, *next)).collect::<Vec<_>>();
-        let manifests: Vec<_> = stored.iter().enumerate().map(|(i, at)| manifest(i, Some(lives[0]), 1, &pairs(at))).collect();
-        let mut shelf = shelf(&leases, &manifests);
-        let mut coordinator = Coordinator::new(proposal(), Requests::new(1, 1));
-        advance(&mut coordinator, ms(0), &mut shelf);
-        for (life, at) in lives.iter().zip(&reports) {
-            report(&mut coordinator, &mut shelf, *life, &pairs(at));
+        let manifests: Vec<_> = stored.iter().enumerate().map(|(i, at)| manifest(i, Some(incarnations[0]), 1, &pairs(at))).collect();
+        let mut scripted_store = scripted_store(&leases, &manifests);
+        let mut coordinator = ControlCoordinator::new(proposal(), Requests::new(1, 1));
+        advance(&mut coordinator, ms(0), &mut scripted_store);
+        for (incarnation, at) in incarnations.iter().zip(&reports) {
+            report(&mut coordinator, &mut scripted_store, *incarnation, &pairs(at));
         }
         let Some(ControlDecision::Active(at)) = decision(&coordinator) else { return Err(TestCaseError::fail("not active")) };
         for p in 0..4u32 {

@@ -24,7 +24,7 @@ fn plan(index: u64) -> Arc<Plan> {
 
 #[test]
 fn aborted_numbers_have_no_plan_and_change_nothing() {
-    let mut history = History::new(plan(0));
+    let mut history = ActivationHistory::new(plan(0));
     let p = PartitionId(0);
     history.activate(ControlIndex(2), OffsetVector([(p, 10)].into()), plan(2));
     history.activate(ControlIndex(1), OffsetVector([(p, 5)].into()), plan(1));
@@ -46,7 +46,7 @@ proptest! {
     fn the_newest_activation_at_or_before_an_offset_is_in_force(
         steps in prop::collection::vec(prop::collection::btree_map(0u32..3, 0u64..10, 0..3), 0..6), offset in 0u64..50, p in 0u32..4,
     ) {
-        let mut history = History::new(plan(0));
+        let mut history = ActivationHistory::new(plan(0));
         let mut at = OffsetVector::default();
         let mut known = vec![(0, at.clone())];
         for (i, step) in steps.into_iter().enumerate() {

@@ -9,11 +9,11 @@ use crate::ports::PutOutcome;
 const P: PartitionId = PartitionId(0);
 
 fn me() -> Incarnation {
-    life(1, 1)
+    incarnation(1, 1)
 }
 
 fn coordinator() -> Incarnation {
-    life(2, 1)
+    incarnation(2, 1)
 }
 
 fn genesis() -> ControlEntry {
@@ -26,45 +26,45 @@ fn entry(index: u64) -> ControlEntry {
     ControlEntry { index: ControlIndex(index), change, coordinator: coordinator(), nonce: Nonce(index) }
 }
 
-fn new() -> Participant {
-    Participant::new(me(), Requests::new(1, 1), None)
+fn new() -> ControlParticipant {
+    ControlParticipant::new(me(), Requests::new(1, 1), None)
 }
 
-fn at(participant: &mut Participant, now: Monotonic) -> Vec<Effect> {
+fn at(participant: &mut ControlParticipant, now: Monotonic) -> Vec<OwnershipEffect> {
     let mut out = Vec::new();
     participant.advance(now, &mut out);
     out
 }
 
-fn answer(participant: &mut Participant, now: Monotonic, reply: &StoreReply) -> Vec<Effect> {
+fn answer(participant: &mut ControlParticipant, now: Monotonic, reply: &StoreReply) -> Vec<OwnershipEffect> {
     let mut out = Vec::new();
     assert!(participant.reply(now, reply, &mut out));
     out
 }
 
-fn held(participant: &mut Participant, now: Monotonic, frontier: &[(u32, u64)]) -> Vec<Effect> {
+fn held(participant: &mut ControlParticipant, now: Monotonic, frontier: &[(u32, u64)]) -> Vec<OwnershipEffect> {
     let mut out = Vec::new();
-    participant.held(now, ControlIndex(1), v(frontier), &mut out);
+    participant.on_held(now, ControlIndex(1), v(frontier), &mut out);
     out
 }
 
 /// Read up to the end of a log that holds genesis only; the next poll is due.
-fn watching() -> Participant {
+fn watching() -> ControlParticipant {
     let mut participant = new();
     let first = request(&at(&mut participant, ms(0)));
     let out = answer(&mut participant, ms(1), &found(&first, &genesis(), 1));
-    assert_eq!(others(&out), [Effect::Activate { entry: genesis(), at: v(&[(0, 5)]) }]);
+    assert_eq!(other_effects(&out), [OwnershipEffect::Activate { entry: genesis(), at: v(&[(0, 5)]) }]);
     assert!(!participant.is_caught_up());
     let next = request(&out);
     assert_eq!(next, StoreRequest::Get { id: next.id(), key: Key::Control(ControlIndex(1)), bytes: None });
-    assert_eq!(others(&answer(&mut participant, ms(2), &absent(&next))), []);
+    assert_eq!(other_effects(&answer(&mut participant, ms(2), &absent(&next))), []);
     assert!(participant.is_caught_up());
     assert_eq!(participant.free_index(), Some(ControlIndex(1)));
     participant
 }
 
 /// Entry 1 is undecided, and the data path has stopped.
-fn holding(frontier: &[(u32, u64)]) -> Participant {
+fn holding(frontier: &[(u32, u64)]) -> ControlParticipant {
     let mut participant = watching();
     let read = request(&at(&mut participant, ms(300)));
     let out = answer(&mut participant, ms(300), &found(&read, &entry(1), 2));
@@ -72,16 +72,16 @@ fn holding(frontier: &[(u32, u64)]) -> Participant {
     assert_eq!(read, StoreRequest::Get { id: read.id(), key: Key::Decision(ControlIndex(1)), bytes: None });
     assert_eq!(participant.limit(P), None);
     let out = answer(&mut participant, ms(300), &absent(&read));
-    assert_eq!(others(&out), [Effect::Hold { index: ControlIndex(1) }]);
+    assert_eq!(other_effects(&out), [OwnershipEffect::Hold { index: ControlIndex(1) }]);
     assert_eq!((participant.limit(P), participant.held_by()), (Some(0), Some(ControlIndex(1))));
     let out = held(&mut participant, ms(300), frontier);
-    let message = Message::Report { index: ControlIndex(1), frontier: v(frontier) };
-    assert_eq!(others(&out), [Effect::Send { to: coordinator(), message }]);
+    let message = OwnershipMessage::Report { index: ControlIndex(1), frontier: v(frontier) };
+    assert_eq!(other_effects(&out), [OwnershipEffect::Send { to: coordinator(), message }]);
     participant
 }
 
 /// The keys requested from the store at `now`; the requests stay unanswered.
-fn asked(participant: &mut Participant, now: Monotonic) -> Vec<Key> {
+fn requested_keys(participant: &mut ControlParticipant, now: Monotonic) -> Vec<Key> {
     let requests = requests(&at(participant, now));
     requests
         .iter()
@@ -98,7 +98,7 @@ fn asked(participant: &mut Participant, now: Monotonic) -> Vec<Key> {
 fn node_that_loses_the_genesis_race_adopts_the_stored_entry() {
     let mut mine = genesis();
     mine.coordinator = me();
-    let mut participant = Participant::new(me(), Requests::new(1, 1), Some(mine.clone()));
+    let mut participant = ControlParticipant::new(me(), Requests::new(1, 1), Some(mine.clone()));
     let read = request(&at(&mut participant, ms(0)));
     let create = request(&answer(&mut participant, ms(1), &absent(&read)));
     assert_eq!(body::<ControlEntry>(&create), mine);
@@ -107,25 +107,25 @@ fn node_that_loses_the_genesis_race_adopts_the_stored_entry() {
     let back = request(&answer(&mut participant, ms(2), &put(&create, PutOutcome::Lost)));
     let again = request(&answer(&mut participant, ms(3), &found(&back, &genesis(), 1)));
     let out = answer(&mut participant, ms(4), &found(&again, &genesis(), 1));
-    assert_eq!(others(&out), [Effect::Activate { entry: genesis(), at: v(&[(0, 5)]) }]);
-    assert_eq!(participant.grid(), Some(&(4, v(&[(0, 5)]))));
+    assert_eq!(other_effects(&out), [OwnershipEffect::Activate { entry: genesis(), at: v(&[(0, 5)]) }]);
+    assert_eq!(participant.genesis_layout(), Some(&(4, v(&[(0, 5)]))));
 }
 
 #[test]
 fn decided_entries_are_followed_without_a_hold() {
     let mut participant = new();
-    let mut shelf = Shelf::default();
-    shelf.put(Key::Control(ControlIndex(0)), &genesis());
-    shelf.put(Key::Control(ControlIndex(1)), &entry(1));
-    shelf.put(Key::Decision(ControlIndex(1)), &ControlDecision::Aborted);
-    shelf.put(Key::Control(ControlIndex(2)), &entry(2));
-    shelf.put(Key::Decision(ControlIndex(2)), &ControlDecision::Active(v(&[(0, 9)])));
+    let mut store = ScriptedStore::default();
+    store.put(Key::Control(ControlIndex(0)), &genesis());
+    store.put(Key::Control(ControlIndex(1)), &entry(1));
+    store.put(Key::Decision(ControlIndex(1)), &ControlDecision::Aborted);
+    store.put(Key::Control(ControlIndex(2)), &entry(2));
+    store.put(Key::Decision(ControlIndex(2)), &ControlDecision::Active(v(&[(0, 9)])));
     let out = at(&mut participant, ms(0));
-    let seen = shelf.serve(out, |reply, out| assert!(participant.reply(ms(0), reply, out)));
+    let seen = store.serve(out, |reply, out| assert!(participant.reply(ms(0), reply, out)));
     let want = [
-        Effect::Activate { entry: genesis(), at: v(&[(0, 5)]) },
-        Effect::Abort { index: ControlIndex(1) },
-        Effect::Activate { entry: entry(2), at: v(&[(0, 9)]) },
+        OwnershipEffect::Activate { entry: genesis(), at: v(&[(0, 5)]) },
+        OwnershipEffect::Abort { index: ControlIndex(1) },
+        OwnershipEffect::Activate { entry: entry(2), at: v(&[(0, 9)]) },
     ];
     assert_eq!(seen, want);
     assert_eq!(participant.free_index(), Some(ControlIndex(3)));
@@ -138,10 +138,10 @@ fn a_held_node_repeats_its_report_and_passes_nothing_until_the_decision() {
     assert_eq!(participant.limit(P), Some(40));
     assert_eq!(participant.free_index(), None);
     let out = at(&mut participant, ms(500));
-    let message = Message::Report { index: ControlIndex(1), frontier: v(&[(0, 40)]) };
-    assert_eq!(others(&out), [Effect::Send { to: coordinator(), message }]);
+    let message = OwnershipMessage::Report { index: ControlIndex(1), frontier: v(&[(0, 40)]) };
+    assert_eq!(other_effects(&out), [OwnershipEffect::Send { to: coordinator(), message }]);
     let out = answer(&mut participant, ms(501), &found(&request(&out), &ControlDecision::Active(v(&[(0, 44)])), 3));
-    assert_eq!(others(&out), [Effect::Activate { entry: entry(1), at: v(&[(0, 44)]) }]);
+    assert_eq!(other_effects(&out), [OwnershipEffect::Activate { entry: entry(1), at: v(&[(0, 44)]) }]);
     assert_eq!((participant.limit(P), participant.held_by()), (None, None));
 }
 
@@ -150,7 +150,7 @@ fn b1_only_the_decision_ends_a_hold() {
     let mut participant = holding(&[(0, 40)]);
     // After two seconds the abort is sent. The node stays held while its outcome is unknown.
     let read = request(&at(&mut participant, ms(500)));
-    assert_eq!(others(&answer(&mut participant, ms(500), &absent(&read))), []);
+    assert_eq!(other_effects(&answer(&mut participant, ms(500), &absent(&read))), []);
     let out = at(&mut participant, ms(2_300));
     let abort = requests(&out).into_iter().find(|r| matches!(r, StoreRequest::Put { .. })).unwrap();
     assert_eq!(body::<ControlDecision>(&abort), ControlDecision::Aborted);
@@ -169,7 +169,7 @@ fn b1_a_delayed_activation_wins_over_the_abort() {
     let out = answer(&mut participant, ms(2_400), &put(&abort, PutOutcome::Lost));
     let back = requests(&out).into_iter().find(|r| matches!(r, StoreRequest::Get { .. })).unwrap();
     let out = answer(&mut participant, ms(2_500), &found(&back, &ControlDecision::Active(v(&[(0, 50)])), 3));
-    assert_eq!(others(&out), [Effect::Activate { entry: entry(1), at: v(&[(0, 50)]) }]);
+    assert_eq!(other_effects(&out), [OwnershipEffect::Activate { entry: entry(1), at: v(&[(0, 50)]) }]);
 }
 
 #[test]
@@ -181,12 +181,12 @@ fn b2_the_next_offset_is_reported() {
 #[test]
 fn b4_a_joiner_is_held_by_a_prepared_entry() {
     let mut participant = new();
-    let mut shelf = Shelf::default();
-    shelf.put(Key::Control(ControlIndex(0)), &genesis());
-    shelf.put(Key::Control(ControlIndex(1)), &entry(1));
+    let mut store = ScriptedStore::default();
+    store.put(Key::Control(ControlIndex(0)), &genesis());
+    store.put(Key::Control(ControlIndex(1)), &entry(1));
     let out = at(&mut participant, ms(0));
-    let seen = shelf.serve(out, |reply, out| assert!(participant.reply(ms(0), reply, out)));
-    assert_eq!(seen[1..], [Effect::Hold { index: ControlIndex(1) }]);
+    let seen = store.serve(out, |reply, out| assert!(participant.reply(ms(0), reply, out)));
+    assert_eq!(seen[1..], [OwnershipEffect::Hold { index: ControlIndex(1) }]);
     assert!(participant.is_caught_up(), "it may start, but goes nowhere");
     assert_eq!(participant.limit(P), Some(0));
 }
@@ -201,14 +201,14 @@ fn b8_every_node_aborts_after_two_seconds() {
     let mut participant = holding(&[(0, 40)]);
     assert_ne!(coordinator(), me());
     let early = ms(300) + HOLD_MAX + Span::millis(-1);
-    assert_eq!(asked(&mut participant, early), [Key::Decision(ControlIndex(1))]);
+    assert_eq!(requested_keys(&mut participant, early), [Key::Decision(ControlIndex(1))]);
     let out = at(&mut participant, ms(300) + HOLD_MAX);
     let abort = request(&out);
     assert_eq!(condition(&abort), PutCondition::Absent);
     let out = answer(&mut participant, ms(2_400), &done(&abort, 3));
-    assert_eq!(others(&out), [Effect::Abort { index: ControlIndex(1) }]);
+    assert_eq!(other_effects(&out), [OwnershipEffect::Abort { index: ControlIndex(1) }]);
     assert_eq!(participant.limit(P), None);
-    assert_eq!(asked(&mut participant, ms(2_700)), Vec::<Key>::new(), "the next entry is being read already");
+    assert_eq!(requested_keys(&mut participant, ms(2_700)), Vec::<Key>::new(), "the next entry is being read already");
 }
 
 #[test]
@@ -217,6 +217,6 @@ fn damaged_entry_is_reported_and_not_skipped() {
     let read = request(&at(&mut participant, ms(300)));
     let out = answer(&mut participant, ms(300), &found(&read, &ControlDecision::Aborted, 2));
     let error = CodecError::Kind { name: "control entry", found: 4 };
-    assert_eq!(others(&out), [Effect::Damaged { key: Key::Control(ControlIndex(1)), error }]);
-    assert_eq!(asked(&mut participant, ms(600)), [Key::Control(ControlIndex(1))]);
+    assert_eq!(other_effects(&out), [OwnershipEffect::Damaged { key: Key::Control(ControlIndex(1)), error }]);
+    assert_eq!(requested_keys(&mut participant, ms(600)), [Key::Control(ControlIndex(1))]);
 }

@@ -7,19 +7,24 @@ use super::*;
 
 const RANGES: u32 = 256;
 
-fn candidate(node: u32, weight: u32) -> Candidate {
-    Candidate { node: NodeId(node), zone: Arc::from(["a", "b", "c"][node as usize % 3]), weight, is_away: false }
+fn candidate(node: u32, weight: u32) -> PlacementCandidate {
+    PlacementCandidate {
+        node: NodeId(node),
+        zone: Arc::from(["a", "b", "c"][node as usize % 3]),
+        weight,
+        is_absent: false,
+    }
 }
 
 fn ranges() -> Vec<RangeId> {
     RangeId::split_evenly(RANGES)
 }
 
-fn fresh(candidates: &[Candidate]) -> Placement {
+fn fresh(candidates: &[PlacementCandidate]) -> Placement {
     Placement::of(&ranges(), 2, candidates, |_| None)
 }
 
-fn again(candidates: &[Candidate], before: &Placement) -> Placement {
+fn again(candidates: &[PlacementCandidate], before: &Placement) -> Placement {
     Placement::of(&ranges(), 2, candidates, |range| before.owner(range))
 }
 
@@ -39,7 +44,7 @@ fn moved(before: &Placement, after: &Placement) -> Vec<RangeId> {
 proptest! {
     #[test]
     fn placement_is_proportional_and_stable(weights in proptest::collection::vec(1u32..4, 1..12)) {
-        let mut candidates: Vec<Candidate> = weights.iter().zip(0..).map(|(weight, node)| candidate(node, *weight)).collect();
+        let mut candidates: Vec<PlacementCandidate> = weights.iter().zip(0..).map(|(weight, node)| candidate(node, *weight)).collect();
         let placement = fresh(&candidates);
         let total: u32 = weights.iter().sum();
         let counts = counts(&placement);
@@ -54,7 +59,7 @@ proptest! {
 
     #[test]
     fn join_moves_ranges_only_to_the_new_node(nodes in 1u32..12) {
-        let mut candidates: Vec<Candidate> = (0..nodes).map(|node| candidate(node, 1)).collect();
+        let mut candidates: Vec<PlacementCandidate> = (0..nodes).map(|node| candidate(node, 1)).collect();
         let before = fresh(&candidates);
         candidates.push(candidate(nodes, 1));
         let after = again(&candidates, &before);
@@ -68,17 +73,17 @@ proptest! {
     #[test]
     fn absent_node_is_replaced_by_replicas_and_regains_its_ranges(nodes in 2u32..12, away in 0u32..12) {
         let away = away % nodes;
-        let mut candidates: Vec<Candidate> = (0..nodes).map(|node| candidate(node, 1)).collect();
+        let mut candidates: Vec<PlacementCandidate> = (0..nodes).map(|node| candidate(node, 1)).collect();
         let before = fresh(&candidates);
-        candidates[away as usize].is_away = true;
+        candidates[away as usize].is_absent = true;
         let meanwhile = again(&candidates, &before);
         for range in ranges() {
             let stays = before.owner(range).filter(|owner| *owner != NodeId(away));
             prop_assert!(stays.is_none_or(|owner| meanwhile.owner(range) == Some(owner)), "only its own ranges change hands");
             let owner = meanwhile.owner(range).unwrap();
-            prop_assert!(before.copies(range).contains(&owner), "the temporary owner has a replica");
+            prop_assert!(before.replicas(range).contains(&owner), "the temporary owner has a replica");
         }
-        candidates[away as usize].is_away = false;
+        candidates[away as usize].is_absent = false;
         let after = again(&candidates, &meanwhile);
         let back = ranges().into_iter().filter(|range| after.owner(*range) == Some(NodeId(away)));
         let own = back.clone().filter(|range| before.owner(*range) == Some(NodeId(away))).count();
@@ -88,23 +93,24 @@ proptest! {
 
 #[test]
 fn replicas_are_in_different_zones_if_possible() {
-    let candidates: Vec<Candidate> = (0..6).map(|node| candidate(node, 1)).collect();
+    let candidates: Vec<PlacementCandidate> = (0..6).map(|node| candidate(node, 1)).collect();
     let placement = fresh(&candidates);
     for range in ranges() {
-        let [one, other] = placement.copies(range) else { panic!("two copies of {range}") };
+        let [one, other] = placement.replicas(range) else { panic!("two copies of {range}") };
         assert_ne!(one.0 % 3, other.0 % 3, "{range}");
     }
-    let alone: Vec<Candidate> = (0..2).map(|node| candidate(node * 3, 1)).collect();
+    let alone: Vec<PlacementCandidate> = (0..2).map(|node| candidate(node * 3, 1)).collect();
     assert!(
-        ranges().into_iter().all(|range| fresh(&alone).copies(range).len() == 2),
+        ranges().into_iter().all(|range| fresh(&alone).replicas(range).len() == 2),
         "one zone is better than one copy"
     );
 }
 
 #[test]
 fn readers_are_spread_and_stay() {
-    let candidates: Vec<Candidate> = (0..4).map(|node| candidate(node, 1)).collect();
-    let readers = |candidates: &[Candidate]| (0..64).map(|p| reader_of(PartitionId(p), candidates)).collect::<Vec<_>>();
+    let candidates: Vec<PlacementCandidate> = (0..4).map(|node| candidate(node, 1)).collect();
+    let readers =
+        |candidates: &[PlacementCandidate]| (0..64).map(|p| reader_of(PartitionId(p), candidates)).collect::<Vec<_>>();
     let all = readers(&candidates);
     let fewer = readers(&candidates[..3]);
     assert!((0..4).all(|node| all.contains(&Some(NodeId(node)))));

@@ -6,7 +6,7 @@ use featuregrid_protocol::ids::{Incarnation, NodeId};
 
 use super::*;
 
-type Heard = Arc<Mutex<BTreeMap<NodeId, Liveness>>>;
+type Heard = Arc<Mutex<BTreeMap<NodeId, MemberLiveness>>>;
 
 fn talk(node: u32, grid: u64, seed: &str) -> (Gossip, Heard, SocketAddr) {
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
@@ -28,8 +28,9 @@ fn talk(node: u32, grid: u64, seed: &str) -> (Gossip, Heard, SocketAddr) {
     (Gossip::start(beginning).unwrap(), heard, address)
 }
 
-async fn until(heard: &Heard, wanted: &[(u32, Liveness)]) {
-    let wanted: BTreeMap<NodeId, Liveness> = wanted.iter().map(|(node, liveness)| (NodeId(*node), *liveness)).collect();
+async fn until(heard: &Heard, wanted: &[(u32, MemberLiveness)]) {
+    let wanted: BTreeMap<NodeId, MemberLiveness> =
+        wanted.iter().map(|(node, liveness)| (NodeId(*node), *liveness)).collect();
     let late = Instant::now() + Duration::from_secs(20);
     while *heard.lock() != wanted {
         assert!(Instant::now() < late, "{:?} instead of {wanted:?}", heard.lock());
@@ -39,7 +40,7 @@ async fn until(heard: &Heard, wanted: &[(u32, Liveness)]) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_discover_each_other_and_detect_departures() {
-    use Liveness::{Alive, Down};
+    use MemberLiveness::{Alive, Down};
     let (first, heard, seed) = talk(1, 7, "nowhere.invalid:1");
     let seed = seed.to_string();
     let (second, of_second, _) = talk(2, 7, &seed);

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use featuregrid_actors::ownership::placement::Liveness;
+use featuregrid_actors::ownership::placement::MemberLiveness;
 use featuregrid_protocol::ids::Incarnation;
 use foca::{AccumulatingRuntime, Config, Foca, NoCustomBroadcast, PeriodicParams, PostcardCodec, State, Timer};
 use rand::SeedableRng as _;
@@ -87,7 +87,7 @@ struct Loop {
     timers: BTreeMap<(Instant, u64), Timer<Seat>>,
     count: u64,
     greet: Instant,
-    told: Vec<(Seat, Liveness)>,
+    told: Vec<(Seat, MemberLiveness)>,
 }
 
 impl Loop {
@@ -172,12 +172,12 @@ impl Loop {
     /// Notifies the listener if the member list has changed.
     fn tell(&mut self) {
         let liveness = |state| match state {
-            State::Alive => Liveness::Alive,
-            State::Suspect => Liveness::Suspect,
-            State::Down => Liveness::Down,
+            State::Alive => MemberLiveness::Alive,
+            State::Suspect => MemberLiveness::Suspect,
+            State::Down => MemberLiveness::Down,
         };
         let members = self.foca.iter_membership_state();
-        let now: Vec<(Seat, Liveness)> =
+        let now: Vec<(Seat, MemberLiveness)> =
             members.map(|member| (member.id().clone(), liveness(member.state()))).collect();
         if now != self.told {
             self.told.clone_from(&now);

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use featuregrid_actors::ownership::Conclusion;
+use featuregrid_actors::ownership::ProposalOutcome;
 use featuregrid_actors::ownership::engine::ProposeError;
 use featuregrid_protocol::control::ControlDecision;
 use featuregrid_protocol::ids::ControlIndex;
@@ -64,13 +64,13 @@ impl Applying {
     }
 
     /// Records the outcome of an attempt; the engine may retry.
-    pub(super) fn tried(&mut self, conclusion: &Conclusion) {
+    pub(super) fn tried(&mut self, conclusion: &ProposalOutcome) {
         match conclusion {
-            Conclusion::Decided(ControlDecision::Active(_)) | Conclusion::Superseded => {}
-            Conclusion::Decided(ControlDecision::Aborted) => {
+            ProposalOutcome::Decided(ControlDecision::Active(_)) | ProposalOutcome::Superseded => {}
+            ProposalOutcome::Decided(ControlDecision::Aborted) => {
                 "a node did not report its offsets in time, or a range had no owner".clone_into(&mut self.why);
             }
-            Conclusion::NotReady(range) => {
+            ProposalOutcome::NotReady(range) => {
                 self.why = format!("range {range} has not activated the previous definitions yet");
             }
         }

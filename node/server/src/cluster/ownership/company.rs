@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use featuregrid_actors::ownership::Message;
-use featuregrid_actors::ownership::placement::{Claims, Intent, Liveness, Member};
+use featuregrid_actors::ownership::OwnershipMessage;
+use featuregrid_actors::ownership::placement::{AnnouncedClaims, MemberIntent, MemberLiveness, PlacementMember};
 use featuregrid_protocol::ids::{Incarnation, Nonce};
 use parking_lot::Mutex;
 
@@ -20,13 +20,13 @@ pub trait Company: Send + Sync {
     /// Whether initial peer discovery has finished. A node that claims ranges before that would claim all of them.
     fn is_settled(&self) -> bool;
     /// All known members, including this node.
-    fn members(&self) -> Vec<Member>;
+    fn members(&self) -> Vec<PlacementMember>;
     /// Range ownership as advertised in heartbeats.
-    fn claims(&self) -> Claims;
+    fn claims(&self) -> AnnouncedClaims;
     /// Whether another node already serves reads. If so, a starting node keeps the cluster's definitions.
     fn serves(&self) -> bool;
     /// Sends a message, best effort.
-    fn send(&self, to: Incarnation, message: Message);
+    fn send(&self, to: Incarnation, message: OwnershipMessage);
 }
 
 /// A cluster of one node.
@@ -45,15 +45,20 @@ impl Company for Alone {
         true
     }
 
-    fn members(&self) -> Vec<Member> {
+    fn members(&self) -> Vec<PlacementMember> {
         let me = *self.0.lock();
-        let member =
-            |life| Member { life, liveness: Liveness::Alive, zone: Arc::from(""), weight: 1, intent: Intent::Stay };
+        let member = |life| PlacementMember {
+            incarnation: life,
+            liveness: MemberLiveness::Alive,
+            zone: Arc::from(""),
+            weight: 1,
+            intent: MemberIntent::Stay,
+        };
         me.into_iter().map(member).collect()
     }
 
-    fn claims(&self) -> Claims {
-        Claims::default()
+    fn claims(&self) -> AnnouncedClaims {
+        AnnouncedClaims::default()
     }
 
     fn serves(&self) -> bool {
@@ -61,5 +66,5 @@ impl Company for Alone {
     }
 
     // Any recipient is an earlier incarnation, which has ended.
-    fn send(&self, _: Incarnation, _: Message) {}
+    fn send(&self, _: Incarnation, _: OwnershipMessage) {}
 }

@@ -6,10 +6,10 @@ use std::sync::mpsc::{Receiver, SyncSender};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use featuregrid_actors::ownership::engine::Steward;
-use featuregrid_actors::ownership::placement::Adviser;
-use featuregrid_actors::ownership::planned_move::GiverPhase;
-use featuregrid_actors::ownership::{Conclusion, Effect, Lapse, Progress, Role};
+use featuregrid_actors::ownership::engine::OwnershipEngine;
+use featuregrid_actors::ownership::placement::Rebalancer;
+use featuregrid_actors::ownership::planned_move::TransferPhase;
+use featuregrid_actors::ownership::{LeaseLoss, OwnershipEffect, ProgressSource, ProposalOutcome, RangeRole};
 use featuregrid_actors::ports::{Key, Monotonic, StoreRequest};
 use featuregrid_protocol::control::{ControlChange, ControlEntry};
 use featuregrid_protocol::definition;
@@ -41,14 +41,14 @@ const SMALL_MAX: usize = 64;
 const LARGE_MAX: usize = 8;
 
 pub(super) struct Shell {
-    steward: Steward,
+    steward: OwnershipEngine,
     store: Arc<dyn ObjectStore>,
     runtime: Handle,
     small: Arc<Semaphore>,
     large: Arc<Semaphore>,
     inputs: SyncSender<Input>,
     received: Receiver<Input>,
-    effects: VecDeque<Effect>,
+    effects: VecDeque<OwnershipEffect>,
     file: String,
     me: Option<Incarnation>,
     plans: Option<Arc<Plans>>,
@@ -62,7 +62,7 @@ pub(super) struct Shell {
     /// The genesis nonce, which identifies the cluster.
     grid: Nonce,
     company: Arc<dyn Company>,
-    adviser: Adviser,
+    adviser: Rebalancer,
     /// Whether peer discovery has finished, so that the rebalancer may run.
     is_in_company: bool,
     /// Whether readers and shards have begun.
@@ -72,7 +72,7 @@ pub(super) struct Shell {
     /// The caller waiting for idle ranges to be recorded in the lease.
     recording: Option<oneshot::Sender<Result<Vec<RangeId>, DurableError>>>,
     restores: BTreeMap<RangeId, Vec<oneshot::Sender<Result<Stored, StoredError>>>>,
-    ended: Option<Lapse>,
+    ended: Option<LeaseLoss>,
     stopped: bool,
 }
 
@@ -93,7 +93,7 @@ impl Shell {
             definitions: beginning.definitions.clone(),
         };
         let mut shell = Self {
-            steward: Steward::new(beginning.node, entropy::number(), Some(genesis)),
+            steward: OwnershipEngine::new(beginning.node, entropy::number(), Some(genesis)),
             store,
             runtime,
             small: Arc::new(Semaphore::new(SMALL_MAX)),
@@ -111,7 +111,7 @@ impl Shell {
             v0: OffsetVector::default(),
             grid: Nonce::default(),
             company: Arc::clone(&beginning.company),
-            adviser: Adviser::new(beginning.node, beginning.copies),
+            adviser: Rebalancer::new(beginning.node, beginning.copies),
             is_in_company: false,
             is_reading: false,
             shown,
@@ -147,10 +147,10 @@ impl Shell {
             // Until a liveness check is set, assume progress.
             let (reads, folds) = vital.get().map_or((true, true), |vital| vital());
             if reads {
-                self.steward.progressed(Progress::Reader);
+                self.steward.report_progress(ProgressSource::Reader);
             }
             if folds {
-                self.steward.progressed(Progress::Fold);
+                self.steward.report_progress(ProgressSource::Fold);
             }
             if let Err(error) = self.turn(TICK) {
                 tracing::error!(%error, "error in the lease thread; it continues");
@@ -172,7 +172,7 @@ impl Shell {
         }
     }
 
-    fn push(&mut self, input: impl FnOnce(&mut Self, Monotonic) -> Vec<Effect>) {
+    fn push(&mut self, input: impl FnOnce(&mut Self, Monotonic) -> Vec<OwnershipEffect>) {
         let effects = input(self, clock::monotonic());
         self.effects.extend(effects);
     }
@@ -202,7 +202,7 @@ impl Shell {
         if self.is_in_company && self.adviser.is_due(now) {
             let members = self.company.members();
             let claims = self.company.claims();
-            let effects = self.adviser.care(now, &members, &claims, &mut self.steward);
+            let effects = self.adviser.rebalance(now, &members, &claims, &mut self.steward);
             self.effects.extend(effects);
             self.shown.placed(self.adviser.placement());
         }
@@ -220,7 +220,7 @@ impl Shell {
             // For partitions not read yet, the manifests supply any higher offsets.
             let mut frontier = self.v0.clone();
             frontier.raise(&reached);
-            self.push(|shell, now| shell.steward.held(now, index, frontier));
+            self.push(|shell, now| shell.steward.on_held(now, index, frontier));
         }
     }
 
@@ -232,8 +232,9 @@ impl Shell {
 
     /// Whether the range is in a transfer that needs the offsets of the local replica.
     fn moves(&self, range: RangeId) -> bool {
-        let giving = self.steward.tenure(range).and_then(|tenure| tenure.giving());
-        giving.is_some_and(|giver| giver.phase() == GiverPhase::Preparing) || self.steward.role(range) == Role::Standby
+        let giving = self.steward.ownership(range).and_then(|tenure| tenure.outgoing_transfer());
+        giving.is_some_and(|giver| giver.phase() == TransferPhase::Preparing)
+            || self.steward.role(range) == RangeRole::Standby
     }
 
     fn perform_all(&mut self) -> Result<(), KeeperError> {
@@ -246,8 +247,8 @@ impl Shell {
     fn turn_until(&mut self, late: Instant, what: &str, done: impl Fn(&Self) -> bool) -> Result<(), KeeperError> {
         // Readers and shards have not started yet, so assume progress.
         while !done(self) {
-            self.steward.progressed(Progress::Reader);
-            self.steward.progressed(Progress::Fold);
+            self.steward.report_progress(ProgressSource::Reader);
+            self.steward.report_progress(ProgressSource::Fold);
             self.turn(Duration::from_millis(1))?;
             if let Some(lapse) = self.ended {
                 return Err(KeeperError::Ended(lapse));
@@ -297,7 +298,7 @@ impl Shell {
         let placement = self.adviser.placement();
         ranges.iter().all(|range| placement.owner(*range).is_some()).then(|| {
             let held: RangeSet =
-                ranges.iter().copied().filter(|range| placement.copies(*range).contains(&me.node)).collect();
+                ranges.iter().copied().filter(|range| placement.replicas(*range).contains(&me.node)).collect();
             if held.is_empty() { ranges.into_iter().take(1).collect() } else { held }
         })
     }
@@ -314,7 +315,7 @@ impl Shell {
     fn take(&mut self, input: Input) {
         match input {
             Input::Reply(reply) => {
-                self.steward.progressed(Progress::Disk);
+                self.steward.report_progress(ProgressSource::Disk);
                 self.push(|shell, now| shell.steward.reply(now, &reply));
             }
             // Send errors are ignored here and below: the caller may have gone.
@@ -327,7 +328,7 @@ impl Shell {
                     Err(error) => drop(done.send(Err(error.into()))),
                 }
             }
-            Input::Stand { stands, done } => match self.steward.stand(clock::monotonic(), &stands) {
+            Input::Stand { stands, done } => match self.steward.advance_idle(clock::monotonic(), &stands) {
                 Ok(()) => self.recording = Some(done),
                 Err(error) => drop(done.send(Err(error.into()))),
             },
@@ -340,17 +341,19 @@ impl Shell {
                     self.push(|shell, now| shell.steward.receive(now, from, &message));
                 }
             }
-            Input::Applied { range, v } => self.steward.applied(range, v),
-            Input::Cut { range, snapshot } => match self.steward.cut(clock::monotonic(), range, *snapshot) {
-                Ok(effects) => {
-                    self.shown.moving.end_cut(range);
-                    self.effects.extend(effects);
+            Input::Applied { range, v } => self.steward.set_applied(range, v),
+            Input::Cut { range, snapshot } => {
+                match self.steward.commit_and_release(clock::monotonic(), range, *snapshot) {
+                    Ok(effects) => {
+                        self.shown.moving.end_cut(range);
+                        self.effects.extend(effects);
+                    }
+                    Err(error) => tracing::debug!(%range, %error, "the snapshot of a moving range is repeated"),
                 }
-                Err(error) => tracing::debug!(%range, %error, "the snapshot of a moving range is repeated"),
-            },
+            }
             Input::Give { range, to, done } => {
                 let given =
-                    self.steward.give(clock::monotonic(), range, to).map(|effects| self.effects.extend(effects));
+                    self.steward.transfer(clock::monotonic(), range, to).map(|effects| self.effects.extend(effects));
                 let _ = done.send(given);
             }
             Input::Apply { definitions, within, done } => {
@@ -376,11 +379,11 @@ impl Shell {
         }
     }
 
-    fn perform(&mut self, effect: Effect) -> Result<(), KeeperError> {
+    fn perform(&mut self, effect: OwnershipEffect) -> Result<(), KeeperError> {
         match effect {
-            Effect::Store(request) => self.ask(request),
-            Effect::Send { to, message } => self.company.send(to, message),
-            Effect::Damaged { key, error } => {
+            OwnershipEffect::Store(request) => self.ask(request),
+            OwnershipEffect::Send { to, message } => self.company.send(to, message),
+            OwnershipEffect::Damaged { key, error } => {
                 let error = error.to_string();
                 if let Key::Manifest(range) = key {
                     for done in self.restores.remove(&range).unwrap_or_default() {
@@ -389,51 +392,51 @@ impl Shell {
                 }
                 return Err(KeeperError::Damaged(key.to_string(), error));
             }
-            Effect::Leased(me) => self.me = Some(me),
-            Effect::Restore => self.push(|shell, now| shell.steward.restored(now)),
-            Effect::Hold { index } => {
+            OwnershipEffect::Leased(me) => self.me = Some(me),
+            OwnershipEffect::Restore => self.push(|shell, now| shell.steward.on_restored(now)),
+            OwnershipEffect::Hold { index } => {
                 tracing::info!(%index, "definitions are about to change; log readers are paused");
                 self.barrier.close();
                 self.held = Some((index, clock::monotonic()));
             }
-            Effect::Activate { entry, at } => self.activated(entry, at)?,
-            Effect::Abort { index } => {
+            OwnershipEffect::Activate { entry, at } => self.activated(entry, at)?,
+            OwnershipEffect::Abort { index } => {
                 let stood_ms = self.go_on().0 / 1000;
                 tracing::info!(%index, stood_ms, "the change of definitions was aborted; log readers continue");
             }
-            Effect::Proposed { index, conclusion } => self.proposed(index, &conclusion),
-            Effect::Promote { range, manifest } => {
+            OwnershipEffect::Proposed { index, conclusion } => self.proposed(index, &conclusion),
+            OwnershipEffect::Promote { range, manifest } => {
                 self.shown.moving.go_on(clock::monotonic(), range);
                 self.shown.owned.set(manifest);
             }
-            Effect::Committed { range, .. } => {
+            OwnershipEffect::Committed { range, .. } => {
                 self.show(range);
                 if let Some(done) = self.commits.remove(&range) {
                     let _ = done.send(Ok(()));
                 }
             }
-            Effect::Recorded { ranges } => {
+            OwnershipEffect::Recorded { ranges } => {
                 ranges.iter().for_each(|range| self.show(*range));
                 if let Some(done) = self.recording.take() {
                     let _ = done.send(Ok(ranges));
                 }
             }
-            Effect::Restored { range, manifest, parts } => {
+            OwnershipEffect::Restored { range, manifest, parts } => {
                 for done in self.restores.remove(&range).unwrap_or_default() {
                     let _ = done.send(Ok(Stored { manifest: manifest.clone(), parts: parts.clone() }));
                 }
             }
-            Effect::End(lapse) => {
-                if lapse != Lapse::Left {
+            OwnershipEffect::End(lapse) => {
+                if lapse != LeaseLoss::Left {
                     tracing::error!(?lapse, "the lease is lost; restart this node");
                     self.shown.end(format!("the lease is lost ({lapse:?}); restart this node"));
                 }
                 self.ended = Some(lapse);
             }
-            Effect::Demote { range, epoch, to } => {
+            OwnershipEffect::Demote { range, epoch, to } => {
                 tracing::debug!(%range, %epoch, ?to, "the range is owned by another node");
                 self.shown.moving.end_cut(range);
-                if self.steward.tenure(range).is_none_or(|tenure| tenure.giving().is_none()) {
+                if self.steward.ownership(range).is_none_or(|tenure| tenure.outgoing_transfer().is_none()) {
                     // Ownership was lost during a transfer, so no `Moved` effect will follow.
                     self.shown.moving.go_on(clock::monotonic(), range);
                 }
@@ -442,16 +445,19 @@ impl Shell {
                     let _ = done.send(Err(DurableError::Lost(range)));
                 }
             }
-            Effect::StopEffects { range } => self.shown.moving.stop(clock::monotonic(), range),
-            Effect::ResumeEffects { range } => {
+            OwnershipEffect::StopEffects { range } => self.shown.moving.stop(clock::monotonic(), range),
+            OwnershipEffect::ResumeEffects { range } => {
                 self.shown.moving.go_on(clock::monotonic(), range);
             }
-            Effect::Moved { range, to } => {
+            OwnershipEffect::Moved { range, to } => {
                 let paused_ms = self.shown.moving.go_on(clock::monotonic(), range).map(|paused| paused.0 / 1000);
                 tracing::info!(%range, %to, paused_ms, "the range has moved");
             }
             // The replica manager follows placement and transfers, not these effects.
-            Effect::Run | Effect::StandBy { .. } | Effect::LeaveStandby { .. } | Effect::Forget { .. } => {}
+            OwnershipEffect::Run
+            | OwnershipEffect::StandBy { .. }
+            | OwnershipEffect::LeaveStandby { .. }
+            | OwnershipEffect::Forget { .. } => {}
         }
         Ok(())
     }
@@ -486,10 +492,10 @@ impl Shell {
         });
     }
 
-    fn proposed(&mut self, index: ControlIndex, conclusion: &Conclusion) {
+    fn proposed(&mut self, index: ControlIndex, conclusion: &ProposalOutcome) {
         tracing::info!(%index, ?conclusion, "the proposal of definitions has ended");
         match conclusion {
-            Conclusion::Superseded => {
+            ProposalOutcome::Superseded => {
                 self.applying.take().into_iter().for_each(|applying| applying.end(Err(ApplyError::Superseded)));
             }
             other => self.applying.iter_mut().for_each(|applying| applying.tried(other)),

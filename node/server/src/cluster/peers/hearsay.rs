@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use featuregrid_actors::ownership::placement::{Candidate, Claims, Intent, Liveness, Member};
+use featuregrid_actors::ownership::placement::{
+    AnnouncedClaims, MemberIntent, MemberLiveness, PlacementCandidate, PlacementMember,
+};
 use featuregrid_protocol::client::UnresponsiveNodes;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, NodeId, Nonce};
 use featuregrid_protocol::position::OffsetVector;
@@ -18,7 +20,7 @@ use crate::telemetry::names::MEMBER_STATES;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Neighbour {
     /// The input to placement.
-    pub member: Member,
+    pub member: PlacementMember,
     pub name: String,
     /// Where other nodes reach it.
     pub seat: Seat,
@@ -39,17 +41,17 @@ impl Neighbour {
     #[must_use]
     pub fn state(&self) -> &'static str {
         MEMBER_STATES[match self.member.liveness {
-            Liveness::Alive if self.member.intent == Intent::Stay => 0,
-            Liveness::Alive => 1,
-            Liveness::Suspect => 2,
-            Liveness::Down => 3,
+            MemberLiveness::Alive if self.member.intent == MemberIntent::Stay => 0,
+            MemberLiveness::Alive => 1,
+            MemberLiveness::Suspect => 2,
+            MemberLiveness::Down => 3,
         }]
     }
 
     /// Whether it is alive or only suspected.
     #[must_use]
     pub fn is_there(&self) -> bool {
-        self.member.liveness < Liveness::Down
+        self.member.liveness < MemberLiveness::Down
     }
 }
 
@@ -57,34 +59,40 @@ impl Neighbour {
 struct Heard {
     me: Option<(Seat, Nonce)>,
     /// This node's own intent.
-    intent: Intent,
+    intent: MemberIntent,
     /// The other members, from gossip.
-    seats: BTreeMap<NodeId, (Seat, Liveness)>,
+    seats: BTreeMap<NodeId, (Seat, MemberLiveness)>,
     notices: BTreeMap<NodeId, Notice>,
-    claims: Claims,
+    claims: AnnouncedClaims,
 }
 
 /// A member known from both gossip and a heartbeat.
 struct Present<'h> {
     seat: &'h Seat,
-    liveness: Liveness,
+    liveness: MemberLiveness,
     notice: &'h Notice,
 }
 
 impl Present<'_> {
-    fn member(&self) -> Member {
+    fn member(&self) -> PlacementMember {
         let Self { seat, liveness, notice } = self;
         let zone = Arc::from(notice.zone.as_str());
-        Member { life: seat.life, liveness: *liveness, zone, weight: notice.weight, intent: notice.intent }
+        PlacementMember {
+            incarnation: seat.life,
+            liveness: *liveness,
+            zone,
+            weight: notice.weight,
+            intent: notice.intent,
+        }
     }
 }
 
 impl Heard {
     /// All such members, including this node, sorted by name.
     fn present<'h>(&'h self) -> Vec<Present<'h>> {
-        let me = self.me.iter().map(|(seat, _)| (seat, Liveness::Alive));
+        let me = self.me.iter().map(|(seat, _)| (seat, MemberLiveness::Alive));
         let seats = self.seats.values().map(|(seat, liveness)| (seat, *liveness)).chain(me);
-        let present = |(seat, liveness): (&'h Seat, Liveness)| {
+        let present = |(seat, liveness): (&'h Seat, MemberLiveness)| {
             let notice = self.notices.get(&seat.life.node).filter(|notice| notice.from == seat.life)?;
             Some(Present { seat, liveness, notice })
         };
@@ -104,12 +112,12 @@ impl Heard {
     fn holders(&self, range: RangeId) -> Vec<NodeId> {
         let me = self.me.as_ref().map(|(seat, _)| seat.life.node);
         let owner = self.claims.owner(range);
-        let mut holders: Vec<(Liveness, bool, NodeId)> = Vec::new();
+        let mut holders: Vec<(MemberLiveness, bool, NodeId)> = Vec::new();
         for notice in self.notices.values().filter(|notice| Some(notice.from.node) != me && notice.held.contains(range))
         {
             // Ignore heartbeats of an earlier incarnation.
             let seat = self.seats.get(&notice.from.node).filter(|(seat, _)| seat.life == notice.from);
-            if let Some((_, liveness)) = seat.filter(|(_, liveness)| *liveness < Liveness::Down) {
+            if let Some((_, liveness)) = seat.filter(|(_, liveness)| *liveness < MemberLiveness::Down) {
                 holders.push((*liveness, owner != Some(notice.from), notice.from.node));
             }
         }
@@ -145,7 +153,7 @@ impl Hearsay {
     }
 
     /// Replaces the member list with that from gossip, keeping the newest incarnation of each node.
-    pub(super) fn heard(&self, all: Vec<(Seat, Liveness)>) {
+    pub(super) fn heard(&self, all: Vec<(Seat, MemberLiveness)>) {
         let mut heard = self.write();
         heard.seats.clear();
         for (seat, liveness) in all {
@@ -166,23 +174,28 @@ impl Hearsay {
         let mut heard = self.write();
         let is_old = heard.notices.get(&notice.from.node).is_some_and(|known| known.from > notice.from);
         if !is_old {
-            heard.claims.heard(notice.from, notice.owned.iter().copied());
+            heard.claims.update(notice.from, notice.owned.iter().copied());
             heard.notices.insert(notice.from.node, notice);
         }
     }
 
-    pub(super) fn intend(&self, intent: Intent) {
+    pub(super) fn intend(&self, intent: MemberIntent) {
         self.write().intent = intent;
     }
 
-    pub(super) fn intent(&self) -> Intent {
+    pub(super) fn intent(&self) -> MemberIntent {
         self.read().intent
     }
 
     /// The other members that are not down.
     pub(super) fn seats(&self) -> Vec<Seat> {
         let heard = self.read();
-        heard.seats.values().filter(|(_, liveness)| *liveness < Liveness::Down).map(|(seat, _)| seat.clone()).collect()
+        heard
+            .seats
+            .values()
+            .filter(|(_, liveness)| *liveness < MemberLiveness::Down)
+            .map(|(seat, _)| seat.clone())
+            .collect()
     }
 
     pub(super) fn seat(&self, node: NodeId) -> Option<Seat> {
@@ -199,7 +212,7 @@ impl Hearsay {
     /// Whether all these ranges are served by other nodes that are not leaving.
     pub(super) fn is_held_elsewhere(&self, ranges: &RangeSet) -> bool {
         let heard = self.read();
-        let stays = |node: &NodeId| heard.notices.get(node).is_some_and(|notice| notice.intent == Intent::Stay);
+        let stays = |node: &NodeId| heard.notices.get(node).is_some_and(|notice| notice.intent == MemberIntent::Stay);
         ranges.iter().all(|range| heard.holders(range).iter().any(stays))
     }
 
@@ -231,7 +244,7 @@ impl Hearsay {
     pub(super) fn is_first(&self) -> bool {
         let heard = self.read();
         let me = heard.me.as_ref().map(|(seat, _)| seat.life.node);
-        let others = heard.seats.iter().filter(|(_, (_, liveness))| *liveness < Liveness::Down);
+        let others = heard.seats.iter().filter(|(_, (_, liveness))| *liveness < MemberLiveness::Down);
         others.map(|(node, _)| Some(*node)).all(|node| me <= node)
     }
 
@@ -241,19 +254,20 @@ impl Hearsay {
         ranges.map(|range| heard.claims.epoch(range).0).collect()
     }
 
-    pub(super) fn claims(&self) -> Claims {
+    pub(super) fn claims(&self) -> AnnouncedClaims {
         self.read().claims.clone()
     }
 
-    pub(super) fn members(&self) -> Vec<Member> {
+    pub(super) fn members(&self) -> Vec<PlacementMember> {
         self.read().present().into_iter().map(|present| present.member()).collect()
     }
 
     /// The nodes eligible to read partitions for the cluster: serving, alive and not leaving.
-    pub(super) fn readers(&self) -> Vec<Candidate> {
+    pub(super) fn readers(&self) -> Vec<PlacementCandidate> {
         let heard = self.read();
-        let reads =
-            |it: &Present<'_>| it.notice.serves && it.notice.intent == Intent::Stay && it.liveness == Liveness::Alive;
+        let reads = |it: &Present<'_>| {
+            it.notice.serves && it.notice.intent == MemberIntent::Stay && it.liveness == MemberLiveness::Alive
+        };
         heard.present().into_iter().filter(reads).map(|it| it.member().candidate(false)).collect()
     }
 

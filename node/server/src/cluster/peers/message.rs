@@ -1,8 +1,8 @@
 //! Messages on the streams between nodes. Any of them may be lost, duplicated or delayed.
 
 use featuregrid_actors::feed::FeedMessage;
-use featuregrid_actors::ownership::Message;
-use featuregrid_actors::ownership::placement::Intent;
+use featuregrid_actors::ownership::OwnershipMessage;
+use featuregrid_actors::ownership::placement::MemberIntent;
 use featuregrid_protocol::codec::StoredRecord;
 use featuregrid_protocol::ids::{ControlIndex, Epoch, Incarnation};
 use featuregrid_protocol::position::OffsetVector;
@@ -16,7 +16,7 @@ pub(super) struct Notice {
     pub(super) name: String,
     pub(super) zone: String,
     pub(super) weight: u32,
-    pub(super) intent: Intent,
+    pub(super) intent: MemberIntent,
     /// Whether it answers reads, and under which definitions and address.
     pub(super) serves: bool,
     pub(super) index: ControlIndex,
@@ -34,10 +34,10 @@ pub(super) enum Word {
     /// Protocols B and C, addressed to one incarnation.
     Steward {
         to: Incarnation,
-        message: Message,
+        message: OwnershipMessage,
     },
     /// An operator sets the node's intent.
-    Intend(Intent),
+    Intend(MemberIntent),
     /// Requests an immediate snapshot of all owned ranges.
     Hurry,
     /// An operator requests the transfer of a range.

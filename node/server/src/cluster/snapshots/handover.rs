@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use featuregrid_actors::ownership::Snapshot;
+use featuregrid_actors::ownership::EncodedSnapshot;
 use featuregrid_actors::snapshot::compaction::base_is_due;
 use featuregrid_protocol::position::offsets;
 use featuregrid_protocol::range::RangeId;
@@ -58,7 +58,7 @@ impl Shared {
                 None => tokio::time::sleep(AGAIN).await,
             }
         };
-        let snapshot = background::run(move || Snapshot::of(&walked.into_snapshot())).await;
+        let snapshot = background::run(move || EncodedSnapshot::of(&walked.into_snapshot())).await;
         self.ledger.cut(range, snapshot.flatten().map_err(FailedError::Encode)?);
         Ok(())
     }

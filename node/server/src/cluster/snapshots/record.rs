@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use featuregrid_actors::ownership::engine::StandError;
+use featuregrid_actors::ownership::engine::IdleAdvanceError;
 use featuregrid_actors::snapshot::cadence::Cadence;
 use featuregrid_protocol::range::RangeId;
 use parking_lot::Mutex;
@@ -45,7 +45,7 @@ impl Shared {
             }
         }
         let moved = self.ledger.stand(stands).await;
-        let is_full = matches!(moved, Err(DurableError::NotRecorded(StandError::TooLarge)));
+        let is_full = matches!(moved, Err(DurableError::NotRecorded(IdleAdvanceError::TooLarge)));
         if self.is_record_full.swap(is_full, Ordering::Relaxed) != is_full && is_full {
             tracing::warn!(
                 "the offsets of unchanged ranges do not fit into the lease; their manifests are written one by one"

@@ -15,7 +15,7 @@ fn notice(node: u32, owned: &[usize], epoch: u64, durable: Offset) -> Notice {
         name: format!("node-{node}"),
         zone: String::new(),
         weight: 1,
-        intent: Intent::Stay,
+        intent: MemberIntent::Stay,
         serves: true,
         index: ControlIndex(0),
         address: String::new(),
@@ -35,7 +35,7 @@ fn failed_node_does_not_hold_back_durable_offsets() {
     assert_eq!(durable(), Some(50));
     // The second is lost, and the first has taken one of its ranges so far.
     let seat = |node| Seat { life: life(node), address: ([127, 0, 0, 1], 1).into(), denials: 0 };
-    hearsay.heard(vec![(seat(1), Liveness::Alive), (seat(2), Liveness::Down)]);
+    hearsay.heard(vec![(seat(1), MemberLiveness::Alive), (seat(2), MemberLiveness::Down)]);
     hearsay.notice(notice(1, &[0, 1, 2], 2, 80));
     assert_eq!(durable(), Some(50), "the other range has not advanced");
     hearsay.notice(notice(1, &[0, 1, 2, 3], 2, 90));
@@ -49,7 +49,7 @@ fn unresponsive_node_is_queried_last_until_its_next_heartbeat() {
     let hearsay = Hearsay::default();
     let range = RangeId::split_evenly(4)[0];
     let seat = |node| Seat { life: life(node), address: ([127, 0, 0, 1], 1).into(), denials: 0 };
-    hearsay.heard(vec![(seat(1), Liveness::Alive), (seat(2), Liveness::Alive)]);
+    hearsay.heard(vec![(seat(1), MemberLiveness::Alive), (seat(2), MemberLiveness::Alive)]);
     let holds = |node, owned: &[usize]| Notice { held: [range].into_iter().collect(), ..notice(node, owned, 1, 0) };
     hearsay.notice(holds(1, &[0]));
     hearsay.notice(holds(2, &[]));

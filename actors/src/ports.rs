@@ -1,6 +1,6 @@
 //! The object store interface of the state machines: requests and replies. The caller, real or simulated, executes the
 //! requests. Parts: [`key`] (paths), [`mod@write`] (a conditional write with a certain outcome), [`gather`] (many
-//! reads), [`objects`] (an in-memory store) and [`Monotonic`].
+//! reads), [`objects`] (an in-memory store) and [`MonotonicTime`].
 //!
 //! **The caller's contract.** Every request gets exactly one reply within [`StoreRequest::deadline`]. On timeout the
 //! reply is [`PutOutcome::Unknown`], [`GetOutcome::Unavailable`], [`ListOutcome::Unavailable`] or
@@ -20,35 +20,35 @@ use featuregrid_protocol::ids::Nonce;
 use featuregrid_protocol::limits::{PART_DEADLINE, STORE_DEADLINE};
 use featuregrid_protocol::time::Span;
 
-pub use key::{Key, Prefix};
-pub use monotonic::Monotonic;
+pub use key::{ObjectKey, ObjectPrefix};
+pub use monotonic::MonotonicTime;
 
 /// Identifies a version of an object. Otherwise equal bodies need different nonces to be distinguishable.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Etag(pub String);
+pub struct ObjectEtag(pub String);
 
 /// Identifies a request, so that its reply reaches the right state machine and late replies are dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestId {
     /// Random per ownership engine, so that replies to a previous engine in the same process are dropped.
-    pub life: u64,
+    pub engine_id: u64,
     /// Identifies the state machine.
-    pub lane: u32,
+    pub machine_id: u32,
     /// The sequence number within the state machine.
     pub count: u64,
 }
 
 /// Allocates the request ids of one state machine.
 #[derive(Clone, Debug)]
-pub struct Requests {
+pub struct RequestIdAllocator {
     next: RequestId,
 }
 
-impl Requests {
-    /// Each state machine of an engine needs a distinct `lane`.
+impl RequestIdAllocator {
+    /// Each state machine of an engine needs a distinct `machine_id`.
     #[must_use]
-    pub fn new(life: u64, lane: u32) -> Self {
-        Self { next: RequestId { life, lane, count: 0 } }
+    pub fn new(engine_id: u64, machine_id: u32) -> Self {
+        Self { next: RequestId { engine_id, machine_id, count: 0 } }
     }
 
     pub fn next_id(&mut self) -> RequestId {
@@ -60,11 +60,11 @@ impl Requests {
 
 /// Derives nonces deterministically from a seed that the caller draws at random for each incarnation.
 #[derive(Clone, Debug)]
-pub struct Nonces {
+pub struct NonceGenerator {
     state: u64,
 }
 
-impl Nonces {
+impl NonceGenerator {
     /// Nonces from different seeds collide with a probability of one in 2^64.
     #[must_use]
     pub fn new(seed: u64) -> Self {
@@ -86,7 +86,7 @@ pub enum PutCondition {
     /// `If-None-Match: *`: only if no object of the name exists.
     Absent,
     /// `If-Match`: only over this version. A missing object counts as another version.
-    Matches(Etag),
+    Matches(ObjectEtag),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -94,16 +94,16 @@ pub enum StoreRequest {
     /// Reads one object.
     Get {
         id: RequestId,
-        key: Key,
+        key: ObjectKey,
         /// The byte range, clamped to the object's length; `None` reads the whole object.
         bytes: Option<Range<u64>>,
     },
     /// Lists the names under a prefix, in ascending order of their paths.
-    List { id: RequestId, prefix: Prefix },
+    List { id: RequestId, prefix: ObjectPrefix },
     /// Writes one object as a whole, if the condition holds at the moment it lands.
-    Put { id: RequestId, key: Key, body: Arc<[u8]>, condition: PutCondition },
+    Put { id: RequestId, key: ObjectKey, body: Arc<[u8]>, condition: PutCondition },
     /// Deletes an object unconditionally. Use it only for objects that will never be read again.
-    Delete { id: RequestId, key: Key },
+    Delete { id: RequestId, key: ObjectKey },
 }
 
 impl StoreRequest {
@@ -112,7 +112,7 @@ impl StoreRequest {
         match self {
             Self::Get { key, .. } | Self::Put { key, .. } | Self::Delete { key, .. } => key.deadline(),
             // These listings have thousands of entries, and no lease depends on them.
-            Self::List { prefix: Prefix::Parts | Prefix::History, .. } => PART_DEADLINE,
+            Self::List { prefix: ObjectPrefix::Parts | ObjectPrefix::History, .. } => PART_DEADLINE,
             Self::List { .. } => STORE_DEADLINE,
         }
     }
@@ -139,15 +139,15 @@ impl StoreRequest {
 
 /// One version of an object.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Object {
+pub struct StoredObject {
     pub bytes: Arc<[u8]>,
-    pub etag: Etag,
+    pub etag: ObjectEtag,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum GetOutcome {
     /// The newest version.
-    Found(Object),
+    Found(StoredObject),
     /// There is no such object.
     Absent,
     /// Nothing is known: timeout, 5xx, no connection.
@@ -155,8 +155,8 @@ pub enum GetOutcome {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Listed {
-    pub key: Key,
+pub struct ListedObject {
+    pub key: ObjectKey,
     /// Its length in bytes.
     pub bytes: u64,
     /// The time since it was written, measured by the store's clock alone.
@@ -165,8 +165,8 @@ pub struct Listed {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ListOutcome {
-    /// All objects under the prefix, except those that [`Key::parse`] rejects.
-    Objects(Vec<Listed>),
+    /// All objects under the prefix, except those that [`ObjectKey::parse`] rejects.
+    Objects(Vec<ListedObject>),
     Unavailable,
 }
 
@@ -174,7 +174,7 @@ pub enum ListOutcome {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PutOutcome {
     /// It landed, as this version.
-    Done(Etag),
+    Done(ObjectEtag),
     /// 412: the condition did not hold when this request arrived (also 404 where a version was asked for).
     Lost,
     /// 409: a concurrent write is in progress. This request was not applied and may be retried unchanged.

@@ -24,7 +24,7 @@ use std::sync::Arc;
 use clients::Clients;
 use clock::Clock;
 use durable::Durable;
-use featuregrid_actors::ports::{Key, PutOutcome, StoreReply, StoreRequest};
+use featuregrid_actors::ports::{ObjectKey, PutOutcome, StoreReply, StoreRequest};
 use featuregrid_protocol::codec;
 use featuregrid_protocol::control::{ControlChange, ControlDecision, ControlEntry};
 use featuregrid_protocol::ids::{ControlIndex, NodeId, PartitionId, TopicId};
@@ -383,7 +383,7 @@ impl<'p, 't> World<'p, 't> {
         if let StoreRequest::Get { id, key, .. } | StoreRequest::Put { id, key, .. } = &request {
             let what = if matches!(request, StoreRequest::Get { .. }) { "reads" } else { "writes" };
             self.watch.note(now, node.0, what, id.count, || format!("{key}: {fate:?}"));
-            if matches!((key, fate.says), (Key::Decision(_), Some(_))) {
+            if matches!((key, fate.says), (ObjectKey::Decision(_), Some(_))) {
                 // No hold can end while the store withholds the decision.
                 self.outage += fate.lands.unwrap_or(fate.answers) - now;
             }
@@ -441,10 +441,10 @@ impl<'p, 't> World<'p, 't> {
     }
 
     /// Reports a successful write to the observers.
-    fn written(&mut self, key: &Key, class: WriteClass, body: &[u8]) {
+    fn written(&mut self, key: &ObjectKey, class: WriteClass, body: &[u8]) {
         let now = self.heap.now();
         match key {
-            Key::Control(index) => {
+            ObjectKey::Control(index) => {
                 let Ok(entry) = codec::decode::<ControlEntry>(body) else { return };
                 if let ControlChange::Genesis { v0, .. } = &entry.change {
                     let v0 = v0.clone();
@@ -452,7 +452,7 @@ impl<'p, 't> World<'p, 't> {
                 }
                 self.entries.insert(*index, entry);
             }
-            Key::Decision(index) => {
+            ObjectKey::Decision(index) => {
                 let Ok(decision) = codec::decode::<ControlDecision>(body) else { return };
                 self.watch.note(now, 0, "decided", index.0, || format!("{index} {decision:?}"));
                 self.watch.observe(now, &Fact::Decided { index: *index, decision: &decision });
@@ -461,7 +461,7 @@ impl<'p, 't> World<'p, 't> {
                     self.in_force(&entry, at);
                 }
             }
-            Key::Manifest(range) => {
+            ObjectKey::Manifest(range) => {
                 let Ok(manifest) = codec::decode::<Manifest>(body) else { return };
                 self.watch.note(now, 0, "manifest", manifest.epoch.0, || {
                     let v = featuregrid_protocol::position::offsets(&manifest.positions);
@@ -481,7 +481,7 @@ impl<'p, 't> World<'p, 't> {
                     self.look_at_manifest(&manifest);
                 }
             }
-            Key::Lease(life) => {
+            ObjectKey::Lease(life) => {
                 if class == WriteClass::Fence {
                     self.watch.mark("fences");
                 }
@@ -494,15 +494,20 @@ impl<'p, 't> World<'p, 't> {
                     self.look_at_manifest(&stands);
                 }
             }
-            Key::Part(..) | Key::Begin(_) | Key::Topic(_) | Key::LogEnds | Key::Bookmark(_) | Key::History(_) => {}
+            ObjectKey::Part(..)
+            | ObjectKey::StartOffset(_)
+            | ObjectKey::Topic(_)
+            | ObjectKey::LogEnds
+            | ObjectKey::Bookmark(_)
+            | ObjectKey::History(_) => {}
         }
     }
 
     /// Reports a deletion to the observers.
-    fn removed(&mut self, key: &Key) {
+    fn removed(&mut self, key: &ObjectKey) {
         self.watch.mark("parts_removed");
-        let Key::Part(range, part) = key else { return };
-        let standing = self.store.object(&Key::Manifest(*range)).map(|object| &object.etag);
+        let ObjectKey::Part(range, part) = key else { return };
+        let standing = self.store.object(&ObjectKey::Manifest(*range)).map(|object| &object.etag);
         let manifests = self.durable.live_or_in_flight(*range, standing);
         self.watch.observe(self.heap.now(), &Fact::Removed { part, manifests: &manifests });
     }

@@ -8,13 +8,13 @@ use featuregrid_protocol::limits::LOG_END_SAMPLES_MAX;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::Span;
 
-use crate::ports::Monotonic;
+use crate::ports::MonotonicTime;
 
 /// One sample of the end offsets of all partitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogEndSample {
     /// When the query began.
-    pub at: Monotonic,
+    pub at: MonotonicTime,
     /// The end offsets at or shortly after that time. A missing partition did not exist.
     pub ends: OffsetVector,
 }
@@ -55,7 +55,7 @@ impl LogEndHistory {
     /// An upper bound on the staleness of a state at `v` for these partitions; `None` if unknown.
     pub fn staleness(
         &self,
-        now: Monotonic,
+        now: MonotonicTime,
         partitions: impl Iterator<Item = PartitionId> + Clone,
         v: &OffsetVector,
     ) -> Option<Span> {
@@ -110,7 +110,7 @@ mod tests {
                 match step {
                     Step::Append(partition) => log[partition].push(now),
                     Step::Look(lasts) => {
-                        let began = Monotonic(now);
+                        let began = MonotonicTime(now);
                         now += lasts;
                         looked = Some((began, log.clone()));
                         ends.push(LogEndSample { at: began, ends: at([0, 1].map(|of| log[of].len() as u64)) });
@@ -121,12 +121,12 @@ mod tests {
             let v = [0, 1].map(|of| log[of].len().saturating_sub(lacks[of]));
             let oldest = [0, 1].into_iter().filter_map(|of| log[of].get(v[of])).min();
             let truly = oldest.map_or(0, |appended| now - appended);
-            let reported = ends.staleness(Monotonic(now), PARTITIONS.into_iter(), &at(v.map(|next| next as u64)));
+            let reported = ends.staleness(MonotonicTime(now), PARTITIONS.into_iter(), &at(v.map(|next| next as u64)));
             prop_assert!(reported.is_none_or(|reported| reported.0 >= truly), "{reported:?} and truly {truly}");
             if let Some((began, held)) = looked
                 && [0, 1].iter().all(|of| v[*of] >= held[*of].len())
             {
-                prop_assert_eq!(reported, Some(Monotonic(now) - began));
+                prop_assert_eq!(reported, Some(MonotonicTime(now) - began));
             }
         }
     }
@@ -134,20 +134,20 @@ mod tests {
     #[test]
     fn truncation_increases_staleness_of_that_partition_only() {
         let mut ends = LogEndHistory::default();
-        ends.push(LogEndSample { at: Monotonic(10), ends: at([7, 7]) });
+        ends.push(LogEndSample { at: MonotonicTime(10), ends: at([7, 7]) });
         for now in [20, 30] {
-            ends.push(LogEndSample { at: Monotonic(now), ends: at([3, 7]) });
+            ends.push(LogEndSample { at: MonotonicTime(now), ends: at([3, 7]) });
         }
-        let staleness = |of: PartitionId| ends.staleness(Monotonic(31), [of].into_iter(), &at([7, 7]));
+        let staleness = |of: PartitionId| ends.staleness(MonotonicTime(31), [of].into_iter(), &at([7, 7]));
         assert_eq!(PARTITIONS.map(staleness), [Some(Span(21)), Some(Span(1))]);
     }
 
     #[test]
     fn staleness_is_unknown_until_a_sample_is_covered() {
         let mut ends = LogEndHistory::default();
-        assert_eq!(ends.staleness(Monotonic(5), PARTITIONS.into_iter(), &at([0, 0])), None);
-        ends.push(LogEndSample { at: Monotonic(5), ends: at([1, 0]) });
-        assert_eq!(ends.staleness(Monotonic(9), PARTITIONS.into_iter(), &at([0, 0])), None);
-        assert_eq!(ends.staleness(Monotonic(9), PARTITIONS.into_iter(), &at([1, 0])), Some(Span(4)));
+        assert_eq!(ends.staleness(MonotonicTime(5), PARTITIONS.into_iter(), &at([0, 0])), None);
+        ends.push(LogEndSample { at: MonotonicTime(5), ends: at([1, 0]) });
+        assert_eq!(ends.staleness(MonotonicTime(9), PARTITIONS.into_iter(), &at([0, 0])), None);
+        assert_eq!(ends.staleness(MonotonicTime(9), PARTITIONS.into_iter(), &at([1, 0])), Some(Span(4)));
     }
 }

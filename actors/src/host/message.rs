@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use crate::ownership::control::ActivationHistory;
-use crate::ports::Monotonic;
+use crate::ports::MonotonicTime;
 use crate::shard::{ActorFacts, BusyKey, RowCounts, Selection, ViewReading, Walked};
 use crate::snapshot::RebuildError;
 use crate::window::AsOf;
@@ -28,7 +28,7 @@ pub struct SharedFrame {
     /// The ranges that it advances.
     pub ranges: Arc<RangeSet>,
     /// The dispatch time on the sender's clock. Not used by shards.
-    pub dispatched_at: Monotonic,
+    pub dispatched_at: MonotonicTime,
     /// Shards that have not applied it yet.
     waiting: AtomicUsize,
 }
@@ -36,7 +36,7 @@ pub struct SharedFrame {
 impl SharedFrame {
     /// A frame for `shards` shards.
     #[must_use]
-    pub fn new(frame: Frame, ranges: Arc<RangeSet>, shards: usize, dispatched_at: Monotonic) -> Self {
+    pub fn new(frame: Frame, ranges: Arc<RangeSet>, shards: usize, dispatched_at: MonotonicTime) -> Self {
         Self { frame, ranges, dispatched_at, waiting: AtomicUsize::new(shards) }
     }
 

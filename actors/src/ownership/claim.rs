@@ -11,8 +11,11 @@ use featuregrid_protocol::range::RangeId;
 
 use super::control::participant::{decode_or_report, encode_or_report};
 use super::{FencedNodes, OwnershipEffect, VersionedManifest};
-use crate::ports::write::{Verdict, Write};
-use crate::ports::{GetOutcome, Key, Monotonic, Object, PutCondition, RequestId, Requests, StoreReply, StoreRequest};
+use crate::ports::write::{ConditionalWrite, WriteVerdict};
+use crate::ports::{
+    GetOutcome, MonotonicTime, ObjectKey, PutCondition, RequestId, RequestIdAllocator, StoreReply, StoreRequest,
+    StoredObject,
+};
 
 /// The claiming node, and the initial state for a range that was never claimed.
 #[derive(Clone, Debug)]
@@ -50,15 +53,15 @@ pub struct RangeClaim {
 
 #[derive(Clone, Debug)]
 enum ClaimPhase {
-    Reading { reading: Option<RequestId>, due: Monotonic },
-    Writing { write: Write, manifest: Box<Manifest> },
+    Reading { reading: Option<RequestId>, due: MonotonicTime },
+    Writing { write: ConditionalWrite, manifest: Box<Manifest> },
     Ended(ClaimOutcome),
 }
 
 impl RangeClaim {
     #[must_use]
     pub fn new(range: RangeId, claimant: ClaimRequest) -> Self {
-        Self { range, claimant, phase: ClaimPhase::Reading { reading: None, due: Monotonic::MIN } }
+        Self { range, claimant, phase: ClaimPhase::Reading { reading: None, due: MonotonicTime::MIN } }
     }
 
     /// The outcome, once it is certain.
@@ -71,13 +74,23 @@ impl RangeClaim {
     }
 
     /// Issues due requests. A new write starts only if `leased` is true.
-    pub fn advance(&mut self, now: Monotonic, leased: bool, requests: &mut Requests, out: &mut Vec<OwnershipEffect>) {
+    pub fn advance(
+        &mut self,
+        now: MonotonicTime,
+        leased: bool,
+        requests: &mut RequestIdAllocator,
+        out: &mut Vec<OwnershipEffect>,
+    ) {
         match &mut self.phase {
             ClaimPhase::Reading { reading: reading @ None, due } if *due <= now => {
                 let id = requests.next_id();
                 *reading = Some(id);
                 *due = now + RECONCILE_EVERY;
-                out.push(OwnershipEffect::Store(StoreRequest::Get { id, key: Key::Manifest(self.range), bytes: None }));
+                out.push(OwnershipEffect::Store(StoreRequest::Get {
+                    id,
+                    key: ObjectKey::Manifest(self.range),
+                    bytes: None,
+                }));
             }
             ClaimPhase::Writing { write, .. } if leased || write.was_sent() => {
                 out.extend(write.poll(now, requests).map(OwnershipEffect::Store));
@@ -89,7 +102,7 @@ impl RangeClaim {
     /// Handles a store reply. Returns whether it belongs to a pending request.
     pub fn reply(
         &mut self,
-        now: Monotonic,
+        now: MonotonicTime,
         reply: &StoreReply,
         fenced: &FencedNodes,
         out: &mut Vec<OwnershipEffect>,
@@ -113,12 +126,12 @@ impl RangeClaim {
                 }
                 let ended = match write.verdict() {
                     None => return true,
-                    Some(Verdict::Done { etag, .. }) => Some(ClaimOutcome::Acquired(VersionedManifest {
+                    Some(WriteVerdict::Done { etag, .. }) => Some(ClaimOutcome::Acquired(VersionedManifest {
                         manifest: (**manifest).clone(),
                         etag: etag.clone(),
                     })),
-                    Some(Verdict::Lost { found }) => {
-                        let key = Key::Manifest(self.range);
+                    Some(WriteVerdict::Lost { found }) => {
+                        let key = ObjectKey::Manifest(self.range);
                         found
                             .as_ref()
                             .and_then(|object| decode_or_report(&key, object, out))
@@ -136,11 +149,11 @@ impl RangeClaim {
 
     fn evaluate_manifest(
         &self,
-        found: Option<&Object>,
+        found: Option<&StoredObject>,
         fenced: &FencedNodes,
         out: &mut Vec<OwnershipEffect>,
     ) -> Option<ClaimPhase> {
-        let key = Key::Manifest(self.range);
+        let key = ObjectKey::Manifest(self.range);
         let (manifest, condition) = match found {
             None => (self.first_manifest(), PutCondition::Absent),
             Some(object) => {
@@ -162,7 +175,7 @@ impl RangeClaim {
                 (self.next_manifest(found), PutCondition::Matches(object.etag.clone()))
             }
         };
-        let write = Write::new(key.clone(), encode_or_report(&key, &manifest, out)?, condition);
+        let write = ConditionalWrite::new(key.clone(), encode_or_report(&key, &manifest, out)?, condition);
         Some(ClaimPhase::Writing { write, manifest: Box::new(manifest) })
     }
 

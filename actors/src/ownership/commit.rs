@@ -18,8 +18,11 @@ use thiserror::Error;
 
 use super::OwnershipEffect;
 use super::control::participant::decode_or_report;
-use crate::ports::write::{Verdict, Write};
-use crate::ports::{Etag, Key, Monotonic, Object, PutCondition, PutOutcome, Requests, StoreReply, StoreRequest};
+use crate::ports::write::{ConditionalWrite, WriteVerdict};
+use crate::ports::{
+    MonotonicTime, ObjectEtag, ObjectKey, PutCondition, PutOutcome, RequestIdAllocator, StoreReply, StoreRequest,
+    StoredObject,
+};
 use crate::shard::RangeSnapshot;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,7 +30,7 @@ pub struct VersionedManifest {
     /// The owner also advances these positions with the node record, so every later write includes them.
     pub manifest: Manifest,
     /// The condition for the next write.
-    pub etag: Etag,
+    pub etag: ObjectEtag,
 }
 
 /// The state of a range at one `v`: everything up to there, and nothing after.
@@ -107,8 +110,8 @@ pub enum CommitOutcome {
 #[derive(Clone, Debug)]
 pub struct ManifestCommit {
     next: Manifest,
-    part: Option<Write>,
-    write: Write,
+    part: Option<ConditionalWrite>,
+    write: ConditionalWrite,
     releases: bool,
     /// Whether to delete the part after an unknown outcome: the mutation of trace C2.
     deletes_part: bool,
@@ -136,9 +139,13 @@ impl ManifestCommit {
             }
         }
         let body: Arc<[u8]> = codec::encode(&next).map_err(|error| CommitError::Encode { range, error })?.into();
-        let key = Key::Manifest(range);
+        let key = ObjectKey::Manifest(range);
         let condition = PutCondition::Matches(known.etag.clone());
-        let write = if releases { Write::release(key, body, condition) } else { Write::new(key, body, condition) };
+        let write = if releases {
+            ConditionalWrite::release(key, body, condition)
+        } else {
+            ConditionalWrite::new(key, body, condition)
+        };
         Ok(Self { next, part, write, releases, deletes_part: false })
     }
 
@@ -163,15 +170,17 @@ impl ManifestCommit {
     /// The outcome, once it is certain.
     pub fn outcome(&self, out: &mut Vec<OwnershipEffect>) -> Option<CommitOutcome> {
         Some(match self.write.verdict()? {
-            Verdict::Done { etag, .. } => {
+            WriteVerdict::Done { etag, .. } => {
                 CommitOutcome::Done(VersionedManifest { manifest: self.next.clone(), etag: etag.clone() })
             }
-            Verdict::Lost { found } => CommitOutcome::Lost(found.as_ref().and_then(|object| self.found(object, out))),
+            WriteVerdict::Lost { found } => {
+                CommitOutcome::Lost(found.as_ref().and_then(|object| self.found(object, out)))
+            }
         })
     }
 
     /// Handles a store reply. Returns whether it belongs to a pending request.
-    pub fn reply(&mut self, now: Monotonic, reply: &StoreReply) -> bool {
+    pub fn reply(&mut self, now: MonotonicTime, reply: &StoreReply) -> bool {
         if let Some(part) = &mut self.part
             && part.accept(now, reply)
         {
@@ -188,7 +197,13 @@ impl ManifestCommit {
     }
 
     /// Issues due requests. The manifest write starts only if `leased` is true.
-    pub fn advance(&mut self, now: Monotonic, leased: bool, requests: &mut Requests, out: &mut Vec<OwnershipEffect>) {
+    pub fn advance(
+        &mut self,
+        now: MonotonicTime,
+        leased: bool,
+        requests: &mut RequestIdAllocator,
+        out: &mut Vec<OwnershipEffect>,
+    ) {
         let request = match &mut self.part {
             Some(part) => part.poll(now, requests),
             None if leased || self.write.was_sent() => self.write.poll(now, requests),
@@ -199,19 +214,19 @@ impl ManifestCommit {
             && let Some(part) = self.next.parts.last()
         {
             let id = requests.next_id();
-            let key = Key::Part(self.next.range, part.name.clone());
+            let key = ObjectKey::Part(self.next.range, part.name.clone());
             out.push(OwnershipEffect::Store(StoreRequest::Delete { id, key }));
         }
     }
 
-    fn found(&self, object: &Object, out: &mut Vec<OwnershipEffect>) -> Option<VersionedManifest> {
-        let manifest = decode_or_report(&Key::Manifest(self.next.range), object, out)?;
+    fn found(&self, object: &StoredObject, out: &mut Vec<OwnershipEffect>) -> Option<VersionedManifest> {
+        let manifest = decode_or_report(&ObjectKey::Manifest(self.next.range), object, out)?;
         Some(VersionedManifest { manifest, etag: object.etag.clone() })
     }
 }
 
 /// Adds a snapshot to the manifest and prepares the upload of its part.
-fn add_snapshot(next: &mut Manifest, snapshot: EncodedSnapshot, name: Nonce) -> Result<Write, CommitError> {
+fn add_snapshot(next: &mut Manifest, snapshot: EncodedSnapshot, name: Nonce) -> Result<ConditionalWrite, CommitError> {
     let range = next.range;
     let parts_v = next.parts_offsets();
     let want = next.index;
@@ -225,14 +240,14 @@ fn add_snapshot(next: &mut Manifest, snapshot: EncodedSnapshot, name: Nonce) -> 
         return Err(CommitError::OldIndex { range, have: snapshot.index, want });
     }
     (next.positions, next.index) = (snapshot.positions, snapshot.index);
-    let name = Key::part_name(name);
+    let name = ObjectKey::part_name(name);
     let part = SnapshotPart { name: name.clone(), bytes: snapshot.part.len() as u64, v };
     match &snapshot.since {
         None => next.parts = vec![part],
         Some(since) if !next.parts.is_empty() && parts_v.covers(since) => next.parts.push(part),
         Some(_) => return Err(CommitError::Detached(range)),
     }
-    Ok(Write::new(Key::Part(range, name), snapshot.part, PutCondition::Absent))
+    Ok(ConditionalWrite::new(ObjectKey::Part(range, name), snapshot.part, PutCondition::Absent))
 }
 
 #[cfg(test)]

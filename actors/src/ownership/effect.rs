@@ -11,7 +11,7 @@ use featuregrid_protocol::range::RangeId;
 
 use super::OwnershipMessage;
 use crate::ownership::LeaseLoss;
-use crate::ports::{Key, StoreRequest};
+use crate::ports::{ObjectKey, StoreRequest};
 
 /// The caller executes effects in order. If a variant names a response, the engine waits for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,7 +21,7 @@ pub enum OwnershipEffect {
     /// Send a message to an incarnation; delivery is best effort.
     Send { to: Incarnation, message: OwnershipMessage },
     /// A stored object is undecodable and needs an operator. The operation that depends on it is retried.
-    Damaged { key: Key, error: CodecError },
+    Damaged { key: ObjectKey, error: CodecError },
 
     /// The lease of this incarnation was created. Nothing may be sent or applied yet.
     Leased(Incarnation),

@@ -30,8 +30,8 @@ use crate::ownership::{
     CommitError, EncodedSnapshot, FencedNodes, LeaseHolder, LeaseLoss, LeaseTakeover, ProgressSource, RangeOwnership,
     RangeRestore, RangeRole, TransferError,
 };
-use crate::ports::gather::Gather;
-use crate::ports::{Monotonic, Nonces, Requests, StoreReply};
+use crate::ports::gather::BatchGet;
+use crate::ports::{MonotonicTime, NonceGenerator, RequestIdAllocator, StoreReply};
 
 /// A range's state machine has this id plus the range index; all other machines are numbered from [`OTHER_MACHINE_IDS`] on.
 const RANGE_MACHINE_IDS: u32 = 1 << 16;
@@ -52,13 +52,13 @@ pub enum ProposeError {
 pub struct OwnershipEngine {
     node: NodeId,
     engine_id: u64,
-    nonces: Nonces,
+    nonces: NonceGenerator,
     last_machine_id: u32,
     genesis: Option<ControlChange>,
     step: BootStep,
     boot_progress: BootProgress,
     /// The pending read of the leases of earlier incarnations.
-    previous_leases: Option<(Gather, Requests)>,
+    previous_leases: Option<(BatchGet, RequestIdAllocator)>,
     /// Earlier incarnations to fence once this one is running.
     predecessors: Vec<Incarnation>,
     lease: Option<LeaseHolder>,
@@ -88,7 +88,7 @@ struct PendingProposal {
     /// The active entry that the change is based on.
     after: ControlIndex,
     overridden: bool,
-    due: Monotonic,
+    due: MonotonicTime,
 }
 
 impl OwnershipEngine {
@@ -99,7 +99,7 @@ impl OwnershipEngine {
         let mut engine = Self {
             node,
             engine_id: seed,
-            nonces: Nonces::new(seed),
+            nonces: NonceGenerator::new(seed),
             last_machine_id: OTHER_MACHINE_IDS,
             genesis,
             step: BootStep::FindBoot,
@@ -158,13 +158,13 @@ impl OwnershipEngine {
 
     /// Whether the lease is valid at `now`.
     #[must_use]
-    pub fn is_leased(&self, now: Monotonic) -> bool {
+    pub fn is_leased(&self, now: MonotonicTime) -> bool {
         self.lease_loss.is_none() && self.lease.as_ref().is_some_and(|lease| lease.is_valid(now))
     }
 
     /// Whether effects for this range are allowed at `now`. Check it immediately before each effect.
     #[must_use]
-    pub fn may_have_effects(&self, now: Monotonic, range: RangeId) -> bool {
+    pub fn may_have_effects(&self, now: MonotonicTime, range: RangeId) -> bool {
         self.is_running() && self.is_leased(now) && self.ownership(range).is_some_and(RangeOwnership::may_act)
     }
 
@@ -210,19 +210,24 @@ impl OwnershipEngine {
 
     // Inputs.
 
-    pub fn tick(&mut self, now: Monotonic) -> Vec<OwnershipEffect> {
+    pub fn tick(&mut self, now: MonotonicTime) -> Vec<OwnershipEffect> {
         self.dispatch(now, |_, _| {})
     }
 
-    pub fn reply(&mut self, now: Monotonic, reply: &StoreReply) -> Vec<OwnershipEffect> {
+    pub fn reply(&mut self, now: MonotonicTime, reply: &StoreReply) -> Vec<OwnershipEffect> {
         self.dispatch(now, |engine, out| {
-            if reply.id().life == engine.engine_id {
+            if reply.id().engine_id == engine.engine_id {
                 engine.route(now, reply, out);
             }
         })
     }
 
-    pub fn receive(&mut self, now: Monotonic, from: Incarnation, message: &OwnershipMessage) -> Vec<OwnershipEffect> {
+    pub fn receive(
+        &mut self,
+        now: MonotonicTime,
+        from: Incarnation,
+        message: &OwnershipMessage,
+    ) -> Vec<OwnershipEffect> {
         self.dispatch(now, |engine, out| engine.handle_message(now, from, message, out))
     }
 
@@ -234,12 +239,12 @@ impl OwnershipEngine {
     }
 
     /// Confirms [`OwnershipEffect::Restore`]: all state built without a lease has been dropped.
-    pub fn on_restored(&mut self, now: Monotonic) -> Vec<OwnershipEffect> {
+    pub fn on_restored(&mut self, now: MonotonicTime) -> Vec<OwnershipEffect> {
         self.dispatch(now, |engine, _| engine.boot_progress.restored = true)
     }
 
     /// Confirms [`OwnershipEffect::Hold`]: nothing is sent or applied past these next offsets.
-    pub fn on_held(&mut self, now: Monotonic, index: ControlIndex, frontier: OffsetVector) -> Vec<OwnershipEffect> {
+    pub fn on_held(&mut self, now: MonotonicTime, index: ControlIndex, frontier: OffsetVector) -> Vec<OwnershipEffect> {
         self.dispatch(now, |engine, out| {
             if let Some(participant) = &mut engine.participant {
                 participant.on_held(now, index, frontier, out);
@@ -248,7 +253,7 @@ impl OwnershipEngine {
     }
 
     /// A frame or a reply named a control index this node does not know.
-    pub fn on_unknown_index(&mut self, now: Monotonic, index: ControlIndex) -> Vec<OwnershipEffect> {
+    pub fn on_unknown_index(&mut self, now: MonotonicTime, index: ControlIndex) -> Vec<OwnershipEffect> {
         self.dispatch(now, |engine, out| {
             if let Some(participant) = &mut engine.participant {
                 participant.hint(now, index, out);
@@ -260,7 +265,7 @@ impl OwnershipEngine {
     /// definitions that it is based on.
     pub fn propose(
         &mut self,
-        now: Monotonic,
+        now: MonotonicTime,
         change: ControlChange,
         overridden: bool,
     ) -> Result<Vec<OwnershipEffect>, ProposeError> {
@@ -280,7 +285,7 @@ impl OwnershipEngine {
     }
 
     /// Sets the ranges that placement assigns to this node. Ranges with a live owner arrive only by transfer.
-    pub fn set_desired(&mut self, now: Monotonic, ranges: &RangeSet) -> Vec<OwnershipEffect> {
+    pub fn set_desired(&mut self, now: MonotonicTime, ranges: &RangeSet) -> Vec<OwnershipEffect> {
         let all = self.ranges();
         self.dispatch(now, |engine, _| {
             for (ownership, range) in engine.ownerships.iter_mut().zip(all) {
@@ -299,7 +304,7 @@ impl OwnershipEngine {
     /// Starts the transfer of an owned range.
     pub fn transfer(
         &mut self,
-        now: Monotonic,
+        now: MonotonicTime,
         range: RangeId,
         to: Incarnation,
     ) -> Result<Vec<OwnershipEffect>, TransferError> {
@@ -316,7 +321,7 @@ impl OwnershipEngine {
     /// Commits a snapshot of an owned range.
     pub fn commit(
         &mut self,
-        now: Monotonic,
+        now: MonotonicTime,
         range: RangeId,
         snapshot: EncodedSnapshot,
     ) -> Result<Vec<OwnershipEffect>, CommitError> {
@@ -326,7 +331,7 @@ impl OwnershipEngine {
     /// Responds to [`OwnershipEffect::StopEffects`] with the final snapshot, from which the transfer target continues.
     pub fn commit_and_release(
         &mut self,
-        now: Monotonic,
+        now: MonotonicTime,
         range: RangeId,
         snapshot: EncodedSnapshot,
     ) -> Result<Vec<OwnershipEffect>, CommitError> {
@@ -334,7 +339,7 @@ impl OwnershipEngine {
     }
 
     /// Reads the newest durable state of a range; answered by [`OwnershipEffect::Restored`].
-    pub fn restore(&mut self, now: Monotonic, range: RangeId) -> Vec<OwnershipEffect> {
+    pub fn restore(&mut self, now: MonotonicTime, range: RangeId) -> Vec<OwnershipEffect> {
         self.dispatch(now, |engine, _| {
             let requests = engine.new_request_ids();
             let manifest = engine.manifest(range).cloned();
@@ -343,7 +348,7 @@ impl OwnershipEngine {
     }
 
     /// Starts polling the lease of a suspected incarnation, which shortens a later takeover.
-    pub fn suspect(&mut self, now: Monotonic, incarnation: Incarnation) -> Vec<OwnershipEffect> {
+    pub fn suspect(&mut self, now: MonotonicTime, incarnation: Incarnation) -> Vec<OwnershipEffect> {
         self.dispatch(now, |engine, _| {
             engine.takeover(now, incarnation);
         })
@@ -351,7 +356,7 @@ impl OwnershipEngine {
 
     /// Fences a failed incarnation and waits for its lease to expire. Repeat the call while the failure detector
     /// reports it as down.
-    pub fn report_down(&mut self, now: Monotonic, incarnation: Incarnation) -> Vec<OwnershipEffect> {
+    pub fn report_down(&mut self, now: MonotonicTime, incarnation: Incarnation) -> Vec<OwnershipEffect> {
         self.dispatch(now, |engine, _| {
             if let Some(takeover) = engine.takeover(now, incarnation) {
                 takeover.down(now);
@@ -360,7 +365,7 @@ impl OwnershipEngine {
     }
 
     /// Releases the lease. All ranges must have been transferred; the engine does nothing afterwards.
-    pub fn leave(&mut self, now: Monotonic) -> Vec<OwnershipEffect> {
+    pub fn leave(&mut self, now: MonotonicTime) -> Vec<OwnershipEffect> {
         self.dispatch(now, |engine, out| {
             if let Some(lease) = &mut engine.lease {
                 lease.leave(now, out);

@@ -20,8 +20,10 @@ use featuregrid_protocol::time::Span;
 
 use super::OwnershipEffect;
 use super::control::participant::decode_or_report;
-use crate::ports::gather::Gather;
-use crate::ports::{Key, ListOutcome, Monotonic, Prefix, RequestId, Requests, StoreReply, StoreRequest};
+use crate::ports::gather::BatchGet;
+use crate::ports::{
+    ListOutcome, MonotonicTime, ObjectKey, ObjectPrefix, RequestId, RequestIdAllocator, StoreReply, StoreRequest,
+};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GarbageSettings {
@@ -49,27 +51,27 @@ pub trait PartReferences {
 pub struct GarbageCollector {
     me: Incarnation,
     settings: GarbageSettings,
-    requests: Requests,
+    requests: RequestIdAllocator,
     phase: CollectorPhase,
 }
 
 #[derive(Clone, Debug)]
 enum CollectorPhase {
-    Idle { until: Monotonic },
-    Listing { listing: Option<RequestId>, due: Monotonic },
-    Reading { old: BTreeMap<RangeId, Vec<String>>, gather: Gather },
-    Removing { garbage: VecDeque<Key>, removing: BTreeSet<RequestId> },
+    Idle { until: MonotonicTime },
+    Listing { listing: Option<RequestId>, due: MonotonicTime },
+    Reading { old: BTreeMap<RangeId, Vec<String>>, gather: BatchGet },
+    Removing { garbage: VecDeque<ObjectKey>, removing: BTreeSet<RequestId> },
 }
 
 impl GarbageCollector {
     /// The first collection starts after one interval.
     #[must_use]
-    pub fn new(now: Monotonic, me: Incarnation, settings: GarbageSettings, requests: Requests) -> Self {
+    pub fn new(now: MonotonicTime, me: Incarnation, settings: GarbageSettings, requests: RequestIdAllocator) -> Self {
         Self { me, settings, requests, phase: CollectorPhase::Idle { until: now + settings.every } }
     }
 
     /// Issues due requests. Call it only while the lease is valid.
-    pub fn advance(&mut self, now: Monotonic, references: &dyn PartReferences, out: &mut Vec<OwnershipEffect>) {
+    pub fn advance(&mut self, now: MonotonicTime, references: &dyn PartReferences, out: &mut Vec<OwnershipEffect>) {
         if let Some(next) = self.step(now, references, out) {
             self.phase = next;
         }
@@ -77,7 +79,7 @@ impl GarbageCollector {
             CollectorPhase::Listing { listing: listing @ None, due } if *due <= now => {
                 let id = self.requests.next_id();
                 *listing = Some(id);
-                out.push(OwnershipEffect::Store(StoreRequest::List { id, prefix: Prefix::Parts }));
+                out.push(OwnershipEffect::Store(StoreRequest::List { id, prefix: ObjectPrefix::Parts }));
             }
             CollectorPhase::Reading { gather, .. } => {
                 out.extend(gather.poll(now, &mut self.requests).into_iter().map(OwnershipEffect::Store));
@@ -96,7 +98,7 @@ impl GarbageCollector {
     }
 
     /// Handles a store reply. Returns whether it belongs to a pending request.
-    pub fn reply(&mut self, now: Monotonic, reply: &StoreReply, references: &dyn PartReferences) -> bool {
+    pub fn reply(&mut self, now: MonotonicTime, reply: &StoreReply, references: &dyn PartReferences) -> bool {
         match (&mut self.phase, reply) {
             (CollectorPhase::Listing { listing, due }, StoreReply::List { id, outcome }) if *listing == Some(*id) => {
                 *listing = None;
@@ -105,14 +107,14 @@ impl GarbageCollector {
                     ListOutcome::Objects(objects) => {
                         let mut old: BTreeMap<RangeId, Vec<String>> = BTreeMap::new();
                         for listed in objects.iter().filter(|listed| listed.age >= self.settings.age) {
-                            if let Key::Part(range, name) = &listed.key
+                            if let ObjectKey::Part(range, name) = &listed.key
                                 && references.owns(*range)
                                 && !references.may_refer_to(*range, name)
                             {
                                 old.entry(*range).or_default().push(name.clone());
                             }
                         }
-                        let gather = Gather::keys(old.keys().map(|range| Key::Manifest(*range)));
+                        let gather = BatchGet::keys(old.keys().map(|range| ObjectKey::Manifest(*range)));
                         self.phase = CollectorPhase::Reading { old, gather };
                     }
                 }
@@ -126,7 +128,7 @@ impl GarbageCollector {
 
     fn step(
         &self,
-        now: Monotonic,
+        now: MonotonicTime,
         references: &dyn PartReferences,
         out: &mut Vec<OwnershipEffect>,
     ) -> Option<CollectorPhase> {
@@ -139,7 +141,7 @@ impl GarbageCollector {
                 let read = gather.done()?;
                 let mut garbage = VecDeque::new();
                 for (range, names) in old {
-                    let key = Key::Manifest(*range);
+                    let key = ObjectKey::Manifest(*range);
                     let Some(object) = read.get(&key).and_then(Option::as_ref) else { continue };
                     let Some(manifest) = decode_or_report::<Manifest>(&key, object, out) else { continue };
                     if manifest.owner != Some(self.me) || !references.owns(*range) {
@@ -147,7 +149,7 @@ impl GarbageCollector {
                     }
                     let refers = |name: &str| manifest.parts.iter().any(|part| part.name == name);
                     let unused = names.iter().filter(|name| !refers(name));
-                    garbage.extend(unused.map(|name| Key::Part(*range, name.clone())));
+                    garbage.extend(unused.map(|name| ObjectKey::Part(*range, name.clone())));
                 }
                 Some(CollectorPhase::Removing { garbage, removing: BTreeSet::new() })
             }

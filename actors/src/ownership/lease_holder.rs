@@ -14,8 +14,10 @@ use featuregrid_protocol::node_record::NodeRecord;
 
 use super::OwnershipEffect;
 use super::control::participant::{decode_or_report, encode_or_report};
-use crate::ports::write::{Verdict, Write};
-use crate::ports::{Etag, Key, Monotonic, Nonces, Object, PutCondition, Requests, StoreReply};
+use crate::ports::write::{ConditionalWrite, WriteVerdict};
+use crate::ports::{
+    MonotonicTime, NonceGenerator, ObjectEtag, ObjectKey, PutCondition, RequestIdAllocator, StoreReply, StoredObject,
+};
 
 /// A loop of the data path that must report progress, even when idle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -47,26 +49,26 @@ pub struct LeaseHolder {
     lease: Lease,
     /// The node record for all following renewals.
     record: NodeRecord,
-    requests: Requests,
-    nonces: Nonces,
+    requests: RequestIdAllocator,
+    nonces: NonceGenerator,
     state: HolderState,
     /// The loops that reported progress since the last renewal was sent.
     fresh: [bool; 3],
     /// When the last renewal was sent, successful or not.
-    last_attempt: Monotonic,
+    last_attempt: MonotonicTime,
     /// Whether the next write releases the lease.
     leaving: bool,
 }
 
 #[derive(Clone, Debug)]
 enum HolderState {
-    Creating(Write),
+    Creating(ConditionalWrite),
     /// The lease exists, and no foreign write has been observed.
     Held {
-        etag: Etag,
+        etag: ObjectEtag,
         /// When the last successful renewal was sent.
-        renewed: Monotonic,
-        renewing: Option<(Write, Lease)>,
+        renewed: MonotonicTime,
+        renewing: Option<(ConditionalWrite, Lease)>,
     },
     /// The final state.
     Lost(LeaseLoss),
@@ -75,24 +77,47 @@ enum HolderState {
 impl LeaseHolder {
     /// Creates the lease of a new incarnation.
     #[must_use]
-    pub fn new(me: Incarnation, requests: Requests, mut nonces: Nonces, out: &mut Vec<OwnershipEffect>) -> Self {
+    pub fn new(
+        me: Incarnation,
+        requests: RequestIdAllocator,
+        mut nonces: NonceGenerator,
+        out: &mut Vec<OwnershipEffect>,
+    ) -> Self {
         let nonce = nonces.next_nonce();
         let record = NodeRecord::default();
         let lease = Lease { holder: me, sequence: 0, state: LeaseState::Active, nonce, record: record.clone() };
-        let key = Key::Lease(me);
+        let key = ObjectKey::Lease(me);
         let state = match encode_or_report(&key, &lease, out) {
-            Some(body) => HolderState::Creating(Write::new(key, body, PutCondition::Absent)),
+            Some(body) => HolderState::Creating(ConditionalWrite::new(key, body, PutCondition::Absent)),
             None => HolderState::Lost(LeaseLoss::Foreign),
         };
-        Self { lease, record, requests, nonces, state, fresh: [false; 3], last_attempt: Monotonic::MIN, leaving: false }
+        Self {
+            lease,
+            record,
+            requests,
+            nonces,
+            state,
+            fresh: [false; 3],
+            last_attempt: MonotonicTime::MIN,
+            leaving: false,
+        }
     }
 
     /// Continues the lease of the previous process: the mutation of trace C9.
     #[must_use]
-    pub fn adopt(lease: Lease, etag: Etag, requests: Requests, nonces: Nonces) -> Self {
-        let state = HolderState::Held { etag, renewed: Monotonic::MIN, renewing: None };
+    pub fn adopt(lease: Lease, etag: ObjectEtag, requests: RequestIdAllocator, nonces: NonceGenerator) -> Self {
+        let state = HolderState::Held { etag, renewed: MonotonicTime::MIN, renewing: None };
         let record = lease.record.clone();
-        Self { lease, record, requests, nonces, state, fresh: [true; 3], last_attempt: Monotonic::MIN, leaving: false }
+        Self {
+            lease,
+            record,
+            requests,
+            nonces,
+            state,
+            fresh: [true; 3],
+            last_attempt: MonotonicTime::MIN,
+            leaving: false,
+        }
     }
 
     #[must_use]
@@ -108,7 +133,7 @@ impl LeaseHolder {
 
     /// Whether effects are allowed at `now`. Check it immediately before each effect.
     #[must_use]
-    pub fn is_valid(&self, now: Monotonic) -> bool {
+    pub fn is_valid(&self, now: MonotonicTime) -> bool {
         let length = if enabled(Plant::C8EqualClocks) { LEASE_SUCCESSOR } else { LEASE_HOLDER };
         match &self.state {
             HolderState::Held { renewed, .. } => now < *renewed + length && !self.leaving,
@@ -146,7 +171,7 @@ impl LeaseHolder {
     }
 
     /// Releases the lease, so that successors need not wait. Effects must have stopped and all ranges must be released.
-    pub fn leave(&mut self, now: Monotonic, out: &mut Vec<OwnershipEffect>) {
+    pub fn leave(&mut self, now: MonotonicTime, out: &mut Vec<OwnershipEffect>) {
         self.leaving = true;
         self.advance(now, out);
     }
@@ -157,7 +182,7 @@ impl LeaseHolder {
     }
 
     /// Handles a store reply. Returns whether it belongs to a pending request.
-    pub fn reply(&mut self, now: Monotonic, reply: &StoreReply, out: &mut Vec<OwnershipEffect>) -> bool {
+    pub fn reply(&mut self, now: MonotonicTime, reply: &StoreReply, out: &mut Vec<OwnershipEffect>) -> bool {
         let write = match &mut self.state {
             HolderState::Creating(write) | HolderState::Held { renewing: Some((write, _)), .. } => write,
             HolderState::Held { renewing: None, .. } | HolderState::Lost(_) => return false,
@@ -172,7 +197,7 @@ impl LeaseHolder {
         true
     }
 
-    pub fn advance(&mut self, now: Monotonic, out: &mut Vec<OwnershipEffect>) {
+    pub fn advance(&mut self, now: MonotonicTime, out: &mut Vec<OwnershipEffect>) {
         if matches!(self.state, HolderState::Held { renewing: None, .. }) {
             // A node with a stalled data path must not keep renewing its lease.
             if self.leaving {
@@ -195,29 +220,29 @@ impl LeaseHolder {
         let nonce = self.nonces.next_nonce();
         let record = self.record.clone();
         let next = Lease { holder: self.lease.holder, sequence, state, nonce, record };
-        let key = Key::Lease(next.holder);
+        let key = ObjectKey::Lease(next.holder);
         if let Some(body) = encode_or_report(&key, &next, out) {
-            *renewing = Some((Write::new(key, body, PutCondition::Matches(etag.clone())), next));
+            *renewing = Some((ConditionalWrite::new(key, body, PutCondition::Matches(etag.clone())), next));
             self.fresh = [false; 3];
         }
     }
 
-    fn apply_verdict(&mut self, verdict: Verdict, out: &mut Vec<OwnershipEffect>) {
+    fn apply_verdict(&mut self, verdict: WriteVerdict, out: &mut Vec<OwnershipEffect>) {
         let next = match &mut self.state {
             HolderState::Held { renewing, .. } => renewing.take().map(|(_, next)| next),
             HolderState::Creating(_) | HolderState::Lost(_) => None,
         };
         self.lease = next.unwrap_or_else(|| self.lease.clone());
         self.state = match verdict {
-            Verdict::Done { .. } if self.lease.state == LeaseState::Released => HolderState::Lost(LeaseLoss::Left),
-            Verdict::Done { etag, sent } => HolderState::Held { etag, renewed: sent, renewing: None },
-            Verdict::Lost { found } => HolderState::Lost(self.classify_loss(found.as_ref(), out)),
+            WriteVerdict::Done { .. } if self.lease.state == LeaseState::Released => HolderState::Lost(LeaseLoss::Left),
+            WriteVerdict::Done { etag, sent } => HolderState::Held { etag, renewed: sent, renewing: None },
+            WriteVerdict::Lost { found } => HolderState::Lost(self.classify_loss(found.as_ref(), out)),
         };
     }
 
-    fn classify_loss(&self, found: Option<&Object>, out: &mut Vec<OwnershipEffect>) -> LeaseLoss {
+    fn classify_loss(&self, found: Option<&StoredObject>, out: &mut Vec<OwnershipEffect>) -> LeaseLoss {
         let found: Option<Lease> =
-            found.and_then(|object| decode_or_report(&Key::Lease(self.lease.holder), object, out));
+            found.and_then(|object| decode_or_report(&ObjectKey::Lease(self.lease.holder), object, out));
         match found.map(|lease| lease.state) {
             Some(LeaseState::Fenced) => LeaseLoss::Fenced,
             Some(LeaseState::Active | LeaseState::Released) | None => LeaseLoss::Foreign,

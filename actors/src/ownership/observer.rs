@@ -2,17 +2,17 @@
 
 use featuregrid_protocol::limits::{LEASE_STALE_AFTER, LEASE_SUCCESSOR};
 
-use crate::ports::{Etag, Monotonic};
+use crate::ports::{MonotonicTime, ObjectEtag};
 
 /// The last observed change. The first observation counts as a change, because its age is unknown.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LeaseObserver {
-    seen: Option<(Etag, Monotonic)>,
+    seen: Option<(ObjectEtag, MonotonicTime)>,
 }
 
 impl LeaseObserver {
     /// Records the version in a reply that arrived at `now`.
-    pub fn observe(&mut self, now: Monotonic, etag: &Etag) {
+    pub fn observe(&mut self, now: MonotonicTime, etag: &ObjectEtag) {
         if self.seen.as_ref().is_none_or(|(known, _)| known != etag) {
             self.seen = Some((etag.clone(), now));
         }
@@ -20,19 +20,19 @@ impl LeaseObserver {
 
     /// The version seen last.
     #[must_use]
-    pub fn last(&self) -> Option<&Etag> {
+    pub fn last(&self) -> Option<&ObjectEtag> {
         self.seen.as_ref().map(|(etag, _)| etag)
     }
 
     /// Whether renewals are missing.
     #[must_use]
-    pub fn is_stale(&self, now: Monotonic) -> bool {
+    pub fn is_stale(&self, now: MonotonicTime) -> bool {
         self.seen.as_ref().is_some_and(|(_, at)| now - *at >= LEASE_STALE_AFTER)
     }
 
     /// Whether the lease has been unchanged for so long that its holder must have stopped.
     #[must_use]
-    pub fn has_expired(&self, now: Monotonic) -> bool {
+    pub fn has_expired(&self, now: MonotonicTime) -> bool {
         self.seen.as_ref().is_some_and(|(_, at)| now - *at >= LEASE_SUCCESSOR)
     }
 }
@@ -46,8 +46,8 @@ mod tests {
     #[test]
     fn the_wait_begins_with_the_last_change() {
         let mut observer = LeaseObserver::default();
-        let etag = |n: u8| Etag(n.to_string());
-        let at = |ms| Monotonic(0) + Span::millis(ms);
+        let etag = |n: u8| ObjectEtag(n.to_string());
+        let at = |ms| MonotonicTime(0) + Span::millis(ms);
         assert!(!observer.has_expired(at(99_999)));
         observer.observe(at(100), &etag(1));
         observer.observe(at(1_000), &etag(1));

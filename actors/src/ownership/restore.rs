@@ -9,33 +9,33 @@ use featuregrid_protocol::range::RangeId;
 
 use super::OwnershipEffect;
 use super::control::participant::decode_or_report;
-use crate::ports::gather::Gather;
-use crate::ports::{Key, Monotonic, Requests, StoreReply};
+use crate::ports::gather::BatchGet;
+use crate::ports::{MonotonicTime, ObjectKey, RequestIdAllocator, StoreReply};
 
 /// A restore in progress.
 #[derive(Clone, Debug)]
 pub struct RangeRestore {
     range: RangeId,
-    requests: Requests,
+    requests: RequestIdAllocator,
     phase: RestorePhase,
 }
 
 #[derive(Clone, Debug)]
 enum RestorePhase {
     /// Starts or retries at this time.
-    Due(Monotonic),
-    Manifest(Gather),
+    Due(MonotonicTime),
+    Manifest(BatchGet),
     /// Reads the owner's lease, which may hold later positions for the range.
-    Lease(Manifest, Key, Gather),
-    Parts(Arc<Manifest>, Gather),
+    Lease(Manifest, ObjectKey, BatchGet),
+    Parts(Arc<Manifest>, BatchGet),
     Ended,
 }
 
 impl RangeRestore {
     /// Starts a restore, which ends with [`OwnershipEffect::Restored`]. An owner passes its `manifest` to skip reading it.
     #[must_use]
-    pub fn new(range: RangeId, requests: Requests, manifest: Option<Manifest>) -> Self {
-        Self { range, requests, phase: manifest.map_or(RestorePhase::Due(Monotonic::MIN), parts_of) }
+    pub fn new(range: RangeId, requests: RequestIdAllocator, manifest: Option<Manifest>) -> Self {
+        Self { range, requests, phase: manifest.map_or(RestorePhase::Due(MonotonicTime::MIN), parts_of) }
     }
 
     #[must_use]
@@ -44,7 +44,7 @@ impl RangeRestore {
     }
 
     /// Handles a store reply. Returns whether it belongs to a pending request.
-    pub fn reply(&mut self, now: Monotonic, reply: &StoreReply, out: &mut Vec<OwnershipEffect>) -> bool {
+    pub fn reply(&mut self, now: MonotonicTime, reply: &StoreReply, out: &mut Vec<OwnershipEffect>) -> bool {
         let awaited = match &mut self.phase {
             RestorePhase::Manifest(gather) | RestorePhase::Lease(_, _, gather) | RestorePhase::Parts(_, gather) => {
                 gather.accept(now, reply)
@@ -57,7 +57,7 @@ impl RangeRestore {
         awaited
     }
 
-    pub fn advance(&mut self, now: Monotonic, out: &mut Vec<OwnershipEffect>) {
+    pub fn advance(&mut self, now: MonotonicTime, out: &mut Vec<OwnershipEffect>) {
         while let Some(next) = self.step(now, out) {
             self.phase = next;
         }
@@ -68,11 +68,11 @@ impl RangeRestore {
         }
     }
 
-    fn step(&self, now: Monotonic, out: &mut Vec<OwnershipEffect>) -> Option<RestorePhase> {
+    fn step(&self, now: MonotonicTime, out: &mut Vec<OwnershipEffect>) -> Option<RestorePhase> {
         let range = self.range;
-        let key = Key::Manifest(self.range);
+        let key = ObjectKey::Manifest(self.range);
         match &self.phase {
-            RestorePhase::Due(due) => (*due <= now).then(|| RestorePhase::Manifest(Gather::keys([key]))),
+            RestorePhase::Due(due) => (*due <= now).then(|| RestorePhase::Manifest(BatchGet::keys([key]))),
             RestorePhase::Manifest(gather) => match gather.done()?.get(&key)? {
                 None => {
                     out.push(OwnershipEffect::Restored { range, manifest: None, parts: Vec::new() });
@@ -80,9 +80,9 @@ impl RangeRestore {
                 }
                 Some(object) => Some(match decode_or_report::<Manifest>(&key, object, out) {
                     None => RestorePhase::Due(now + RECONCILE_EVERY),
-                    Some(manifest) => match manifest.owner.map(Key::Lease) {
+                    Some(manifest) => match manifest.owner.map(ObjectKey::Lease) {
                         None => parts_of(manifest),
-                        Some(lease) => RestorePhase::Lease(manifest, lease.clone(), Gather::keys([lease])),
+                        Some(lease) => RestorePhase::Lease(manifest, lease.clone(), BatchGet::keys([lease])),
                     },
                 }),
             },
@@ -102,7 +102,7 @@ impl RangeRestore {
             RestorePhase::Parts(manifest, gather) => {
                 let read = gather.done()?;
                 let named = manifest.parts.iter().map(|part| {
-                    let object = read.get(&Key::Part(range, part.name.clone())).and_then(Option::as_ref);
+                    let object = read.get(&ObjectKey::Part(range, part.name.clone())).and_then(Option::as_ref);
                     object.filter(|object| object.bytes.len() as u64 == part.bytes).map(|o| Arc::clone(&o.bytes))
                 });
                 // A missing part means that the manifest was replaced: read it again.
@@ -116,7 +116,7 @@ impl RangeRestore {
 }
 
 fn parts_of(manifest: Manifest) -> RestorePhase {
-    let parts = Gather::keys(manifest.parts.iter().map(|part| Key::Part(manifest.range, part.name.clone())));
+    let parts = BatchGet::keys(manifest.parts.iter().map(|part| ObjectKey::Part(manifest.range, part.name.clone())));
     RestorePhase::Parts(Arc::new(manifest), parts)
 }
 

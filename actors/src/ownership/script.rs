@@ -8,11 +8,13 @@ use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::Span;
 
 use super::OwnershipEffect;
-use crate::ports::objects::Objects;
-use crate::ports::{Etag, GetOutcome, Key, Monotonic, Object, PutCondition, PutOutcome, StoreReply, StoreRequest};
+use crate::ports::objects::InMemoryObjects;
+use crate::ports::{
+    GetOutcome, MonotonicTime, ObjectEtag, ObjectKey, PutCondition, PutOutcome, StoreReply, StoreRequest, StoredObject,
+};
 
-pub(crate) fn ms(ms: i64) -> Monotonic {
-    Monotonic(0) + Span::millis(ms)
+pub(crate) fn ms(ms: i64) -> MonotonicTime {
+    MonotonicTime(0) + Span::millis(ms)
 }
 
 pub(crate) fn incarnation(node: u32, boot: u64) -> Incarnation {
@@ -59,8 +61,8 @@ pub(crate) fn condition(request: &StoreRequest) -> PutCondition {
     }
 }
 
-pub(crate) fn etag(version: u64) -> Etag {
-    Etag(version.to_string())
+pub(crate) fn etag(version: u64) -> ObjectEtag {
+    ObjectEtag(version.to_string())
 }
 
 pub(crate) fn put(request: &StoreRequest, outcome: PutOutcome) -> StoreReply {
@@ -78,7 +80,7 @@ pub(crate) fn get(request: &StoreRequest, outcome: GetOutcome) -> StoreReply {
 }
 
 pub(crate) fn found<T: StoredRecord>(request: &StoreRequest, record: &T, version: u64) -> StoreReply {
-    get(request, GetOutcome::Found(Object { bytes: bytes(record), etag: etag(version) }))
+    get(request, GetOutcome::Found(StoredObject { bytes: bytes(record), etag: etag(version) }))
 }
 
 pub(crate) fn absent(request: &StoreRequest) -> StoreReply {
@@ -87,29 +89,29 @@ pub(crate) fn absent(request: &StoreRequest) -> StoreReply {
 
 /// A store without faults.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct ScriptedStore(Objects);
+pub(crate) struct ScriptedStore(InMemoryObjects);
 
 impl ScriptedStore {
     /// Writes a record unconditionally.
-    pub(crate) fn put<T: StoredRecord>(&mut self, key: Key, record: &T) -> Etag {
+    pub(crate) fn put<T: StoredRecord>(&mut self, key: ObjectKey, record: &T) -> ObjectEtag {
         self.write(key, bytes(record))
     }
 
     /// Writes bytes unconditionally.
-    pub(crate) fn write(&mut self, key: Key, bytes: Arc<[u8]>) -> Etag {
+    pub(crate) fn write(&mut self, key: ObjectKey, bytes: Arc<[u8]>) -> ObjectEtag {
         let current = self.0.object(&key).map(|object| PutCondition::Matches(object.etag.clone()));
-        match self.0.put(Monotonic(0), &key, bytes, &current.unwrap_or(PutCondition::Absent)) {
+        match self.0.put(MonotonicTime(0), &key, bytes, &current.unwrap_or(PutCondition::Absent)) {
             PutOutcome::Done(etag) => etag,
             other => panic!("{key}: {other:?}"),
         }
     }
 
-    pub(crate) fn read<T: StoredRecord>(&self, key: &Key) -> Option<T> {
+    pub(crate) fn read<T: StoredRecord>(&self, key: &ObjectKey) -> Option<T> {
         self.0.object(key).map(|object| codec::decode(&object.bytes).unwrap())
     }
 
     pub(crate) fn answer(&mut self, request: &StoreRequest) -> StoreReply {
-        self.0.perform(Monotonic(0), request)
+        self.0.perform(MonotonicTime(0), request)
     }
 
     /// Serves store requests until none are left; returns the other effects.

@@ -16,9 +16,10 @@ use featuregrid_protocol::node_record::NodeRecord;
 
 use super::control::participant::{decode_or_report, encode_or_report};
 use super::{LeaseObserver, OwnershipEffect};
-use crate::ports::write::{Verdict, Write};
+use crate::ports::write::{ConditionalWrite, WriteVerdict};
 use crate::ports::{
-    GetOutcome, Key, Monotonic, Nonces, Object, PutCondition, RequestId, Requests, StoreReply, StoreRequest,
+    GetOutcome, MonotonicTime, NonceGenerator, ObjectKey, PutCondition, RequestId, RequestIdAllocator, StoreReply,
+    StoreRequest, StoredObject,
 };
 
 /// Incarnations that are known to have stopped, each with the final node record of its lease.
@@ -28,15 +29,15 @@ pub type FencedNodes = BTreeMap<Incarnation, NodeRecord>;
 #[derive(Clone, Debug)]
 pub struct LeaseTakeover {
     victim: Incarnation,
-    requests: Requests,
-    nonces: Nonces,
+    requests: RequestIdAllocator,
+    nonces: NonceGenerator,
     observer: LeaseObserver,
     /// The node record in the last observed version of the victim's lease.
     record: Option<NodeRecord>,
     /// When the victim was last suspected.
-    suspected: Monotonic,
+    suspected: MonotonicTime,
     /// When the victim was last reported as down.
-    down: Monotonic,
+    down: MonotonicTime,
     /// Whether the node has a newer incarnation; the victim is then fenced even if it is alive.
     is_replaced: bool,
     phase: TakeoverPhase,
@@ -45,9 +46,9 @@ pub struct LeaseTakeover {
 #[derive(Clone, Debug)]
 enum TakeoverPhase {
     /// Polls the lease while the victim is only suspected.
-    Polling { reading: Option<RequestId>, due: Monotonic },
+    Polling { reading: Option<RequestId>, due: MonotonicTime },
     /// Writes FENCED over the version seen last.
-    Fencing(Write),
+    Fencing(ConditionalWrite),
     /// The lease is fenced but may not have expired yet.
     Waiting,
     /// The victim has stopped.
@@ -59,10 +60,10 @@ enum TakeoverPhase {
 impl LeaseTakeover {
     /// Starts polling the lease of a suspected incarnation. An early start shortens the later wait.
     #[must_use]
-    pub fn new(victim: Incarnation, requests: Requests, nonces: Nonces) -> Self {
-        let phase = TakeoverPhase::Polling { reading: None, due: Monotonic::MIN };
+    pub fn new(victim: Incarnation, requests: RequestIdAllocator, nonces: NonceGenerator) -> Self {
+        let phase = TakeoverPhase::Polling { reading: None, due: MonotonicTime::MIN };
         let observer = LeaseObserver::default();
-        let suspected = Monotonic::MIN;
+        let suspected = MonotonicTime::MIN;
         Self {
             victim,
             requests,
@@ -70,40 +71,40 @@ impl LeaseTakeover {
             observer,
             record: None,
             suspected,
-            down: Monotonic::MIN,
+            down: MonotonicTime::MIN,
             is_replaced: false,
             phase,
         }
     }
 
     /// Renews the suspicion, which keeps the polling active.
-    pub fn suspected(&mut self, now: Monotonic) {
+    pub fn suspected(&mut self, now: MonotonicTime) {
         self.suspected = now;
     }
 
     /// Whether it is only polling and the suspicion has not been renewed for [`LEASE_SUCCESSOR`].
     #[must_use]
-    pub fn is_idle(&self, now: Monotonic) -> bool {
+    pub fn is_idle(&self, now: MonotonicTime) -> bool {
         matches!(self.phase, TakeoverPhase::Polling { .. })
             && !self.is_down(now)
             && now - self.suspected > LEASE_SUCCESSOR
     }
 
     /// Whether the victim must be fenced. Old reports are ignored, because it may have recovered.
-    fn is_down(&self, now: Monotonic) -> bool {
-        self.is_replaced || (self.down > Monotonic::MIN && now - self.down <= LEASE_STALE_AFTER)
+    fn is_down(&self, now: MonotonicTime) -> bool {
+        self.is_replaced || (self.down > MonotonicTime::MIN && now - self.down <= LEASE_STALE_AFTER)
     }
 
     /// Records that the failure detector reports the victim as down. Repeat the call while it does.
-    pub fn down(&mut self, now: Monotonic) {
+    pub fn down(&mut self, now: MonotonicTime) {
         self.down = now;
         if let (TakeoverPhase::Polling { due, .. }, None) = (&mut self.phase, self.observer.last()) {
-            *due = Monotonic::MIN;
+            *due = MonotonicTime::MIN;
         }
     }
 
     /// Records that the node has a newer incarnation, so the victim is fenced even if it is alive.
-    pub fn replaced(&mut self, now: Monotonic) {
+    pub fn replaced(&mut self, now: MonotonicTime) {
         self.is_replaced = true;
         self.down(now);
     }
@@ -127,7 +128,7 @@ impl LeaseTakeover {
     }
 
     /// Handles a store reply. Returns whether it belongs to a pending request.
-    pub fn reply(&mut self, now: Monotonic, reply: &StoreReply, out: &mut Vec<OwnershipEffect>) -> bool {
+    pub fn reply(&mut self, now: MonotonicTime, reply: &StoreReply, out: &mut Vec<OwnershipEffect>) -> bool {
         let awaited = match (&mut self.phase, reply) {
             (TakeoverPhase::Polling { reading, .. }, StoreReply::Get { id, outcome }) if *reading == Some(*id) => {
                 *reading = None;
@@ -147,7 +148,7 @@ impl LeaseTakeover {
         awaited
     }
 
-    pub fn advance(&mut self, now: Monotonic, out: &mut Vec<OwnershipEffect>) {
+    pub fn advance(&mut self, now: MonotonicTime, out: &mut Vec<OwnershipEffect>) {
         if let TakeoverPhase::Fencing(write) = &self.phase
             && let Some(verdict) = write.verdict().cloned()
         {
@@ -163,7 +164,11 @@ impl LeaseTakeover {
                 let id = self.requests.next_id();
                 *reading = Some(id);
                 *due = now + RECONCILE_EVERY;
-                out.push(OwnershipEffect::Store(StoreRequest::Get { id, key: Key::Lease(self.victim), bytes: None }));
+                out.push(OwnershipEffect::Store(StoreRequest::Get {
+                    id,
+                    key: ObjectKey::Lease(self.victim),
+                    bytes: None,
+                }));
             }
             TakeoverPhase::Fencing(write) => {
                 out.extend(write.poll(now, &mut self.requests).map(OwnershipEffect::Store))
@@ -172,8 +177,8 @@ impl LeaseTakeover {
         }
     }
 
-    fn on_lease(&mut self, now: Monotonic, object: &Object, out: &mut Vec<OwnershipEffect>) {
-        let Some(lease) = decode_or_report::<Lease>(&Key::Lease(self.victim), object, out) else { return };
+    fn on_lease(&mut self, now: MonotonicTime, object: &StoredObject, out: &mut Vec<OwnershipEffect>) {
+        let Some(lease) = decode_or_report::<Lease>(&ObjectKey::Lease(self.victim), object, out) else { return };
         self.observer.observe(now, &object.etag);
         self.update_record(lease.record);
         match lease.state {
@@ -185,7 +190,7 @@ impl LeaseTakeover {
         }
     }
 
-    fn fence(&mut self, now: Monotonic, condition: PutCondition, sequence: u64, out: &mut Vec<OwnershipEffect>) {
+    fn fence(&mut self, now: MonotonicTime, condition: PutCondition, sequence: u64, out: &mut Vec<OwnershipEffect>) {
         if !self.is_down(now) {
             return;
         }
@@ -193,25 +198,25 @@ impl LeaseTakeover {
         let nonce = self.nonces.next_nonce();
         let record = self.record();
         let lease = Lease { holder, sequence, state: LeaseState::Fenced, nonce, record };
-        let key = Key::Lease(self.victim);
+        let key = ObjectKey::Lease(self.victim);
         if let Some(body) = encode_or_report(&key, &lease, out) {
-            self.phase = TakeoverPhase::Fencing(Write::new(key, body, condition));
+            self.phase = TakeoverPhase::Fencing(ConditionalWrite::new(key, body, condition));
         }
     }
 
-    fn on_fence_verdict(&mut self, now: Monotonic, verdict: Verdict, out: &mut Vec<OwnershipEffect>) {
+    fn on_fence_verdict(&mut self, now: MonotonicTime, verdict: WriteVerdict, out: &mut Vec<OwnershipEffect>) {
         match verdict {
             // The fence is not a renewal: the wait counts from the victim's last write.
-            Verdict::Done { etag, .. } => {
+            WriteVerdict::Done { etag, .. } => {
                 if self.observer.last().is_none() {
                     self.observer.observe(now, &etag);
                 }
                 self.phase = TakeoverPhase::Waiting;
             }
-            Verdict::Lost { found } => {
+            WriteVerdict::Lost { found } => {
                 let lease = found.and_then(|object| {
                     self.observer.observe(now, &object.etag);
-                    decode_or_report::<Lease>(&Key::Lease(self.victim), &object, out)
+                    decode_or_report::<Lease>(&ObjectKey::Lease(self.victim), &object, out)
                 });
                 self.phase = match lease.as_ref().map(|lease| lease.state) {
                     Some(LeaseState::Fenced) => TakeoverPhase::Waiting,

@@ -19,7 +19,7 @@ use super::commit::{CommitError, CommitOutcome, EncodedSnapshot, ManifestChange,
 use super::planned_move::{TransferPhase, TransferSource, TransferTarget};
 use super::takeover::FencedNodes;
 use super::{OwnershipEffect, OwnershipMessage};
-use crate::ports::{Monotonic, Nonces, Requests, StoreReply};
+use crate::ports::{MonotonicTime, NonceGenerator, RequestIdAllocator, StoreReply};
 
 /// The role of an incarnation for a range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -36,7 +36,7 @@ pub enum RangeRole {
 #[derive(Clone, Copy, Debug)]
 pub struct OwnershipContext<'a> {
     /// The node's clock.
-    pub now: Monotonic,
+    pub now: MonotonicTime,
     /// Whether its lease is valid.
     pub leased: bool,
     /// Incarnations that are known to have stopped.
@@ -62,8 +62,8 @@ pub enum TransferError {
 pub struct RangeOwnership {
     range: RangeId,
     me: Incarnation,
-    requests: Requests,
-    nonces: Nonces,
+    requests: RequestIdAllocator,
+    nonces: NonceGenerator,
     /// Whether placement assigns the range to this node.
     desired: bool,
     /// The manifest, while it names this incarnation as owner and no release is confirmed.
@@ -75,7 +75,7 @@ pub struct RangeOwnership {
     /// The next offsets of the local replica.
     applied: OffsetVector,
     /// When to claim (again).
-    claim_due: Monotonic,
+    claim_due: MonotonicTime,
     blocked_by: Option<Incarnation>,
     /// Whether another process of this incarnation was seen.
     duplicate_process: bool,
@@ -95,7 +95,7 @@ enum ActiveTransfer {
 
 impl RangeOwnership {
     #[must_use]
-    pub fn new(range: RangeId, me: Incarnation, requests: Requests, nonces: Nonces) -> Self {
+    pub fn new(range: RangeId, me: Incarnation, requests: RequestIdAllocator, nonces: NonceGenerator) -> Self {
         Self {
             range,
             me,
@@ -107,7 +107,7 @@ impl RangeOwnership {
             pending_write: None,
             active_transfer: None,
             applied: OffsetVector::default(),
-            claim_due: Monotonic::MIN,
+            claim_due: MonotonicTime::MIN,
             blocked_by: None,
             duplicate_process: false,
         }

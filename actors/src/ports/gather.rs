@@ -5,51 +5,54 @@ use std::collections::BTreeMap;
 
 use featuregrid_protocol::limits::{STORE_READS_MAX, STORE_RETRY_AFTER};
 
-use super::{GetOutcome, Key, ListOutcome, Monotonic, Object, Prefix, RequestId, Requests, StoreReply, StoreRequest};
+use super::{
+    GetOutcome, ListOutcome, MonotonicTime, ObjectKey, ObjectPrefix, RequestId, RequestIdAllocator, StoreReply,
+    StoreRequest, StoredObject,
+};
 
 /// Every requested or listed key with its object, or `None` if it does not exist.
-pub type Gathered = BTreeMap<Key, Option<Object>>;
+pub type FetchedObjects = BTreeMap<ObjectKey, Option<StoredObject>>;
 
 #[derive(Clone, Debug)]
-pub struct Gather {
+pub struct BatchGet {
     /// The listing that comes first, if any.
-    prefix: Option<Prefix>,
+    prefix: Option<ObjectPrefix>,
     listing: Option<RequestId>,
-    wanted: Vec<Key>,
-    reading: BTreeMap<RequestId, Key>,
-    read: Gathered,
+    queued: Vec<ObjectKey>,
+    reading: BTreeMap<RequestId, ObjectKey>,
+    read: FetchedObjects,
     /// After a failure, no request is sent before this time.
-    due: Monotonic,
+    due: MonotonicTime,
 }
 
-impl Gather {
-    pub fn keys(keys: impl IntoIterator<Item = Key>) -> Self {
-        let mut wanted: Vec<Key> = keys.into_iter().collect();
-        wanted.reverse();
+impl BatchGet {
+    pub fn keys(keys: impl IntoIterator<Item = ObjectKey>) -> Self {
+        let mut queued: Vec<ObjectKey> = keys.into_iter().collect();
+        queued.reverse();
         Self {
             prefix: None,
             listing: None,
-            wanted,
+            queued,
             reading: BTreeMap::new(),
-            read: Gathered::new(),
-            due: Monotonic::MIN,
+            read: FetchedObjects::new(),
+            due: MonotonicTime::MIN,
         }
     }
 
     /// Lists, then reads everything listed.
     #[must_use]
-    pub fn prefix(prefix: Prefix) -> Self {
+    pub fn prefix(prefix: ObjectPrefix) -> Self {
         Self { prefix: Some(prefix), ..Self::keys([]) }
     }
 
     /// The result, once all reads are complete.
     #[must_use]
-    pub fn done(&self) -> Option<&Gathered> {
-        (self.prefix.is_none() && self.wanted.is_empty() && self.reading.is_empty()).then_some(&self.read)
+    pub fn done(&self) -> Option<&FetchedObjects> {
+        (self.prefix.is_none() && self.queued.is_empty() && self.reading.is_empty()).then_some(&self.read)
     }
 
     /// The requests that are due; at most [`STORE_READS_MAX`] are in flight.
-    pub fn poll(&mut self, now: Monotonic, requests: &mut Requests) -> Vec<StoreRequest> {
+    pub fn poll(&mut self, now: MonotonicTime, requests: &mut RequestIdAllocator) -> Vec<StoreRequest> {
         let mut sent = Vec::new();
         if now < self.due {
             return sent;
@@ -60,7 +63,7 @@ impl Gather {
             sent.push(StoreRequest::List { id, prefix });
         }
         while self.reading.len() < STORE_READS_MAX
-            && let Some(key) = self.wanted.pop()
+            && let Some(key) = self.queued.pop()
         {
             let id = requests.next_id();
             self.reading.insert(id, key.clone());
@@ -70,14 +73,14 @@ impl Gather {
     }
 
     /// Handles a store reply. Returns whether it belongs to a pending request.
-    pub fn accept(&mut self, now: Monotonic, reply: &StoreReply) -> bool {
+    pub fn accept(&mut self, now: MonotonicTime, reply: &StoreReply) -> bool {
         match reply {
             StoreReply::List { id, outcome } if self.listing == Some(*id) => {
                 self.listing = None;
                 match outcome {
                     ListOutcome::Objects(objects) => {
                         self.prefix = None;
-                        self.wanted.extend(objects.iter().rev().map(|listed| listed.key.clone()));
+                        self.queued.extend(objects.iter().rev().map(|listed| listed.key.clone()));
                     }
                     ListOutcome::Unavailable => self.due = now + STORE_RETRY_AFTER,
                 }
@@ -93,7 +96,7 @@ impl Gather {
                         self.read.insert(key, None);
                     }
                     GetOutcome::Unavailable => {
-                        self.wanted.push(key);
+                        self.queued.push(key);
                         self.due = now + STORE_RETRY_AFTER;
                     }
                 }

@@ -23,13 +23,13 @@ use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::time::Span;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Key {
+pub enum ObjectKey {
     /// An entry of the control log.
     Control(ControlIndex),
     /// The decision of a control entry.
     Decision(ControlIndex),
     /// The start offset of a partition.
-    Begin(PartitionId),
+    StartOffset(PartitionId),
     /// The id of a topic when it was first read.
     Topic(String),
     /// Log end offsets over time.
@@ -48,11 +48,11 @@ pub enum Key {
 
 /// A set of names that can be listed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Prefix {
+pub enum ObjectPrefix {
     /// Entries and decisions.
     Control,
     /// Start offsets of partitions.
-    Begins,
+    StartOffsets,
     /// The leases of all nodes.
     Leases,
     /// The leases of all incarnations of one node.
@@ -65,7 +65,7 @@ pub enum Prefix {
     History,
 }
 
-impl Key {
+impl ObjectKey {
     /// The name of a part. It is random, so it has a single writer.
     #[must_use]
     pub fn part_name(nonce: Nonce) -> String {
@@ -102,7 +102,7 @@ impl Key {
                 Some(number) => Self::Decision(ControlIndex(number.parse().ok()?)),
                 None => Self::Control(ControlIndex(name.parse().ok()?)),
             },
-            "begin" => Self::Begin(PartitionId(name.parse().ok()?)),
+            "begin" => Self::StartOffset(PartitionId(name.parse().ok()?)),
             "topic" if !name.contains('/') => Self::Topic(name.to_owned()),
             "ends" if name == "log" => Self::LogEnds,
             "lease" => {
@@ -131,15 +131,15 @@ fn range(path: &str) -> Option<RangeId> {
     Some(RangeId { prefix, bits })
 }
 
-impl fmt::Display for Key {
+impl fmt::Display for ObjectKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Control(index) => write!(f, "control/{:020}", index.0),
             Self::Decision(index) => write!(f, "control/{:020}.decision", index.0),
-            Self::Begin(partition) => write!(f, "begin/{:010}", partition.0),
+            Self::StartOffset(partition) => write!(f, "begin/{:010}", partition.0),
             Self::Topic(name) => write!(f, "topic/{name}"),
             Self::LogEnds => write!(f, "ends/log"),
-            Self::Lease(life) => write!(f, "lease/{:010}/{:020}", life.node.0, life.boot),
+            Self::Lease(incarnation) => write!(f, "lease/{:010}/{:020}", incarnation.node.0, incarnation.boot),
             Self::Manifest(range) => write!(f, "manifest/{range}"),
             Self::Part(range, name) => write!(f, "part/{range}/{name}"),
             Self::Bookmark(partition) => write!(f, "bookmark/{:010}", partition.0),
@@ -148,13 +148,13 @@ impl fmt::Display for Key {
     }
 }
 
-impl Prefix {
+impl ObjectPrefix {
     /// The path relative to the cluster's root, with a trailing slash.
     #[must_use]
     pub fn path(self) -> String {
         match self {
             Self::Control => "control/".to_owned(),
-            Self::Begins => "begin/".to_owned(),
+            Self::StartOffsets => "begin/".to_owned(),
             Self::Leases => "lease/".to_owned(),
             Self::LeasesOf(node) => format!("lease/{:010}/", node.0),
             Self::Manifests => "manifest/".to_owned(),
@@ -180,21 +180,22 @@ mod tests {
         })
     }
 
-    fn keys() -> impl Strategy<Value = (Key, Prefix)> {
+    fn keys() -> impl Strategy<Value = (ObjectKey, ObjectPrefix)> {
         prop_oneof![
-            any::<u64>().prop_map(|n| (Key::Control(ControlIndex(n)), Prefix::Control)),
-            any::<u64>().prop_map(|n| (Key::Decision(ControlIndex(n)), Prefix::Control)),
-            any::<u32>().prop_map(|n| (Key::Begin(PartitionId(n)), Prefix::Begins)),
+            any::<u64>().prop_map(|n| (ObjectKey::Control(ControlIndex(n)), ObjectPrefix::Control)),
+            any::<u64>().prop_map(|n| (ObjectKey::Decision(ControlIndex(n)), ObjectPrefix::Control)),
+            any::<u32>().prop_map(|n| (ObjectKey::StartOffset(PartitionId(n)), ObjectPrefix::StartOffsets)),
             any::<(u32, u64)>().prop_map(|(node, boot)| {
-                (Key::Lease(Incarnation { node: NodeId(node), boot }), Prefix::LeasesOf(NodeId(node)))
+                (ObjectKey::Lease(Incarnation { node: NodeId(node), boot }), ObjectPrefix::LeasesOf(NodeId(node)))
             }),
-            ranges().prop_map(|range| (Key::Manifest(range), Prefix::Manifests)),
-            (ranges(), any::<u64>()).prop_map(|(range, n)| (Key::Part(range, Key::part_name(Nonce(n))), Prefix::Parts)),
+            ranges().prop_map(|range| (ObjectKey::Manifest(range), ObjectPrefix::Manifests)),
+            (ranges(), any::<u64>())
+                .prop_map(|(range, n)| (ObjectKey::Part(range, ObjectKey::part_name(Nonce(n))), ObjectPrefix::Parts)),
             (any::<i64>(), any::<u64>()).prop_map(|(logged, next)| {
                 let logged = Timestamp(logged);
                 let unknown = Timestamp::MIN;
                 let link = HistoryLink { next, max: unknown, logged, applied: unknown };
-                (Key::History(link.file("payments", PartitionId(7))), Prefix::History)
+                (ObjectKey::History(link.file("payments", PartitionId(7))), ObjectPrefix::History)
             }),
         ]
     }
@@ -204,18 +205,18 @@ mod tests {
         fn keys_read_back(key in keys()) {
             let (key, prefix) = key;
             prop_assert!(key.path().starts_with(&prefix.path()));
-            prop_assert_eq!(Key::parse(&key.path()), Some(key));
+            prop_assert_eq!(ObjectKey::parse(&key.path()), Some(key));
         }
 
         #[test]
         fn entries_list_in_order(a: u64, b: u64) {
-            let path = |n| Key::Control(ControlIndex(n)).path();
+            let path = |n| ObjectKey::Control(ControlIndex(n)).path();
             prop_assert_eq!(path(a).cmp(&path(b)), a.cmp(&b));
         }
 
         #[test]
         fn foreign_names_are_refused(path in "(control|begin|lease|manifest|part|x)/[0-9a-f/.]{0,24}") {
-            if let Some(key) = Key::parse(&path) {
+            if let Some(key) = ObjectKey::parse(&path) {
                 prop_assert_eq!(key.path(), path);
             }
         }

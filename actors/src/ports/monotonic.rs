@@ -7,21 +7,21 @@ use featuregrid_protocol::time::Span;
 
 /// Microseconds since an arbitrary start, the same for one process only.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Monotonic(pub i64);
+pub struct MonotonicTime(pub i64);
 
-impl Monotonic {
+impl MonotonicTime {
     /// The earliest time; as a due time it means "immediately".
     pub const MIN: Self = Self(i64::MIN);
 }
 
-impl Add<Span> for Monotonic {
+impl Add<Span> for MonotonicTime {
     type Output = Self;
     fn add(self, span: Span) -> Self {
         Self(self.0.saturating_add(span.0))
     }
 }
 
-impl Sub for Monotonic {
+impl Sub for MonotonicTime {
     type Output = Span;
     fn sub(self, other: Self) -> Span {
         Span(self.0.saturating_sub(other.0))

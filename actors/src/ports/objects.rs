@@ -6,19 +6,19 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::{
-    DeleteOutcome, Etag, GetOutcome, Key, ListOutcome, Listed, Monotonic, Object, Prefix, PutCondition, PutOutcome,
-    StoreReply, StoreRequest,
+    DeleteOutcome, GetOutcome, ListOutcome, ListedObject, MonotonicTime, ObjectEtag, ObjectKey, ObjectPrefix,
+    PutCondition, PutOutcome, StoreReply, StoreRequest, StoredObject,
 };
 
 #[derive(Clone, Debug, Default)]
-pub struct Objects {
-    all: BTreeMap<Key, (Object, Monotonic)>,
+pub struct InMemoryObjects {
+    all: BTreeMap<ObjectKey, (StoredObject, MonotonicTime)>,
     versions: u64,
 }
 
-impl Objects {
+impl InMemoryObjects {
     /// Performs a request that arrived at `now`, by the store's own clock.
-    pub fn perform(&mut self, now: Monotonic, request: &StoreRequest) -> StoreReply {
+    pub fn perform(&mut self, now: MonotonicTime, request: &StoreRequest) -> StoreReply {
         let id = request.id();
         match request {
             StoreRequest::Get { key, bytes, .. } => StoreReply::Get { id, outcome: self.get(key, bytes.as_ref()) },
@@ -37,16 +37,22 @@ impl Objects {
 
     /// The newest version of an object.
     #[must_use]
-    pub fn object(&self, key: &Key) -> Option<&Object> {
+    pub fn object(&self, key: &ObjectKey) -> Option<&StoredObject> {
         self.all.get(key).map(|(object, _)| object)
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = (&Key, &Object)> {
+    pub fn iter(&self) -> impl Iterator<Item = (&ObjectKey, &StoredObject)> {
         self.all.iter().map(|(key, (object, _))| (key, object))
     }
 
     /// Writes if the condition holds.
-    pub fn put(&mut self, now: Monotonic, key: &Key, bytes: Arc<[u8]>, condition: &PutCondition) -> PutOutcome {
+    pub fn put(
+        &mut self,
+        now: MonotonicTime,
+        key: &ObjectKey,
+        bytes: Arc<[u8]>,
+        condition: &PutCondition,
+    ) -> PutOutcome {
         let holds = match (condition, self.object(key)) {
             (PutCondition::Absent, found) => found.is_none(),
             (PutCondition::Matches(etag), found) => found.is_some_and(|found| found.etag == *etag),
@@ -55,26 +61,30 @@ impl Objects {
             return PutOutcome::Lost;
         }
         self.versions += 1;
-        let etag = Etag(format!("v{}", self.versions));
-        self.all.insert(key.clone(), (Object { bytes, etag: etag.clone() }, now));
+        let etag = ObjectEtag(format!("v{}", self.versions));
+        self.all.insert(key.clone(), (StoredObject { bytes, etag: etag.clone() }, now));
         PutOutcome::Done(etag)
     }
 
-    fn get(&self, key: &Key, bytes: Option<&Range<u64>>) -> GetOutcome {
+    fn get(&self, key: &ObjectKey, bytes: Option<&Range<u64>>) -> GetOutcome {
         let Some(object) = self.object(key) else { return GetOutcome::Absent };
         let Some(range) = bytes else { return GetOutcome::Found(object.clone()) };
         let within = |at: u64| usize::try_from(at).unwrap_or(usize::MAX).min(object.bytes.len());
         let from = within(range.start);
         let to = within(range.end);
         let bytes = object.bytes.get(from..to).unwrap_or_default().into();
-        GetOutcome::Found(Object { bytes, etag: object.etag.clone() })
+        GetOutcome::Found(StoredObject { bytes, etag: object.etag.clone() })
     }
 
-    fn list(&self, now: Monotonic, prefix: Prefix) -> Vec<Listed> {
+    fn list(&self, now: MonotonicTime, prefix: ObjectPrefix) -> Vec<ListedObject> {
         let prefix = prefix.path();
         let inside = self.all.iter().filter(|(key, _)| key.path().starts_with(&prefix));
-        let mut listed: Vec<Listed> = inside
-            .map(|(key, (object, at))| Listed { key: key.clone(), bytes: object.bytes.len() as u64, age: now - *at })
+        let mut listed: Vec<ListedObject> = inside
+            .map(|(key, (object, at))| ListedObject {
+                key: key.clone(),
+                bytes: object.bytes.len() as u64,
+                age: now - *at,
+            })
             .collect();
         listed.sort_by_cached_key(|listed| listed.key.path());
         listed
@@ -87,15 +97,15 @@ mod tests {
     use featuregrid_protocol::time::Span;
 
     use super::*;
-    use crate::ports::Requests;
+    use crate::ports::RequestIdAllocator;
 
-    const KEY: Key = Key::Control(ControlIndex(1));
+    const KEY: ObjectKey = ObjectKey::Control(ControlIndex(1));
 
     #[test]
     fn a_write_lands_under_its_condition_only() {
-        let mut objects = Objects::default();
-        let mut put = |body: &[u8], condition| objects.put(Monotonic(0), &KEY, body.into(), &condition);
-        assert_eq!(put(b"a", PutCondition::Matches(Etag("v1".to_owned()))), PutOutcome::Lost);
+        let mut objects = InMemoryObjects::default();
+        let mut put = |body: &[u8], condition| objects.put(MonotonicTime(0), &KEY, body.into(), &condition);
+        assert_eq!(put(b"a", PutCondition::Matches(ObjectEtag("v1".to_owned()))), PutOutcome::Lost);
         let PutOutcome::Done(first) = put(b"a", PutCondition::Absent) else { panic!("it is absent") };
         assert_eq!(put(b"b", PutCondition::Absent), PutOutcome::Lost);
         let PutOutcome::Done(second) = put(b"a", PutCondition::Matches(first.clone())) else { panic!("it matches") };
@@ -105,8 +115,8 @@ mod tests {
 
     #[test]
     fn byte_range_is_clamped_to_the_object() {
-        let mut objects = Objects::default();
-        objects.put(Monotonic(0), &KEY, b"abcdef"[..].into(), &PutCondition::Absent);
+        let mut objects = InMemoryObjects::default();
+        objects.put(MonotonicTime(0), &KEY, b"abcdef"[..].into(), &PutCondition::Absent);
         let read = |range| match objects.get(&KEY, Some(&range)) {
             GetOutcome::Found(object) => object.bytes.to_vec(),
             other => panic!("{other:?}"),
@@ -116,18 +126,18 @@ mod tests {
 
     #[test]
     fn listing_reports_age_and_omits_deleted_objects() {
-        let mut objects = Objects::default();
-        let mut requests = Requests::new(1, 1);
-        objects.put(Monotonic(5), &KEY, b"abc"[..].into(), &PutCondition::Absent);
-        let mut list = |objects: &mut Objects| {
-            let request = StoreRequest::List { id: requests.next_id(), prefix: Prefix::Control };
-            objects.perform(Monotonic(12), &request)
+        let mut objects = InMemoryObjects::default();
+        let mut requests = RequestIdAllocator::new(1, 1);
+        objects.put(MonotonicTime(5), &KEY, b"abc"[..].into(), &PutCondition::Absent);
+        let mut list = |objects: &mut InMemoryObjects| {
+            let request = StoreRequest::List { id: requests.next_id(), prefix: ObjectPrefix::Control };
+            objects.perform(MonotonicTime(12), &request)
         };
-        let listed = Listed { key: KEY, bytes: 3, age: Span(7) };
+        let listed = ListedObject { key: KEY, bytes: 3, age: Span(7) };
         let StoreReply::List { outcome, .. } = list(&mut objects) else { panic!("a listing") };
         assert_eq!(outcome, ListOutcome::Objects(vec![listed]));
-        let id = Requests::new(1, 2).next_id();
-        let removed = objects.perform(Monotonic(13), &StoreRequest::Delete { id, key: KEY });
+        let id = RequestIdAllocator::new(1, 2).next_id();
+        let removed = objects.perform(MonotonicTime(13), &StoreRequest::Delete { id, key: KEY });
         assert_eq!(removed, StoreReply::Delete { id, outcome: DeleteOutcome::Done });
         let StoreReply::List { outcome, .. } = list(&mut objects) else { panic!("a listing") };
         assert_eq!(outcome, ListOutcome::Objects(Vec::new()));

@@ -8,7 +8,7 @@
 //! | 409 | retry later |
 //! | unknown | retry later; reading back would prove nothing, because the attempt may still land |
 //!
-//! The caller must assume neither outcome until [`Write::verdict`] returns one.
+//! The caller must assume neither outcome until [`ConditionalWrite::verdict`] returns one.
 
 use std::sync::Arc;
 
@@ -16,75 +16,83 @@ use featuregrid_protocol::limits::STORE_RETRY_AFTER;
 use featuregrid_protocol::mutations::{Plant, enabled};
 
 use super::{
-    Etag, GetOutcome, Key, Monotonic, Object, PutCondition, PutOutcome, RequestId, Requests, StoreReply, StoreRequest,
+    GetOutcome, MonotonicTime, ObjectEtag, ObjectKey, PutCondition, PutOutcome, RequestId, RequestIdAllocator,
+    StoreReply, StoreRequest, StoredObject,
 };
 
 /// The final outcome of a conditional write.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum WriteVerdict {
     Done {
-        etag: Etag,
+        etag: ObjectEtag,
         /// The successful attempt was sent no earlier than this. Lease validity counts from it.
-        sent: Monotonic,
+        sent: MonotonicTime,
     },
     /// The write will never land, or has already been overwritten. Either way the stored object is authoritative.
     Lost {
         /// The currently stored object.
-        found: Option<Object>,
+        found: Option<StoredObject>,
     },
 }
 
 #[derive(Clone, Debug)]
-pub struct Write {
-    key: Key,
+pub struct ConditionalWrite {
+    key: ObjectKey,
     body: Arc<[u8]>,
     condition: PutCondition,
-    state: State,
+    state: WriteState,
     /// When the first attempt was sent: the earliest time at which the write can have landed.
-    first_sent: Option<Monotonic>,
+    first_sent: Option<MonotonicTime>,
     /// Whether to read back after an unknown outcome instead of retrying: the mutation of trace C1.
-    peeks: bool,
+    reads_back_unknown: bool,
 }
 
 #[derive(Clone, Debug)]
-enum State {
+enum WriteState {
     /// To be sent (again) when due.
     Send {
-        due: Monotonic,
+        due: MonotonicTime,
     },
     Sent {
         id: RequestId,
-        at: Monotonic,
+        at: MonotonicTime,
     },
     /// To be read back when due.
     Read {
-        due: Monotonic,
+        due: MonotonicTime,
     },
     /// Being read back.
     Reading {
         id: RequestId,
     },
-    Decided(Verdict),
+    Decided(WriteVerdict),
 }
 
-impl Write {
+impl ConditionalWrite {
     /// `body` must contain a unique nonce, or be the same for all writers.
     #[must_use]
-    pub fn new(key: Key, body: Arc<[u8]>, condition: PutCondition) -> Self {
-        Self { key, body, condition, state: State::Send { due: Monotonic::MIN }, first_sent: None, peeks: false }
+    pub fn new(key: ObjectKey, body: Arc<[u8]>, condition: PutCondition) -> Self {
+        Self {
+            key,
+            body,
+            condition,
+            state: WriteState::Send { due: MonotonicTime::MIN },
+            first_sent: None,
+            reads_back_unknown: false,
+        }
     }
 
     /// Like [`Self::new`], for the release of a range, to which the mutation of trace C1 applies.
     #[must_use]
-    pub fn release(key: Key, body: Arc<[u8]>, condition: PutCondition) -> Self {
-        Self { peeks: enabled(Plant::C1UnknownRelease), ..Self::new(key, body, condition) }
+    pub fn release(key: ObjectKey, body: Arc<[u8]>, condition: PutCondition) -> Self {
+        Self { reads_back_unknown: enabled(Plant::C1UnknownRelease), ..Self::new(key, body, condition) }
     }
 
     /// The outcome, once it is certain.
     #[must_use]
-    pub fn verdict(&self) -> Option<&Verdict> {
+    pub fn verdict(&self) -> Option<&WriteVerdict> {
         match &self.state {
-            State::Decided(verdict) => Some(verdict),
+            WriteState::Decided(verdict) => Some(verdict),
             _ => None,
         }
     }
@@ -96,20 +104,20 @@ impl Write {
     }
 
     /// The next request, if one is due.
-    pub fn poll(&mut self, now: Monotonic, requests: &mut Requests) -> Option<StoreRequest> {
+    pub fn poll(&mut self, now: MonotonicTime, requests: &mut RequestIdAllocator) -> Option<StoreRequest> {
         match self.state {
-            State::Send { due } if due <= now => {
+            WriteState::Send { due } if due <= now => {
                 let id = requests.next_id();
                 self.first_sent.get_or_insert(now);
-                self.state = State::Sent { id, at: now };
+                self.state = WriteState::Sent { id, at: now };
                 let key = self.key.clone();
                 let body = Arc::clone(&self.body);
                 let condition = self.condition.clone();
                 Some(StoreRequest::Put { id, key, body, condition })
             }
-            State::Read { due } if due <= now => {
+            WriteState::Read { due } if due <= now => {
                 let id = requests.next_id();
-                self.state = State::Reading { id };
+                self.state = WriteState::Reading { id };
                 Some(StoreRequest::Get { id, key: self.key.clone(), bytes: None })
             }
             _ => None,
@@ -118,13 +126,13 @@ impl Write {
 
     /// Handles a store reply. Returns whether it belongs to the pending request. Call [`Self::verdict`] and
     /// [`Self::poll`] afterwards.
-    pub fn accept(&mut self, now: Monotonic, reply: &StoreReply) -> bool {
+    pub fn accept(&mut self, now: MonotonicTime, reply: &StoreReply) -> bool {
         match (&self.state, reply) {
-            (State::Sent { id, at }, StoreReply::Put { id: answered, outcome }) if id == answered => {
+            (WriteState::Sent { id, at }, StoreReply::Put { id: answered, outcome }) if id == answered => {
                 self.state = self.after_put(now, *at, outcome);
                 true
             }
-            (State::Reading { id }, StoreReply::Get { id: answered, outcome }) if id == answered => {
+            (WriteState::Reading { id }, StoreReply::Get { id: answered, outcome }) if id == answered => {
                 self.state = self.after_get(now, outcome);
                 true
             }
@@ -132,32 +140,32 @@ impl Write {
         }
     }
 
-    fn after_put(&self, now: Monotonic, sent: Monotonic, outcome: &PutOutcome) -> State {
+    fn after_put(&self, now: MonotonicTime, sent: MonotonicTime, outcome: &PutOutcome) -> WriteState {
         let later = now + STORE_RETRY_AFTER;
         match outcome {
             // Only this attempt can have created this version, so the lease may count from it.
-            PutOutcome::Done(etag) => State::Decided(Verdict::Done { etag: etag.clone(), sent }),
-            PutOutcome::Lost => State::Read { due: now },
-            PutOutcome::Unknown if self.peeks => State::Read { due: now },
-            PutOutcome::Retry | PutOutcome::Unknown => State::Send { due: later },
+            PutOutcome::Done(etag) => WriteState::Decided(WriteVerdict::Done { etag: etag.clone(), sent }),
+            PutOutcome::Lost => WriteState::Read { due: now },
+            PutOutcome::Unknown if self.reads_back_unknown => WriteState::Read { due: now },
+            PutOutcome::Retry | PutOutcome::Unknown => WriteState::Send { due: later },
         }
     }
 
-    fn after_get(&mut self, now: Monotonic, outcome: &GetOutcome) -> State {
+    fn after_get(&mut self, now: MonotonicTime, outcome: &GetOutcome) -> WriteState {
         let found = match outcome {
-            GetOutcome::Unavailable => return State::Read { due: now + STORE_RETRY_AFTER },
+            GetOutcome::Unavailable => return WriteState::Read { due: now + STORE_RETRY_AFTER },
             GetOutcome::Absent => None,
             GetOutcome::Found(object) => Some(object.clone()),
         };
         match (found, self.first_sent) {
             (Some(object), Some(sent)) if object.bytes == self.body => {
-                State::Decided(Verdict::Done { etag: object.etag, sent })
+                WriteState::Decided(WriteVerdict::Done { etag: object.etag, sent })
             }
             (Some(object), _) if enabled(Plant::LostTakenAsRetry) => {
                 self.condition = PutCondition::Matches(object.etag);
-                State::Send { due: now }
+                WriteState::Send { due: now }
             }
-            (found, _) => State::Decided(Verdict::Lost { found }),
+            (found, _) => WriteState::Decided(WriteVerdict::Lost { found }),
         }
     }
 }

@@ -13,7 +13,7 @@ use featuregrid_protocol::limits::{SNAPSHOT_RETRY_AFTER, SNAPSHOT_SCANS_MAX};
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::time::Span;
 
-use crate::ports::Monotonic;
+use crate::ports::MonotonicTime;
 
 /// Intervals without a snapshot before an alarm is raised; leaves room for a failure and its retry.
 const ALARM_INTERVALS: i64 = 3;
@@ -25,20 +25,20 @@ pub struct Cadence {
     records: u64,
     turns: BTreeMap<RangeId, Turn>,
     /// When the node's record is due.
-    record_due: Monotonic,
+    record_due: MonotonicTime,
     /// When the pending write of the node record started.
-    recording: Option<Monotonic>,
+    recording: Option<MonotonicTime>,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Turn {
-    due: Monotonic,
+    due: MonotonicTime,
     /// The earliest time for a retry after a failure.
-    rests: Monotonic,
+    rests: MonotonicTime,
     /// When the running attempt started.
-    begun: Option<Monotonic>,
+    begun: Option<MonotonicTime>,
     /// When the latest durable state was captured; `applied` is the record count at that time.
-    durable: Monotonic,
+    durable: MonotonicTime,
     applied: u64,
     /// The value of [`Turn::applied`] if the running attempt succeeds.
     applied_next: u64,
@@ -46,7 +46,7 @@ struct Turn {
 
 impl Turn {
     /// Completes an attempt and schedules the next one an interval later.
-    fn done(&mut self, now: Monotonic, begun: Monotonic, interval: Span) {
+    fn done(&mut self, now: MonotonicTime, begun: MonotonicTime, interval: Span) {
         self.applied = self.applied_next;
         // After an early snapshot the interval counts from its start, not from its due time.
         self.due = now.max(self.due.min(begun) + interval);
@@ -54,7 +54,7 @@ impl Turn {
 }
 
 /// Evenly spaced times within the next interval, the last at its end.
-fn spread(now: Monotonic, interval: Span, turns: usize) -> impl Iterator<Item = Monotonic> {
+fn spread(now: MonotonicTime, interval: Span, turns: usize) -> impl Iterator<Item = MonotonicTime> {
     let apart = interval.0 / turns.max(1) as i64;
     (1..).map(move |place| now + Span(apart * place))
 }
@@ -63,11 +63,11 @@ impl Cadence {
     /// Each range is due once per `interval` and once per `records` log records.
     #[must_use]
     pub fn new(interval: Span, records: u64) -> Self {
-        Self { interval, records, turns: BTreeMap::new(), record_due: Monotonic::MIN, recording: None }
+        Self { interval, records, turns: BTreeMap::new(), record_due: MonotonicTime::MIN, recording: None }
     }
 
     /// Adds newly owned ranges. `applied` is the number of log records applied so far.
-    pub fn own(&mut self, now: Monotonic, applied: u64, ranges: impl ExactSizeIterator<Item = RangeId>) {
+    pub fn own(&mut self, now: MonotonicTime, applied: u64, ranges: impl ExactSizeIterator<Item = RangeId>) {
         // Transferred ranges arrive one by one; they must not keep postponing the node record.
         if self.turns.is_empty() {
             self.record_due = now + self.interval;
@@ -79,7 +79,7 @@ impl Cadence {
     }
 
     /// Changes the interval and spreads the snapshots over it again.
-    pub fn set_interval(&mut self, now: Monotonic, interval: Span) {
+    pub fn set_interval(&mut self, now: MonotonicTime, interval: Span) {
         (self.interval, self.record_due) = (interval, now + interval);
         for (due, turn) in spread(now, interval, self.turns.len()).zip(self.turns.values_mut()) {
             turn.due = due;
@@ -91,13 +91,13 @@ impl Cadence {
     }
 
     /// Makes all ranges and the node record due now.
-    pub fn hurry(&mut self, now: Monotonic) {
+    pub fn hurry(&mut self, now: MonotonicTime) {
         self.turns.values_mut().for_each(|turn| turn.due = turn.due.min(now));
         self.record_due = self.record_due.min(now);
     }
 
     /// Returns the next due range and marks it as running. `applied` is the number of log records applied so far.
-    pub fn begin(&mut self, now: Monotonic, applied: u64) -> Option<RangeId> {
+    pub fn begin(&mut self, now: MonotonicTime, applied: u64) -> Option<RangeId> {
         if self.under_way() >= SNAPSHOT_SCANS_MAX {
             return None;
         }
@@ -111,7 +111,7 @@ impl Cadence {
     }
 
     /// Records the outcome of an attempt.
-    pub fn ended(&mut self, now: Monotonic, range: RangeId, is_durable: bool) {
+    pub fn ended(&mut self, now: MonotonicTime, range: RangeId, is_durable: bool) {
         let Some(turn) = self.turns.get_mut(&range) else { return };
         let Some(begun) = turn.begun.take() else { return };
         if is_durable {
@@ -124,7 +124,7 @@ impl Cadence {
     }
 
     /// Ends an attempt for a range without new rows; the node record advances it.
-    pub fn was_quiet(&mut self, now: Monotonic, range: RangeId) {
+    pub fn was_quiet(&mut self, now: MonotonicTime, range: RangeId) {
         if let Some(turn) = self.turns.get_mut(&range)
             && let Some(begun) = turn.begun.take()
         {
@@ -133,7 +133,7 @@ impl Cadence {
     }
 
     /// Returns whether the node record is due and, if so, marks its write as pending.
-    pub fn begin_record(&mut self, now: Monotonic) -> bool {
+    pub fn begin_record(&mut self, now: MonotonicTime) -> bool {
         let begins = self.recording.is_none() && self.record_due <= now;
         if begins {
             self.recording = Some(now);
@@ -142,7 +142,7 @@ impl Cadence {
     }
 
     /// Ends the write of the node record: `ranges` are durable as of its start. `None` means that it failed.
-    pub fn recorded(&mut self, now: Monotonic, ranges: Option<&[RangeId]>) {
+    pub fn recorded(&mut self, now: MonotonicTime, ranges: Option<&[RangeId]>) {
         let Some(begun) = self.recording.take() else { return };
         self.record_due = now + ranges.map_or(SNAPSHOT_RETRY_AFTER.min(self.interval), |_| self.interval);
         for range in ranges.unwrap_or_default() {
@@ -159,13 +159,13 @@ impl Cadence {
 
     /// The age of the oldest durable state, a lower bound for the replay after a crash.
     #[must_use]
-    pub fn oldest(&self, now: Monotonic) -> Span {
+    pub fn oldest(&self, now: MonotonicTime) -> Span {
         self.turns.values().map(|turn| now - turn.durable).max().unwrap_or(Span(0))
     }
 
     /// Whether a range has had no snapshot for `ALARM_INTERVALS` intervals.
     #[must_use]
-    pub fn is_alarming(&self, now: Monotonic) -> bool {
+    pub fn is_alarming(&self, now: MonotonicTime) -> bool {
         self.oldest(now).0 > self.interval.0.saturating_mul(ALARM_INTERVALS)
     }
 }
@@ -176,8 +176,8 @@ mod tests {
 
     const INTERVAL: Span = Span::seconds(64);
 
-    fn at(seconds: i64) -> Monotonic {
-        Monotonic(0) + Span::seconds(seconds)
+    fn at(seconds: i64) -> MonotonicTime {
+        MonotonicTime(0) + Span::seconds(seconds)
     }
 
     #[test]

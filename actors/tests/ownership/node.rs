@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use featuregrid_actors::ownership::EncodedSnapshot;
 use featuregrid_actors::ownership::engine::OwnershipEngine;
-use featuregrid_actors::ports::Monotonic;
+use featuregrid_actors::ports::MonotonicTime;
 use featuregrid_protocol::control::ControlChange;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, NodeId, Offset, PartitionId};
 use featuregrid_protocol::position::{OffsetVector, PartitionPosition, PartitionPositions};
@@ -72,8 +72,8 @@ impl Node {
     }
 
     /// The node's own clock; it starts anywhere.
-    pub(crate) fn clock(&self, world: i64) -> Monotonic {
-        Monotonic(i64::from(self.id.0) * 1_000_003 + world / 1000 * self.rate / 1000)
+    pub(crate) fn clock(&self, world: i64) -> MonotonicTime {
+        MonotonicTime(i64::from(self.id.0) * 1_000_003 + world / 1000 * self.rate / 1000)
     }
 
     pub(crate) fn index_at(&self, partition: PartitionId, offset: Offset) -> ControlIndex {

@@ -1,7 +1,7 @@
 //! The actual content of the test's object store. Checks the invariants of every manifest write.
 
-use featuregrid_actors::ports::objects::Objects;
-use featuregrid_actors::ports::{Key, Monotonic, PutOutcome, StoreReply, StoreRequest};
+use featuregrid_actors::ports::objects::InMemoryObjects;
+use featuregrid_actors::ports::{MonotonicTime, ObjectKey, PutOutcome, StoreReply, StoreRequest};
 use featuregrid_protocol::codec;
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::manifest::Manifest;
@@ -10,35 +10,35 @@ use featuregrid_protocol::range::RangeId;
 
 #[derive(Default)]
 pub(crate) struct Store {
-    objects: Objects,
+    objects: InMemoryObjects,
     pub(crate) violations: Vec<String>,
     pub(crate) claims: u64,
     pub(crate) commits: u64,
 }
 
 impl Store {
-    pub(crate) fn read<T: codec::StoredRecord>(&self, key: &Key) -> Option<T> {
+    pub(crate) fn read<T: codec::StoredRecord>(&self, key: &ObjectKey) -> Option<T> {
         self.objects.object(key).map(|object| codec::decode(&object.bytes).unwrap())
     }
 
     pub(crate) fn manifest(&self, range: RangeId) -> Option<Manifest> {
-        self.read(&Key::Manifest(range))
+        self.read(&ObjectKey::Manifest(range))
     }
 
     /// Up to where the range is durable, and under which index that state was made.
     pub(crate) fn durable(&self, range: RangeId) -> Option<(OffsetVector, ControlIndex)> {
         let manifest = self.manifest(range)?;
-        let part = self.objects.object(&Key::Part(range, manifest.parts.last()?.name.clone()))?;
+        let part = self.objects.object(&ObjectKey::Part(range, manifest.parts.last()?.name.clone()))?;
         Some((offsets(&manifest.positions), ControlIndex(u64::from_le_bytes(part.bytes[..].try_into().unwrap()))))
     }
 
-    pub(crate) fn perform(&mut self, now: Monotonic, request: &StoreRequest) -> StoreReply {
+    pub(crate) fn perform(&mut self, now: MonotonicTime, request: &StoreRequest) -> StoreReply {
         let standing = match request {
-            StoreRequest::Put { key: Key::Manifest(range), .. } => self.manifest(*range),
+            StoreRequest::Put { key: ObjectKey::Manifest(range), .. } => self.manifest(*range),
             _ => None,
         };
         let reply = self.objects.perform(now, request);
-        if let StoreRequest::Put { key: Key::Manifest(range), body, .. } = request
+        if let StoreRequest::Put { key: ObjectKey::Manifest(range), body, .. } = request
             && matches!(reply, StoreReply::Put { outcome: PutOutcome::Done(_), .. })
         {
             self.check(*range, standing, &codec::decode(body).unwrap());

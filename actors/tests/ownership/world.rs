@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use featuregrid_actors::ownership::{OwnershipEffect, OwnershipMessage, ProgressSource, ProposalOutcome, RangeRole};
-use featuregrid_actors::ports::{GetOutcome, Key, ListOutcome, Monotonic, PutOutcome, StoreReply, StoreRequest};
+use featuregrid_actors::ports::{
+    GetOutcome, ListOutcome, MonotonicTime, ObjectKey, PutOutcome, StoreReply, StoreRequest,
+};
 use featuregrid_protocol::control::{ControlChange, ControlDecision};
 use featuregrid_protocol::ids::{ControlIndex, Epoch, Incarnation, NodeId, PartitionId};
 use featuregrid_protocol::lease::{Lease, LeaseState};
@@ -207,7 +209,7 @@ impl World {
             }
             match entry.remove() {
                 Event::Arrive { node, seed, request, answers } => {
-                    let reply = self.store.perform(Monotonic(self.now), &request);
+                    let reply = self.store.perform(MonotonicTime(self.now), &request);
                     if answers {
                         let back = self.dice.between(1_000, if self.quick { 3_000 } else { 60_000 });
                         self.schedule(back, Event::Answer { node, seed, reply });
@@ -539,7 +541,7 @@ impl World {
     /// incarnation is provisional and exempt.
     fn check_index(&mut self, node: usize) {
         let here = &self.nodes[node];
-        let lease = here.incarnation().and_then(|life| self.store.read::<Lease>(&Key::Lease(life)));
+        let lease = here.incarnation().and_then(|life| self.store.read::<Lease>(&ObjectKey::Lease(life)));
         if !here.steward.is_running() || lease.is_none_or(|lease| lease.state != LeaseState::Active) {
             return;
         }

@@ -4,7 +4,7 @@
 use std::sync::OnceLock;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
-use featuregrid_actors::ports::Monotonic;
+use featuregrid_actors::ports::MonotonicTime;
 use featuregrid_protocol::time::Timestamp;
 
 #[must_use]
@@ -18,7 +18,7 @@ pub fn wall() -> Timestamp {
 
 /// Time since the first call in this process.
 #[must_use]
-pub fn monotonic() -> Monotonic {
+pub fn monotonic() -> MonotonicTime {
     static START: OnceLock<Instant> = OnceLock::new();
-    Monotonic(START.get_or_init(Instant::now).elapsed().as_micros() as i64)
+    MonotonicTime(START.get_or_init(Instant::now).elapsed().as_micros() as i64)
 }

@@ -3,9 +3,10 @@
 
 use std::collections::BTreeSet;
 
-use featuregrid_actors::ports::objects::Objects;
+use featuregrid_actors::ports::objects::InMemoryObjects;
 use featuregrid_actors::ports::{
-    DeleteOutcome, GetOutcome, Key, ListOutcome, Monotonic, Object, PutOutcome, StoreReply, StoreRequest,
+    DeleteOutcome, GetOutcome, ListOutcome, MonotonicTime, ObjectKey, PutOutcome, StoreReply, StoreRequest,
+    StoredObject,
 };
 use featuregrid_protocol::codec;
 use featuregrid_protocol::ids::NodeId;
@@ -107,7 +108,7 @@ pub struct SimStore {
     random: Random,
     /// Which unknown outcomes are quick errors.
     errors: Random,
-    objects: Objects,
+    objects: InMemoryObjects,
     weather: StoreWeather,
     rules: Vec<(usize, StoreRule)>,
     /// Nodes that cannot reach it.
@@ -121,7 +122,7 @@ impl SimStore {
         Self {
             errors: random.fork("errors"),
             random,
-            objects: Objects::default(),
+            objects: InMemoryObjects::default(),
             weather: StoreWeather::default(),
             rules: Vec::new(),
             cut_off: BTreeSet::new(),
@@ -165,11 +166,11 @@ impl SimStore {
 
     /// The newest version of an object.
     #[must_use]
-    pub fn object(&self, key: &Key) -> Option<&Object> {
+    pub fn object(&self, key: &ObjectKey) -> Option<&StoredObject> {
         self.objects.object(key)
     }
 
-    pub fn objects(&self) -> impl Iterator<Item = (&Key, &Object)> {
+    pub fn objects(&self) -> impl Iterator<Item = (&ObjectKey, &StoredObject)> {
         self.objects.iter()
     }
 
@@ -221,7 +222,7 @@ impl SimStore {
 
     /// Performs a request and returns its real reply.
     pub fn land(&mut self, now: Micros, request: &StoreRequest) -> StoreReply {
-        self.objects.perform(Monotonic(now), request)
+        self.objects.perform(MonotonicTime(now), request)
     }
 
     #[must_use]
@@ -238,17 +239,21 @@ impl SimStore {
     }
 
     #[must_use]
-    pub fn class(&self, key: &Key, body: &[u8]) -> WriteClass {
+    pub fn class(&self, key: &ObjectKey, body: &[u8]) -> WriteClass {
         match key {
-            Key::Control(_) => WriteClass::Entry,
+            ObjectKey::Control(_) => WriteClass::Entry,
             // Start offsets, topics, log ends and the event history are written only by code that is not simulated.
-            Key::Decision(_) | Key::Begin(_) | Key::Topic(_) | Key::LogEnds | Key::Bookmark(_) => WriteClass::Decision,
-            Key::Part(..) | Key::History(_) => WriteClass::Part,
-            Key::Lease(_) => match codec::decode::<Lease>(body) {
+            ObjectKey::Decision(_)
+            | ObjectKey::StartOffset(_)
+            | ObjectKey::Topic(_)
+            | ObjectKey::LogEnds
+            | ObjectKey::Bookmark(_) => WriteClass::Decision,
+            ObjectKey::Part(..) | ObjectKey::History(_) => WriteClass::Part,
+            ObjectKey::Lease(_) => match codec::decode::<Lease>(body) {
                 Ok(lease) if lease.state == LeaseState::Fenced => WriteClass::Fence,
                 _ => WriteClass::Lease,
             },
-            Key::Manifest(_) => {
+            ObjectKey::Manifest(_) => {
                 let standing =
                     self.objects.object(key).and_then(|object| codec::decode::<Manifest>(&object.bytes).ok());
                 match (codec::decode::<Manifest>(body), standing) {

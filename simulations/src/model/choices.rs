@@ -3,7 +3,7 @@
 //! Everything in flight may arrive in any order. A fault consumes the trace's fault budget. Ending a fault is free and
 //! may happen at any time or never.
 
-use featuregrid_actors::ports::{Key, StoreRequest};
+use featuregrid_actors::ports::{ObjectKey, StoreRequest};
 
 use super::RANGE;
 use super::process::{Flight, Patience, Process};
@@ -83,7 +83,7 @@ impl World {
                 .into_iter()
                 .any(|(_, other)| other.node == here.node || life.is_some_and(|life| other.accused.contains(&life)))
         };
-        let is_renewal = |flight: &Flight| matches!(flight.request, StoreRequest::Put { key: Key::Lease(_), .. });
+        let is_renewal = |flight: &Flight| matches!(flight.request, StoreRequest::Put { key: ObjectKey::Lease(_), .. });
         let awake = self.processes.iter().enumerate().filter(|(who, here)| here.is_alive() && !is_watched(*who));
         let mut found =
             awake.filter_map(|(who, here)| Some(Step::Answer(who, here.flights.iter().position(is_renewal)?)));

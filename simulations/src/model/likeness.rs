@@ -7,7 +7,7 @@
 
 use std::fmt::{self, Debug, Write as _};
 
-use featuregrid_actors::ports::Monotonic;
+use featuregrid_actors::ports::MonotonicTime;
 use featuregrid_protocol::codec;
 use featuregrid_protocol::lease::Lease;
 use featuregrid_protocol::limits::{LEASE_SUCCESSOR, MOVED_HINT};
@@ -25,7 +25,7 @@ pub(super) struct Likeness {
 
 impl Likeness {
     /// Fingerprints `part`, with times relative to `now`.
-    pub(super) fn of(now: Monotonic, part: &impl Debug) -> Self {
+    pub(super) fn of(now: MonotonicTime, part: &impl Debug) -> Self {
         let mut reader = Reader { now, ..Reader::default() };
         // Writing to a string cannot fail.
         let _ = write!(reader, "{part:?}");
@@ -56,7 +56,7 @@ impl Likeness {
 /// Normalizes output piece by piece, as `derive(Debug)` writes it.
 #[derive(Debug, Default)]
 struct Reader {
-    now: Monotonic,
+    now: MonotonicTime,
     text: String,
     names: Vec<String>,
     /// The field whose value is being printed.
@@ -81,9 +81,9 @@ enum What {
 impl Reader {
     fn begins(&self, piece: &str) -> Option<What> {
         match (self.last.as_str(), piece) {
-            ("Monotonic", "(") => Some(What::Instant),
-            ("Nonce" | "Etag", "(") | ("RequestId", " { ") => Some(What::Name),
-            ("Nonces" | "Requests", " { ") => Some(What::Source),
+            ("MonotonicTime", "(") => Some(What::Instant),
+            ("Nonce" | "ObjectEtag", "(") | ("RequestId", " { ") => Some(What::Name),
+            ("NonceGenerator" | "RequestIdAllocator", " { ") => Some(What::Source),
             (": ", "[") if matches!(self.field.as_str(), "body" | "bytes") => Some(What::Bytes),
             (": ", "\"") if self.field == "name" => Some(What::Name),
             _ => None,
@@ -94,7 +94,7 @@ impl Reader {
         let taken = std::mem::take(&mut self.taken);
         match what {
             What::Instant => {
-                let distance = self.distance(Monotonic(taken.parse().unwrap_or_default()));
+                let distance = self.distance(MonotonicTime(taken.parse().unwrap_or_default()));
                 write!(self.text, "{distance}")
             }
             What::Name => {
@@ -117,7 +117,7 @@ impl Reader {
     }
 
     /// The distance from now, capped where it no longer affects behaviour.
-    fn distance(&self, at: Monotonic) -> i64 {
+    fn distance(&self, at: MonotonicTime) -> i64 {
         let longest = match self.field.as_str() {
             _ if [i64::MIN, i64::MAX].contains(&at.0) => return at.0,
             "due" | "claim_due" | "resend" => Span(0),
@@ -153,7 +153,7 @@ impl fmt::Write for Reader {
             std::mem::swap(&mut self.field, &mut self.last);
         }
         // Counters of renewals and of state machines do not affect behaviour.
-        let counts = self.last == ": " && matches!(self.field.as_str(), "sequence" | "lanes");
+        let counts = self.last == ": " && matches!(self.field.as_str(), "sequence" | "last_machine_id");
         self.last.clear();
         self.last.push_str(piece);
         if !counts {
@@ -165,29 +165,29 @@ impl fmt::Write for Reader {
 
 #[cfg(test)]
 mod tests {
-    use featuregrid_actors::ports::{Etag, Nonces, Requests};
+    use featuregrid_actors::ports::{NonceGenerator, ObjectEtag, RequestIdAllocator};
 
     use super::*;
 
     fn digest(now: i64, part: &impl Debug) -> u128 {
-        Likeness::digest([Likeness::of(Monotonic(now), part)].iter())
+        Likeness::digest([Likeness::of(MonotonicTime(now), part)].iter())
     }
 
     #[test]
     fn digest_ignores_absolute_times_and_identifiers() {
-        let [a, b, c] = ["a", "b", "c"].map(|name| Etag(name.to_owned()));
+        let [a, b, c] = ["a", "b", "c"].map(|name| ObjectEtag(name.to_owned()));
         assert_eq!(digest(0, &(&a, &b, &a)), digest(0, &(&b, &c, &b)));
         assert_ne!(digest(0, &(&a, &b, &a)), digest(0, &(&a, &b, &b)));
-        assert_eq!(digest(5, &Monotonic(7)), digest(6, &Monotonic(8)));
-        assert_ne!(digest(5, &Monotonic(7)), digest(5, &Monotonic(8)));
-        assert_eq!(digest(0, &Nonces::new(1)), digest(0, &Nonces::new(2)));
-        assert_eq!(digest(0, &(Requests::new(1, 2), 3)), digest(0, &(Requests::new(3, 4), 3)));
-        assert_ne!(digest(0, &(Requests::new(1, 2), 3)), digest(0, &(Requests::new(1, 2), 4)));
+        assert_eq!(digest(5, &MonotonicTime(7)), digest(6, &MonotonicTime(8)));
+        assert_ne!(digest(5, &MonotonicTime(7)), digest(5, &MonotonicTime(8)));
+        assert_eq!(digest(0, &NonceGenerator::new(1)), digest(0, &NonceGenerator::new(2)));
+        assert_eq!(digest(0, &(RequestIdAllocator::new(1, 2), 3)), digest(0, &(RequestIdAllocator::new(3, 4), 3)));
+        assert_ne!(digest(0, &(RequestIdAllocator::new(1, 2), 3)), digest(0, &(RequestIdAllocator::new(1, 2), 4)));
     }
 
     #[test]
     fn parts_may_share_names() {
-        let [a, b] = ["a", "b"].map(|name| Likeness::of(Monotonic(0), &Etag(name.to_owned())));
+        let [a, b] = ["a", "b"].map(|name| Likeness::of(MonotonicTime(0), &ObjectEtag(name.to_owned())));
         assert_eq!(Likeness::digest([&a, &a].into_iter()), Likeness::digest([&b, &b].into_iter()));
         assert_ne!(Likeness::digest([&a, &a].into_iter()), Likeness::digest([&a, &b].into_iter()));
     }

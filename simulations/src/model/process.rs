@@ -8,7 +8,7 @@ use featuregrid_actors::ownership::garbage::GarbageSettings;
 use featuregrid_actors::ownership::{
     CommitError, EncodedSnapshot, OwnershipEffect, OwnershipMessage, ProgressSource, RangeRole,
 };
-use featuregrid_actors::ports::{Key, Monotonic, StoreReply, StoreRequest};
+use featuregrid_actors::ports::{MonotonicTime, ObjectKey, StoreReply, StoreRequest};
 use featuregrid_protocol::control::ControlChange;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, NodeId, PartitionId};
 use featuregrid_protocol::limits::GARBAGE_AGE;
@@ -52,7 +52,7 @@ pub(super) struct Letter {
 pub(super) struct Process {
     pub(super) node: NodeId,
     pub(super) steward: OwnershipEngine,
-    pub(super) now: Monotonic,
+    pub(super) now: MonotonicTime,
     pub(super) is_awake: bool,
     pub(super) reaches_store: bool,
     pub(super) flights: Vec<Flight>,
@@ -74,7 +74,7 @@ impl Process {
         Self {
             node,
             steward: OwnershipEngine::new(node, seed, Some(genesis)).with_garbage_settings(never),
-            now: Monotonic(0),
+            now: MonotonicTime(0),
             is_awake: true,
             reaches_store: true,
             flights: Vec::new(),
@@ -171,7 +171,7 @@ impl Process {
     pub(super) fn turn(
         &mut self,
         store: &mut Shared<Store>,
-        input: impl FnOnce(&mut OwnershipEngine, Monotonic) -> Vec<OwnershipEffect>,
+        input: impl FnOnce(&mut OwnershipEngine, MonotonicTime) -> Vec<OwnershipEffect>,
     ) -> Result<(), String> {
         let effects = input(&mut self.steward, self.now);
         self.perform(effects, store)
@@ -216,7 +216,7 @@ impl Process {
 fn decides_ownership(request: &StoreRequest) -> bool {
     match request {
         StoreRequest::Get { key, .. } | StoreRequest::Put { key, .. } => {
-            matches!(key, Key::Lease(_) | Key::Manifest(_))
+            matches!(key, ObjectKey::Lease(_) | ObjectKey::Manifest(_))
         }
         StoreRequest::List { .. } | StoreRequest::Delete { .. } => false,
     }

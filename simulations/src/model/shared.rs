@@ -5,7 +5,7 @@ use std::fmt::Debug;
 use std::ops::Deref;
 use std::rc::Rc;
 
-use featuregrid_actors::ports::Monotonic;
+use featuregrid_actors::ports::MonotonicTime;
 
 use super::likeness::Likeness;
 
@@ -25,7 +25,7 @@ impl<T: Clone + Debug> Shared<T> {
     }
 
     /// The fingerprint, with times relative to `now`.
-    pub(super) fn likeness(&self, now: Monotonic) -> &Likeness {
+    pub(super) fn likeness(&self, now: MonotonicTime) -> &Likeness {
         self.0.1.get_or_init(|| Likeness::of(now, &self.0.0))
     }
 }

@@ -1,7 +1,7 @@
 //! The model's object store: performs conditional writes and checks the invariants after each.
 
-use featuregrid_actors::ports::objects::Objects;
-use featuregrid_actors::ports::{Key, Monotonic, PutOutcome, StoreReply, StoreRequest};
+use featuregrid_actors::ports::objects::InMemoryObjects;
+use featuregrid_actors::ports::{MonotonicTime, ObjectKey, PutOutcome, StoreReply, StoreRequest};
 use featuregrid_protocol::codec::{self, StoredRecord};
 use featuregrid_protocol::lease::Lease;
 use featuregrid_protocol::manifest::Manifest;
@@ -12,22 +12,22 @@ use super::{Mark, RANGE, rules};
 use crate::invariants::Fact;
 
 #[derive(Clone, Default)]
-pub(super) struct Store(Objects);
+pub(super) struct Store(InMemoryObjects);
 
 impl Store {
-    fn read<T: StoredRecord>(&self, key: &Key) -> Option<T> {
+    fn read<T: StoredRecord>(&self, key: &ObjectKey) -> Option<T> {
         self.0.object(key).and_then(|object| codec::decode(&object.bytes).ok())
     }
 
     /// The stored manifest of the range.
     pub(super) fn manifest(&self) -> Option<Manifest> {
-        self.read(&Key::Manifest(RANGE))
+        self.read(&ObjectKey::Manifest(RANGE))
     }
 
     /// The range's durable offsets, from its manifest and the record in its owner's lease.
     fn durable(&self) -> Option<OffsetVector> {
         let mut manifest = self.manifest()?;
-        if let Some(lease) = manifest.owner.and_then(|owner| self.read::<Lease>(&Key::Lease(owner))) {
+        if let Some(lease) = manifest.owner.and_then(|owner| self.read::<Lease>(&ObjectKey::Lease(owner))) {
             lease.record.raise(&mut manifest);
         }
         Some(offsets(&manifest.positions))
@@ -36,11 +36,11 @@ impl Store {
     fn perform(&mut self, request: &StoreRequest) -> Result<(StoreReply, Option<Mark>), String> {
         let before = self.manifest();
         let was_durable = self.durable();
-        let reply = self.0.perform(Monotonic(0), request);
+        let reply = self.0.perform(MonotonicTime(0), request);
         let StoreReply::Put { outcome, .. } = &reply else { return Ok((reply, None)) };
         let (Some(before), Some(after)) = (before, self.manifest()) else { return Ok((reply, None)) };
         if *outcome == PutOutcome::Lost {
-            let refused = matches!(request, StoreRequest::Put { key: Key::Manifest(_), body, .. }
+            let refused = matches!(request, StoreRequest::Put { key: ObjectKey::Manifest(_), body, .. }
                 if codec::decode::<Manifest>(body).is_ok_and(|theirs| theirs.epoch < after.epoch));
             return Ok((reply, refused.then_some(Mark::ZombieRefused)));
         }
@@ -55,7 +55,7 @@ impl Store {
     }
 
     fn has_part(&self, name: &str) -> bool {
-        self.0.object(&Key::Part(RANGE, name.to_owned())).is_some()
+        self.0.object(&ObjectKey::Part(RANGE, name.to_owned())).is_some()
     }
 }
 
@@ -76,7 +76,7 @@ impl Shared<Store> {
 /// Prints only leases and manifests, because unreferenced parts must not distinguish states.
 impl std::fmt::Debug for Store {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let named = |key: &Key| matches!(key, Key::Lease(_) | Key::Manifest(_));
+        let named = |key: &ObjectKey| matches!(key, ObjectKey::Lease(_) | ObjectKey::Manifest(_));
         f.debug_map().entries(self.0.iter().filter(|(key, _)| named(key))).finish()
     }
 }

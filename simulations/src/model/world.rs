@@ -1,6 +1,6 @@
 //! One state of the model and its transition function.
 
-use featuregrid_actors::ports::{Monotonic, StoreReply, StoreRequest};
+use featuregrid_actors::ports::{MonotonicTime, StoreReply, StoreRequest};
 use featuregrid_protocol::ids::NodeId;
 
 use super::likeness::Likeness;
@@ -190,8 +190,8 @@ impl World {
 
     /// Equal for equivalent states.
     pub(super) fn digest(&self) -> u128 {
-        let size = Likeness::of(Monotonic(0), &self.size);
-        let parts = [&size, self.store.likeness(Monotonic(0)), self.given_up.likeness(Monotonic(0))];
+        let size = Likeness::of(MonotonicTime(0), &self.size);
+        let parts = [&size, self.store.likeness(MonotonicTime(0)), self.given_up.likeness(MonotonicTime(0))];
         let processes = self.processes.iter().map(|process| process.likeness(process.now));
         Likeness::digest(parts.into_iter().chain(processes))
     }

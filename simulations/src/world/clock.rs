@@ -1,6 +1,6 @@
 //! A node's clock, which drifts by up to 5 % from simulated time.
 
-use featuregrid_actors::ports::Monotonic;
+use featuregrid_actors::ports::MonotonicTime;
 use featuregrid_protocol::time::{Span, Timestamp};
 
 use super::EPOCH;
@@ -26,8 +26,8 @@ impl Clock {
     }
 
     #[must_use]
-    pub fn monotonic(&self, now: Micros) -> Monotonic {
-        Monotonic(self.local_at(now))
+    pub fn monotonic(&self, now: Micros) -> MonotonicTime {
+        MonotonicTime(self.local_at(now))
     }
 
     /// The monotonic clock as a timestamp, for state machines that only use differences.
@@ -54,9 +54,9 @@ mod tests {
     #[test]
     fn rate_change_keeps_monotonic_clock_continuous() {
         let mut clock = Clock::new(100, 50_000);
-        assert_eq!(clock.monotonic(1_000_000), Monotonic(100 + 1_050_000));
+        assert_eq!(clock.monotonic(1_000_000), MonotonicTime(100 + 1_050_000));
         clock.set_rate(1_000_000, -50_000);
-        assert_eq!(clock.monotonic(1_000_000), Monotonic(100 + 1_050_000));
-        assert_eq!(clock.monotonic(2_000_000), Monotonic(100 + 2_000_000));
+        assert_eq!(clock.monotonic(1_000_000), MonotonicTime(100 + 1_050_000));
+        assert_eq!(clock.monotonic(2_000_000), MonotonicTime(100 + 2_000_000));
     }
 }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use featuregrid_actors::ports::{Etag, Key, PutCondition, RequestId, StoreRequest};
+use featuregrid_actors::ports::{ObjectEtag, ObjectKey, PutCondition, RequestId, StoreRequest};
 use featuregrid_protocol::codec;
 use featuregrid_protocol::ids::Incarnation;
 use featuregrid_protocol::manifest::Manifest;
@@ -62,7 +62,7 @@ impl Durable {
 
     /// Tracks a write that was sent and will reach the store.
     pub(super) fn leaves(&mut self, request: &StoreRequest) {
-        if let StoreRequest::Put { id, key: Key::Manifest(_), body, condition } = request
+        if let StoreRequest::Put { id, key: ObjectKey::Manifest(_), body, condition } = request
             && let Ok(manifest) = codec::decode::<Manifest>(body)
         {
             self.in_flight.insert(*id, (condition.clone(), manifest));
@@ -74,7 +74,7 @@ impl Durable {
     }
 
     /// The current manifest, and those in flight whose condition matches the current version.
-    pub(super) fn live_or_in_flight(&self, range: RangeId, standing: Option<&Etag>) -> Vec<&Manifest> {
+    pub(super) fn live_or_in_flight(&self, range: RangeId, standing: Option<&ObjectEtag>) -> Vec<&Manifest> {
         let may_land = |condition: &PutCondition| match condition {
             PutCondition::Absent => standing.is_none(),
             PutCondition::Matches(etag) => standing == Some(etag),

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use featuregrid_actors::ports::Key;
+use featuregrid_actors::ports::ObjectKey;
 use featuregrid_actors::shard::{DigestBuilder, RangeSnapshot, Shard};
 use featuregrid_actors::{snapshot, window};
 use featuregrid_oracle::AsOf;
@@ -153,7 +153,7 @@ impl World<'_, '_> {
     fn restore(&self, manifest: &Manifest) -> Result<RangeSnapshot, String> {
         let range = manifest.range;
         let part = |name: &String| {
-            let object = self.store.object(&Key::Part(range, name.clone()));
+            let object = self.store.object(&ObjectKey::Part(range, name.clone()));
             object.map(|object| Arc::clone(&object.bytes)).ok_or_else(|| format!("part {name} is missing"))
         };
         let parts = manifest.parts.iter().map(|named| part(&named.name)).collect::<Result<Vec<_>, String>>()?;

@@ -19,7 +19,7 @@ use featuregrid_actors::ownership::ProgressSource;
 use featuregrid_actors::ownership::control::ActivationHistory;
 use featuregrid_actors::ownership::engine::OwnershipEngine;
 use featuregrid_actors::ownership::garbage::GarbageSettings;
-use featuregrid_actors::ports::{Monotonic, StoreReply, StoreRequest};
+use featuregrid_actors::ports::{MonotonicTime, StoreReply, StoreRequest};
 use featuregrid_actors::shard::Shard;
 use featuregrid_protocol::control::{ControlChange, ControlDecision};
 use featuregrid_protocol::ids::{ControlIndex, Epoch, Incarnation, NodeId, Nonce, PartitionId};
@@ -54,7 +54,7 @@ pub struct Around<'a> {
     /// The world's time, for the trace only.
     pub now: Micros,
     /// The node's monotonic clock.
-    pub mono: Monotonic,
+    pub mono: MonotonicTime,
     /// The same for the feed.
     pub feed: Timestamp,
     /// The node's wall clock.
@@ -114,7 +114,7 @@ pub struct Node {
     readings: BTreeMap<PartitionId, Reading>,
     copies: BTreeMap<RangeId, Copy>,
     /// When the offsets of idle ranges are next advanced.
-    record_due: Monotonic,
+    record_due: MonotonicTime,
     peers: Peers,
     running: bool,
     held: Option<(ControlIndex, Micros)>,
@@ -139,7 +139,7 @@ impl Node {
             receivers: BTreeMap::new(),
             readings: BTreeMap::new(),
             copies: BTreeMap::new(),
-            record_due: Monotonic::MIN,
+            record_due: MonotonicTime::MIN,
             peers: Peers::new(id, cluster),
             running: false,
             held: None,

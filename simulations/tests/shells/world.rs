@@ -9,7 +9,7 @@ use featuregrid_actors::host::{
     ShardReadOutcome, ShardStopped, SharedFrame, SupervisedChild,
 };
 use featuregrid_actors::ownership::control::ActivationHistory;
-use featuregrid_actors::ports::Monotonic;
+use featuregrid_actors::ports::MonotonicTime;
 use featuregrid_actors::shard::{Bound, InMemory, Selection, Walked};
 use featuregrid_actors::{decode, window};
 use featuregrid_oracle::AsOf;
@@ -229,7 +229,7 @@ impl World {
         let mut waited = 0;
         let mut is_gone = false;
         for frame in frames {
-            let rows = Arc::new(SharedFrame::new(frame, Arc::clone(&ranges), 1, Monotonic(0)));
+            let rows = Arc::new(SharedFrame::new(frame, Arc::clone(&ranges), 1, MonotonicTime(0)));
             match life.try_apply(&rows) {
                 Ok(true) => {}
                 Ok(false) => {

@@ -27,17 +27,17 @@ fn manifest(epoch: u64, owner: Option<Incarnation>, released_to: Option<Incarnat
 
 struct Script {
     claim: RangeClaim,
-    requests: Requests,
+    requests: RequestIdAllocator,
     fenced: FencedNodes,
 }
 
 impl Script {
     fn new(claimant: ClaimRequest, fenced: &[Incarnation]) -> Self {
         let fenced = fenced.iter().map(|incarnation| (*incarnation, NodeRecord::default())).collect();
-        Self { claim: RangeClaim::new(range(), claimant), requests: Requests::new(1, 1), fenced }
+        Self { claim: RangeClaim::new(range(), claimant), requests: RequestIdAllocator::new(1, 1), fenced }
     }
 
-    fn at(&mut self, now: Monotonic, leased: bool) -> Vec<OwnershipEffect> {
+    fn at(&mut self, now: MonotonicTime, leased: bool) -> Vec<OwnershipEffect> {
         let mut out = Vec::new();
         self.claim.advance(now, leased, &mut self.requests, &mut out);
         out
@@ -150,7 +150,7 @@ proptest! {
     #[test]
     fn one_claimant_wins(order in prop::collection::vec(0usize..3, 0..40)) {
         let mut store = ScriptedStore::default();
-        store.put(Key::Manifest(range()), &manifest(6, None, None));
+        store.put(ObjectKey::Manifest(range()), &manifest(6, None, None));
         let mut claims: Vec<_> = (0..3u32).map(|node| {
             let claimant = ClaimRequest { me: incarnation(node, 1), nonce: Nonce(100 + u64::from(node)), ..claimant() };
             (Script::new(claimant, &[]), None::<StoreRequest>)
@@ -165,7 +165,7 @@ proptest! {
         let winners: Vec<_> = claims.iter().filter(|(s, _)| matches!(s.claim.outcome(), Some(ClaimOutcome::Acquired(_)))).collect();
         prop_assert_eq!(winners.len(), 1);
         prop_assert!(claims.iter().all(|(script, _)| script.claim.outcome().is_some()));
-        let stored: Manifest = store.read(&Key::Manifest(range())).unwrap();
+        let stored: Manifest = store.read(&ObjectKey::Manifest(range())).unwrap();
         prop_assert_eq!(stored.epoch, Epoch(7));
         prop_assert_eq!(stored.owner, Some(winners[0].0.claim.claimant.me));
     }

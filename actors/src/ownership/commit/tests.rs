@@ -32,9 +32,9 @@ fn begin(change: ManifestChange) -> Result<ManifestCommit, CommitError> {
     ManifestCommit::new(&known(), change, Nonce(0xAB), Nonce(10))
 }
 
-fn at(commit: &mut ManifestCommit, now: Monotonic, leased: bool) -> Vec<StoreRequest> {
+fn at(commit: &mut ManifestCommit, now: MonotonicTime, leased: bool) -> Vec<StoreRequest> {
     let mut out = Vec::new();
-    commit.advance(now, leased, &mut Requests::new(1, now.0 as u32), &mut out);
+    commit.advance(now, leased, &mut RequestIdAllocator::new(1, now.0 as u32), &mut out);
     requests(&out)
 }
 
@@ -49,11 +49,11 @@ fn uploaded(commit: &mut ManifestCommit) -> StoreRequest {
 fn part_is_uploaded_before_the_conditional_manifest_write() {
     let mut commit = begin(ManifestChange::State(snapshot(&[(0, 90), (1, 20)]))).unwrap();
     let part = at(&mut commit, ms(0), true).remove(0);
-    let name = Key::part_name(Nonce(0xAB));
+    let name = ObjectKey::part_name(Nonce(0xAB));
     let body_bytes = Arc::from(&b"pages"[..]);
     let want = StoreRequest::Put {
         id: part.id(),
-        key: Key::Part(RangeId::split_evenly(4)[1], name.clone()),
+        key: ObjectKey::Part(RangeId::split_evenly(4)[1], name.clone()),
         body: body_bytes,
         condition: PutCondition::Absent,
     };
@@ -135,7 +135,7 @@ fn delta_must_continue_the_committed_parts() {
     let commit = begin(&known, delta(&[(0, 70), (1, 20)])).unwrap();
     assert_eq!(
         commit.next.parts.iter().map(|part| &*part.name).collect::<Vec<_>>(),
-        ["old", &Key::part_name(Nonce(1))]
+        ["old", &ObjectKey::part_name(Nonce(1))]
     );
     // Changes since an older state are more than enough.
     assert!(begin(&known, delta(&[(0, 7), (1, 20)])).is_ok());

@@ -18,9 +18,9 @@ use featuregrid_protocol::range::RangeId;
 
 use super::participant::{decode_or_report, encode_or_report};
 use crate::ownership::{OwnershipEffect, OwnershipMessage, ProposalOutcome};
-use crate::ports::gather::{Gather, Gathered};
-use crate::ports::write::{Verdict, Write};
-use crate::ports::{Key, Monotonic, Prefix, PutCondition, Requests, StoreReply};
+use crate::ports::gather::{BatchGet, FetchedObjects};
+use crate::ports::write::{ConditionalWrite, WriteVerdict};
+use crate::ports::{MonotonicTime, ObjectKey, ObjectPrefix, PutCondition, RequestIdAllocator, StoreReply};
 
 #[derive(Clone, Debug)]
 pub struct ControlProposal {
@@ -38,7 +38,7 @@ pub struct ControlProposal {
 #[derive(Clone, Debug)]
 pub struct ControlCoordinator {
     proposal: ControlProposal,
-    requests: Requests,
+    requests: RequestIdAllocator,
     phase: CoordinatorPhase,
     /// Incarnations with a lease, in any state, in the listing made after the entry was created.
     listed: BTreeSet<Incarnation>,
@@ -50,28 +50,28 @@ pub struct ControlCoordinator {
 #[derive(Clone, Debug)]
 enum CoordinatorPhase {
     /// Checks that all manifests store the active index.
-    Checking(Gather),
+    Checking(BatchGet),
     /// Creates the entry.
-    Creating(Write),
+    Creating(ConditionalWrite),
     /// Lists the nodes that must report. The entry already exists, so an unlisted node reads it at startup (B4).
     Listing {
-        leases: Gather,
-        since: Monotonic,
+        leases: BatchGet,
+        since: MonotonicTime,
     },
     /// Waits for the reports.
     Collecting {
-        since: Monotonic,
+        since: MonotonicTime,
     },
     /// Reads the manifests, which cover the nodes that do not report.
-    Reading(Gather),
+    Reading(BatchGet),
     /// Finds nodes that joined meanwhile. Runs after the manifests were read, so that every owner in them is listed.
     Relisting {
         manifests: BTreeMap<RangeId, Manifest>,
-        leases: Gather,
+        leases: BatchGet,
     },
     /// Writes the decision, or adopts an existing one.
     Deciding {
-        write: Write,
+        write: ConditionalWrite,
         decision: ControlDecision,
     },
     Concluded(ProposalOutcome),
@@ -79,8 +79,8 @@ enum CoordinatorPhase {
 
 impl ControlCoordinator {
     #[must_use]
-    pub fn new(proposal: ControlProposal, requests: Requests) -> Self {
-        let manifests = Gather::keys(proposal.ranges.iter().copied().map(Key::Manifest));
+    pub fn new(proposal: ControlProposal, requests: RequestIdAllocator) -> Self {
+        let manifests = BatchGet::keys(proposal.ranges.iter().copied().map(ObjectKey::Manifest));
         Self {
             proposal,
             requests,
@@ -108,7 +108,7 @@ impl ControlCoordinator {
     /// during the hold.
     pub fn report(
         &mut self,
-        now: Monotonic,
+        now: MonotonicTime,
         from: Incarnation,
         index: ControlIndex,
         frontier: OffsetVector,
@@ -121,7 +121,7 @@ impl ControlCoordinator {
     }
 
     /// Handles a store reply. Returns whether it belongs to a pending request.
-    pub fn reply(&mut self, now: Monotonic, reply: &StoreReply, out: &mut Vec<OwnershipEffect>) -> bool {
+    pub fn reply(&mut self, now: MonotonicTime, reply: &StoreReply, out: &mut Vec<OwnershipEffect>) -> bool {
         let awaited = match &mut self.phase {
             CoordinatorPhase::Creating(write) | CoordinatorPhase::Deciding { write, .. } => write.accept(now, reply),
             CoordinatorPhase::Checking(gather) | CoordinatorPhase::Reading(gather) => gather.accept(now, reply),
@@ -136,7 +136,7 @@ impl ControlCoordinator {
         awaited
     }
 
-    pub fn advance(&mut self, now: Monotonic, out: &mut Vec<OwnershipEffect>) {
+    pub fn advance(&mut self, now: MonotonicTime, out: &mut Vec<OwnershipEffect>) {
         while let Some(next) = self.step(now, out) {
             self.phase = next;
         }
@@ -156,14 +156,14 @@ impl ControlCoordinator {
     }
 
     /// The next phase, if the current one is complete.
-    fn step(&mut self, now: Monotonic, out: &mut Vec<OwnershipEffect>) -> Option<CoordinatorPhase> {
+    fn step(&mut self, now: MonotonicTime, out: &mut Vec<OwnershipEffect>) -> Option<CoordinatorPhase> {
         match &self.phase {
             CoordinatorPhase::Checking(manifests) => self.check_manifests(manifests.done()?, out),
             CoordinatorPhase::Creating(write) => match write.verdict()? {
-                Verdict::Done { .. } => {
-                    Some(CoordinatorPhase::Listing { leases: Gather::prefix(Prefix::Leases), since: now })
+                WriteVerdict::Done { .. } => {
+                    Some(CoordinatorPhase::Listing { leases: BatchGet::prefix(ObjectPrefix::Leases), since: now })
                 }
-                Verdict::Lost { .. } => Some(CoordinatorPhase::Concluded(ProposalOutcome::Superseded)),
+                WriteVerdict::Lost { .. } => Some(CoordinatorPhase::Concluded(ProposalOutcome::Superseded)),
             },
             CoordinatorPhase::Listing { leases, since } => {
                 let since = *since;
@@ -173,7 +173,9 @@ impl ControlCoordinator {
             CoordinatorPhase::Collecting { .. }
                 if self.expected.iter().all(|incarnation| self.reports.contains_key(incarnation)) =>
             {
-                Some(CoordinatorPhase::Reading(Gather::keys(self.proposal.ranges.iter().copied().map(Key::Manifest))))
+                Some(CoordinatorPhase::Reading(BatchGet::keys(
+                    self.proposal.ranges.iter().copied().map(ObjectKey::Manifest),
+                )))
             }
             // The missing nodes are down or unreachable. Any node may abort now.
             CoordinatorPhase::Collecting { since } if now - *since >= HOLD_MAX => {
@@ -184,7 +186,7 @@ impl ControlCoordinator {
                 let manifests = manifests_of(manifests.done()?, out);
                 match manifests {
                     Some(manifests) => {
-                        Some(CoordinatorPhase::Relisting { manifests, leases: Gather::prefix(Prefix::Leases) })
+                        Some(CoordinatorPhase::Relisting { manifests, leases: BatchGet::prefix(ObjectPrefix::Leases) })
                     }
                     None => self.decide(ControlDecision::Aborted, out),
                 }
@@ -195,9 +197,11 @@ impl ControlCoordinator {
             }
             CoordinatorPhase::Deciding { write, decision } => {
                 let decision = match write.verdict()? {
-                    Verdict::Done { .. } => decision.clone(),
+                    WriteVerdict::Done { .. } => decision.clone(),
                     // Another node decided first; the stored decision is final.
-                    Verdict::Lost { found } => decode_or_report(&Key::Decision(self.index()), found.as_ref()?, out)?,
+                    WriteVerdict::Lost { found } => {
+                        decode_or_report(&ObjectKey::Decision(self.index()), found.as_ref()?, out)?
+                    }
                 };
                 self.notify_participants(out);
                 Some(CoordinatorPhase::Concluded(ProposalOutcome::Decided(decision)))
@@ -208,7 +212,7 @@ impl ControlCoordinator {
 
     /// Creates the entry only if all manifests store the active index: no range may fall more than one activation
     /// behind.
-    fn check_manifests(&self, manifests: &Gathered, out: &mut Vec<OwnershipEffect>) -> Option<CoordinatorPhase> {
+    fn check_manifests(&self, manifests: &FetchedObjects, out: &mut Vec<OwnershipEffect>) -> Option<CoordinatorPhase> {
         let manifests = manifests_of(manifests, out);
         let behind = manifests.and_then(|manifests| {
             manifests.values().find(|manifest| manifest.index < self.proposal.active.0).map(|manifest| manifest.range)
@@ -216,19 +220,19 @@ impl ControlCoordinator {
         if let (Some(range), false) = (behind, self.proposal.overridden) {
             return Some(CoordinatorPhase::Concluded(ProposalOutcome::NotReady(range)));
         }
-        let key = Key::Control(self.index());
+        let key = ObjectKey::Control(self.index());
         let body = encode_or_report(&key, &self.proposal.entry, out)?;
-        Some(CoordinatorPhase::Creating(Write::new(key, body, PutCondition::Absent)))
+        Some(CoordinatorPhase::Creating(ConditionalWrite::new(key, body, PutCondition::Absent)))
     }
 
     fn listed(
         &mut self,
-        since: Monotonic,
-        leases: &Gathered,
+        since: MonotonicTime,
+        leases: &FetchedObjects,
         out: &mut Vec<OwnershipEffect>,
     ) -> Option<CoordinatorPhase> {
         for (key, object) in leases {
-            let Key::Lease(incarnation) = key else { continue };
+            let ObjectKey::Lease(incarnation) = key else { continue };
             self.listed.insert(*incarnation);
             let lease: Option<Lease> = object.as_ref().and_then(|object| decode_or_report(key, object, out));
             // An undecodable lease may be active. Wait for its report, and abort on timeout.
@@ -257,9 +261,9 @@ impl ControlCoordinator {
     }
 
     fn decide(&self, decision: ControlDecision, out: &mut Vec<OwnershipEffect>) -> Option<CoordinatorPhase> {
-        let key = Key::Decision(self.index());
+        let key = ObjectKey::Decision(self.index());
         let body = encode_or_report(&key, &decision, out)?;
-        Some(CoordinatorPhase::Deciding { write: Write::new(key, body, PutCondition::Absent), decision })
+        Some(CoordinatorPhase::Deciding { write: ConditionalWrite::new(key, body, PutCondition::Absent), decision })
     }
 
     /// Notifies the participants, so that they need not wait for their next poll.
@@ -274,18 +278,18 @@ impl ControlCoordinator {
 }
 
 /// Decodes all existing manifests; `None` if one is undecodable.
-fn manifests_of(gathered: &Gathered, out: &mut Vec<OwnershipEffect>) -> Option<BTreeMap<RangeId, Manifest>> {
+fn manifests_of(gathered: &FetchedObjects, out: &mut Vec<OwnershipEffect>) -> Option<BTreeMap<RangeId, Manifest>> {
     let mut manifests = BTreeMap::new();
     for (key, object) in gathered {
-        if let (Key::Manifest(range), Some(object)) = (key, object) {
+        if let (ObjectKey::Manifest(range), Some(object)) = (key, object) {
             manifests.insert(*range, decode_or_report(key, object, out)?);
         }
     }
     Some(manifests)
 }
 
-fn holders(leases: &Gathered) -> impl Iterator<Item = Incarnation> {
-    leases.keys().filter_map(|key| if let Key::Lease(incarnation) = key { Some(*incarnation) } else { None })
+fn holders(leases: &FetchedObjects) -> impl Iterator<Item = Incarnation> {
+    leases.keys().filter_map(|key| if let ObjectKey::Lease(incarnation) = key { Some(*incarnation) } else { None })
 }
 
 #[cfg(test)]

@@ -11,17 +11,20 @@ use featuregrid_protocol::mutations::{Plant, enabled};
 use featuregrid_protocol::position::OffsetVector;
 
 use crate::ownership::{OwnershipEffect, OwnershipMessage};
-use crate::ports::write::{Verdict, Write};
-use crate::ports::{GetOutcome, Key, Monotonic, Object, PutCondition, RequestId, Requests, StoreReply, StoreRequest};
+use crate::ports::write::{ConditionalWrite, WriteVerdict};
+use crate::ports::{
+    GetOutcome, MonotonicTime, ObjectKey, PutCondition, RequestId, RequestIdAllocator, StoreReply, StoreRequest,
+    StoredObject,
+};
 
 /// One incarnation's view of the control log.
 #[derive(Clone, Debug)]
 pub struct ControlParticipant {
     me: Incarnation,
-    requests: Requests,
+    requests: RequestIdAllocator,
     /// The entry to create if the control log is empty.
     genesis: Option<ControlEntry>,
-    creating: Option<Write>,
+    creating: Option<ConditionalWrite>,
     /// The first entry without a known decision.
     next: ControlIndex,
     active: Option<(ControlIndex, OffsetVector)>,
@@ -29,7 +32,7 @@ pub struct ControlParticipant {
     state: ParticipantState,
     caught_up: bool,
     reading: Option<RequestId>,
-    due: Monotonic,
+    due: MonotonicTime,
 }
 
 #[derive(Clone, Debug)]
@@ -45,13 +48,13 @@ enum ParticipantState {
 #[derive(Clone, Debug)]
 struct Hold {
     entry: ControlEntry,
-    since: Monotonic,
+    since: MonotonicTime,
     /// The offsets that the node must not pass; set once the data path has stopped.
     frontier: Option<OffsetVector>,
     /// The offsets reported to the coordinator.
     report: OffsetVector,
-    report_due: Monotonic,
-    abort: Option<Write>,
+    report_due: MonotonicTime,
+    abort: Option<ConditionalWrite>,
     /// Whether the node ignores the hold: the mutations of traces B1 and B4.
     ignored: bool,
 }
@@ -60,7 +63,7 @@ impl ControlParticipant {
     /// Starts reading the log at entry 0. The lease must already exist (PROTOCOLS B3): then either the coordinator
     /// lists the lease, or this read finds its entry.
     #[must_use]
-    pub fn new(me: Incarnation, requests: Requests, genesis: Option<ControlEntry>) -> Self {
+    pub fn new(me: Incarnation, requests: RequestIdAllocator, genesis: Option<ControlEntry>) -> Self {
         Self {
             me,
             requests,
@@ -72,7 +75,7 @@ impl ControlParticipant {
             state: ParticipantState::Watching,
             caught_up: false,
             reading: None,
-            due: Monotonic::MIN,
+            due: MonotonicTime::MIN,
         }
     }
 
@@ -128,7 +131,7 @@ impl ControlParticipant {
     /// Records that the data path has stopped at these next offsets.
     pub fn on_held(
         &mut self,
-        now: Monotonic,
+        now: MonotonicTime,
         index: ControlIndex,
         frontier: OffsetVector,
         out: &mut Vec<OwnershipEffect>,
@@ -147,14 +150,14 @@ impl ControlParticipant {
     }
 
     /// Polls immediately because another node has seen entry `index`.
-    pub fn hint(&mut self, now: Monotonic, index: ControlIndex, out: &mut Vec<OwnershipEffect>) {
+    pub fn hint(&mut self, now: MonotonicTime, index: ControlIndex, out: &mut Vec<OwnershipEffect>) {
         if index >= self.next {
             self.due = self.due.min(now);
         }
         self.advance(now, out);
     }
 
-    pub fn advance(&mut self, now: Monotonic, out: &mut Vec<OwnershipEffect>) {
+    pub fn advance(&mut self, now: MonotonicTime, out: &mut Vec<OwnershipEffect>) {
         if let ParticipantState::Holding(hold) = &mut self.state {
             if hold.frontier.is_some() && hold.report_due <= now {
                 hold.report_due = now + REPORT_EVERY;
@@ -166,11 +169,11 @@ impl ControlParticipant {
                     hold.ignored = true;
                     out.push(OwnershipEffect::Abort { index: hold.entry.index });
                 } else if hold.entry.coordinator == self.me || !enabled(Plant::B8OnlyCoordinatorAborts) {
-                    let key = Key::Decision(hold.entry.index);
+                    let key = ObjectKey::Decision(hold.entry.index);
                     if hold.abort.is_none()
                         && let Some(body) = encode_or_report(&key, &ControlDecision::Aborted, out)
                     {
-                        hold.abort = Some(Write::new(key, body, PutCondition::Absent));
+                        hold.abort = Some(ConditionalWrite::new(key, body, PutCondition::Absent));
                     }
                 }
             }
@@ -188,7 +191,7 @@ impl ControlParticipant {
     }
 
     /// Handles a store reply. Returns whether it belongs to a pending request.
-    pub fn reply(&mut self, now: Monotonic, reply: &StoreReply, out: &mut Vec<OwnershipEffect>) -> bool {
+    pub fn reply(&mut self, now: MonotonicTime, reply: &StoreReply, out: &mut Vec<OwnershipEffect>) -> bool {
         let awaited = self.accept(now, reply, out);
         if awaited {
             self.advance(now, out);
@@ -196,14 +199,14 @@ impl ControlParticipant {
         awaited
     }
 
-    fn polled_key(&self) -> Key {
+    fn polled_key(&self) -> ObjectKey {
         match &self.state {
-            ParticipantState::Watching => Key::Control(self.next),
-            ParticipantState::Seen(_) | ParticipantState::Holding(_) => Key::Decision(self.next),
+            ParticipantState::Watching => ObjectKey::Control(self.next),
+            ParticipantState::Seen(_) | ParticipantState::Holding(_) => ObjectKey::Decision(self.next),
         }
     }
 
-    fn accept(&mut self, now: Monotonic, reply: &StoreReply, out: &mut Vec<OwnershipEffect>) -> bool {
+    fn accept(&mut self, now: MonotonicTime, reply: &StoreReply, out: &mut Vec<OwnershipEffect>) -> bool {
         if let Some(creating) = self.creating.as_mut()
             && creating.accept(now, reply)
         {
@@ -219,11 +222,11 @@ impl ControlParticipant {
             && abort.accept(now, reply)
         {
             let decision = match abort.verdict() {
-                Some(Verdict::Done { .. }) => Some(ControlDecision::Aborted),
-                Some(Verdict::Lost { found: Some(object) }) => {
-                    decode_or_report(&Key::Decision(entry.index), object, out)
+                Some(WriteVerdict::Done { .. }) => Some(ControlDecision::Aborted),
+                Some(WriteVerdict::Lost { found: Some(object) }) => {
+                    decode_or_report(&ObjectKey::Decision(entry.index), object, out)
                 }
-                Some(Verdict::Lost { found: None }) | None => None,
+                Some(WriteVerdict::Lost { found: None }) | None => None,
             };
             if let Some(decision) = decision {
                 self.apply_decision(now, decision, out);
@@ -241,7 +244,7 @@ impl ControlParticipant {
     }
 
     /// Handles the result of reading [`Self::polled_key`].
-    fn read(&mut self, now: Monotonic, outcome: &GetOutcome, out: &mut Vec<OwnershipEffect>) {
+    fn read(&mut self, now: MonotonicTime, outcome: &GetOutcome, out: &mut Vec<OwnershipEffect>) {
         let found = match outcome {
             GetOutcome::Unavailable => return,
             GetOutcome::Absent => None,
@@ -250,7 +253,7 @@ impl ControlParticipant {
         match (&self.state, found) {
             (ParticipantState::Watching, None) => self.reached_end(out),
             (ParticipantState::Watching, Some(object)) => {
-                let Some(entry) = decode_or_report(&Key::Control(self.next), object, out) else { return };
+                let Some(entry) = decode_or_report(&ObjectKey::Control(self.next), object, out) else { return };
                 self.due = now;
                 self.on_entry(now, entry, out);
             }
@@ -260,7 +263,7 @@ impl ControlParticipant {
             }
             (ParticipantState::Holding(_), None) => {}
             (ParticipantState::Seen(_) | ParticipantState::Holding(_), Some(object)) => {
-                if let Some(decision) = decode_or_report(&Key::Decision(self.next), object, out) {
+                if let Some(decision) = decode_or_report(&ObjectKey::Decision(self.next), object, out) {
                     self.apply_decision(now, decision, out);
                 }
             }
@@ -271,12 +274,13 @@ impl ControlParticipant {
         if self.next > ControlIndex(0) {
             self.caught_up = true;
         } else if let Some(entry) = &self.genesis {
-            let key = Key::Control(ControlIndex(0));
-            self.creating = encode_or_report(&key, entry, out).map(|body| Write::new(key, body, PutCondition::Absent));
+            let key = ObjectKey::Control(ControlIndex(0));
+            self.creating =
+                encode_or_report(&key, entry, out).map(|body| ConditionalWrite::new(key, body, PutCondition::Absent));
         }
     }
 
-    fn on_entry(&mut self, now: Monotonic, entry: ControlEntry, out: &mut Vec<OwnershipEffect>) {
+    fn on_entry(&mut self, now: MonotonicTime, entry: ControlEntry, out: &mut Vec<OwnershipEffect>) {
         match &entry.change {
             // Genesis needs no decision, because nothing ran before it.
             ControlChange::Genesis { ranges, v0, .. } if entry.index == ControlIndex(0) => {
@@ -289,7 +293,7 @@ impl ControlParticipant {
         }
     }
 
-    fn hold(&mut self, now: Monotonic, entry: ControlEntry, out: &mut Vec<OwnershipEffect>) {
+    fn hold(&mut self, now: MonotonicTime, entry: ControlEntry, out: &mut Vec<OwnershipEffect>) {
         let ignored = !self.caught_up && enabled(Plant::B4JoinerIgnores);
         self.caught_up = true;
         if !ignored {
@@ -306,7 +310,7 @@ impl ControlParticipant {
         }));
     }
 
-    fn apply_decision(&mut self, now: Monotonic, decision: ControlDecision, out: &mut Vec<OwnershipEffect>) {
+    fn apply_decision(&mut self, now: MonotonicTime, decision: ControlDecision, out: &mut Vec<OwnershipEffect>) {
         let entry = match std::mem::replace(&mut self.state, ParticipantState::Watching) {
             ParticipantState::Seen(entry) => entry,
             ParticipantState::Holding(hold) => hold.entry,
@@ -327,8 +331,8 @@ impl ControlParticipant {
 
 /// Decodes an object, or emits [`OwnershipEffect::Damaged`].
 pub(crate) fn decode_or_report<T: codec::StoredRecord>(
-    key: &Key,
-    object: &Object,
+    key: &ObjectKey,
+    object: &StoredObject,
     out: &mut Vec<OwnershipEffect>,
 ) -> Option<T> {
     codec::decode(&object.bytes).map_err(|error| out.push(damaged(key, error))).ok()
@@ -336,14 +340,14 @@ pub(crate) fn decode_or_report<T: codec::StoredRecord>(
 
 /// Encodes a record, or emits [`OwnershipEffect::Damaged`] if it exceeds [`featuregrid_protocol::limits::OBJECT_BYTES_MAX`].
 pub(crate) fn encode_or_report<T: codec::StoredRecord>(
-    key: &Key,
+    key: &ObjectKey,
     record: &T,
     out: &mut Vec<OwnershipEffect>,
 ) -> Option<std::sync::Arc<[u8]>> {
     codec::encode(record).map(Into::into).map_err(|error| out.push(damaged(key, error))).ok()
 }
 
-fn damaged(key: &Key, error: CodecError) -> OwnershipEffect {
+fn damaged(key: &ObjectKey, error: CodecError) -> OwnershipEffect {
     OwnershipEffect::Damaged { key: key.clone(), error }
 }
 

@@ -8,7 +8,7 @@ use thiserror::Error;
 
 use super::OwnershipEngine;
 use crate::ownership::{OwnershipEffect, RangeOwnership};
-use crate::ports::Monotonic;
+use crate::ports::MonotonicTime;
 
 /// Why no range was advanced. Durable state is unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
@@ -32,7 +32,7 @@ impl OwnershipEngine {
     /// manifest write.
     pub fn advance_idle(
         &mut self,
-        now: Monotonic,
+        now: MonotonicTime,
         current: &[(RangeId, PartitionPositions)],
     ) -> Result<(), IdleAdvanceError> {
         if !self.is_running() || !self.is_leased(now) {

@@ -15,8 +15,8 @@ use featuregrid_protocol::mutations::{Plant, enabled};
 
 use crate::ownership::OwnershipEffect;
 use crate::ownership::control::participant::decode_or_report;
-use crate::ports::gather::Gathered;
-use crate::ports::{Etag, Key};
+use crate::ports::gather::FetchedObjects;
+use crate::ports::{ObjectEtag, ObjectKey};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum BootStep {
@@ -67,15 +67,15 @@ pub struct BootPlan {
     /// Earlier incarnations that still have to be fenced.
     pub predecessors: Vec<Incarnation>,
     /// An existing lease to continue; only under the mutation of trace C9.
-    pub adopt: Option<(Lease, Etag)>,
+    pub adopt: Option<(Lease, ObjectEtag)>,
 }
 
 impl BootPlan {
     #[must_use]
-    pub fn choose(node: NodeId, leases: &Gathered, out: &mut Vec<OwnershipEffect>) -> Self {
-        let mut incarnations: BTreeMap<Incarnation, Option<(Lease, Etag)>> = BTreeMap::new();
+    pub fn choose(node: NodeId, leases: &FetchedObjects, out: &mut Vec<OwnershipEffect>) -> Self {
+        let mut incarnations: BTreeMap<Incarnation, Option<(Lease, ObjectEtag)>> = BTreeMap::new();
         for (key, object) in leases {
-            let Key::Lease(incarnation) = key else { continue };
+            let ObjectKey::Lease(incarnation) = key else { continue };
             let lease =
                 object.as_ref().and_then(|object| Some((decode_or_report(key, object, out)?, object.etag.clone())));
             incarnations.insert(*incarnation, lease);

@@ -9,12 +9,12 @@ use featuregrid_protocol::time::Span;
 use super::*;
 use crate::ownership::ProgressSource;
 use crate::ownership::script::*;
-use crate::ports::{Key, StoreRequest};
+use crate::ports::{ObjectKey, StoreRequest};
 
 struct Script {
     engine: OwnershipEngine,
     store: ScriptedStore,
-    now: Monotonic,
+    now: MonotonicTime,
 }
 
 impl Script {
@@ -77,10 +77,10 @@ impl Script {
 
     /// The offsets of the ranges as a successor would read them from the store.
     fn stored(&self) -> Vec<OffsetVector> {
-        let lease: Lease = self.store.read(&Key::Lease(Incarnation { node: NodeId(1), boot: 1 })).unwrap();
+        let lease: Lease = self.store.read(&ObjectKey::Lease(Incarnation { node: NodeId(1), boot: 1 })).unwrap();
         let ranges = self.engine.ranges().into_iter();
         let positions = ranges.map(|range| {
-            let mut manifest = self.store.read(&Key::Manifest(range)).unwrap();
+            let mut manifest = self.store.read(&ObjectKey::Manifest(range)).unwrap();
             lease.record.raise(&mut manifest);
             offsets(&manifest.positions)
         });
@@ -124,5 +124,8 @@ fn due_effects_survive_a_refused_input() {
     assert!(matches!(script.engine.commit(now, range, snapshot), Err(CommitError::Behind { .. })));
     // The lease renewal was due during the refused call.
     let asked = requests(&script.engine.tick(now));
-    assert!(asked.iter().any(|request| matches!(request, StoreRequest::Put { key: Key::Lease(_), .. })), "{asked:?}");
+    assert!(
+        asked.iter().any(|request| matches!(request, StoreRequest::Put { key: ObjectKey::Lease(_), .. })),
+        "{asked:?}"
+    );
 }

@@ -16,14 +16,14 @@ use crate::ownership::{
     CommitError, LeaseHolder, LeaseLoss, LeaseTakeover, OwnershipEffect, OwnershipMessage, ProposalOutcome,
     RangeOwnership,
 };
-use crate::ports::gather::Gather;
-use crate::ports::{Monotonic, Nonces, Prefix, Requests, StoreReply};
+use crate::ports::gather::BatchGet;
+use crate::ports::{MonotonicTime, NonceGenerator, ObjectPrefix, RequestIdAllocator, StoreReply};
 
 impl OwnershipEngine {
     /// Processes an input and returns the resulting effects. Inputs are ignored once the lease is lost.
     pub(super) fn dispatch(
         &mut self,
-        now: Monotonic,
+        now: MonotonicTime,
         input: impl FnOnce(&mut Self, &mut Vec<OwnershipEffect>),
     ) -> Vec<OwnershipEffect> {
         let mut out = std::mem::take(&mut self.deferred_effects);
@@ -51,18 +51,18 @@ impl OwnershipEngine {
     }
 
     /// The request id allocator for a new state machine.
-    pub(super) fn new_request_ids(&mut self) -> Requests {
+    pub(super) fn new_request_ids(&mut self) -> RequestIdAllocator {
         self.last_machine_id += 1;
-        Requests::new(self.engine_id, self.last_machine_id)
+        RequestIdAllocator::new(self.engine_id, self.last_machine_id)
     }
 
-    fn fork_nonces(&mut self) -> Nonces {
-        Nonces::new(self.nonces.next_nonce().0)
+    fn fork_nonces(&mut self) -> NonceGenerator {
+        NonceGenerator::new(self.nonces.next_nonce().0)
     }
 
     pub(super) fn find_boot(&mut self) {
         let requests = self.new_request_ids();
-        self.previous_leases = Some((Gather::prefix(Prefix::LeasesOf(self.node)), requests));
+        self.previous_leases = Some((BatchGet::prefix(ObjectPrefix::LeasesOf(self.node)), requests));
         self.step = BootStep::FindBoot;
     }
 
@@ -74,7 +74,7 @@ impl OwnershipEngine {
     /// Calls `act` with the state of a range and the node-wide context.
     pub(super) fn with_range<T>(
         &mut self,
-        now: Monotonic,
+        now: MonotonicTime,
         range: RangeId,
         act: impl FnOnce(&mut RangeOwnership, OwnershipContext) -> T,
     ) -> Option<T> {
@@ -87,7 +87,7 @@ impl OwnershipEngine {
 
     pub(super) fn commit_by(
         &mut self,
-        now: Monotonic,
+        now: MonotonicTime,
         range: RangeId,
         act: impl FnOnce(&mut RangeOwnership, OwnershipContext, &mut Vec<OwnershipEffect>) -> Result<(), CommitError>,
     ) -> Result<Vec<OwnershipEffect>, CommitError> {
@@ -117,7 +117,7 @@ impl OwnershipEngine {
     }
 
     /// Returns or starts the takeover of an incarnation; `None` for the own one and for those known to have stopped.
-    pub(super) fn takeover(&mut self, now: Monotonic, incarnation: Incarnation) -> Option<&mut LeaseTakeover> {
+    pub(super) fn takeover(&mut self, now: MonotonicTime, incarnation: Incarnation) -> Option<&mut LeaseTakeover> {
         if Some(incarnation) == self.incarnation() || self.fenced.contains_key(&incarnation) {
             return None;
         }
@@ -136,8 +136,8 @@ impl OwnershipEngine {
     }
 
     /// Routes a reply to the state machine that sent the request.
-    pub(super) fn route(&mut self, now: Monotonic, reply: &StoreReply, out: &mut Vec<OwnershipEffect>) {
-        let machine_id = reply.id().lane;
+    pub(super) fn route(&mut self, now: MonotonicTime, reply: &StoreReply, out: &mut Vec<OwnershipEffect>) {
+        let machine_id = reply.id().machine_id;
         if (RANGE_MACHINE_IDS..OTHER_MACHINE_IDS).contains(&machine_id) {
             let leased = self.is_leased(now);
             let index = self.index();
@@ -161,7 +161,7 @@ impl OwnershipEngine {
 
     pub(super) fn handle_message(
         &mut self,
-        now: Monotonic,
+        now: MonotonicTime,
         from: Incarnation,
         message: &OwnershipMessage,
         out: &mut Vec<OwnershipEffect>,
@@ -189,7 +189,7 @@ impl OwnershipEngine {
         }
     }
 
-    fn advance(&mut self, now: Monotonic, out: &mut Vec<OwnershipEffect>) {
+    fn advance(&mut self, now: MonotonicTime, out: &mut Vec<OwnershipEffect>) {
         self.advance_boot(now, out);
         if let Some(lease) = &mut self.lease {
             lease.advance(now, out);
@@ -217,7 +217,7 @@ impl OwnershipEngine {
     }
 
     /// Advances the boot sequence.
-    fn advance_boot(&mut self, now: Monotonic, out: &mut Vec<OwnershipEffect>) {
+    fn advance_boot(&mut self, now: MonotonicTime, out: &mut Vec<OwnershipEffect>) {
         if let Some((previous_leases, requests)) = &mut self.previous_leases {
             out.extend(previous_leases.poll(now, requests).into_iter().map(OwnershipEffect::Store));
         }
@@ -270,20 +270,20 @@ impl OwnershipEngine {
         };
         self.v0 = v0;
         for (range, index) in RangeId::split_evenly(ranges).into_iter().zip(RANGE_MACHINE_IDS..OTHER_MACHINE_IDS) {
-            let requests = Requests::new(self.engine_id, index);
+            let requests = RequestIdAllocator::new(self.engine_id, index);
             let nonces = self.fork_nonces();
             self.ownerships.push(RangeOwnership::new(range, me, requests, nonces));
         }
     }
 
-    fn advance_takeovers(&mut self, now: Monotonic, out: &mut Vec<OwnershipEffect>) {
+    fn advance_takeovers(&mut self, now: MonotonicTime, out: &mut Vec<OwnershipEffect>) {
         self.takeovers.values_mut().for_each(|takeover| takeover.advance(now, out));
         let cleared = self.takeovers.iter().filter(|(_, takeover)| takeover.is_complete());
         self.fenced.extend(cleared.map(|(incarnation, takeover)| (*incarnation, takeover.record())));
         self.takeovers.retain(|_, takeover| !takeover.is_complete() && !takeover.is_alive() && !takeover.is_idle(now));
     }
 
-    fn coordinate(&mut self, now: Monotonic, out: &mut Vec<OwnershipEffect>) {
+    fn coordinate(&mut self, now: MonotonicTime, out: &mut Vec<OwnershipEffect>) {
         let index = self.index();
         if self.coordinator.is_none()
             && let Some(proposed) = self.proposal.take_if(|proposed| proposed.after < index)
@@ -329,7 +329,7 @@ impl OwnershipEngine {
         ));
     }
 
-    fn advance_ranges(&mut self, now: Monotonic, out: &mut Vec<OwnershipEffect>) {
+    fn advance_ranges(&mut self, now: MonotonicTime, out: &mut Vec<OwnershipEffect>) {
         let leased = self.is_leased(now);
         let index = self.index();
         let context = OwnershipContext { now, leased, fenced: &self.fenced, v0: &self.v0, index };
@@ -348,7 +348,7 @@ impl OwnershipEngine {
         }
     }
 
-    fn collect_garbage(&mut self, now: Monotonic, me: Incarnation, out: &mut Vec<OwnershipEffect>) {
+    fn collect_garbage(&mut self, now: MonotonicTime, me: Incarnation, out: &mut Vec<OwnershipEffect>) {
         if self.collector.is_none() {
             self.collector = Some(GarbageCollector::new(now, me, self.garbage_settings, self.new_request_ids()));
         }
@@ -357,7 +357,7 @@ impl OwnershipEngine {
         }
     }
 
-    fn on_lease_loss(&mut self, now: Monotonic, loss: LeaseLoss, out: &mut Vec<OwnershipEffect>) {
+    fn on_lease_loss(&mut self, now: MonotonicTime, loss: LeaseLoss, out: &mut Vec<OwnershipEffect>) {
         if self.step == BootStep::Lease {
             // Another process took this incarnation number first.
             self.lease = None;

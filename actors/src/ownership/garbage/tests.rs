@@ -9,7 +9,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::ownership::script::{bytes, incarnation, requests};
-use crate::ports::objects::Objects;
+use crate::ports::objects::InMemoryObjects;
 use crate::ports::{GetOutcome, PutCondition};
 
 const SETTINGS: GarbageSettings = GarbageSettings { every: Span::seconds(10), age: Span::seconds(60) };
@@ -43,8 +43,8 @@ fn manifest(range: RangeId, owner: u32, parts: &[String]) -> Manifest {
     }
 }
 
-fn at(seconds: i64) -> Monotonic {
-    Monotonic(0) + Span::seconds(seconds)
+fn at(seconds: i64) -> MonotonicTime {
+    MonotonicTime(0) + Span::seconds(seconds)
 }
 
 proptest! {
@@ -58,21 +58,21 @@ proptest! {
     ) {
         let ranges = RangeId::split_evenly(4);
         let name = |at: usize| format!("{at:016x}");
-        let mut objects = Objects::default();
+        let mut objects = InMemoryObjects::default();
         for (number, (range, old, ..)) in parts.iter().enumerate() {
             let written = if *old { at(0) } else { at(50) };
-            objects.put(written, &Key::Part(ranges[*range], name(number)), Arc::from(&b"x"[..]), &PutCondition::Absent);
+            objects.put(written, &ObjectKey::Part(ranges[*range], name(number)), Arc::from(&b"x"[..]), &PutCondition::Absent);
         }
         for range in &ranges {
             let named = parts.iter().enumerate().filter(|(_, part)| part.0 == range.index() && part.2);
             let named: Vec<String> = named.map(|(number, _)| name(number)).collect();
             // Another node has claimed some ranges, unknown to this node.
             let owner = if taken.contains(&range.index()) { 7 } else { 1 };
-            objects.put(at(0), &Key::Manifest(*range), bytes(&manifest(*range, owner, &named)), &PutCondition::Absent);
+            objects.put(at(0), &ObjectKey::Manifest(*range), bytes(&manifest(*range, owner, &named)), &PutCondition::Absent);
         }
         let named = parts.iter().enumerate().filter(|(_, part)| part.3).map(|(number, _)| name(number));
         let held = FakeReferences(owned.clone(), named.collect());
-        let mut collector = GarbageCollector::new(at(90), incarnation(1, 1), SETTINGS, Requests::new(1, 1));
+        let mut collector = GarbageCollector::new(at(90), incarnation(1, 1), SETTINGS, RequestIdAllocator::new(1, 1));
         let mut now = at(100);
         let mut refusals = refusals.into_iter();
         let mut removed = 0;
@@ -101,7 +101,7 @@ proptest! {
         for (number, (range, old, in_manifest, in_pending_write)) in parts.iter().enumerate() {
             let is_garbage = *old && !in_manifest && !in_pending_write && owned.contains(range) && !taken.contains(range);
             garbage += usize::from(is_garbage);
-            let is_there = objects.object(&Key::Part(ranges[*range], name(number))).is_some();
+            let is_there = objects.object(&ObjectKey::Part(ranges[*range], name(number))).is_some();
             prop_assert_eq!(is_there, !is_garbage, "part {}", number);
         }
         prop_assert_eq!(removed, garbage);
@@ -113,14 +113,14 @@ proptest! {
 fn a_write_that_lands_after_the_manifest_was_read_keeps_its_part() {
     let range = RangeId::split_evenly(4)[0];
     let name = format!("{:016x}", 1);
-    let part = Key::Part(range, name.clone());
-    let key = Key::Manifest(range);
-    let mut objects = Objects::default();
+    let part = ObjectKey::Part(range, name.clone());
+    let key = ObjectKey::Manifest(range);
+    let mut objects = InMemoryObjects::default();
     objects.put(at(0), &part, Arc::from(&b"x"[..]), &PutCondition::Absent);
     objects.put(at(0), &key, bytes(&manifest(range, 1, &[])), &PutCondition::Absent);
     let pending = FakeReferences([0].into(), [name.clone()].into());
     let completed = FakeReferences([0].into(), BTreeSet::new());
-    let mut collector = GarbageCollector::new(at(90), incarnation(1, 1), SETTINGS, Requests::new(1, 1));
+    let mut collector = GarbageCollector::new(at(90), incarnation(1, 1), SETTINGS, RequestIdAllocator::new(1, 1));
     for (seconds, held) in [(100, &pending), (101, &pending), (102, &completed), (103, &completed)] {
         let mut out = Vec::new();
         collector.advance(at(seconds), held, &mut out);

@@ -10,19 +10,20 @@ use crate::ports::{PutOutcome, StoreRequest};
 
 fn created() -> (LeaseHolder, StoreRequest) {
     let mut out = Vec::new();
-    let mut holder = LeaseHolder::new(incarnation(1, 4), Requests::new(1, 1), Nonces::new(1), &mut out);
+    let mut holder =
+        LeaseHolder::new(incarnation(1, 4), RequestIdAllocator::new(1, 1), NonceGenerator::new(1), &mut out);
     holder.advance(ms(0), &mut out);
     let create = request(&out);
     (holder, create)
 }
 
-fn answer(holder: &mut LeaseHolder, now: Monotonic, reply: &StoreReply) -> Vec<OwnershipEffect> {
+fn answer(holder: &mut LeaseHolder, now: MonotonicTime, reply: &StoreReply) -> Vec<OwnershipEffect> {
     let mut out = Vec::new();
     assert!(holder.reply(now, reply, &mut out));
     out
 }
 
-fn at(holder: &mut LeaseHolder, now: Monotonic) -> Vec<OwnershipEffect> {
+fn at(holder: &mut LeaseHolder, now: MonotonicTime) -> Vec<OwnershipEffect> {
     let mut out = Vec::new();
     holder.advance(now, &mut out);
     out
@@ -167,16 +168,16 @@ proptest! {
     ) {
         // The holder's clock is the slow one; the world's time is the successor's.
         let mut holder = held();
-        let holder_clock = |world: i64| Monotonic(world / 1000 * slow);
+        let holder_clock = |world: i64| MonotonicTime(world / 1000 * slow);
         report_all_progress(&mut holder);
         let at_sending = sent + 600_000 * 1000 / slow + 1000;
         let renew = request(&at(&mut holder, holder_clock(at_sending)));
         answer(&mut holder, holder_clock(at_sending + flight), &done(&renew, 2));
         let first_sight = at_sending + flight.min(seen);
         let mut observer = crate::ownership::LeaseObserver::default();
-        observer.observe(Monotonic(first_sight), &etag(2));
-        let acts = (0..).map(|step| first_sight + step * 1_000).find(|at| observer.has_expired(Monotonic(*at))).unwrap_or(0);
-        prop_assert!(Monotonic(acts) - Monotonic(first_sight) >= Span::seconds(3));
+        observer.observe(MonotonicTime(first_sight), &etag(2));
+        let acts = (0..).map(|step| first_sight + step * 1_000).find(|at| observer.has_expired(MonotonicTime(*at))).unwrap_or(0);
+        prop_assert!(MonotonicTime(acts) - MonotonicTime(first_sight) >= Span::seconds(3));
         prop_assert!(!holder.is_valid(holder_clock(acts)));
     }
 }

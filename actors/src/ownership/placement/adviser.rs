@@ -16,22 +16,22 @@ use super::{
 use crate::ownership::engine::OwnershipEngine;
 use crate::ownership::planned_move::TransferPhase;
 use crate::ownership::{OwnershipEffect, RangeOwnership};
-use crate::ports::Monotonic;
+use crate::ports::MonotonicTime;
 
 #[derive(Clone, Debug)]
 pub struct Rebalancer {
     me: NodeId,
     replicas: usize,
-    due: Monotonic,
+    due: MonotonicTime,
     /// The members as of the last membership change.
     members: Vec<PlacementMember>,
-    changed: Monotonic,
+    changed: MonotonicTime,
     /// Departed members that may return, with their last state and departure time.
-    absent: BTreeMap<NodeId, (PlacementMember, Monotonic)>,
+    absent: BTreeMap<NodeId, (PlacementMember, MonotonicTime)>,
     /// Incarnations that block a claim and are not live members, and since when.
-    unknown_blockers: BTreeMap<Incarnation, Monotonic>,
+    unknown_blockers: BTreeMap<Incarnation, MonotonicTime>,
     /// Ranges without a known live owner, and since when.
-    orphans: BTreeMap<RangeId, Monotonic>,
+    orphans: BTreeMap<RangeId, MonotonicTime>,
     placement: Placement,
 }
 
@@ -42,9 +42,9 @@ impl Rebalancer {
         Self {
             me,
             replicas,
-            due: Monotonic::MIN,
+            due: MonotonicTime::MIN,
             members: Vec::new(),
-            changed: Monotonic::MIN,
+            changed: MonotonicTime::MIN,
             absent: BTreeMap::new(),
             unknown_blockers: BTreeMap::new(),
             orphans: BTreeMap::new(),
@@ -69,14 +69,14 @@ impl Rebalancer {
 
     /// Whether [`Self::rebalance`] would do something.
     #[must_use]
-    pub fn is_due(&self, now: Monotonic) -> bool {
+    pub fn is_due(&self, now: MonotonicTime) -> bool {
         now >= self.due
     }
 
     /// Call it often; it runs once per [`REBALANCE_EVERY`]. `members` are all known members, including this node.
     pub fn rebalance(
         &mut self,
-        now: Monotonic,
+        now: MonotonicTime,
         members: &[PlacementMember],
         claims: &AnnouncedClaims,
         engine: &mut OwnershipEngine,
@@ -98,7 +98,7 @@ impl Rebalancer {
     /// ownership.
     fn desired_ranges(
         &mut self,
-        now: Monotonic,
+        now: MonotonicTime,
         ranges: &[RangeId],
         claims: &AnnouncedClaims,
         owns: impl Fn(RangeId) -> bool,
@@ -122,7 +122,7 @@ impl Rebalancer {
         let since = |range: RangeId| (range, self.orphans.get(&range).copied().unwrap_or(now));
         // A transfer target may have crashed before announcing its claim, so a released range counts as ownerless.
         let is_orphan = |range: &RangeId| !owns(*range) && (is_free(range) || claims.is_released(*range));
-        let orphans: BTreeMap<RangeId, Monotonic> = ranges.iter().copied().filter(is_orphan).map(since).collect();
+        let orphans: BTreeMap<RangeId, MonotonicTime> = ranges.iter().copied().filter(is_orphan).map(since).collect();
         let inherits = |range: RangeId| {
             let is_due = orphans.get(&range).is_some_and(|since| now - *since >= ORPHANED_AFTER);
             is_due && fallback_owner(range, &candidates) == Some(self.me)
@@ -143,7 +143,7 @@ impl Rebalancer {
     }
 
     /// Records joins and departures.
-    fn update_members(&mut self, now: Monotonic, members: &[PlacementMember]) {
+    fn update_members(&mut self, now: MonotonicTime, members: &[PlacementMember]) {
         if self.members != members {
             for member in &self.members {
                 let is_there =
@@ -164,7 +164,7 @@ impl Rebalancer {
 
     /// Reports suspected and failed nodes to the engine. A renewed lease is never fenced, so a false report only costs
     /// a few requests.
-    fn report_failures(&mut self, now: Monotonic, engine: &mut OwnershipEngine) -> Vec<OwnershipEffect> {
+    fn report_failures(&mut self, now: MonotonicTime, engine: &mut OwnershipEngine) -> Vec<OwnershipEffect> {
         let mut effects = Vec::new();
         for member in self.members.iter().filter(|member| member.node() != self.me) {
             match member.liveness {
@@ -190,7 +190,7 @@ impl Rebalancer {
     /// Transfers misplaced ranges, a few at a time; the limit is higher if this node is leaving.
     fn start_transfers(
         &self,
-        now: Monotonic,
+        now: MonotonicTime,
         ranges: &[RangeId],
         engine: &mut OwnershipEngine,
     ) -> Vec<OwnershipEffect> {

@@ -9,7 +9,7 @@ use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::time::Span;
 
 use crate::ownership::{OwnershipEffect, OwnershipMessage};
-use crate::ports::Monotonic;
+use crate::ports::MonotonicTime;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TransferPhase {
@@ -32,15 +32,15 @@ pub struct TransferSource {
     epoch: Epoch,
     to: Incarnation,
     phase: TransferPhase,
-    since: Monotonic,
-    resend: Monotonic,
+    since: MonotonicTime,
+    resend: MonotonicTime,
     /// The next offsets of the target's replica.
     target_offsets: Option<OffsetVector>,
 }
 
 impl TransferSource {
     #[must_use]
-    pub fn new(now: Monotonic, range: RangeId, epoch: Epoch, to: Incarnation) -> Self {
+    pub fn new(now: MonotonicTime, range: RangeId, epoch: Epoch, to: Incarnation) -> Self {
         Self { range, epoch, to, phase: TransferPhase::Preparing, since: now, resend: now, target_offsets: None }
     }
 
@@ -60,12 +60,12 @@ impl TransferSource {
         self.epoch
     }
 
-    pub fn enter(&mut self, now: Monotonic, phase: TransferPhase) {
+    pub fn enter(&mut self, now: MonotonicTime, phase: TransferPhase) {
         (self.phase, self.since, self.resend) = (phase, now, now);
     }
 
     /// Records that `to` now owns the range.
-    pub fn moved(&mut self, now: Monotonic, to: Incarnation, out: &mut Vec<OwnershipEffect>) {
+    pub fn moved(&mut self, now: MonotonicTime, to: Incarnation, out: &mut Vec<OwnershipEffect>) {
         if self.phase != TransferPhase::Moved || self.to != to {
             self.to = to;
             self.enter(now, TransferPhase::Moved);
@@ -95,7 +95,7 @@ impl TransferSource {
 
     /// Whether the current phase has passed its deadline.
     #[must_use]
-    pub fn is_overdue(&self, now: Monotonic) -> bool {
+    pub fn is_overdue(&self, now: MonotonicTime) -> bool {
         let allowed = match self.phase {
             TransferPhase::Preparing => MOVE_CATCH_UP_MAX,
             TransferPhase::Cutting => MOVE_CUT_MAX,
@@ -108,7 +108,7 @@ impl TransferSource {
     }
 
     /// Resends the message of the current phase when due.
-    pub fn resend_if_due(&mut self, now: Monotonic, out: &mut Vec<OwnershipEffect>) {
+    pub fn resend_if_due(&mut self, now: MonotonicTime, out: &mut Vec<OwnershipEffect>) {
         let range = self.range;
         let epoch = self.epoch;
         let message = match self.phase {

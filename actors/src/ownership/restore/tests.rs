@@ -22,7 +22,7 @@ fn manifest(part: &str) -> Manifest {
     }
 }
 
-fn run(restore: &mut RangeRestore, now: Monotonic, store: &mut ScriptedStore) -> Vec<OwnershipEffect> {
+fn run(restore: &mut RangeRestore, now: MonotonicTime, store: &mut ScriptedStore) -> Vec<OwnershipEffect> {
     let mut out = Vec::new();
     restore.advance(now, &mut out);
     store.serve(out, |reply, out| assert!(restore.reply(now, reply, out)))
@@ -31,7 +31,7 @@ fn run(restore: &mut RangeRestore, now: Monotonic, store: &mut ScriptedStore) ->
 #[test]
 fn a_range_without_a_manifest_begins_at_genesis() {
     let range = manifest("x").range;
-    let mut restore = RangeRestore::new(range, Requests::new(1, 1), None);
+    let mut restore = RangeRestore::new(range, RequestIdAllocator::new(1, 1), None);
     let seen = run(&mut restore, ms(0), &mut ScriptedStore::default());
     assert_eq!(seen, [OwnershipEffect::Restored { range, manifest: None, parts: Vec::new() }]);
     assert!(restore.has_ended());
@@ -41,11 +41,11 @@ fn a_range_without_a_manifest_begins_at_genesis() {
 fn missing_part_retries_with_the_newer_manifest() {
     let range = manifest("x").range;
     let mut store = ScriptedStore::default();
-    store.put(Key::Manifest(range), &manifest("gone"));
-    let mut restore = RangeRestore::new(range, Requests::new(1, 1), None);
+    store.put(ObjectKey::Manifest(range), &manifest("gone"));
+    let mut restore = RangeRestore::new(range, RequestIdAllocator::new(1, 1), None);
     assert_eq!(run(&mut restore, ms(0), &mut store), []);
-    store.put(Key::Manifest(range), &manifest("here"));
-    store.write(Key::Part(range, "here".to_owned()), Arc::from(&b"here"[..]));
+    store.put(ObjectKey::Manifest(range), &manifest("here"));
+    store.write(ObjectKey::Part(range, "here".to_owned()), Arc::from(&b"here"[..]));
     assert_eq!(run(&mut restore, ms(499), &mut store), []);
     let seen = run(&mut restore, ms(500), &mut store);
     let manifest = Some(Arc::new(manifest("here")));
@@ -57,18 +57,18 @@ fn restored_positions_include_the_owners_record() {
     let range = manifest("x").range;
     let owner = incarnation(2, 1);
     let mut store = ScriptedStore::default();
-    store.write(Key::Part(range, "x".to_owned()), Arc::from(&b"x"[..]));
+    store.write(ObjectKey::Part(range, "x".to_owned()), Arc::from(&b"x"[..]));
     let old = Manifest { owner: Some(owner), ..manifest("x") };
     let new = Manifest { nonce: Nonce(10), ..old.clone() };
     let mut record = NodeRecord::default();
     record.add(&[(PartitionId(0), PartitionPosition::start(7))].into(), [&new]);
     let lease = Lease { holder: owner, sequence: 1, state: LeaseState::Fenced, nonce: Nonce(1), record };
-    store.put(Key::Lease(owner), &lease);
-    store.put(Key::Manifest(range), &old);
+    store.put(ObjectKey::Lease(owner), &lease);
+    store.put(ObjectKey::Manifest(range), &old);
     // The record refers to a later manifest than the one read; the log may lack records that the older one needs.
-    let mut restore = RangeRestore::new(range, Requests::new(1, 1), None);
+    let mut restore = RangeRestore::new(range, RequestIdAllocator::new(1, 1), None);
     assert_eq!(run(&mut restore, ms(0), &mut store), []);
-    store.put(Key::Manifest(range), &new);
+    store.put(ObjectKey::Manifest(range), &new);
     let seen = run(&mut restore, ms(500), &mut store);
     let [OwnershipEffect::Restored { manifest: Some(manifest), parts, .. }] = &seen[..] else { panic!("{seen:?}") };
     assert_eq!((offsets(&manifest.positions), parts.len()), (v(&[(0, 7)]), 1));
@@ -77,9 +77,9 @@ fn restored_positions_include_the_owners_record() {
 #[test]
 fn an_owner_reads_parts_only() {
     let known = manifest("x");
-    let mut restore = RangeRestore::new(known.range, Requests::new(1, 1), Some(known.clone()));
+    let mut restore = RangeRestore::new(known.range, RequestIdAllocator::new(1, 1), Some(known.clone()));
     let mut out = Vec::new();
     restore.advance(ms(0), &mut out);
-    let key = Key::Part(known.range, "x".to_owned());
+    let key = ObjectKey::Part(known.range, "x".to_owned());
     assert!(matches!(request(&out), StoreRequest::Get { key: asked, .. } if asked == key));
 }

@@ -21,27 +21,27 @@ fn lease(sequence: u64, state: LeaseState) -> Lease {
     Lease { holder: victim(), sequence, state, nonce: Nonce(sequence), record: record(sequence) }
 }
 
-fn at(takeover: &mut LeaseTakeover, now: Monotonic) -> Vec<OwnershipEffect> {
+fn at(takeover: &mut LeaseTakeover, now: MonotonicTime) -> Vec<OwnershipEffect> {
     let mut out = Vec::new();
     takeover.advance(now, &mut out);
     out
 }
 
-fn answer(takeover: &mut LeaseTakeover, now: Monotonic, reply: &StoreReply) -> Vec<OwnershipEffect> {
+fn answer(takeover: &mut LeaseTakeover, now: MonotonicTime, reply: &StoreReply) -> Vec<OwnershipEffect> {
     let mut out = Vec::new();
     assert!(takeover.reply(now, reply, &mut out));
     out
 }
 
 fn down() -> LeaseTakeover {
-    let mut takeover = LeaseTakeover::new(victim(), Requests::new(1, 1), Nonces::new(1));
+    let mut takeover = LeaseTakeover::new(victim(), RequestIdAllocator::new(1, 1), NonceGenerator::new(1));
     takeover.replaced(ms(0));
     takeover
 }
 
 #[test]
 fn lease_is_not_fenced_while_renewed() {
-    let mut takeover = LeaseTakeover::new(victim(), Requests::new(1, 1), Nonces::new(1));
+    let mut takeover = LeaseTakeover::new(victim(), RequestIdAllocator::new(1, 1), NonceGenerator::new(1));
     let mut poll = |now: i64, sequence: u64| {
         takeover.down(ms(now));
         let read = request(&at(&mut takeover, ms(now)));
@@ -57,7 +57,7 @@ fn lease_is_not_fenced_while_renewed() {
 fn fencing() -> (LeaseTakeover, StoreRequest) {
     let mut takeover = down();
     let read = request(&at(&mut takeover, ms(0)));
-    assert_eq!(read, StoreRequest::Get { id: read.id(), key: Key::Lease(victim()), bytes: None });
+    assert_eq!(read, StoreRequest::Get { id: read.id(), key: ObjectKey::Lease(victim()), bytes: None });
     let fence = request(&answer(&mut takeover, ms(100), &found(&read, &lease(7, LeaseState::Active), 5)));
     assert_eq!(condition(&fence), PutCondition::Matches(etag(5)));
     let written: Lease = body(&fence);
@@ -124,7 +124,7 @@ fn missing_lease_is_created_as_fenced() {
 
 #[test]
 fn a_suspect_is_only_watched() {
-    let mut takeover = LeaseTakeover::new(victim(), Requests::new(1, 1), Nonces::new(1));
+    let mut takeover = LeaseTakeover::new(victim(), RequestIdAllocator::new(1, 1), NonceGenerator::new(1));
     takeover.suspected(ms(0));
     let read = request(&at(&mut takeover, ms(0)));
     assert_eq!(answer(&mut takeover, ms(100), &found(&read, &lease(7, LeaseState::Active), 5)), []);
@@ -140,7 +140,7 @@ fn a_suspect_is_only_watched() {
 
 #[test]
 fn c5_the_record_is_that_of_the_version_that_was_fenced() {
-    let mut takeover = LeaseTakeover::new(victim(), Requests::new(1, 1), Nonces::new(1));
+    let mut takeover = LeaseTakeover::new(victim(), RequestIdAllocator::new(1, 1), NonceGenerator::new(1));
     takeover.suspected(ms(0));
     let read = request(&at(&mut takeover, ms(0)));
     answer(&mut takeover, ms(1), &found(&read, &lease(7, LeaseState::Active), 5));
@@ -157,7 +157,7 @@ fn c5_the_record_is_that_of_the_version_that_was_fenced() {
 
 #[test]
 fn takeover_becomes_idle_without_new_suspicion() {
-    let mut takeover = LeaseTakeover::new(victim(), Requests::new(1, 1), Nonces::new(1));
+    let mut takeover = LeaseTakeover::new(victim(), RequestIdAllocator::new(1, 1), NonceGenerator::new(1));
     takeover.suspected(ms(1_000));
     assert!(!takeover.is_idle(ms(4_000)));
     assert!(takeover.is_idle(ms(4_001)));

@@ -8,7 +8,7 @@ use featuregrid_protocol::position::PartitionPosition;
 
 use super::*;
 use crate::ownership::script::*;
-use crate::ports::{Key, PutOutcome, StoreRequest};
+use crate::ports::{ObjectKey, PutOutcome, StoreRequest};
 
 fn range() -> RangeId {
     RangeId::split_evenly(4)[1]
@@ -25,7 +25,7 @@ fn successor() -> Incarnation {
 struct Script {
     ownership: RangeOwnership,
     store: ScriptedStore,
-    now: Monotonic,
+    now: MonotonicTime,
     leased: bool,
     v0: OffsetVector,
     fenced: FencedNodes,
@@ -33,7 +33,7 @@ struct Script {
 
 impl Script {
     fn new() -> Self {
-        let ownership = RangeOwnership::new(range(), me(), Requests::new(1, 1), Nonces::new(1));
+        let ownership = RangeOwnership::new(range(), me(), RequestIdAllocator::new(1, 1), NonceGenerator::new(1));
         let v0 = v(&[(0, 5)]);
         let fenced = FencedNodes::new();
         Self { ownership, store: ScriptedStore::default(), now: ms(0), leased: true, v0, fenced }
@@ -85,7 +85,7 @@ impl Script {
     }
 
     fn manifest(&self) -> Manifest {
-        self.store.read(&Key::Manifest(range())).unwrap()
+        self.store.read(&ObjectKey::Manifest(range())).unwrap()
     }
 
     /// Owned in epoch 1.
@@ -183,7 +183,7 @@ fn commit_requires_a_lease_and_no_pending_write() {
 fn owner_is_demoted_if_the_manifest_names_another() {
     let mut script = Script::owned();
     let stored = Manifest { epoch: Epoch(2), owner: Some(successor()), ..script.manifest() };
-    script.store.put(Key::Manifest(range()), &stored);
+    script.store.put(ObjectKey::Manifest(range()), &stored);
     let (_, out) = script.act(|ownership, context, out| ownership.commit(context, snapshot(9), out));
     let seen = script.serve(out);
     assert_eq!(seen, [OwnershipEffect::Demote { range: range(), epoch: Epoch(1), to: Some(successor()) }]);
@@ -194,7 +194,7 @@ fn owner_is_demoted_if_the_manifest_names_another() {
 fn foreign_write_with_own_incarnation_reveals_a_duplicate_process() {
     let mut script = Script::owned();
     let stored = Manifest { nonce: featuregrid_protocol::ids::Nonce(5), ..script.manifest() };
-    script.store.put(Key::Manifest(range()), &stored);
+    script.store.put(ObjectKey::Manifest(range()), &stored);
     let (_, out) = script.act(|ownership, context, out| ownership.commit(context, snapshot(9), out));
     script.serve(out);
     assert!(script.ownership.has_duplicate_process());
@@ -250,7 +250,7 @@ fn transfer_ends_with_the_targets_claim_and_a_hint() {
 fn losing_the_range_ends_its_transfer() {
     let (mut script, release) = Script::releasing();
     let stored = Manifest { epoch: Epoch(2), owner: Some(successor()), ..script.manifest() };
-    script.store.put(Key::Manifest(range()), &stored);
+    script.store.put(ObjectKey::Manifest(range()), &stored);
     let seen = script.serve(vec![OwnershipEffect::Store(release)]);
     assert_eq!(seen, [OwnershipEffect::Demote { range: range(), epoch: Epoch(1), to: Some(successor()) }]);
     assert!(script.ownership.outgoing_transfer().is_none(), "the transfer ends with the ownership");
@@ -314,7 +314,7 @@ fn range_is_reclaimed_from_an_unresponsive_target() {
 fn range_is_not_reclaimed_after_the_target_claimed_it() {
     let mut script = Script::released();
     let stored = Manifest { epoch: Epoch(2), owner: Some(successor()), released_to: None, ..script.manifest() };
-    script.store.put(Key::Manifest(range()), &stored);
+    script.store.put(ObjectKey::Manifest(range()), &stored);
     let out = script.later(MOVE_RECLAIM_AFTER);
     assert_eq!(other_effects(&script.serve(out)), [released_message(), moved()]);
     assert_eq!((script.ownership.role(), script.ownership.hint()), (RangeRole::Standby, Some(successor())));
@@ -325,7 +325,7 @@ fn range_is_not_reclaimed_after_the_target_claimed_it() {
 fn target_catches_up_and_claims() {
     let mut script = Script::new();
     let owned = Manifest { owner: Some(incarnation(3, 1)), ..Script::owned().manifest() };
-    script.store.put(Key::Manifest(range()), &owned);
+    script.store.put(ObjectKey::Manifest(range()), &owned);
     let prepare = OwnershipMessage::Prepare { range: range(), epoch: Epoch(1) };
     script.ownership.applied(v(&[(0, 30)]));
     let report = OwnershipMessage::CatchingUp { range: range(), epoch: Epoch(1), v: v(&[(0, 30)]) };
@@ -336,7 +336,7 @@ fn target_catches_up_and_claims() {
     assert_eq!(script.receive(incarnation(3, 1), prepare), []);
     assert_eq!(script.later(MOVE_RESEND_EVERY), [report]);
     let released = Manifest { owner: None, released_to: Some(me()), ..owned };
-    script.store.put(Key::Manifest(range()), &released);
+    script.store.put(ObjectKey::Manifest(range()), &released);
     let out = script.receive(incarnation(3, 1), OwnershipMessage::Released { range: range(), epoch: Epoch(1) });
     let seen = script.serve(out);
     let manifest = Arc::new(script.manifest());
@@ -356,7 +356,7 @@ fn target_claims_if_the_source_crashes_after_the_release() {
     let mut script = Script::new();
     script.receive(successor(), OwnershipMessage::Prepare { range: range(), epoch: Epoch(1) });
     let released = Manifest { owner: None, released_to: Some(me()), ..Script::owned().manifest() };
-    script.store.put(Key::Manifest(range()), &released);
+    script.store.put(ObjectKey::Manifest(range()), &released);
     let out = script.later(RECONCILE_EVERY);
     script.serve(out);
     assert_eq!(script.ownership.role(), RangeRole::Owner);
@@ -375,7 +375,7 @@ fn cancelled_target_leaves_standby() {
 fn refused_claim_notifies_the_target_of_a_release() {
     let mut script = Script::new();
     let released = Manifest { owner: None, released_to: Some(successor()), ..Script::owned().manifest() };
-    script.store.put(Key::Manifest(range()), &released);
+    script.store.put(ObjectKey::Manifest(range()), &released);
     script.ownership.set_desired(true);
     let out = script.tick();
     assert_eq!(script.serve(out), [released_message()]);

@@ -6,27 +6,27 @@ use featuregrid_protocol::time::Span;
 use proptest::prelude::*;
 
 use super::*;
-use crate::ports::{Etag, Listed};
+use crate::ports::{ListedObject, ObjectEtag};
 
-fn key(node: u32) -> Key {
-    Key::Lease(Incarnation { node: NodeId(node), boot: 1 })
+fn key(node: u32) -> ObjectKey {
+    ObjectKey::Lease(Incarnation { node: NodeId(node), boot: 1 })
 }
 
-fn listed(node: u32) -> Listed {
-    Listed { key: key(node), bytes: 0, age: Span(0) }
+fn listed(node: u32) -> ListedObject {
+    ListedObject { key: key(node), bytes: 0, age: Span(0) }
 }
 
-fn object(key: &Key) -> Object {
-    Object { bytes: Arc::from(key.path().as_bytes()), etag: Etag("1".to_owned()) }
+fn object(key: &ObjectKey) -> StoredObject {
+    StoredObject { bytes: Arc::from(key.path().as_bytes()), etag: ObjectEtag("1".to_owned()) }
 }
 
 proptest! {
     #[test]
     fn everything_listed_is_read(count in 0u32..100, refusals in prop::collection::vec(any::<(u8, bool)>(), 0..200)) {
-        let mut gather = Gather::prefix(Prefix::Leases);
-        let mut requests = Requests::new(1, 1);
+        let mut gather = BatchGet::prefix(ObjectPrefix::Leases);
+        let mut requests = RequestIdAllocator::new(1, 1);
         let mut open: Vec<StoreRequest> = Vec::new();
-        let mut now = Monotonic(0);
+        let mut now = MonotonicTime(0);
         let mut refusals = refusals.into_iter();
         while gather.done().is_none() {
             open.extend(gather.poll(now, &mut requests));
@@ -45,7 +45,7 @@ proptest! {
             prop_assert!(gather.accept(now, &reply));
             prop_assert!(!gather.accept(now, &reply), "a reply counts once");
         }
-        let want: Gathered = (0..count).map(|n| (key(n), (n != 3).then(|| object(&key(n))))).collect();
+        let want: FetchedObjects = (0..count).map(|n| (key(n), (n != 3).then(|| object(&key(n))))).collect();
         prop_assert_eq!(gather.done(), Some(&want));
     }
 }

@@ -6,14 +6,14 @@ use proptest::prelude::*;
 use super::*;
 use crate::ports::RequestId;
 
-const KEY: Key = Key::Control(featuregrid_protocol::ids::ControlIndex(1));
+const KEY: ObjectKey = ObjectKey::Control(featuregrid_protocol::ids::ControlIndex(1));
 
 fn bytes(text: &str) -> Arc<[u8]> {
     Arc::from(text.as_bytes())
 }
 
-fn etag(text: &str) -> Etag {
-    Etag(text.to_owned())
+fn etag(text: &str) -> ObjectEtag {
+    ObjectEtag(text.to_owned())
 }
 
 fn put(reply: PutOutcome, request: &StoreRequest) -> StoreReply {
@@ -24,19 +24,19 @@ fn get(reply: GetOutcome, request: &StoreRequest) -> StoreReply {
     StoreReply::Get { id: request.id(), outcome: reply }
 }
 
-fn started() -> (Write, Requests, StoreRequest) {
-    let mut write = Write::new(KEY, bytes("mine"), PutCondition::Matches(etag("old")));
-    let mut requests = Requests::new(1, 1);
-    let request = write.poll(Monotonic(0), &mut requests).unwrap();
+fn started() -> (ConditionalWrite, RequestIdAllocator, StoreRequest) {
+    let mut write = ConditionalWrite::new(KEY, bytes("mine"), PutCondition::Matches(etag("old")));
+    let mut requests = RequestIdAllocator::new(1, 1);
+    let request = write.poll(MonotonicTime(0), &mut requests).unwrap();
     (write, requests, request)
 }
 
 #[test]
 fn an_unknown_outcome_sends_the_same_again() {
     let (mut write, mut requests, first) = started();
-    assert!(write.accept(Monotonic(5), &put(PutOutcome::Unknown, &first)));
-    assert_eq!(write.poll(Monotonic(5), &mut requests), None);
-    let later = Monotonic(5) + STORE_RETRY_AFTER;
+    assert!(write.accept(MonotonicTime(5), &put(PutOutcome::Unknown, &first)));
+    assert_eq!(write.poll(MonotonicTime(5), &mut requests), None);
+    let later = MonotonicTime(5) + STORE_RETRY_AFTER;
     let second = write.poll(later, &mut requests).unwrap();
     assert_ne!(first.id(), second.id());
     let same = StoreRequest::Put {
@@ -47,27 +47,27 @@ fn an_unknown_outcome_sends_the_same_again() {
     };
     assert_eq!(second, same);
     assert!(write.accept(later, &put(PutOutcome::Done(etag("new")), &second)));
-    assert_eq!(write.verdict(), Some(&Verdict::Done { etag: etag("new"), sent: later }));
+    assert_eq!(write.verdict(), Some(&WriteVerdict::Done { etag: etag("new"), sent: later }));
 }
 
 #[test]
 fn a_412_after_an_unknown_outcome_reads_back() {
     for (found, verdict) in [
-        ("mine", Verdict::Done { etag: etag("now"), sent: Monotonic(0) }),
-        ("theirs", Verdict::Lost { found: Some(Object { bytes: bytes("theirs"), etag: etag("now") }) }),
+        ("mine", WriteVerdict::Done { etag: etag("now"), sent: MonotonicTime(0) }),
+        ("theirs", WriteVerdict::Lost { found: Some(StoredObject { bytes: bytes("theirs"), etag: etag("now") }) }),
     ] {
         let (mut write, mut requests, first) = started();
-        write.accept(Monotonic(5), &put(PutOutcome::Unknown, &first));
-        let second = write.poll(Monotonic(5) + STORE_RETRY_AFTER, &mut requests).unwrap();
-        write.accept(Monotonic(200_000), &put(PutOutcome::Lost, &second));
+        write.accept(MonotonicTime(5), &put(PutOutcome::Unknown, &first));
+        let second = write.poll(MonotonicTime(5) + STORE_RETRY_AFTER, &mut requests).unwrap();
+        write.accept(MonotonicTime(200_000), &put(PutOutcome::Lost, &second));
         assert_eq!(write.verdict(), None);
-        let read = write.poll(Monotonic(200_000), &mut requests).unwrap();
+        let read = write.poll(MonotonicTime(200_000), &mut requests).unwrap();
         assert_eq!(read, StoreRequest::Get { id: read.id(), key: KEY, bytes: None });
-        write.accept(Monotonic(300_000), &get(GetOutcome::Unavailable, &read));
+        write.accept(MonotonicTime(300_000), &get(GetOutcome::Unavailable, &read));
         assert_eq!(write.verdict(), None);
-        let read = write.poll(Monotonic(300_000) + STORE_RETRY_AFTER, &mut requests).unwrap();
-        let object = Object { bytes: bytes(found), etag: etag("now") };
-        write.accept(Monotonic(500_000), &get(GetOutcome::Found(object), &read));
+        let read = write.poll(MonotonicTime(300_000) + STORE_RETRY_AFTER, &mut requests).unwrap();
+        let object = StoredObject { bytes: bytes(found), etag: etag("now") };
+        write.accept(MonotonicTime(500_000), &get(GetOutcome::Found(object), &read));
         assert_eq!(write.verdict(), Some(&verdict));
     }
 }
@@ -75,12 +75,12 @@ fn a_412_after_an_unknown_outcome_reads_back() {
 #[test]
 fn unrelated_and_late_replies_are_ignored() {
     let (mut write, mut requests, first) = started();
-    let other = RequestId { lane: 9, ..first.id() };
-    assert!(!write.accept(Monotonic(1), &StoreReply::Put { id: other, outcome: PutOutcome::Lost }));
-    assert!(write.accept(Monotonic(1), &put(PutOutcome::Retry, &first)));
-    assert!(!write.accept(Monotonic(2), &put(PutOutcome::Done(etag("x")), &first)));
+    let other = RequestId { machine_id: 9, ..first.id() };
+    assert!(!write.accept(MonotonicTime(1), &StoreReply::Put { id: other, outcome: PutOutcome::Lost }));
+    assert!(write.accept(MonotonicTime(1), &put(PutOutcome::Retry, &first)));
+    assert!(!write.accept(MonotonicTime(2), &put(PutOutcome::Done(etag("x")), &first)));
     assert_eq!(write.verdict(), None);
-    assert!(write.poll(Monotonic(1) + STORE_RETRY_AFTER, &mut requests).is_some());
+    assert!(write.poll(MonotonicTime(1) + STORE_RETRY_AFTER, &mut requests).is_some());
 }
 
 /// A single versioned object; the test controls when writes arrive.
@@ -103,13 +103,13 @@ impl Store {
         }
         self.versions += 1;
         self.object = Some((Arc::clone(body), self.versions));
-        PutOutcome::Done(Etag(self.versions.to_string()))
+        PutOutcome::Done(ObjectEtag(self.versions.to_string()))
     }
 
     fn get(&self) -> GetOutcome {
         match &self.object {
             Some((bytes, version)) => {
-                GetOutcome::Found(Object { bytes: Arc::clone(bytes), etag: Etag(version.to_string()) })
+                GetOutcome::Found(StoredObject { bytes: Arc::clone(bytes), etag: ObjectEtag(version.to_string()) })
             }
             None => GetOutcome::Absent,
         }
@@ -123,10 +123,10 @@ proptest! {
     fn at_most_one_writer_wins(choices in prop::collection::vec(0u8..12, 1..80)) {
         let mut store = Store::default();
         let mut writers: Vec<_> = ["left", "right"].iter().enumerate()
-            .map(|(lane, body)| (Write::new(KEY, bytes(body), PutCondition::Absent), Requests::new(1, lane as u32)))
+            .map(|(machine_id, body)| (ConditionalWrite::new(KEY, bytes(body), PutCondition::Absent), RequestIdAllocator::new(1, machine_id as u32)))
             .collect();
         let mut landing: VecDeque<StoreRequest> = VecDeque::new();
-        let mut now = Monotonic(0);
+        let mut now = MonotonicTime(0);
         let mut lost: Vec<&str> = Vec::new();
         for choice in choices.iter().copied().chain(std::iter::repeat_n(0, 40)) {
             now = now + STORE_RETRY_AFTER;
@@ -147,10 +147,10 @@ proptest! {
                 write.accept(now, &reply);
             }
             for ((write, _), body) in writers.iter().zip(["left", "right"]) {
-                let stands = store.object.as_ref().is_some_and(|(bytes, _)| bytes[..] == *body.as_bytes());
+                let is_stored = store.object.as_ref().is_some_and(|(bytes, _)| bytes[..] == *body.as_bytes());
                 match write.verdict() {
-                    Some(Verdict::Done { .. }) => prop_assert!(stands, "{body} was told that it won"),
-                    Some(Verdict::Lost { .. }) => { prop_assert!(!stands, "{body} was told that it lost"); lost.push(body); }
+                    Some(WriteVerdict::Done { .. }) => prop_assert!(is_stored, "{body} was told that it won"),
+                    Some(WriteVerdict::Lost { .. }) => { prop_assert!(!is_stored, "{body} was told that it lost"); lost.push(body); }
                     None => {}
                 }
             }

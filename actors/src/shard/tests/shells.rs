@@ -21,7 +21,7 @@ use crate::host::{
     ShardReadOutcome, ShardStopped, SharedFrame, SupervisedChild,
 };
 use crate::ownership::control::ActivationHistory;
-use crate::ports::Monotonic;
+use crate::ports::MonotonicTime;
 use crate::shard::{RangeSnapshot, Selection, Shard, ViewReading};
 use crate::window::AsOf;
 
@@ -95,7 +95,7 @@ impl World {
         let ranges: Arc<RangeSet> = Arc::new(self.ranges.iter().copied().collect());
         for (turn, (partition, from, to)) in self.cuts.iter().enumerate() {
             let frame = self.log.frame(&self.plan, *partition, *from, *to);
-            handle.apply(Arc::new(SharedFrame::new(frame, Arc::clone(&ranges), 1, Monotonic(0)))).await?;
+            handle.apply(Arc::new(SharedFrame::new(frame, Arc::clone(&ranges), 1, MonotonicTime(0)))).await?;
             for _ in 0..pauses[turn % pauses.len()] % 4 {
                 yield_now().await;
             }

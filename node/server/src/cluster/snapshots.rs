@@ -21,7 +21,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 use featuregrid_actors::ownership::{CommitError, EncodedSnapshot};
-use featuregrid_actors::ports::Monotonic;
+use featuregrid_actors::ports::MonotonicTime;
 use featuregrid_actors::snapshot::cadence::Cadence;
 use featuregrid_actors::snapshot::compaction::base_is_due;
 use featuregrid_protocol::limits::{BLOCK_BYTES, ID_BYTES_MAX, PART_BYTES_MAX, SNAPSHOT_RECORDS};
@@ -171,7 +171,7 @@ async fn run(shared: Shared, cadence: Arc<Mutex<Cadence>>, applied: Applied) {
     }
     let mut known = BTreeSet::new();
     let mut attempts: JoinSet<(RangeId, Result<Turn, FailedError>)> = JoinSet::new();
-    let mut complained = Monotonic::MIN;
+    let mut complained = MonotonicTime::MIN;
     let mut ticks = tokio::time::interval(LOOK_EVERY);
     loop {
         tokio::select! {

@@ -7,7 +7,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use featuregrid_actors::ports::{Etag, Key, PutCondition, PutOutcome, Requests, StoreReply, StoreRequest};
+use featuregrid_actors::ports::{
+    ObjectEtag, ObjectKey, PutCondition, PutOutcome, RequestIdAllocator, StoreReply, StoreRequest,
+};
 use featuregrid_protocol::codec::{self, CodecError};
 use featuregrid_protocol::history::{HistoryBookmark, HistoryFileMetadata, HistoryLink, METADATA_KEY};
 use featuregrid_protocol::ids::{Offset, PartitionId};
@@ -22,7 +24,7 @@ use crate::object_store::read::try_get;
 #[derive(Debug)]
 pub struct Chain {
     store: Arc<dyn ObjectStore>,
-    requests: Requests,
+    requests: RequestIdAllocator,
     source: String,
     partition: PartitionId,
     /// The end of the last known file.
@@ -30,7 +32,7 @@ pub struct Chain {
     /// False if a file may have been appended at `end`.
     is_certain: bool,
     /// The version of the bookmark, if known.
-    bookmark: Option<Etag>,
+    bookmark: Option<ObjectEtag>,
     /// A lower bound of the bookmark's offset.
     marked: Offset,
 }
@@ -46,7 +48,7 @@ impl Chain {
         partition: PartitionId,
     ) -> Result<Option<Self>, HistoryError> {
         let Some((end, etag)) = bookmark(&*store, partition).await? else { return Ok(None) };
-        let requests = Requests::new(entropy::number(), 0);
+        let requests = RequestIdAllocator::new(entropy::number(), 0);
         let source = source.to_owned();
         let bookmark = Some(etag);
         Ok(Some(Self { store, requests, source, partition, end, is_certain: false, bookmark, marked: end.next }))
@@ -62,8 +64,8 @@ impl Chain {
         partition: PartitionId,
         begin: HistoryLink,
     ) -> Result<Self, HistoryError> {
-        let id = Requests::new(entropy::number(), 0).next_id();
-        let key = Key::Bookmark(partition);
+        let id = RequestIdAllocator::new(entropy::number(), 0).next_id();
+        let key = ObjectKey::Bookmark(partition);
         let body = encoded(partition, begin)?;
         // The outcome is irrelevant: the first bookmark that lands defines the start.
         store.perform(StoreRequest::Put { id, key, body, condition: PutCondition::Absent }).await;
@@ -90,7 +92,7 @@ impl Chain {
                 Some(Some(object)) => {
                     let damaged = |why| HistoryError::Damaged(key.path(), self.store.place(), why);
                     let contents = contents(object.bytes).map_err(damaged)?;
-                    if Key::History(contents.to.file(&self.source, self.partition)) == key {
+                    if ObjectKey::History(contents.to.file(&self.source, self.partition)) == key {
                         return Err(damaged("it contains no offsets".to_owned()));
                     }
                     self.end = contents.to;
@@ -133,7 +135,7 @@ impl Chain {
         }
         let (Some(etag), Ok(body)) = (self.bookmark.take(), encoded(self.partition, self.end)) else { return };
         let id = self.requests.next_id();
-        let key = Key::Bookmark(self.partition);
+        let key = ObjectKey::Bookmark(self.partition);
         let request = StoreRequest::Put { id, key, body, condition: PutCondition::Matches(etag) };
         if let StoreReply::Put { outcome: PutOutcome::Done(etag), .. } = self.store.perform(request).await {
             (self.bookmark, self.marked) = (Some(etag), self.end.next);
@@ -146,8 +148,8 @@ impl Chain {
         from < self.marked
     }
 
-    fn key(&self) -> Key {
-        Key::History(self.end.file(&self.source, self.partition))
+    fn key(&self) -> ObjectKey {
+        ObjectKey::History(self.end.file(&self.source, self.partition))
     }
 }
 
@@ -155,8 +157,8 @@ impl Chain {
 async fn bookmark(
     store: &dyn ObjectStore,
     partition: PartitionId,
-) -> Result<Option<(HistoryLink, Etag)>, HistoryError> {
-    let key = Key::Bookmark(partition);
+) -> Result<Option<(HistoryLink, ObjectEtag)>, HistoryError> {
+    let key = ObjectKey::Bookmark(partition);
     let found = try_get(store, &key, None).await.ok_or_else(|| HistoryError::Undecided(store.place()))?;
     let Some(object) = found else { return Ok(None) };
     let damaged = |error: CodecError| HistoryError::Damaged(key.path(), store.place(), error.to_string());

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use featuregrid_actors::decode::RawRecord;
 use featuregrid_actors::history::VisibilityTracker;
-use featuregrid_actors::ports::{Key, Prefix, Requests, StoreRequest};
+use featuregrid_actors::ports::{ObjectKey, ObjectPrefix, RequestIdAllocator, StoreRequest};
 use featuregrid_protocol::history::{HistoryLink, UtcDay};
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::limits::HISTORY_FILE_BYTES;
@@ -433,11 +433,11 @@ impl Writer {
         self.cleared = Some(Instant::now());
         let store = &self.around.store;
         let plan = self.around.plans.latest();
-        let Some(listed) = self.runtime.block_on(try_list(&**store, Prefix::History)) else { return };
-        let mut requests = Requests::new(entropy::number(), 0);
+        let Some(listed) = self.runtime.block_on(try_list(&**store, ObjectPrefix::History)) else { return };
+        let mut requests = RequestIdAllocator::new(entropy::number(), 0);
         let first = UtcDay::of(clock::wall() - keep);
         for key in listed.into_iter().map(|listed| listed.key) {
-            let Key::History(name) = &key else { continue };
+            let ObjectKey::History(name) = &key else { continue };
             let source = plan.source_id(&name.source);
             let chain = source
                 .and_then(|source| PartitionId::of(source, name.partition))

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, bail};
 use bytes::Bytes;
-use featuregrid_actors::ports::{Key, Prefix};
+use featuregrid_actors::ports::{ObjectKey, ObjectPrefix};
 use featuregrid_protocol::history::{HistoryFileMetadata, HistoryFileName};
 use tokio::runtime::{Builder, Runtime};
 
@@ -48,9 +48,9 @@ impl Library {
     /// # Errors
     /// When the store does not answer.
     pub fn files(&self, source: &str) -> anyhow::Result<Vec<HistoryFileName>> {
-        let listed = self.ask(|| try_list(&*self.store, Prefix::History))?;
+        let listed = self.ask(|| try_list(&*self.store, ObjectPrefix::History))?;
         let names = listed.into_iter().filter_map(|listed| match listed.key {
-            Key::History(name) if name.source == source => Some(name),
+            ObjectKey::History(name) if name.source == source => Some(name),
             _ => None,
         });
         let mut names: Vec<HistoryFileName> = names.collect();
@@ -63,7 +63,7 @@ impl Library {
     /// # Errors
     /// When the store does not answer, or the file is damaged or gone.
     pub fn file(&self, name: &HistoryFileName) -> anyhow::Result<(Bytes, HistoryFileMetadata)> {
-        let key = Key::History(name.clone());
+        let key = ObjectKey::History(name.clone());
         let found = self.ask(|| try_get(&*self.store, &key, None))?;
         let place = || format!("{key} in {}", self.place());
         let Some(object) = found else { bail!("{} was deleted during the read; try again", place()) };

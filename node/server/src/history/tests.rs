@@ -9,8 +9,8 @@ use arrow_array::RecordBatch;
 use arrow_array::cast::AsArray as _;
 use arrow_array::types::{Int64Type, TimestampMicrosecondType};
 use featuregrid_actors::decode::RawRecord;
-use featuregrid_actors::ports::objects::Objects;
-use featuregrid_actors::ports::{GetOutcome, Key, Monotonic, PutOutcome, StoreReply, StoreRequest};
+use featuregrid_actors::ports::objects::InMemoryObjects;
+use featuregrid_actors::ports::{GetOutcome, MonotonicTime, ObjectKey, PutOutcome, StoreReply, StoreRequest};
 use featuregrid_protocol::definition;
 use featuregrid_protocol::history::{HistoryFileMetadata, HistoryFileName, HistoryLink, UtcDay};
 use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId};
@@ -102,7 +102,7 @@ struct Hostile(Mutex<State>);
 
 #[derive(Debug)]
 struct State {
-    objects: Objects,
+    objects: InMemoryObjects,
     random: TestRng,
     /// Unanswered writes that may still land.
     late: Vec<StoreRequest>,
@@ -120,13 +120,13 @@ impl State {
     fn perform(&mut self, request: StoreRequest) -> StoreReply {
         if !self.late.is_empty() && self.random.chance(200) {
             let late = self.late.swap_remove(self.random.below(self.late.len() as u64) as usize);
-            self.objects.perform(Monotonic(0), &late);
+            self.objects.perform(MonotonicTime(0), &late);
         }
         let fate = if self.is_calm { 9 } else { self.random.below(10) };
         match (&request, fate) {
             (StoreRequest::Put { .. }, 0) | (StoreRequest::Get { .. }, 0) => request.unanswered(),
             (StoreRequest::Put { .. }, 1) => {
-                self.objects.perform(Monotonic(0), &request);
+                self.objects.perform(MonotonicTime(0), &request);
                 request.unanswered()
             }
             (StoreRequest::Put { .. }, 2) => {
@@ -136,8 +136,8 @@ impl State {
             }
             (StoreRequest::Put { id, .. }, 3) => StoreReply::Put { id: *id, outcome: PutOutcome::Retry },
             _ => {
-                let reply = self.objects.perform(Monotonic(0), &request);
-                let is_file = matches!(&request, StoreRequest::Put { key: Key::History(_), .. });
+                let reply = self.objects.perform(MonotonicTime(0), &request);
+                let is_file = matches!(&request, StoreRequest::Put { key: ObjectKey::History(_), .. });
                 self.lost += u64::from(is_file && matches!(reply, StoreReply::Put { outcome: PutOutcome::Lost, .. }));
                 reply
             }
@@ -216,12 +216,12 @@ async fn write(store: &Arc<Hostile>, log: &Log, plan: &Arc<Plan>, random: &mut T
 
 /// Runs concurrent writers that crash at random, then one without faults. Returns the log, the stored objects and the
 /// number of lost write races.
-fn run(seed: u64) -> (Arc<Log>, Objects, u64) {
+fn run(seed: u64) -> (Arc<Log>, InMemoryObjects, u64) {
     let root = TestRng::new(seed);
     let mut fate = root.fork("fate");
     let mut births = root.fork("births");
     let log = Arc::new(Log::new(&mut root.fork("log")));
-    let objects = Objects::default();
+    let objects = InMemoryObjects::default();
     let random = root.fork("store");
     let state = State { objects, random, late: Vec::new(), is_calm: false, lost: 0 };
     let store = Arc::new(Hostile(Mutex::new(state)));
@@ -268,7 +268,7 @@ fn each_accepted_event_is_in_exactly_one_file() {
         let mut files: BTreeMap<(Offset, Offset), (HistoryFileName, HistoryFileMetadata)> = BTreeMap::new();
         let mut found: BTreeMap<Offset, String> = BTreeMap::new();
         for (key, object) in objects.iter() {
-            let Key::History(name) = key else { continue };
+            let ObjectKey::History(name) = key else { continue };
             let contents = contents(Arc::clone(&object.bytes)).unwrap();
             assert_eq!(contents.records, contents.events + contents.late + contents.tombstones, "seed {seed}");
             let mut events = 0;
@@ -344,8 +344,8 @@ async fn foreign_file_is_reported_as_damaged() {
     let store: Arc<dyn ObjectStore> = Arc::new(crate::object_store::memory::MemoryStore::default());
     let begin = HistoryLink { next: 3, max: Timestamp::MIN, logged: Timestamp(0), applied: Timestamp::MIN };
     let mut chain = Chain::begin(Arc::clone(&store), "payments", PARTITION, begin).await.unwrap();
-    let key = Key::History(begin.file("payments", PARTITION));
-    let id = featuregrid_actors::ports::Requests::new(1, 1).next_id();
+    let key = ObjectKey::History(begin.file("payments", PARTITION));
+    let id = featuregrid_actors::ports::RequestIdAllocator::new(1, 1).next_id();
     let condition = featuregrid_actors::ports::PutCondition::Absent;
     store.perform(StoreRequest::Put { id, key: key.clone(), body: b"PAR1"[..].into(), condition }).await;
     let damaged = chain.follow().await.unwrap_err().to_string();

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use featuregrid_actors::ports::Key;
+use featuregrid_actors::ports::ObjectKey;
 use featuregrid_protocol::control::PartitionStart;
 use featuregrid_protocol::ids::{Offset, PartitionId};
 
@@ -22,7 +22,7 @@ impl Begins {
     /// Returns the recorded start offset of a partition, recording `earliest` if there is none.
     pub async fn settle(&self, partition: PartitionId, earliest: Offset) -> Result<Offset, OnceError> {
         let record = PartitionStart { partition, begin: earliest };
-        settle(&*self.0, Key::Begin(partition), &record).await.map(|found| found.begin)
+        settle(&*self.0, ObjectKey::StartOffset(partition), &record).await.map(|found| found.begin)
     }
 }
 
@@ -40,7 +40,7 @@ mod tests {
         let later = Begins::of(Arc::new(LocalStore::open(folder.path()).unwrap()));
         assert_eq!(later.settle(PartitionId(3), 90).await.unwrap(), 70);
         assert_eq!(later.settle(PartitionId(1 << 20), 90).await.unwrap(), 0);
-        std::fs::write(folder.path().join(Key::Begin(PartitionId(3)).path()), b"nonsense").unwrap();
+        std::fs::write(folder.path().join(ObjectKey::StartOffset(PartitionId(3)).path()), b"nonsense").unwrap();
         assert!(matches!(later.settle(PartitionId(3), 90).await, Err(OnceError::Damaged(..))));
     }
 }

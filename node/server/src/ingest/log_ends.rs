@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use featuregrid_actors::decode::LogEndSample;
-use featuregrid_actors::ports::write::{Verdict, Write};
-use featuregrid_actors::ports::{Etag, Key, Monotonic, PutCondition, Requests};
+use featuregrid_actors::ports::write::{ConditionalWrite, WriteVerdict};
+use featuregrid_actors::ports::{MonotonicTime, ObjectEtag, ObjectKey, PutCondition, RequestIdAllocator};
 use featuregrid_protocol::codec;
 use featuregrid_protocol::log_ends::LogEnds;
 use featuregrid_protocol::time::{Span, Timestamp};
@@ -26,7 +26,7 @@ const PATIENCE: Duration = Duration::from_secs(10);
 /// Loads the samples of earlier incarnations, converted to this process's monotonic clock. If they do not decode, the
 /// age of the state is unknown.
 pub async fn known(store: &dyn ObjectStore) -> Result<Vec<LogEndSample>, SilentError> {
-    let Some(object) = get(store, &Key::LogEnds, None).await? else { return Ok(Vec::new()) };
+    let Some(object) = get(store, &ObjectKey::LogEnds, None).await? else { return Ok(Vec::new()) };
     let kept = codec::decode(&object.bytes).unwrap_or_else(|error| {
         tracing::warn!(%error, "the age of the restored state is unknown until the log is read to its end");
         LogEnds::default()
@@ -36,7 +36,7 @@ pub async fn known(store: &dyn ObjectStore) -> Result<Vec<LogEndSample>, SilentE
     let look = |(at, ends): (Timestamp, _)| {
         // If the clock has gone back, clamp the sample to now.
         let age = Span((wall - at).0.max(0));
-        LogEndSample { at: Monotonic(now.0.saturating_sub(age.0)), ends }
+        LogEndSample { at: MonotonicTime(now.0.saturating_sub(age.0)), ends }
     };
     Ok(kept.samples.into_iter().map(look).collect())
 }
@@ -59,8 +59,8 @@ impl Drop for Keeping {
 }
 
 async fn keep(store: Arc<dyn ObjectStore>, progress: Arc<Progress>) {
-    let mut version: Option<Etag> = None;
-    let mut requests = Requests::new(entropy::number(), 0);
+    let mut version: Option<ObjectEtag> = None;
+    let mut requests = RequestIdAllocator::new(entropy::number(), 0);
     loop {
         let wall = clock::wall();
         let now = clock::monotonic();
@@ -76,13 +76,13 @@ async fn keep(store: Arc<dyn ObjectStore>, progress: Arc<Progress>) {
         // it.
         for _ in 0..2 {
             let condition = version.take().map_or(PutCondition::Absent, PutCondition::Matches);
-            let write = Write::new(Key::LogEnds, Arc::clone(&body), condition);
+            let write = ConditionalWrite::new(ObjectKey::LogEnds, Arc::clone(&body), condition);
             match decided(&*store, &mut requests, write, Instant::now() + PATIENCE).await {
-                Some(Verdict::Done { etag, .. }) => {
+                Some(WriteVerdict::Done { etag, .. }) => {
                     version = Some(etag);
                     break;
                 }
-                Some(Verdict::Lost { found }) => version = found.map(|object| object.etag),
+                Some(WriteVerdict::Lost { found }) => version = found.map(|object| object.etag),
                 None => break,
             }
         }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use featuregrid_actors::ports::Key;
+use featuregrid_actors::ports::ObjectKey;
 use featuregrid_protocol::ids::TopicId;
 use featuregrid_protocol::topics::KnownTopic;
 
@@ -29,7 +29,7 @@ impl KnownTopics {
             Some(known) => *known,
             None => {
                 let record = KnownTopic { name: name.to_owned(), id };
-                let settled = settle(&*self.store, Key::Topic(name.to_owned()), &record).await?.id;
+                let settled = settle(&*self.store, ObjectKey::Topic(name.to_owned()), &record).await?.id;
                 self.known.insert(name.to_owned(), settled);
                 settled
             }

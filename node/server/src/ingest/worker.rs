@@ -14,7 +14,7 @@ use featuregrid_actors::decode::DecodedChunk;
 use featuregrid_actors::feed::FeedMessage;
 use featuregrid_actors::host::{ShardHandle, ShardStopped, SharedFrame};
 use featuregrid_actors::ownership::control::{ActivationHistory, PlanActivation};
-use featuregrid_actors::ports::Monotonic;
+use featuregrid_actors::ports::MonotonicTime;
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::limits::IDLE_FRAME_EVERY;
 use featuregrid_protocol::position::{OffsetVector, PartitionPosition};
@@ -73,7 +73,7 @@ pub struct Worker {
     complained: Option<Instant>,
     pauses: Pauses,
     /// While memory is full: the time up to which the wait was added to the metrics.
-    full_since: Option<Monotonic>,
+    full_since: Option<MonotonicTime>,
 }
 
 struct Lane {

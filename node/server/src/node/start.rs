@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use featuregrid_actors::decode::LogEndSample;
-use featuregrid_actors::ports::Monotonic;
+use featuregrid_actors::ports::MonotonicTime;
 use featuregrid_protocol::ids::NodeId;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
@@ -153,7 +153,7 @@ impl OpenedLog {
         log: Arc<dyn Log>,
         objects: &Arc<dyn ObjectStore>,
         v0: &OffsetVector,
-        started_at: Monotonic,
+        started_at: MonotonicTime,
     ) -> Result<Self, StartError> {
         let inspected_at = clock::monotonic();
         let (earliest, ends) = bounds(&*log, &log.partitions()?)?;

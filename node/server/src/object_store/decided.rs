@@ -1,9 +1,9 @@
-//! Drives a conditional [`Write`] against the store until its outcome is known.
+//! Drives a conditional [`ConditionalWrite`] against the store until its outcome is known.
 
 use std::time::{Duration, Instant};
 
-use featuregrid_actors::ports::Requests;
-use featuregrid_actors::ports::write::{Verdict, Write};
+use featuregrid_actors::ports::RequestIdAllocator;
+use featuregrid_actors::ports::write::{ConditionalWrite, WriteVerdict};
 
 use super::object::ObjectStore;
 use crate::clock;
@@ -13,10 +13,10 @@ const LOOK_EVERY: Duration = Duration::from_millis(5);
 /// Retries a write until its outcome is known. Returns `None` at the deadline; the write may then still take effect.
 pub async fn decided(
     store: &dyn ObjectStore,
-    requests: &mut Requests,
-    mut write: Write,
+    requests: &mut RequestIdAllocator,
+    mut write: ConditionalWrite,
     late: Instant,
-) -> Option<Verdict> {
+) -> Option<WriteVerdict> {
     while write.verdict().is_none() {
         if let Some(request) = write.poll(clock::monotonic(), requests) {
             let reply = store.perform(request).await;

@@ -16,7 +16,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread::JoinHandle;
 
-use featuregrid_actors::ports::{Etag, GetOutcome, Key, Object, PutOutcome, StoreReply, StoreRequest};
+use featuregrid_actors::ports::{
+    GetOutcome, ObjectEtag, ObjectKey, PutOutcome, StoreReply, StoreRequest, StoredObject,
+};
 use featuregrid_protocol::snapshot::read_part;
 
 use self::file::{Part, PartFile};
@@ -85,8 +87,8 @@ impl Kept {
     }
 
     async fn read(&self, request: &StoreRequest) -> Option<StoreReply> {
-        let StoreRequest::Get { id, key: key @ Key::Part(_, name), bytes } = request else { return None };
-        let etag = Etag(name.clone());
+        let StoreRequest::Get { id, key: key @ ObjectKey::Part(_, name), bytes } = request else { return None };
+        let etag = ObjectEtag(name.clone());
         let id = *id;
         let mut found = None;
         if self.file.holds(key) {
@@ -97,7 +99,7 @@ impl Kept {
         }
         let counter = if found.is_some() { &self.hits } else { &self.misses };
         counter.fetch_add(1, Ordering::Relaxed);
-        found.map(|bytes| StoreReply::Get { id, outcome: GetOutcome::Found(Object { bytes, etag }) })
+        found.map(|bytes| StoreReply::Get { id, outcome: GetOutcome::Found(StoredObject { bytes, etag }) })
     }
 }
 
@@ -114,7 +116,7 @@ impl Drop for Kept {
 impl ObjectStore for Kept {
     fn perform(&self, request: StoreRequest) -> BoxFuture<'_, StoreReply> {
         match &request {
-            StoreRequest::Get { key: key @ Key::Part(..), bytes, .. } => {
+            StoreRequest::Get { key: key @ ObjectKey::Part(..), bytes, .. } => {
                 let whole = bytes.is_none().then(|| key.clone());
                 Box::pin(async move {
                     if let Some(reply) = self.read(&request).await {
@@ -127,7 +129,7 @@ impl ObjectStore for Kept {
                     reply
                 })
             }
-            StoreRequest::Put { key: key @ Key::Part(..), body, .. } => {
+            StoreRequest::Put { key: key @ ObjectKey::Part(..), body, .. } => {
                 let key = key.clone();
                 let body = Arc::clone(body);
                 let answer = self.inner.perform(request);
@@ -139,7 +141,7 @@ impl ObjectStore for Kept {
                     reply
                 })
             }
-            StoreRequest::Delete { key: key @ Key::Part(..), .. } => {
+            StoreRequest::Delete { key: key @ ObjectKey::Part(..), .. } => {
                 self.file.forget(key);
                 self.inner.perform(request)
             }

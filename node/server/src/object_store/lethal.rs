@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::task::Poll;
 
-use featuregrid_actors::ports::{Key, PutOutcome, StoreReply, StoreRequest};
+use featuregrid_actors::ports::{ObjectKey, PutOutcome, StoreReply, StoreRequest};
 use featuregrid_protocol::codec;
 use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::range::RangeId;
@@ -33,14 +33,14 @@ impl Lethal {
         Self { inner, uploaded: Mutex::default() }
     }
 
-    fn landed(&self, key: &Key) {
+    fn landed(&self, key: &ObjectKey) {
         let mut uploaded = self.uploaded.lock();
         match key {
-            Key::Part(range, _) => {
+            ObjectKey::Part(range, _) => {
                 crash::at(Point::UploadToCas);
                 uploaded.insert(*range);
             }
-            Key::Manifest(range) if uploaded.remove(range) => crash::at(Point::CasToCommit),
+            ObjectKey::Manifest(range) if uploaded.remove(range) => crash::at(Point::CasToCommit),
             _ => {}
         }
     }
@@ -50,7 +50,7 @@ impl ObjectStore for Lethal {
     fn perform(&self, request: StoreRequest) -> BoxFuture<'_, StoreReply> {
         let key = match &request {
             StoreRequest::Put { key, body, .. } => {
-                if matches!(key, Key::Manifest(_)) && is_release(body) {
+                if matches!(key, ObjectKey::Manifest(_)) && is_release(body) {
                     crash::at(Point::InMove);
                 }
                 Some(key.clone())
@@ -63,11 +63,11 @@ impl ObjectStore for Lethal {
         let answer = self.inner.perform(request);
         Box::pin(async move {
             let reply = match key {
-                Some(Key::Part(..)) if crash::is_due(Point::InUpload) => outrun(answer).await,
+                Some(ObjectKey::Part(..)) if crash::is_due(Point::InUpload) => outrun(answer).await,
                 _ => answer.await,
             };
             if let (Some(key), StoreReply::Put { outcome, .. }) = (&key, &reply) {
-                if is_late && !matches!(key, Key::Part(..)) {
+                if is_late && !matches!(key, ObjectKey::Part(..)) {
                     eprintln!("wrote {key} after it stood still: {outcome:?}");
                 }
                 if matches!(outcome, PutOutcome::Done(_)) {

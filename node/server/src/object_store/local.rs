@@ -16,8 +16,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use featuregrid_actors::ports::{
-    DeleteOutcome, Etag, GetOutcome, Key, ListOutcome, Listed, Object, Prefix, PutCondition, PutOutcome, StoreReply,
-    StoreRequest,
+    DeleteOutcome, GetOutcome, ListOutcome, ListedObject, ObjectEtag, ObjectKey, ObjectPrefix, PutCondition,
+    PutOutcome, StoreReply, StoreRequest, StoredObject,
 };
 use featuregrid_protocol::limits::{OBJECT_BYTES_MAX, PART_BYTES_MAX};
 use featuregrid_protocol::time::Span;
@@ -88,7 +88,7 @@ impl Folder {
         }
     }
 
-    fn get(&self, key: &Key, range: Option<Range<u64>>) -> GetOutcome {
+    fn get(&self, key: &ObjectKey, range: Option<Range<u64>>) -> GetOutcome {
         match read(&self.root, key, range) {
             Ok(Some(object)) => GetOutcome::Found(object),
             Ok(None) => GetOutcome::Absent,
@@ -99,7 +99,7 @@ impl Folder {
         }
     }
 
-    fn list(&self, prefix: Prefix) -> ListOutcome {
+    fn list(&self, prefix: ObjectPrefix) -> ListOutcome {
         let mut listed = Vec::new();
         match walk(&self.root, Path::new(prefix.path().trim_end_matches('/')), &mut listed) {
             Ok(()) => {
@@ -113,7 +113,7 @@ impl Folder {
         }
     }
 
-    fn put(&self, key: &Key, body: &[u8], condition: &PutCondition) -> PutOutcome {
+    fn put(&self, key: &ObjectKey, body: &[u8], condition: &PutCondition) -> PutOutcome {
         let path = self.root.join(key.path());
         let written = self.locked(|| {
             let found = version(&path, key)?;
@@ -140,7 +140,7 @@ impl Folder {
         })
     }
 
-    fn delete(&self, key: &Key) -> DeleteOutcome {
+    fn delete(&self, key: &ObjectKey) -> DeleteOutcome {
         match self.locked(|| fs::remove_file(self.root.join(key.path()))) {
             Ok(()) => DeleteOutcome::Done,
             Err(error) if error.kind() == io::ErrorKind::NotFound => DeleteOutcome::Done,
@@ -161,15 +161,15 @@ impl Folder {
     }
 }
 
-fn hash(body: &[u8]) -> Etag {
-    Etag(hex(&Sha256::digest(body)[..16]))
+fn hash(body: &[u8]) -> ObjectEtag {
+    ObjectEtag(hex(&Sha256::digest(body)[..16]))
 }
 
 /// The version of a data object: each write makes a new file.
-fn stamp(metadata: &Metadata) -> Etag {
+fn stamp(metadata: &Metadata) -> ObjectEtag {
     let seconds = metadata.mtime();
     let nanos = metadata.mtime_nsec();
-    Etag(format!("{:x}-{seconds:x}.{nanos:x}-{:x}", metadata.ino(), metadata.len()))
+    ObjectEtag(format!("{:x}-{seconds:x}.{nanos:x}-{:x}", metadata.ino(), metadata.len()))
 }
 
 /// Bytes as lower-case hexadecimal digits.
@@ -179,7 +179,7 @@ pub fn hex(bytes: &[u8]) -> String {
 }
 
 /// The etag of the object at a path.
-fn version(path: &Path, key: &Key) -> io::Result<Option<Etag>> {
+fn version(path: &Path, key: &ObjectKey) -> io::Result<Option<ObjectEtag>> {
     let Some(mut file) = existing(path)? else { return Ok(None) };
     let metadata = file.metadata()?;
     if key.is_data() {
@@ -189,7 +189,7 @@ fn version(path: &Path, key: &Key) -> io::Result<Option<Etag>> {
 }
 
 /// Reads an object or a byte range of it. The etag is always that of the whole object.
-fn read(root: &Path, key: &Key, range: Option<Range<u64>>) -> io::Result<Option<Object>> {
+fn read(root: &Path, key: &ObjectKey, range: Option<Range<u64>>) -> io::Result<Option<StoredObject>> {
     let Some(mut file) = existing(&root.join(key.path()))? else { return Ok(None) };
     let metadata = file.metadata()?;
     if !key.is_data() {
@@ -197,18 +197,18 @@ fn read(root: &Path, key: &Key, range: Option<Range<u64>>) -> io::Result<Option<
         let etag = hash(&bytes);
         let within = |at: u64| usize::try_from(at).unwrap_or(usize::MAX).min(bytes.len());
         let range = range.map_or(0..bytes.len(), |range| within(range.start)..within(range.end));
-        return Ok(Some(Object { bytes: bytes.get(range).unwrap_or_default().into(), etag }));
+        return Ok(Some(StoredObject { bytes: bytes.get(range).unwrap_or_default().into(), etag }));
     }
     let etag = stamp(&metadata);
     let Some(range) = range else {
-        return Ok(Some(Object { bytes: all(&mut file, &metadata, PART_BYTES_MAX)?.into(), etag }));
+        return Ok(Some(StoredObject { bytes: all(&mut file, &metadata, PART_BYTES_MAX)?.into(), etag }));
     };
     let from = range.start.min(metadata.len());
     let to = range.end.min(metadata.len());
     let mut bytes = vec![0; usize::try_from(to.saturating_sub(from)).unwrap_or(usize::MAX).min(PART_BYTES_MAX)];
     file.seek(SeekFrom::Start(from))?;
     file.read_exact(&mut bytes)?;
-    Ok(Some(Object { bytes: bytes.into(), etag }))
+    Ok(Some(StoredObject { bytes: bytes.into(), etag }))
 }
 
 fn existing(path: &Path) -> io::Result<Option<File>> {
@@ -244,7 +244,7 @@ pub(super) fn replace(path: &Path, body: &[u8]) -> io::Result<()> {
     File::open(folder)?.sync_all()
 }
 
-fn walk(root: &Path, below: &Path, listed: &mut Vec<Listed>) -> io::Result<()> {
+fn walk(root: &Path, below: &Path, listed: &mut Vec<ListedObject>) -> io::Result<()> {
     let entries = match fs::read_dir(root.join(below)) {
         Ok(entries) => entries,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -255,10 +255,10 @@ fn walk(root: &Path, below: &Path, listed: &mut Vec<Listed>) -> io::Result<()> {
         let path = below.join(entry.file_name());
         if entry.file_type()?.is_dir() {
             walk(root, &path, listed)?;
-        } else if let Some(key) = path.to_str().and_then(Key::parse) {
+        } else if let Some(key) = path.to_str().and_then(ObjectKey::parse) {
             let metadata = entry.metadata()?;
             let age = metadata.modified()?.elapsed().unwrap_or_default();
-            listed.push(Listed { key, bytes: metadata.len(), age: Span(age.as_micros() as i64) });
+            listed.push(ListedObject { key, bytes: metadata.len(), age: Span(age.as_micros() as i64) });
         }
     }
     Ok(())

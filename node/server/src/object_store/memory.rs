@@ -1,6 +1,6 @@
 //! An in-memory object store without faults, for tests and simulations.
 
-use featuregrid_actors::ports::objects::Objects;
+use featuregrid_actors::ports::objects::InMemoryObjects;
 use featuregrid_actors::ports::{StoreReply, StoreRequest};
 use parking_lot::Mutex;
 
@@ -8,7 +8,7 @@ use super::object::{BoxFuture, ObjectStore};
 use crate::clock;
 
 #[derive(Debug, Default)]
-pub struct MemoryStore(Mutex<Objects>);
+pub struct MemoryStore(Mutex<InMemoryObjects>);
 
 impl ObjectStore for MemoryStore {
     fn perform(&self, request: StoreRequest) -> BoxFuture<'_, StoreReply> {

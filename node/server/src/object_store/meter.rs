@@ -238,7 +238,7 @@ impl ObjectStore for Metered {
 
 #[cfg(test)]
 mod tests {
-    use featuregrid_actors::ports::{Prefix, PutCondition, Requests};
+    use featuregrid_actors::ports::{ObjectPrefix, PutCondition, RequestIdAllocator};
 
     use super::*;
     use crate::object_store::memory::MemoryStore;
@@ -247,7 +247,7 @@ mod tests {
     #[tokio::test]
     async fn every_answer_is_counted_under_its_name() {
         let store = Metered::new(Arc::new(MemoryStore::default()), Arc::default());
-        let mut requests = Requests::new(1, 1);
+        let mut requests = RequestIdAllocator::new(1, 1);
         let key = trial("a");
         let mut id = || requests.next_id();
         let put =
@@ -257,7 +257,7 @@ mod tests {
             put(id()),
             put(id()),
             StoreRequest::Get { id: id(), key: key.clone(), bytes: Some(1..9) },
-            StoreRequest::List { id: id(), prefix: Prefix::Parts },
+            StoreRequest::List { id: id(), prefix: ObjectPrefix::Parts },
             StoreRequest::Delete { id: id(), key: key.clone() },
         ] {
             store.perform(request).await;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use featuregrid_actors::ports::write::{Verdict, Write};
-use featuregrid_actors::ports::{Key, PutCondition, Requests};
+use featuregrid_actors::ports::write::{ConditionalWrite, WriteVerdict};
+use featuregrid_actors::ports::{ObjectKey, PutCondition, RequestIdAllocator};
 use featuregrid_protocol::codec::{self, CodecError, StoredRecord};
 use thiserror::Error;
 
@@ -19,21 +19,25 @@ const PATIENCE: Duration = Duration::from_secs(30);
 pub enum OnceError {
     /// The store did not reply in time; a retry finds out what is stored.
     #[error("{0}: {1} did not answer in time; check the object store, and the disk for space and speed")]
-    Undecided(Key, String),
+    Undecided(ObjectKey, String),
     /// It does not decode.
     #[error("{0} in {1}: {2}; restore it from a copy of the object store, or start with a new one")]
-    Damaged(Key, String, CodecError),
+    Damaged(ObjectKey, String, CodecError),
 }
 
 /// Writes `record` unless `key` exists, and returns the stored value.
-pub async fn settle<T: StoredRecord + Clone>(store: &dyn ObjectStore, key: Key, record: &T) -> Result<T, OnceError> {
+pub async fn settle<T: StoredRecord + Clone>(
+    store: &dyn ObjectStore,
+    key: ObjectKey,
+    record: &T,
+) -> Result<T, OnceError> {
     let damaged = |error| OnceError::Damaged(key.clone(), store.place(), error);
     let body: Arc<[u8]> = codec::encode(record).map_err(damaged)?.into();
-    let write = Write::new(key.clone(), body, PutCondition::Absent);
-    let mut requests = Requests::new(entropy::number(), 0);
+    let write = ConditionalWrite::new(key.clone(), body, PutCondition::Absent);
+    let mut requests = RequestIdAllocator::new(entropy::number(), 0);
     match decided(store, &mut requests, write, Instant::now() + PATIENCE).await {
-        Some(Verdict::Done { .. }) => Ok(record.clone()),
-        Some(Verdict::Lost { found: Some(object) }) => codec::decode(&object.bytes).map_err(damaged),
-        Some(Verdict::Lost { found: None }) | None => Err(OnceError::Undecided(key.clone(), store.place())),
+        Some(WriteVerdict::Done { .. }) => Ok(record.clone()),
+        Some(WriteVerdict::Lost { found: Some(object) }) => codec::decode(&object.bytes).map_err(damaged),
+        Some(WriteVerdict::Lost { found: None }) | None => Err(OnceError::Undecided(key.clone(), store.place())),
     }
 }

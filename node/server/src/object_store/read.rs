@@ -4,7 +4,8 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use featuregrid_actors::ports::{
-    GetOutcome, Key, ListOutcome, Listed, Object, Prefix, RequestId, Requests, StoreReply, StoreRequest,
+    GetOutcome, ListOutcome, ListedObject, ObjectKey, ObjectPrefix, RequestId, RequestIdAllocator, StoreReply,
+    StoreRequest, StoredObject,
 };
 use featuregrid_protocol::limits::STORE_RETRY_AFTER;
 use thiserror::Error;
@@ -26,7 +27,11 @@ pub struct SilentError {
 
 /// One attempt to read an object or a byte range: `Some(None)` if it does not exist, `None` if the store is
 /// unavailable.
-pub async fn try_get(store: &dyn ObjectStore, key: &Key, bytes: Option<Range<u64>>) -> Option<Option<Object>> {
+pub async fn try_get(
+    store: &dyn ObjectStore,
+    key: &ObjectKey,
+    bytes: Option<Range<u64>>,
+) -> Option<Option<StoredObject>> {
     match store.perform(StoreRequest::Get { id: id(), key: key.clone(), bytes }).await {
         StoreReply::Get { outcome: GetOutcome::Found(object), .. } => Some(Some(object)),
         StoreReply::Get { outcome: GetOutcome::Absent, .. } => Some(None),
@@ -35,7 +40,7 @@ pub async fn try_get(store: &dyn ObjectStore, key: &Key, bytes: Option<Range<u64
 }
 
 /// One attempt to list a prefix; `None` if the store is unavailable.
-pub async fn try_list(store: &dyn ObjectStore, prefix: Prefix) -> Option<Vec<Listed>> {
+pub async fn try_list(store: &dyn ObjectStore, prefix: ObjectPrefix) -> Option<Vec<ListedObject>> {
     match store.perform(StoreRequest::List { id: id(), prefix }).await {
         StoreReply::List { outcome: ListOutcome::Objects(listed), .. } => Some(listed),
         _ => None,
@@ -43,17 +48,21 @@ pub async fn try_list(store: &dyn ObjectStore, prefix: Prefix) -> Option<Vec<Lis
 }
 
 /// Reads an object or a byte range, with retries; `None` if it does not exist.
-pub async fn get(store: &dyn ObjectStore, key: &Key, bytes: Option<Range<u64>>) -> Result<Option<Object>, SilentError> {
+pub async fn get(
+    store: &dyn ObjectStore,
+    key: &ObjectKey,
+    bytes: Option<Range<u64>>,
+) -> Result<Option<StoredObject>, SilentError> {
     answer(store, key, || try_get(store, key, bytes.clone())).await
 }
 
 /// Lists a prefix, with retries.
-pub async fn list(store: &dyn ObjectStore, prefix: Prefix) -> Result<Vec<Listed>, SilentError> {
+pub async fn list(store: &dyn ObjectStore, prefix: ObjectPrefix) -> Result<Vec<ListedObject>, SilentError> {
     answer(store, prefix.path(), || try_list(store, prefix)).await
 }
 
 fn id() -> RequestId {
-    Requests::new(entropy::number(), 0).next_id()
+    RequestIdAllocator::new(entropy::number(), 0).next_id()
 }
 
 async fn answer<T, A: Future<Output = Option<T>>>(

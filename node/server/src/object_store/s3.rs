@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aws_sdk_s3::Client;
-use featuregrid_actors::ports::{Key, StoreReply, StoreRequest};
+use featuregrid_actors::ports::{ObjectKey, StoreReply, StoreRequest};
 use tokio::time::Instant;
 
 use self::complaints::Complaints;
@@ -44,7 +44,7 @@ pub(super) struct S3Store {
 }
 
 impl S3Store {
-    fn name(&self, key: &Key) -> String {
+    fn name(&self, key: &ObjectKey) -> String {
         format!("{}{key}", self.prefix)
     }
 

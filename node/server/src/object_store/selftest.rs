@@ -7,8 +7,10 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use featuregrid_actors::ports::write::{Verdict, Write};
-use featuregrid_actors::ports::{DeleteOutcome, Etag, Key, Object, PutCondition, Requests, StoreReply, StoreRequest};
+use featuregrid_actors::ports::write::{ConditionalWrite, WriteVerdict};
+use featuregrid_actors::ports::{
+    DeleteOutcome, ObjectEtag, ObjectKey, PutCondition, RequestIdAllocator, StoreReply, StoreRequest, StoredObject,
+};
 use featuregrid_protocol::ids::Nonce;
 use featuregrid_protocol::range::RangeId;
 use thiserror::Error;
@@ -133,7 +135,7 @@ pub async fn run(store: &Arc<dyn ObjectStore>, trial: Trial) -> Result<Findings,
         trial,
         nonce: entropy::number(),
         left: Vec::new(),
-        requests: Requests::new(entropy::number(), 0),
+        requests: RequestIdAllocator::new(entropy::number(), 0),
     };
     let found = game.play().await;
     while let Some(key) = game.left.pop() {
@@ -143,8 +145,8 @@ pub async fn run(store: &Arc<dyn ObjectStore>, trial: Trial) -> Result<Findings,
 }
 
 /// The key of a test object: a part that no manifest references.
-pub(super) fn trial(name: &str) -> Key {
-    Key::Part(RangeId::WHOLE, name.to_owned())
+pub(super) fn trial(name: &str) -> ObjectKey {
+    ObjectKey::Part(RangeId::WHOLE, name.to_owned())
 }
 
 struct Game {
@@ -153,12 +155,12 @@ struct Game {
     /// Makes the object names unique.
     nonce: u64,
     /// Objects that may still need deleting.
-    left: Vec<Key>,
-    requests: Requests,
+    left: Vec<ObjectKey>,
+    requests: RequestIdAllocator,
 }
 
 /// The etag and body of an acknowledged write.
-type Winner = (Etag, Arc<[u8]>);
+type Winner = (ObjectEtag, Arc<[u8]>);
 
 impl Game {
     async fn play(&mut self) -> Option<Findings> {
@@ -172,7 +174,7 @@ impl Game {
             self.remove(&key).await;
         }
         let key = self.key("etag");
-        let first = Write::new(key.clone(), b"begin"[..].into(), PutCondition::Absent);
+        let first = ConditionalWrite::new(key.clone(), b"begin"[..].into(), PutCondition::Absent);
         decided(&*self.store, &mut self.requests, first, Instant::now() + ROUND_MAX).await?;
         for round in 0..self.trial.rounds {
             // Read the current version: a faulty store may have had no winner, or several.
@@ -188,29 +190,29 @@ impl Game {
     }
 
     /// A key unique to this run. Garbage collection deletes the object if this process dies first.
-    fn key(&mut self, name: &str) -> Key {
-        let key = trial(&format!("selftest-{}-{name}", Key::part_name(Nonce(self.nonce))));
+    fn key(&mut self, name: &str) -> ObjectKey {
+        let key = trial(&format!("selftest-{}-{name}", ObjectKey::part_name(Nonce(self.nonce))));
         self.left.push(key.clone());
         key
     }
 
     /// Starts the writers simultaneously and returns the winners.
-    async fn race(&mut self, key: &Key, condition: &PutCondition, round: u32) -> Option<Vec<Winner>> {
+    async fn race(&mut self, key: &ObjectKey, condition: &PutCondition, round: u32) -> Option<Vec<Winner>> {
         let mut writers = JoinSet::new();
         let late = Instant::now() + ROUND_MAX;
         let begin = Arc::new(Barrier::new(self.trial.writers as usize));
         for writer in 0..self.trial.writers {
             let body: Arc<[u8]> = format!("{:016x} {round} {writer}", self.nonce).into_bytes().into();
-            let write = Write::new(key.clone(), Arc::clone(&body), condition.clone());
+            let write = ConditionalWrite::new(key.clone(), Arc::clone(&body), condition.clone());
             let store = Arc::clone(&self.store);
             let begin = Arc::clone(&begin);
             let nonce = self.nonce;
             writers.spawn(async move {
                 begin.wait().await;
-                let verdict = decided(&*store, &mut Requests::new(nonce, writer + 1), write, late).await?;
+                let verdict = decided(&*store, &mut RequestIdAllocator::new(nonce, writer + 1), write, late).await?;
                 Some(match verdict {
-                    Verdict::Done { etag, .. } => Some((etag, body)),
-                    Verdict::Lost { .. } => None,
+                    WriteVerdict::Done { etag, .. } => Some((etag, body)),
+                    WriteVerdict::Lost { .. } => None,
                 })
             });
         }
@@ -221,7 +223,7 @@ impl Game {
         Some(winners)
     }
 
-    async fn remove(&mut self, key: &Key) {
+    async fn remove(&mut self, key: &ObjectKey) {
         for _ in 0..REMOVE_TRIES {
             let request = StoreRequest::Delete { id: self.requests.next_id(), key: key.clone() };
             if let StoreReply::Delete { outcome: DeleteOutcome::Done, .. } = self.store.perform(request).await {
@@ -233,7 +235,7 @@ impl Game {
 }
 
 /// Whether there is exactly one winner and `found` is its write.
-fn is_of(winners: &[Winner], found: Option<&Object>) -> bool {
+fn is_of(winners: &[Winner], found: Option<&StoredObject>) -> bool {
     matches!((winners, found), ([(etag, body)], Some(found)) if found.etag == *etag && found.bytes == *body)
 }
 

@@ -5,8 +5,8 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use featuregrid_actors::ports::{
-    DeleteOutcome, Etag, GetOutcome, Key, ListOutcome, Listed, Object, Prefix, PutCondition, PutOutcome, RequestId,
-    StoreReply, StoreRequest,
+    DeleteOutcome, GetOutcome, ListOutcome, ListedObject, ObjectEtag, ObjectKey, ObjectPrefix, PutCondition,
+    PutOutcome, RequestId, StoreReply, StoreRequest, StoredObject,
 };
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, NodeId, PartitionId};
 use featuregrid_protocol::range::RangeId;
@@ -16,7 +16,7 @@ use tokio::task::JoinSet;
 use super::object::ObjectStore;
 use super::selftest::{Trial, run, trial};
 
-const ID: RequestId = RequestId { life: 1, lane: 2, count: 3 };
+const ID: RequestId = RequestId { engine_id: 1, machine_id: 2, count: 3 };
 
 /// A store, and a function that creates a foreign object in it.
 pub(super) struct Tried<'a> {
@@ -32,11 +32,16 @@ pub(super) async fn holds(tried: &Tried<'_>) {
     listings(tried).await;
     large(&**store).await;
     winners(store).await;
-    let left = list(&**store, Prefix::Parts).await;
+    let left = list(&**store, ObjectPrefix::Parts).await;
     assert_eq!(left, [], "the suite cleans up");
 }
 
-async fn put(store: &dyn ObjectStore, key: &Key, body: impl Into<Arc<[u8]>>, condition: PutCondition) -> PutOutcome {
+async fn put(
+    store: &dyn ObjectStore,
+    key: &ObjectKey,
+    body: impl Into<Arc<[u8]>>,
+    condition: PutCondition,
+) -> PutOutcome {
     let request = StoreRequest::Put { id: ID, key: key.clone(), body: body.into(), condition };
     match store.perform(request).await {
         StoreReply::Put { id: ID, outcome } => outcome,
@@ -44,50 +49,50 @@ async fn put(store: &dyn ObjectStore, key: &Key, body: impl Into<Arc<[u8]>>, con
     }
 }
 
-async fn create(store: &dyn ObjectStore, key: &Key, body: impl Into<Arc<[u8]>>) -> Etag {
+async fn create(store: &dyn ObjectStore, key: &ObjectKey, body: impl Into<Arc<[u8]>>) -> ObjectEtag {
     match put(store, key, body, PutCondition::Absent).await {
         PutOutcome::Done(etag) => etag,
         other => panic!("{key}: {other:?}"),
     }
 }
 
-async fn get(store: &dyn ObjectStore, key: &Key, bytes: Option<Range<u64>>) -> GetOutcome {
+async fn get(store: &dyn ObjectStore, key: &ObjectKey, bytes: Option<Range<u64>>) -> GetOutcome {
     match store.perform(StoreRequest::Get { id: ID, key: key.clone(), bytes }).await {
         StoreReply::Get { id: ID, outcome } => outcome,
         other => panic!("{other:?}"),
     }
 }
 
-async fn list(store: &dyn ObjectStore, prefix: Prefix) -> Vec<Listed> {
+async fn list(store: &dyn ObjectStore, prefix: ObjectPrefix) -> Vec<ListedObject> {
     match store.perform(StoreRequest::List { id: ID, prefix }).await {
         StoreReply::List { id: ID, outcome: ListOutcome::Objects(listed) } => listed,
         other => panic!("{other:?}"),
     }
 }
 
-async fn delete(store: &dyn ObjectStore, key: &Key) {
+async fn delete(store: &dyn ObjectStore, key: &ObjectKey) {
     let reply = store.perform(StoreRequest::Delete { id: ID, key: key.clone() }).await;
     assert_eq!(reply, StoreReply::Delete { id: ID, outcome: DeleteOutcome::Done }, "{key}");
 }
 
 /// A write succeeds exactly if its condition holds, and reads return the acknowledged etag.
 async fn conditions(store: &dyn ObjectStore) {
-    let manifest = Key::Manifest(RangeId { prefix: 0, bits: 8 });
-    let other = Key::Lease(Incarnation { node: NodeId(2), boot: 5 });
+    let manifest = ObjectKey::Manifest(RangeId { prefix: 0, bits: 8 });
+    let other = ObjectKey::Lease(Incarnation { node: NodeId(2), boot: 5 });
     for (key, other) in [(manifest, other.clone()), (trial("ab"), other)] {
         assert_eq!(get(store, &key, None).await, GetOutcome::Absent);
-        let none = PutCondition::Matches(Etag("00000000000000000000000000000000".to_owned()));
+        let none = PutCondition::Matches(ObjectEtag("00000000000000000000000000000000".to_owned()));
         assert_eq!(put(store, &key, *b"zero", none.clone()).await, PutOutcome::Lost, "there is no version");
         let first = create(store, &key, *b"one").await;
         assert_eq!(put(store, &key, *b"two", PutCondition::Absent).await, PutOutcome::Lost);
         assert_eq!(put(store, &key, *b"two", none).await, PutOutcome::Lost);
-        let found = GetOutcome::Found(Object { bytes: (*b"one").into(), etag: first.clone() });
+        let found = GetOutcome::Found(StoredObject { bytes: (*b"one").into(), etag: first.clone() });
         assert_eq!(get(store, &key, None).await, found, "a lost write changes nothing");
         let replaced = put(store, &key, *b"three", PutCondition::Matches(first.clone())).await;
         let PutOutcome::Done(second) = replaced else { panic!("{replaced:?}") };
         assert_ne!(first, second);
         assert_eq!(put(store, &key, *b"four", PutCondition::Matches(first)).await, PutOutcome::Lost);
-        let found = GetOutcome::Found(Object { bytes: (*b"three").into(), etag: second.clone() });
+        let found = GetOutcome::Found(StoredObject { bytes: (*b"three").into(), etag: second.clone() });
         assert_eq!(get(store, &key, None).await, found);
         assert_eq!(put(store, &other, *b"x", PutCondition::Matches(second)).await, PutOutcome::Lost, "another name");
         for _ in 0..2 {
@@ -101,7 +106,7 @@ async fn conditions(store: &dyn ObjectStore) {
 
 /// Range reads are clamped to the object and return the etag of the whole object.
 async fn ranges(store: &dyn ObjectStore) {
-    for key in [Key::Control(ControlIndex(3)), trial("0123")] {
+    for key in [ObjectKey::Control(ControlIndex(3)), trial("0123")] {
         let etag = create(store, &key, *b"abcdef").await;
         for (range, want) in [
             (0..6, "abcdef"),
@@ -113,7 +118,7 @@ async fn ranges(store: &dyn ObjectStore) {
             (2..2, ""),
             (0..0, ""),
         ] {
-            let found = GetOutcome::Found(Object { bytes: want.as_bytes().into(), etag: etag.clone() });
+            let found = GetOutcome::Found(StoredObject { bytes: want.as_bytes().into(), etag: etag.clone() });
             assert_eq!(get(store, &key, Some(range.clone())).await, found, "{key} {range:?}");
         }
         delete(store, &key).await;
@@ -129,11 +134,16 @@ async fn ranges(store: &dyn ObjectStore) {
 /// Listings are sorted, include sizes and ages, and skip names that are not keys.
 async fn listings(tried: &Tried<'_>) {
     let store = &*tried.store;
-    let keys: Vec<Key> =
-        (0..12).flat_map(|n| [Key::Control(ControlIndex(n)), Key::Decision(ControlIndex(n))]).collect();
-    let leases = [(1, 7), (2, 5), (2, 11)].map(|(node, boot)| Key::Lease(Incarnation { node: NodeId(node), boot }));
-    let others = [Key::Begin(PartitionId(1 << 20)), trial("0f"), Key::Manifest(RangeId { prefix: 0, bits: 0 })];
-    assert_eq!(list(store, Prefix::Control).await, []);
+    let keys: Vec<ObjectKey> =
+        (0..12).flat_map(|n| [ObjectKey::Control(ControlIndex(n)), ObjectKey::Decision(ControlIndex(n))]).collect();
+    let leases =
+        [(1, 7), (2, 5), (2, 11)].map(|(node, boot)| ObjectKey::Lease(Incarnation { node: NodeId(node), boot }));
+    let others = [
+        ObjectKey::StartOffset(PartitionId(1 << 20)),
+        trial("0f"),
+        ObjectKey::Manifest(RangeId { prefix: 0, bits: 0 }),
+    ];
+    assert_eq!(list(store, ObjectPrefix::Control).await, []);
     for key in keys.iter().rev().chain(&leases).chain(&others) {
         create(store, key, key.path().into_bytes()).await;
     }
@@ -144,19 +154,19 @@ async fn listings(tried: &Tried<'_>) {
             intrude(name);
         }
     }
-    let listed = list(store, Prefix::Control).await;
+    let listed = list(store, ObjectPrefix::Control).await;
     assert_eq!(listed.iter().map(|listed| &listed.key).collect::<Vec<_>>(), keys.iter().collect::<Vec<_>>());
     assert!(listed.iter().all(|listed| listed.bytes == listed.key.path().len() as u64));
     assert!(listed.iter().all(|listed| (Span(0)..Span::seconds(120)).contains(&listed.age)), "{listed:?}");
-    let named = |listed: Vec<Listed>| listed.into_iter().map(|listed| listed.key).collect::<Vec<_>>();
-    assert_eq!(named(list(store, Prefix::Leases).await), leases);
-    assert_eq!(named(list(store, Prefix::LeasesOf(NodeId(2))).await), leases[1..]);
-    assert_eq!(named(list(store, Prefix::LeasesOf(NodeId(9))).await), []);
+    let named = |listed: Vec<ListedObject>| listed.into_iter().map(|listed| listed.key).collect::<Vec<_>>();
+    assert_eq!(named(list(store, ObjectPrefix::Leases).await), leases);
+    assert_eq!(named(list(store, ObjectPrefix::LeasesOf(NodeId(2))).await), leases[1..]);
+    assert_eq!(named(list(store, ObjectPrefix::LeasesOf(NodeId(9))).await), []);
     tokio::time::sleep(std::time::Duration::from_millis(2100)).await;
-    let [part] = &list(store, Prefix::Parts).await[..] else { panic!("one part") };
+    let [part] = &list(store, ObjectPrefix::Parts).await[..] else { panic!("one part") };
     assert!(part.age >= Span::seconds(1), "an object ages: {part:?}");
     delete(store, &keys[3]).await;
-    let left: BTreeSet<Key> = named(list(store, Prefix::Control).await).into_iter().collect();
+    let left: BTreeSet<ObjectKey> = named(list(store, ObjectPrefix::Control).await).into_iter().collect();
     assert!(left.len() == keys.len() - 1 && !left.contains(&keys[3]));
     for key in keys.iter().chain(&leases).chain(&others) {
         delete(store, key).await;
@@ -179,7 +189,7 @@ async fn large(store: &dyn ObjectStore) {
         assert!(*some.bytes == body[from..from + 70_000] && some.etag == etag, "{from}");
     }
     let other: Arc<[u8]> = body[MIB..].into();
-    let stale = PutCondition::Matches(Etag("00000000000000000000000000000000".to_owned()));
+    let stale = PutCondition::Matches(ObjectEtag("00000000000000000000000000000000".to_owned()));
     assert_eq!(put(store, &key, Arc::clone(&other), stale).await, PutOutcome::Lost);
     let PutOutcome::Done(next) = put(store, &key, Arc::clone(&other), PutCondition::Matches(etag.clone())).await else {
         panic!("not replaced")
@@ -187,7 +197,7 @@ async fn large(store: &dyn ObjectStore) {
     assert_eq!(put(store, &key, body, PutCondition::Matches(etag)).await, PutOutcome::Lost);
     let GetOutcome::Found(found) = get(store, &key, None).await else { panic!("not found") };
     assert!(found.bytes == other && found.etag == next);
-    let [listed] = &list(store, Prefix::Parts).await[..] else { panic!("one part") };
+    let [listed] = &list(store, ObjectPrefix::Parts).await[..] else { panic!("one part") };
     assert_eq!((listed.bytes, &listed.key), (39 * MIB as u64, &key));
     delete(store, &key).await;
 }
@@ -251,7 +261,7 @@ mod stores {
         let open = || Arc::new(LocalStore::open(folder.path()).unwrap()) as Arc<dyn ObjectStore>;
         let stores = [open(), open()];
         for round in 0..30 {
-            let key = Key::Control(ControlIndex(round));
+            let key = ObjectKey::Control(ControlIndex(round));
             let mut writers = JoinSet::new();
             for (at, store) in stores.iter().enumerate() {
                 for writer in 0..4 {

@@ -3,7 +3,7 @@
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use featuregrid_actors::ports::Monotonic;
+use featuregrid_actors::ports::MonotonicTime;
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::Span;
@@ -11,7 +11,7 @@ use featuregrid_protocol::time::Span;
 #[derive(Debug, Default)]
 pub struct Rebuild {
     /// The node's start time and the log ends at that time.
-    begun: OnceLock<(Monotonic, OffsetVector)>,
+    begun: OnceLock<(MonotonicTime, OffsetVector)>,
     records: AtomicU64,
     took: OnceLock<Span>,
 }
@@ -29,7 +29,7 @@ pub struct RebuildFacts {
 
 impl Rebuild {
     /// Records the node's start time and the log ends at that time.
-    pub fn begin(&self, at: Monotonic, ends: OffsetVector) {
+    pub fn begin(&self, at: MonotonicTime, ends: OffsetVector) {
         let _ = self.begun.set((at, ends));
     }
 
@@ -53,7 +53,7 @@ impl Rebuild {
     }
 
     /// Marks the replay as complete.
-    pub fn end(&self, now: Monotonic) {
+    pub fn end(&self, now: MonotonicTime) {
         if let Some((begun, _)) = self.begun.get() {
             // Only the first call counts.
             let _ = self.took.set(now - *begun);
@@ -61,7 +61,7 @@ impl Rebuild {
     }
 
     #[must_use]
-    pub fn facts(&self, now: Monotonic) -> RebuildFacts {
+    pub fn facts(&self, now: MonotonicTime) -> RebuildFacts {
         let so_far = || self.begun.get().map_or(Span(0), |(begun, _)| now - *begun);
         RebuildFacts {
             records: self.records.load(Ordering::Relaxed),
@@ -78,15 +78,15 @@ mod tests {
     #[test]
     fn records_read_after_completion_are_not_counted() {
         let rebuild = Rebuild::default();
-        assert_eq!((rebuild.until(PartitionId(0)), rebuild.facts(Monotonic(9))), (0, RebuildFacts::default()));
-        rebuild.begin(Monotonic(10), OffsetVector([(PartitionId(0), 70)].into()));
+        assert_eq!((rebuild.until(PartitionId(0)), rebuild.facts(MonotonicTime(9))), (0, RebuildFacts::default()));
+        rebuild.begin(MonotonicTime(10), OffsetVector([(PartitionId(0), 70)].into()));
         assert_eq!((rebuild.until(PartitionId(0)), rebuild.until(PartitionId(1))), (70, 0));
         assert!(rebuild.had_records(|_| 69) && !rebuild.had_records(|_| 70));
         rebuild.read(30);
-        assert_eq!(rebuild.facts(Monotonic(15)), RebuildFacts { records: 30, took: Span(5), is_done: false });
-        rebuild.end(Monotonic(17));
+        assert_eq!(rebuild.facts(MonotonicTime(15)), RebuildFacts { records: 30, took: Span(5), is_done: false });
+        rebuild.end(MonotonicTime(17));
         rebuild.read(30);
-        rebuild.end(Monotonic(18));
-        assert_eq!(rebuild.facts(Monotonic(99)), RebuildFacts { records: 30, took: Span(7), is_done: true });
+        rebuild.end(MonotonicTime(18));
+        assert_eq!(rebuild.facts(MonotonicTime(99)), RebuildFacts { records: 30, took: Span(7), is_done: true });
     }
 }

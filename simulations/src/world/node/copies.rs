@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use featuregrid_actors::ownership::engine::IdleAdvanceError;
 use featuregrid_actors::ownership::{CommitError, EncodedSnapshot, RangeRole};
-use featuregrid_actors::ports::Monotonic;
+use featuregrid_actors::ports::MonotonicTime;
 use featuregrid_actors::shard::{Progress, Shard};
 use featuregrid_actors::snapshot::compaction::base_is_due;
 use featuregrid_actors::snapshot::{self};
@@ -21,9 +21,9 @@ const RESTORE_AGAIN: Span = Span::millis(400);
 #[derive(Clone, Debug)]
 pub(super) struct Copy {
     /// When the pending restore was requested.
-    restoring: Option<Monotonic>,
+    restoring: Option<MonotonicTime>,
     /// When the next snapshot is due.
-    due: Monotonic,
+    due: MonotonicTime,
     /// The ownership engine waits for the snapshot at the cut.
     cutting: bool,
     /// Its pages are being encoded.
@@ -87,7 +87,7 @@ impl Node {
         let newest = history.latest().index;
         if let Some(index) = manifest.map(|manifest| manifest.index).filter(|index| *index > newest) {
             // The snapshot has a control index unknown to this node: fetch the control log, then retry.
-            copy.restoring = Some(Monotonic(around.mono.0 - RESTORE_AGAIN.0 * 9));
+            copy.restoring = Some(MonotonicTime(around.mono.0 - RESTORE_AGAIN.0 * 9));
             let effects = self.steward.on_unknown_index(around.mono, index);
             self.perform(around, effects);
             return;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use featuregrid_actors::ownership::placement::{
     AnnouncedClaims, MemberIntent, MemberLiveness, PlacementMember, Rebalancer, reader_of,
 };
-use featuregrid_actors::ports::Monotonic;
+use featuregrid_actors::ports::MonotonicTime;
 use featuregrid_protocol::ids::{Epoch, Incarnation, NodeId, PartitionId};
 use featuregrid_protocol::range::RangeId;
 #[cfg(feature = "plants")]
@@ -28,20 +28,20 @@ const FORGOTTEN_AFTER: Span = Span::seconds(10);
 #[derive(Clone, Debug)]
 pub(super) struct Peers {
     /// The newest incarnation of each node and the time of its last heartbeat.
-    heard: BTreeMap<NodeId, (Incarnation, Monotonic)>,
+    heard: BTreeMap<NodeId, (Incarnation, MonotonicTime)>,
     claims: AnnouncedClaims,
     adviser: Rebalancer,
-    beat: Monotonic,
+    beat: MonotonicTime,
 }
 
 impl Peers {
     pub(super) fn new(me: NodeId, cluster: &Cluster) -> Self {
         let adviser = Rebalancer::new(me, 1 + cluster.standbys as usize);
-        Self { heard: BTreeMap::new(), claims: AnnouncedClaims::default(), adviser, beat: Monotonic::MIN }
+        Self { heard: BTreeMap::new(), claims: AnnouncedClaims::default(), adviser, beat: MonotonicTime::MIN }
     }
 
     /// Handles a heartbeat. One from an older incarnation does not count towards liveness.
-    pub(super) fn heard(&mut self, now: Monotonic, from: Incarnation, owned: Vec<(RangeId, Epoch)>) {
+    pub(super) fn heard(&mut self, now: MonotonicTime, from: Incarnation, owned: Vec<(RangeId, Epoch)>) {
         let known = self.heard.entry(from.node).or_insert((from, now));
         if from >= known.0 {
             *known = (from, now);
@@ -59,7 +59,7 @@ impl Node {
     /// All known members, including this node.
     fn members(&self, around: &Around<'_>) -> Vec<PlacementMember> {
         let suspect = Span::millis(i64::from(around.cluster.suspect_ms));
-        let liveness = |heard: Monotonic| match around.mono - heard {
+        let liveness = |heard: MonotonicTime| match around.mono - heard {
             silence if silence < suspect => MemberLiveness::Alive,
             silence if silence < Span(suspect.0 + DOWN_AFTER_SUSPECT.0) => MemberLiveness::Suspect,
             _ => MemberLiveness::Down,

@@ -23,8 +23,8 @@ fn proposal() -> ControlProposal {
     }
 }
 
-fn lease(holder: Incarnation, state: LeaseState) -> (Key, Lease) {
-    (Key::Lease(holder), Lease { holder, sequence: 1, state, nonce: Nonce(1), record: NodeRecord::default() })
+fn lease(holder: Incarnation, state: LeaseState) -> (ObjectKey, Lease) {
+    (ObjectKey::Lease(holder), Lease { holder, sequence: 1, state, nonce: Nonce(1), record: NodeRecord::default() })
 }
 
 fn manifest(range: usize, owner: Option<Incarnation>, index: u64, at: &[(u32, u64)]) -> Manifest {
@@ -41,13 +41,13 @@ fn manifest(range: usize, owner: Option<Incarnation>, index: u64, at: &[(u32, u6
 }
 
 /// A store with these leases and manifests.
-fn scripted_store(leases: &[(Key, Lease)], manifests: &[Manifest]) -> ScriptedStore {
+fn scripted_store(leases: &[(ObjectKey, Lease)], manifests: &[Manifest]) -> ScriptedStore {
     let mut scripted_store = ScriptedStore::default();
     leases.iter().for_each(|(key, lease)| {
         scripted_store.put(key.clone(), lease);
     });
     manifests.iter().for_each(|manifest| {
-        scripted_store.put(Key::Manifest(manifest.range), manifest);
+        scripted_store.put(ObjectKey::Manifest(manifest.range), manifest);
     });
     scripted_store
 }
@@ -55,7 +55,7 @@ fn scripted_store(leases: &[(Key, Lease)], manifests: &[Manifest]) -> ScriptedSt
 /// Advances the coordinator and serves all store requests immediately.
 fn advance(
     coordinator: &mut ControlCoordinator,
-    now: Monotonic,
+    now: MonotonicTime,
     scripted_store: &mut ScriptedStore,
 ) -> Vec<OwnershipEffect> {
     let mut out = Vec::new();
@@ -87,24 +87,24 @@ fn activation_is_maximum_of_reports_manifests_and_previous() {
     let manifests =
         [manifest(0, Some(incarnation(1, 1)), 1, &[(0, 4), (1, 60)]), manifest(1, Some(incarnation(2, 1)), 1, &[])];
     let mut scripted_store = scripted_store(&leases, &manifests);
-    let mut coordinator = ControlCoordinator::new(proposal(), Requests::new(1, 1));
+    let mut coordinator = ControlCoordinator::new(proposal(), RequestIdAllocator::new(1, 1));
     let look = |to| OwnershipEffect::Send { to, message: OwnershipMessage::PollControlLog { index: ControlIndex(3) } };
     let seen = advance(&mut coordinator, ms(0), &mut scripted_store);
     assert_eq!(seen, [look(incarnation(1, 1)), look(incarnation(2, 1))]);
-    assert_eq!(scripted_store.read::<ControlEntry>(&Key::Control(ControlIndex(3))), Some(proposal().entry));
+    assert_eq!(scripted_store.read::<ControlEntry>(&ObjectKey::Control(ControlIndex(3))), Some(proposal().entry));
     report(&mut coordinator, &mut scripted_store, incarnation(1, 1), &[(0, 7), (1, 50)]);
     assert_eq!(decision(&coordinator), None);
     report(&mut coordinator, &mut scripted_store, incarnation(2, 1), &[(2, 3)]);
     let active = ControlDecision::Active(v(&[(0, 10), (1, 60), (2, 3)]));
     assert_eq!(decision(&coordinator), Some(active.clone()));
-    assert_eq!(scripted_store.read(&Key::Decision(ControlIndex(3))), Some(active));
+    assert_eq!(scripted_store.read(&ObjectKey::Decision(ControlIndex(3))), Some(active));
 }
 
 #[test]
 fn b5_the_manifest_of_a_released_or_dead_owner_counts() {
     let manifests = [manifest(0, None, 1, &[(0, 500)])];
     let mut scripted_store = scripted_store(&[lease(incarnation(1, 1), LeaseState::Active)], &manifests);
-    let mut coordinator = ControlCoordinator::new(proposal(), Requests::new(1, 1));
+    let mut coordinator = ControlCoordinator::new(proposal(), RequestIdAllocator::new(1, 1));
     advance(&mut coordinator, ms(0), &mut scripted_store);
     report(&mut coordinator, &mut scripted_store, incarnation(1, 1), &[(0, 20)]);
     assert_eq!(decision(&coordinator), Some(ControlDecision::Active(v(&[(0, 500)]))));
@@ -113,7 +113,7 @@ fn b5_the_manifest_of_a_released_or_dead_owner_counts() {
 #[test]
 fn b9_activation_covers_the_previous_one() {
     let mut scripted_store = scripted_store(&[lease(incarnation(1, 1), LeaseState::Active)], &[]);
-    let mut coordinator = ControlCoordinator::new(proposal(), Requests::new(1, 1));
+    let mut coordinator = ControlCoordinator::new(proposal(), RequestIdAllocator::new(1, 1));
     advance(&mut coordinator, ms(0), &mut scripted_store);
     report(&mut coordinator, &mut scripted_store, incarnation(1, 1), &[(0, 2)]);
     assert_eq!(decision(&coordinator), Some(ControlDecision::Active(v(&[(0, 10)]))));
@@ -123,7 +123,7 @@ fn b9_activation_covers_the_previous_one() {
 fn entry_is_aborted_if_an_owner_is_fenced() {
     let leases = [lease(incarnation(1, 1), LeaseState::Active), lease(incarnation(2, 1), LeaseState::Fenced)];
     let mut scripted_store = scripted_store(&leases, &[manifest(0, Some(incarnation(2, 1)), 1, &[])]);
-    let mut coordinator = ControlCoordinator::new(proposal(), Requests::new(1, 1));
+    let mut coordinator = ControlCoordinator::new(proposal(), RequestIdAllocator::new(1, 1));
     advance(&mut coordinator, ms(0), &mut scripted_store);
     report(&mut coordinator, &mut scripted_store, incarnation(1, 1), &[]);
     assert_eq!(decision(&coordinator), Some(ControlDecision::Aborted));
@@ -132,11 +132,11 @@ fn entry_is_aborted_if_an_owner_is_fenced() {
 #[test]
 fn owner_that_joined_during_the_hold_need_not_report() {
     let mut scripted_store = scripted_store(&[lease(incarnation(1, 1), LeaseState::Active)], &[]);
-    let mut coordinator = ControlCoordinator::new(proposal(), Requests::new(1, 1));
+    let mut coordinator = ControlCoordinator::new(proposal(), RequestIdAllocator::new(1, 1));
     advance(&mut coordinator, ms(0), &mut scripted_store);
     let (key, joiner) = lease(incarnation(2, 1), LeaseState::Active);
     scripted_store.put(key, &joiner);
-    scripted_store.put(Key::Manifest(ranges()[0]), &manifest(0, Some(incarnation(2, 1)), 1, &[(0, 30)]));
+    scripted_store.put(ObjectKey::Manifest(ranges()[0]), &manifest(0, Some(incarnation(2, 1)), 1, &[(0, 30)]));
     report(&mut coordinator, &mut scripted_store, incarnation(1, 1), &[]);
     assert_eq!(decision(&coordinator), Some(ControlDecision::Active(v(&[(0, 30)]))));
 }
@@ -145,7 +145,7 @@ fn owner_that_joined_during_the_hold_need_not_report() {
 fn entry_is_aborted_if_a_report_is_missing_for_two_seconds() {
     let leases = [lease(incarnation(1, 1), LeaseState::Active), lease(incarnation(2, 1), LeaseState::Active)];
     let mut scripted_store = scripted_store(&leases, &[]);
-    let mut coordinator = ControlCoordinator::new(proposal(), Requests::new(1, 1));
+    let mut coordinator = ControlCoordinator::new(proposal(), RequestIdAllocator::new(1, 1));
     advance(&mut coordinator, ms(0), &mut scripted_store);
     report(&mut coordinator, &mut scripted_store, incarnation(1, 1), &[]);
     advance(&mut coordinator, ms(1_999), &mut scripted_store);
@@ -157,9 +157,9 @@ fn entry_is_aborted_if_a_report_is_missing_for_two_seconds() {
 #[test]
 fn existing_decision_is_adopted() {
     let mut scripted_store = scripted_store(&[lease(incarnation(1, 1), LeaseState::Active)], &[]);
-    let mut coordinator = ControlCoordinator::new(proposal(), Requests::new(1, 1));
+    let mut coordinator = ControlCoordinator::new(proposal(), RequestIdAllocator::new(1, 1));
     advance(&mut coordinator, ms(0), &mut scripted_store);
-    scripted_store.put(Key::Decision(ControlIndex(3)), &ControlDecision::Aborted);
+    scripted_store.put(ObjectKey::Decision(ControlIndex(3)), &ControlDecision::Aborted);
     report(&mut coordinator, &mut scripted_store, incarnation(1, 1), &[]);
     assert_eq!(decision(&coordinator), Some(ControlDecision::Aborted));
 }
@@ -168,25 +168,25 @@ fn existing_decision_is_adopted() {
 fn existing_entry_is_not_overwritten() {
     let mut scripted_store = scripted_store(&[], &[]);
     let other = ControlEntry { nonce: Nonce(99), ..proposal().entry };
-    scripted_store.put(Key::Control(ControlIndex(3)), &other);
-    let mut coordinator = ControlCoordinator::new(proposal(), Requests::new(1, 1));
+    scripted_store.put(ObjectKey::Control(ControlIndex(3)), &other);
+    let mut coordinator = ControlCoordinator::new(proposal(), RequestIdAllocator::new(1, 1));
     advance(&mut coordinator, ms(0), &mut scripted_store);
     assert_eq!(coordinator.outcome(), Some(&ProposalOutcome::Superseded));
-    assert_eq!(scripted_store.read(&Key::Control(ControlIndex(3))), Some(other));
+    assert_eq!(scripted_store.read(&ObjectKey::Control(ControlIndex(3))), Some(other));
 }
 
 #[test]
 fn nothing_is_prepared_while_a_manifest_is_behind_the_index_in_force() {
     let behind = [manifest(1, None, 0, &[])];
     let mut store = scripted_store(&[], &behind);
-    let mut coordinator = ControlCoordinator::new(proposal(), Requests::new(1, 1));
+    let mut coordinator = ControlCoordinator::new(proposal(), RequestIdAllocator::new(1, 1));
     advance(&mut coordinator, ms(0), &mut store);
     assert_eq!(coordinator.outcome(), Some(&ProposalOutcome::NotReady(ranges()[1])));
-    assert_eq!(store.read::<ControlEntry>(&Key::Control(ControlIndex(3))), None);
+    assert_eq!(store.read::<ControlEntry>(&ObjectKey::Control(ControlIndex(3))), None);
     let overridden = ControlProposal { overridden: true, ..proposal() };
-    let mut coordinator = ControlCoordinator::new(overridden, Requests::new(1, 1));
+    let mut coordinator = ControlCoordinator::new(overridden, RequestIdAllocator::new(1, 1));
     advance(&mut coordinator, ms(0), &mut store);
-    assert_eq!(store.read::<ControlEntry>(&Key::Control(ControlIndex(3))), Some(proposal().entry));
+    assert_eq!(store.read::<ControlEntry>(&ObjectKey::Control(ControlIndex(3))), Some(proposal().entry));
 }
 
 proptest! {
@@ -201,7 +201,7 @@ proptest! {
         let pairs = |map: &BTreeMap<u32, u64>| map.iter().map(|(p, next)| (*p, *next)).collect::<Vec<_>>();
         let manifests: Vec<_> = stored.iter().enumerate().map(|(i, at)| manifest(i, Some(incarnations[0]), 1, &pairs(at))).collect();
         let mut scripted_store = scripted_store(&leases, &manifests);
-        let mut coordinator = ControlCoordinator::new(proposal(), Requests::new(1, 1));
+        let mut coordinator = ControlCoordinator::new(proposal(), RequestIdAllocator::new(1, 1));
         advance(&mut coordinator, ms(0), &mut scripted_store);
         for (incarnation, at) in incarnations.iter().zip(&reports) {
             report(&mut coordinator, &mut scripted_store, *incarnation, &pairs(at));

@@ -27,22 +27,22 @@ fn entry(index: u64) -> ControlEntry {
 }
 
 fn new() -> ControlParticipant {
-    ControlParticipant::new(me(), Requests::new(1, 1), None)
+    ControlParticipant::new(me(), RequestIdAllocator::new(1, 1), None)
 }
 
-fn at(participant: &mut ControlParticipant, now: Monotonic) -> Vec<OwnershipEffect> {
+fn at(participant: &mut ControlParticipant, now: MonotonicTime) -> Vec<OwnershipEffect> {
     let mut out = Vec::new();
     participant.advance(now, &mut out);
     out
 }
 
-fn answer(participant: &mut ControlParticipant, now: Monotonic, reply: &StoreReply) -> Vec<OwnershipEffect> {
+fn answer(participant: &mut ControlParticipant, now: MonotonicTime, reply: &StoreReply) -> Vec<OwnershipEffect> {
     let mut out = Vec::new();
     assert!(participant.reply(now, reply, &mut out));
     out
 }
 
-fn held(participant: &mut ControlParticipant, now: Monotonic, frontier: &[(u32, u64)]) -> Vec<OwnershipEffect> {
+fn held(participant: &mut ControlParticipant, now: MonotonicTime, frontier: &[(u32, u64)]) -> Vec<OwnershipEffect> {
     let mut out = Vec::new();
     participant.on_held(now, ControlIndex(1), v(frontier), &mut out);
     out
@@ -56,7 +56,7 @@ fn watching() -> ControlParticipant {
     assert_eq!(other_effects(&out), [OwnershipEffect::Activate { entry: genesis(), at: v(&[(0, 5)]) }]);
     assert!(!participant.is_caught_up());
     let next = request(&out);
-    assert_eq!(next, StoreRequest::Get { id: next.id(), key: Key::Control(ControlIndex(1)), bytes: None });
+    assert_eq!(next, StoreRequest::Get { id: next.id(), key: ObjectKey::Control(ControlIndex(1)), bytes: None });
     assert_eq!(other_effects(&answer(&mut participant, ms(2), &absent(&next))), []);
     assert!(participant.is_caught_up());
     assert_eq!(participant.free_index(), Some(ControlIndex(1)));
@@ -69,7 +69,7 @@ fn holding(frontier: &[(u32, u64)]) -> ControlParticipant {
     let read = request(&at(&mut participant, ms(300)));
     let out = answer(&mut participant, ms(300), &found(&read, &entry(1), 2));
     let read = request(&out);
-    assert_eq!(read, StoreRequest::Get { id: read.id(), key: Key::Decision(ControlIndex(1)), bytes: None });
+    assert_eq!(read, StoreRequest::Get { id: read.id(), key: ObjectKey::Decision(ControlIndex(1)), bytes: None });
     assert_eq!(participant.limit(P), None);
     let out = answer(&mut participant, ms(300), &absent(&read));
     assert_eq!(other_effects(&out), [OwnershipEffect::Hold { index: ControlIndex(1) }]);
@@ -81,7 +81,7 @@ fn holding(frontier: &[(u32, u64)]) -> ControlParticipant {
 }
 
 /// The keys requested from the store at `now`; the requests stay unanswered.
-fn requested_keys(participant: &mut ControlParticipant, now: Monotonic) -> Vec<Key> {
+fn requested_keys(participant: &mut ControlParticipant, now: MonotonicTime) -> Vec<ObjectKey> {
     let requests = requests(&at(participant, now));
     requests
         .iter()
@@ -98,7 +98,7 @@ fn requested_keys(participant: &mut ControlParticipant, now: Monotonic) -> Vec<K
 fn node_that_loses_the_genesis_race_adopts_the_stored_entry() {
     let mut mine = genesis();
     mine.coordinator = me();
-    let mut participant = ControlParticipant::new(me(), Requests::new(1, 1), Some(mine.clone()));
+    let mut participant = ControlParticipant::new(me(), RequestIdAllocator::new(1, 1), Some(mine.clone()));
     let read = request(&at(&mut participant, ms(0)));
     let create = request(&answer(&mut participant, ms(1), &absent(&read)));
     assert_eq!(body::<ControlEntry>(&create), mine);
@@ -115,11 +115,11 @@ fn node_that_loses_the_genesis_race_adopts_the_stored_entry() {
 fn decided_entries_are_followed_without_a_hold() {
     let mut participant = new();
     let mut store = ScriptedStore::default();
-    store.put(Key::Control(ControlIndex(0)), &genesis());
-    store.put(Key::Control(ControlIndex(1)), &entry(1));
-    store.put(Key::Decision(ControlIndex(1)), &ControlDecision::Aborted);
-    store.put(Key::Control(ControlIndex(2)), &entry(2));
-    store.put(Key::Decision(ControlIndex(2)), &ControlDecision::Active(v(&[(0, 9)])));
+    store.put(ObjectKey::Control(ControlIndex(0)), &genesis());
+    store.put(ObjectKey::Control(ControlIndex(1)), &entry(1));
+    store.put(ObjectKey::Decision(ControlIndex(1)), &ControlDecision::Aborted);
+    store.put(ObjectKey::Control(ControlIndex(2)), &entry(2));
+    store.put(ObjectKey::Decision(ControlIndex(2)), &ControlDecision::Active(v(&[(0, 9)])));
     let out = at(&mut participant, ms(0));
     let seen = store.serve(out, |reply, out| assert!(participant.reply(ms(0), reply, out)));
     let want = [
@@ -182,8 +182,8 @@ fn b2_the_next_offset_is_reported() {
 fn b4_a_joiner_is_held_by_a_prepared_entry() {
     let mut participant = new();
     let mut store = ScriptedStore::default();
-    store.put(Key::Control(ControlIndex(0)), &genesis());
-    store.put(Key::Control(ControlIndex(1)), &entry(1));
+    store.put(ObjectKey::Control(ControlIndex(0)), &genesis());
+    store.put(ObjectKey::Control(ControlIndex(1)), &entry(1));
     let out = at(&mut participant, ms(0));
     let seen = store.serve(out, |reply, out| assert!(participant.reply(ms(0), reply, out)));
     assert_eq!(seen[1..], [OwnershipEffect::Hold { index: ControlIndex(1) }]);
@@ -201,14 +201,18 @@ fn b8_every_node_aborts_after_two_seconds() {
     let mut participant = holding(&[(0, 40)]);
     assert_ne!(coordinator(), me());
     let early = ms(300) + HOLD_MAX + Span::millis(-1);
-    assert_eq!(requested_keys(&mut participant, early), [Key::Decision(ControlIndex(1))]);
+    assert_eq!(requested_keys(&mut participant, early), [ObjectKey::Decision(ControlIndex(1))]);
     let out = at(&mut participant, ms(300) + HOLD_MAX);
     let abort = request(&out);
     assert_eq!(condition(&abort), PutCondition::Absent);
     let out = answer(&mut participant, ms(2_400), &done(&abort, 3));
     assert_eq!(other_effects(&out), [OwnershipEffect::Abort { index: ControlIndex(1) }]);
     assert_eq!(participant.limit(P), None);
-    assert_eq!(requested_keys(&mut participant, ms(2_700)), Vec::<Key>::new(), "the next entry is being read already");
+    assert_eq!(
+        requested_keys(&mut participant, ms(2_700)),
+        Vec::<ObjectKey>::new(),
+        "the next entry is being read already"
+    );
 }
 
 #[test]
@@ -217,6 +221,6 @@ fn damaged_entry_is_reported_and_not_skipped() {
     let read = request(&at(&mut participant, ms(300)));
     let out = answer(&mut participant, ms(300), &found(&read, &ControlDecision::Aborted, 2));
     let error = CodecError::Kind { name: "control entry", found: 4 };
-    assert_eq!(other_effects(&out), [OwnershipEffect::Damaged { key: Key::Control(ControlIndex(1)), error }]);
-    assert_eq!(requested_keys(&mut participant, ms(600)), [Key::Control(ControlIndex(1))]);
+    assert_eq!(other_effects(&out), [OwnershipEffect::Damaged { key: ObjectKey::Control(ControlIndex(1)), error }]);
+    assert_eq!(requested_keys(&mut participant, ms(600)), [ObjectKey::Control(ControlIndex(1))]);
 }

@@ -6,9 +6,9 @@ use featuregrid_protocol::node_record::NodeRecord;
 
 use super::*;
 use crate::ownership::script::*;
-use crate::ports::Object;
+use crate::ports::StoredObject;
 
-fn leases(incarnations: &[(u64, LeaseState)]) -> Gathered {
+fn leases(incarnations: &[(u64, LeaseState)]) -> FetchedObjects {
     let object = |boot, state| {
         let lease = Lease {
             holder: incarnation(1, boot),
@@ -17,9 +17,12 @@ fn leases(incarnations: &[(u64, LeaseState)]) -> Gathered {
             nonce: Nonce(boot),
             record: NodeRecord::default(),
         };
-        Object { bytes: Arc::clone(&bytes(&lease)), etag: etag(boot) }
+        StoredObject { bytes: Arc::clone(&bytes(&lease)), etag: etag(boot) }
     };
-    incarnations.iter().map(|(boot, state)| (Key::Lease(incarnation(1, *boot)), Some(object(*boot, *state)))).collect()
+    incarnations
+        .iter()
+        .map(|(boot, state)| (ObjectKey::Lease(incarnation(1, *boot)), Some(object(*boot, *state))))
+        .collect()
 }
 
 #[test]
@@ -42,6 +45,6 @@ fn c9_restart_uses_a_new_incarnation_and_fences_active_predecessors() {
     let before = leases(&[(1, LeaseState::Fenced), (2, LeaseState::Active), (3, LeaseState::Released)]);
     let plan = BootPlan::choose(NodeId(1), &before, &mut Vec::new());
     assert_eq!(plan, BootPlan { me: incarnation(1, 4), predecessors: vec![incarnation(1, 2)], adopt: None });
-    let plan = BootPlan::choose(NodeId(1), &Gathered::new(), &mut Vec::new());
+    let plan = BootPlan::choose(NodeId(1), &FetchedObjects::new(), &mut Vec::new());
     assert_eq!(plan, BootPlan { me: incarnation(1, 1), predecessors: Vec::new(), adopt: None });
 }

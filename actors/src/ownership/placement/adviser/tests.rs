@@ -41,15 +41,15 @@ proptest! {
             let mut rebalancer = Rebalancer::new(NodeId(node), 2);
             // A member that only some nodes have seen.
             if node % 2 == 0 {
-                rebalancer.update_members(Monotonic(0), &[&members[..], &[member(5, 0)]].concat());
+                rebalancer.update_members(MonotonicTime(0), &[&members[..], &[member(5, 0)]].concat());
             }
-            rebalancer.update_members(Monotonic(0), &members);
+            rebalancer.update_members(MonotonicTime(0), &members);
             nodes.push((rebalancer, claims));
         }
-        for at in [Monotonic(0), Monotonic(0) + ORPHANED_AFTER] {
+        for at in [MonotonicTime(0), MonotonicTime(0) + ORPHANED_AFTER] {
             let desired: Vec<RangeSet> =
                 nodes.iter_mut().map(|(rebalancer, claims)| rebalancer.desired_ranges(at, &ranges, claims, |_| false)).collect();
-            if at > Monotonic(0) {
+            if at > MonotonicTime(0) {
                 prop_assert!(ranges.iter().all(|range| desired.iter().any(|desired| desired.contains(*range))));
             }
         }
@@ -65,16 +65,16 @@ fn placement_is_reserved_for_a_pausing_node() {
         let goes = PlacementMember { intent, ..member(2, 1) };
         let mut rebalancer = Rebalancer::new(NodeId(0), 2);
         let place = |rebalancer: &Rebalancer| rebalancer.candidates().into_iter().find(|it| it.node == NodeId(2));
-        rebalancer.update_members(Monotonic(0), &[&stay[..], &[goes]].concat());
+        rebalancer.update_members(MonotonicTime(0), &[&stay[..], &[goes]].concat());
         let is_away = (intent != MemberIntent::Leave).then_some(intent == MemberIntent::Pause);
         assert_eq!(place(&rebalancer).map(|it| it.is_absent), is_away, "{intent:?}, while it is there");
-        rebalancer.update_members(Monotonic(1), &stay);
+        rebalancer.update_members(MonotonicTime(1), &stay);
         assert_eq!(
             place(&rebalancer).map(|it| it.is_absent),
             keeps_its_place.then_some(true),
             "{intent:?}, once it is gone"
         );
-        rebalancer.update_members(Monotonic(1) + ABSENCE_GRACE, &stay);
+        rebalancer.update_members(MonotonicTime(1) + ABSENCE_GRACE, &stay);
         assert_eq!(place(&rebalancer), None, "{intent:?}, in the end");
     }
 }
@@ -93,9 +93,9 @@ fn placement_is_not_reserved_for_a_leaving_node() {
         ([MemberIntent::Stay, MemberIntent::Stay], [true, true]),
     ] {
         let mut rebalancer = Rebalancer::new(NodeId(0), 2);
-        rebalancer.update_members(Monotonic(0), &here);
+        rebalancer.update_members(MonotonicTime(0), &here);
         let seen = received.map(|intent| {
-            rebalancer.update_members(Monotonic(1), &gone(intent));
+            rebalancer.update_members(MonotonicTime(1), &gone(intent));
             is_awaited(&rebalancer)
         });
         assert_eq!(seen, awaited, "{received:?}");

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use featuregrid_actors::ports::Monotonic;
+use featuregrid_actors::ports::MonotonicTime;
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::time::Span;
 use parking_lot::Mutex;
@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 pub struct Moving {
     wanted: Mutex<Wanted>,
     /// Ranges with paused effects, and when each pause began.
-    stopped: Mutex<BTreeMap<RangeId, Monotonic>>,
+    stopped: Mutex<BTreeMap<RangeId, MonotonicTime>>,
     longest: AtomicI64,
 }
 
@@ -42,7 +42,7 @@ impl Moving {
     }
 
     /// Records that a range's effects are paused, and requests its final snapshot.
-    pub(super) fn stop(&self, now: Monotonic, range: RangeId) {
+    pub(super) fn stop(&self, now: MonotonicTime, range: RangeId) {
         self.wanted.lock().cuts.insert(range);
         self.stopped.lock().insert(range, now);
     }
@@ -53,7 +53,7 @@ impl Moving {
     }
 
     /// Records that effects have resumed, on any node. Returns the length of the pause, if there was one.
-    pub(super) fn go_on(&self, now: Monotonic, range: RangeId) -> Option<Span> {
+    pub(super) fn go_on(&self, now: MonotonicTime, range: RangeId) -> Option<Span> {
         self.end_cut(range);
         let since = self.stopped.lock().remove(&range)?;
         self.longest.fetch_max((now - since).0, Ordering::Relaxed);

@@ -10,7 +10,7 @@ use featuregrid_actors::ownership::engine::OwnershipEngine;
 use featuregrid_actors::ownership::placement::Rebalancer;
 use featuregrid_actors::ownership::planned_move::TransferPhase;
 use featuregrid_actors::ownership::{LeaseLoss, OwnershipEffect, ProgressSource, ProposalOutcome, RangeRole};
-use featuregrid_actors::ports::{Key, Monotonic, StoreRequest};
+use featuregrid_actors::ports::{MonotonicTime, ObjectKey, StoreRequest};
 use featuregrid_protocol::control::{ControlChange, ControlEntry};
 use featuregrid_protocol::definition;
 use featuregrid_protocol::ids::{ControlIndex, Incarnation, Nonce};
@@ -54,7 +54,7 @@ pub(super) struct Shell {
     plans: Option<Arc<Plans>>,
     barrier: Arc<Barrier>,
     /// The control entry for which the readers are paused, and since when. Its coordinator awaits their offsets.
-    held: Option<(ControlIndex, Monotonic)>,
+    held: Option<(ControlIndex, MonotonicTime)>,
     applying: Option<Applying>,
     /// The text of the active definitions.
     definitions: String,
@@ -172,7 +172,7 @@ impl Shell {
         }
     }
 
-    fn push(&mut self, input: impl FnOnce(&mut Self, Monotonic) -> Vec<OwnershipEffect>) {
+    fn push(&mut self, input: impl FnOnce(&mut Self, MonotonicTime) -> Vec<OwnershipEffect>) {
         let effects = input(self, clock::monotonic());
         self.effects.extend(effects);
     }
@@ -385,7 +385,7 @@ impl Shell {
             OwnershipEffect::Send { to, message } => self.company.send(to, message),
             OwnershipEffect::Damaged { key, error } => {
                 let error = error.to_string();
-                if let Key::Manifest(range) = key {
+                if let ObjectKey::Manifest(range) = key {
                     for done in self.restores.remove(&range).unwrap_or_default() {
                         let _ = done.send(Err(StoredError::Damaged(key.to_string(), error.clone())));
                     }
@@ -473,7 +473,7 @@ impl Shell {
     fn ask(&self, request: StoreRequest) {
         let is_large = matches!(
             &request,
-            StoreRequest::Get { key: Key::Part(..), .. } | StoreRequest::Put { key: Key::Part(..), .. }
+            StoreRequest::Get { key: ObjectKey::Part(..), .. } | StoreRequest::Put { key: ObjectKey::Part(..), .. }
         );
         let permits = Arc::clone(if is_large { &self.large } else { &self.small });
         let store = Arc::clone(&self.store);

@@ -6,7 +6,7 @@ pub mod verify;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use featuregrid_actors::ports::{Key, Prefix};
+use featuregrid_actors::ports::{ObjectKey, ObjectPrefix};
 use featuregrid_protocol::codec::{self, CodecError, StoredRecord};
 use featuregrid_protocol::ids::Incarnation;
 use featuregrid_protocol::lease::Lease;
@@ -28,7 +28,7 @@ pub enum InventoryError {
     Silent(#[from] SilentError),
     /// A manifest does not decode.
     #[error("{0} in {1}: {2}; see node/RECOVERY.md")]
-    Damaged(Key, String, CodecError),
+    Damaged(ObjectKey, String, CodecError),
     /// The store contains no manifests.
     #[error("{0} contains no snapshots; check the bucket and the prefix")]
     Empty(String),
@@ -58,8 +58,8 @@ impl Kept {
 
 /// All ranges in order, each with the age of its manifest.
 async fn ranges(store: &dyn ObjectStore) -> Result<Vec<(RangeId, Span)>, InventoryError> {
-    let listed = list(store, Prefix::Manifests).await?;
-    let range = |key: &Key| if let Key::Manifest(range) = key { Some(*range) } else { None };
+    let listed = list(store, ObjectPrefix::Manifests).await?;
+    let range = |key: &ObjectKey| if let ObjectKey::Manifest(range) = key { Some(*range) } else { None };
     let mut ranges: Vec<(RangeId, Span)> =
         listed.iter().filter_map(|listed| Some((range(&listed.key)?, listed.age))).collect();
     ranges.sort_unstable();
@@ -76,7 +76,7 @@ pub async fn inventory(store: &Arc<dyn ObjectStore>) -> Result<Vec<Kept>, Invent
     all.sort_by_key(|kept: &Kept| kept.manifest.range);
     let owners: BTreeSet<Incarnation> = all.iter().filter_map(|kept| kept.manifest.owner).collect();
     for owner in owners {
-        let Some(Lease { record, .. }) = stored(&**store, Key::Lease(owner)).await? else { continue };
+        let Some(Lease { record, .. }) = stored(&**store, ObjectKey::Lease(owner)).await? else { continue };
         for Kept { manifest: of_range, .. } in all.iter_mut().filter(|kept| kept.manifest.owner == Some(owner)) {
             if record.is_newer_than(of_range) {
                 *of_range = manifest(&**store, of_range.range).await?;
@@ -112,13 +112,13 @@ async fn each_range<T: Send + 'static, L: Future<Output = Result<T, InventoryErr
 
 /// The manifest of a range that was listed.
 async fn manifest(store: &dyn ObjectStore, range: RangeId) -> Result<Manifest, InventoryError> {
-    let key = Key::Manifest(range);
+    let key = ObjectKey::Manifest(range);
     // Manifests are never removed.
     let gone = || InventoryError::Damaged(key.clone(), store.place(), CodecError::Foreign(Manifest::NAME));
     stored(store, key.clone()).await?.ok_or_else(gone)
 }
 
-async fn stored<T: StoredRecord>(store: &dyn ObjectStore, key: Key) -> Result<Option<T>, InventoryError> {
+async fn stored<T: StoredRecord>(store: &dyn ObjectStore, key: ObjectKey) -> Result<Option<T>, InventoryError> {
     let Some(object) = get(store, &key, None).await? else { return Ok(None) };
     codec::decode(&object.bytes).map(Some).map_err(|error| InventoryError::Damaged(key, store.place(), error))
 }

@@ -9,7 +9,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::Arc;
 
-use featuregrid_actors::ports::{Key, Monotonic};
+use featuregrid_actors::ports::{MonotonicTime, ObjectKey};
 use featuregrid_protocol::time::Span;
 use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use redb::{Builder, Database};
@@ -21,7 +21,7 @@ const CACHE_BYTES: usize = 8 << 20;
 /// How long caching is suspended after a failed write.
 pub(super) const REST: Span = Span::seconds(60);
 
-pub(super) type Part = (Key, Arc<[u8]>);
+pub(super) type Part = (ObjectKey, Arc<[u8]>);
 /// Opens the file; with `true`, replaces it with an empty one first.
 type Open = Box<dyn Fn(bool) -> Result<Database, redb::Error> + Send + Sync>;
 
@@ -38,15 +38,15 @@ struct State {
     database: Option<Database>,
     /// Incremented on each open, so that a damaged file is discarded only once.
     life: u64,
-    held: BTreeMap<Key, Held>,
+    held: BTreeMap<ObjectKey, Held>,
     /// By number: the oldest first.
-    ages: BTreeMap<u64, Key>,
+    ages: BTreeMap<u64, ObjectKey>,
     bytes: u64,
     next: u64,
     /// Parts to delete with the next write.
     forgotten: Vec<Held>,
     /// When a write failed, until one succeeds.
-    failed: Option<Monotonic>,
+    failed: Option<MonotonicTime>,
 }
 
 impl std::fmt::Debug for PartFile {
@@ -80,17 +80,17 @@ impl PartFile {
         self.look().bytes
     }
 
-    pub(super) fn holds(&self, key: &Key) -> bool {
+    pub(super) fn holds(&self, key: &ObjectKey) -> bool {
         self.look().held.contains_key(key)
     }
 
     /// Removes a part from the index; the next write deletes it.
-    pub(super) fn forget(&self, key: &Key) {
+    pub(super) fn forget(&self, key: &ObjectKey) {
         self.change().forget(key);
     }
 
     /// The bytes of a part, limited to `range` if given; `None` if it is not cached.
-    pub(super) fn read(&self, key: &Key, range: Option<Range<u64>>) -> Option<Arc<[u8]>> {
+    pub(super) fn read(&self, key: &ObjectKey, range: Option<Range<u64>>) -> Option<Arc<[u8]>> {
         let state = self.look();
         let held = *state.held.get(key)?;
         let database = state.database.as_ref()?;
@@ -109,7 +109,7 @@ impl PartFile {
     }
 
     /// Adds parts, evicting the oldest to stay within the budget. Must be called by only one thread.
-    pub(super) fn write(&self, now: Monotonic, copies: &[Part]) {
+    pub(super) fn write(&self, now: MonotonicTime, copies: &[Part]) {
         let mut state = self.change();
         if state.failed.is_some_and(|failed| now - failed < REST) {
             return;
@@ -206,7 +206,7 @@ impl PartFile {
 
 impl State {
     /// Selects the parts to add and evicts the oldest to make room for them.
-    fn make_room<'c>(&mut self, copies: &'c [Part], budget: u64) -> Vec<(Held, &'c Key, &'c Arc<[u8]>)> {
+    fn make_room<'c>(&mut self, copies: &'c [Part], budget: u64) -> Vec<(Held, &'c ObjectKey, &'c Arc<[u8]>)> {
         let mut new = Vec::new();
         let mut coming = 0;
         for (key, body) in copies {
@@ -225,7 +225,7 @@ impl State {
         new
     }
 
-    fn hold(&mut self, key: Key, held: Held) {
+    fn hold(&mut self, key: ObjectKey, held: Held) {
         self.forget(&key);
         self.next = self.next.max(held.number + 1);
         self.bytes += held.bytes;
@@ -233,7 +233,7 @@ impl State {
         self.held.insert(key, held);
     }
 
-    fn forget(&mut self, key: &Key) {
+    fn forget(&mut self, key: &ObjectKey) {
         let Some(held) = self.held.remove(key) else { return };
         self.ages.remove(&held.number);
         self.bytes -= held.bytes;

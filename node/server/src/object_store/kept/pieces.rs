@@ -10,7 +10,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use featuregrid_actors::ports::Key;
+use featuregrid_actors::ports::ObjectKey;
 use redb::{Database, ReadableDatabase as _, ReadableTable as _, TableDefinition, TableError};
 use thiserror::Error;
 
@@ -46,7 +46,7 @@ impl Held {
 }
 
 /// Every part that a file holds.
-pub(super) fn list(database: &Database) -> Result<Vec<(Key, Held)>, Damage> {
+pub(super) fn list(database: &Database) -> Result<Vec<(ObjectKey, Held)>, Damage> {
     let reading = database.begin_read().map_err(redb::Error::from)?;
     let parts = match reading.open_table(PARTS) {
         Ok(parts) => parts,
@@ -59,7 +59,7 @@ pub(super) fn list(database: &Database) -> Result<Vec<(Key, Held)>, Damage> {
         let number = number.value();
         let line = unseal(line.value(), "", (number, NO_PIECE))?;
         let named = line.split_first_chunk().and_then(|(bytes, path)| {
-            let key = Key::parse(std::str::from_utf8(path).ok()?)?;
+            let key = ObjectKey::parse(std::str::from_utf8(path).ok()?)?;
             Some((key, Held { number, bytes: u64::from_le_bytes(*bytes) }))
         });
         all.push(named.ok_or(Damage::Content("a part has an invalid name"))?);
@@ -68,7 +68,7 @@ pub(super) fn list(database: &Database) -> Result<Vec<(Key, Held)>, Damage> {
 }
 
 /// The bytes of a part within `range`, which lies within it.
-pub(super) fn read(database: &Database, key: &Key, held: Held, range: Range<u64>) -> Result<Vec<u8>, Damage> {
+pub(super) fn read(database: &Database, key: &ObjectKey, held: Held, range: Range<u64>) -> Result<Vec<u8>, Damage> {
     let path = key.path();
     let mut all = Vec::with_capacity((range.end - range.start) as usize);
     if range.is_empty() {
@@ -89,7 +89,11 @@ pub(super) fn read(database: &Database, key: &Key, held: Held, range: Range<u64>
 }
 
 /// Removes and adds parts in one durable transaction.
-pub(super) fn write(database: &Database, gone: &[Held], new: &[(Held, &Key, &Arc<[u8]>)]) -> Result<(), redb::Error> {
+pub(super) fn write(
+    database: &Database,
+    gone: &[Held],
+    new: &[(Held, &ObjectKey, &Arc<[u8]>)],
+) -> Result<(), redb::Error> {
     let writing = database.begin_write()?;
     {
         let mut parts = writing.open_table(PARTS)?;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 
-use featuregrid_actors::ports::{Monotonic, PutCondition, RequestId};
+use featuregrid_actors::ports::{MonotonicTime, PutCondition, RequestId};
 use featuregrid_protocol::range::RangeId;
 
 use super::file::{Part, REST, builder};
@@ -30,7 +30,7 @@ fn part(number: u64) -> Part {
     let mut random = TestRng::new(number);
     let bytes = random.below(40_000) as usize;
     let body: Vec<u8> = std::iter::repeat_with(|| random.next().to_le_bytes()).flatten().take(bytes).collect();
-    (Key::Part(RangeId::WHOLE, format!("{number:016x}")), body.into())
+    (ObjectKey::Part(RangeId::WHOLE, format!("{number:016x}")), body.into())
 }
 
 /// Asserts that each part is correct or absent, and returns how many are present.
@@ -60,7 +60,7 @@ fn copies_are_right_or_gone_after_any_power_cut() {
         let disk = SimDisk::new(seed);
         let mut random = TestRng::new(seed).fork("test");
         let mut number = 0;
-        let mut now = Monotonic(0);
+        let mut now = MonotonicTime(0);
         for _ in 0..20 {
             disk.fail_after(random.below(120), Fault::Power);
             let before = file(&disk);
@@ -92,15 +92,15 @@ fn write_error_suspends_caching_temporarily() {
         let disk = SimDisk::new(seed);
         let mut random = TestRng::new(seed).fork("test");
         let file = file(&disk);
-        file.write(Monotonic(0), &[part(0), part(1)]);
+        file.write(MonotonicTime(0), &[part(0), part(1)]);
         let kind = if seed % 2 == 0 { ErrorKind::StorageFull } else { ErrorKind::Other };
         disk.fail_after(random.below(30), Fault::Refusal(kind));
         for number in 2..12 {
-            file.write(Monotonic(0) + REST, &[part(number)]);
+            file.write(MonotonicTime(0) + REST, &[part(number)]);
             found(&file, 12, &mut random);
         }
         disk.heal();
-        file.write(Monotonic(0) + REST + REST, &[part(12)]);
+        file.write(MonotonicTime(0) + REST + REST, &[part(12)]);
         assert_eq!(file.read(&part(12).0, None), Some(part(12).1), "seed {seed}: it takes parts again");
         found(&file, 13, &mut random);
     }
@@ -114,12 +114,12 @@ fn corrupted_bytes_are_never_returned() {
         let disk = SimDisk::new(seed);
         let copies: Vec<Part> = (0..8).map(part).collect();
         let before = file(&disk);
-        before.write(Monotonic(0), &copies);
+        before.write(MonotonicTime(0), &copies);
         drop(before);
         (0..4).for_each(|_| disk.rot());
         let after = file(&disk);
         discarded += usize::from(found(&after, 8, &mut random) < 8);
-        after.write(Monotonic(0), &[part(9)]);
+        after.write(MonotonicTime(0), &[part(9)]);
         found(&after, 10, &mut random);
     }
     assert!(discarded > 10, "{discarded} of 300");
@@ -131,13 +131,13 @@ fn oldest_parts_are_evicted_first() {
     let body: Arc<[u8]> = vec![7; 100_000].into();
     let key = |number: u64| part(number).0;
     for number in 0..5 {
-        file.write(Monotonic(0), &[(key(number), Arc::clone(&body))]);
+        file.write(MonotonicTime(0), &[(key(number), Arc::clone(&body))]);
     }
     assert_eq!(file.bytes(), BUDGET);
     assert_eq!((0..5).map(|number| file.holds(&key(number))).collect::<Vec<_>>(), [false, false, true, true, true]);
     file.forget(&key(3));
     assert_eq!((file.bytes(), file.read(&key(3), None)), (200_000, None));
-    file.write(Monotonic(0), &[(key(5), vec![7; BUDGET as usize + 1].into()), (key(6), body)]);
+    file.write(MonotonicTime(0), &[(key(5), vec![7; BUDGET as usize + 1].into()), (key(6), body)]);
     assert!(!file.holds(&key(5)) && file.holds(&key(2)) && file.holds(&key(6)), "an oversized part evicts none");
 }
 
@@ -153,8 +153,8 @@ async fn a_restart_reads_no_part_from_the_store() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("parts.redb");
     let store: Arc<dyn ObjectStore> = Arc::new(MemoryStore::default());
-    let id = RequestId { life: 1, lane: 1, count: 1 };
-    let parts: BTreeMap<Key, Arc<[u8]>> = (0..20).map(part).collect();
+    let id = RequestId { engine_id: 1, machine_id: 1, count: 1 };
+    let parts: BTreeMap<ObjectKey, Arc<[u8]>> = (0..20).map(part).collect();
     let first = Kept::beside(Arc::clone(&store), &path, 1 << 30).unwrap();
     for (key, body) in &parts {
         let key = key.clone();
@@ -176,7 +176,7 @@ async fn a_restart_reads_no_part_from_the_store() {
     // Deleted parts leave the cache, and other objects are never cached.
     let (key, _) = parts.first_key_value().unwrap();
     second.perform(StoreRequest::Delete { id, key: key.clone() }).await;
-    for key in [key.clone(), Key::Manifest(RangeId::WHOLE)] {
+    for key in [key.clone(), ObjectKey::Manifest(RangeId::WHOLE)] {
         let reply = second.perform(StoreRequest::Get { id, key, bytes: None }).await;
         assert_eq!(reply, StoreReply::Get { id, outcome: GetOutcome::Absent });
     }
@@ -186,7 +186,7 @@ async fn a_restart_reads_no_part_from_the_store() {
 async fn damaged_part_in_the_store_is_not_cached() {
     let folder = tempfile::tempdir().unwrap();
     let store: Arc<dyn ObjectStore> = Arc::new(MemoryStore::default());
-    let id = RequestId { life: 1, lane: 1, count: 1 };
+    let id = RequestId { engine_id: 1, machine_id: 1, count: 1 };
     let (key, body) = part(1);
     store.perform(StoreRequest::Put { id, key: key.clone(), body, condition: PutCondition::Absent }).await;
     let kept = Kept::beside(store, &folder.path().join("parts.redb"), 1 << 30).unwrap();

@@ -9,7 +9,7 @@ use aws_config::{BehaviorVersion, Region, SdkConfig};
 use aws_sdk_s3::Client;
 use aws_sdk_s3::config::{ProvideCredentials as _, ResponseChecksumValidation, StalledStreamProtectionConfig};
 use aws_smithy_http_client::{Builder, tls};
-use featuregrid_actors::ports::{Key, PutCondition};
+use featuregrid_actors::ports::{ObjectKey, PutCondition};
 use featuregrid_protocol::ids::Nonce;
 use tokio::time::Instant;
 
@@ -117,7 +117,7 @@ impl S3Store {
     async fn probe(&self, patience: Duration) -> Result<(), Failure> {
         let deadline = Instant::now() + patience;
         retry::until(deadline, || self.page("", None, 1)).await?;
-        let key = trial(&format!("probe-{}", Key::part_name(Nonce(entropy::number()))));
+        let key = trial(&format!("probe-{}", ObjectKey::part_name(Nonce(entropy::number()))));
         retry::until(deadline, || async {
             let written = self.put_whole(&key, self.body(&b"probe"[..].into()), &PutCondition::Absent).await;
             match written {

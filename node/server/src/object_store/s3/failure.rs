@@ -93,7 +93,7 @@ impl Failure {
 
 #[cfg(test)]
 mod tests {
-    use featuregrid_actors::ports::Etag;
+    use featuregrid_actors::ports::ObjectEtag;
 
     use super::*;
 
@@ -103,7 +103,7 @@ mod tests {
 
     #[test]
     fn write_is_lost_only_on_a_failed_precondition() {
-        let matches = PutCondition::Matches(Etag("a".to_owned()));
+        let matches = PutCondition::Matches(ObjectEtag("a".to_owned()));
         let cases = [
             (failure(412, "PreconditionFailed"), PutOutcome::Lost, PutOutcome::Lost),
             (failure(200, "PreconditionFailed"), PutOutcome::Lost, PutOutcome::Lost),

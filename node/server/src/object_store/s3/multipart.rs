@@ -6,7 +6,7 @@ use std::time::Duration;
 use aws_sdk_s3::primitives::ByteStream;
 use aws_sdk_s3::types::{ChecksumAlgorithm, CompletedMultipartUpload, CompletedPart};
 use bytes::Bytes;
-use featuregrid_actors::ports::{Etag, PutCondition, PutOutcome};
+use featuregrid_actors::ports::{ObjectEtag, PutCondition, PutOutcome};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -92,7 +92,7 @@ impl Upload {
         Ok(sent)
     }
 
-    async fn complete(&self, id: &str, parts: Vec<CompletedPart>) -> Result<Etag, Failure> {
+    async fn complete(&self, id: &str, parts: Vec<CompletedPart>) -> Result<ObjectEtag, Failure> {
         let (absent, matches) = headers(&self.condition);
         let parts = CompletedMultipartUpload::builder().set_parts(Some(parts)).build();
         let asked = self.store.client.complete_multipart_upload().bucket(&self.store.bucket).key(&self.name);

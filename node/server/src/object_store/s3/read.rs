@@ -5,7 +5,9 @@ use std::ops::Range;
 use aws_sdk_s3::operation::get_object::GetObjectOutput;
 use aws_sdk_s3::operation::list_objects_v2::ListObjectsV2Output;
 use aws_sdk_s3::primitives::DateTime;
-use featuregrid_actors::ports::{DeleteOutcome, Etag, GetOutcome, Key, ListOutcome, Listed, Object, Prefix};
+use featuregrid_actors::ports::{
+    DeleteOutcome, GetOutcome, ListOutcome, ListedObject, ObjectEtag, ObjectKey, ObjectPrefix, StoredObject,
+};
 use featuregrid_protocol::limits::{OBJECT_BYTES_MAX, PART_BYTES_MAX};
 use featuregrid_protocol::time::{Span, Timestamp};
 use tokio::time::Instant;
@@ -17,16 +19,16 @@ use super::{Failure, S3Store, retry};
 const PAGE: i32 = 1000;
 
 /// An etag without the quotes that only some servers write.
-pub(super) fn etag(text: Option<&str>) -> Result<Etag, Failure> {
+pub(super) fn etag(text: Option<&str>) -> Result<ObjectEtag, Failure> {
     match text {
-        Some(text) if !text.is_empty() => Ok(Etag(text.trim_matches('"').to_owned())),
+        Some(text) if !text.is_empty() => Ok(ObjectEtag(text.trim_matches('"').to_owned())),
         _ => Err(Failure::passing("the server named no etag")),
     }
 }
 
 impl S3Store {
     /// An object, or some of its bytes.
-    pub(super) async fn get(&self, key: &Key, bytes: Option<&Range<u64>>) -> Result<GetOutcome, Failure> {
+    pub(super) async fn get(&self, key: &ObjectKey, bytes: Option<&Range<u64>>) -> Result<GetOutcome, Failure> {
         if bytes.is_some_and(Range::is_empty) {
             return self.none_of(key).await;
         }
@@ -41,12 +43,12 @@ impl S3Store {
     }
 
     /// Fetches only the etag of an object, with an empty body.
-    async fn none_of(&self, key: &Key) -> Result<GetOutcome, Failure> {
+    async fn none_of(&self, key: &ObjectKey) -> Result<GetOutcome, Failure> {
         let asked = self.client.head_object().bucket(&self.bucket).key(self.name(key));
         match asked.send().await.map_err(Failure::from) {
             Ok(output) => {
                 let etag = etag(output.e_tag())?;
-                Ok(GetOutcome::Found(Object { bytes: [].into(), etag }))
+                Ok(GetOutcome::Found(StoredObject { bytes: [].into(), etag }))
             }
             Err(failure) if failure.is_absent() => Ok(GetOutcome::Absent),
             Err(failure) => Err(failure),
@@ -54,17 +56,17 @@ impl S3Store {
     }
 
     /// Lists the objects below a prefix, skipping names that are not featuregrid keys.
-    pub(super) async fn list(&self, prefix: Prefix, until: Instant) -> Result<ListOutcome, Failure> {
-        let mut all: Vec<Listed> = Vec::new();
+    pub(super) async fn list(&self, prefix: ObjectPrefix, until: Instant) -> Result<ListOutcome, Failure> {
+        let mut all: Vec<ListedObject> = Vec::new();
         let mut token: Option<String> = None;
         let below = prefix.path();
         loop {
             let (page, now) = retry::until(until, || self.page(&below, token.clone(), PAGE)).await?;
             for object in page.contents() {
-                let key = object.key().and_then(|name| name.strip_prefix(&self.prefix)).and_then(Key::parse);
+                let key = object.key().and_then(|name| name.strip_prefix(&self.prefix)).and_then(ObjectKey::parse);
                 let Some(key) = key else { continue };
                 let age = age(now, object.last_modified());
-                all.push(Listed { key, bytes: object.size().unwrap_or_default().unsigned_abs(), age });
+                all.push(ListedObject { key, bytes: object.size().unwrap_or_default().unsigned_abs(), age });
             }
             token = page.next_continuation_token().map(str::to_owned);
             if token.is_none() || page.is_truncated() != Some(true) {
@@ -94,7 +96,7 @@ impl S3Store {
         Ok((page, now))
     }
 
-    pub(super) async fn delete(&self, key: &Key) -> Result<DeleteOutcome, Failure> {
+    pub(super) async fn delete(&self, key: &ObjectKey) -> Result<DeleteOutcome, Failure> {
         let asked = self.client.delete_object().bucket(&self.bucket).key(self.name(key));
         match asked.send().await.map_err(Failure::from) {
             Ok(_) => Ok(DeleteOutcome::Done),
@@ -112,7 +114,11 @@ fn age(now: Option<DateTime>, written: Option<&DateTime>) -> Span {
 }
 
 /// Collects the body, checking that it is complete and within the size limit.
-async fn collected(key: &Key, bytes: Option<&Range<u64>>, output: GetObjectOutput) -> Result<Object, Failure> {
+async fn collected(
+    key: &ObjectKey,
+    bytes: Option<&Range<u64>>,
+    output: GetObjectOutput,
+) -> Result<StoredObject, Failure> {
     let most = if key.is_data() { PART_BYTES_MAX } else { OBJECT_BYTES_MAX };
     let etag = etag(output.e_tag())?;
     let announced = output.content_length().and_then(|length| usize::try_from(length).ok());
@@ -134,7 +140,7 @@ async fn collected(key: &Key, bytes: Option<&Range<u64>>, output: GetObjectOutpu
         }
         _ => &body[..],
     };
-    Ok(Object { bytes: body.into(), etag })
+    Ok(StoredObject { bytes: body.into(), etag })
 }
 
 #[cfg(test)]
@@ -148,7 +154,7 @@ mod tests {
         assert_eq!(age(Some(late), Some(&early)), Span(60_500_000));
         assert_eq!(age(Some(early), Some(&late)), Span(0));
         assert_eq!(age(None, Some(&early)), Span(0));
-        assert_eq!(etag(Some("\"abc-2\"")), Ok(Etag("abc-2".to_owned())));
+        assert_eq!(etag(Some("\"abc-2\"")), Ok(ObjectEtag("abc-2".to_owned())));
         assert!(etag(None).is_err());
     }
 }

@@ -7,7 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aws_sdk_s3::config::{Credentials, SharedCredentialsProvider};
-use featuregrid_actors::ports::{GetOutcome, Key, PutCondition, PutOutcome, Requests, StoreReply, StoreRequest};
+use featuregrid_actors::ports::{
+    GetOutcome, ObjectKey, PutCondition, PutOutcome, RequestIdAllocator, StoreReply, StoreRequest,
+};
 use featuregrid_protocol::ids::ControlIndex;
 
 use super::connect::{load, reach};
@@ -87,8 +89,8 @@ async fn a_bucket_is_an_object_store() {
 async fn a_damaged_object_is_no_outage() {
     let server = Server::start();
     let store = server.open(BUCKET, "labsecret123").await.unwrap();
-    let mut requests = Requests::new(1, 1);
-    let key = Key::Control(ControlIndex(7));
+    let mut requests = RequestIdAllocator::new(1, 1);
+    let key = ObjectKey::Control(ControlIndex(7));
     let id = requests.next_id();
     let condition = PutCondition::Absent;
     store.perform(StoreRequest::Put { id, key: key.clone(), body: b"whole"[..].into(), condition }).await;
@@ -120,8 +122,8 @@ async fn bucket_misconfiguration_is_reported() {
 async fn requests_to_a_paused_server_end_by_their_deadline() {
     let server = Server::start();
     let store = server.open(BUCKET, "labsecret123").await.unwrap();
-    let mut requests = Requests::new(1, 1);
-    let key = Key::Control(ControlIndex(7));
+    let mut requests = RequestIdAllocator::new(1, 1);
+    let key = ObjectKey::Control(ControlIndex(7));
     let mut id = || requests.next_id();
     let put = |id| StoreRequest::Put { id, key: key.clone(), body: b"7"[..].into(), condition: PutCondition::Absent };
     server.told("pause");

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use aws_sdk_s3::primitives::ByteStream;
 use aws_sdk_s3::types::ServerSideEncryption;
 use bytes::Bytes;
-use featuregrid_actors::ports::{Etag, Key, PutCondition, PutOutcome};
+use featuregrid_actors::ports::{ObjectEtag, ObjectKey, PutCondition, PutOutcome};
 use tokio::time::Instant;
 
 use super::multipart::Upload;
@@ -19,7 +19,7 @@ pub(super) const WHOLE_MAX: usize = 16 << 20;
 pub(super) fn headers(condition: &PutCondition) -> (Option<String>, Option<String>) {
     match condition {
         PutCondition::Absent => (Some("*".to_owned()), None),
-        PutCondition::Matches(Etag(etag)) => (None, Some(format!("\"{etag}\""))),
+        PutCondition::Matches(ObjectEtag(etag)) => (None, Some(format!("\"{etag}\""))),
     }
 }
 
@@ -42,7 +42,7 @@ impl S3Store {
 
     pub(super) async fn put(
         &self,
-        key: &Key,
+        key: &ObjectKey,
         body: &Arc<[u8]>,
         condition: &PutCondition,
         until: Instant,
@@ -73,7 +73,12 @@ impl S3Store {
     }
 
     /// One request, sent once.
-    pub(super) async fn put_whole(&self, key: &Key, body: Bytes, condition: &PutCondition) -> Result<Etag, Failure> {
+    pub(super) async fn put_whole(
+        &self,
+        key: &ObjectKey,
+        body: Bytes,
+        condition: &PutCondition,
+    ) -> Result<ObjectEtag, Failure> {
         let (absent, matches) = headers(condition);
         let (encryption, kms) = self.encryption.header();
         let asked = self.client.put_object().bucket(&self.bucket).key(self.name(key));

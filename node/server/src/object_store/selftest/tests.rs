@@ -1,7 +1,7 @@
 //! Tests that a correct store passes and is left empty, and that violations are described.
 
-use featuregrid_actors::ports::objects::Objects;
-use featuregrid_actors::ports::{ListOutcome, Monotonic, Prefix, PutOutcome};
+use featuregrid_actors::ports::objects::InMemoryObjects;
+use featuregrid_actors::ports::{ListOutcome, MonotonicTime, ObjectPrefix, PutOutcome};
 use parking_lot::Mutex;
 
 use super::*;
@@ -19,7 +19,7 @@ enum Flaw {
 }
 
 #[derive(Debug)]
-struct Careless(Mutex<Objects>, Flaw);
+struct Careless(Mutex<InMemoryObjects>, Flaw);
 
 impl ObjectStore for Careless {
     fn perform(&self, mut request: StoreRequest) -> BoxFuture<'_, StoreReply> {
@@ -35,7 +35,7 @@ impl ObjectStore for Careless {
                 return Box::pin(std::future::ready(StoreReply::Put { id: *id, outcome: PutOutcome::Lost }));
             }
         }
-        Box::pin(std::future::ready(objects.perform(Monotonic(0), &request)))
+        Box::pin(std::future::ready(objects.perform(MonotonicTime(0), &request)))
     }
 
     fn place(&self) -> String {
@@ -50,8 +50,8 @@ async fn correct_store_passes_and_is_left_empty() {
     let held = Tally { rounds: 20, held: 20, astray: 0, fewest: 1, most: 1 };
     assert_eq!((found.absent, found.etag, found.hold()), (held, held, true));
     check(&store).await.unwrap();
-    let id = Requests::new(1, 1).next_id();
-    let listed = store.perform(StoreRequest::List { id, prefix: Prefix::Parts }).await;
+    let id = RequestIdAllocator::new(1, 1).next_id();
+    let listed = store.perform(StoreRequest::List { id, prefix: ObjectPrefix::Parts }).await;
     assert_eq!(listed, StoreReply::List { id, outcome: ListOutcome::Objects(Vec::new()) });
 }
 

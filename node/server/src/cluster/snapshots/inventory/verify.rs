@@ -7,7 +7,7 @@ use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
 
-use featuregrid_actors::ports::Key;
+use featuregrid_actors::ports::ObjectKey;
 use featuregrid_protocol::limits::{VERIFY_BYTES, VERIFY_RANGES_MAX};
 use featuregrid_protocol::manifest::{Manifest, SnapshotPart};
 use featuregrid_protocol::position::offsets;
@@ -132,7 +132,7 @@ impl Look<'_> {
     }
 
     async fn bytes(&mut self, bytes: Range<u64>) -> Result<Option<Arc<[u8]>>, SilentError> {
-        let key = Key::Part(self.range, self.part.name.clone());
+        let key = ObjectKey::Part(self.range, self.part.name.clone());
         let found = get(self.store, &key, Some(bytes)).await?;
         if found.is_none() {
             self.damaged(0..self.part.bytes, "it is missing");

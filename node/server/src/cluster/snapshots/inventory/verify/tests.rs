@@ -1,5 +1,5 @@
 //! Tests that verification reports exactly the damage that a node would reject, with its location.
-use featuregrid_actors::ports::{PutCondition, Requests, StoreRequest};
+use featuregrid_actors::ports::{PutCondition, RequestIdAllocator, StoreRequest};
 use featuregrid_protocol::ids::{ControlIndex, Epoch, Nonce, PartitionId, ViewId};
 use featuregrid_protocol::position::{OffsetVector, PartitionPosition, PartitionPositions};
 use featuregrid_protocol::snapshot::{PartWriter, read_part};
@@ -7,8 +7,8 @@ use featuregrid_protocol::snapshot::{PartWriter, read_part};
 use super::*;
 use crate::object_store::memory::MemoryStore;
 
-async fn put(store: &MemoryStore, key: Key, body: &[u8]) {
-    let id = Requests::new(crate::entropy::number(), 0).next_id();
+async fn put(store: &MemoryStore, key: ObjectKey, body: &[u8]) {
+    let id = RequestIdAllocator::new(crate::entropy::number(), 0).next_id();
     store.perform(StoreRequest::Put { id, key, body: body.into(), condition: PutCondition::Absent }).await;
 }
 
@@ -70,7 +70,7 @@ async fn flipped_bit_is_reported_with_its_location() {
         let mut damaged = whole.clone();
         damaged[place] ^= 1;
         let name = format!("{place:x}");
-        put(&store, Key::Part(RangeId::WHOLE, name.clone()), &damaged).await;
+        put(&store, ObjectKey::Part(RangeId::WHOLE, name.clone()), &damaged).await;
         let damages = verify_parts(&store, &manifest(&[(&name, whole.len(), 70)])).await.unwrap();
         let refused = read_part(&damaged).unwrap_err();
         let [damage] = &damages[..] else { panic!("{place}: {damages:?}") };
@@ -88,7 +88,7 @@ async fn missing_truncated_and_misordered_parts_are_reported() {
     let delta = part(Some(70), 90);
     let late = part(Some(80), 95);
     for (name, bytes) in [("base", &base), ("delta", &delta), ("late", &late)] {
-        put(&store, Key::Part(RangeId::WHOLE, name.to_owned()), bytes).await;
+        put(&store, ObjectKey::Part(RangeId::WHOLE, name.to_owned()), bytes).await;
     }
     let base = ("base", base.len(), 70);
     let delta = ("delta", delta.len(), 90);
@@ -112,11 +112,11 @@ async fn missing_truncated_and_misordered_parts_are_reported() {
 async fn damaged_manifest_counts_once_in_the_totals() {
     let store = MemoryStore::default();
     let base = part(None, 70);
-    put(&store, Key::Part(RangeId::WHOLE, "base".to_owned()), &base).await;
+    put(&store, ObjectKey::Part(RangeId::WHOLE, "base".to_owned()), &base).await;
     let bytes = featuregrid_protocol::codec::encode(&manifest(&[("base", base.len(), 70)])).unwrap();
-    put(&store, Key::Manifest(RangeId::WHOLE), &bytes).await;
+    put(&store, ObjectKey::Manifest(RangeId::WHOLE), &bytes).await;
     let other = RangeId::split_evenly(2)[1];
-    put(&store, Key::Manifest(other), b"nonsense").await;
+    put(&store, ObjectKey::Manifest(other), b"nonsense").await;
     let store: Arc<dyn ObjectStore> = Arc::new(store);
     let mut told = Vec::new();
     let verified = verify(&store, &mut |damage| told.push(damage.to_string())).await.unwrap();

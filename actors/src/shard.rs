@@ -30,15 +30,15 @@ mod translate;
 mod walk;
 
 pub use crate::entity::{LastApplied, LevelFacts, PageFacts};
-pub use bounded::{Bound, BoundedShard, InMemory, PassiveStore};
-pub use busy::BusyKey;
+pub use bounded::{BoundedShard, EvictionStore, MemoryBound, MemoryEvictionStore};
+pub use busy::HotKey;
 pub use digest::{Digest, DigestBuilder, IDS, PageBytes};
 pub use inspect::ActorFacts;
 pub use install::InstallError;
-pub use passive::Record;
-pub use read::{Selection, ViewReading};
+pub use passive::EvictedRecord;
+pub use read::{ResultSelection, ViewReading};
 pub use snapshot::RangeSnapshot;
-pub use walk::{Progress, Walked};
+pub use walk::{ScanProgress, ScannedRange};
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -51,41 +51,41 @@ use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::value::FeatureReading;
 use smallvec::SmallVec;
 
-use self::frontier::Frontiers;
-use self::layout::Layout;
-use self::passive::Records;
+use self::frontier::FrontierTable;
+use self::layout::PlanLayout;
+use self::passive::EvictionState;
 use self::range::RangeState;
-use self::router::{Route, Router};
-use self::slab::Slab;
-use self::translate::{Translation, Values};
-use self::walk::Marks;
+use self::router::{RangeLookup, RangeLookupTable};
+use self::slab::PageSlab;
+use self::translate::{RowTranslation, TranslatedValues};
+use self::walk::GenerationStarts;
 use crate::window::{Bounds, Snapshots};
 
-pub use self::apply::Applied;
+pub use self::apply::AppliedFrame;
 pub use featuregrid_protocol::snapshot::RowCounts;
 
 /// The entities of a set of ranges that do not overlap.
 #[derive(Debug)]
 pub struct Shard {
-    layout: Arc<Layout>,
+    layout: Arc<PlanLayout>,
     /// All known plans. Rows from before an activation arrive under the older plan.
     plans: BTreeMap<ControlIndex, Arc<Plan>>,
     /// In ascending order of prefix.
     ranges: Vec<RangeState>,
     /// Index over [`Shard::ranges`], rebuilt lazily after they change.
-    router: Option<Router>,
-    frontiers: Frontiers,
-    slab: Slab,
-    records: Records,
-    scratch: Scratch,
+    router: Option<RangeLookupTable>,
+    frontiers: FrontierTable,
+    slab: PageSlab,
+    records: EvictionState,
+    scratch: ScratchBuffers,
 }
 
 /// Buffers reused between calls, so that neither updates nor reads allocate.
 #[derive(Debug, Default)]
-struct Scratch {
+struct ScratchBuffers {
     leaving: Vec<u64>,
-    /// One per group of the view being read. Only those in [`Scratch::wanted`] are valid.
-    snapshots: Vec<Snapshots>,
+    /// One per group of the view being read. Only those in [`ScratchBuffers::wanted`] are valid.
+    window_results: Vec<Snapshots>,
     wanted: Vec<bool>,
     /// The index bucket of each ladder's page, for the entity being read.
     buckets: SmallVec<[Option<usize>; 4]>,
@@ -95,11 +95,11 @@ struct Scratch {
     /// Per range: whether the frame advances it.
     moving: Vec<bool>,
     /// Cached row translations for the pair of plans in `translated`.
-    translations: Vec<Option<(usize, Vec<Option<Translation>>)>>,
+    translations: Vec<Option<(usize, Vec<Option<RowTranslation>>)>>,
     translated: Option<(ControlIndex, ControlIndex)>,
-    values: Values,
+    values: TranslatedValues,
     /// Rows since the last hot-key sample.
-    unseen: u32,
+    rows_since_sample: u32,
 }
 
 impl Shard {
@@ -108,25 +108,25 @@ impl Shard {
     pub fn new(plan: Arc<Plan>) -> Self {
         Self {
             plans: BTreeMap::from([(plan.index, Arc::clone(&plan))]),
-            layout: Arc::new(Layout::new(plan)),
+            layout: Arc::new(PlanLayout::new(plan)),
             ranges: Vec::new(),
             router: None,
-            frontiers: Frontiers::default(),
-            slab: Slab::default(),
-            records: Records::default(),
-            scratch: Scratch::default(),
+            frontiers: FrontierTable::default(),
+            slab: PageSlab::default(),
+            records: EvictionState::default(),
+            scratch: ScratchBuffers::default(),
         }
     }
 
     /// Registers an older plan, for frames from before an activation.
-    pub fn remember(&mut self, plan: Arc<Plan>) {
+    pub fn register_plan(&mut self, plan: Arc<Plan>) {
         self.plans.insert(plan.index, plan);
     }
 
     /// Adds an empty range at `positions` under the newest plan, replacing any existing one.
     pub fn add_range(&mut self, range: RangeId, positions: PartitionPositions) {
         self.remove_range(range);
-        let marks = Marks::at(&positions);
+        let marks = GenerationStarts::at(&positions);
         let frontier = self.frontiers.join(positions);
         let state = RangeState::new(range, Arc::clone(&self.layout), frontier, marks);
         let at = self.ranges.partition_point(|other| other.range < range);
@@ -140,7 +140,7 @@ impl Shard {
         let mut state = self.ranges.remove(at);
         self.router = None;
         state.free_pages(&mut self.slab);
-        self.forget_passive(&state.passive);
+        self.discard_evicted(&state.evicted);
         self.frontiers.leave(state.frontier);
         true
     }
@@ -215,8 +215,8 @@ impl Shard {
 
     /// The recent hot keys of a range, hottest first. Empty if no key dominates.
     #[must_use]
-    pub fn busy(&self, range: RangeId) -> Vec<BusyKey> {
-        self.find_range(range).map_or_else(Vec::new, |at| self.ranges[at].busy.told())
+    pub fn hot_keys(&self, range: RangeId) -> Vec<HotKey> {
+        self.find_range(range).map_or_else(Vec::new, |at| self.ranges[at].hot_keys.hot_keys())
     }
 
     fn find_range(&self, range: RangeId) -> Option<usize> {
@@ -226,10 +226,10 @@ impl Shard {
     /// The range that holds a hash.
     #[inline]
     fn find(&self, hash: KeyHash) -> Option<usize> {
-        match self.router.as_ref().map_or(Route::Search, |router| router.route(hash)) {
-            Route::Nowhere => None,
-            Route::To(at) => Some(at),
-            Route::Search => self.search(hash),
+        match self.router.as_ref().map_or(RangeLookup::Search, |router| router.route(hash)) {
+            RangeLookup::Absent => None,
+            RangeLookup::Found(at) => Some(at),
+            RangeLookup::Search => self.search(hash),
         }
     }
 

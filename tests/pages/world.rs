@@ -243,8 +243,8 @@ impl World {
 
     fn show(&self, reading: &ViewReading, read: &Read) -> Result<(), String> {
         self.compare(reading, &read.expected)?;
-        if let Some(instant) = read.instant.filter(|instant| *instant != reading.instant) {
-            return Err(format!("expected instant {instant}, got {}", reading.instant));
+        if let Some(instant) = read.instant.filter(|instant| *instant != reading.evaluation_time) {
+            return Err(format!("expected instant {instant}, got {}", reading.evaluation_time));
         }
         if read.newest.is_some() && read.newest != reading.newest_event {
             return Err(format!("expected newest {:?}, got {:?}", read.newest, reading.newest_event));

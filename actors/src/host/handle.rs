@@ -17,7 +17,7 @@ use crate::shard::ActorFacts;
 use super::message::{
     InstallRequest, RangeActivity, RangePages, ShardMessage, ShardRead, ShardReadOutcome, ShardStatus, SharedFrame,
 };
-use crate::shard::Walked;
+use crate::shard::ScannedRange;
 use crate::snapshot::RebuildError;
 
 /// The shard actor has stopped. The supervisor starts a replacement with a new handle.
@@ -97,7 +97,11 @@ impl ShardHandle {
     /// Takes a snapshot of a range at its offsets when the message is processed: a full one, or the changes since
     /// `since`. `None` if the range is absent or already being scanned. The scan runs in slices between other messages.
     /// Few run concurrently, so it takes no permit.
-    pub async fn scan(&self, range: RangeId, since: Option<OffsetVector>) -> Result<Option<Walked>, ShardStopped> {
+    pub async fn scan(
+        &self,
+        range: RangeId,
+        since: Option<OffsetVector>,
+    ) -> Result<Option<ScannedRange>, ShardStopped> {
         self.call(|reply| ShardMessage::Scan(range, since, reply)).await
     }
 

@@ -17,7 +17,7 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use crate::ownership::control::ActivationHistory;
 use crate::ports::MonotonicTime;
-use crate::shard::{ActorFacts, BusyKey, RowCounts, Selection, ViewReading, Walked};
+use crate::shard::{ActorFacts, HotKey, ResultSelection, RowCounts, ScannedRange, ViewReading};
 use crate::snapshot::RebuildError;
 use crate::window::AsOf;
 
@@ -67,7 +67,7 @@ pub struct ShardRead {
     /// The plan by which views and results are numbered.
     pub index: ControlIndex,
     /// The requested views and results.
-    pub selections: Arc<[Selection]>,
+    pub selections: Arc<[ResultSelection]>,
     /// The request values per selection. Missing entries count as empty.
     pub sent: Arc<[TypedRequestColumns]>,
     pub items: Arc<[ShardReadItem]>,
@@ -123,7 +123,7 @@ pub struct ShardStatus {
     /// Bytes of pages and index in memory.
     pub bytes: usize,
     /// The recent hot keys of each range that has any.
-    pub busy: BTreeMap<RangeId, Vec<BusyKey>>,
+    pub busy: BTreeMap<RangeId, Vec<HotKey>>,
 }
 
 /// The snapshot from which a range is restored.
@@ -164,7 +164,7 @@ pub enum ShardMessage {
     Remove(RangeId),
     /// Take a full snapshot of a range, or the changes since these offsets. `None` if the range is absent or already
     /// being scanned.
-    Scan(RangeId, Option<OffsetVector>, oneshot::Sender<Option<Walked>>),
+    Scan(RangeId, Option<OffsetVector>, oneshot::Sender<Option<ScannedRange>>),
     /// Run the next slice of a range's snapshot scan.
     Slice(RangeId),
     /// Whether a range received rows since these offsets; `None` if unknown.

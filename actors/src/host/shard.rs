@@ -20,7 +20,7 @@ use super::message::{
     InstallRequest, OwnedPage, RangeActivity, RangePages, ShardMessage, ShardRead, ShardReadOutcome, ShardStatus,
     SharedFrame,
 };
-use crate::shard::{ActorFacts, Bound, BoundedShard, Progress, Selection, Shard, Walked};
+use crate::shard::{ActorFacts, BoundedShard, MemoryBound, ResultSelection, ScanProgress, ScannedRange, Shard};
 use crate::snapshot::{RebuildError, rebuild};
 
 /// Pages prefetched together: about the number of cache misses that a CPU can have in flight.
@@ -38,7 +38,7 @@ pub struct ShardArguments {
     /// The plan in force.
     pub plan: Arc<Plan>,
     /// The memory limit; `None` if there is no store to evict to.
-    pub bound: Option<Bound>,
+    pub bound: Option<MemoryBound>,
     pub apply_hook: ApplyHook,
     pub slice_hook: SliceHook,
 }
@@ -49,7 +49,7 @@ pub struct ShardState {
     shard: BoundedShard,
     apply_hook: ApplyHook,
     slice_hook: SliceHook,
-    scans: BTreeMap<RangeId, oneshot::Sender<Option<Walked>>>,
+    scans: BTreeMap<RangeId, oneshot::Sender<Option<ScannedRange>>>,
     bytes: Arc<AtomicUsize>,
 }
 
@@ -134,7 +134,7 @@ impl Actor for ShardActor {
                 state.enforce_memory_limit()?;
             }
             ShardMessage::Scan(range, since, reply) => {
-                if state.shard.shard_mut().begin_walk(range, since.as_ref()).is_some() {
+                if state.shard.shard_mut().begin_scan(range, since.as_ref()).is_some() {
                     state.scans.insert(range, reply);
                     myself.cast(ShardMessage::Slice(range))?;
                 } else {
@@ -167,12 +167,12 @@ impl ShardState {
     fn install(&mut self, installed: &InstallRequest) -> Result<(), RebuildError> {
         let InstallRequest { range, manifest, parts, history, positions } = installed;
         let shard = self.shard.shard_mut();
-        history.iter().for_each(|activation| shard.remember(Arc::clone(&activation.plan)));
+        history.iter().for_each(|activation| shard.register_plan(Arc::clone(&activation.plan)));
         match manifest {
             Some(manifest) => {
                 rebuild(shard, manifest, parts, |index| history.plan(index).cloned())?;
                 shard.switch_range(*range, Arc::clone(&history.latest().plan));
-                shard.stand_at(*range, positions);
+                shard.advance_to(*range, positions);
             }
             None => shard.add_range(*range, positions.clone()),
         }
@@ -181,18 +181,18 @@ impl ShardState {
 
     /// Evicts idle entities if needed and publishes the memory use. Call after any operation that allocates.
     fn enforce_memory_limit(&mut self) -> io::Result<()> {
-        self.bytes.store(self.shard.settle()?, Ordering::Relaxed);
+        self.bytes.store(self.shard.enforce_limit()?, Ordering::Relaxed);
         Ok(())
     }
 
     /// Runs one slice of a snapshot scan. Returns whether more remain.
     fn slice(&mut self, range: RangeId) -> io::Result<bool> {
         let mut progress = Ok(None);
-        (self.slice_hook)(&mut || progress = self.shard.walk(range, SLICE_WORDS));
-        if progress? == Some(Progress::More) {
+        (self.slice_hook)(&mut || progress = self.shard.scan(range, SLICE_WORDS));
+        if progress? == Some(ScanProgress::More) {
             return Ok(true);
         }
-        let scanned = self.shard.shard_mut().take_walk(range);
+        let scanned = self.shard.shard_mut().take_scan(range);
         if let Some(reply) = self.scans.remove(&range) {
             let _ = reply.send(scanned);
         }
@@ -200,7 +200,7 @@ impl ShardState {
     }
 
     fn apply(&mut self, rows: &SharedFrame) -> io::Result<()> {
-        let shard = self.shard.with(rows.frame.rows.iter().map(|row| row.head.hash))?;
+        let shard = self.shard.with_entities(rows.frame.rows.iter().map(|row| row.head.hash))?;
         (self.apply_hook)(rows, &mut || {
             shard.apply(&rows.frame, &rows.ranges);
             rows.mark_applied()
@@ -212,16 +212,16 @@ impl ShardState {
         if read.index != self.shard.shard().plan().index {
             return Ok(read.items.iter().map(|item| (item.slot, ShardReadOutcome::Redefined)).collect());
         }
-        let shard = self.shard.with(read.items.iter().map(|item| KeyHash::of(&item.key)))?;
+        let shard = self.shard.with_entities(read.items.iter().map(|item| KeyHash::of(&item.key)))?;
         // Keys of one range share a token and callers sort by range, so it is computed once per run.
         let mut token: Option<(RangeId, Arc<OffsetVector>)> = None;
         let mut outcomes = Vec::with_capacity(read.items.len());
         for (at, item) in read.items.iter().enumerate() {
             if at % PREFETCH_BATCH == 0 {
                 let next = read.items[at..].iter().take(PREFETCH_BATCH);
-                shard.fetch_for_read(next.map(|item| (read.selections[item.selection].view, &*item.key)));
+                shard.prefetch_for_read(next.map(|item| (read.selections[item.selection].view, &*item.key)));
             }
-            let Selection { view, results } = &read.selections[item.selection];
+            let ResultSelection { view, results } = &read.selections[item.selection];
             let sent = read.sent.get(item.selection).map(|sent| sent.row(item.row)).unwrap_or_default();
             let Some(reading) = shard.read_results(*view, results, &item.key, item.as_of, sent) else {
                 outcomes.push((item.slot, ShardReadOutcome::NotLocal));
@@ -241,7 +241,7 @@ impl ShardState {
             outcomes.push((item.slot, outcome));
         }
         // A read adds memory only if it reloads evicted entities.
-        if self.shard.shard().has_passive() {
+        if self.shard.shard().has_evicted() {
             self.enforce_memory_limit()?;
         }
         Ok(outcomes)
@@ -249,10 +249,10 @@ impl ShardState {
 
     fn inspect(&mut self, view: usize, key: &[u8]) -> io::Result<Option<ActorFacts>> {
         let hash = KeyHash::of(key);
-        let is_evicted = !self.shard.shard().missing(once(hash)).is_empty();
-        let facts = self.shard.with(once(hash))?.inspect(view, key);
+        let is_evicted = !self.shard.shard().evicted_records(once(hash)).is_empty();
+        let facts = self.shard.with_entities(once(hash))?.inspect(view, key);
         self.enforce_memory_limit()?;
-        Ok(facts.map(|facts| ActorFacts { is_passive: is_evicted, ..facts }))
+        Ok(facts.map(|facts| ActorFacts { is_evicted, ..facts }))
     }
 
     fn pages(&mut self, view: ViewId, range: RangeId) -> io::Result<Option<RangePages>> {
@@ -275,14 +275,14 @@ impl ShardState {
         let shard = self.shard.shard();
         let ranges = shard.ranges().filter_map(|range| Some((range, shard.positions(range)?.clone()))).collect();
         let rows = shard.plan().views.iter().map(|view| (view.id, shard.rows(view.id))).collect();
-        let busy = shard.ranges().map(|range| (range, shard.busy(range))).filter(|(_, busy)| !busy.is_empty());
+        let busy = shard.ranges().map(|range| (range, shard.hot_keys(range))).filter(|(_, busy)| !busy.is_empty());
         ShardStatus {
             busy: busy.collect(),
             ranges,
             rows,
             entities: shard.entities(),
-            evicted: shard.passivated(),
-            evicted_bytes: self.shard.passivated_bytes(),
+            evicted: shard.evicted(),
+            evicted_bytes: self.shard.evicted_bytes(),
             bytes: shard.bytes(),
         }
     }

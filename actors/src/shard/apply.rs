@@ -7,19 +7,19 @@ use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::range::RangeSet;
 use featuregrid_protocol::row::Row;
 
-use super::busy::ONE_IN;
-use super::range::{RangeState, guess, horizon_of, ids_known_for};
-use super::router::Router;
-use super::slab::Slab;
-use super::translate::{Values, translations};
-use super::{Scratch, Shard};
+use super::busy::SAMPLE_INTERVAL;
+use super::range::{RangeState, bucket_hint, horizon_of, ids_known_for};
+use super::router::RangeLookupTable;
+use super::slab::PageSlab;
+use super::translate::{TranslatedValues, translations};
+use super::{ScratchBuffers, Shard};
 use crate::entity::{IncomingRow, newest_raw_word};
 
 /// Rows whose pages are prefetched together.
-const BATCH: usize = 32;
+const PREFETCH_BATCH: usize = 32;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Applied {
+pub struct AppliedFrame {
     /// The number of rows that belonged to the ranges.
     pub rows: usize,
 }
@@ -28,8 +28,8 @@ impl Shard {
     /// Applies the rows of `frame` that lie in `ranges`, and advances those ranges to the frame's end. `feed::FeedReceiver`
     /// must have admitted the frame for exactly these ranges. If the frame precedes a range's activation, its older
     /// plan must be registered.
-    pub fn apply(&mut self, frame: &Frame, ranges: &RangeSet) -> Applied {
-        self.mark(ranges);
+    pub fn apply(&mut self, frame: &Frame, ranges: &RangeSet) -> AppliedFrame {
+        self.mark_moving(ranges);
         // Advancing T first is safe: any row that it tiles is also tiled in the canonical page at the new offsets.
         self.frontiers.advance(frame);
         let mut last = None;
@@ -45,11 +45,11 @@ impl Shard {
             let positions = self.frontiers.positions(state.frontier);
             state.ids.expire(frame.partition, horizon_of(&state.layout.plan, frame.partition, positions));
         }
-        self.reunite(last);
-        Applied { rows }
+        self.merge_frontiers(last);
+        AppliedFrame { rows }
     }
 
-    fn mark(&mut self, ranges: &RangeSet) {
+    fn mark_moving(&mut self, ranges: &RangeSet) {
         let moving = &mut self.scratch.moving;
         moving.clear();
         moving.resize(self.ranges.len(), false);
@@ -67,23 +67,23 @@ impl Shard {
     }
 
     fn apply_rows(&mut self, frame: &Frame) -> usize {
-        self.router.get_or_insert_with(|| Router::new(self.ranges.iter().map(|state| state.range)));
+        self.router.get_or_insert_with(|| RangeLookupTable::new(self.ranges.iter().map(|state| state.range)));
         let mut rows = 0;
         // Bounds are shared by ranges with the same plan and frontier.
-        let mut bounds_of: Option<(usize, *const super::layout::Layout)> = None;
+        let mut bounds_of: Option<(usize, *const super::layout::PlanLayout)> = None;
         let mut ahead = frame.rows.iter();
-        let mut homes = [const { None }; BATCH];
+        let mut locations = [const { None }; PREFETCH_BATCH];
         for (index, row) in frame.rows.iter().enumerate() {
-            if index % BATCH == 0 {
-                self.fetch(ahead.by_ref(), &mut homes);
+            if index % PREFETCH_BATCH == 0 {
+                self.prefetch(ahead.by_ref(), &mut locations);
             }
-            let Some(Home { range, hint }) = homes[index % BATCH] else { continue };
+            let Some(RowLocation { range, hint }) = locations[index % PREFETCH_BATCH] else { continue };
             let state = &mut self.ranges[range];
             state.changed = state.generation;
-            self.scratch.unseen += 1;
-            if self.scratch.unseen == ONE_IN {
-                self.scratch.unseen = 0;
-                state.busy.saw(row.key);
+            self.scratch.rows_since_sample += 1;
+            if self.scratch.rows_since_sample == SAMPLE_INTERVAL {
+                self.scratch.rows_since_sample = 0;
+                state.hot_keys.sample(row.key);
             }
             let wanted = (state.frontier, Arc::as_ptr(&state.layout));
             if bounds_of != Some(wanted) {
@@ -104,16 +104,16 @@ impl Shard {
 
     /// Finds the ranges of the next rows and prefetches their pages. The loads are independent, so their cache misses
     /// overlap. Each loop resolves one level of indirection.
-    fn fetch<'a>(&self, rows: impl Iterator<Item = Row<'a>>, homes: &mut [Option<Home>; BATCH]) {
-        let mut pages = [const { None }; BATCH];
-        for ((home, page), row) in homes.iter_mut().zip(&mut pages).zip(rows) {
+    fn prefetch<'a>(&self, rows: impl Iterator<Item = Row<'a>>, locations: &mut [Option<RowLocation>; PREFETCH_BATCH]) {
+        let mut pages = [const { None }; PREFETCH_BATCH];
+        for ((location, page), row) in locations.iter_mut().zip(&mut pages).zip(rows) {
             let range = self.find(row.head.hash).filter(|range| self.scratch.moving[*range]);
-            *home = range.map(|range| Home { range, hint: None });
-            let Some(Home { range, hint }) = home else { continue };
+            *location = range.map(|range| RowLocation { range, hint: None });
+            let Some(RowLocation { range, hint }) = location else { continue };
             let state = &self.ranges[*range];
             let Some(view) = state.layout.views.get(usize::from(row.head.view)) else { continue };
             let ladder = view.ladders.start;
-            *hint = guess(&state.tables[ladder], row.head.hash);
+            *hint = bucket_hint(&state.tables[ladder], row.head.hash);
             let entry = hint.and_then(|bucket| state.tables[ladder].get_bucket(bucket));
             *page = entry.map(|entry| (&state.layout.shapes[ladder], self.slab.words(entry.slot)));
         }
@@ -122,8 +122,8 @@ impl Shard {
         std::hint::black_box(heads ^ tails);
     }
 
-    fn reunite(&mut self, moved: Option<usize>) {
-        let Some((from, to)) = moved.and_then(|moved| self.frontiers.reunite(moved)) else { return };
+    fn merge_frontiers(&mut self, moved: Option<usize>) {
+        let Some((from, to)) = moved.and_then(|moved| self.frontiers.merge_equal(moved)) else { return };
         for state in &mut self.ranges {
             if state.frontier == from {
                 state.frontier = to;
@@ -133,7 +133,7 @@ impl Shard {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Home {
+struct RowLocation {
     range: usize,
     /// The likely bucket of the row's page in the view's first table.
     hint: Option<usize>,
@@ -141,8 +141,8 @@ struct Home {
 
 fn apply_row(
     state: &mut RangeState,
-    slab: &mut Slab,
-    scratch: &mut Scratch,
+    slab: &mut PageSlab,
+    scratch: &mut ScratchBuffers,
     frame: &Frame,
     row: &Row<'_>,
     mut hint: Option<usize>,
@@ -158,7 +158,7 @@ fn apply_row(
     for ladder in layout.ladders.clone() {
         let bounds = &scratch.bounds[ladder];
         let arrival = IncomingRow { partition: frame.partition, row, columns: u64::MAX };
-        state.turn(ladder, slab, (bounds, &mut scratch.leaving), arrival, hint.take());
+        state.apply_row(ladder, slab, (bounds, &mut scratch.leaving), arrival, hint.take());
     }
     state.rows[view].applied += 1;
     true
@@ -168,8 +168,8 @@ fn apply_row(
 fn apply_older(
     plan: &Plan,
     state: &mut RangeState,
-    slab: &mut Slab,
-    scratch: &mut Scratch,
+    slab: &mut PageSlab,
+    scratch: &mut ScratchBuffers,
     frame: &Frame,
     row: &Row<'_>,
 ) -> bool {
@@ -192,11 +192,11 @@ fn apply_older(
     for (ladder, translation) in state.layout.views[*view].ladders.clone().zip(ladders) {
         let Some(translation) = translation else { continue };
         let head = translation.row(old, row, &mut scratch.values);
-        let Values { numbers, texts } = &scratch.values;
+        let TranslatedValues { numbers, texts } = &scratch.values;
         let row = Row { head: &head, key: row.key, numbers, texts: texts.texts(), id: row.id };
         let bounds = &scratch.bounds[ladder];
         let arrival = IncomingRow { partition: frame.partition, row: &row, columns: translation.columns };
-        state.turn(ladder, slab, (bounds, &mut scratch.leaving), arrival, None);
+        state.apply_row(ladder, slab, (bounds, &mut scratch.leaving), arrival, None);
     }
     state.rows[*view].applied += 1;
     true

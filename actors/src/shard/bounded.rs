@@ -13,22 +13,22 @@ use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::snapshot::{seal_pages, unseal_pages};
 
-use super::{Progress, Record, Shard};
+use super::{EvictedRecord, ScanProgress, Shard};
 
 /// Storage for evicted entities. Each record is written once, under an increasing number.
 ///
 /// It need not be durable: after any error the shard is restored from its snapshots.
-pub trait PassiveStore: Debug + Send {
+pub trait EvictionStore: Debug + Send {
     fn has_room(&mut self) -> bool;
 
     /// The total size of the stored records.
     fn bytes(&self) -> u64;
 
-    /// Stores `records` and deletes those in `gone`.
+    /// Stores `records` and deletes those in `obsolete`.
     ///
     /// # Errors
     /// An I/O error, after which the store's content is unreliable.
-    fn write(&mut self, records: &[(u64, Vec<u8>)], gone: &[u64]) -> io::Result<()>;
+    fn write(&mut self, records: &[(u64, Vec<u8>)], obsolete: &[u64]) -> io::Result<()>;
 
     /// Reads a batch of records. `numbers` must be ascending.
     ///
@@ -39,9 +39,9 @@ pub trait PassiveStore: Debug + Send {
 
 /// An in-memory store for simulations, which do not need a disk.
 #[derive(Debug, Default)]
-pub struct InMemory(BTreeMap<u64, Vec<u8>>);
+pub struct MemoryEvictionStore(BTreeMap<u64, Vec<u8>>);
 
-impl PassiveStore for InMemory {
+impl EvictionStore for MemoryEvictionStore {
     fn has_room(&mut self) -> bool {
         true
     }
@@ -50,9 +50,9 @@ impl PassiveStore for InMemory {
         self.0.values().map(|record| record.len() as u64).sum()
     }
 
-    fn write(&mut self, records: &[(u64, Vec<u8>)], gone: &[u64]) -> io::Result<()> {
+    fn write(&mut self, records: &[(u64, Vec<u8>)], obsolete: &[u64]) -> io::Result<()> {
         self.0.extend(records.iter().cloned());
-        for number in gone {
+        for number in obsolete {
             self.0.remove(number).ok_or(io::ErrorKind::NotFound)?;
         }
         Ok(())
@@ -66,23 +66,23 @@ impl PassiveStore for InMemory {
 
 /// A shard's memory limit and the store to evict to.
 #[derive(Debug)]
-pub struct Bound {
+pub struct MemoryBound {
     /// The limit for pages, index and event ids. Only pages can be evicted, so it may be exceeded.
     pub bytes: usize,
-    pub store: Box<dyn PassiveStore>,
+    pub store: Box<dyn EvictionStore>,
 }
 
 #[derive(Debug)]
 pub struct BoundedShard {
     shard: Shard,
     /// `None`: everything stays in memory.
-    bound: Option<Bound>,
+    bound: Option<MemoryBound>,
 }
 
 impl BoundedShard {
     /// `shard` must have no evicted entities.
     #[must_use]
-    pub fn new(shard: Shard, bound: Option<Bound>) -> Self {
+    pub fn new(shard: Shard, bound: Option<MemoryBound>) -> Self {
         Self { shard, bound }
     }
 
@@ -98,7 +98,7 @@ impl BoundedShard {
     }
 
     #[must_use]
-    pub fn passivated_bytes(&self) -> u64 {
+    pub fn evicted_bytes(&self) -> u64 {
         self.bound.as_ref().map_or(0, |bound| bound.store.bytes())
     }
 
@@ -106,28 +106,28 @@ impl BoundedShard {
     ///
     /// # Errors
     /// A record is unreadable or damaged. The shard must be rebuilt.
-    pub fn with(&mut self, hashes: impl Iterator<Item = KeyHash>) -> io::Result<&mut Shard> {
-        let numbers = self.shard.missing(hashes);
-        self.activate(&numbers)
+    pub fn with_entities(&mut self, hashes: impl Iterator<Item = KeyHash>) -> io::Result<&mut Shard> {
+        let numbers = self.shard.evicted_records(hashes);
+        self.reload(&numbers)
     }
 
     /// Reloads all entities of a range and returns the shard.
     ///
     /// # Errors
-    /// As [`BoundedShard::with`].
+    /// As [`BoundedShard::with_entities`].
     pub fn with_range(&mut self, range: RangeId) -> io::Result<&mut Shard> {
-        let numbers = self.shard.missing_in(range);
-        self.activate(&numbers)
+        let numbers = self.shard.evicted_records_in(range);
+        self.reload(&numbers)
     }
 
     /// Evicts idle entities until memory is within the limit or the store is full. Returns the bytes then in use.
     ///
     /// # Errors
     /// The store failed. The shard must be rebuilt.
-    pub fn settle(&mut self) -> io::Result<usize> {
+    pub fn enforce_limit(&mut self) -> io::Result<usize> {
         let mut bytes = self.shard.bytes();
         let Some(most) = self.bound.as_ref().map(|bound| bound.bytes) else { return Ok(bytes) };
-        while bytes > most && self.passivate((bytes - most).max(EVICTED_BYTES_MIN))? {
+        while bytes > most && self.evict((bytes - most).max(EVICTED_BYTES_MIN))? {
             let before = std::mem::replace(&mut bytes, self.shard.bytes());
             if bytes >= before {
                 // Only index and event ids are left.
@@ -140,22 +140,22 @@ impl BoundedShard {
     /// Evicts idle entities to free `bytes` of pages. Returns whether the store had room.
     ///
     /// # Errors
-    /// As [`BoundedShard::settle`].
-    pub fn passivate(&mut self, bytes: usize) -> io::Result<bool> {
-        let Some(Bound { store, .. }) = &mut self.bound else { return Ok(false) };
+    /// As [`BoundedShard::enforce_limit`].
+    pub fn evict(&mut self, bytes: usize) -> io::Result<bool> {
+        let Some(MemoryBound { store, .. }) = &mut self.bound else { return Ok(false) };
         if !store.has_room() {
             return Ok(false);
         }
-        let records = self.shard.passivate(bytes);
+        let records = self.shard.evict(bytes);
         let sealed: Vec<_> = records.iter().map(|record| (record.number, seal_pages(&record.pages))).collect();
-        store.write(&sealed, &self.shard.gone())?;
+        store.write(&sealed, &self.shard.take_obsolete_records())?;
         Ok(true)
     }
 
     /// Like [`Shard::switch`]. Ranges whose pages change are fully reloaded, one at a time.
     ///
     /// # Errors
-    /// As [`BoundedShard::settle`].
+    /// As [`BoundedShard::enforce_limit`].
     pub fn switch(&mut self, plan: &Arc<Plan>, at: &OffsetVector) -> io::Result<Vec<RangeId>> {
         let past = self.shard.begin_switch(Arc::clone(plan), at);
         let is_older = |range: &RangeId| self.shard.index(*range).is_some_and(|index| index < plan.index);
@@ -165,40 +165,40 @@ impl BoundedShard {
                 self.with_range(range)?;
             }
             self.shard.switch_range(range, Arc::clone(plan));
-            self.settle()?;
+            self.enforce_limit()?;
         }
         Ok(past)
     }
 
-    /// As [`Shard::walk`].
+    /// As [`Shard::scan`].
     ///
     /// # Errors
-    /// As [`BoundedShard::with`].
-    pub fn walk(&mut self, range: RangeId, words: usize) -> io::Result<Option<Progress>> {
+    /// As [`BoundedShard::with_entities`].
+    pub fn scan(&mut self, range: RangeId, words: usize) -> io::Result<Option<ScanProgress>> {
         // This many records take about as long as a slice of resident pages.
-        let numbers = self.shard.records_of_walk(range, RELOAD_BATCH_MAX);
+        let numbers = self.shard.next_scan_records(range, RELOAD_BATCH_MAX);
         if numbers.is_empty() {
-            return Ok(self.shard.walk(range, words));
+            return Ok(self.shard.scan(range, words));
         }
         let records = self.read(&numbers)?;
-        self.shard.give_walk(range, records.into_iter().flat_map(|record| record.pages));
-        Ok(Some(Progress::More))
+        self.shard.add_scan_pages(range, records.into_iter().flat_map(|record| record.pages));
+        Ok(Some(ScanProgress::More))
     }
 
-    fn activate(&mut self, numbers: &[u64]) -> io::Result<&mut Shard> {
+    fn reload(&mut self, numbers: &[u64]) -> io::Result<&mut Shard> {
         for numbers in numbers.chunks(RELOAD_BATCH_MAX) {
             let records = self.read(numbers)?;
-            self.shard.activate(records).map_err(io::Error::other)?;
+            self.shard.reload(records).map_err(io::Error::other)?;
         }
         Ok(&mut self.shard)
     }
 
-    fn read(&mut self, numbers: &[u64]) -> io::Result<Vec<Record>> {
-        let Some(Bound { store, .. }) = &mut self.bound else { return Ok(Vec::new()) };
+    fn read(&mut self, numbers: &[u64]) -> io::Result<Vec<EvictedRecord>> {
+        let Some(MemoryBound { store, .. }) = &mut self.bound else { return Ok(Vec::new()) };
         let sealed = store.read(numbers)?;
         let record = |(number, bytes): (&u64, Vec<u8>)| {
             let pages = unseal_pages(&bytes).map_err(io::Error::other)?;
-            Ok(Record { number: *number, pages })
+            Ok(EvictedRecord { number: *number, pages })
         };
         numbers.iter().zip(sealed).map(record).collect()
     }

@@ -85,21 +85,21 @@ impl Shard {
     }
 
     /// Visits the canonical pages of one view of one range, in order of (key hash, key, ladder).
-    pub fn visit(&mut self, view: ViewId, range: RangeId, show: &mut dyn FnMut(&PageBytes<'_>)) {
+    pub fn visit(&mut self, view: ViewId, range: RangeId, visitor: &mut dyn FnMut(&PageBytes<'_>)) {
         let Some(at) = self.find_range(range) else { return };
         let Some(index) = self.ranges[at].layout.view(view) else { return };
         let mut ids = self.ids_by_key(at, view);
-        let show_ids = |hash: KeyHash, bytes: &[u8], show: &mut dyn FnMut(&PageBytes<'_>)| {
-            show(&PageBytes { view, hash, key: &[], ladder: IDS, bytes });
+        let visit_ids = |hash: KeyHash, bytes: &[u8], visitor: &mut dyn FnMut(&PageBytes<'_>)| {
+            visitor(&PageBytes { view, hash, key: &[], ladder: IDS, bytes });
         };
         self.visit_at(at, index, &mut |page| {
             while let Some(first) = ids.first_entry().filter(|first| *first.key() <= page.hash) {
                 let (hash, bytes) = first.remove_entry();
-                show_ids(hash, &bytes, show);
+                visit_ids(hash, &bytes, visitor);
             }
-            show(page);
+            visitor(page);
         });
-        ids.into_iter().for_each(|(hash, bytes)| show_ids(hash, &bytes, show));
+        ids.into_iter().for_each(|(hash, bytes)| visit_ids(hash, &bytes, visitor));
     }
 
     /// Encodes a view's retained ids by key hash: partition, offset, event time (signed) and hash of each, in order of

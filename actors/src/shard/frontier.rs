@@ -16,12 +16,12 @@ fn clocks(positions: &PartitionPositions) -> Clocks {
 }
 
 /// T(v) of one source.
-pub(crate) fn t_of(clocks: &[Timestamp], source: SourceId) -> Timestamp {
+pub(crate) fn max_event_time(clocks: &[Timestamp], source: SourceId) -> Timestamp {
     clocks.get(usize::from(source.0)).copied().unwrap_or(Timestamp::MIN)
 }
 
 #[derive(Debug, Default)]
-struct Frontier {
+struct SharedFrontier {
     positions: PartitionPositions,
     /// By source.
     clocks: Clocks,
@@ -35,16 +35,17 @@ struct Frontier {
 
 /// All frontiers of a shard.
 #[derive(Debug, Default)]
-pub(crate) struct Frontiers(Vec<Frontier>);
+pub(crate) struct FrontierTable(Vec<SharedFrontier>);
 
-impl Frontiers {
+impl FrontierTable {
     /// Adds a range at `positions` and returns its frontier's index.
     pub(crate) fn join(&mut self, positions: PartitionPositions) -> usize {
         if let Some(at) = self.0.iter().position(|frontier| frontier.members > 0 && frontier.positions == positions) {
             self.0[at].members += 1;
             return at;
         }
-        let frontier = Frontier { clocks: clocks(&positions), positions, members: 1, ..Frontier::default() };
+        let frontier =
+            SharedFrontier { clocks: clocks(&positions), positions, members: 1, ..SharedFrontier::default() };
         self.put(frontier)
     }
 
@@ -57,7 +58,7 @@ impl Frontiers {
         &self.0[at].positions
     }
 
-    /// T(v) of every source that has one; see [`t_of`].
+    /// T(v) of every source that has one; see [`max_event_time`].
     pub(crate) fn clocks(&self, at: usize) -> &[Timestamp] {
         &self.0[at].clocks
     }
@@ -67,7 +68,7 @@ impl Frontiers {
         self.0[at].moving += 1;
     }
 
-    /// Advances all marked members. [`Frontiers::moved`] then returns their new frontiers.
+    /// Advances all marked members. [`FrontierTable::moved`] then returns their new frontiers.
     pub(crate) fn advance(&mut self, frame: &Frame) {
         for at in 0..self.0.len() {
             let frontier = &mut self.0[at];
@@ -82,11 +83,11 @@ impl Frontiers {
                 continue;
             }
             frontier.members -= moving;
-            let mut fork = Frontier {
+            let mut fork = SharedFrontier {
                 positions: frontier.positions.clone(),
                 clocks: frontier.clocks.clone(),
                 members: moving,
-                ..Frontier::default()
+                ..SharedFrontier::default()
             };
             fork.advance(frame);
             let to = self.put(fork);
@@ -100,16 +101,16 @@ impl Frontiers {
     }
 
     /// Merges frontier `moved` into one with equal positions, if any. Returns (old index, new index).
-    pub(crate) fn reunite(&mut self, moved: usize) -> Option<(usize, usize)> {
+    pub(crate) fn merge_equal(&mut self, moved: usize) -> Option<(usize, usize)> {
         let mine = &self.0[moved];
-        let twin = self.0.iter().enumerate().position(|(at, other)| {
+        let equal = self.0.iter().enumerate().position(|(at, other)| {
             at != moved && other.members > 0 && mine.members > 0 && other.positions == mine.positions
         })?;
-        self.0[twin].members += std::mem::take(&mut self.0[moved].members);
-        Some((moved, twin))
+        self.0[equal].members += std::mem::take(&mut self.0[moved].members);
+        Some((moved, equal))
     }
 
-    fn put(&mut self, frontier: Frontier) -> usize {
+    fn put(&mut self, frontier: SharedFrontier) -> usize {
         match self.0.iter().position(|free| free.members == 0) {
             Some(at) => {
                 self.0[at] = frontier;
@@ -123,7 +124,7 @@ impl Frontiers {
     }
 }
 
-impl Frontier {
+impl SharedFrontier {
     fn advance(&mut self, frame: &Frame) {
         let position = self.positions.entry(frame.partition).or_insert_with(|| PartitionPosition::start(frame.from));
         position.next = frame.to;

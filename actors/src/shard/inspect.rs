@@ -7,7 +7,7 @@ use featuregrid_protocol::range::RangeId;
 use serde::{Deserialize, Serialize};
 
 use super::Shard;
-use super::frontier::t_of;
+use super::frontier::max_event_time;
 use crate::entity::{EntityPage, PageFacts};
 
 /// One view of one entity.
@@ -19,7 +19,7 @@ pub struct ActorFacts {
     /// The range's offsets.
     pub v: OffsetVector,
     /// Whether the entity was evicted before this inspection.
-    pub is_passive: bool,
+    pub is_evicted: bool,
     /// One page per ladder of the view; `None` if it is empty.
     pub ladders: Vec<Option<PageFacts>>,
 }
@@ -32,7 +32,7 @@ impl Shard {
         let at = self.find(hash)?;
         let layout = std::sync::Arc::clone(&self.ranges[at].layout);
         let plan = layout.views.get(view)?;
-        let t_max = t_of(self.frontiers.clocks(self.ranges[at].frontier), plan.source);
+        let t_max = max_event_time(self.frontiers.clocks(self.ranges[at].frontier), plan.source);
         layout.bounds_of(plan, t_max, &mut self.scratch.bounds);
         self.fold_entity(at, &layout, plan, hash, key);
         let mut ladders = Vec::with_capacity(plan.ladders.len());
@@ -48,6 +48,6 @@ impl Shard {
         }
         let range = self.ranges[at].range;
         let v = self.positions(range).map(offsets).unwrap_or_default();
-        Some(ActorFacts { range, index: layout.plan.index, v, is_passive: false, ladders })
+        Some(ActorFacts { range, index: layout.plan.index, v, is_evicted: false, ladders })
     }
 }

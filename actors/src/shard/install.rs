@@ -11,11 +11,11 @@ use featuregrid_protocol::snapshot::SnapshotPage;
 use featuregrid_protocol::varint::CorruptState;
 use thiserror::Error;
 
-use super::layout::Layout;
-use super::mark::Mark;
-use super::range::{Entry, RangeState, find, horizon_of, spread};
-use super::slab::Slab;
-use super::walk::{FIRST, Marks};
+use super::layout::PlanLayout;
+use super::mark::PageMark;
+use super::range::{PageEntry, RangeState, find, horizon_of, spread};
+use super::slab::PageSlab;
+use super::walk::{FIRST_GENERATION, GenerationStarts};
 use super::{RangeSnapshot, Shard};
 use crate::entity::{StandalonePage, decode, tail_words};
 
@@ -56,7 +56,7 @@ pub enum InstallError {
 }
 
 /// A decoded page with its ladder and key.
-pub(super) struct Placed {
+pub(super) struct DecodedPage {
     ladder: usize,
     hash: KeyHash,
     key: Vec<u8>,
@@ -79,7 +79,7 @@ impl Shard {
         let installed = parts.iter().enumerate().try_for_each(|(number, part)| {
             let found = part.head.index;
             let plan = plan(found).filter(|plan| plan.index == found);
-            self.lay_over(range, number, part, plan.ok_or(InstallError::Index { range, found })?)
+            self.apply_part(range, number, part, plan.ok_or(InstallError::Index { range, found })?)
         });
         if installed.is_err() {
             self.remove_range(range);
@@ -88,7 +88,7 @@ impl Shard {
     }
 
     /// Advances a range to later positions. The skipped interval must contain no row of the range.
-    pub fn stand_at(&mut self, range: RangeId, positions: &PartitionPositions) {
+    pub fn advance_to(&mut self, range: RangeId, positions: &PartitionPositions) {
         let Some(at) = self.find_range(range) else { return };
         let frontier = self.frontiers.join(positions.clone());
         let state = &mut self.ranges[at];
@@ -99,7 +99,7 @@ impl Shard {
     }
 
     /// Applies a part on top of the range's state, which is absent for a base.
-    fn lay_over(
+    fn apply_part(
         &mut self,
         range: RangeId,
         number: usize,
@@ -112,9 +112,9 @@ impl Shard {
         if head.range != range || !head.follows(self.index(range).map(|index| (&before, index))) {
             return Err(InstallError::Order { range, number });
         }
-        self.remember(Arc::clone(&plan));
+        self.register_plan(Arc::clone(&plan));
         let layout = self.layout_of(Arc::clone(&plan));
-        let pages = place(&layout, range, &part.pages)?;
+        let pages = decode_pages(&layout, range, &part.pages)?;
         for list in &head.ids {
             let horizon = horizon_of(&layout.plan, list.partition, &head.positions);
             if list.known.iter().any(|known| !range.contains(known.key)) {
@@ -129,28 +129,32 @@ impl Shard {
             self.add_range(range, head.positions.clone());
             let Some(at) = self.find_range(range) else { return Ok(()) };
             let frontier = self.ranges[at].frontier;
-            self.ranges[at] = RangeState::new(range, layout, frontier, Marks::at(&head.positions));
+            self.ranges[at] = RangeState::new(range, layout, frontier, GenerationStarts::at(&head.positions));
         } else {
             self.switch_range(range, plan);
         }
         let Some(at) = self.find_range(range) else { return Ok(()) };
         let state = &mut self.ranges[at];
-        let mark = Mark::restored(FIRST);
-        pages.into_iter().for_each(|placed| put(state, &mut self.slab, placed, mark));
+        let mark = PageMark::restored(FIRST_GENERATION);
+        pages.into_iter().for_each(|decoded| insert_page(state, &mut self.slab, decoded, mark));
         for list in &head.ids {
             let fresh = list.known.iter().filter(|known| known.offset >= before.get(list.partition));
             fresh.for_each(|known| state.ids.insert(list.partition, list.view, *known));
         }
         state.set_rows(head.rows.clone());
-        state.marks = Marks::at(&head.positions);
-        self.stand_at(range, &head.positions);
+        state.marks = GenerationStarts::at(&head.positions);
+        self.advance_to(range, &head.positions);
         Ok(())
     }
 }
 
 /// Decodes and validates pages of a range and finds their ladders.
-pub(super) fn place(layout: &Layout, range: RangeId, pages: &[SnapshotPage]) -> Result<Vec<Placed>, InstallError> {
-    let mut placed = Vec::with_capacity(pages.len());
+pub(super) fn decode_pages(
+    layout: &PlanLayout,
+    range: RangeId,
+    pages: &[SnapshotPage],
+) -> Result<Vec<DecodedPage>, InstallError> {
+    let mut decoded = Vec::with_capacity(pages.len());
     for page in pages {
         let unknown = InstallError::Unknown { range, view: page.view, ladder: page.ladder };
         let ladders = layout.view(page.view).map(|view| layout.views[view].ladders.clone());
@@ -161,14 +165,14 @@ pub(super) fn place(layout: &Layout, range: RangeId, pages: &[SnapshotPage]) -> 
         }
         let loose = decode(&layout.shapes[ladder], &page.key, &page.bytes)
             .map_err(|damaged| InstallError::Damaged { range, damaged })?;
-        placed.push(Placed { ladder, hash, key: page.key.clone(), page: loose });
+        decoded.push(DecodedPage { ladder, hash, key: page.key.clone(), page: loose });
     }
-    Ok(placed)
+    Ok(decoded)
 }
 
 /// Inserts a page, replacing any older one.
-pub(super) fn put(state: &mut RangeState, slab: &mut Slab, placed: Placed, mark: Mark) {
-    let Placed { ladder, hash, key, page } = placed;
+pub(super) fn insert_page(state: &mut RangeState, slab: &mut PageSlab, decoded: DecodedPage, mark: PageMark) {
+    let DecodedPage { ladder, hash, key, page } = decoded;
     let table = &mut state.tables[ladder];
     let shape = &state.layout.shapes[ladder];
     let tail = tail_words(shape, &page.words);
@@ -177,10 +181,10 @@ pub(super) fn put(state: &mut RangeState, slab: &mut Slab, placed: Placed, mark:
     match older.and_then(|bucket| table.get_bucket_mut(bucket)) {
         Some(entry) => {
             slab.free(entry.slot);
-            *entry = Entry { hash: hash.0, slot, mark };
+            *entry = PageEntry { hash: hash.0, slot, mark };
         }
         None => {
-            table.insert_unique(spread(hash.0), Entry { hash: hash.0, slot, mark }, |entry| spread(entry.hash));
+            table.insert_unique(spread(hash.0), PageEntry { hash: hash.0, slot, mark }, |entry| spread(entry.hash));
         }
     }
 }

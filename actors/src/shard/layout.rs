@@ -7,13 +7,13 @@ use featuregrid_protocol::ids::{SourceId, ViewId};
 use featuregrid_protocol::plan::{FormulaInput, Plan, ResultType, ViewPlan, Window, WindowShift};
 use featuregrid_protocol::time::{Span, Timestamp};
 
-use super::frontier::t_of;
+use super::frontier::max_event_time;
 use crate::aggregate::{self, AnswerSpec, CollectionKind};
 use crate::expression::DerivedEvaluators;
 use crate::window::{Bounds, Shape, Target};
 
 #[derive(Debug)]
-pub(crate) struct Layout {
+pub(crate) struct PlanLayout {
     pub(crate) plan: Arc<Plan>,
     /// In plan order.
     pub(crate) views: Vec<ViewLayout>,
@@ -28,12 +28,12 @@ pub(crate) struct ViewLayout {
     pub(crate) id: ViewId,
     /// The source whose maximum event time is used to fold the view's pages.
     pub(crate) source: SourceId,
-    /// Its ladders in [`Layout::shapes`].
+    /// Its ladders in [`PlanLayout::shapes`].
     pub(crate) ladders: Range<usize>,
     pub(crate) max_age: Option<Span>,
     pub(crate) features: Vec<FeatureLayout>,
     /// Per result: its dependencies in evaluation order, ending with itself.
-    pub(crate) needs: Vec<Vec<usize>>,
+    pub(crate) dependencies: Vec<Vec<usize>>,
     /// Per result: whether it depends only on request values.
     pub(crate) is_of_request_alone: Vec<bool>,
     /// The indices of all results.
@@ -48,15 +48,15 @@ pub(crate) struct FeatureLayout {
     pub(crate) column: usize,
     pub(crate) shift: WindowShift,
     /// The feature's own window.
-    pub(crate) own: Look,
+    pub(crate) own: WindowAccess,
     /// The baseline window of an anomaly feature.
-    pub(crate) baseline: Option<Look>,
+    pub(crate) baseline: Option<WindowAccess>,
     pub(crate) answer: AnswerSpec,
 }
 
 /// A window that a feature reads.
 #[derive(Debug)]
-pub(crate) struct Look {
+pub(crate) struct WindowAccess {
     pub(crate) target: Target,
     /// The index of its group among all groups of the view.
     pub(crate) group: usize,
@@ -66,7 +66,7 @@ pub(crate) struct Look {
     pub(crate) last_n: Option<(u8, Option<CollectionKind>)>,
 }
 
-impl Layout {
+impl PlanLayout {
     pub(crate) fn new(plan: Arc<Plan>) -> Self {
         let mut views = Vec::new();
         let mut shapes = Vec::<Shape>::new();
@@ -80,18 +80,18 @@ impl Layout {
             let id = view.id;
             let source = view.source;
             let max_age = view.max_age;
-            let needs = needs(view);
-            let all = (0..needs.len()).collect();
+            let dependencies = dependencies(view);
+            let all = (0..dependencies.len()).collect();
             let derivations = DerivedEvaluators::new(view);
             let ladders = first..shapes.len();
-            let is_of_request_alone = (0..needs.len()).map(|result| view.is_request_only(result)).collect();
+            let is_of_request_alone = (0..dependencies.len()).map(|result| view.is_request_only(result)).collect();
             views.push(ViewLayout {
                 id,
                 source,
                 ladders,
                 max_age,
                 features,
-                needs,
+                dependencies,
                 is_of_request_alone,
                 all,
                 derivations,
@@ -104,7 +104,7 @@ impl Layout {
     pub(crate) fn bounds(&self, clocks: &[Timestamp], out: &mut Vec<Bounds>) {
         out.clear();
         for view in &self.views {
-            self.extend_bounds(view, t_of(clocks, view.source), out);
+            self.extend_bounds(view, max_event_time(clocks, view.source), out);
         }
     }
 
@@ -125,21 +125,21 @@ impl Layout {
 }
 
 /// The transitive dependencies of each result.
-fn needs(view: &ViewPlan) -> Vec<Vec<usize>> {
-    let mut needs: Vec<Vec<usize>> = (0..view.features.len()).map(|feature| vec![feature]).collect();
+fn dependencies(view: &ViewPlan) -> Vec<Vec<usize>> {
+    let mut dependencies: Vec<Vec<usize>> = (0..view.features.len()).map(|feature| vec![feature]).collect();
     for derived in &view.derived {
         let mut inputs: Vec<usize> = Vec::new();
         let results = derived.formula.inputs().into_iter().filter_map(|(input, _)| match view.formula_input(input) {
-            FormulaInput::Result(result) => needs.get(result),
+            FormulaInput::Result(result) => dependencies.get(result),
             FormulaInput::Request(_) => None,
         });
         inputs.extend(results.flatten());
-        inputs.push(needs.len());
+        inputs.push(dependencies.len());
         inputs.sort_unstable();
         inputs.dedup();
-        needs.push(inputs);
+        dependencies.push(inputs);
     }
-    needs
+    dependencies
 }
 
 fn features(view: &ViewPlan, shapes: &[Shape]) -> Vec<FeatureLayout> {
@@ -148,18 +148,18 @@ fn features(view: &ViewPlan, shapes: &[Shape]) -> Vec<FeatureLayout> {
         let items = view.measures[column.measure].items();
         let shape = &shapes[feature.ladder];
         let before = shapes[..feature.ladder].iter().map(|shape| shape.groups.len()).sum::<usize>();
-        let look = |window: Window, asked: Option<CollectionKind>| {
+        let access = |window: Window, requested: Option<CollectionKind>| {
             let target = shape.target(window, feature.shift);
-            let collected = window.last_n().map(CollectionKind::LastRows).or(asked);
-            Look {
+            let collected = window.last_n().map(CollectionKind::LastRows).or(requested);
+            WindowAccess {
                 target,
                 group: before + target.group,
                 gather: collected.and_then(|collects| shape.gather(feature.column, collects)),
-                last_n: window.last_n().map(|n| (n, asked)),
+                last_n: window.last_n().map(|n| (n, requested)),
             }
         };
         let baseline = feature.operator.baseline();
-        let asked = match baseline {
+        let requested = match baseline {
             Some(_) => Some(CollectionKind::Quantiles),
             None => CollectionKind::of(feature.operator.accumulators(items)).next(),
         };
@@ -167,8 +167,8 @@ fn features(view: &ViewPlan, shapes: &[Shape]) -> Vec<FeatureLayout> {
             ladder: feature.ladder,
             column: feature.column,
             shift: feature.shift,
-            own: look(feature.window, asked),
-            baseline: baseline.map(|baseline| look(baseline.window, None)),
+            own: access(feature.window, requested),
+            baseline: baseline.map(|baseline| access(baseline.window, None)),
             answer: AnswerSpec {
                 operator: feature.operator,
                 items,

@@ -3,13 +3,13 @@
 /// Packs the snapshot generation of a page's last change, a visited bit whose meaning flips with each scan, and a bit
 /// for use since the last eviction sweep.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Mark(u32);
+pub(crate) struct PageMark(u32);
 
 const VISITED: u32 = 1;
 const USED: u32 = 2;
-const GENERATION: u32 = 2;
+const GENERATION_SHIFT: u32 = 2;
 
-impl Mark {
+impl PageMark {
     /// The mark of a restored page, which is older than every generation.
     pub(crate) fn restored(generation: u32) -> Self {
         Self(generation & VISITED)
@@ -18,12 +18,12 @@ impl Mark {
     /// The mark of a page that changes now. It counts as visited.
     #[inline]
     pub(crate) fn changed(generation: u32) -> Self {
-        Self(generation << GENERATION | USED | generation & VISITED)
+        Self(generation << GENERATION_SHIFT | USED | generation & VISITED)
     }
 
     /// The generation of the last change.
     pub(crate) fn generation(self) -> u32 {
-        self.0 >> GENERATION
+        self.0 >> GENERATION_SHIFT
     }
 
     #[inline]
@@ -43,7 +43,7 @@ impl Mark {
         Self(self.0 | USED)
     }
 
-    pub(crate) fn rested(self) -> Self {
+    pub(crate) fn unused(self) -> Self {
         Self(self.0 & !USED)
     }
 

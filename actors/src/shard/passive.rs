@@ -12,8 +12,8 @@ use featuregrid_protocol::snapshot::SnapshotPage;
 use featuregrid_protocol::time::Timestamp;
 use hashbrown::HashTable;
 
-use super::install::{place, put};
-use super::mark::Mark;
+use super::install::{decode_pages, insert_page};
+use super::mark::PageMark;
 use super::range::{RangeState, spread};
 use super::snapshot::canonical;
 use super::{InstallError, Shard};
@@ -21,28 +21,28 @@ use crate::entity::EntityPage;
 use crate::window::Bounds;
 
 #[derive(Clone, Copy, Debug)]
-struct Passive {
+struct EvictedEntity {
     hash: u64,
     /// The number of its record.
     number: u64,
     /// The T at which all its data has expired.
-    until: Timestamp,
+    expires_at: Timestamp,
     /// The mark of its most recently changed page.
-    mark: Mark,
+    mark: PageMark,
     /// Its keys, counted once for each view.
     keys: u32,
 }
 
 /// The evicted entities of one range.
 #[derive(Debug, Default)]
-pub(crate) struct Passives {
-    entities: HashTable<Passive>,
+pub(crate) struct EvictedIndex {
+    entities: HashTable<EvictedEntity>,
     keys: usize,
 }
 
 /// All pages of an evicted entity.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Record {
+pub struct EvictedRecord {
     /// Unique within a shard instance, and increasing.
     pub number: u64,
     /// Folded to T at the time of eviction.
@@ -51,21 +51,21 @@ pub struct Record {
 
 /// The position of the clock sweep.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Hand {
+pub(super) struct ClockHand {
     range: usize,
     ladder: usize,
     bucket: usize,
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Records {
-    hand: Hand,
+pub(super) struct EvictionState {
+    hand: ClockHand,
     next: u64,
     /// Records that can be deleted.
-    gone: Vec<u64>,
+    obsolete: Vec<u64>,
 }
 
-impl Passives {
+impl EvictedIndex {
     /// Bytes of the index.
     pub(crate) fn bytes(&self) -> usize {
         self.entities.allocation_size()
@@ -82,27 +82,27 @@ impl Passives {
 
     /// The records of the entities that changed in or after `generation`.
     pub(super) fn changed_since(&self, generation: u32) -> Vec<u64> {
-        let changed = self.entities.iter().filter(|passive| passive.mark.generation() >= generation);
-        changed.map(|passive| passive.number).collect()
+        let changed = self.entities.iter().filter(|evicted| evicted.mark.generation() >= generation);
+        changed.map(|evicted| evicted.number).collect()
     }
 
-    fn insert(&mut self, passive: Passive) {
-        self.keys += passive.keys as usize;
-        self.entities.insert_unique(spread(passive.hash), passive, |passive| spread(passive.hash));
+    fn insert(&mut self, evicted: EvictedEntity) {
+        self.keys += evicted.keys as usize;
+        self.entities.insert_unique(spread(evicted.hash), evicted, |evicted| spread(evicted.hash));
     }
 
-    fn remove(&mut self, hash: KeyHash, number: u64) -> Option<Passive> {
-        let found = self.entities.find_entry(spread(hash.0), |passive| passive.number == number).ok()?;
-        let (passive, _) = found.remove();
-        self.keys -= passive.keys as usize;
-        Some(passive)
+    fn remove(&mut self, hash: KeyHash, number: u64) -> Option<EvictedEntity> {
+        let found = self.entities.find_entry(spread(hash.0), |evicted| evicted.number == number).ok()?;
+        let (evicted, _) = found.remove();
+        self.keys -= evicted.keys as usize;
+        Some(evicted)
     }
 }
 
 impl Shard {
     /// Evicts idle entities until `bytes` of pages are freed or all were examined. The caller must store the returned
-    /// records until [`Shard::gone`] lists them.
-    pub fn passivate(&mut self, bytes: usize) -> Vec<Record> {
+    /// records until [`Shard::take_obsolete_records`] lists them.
+    pub fn evict(&mut self, bytes: usize) -> Vec<EvictedRecord> {
         let mut records = Vec::new();
         let goal = self.slab.used_bytes().saturating_sub(bytes);
         let buckets = self.ranges.iter().flat_map(|state| &state.tables).map(HashTable::num_buckets).sum::<usize>();
@@ -110,24 +110,24 @@ impl Shard {
         let mut left = 2 * buckets;
         let mut bounds: (Option<usize>, Vec<Bounds>) = (None, Vec::new());
         while left > 0 && self.slab.used_bytes() > goal {
-            let Hand { range, ladder, bucket } = self.records.hand;
+            let ClockHand { range, ladder, bucket } = self.records.hand;
             let Some(state) = self.ranges.get_mut(range) else {
-                self.records.hand = Hand::default();
+                self.records.hand = ClockHand::default();
                 continue;
             };
             let Some(table) = state.tables.get_mut(ladder) else {
-                self.records.hand = Hand { range: range + 1, ..Hand::default() };
+                self.records.hand = ClockHand { range: range + 1, ..ClockHand::default() };
                 continue;
             };
             if bucket >= table.num_buckets() {
-                self.records.hand = Hand { range, ladder: ladder + 1, bucket: 0 };
+                self.records.hand = ClockHand { range, ladder: ladder + 1, bucket: 0 };
                 continue;
             }
             self.records.hand.bucket += 1;
             left -= 1;
             let Some(entry) = table.get_bucket_mut(bucket) else { continue };
             if entry.mark.is_used() {
-                entry.mark = entry.mark.rested();
+                entry.mark = entry.mark.unused();
                 continue;
             }
             let hash = entry.hash;
@@ -142,31 +142,31 @@ impl Shard {
     }
 
     /// Removes all pages with this hash from memory; `None` if they are all empty.
-    fn take_entity(&mut self, at: usize, hash: u64, bounds: &[Bounds]) -> Option<Record> {
+    fn take_entity(&mut self, at: usize, hash: u64, bounds: &[Bounds]) -> Option<EvictedRecord> {
         let state = &mut self.ranges[at];
         let layout = Arc::clone(&state.layout);
-        let mut passive = Passive {
+        let mut evicted = EvictedEntity {
             hash,
             number: self.records.next,
-            until: Timestamp::MIN,
-            mark: Mark::restored(state.generation),
+            expires_at: Timestamp::MIN,
+            mark: PageMark::restored(state.generation),
             keys: 0,
         };
         let mut pages: Vec<SnapshotPage> = Vec::new();
         for (ladder, shape) in layout.shapes.iter().enumerate() {
             while let Ok(found) = state.tables[ladder].find_entry(spread(hash), |entry| entry.hash == hash) {
                 let (mut entry, _) = found.remove();
-                if let Some(walk) = &mut state.walk {
-                    walk.before_turn(ladder, &layout, &mut entry, &mut self.slab);
+                if let Some(scan) = &mut state.scan {
+                    scan.before_change(ladder, &layout, &mut entry, &mut self.slab);
                 }
                 let slab = &mut self.slab;
                 let leaving = &mut self.scratch.leaving;
                 if let Some(page) = canonical((&layout, ladder), &bounds[ladder], &mut entry.slot, slab, leaving) {
                     let newest = EntityPage::open(shape, &mut slab.lend(&mut entry.slot)).newest();
-                    passive.until = passive.until.max(shape.forgets_at(newest));
-                    passive.mark = passive.mark.later(entry.mark);
+                    evicted.expires_at = evicted.expires_at.max(shape.forgets_at(newest));
+                    evicted.mark = evicted.mark.later(entry.mark);
                     let is_known = |other: &SnapshotPage| (other.view, &other.key) == (page.view, &page.key);
-                    passive.keys += u32::from(!pages.iter().any(is_known));
+                    evicted.keys += u32::from(!pages.iter().any(is_known));
                     pages.push(page);
                 }
                 self.slab.free(entry.slot);
@@ -176,22 +176,22 @@ impl Shard {
             return None;
         }
         self.records.next += 1;
-        state.passive.insert(passive);
-        Some(Record { number: passive.number, pages })
+        state.evicted.insert(evicted);
+        Some(EvictedRecord { number: evicted.number, pages })
     }
 
-    /// The record numbers of the evicted entities among `hashes`, ascending. Pass the records to [`Shard::activate`]
+    /// The record numbers of the evicted entities among `hashes`, ascending. Pass the records to [`Shard::reload`]
     /// before accessing these keys.
     #[must_use]
-    pub fn missing(&self, hashes: impl Iterator<Item = KeyHash>) -> Vec<u64> {
+    pub fn evicted_records(&self, hashes: impl Iterator<Item = KeyHash>) -> Vec<u64> {
         let mut numbers = Vec::new();
-        if !self.has_passive() {
+        if !self.has_evicted() {
             return numbers;
         }
         for hash in hashes {
             let Some(at) = self.find(hash) else { continue };
-            let with_hash = self.ranges[at].passive.entities.iter_hash(spread(hash.0));
-            numbers.extend(with_hash.filter(|passive| passive.hash == hash.0).map(|passive| passive.number));
+            let with_hash = self.ranges[at].evicted.entities.iter_hash(spread(hash.0));
+            numbers.extend(with_hash.filter(|evicted| evicted.hash == hash.0).map(|evicted| evicted.number));
         }
         numbers.sort_unstable();
         numbers.dedup();
@@ -200,69 +200,69 @@ impl Shard {
 
     /// The record numbers of all evicted entities of a range, ascending.
     #[must_use]
-    pub fn missing_in(&self, range: RangeId) -> Vec<u64> {
-        let passive = self.find_range(range).map(|at| self.ranges[at].passive.changed_since(0));
-        let mut numbers = passive.unwrap_or_default();
+    pub fn evicted_records_in(&self, range: RangeId) -> Vec<u64> {
+        let evicted = self.find_range(range).map(|at| self.ranges[at].evicted.changed_since(0));
+        let mut numbers = evicted.unwrap_or_default();
         numbers.sort_unstable();
         numbers
     }
 
     #[must_use]
-    pub fn has_passive(&self) -> bool {
-        self.ranges.iter().any(|state| !state.passive.is_empty())
+    pub fn has_evicted(&self) -> bool {
+        self.ranges.iter().any(|state| !state.evicted.is_empty())
     }
 
     /// The number of evicted keys, counted once per view.
     #[must_use]
-    pub fn passivated(&self) -> usize {
-        self.ranges.iter().map(|state| state.passive.keys()).sum()
+    pub fn evicted(&self) -> usize {
+        self.ranges.iter().map(|state| state.evicted.keys()).sum()
     }
 
     /// Loads evicted entities back into memory.
     ///
     /// # Errors
     /// A record is damaged. The shard must not be used afterwards.
-    pub fn activate(&mut self, records: impl IntoIterator<Item = Record>) -> Result<(), InstallError> {
-        for Record { number, pages } in records {
+    pub fn reload(&mut self, records: impl IntoIterator<Item = EvictedRecord>) -> Result<(), InstallError> {
+        for EvictedRecord { number, pages } in records {
             let Some(hash) = pages.first().map(|page| KeyHash::of(&page.key)) else { continue };
             let Some(at) = self.find(hash) else { continue };
             let state = &mut self.ranges[at];
-            let Some(passive) = state.passive.remove(hash, number) else { continue };
-            self.records.gone.push(number);
+            let Some(evicted) = state.evicted.remove(hash, number) else { continue };
+            self.records.obsolete.push(number);
             // A scan that started after the eviction reads the record instead.
-            let mark = passive.mark.visited(state.generation).used();
-            let placed = place(&state.layout, state.range, &pages)?;
-            placed.into_iter().for_each(|placed| put(state, &mut self.slab, placed, mark));
+            let mark = evicted.mark.visited(state.generation).used();
+            let placed = decode_pages(&state.layout, state.range, &pages)?;
+            placed.into_iter().for_each(|placed| insert_page(state, &mut self.slab, placed, mark));
         }
         Ok(())
     }
 
     /// Returns the records that can be deleted, each only once.
-    pub fn gone(&mut self) -> Vec<u64> {
-        let is_asked = |state: &RangeState| state.walk.as_ref().is_some_and(|walk| walk.wants_records());
+    pub fn take_obsolete_records(&mut self) -> Vec<u64> {
+        let needs_records = |state: &RangeState| state.scan.as_ref().is_some_and(|scan| scan.wants_records());
         // A scan may still need the record of an entity that was reloaded after it started.
-        if self.ranges.iter().any(is_asked) { Vec::new() } else { std::mem::take(&mut self.records.gone) }
+        if self.ranges.iter().any(needs_records) { Vec::new() } else { std::mem::take(&mut self.records.obsolete) }
     }
 
     /// Marks the records of a removed range for deletion.
-    pub(super) fn forget_passive(&mut self, passive: &Passives) {
-        self.records.gone.extend(passive.entities.iter().map(|passive| passive.number));
+    pub(super) fn discard_evicted(&mut self, evicted: &EvictedIndex) {
+        self.records.obsolete.extend(evicted.entities.iter().map(|evicted| evicted.number));
     }
 
     /// Drops the evicted entities that have expired at the range's T.
-    pub(super) fn forget_expired(&mut self, at: usize) {
+    pub(super) fn discard_expired(&mut self, at: usize) {
         let state = &mut self.ranges[at];
         // A source without events has no clock, and no pages.
         let clocks = self.frontiers.clocks(state.frontier).iter().filter(|clock| **clock > Timestamp::MIN);
         let Some(t) = clocks.min() else { return };
-        let Passives { entities, keys } = &mut state.passive;
-        entities.retain(|passive| {
-            let is_over = passive.until <= *t;
-            if is_over {
-                *keys -= passive.keys as usize;
-                self.records.gone.push(passive.number);
+        let EvictedIndex { entities, keys } = &mut state.evicted;
+        entities.retain(|evicted| {
+            let is_expired = evicted.expires_at <= *t;
+            if is_expired {
+                *keys -= evicted.keys as usize;
+                self.records.obsolete.push(evicted.number);
             }
-            !is_over
+            !is_expired
         });
     }
 }

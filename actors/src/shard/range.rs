@@ -13,50 +13,50 @@ use featuregrid_protocol::time::{Span, Timestamp};
 use hashbrown::HashTable;
 use hashbrown::hash_table::Entry as TableEntry;
 
-use super::busy::BusyKeys;
-use super::layout::Layout;
-use super::mark::Mark;
-use super::passive::Passives;
-use super::slab::{Slab, Slot};
-use super::walk::{FIRST, Marks, Walk};
+use super::busy::HotKeyTracker;
+use super::layout::PlanLayout;
+use super::mark::PageMark;
+use super::passive::EvictedIndex;
+use super::slab::{PageSlab, SlabSlot};
+use super::walk::{FIRST_GENERATION, GenerationStarts, SnapshotScan};
 use crate::dedup::{DedupHorizon, KnownIds};
 use crate::entity::{EntityPage, IncomingRow, has_key, initial_words};
 use crate::window::{Bounds, Shape};
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Entry {
+pub(crate) struct PageEntry {
     pub(crate) hash: u64,
-    pub(crate) slot: Slot,
-    pub(crate) mark: Mark,
+    pub(crate) slot: SlabSlot,
+    pub(crate) mark: PageMark,
 }
 
 /// The page index of one ladder of one range. Separate tables keep each rehash short.
-pub(crate) type Table = HashTable<Entry>;
+pub(crate) type PageTable = HashTable<PageEntry>;
 
 #[derive(Debug)]
 pub(crate) struct RangeState {
     pub(crate) range: RangeId,
-    pub(crate) layout: Arc<Layout>,
+    pub(crate) layout: Arc<PlanLayout>,
     /// Index into the shard's frontiers.
     pub(crate) frontier: usize,
-    /// Parallel to [`Layout::shapes`].
-    pub(crate) tables: Vec<Table>,
+    /// Parallel to [`PlanLayout::shapes`].
+    pub(crate) tables: Vec<PageTable>,
     /// Evicted entities, which are in no table.
-    pub(crate) passive: Passives,
+    pub(crate) evicted: EvictedIndex,
     /// Retained event ids, including those of removed views.
     pub(crate) ids: KnownIds,
     /// Rows by view of the layout.
     pub(crate) rows: Vec<RowCounts>,
     /// Row counts of removed views.
     pub(crate) retired: BTreeMap<ViewId, RowCounts>,
-    /// Incremented by each snapshot scan; see [`super::walk`].
+    /// Incremented by each snapshot scan; see [`super::scan`].
     pub(crate) generation: u32,
     /// The generation in which the last row arrived.
     pub(crate) changed: u32,
-    pub(crate) marks: Marks,
-    pub(crate) walk: Option<Box<Walk>>,
+    pub(crate) marks: GenerationStarts,
+    pub(crate) scan: Option<Box<SnapshotScan>>,
     /// Not part of the canonical state: replicas may sample different rows.
-    pub(crate) busy: BusyKeys,
+    pub(crate) hot_keys: HotKeyTracker,
 }
 
 /// Mixes lower bits into the leading ones, which the table compares first but all keys of a range share.
@@ -67,23 +67,23 @@ pub(crate) fn spread(hash: u64) -> u64 {
 
 impl RangeState {
     /// An empty range. `marks` holds its snapshot or start offsets.
-    pub(crate) fn new(range: RangeId, layout: Arc<Layout>, frontier: usize, marks: Marks) -> Self {
-        let tables = layout.shapes.iter().map(|_| Table::new()).collect();
+    pub(crate) fn new(range: RangeId, layout: Arc<PlanLayout>, frontier: usize, marks: GenerationStarts) -> Self {
+        let tables = layout.shapes.iter().map(|_| PageTable::new()).collect();
         let rows = vec![RowCounts::default(); layout.views.len()];
         Self {
             range,
             layout,
             frontier,
             tables,
-            passive: Passives::default(),
+            evicted: EvictedIndex::default(),
             ids: KnownIds::default(),
             rows,
             retired: BTreeMap::new(),
-            generation: FIRST,
+            generation: FIRST_GENERATION,
             changed: 0,
             marks,
-            walk: None,
-            busy: BusyKeys::default(),
+            scan: None,
+            hot_keys: HotKeyTracker::default(),
         }
     }
 
@@ -114,8 +114,8 @@ impl RangeState {
         self.ids.known(|partition| horizon_of(&self.layout.plan, partition, positions))
     }
 
-    pub(crate) fn free_pages(&mut self, slab: &mut Slab) {
-        for entry in self.tables.iter_mut().flat_map(Table::drain) {
+    pub(crate) fn free_pages(&mut self, slab: &mut PageSlab) {
+        for entry in self.tables.iter_mut().flat_map(PageTable::drain) {
             slab.free(entry.slot);
         }
     }
@@ -128,20 +128,21 @@ impl RangeState {
     }
 
     pub(crate) fn index_bytes(&self) -> usize {
-        self.tables.iter().map(Table::allocation_size).sum::<usize>() + self.passive.bytes() + self.ids.bytes()
+        self.tables.iter().map(PageTable::allocation_size).sum::<usize>() + self.evicted.bytes() + self.ids.bytes()
     }
 
     pub(crate) fn entities(&self) -> usize {
-        let pages = |view: &super::layout::ViewLayout| self.tables[view.ladders.clone()].iter().map(Table::len).max();
-        self.layout.views.iter().filter_map(pages).sum::<usize>() + self.passive.keys()
+        let pages =
+            |view: &super::layout::ViewLayout| self.tables[view.ladders.clone()].iter().map(PageTable::len).max();
+        self.layout.views.iter().filter_map(pages).sum::<usize>() + self.evicted.keys()
     }
 
-    /// Applies a row to its key's page in `ladder`. `hint` comes from [`guess`].
+    /// Applies a row to its key's page in `ladder`. `hint` comes from [`bucket_hint`].
     #[inline]
-    pub(crate) fn turn(
+    pub(crate) fn apply_row(
         &mut self,
         ladder: usize,
-        slab: &mut Slab,
+        slab: &mut PageSlab,
         (bounds, leaving): (&Bounds, &mut Vec<u64>),
         arrival: IncomingRow<'_>,
         hint: Option<usize>,
@@ -149,11 +150,11 @@ impl RangeState {
         let table = &mut self.tables[ladder];
         let shape = &self.layout.shapes[ladder];
         let row = arrival.row;
-        let now = Mark::changed(self.generation);
+        let now = PageMark::changed(self.generation);
         let bucket = find_or_create(table, shape, slab, (row.head.hash, row.key), (hint, now));
         if let Some(entry) = table.get_bucket_mut(bucket) {
-            if let Some(walk) = &mut self.walk {
-                walk.before_turn(ladder, &self.layout, entry, slab);
+            if let Some(scan) = &mut self.scan {
+                scan.before_change(ladder, &self.layout, entry, slab);
             }
             entry.mark = now;
             let mut memory = slab.lend(&mut entry.slot);
@@ -162,7 +163,7 @@ impl RangeState {
     }
 
     /// Folds every page of a ladder to `bounds` and removes the empty ones.
-    pub(crate) fn sweep(&mut self, ladder: usize, bounds: &Bounds, slab: &mut Slab, leaving: &mut Vec<u64>) {
+    pub(crate) fn sweep(&mut self, ladder: usize, bounds: &Bounds, slab: &mut PageSlab, leaving: &mut Vec<u64>) {
         let shape = &self.layout.shapes[ladder];
         self.tables[ladder].retain(|entry| {
             let empty = {
@@ -193,26 +194,26 @@ pub(crate) fn horizon_of(plan: &Plan, partition: PartitionId, positions: &Partit
 
 /// The bucket of a key's page.
 #[inline]
-pub(crate) fn find(table: &Table, shape: &Shape, slab: &Slab, hash: KeyHash, key: &[u8]) -> Option<usize> {
+pub(crate) fn find(table: &PageTable, shape: &Shape, slab: &PageSlab, hash: KeyHash, key: &[u8]) -> Option<usize> {
     table.find_bucket_index(spread(hash.0), |entry| entry.hash == hash.0 && has_key(shape, slab.words(entry.slot), key))
 }
 
 /// The bucket of a page with this hash, whichever key it has: a hint for [`find_or_create`].
 #[inline]
-pub(crate) fn guess(table: &Table, hash: KeyHash) -> Option<usize> {
+pub(crate) fn bucket_hint(table: &PageTable, hash: KeyHash) -> Option<usize> {
     table.find_bucket_index(spread(hash.0), |entry| entry.hash == hash.0)
 }
 
 /// The bucket of a key's page, which is created if missing. A stale hint is harmless.
 #[inline]
 fn find_or_create(
-    table: &mut Table,
+    table: &mut PageTable,
     shape: &Shape,
-    slab: &mut Slab,
+    slab: &mut PageSlab,
     (hash, key): (KeyHash, &[u8]),
-    (hint, now): (Option<usize>, Mark),
+    (hint, now): (Option<usize>, PageMark),
 ) -> usize {
-    let is_it = |entry: &Entry| entry.hash == hash.0 && has_key(shape, slab.words(entry.slot), key);
+    let is_it = |entry: &PageEntry| entry.hash == hash.0 && has_key(shape, slab.words(entry.slot), key);
     if let Some(bucket) = hint.filter(|bucket| table.get_bucket(*bucket).is_some_and(is_it)) {
         return bucket;
     }
@@ -221,7 +222,7 @@ fn find_or_create(
         TableEntry::Vacant(place) => {
             let mut slot = slab.allocate(initial_words(shape, key));
             EntityPage::create(shape, &mut slab.lend(&mut slot), key);
-            place.insert(Entry { hash: hash.0, slot, mark: now }).bucket_index()
+            place.insert(PageEntry { hash: hash.0, slot, mark: now }).bucket_index()
         }
     }
 }

@@ -15,24 +15,24 @@ use featuregrid_protocol::value::{EdgePrecision, FeatureReading, Value, ValueSta
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
-use super::frontier::t_of;
-use super::layout::{FeatureLayout, Layout, Look, ViewLayout};
-use super::range::{find, guess};
-use super::{Scratch, Shard};
+use super::frontier::max_event_time;
+use super::layout::{FeatureLayout, PlanLayout, ViewLayout, WindowAccess};
+use super::range::{bucket_hint, find};
+use super::{ScratchBuffers, Shard};
 use crate::aggregate::{CellForm, MeasureAccumulator, ValueCollection, answer, compare_with_baseline, last_n};
 use crate::entity::{EntityPage, newest_raw_word};
 use crate::window::{AsOf, Instant, Pass, Seen, Shape, Snapshots, meant, resolve};
 
 /// Which results of a view are read, and in which order.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Selection {
+pub struct ResultSelection {
     /// Index into the plan's views.
     pub view: usize,
     /// Indices among the view's results.
     pub results: Arc<[usize]>,
 }
 
-impl Selection {
+impl ResultSelection {
     /// Every result of a view of `plan`.
     ///
     /// # Panics
@@ -44,7 +44,7 @@ impl Selection {
 
     /// The index of `result` in the readings.
     #[must_use]
-    pub fn place(&self, result: usize) -> Option<usize> {
+    pub fn index_of(&self, result: usize) -> Option<usize> {
         self.results.iter().position(|selected| *selected == result)
     }
 }
@@ -53,7 +53,7 @@ impl Selection {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ViewReading {
     /// The effective evaluation time, or the requested one if that is out of range.
-    pub instant: Timestamp,
+    pub evaluation_time: Timestamp,
     /// Whether it had to be rounded.
     pub edge: EdgePrecision,
     /// In the order of the selection.
@@ -101,20 +101,22 @@ impl Shard {
         let plan = layout.views.get(view)?;
         let t_max = match as_of {
             AsOf::Now { clock } if mutations::enabled(Plant::TFromWallClock) => clock,
-            _ => t_of(self.frontiers.clocks(self.ranges[at].frontier), plan.source),
+            _ => max_event_time(self.frontiers.clocks(self.ranges[at].frontier), plan.source),
         };
         layout.bounds_of(plan, t_max, &mut self.scratch.bounds);
         let seen = self.fold_entity(at, &layout, plan, hash, key);
         let source = layout.plan.source_of(&layout.plan.views[view]);
-        let asked_for = meant(as_of, seen, source.max_skew);
-        let resolve = |asked_for| resolve(asked_for, seen, t_max, source.slack);
-        let instant = resolve(asked_for);
+        let requested = meant(as_of, seen, source.max_skew);
+        let resolve = |requested| resolve(requested, seen, t_max, source.slack);
+        let evaluation_time = resolve(requested);
         // A feature that excludes the current event is evaluated one tick earlier.
-        let before = resolve(asked_for - Span::TICK);
-        self.want(&layout, plan, results);
-        let found = instant.filter(|instant| self.evaluate(at, &layout, plan, instant.at, before));
-        let absent = if instant.is_none() { ValueStatus::OutOfRange } else { ValueStatus::NotFound };
-        let is_outside = found.is_some_and(|instant| self.is_outside_max_age(at, &layout, plan, instant));
+        let before = resolve(requested - Span::TICK);
+        self.mark_needed_groups(&layout, plan, results);
+        let found =
+            evaluation_time.filter(|evaluation_time| self.evaluate(at, &layout, plan, evaluation_time.at, before));
+        let absent = if evaluation_time.is_none() { ValueStatus::OutOfRange } else { ValueStatus::NotFound };
+        let is_outside =
+            found.is_some_and(|evaluation_time| self.is_outside_max_age(at, &layout, plan, evaluation_time));
         let of_feature = |shard: &Self, feature: &FeatureLayout| match found {
             None => feature.answer.null_with_status(absent),
             Some(_) => shard.reading(&layout, plan, feature, before),
@@ -126,15 +128,15 @@ impl Shard {
                 None => self.derive(plan, *result, sent, of_feature)?,
             });
             if is_outside && !plan.is_of_request_alone[*result] {
-                readings.last_mut().into_iter().for_each(age);
+                readings.last_mut().into_iter().for_each(mark_outside_max_age);
             }
         }
-        let shown = match instant {
-            Some(instant) => Instant { edge: plan.edge(instant, before), ..instant },
-            None => Instant { at: asked(as_of), edge: EdgePrecision::Exact },
+        let shown = match evaluation_time {
+            Some(evaluation_time) => Instant { edge: plan.edge(evaluation_time, before), ..evaluation_time },
+            None => Instant { at: nominal_time(as_of), edge: EdgePrecision::Exact },
         };
         Some(ViewReading {
-            instant: shown.at,
+            evaluation_time: shown.at,
             edge: shown.edge,
             readings,
             index: layout.plan.index,
@@ -144,25 +146,25 @@ impl Shard {
     }
 
     /// Prefetches the pages of these keys. The loads are independent, so their cache misses overlap.
-    pub fn fetch_for_read<'k>(&self, keys: impl Iterator<Item = (usize, &'k [u8])>) {
+    pub fn prefetch_for_read<'k>(&self, keys: impl Iterator<Item = (usize, &'k [u8])>) {
         let page = |(view, key): (usize, &[u8])| {
             let hash = KeyHash::of(key);
             let state = &self.ranges[self.find(hash)?];
             let ladder = state.layout.views.get(view)?.ladders.start;
-            let bucket = guess(&state.tables[ladder], hash)?;
+            let bucket = bucket_hint(&state.tables[ladder], hash)?;
             let entry = state.tables[ladder].get_bucket(bucket)?;
             Some((&state.layout.shapes[ladder], self.slab.words(entry.slot)))
         };
         let pages: SmallVec<[_; 16]> = keys.filter_map(page).collect();
-        let looks = pages.iter().fold(0, |sum, (shape, words)| sum ^ words[0] ^ newest_raw_word(shape, words));
-        std::hint::black_box(looks);
+        let loaded = pages.iter().fold(0, |sum, (shape, words)| sum ^ words[0] ^ newest_raw_word(shape, words));
+        std::hint::black_box(loaded);
     }
 
     /// Folds the entity's pages to T, stores their buckets in the scratch buffer and returns their newest event times.
     pub(super) fn fold_entity(
         &mut self,
         at: usize,
-        layout: &Layout,
+        layout: &PlanLayout,
         view: &ViewLayout,
         hash: KeyHash,
         key: &[u8],
@@ -177,8 +179,8 @@ impl Shard {
             self.scratch.buckets.push(bucket);
             let Some(entry) = bucket.and_then(|bucket| table.get_bucket_mut(bucket)) else { continue };
             // A running snapshot scan needs the page at its own T, so it must encode the page before this fold.
-            if let Some(walk) = &mut state.walk {
-                walk.before_turn(ladder, layout, entry, &mut self.slab);
+            if let Some(scan) = &mut state.scan {
+                scan.before_change(ladder, layout, entry, &mut self.slab);
             }
             entry.mark = entry.mark.used();
             let mut memory = self.slab.lend(&mut entry.slot);
@@ -192,13 +194,13 @@ impl Shard {
     }
 
     /// Marks the window groups that these results need.
-    fn want(&mut self, layout: &Layout, view: &ViewLayout, results: &[usize]) {
+    fn mark_needed_groups(&mut self, layout: &PlanLayout, view: &ViewLayout, results: &[usize]) {
         let groups = layout.shapes[view.ladders.clone()].iter().map(|shape| shape.groups.len()).sum::<usize>();
-        let Scratch { wanted, snapshots, .. } = &mut self.scratch;
+        let ScratchBuffers { wanted, window_results: snapshots, .. } = &mut self.scratch;
         wanted.clear();
         wanted.resize(groups, false);
         snapshots.resize_with(snapshots.len().max(groups), Snapshots::default);
-        let needed = results.iter().filter_map(|result| view.needs.get(*result)).flatten();
+        let needed = results.iter().filter_map(|result| view.dependencies.get(*result)).flatten();
         for feature in needed.filter_map(|needed| view.features.get(*needed)) {
             wanted[feature.own.group] = true;
             if let Some(baseline) = &feature.baseline {
@@ -212,34 +214,34 @@ impl Shard {
     fn evaluate(
         &mut self,
         at: usize,
-        layout: &Layout,
+        layout: &PlanLayout,
         view: &ViewLayout,
-        instant: Timestamp,
+        evaluation_time: Timestamp,
         before: Option<Instant>,
     ) -> bool {
         let shapes = &layout.shapes[view.ladders.clone()];
-        let mut groups = self.scratch.snapshots.iter_mut().zip(&self.scratch.wanted);
+        let mut groups = self.scratch.window_results.iter_mut().zip(&self.scratch.wanted);
         let mut found = false;
         for ((ladder, shape), bucket) in view.ladders.clone().zip(shapes).zip(&self.scratch.buckets) {
             let entry = bucket.and_then(|bucket| self.ranges[at].tables[ladder].get_bucket_mut(bucket));
             let mut memory = entry.map(|entry| self.slab.lend(&mut entry.slot));
             for (nth, (group, (out, is_wanted))) in shape.groups.iter().zip(groups.by_ref()).enumerate() {
                 // The first group determines whether the entity is found, so it is evaluated even if unmarked.
-                let tells = nth == 0 && !found;
-                if !is_wanted && !tells {
+                let determines_found = nth == 0 && !found;
+                if !is_wanted && !determines_found {
                     continue;
                 }
-                let instant = match (group.sight.is_before, before) {
-                    (false, _) => instant,
-                    _ if mutations::enabled(Plant::CurrentIncluded) => instant,
+                let evaluation_time = match (group.sight.is_before, before) {
+                    (false, _) => evaluation_time,
+                    _ if mutations::enabled(Plant::CurrentIncluded) => evaluation_time,
                     (true, Some(before)) => before.at,
                     (true, None) => continue,
                 };
                 match &mut memory {
-                    Some(memory) => EntityPage::open(shape, memory).read(group, instant, out),
-                    None => Pass::start(out, shape, group, CellForm::Narrow, instant, |_| false).finish(),
+                    Some(memory) => EntityPage::open(shape, memory).read(group, evaluation_time, out),
+                    None => Pass::start(out, shape, group, CellForm::Narrow, evaluation_time, |_| false).finish(),
                 }
-                if tells {
+                if determines_found {
                     found |= shape.longest.is_some_and(|window| out.rows(shape, Some(window)) > 0);
                     found |= shape.lifetime && out.rows(shape, None) > 0;
                 }
@@ -250,18 +252,24 @@ impl Shard {
 
     /// Whether the newest row in the view's longest windows is older than `max_age`. Always false for a rounded
     /// evaluation time, where exact row times are unavailable.
-    fn is_outside_max_age(&mut self, at: usize, layout: &Layout, view: &ViewLayout, instant: Instant) -> bool {
-        let (Some(max_age), EdgePrecision::Exact) = (view.max_age, instant.edge) else { return false };
+    fn is_outside_max_age(
+        &mut self,
+        at: usize,
+        layout: &PlanLayout,
+        view: &ViewLayout,
+        evaluation_time: Instant,
+    ) -> bool {
+        let (Some(max_age), EdgePrecision::Exact) = (view.max_age, evaluation_time.edge) else { return false };
         let newest = view.ladders.clone().zip(&self.scratch.buckets).filter_map(|(ladder, bucket)| {
             let shape = &layout.shapes[ladder];
             let entry = self.ranges[at].tables[ladder].get_bucket_mut((*bucket)?)?;
             let mut memory = self.slab.lend(&mut entry.slot);
             let page = EntityPage::open(shape, &mut memory);
-            let newest = page.newest_before(instant.at);
+            let newest = page.newest_before(evaluation_time.at);
             // Ignore rows outside the longest window: they may be pruned at any time.
-            (newest > Timestamp::MIN && page.is_in_longest_window(newest, instant.at)).then_some(newest)
+            (newest > Timestamp::MIN && page.is_in_longest_window(newest, evaluation_time.at)).then_some(newest)
         });
-        newest.max().is_some_and(|newest| instant.at - newest > max_age)
+        newest.max().is_some_and(|newest| evaluation_time.at - newest > max_age)
     }
 
     /// Computes a derived result after its dependencies.
@@ -273,8 +281,8 @@ impl Shard {
         of_feature: impl Fn(&Self, &FeatureLayout) -> FeatureReading,
     ) -> Option<FeatureReading> {
         let mut known = std::mem::take(&mut self.scratch.readings);
-        known.resize_with(view.needs.len(), not_computed);
-        for needed in view.needs.get(result)? {
+        known.resize_with(view.dependencies.len(), not_computed);
+        for needed in view.dependencies.get(result)? {
             known[*needed] = match view.features.get(*needed) {
                 Some(feature) => of_feature(self, feature),
                 None => view.derivations.evaluate(*needed - view.features.len(), &known, sent),
@@ -288,7 +296,7 @@ impl Shard {
     #[inline]
     fn reading(
         &self,
-        layout: &Layout,
+        layout: &PlanLayout,
         view: &ViewLayout,
         feature: &FeatureLayout,
         before: Option<Instant>,
@@ -297,18 +305,18 @@ impl Shard {
             return feature.answer.null_with_status(ValueStatus::OutOfRange);
         }
         let shape = &layout.shapes[view.ladders.start + feature.ladder];
-        let seen = |look: &Look| &self.scratch.snapshots[look.group];
+        let seen = |access: &WindowAccess| &self.scratch.window_results[access.group];
         let own = &feature.own;
         let window = feature.own.target.window;
         let mut is_cut = seen(own).is_cut();
         let mut rounded = seen(own).is_rounded(window);
-        let (rows, collected) = held(shape, feature.column, own, seen(own));
+        let (rows, collected) = window_aggregate(shape, feature.column, own, seen(own));
         let mut reading = match (&feature.baseline, &collected) {
             (Some(baseline), Some(collected)) => {
                 is_cut |= seen(baseline).is_cut();
                 rounded |= seen(baseline).is_rounded(baseline.target.window);
-                let (beside, _) = held(shape, feature.column, baseline, seen(baseline));
-                compare_with_baseline(&feature.answer, &rows, collected, &beside)
+                let (baseline_rows, _) = window_aggregate(shape, feature.column, baseline, seen(baseline));
+                compare_with_baseline(&feature.answer, &rows, collected, &baseline_rows)
             }
             _ => {
                 let head = seen(own).head(&shape.groups[own.target.group], window);
@@ -323,30 +331,30 @@ impl Shard {
 
 impl ViewLayout {
     /// Whether the evaluation time of any feature was rounded.
-    fn edge(&self, instant: Instant, before: Option<Instant>) -> EdgePrecision {
+    fn edge(&self, evaluation_time: Instant, before: Option<Instant>) -> EdgePrecision {
         let is_rounded = before.is_some_and(|before| before.edge == EdgePrecision::Rounded)
             && self.features.iter().any(|feature| feature.shift == WindowShift::Current);
-        if is_rounded { EdgePrecision::Rounded } else { instant.edge }
+        if is_rounded { EdgePrecision::Rounded } else { evaluation_time.edge }
     }
 }
 
 /// A column's aggregate over a window, or over its last n rows.
 #[inline]
-fn held<'s>(
+fn window_aggregate<'s>(
     shape: &Shape,
     column: usize,
-    look: &Look,
+    access: &WindowAccess,
     seen: &'s Snapshots,
 ) -> (MeasureAccumulator, Option<Cow<'s, ValueCollection>>) {
-    let rows = match shape.groups[look.target.group].sight.is_decaying() {
+    let rows = match shape.groups[access.target.group].sight.is_decaying() {
         true => seen.decayed(shape, column),
-        false => seen.cell(shape, look.target.window, column),
+        false => seen.cell(shape, access.target.window, column),
     };
-    let collected = look.gather.and_then(|gather| seen.collection(look.target.window, gather));
-    match look.last_n {
+    let collected = access.gather.and_then(|gather| seen.collection(access.target.window, gather));
+    match access.last_n {
         None => (rows, collected.map(Cow::Borrowed)),
-        Some((n, asked)) => {
-            let (rows, collected) = last_n(n, collected, rows.bad, asked);
+        Some((n, nominal_time)) => {
+            let (rows, collected) = last_n(n, collected, rows.bad, nominal_time);
             (rows, collected.map(Cow::Owned))
         }
     }
@@ -360,13 +368,13 @@ fn not_computed() -> FeatureReading {
 }
 
 /// Flags a reading as too old but keeps its value. Other statuses, such as `Defaulted`, take precedence.
-fn age(reading: &mut FeatureReading) {
+fn mark_outside_max_age(reading: &mut FeatureReading) {
     if let ValueStatus::Present | ValueStatus::NullValue = reading.status {
         reading.status = ValueStatus::OutsideMaxAge;
     }
 }
 
-fn asked(as_of: AsOf) -> Timestamp {
+fn nominal_time(as_of: AsOf) -> Timestamp {
     match as_of {
         AsOf::At(at) => at,
         AsOf::Now { clock } => clock,

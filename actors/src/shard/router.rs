@@ -9,29 +9,29 @@ const NONE: u32 = u32::MAX;
 const SEVERAL: u32 = u32::MAX - 1;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Route {
+pub(crate) enum RangeLookup {
     /// No range holds it.
-    Nowhere,
+    Absent,
     /// The range's index, in ascending order of prefix.
-    To(usize),
+    Found(usize),
     /// Finer ranges share this entry, so the caller must search.
     Search,
 }
 
 /// A table over the leading bits of hashes.
 #[derive(Debug)]
-pub(crate) struct Router {
+pub(crate) struct RangeLookupTable {
     bits: u8,
     places: Vec<u32>,
 }
 
-impl Default for Router {
+impl Default for RangeLookupTable {
     fn default() -> Self {
         Self { bits: 0, places: vec![NONE] }
     }
 }
 
-impl Router {
+impl RangeLookupTable {
     /// `ranges` must be disjoint and sorted by prefix.
     pub(crate) fn new(ranges: impl Iterator<Item = RangeId> + Clone) -> Self {
         let bits = ranges.clone().map(|range| range.bits).max().unwrap_or(0).min(BITS_MAX);
@@ -48,11 +48,11 @@ impl Router {
     }
 
     #[inline]
-    pub(crate) fn route(&self, hash: KeyHash) -> Route {
+    pub(crate) fn route(&self, hash: KeyHash) -> RangeLookup {
         match self.places[place(hash.0, self.bits)] {
-            NONE => Route::Nowhere,
-            SEVERAL => Route::Search,
-            index => Route::To(index as usize),
+            NONE => RangeLookup::Absent,
+            SEVERAL => RangeLookup::Search,
+            index => RangeLookup::Found(index as usize),
         }
     }
 }
@@ -87,14 +87,14 @@ mod tests {
                 }
             }
             ranges.sort();
-            let router = Router::new(ranges.iter().copied());
+            let router = RangeLookupTable::new(ranges.iter().copied());
             let inside = ranges.iter().map(|range| range.prefix | 1);
             for hash in hashes.into_iter().chain(inside).map(KeyHash) {
                 let want = ranges.iter().position(|range| range.contains(hash));
                 match router.route(hash) {
-                    Route::Nowhere => prop_assert_eq!(want, None),
-                    Route::To(index) => prop_assert_eq!(want, Some(index).filter(|at| ranges[*at].contains(hash))),
-                    Route::Search => prop_assert!(ranges.iter().any(|range| range.bits > BITS_MAX)),
+                    RangeLookup::Absent => prop_assert_eq!(want, None),
+                    RangeLookup::Found(index) => prop_assert_eq!(want, Some(index).filter(|at| ranges[*at].contains(hash))),
+                    RangeLookup::Search => prop_assert!(ranges.iter().any(|range| range.bits > BITS_MAX)),
                 }
             }
         }

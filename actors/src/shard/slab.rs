@@ -13,33 +13,33 @@ const STEPS: usize = 8;
 /// enough that chunks are few.
 const CHUNK: usize = 8192;
 /// Below this many words a growing page gets an eighth extra, because small pages grow row by row.
-const GENEROUS_UNTIL: usize = 2048;
+const OVERALLOCATE_BELOW: usize = 2048;
 
 /// The location of a page in the slab.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Slot {
+pub(crate) struct SlabSlot {
     class: u16,
     index: u16,
     chunk: u32,
-    /// Index of the page's heap data, or [`NONE`].
-    gathered: u32,
+    /// Index of the page's heap data, or [`NO_HEAP`].
+    heap: u32,
 }
 
-const NONE: u32 = u32::MAX;
+const NO_HEAP: u32 = u32::MAX;
 
 #[derive(Debug, Default)]
-struct Class {
+struct SizeClass {
     chunks: Vec<Box<[u64]>>,
-    free: Vec<Slot>,
+    free: Vec<SlabSlot>,
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Slab {
-    classes: Vec<Class>,
-    gathered: Vec<PageHeap>,
+pub(crate) struct PageSlab {
+    classes: Vec<SizeClass>,
+    heaps: Vec<PageHeap>,
     /// Unused indexes in `gathered`.
-    free_gathered: Vec<u32>,
-    gathered_bytes: usize,
+    free_heaps: Vec<u32>,
+    heap_bytes: usize,
     used_words: usize,
     reserved_words: usize,
 }
@@ -56,12 +56,12 @@ fn words_of(class: usize) -> usize {
     base + base / STEPS * (class % STEPS)
 }
 
-impl Slab {
+impl PageSlab {
     /// Allocates a slot of at least `words` words. It may contain stale data.
-    pub(crate) fn allocate(&mut self, words: usize) -> Slot {
+    pub(crate) fn allocate(&mut self, words: usize) -> SlabSlot {
         let class = class_of(words);
         if class >= self.classes.len() {
-            self.classes.resize_with(class + 1, Class::default);
+            self.classes.resize_with(class + 1, SizeClass::default);
         }
         let slots = &mut self.classes[class];
         let words = words_of(class);
@@ -73,80 +73,80 @@ impl Slab {
         let chunk = slots.chunks.len() as u32;
         slots.chunks.push(vec![0; words * count].into_boxed_slice());
         self.reserved_words += words * count;
-        let slot = |index| Slot { class: class as u16, index: index as u16, chunk, gathered: NONE };
+        let slot = |index| SlabSlot { class: class as u16, index: index as u16, chunk, heap: NO_HEAP };
         slots.free.extend((1..count).rev().map(slot));
         slot(0)
     }
 
-    pub(crate) fn free(&mut self, slot: Slot) {
+    pub(crate) fn free(&mut self, slot: SlabSlot) {
         self.used_words -= words_of(slot.class.into());
-        if let Some(gathered) = self.gathered.get_mut(slot.gathered as usize) {
-            self.gathered_bytes -= std::mem::take(gathered).bytes();
-            self.free_gathered.push(slot.gathered);
+        if let Some(gathered) = self.heaps.get_mut(slot.heap as usize) {
+            self.heap_bytes -= std::mem::take(gathered).bytes();
+            self.free_heaps.push(slot.heap);
         }
-        self.classes[usize::from(slot.class)].free.push(Slot { gathered: NONE, ..slot });
+        self.classes[usize::from(slot.class)].free.push(SlabSlot { heap: NO_HEAP, ..slot });
     }
 
-    fn gather(&mut self) -> u32 {
-        self.free_gathered.pop().unwrap_or_else(|| {
-            self.gathered.push(PageHeap::default());
-            self.gathered.len() as u32 - 1
+    fn allocate_heap(&mut self) -> u32 {
+        self.free_heaps.pop().unwrap_or_else(|| {
+            self.heaps.push(PageHeap::default());
+            self.heaps.len() as u32 - 1
         })
     }
 
     #[inline]
-    pub(crate) fn words(&self, slot: Slot) -> &[u64] {
+    pub(crate) fn words(&self, slot: SlabSlot) -> &[u64] {
         let words = words_of(slot.class.into());
         &self.classes[usize::from(slot.class)].chunks[slot.chunk as usize][usize::from(slot.index) * words..][..words]
     }
 
     /// Moves a page into a new slot, keeping its last `tail` words at the end.
-    pub(crate) fn store(&mut self, StandalonePage { words, heap: gathered }: StandalonePage, tail: usize) -> Slot {
+    pub(crate) fn store(&mut self, StandalonePage { words, heap: gathered }: StandalonePage, tail: usize) -> SlabSlot {
         let mut slot = self.allocate(words.len());
-        let mut lent = self.lend(&mut slot);
-        let all = lent.words_mut();
+        let mut guard = self.lend(&mut slot);
+        let all = guard.words_mut();
         let front = words.len() - tail;
         let end = all.len();
         all[..front].copy_from_slice(&words[..front]);
         all[end - tail..].copy_from_slice(&words[front..]);
         if gathered.bytes() > 0 {
-            *lent.heap_mut() = gathered;
+            *guard.heap_mut() = gathered;
         }
-        drop(lent);
+        drop(guard);
         slot
     }
 
     /// Borrows a slot mutably. `slot` is updated if the page moves.
     #[inline]
-    pub(crate) fn lend<'a>(&'a mut self, slot: &'a mut Slot) -> Lent<'a> {
+    pub(crate) fn lend<'a>(&'a mut self, slot: &'a mut SlabSlot) -> SlotGuard<'a> {
         let chunk = self.take(*slot);
         let (from, to) = span(*slot);
-        let gathered_bytes = self.gathered.get(slot.gathered as usize).map_or(0, PageHeap::bytes);
-        Lent { slab: self, slot, chunk, from, to, gathered_bytes }
+        let heap_bytes = self.heaps.get(slot.heap as usize).map_or(0, PageHeap::bytes);
+        SlotGuard { slab: self, slot, chunk, from, to, heap_bytes }
     }
 
     /// Bytes of the slots in use, including heap data.
     pub(crate) fn used_bytes(&self) -> usize {
-        let gathering = self.gathered.len() - self.free_gathered.len();
-        self.used_words * size_of::<u64>() + self.gathered_bytes + gathering * size_of::<PageHeap>()
+        let gathering = self.heaps.len() - self.free_heaps.len();
+        self.used_words * size_of::<u64>() + self.heap_bytes + gathering * size_of::<PageHeap>()
     }
 
     /// Bytes of all slots, including heap data.
     pub(crate) fn reserved_bytes(&self) -> usize {
-        let gathered = self.gathered_bytes + self.gathered.capacity() * size_of::<PageHeap>();
+        let gathered = self.heap_bytes + self.heaps.capacity() * size_of::<PageHeap>();
         self.reserved_words * size_of::<u64>() + gathered
     }
 
-    fn take(&mut self, slot: Slot) -> Box<[u64]> {
+    fn take(&mut self, slot: SlabSlot) -> Box<[u64]> {
         std::mem::take(&mut self.classes[usize::from(slot.class)].chunks[slot.chunk as usize])
     }
 
-    fn put(&mut self, slot: Slot, chunk: Box<[u64]>) {
+    fn put(&mut self, slot: SlabSlot, chunk: Box<[u64]>) {
         self.classes[usize::from(slot.class)].chunks[slot.chunk as usize] = chunk;
     }
 }
 
-fn span(slot: Slot) -> (usize, usize) {
+fn span(slot: SlabSlot) -> (usize, usize) {
     let words = words_of(slot.class.into());
     let from = usize::from(slot.index) * words;
     (from, from + words)
@@ -154,17 +154,17 @@ fn span(slot: Slot) -> (usize, usize) {
 
 /// A borrowed slot. Its chunk is moved out of the slab until drop, so that each access needs only one indirection.
 #[derive(Debug)]
-pub(crate) struct Lent<'a> {
-    slab: &'a mut Slab,
-    slot: &'a mut Slot,
+pub(crate) struct SlotGuard<'a> {
+    slab: &'a mut PageSlab,
+    slot: &'a mut SlabSlot,
     chunk: Box<[u64]>,
     from: usize,
     to: usize,
     /// The size of the heap data when the slot was borrowed.
-    gathered_bytes: usize,
+    heap_bytes: usize,
 }
 
-impl PageMemory for Lent<'_> {
+impl PageMemory for SlotGuard<'_> {
     #[inline]
     fn words(&self) -> &[u64] {
         &self.chunk[self.from..self.to]
@@ -178,42 +178,42 @@ impl PageMemory for Lent<'_> {
     fn resize(&mut self, words: usize) {
         let old = *self.slot;
         let growing = words > self.to - self.from;
-        let generous = if growing && words < GENEROUS_UNTIL { words + words / STEPS } else { words };
+        let generous = if growing && words < OVERALLOCATE_BELOW { words + words / STEPS } else { words };
         if class_of(generous) == usize::from(old.class) {
             return;
         }
         let new = self.slab.allocate(generous);
         let (from, to) = span(new);
-        let kept = (to - from).min(self.to - self.from);
+        let copied = (to - from).min(self.to - self.from);
         let mut chunk = self.slab.take(new);
-        chunk[from..from + kept].copy_from_slice(&self.chunk[self.from..self.from + kept]);
+        chunk[from..from + copied].copy_from_slice(&self.chunk[self.from..self.from + copied]);
         let before = std::mem::replace(&mut self.chunk, chunk);
         self.slab.put(old, before);
         // The heap data does not move.
-        self.slab.free(Slot { gathered: NONE, ..old });
-        *self.slot = Slot { gathered: old.gathered, ..new };
+        self.slab.free(SlabSlot { heap: NO_HEAP, ..old });
+        *self.slot = SlabSlot { heap: old.heap, ..new };
         (self.from, self.to) = (from, to);
     }
 
     fn heap(&self) -> &PageHeap {
-        self.slab.gathered.get(self.slot.gathered as usize).unwrap_or(PageHeap::EMPTY)
+        self.slab.heaps.get(self.slot.heap as usize).unwrap_or(PageHeap::EMPTY)
     }
 
     fn heap_mut(&mut self) -> &mut PageHeap {
-        if self.slot.gathered == NONE {
-            self.slot.gathered = self.slab.gather();
+        if self.slot.heap == NO_HEAP {
+            self.slot.heap = self.slab.allocate_heap();
         }
-        &mut self.slab.gathered[self.slot.gathered as usize]
+        &mut self.slab.heaps[self.slot.heap as usize]
     }
 }
 
-impl Drop for Lent<'_> {
+impl Drop for SlotGuard<'_> {
     fn drop(&mut self) {
         let chunk = std::mem::take(&mut self.chunk);
         self.slab.put(*self.slot, chunk);
-        if self.slot.gathered != NONE {
-            self.slab.gathered_bytes += self.heap().bytes();
-            self.slab.gathered_bytes -= self.gathered_bytes;
+        if self.slot.heap != NO_HEAP {
+            self.slab.heap_bytes += self.heap().bytes();
+            self.slab.heap_bytes -= self.heap_bytes;
         }
     }
 }
@@ -233,16 +233,16 @@ mod tests {
 
     #[test]
     fn a_page_that_moves_keeps_its_words_and_frees_its_slot() {
-        let mut slab = Slab::default();
+        let mut slab = PageSlab::default();
         let other = slab.allocate(20);
         let mut slot = slab.allocate(20);
         {
-            let mut lent = slab.lend(&mut slot);
-            lent.words_mut()[..20].fill(7);
-            lent.resize(10_000);
-            assert!(lent.words().len() >= 10_000 && lent.words()[..20] == [7; 20]);
-            lent.resize(20);
-            assert!(lent.words()[..20] == [7; 20]);
+            let mut guard = slab.lend(&mut slot);
+            guard.words_mut()[..20].fill(7);
+            guard.resize(10_000);
+            assert!(guard.words().len() >= 10_000 && guard.words()[..20] == [7; 20]);
+            guard.resize(20);
+            assert!(guard.words()[..20] == [7; 20]);
         }
         assert!(slab.words(slot)[..20] == [7; 20]);
         let words = slab.words(slot).len() + slab.words(other).len();

@@ -10,9 +10,9 @@ use featuregrid_protocol::snapshot::{PartError, PartWriter, RangeHead, SnapshotP
 
 use super::Shard;
 use super::digest::PageBytes;
-use super::layout::Layout;
-use super::range::Entry;
-use super::slab::{Slab, Slot};
+use super::layout::PlanLayout;
+use super::range::PageEntry;
+use super::slab::{PageSlab, SlabSlot};
 use crate::entity::{EntityPage, encode, key_in};
 use crate::window::Bounds;
 
@@ -44,10 +44,10 @@ impl RangeSnapshot {
 
 /// Folds a page to `bounds` and encodes it; `None` if it is then empty.
 pub(super) fn canonical(
-    (layout, ladder): (&Layout, usize),
+    (layout, ladder): (&PlanLayout, usize),
     bounds: &Bounds,
-    slot: &mut Slot,
-    slab: &mut Slab,
+    slot: &mut SlabSlot,
+    slab: &mut PageSlab,
     leaving: &mut Vec<u64>,
 ) -> Option<SnapshotPage> {
     let mut memory = slab.lend(slot);
@@ -66,21 +66,21 @@ impl Shard {
     /// Takes a full snapshot of a range in one step; `None` if the range is absent.
     pub fn snapshot(&mut self, range: RangeId) -> Option<RangeSnapshot> {
         let at = self.find_range(range)?;
-        debug_assert!(self.ranges[at].passive.is_empty(), "everything is in memory");
+        debug_assert!(self.ranges[at].evicted.is_empty(), "everything is in memory");
         // Complete any running scan and set it aside, to preserve its result.
-        self.hurry_walk(at);
-        let under_way = self.ranges[at].walk.take();
-        self.begin_walk(range, None)?;
-        self.hurry_walk(at);
-        let walked = self.take_walk(range);
-        self.ranges[at].walk = under_way;
-        walked.map(super::Walked::into_snapshot)
+        self.complete_scan(at);
+        let running = self.ranges[at].scan.take();
+        self.begin_scan(range, None)?;
+        self.complete_scan(at);
+        let scanned = self.take_scan(range);
+        self.ranges[at].scan = running;
+        scanned.map(super::ScannedRange::into_snapshot)
     }
 
     /// Folds the pages of one view of the range at `at` and visits them in order of (key hash, key, ladder).
-    pub(super) fn visit_at(&mut self, at: usize, view: usize, show: &mut dyn FnMut(&PageBytes<'_>)) {
-        debug_assert!(self.ranges[at].passive.is_empty(), "everything is in memory");
-        self.hurry_walk(at);
+    pub(super) fn visit_at(&mut self, at: usize, view: usize, visitor: &mut dyn FnMut(&PageBytes<'_>)) {
+        debug_assert!(self.ranges[at].evicted.is_empty(), "everything is in memory");
+        self.complete_scan(at);
         let layout = Arc::clone(&self.ranges[at].layout);
         let view = &layout.views[view];
         layout.bounds(self.frontiers.clocks(self.ranges[at].frontier), &mut self.scratch.bounds);
@@ -93,7 +93,7 @@ impl Shard {
         }
         // Compare keys only on a hash collision, which is rare.
         entries.sort_unstable_by(|(a, left), (b, right)| {
-            let key = |entry: &Entry, ladder: usize| key_in(&layout.shapes[ladder], self.slab.words(entry.slot));
+            let key = |entry: &PageEntry, ladder: usize| key_in(&layout.shapes[ladder], self.slab.words(entry.slot));
             a.hash.cmp(&b.hash).then_with(|| key(a, *left).cmp(&key(b, *right))).then(left.cmp(right))
         });
         let mut bytes = Vec::new();
@@ -105,7 +105,7 @@ impl Shard {
             encode(&page, &mut bytes);
             let key = page.key();
             let (id, number): (ViewId, u16) = layout.places[ladder];
-            show(&PageBytes { view: id, hash: KeyHash(entry.hash), key: &key, ladder: number, bytes: &bytes });
+            visitor(&PageBytes { view: id, hash: KeyHash(entry.hash), key: &key, ladder: number, bytes: &bytes });
         }
     }
 }

@@ -15,9 +15,9 @@ use featuregrid_protocol::position::{OffsetVector, PartitionPositions};
 use featuregrid_protocol::range::RangeId;
 
 use super::Shard;
-use super::layout::Layout;
-use super::range::{Entry, RangeState, Table, spread};
-use super::slab::Slab;
+use super::layout::PlanLayout;
+use super::range::{PageEntry, PageTable, RangeState, spread};
+use super::slab::PageSlab;
 use crate::entity::{ColumnRemap, EntityPage, remap, tail_words};
 
 impl Shard {
@@ -37,11 +37,11 @@ impl Shard {
 
     /// Like [`Shard::switch`], but leaves converting the remaining ranges to [`Shard::switch_range`].
     pub(super) fn begin_switch(&mut self, plan: Arc<Plan>, at: &OffsetVector) -> Vec<RangeId> {
-        self.remember(Arc::clone(&plan));
+        self.register_plan(Arc::clone(&plan));
         let past: Vec<RangeId> = self.ranges().filter(|range| self.is_past(*range, plan.index, at)).collect();
         // Every feeder of the shard sends the activation, so it may be repeated or late.
         if plan.index > self.layout.plan.index {
-            self.layout = Arc::new(Layout::new(plan));
+            self.layout = Arc::new(PlanLayout::new(plan));
         }
         for range in &past {
             self.remove_range(*range);
@@ -59,8 +59,8 @@ impl Shard {
             let after = &new.plan.views[at];
             let first = new.views[at].ladders.start;
             places.ladders.clone().enumerate().all(|(ladder, from)| {
-                let lives_on = after.ladders.get(ladder).and_then(|_| ancestor(before, after, ladder));
-                lives_on.is_some_and(|(of, map)| {
+                let retained = after.ladders.get(ladder).and_then(|_| ancestor(before, after, ladder));
+                retained.is_some_and(|(of, map)| {
                     of == ladder && map.is_identity(&old.shapes[from], &new.shapes[first + ladder])
                 })
             })
@@ -71,27 +71,27 @@ impl Shard {
     fn is_past(&self, range: RangeId, newer: ControlIndex, at: &OffsetVector) -> bool {
         let is_older = self.index(range).is_some_and(|index| index < newer);
         let ahead = |positions: &PartitionPositions| {
-            positions.iter().any(|(partition, stands)| stands.next > at.get(*partition))
+            positions.iter().any(|(partition, position)| position.next > at.get(*partition))
         };
         is_older && !mutations::enabled(Plant::B7NoRestore) && self.positions(range).is_some_and(ahead)
     }
 
     /// Activates `plan` for one range with an older index that was replayed up to the activation.
     pub fn switch_range(&mut self, range: RangeId, plan: Arc<Plan>) {
-        self.remember(Arc::clone(&plan));
+        self.register_plan(Arc::clone(&plan));
         let layout = self.layout_of(plan);
         self.switch_range_to(range, layout);
     }
 
     /// A known layout of this plan, or a new one.
-    pub(super) fn layout_of(&self, plan: Arc<Plan>) -> Arc<Layout> {
+    pub(super) fn layout_of(&self, plan: Arc<Plan>) -> Arc<PlanLayout> {
         let mut known = std::iter::once(&self.layout).chain(self.ranges.iter().map(|state| &state.layout));
-        known.find(|layout| layout.plan == plan).map_or_else(|| Arc::new(Layout::new(plan)), Arc::clone)
+        known.find(|layout| layout.plan == plan).map_or_else(|| Arc::new(PlanLayout::new(plan)), Arc::clone)
     }
 
-    fn switch_range_to(&mut self, range: RangeId, layout: Arc<Layout>) {
+    fn switch_range_to(&mut self, range: RangeId, layout: Arc<PlanLayout>) {
         let Some(at) = self.find_range(range) else { return };
-        self.hurry_walk(at);
+        self.complete_scan(at);
         let state = &mut self.ranges[at];
         if state.layout.plan.index < layout.plan.index {
             switch_state(state, &mut self.slab, layout);
@@ -99,13 +99,13 @@ impl Shard {
     }
 }
 
-fn switch_state(state: &mut RangeState, slab: &mut Slab, new: Arc<Layout>) {
+fn switch_state(state: &mut RangeState, slab: &mut PageSlab, new: Arc<PlanLayout>) {
     let old = Arc::clone(&state.layout);
     let mut next = RangeState::new(state.range, Arc::clone(&new), state.frontier, state.marks.clone());
-    (next.generation, next.changed, next.walk) = (state.generation, state.changed, state.walk.take());
+    (next.generation, next.changed, next.scan) = (state.generation, state.changed, state.scan.take());
     next.ids = std::mem::take(&mut state.ids);
     // If pages change, the caller has reloaded all evicted entities.
-    next.passive = std::mem::take(&mut state.passive);
+    next.evicted = std::mem::take(&mut state.evicted);
     next.set_rows(state.rows_by_view());
     for (view, layout) in new.plan.views.iter().zip(&new.views) {
         let Some(before) = old.view(layout.id) else { continue };
@@ -141,24 +141,24 @@ fn ancestor(old: &ViewPlan, new: &ViewPlan, index: usize) -> Option<(usize, Colu
 }
 
 fn move_pages(
-    mut pages: Table,
-    slab: &mut Slab,
-    (old, from): (&Layout, usize),
-    (new, to): (&Layout, usize),
+    mut pages: PageTable,
+    slab: &mut PageSlab,
+    (old, from): (&PlanLayout, usize),
+    (new, to): (&PlanLayout, usize),
     map: &ColumnRemap,
-) -> Table {
+) -> PageTable {
     let before = &old.shapes[from];
     let after = &new.shapes[to];
     if map.is_identity(before, after) {
         return pages;
     }
-    let mut moved = Table::with_capacity(pages.len());
+    let mut moved = PageTable::with_capacity(pages.len());
     for mut entry in pages.drain() {
         let page = remap(&EntityPage::open(before, &mut slab.lend(&mut entry.slot)), after, map);
         slab.free(entry.slot);
         let tail = tail_words(after, &page.words);
         let slot = slab.store(page, tail);
-        moved.insert_unique(spread(entry.hash), Entry { slot, ..entry }, |entry| spread(entry.hash));
+        moved.insert_unique(spread(entry.hash), PageEntry { slot, ..entry }, |entry| spread(entry.hash));
     }
     moved
 }

@@ -10,24 +10,24 @@ use featuregrid_protocol::row::{Row, RowHead, TextBuffer};
 
 /// Buffers for the values of a translated row.
 #[derive(Debug, Default)]
-pub(crate) struct Values {
+pub(crate) struct TranslatedValues {
     pub(crate) numbers: Vec<i64>,
     pub(crate) texts: TextBuffer,
 }
 
 /// Maps the measures of an old view to those of one new ladder.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Translation {
+pub(crate) struct RowTranslation {
     /// (older measure, newer measure), ascending in the newer.
     measures: Vec<(usize, usize)>,
     /// Bit c is set if column c already existed under the old plan.
     pub(crate) columns: u64,
 }
 
-impl Translation {
+impl RowTranslation {
     /// The translation for rows of control index `index`; `None` if the ladder was added later.
     pub(crate) fn new(old: &ViewPlan, index: ControlIndex, new: &ViewPlan, ladder: &LadderPlan) -> Option<Self> {
-        let kept = ladder.columns.first().is_some_and(|rows| rows.since <= index);
+        let existed = ladder.columns.first().is_some_and(|rows| rows.since <= index);
         let known = |measure: usize| old.measures.iter().position(|other| other.id == new.measures[measure].id);
         let begun = || ladder.columns.iter().enumerate().filter(|(_, column)| column.since <= index);
         let columns = begun().fold(0, |bits, (column, _)| bits | 1 << column);
@@ -35,18 +35,18 @@ impl Translation {
             begun().filter_map(|(_, column)| known(column.measure).map(|old| (old, column.measure))).collect();
         measures.sort_unstable_by_key(|(_, new)| *new);
         measures.dedup();
-        kept.then_some(Self { measures, columns })
+        existed.then_some(Self { measures, columns })
     }
 
     /// Returns the translated header and writes the numbers and texts to `values`.
-    pub(crate) fn row(&self, old: &ViewPlan, row: &Row<'_>, values: &mut Values) -> RowHead {
+    pub(crate) fn row(&self, old: &ViewPlan, row: &Row<'_>, values: &mut TranslatedValues) -> RowHead {
         let bit = |bits: u64, measure: usize| bits >> measure & 1;
         let has_number = |measure: usize| {
             bit(row.head.present & !row.head.bad, measure) == 1 && old.measures[measure].value.is_some()
         };
         let mut head = RowHead { present: 0, bad: 0, ..*row.head };
         let has_text = |measure: usize| has_number(measure) && old.measures[measure].has_text();
-        let Values { numbers, texts } = values;
+        let TranslatedValues { numbers, texts } = values;
         numbers.clear();
         texts.clear();
         for (from, to) in &self.measures {
@@ -67,11 +67,11 @@ impl Translation {
 }
 
 /// For each view of `old`: its index in `new` and a translation per ladder, or `None` if it was removed.
-pub(crate) fn translations(old: &Plan, new: &Plan) -> Vec<Option<(usize, Vec<Option<Translation>>)>> {
+pub(crate) fn translations(old: &Plan, new: &Plan) -> Vec<Option<(usize, Vec<Option<RowTranslation>>)>> {
     let of_view = |view: &ViewPlan| {
         let at = new.views.iter().position(|other| other.id == view.id)?;
         let target = &new.views[at];
-        let ladders = target.ladders.iter().map(|ladder| Translation::new(view, old.index, target, ladder));
+        let ladders = target.ladders.iter().map(|ladder| RowTranslation::new(view, old.index, target, ladder));
         Some((at, ladders.collect()))
     };
     old.views.iter().map(of_view).collect()
@@ -133,10 +133,10 @@ mod tests {
             number_len: 2,
         };
         let row = Row { head: &head, key: b"", numbers: &[80, 90], texts: PackedTexts::default(), id: None };
-        let mut values = Values::default();
-        let translation = Translation::new(&old, ControlIndex(1), &new, &new.ladders[0]).unwrap();
+        let mut values = TranslatedValues::default();
+        let translation = RowTranslation::new(&old, ControlIndex(1), &new, &new.ladders[0]).unwrap();
         let got = translation.row(&old, &row, &mut values);
         assert_eq!((got.present, got.bad, values.numbers), (0b1011, 0b1000, vec![90]));
-        assert_eq!(Translation::new(&old, ControlIndex(0), &new, &new.ladders[0]), None);
+        assert_eq!(RowTranslation::new(&old, ControlIndex(0), &new, &new.ladders[0]), None);
     }
 }

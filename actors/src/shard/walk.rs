@@ -14,9 +14,9 @@ use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::snapshot::{IdList, RangeHead, SnapshotPage};
 
 use super::Shard;
-use super::layout::Layout;
-use super::range::{Entry, RangeState, Table};
-use super::slab::Slab;
+use super::layout::PlanLayout;
+use super::range::{PageEntry, PageTable, RangeState};
+use super::slab::PageSlab;
 use super::snapshot::{RangeSnapshot, canonical};
 use crate::window::Bounds;
 
@@ -26,17 +26,17 @@ const MARKS_MAX: usize = 16;
 
 /// The start offsets of a range's generations, oldest first. Never empty.
 #[derive(Clone, Debug)]
-pub(crate) struct Marks(Vec<(u32, OffsetVector)>);
+pub(crate) struct GenerationStarts(Vec<(u32, OffsetVector)>);
 
-impl Marks {
+impl GenerationStarts {
     /// For a range that is restored, or empty, at `positions`.
     pub(crate) fn at(positions: &PartitionPositions) -> Self {
-        Self(vec![(FIRST, offsets(positions))])
+        Self(vec![(FIRST_GENERATION, offsets(positions))])
     }
 
     /// Returns the newest generation that started at or before `v`. Drops older ones, because committed offsets never
     /// decrease.
-    fn settle(&mut self, v: &OffsetVector) -> Option<(u32, OffsetVector)> {
+    fn trim_to(&mut self, v: &OffsetVector) -> Option<(u32, OffsetVector)> {
         let found = self.0.iter().rposition(|(_, at)| v.covers(at))?;
         self.0.drain(..found);
         self.0.first().cloned()
@@ -50,11 +50,11 @@ impl Marks {
     }
 }
 
-pub(crate) const FIRST: u32 = 1;
+pub(crate) const FIRST_GENERATION: u32 = 1;
 
 /// A running snapshot scan.
 #[derive(Debug)]
-pub(crate) struct Walk {
+pub(crate) struct SnapshotScan {
     head: RangeHead,
     generation: u32,
     /// The scan includes pages changed in or after this generation.
@@ -73,7 +73,7 @@ pub(crate) struct Walk {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Progress {
+pub enum ScanProgress {
     More,
     /// The result is ready to be taken.
     Done,
@@ -81,12 +81,12 @@ pub enum Progress {
 
 /// The result of a scan, with unsorted pages.
 #[derive(Debug)]
-pub struct Walked {
+pub struct ScannedRange {
     head: RangeHead,
     pages: Vec<(KeyHash, SnapshotPage)>,
 }
 
-impl Walked {
+impl ScannedRange {
     /// The approximate size of the pages.
     #[must_use]
     pub fn bytes(&self) -> usize {
@@ -112,59 +112,59 @@ impl Shard {
     /// Starts a scan of a range at its current offsets. With `since`, the committed manifest's offsets, it is
     /// incremental, unless the changes since then are no longer known. `None` if the range is absent or already being
     /// scanned.
-    pub fn begin_walk(&mut self, range: RangeId, since: Option<&OffsetVector>) -> Option<&RangeHead> {
+    pub fn begin_scan(&mut self, range: RangeId, since: Option<&OffsetVector>) -> Option<&RangeHead> {
         let at = self.find_range(range)?;
-        if self.ranges[at].walk.is_some() {
+        if self.ranges[at].scan.is_some() {
             return None;
         }
-        self.forget_expired(at);
+        self.discard_expired(at);
         let state = &mut self.ranges[at];
         let positions = self.frontiers.positions(state.frontier).clone();
         let mut bounds = Vec::new();
         state.layout.bounds(self.frontiers.clocks(state.frontier), &mut bounds);
-        let walk = Walk::begin(state, positions, bounds, since);
-        Some(&state.walk.insert(Box::new(walk)).head)
+        let scan = SnapshotScan::begin(state, positions, bounds, since);
+        Some(&state.scan.insert(Box::new(scan)).head)
     }
 
     /// Continues a range's scan for about `words` words of pages.
-    pub fn walk(&mut self, range: RangeId, words: usize) -> Option<Progress> {
+    pub fn scan(&mut self, range: RangeId, words: usize) -> Option<ScanProgress> {
         let at = self.find_range(range)?;
         let state = &mut self.ranges[at];
-        let mut walk = state.walk.take()?;
-        let progress = walk.slice(&state.layout, &mut state.tables, &mut self.slab, words);
-        state.walk = Some(walk);
+        let mut scan = state.scan.take()?;
+        let progress = scan.slice(&state.layout, &mut state.tables, &mut self.slab, words);
+        state.scan = Some(scan);
         Some(progress)
     }
 
-    /// Takes up to `most` numbers of evicted records that the scan needs. Pass their pages to [`Shard::give_walk`].
-    pub(super) fn records_of_walk(&mut self, range: RangeId, most: usize) -> Vec<u64> {
-        let walk = self.find_range(range).and_then(|at| self.ranges[at].walk.as_mut());
-        walk.map(|walk| walk.records.split_off(walk.records.len().saturating_sub(most))).unwrap_or_default()
+    /// Takes up to `most` numbers of evicted records that the scan needs. Pass their pages to [`Shard::add_scan_pages`].
+    pub(super) fn next_scan_records(&mut self, range: RangeId, most: usize) -> Vec<u64> {
+        let scan = self.find_range(range).and_then(|at| self.ranges[at].scan.as_mut());
+        scan.map(|scan| scan.records.split_off(scan.records.len().saturating_sub(most))).unwrap_or_default()
     }
 
     /// Adds the pages of evicted records to the scan. They are folded only to the time of eviction, which a part allows
     /// for unchanged pages.
-    pub(super) fn give_walk(&mut self, range: RangeId, pages: impl Iterator<Item = SnapshotPage>) {
-        let Some(walk) = self.find_range(range).and_then(|at| self.ranges[at].walk.as_mut()) else { return };
+    pub(super) fn add_scan_pages(&mut self, range: RangeId, pages: impl Iterator<Item = SnapshotPage>) {
+        let Some(scan) = self.find_range(range).and_then(|at| self.ranges[at].scan.as_mut()) else { return };
         for page in pages {
-            walk.bytes += page.key.len() + page.bytes.len();
-            walk.pages.push((KeyHash::of(&page.key), page));
+            scan.bytes += page.key.len() + page.bytes.len();
+            scan.pages.push((KeyHash::of(&page.key), page));
         }
     }
 
     /// Takes the result of a finished scan.
-    pub fn take_walk(&mut self, range: RangeId) -> Option<Walked> {
+    pub fn take_scan(&mut self, range: RangeId) -> Option<ScannedRange> {
         let at = self.find_range(range)?;
-        let walk = self.ranges[at].walk.take_if(|walk| walk.is_done())?;
-        Some(Walked { head: walk.head, pages: walk.pages })
+        let scan = self.ranges[at].scan.take_if(|scan| scan.is_done())?;
+        Some(ScannedRange { head: scan.head, pages: scan.pages })
     }
 
     /// Discards a range's scan, if any.
-    pub fn give_up_walk(&mut self, range: RangeId) {
+    pub fn abort_scan(&mut self, range: RangeId) {
         let Some(at) = self.find_range(range) else { return };
         // The visited bits require each scan to visit every page.
-        self.hurry_walk(at);
-        self.ranges[at].walk = None;
+        self.complete_scan(at);
+        self.ranges[at].scan = None;
     }
 
     /// Whether a range received rows after `v`; `None` if that is no longer known or the range is absent.
@@ -177,31 +177,31 @@ impl Shard {
 
     /// Bytes of encoded pages held by running scans.
     #[must_use]
-    pub fn walk_bytes(&self) -> usize {
-        self.ranges.iter().filter_map(|state| state.walk.as_ref()).map(|walk| walk.bytes).sum()
+    pub fn scan_bytes(&self) -> usize {
+        self.ranges.iter().filter_map(|state| state.scan.as_ref()).map(|scan| scan.bytes).sum()
     }
 
     /// Visits all remaining pages of the scan of the range at `at`. Required before pages change other than by a row.
-    pub(super) fn hurry_walk(&mut self, at: usize) {
+    pub(super) fn complete_scan(&mut self, at: usize) {
         let state = &mut self.ranges[at];
-        if let Some(walk) = &mut state.walk {
-            walk.slice(&state.layout, &mut state.tables, &mut self.slab, usize::MAX);
+        if let Some(scan) = &mut state.scan {
+            scan.slice(&state.layout, &mut state.tables, &mut self.slab, usize::MAX);
         }
     }
 }
 
-impl Walk {
+impl SnapshotScan {
     fn begin(
         state: &mut RangeState,
         positions: PartitionPositions,
         bounds: Vec<Bounds>,
         since: Option<&OffsetVector>,
     ) -> Self {
-        let settled = since.and_then(|since| state.marks.settle(since));
+        let settled = since.and_then(|since| state.marks.trim_to(since));
         state.generation += 1;
         state.marks.begin(state.generation, offsets(&positions));
         let (from, since) = settled.map_or((0, None), |(from, since)| (from, Some(since)));
-        let is_first_delta = state.generation == FIRST + 1 && since.is_some();
+        let is_first_delta = state.generation == FIRST_GENERATION + 1 && since.is_some();
         let from =
             if mutations::enabled(Plant::C3DirtySincePromotion) && is_first_delta { state.generation } else { from };
         let ids = ids(state, &positions, since.as_ref());
@@ -218,9 +218,9 @@ impl Walk {
         {
             position.next += 1;
         }
-        let left = state.tables.iter().map(Table::len).collect();
+        let left = state.tables.iter().map(PageTable::len).collect();
         let generation = state.generation;
-        let records = state.passive.changed_since(from);
+        let records = state.evicted.changed_since(from);
         let pages = Vec::new();
         let leaving = Vec::new();
         Self { head, generation, from, bounds, left, ladder: 0, bucket: 0, pages, records, bytes: 0, leaving }
@@ -237,7 +237,13 @@ impl Walk {
 
     /// Visits a page that is about to change, unless it was already visited.
     #[inline]
-    pub(crate) fn before_turn(&mut self, ladder: usize, layout: &Layout, entry: &mut Entry, slab: &mut Slab) {
+    pub(crate) fn before_change(
+        &mut self,
+        ladder: usize,
+        layout: &PlanLayout,
+        entry: &mut PageEntry,
+        slab: &mut PageSlab,
+    ) {
         // If no pages are left, the ladders may belong to a later plan and the marks to a later scan.
         let is_left = self.left.get(ladder).is_some_and(|left| *left > 0);
         if is_left && !entry.mark.is_visited(self.generation) {
@@ -246,7 +252,13 @@ impl Walk {
         }
     }
 
-    fn slice(&mut self, layout: &Layout, tables: &mut [Table], slab: &mut Slab, words: usize) -> Progress {
+    fn slice(
+        &mut self,
+        layout: &PlanLayout,
+        tables: &mut [PageTable],
+        slab: &mut PageSlab,
+        words: usize,
+    ) -> ScanProgress {
         // The cost is one word per bucket, plus the in-memory size of each encoded page.
         let mut spent = 0;
         // A finished scan may be given the tables of a later plan.
@@ -279,14 +291,14 @@ impl Walk {
                 break;
             }
         }
-        if self.is_done() { Progress::Done } else { Progress::More }
+        if self.is_done() { ScanProgress::Done } else { ScanProgress::More }
     }
 
     /// Encodes a page if it belongs to the scan. Returns true if folding left it empty.
-    fn visit(&mut self, ladder: usize, layout: &Layout, entry: &mut Entry, slab: &mut Slab) -> bool {
-        let is_asked = entry.mark.generation() >= self.from;
+    fn visit(&mut self, ladder: usize, layout: &PlanLayout, entry: &mut PageEntry, slab: &mut PageSlab) -> bool {
+        let is_included = entry.mark.generation() >= self.from;
         entry.mark = entry.mark.visited(self.generation);
-        if !is_asked {
+        if !is_included {
             return false;
         }
         let bounds = &self.bounds[ladder];

@@ -42,7 +42,7 @@ pub fn rebuild(
             shard.switch_range(manifest.range, plan);
         }
         // The manifest of an idle range may be ahead of its parts.
-        shard.stand_at(manifest.range, &manifest.positions);
+        shard.advance_to(manifest.range, &manifest.positions);
     }
     Ok(())
 }

@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use featuregrid_actors::host::{ShardHandle, ShardRead, ShardReadItem, ShardReadOutcome, ShardStatus};
-use featuregrid_actors::shard::{ActorFacts, Selection, ViewReading};
+use featuregrid_actors::shard::{ActorFacts, ResultSelection, ViewReading};
 use featuregrid_actors::window::AsOf;
 use featuregrid_protocol::ids::{ControlIndex, PartitionId};
 use featuregrid_protocol::key::KeyHash;
@@ -83,7 +83,7 @@ pub struct Asked {
 pub struct GridRead {
     /// The definitions by which views and results are numbered.
     pub index: ControlIndex,
-    pub selections: Arc<[Selection]>,
+    pub selections: Arc<[ResultSelection]>,
     /// Request values per selection, one row per entity. Selections beyond the end of the list have none.
     pub sent: Arc<[TypedRequestColumns]>,
     pub entities: Vec<Asked>,

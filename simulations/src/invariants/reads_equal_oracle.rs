@@ -19,9 +19,9 @@ impl Invariant for ReadsEqualOracle {
         if !v.covers(at_least) {
             return Err(format!("{}: older than the demanded token {at_least:?}", place()));
         }
-        if (got.instant, got.edge) != (want.instant, want.edge) {
+        if (got.evaluation_time, got.edge) != (want.instant, want.edge) {
             let want = (want.instant, want.edge);
-            let got = (got.instant, got.edge);
+            let got = (got.evaluation_time, got.edge);
             return Err(format!("{}: effective instant: want {want:?} got {got:?}", place()));
         }
         let pairs = want.readings.iter().zip(&got.readings).zip(*features);

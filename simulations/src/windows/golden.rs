@@ -321,7 +321,7 @@ impl Node {
                         view: view.name.clone(),
                         key: parts.iter().map(|part| (*part).to_owned()).collect(),
                         as_of: as_of.to_string(),
-                        instant: reading.instant.to_string(),
+                        instant: reading.evaluation_time.to_string(),
                         edge: format!("{:?}", reading.edge).to_lowercase(),
                         results: told.collect(),
                     });

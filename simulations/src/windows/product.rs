@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use featuregrid_actors::decode::{DecodedChunk, RecordDecoder, RecordOutcome};
-use featuregrid_actors::shard::{Bound, BoundedShard, InMemory, RangeSnapshot, Shard};
+use featuregrid_actors::shard::{BoundedShard, MemoryBound, MemoryEvictionStore, RangeSnapshot, Shard};
 use featuregrid_actors::{decode, window};
 use featuregrid_oracle::{Answer, AsOf, Record};
 use featuregrid_protocol::ids::{PartitionId, SourceId, ViewId};
@@ -35,7 +35,10 @@ const PASSIVATED_BYTES: usize = 4096;
 
 /// A shard that evicts to an in-memory store.
 fn bounded(plan: Arc<Plan>) -> BoundedShard {
-    BoundedShard::new(Shard::new(plan), Some(Bound { bytes: usize::MAX, store: Box::new(InMemory::default()) }))
+    BoundedShard::new(
+        Shard::new(plan),
+        Some(MemoryBound { bytes: usize::MAX, store: Box::new(MemoryEvictionStore::default()) }),
+    )
 }
 
 impl Product {
@@ -88,7 +91,7 @@ impl Product {
         self.with(frame.rows.iter().map(|row| row.head.hash).collect()).apply(&frame, &ranges);
         self.applied += 1;
         if self.applied.is_multiple_of(PASSIVATE_EVERY)
-            && let Err(error) = self.shard.passivate(PASSIVATED_BYTES)
+            && let Err(error) = self.shard.evict(PASSIVATED_BYTES)
         {
             unreachable!("records in memory are written: {error}");
         }
@@ -96,7 +99,7 @@ impl Product {
 
     /// The shard with these entities in memory.
     fn with(&mut self, hashes: Vec<KeyHash>) -> &mut Shard {
-        match self.shard.with(hashes.into_iter()) {
+        match self.shard.with_entities(hashes.into_iter()) {
             Ok(shard) => shard,
             Err(error) => unreachable!("records in memory are read: {error}"),
         }
@@ -213,7 +216,7 @@ impl Product {
         };
         let shard = self.with(vec![KeyHash::of(key)]);
         let Some(reading) = shard.read_with(view, key, as_of, sent) else { unreachable!("every range is here") };
-        Answer { instant: reading.instant, edge: reading.edge, readings: reading.readings }
+        Answer { instant: reading.evaluation_time, edge: reading.edge, readings: reading.readings }
     }
 }
 

@@ -103,7 +103,7 @@ fn history(plan: &Arc<Plan>, run: &Run, known: Known, knows: impl Fn(&Served) ->
 fn answers(history: &mut History) -> Result<Vec<Answer>, String> {
     let mut answers = BTreeMap::new();
     let each = |question, reading: featuregrid_actors::shard::ViewReading| {
-        let answer = Answer { instant: reading.instant, edge: reading.edge, readings: reading.readings };
+        let answer = Answer { instant: reading.evaluation_time, edge: reading.edge, readings: reading.readings };
         answers.insert(question, answer);
     };
     history.answer(each).map_err(|error| error.to_string())?;

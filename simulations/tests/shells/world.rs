@@ -10,7 +10,7 @@ use featuregrid_actors::host::{
 };
 use featuregrid_actors::ownership::control::ActivationHistory;
 use featuregrid_actors::ports::MonotonicTime;
-use featuregrid_actors::shard::{Bound, InMemory, Selection, Walked};
+use featuregrid_actors::shard::{MemoryBound, MemoryEvictionStore, ResultSelection, ScannedRange};
 use featuregrid_actors::{decode, window};
 use featuregrid_oracle::AsOf;
 use featuregrid_protocol::ids::{ControlIndex, Epoch, Nonce, PartitionId, TopicId};
@@ -59,7 +59,7 @@ struct Feed {
     fed: Option<(ShardHandle, BTreeMap<PartitionId, RecordDecoder>)>,
     /// The last snapshot.
     stored: Option<(Manifest, Vec<Arc<[u8]>>)>,
-    walk: Option<JoinHandle<Result<Option<Walked>, ShardStopped>>>,
+    walk: Option<JoinHandle<Result<Option<ScannedRange>, ShardStopped>>>,
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -90,7 +90,7 @@ fn child(number: usize, life: &Life, plan: &Arc<Plan>) -> SupervisedChild {
     let start = move |supervisor| {
         let life = Arc::clone(&life);
         let plan = Arc::clone(&plan);
-        let bound = Some(Bound { bytes: MEMORY, store: Box::new(InMemory::default()) });
+        let bound = Some(MemoryBound { bytes: MEMORY, store: Box::new(MemoryEvictionStore::default()) });
         let folding = Arc::new(|_: &SharedFrame, fold: &mut dyn FnMut() -> bool| {
             fold();
         });
@@ -353,7 +353,7 @@ impl World {
         let item = ShardReadItem { slot: 0, selection: 0, key: bytes.as_slice().into(), as_of: seen_from, row: 0 };
         let asked = ShardRead {
             index: self.plan.index,
-            selections: [Selection::whole(&self.plan, at)].into(),
+            selections: [ResultSelection::whole(&self.plan, at)].into(),
             sent: [].into(),
             items: [item].into(),
             at_least: Arc::new(at_least.clone()),
@@ -366,7 +366,7 @@ impl World {
             [(0, ShardReadOutcome::Reading(got, v))] => {
                 let want = self.judge.read(got.index, v, view, &bytes, as_of).expect("the index and view exist");
                 assert!(v.covers(&at_least), "{view} {name}: {v:?} is older than {at_least:?}");
-                let got = (got.instant, got.edge, &got.readings);
+                let got = (got.evaluation_time, got.edge, &got.readings);
                 assert_eq!(got, (want.instant, want.edge, &want.readings), "{view} {name} {as_of:?} {v:?}");
                 self.told.trace = xxh3_64_with_seed(format!("{view} {name} {v:?} {got:?}").as_bytes(), self.told.trace);
                 self.mark("answers");

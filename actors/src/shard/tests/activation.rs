@@ -12,37 +12,43 @@ use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::time::Span;
 use proptest::prelude::*;
 
-use super::naive::Vector;
-use super::support::{Event, Log, SECOND, events, measures, plan, schedules, shard, source, view};
+use super::naive::NaiveOffsets;
+use super::support::{SECOND, ShardTestEvent, ShardTestLog, events, measures, plan, schedules, shard, source, view};
 use super::values::compare;
 use crate::shard::{RangeSnapshot, Shard};
 use crate::window::AsOf;
 
 /// (lifetime, exact).
-pub(super) type Kind = (bool, bool);
+pub(super) type LadderFlags = (bool, bool);
 
-fn ladder(levels: &[(i64, i64)], (lifetime, exact): Kind, columns: Vec<ColumnPlan>) -> (LadderPlan, Vec<(Span, Span)>) {
+fn ladder(
+    levels: &[(i64, i64)],
+    (lifetime, exact): LadderFlags,
+    columns: Vec<ColumnPlan>,
+) -> (LadderPlan, Vec<(Span, Span)>) {
     let levels: Vec<LadderLevel> =
         levels.iter().map(|(hop, span)| LadderLevel { hop: Span(hop * SECOND), span: Span(span * SECOND) }).collect();
     let windows = levels.iter().filter(|level| level.span > Span(0)).map(|level| (level.span, level.hop)).collect();
     (LadderPlan { levels, lifetime, exact, columns }, windows)
 }
 
-fn kept(measure: usize, since: u64) -> ColumnPlan {
+fn column_since(measure: usize, since: u64) -> ColumnPlan {
     ColumnPlan { measure, accumulators: AccumulatorSet::ALL, since: ControlIndex(since) }
 }
 
 /// Index 1 drops one measure, adds another between the old ones, and adds a ladder of longer windows.
-pub(super) fn plans(kind: Kind) -> (Arc<Plan>, Arc<Plan>) {
+pub(super) fn plans(kind: LadderFlags) -> (Arc<Plan>, Arc<Plan>) {
     let source = source(Span::seconds(5), Span::seconds(3));
     let all = measures();
     let old_measures: Vec<Measure> = [0, 1, 2].map(|at| all[at].clone()).to_vec();
-    let (first, windows) = ladder(&[(1, 6), (3, 20)], kind, vec![kept(0, 0), kept(1, 0), kept(2, 0)]);
+    let (first, windows) =
+        ladder(&[(1, 6), (3, 20)], kind, vec![column_since(0, 0), column_since(1, 0), column_since(2, 0)]);
     let old = plan(0, source.clone(), vec![view(vec![first], &[windows], old_measures)]);
     // Measure 1 is gone, measure 3 is new; 2 and 3 change places.
     let new_measures: Vec<Measure> = [0, 3, 2].map(|at| all[at].clone()).to_vec();
-    let (first, windows) = ladder(&[(1, 6), (3, 20)], kind, vec![kept(0, 0), kept(1, 1), kept(2, 0)]);
-    let (second, longer) = ladder(&[(1, 0), (5, 60)], (false, kind.1), vec![kept(0, 1), kept(2, 1)]);
+    let (first, windows) =
+        ladder(&[(1, 6), (3, 20)], kind, vec![column_since(0, 0), column_since(1, 1), column_since(2, 0)]);
+    let (second, longer) = ladder(&[(1, 0), (5, 60)], (false, kind.1), vec![column_since(0, 1), column_since(2, 1)]);
     let new = plan(1, source, vec![view(vec![first, second], &[windows, longer], new_measures)]);
     (old, new)
 }
@@ -62,10 +68,10 @@ proptest! {
     #[test]
     fn columns_begin_at_their_activation(
         list in events(), one in schedules(), other in schedules(), activation: [prop::sample::Index; 3],
-        picks: [prop::sample::Index; 6], kind: Kind,
+        picks: [prop::sample::Index; 6], kind: LadderFlags,
     ) {
         let (old, new) = plans(kind);
-        let log = Log::new(&list);
+        let log = ShardTestLog::new(&list);
         let at: BTreeMap<u32, u64> = (0..3).map(|p| {
             let end = log.partitions.get(&p).and_then(|events| events.last()).map_or(0, |last| last.offset + 1);
             (p, activation[p as usize].index(end as usize + 1) as u64)
@@ -93,7 +99,7 @@ proptest! {
             } else {
                 prop_assert!(shard.switch(Arc::clone(&new), &vector(&at)).is_empty());
             }
-            let mut v: Vector = at.clone();
+            let mut v: NaiveOffsets = at.clone();
             for (partition, from, to) in after {
                 shard.apply(&log.frame(&new, *partition, *from, *to), &set);
                 v.insert(*partition, *to);
@@ -101,7 +107,7 @@ proptest! {
             let begins = |ladder: usize, column: usize, partition: u32| {
                 if new.views[0].ladders[ladder].columns[column].since.0 == 0 { 0 } else { at[&partition] }
             };
-            let all: Vec<&Event> = log.partitions.values().flatten().collect();
+            let all: Vec<&ShardTestEvent> = log.partitions.values().flatten().collect();
             for pick in &picks {
                 let event = all[pick.index(all.len())];
                 for at in [event.ts, event.ts + Span(1), event.ts + Span::seconds(21), event.ts + Span::seconds(65)] {
@@ -119,7 +125,7 @@ proptest! {
 #[test]
 fn changed_row_filter_discards_all_pages() {
     let (old, new) = plans((true, true));
-    let log = Log::new(&super::support::six_events());
+    let log = ShardTestLog::new(&super::support::six_events());
     let (mut shard, set) = shard(&old, 4);
     shard.apply(&log.frame(&old, 0, 0, 100), &set);
     assert!(shard.entities() > 0);
@@ -143,7 +149,7 @@ fn changed_row_filter_discards_all_pages() {
 #[test]
 fn range_past_the_activation_is_removed() {
     let (old, new) = plans((false, false));
-    let log = Log::new(&super::support::six_events());
+    let log = ShardTestLog::new(&super::support::six_events());
     let (mut shard, set) = shard(&old, 4);
     shard.apply(&log.frame(&old, 0, 0, 3), &set);
     let ranges: Vec<RangeId> = shard.ranges().collect();

@@ -11,16 +11,23 @@ use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::snapshot::SnapshotPage;
 use proptest::prelude::*;
 
-use super::support::{Log, Schedule, VIEW, events, key_bytes, plans, schedules, shard};
+use super::support::{FrameSchedule, ShardTestLog, VIEW, events, key_bytes, plans, schedules, shard};
 use crate::entity::{EntityPage, decode, encode};
 use crate::shard::{InstallError, RangeSnapshot, Shard};
 use crate::window::{AsOf, Shape};
 
-/// Applies a schedule. `stir` interleaves reads and digests, which must not affect the result.
-fn play(shard: &mut Shard, ranges: &RangeSet, plan: &Plan, log: &Log, schedule: &Schedule, stir: bool) {
+/// Applies a schedule. `interleave_reads` interleaves reads and digests, which must not affect the result.
+fn play(
+    shard: &mut Shard,
+    ranges: &RangeSet,
+    plan: &Plan,
+    log: &ShardTestLog,
+    schedule: &FrameSchedule,
+    interleave_reads: bool,
+) {
     for (at, (partition, from, to)) in schedule.cuts(log).into_iter().enumerate() {
         shard.apply(&log.frame(plan, partition, from, to), ranges);
-        if stir {
+        if interleave_reads {
             let clock = log.max_before(partition, to);
             shard.read(0, &key_bytes(at as u8 % 3), AsOf::Now { clock });
             if at % 4 == 0 {
@@ -42,14 +49,14 @@ proptest! {
     fn state_is_independent_of_schedule_and_ranges(
         plan in plans(), list in events(), one in schedules(), other in schedules(), ranges in 0u32..5, split in 1u32..9,
     ) {
-        let log = Log::new(&list);
+        let log = ShardTestLog::new(&list);
         let (mut left, left_ranges) = shard(&plan, 1 << ranges);
         let (mut right, right_ranges) = shard(&plan, 1 << ranges);
         let (mut finer, finer_ranges) = shard(&plan, 1 << split);
         play(&mut left, &left_ranges, &plan, &log, &one, false);
         play(&mut right, &right_ranges, &plan, &log, &other, true);
         // One whole partition at a time, with a different number of ranges.
-        play(&mut finer, &finer_ranges, &plan, &log, &Schedule(vec![]), false);
+        play(&mut finer, &finer_ranges, &plan, &log, &FrameSchedule(vec![]), false);
         prop_assert_eq!(left.digest(), right.digest());
         prop_assert_eq!(left.digest(), finer.digest());
         prop_assert_eq!(left.rows(VIEW), log.rows());
@@ -61,32 +68,32 @@ proptest! {
     fn restored_range_continues_identically(
         plan in plans(), list in events(), schedule in schedules(), stop: prop::sample::Index, ranges in 0u32..4,
     ) {
-        let log = Log::new(&list);
+        let log = ShardTestLog::new(&list);
         let cuts = schedule.cuts(&log);
         let stop = stop.index(cuts.len());
-        let (mut through, set) = shard(&plan, 1 << ranges);
+        let (mut reference, set) = shard(&plan, 1 << ranges);
         let mut restored = Shard::new(Arc::clone(&plan));
         for (at, (partition, from, to)) in cuts.into_iter().enumerate() {
             let frame = log.frame(&plan, partition, from, to);
-            through.apply(&frame, &set);
+            reference.apply(&frame, &set);
             if at > stop {
                 restored.apply(&frame, &set);
             }
             if at == stop {
                 for range in set.iter() {
-                    let snapshot = through.snapshot(range).unwrap();
+                    let snapshot = reference.snapshot(range).unwrap();
                     let bytes = snapshot.encode().unwrap();
                     let back = RangeSnapshot::decode(&bytes).unwrap();
                     prop_assert_eq!(&back, &snapshot);
                     restored.install(&[back], |_| Some(Arc::clone(&plan))).unwrap();
-                    prop_assert_eq!(restored.positions(range), through.positions(range));
+                    prop_assert_eq!(restored.positions(range), reference.positions(range));
                 }
             }
         }
-        prop_assert_eq!(snapshots(&mut through), snapshots(&mut restored));
-        prop_assert_eq!(through.entities(), restored.entities());
-        prop_assert_eq!(through.rows(VIEW), restored.rows(VIEW));
-        prop_assert_eq!(through.id_bytes() > 0, restored.id_bytes() > 0);
+        prop_assert_eq!(snapshots(&mut reference), snapshots(&mut restored));
+        prop_assert_eq!(reference.entities(), restored.entities());
+        prop_assert_eq!(reference.rows(VIEW), restored.rows(VIEW));
+        prop_assert_eq!(reference.id_bytes() > 0, restored.id_bytes() > 0);
     }
 
     /// Ranges that lag, catch up, or are removed and restored reach the same state.
@@ -94,7 +101,7 @@ proptest! {
     fn lagging_ranges_reach_the_same_state(
         plan in plans(), list in events(), schedule in schedules(), behind in prop::collection::vec(any::<bool>(), 8),
     ) {
-        let log = Log::new(&list);
+        let log = ShardTestLog::new(&list);
         let (mut whole, set) = shard(&plan, 8);
         let (mut parts, _) = shard(&plan, 8);
         let late: RangeSet = set.iter().zip(&behind).filter(|(_, behind)| **behind).map(|(range, _)| range).collect();
@@ -104,7 +111,7 @@ proptest! {
             whole.apply(&log.frame(&plan, *partition, *from, *to), &set);
             parts.apply(&log.frame(&plan, *partition, *from, *to), &rest);
         }
-        for (partition, from, to) in Schedule(vec![(2, 7), (0, 3)]).cuts(&log) {
+        for (partition, from, to) in FrameSchedule(vec![(2, 7), (0, 3)]).cuts(&log) {
             parts.apply(&log.frame(&plan, partition, from, to), &late);
         }
         prop_assert_eq!(snapshots(&mut whole), snapshots(&mut parts));
@@ -127,9 +134,9 @@ proptest! {
         plan in plans(), list in events(), flips in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..4),
         cut in 0usize..3, noise in prop::collection::vec(any::<u8>(), 0..40),
     ) {
-        let log = Log::new(&list);
+        let log = ShardTestLog::new(&list);
         let (mut shard, set) = shard(&plan, 1);
-        play(&mut shard, &set, &plan, &log, &Schedule(vec![]), false);
+        play(&mut shard, &set, &plan, &log, &FrameSchedule(vec![]), false);
         let key = key_bytes(1);
         for page in &snapshots(&mut shard)[0].pages {
             let mut bytes = page.bytes.clone();
@@ -153,9 +160,9 @@ proptest! {
     fn hostile_snapshots_are_refused(
         list in events(), plan in plans(), at: prop::sample::Index, flip in 1u8.., noise in prop::collection::vec(any::<u8>(), 0..60),
     ) {
-        let log = Log::new(&list);
+        let log = ShardTestLog::new(&list);
         let (mut shard, set) = shard(&plan, 1);
-        play(&mut shard, &set, &plan, &log, &Schedule(vec![]), false);
+        play(&mut shard, &set, &plan, &log, &FrameSchedule(vec![]), false);
         let mut bytes = snapshots(&mut shard)[0].encode().unwrap();
         let at = at.index(bytes.len());
         bytes[at] ^= flip;
@@ -225,8 +232,8 @@ fn pages_of_six_events(exact: bool) -> Vec<String> {
     view.ladders[0].columns.iter_mut().for_each(|column| column.accumulators = numbers);
     let plan = std::sync::Arc::new(plan);
     let (mut shard, set) = shard(&plan, 1);
-    let log = Log::new(&super::support::six_events());
-    play(&mut shard, &set, &plan, &log, &Schedule(vec![]), false);
+    let log = ShardTestLog::new(&super::support::six_events());
+    play(&mut shard, &set, &plan, &log, &FrameSchedule(vec![]), false);
     let snapshot = &snapshots(&mut shard)[0];
     let offsets: BTreeMap<PartitionId, u64> = snapshot.head.positions.iter().map(|(p, at)| (*p, at.next)).collect();
     assert_eq!(offsets[&PartitionId(1)], 2);

@@ -12,7 +12,9 @@ use featuregrid_protocol::plan::{
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::value::{EdgePrecision, Value, ValueStatus};
 
-use super::support::{Event, Log, SECOND, VIEW, key_bytes, measures, plan, shard, source, two_level_plan, view};
+use super::support::{
+    SECOND, ShardTestEvent, ShardTestLog, VIEW, key_bytes, measures, plan, shard, source, two_level_plan, view,
+};
 use crate::shard::{Shard, ViewReading};
 use crate::window::AsOf;
 
@@ -23,8 +25,8 @@ fn level(span: Span) -> LadderLevel {
     LadderLevel { hop: default_hop(span), span }
 }
 
-fn event(offset: u64, ts: i64, number: i64) -> Event {
-    Event {
+fn event(offset: u64, ts: i64, number: i64) -> ShardTestEvent {
+    ShardTestEvent {
         partition: 0,
         offset,
         ts: Timestamp(ts),
@@ -69,11 +71,11 @@ fn a_window_begins_after_its_event_and_ends_on_a_hop() {
     let plan = plan(0, source(five, five), vec![spend]);
     let (mut shard, set) = shard(&plan, 64);
     let noon = 1_767_268_800 * SECOND;
-    let log = Log::new(&[event(0, noon, 1000)]);
+    let log = ShardTestLog::new(&[event(0, noon, 1000)]);
     shard.apply(&log.frame(&plan, 0, 0, 1), &set);
     let count = |shard: &mut Shard, after: i64| {
         let read = at(shard, noon + after);
-        assert_eq!((read.instant, read.edge), (Timestamp(noon + after), EdgePrecision::Exact));
+        assert_eq!((read.evaluation_time, read.edge), (Timestamp(noon + after), EdgePrecision::Exact));
         (read.readings[0].value.clone(), read.readings[0].status)
     };
     assert_eq!(count(&mut shard, 0), (Value::Null, ValueStatus::NotFound));
@@ -86,7 +88,7 @@ fn a_window_begins_after_its_event_and_ends_on_a_hop() {
     assert_eq!(count(&mut shard, 3600 * SECOND + MINUTE.0), (Value::Null, ValueStatus::NotFound));
     assert_eq!(count(&mut shard, -300 * SECOND), (Value::Null, ValueStatus::NotFound));
     let early = at(&mut shard, noon - 300 * SECOND - 1);
-    assert_eq!((early.instant.0, early.readings[0].status), (noon - 300 * SECOND - 1, ValueStatus::OutOfRange));
+    assert_eq!((early.evaluation_time.0, early.readings[0].status), (noon - 300 * SECOND - 1, ValueStatus::OutOfRange));
 }
 
 /// With a `max_age` of one minute, an older value is flagged but still returned.
@@ -98,7 +100,7 @@ fn values_of_an_old_event_are_outside_max_age() {
     let (mut shard, set) = shard(&plan, 1);
     let first = 100 * SECOND;
     const LIFETIME: usize = 2;
-    let log = Log::new(&[event(0, first, 5), event(1, first + 90 * SECOND, 7)]);
+    let log = ShardTestLog::new(&[event(0, first, 5), event(1, first + 90 * SECOND, 7)]);
     shard.apply(&log.frame(&plan, 0, 0, 1), &set);
     let status = |shard: &mut Shard, ts| at(shard, ts).readings[0].status;
     assert_eq!(status(&mut shard, first + MINUTE.0), ValueStatus::Present);
@@ -119,16 +121,16 @@ fn evaluation_time_before_a_tiled_event_is_rounded() {
     let plan = two_level_plan(0);
     let (mut shard, set) = shard(&plan, 1);
     let ts = 100 * SECOND + 7;
-    let list: Vec<Event> = (0..RAW_ROWS_MAX as u64 + 1).map(|offset| event(offset, ts, 1)).collect();
-    let log = Log::new(&list);
+    let list: Vec<ShardTestEvent> = (0..RAW_ROWS_MAX as u64 + 1).map(|offset| event(offset, ts, 1)).collect();
+    let log = ShardTestLog::new(&list);
     shard.apply(&log.frame(&plan, 0, 0, RAW_ROWS_MAX as u64), &set);
     assert_eq!(at(&mut shard, ts).edge, EdgePrecision::Exact);
     shard.apply(&log.frame(&plan, 0, RAW_ROWS_MAX as u64, RAW_ROWS_MAX as u64 + 1), &set);
     let before = at(&mut shard, ts);
-    assert_eq!((before.instant, before.edge), (Timestamp(100 * SECOND), EdgePrecision::Rounded));
+    assert_eq!((before.evaluation_time, before.edge), (Timestamp(100 * SECOND), EdgePrecision::Rounded));
     assert_eq!(before.readings[0].status, ValueStatus::NotFound);
     let after = at(&mut shard, ts + 1);
-    assert_eq!((after.instant, after.edge), (Timestamp(ts + 1), EdgePrecision::Exact));
+    assert_eq!((after.evaluation_time, after.edge), (Timestamp(ts + 1), EdgePrecision::Exact));
     assert_eq!(after.readings[0].value, Value::Int(65));
     assert_eq!(after.newest_event, Some(Timestamp(ts)));
 }
@@ -138,9 +140,9 @@ fn evaluation_time_before_a_tiled_event_is_rounded() {
 fn sums_outgrow_narrow_cells_exactly() {
     let plan = two_level_plan(0);
     let (mut shard, set) = shard(&plan, 1);
-    let list: Vec<Event> =
+    let list: Vec<ShardTestEvent> =
         (0..500).map(|i| event(i, 10 * SECOND + i as i64, if i % 5 == 0 { -3 } else { i64::MAX })).collect();
-    let log = Log::new(&list);
+    let log = ShardTestLog::new(&list);
     let mut last = 0;
     for to in [1, 70, 71, 300, 500] {
         shard.apply(&log.frame(&plan, 0, last, to), &set);
@@ -169,8 +171,8 @@ fn old_rows_do_not_widen_a_page() {
         plan(0, source(Span(0), Span(0)), vec![view(vec![ladder], &[vec![(MINUTE, default_hop(MINUTE))]], measures())]);
     let (mut shard, set) = shard(&plan, 1);
     // 2^53 each: five hundred rows fit a narrow sum, a thousand do not, and the page never holds two hundred.
-    let list: Vec<Event> = (0..2000).map(|i| event(i, i as i64 * SECOND, 1 << 53)).collect();
-    let log = Log::new(&list);
+    let list: Vec<ShardTestEvent> = (0..2000).map(|i| event(i, i as i64 * SECOND, 1 << 53)).collect();
+    let log = ShardTestLog::new(&list);
     let mut grow = |from: u64, to: u64| {
         let frames = (from..to).step_by(20);
         let sizes = frames.map(|from| {
@@ -195,7 +197,7 @@ fn readings_flag_partial_coverage_and_inexact_input() {
     let (mut shard, set) = shard(&plan, 1);
     let mut bad = event(0, SECOND, 5);
     bad.bad = 0b0100;
-    shard.apply(&Log::new(&[bad]).frame(&plan, 0, 0, 1), &set);
+    shard.apply(&ShardTestLog::new(&[bad]).frame(&plan, 0, 0, 1), &set);
     let read = at(&mut shard, 2 * SECOND);
     for (reading, feature) in read.readings.iter().zip(&plan.views[0].features) {
         assert_eq!(reading.partial_coverage, feature.column == 1);

@@ -10,13 +10,13 @@ use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::time::Timestamp;
 
 use super::activation::far;
-use super::support::{Event, Log, SECOND, VIEW, key_bytes, shard, two_level_plan};
+use super::support::{SECOND, ShardTestEvent, ShardTestLog, VIEW, key_bytes, shard, two_level_plan};
 use crate::shard::{InstallError, RangeSnapshot, RowCounts, Shard};
 use crate::window::AsOf;
 
 /// An event of partition 0, with its time in tenths of a second.
-fn event(offset: u64, tenths: i64, id: u8) -> Event {
-    Event {
+fn event(offset: u64, tenths: i64, id: u8) -> ShardTestEvent {
+    ShardTestEvent {
         partition: 0,
         offset,
         ts: Timestamp(tenths * SECOND / 10),
@@ -40,7 +40,7 @@ fn ids_outlive_their_view() {
     let mut without = Plan::clone(&first);
     (without.index, without.views) = (ControlIndex(1), Vec::new());
     let without = Arc::new(without);
-    let log = Log::new(&[event(0, 0, 7), event(1, 1, 7), event(2, 2, 7), event(3, 3, 8), event(4, 4, 7)]);
+    let log = ShardTestLog::new(&[event(0, 0, 7), event(1, 1, 7), event(2, 2, 7), event(3, 3, 8), event(4, 4, 7)]);
     let mut ends: Vec<RangeSnapshot> = Vec::new();
     for early in [false, true] {
         let (mut shard, set) = shard(&first, 1);
@@ -70,7 +70,7 @@ fn ids_of_idle_keys_expire() {
     other.key = None;
     let mut last = event(2, 11, 8);
     last.key = None;
-    let log = Log::new(&[event(0, 0, 7), other, last]);
+    let log = ShardTestLog::new(&[event(0, 0, 7), other, last]);
     shard.apply(&log.frame(&plan, 0, 0, 1), &set);
     let digest = shard.digest();
     assert_eq!(digest.pages, 2, "a page and its ids");
@@ -87,8 +87,13 @@ fn ids_of_idle_keys_expire() {
 fn ids_expire_by_offset_if_event_time_is_frozen() {
     let plan = two_level_plan(0);
     let last = ID_OFFSETS_MAX;
-    let log =
-        Log::new(&[event(0, 0, 7), event(1, 0, 8), event(last, 0, 7), event(last + 2, 0, 8), event(last + 3, 0, 8)]);
+    let log = ShardTestLog::new(&[
+        event(0, 0, 7),
+        event(1, 0, 8),
+        event(last, 0, 7),
+        event(last + 2, 0, 8),
+        event(last + 3, 0, 8),
+    ]);
     let ends = [0, 1, 2, last + 1, last + 3, last + 4];
     let mut digests = Vec::new();
     for (ranges, step) in [(1, 1), (4, 1), (64, 2), (1, 3), (256, 5)] {
@@ -110,7 +115,7 @@ fn ids_expire_by_offset_if_event_time_is_frozen() {
 fn restored_range_detects_duplicates() {
     let plan = two_level_plan(0);
     let (mut before, set) = shard(&plan, 1);
-    let log = Log::new(&[event(0, 0, 7), event(1, 5, 8), event(2, 5, 7), event(3, 6, 9)]);
+    let log = ShardTestLog::new(&[event(0, 0, 7), event(1, 5, 8), event(2, 5, 7), event(3, 6, 9)]);
     before.apply(&log.frame(&plan, 0, 0, 2), &set);
     let snapshot = RangeSnapshot::decode(&before.snapshot(RangeId::WHOLE).unwrap().encode().unwrap()).unwrap();
     assert_eq!(snapshot.head.ids[0].known.len(), 2);

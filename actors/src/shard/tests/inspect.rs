@@ -5,14 +5,14 @@ use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::time::Timestamp;
 
 use super::memory::w1;
-use super::support::{Event, Log, SECOND, key_bytes, shard};
+use super::support::{SECOND, ShardTestEvent, ShardTestLog, key_bytes, shard};
 
 #[test]
 fn an_entity_shows_its_tiles_and_the_last_records_applied() {
     let plan = w1();
     let (mut shard, set) = shard(&plan, 16);
     let start = 1_767_268_800 * SECOND;
-    let event = |offset: u64, key: Option<u8>| Event {
+    let event = |offset: u64, key: Option<u8>| ShardTestEvent {
         partition: 0,
         offset,
         ts: Timestamp(start + offset as i64 * 60 * SECOND),
@@ -23,8 +23,9 @@ fn an_entity_shows_its_tiles_and_the_last_records_applied() {
         id: None,
     };
     // Ten events of user 1, then events of user 2 that advance T.
-    let list: Vec<Event> = (0..30).map(|offset| event(offset, if offset < 10 { Some(1) } else { Some(2) })).collect();
-    shard.apply(&Log::new(&list).frame(&plan, 0, 0, 30), &set);
+    let list: Vec<ShardTestEvent> =
+        (0..30).map(|offset| event(offset, if offset < 10 { Some(1) } else { Some(2) })).collect();
+    shard.apply(&ShardTestLog::new(&list).frame(&plan, 0, 0, 30), &set);
 
     let facts = shard.inspect(0, &key_bytes(1)).unwrap();
     assert!(facts.range.contains(KeyHash::of(&key_bytes(1))));

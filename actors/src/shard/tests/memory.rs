@@ -11,7 +11,7 @@ use featuregrid_protocol::plan::{
 use featuregrid_protocol::time::{Span, Timestamp};
 use proptest::prelude::*;
 
-use super::support::{Event, Log, SECOND, columns, key_bytes, measures, plan, shard, source, view};
+use super::support::{SECOND, ShardTestEvent, ShardTestLog, columns, key_bytes, measures, plan, shard, source, view};
 use crate::aggregate::CellForm;
 use crate::entity::{TileRows, initial_words};
 use crate::window::{AsOf, Shape};
@@ -43,8 +43,8 @@ fn one_hot_key_over_thirty_days() {
     let start = 1_767_268_800 * SECOND;
     let mut most = 0;
     for from in (0..count).step_by(500) {
-        let list: Vec<Event> = (from..from + 500)
-            .map(|offset| Event {
+        let list: Vec<ShardTestEvent> = (from..from + 500)
+            .map(|offset| ShardTestEvent {
                 partition: 0,
                 offset,
                 ts: Timestamp(start + offset as i64 * step - (offset as i64 * 7919) % (2 * SECOND)),
@@ -55,7 +55,7 @@ fn one_hot_key_over_thirty_days() {
                 id: None,
             })
             .collect();
-        shard.apply(&Log::new(&list).frame(&plan, 0, from, from + 500), &set);
+        shard.apply(&ShardTestLog::new(&list).frame(&plan, 0, from, from + 500), &set);
         most = most.max(shard.bytes_per_entity());
     }
     assert!(most <= 24_576, "{most} bytes");
@@ -85,7 +85,7 @@ fn calendar_month_uses_hourly_tiles() {
     let plan = plan(0, source(Span::seconds(300), Span::seconds(300)), vec![one]);
     let (mut shard, set) = shard(&plan, 1);
     let count = 70 * 24 * 3;
-    let event = |offset: u64| Event {
+    let event = |offset: u64| ShardTestEvent {
         partition: 0,
         offset,
         ts: Timestamp((1_767_268_800 + offset as i64 * 1_200) * SECOND),
@@ -97,8 +97,8 @@ fn calendar_month_uses_hourly_tiles() {
     };
     let mut most = 0;
     for from in (0..count).step_by(240) {
-        let list: Vec<Event> = (from..from + 240).map(event).collect();
-        shard.apply(&Log::new(&list).frame(&plan, 0, from, from + 240), &set);
+        let list: Vec<ShardTestEvent> = (from..from + 240).map(event).collect();
+        shard.apply(&ShardTestLog::new(&list).frame(&plan, 0, from, from + 240), &set);
         most = most.max(shard.bytes_per_entity());
     }
     let tiles: i64 = plan.views[0].ladders[0].tiles_max(Span::seconds(300)).sum();
@@ -124,7 +124,7 @@ fn exact_tiles_stay_within_the_planned_size() {
     one.features.retain(|feature| feature.operator == Operator::Count);
     let plan = plan(0, source(Span::seconds(60), Span::seconds(60)), vec![one]);
     let (mut shard, set) = shard(&plan, 1);
-    let event = |offset: u64| Event {
+    let event = |offset: u64| ShardTestEvent {
         partition: 0,
         offset,
         ts: Timestamp(1_767_268_800 * SECOND + offset as i64 * SECOND / 100),
@@ -137,8 +137,8 @@ fn exact_tiles_stay_within_the_planned_size() {
     };
     let mut most = 0;
     for from in (0..120_000).step_by(500) {
-        let list: Vec<Event> = (from..from + 500).map(event).collect();
-        shard.apply(&Log::new(&list).frame(&plan, 0, from, from + 500), &set);
+        let list: Vec<ShardTestEvent> = (from..from + 500).map(event).collect();
+        shard.apply(&ShardTestLog::new(&list).frame(&plan, 0, from, from + 500), &set);
         most = most.max(shard.bytes_per_entity());
     }
     let bound = plan.largest_entity(&plan.views[0]).bytes() as usize;
@@ -182,7 +182,7 @@ proptest! {
     /// The plan's size formula matches the page layout.
     #[test]
     fn planned_entity_size_matches_the_page_layout(
-        kept in prop::collection::vec((any::<bool>(), keeps()), 1..40), levels in 1usize..9,
+        specs in prop::collection::vec((any::<bool>(), keeps()), 1..40), levels in 1usize..9,
         lifetime: bool, exact: bool,
     ) {
         let number = measures().remove(3);
@@ -190,9 +190,9 @@ proptest! {
             let value = number.value.clone().filter(|_| *has_value);
             Measure { id: ColumnId(id), filter: None, value, rank: None }
         };
-        let measures: Vec<Measure> = kept.iter().zip(0..).map(measure).collect();
+        let measures: Vec<Measure> = specs.iter().zip(0..).map(measure).collect();
         let column = |(measure, (_, keeps)): (usize, &(bool, AccumulatorSet))| ColumnPlan { measure, accumulators: *keeps, since: ControlIndex(0) };
-        let columns = kept.iter().enumerate().map(column).collect();
+        let columns = specs.iter().enumerate().map(column).collect();
         let levels = (0..levels).map(|at| LadderLevel { hop: Span::seconds(1 << at), span: Span::seconds(8 << at) }).collect();
         let ladder = LadderPlan { levels, lifetime, exact, columns };
         let plan = plan(0, source(Span::seconds(300), Span::seconds(300)), vec![view(vec![ladder], &[vec![]], measures)]);

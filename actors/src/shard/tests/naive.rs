@@ -14,7 +14,7 @@ use featuregrid_protocol::row::{Position, text_word};
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::value::{EdgePrecision, FeatureReading, Value, ValueStatus};
 
-use super::support::{Event, Log, text_of};
+use super::support::{ShardTestEvent, ShardTestLog, text_of};
 use crate::aggregate::{
     AnswerSpec, CollectionItem, CollectionKind, MeasureAccumulator, SumOfSquares, answer, compare_with_baseline, decay,
     moments, ratio,
@@ -22,28 +22,28 @@ use crate::aggregate::{
 use crate::window::AsOf;
 
 /// Next offset by partition.
-pub(super) type Vector = BTreeMap<u32, u64>;
+pub(super) type NaiveOffsets = BTreeMap<u32, u64>;
 
 #[derive(Debug, PartialEq)]
-pub(super) struct Expected {
-    pub(super) instant: Timestamp,
+pub(super) struct ExpectedReading {
+    pub(super) evaluation_time: Timestamp,
     pub(super) edge: EdgePrecision,
     pub(super) readings: Vec<FeatureReading>,
 }
 
-pub(super) fn t_max(log: &Log, v: &Vector) -> Timestamp {
+pub(super) fn t_max(log: &ShardTestLog, v: &NaiveOffsets) -> Timestamp {
     v.iter().map(|(partition, next)| log.max_before(*partition, *next)).max().unwrap_or(Timestamp::MIN)
 }
 
 /// `begins` maps (ladder, column, partition) to the first offset that the column counts.
 pub(super) fn read(
     plan: &Plan,
-    log: &Log,
-    v: &Vector,
+    log: &ShardTestLog,
+    v: &NaiveOffsets,
     key: u8,
     as_of: AsOf,
     begins: &dyn Fn(usize, usize, u32) -> u64,
-) -> Expected {
+) -> ExpectedReading {
     let view = &plan.views[0];
     let t_max = t_max(log, v);
     let visible = log
@@ -52,20 +52,20 @@ pub(super) fn read(
         .flatten()
         .filter(|event| event.key == Some(key) && event.offset < v.get(&event.partition).copied().unwrap_or(0))
         .filter(|event| !log.is_duplicate(event));
-    let mut events: Vec<&Event> = visible.collect();
+    let mut events: Vec<&ShardTestEvent> = visible.collect();
     events.sort_by_key(|event| (event.ts, event.partition, event.offset));
-    let in_ladder = |ladder: usize, event: &Event| event.offset >= begins(ladder, 0, event.partition);
+    let in_ladder = |ladder: usize, event: &ShardTestEvent| event.offset >= begins(ladder, 0, event.partition);
     let newest = events.iter().filter(|event| (0..view.ladders.len()).any(|l| in_ladder(l, event))).map(|e| e.ts).max();
     let newest_tiled = (0..view.ladders.len())
         .flat_map(|ladder| {
-            let rows: Vec<&&Event> = events.iter().filter(|event| in_ladder(ladder, event)).collect();
+            let rows: Vec<&&ShardTestEvent> = events.iter().filter(|event| in_ladder(ladder, event)).collect();
             let oldest_raw = rows.len().saturating_sub(RAW_ROWS_MAX);
             let edge = t_max - plan.sources[0].slack_exact();
             let tiled = rows.iter().enumerate().filter(|(at, event)| *at < oldest_raw || event.ts < edge);
             tiled.map(|(_, event)| event.ts).collect::<Vec<_>>()
         })
         .max();
-    let (asked, at) = match as_of {
+    let (requested, at) = match as_of {
         AsOf::At(at) => (at, at),
         AsOf::Now { clock } => match newest {
             Some(newest) if newest <= clock + plan.sources[0].max_skew => (clock, clock.max(newest + Span(1))),
@@ -73,22 +73,23 @@ pub(super) fn read(
         },
     };
     if at < t_max - plan.sources[0].slack {
-        let readings = view.features.iter().map(|feature| nothing(plan, feature, ValueStatus::OutOfRange)).collect();
-        return Expected { instant: asked, edge: EdgePrecision::Exact, readings };
+        let readings =
+            view.features.iter().map(|feature| null_reading(plan, feature, ValueStatus::OutOfRange)).collect();
+        return ExpectedReading { evaluation_time: requested, edge: EdgePrecision::Exact, readings };
     }
     let settled = |at: Timestamp| match newest_tiled.is_some_and(|tiled| tiled >= at) {
         true => (at.floor(EVALUATION_TIME_STEP), EdgePrecision::Rounded),
         false => (at, EdgePrecision::Exact),
     };
-    let (instant, edge) = settled(at);
+    let (evaluation_time, edge) = settled(at);
     let before = (at - Span(1) >= t_max - plan.sources[0].slack).then(|| settled(at - Span(1)));
     let leaves_out = view.features.iter().any(|feature| feature.shift == WindowShift::Current);
     let is_rounded = |(_, edge)| edge == EdgePrecision::Rounded;
     let edge = if leaves_out && before.is_some_and(is_rounded) { EdgePrecision::Rounded } else { edge };
     let seen_from = |shift: WindowShift| match (shift, before) {
         (WindowShift::Current, Some((before, _))) => before,
-        (WindowShift::Back(back), _) => instant - back,
-        _ => instant,
+        (WindowShift::Back(back), _) => evaluation_time - back,
+        _ => evaluation_time,
     };
     // Whether the hop that contains the window's start has too many rows to store them individually.
     let is_crowded = |ladder: usize, window: Window, shift: WindowShift| {
@@ -106,14 +107,14 @@ pub(super) fn read(
             Window::Exact { span, .. } if !is_crowded(ladder, window, shift) => (from - span, from),
             Window::Exact { span, hop } => ((from - span).floor(hop), from),
             Window::Rolling { span, hop } => ((from - span).floor(hop), if is_back { from.floor(hop) } else { from }),
-            Window::Calendar { calendar, is_complete: false } => (began(calendar, from), from),
+            Window::Calendar { calendar, is_complete: false } => (unit_start(calendar, from), from),
             Window::Calendar { calendar, is_complete: true } => {
-                let end = began(calendar, from);
-                (began(calendar, end - Span::TICK), end)
+                let end = unit_start(calendar, from);
+                (unit_start(calendar, end - Span::TICK), end)
             }
             Window::Session { session, is_last } => {
                 let rows = events.iter().filter(|event| in_ladder(ladder, event));
-                walk(session, is_last, from, rows.map(|event| event.ts))
+                session_bounds(session, is_last, from, rows.map(|event| event.ts))
             }
             Window::Tumbling { span } => (from.floor(span), from),
             Window::Decay(ExponentialDecay { half_life }) => (from.floor(half_life) - Span(47 * half_life.0), from),
@@ -145,26 +146,26 @@ pub(super) fn read(
         windows.into_iter().any(|window| within(ladder, 0, window, WindowShift::Nothing).next().is_some())
     });
     let shown = |feature: &FeaturePlan, value, status, inexact_input| {
-        let nothing = nothing(plan, feature, status);
+        let null_reading = null_reading(plan, feature, status);
         let baseline = feature.operator.baseline().map(|baseline| baseline.window);
         let windows = || [feature.window].into_iter().chain(baseline);
-        let partial_coverage = nothing.partial_coverage || windows().any(|window| is_cut(feature, window));
+        let partial_coverage = null_reading.partial_coverage || windows().any(|window| is_cut(feature, window));
         let rounded = windows().any(|window| is_crowded(feature.ladder, window, feature.shift));
-        FeatureReading { value, inexact_input, partial_coverage, rounded, ..nothing }
+        FeatureReading { value, inexact_input, partial_coverage, rounded, ..null_reading }
     };
     let readings = view.features.iter().map(|feature| {
         if !found {
-            return nothing(plan, feature, ValueStatus::NotFound);
+            return null_reading(plan, feature, ValueStatus::NotFound);
         }
         if feature.shift == WindowShift::Current && before.is_none() {
-            return nothing(plan, feature, ValueStatus::OutOfRange);
+            return null_reading(plan, feature, ValueStatus::OutOfRange);
         }
         let measure = &view.measures[view.ladders[feature.ladder].columns[feature.column].measure];
         let original = measure.id.0 - 100;
         let rows = within(feature.ladder, feature.column, feature.window, feature.shift)
             .filter(|e| e.present >> original & 1 == 1);
-        let is_bad = |event: &&&Event| measure.value.is_some() && event.bad >> original & 1 == 1;
-        let (bad, mut good): (Vec<&&Event>, Vec<&&Event>) = rows.partition(is_bad);
+        let is_bad = |event: &&&ShardTestEvent| measure.value.is_some() && event.bad >> original & 1 == 1;
+        let (bad, mut good): (Vec<&&ShardTestEvent>, Vec<&&ShardTestEvent>) = rows.partition(is_bad);
         // The rows are in the total order.
         good.drain(..feature.window.last_n().map_or(0, |n| good.len().saturating_sub(n.into())));
         let items = measure.items();
@@ -174,7 +175,7 @@ pub(super) fn read(
             let beside = baseline.into_iter().flat_map(|window| {
                 within(feature.ladder, feature.column, window, feature.shift).filter(|e| e.present >> original & 1 == 1)
             });
-            let (worse, better): (Vec<&&Event>, Vec<&&Event>) = beside.partition(is_bad);
+            let (worse, better): (Vec<&&ShardTestEvent>, Vec<&&ShardTestEvent>) = beside.partition(is_bad);
             let moments = baseline.map(|window| {
                 let end = edges(feature.ladder, window, feature.shift).1;
                 weighed(feature.operator.decay(window), end, &better, original as usize)
@@ -197,16 +198,16 @@ pub(super) fn read(
                 let numbers: Vec<i128> = ordered.into_iter().map(|(_, number)| number).collect();
                 compute(feature.operator, items, &numbers)
             }
-            OperatorArgument::Rows => look(feature, end, &times),
+            OperatorArgument::Rows => compute_from_times(feature, end, &times),
         };
         let status = if value == Value::Null { ValueStatus::NullValue } else { ValueStatus::Present };
         shown(feature, value, status, !bad.is_empty())
     });
-    Expected { instant, edge, readings: readings.collect() }
+    ExpectedReading { evaluation_time, edge, readings: readings.collect() }
 }
 
 /// The start of a calendar unit in a fixed-offset zone, from October 1969 to April 1970.
-fn began(calendar: CalendarWindow, t: Timestamp) -> Timestamp {
+fn unit_start(calendar: CalendarWindow, t: Timestamp) -> Timestamp {
     let hour = Span::seconds(3600);
     let day = Span(24 * hour.0);
     let ahead = match calendar.zone.name() {
@@ -215,7 +216,7 @@ fn began(calendar: CalendarWindow, t: Timestamp) -> Timestamp {
         other => unreachable!("no plan here has {other}"),
     };
     let there = t + ahead;
-    let began = match calendar.unit {
+    let unit_start = match calendar.unit {
         CalendarUnit::Hour => there.floor(hour),
         CalendarUnit::Day => there.floor(day),
         // The first Monday of 1970 was the fifth.
@@ -228,11 +229,11 @@ fn began(calendar: CalendarWindow, t: Timestamp) -> Timestamp {
             Timestamp(months.into_iter().find(of_it).expect("a month that is known").0)
         }
     };
-    began - ahead
+    unit_start - ahead
 }
 
 /// The bounds of the open or last closed session, from rows in time order.
-fn walk(
+fn session_bounds(
     session: SessionWindow,
     is_last: bool,
     from: Timestamp,
@@ -246,21 +247,21 @@ fn walk(
             _ => sessions.push((ts, ts)),
         }
     }
-    let under_way = sessions.pop_if(|(_, last)| from - *last <= gap);
-    match (is_last, under_way, sessions.pop()) {
+    let open = sessions.pop_if(|(_, last)| from - *last <= gap);
+    match (is_last, open, sessions.pop()) {
         (false, Some((first, _)), _) => (first, from),
         (true, _, Some((first, last))) => (first, last + gap),
         _ => (from, from),
     }
 }
 
-fn nothing(plan: &Plan, feature: &FeaturePlan, status: ValueStatus) -> FeatureReading {
+fn null_reading(plan: &Plan, feature: &FeaturePlan, status: ValueStatus) -> FeatureReading {
     let column = plan.views[0].ladders[feature.ladder].columns[feature.column];
     let partial_coverage = column.since.0 > 0;
     FeatureReading { value: Value::Null, status, inexact_input: false, partial_coverage, rounded: false }
 }
 
-fn look(feature: &FeaturePlan, end: Timestamp, times: &[Timestamp]) -> Value {
+fn compute_from_times(feature: &FeaturePlan, end: Timestamp, times: &[Timestamp]) -> Value {
     let first = times.iter().min();
     let last = times.iter().max();
     let seconds = |micros: i64| Value::Decimal { unscaled: i128::from(micros), scale: 6 };
@@ -278,7 +279,13 @@ fn look(feature: &FeaturePlan, end: Timestamp, times: &[Timestamp]) -> Value {
 }
 
 /// Computes a decayed feature row by row. Weights and rounding are tested separately.
-fn decayed(feature: &FeaturePlan, end: Timestamp, items: MeasureType, rows: &[&&Event], measure: usize) -> Value {
+fn decayed(
+    feature: &FeaturePlan,
+    end: Timestamp,
+    items: MeasureType,
+    rows: &[&&ShardTestEvent],
+    measure: usize,
+) -> Value {
     let Some(decay) = feature.window.decay() else { return Value::Null };
     let total = weighed(Some(decay), end, rows, measure);
     let plain = AnswerSpec {
@@ -293,7 +300,12 @@ fn decayed(feature: &FeaturePlan, end: Timestamp, items: MeasureType, rows: &[&&
 }
 
 /// The totals of the rows at the window's end, with decay weights if given.
-fn weighed(decay: Option<ExponentialDecay>, end: Timestamp, rows: &[&&Event], measure: usize) -> MeasureAccumulator {
+fn weighed(
+    decay: Option<ExponentialDecay>,
+    end: Timestamp,
+    rows: &[&&ShardTestEvent],
+    measure: usize,
+) -> MeasureAccumulator {
     let mut total = MeasureAccumulator { n: rows.len() as u64, ..MeasureAccumulator::default() };
     for event in rows {
         let number = event.numbers[measure];
@@ -314,7 +326,7 @@ fn weighed(decay: Option<ExponentialDecay>, end: Timestamp, rows: &[&&Event], me
 fn collected(
     feature: &FeaturePlan,
     items: MeasureType,
-    rows: &[&&Event],
+    rows: &[&&ShardTestEvent],
     measure: usize,
     baseline: Option<&MeasureAccumulator>,
 ) -> FeatureReading {

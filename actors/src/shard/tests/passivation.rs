@@ -13,15 +13,16 @@ use proptest::prelude::*;
 
 use super::activation;
 use super::support::{
-    Event, Log, SECOND, columns, events, key_bytes, measures, plan, plans, schedules, shard, six_events, source, view,
+    SECOND, ShardTestEvent, ShardTestLog, columns, events, key_bytes, measures, plan, plans, schedules, shard,
+    six_events, source, view,
 };
-use crate::shard::{Bound, BoundedShard, InMemory, Progress, RangeSnapshot, Shard};
+use crate::shard::{BoundedShard, MemoryBound, MemoryEvictionStore, RangeSnapshot, ScanProgress, Shard};
 use crate::window::AsOf;
 
 /// An operation between two frames.
 #[derive(Clone, Copy, Debug)]
-enum Act {
-    Passivate {
+enum TestStep {
+    Evict {
         bytes: usize,
     },
     Read {
@@ -43,72 +44,73 @@ enum Act {
     Restart,
 }
 
-fn acts() -> impl Strategy<Value = Vec<Vec<Act>>> {
+fn acts() -> impl Strategy<Value = Vec<Vec<TestStep>>> {
     let act = prop_oneof![
-        6 => (1usize..6000).prop_map(|bytes| Act::Passivate { bytes }),
-        3 => (0u8..4).prop_map(|key| Act::Read { key }),
-        3 => any::<bool>().prop_map(|base| Act::Begin { base }),
-        3 => (0usize..200).prop_map(|words| Act::Slice { words }),
-        3 => Just(Act::End),
-        1 => Just(Act::Digest),
-        1 => Just(Act::Restart),
+        6 => (1usize..6000).prop_map(|bytes| TestStep::Evict { bytes }),
+        3 => (0u8..4).prop_map(|key| TestStep::Read { key }),
+        3 => any::<bool>().prop_map(|base| TestStep::Begin { base }),
+        3 => (0usize..200).prop_map(|words| TestStep::Slice { words }),
+        3 => Just(TestStep::End),
+        1 => Just(TestStep::Digest),
+        1 => Just(TestStep::Restart),
     ];
     prop::collection::vec(prop::collection::vec(act, 0..5), 40)
 }
 
 /// A shard that evicts, and a reference shard that does not.
-struct Pair {
+struct ShardPair {
     bounded: BoundedShard,
-    through: Shard,
+    reference: Shard,
     set: RangeSet,
     range: RangeId,
     /// The range's committed snapshot parts.
     parts: Vec<RangeSnapshot>,
     /// The expected result of the running scan.
-    truth: Option<RangeSnapshot>,
+    expected: Option<RangeSnapshot>,
 }
 
-impl Pair {
+impl ShardPair {
     fn new(plan: &Arc<Plan>, ranges: u32, which: usize) -> Self {
         let (one, set) = shard(plan, ranges);
-        let bounded = BoundedShard::new(one, Some(Bound { bytes: 0, store: Box::new(InMemory::default()) }));
+        let bounded =
+            BoundedShard::new(one, Some(MemoryBound { bytes: 0, store: Box::new(MemoryEvictionStore::default()) }));
         let ranges: Vec<RangeId> = set.iter().collect();
         let range = ranges[which % ranges.len()];
-        Self { bounded, through: shard(plan, ranges.len() as u32).0, set, range, parts: Vec::new(), truth: None }
+        Self { bounded, reference: shard(plan, ranges.len() as u32).0, set, range, parts: Vec::new(), expected: None }
     }
 
     fn since(&self) -> Option<OffsetVector> {
         self.parts.last().map(|part| offsets(&part.head.positions))
     }
 
-    fn act(&mut self, act: Act) -> Result<(), TestCaseError> {
+    fn act(&mut self, act: TestStep) -> Result<(), TestCaseError> {
         let range = self.range;
         match act {
-            Act::Passivate { bytes } => prop_assert!(self.bounded.passivate(bytes).unwrap()),
-            Act::Read { key } => {
+            TestStep::Evict { bytes } => prop_assert!(self.bounded.evict(bytes).unwrap()),
+            TestStep::Read { key } => {
                 let key = key_bytes(key);
                 let as_of = AsOf::Now { clock: Timestamp(0) };
-                let reading = self.bounded.with(once(KeyHash::of(&key))).unwrap().read(0, &key, as_of);
-                prop_assert_eq!(reading, self.through.read(0, &key, as_of));
+                let reading = self.bounded.with_entities(once(KeyHash::of(&key))).unwrap().read(0, &key, as_of);
+                prop_assert_eq!(reading, self.reference.read(0, &key, as_of));
             }
-            Act::Begin { base } => {
+            TestStep::Begin { base } => {
                 let since = self.since().filter(|_| !base);
-                if self.bounded.shard_mut().begin_walk(range, since.as_ref()).is_some() {
-                    self.truth = self.through.snapshot(range);
+                if self.bounded.shard_mut().begin_scan(range, since.as_ref()).is_some() {
+                    self.expected = self.reference.snapshot(range);
                 }
             }
-            Act::Slice { words } => {
-                self.bounded.walk(range, words).unwrap();
+            TestStep::Slice { words } => {
+                self.bounded.scan(range, words).unwrap();
             }
-            Act::End => self.end()?,
-            Act::Digest => self.compare()?,
-            Act::Restart => {
-                let stands = self.through.positions(range).map(offsets);
-                if self.since() == stands && !self.parts.is_empty() {
-                    let plan = Arc::clone(self.through.plan());
+            TestStep::End => self.end()?,
+            TestStep::Digest => self.compare()?,
+            TestStep::Restart => {
+                let current = self.reference.positions(range).map(offsets);
+                if self.since() == current && !self.parts.is_empty() {
+                    let plan = Arc::clone(self.reference.plan());
                     let shard = self.bounded.shard_mut();
                     shard.install(&self.parts, |_| Some(Arc::clone(&plan))).unwrap();
-                    self.truth = None;
+                    self.expected = None;
                 }
             }
         }
@@ -117,34 +119,34 @@ impl Pair {
 
     /// Checks that base and deltas restore the state at the start of the last scan.
     fn end(&mut self) -> Result<(), TestCaseError> {
-        let Some(truth) = self.truth.take() else { return Ok(()) };
-        while self.bounded.walk(self.range, 100).unwrap() == Some(Progress::More) {}
-        let snapshot = self.bounded.shard_mut().take_walk(self.range).unwrap().into_snapshot();
+        let Some(expected) = self.expected.take() else { return Ok(()) };
+        while self.bounded.scan(self.range, 100).unwrap() == Some(ScanProgress::More) {}
+        let snapshot = self.bounded.shard_mut().take_scan(self.range).unwrap().into_snapshot();
         if snapshot.head.since.is_none() {
             self.parts.clear();
         }
         self.parts.push(snapshot);
-        let plan = Arc::clone(self.through.plan());
+        let plan = Arc::clone(self.reference.plan());
         let mut restored = Shard::new(Arc::clone(&plan));
         restored.install(&self.parts, |_| Some(Arc::clone(&plan))).unwrap();
-        prop_assert_eq!(restored.snapshot(self.range), Some(truth));
+        prop_assert_eq!(restored.snapshot(self.range), Some(expected));
         Ok(())
     }
 
     fn compare(&mut self) -> Result<(), TestCaseError> {
         for range in self.set.iter() {
             let snapshot = self.bounded.with_range(range).unwrap().snapshot(range);
-            prop_assert_eq!(snapshot, self.through.snapshot(range));
+            prop_assert_eq!(snapshot, self.reference.snapshot(range));
         }
-        prop_assert_eq!(self.bounded.shard_mut().digest(), self.through.digest());
-        prop_assert_eq!(self.bounded.shard().passivated(), 0);
+        prop_assert_eq!(self.bounded.shard_mut().digest(), self.reference.digest());
+        prop_assert_eq!(self.bounded.shard().evicted(), 0);
         Ok(())
     }
 
     fn apply(&mut self, frame: &Frame) {
         let hashes = frame.rows.iter().map(|row| row.head.hash);
-        self.bounded.with(hashes).unwrap().apply(frame, &self.set);
-        self.through.apply(frame, &self.set);
+        self.bounded.with_entities(hashes).unwrap().apply(frame, &self.set);
+        self.reference.apply(frame, &self.set);
     }
 }
 
@@ -155,8 +157,8 @@ proptest! {
     fn eviction_is_not_observable(
         plan in plans(), list in events(), schedule in schedules(), acts in acts(), split in 0u32..3, which: usize,
     ) {
-        let log = Log::new(&list);
-        let mut pair = Pair::new(&plan, 1 << split, which);
+        let log = ShardTestLog::new(&list);
+        let mut pair = ShardPair::new(&plan, 1 << split, which);
         for (number, (partition, from, to)) in schedule.cuts(&log).into_iter().enumerate() {
             for act in acts.get(number).into_iter().flatten() {
                 pair.act(*act)?;
@@ -169,27 +171,27 @@ proptest! {
 
     #[test]
     fn activation_converts_evicted_entities(
-        list in events(), schedule in schedules(), kind: activation::Kind, split in 0u32..3, bytes in 1usize..6000, same: bool,
+        list in events(), schedule in schedules(), kind: activation::LadderFlags, split in 0u32..3, bytes in 1usize..6000, same: bool,
         which: usize, when: prop::sample::Index,
     ) {
         let (old, changed) = activation::plans(kind);
         // An unchanged plan reloads no entities.
         let again = Plan { index: changed.index, ..(*old).clone() };
         let new = if same { Arc::new(again) } else { changed };
-        let log = Log::new(&list);
+        let log = ShardTestLog::new(&list);
         let cuts = schedule.cuts(&log);
         let when = when.index(cuts.len());
-        let mut pair = Pair::new(&old, 1 << split, which);
+        let mut pair = ShardPair::new(&old, 1 << split, which);
         let mut v = OffsetVector::default();
         for (number, (partition, from, to)) in cuts.into_iter().enumerate() {
             if number == when {
-                pair.bounded.passivate(bytes).unwrap();
-                let before = pair.bounded.shard().passivated();
+                pair.bounded.evict(bytes).unwrap();
+                let before = pair.bounded.shard().evicted();
                 prop_assert!(pair.bounded.switch(&new, &v).unwrap().is_empty());
-                prop_assert!(pair.through.switch(Arc::clone(&new), &v).is_empty());
-                prop_assert!(!same || pair.bounded.shard().passivated() >= before);
+                prop_assert!(pair.reference.switch(Arc::clone(&new), &v).is_empty());
+                prop_assert!(!same || pair.bounded.shard().evicted() >= before);
             }
-            pair.bounded.passivate(bytes).unwrap();
+            pair.bounded.evict(bytes).unwrap();
             let plan = if number < when { &old } else { &new };
             pair.apply(&log.frame(plan, partition, from, to));
             v.0.insert(featuregrid_protocol::ids::PartitionId(partition), to);
@@ -203,23 +205,23 @@ fn eviction_frees_memory_and_expired_records_are_dropped() {
     // The longest window is 20 s.
     let (plan, _) = activation::plans((false, false));
     let mut list = six_events();
-    let much_later = Event { offset: 9, ts: Timestamp(1000 * SECOND), key: Some(3), ..list[0].clone() };
+    let much_later = ShardTestEvent { offset: 9, ts: Timestamp(1000 * SECOND), key: Some(3), ..list[0].clone() };
     list.push(much_later);
-    let log = Log::new(&list);
-    let mut pair = Pair::new(&plan, 1, 0);
+    let log = ShardTestLog::new(&list);
+    let mut pair = ShardPair::new(&plan, 1, 0);
     pair.apply(&log.frame(&plan, 0, 0, 5));
     pair.apply(&log.frame(&plan, 1, 0, 2));
-    let keys = pair.through.entities();
-    let bytes = pair.through.bytes();
-    pair.bounded.settle().unwrap();
+    let keys = pair.reference.entities();
+    let bytes = pair.reference.bytes();
+    pair.bounded.enforce_limit().unwrap();
     let shard = pair.bounded.shard();
-    assert_eq!((shard.entities(), shard.passivated()), (keys, 2));
+    assert_eq!((shard.entities(), shard.evicted()), (keys, 2));
     assert!(shard.bytes() < bytes);
 
     pair.apply(&log.frame(&plan, 0, 5, 10));
-    assert_eq!(pair.bounded.shard().passivated(), 2);
-    pair.act(Act::Begin { base: true }).unwrap();
-    assert_eq!((pair.bounded.shard().passivated(), pair.bounded.shard().entities()), (0, 1));
+    assert_eq!(pair.bounded.shard().evicted(), 2);
+    pair.act(TestStep::Begin { base: true }).unwrap();
+    assert_eq!((pair.bounded.shard().evicted(), pair.bounded.shard().entities()), (0, 1));
     pair.end().unwrap();
     pair.compare().unwrap();
 }
@@ -231,7 +233,7 @@ fn reloaded_page_keeps_the_magnitude_of_text_hashes() {
     let windows = levels.iter().map(|level| (level.span, level.hop)).collect();
     let ladder = LadderPlan { levels, lifetime: false, exact: false, columns: columns([0, 4]) };
     let plan = plan(0, source(Span::seconds(5), Span::seconds(3)), vec![view(vec![ladder], &[windows], measures())]);
-    let event = |offset, seconds: i64, number| Event {
+    let event = |offset, seconds: i64, number| ShardTestEvent {
         partition: 0,
         offset,
         ts: Timestamp(seconds * SECOND),
@@ -241,10 +243,10 @@ fn reloaded_page_keeps_the_magnitude_of_text_hashes() {
         numbers: [0, 0, 0, 0, number, 0],
         id: None,
     };
-    let log = Log::new(&[event(0, 0, 44), event(1, 0, 62), event(2, 30, 0)]);
-    let mut pair = Pair::new(&plan, 1, 0);
+    let log = ShardTestLog::new(&[event(0, 0, 44), event(1, 0, 62), event(2, 30, 0)]);
+    let mut pair = ShardPair::new(&plan, 1, 0);
     pair.apply(&log.frame(&plan, 0, 0, 2));
-    pair.bounded.passivate(1).unwrap();
+    pair.bounded.evict(1).unwrap();
     pair.apply(&log.frame(&plan, 0, 2, 3));
     pair.compare().unwrap();
 }

@@ -8,7 +8,7 @@ use featuregrid_protocol::plan::{
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::value::{Value, ValueStatus};
 
-use super::support::{Event, Log, SECOND, columns, key_bytes, measures, plan, shard, source, view};
+use super::support::{SECOND, ShardTestEvent, ShardTestLog, columns, key_bytes, measures, plan, shard, source, view};
 use crate::window::AsOf;
 
 const SESSION: SessionWindow =
@@ -41,8 +41,8 @@ fn sessions() -> Arc<Plan> {
 }
 
 /// Events of one key in arrival order. Each has the value offset + 1.
-fn events(times: &[i64]) -> Vec<Event> {
-    let event = |(offset, ts): (u64, &i64)| Event {
+fn events(times: &[i64]) -> Vec<ShardTestEvent> {
+    let event = |(offset, ts): (u64, &i64)| ShardTestEvent {
         partition: 0,
         offset,
         ts: Timestamp(*ts),
@@ -59,13 +59,13 @@ fn events(times: &[i64]) -> Vec<Event> {
 fn read(times: &[i64], at: i64) -> [Option<(i128, i128)>; 2] {
     let plan = sessions();
     let list = events(times);
-    let log = Log::new(&list);
+    let log = ShardTestLog::new(&list);
     let (mut shard, ranges) = shard(&plan, 4);
     for offset in 0..list.len() as u64 {
         shard.apply(&log.frame(&plan, 0, offset, offset + 1), &ranges);
     }
     let reading = shard.read(0, &key_bytes(1), AsOf::At(Timestamp(at))).unwrap();
-    let told = |count: usize| {
+    let observed = |count: usize| {
         let [count, since] = [count, count + 1].map(|result| &reading.readings[result].value);
         match (count, since) {
             (Value::Int(count), Value::Decimal { unscaled, scale: 6 }) => Some((*count, *unscaled)),
@@ -75,10 +75,10 @@ fn read(times: &[i64], at: i64) -> [Option<(i128, i128)>; 2] {
         }
     };
     let sum = (0..).zip(times).map(|(offset, _): (i128, _)| offset + 1).sum();
-    if told(0).is_some_and(|(count, _)| count == times.len() as i128) {
+    if observed(0).is_some_and(|(count, _)| count == times.len() as i128) {
         assert_eq!(reading.readings[2].value, Value::Int(sum));
     }
-    [told(0), told(3)]
+    [observed(0), observed(3)]
 }
 
 /// Base times of the examples: after, before and across the Unix epoch.
@@ -138,19 +138,19 @@ fn session_splits_one_tick_after_the_gap() {
 fn truncated_session_has_partial_coverage() {
     let plan = sessions();
     let list = events(&(0..30).map(|nth| nth * 29 * SECOND).collect::<Vec<_>>());
-    let log = Log::new(&list);
+    let log = ShardTestLog::new(&list);
     let (mut shard, ranges) = shard(&plan, 4);
-    let mut told = Vec::new();
+    let mut observed = Vec::new();
     for offset in 0..list.len() as u64 {
         shard.apply(&log.frame(&plan, 0, offset, offset + 1), &ranges);
         let at = list[offset as usize].ts + Span::TICK;
         let reading = &shard.read(0, &key_bytes(1), AsOf::At(at)).unwrap().readings[0];
         let Value::Int(count) = reading.value else { panic!("{reading:?}") };
-        told.push((count, reading.partial_coverage));
+        observed.push((count, reading.partial_coverage));
     }
     // The 21st event is at 580 s and the 22nd at 609 s. The lookback then starts at 5 s and excludes the first.
-    let whole = told.iter().take_while(|(_, is_cut)| !is_cut).count();
-    assert_eq!(told[whole - 1], (20, false));
-    assert_eq!(told[20..22], [(21, true), (21, true)]);
-    assert!(told[whole..].iter().all(|(count, is_cut)| *is_cut && (20..=21).contains(count)), "{told:?}");
+    let whole = observed.iter().take_while(|(_, is_cut)| !is_cut).count();
+    assert_eq!(observed[whole - 1], (20, false));
+    assert_eq!(observed[20..22], [(21, true), (21, true)]);
+    assert!(observed[whole..].iter().all(|(count, is_cut)| *is_cut && (20..=21).contains(count)), "{observed:?}");
 }

@@ -15,21 +15,21 @@ use parking_lot::Mutex;
 use proptest::prelude::*;
 use tokio::task::yield_now;
 
-use super::support::{Log, SECOND, events, key_bytes, plans, schedules, shard, start};
+use super::support::{SECOND, ShardTestLog, events, key_bytes, plans, schedules, shard, start};
 use crate::host::{
     ActorSupervisor, InstallRequest, ShardActor, ShardArguments, ShardHandle, ShardRead, ShardReadItem,
     ShardReadOutcome, ShardStopped, SharedFrame, SupervisedChild,
 };
 use crate::ownership::control::ActivationHistory;
 use crate::ports::MonotonicTime;
-use crate::shard::{RangeSnapshot, Selection, Shard, ViewReading};
+use crate::shard::{RangeSnapshot, ResultSelection, Shard, ViewReading};
 use crate::window::AsOf;
 
 /// Ranges of each of two shards.
 const RANGES: usize = 2;
 
 #[derive(Clone, Debug, PartialEq)]
-enum Told {
+enum ObservedReply {
     Reading { key: Vec<u8>, as_of: AsOf, reading: ViewReading, token: OffsetVector },
     Snapshot(RangeId, Box<RangeSnapshot>),
 }
@@ -39,11 +39,11 @@ type Slot = Arc<Mutex<Option<ShardHandle>>>;
 
 struct World {
     plan: Arc<Plan>,
-    log: Log,
+    log: ShardTestLog,
     cuts: Vec<(u32, u64, u64)>,
     ranges: Vec<RangeId>,
     slots: [Slot; 2],
-    told: Mutex<Vec<Told>>,
+    replies: Mutex<Vec<ObservedReply>>,
     kills: AtomicU32,
 }
 
@@ -82,7 +82,7 @@ impl World {
     }
 
     /// Feeds the whole log to one shard instance.
-    async fn feed_life(&self, shard: usize, handle: &ShardHandle, pauses: &[u8]) -> Result<(), ShardStopped> {
+    async fn feed_instance(&self, shard: usize, handle: &ShardHandle, pauses: &[u8]) -> Result<(), ShardStopped> {
         for range in self.ranges_of(shard) {
             let history = Arc::new(ActivationHistory::new(Arc::clone(&self.plan)));
             let range = *range;
@@ -107,7 +107,7 @@ impl World {
     async fn feed(&self, shard: usize, pauses: &[u8]) {
         loop {
             let handle = self.handle(shard);
-            if self.feed_life(shard, &handle, pauses).await.is_ok() {
+            if self.feed_instance(shard, &handle, pauses).await.is_ok() {
                 return;
             }
             while self.handle(shard).is_same_instance(&handle) {
@@ -123,7 +123,7 @@ impl World {
         let item = ShardReadItem { slot: 0, selection: 0, key: key.clone().into(), as_of, row: 0 };
         let read = ShardRead {
             index: self.plan.index,
-            selections: [Selection::whole(&self.plan, 0)].into(),
+            selections: [ResultSelection::whole(&self.plan, 0)].into(),
             sent: Arc::default(),
             items: [item].into(),
             at_least: Arc::default(),
@@ -131,15 +131,15 @@ impl World {
         if let Ok([(_, ShardReadOutcome::Reading(reading, token))]) = self.handle(home).read(read).await.as_deref() {
             let reading = reading.clone();
             let token = (**token).clone();
-            self.told.lock().push(Told::Reading { key, as_of, reading, token });
+            self.replies.lock().push(ObservedReply::Reading { key, as_of, reading, token });
         }
     }
 
     async fn snapshot(&self, number: u8) {
         let range = self.ranges[usize::from(number) % self.ranges.len()];
         let home = usize::from(number) % self.ranges.len() / RANGES;
-        if let Ok(Some(walked)) = self.handle(home).scan(range, None).await {
-            self.told.lock().push(Told::Snapshot(range, Box::new(walked.into_snapshot())));
+        if let Ok(Some(scanned)) = self.handle(home).scan(range, None).await {
+            self.replies.lock().push(ObservedReply::Snapshot(range, Box::new(scanned.into_snapshot())));
         }
     }
 
@@ -192,20 +192,20 @@ proptest! {
         plan in plans(), list in events(), schedule in schedules(), pauses in prop::collection::vec(any::<u8>(), 1..20),
         (one, other) in (acts(), acts()),
     ) {
-        let log = Log::new(&list);
+        let log = ShardTestLog::new(&list);
         let cuts = schedule.cuts(&log);
         let ranges = RangeId::split_evenly(2 * RANGES as u32);
-        let world = World { plan, log, cuts, ranges, slots: Default::default(), told: Mutex::default(), kills: AtomicU32::new(0) };
+        let world = World { plan, log, cuts, ranges, slots: Default::default(), replies: Mutex::default(), kills: AtomicU32::new(0) };
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
         runtime.block_on(run(&world, &pauses, [&one, &other]));
-        let told = std::mem::take(&mut *world.told.lock());
-        prop_assert!(told.len() >= world.ranges.len());
-        for told in told {
-            match told {
-                Told::Reading { key, as_of, reading, token } => {
+        let replies = std::mem::take(&mut *world.replies.lock());
+        prop_assert!(replies.len() >= world.ranges.len());
+        for replies in replies {
+            match replies {
+                ObservedReply::Reading { key, as_of, reading, token } => {
                     prop_assert_eq!(Some(reading), world.at(&token).read(0, &key, as_of));
                 }
-                Told::Snapshot(range, snapshot) => {
+                ObservedReply::Snapshot(range, snapshot) => {
                     let token = offsets(&snapshot.head.positions);
                     prop_assert_eq!(Some(*snapshot), world.at(&token).snapshot(range));
                 }

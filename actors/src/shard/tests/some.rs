@@ -10,7 +10,7 @@ use featuregrid_protocol::request::TypedRequestRow;
 use featuregrid_protocol::time::{Span, Timestamp};
 use proptest::prelude::*;
 
-use super::support::{Log, columns, events, key_bytes, measures, plan, schedules, shard, source, view};
+use super::support::{ShardTestLog, columns, events, key_bytes, measures, plan, schedules, shard, source, view};
 use crate::window::AsOf;
 
 const fn seconds(seconds: i64) -> Span {
@@ -58,7 +58,7 @@ proptest! {
     fn every_selection_matches_the_full_read(
         list in events(), schedule in schedules(), pick: prop::sample::Index, after in 0i64..3,
     ) {
-        let log = Log::new(&list);
+        let log = ShardTestLog::new(&list);
         let plan = groups();
         let (mut shard, ranges) = shard(&plan, 4);
         prop_assert!(shard.layout.shapes.iter().map(|shape| shape.groups.len()).sum::<usize>() >= 8);
@@ -79,7 +79,7 @@ proptest! {
                 let got = shard.read_results(0, &some, &own, AsOf::At(at), TypedRequestRow::default()).unwrap();
                 let want: Vec<_> = some.iter().map(|result| whole.readings[*result].clone()).collect();
                 prop_assert_eq!(&got.readings, &want, "{:?} at {}", some, at);
-                prop_assert_eq!((got.instant, got.edge, got.newest_event), (whole.instant, whole.edge, whole.newest_event));
+                prop_assert_eq!((got.evaluation_time, got.edge, got.newest_event), (whole.evaluation_time, whole.edge, whole.newest_event));
             }
         }
     }

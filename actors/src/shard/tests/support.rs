@@ -29,7 +29,7 @@ pub(super) const SECOND: i64 = 1_000_000;
 
 /// An event of a partition, in order of offset.
 #[derive(Clone, Debug)]
-pub(super) struct Event {
+pub(super) struct ShardTestEvent {
     pub(super) partition: u32,
     pub(super) offset: Offset,
     pub(super) ts: Timestamp,
@@ -105,9 +105,9 @@ pub(super) fn view(ladders: Vec<LadderPlan>, windows: &[Vec<(Span, Span)>], meas
             false => Window::Rolling { span: *span, hop: *hop },
         });
         let windows: Vec<Window> = rolling.chain(plan.lifetime.then_some(Window::Lifetime)).collect();
-        for (column, kept) in plan.columns.iter().enumerate() {
-            let items = measures[kept.measure].value.as_ref().map(|(_, items)| *items);
-            let decay = kept.accumulators.decay();
+        for (column, planned) in plan.columns.iter().enumerate() {
+            let items = measures[planned.measure].value.as_ref().map(|(_, items)| *items);
+            let decay = planned.accumulators.decay();
             let fits = |operator: &Operator| {
                 let has_baseline = operator.baseline().is_some();
                 reads(*operator, items) && (has_baseline || operator.is_decayed() == decay.is_some())
@@ -339,14 +339,14 @@ pub(super) fn plans() -> impl Strategy<Value = Arc<Plan>> {
                     .map(|times| ExponentialDecay { half_life: Span(hop.0 * times) });
                 let tail = decay.and_then(|decay| Window::Decay(decay).tail());
                 levels.extend(tail.map(|tail| LadderLevel { span: tail.span.max(last.span), ..tail }));
-                let mut kept = if index == 0 { columns([0, 2, 1, 4, 3]) } else { columns([0, 3, 4, 5]) };
+                let mut planned = if index == 0 { columns([0, 2, 1, 4, 3]) } else { columns([0, 3, 4, 5]) };
                 let weighted =
                     AccumulatorSet::WEIGHTS.and(AccumulatorSet::WEIGHTED).and(AccumulatorSet::WEIGHTED_SQUARES);
                 let weighted = weighted.and(AccumulatorSet::QUANTILES).decaying(decay);
                 let decayed = decay.into_iter().flat_map(|_| columns([0, 3]));
-                kept.extend(decayed.map(|column| ColumnPlan { accumulators: weighted, ..column }));
+                planned.extend(decayed.map(|column| ColumnPlan { accumulators: weighted, ..column }));
                 let lifetime = lifetime || levels[levels.len() - 1].span.0 == 0;
-                LadderPlan { levels, lifetime, exact, columns: kept }
+                LadderPlan { levels, lifetime, exact, columns: planned }
             },
         );
         let ladders: Vec<LadderPlan> = plans.collect();
@@ -362,7 +362,7 @@ pub(super) fn plans() -> impl Strategy<Value = Arc<Plan>> {
 }
 
 /// Events of three partitions, each with its own clock, out of order within two seconds; partition 0 is far ahead of 2.
-pub(super) fn events() -> impl Strategy<Value = Vec<Event>> {
+pub(super) fn events() -> impl Strategy<Value = Vec<ShardTestEvent>> {
     // Half of the logs hold numbers at the ends of their type.
     let number = prop_oneof![8 => -1000i64..1000, 1 => any::<i64>(), 1 => Just(i64::MAX)];
     let one = (
@@ -392,22 +392,22 @@ pub(super) fn events() -> impl Strategy<Value = Vec<Event>> {
             let ts = Timestamp(if bits >> 6 == 0 { ts - ts.rem_euclid(SECOND) } else { ts });
             let numbers = numbers.map(|number| if extreme { number } else { number % 1000 });
             let numbers = [0, 0, numbers[0], numbers[1], numbers[0].rem_euclid(90), numbers[1] & 1];
-            Event { partition, offset, ts, key, present, bad, numbers, id }
+            ShardTestEvent { partition, offset, ts, key, present, bad, numbers, id }
         };
         list.into_iter().map(event).collect()
     })
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Log {
-    pub(super) partitions: BTreeMap<u32, Vec<Event>>,
+pub(super) struct ShardTestLog {
+    pub(super) partitions: BTreeMap<u32, Vec<ShardTestEvent>>,
     /// (partition, offset) of each duplicate.
     duplicates: BTreeSet<(u32, Offset)>,
 }
 
-impl Log {
-    pub(super) fn new(events: &[Event]) -> Self {
-        let mut partitions: BTreeMap<u32, Vec<Event>> = BTreeMap::new();
+impl ShardTestLog {
+    pub(super) fn new(events: &[ShardTestEvent]) -> Self {
+        let mut partitions: BTreeMap<u32, Vec<ShardTestEvent>> = BTreeMap::new();
         for event in events {
             partitions.entry(event.partition).or_default().push(event.clone());
         }
@@ -416,7 +416,7 @@ impl Log {
     }
 
     /// Whether an event repeats the id of another of its key and partition.
-    pub(super) fn is_duplicate(&self, event: &Event) -> bool {
+    pub(super) fn is_duplicate(&self, event: &ShardTestEvent) -> bool {
         self.duplicates.contains(&(event.partition, event.offset))
     }
 
@@ -471,11 +471,11 @@ impl Log {
 
 /// An id is retained until the partition's maximum event time exceeds its time by more than the allowed lateness, or
 /// the offset limit is reached.
-fn duplicates(events: &[Event]) -> Vec<(u32, Offset)> {
-    let (mut applied, mut duplicates): (Vec<&Event>, Vec<_>) = Default::default();
+fn duplicates(events: &[ShardTestEvent]) -> Vec<(u32, Offset)> {
+    let (mut applied, mut duplicates): (Vec<&ShardTestEvent>, Vec<_>) = Default::default();
     let mut max = Timestamp::MIN;
     for event in events {
-        let same = |first: &&Event| {
+        let same = |first: &&ShardTestEvent| {
             let is_known = max <= first.ts + ALLOWED_LATENESS && event.offset - first.offset <= ID_OFFSETS_MAX;
             (first.key, first.id) == (event.key, event.id) && is_known
         };
@@ -490,7 +490,7 @@ fn duplicates(events: &[Event]) -> Vec<(u32, Offset)> {
 }
 
 /// A plan's measure is the event's measure `id - 100`, wherever the plan lists it.
-fn push(rows: &mut RowBatch, view: usize, plan: &ViewPlan, event: &Event, key: u8) {
+fn push(rows: &mut RowBatch, view: usize, plan: &ViewPlan, event: &ShardTestEvent, key: u8) {
     let mut present = 0;
     let mut bad = 0;
     let mut numbers = Vec::new();
@@ -528,15 +528,15 @@ fn push(rows: &mut RowBatch, view: usize, plan: &ViewPlan, event: &Event, key: u
 
 /// Cuts a log into frames in some interleaving: (partition, how many events).
 #[derive(Clone, Debug)]
-pub(super) struct Schedule(pub(super) Vec<(u32, usize)>);
+pub(super) struct FrameSchedule(pub(super) Vec<(u32, usize)>);
 
-pub(super) fn schedules() -> impl Strategy<Value = Schedule> {
-    prop::collection::vec((0u32..3, 0usize..60), 1..40).prop_map(Schedule)
+pub(super) fn schedules() -> impl Strategy<Value = FrameSchedule> {
+    prop::collection::vec((0u32..3, 0usize..60), 1..40).prop_map(FrameSchedule)
 }
 
-impl Schedule {
+impl FrameSchedule {
     /// Frames until the log is used up: (partition, from, to).
-    pub(super) fn cuts(&self, log: &Log) -> Vec<(u32, Offset, Offset)> {
+    pub(super) fn cuts(&self, log: &ShardTestLog) -> Vec<(u32, Offset, Offset)> {
         let mut next: BTreeMap<u32, Offset> = BTreeMap::new();
         let mut cuts = Vec::new();
         let rest = (0..3).map(|partition| (partition, usize::MAX));
@@ -576,8 +576,8 @@ pub(super) fn two_level_plan(index: u64) -> Arc<Plan> {
 }
 
 /// Two keys over two minutes, with raw rows, tiles in each level, and data only in the lifetime aggregate.
-pub(super) fn six_events() -> Vec<Event> {
-    let event = |partition, offset, seconds: i64, key, number: i64| Event {
+pub(super) fn six_events() -> Vec<ShardTestEvent> {
+    let event = |partition, offset, seconds: i64, key, number: i64| ShardTestEvent {
         partition,
         offset,
         ts: Timestamp(seconds * SECOND),

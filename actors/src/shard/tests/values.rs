@@ -7,15 +7,16 @@ use featuregrid_protocol::plan::{AccumulatorSet, LadderLevel, LadderPlan, Operat
 use featuregrid_protocol::time::{Span, Timestamp};
 use proptest::prelude::*;
 
-use super::naive::{self, Vector};
+use super::naive::{self, NaiveOffsets};
 use super::support::{
-    Event, Log, SECOND, columns, events, key_bytes, measures, plan, plans, schedules, shard, source, view,
+    SECOND, ShardTestEvent, ShardTestLog, columns, events, key_bytes, measures, plan, plans, schedules, shard, source,
+    view,
 };
 use crate::shard::Shard;
 use crate::window::AsOf;
 
 /// The evaluation times at which one event can change a result.
-fn instants(plan: &Plan, t_max: Timestamp, event: &Event) -> Vec<AsOf> {
+fn evaluation_times(plan: &Plan, t_max: Timestamp, event: &ShardTestEvent) -> Vec<AsOf> {
     let slack = plan.sources[0].slack;
     let mut at = vec![
         event.ts,
@@ -55,8 +56,8 @@ fn instants(plan: &Plan, t_max: Timestamp, event: &Event) -> Vec<AsOf> {
 pub(super) fn compare(
     shard: &mut Shard,
     plan: &Plan,
-    log: &Log,
-    v: &Vector,
+    log: &ShardTestLog,
+    v: &NaiveOffsets,
     key: u8,
     as_of: AsOf,
     begins: &dyn Fn(usize, usize, u32) -> u64,
@@ -64,7 +65,7 @@ pub(super) fn compare(
     let want = naive::read(plan, log, v, key, as_of, begins);
     let got = shard.read(0, &key_bytes(key), as_of).unwrap();
     let context = || format!("key {key} {as_of:?} T {:?} v {v:?}", naive::t_max(log, v));
-    prop_assert_eq!((got.instant, got.edge), (want.instant, want.edge), "{}", context());
+    prop_assert_eq!((got.evaluation_time, got.edge), (want.evaluation_time, want.edge), "{}", context());
     for ((got, want), feature) in got.readings.iter().zip(&want.readings).zip(&plan.views[0].features) {
         prop_assert_eq!(got, want, "{} {}", &feature.name, context());
     }
@@ -78,18 +79,18 @@ fn run(
     shard: &mut Shard,
     ranges: &featuregrid_protocol::range::RangeSet,
     plan: &Arc<Plan>,
-    log: &Log,
+    log: &ShardTestLog,
     cuts: &[(u32, u64, u64)],
     picks: &[prop::sample::Index],
 ) -> Result<(), TestCaseError> {
-    let mut v: Vector = BTreeMap::new();
+    let mut v: NaiveOffsets = BTreeMap::new();
     for (at, (partition, from, to)) in cuts.iter().enumerate() {
         shard.apply(&log.frame(plan, *partition, *from, *to), ranges);
         v.insert(*partition, *to);
         if at % 3 != 0 && at + 3 < cuts.len() {
             continue;
         }
-        let visible: Vec<&Event> = log
+        let visible: Vec<&ShardTestEvent> = log
             .partitions
             .values()
             .flatten()
@@ -97,7 +98,7 @@ fn run(
             .collect();
         for pick in picks.iter().filter(|_| !visible.is_empty()) {
             let event = visible[pick.index(visible.len())];
-            for as_of in instants(plan, naive::t_max(log, &v), event) {
+            for as_of in evaluation_times(plan, naive::t_max(log, &v), event) {
                 compare(shard, plan, log, &v, event.key.unwrap_or(1), as_of, &|_, _, _| 0)?;
             }
         }
@@ -107,7 +108,7 @@ fn run(
 
 /// Reduces the plan to a sample of its features and the statistics they need. The naive evaluation is slow, and more
 /// plans find more bugs than more features.
-fn some_of(plan: &Plan, first: usize) -> Arc<Plan> {
+fn sample_features(plan: &Plan, first: usize) -> Arc<Plan> {
     const MOST: usize = 40;
 
     let mut plan = plan.clone();
@@ -119,12 +120,12 @@ fn some_of(plan: &Plan, first: usize) -> Arc<Plan> {
         for (at, column) in of.columns.iter_mut().enumerate() {
             let items = view.measures[column.measure].items();
             let own = view.features.iter().filter(|feature| (feature.ladder, feature.column) == (ladder, at));
-            let asked = own.fold(AccumulatorSet::NOTHING, |keeps, feature| {
+            let needed = own.fold(AccumulatorSet::NOTHING, |keeps, feature| {
                 keeps.and(feature.operator.accumulators_for_window(items, feature.window))
             });
             let rows = view.features.iter().filter(|feature| feature.ladder == ladder && at == 0);
-            let asked = rows.fold(asked, |keeps, feature| keeps.and(feature.window.row_accumulators()));
-            column.accumulators = asked.decaying(column.accumulators.decay());
+            let needed = rows.fold(needed, |keeps, feature| keeps.and(feature.window.row_accumulators()));
+            column.accumulators = needed.decaying(column.accumulators.decay());
         }
     }
     Arc::new(plan)
@@ -137,15 +138,15 @@ proptest! {
     fn every_value_equals_the_naive_reading(
         plan in plans(), list in events(), schedule in schedules(), picks: [prop::sample::Index; 3], ranges in 0u32..4,
     ) {
-        let log = Log::new(&list);
-        let plan = some_of(&plan, list.len());
+        let log = ShardTestLog::new(&list);
+        let plan = sample_features(&plan, list.len());
         let (mut shard, ranges) = shard(&plan, 1 << ranges);
         run(&mut shard, &ranges, &plan, &log, &schedule.cuts(&log), &picks)?;
     }
 }
 
 /// Events of one key: partition, time since the one before, and how far it is behind.
-fn crowd(steps: &[(u32, i64, i64)]) -> Vec<Event> {
+fn crowd(steps: &[(u32, i64, i64)]) -> Vec<ShardTestEvent> {
     let mut clock = 0;
     let mut offsets = [0u64; 3];
     let event = |(partition, step, back): &(u32, i64, i64)| {
@@ -156,7 +157,7 @@ fn crowd(steps: &[(u32, i64, i64)]) -> Vec<Event> {
         let ts = Timestamp(clock - back);
         let partition = *partition;
         let offset = *offset - 1;
-        Event { partition, offset, ts, key: Some(0), present: 0b111111, bad: 0, numbers, id: None }
+        ShardTestEvent { partition, offset, ts, key: Some(0), present: 0b111111, bad: 0, numbers, id: None }
     };
     steps.iter().map(event).collect()
 }
@@ -172,8 +173,8 @@ proptest! {
         schedule in schedules(), picks: [prop::sample::Index; 4],
     ) {
         let list = crowd(&steps);
-        let log = Log::new(&list);
-        let plan = some_of(&plan, list.len());
+        let log = ShardTestLog::new(&list);
+        let plan = sample_features(&plan, list.len());
         let (mut shard, ranges) = shard(&plan, 2);
         run(&mut shard, &ranges, &plan, &log, &schedule.cuts(&log), &picks)?;
     }
@@ -196,9 +197,9 @@ proptest! {
         let of = [Operator::Count, Operator::Max, Operator::LastN(3)];
         view.features.retain(|feature| of.contains(&feature.operator));
         // Reduce the columns to the statistics that these features need.
-        let plan = some_of(&plan(0, source(Span(slack * SECOND), Span(0)), vec![view]), 0);
+        let plan = sample_features(&plan(0, source(Span(slack * SECOND), Span(0)), vec![view]), 0);
         let list = crowd(&steps);
-        let log = Log::new(&list);
+        let log = ShardTestLog::new(&list);
         let (mut shard, ranges) = shard(&plan, 2);
         run(&mut shard, &ranges, &plan, &log, &schedule.cuts(&log), &picks)?;
     }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
-use featuregrid_actors::shard::Selection;
+use featuregrid_actors::shard::ResultSelection;
 use featuregrid_actors::window::AsOf;
 use featuregrid_protocol::key;
 use featuregrid_protocol::limits::LEASE_SUCCESSOR;
@@ -264,7 +264,7 @@ fn one(node: &Node, user: &str) -> GridRead {
     let plan = node.grid.plan();
     GridRead {
         index: plan.index,
-        selections: [Selection::whole(&plan, 0)].into(),
+        selections: [ResultSelection::whole(&plan, 0)].into(),
         sent: Arc::default(),
         entities: vec![Asked { key: key.into(), as_of: AsOf::Now { clock: clock::wall() } }],
         at_least: Default::default(),

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use featuregrid_actors::ownership::control::ActivationHistory;
-use featuregrid_actors::shard::Selection;
+use featuregrid_actors::shard::ResultSelection;
 use featuregrid_actors::window::AsOf;
 use featuregrid_oracle::{AsOf as OracleAsOf, Oracle, Record};
 use featuregrid_protocol::ids::PartitionId;
@@ -150,7 +150,7 @@ pub async fn compare(node: &Node, oracle: &mut Oracle, v: &OffsetVector) -> anyh
             for keys in keys.chunks(BATCH) {
                 let read = GridRead {
                     index,
-                    selections: [Selection::whole(&plan, at)].into(),
+                    selections: [ResultSelection::whole(&plan, at)].into(),
                     sent: Arc::default(),
                     entities: keys.iter().map(asked).collect(),
                     at_least: v.clone(),
@@ -169,7 +169,7 @@ pub async fn compare(node: &Node, oracle: &mut Oracle, v: &OffsetVector) -> anyh
                     check.value(
                         "instant",
                         &shown_instant(want.instant, want.edge),
-                        &shown_instant(got.instant, got.edge),
+                        &shown_instant(got.evaluation_time, got.edge),
                     );
                     for ((result, want), got) in view.results().zip(&want.readings).zip(&got.readings) {
                         check.reading(result, want, got);

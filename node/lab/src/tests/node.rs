@@ -3,7 +3,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use featuregrid_actors::shard::Selection;
+use featuregrid_actors::shard::ResultSelection;
 use featuregrid_actors::window::AsOf;
 use featuregrid_protocol::ids::{ControlIndex, PartitionId, SourceId};
 use featuregrid_protocol::key;
@@ -101,7 +101,7 @@ fn read_u1(v: OffsetVector, deadline: Instant) -> GridRead {
     let as_of = AsOf::At(featuregrid_protocol::time::Timestamp(1_767_225_600_000_000));
     GridRead {
         index: ControlIndex(0),
-        selections: [Selection { view: 0, results: [0].into() }].into(),
+        selections: [ResultSelection { view: 0, results: [0].into() }].into(),
         sent: Arc::default(),
         entities: vec![Asked { key: bytes.into(), as_of }],
         at_least: v,

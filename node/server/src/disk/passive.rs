@@ -9,7 +9,7 @@ use std::os::unix::fs::FileExt as _;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use featuregrid_actors::shard::PassiveStore;
+use featuregrid_actors::shard::EvictionStore;
 use redb::{Builder, Database, ReadableDatabase as _, StorageBackend, TableDefinition};
 
 use crate::clock;
@@ -40,7 +40,7 @@ struct PassiveFile {
 
 impl PassiveFolder {
     /// Creates an empty eviction file.
-    pub fn open(&self, metrics: Arc<Metrics>) -> io::Result<Box<dyn PassiveStore>> {
+    pub fn open(&self, metrics: Arc<Metrics>) -> io::Result<Box<dyn EvictionStore>> {
         let path = self.path.join(format!("passive-{}", crate::object_store::local::hex(&crate::entropy::bytes())));
         let file = OpenOptions::new().read(true).write(true).create_new(true).open(&path)?;
         // Unlink it now, so that the space is freed however the process exits.
@@ -56,7 +56,7 @@ impl PassiveFile {
     }
 }
 
-impl PassiveStore for PassiveFile {
+impl EvictionStore for PassiveFile {
     fn has_room(&mut self) -> bool {
         self.bytes < self.folder.bytes && super::free_bytes(&self.folder.path).is_ok_and(|free| free > FREE_BYTES_MIN)
     }

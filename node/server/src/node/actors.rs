@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 
 use featuregrid_actors::host::supervisor::SupervisorMessage;
 use featuregrid_actors::host::{ActorSupervisor, ShardActor, ShardArguments, ShardHandle, SupervisedChild};
-use featuregrid_actors::shard::Bound;
+use featuregrid_actors::shard::MemoryBound;
 use featuregrid_protocol::range::RangeId;
 use parking_lot::Mutex;
 use ractor::{ActorCell, ActorRef, SpawnErr};
@@ -103,7 +103,7 @@ impl Needs {
     }
 
     /// A shard's share of memory and disk; `None` if eviction is disabled or its file cannot be created.
-    fn bound(&self) -> Option<Bound> {
+    fn bound(&self) -> Option<MemoryBound> {
         let PassiveFolder { path, bytes } = self.passive.clone()?;
         let shards = self.shards();
         let folder = PassiveFolder { path, bytes: bytes / shards as u64 };
@@ -112,7 +112,7 @@ impl Needs {
             tracing::warn!(%error, advice, "cannot create the file for evicted entities");
         });
         let bytes = self.around.memory_budget / 100 * PASSIVATED_PERCENT / shards;
-        opened.ok().map(|store| Bound { bytes, store })
+        opened.ok().map(|store| MemoryBound { bytes, store })
     }
 
     /// Starts or restarts a shard.

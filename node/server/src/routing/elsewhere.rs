@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use featuregrid_actors::host::RangePages;
-use featuregrid_actors::shard::{ActorFacts, BusyKey};
+use featuregrid_actors::shard::{ActorFacts, HotKey};
 use featuregrid_protocol::client::UnresponsiveNodes;
 use featuregrid_protocol::ids::{ControlIndex, NodeId, ViewId};
 use featuregrid_protocol::key::KeyHash;
@@ -196,7 +196,7 @@ impl Grid {
 
     /// The busiest keys of every range, as its owner has seen them; ranges without any are left out, as are those of nodes that do
     /// not answer.
-    pub async fn busy(&self) -> BTreeMap<RangeId, Vec<BusyKey>> {
+    pub async fn busy(&self) -> BTreeMap<RangeId, Vec<HotKey>> {
         let mut busy = self.busy_here().await;
         let Some(elsewhere) = &self.elsewhere else { return busy };
         let away = RangeId::split_evenly(self.ranges()).into_iter();

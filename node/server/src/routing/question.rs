@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use featuregrid_actors::host::{OwnedPage, RangePages};
-use featuregrid_actors::shard::{ActorFacts, BusyKey, Selection, ViewReading};
+use featuregrid_actors::shard::{ActorFacts, HotKey, ResultSelection, ViewReading};
 use featuregrid_actors::window::AsOf;
 use featuregrid_protocol::codec::StoredRecord;
 use featuregrid_protocol::ids::{ControlIndex, ViewId};
@@ -63,7 +63,7 @@ pub enum Reply {
     /// Some pages, and whether there are more.
     Pages(RangePages, bool),
     /// By range; ranges without any are left out.
-    Busy(BTreeMap<RangeId, Vec<BusyKey>>),
+    Busy(BTreeMap<RangeId, Vec<HotKey>>),
     Refused(ReadError),
 }
 
@@ -82,7 +82,7 @@ impl StoredRecord for Reply {
 impl Wanted {
     /// The part of a read that covers the given entities.
     pub(super) fn of(read: &GridRead, rows: &[usize], accepts: Accepts) -> Self {
-        let selection = |it: &Selection| (it.view, it.results.to_vec());
+        let selection = |it: &ResultSelection| (it.view, it.results.to_vec());
         let entity = |row: &usize| (read.entities[*row].key.to_vec(), read.entities[*row].as_of);
         Self {
             selections: read.selections.iter().map(selection).collect(),
@@ -95,7 +95,7 @@ impl Wanted {
     }
 
     fn read(self, index: ControlIndex) -> (GridRead, Accepts) {
-        let selection = |(view, results): (usize, Vec<usize>)| Selection { view, results: results.into() };
+        let selection = |(view, results): (usize, Vec<usize>)| ResultSelection { view, results: results.into() };
         let read = GridRead {
             index,
             selections: self.selections.into_iter().map(selection).collect(),
@@ -154,7 +154,7 @@ impl Grid {
         answered.unwrap_or_else(Reply::Refused)
     }
 
-    pub(super) async fn busy_here(&self) -> BTreeMap<RangeId, Vec<BusyKey>> {
+    pub(super) async fn busy_here(&self) -> BTreeMap<RangeId, Vec<HotKey>> {
         self.statuses().await.into_iter().flat_map(|status| status.busy).collect()
     }
 

@@ -29,7 +29,7 @@ pub(super) async fn show(node: &Node, request: &v1::GetActorRequest) -> Result<v
         let facts = node.grid.inspect(plan.index, view, Arc::from(bytes)).await.map_err(refused)?;
         reply.views.push(of_view(&plan, named, &facts));
         // Inspecting the first view loads the whole entity back into memory.
-        reply.passivated |= facts.is_passive;
+        reply.passivated |= facts.is_evicted;
         reply.range = facts.range.to_string();
         reply.epoch = node.epochs(std::iter::once(facts.range)).first().copied().unwrap_or_default();
         reply.control_index = facts.index.0;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use featuregrid_actors::ownership::placement::MemberIntent;
-use featuregrid_actors::shard::BusyKey;
+use featuregrid_actors::shard::HotKey;
 use featuregrid_protocol::ids::NodeId;
 use featuregrid_protocol::key;
 use featuregrid_protocol::range::RangeId;
@@ -34,7 +34,7 @@ pub(super) fn members(node: &Node) -> v1::GetMembersResponse {
     v1::GetMembersResponse { members: all(node).into_iter().map(member).collect() }
 }
 
-fn busy_key(busy: &BusyKey) -> v1::BusyKey {
+fn busy_key(busy: &HotKey) -> v1::BusyKey {
     v1::BusyKey { parts: key::parts(&busy.key), per_mille: busy.per_mille }
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use featuregrid_actors::decode::{DeadReason, RawRecord, RecordDecoder, RecordOutcome};
-use featuregrid_actors::shard::Selection;
+use featuregrid_actors::shard::ResultSelection;
 use featuregrid_actors::window::AsOf;
 use featuregrid_protocol::ids::{PartitionId, SourceId};
 use featuregrid_protocol::key;
@@ -29,7 +29,7 @@ use crate::routing::{Asked, GridRead, ReadError};
 
 /// The selected results and the request values of a view.
 struct Selected {
-    selection: Selection,
+    selection: ResultSelection,
     sent: TypedRequestColumns,
 }
 
@@ -158,7 +158,7 @@ async fn read(
     let mut afters = Vec::new();
     for (key, group) in groups {
         let asked = |at| Asked { key: Arc::clone(key), as_of: AsOf::At(at) };
-        let (group, sent): (Vec<Selection>, Vec<TypedRequestColumns>) =
+        let (group, sent): (Vec<ResultSelection>, Vec<TypedRequestColumns>) =
             group.into_iter().map(|Selected { selection, sent }| (selection, sent)).unzip();
         let read = GridRead {
             index: plan.index,

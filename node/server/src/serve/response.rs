@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use featuregrid_actors::shard::Selection;
+use featuregrid_actors::shard::ResultSelection;
 use featuregrid_protocol::plan::{Plan, ServiceResult};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::Timestamp;
@@ -22,12 +22,12 @@ pub(super) fn response(
     node: &Node,
     plan: &Plan,
     wanted: &Wanted,
-    selections: &[Selection],
+    selections: &[ResultSelection],
     answers: &[Vec<Answer>],
 ) -> v1::GetFeaturesResponse {
     let places = wanted.results.iter().filter_map(|ServiceResult { view, result }| {
         let selection = selections.iter().position(|selection| selection.view == *view)?;
-        Some((selection, selections[selection].place(*result)?, plan.views[*view].results().nth(*result)?))
+        Some((selection, selections[selection].index_of(*result)?, plan.views[*view].results().nth(*result)?))
     });
     let places: Vec<(usize, usize, &str)> = places.collect();
     let mut columns: Vec<Column> = places.iter().map(|_| Column::with_capacity(answers.len())).collect();
@@ -53,7 +53,7 @@ pub(super) fn response(
     let features = features.collect();
     let mut tokens = Tokens::default();
     let mut columns = Vec::new();
-    for (column, Selection { view, .. }) in selections.iter().enumerate() {
+    for (column, ResultSelection { view, .. }) in selections.iter().enumerate() {
         let readings = || answers.iter().map(|views| &views[column].0);
         let places: Vec<u32> = answers.iter().map(|views| tokens.place(&views[column].1)).collect();
         // Staleness depends only on the token, and entities share a few tokens: compute it once per token.
@@ -65,7 +65,7 @@ pub(super) fn response(
         let staleness = one_for_all(staleness.collect());
         columns.push(v1::ViewColumn {
             view: plan.views[*view].name.clone(),
-            effective_instants_micros: readings().map(|reading| reading.instant.0).collect(),
+            effective_instants_micros: readings().map(|reading| reading.evaluation_time.0).collect(),
             newest_events_micros: readings().map(|reading| reading.newest_event.unwrap_or(Timestamp::MIN).0).collect(),
             epochs: node.epochs(readings().map(|reading| reading.range)),
             tokens: places,

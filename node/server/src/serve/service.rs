@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use featuregrid_actors::shard::Selection;
+use featuregrid_actors::shard::ResultSelection;
 use featuregrid_actors::window::AsOf;
 use featuregrid_protocol::key;
 use featuregrid_protocol::limits::{KEY_PART_BYTES_MAX, READ_ENTITIES_MAX};
@@ -98,7 +98,7 @@ impl Service {
         deadline: Instant,
     ) -> Result<v1::GetFeaturesResponse, Status> {
         let wanted = Wanted::of(plan, &request.views, &request.service)?;
-        let selections: Arc<[Selection]> = wanted.selections().into();
+        let selections: Arc<[ResultSelection]> = wanted.selections().into();
         let clock = clock::wall();
         let keys = keys(plan, &selections, &request.entities)?;
         let sent = sent(plan, &selections, request.entities.len(), &request.request)?;
@@ -137,7 +137,7 @@ fn ended<T>(answer: &Result<T, Status>) -> Ended {
 }
 
 /// Canonical key bytes of the entities asked for.
-fn keys(plan: &Plan, selections: &[Selection], entities: &[v1::EntityKey]) -> Result<Vec<Arc<[u8]>>, Status> {
+fn keys(plan: &Plan, selections: &[ResultSelection], entities: &[v1::EntityKey]) -> Result<Vec<Arc<[u8]>>, Status> {
     if entities.len() > READ_ENTITIES_MAX {
         let message =
             format!("the request has {} entities; the limit is {READ_ENTITIES_MAX}: split it", entities.len());
@@ -172,7 +172,7 @@ fn keys(plan: &Plan, selections: &[Selection], entities: &[v1::EntityKey]) -> Re
 /// The request values of a call, for each selection.
 pub(super) fn sent(
     plan: &Plan,
-    selections: &[Selection],
+    selections: &[ResultSelection],
     entities: usize,
     columns: &[v1::RequestColumn],
 ) -> Result<Arc<[TypedRequestColumns]>, Status> {

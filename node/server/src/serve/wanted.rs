@@ -1,6 +1,6 @@
 //! Resolves the view, feature and service names of a request to results, in reply order.
 
-use featuregrid_actors::shard::Selection;
+use featuregrid_actors::shard::ResultSelection;
 use featuregrid_protocol::plan::{Plan, ServiceResult};
 use thiserror::Error;
 use tonic::Status;
@@ -70,7 +70,7 @@ impl Wanted {
     }
 
     /// Groups the results by view, in request order and without duplicates.
-    pub(super) fn selections(&self) -> Vec<Selection> {
+    pub(super) fn selections(&self) -> Vec<ResultSelection> {
         let mut of: Vec<(usize, Vec<usize>)> = Vec::new();
         for ServiceResult { view, result } in &self.results {
             match of.iter_mut().find(|(known, _)| known == view) {
@@ -79,7 +79,7 @@ impl Wanted {
                 None => of.push((*view, vec![*result])),
             }
         }
-        of.into_iter().map(|(view, results)| Selection { view, results: results.into() }).collect()
+        of.into_iter().map(|(view, results)| ResultSelection { view, results: results.into() }).collect()
     }
 }
 

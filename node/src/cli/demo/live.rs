@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use featuregrid_actors::shard::Selection;
+use featuregrid_actors::shard::ResultSelection;
 use featuregrid_actors::window::AsOf;
 use featuregrid_lab::demo::append;
 use featuregrid_lab::demo::play::{Pace, Player};
@@ -141,7 +141,7 @@ async fn second(node: &Node, shown: &Shown, rate: u64) -> anyhow::Result<Second>
     let view = plan.view_index(shown.view).context("the view of the demo is missing")?;
     let read = GridRead {
         index: plan.index,
-        selections: [Selection::whole(&plan, view)].into(),
+        selections: [ResultSelection::whole(&plan, view)].into(),
         sent: Arc::default(),
         entities: entities.collect(),
         at_least: OffsetVector::default(),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use featuregrid_actors::shard::Selection;
+use featuregrid_actors::shard::ResultSelection;
 use featuregrid_actors::window::AsOf;
 use featuregrid_lab::demo::{append, verify};
 use featuregrid_oracle::Oracle;
@@ -132,7 +132,7 @@ async fn append_one_by_one(node: &Node, records: &mut dyn Records) -> anyhow::Re
         let plan = node.grid.plan();
         let read = GridRead {
             index: plan.index,
-            selections: [Selection::whole(&plan, 0)].into(),
+            selections: [ResultSelection::whole(&plan, 0)].into(),
             sent: Arc::default(),
             entities: vec![Asked { key: bytes.into(), as_of: AsOf::Now { clock: clock::wall() } }],
             at_least,

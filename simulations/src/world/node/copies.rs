@@ -5,7 +5,7 @@ use std::sync::Arc;
 use featuregrid_actors::ownership::engine::IdleAdvanceError;
 use featuregrid_actors::ownership::{CommitError, EncodedSnapshot, RangeRole};
 use featuregrid_actors::ports::MonotonicTime;
-use featuregrid_actors::shard::{Progress, Shard};
+use featuregrid_actors::shard::{ScanProgress, Shard};
 use featuregrid_actors::snapshot::compaction::base_is_due;
 use featuregrid_actors::snapshot::{self};
 use featuregrid_protocol::manifest::Manifest;
@@ -95,7 +95,7 @@ impl Node {
         copy.restoring = None;
         if self.shard.is_none() {
             let mut shard = Shard::new(Arc::clone(&history.latest().plan));
-            history.iter().for_each(|activation| shard.remember(Arc::clone(&activation.plan)));
+            history.iter().for_each(|activation| shard.register_plan(Arc::clone(&activation.plan)));
             self.shard = Some(shard);
         }
         let Some(shard) = &mut self.shard else { return };
@@ -166,10 +166,10 @@ impl Node {
     fn snapshot(&mut self, range: RangeId) -> Option<EncodedSnapshot> {
         let since = self.since(range);
         let shard = self.shard.as_mut()?;
-        shard.give_up_walk(range);
-        shard.begin_walk(range, since.as_ref())?;
-        while shard.walk(range, usize::MAX) == Some(Progress::More) {}
-        let state = shard.take_walk(range)?.into_snapshot();
+        shard.abort_scan(range);
+        shard.begin_scan(range, since.as_ref())?;
+        while shard.scan(range, usize::MAX) == Some(ScanProgress::More) {}
+        let state = shard.take_scan(range)?.into_snapshot();
         EncodedSnapshot::of(&state).ok()
     }
 
@@ -201,10 +201,10 @@ impl Node {
     fn walk(&mut self, around: &mut Around<'_>, range: RangeId) {
         let words = self.random.between(1, 400) as usize;
         let Some(shard) = &mut self.shard else { return };
-        if shard.walk(range, words) != Some(Progress::Done) {
+        if shard.scan(range, words) != Some(ScanProgress::Done) {
             return;
         }
-        let Some(walked) = shard.take_walk(range) else { return };
+        let Some(walked) = shard.take_scan(range) else { return };
         if let Some(copy) = self.copies.get_mut(&range) {
             copy.walking = false;
         }
@@ -240,7 +240,7 @@ impl Node {
             return;
         }
         let since = self.since(range);
-        let begun = self.shard.as_mut().is_some_and(|shard| shard.begin_walk(range, since.as_ref()).is_some());
+        let begun = self.shard.as_mut().is_some_and(|shard| shard.begin_scan(range, since.as_ref()).is_some());
         if let Some(copy) = self.copies.get_mut(&range) {
             copy.walking = begun;
         }

@@ -167,7 +167,7 @@ async fn ask(
 ) -> Result<(Timestamp, Vec<Vec<Vec<Answer>>>), ReadError> {
     let clock = clock::wall();
     let answers = read(node, index, question, AsOf::Now { clock }, deadline).await?;
-    let instants = answers.iter().flatten().flatten().map(|(reading, _)| reading.instant);
+    let instants = answers.iter().flatten().flatten().map(|(reading, _)| reading.evaluation_time);
     match instants.max().filter(|furthest| *furthest > clock) {
         None => Ok((clock, answers)),
         Some(furthest) => Ok((furthest, read(node, index, question, AsOf::At(furthest), deadline).await?)),

@@ -33,7 +33,7 @@ pub(super) fn encode(question: &Question<'_>, answers: &[Vec<Vec<Answer>>]) -> S
         let place = |group: usize| {
             let selections = &question.groups[group].selections;
             let column = selections.iter().position(|selection| selection.view == wanted.view)?;
-            Some((group, column, selections[column].place(wanted.result)?))
+            Some((group, column, selections[column].index_of(wanted.result)?))
         };
         let Some((group, column, place)) = (0..question.groups.len()).find_map(place) else { continue };
         let rows = || answers[group].iter().map(|views| &views[column].0);

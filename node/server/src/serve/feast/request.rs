@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::http::StatusCode;
-use featuregrid_actors::shard::Selection;
+use featuregrid_actors::shard::ResultSelection;
 use featuregrid_protocol::key;
 use featuregrid_protocol::limits::{FEAST_VALUES_MAX, KEY_PART_BYTES_MAX, READ_ENTITIES_MAX, SERVICE_ENTRIES_MAX};
 use featuregrid_protocol::plan::{Plan, ServiceResult, ViewPlan};
@@ -48,7 +48,7 @@ pub(super) struct Question<'a> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Group {
     /// The selected results of each view.
-    pub(super) selections: Vec<Selection>,
+    pub(super) selections: Vec<ResultSelection>,
     /// The request values of each view.
     pub(super) sent: Vec<TypedRequestColumns>,
     /// Canonical key bytes, one for each row.

@@ -61,7 +61,7 @@ fn views_with_the_same_keys_are_read_together() {
     let of = |view, results: &[&str]| {
         let view = plan.view_index(view).unwrap();
         let results = results.iter().map(|result| plan.views[view].result_index(result).unwrap()).collect();
-        Selection { view, results }
+        ResultSelection { view, results }
     };
     let spend = of("spend", &["total_1h", "total_24h"]);
     let users = Group {

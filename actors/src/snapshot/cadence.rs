@@ -19,11 +19,11 @@ use crate::ports::MonotonicTime;
 const ALARM_INTERVALS: i64 = 3;
 
 #[derive(Clone, Debug)]
-pub struct Cadence {
+pub struct SnapshotScheduler {
     interval: Span,
     /// The number of log records after which a range is due regardless of time.
     records: u64,
-    turns: BTreeMap<RangeId, Turn>,
+    schedules: BTreeMap<RangeId, RangeSchedule>,
     /// When the node's record is due.
     record_due: MonotonicTime,
     /// When the pending write of the node record started.
@@ -31,20 +31,20 @@ pub struct Cadence {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Turn {
+struct RangeSchedule {
     due: MonotonicTime,
     /// The earliest time for a retry after a failure.
-    rests: MonotonicTime,
+    retry_at: MonotonicTime,
     /// When the running attempt started.
     begun: Option<MonotonicTime>,
     /// When the latest durable state was captured; `applied` is the record count at that time.
     durable: MonotonicTime,
     applied: u64,
-    /// The value of [`Turn::applied`] if the running attempt succeeds.
+    /// The value of [`RangeSchedule::applied`] if the running attempt succeeds.
     applied_next: u64,
 }
 
-impl Turn {
+impl RangeSchedule {
     /// Completes an attempt and schedules the next one an interval later.
     fn done(&mut self, now: MonotonicTime, begun: MonotonicTime, interval: Span) {
         self.applied = self.applied_next;
@@ -54,81 +54,83 @@ impl Turn {
 }
 
 /// Evenly spaced times within the next interval, the last at its end.
-fn spread(now: MonotonicTime, interval: Span, turns: usize) -> impl Iterator<Item = MonotonicTime> {
-    let apart = interval.0 / turns.max(1) as i64;
+fn spread(now: MonotonicTime, interval: Span, schedules: usize) -> impl Iterator<Item = MonotonicTime> {
+    let apart = interval.0 / schedules.max(1) as i64;
     (1..).map(move |place| now + Span(apart * place))
 }
 
-impl Cadence {
+impl SnapshotScheduler {
     /// Each range is due once per `interval` and once per `records` log records.
     #[must_use]
     pub fn new(interval: Span, records: u64) -> Self {
-        Self { interval, records, turns: BTreeMap::new(), record_due: MonotonicTime::MIN, recording: None }
+        Self { interval, records, schedules: BTreeMap::new(), record_due: MonotonicTime::MIN, recording: None }
     }
 
     /// Adds newly owned ranges. `applied` is the number of log records applied so far.
-    pub fn own(&mut self, now: MonotonicTime, applied: u64, ranges: impl ExactSizeIterator<Item = RangeId>) {
+    pub fn add_ranges(&mut self, now: MonotonicTime, applied: u64, ranges: impl ExactSizeIterator<Item = RangeId>) {
         // Transferred ranges arrive one by one; they must not keep postponing the node record.
-        if self.turns.is_empty() {
+        if self.schedules.is_empty() {
             self.record_due = now + self.interval;
         }
         for (due, range) in spread(now, self.interval, ranges.len()).zip(ranges) {
-            let turn = Turn { due, rests: now, begun: None, durable: now, applied, applied_next: applied };
-            self.turns.insert(range, turn);
+            let schedule =
+                RangeSchedule { due, retry_at: now, begun: None, durable: now, applied, applied_next: applied };
+            self.schedules.insert(range, schedule);
         }
     }
 
     /// Changes the interval and spreads the snapshots over it again.
     pub fn set_interval(&mut self, now: MonotonicTime, interval: Span) {
         (self.interval, self.record_due) = (interval, now + interval);
-        for (due, turn) in spread(now, interval, self.turns.len()).zip(self.turns.values_mut()) {
-            turn.due = due;
+        for (due, schedule) in spread(now, interval, self.schedules.len()).zip(self.schedules.values_mut()) {
+            schedule.due = due;
         }
     }
 
-    pub fn disown(&mut self, range: RangeId) {
-        self.turns.remove(&range);
+    pub fn remove_range(&mut self, range: RangeId) {
+        self.schedules.remove(&range);
     }
 
     /// Makes all ranges and the node record due now.
-    pub fn hurry(&mut self, now: MonotonicTime) {
-        self.turns.values_mut().for_each(|turn| turn.due = turn.due.min(now));
+    pub fn make_all_due(&mut self, now: MonotonicTime) {
+        self.schedules.values_mut().for_each(|schedule| schedule.due = schedule.due.min(now));
         self.record_due = self.record_due.min(now);
     }
 
     /// Returns the next due range and marks it as running. `applied` is the number of log records applied so far.
     pub fn begin(&mut self, now: MonotonicTime, applied: u64) -> Option<RangeId> {
-        if self.under_way() >= SNAPSHOT_SCANS_MAX {
+        if self.in_progress() >= SNAPSHOT_SCANS_MAX {
             return None;
         }
         let records = self.records;
-        let is_due =
-            |turn: &Turn| turn.rests <= now && (turn.due <= now || applied.saturating_sub(turn.applied) >= records);
-        let waiting = self.turns.iter_mut().filter(|(_, turn)| turn.begun.is_none() && is_due(turn));
-        let (range, turn) = waiting.min_by_key(|(range, turn)| (turn.due, **range))?;
-        (turn.begun, turn.applied_next) = (Some(now), applied);
+        let is_due = |schedule: &RangeSchedule| {
+            schedule.retry_at <= now && (schedule.due <= now || applied.saturating_sub(schedule.applied) >= records)
+        };
+        let waiting = self.schedules.iter_mut().filter(|(_, schedule)| schedule.begun.is_none() && is_due(schedule));
+        let (range, schedule) = waiting.min_by_key(|(range, schedule)| (schedule.due, **range))?;
+        (schedule.begun, schedule.applied_next) = (Some(now), applied);
         Some(*range)
     }
 
     /// Records the outcome of an attempt.
-    pub fn ended(&mut self, now: MonotonicTime, range: RangeId, is_durable: bool) {
-        let Some(turn) = self.turns.get_mut(&range) else { return };
-        let Some(begun) = turn.begun.take() else { return };
+    pub fn finish(&mut self, now: MonotonicTime, range: RangeId, is_durable: bool) {
+        let Some(schedule) = self.schedules.get_mut(&range) else { return };
+        let Some(begun) = schedule.begun.take() else { return };
         if is_durable {
-            turn.durable = begun;
-            turn.done(now, begun, self.interval);
+            schedule.durable = begun;
+            schedule.done(now, begun, self.interval);
         } else {
-            turn.rests = now + SNAPSHOT_RETRY_AFTER.min(self.interval);
-            turn.due = turn.rests;
+            schedule.retry_at = now + SNAPSHOT_RETRY_AFTER.min(self.interval);
+            schedule.due = schedule.retry_at;
         }
     }
 
     /// Ends an attempt for a range without new rows; the node record advances it.
-    pub fn was_quiet(&mut self, now: MonotonicTime, range: RangeId) {
-        if let Some(turn) = self.turns.get_mut(&range)
-            && let Some(begun) = turn.begun.take()
+    pub fn finish_idle(&mut self, now: MonotonicTime, range: RangeId) {
+        if let Some(schedule) = self.schedules.get_mut(&range)
+            && let Some(begun) = schedule.begun.take()
         {
-            turn.done(now, begun, self.interval);
+            schedule.done(now, begun, self.interval);
         }
     }
 
@@ -142,30 +144,30 @@ impl Cadence {
     }
 
     /// Ends the write of the node record: `ranges` are durable as of its start. `None` means that it failed.
-    pub fn recorded(&mut self, now: MonotonicTime, ranges: Option<&[RangeId]>) {
+    pub fn finish_record(&mut self, now: MonotonicTime, ranges: Option<&[RangeId]>) {
         let Some(begun) = self.recording.take() else { return };
         self.record_due = now + ranges.map_or(SNAPSHOT_RETRY_AFTER.min(self.interval), |_| self.interval);
         for range in ranges.unwrap_or_default() {
-            if let Some(turn) = self.turns.get_mut(range) {
-                turn.durable = turn.durable.max(begun);
+            if let Some(schedule) = self.schedules.get_mut(range) {
+                schedule.durable = schedule.durable.max(begun);
             }
         }
     }
 
     #[must_use]
-    pub fn under_way(&self) -> usize {
-        self.turns.values().filter(|turn| turn.begun.is_some()).count()
+    pub fn in_progress(&self) -> usize {
+        self.schedules.values().filter(|schedule| schedule.begun.is_some()).count()
     }
 
     /// The age of the oldest durable state, a lower bound for the replay after a crash.
     #[must_use]
     pub fn oldest(&self, now: MonotonicTime) -> Span {
-        self.turns.values().map(|turn| now - turn.durable).max().unwrap_or(Span(0))
+        self.schedules.values().map(|schedule| now - schedule.durable).max().unwrap_or(Span(0))
     }
 
     /// Whether a range has had no snapshot for `ALARM_INTERVALS` intervals.
     #[must_use]
-    pub fn is_alarming(&self, now: MonotonicTime) -> bool {
+    pub fn is_overdue(&self, now: MonotonicTime) -> bool {
         self.oldest(now).0 > self.interval.0.saturating_mul(ALARM_INTERVALS)
     }
 }
@@ -182,85 +184,85 @@ mod tests {
 
     #[test]
     fn snapshots_are_spread_over_the_interval() {
-        let mut cadence = Cadence::new(INTERVAL, u64::MAX);
-        cadence.own(at(0), 0, RangeId::split_evenly(64).into_iter());
+        let mut scheduler = SnapshotScheduler::new(INTERVAL, u64::MAX);
+        scheduler.add_ranges(at(0), 0, RangeId::split_evenly(64).into_iter());
         let mut begun = Vec::new();
         for second in 1..=192 {
-            while let Some(range) = cadence.begin(at(second), 0) {
+            while let Some(range) = scheduler.begin(at(second), 0) {
                 begun.push((second, range.index()));
-                cadence.ended(at(second), range, true);
+                scheduler.finish(at(second), range, true);
             }
         }
         let expected: Vec<(i64, usize)> = (1..=192).map(|second| (second, (second as usize - 1) % 64)).collect();
         assert_eq!(begun, expected);
-        assert!(!cadence.is_alarming(at(192)));
+        assert!(!scheduler.is_overdue(at(192)));
     }
 
     #[test]
     fn unavailable_store_blocks_new_attempts() {
-        let mut cadence = Cadence::new(INTERVAL, u64::MAX);
-        cadence.own(at(0), 0, RangeId::split_evenly(16).into_iter());
-        let begun: Vec<RangeId> = std::iter::from_fn(|| cadence.begin(at(100), 0)).collect();
-        assert_eq!((begun.len(), cadence.under_way()), (SNAPSHOT_SCANS_MAX, SNAPSHOT_SCANS_MAX));
-        assert!(!cadence.is_alarming(at(192)));
-        assert!(cadence.is_alarming(at(193)));
+        let mut scheduler = SnapshotScheduler::new(INTERVAL, u64::MAX);
+        scheduler.add_ranges(at(0), 0, RangeId::split_evenly(16).into_iter());
+        let begun: Vec<RangeId> = std::iter::from_fn(|| scheduler.begin(at(100), 0)).collect();
+        assert_eq!((begun.len(), scheduler.in_progress()), (SNAPSHOT_SCANS_MAX, SNAPSHOT_SCANS_MAX));
+        assert!(!scheduler.is_overdue(at(192)));
+        assert!(scheduler.is_overdue(at(193)));
         for range in &begun {
-            cadence.ended(at(200), *range, false);
+            scheduler.finish(at(200), *range, false);
         }
         // Those that failed come after the ones that have waited longer.
-        let next: Vec<RangeId> = std::iter::from_fn(|| cadence.begin(at(201), 0)).collect();
+        let next: Vec<RangeId> = std::iter::from_fn(|| scheduler.begin(at(201), 0)).collect();
         assert!(next.iter().all(|range| !begun.contains(range)));
         for range in next {
-            cadence.ended(at(201), range, true);
+            scheduler.finish(at(201), range, true);
         }
-        cadence.disown(begun[0]);
-        let again: Vec<RangeId> = std::iter::from_fn(|| cadence.begin(at(202), 0)).collect();
+        scheduler.remove_range(begun[0]);
+        let again: Vec<RangeId> = std::iter::from_fn(|| scheduler.begin(at(202), 0)).collect();
         assert!(!again.contains(&begun[0]));
-        assert_eq!(cadence.oldest(at(202)), Span::seconds(202));
+        assert_eq!(scheduler.oldest(at(202)), Span::seconds(202));
     }
 
     #[test]
     fn idle_ranges_are_as_old_as_the_node_record() {
-        let mut cadence = Cadence::new(INTERVAL, u64::MAX);
+        let mut scheduler = SnapshotScheduler::new(INTERVAL, u64::MAX);
         let ranges = RangeId::split_evenly(2);
-        cadence.own(at(0), 0, ranges.iter().copied());
+        scheduler.add_ranges(at(0), 0, ranges.iter().copied());
         for second in [32, 64] {
-            let range = cadence.begin(at(second), 0).unwrap();
-            cadence.was_quiet(at(second), range);
+            let range = scheduler.begin(at(second), 0).unwrap();
+            scheduler.finish_idle(at(second), range);
         }
-        assert_eq!((cadence.under_way(), cadence.oldest(at(64))), (0, INTERVAL));
-        assert!(!cadence.begin_record(at(63)) && cadence.begin_record(at(64)) && !cadence.begin_record(at(65)));
-        cadence.recorded(at(66), Some(&ranges));
-        assert_eq!(cadence.oldest(at(66)), Span::seconds(2));
-        assert!(!cadence.begin_record(at(129)) && cadence.begin_record(at(130)));
+        assert_eq!((scheduler.in_progress(), scheduler.oldest(at(64))), (0, INTERVAL));
+        assert!(!scheduler.begin_record(at(63)) && scheduler.begin_record(at(64)) && !scheduler.begin_record(at(65)));
+        scheduler.finish_record(at(66), Some(&ranges));
+        assert_eq!(scheduler.oldest(at(66)), Span::seconds(2));
+        assert!(!scheduler.begin_record(at(129)) && scheduler.begin_record(at(130)));
         // A failed write is retried soon and does not reduce the age.
-        cadence.recorded(at(131), None);
-        assert_eq!(cadence.oldest(at(131)), Span::seconds(67));
-        assert!(cadence.begin_record(at(132)));
+        scheduler.finish_record(at(131), None);
+        assert_eq!(scheduler.oldest(at(131)), Span::seconds(67));
+        assert!(scheduler.begin_record(at(132)));
     }
 
     #[test]
     fn make_all_due_starts_snapshots_immediately() {
-        let mut cadence = Cadence::new(INTERVAL, u64::MAX);
-        cadence.own(at(0), 0, RangeId::split_evenly(2).into_iter());
-        assert_eq!(cadence.begin(at(1), 0), None);
-        cadence.hurry(at(1));
-        assert!(cadence.begin(at(1), 0).is_some() && cadence.begin(at(1), 0).is_some());
+        let mut scheduler = SnapshotScheduler::new(INTERVAL, u64::MAX);
+        scheduler.add_ranges(at(0), 0, RangeId::split_evenly(2).into_iter());
+        assert_eq!(scheduler.begin(at(1), 0), None);
+        scheduler.make_all_due(at(1));
+        assert!(scheduler.begin(at(1), 0).is_some() && scheduler.begin(at(1), 0).is_some());
     }
 
     #[test]
     fn record_limit_triggers_an_early_snapshot() {
-        let mut cadence = Cadence::new(INTERVAL, 1_000);
-        cadence.own(at(0), 500, RangeId::split_evenly(1).into_iter());
-        assert_eq!(cadence.begin(at(1), 1_499), None);
-        let range = cadence.begin(at(1), 1_500).unwrap();
-        cadence.ended(at(2), range, false);
-        assert_eq!(cadence.begin(at(2), 2_000), None, "a retry waits for the backoff");
-        assert_eq!(cadence.begin(at(3), 2_000), Some(range));
-        cadence.ended(at(4), range, true);
-        assert_eq!((cadence.begin(at(4), 2_999), cadence.begin(at(4), 3_000)), (None, Some(range)));
-        cadence.ended(at(5), range, true);
-        assert_eq!(cadence.begin(at(67), 3_001), None);
-        assert_eq!(cadence.begin(at(68), 3_001), Some(range), "an interval after the last one began");
+        let mut scheduler = SnapshotScheduler::new(INTERVAL, 1_000);
+        scheduler.add_ranges(at(0), 500, RangeId::split_evenly(1).into_iter());
+        assert_eq!(scheduler.begin(at(1), 1_499), None);
+        let range = scheduler.begin(at(1), 1_500).unwrap();
+        scheduler.finish(at(2), range, false);
+        assert_eq!(scheduler.begin(at(2), 2_000), None, "a retry waits for the backoff");
+        assert_eq!(scheduler.begin(at(3), 2_000), Some(range));
+        scheduler.finish(at(4), range, true);
+        assert_eq!((scheduler.begin(at(4), 2_999), scheduler.begin(at(4), 3_000)), (None, Some(range)));
+        scheduler.finish(at(5), range, true);
+        assert_eq!(scheduler.begin(at(67), 3_001), None);
+        assert_eq!(scheduler.begin(at(68), 3_001), Some(range), "an interval after the last one began");
     }
 }

@@ -1,4 +1,4 @@
-//! Snapshots owned ranges while the shards keep processing rows. [`Cadence`] selects the next range, its shard scans it
+//! Snapshots owned ranges while the shards keep processing rows. [`SnapshotScheduler`] selects the next range, its shard scans it
 //! in slices, and the ownership task writes part and manifest.
 //!
 //! ```text
@@ -22,7 +22,7 @@ use std::time::Duration;
 
 use featuregrid_actors::ownership::{CommitError, EncodedSnapshot};
 use featuregrid_actors::ports::MonotonicTime;
-use featuregrid_actors::snapshot::cadence::Cadence;
+use featuregrid_actors::snapshot::cadence::SnapshotScheduler;
 use featuregrid_actors::snapshot::compaction::base_is_due;
 use featuregrid_protocol::limits::{BLOCK_BYTES, ID_BYTES_MAX, PART_BYTES_MAX, SNAPSHOT_RECORDS};
 use featuregrid_protocol::range::RangeId;
@@ -130,7 +130,7 @@ enum Turn {
 
 /// The snapshot tasks. They stop on drop.
 pub struct Snapshots {
-    cadence: Arc<Mutex<Cadence>>,
+    cadence: Arc<Mutex<SnapshotScheduler>>,
     durability: Arc<Durability>,
     tasks: [tokio::task::JoinHandle<()>; 3],
 }
@@ -141,7 +141,7 @@ impl Snapshots {
     #[must_use]
     pub fn start(grid: Arc<Grid>, ledger: Ledger, interval: Span, applied: Applied) -> Self {
         let durability = Arc::new(Durability::default());
-        let cadence = Arc::new(Mutex::new(Cadence::new(interval, SNAPSHOT_RECORDS)));
+        let cadence = Arc::new(Mutex::new(SnapshotScheduler::new(interval, SNAPSHOT_RECORDS)));
         let shared = Shared { grid, ledger, durability: Arc::clone(&durability), is_record_full: Arc::default() };
         let recording = tokio::spawn(record::run(shared.clone(), Arc::clone(&cadence)));
         let handing = tokio::spawn(handover::run(shared.clone()));
@@ -165,7 +165,7 @@ impl Drop for Snapshots {
     }
 }
 
-async fn run(shared: Shared, cadence: Arc<Mutex<Cadence>>, applied: Applied) {
+async fn run(shared: Shared, cadence: Arc<Mutex<SnapshotScheduler>>, applied: Applied) {
     if shared.grid.recovery().complete().await.is_err() {
         return;
     }
@@ -195,11 +195,11 @@ async fn run(shared: Shared, cadence: Arc<Mutex<Cadence>>, applied: Applied) {
                 if is_gone {
                     // If it is already owned again, it is scheduled as a new range.
                     known.remove(&range);
-                    cadence.disown(range);
+                    cadence.remove_range(range);
                 }
                 match done {
-                    Ok(Turn::Quiet) => cadence.was_quiet(now, range),
-                    done => cadence.ended(now, range, done.is_ok()),
+                    Ok(Turn::Quiet) => cadence.finish_idle(now, range),
+                    done => cadence.finish(now, range, done.is_ok()),
                 }
             }
         }
@@ -207,14 +207,14 @@ async fn run(shared: Shared, cadence: Arc<Mutex<Cadence>>, applied: Applied) {
         let applied = applied();
         let mut cadence = cadence.lock();
         if shared.ledger.take_hurry() {
-            cadence.hurry(now);
+            cadence.make_all_due(now);
         }
         // After a takeover, a range can be owned before it is restored.
         let mut owned = shared.ledger.owned().ranges();
         owned.retain(|range| shared.grid.holdings().phase(*range) >= Phase::Joining);
         if owned != known {
-            known.difference(&owned).for_each(|range| cadence.disown(*range));
-            cadence.own(now, applied, owned.difference(&known).copied().collect::<Vec<_>>().into_iter());
+            known.difference(&owned).for_each(|range| cadence.remove_range(*range));
+            cadence.add_ranges(now, applied, owned.difference(&known).copied().collect::<Vec<_>>().into_iter());
             known = owned;
         }
         // Without a lease nothing can be committed, so do not encode.
@@ -224,7 +224,7 @@ async fn run(shared: Shared, cadence: Arc<Mutex<Cadence>>, applied: Applied) {
             let shared = shared.clone();
             attempts.spawn(async move { (range, shared.make_durable(range).await) });
         }
-        let alarm = cadence.is_alarming(now);
+        let alarm = cadence.is_overdue(now);
         shared.durability.oldest.store(cadence.oldest(now).0, Ordering::Relaxed);
         if shared.durability.alarm.swap(alarm, Ordering::Relaxed) != alarm {
             if alarm {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use featuregrid_actors::ownership::engine::IdleAdvanceError;
-use featuregrid_actors::snapshot::cadence::Cadence;
+use featuregrid_actors::snapshot::cadence::SnapshotScheduler;
 use featuregrid_protocol::range::RangeId;
 use parking_lot::Mutex;
 
@@ -14,7 +14,7 @@ use crate::clock;
 use crate::cluster::ownership::DurableError;
 
 /// Runs until it is aborted.
-pub(super) async fn run(shared: Shared, cadence: Arc<Mutex<Cadence>>) {
+pub(super) async fn run(shared: Shared, cadence: Arc<Mutex<SnapshotScheduler>>) {
     let mut ticks = tokio::time::interval(LOOK_EVERY);
     loop {
         ticks.tick().await;
@@ -28,7 +28,7 @@ pub(super) async fn run(shared: Shared, cadence: Arc<Mutex<Cadence>>) {
             tracing::debug!(%error, "cannot advance the offsets of unchanged ranges; trying again");
         }
         let mut cadence = cadence.lock();
-        cadence.recorded(clock::monotonic(), moved.as_deref().ok());
+        cadence.finish_record(clock::monotonic(), moved.as_deref().ok());
     }
 }
 

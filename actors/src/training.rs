@@ -15,5 +15,5 @@ mod rows;
 mod visibility;
 mod walk;
 
-pub use history::{History, HistoryError};
-pub use questions::{Asker, Knowledge, Known, Questions};
+pub use history::{TrainingHistory, TrainingHistoryError};
+pub use questions::{QueryHandler, TrainingMode, TrainingQueries, VisibilityCutoff};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use featuregrid_actors::decode::{DecodedChunk, RawRecord, RecordDecoder, RecordOutcome};
 use featuregrid_actors::shard::{RangeSnapshot, RowCounts, Shard, ViewReading};
-use featuregrid_actors::training::{History, Knowledge, Known, Questions};
+use featuregrid_actors::training::{TrainingHistory, TrainingMode, TrainingQueries, VisibilityCutoff};
 use featuregrid_actors::window::AsOf;
 use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId};
 use featuregrid_protocol::plan::Plan;
@@ -72,8 +72,8 @@ impl World {
             Line::Record(_) => self.append(line),
             Line::Read(read) => self.read(read),
             Line::Happened(read) => {
-                let asked = (read.user.as_str(), read.at, Knowledge::At(read.at));
-                let reading = self.train(Known::AsHappened, &[asked])?.pop().ok_or("no answer")?;
+                let asked = (read.user.as_str(), read.at, VisibilityCutoff::At(read.at));
+                let reading = self.train(TrainingMode::AsHappened, &[asked])?.pop().ok_or("no answer")?;
                 self.show(&reading, read)
             }
             Line::Push(record, before, after) => {
@@ -211,23 +211,29 @@ impl World {
         if self.plan.index > ControlIndex(0) {
             return Ok(0); // a training set has one version of the definitions
         }
-        let asked =
-            self.asked.iter().map(|asked| (asked.user.as_str(), asked.as_of, Knowledge::Token(asked.token.clone())));
-        let readings = self.train(Known::AsKnown, &asked.collect::<Vec<_>>())?;
+        let asked = self
+            .asked
+            .iter()
+            .map(|asked| (asked.user.as_str(), asked.as_of, VisibilityCutoff::Token(asked.token.clone())));
+        let readings = self.train(TrainingMode::AsKnown, &asked.collect::<Vec<_>>())?;
         match readings.iter().zip(&self.asked).find(|(got, asked)| **got != asked.reading) {
             Some((got, asked)) => Err(format!("the read returned {:?}, the training set {got:?}", asked.reading)),
             None => Ok(readings.len()),
         }
     }
 
-    fn train(&self, known: Known, asked: &[(&str, Timestamp, Knowledge)]) -> Result<Vec<ViewReading>, String> {
-        let mut questions = Questions::new(Arc::clone(&self.plan), known);
+    fn train(
+        &self,
+        known: TrainingMode,
+        asked: &[(&str, Timestamp, VisibilityCutoff)],
+    ) -> Result<Vec<ViewReading>, String> {
+        let mut questions = TrainingQueries::new(Arc::clone(&self.plan), known);
         for (user, as_of, knowledge) in asked {
             let mut bytes = Vec::new();
             key::encode([*user], &mut bytes);
-            questions.ask(0, &bytes, *as_of, knowledge);
+            questions.push(0, &bytes, *as_of, knowledge);
         }
-        let mut history = History::new(questions, usize::MAX);
+        let mut history = TrainingHistory::new(questions, usize::MAX);
         for logged in &self.log {
             let Logged { partition, offset, log_timestamp, admit, ref payload } = *logged;
             let payload = payload.as_deref().map(str::as_bytes);
@@ -236,7 +242,7 @@ impl World {
         }
         let mut answers = BTreeMap::new();
         history
-            .answer(|question, reading| drop(answers.insert(question, reading)))
+            .evaluate(|question, reading| drop(answers.insert(question, reading)))
             .map_err(|error| error.to_string())?;
         Ok(answers.into_values().collect())
     }

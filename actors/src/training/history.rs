@@ -10,15 +10,15 @@ use featuregrid_protocol::row::RowHead;
 use featuregrid_protocol::time::{Span, Timestamp};
 use thiserror::Error;
 
-use super::questions::{Known, Questions};
-use super::rows::{Held, Rows};
-use super::visibility::{Marks, Stand};
+use super::questions::{TrainingMode, TrainingQueries};
+use super::rows::{RetainedRow, RetainedRows};
+use super::visibility::{VisibilityCheckpoints, VisiblePosition};
 use crate::decode::{ParsedRecord, RawRecord, RecordDecoder, RecordOutcome};
 use crate::dedup::{DedupHorizon, KnownIds};
 
 /// An error in reading the history or evaluating its queries.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub enum HistoryError {
+pub enum TrainingHistoryError {
     /// A partition of a source that the definitions do not have.
     #[error("{0} does not belong to a source of the definitions; leave it out")]
     UnknownSource(PartitionId),
@@ -62,35 +62,35 @@ pub enum HistoryError {
 }
 
 #[derive(Debug)]
-struct Partition {
+struct HistoryPartition {
     interpreter: RecordDecoder,
-    marks: Marks,
+    checkpoints: VisibilityCheckpoints,
     known_for: Span,
 }
 
 /// The queries of a training set and the rows needed to evaluate them.
 #[derive(Debug)]
-pub struct History {
-    pub(super) questions: Questions,
-    pub(super) instants: Arc<[Timestamp]>,
-    partitions: BTreeMap<PartitionId, Partition>,
+pub struct TrainingHistory {
+    pub(super) queries: TrainingQueries,
+    pub(super) visibility_times: Arc<[Timestamp]>,
+    partitions: BTreeMap<PartitionId, HistoryPartition>,
     known: KnownIds,
-    rows: Rows,
+    rows: RetainedRows,
     /// Reused buffer: the entity of each row of the current chunk.
     found: Vec<Option<u32>>,
     duplicates: u64,
     budget: usize,
 }
 
-impl History {
+impl TrainingHistory {
     /// An empty history that retains only the queried entities. Queries and rows may use about `budget` bytes.
     #[must_use]
-    pub fn new(questions: Questions, budget: usize) -> Self {
+    pub fn new(queries: TrainingQueries, budget: usize) -> Self {
         Self {
-            instants: questions.instants().into(),
-            rows: Rows::new(questions.entities.len()),
+            visibility_times: queries.visibility_times().into(),
+            rows: RetainedRows::new(queries.entities.len()),
             found: Vec::new(),
-            questions,
+            queries,
             partitions: BTreeMap::new(),
             known: KnownIds::default(),
             duplicates: 0,
@@ -99,41 +99,41 @@ impl History {
     }
 
     #[must_use]
-    pub fn questions(&self) -> &Questions {
-        &self.questions
+    pub fn queries(&self) -> &TrainingQueries {
+        &self.queries
     }
 
     /// Registers a partition, so that tokens may name it even if it has no records.
     ///
     /// # Errors
-    /// [`HistoryError::UnknownSource`] and [`HistoryError::TooLarge`].
-    pub fn knows(&mut self, partition: PartitionId) -> Result<(), HistoryError> {
+    /// [`TrainingHistoryError::UnknownSource`] and [`TrainingHistoryError::TooLarge`].
+    pub fn register_partition(&mut self, partition: PartitionId) -> Result<(), TrainingHistoryError> {
         if self.partitions.contains_key(&partition) { Ok(()) } else { self.open(partition) }
     }
 
     /// Adds the next record of a partition, with its visibility time if known.
     ///
     /// # Errors
-    /// Any [`HistoryError`] except [`HistoryError::UnknownPartition`]. The history is unusable afterwards.
+    /// Any [`TrainingHistoryError`] except [`TrainingHistoryError::UnknownPartition`]. The history is unusable afterwards.
     pub fn record(
         &mut self,
         partition: PartitionId,
         record: &RawRecord<'_>,
         applied_at: Option<Timestamp>,
-    ) -> Result<RecordOutcome, HistoryError> {
+    ) -> Result<RecordOutcome, TrainingHistoryError> {
         self.read(partition, record.offset, applied_at, |interpreter| interpreter.record(record))
     }
 
-    /// Like [`History::record`], for an already parsed record.
+    /// Like [`TrainingHistory::record`], for an already parsed record.
     ///
     /// # Errors
-    /// As [`History::record`].
+    /// As [`TrainingHistory::record`].
     pub fn event(
         &mut self,
         partition: PartitionId,
         event: &ParsedRecord<'_>,
         applied_at: Option<Timestamp>,
-    ) -> Result<RecordOutcome, HistoryError> {
+    ) -> Result<RecordOutcome, TrainingHistoryError> {
         self.read(partition, event.offset, applied_at, |interpreter| interpreter.event(event))
     }
 
@@ -149,95 +149,97 @@ impl History {
         offset: Offset,
         applied_at: Option<Timestamp>,
         read: impl FnOnce(&mut RecordDecoder) -> Option<RecordOutcome>,
-    ) -> Result<RecordOutcome, HistoryError> {
-        self.knows(id)?;
-        let Some(partition) = self.partitions.get_mut(&id) else { return Err(HistoryError::UnknownSource(id)) };
+    ) -> Result<RecordOutcome, TrainingHistoryError> {
+        self.register_partition(id)?;
+        let Some(partition) = self.partitions.get_mut(&id) else { return Err(TrainingHistoryError::UnknownSource(id)) };
         let position = partition.interpreter.position();
-        let stand = Stand { next: position.next, max: position.max };
-        if offset < stand.next {
-            return Err(HistoryError::OutOfOrder { partition: id, offset, next: stand.next });
+        let visible = VisiblePosition { next: position.next, max: position.max };
+        if offset < visible.next {
+            return Err(TrainingHistoryError::OutOfOrder { partition: id, offset, next: visible.next });
         }
-        if applied_at.is_none() && partition.marks.need_instants() {
-            return Err(HistoryError::NoAppliedAt { partition: id, offset });
+        if applied_at.is_none() && partition.checkpoints.needs_applied_at() {
+            return Err(TrainingHistoryError::NoAppliedAt { partition: id, offset });
         }
         let visible_at = applied_at.unwrap_or(Timestamp::MIN);
-        partition.marks.pass(stand, offset, visible_at).map_err(|unordered| HistoryError::AppliedOutOfOrder {
-            partition: id,
-            offset,
-            applied_at: visible_at,
-            before: unordered.before,
+        partition.checkpoints.observe(visible, offset, visible_at).map_err(|unordered| {
+            TrainingHistoryError::AppliedOutOfOrder {
+                partition: id,
+                offset,
+                applied_at: visible_at,
+                before: unordered.before,
+            }
         })?;
         let outcome = read(&mut partition.interpreter);
         if partition.interpreter.is_full() {
-            self.keep(id)?;
+            self.flush(id)?;
         }
-        outcome.ok_or(HistoryError::OutOfOrder { partition: id, offset, next: stand.next })
+        outcome.ok_or(TrainingHistoryError::OutOfOrder { partition: id, offset, next: visible.next })
     }
 
-    fn open(&mut self, id: PartitionId) -> Result<(), HistoryError> {
-        let plan = &self.questions.plan;
-        let source = plan.source(id.source()).ok_or(HistoryError::UnknownSource(id))?;
-        let partition = Partition {
+    fn open(&mut self, id: PartitionId) -> Result<(), TrainingHistoryError> {
+        let plan = &self.queries.plan;
+        let source = plan.source(id.source()).ok_or(TrainingHistoryError::UnknownSource(id))?;
+        let partition = HistoryPartition {
             known_for: SourcePlan::id_retention(source),
             interpreter: RecordDecoder::new(Arc::clone(plan), id, PartitionPosition::start(0)),
-            marks: Marks::new(self.questions.offsets(id), Arc::clone(&self.instants)),
+            checkpoints: VisibilityCheckpoints::new(self.queries.offsets(id), Arc::clone(&self.visibility_times)),
         };
         self.partitions.insert(id, partition);
-        self.check()
+        self.check_budget()
     }
 
     /// Deduplicates and stores the requested rows decoded since the last call.
-    fn keep(&mut self, id: PartitionId) -> Result<(), HistoryError> {
+    fn flush(&mut self, id: PartitionId) -> Result<(), TrainingHistoryError> {
         let Some(partition) = self.partitions.get_mut(&id) else { return Ok(()) };
         let Some(chunk) = partition.interpreter.cut() else { return Ok(()) };
-        self.questions.find_all(&chunk.rows, &mut self.found);
+        self.queries.find_all(&chunk.rows, &mut self.found);
         for (row, found) in chunk.rows.iter().zip(&self.found) {
             let Some(entity) = *found else { continue };
-            let view = self.questions.plan.views[usize::from(row.head.view)].id;
+            let view = self.queries.plan.views[usize::from(row.head.view)].id;
             if !self.known.admit(id, view, &row, partition.known_for) {
                 self.duplicates += 1;
                 continue;
             }
             let RowHead { ts, offset, present, bad, .. } = *row.head;
-            self.rows.push(Held::new(id, entity, ts, offset, (present, bad)), row.numbers, row.texts);
+            self.rows.push(RetainedRow::new(id, entity, ts, offset, (present, bad)), row.numbers, row.texts);
         }
         self.known.expire(id, DedupHorizon::of(chunk.max_after, chunk.to, partition.known_for));
-        self.check()
+        self.check_budget()
     }
 
-    fn check(&self) -> Result<(), HistoryError> {
-        let marks: usize = self.partitions.values().map(|partition| partition.marks.bytes()).sum();
-        let bytes = self.questions.bytes() + marks + self.rows.bytes() + self.known.bytes();
-        if bytes > self.budget { Err(HistoryError::TooLarge { budget: self.budget }) } else { Ok(()) }
+    fn check_budget(&self) -> Result<(), TrainingHistoryError> {
+        let checkpoints: usize = self.partitions.values().map(|partition| partition.checkpoints.bytes()).sum();
+        let bytes = self.queries.bytes() + checkpoints + self.rows.bytes() + self.known.bytes();
+        if bytes > self.budget { Err(TrainingHistoryError::TooLarge { budget: self.budget }) } else { Ok(()) }
     }
 
     /// Flushes all partitions and resolves the remaining checkpoints. No record may follow.
-    pub(super) fn finish(&mut self) -> Result<(), HistoryError> {
+    pub(super) fn finish(&mut self) -> Result<(), TrainingHistoryError> {
         let ids: Vec<PartitionId> = self.partitions.keys().copied().collect();
         for id in ids {
-            self.keep(id)?;
+            self.flush(id)?;
         }
         for partition in self.partitions.values_mut() {
             let position = partition.interpreter.position();
-            partition.marks.finish(Stand { next: position.next, max: position.max });
+            partition.checkpoints.finish(VisiblePosition { next: position.next, max: position.max });
         }
-        let known = self.questions.partitions();
+        let known = self.queries.partitions();
         let missing = known.iter().find(|(partition, _)| !self.partitions.contains_key(partition));
-        match (self.questions.known, missing) {
-            (Known::AsKnown, Some((partition, offset))) => {
-                Err(HistoryError::UnknownPartition { partition: *partition, offset: *offset })
+        match (self.queries.known, missing) {
+            (TrainingMode::AsKnown, Some((partition, offset))) => {
+                Err(TrainingHistoryError::UnknownPartition { partition: *partition, offset: *offset })
             }
             _ => Ok(()),
         }
     }
 
     /// Every row, in order of offset for each partition.
-    pub(super) fn held(&self) -> &Rows {
+    pub(super) fn retained_rows(&self) -> &RetainedRows {
         &self.rows
     }
 
-    pub(super) fn marks(&self) -> impl Iterator<Item = (PartitionId, &Marks)> {
-        self.partitions.iter().map(|(id, partition)| (*id, &partition.marks))
+    pub(super) fn checkpoints(&self) -> impl Iterator<Item = (PartitionId, &VisibilityCheckpoints)> {
+        self.partitions.iter().map(|(id, partition)| (*id, &partition.checkpoints))
     }
 
     /// The number of retained rows. Final after the queries were evaluated.

@@ -16,7 +16,7 @@ use crate::shard::ViewReading;
 
 /// Which events count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Known {
+pub enum TrainingMode {
     /// Events that were visible at the time of the query, as in serving.
     AsKnown,
     /// All events before the evaluation time.
@@ -25,7 +25,7 @@ pub enum Known {
 
 /// The events visible to a query. Used only in as-known mode.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Knowledge {
+pub enum VisibilityCutoff {
     /// Events applied by this time on the node's clock.
     At(Timestamp),
     /// Events below these offsets, the token of a reply.
@@ -34,24 +34,24 @@ pub enum Knowledge {
 
 /// A query, with entity and token interned.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Question {
+pub(super) struct TrainingQuery {
     pub(super) entity: u32,
     pub(super) as_of: Timestamp,
-    pub(super) knowledge: Mark,
+    pub(super) cutoff: InternedCutoff,
 }
 
-/// A [`Knowledge`] with its token interned.
+/// A [`VisibilityCutoff`] with its token interned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Mark {
+pub(super) enum InternedCutoff {
     Nothing,
     At(Timestamp),
-    /// Index into [`Questions::tokens`].
+    /// Index into [`TrainingQueries::tokens`].
     Token(u32),
 }
 
 /// One entity of one view.
 #[derive(Clone, Debug)]
-pub(super) struct Entity {
+pub(super) struct QueriedEntity {
     pub(super) view: u16,
     pub(super) hash: KeyHash,
     pub(super) key: Box<[u8]>,
@@ -59,51 +59,51 @@ pub(super) struct Entity {
 
 /// An entry of the entity index. It stores the hash, so that only likely matches need a key comparison.
 #[derive(Clone, Copy, Debug)]
-struct Slot {
-    place: u64,
+struct EntitySlot {
+    index_hash: u64,
     entity: u32,
 }
 
 /// Supplies the request values of each query and receives its result.
-pub trait Asker {
+pub trait QueryHandler {
     /// The request values for the query's view; none by default.
-    fn sent(&self, _question: usize) -> TypedRequestColumns {
+    fn request_values(&self, _query: usize) -> TypedRequestColumns {
         TypedRequestColumns::default()
     }
 
-    fn answered(&mut self, question: usize, reading: ViewReading);
+    fn on_result(&mut self, query: usize, reading: ViewReading);
 }
 
-impl<F: FnMut(usize, ViewReading)> Asker for F {
-    fn answered(&mut self, question: usize, reading: ViewReading) {
-        self(question, reading);
+impl<F: FnMut(usize, ViewReading)> QueryHandler for F {
+    fn on_result(&mut self, query: usize, reading: ViewReading) {
+        self(query, reading);
     }
 }
 
 /// All queries of a training set. They are collected first, so that only events of their keys are retained.
 #[derive(Debug)]
-pub struct Questions {
+pub struct TrainingQueries {
     pub(super) plan: Arc<Plan>,
-    pub(super) known: Known,
-    pub(super) list: Vec<Question>,
-    pub(super) entities: Vec<Entity>,
-    index: HashTable<Slot>,
+    pub(super) known: TrainingMode,
+    pub(super) list: Vec<TrainingQuery>,
+    pub(super) entities: Vec<QueriedEntity>,
+    index: HashTable<EntitySlot>,
     pub(super) tokens: Vec<OffsetVector>,
     /// Bytes of keys and tokens.
-    apart: usize,
+    heap_bytes: usize,
 }
 
 /// Approximate memory per offset of a token.
 const OFFSET_BYTES: usize = 24;
 
-impl Questions {
+impl TrainingQueries {
     #[must_use]
-    pub fn new(plan: Arc<Plan>, known: Known) -> Self {
+    pub fn new(plan: Arc<Plan>, known: TrainingMode) -> Self {
         let list = Vec::new();
         let entities = Vec::new();
         let index = HashTable::new();
         let tokens = Vec::new();
-        Self { plan, known, list, entities, index, tokens, apart: 0 }
+        Self { plan, known, list, entities, index, tokens, heap_bytes: 0 }
     }
 
     /// Adds a query for `view`, an index into the plan, and the canonical `key`. Queries are numbered from 0 in
@@ -111,22 +111,22 @@ impl Questions {
     ///
     /// # Panics
     /// If the plan has no such view, or the number of entities exceeds 32 bits.
-    pub fn ask(&mut self, view: usize, key: &[u8], as_of: Timestamp, knowledge: &Knowledge) {
+    pub fn push(&mut self, view: usize, key: &[u8], as_of: Timestamp, cutoff: &VisibilityCutoff) {
         assert!(view < self.plan.views.len(), "a question is about a view of the plan");
         let entity = self.entity(view as u16, key);
-        let knowledge = match (self.known, knowledge) {
-            (Known::AsHappened, _) => Mark::Nothing,
-            (Known::AsKnown, Knowledge::At(instant)) => Mark::At(*instant),
-            (Known::AsKnown, Knowledge::Token(token)) => {
+        let cutoff = match (self.known, cutoff) {
+            (TrainingMode::AsHappened, _) => InternedCutoff::Nothing,
+            (TrainingMode::AsKnown, VisibilityCutoff::At(time)) => InternedCutoff::At(*time),
+            (TrainingMode::AsKnown, VisibilityCutoff::Token(token)) => {
                 // The views of one spine row share a token.
                 if self.tokens.last() != Some(token) {
-                    self.apart += size_of::<OffsetVector>() + token.0.len() * OFFSET_BYTES;
+                    self.heap_bytes += size_of::<OffsetVector>() + token.0.len() * OFFSET_BYTES;
                     self.tokens.push(token.clone());
                 }
-                Mark::Token(self.tokens.len() as u32 - 1)
+                InternedCutoff::Token(self.tokens.len() as u32 - 1)
             }
         };
-        self.list.push(Question { entity, as_of, knowledge });
+        self.list.push(TrainingQuery { entity, as_of, cutoff });
     }
 
     #[must_use]
@@ -141,15 +141,15 @@ impl Questions {
 
     /// The earliest event time of `source` that can affect any query; `None` if unbounded.
     #[must_use]
-    pub fn needs_from(&self, source: SourceId) -> Option<Timestamp> {
+    pub fn earliest_needed(&self, source: SourceId) -> Option<Timestamp> {
         let reach =
             |view: &ViewPlan| view.ladders.iter().try_fold(Span(0), |most, ladder| Some(most.max(ladder.reach()?)));
         let reaches: Vec<Option<Span>> = self.plan.views.iter().map(reach).collect();
         let mut from = Timestamp::MAX;
-        for question in &self.list {
-            let view = usize::from(self.entities[question.entity as usize].view);
+        for query in &self.list {
+            let view = usize::from(self.entities[query.entity as usize].view);
             if self.plan.views[view].source == source {
-                from = from.min(question.as_of - reaches[view]?);
+                from = from.min(query.as_of - reaches[view]?);
             }
         }
         Some(from)
@@ -159,9 +159,9 @@ impl Questions {
     #[must_use]
     pub fn bytes(&self) -> usize {
         // Each query also needs a sort index and possibly a visibility time.
-        let question = size_of::<Question>() + size_of::<u32>() + size_of::<Timestamp>();
-        let entity = size_of::<Entity>() + size_of::<Slot>() + 2 * size_of::<u32>();
-        self.list.len() * question + self.entities.len() * entity + self.apart
+        let query = size_of::<TrainingQuery>() + size_of::<u32>() + size_of::<Timestamp>();
+        let entity = size_of::<QueriedEntity>() + size_of::<EntitySlot>() + 2 * size_of::<u32>();
+        self.list.len() * query + self.entities.len() * entity + self.heap_bytes
     }
 
     /// The number of queried entities, counted once per view.
@@ -177,18 +177,18 @@ impl Questions {
         }
         let entity = self.entities.len();
         assert!(entity < u32::MAX as usize, "entities are numbered in 32 bits");
-        self.apart += key.len();
-        self.entities.push(Entity { view, hash, key: key.into() });
-        let slot = Slot { place: place(view, hash), entity: entity as u32 };
-        self.index.insert_unique(slot.place, slot, |other| other.place);
+        self.heap_bytes += key.len();
+        self.entities.push(QueriedEntity { view, hash, key: key.into() });
+        let slot = EntitySlot { index_hash: index_hash(view, hash), entity: entity as u32 };
+        self.index.insert_unique(slot.index_hash, slot, |other| other.index_hash);
         slot.entity
     }
 
     /// The index of a queried entity.
     fn find(&self, view: u16, hash: KeyHash, key: &[u8]) -> Option<u32> {
-        let place = place(view, hash);
-        let is_it = |slot: &Slot| slot.place == place && self.is(slot.entity, view, hash, key);
-        self.index.find(place, is_it).map(|slot| slot.entity)
+        let index_hash = index_hash(view, hash);
+        let is_it = |slot: &EntitySlot| slot.index_hash == index_hash && self.is(slot.entity, view, hash, key);
+        self.index.find(index_hash, is_it).map(|slot| slot.entity)
     }
 
     #[inline]
@@ -202,8 +202,8 @@ impl Questions {
     pub(super) fn find_all(&self, rows: &RowBatch, found: &mut Vec<Option<u32>>) {
         found.clear();
         found.extend(rows.heads().iter().map(|head| {
-            let place = place(head.view, head.hash);
-            self.index.find(place, |slot| slot.place == place).map(|slot| slot.entity)
+            let index_hash = index_hash(head.view, head.hash);
+            self.index.find(index_hash, |slot| slot.index_hash == index_hash).map(|slot| slot.entity)
         }));
         for (row, found) in rows.iter().zip(found) {
             let view = row.head.view;
@@ -223,12 +223,12 @@ impl Questions {
     }
 
     /// The distinct visibility times, ascending.
-    pub(super) fn instants(&self) -> Vec<Timestamp> {
-        let at = |question: &Question| if let Mark::At(instant) = question.knowledge { Some(instant) } else { None };
-        let mut instants: Vec<Timestamp> = self.list.iter().filter_map(at).collect();
-        instants.sort_unstable();
-        instants.dedup();
-        instants
+    pub(super) fn visibility_times(&self) -> Vec<Timestamp> {
+        let at = |query: &TrainingQuery| if let InternedCutoff::At(time) = query.cutoff { Some(time) } else { None };
+        let mut visibility_times: Vec<Timestamp> = self.list.iter().filter_map(at).collect();
+        visibility_times.sort_unstable();
+        visibility_times.dedup();
+        visibility_times
     }
 
     /// The largest token offset of each partition for which it is above 0.
@@ -244,6 +244,6 @@ impl Questions {
 
 /// Mixes in the view, because a key has the same hash in all views.
 #[inline]
-fn place(view: u16, hash: KeyHash) -> u64 {
+fn index_hash(view: u16, hash: KeyHash) -> u64 {
     hash.0 ^ u64::from(view).wrapping_mul(0x9E37_79B9_7F4A_7C15)
 }

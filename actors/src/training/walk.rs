@@ -11,34 +11,38 @@ use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::row::{RowBatch, RowHead};
 use featuregrid_protocol::time::{Span, Timestamp};
 
-use super::history::{History, HistoryError};
-use super::questions::{Asker, Entity, Known, Mark, Question};
-use super::rows::Held;
-use super::visibility::Stand;
+use super::history::{TrainingHistory, TrainingHistoryError};
+use super::questions::{InternedCutoff, QueriedEntity, QueryHandler, TrainingMode, TrainingQuery};
+use super::rows::RetainedRow;
+use super::visibility::VisiblePosition;
 use crate::shard::Shard;
 use crate::window::AsOf;
 
-impl History {
+impl TrainingHistory {
     /// Evaluates all queries, entity by entity.
     ///
     /// # Errors
-    /// [`HistoryError::UnknownPartition`] or [`HistoryError::TooLarge`], before any result is delivered.
-    pub fn answer(&mut self, mut asker: impl Asker) -> Result<(), HistoryError> {
+    /// [`TrainingHistoryError::UnknownPartition`] or [`TrainingHistoryError::TooLarge`], before any result is delivered.
+    pub fn evaluate(&mut self, mut handler: impl QueryHandler) -> Result<(), TrainingHistoryError> {
         self.finish()?;
         let this = &*self;
-        let entities = &this.questions.entities;
-        let asked = Grouped::new(0..entities.len(), this.questions.list.iter().map(|asked| asked.entity));
-        let mut bench = Bench::new(&this.questions.plan);
+        let entities = &this.queries.entities;
+        let queried = IndexesByEntity::new(0..entities.len(), this.queries.list.iter().map(|queried| queried.entity));
+        let mut replay = ReplayShard::new(&this.queries.plan);
         let mut held = Vec::new();
-        for bucket in this.held().buckets() {
-            let rows = Grouped::new(bucket.entities.clone(), bucket.iter().map(|held| held.entity));
+        for bucket in this.retained_rows().buckets() {
+            let rows = IndexesByEntity::new(bucket.entities.clone(), bucket.iter().map(|held| held.entity));
             for number in bucket.entities.clone() {
                 held.clear();
                 held.extend(rows.of(number).iter().map(|row| bucket.get(*row as usize)));
-                let questions: Vec<u32> = asked.of(number).to_vec();
-                match this.questions.known {
-                    Known::AsHappened => this.happened(&entities[number], &mut held, questions, &mut bench, &mut asker),
-                    Known::AsKnown => this.known(&entities[number], &mut held, questions, &mut bench, &mut asker),
+                let queries: Vec<u32> = queried.of(number).to_vec();
+                match this.queries.known {
+                    TrainingMode::AsHappened => {
+                        this.replay_as_happened(&entities[number], &mut held, queries, &mut replay, &mut handler)
+                    }
+                    TrainingMode::AsKnown => {
+                        this.replay_as_known(&entities[number], &mut held, queries, &mut replay, &mut handler)
+                    }
                 }
             }
         }
@@ -47,99 +51,103 @@ impl History {
 
     /// Replays events in event time order. T is one tick before each evaluation time, so that features with and without
     /// the current event are in range for any slack.
-    fn happened(
+    fn replay_as_happened(
         &self,
-        entity: &Entity,
-        held: &mut [Held],
-        mut questions: Vec<u32>,
-        bench: &mut Bench,
-        asker: &mut impl Asker,
+        entity: &QueriedEntity,
+        held: &mut [RetainedRow],
+        mut queries: Vec<u32>,
+        replay: &mut ReplayShard,
+        handler: &mut impl QueryHandler,
     ) {
         held.sort_unstable_by_key(|row| (row.ts, row.partition, row.offset));
-        questions.sort_by_key(|question| self.question(*question).as_of);
-        bench.begin();
+        queries.sort_by_key(|query| self.query(*query).as_of);
+        replay.reset();
         let mut at = 0;
-        for question in questions {
-            let as_of = self.question(question).as_of;
+        for query in queries {
+            let as_of = self.query(query).as_of;
             let until = at + held[at..].partition_point(|row| row.ts < as_of);
             let due = &mut held[at..until];
             due.sort_unstable_by_key(|row| (row.partition, row.offset));
             for rows in due.chunk_by(|a, b| a.partition == b.partition) {
                 let next = rows.last().map_or(0, |row| row.offset + 1);
-                bench.apply(self, entity, rows, rows[0].partition, Stand { next, max: as_of - Span::TICK });
+                replay.apply(self, entity, rows, rows[0].partition, VisiblePosition { next, max: as_of - Span::TICK });
             }
             at = until;
-            bench.read(entity, question, as_of, asker);
+            replay.read(entity, query, as_of, handler);
         }
     }
 
     /// Replays events in offset order, up to each query's offsets. Starts over if an offset is below the previous
     /// query's, as with tokens from another replica or after a restart.
-    fn known(
+    fn replay_as_known(
         &self,
-        entity: &Entity,
-        held: &mut [Held],
-        questions: Vec<u32>,
-        bench: &mut Bench,
-        asker: &mut impl Asker,
+        entity: &QueriedEntity,
+        held: &mut [RetainedRow],
+        queries: Vec<u32>,
+        replay: &mut ReplayShard,
+        handler: &mut impl QueryHandler,
     ) {
         held.sort_unstable_by_key(|row| (row.partition, row.offset));
-        let mut knowing: Vec<(u32, Vec<(PartitionId, Stand)>)> =
-            questions.into_iter().map(|question| (question, self.stands(self.question(question).knowledge))).collect();
+        let mut ordered: Vec<(u32, Vec<(PartitionId, VisiblePosition)>)> =
+            queries.into_iter().map(|query| (query, self.positions(self.query(query).cutoff))).collect();
         // Sorting by the sum of offsets orders all comparable vectors correctly.
-        knowing.sort_by_key(|(_, stands)| stands.iter().map(|(_, stand)| u128::from(stand.next)).sum::<u128>());
-        bench.begin();
-        let mut stood: Vec<Offset> = Vec::new();
-        for (question, stands) in knowing {
-            if stands.iter().zip(&stood).any(|((_, stand), before)| stand.next < *before) {
-                bench.begin();
-                stood.clear();
+        ordered.sort_by_key(|(_, positions)| {
+            positions.iter().map(|(_, position)| u128::from(position.next)).sum::<u128>()
+        });
+        replay.reset();
+        let mut applied: Vec<Offset> = Vec::new();
+        for (query, positions) in ordered {
+            if positions.iter().zip(&applied).any(|((_, position), before)| position.next < *before) {
+                replay.reset();
+                applied.clear();
             }
-            stood.resize(stands.len(), 0);
-            for ((partition, stand), before) in stands.into_iter().zip(&mut stood) {
-                if stand.next <= *before {
+            applied.resize(positions.len(), 0);
+            for ((partition, position), before) in positions.into_iter().zip(&mut applied) {
+                if position.next <= *before {
                     continue;
                 }
                 let from = held.partition_point(|row| (row.partition, row.offset) < (partition, *before));
-                let to = held.partition_point(|row| (row.partition, row.offset) < (partition, stand.next));
-                bench.apply(self, entity, &held[from..to], partition, stand);
-                *before = stand.next;
+                let to = held.partition_point(|row| (row.partition, row.offset) < (partition, position.next));
+                replay.apply(self, entity, &held[from..to], partition, position);
+                *before = position.next;
             }
-            bench.read(entity, question, self.question(question).as_of, asker);
+            replay.read(entity, query, self.query(query).as_of, handler);
         }
     }
 
-    fn question(&self, number: u32) -> Question {
-        self.questions.list[number as usize]
+    fn query(&self, number: u32) -> TrainingQuery {
+        self.queries.list[number as usize]
     }
 
     /// The positions of all partitions at a cutoff, in a fixed order.
-    fn stands(&self, knowledge: Mark) -> Vec<(PartitionId, Stand)> {
+    fn positions(&self, cutoff: InternedCutoff) -> Vec<(PartitionId, VisiblePosition)> {
         // All partitions share the times, so search only once.
-        let instant = match knowledge {
-            Mark::At(instant) => self.instants.binary_search(&instant).ok(),
-            Mark::Nothing | Mark::Token(_) => None,
+        let time = match cutoff {
+            InternedCutoff::At(time) => self.visibility_times.binary_search(&time).ok(),
+            InternedCutoff::Nothing | InternedCutoff::Token(_) => None,
         };
-        let stand = |(partition, marks): (PartitionId, &super::visibility::Marks)| {
-            let stand = match knowledge {
-                Mark::Nothing => Stand { next: 0, max: Timestamp::MIN },
-                Mark::At(_) => instant.map_or(Stand { next: 0, max: Timestamp::MIN }, |at| marks.at_instant(at)),
-                Mark::Token(token) => marks.at_offset(self.questions.tokens[token as usize].get(partition)),
+        let position = |(partition, marks): (PartitionId, &super::visibility::VisibilityCheckpoints)| {
+            let position = match cutoff {
+                InternedCutoff::Nothing => VisiblePosition { next: 0, max: Timestamp::MIN },
+                InternedCutoff::At(_) => {
+                    time.map_or(VisiblePosition { next: 0, max: Timestamp::MIN }, |at| marks.at_time(at))
+                }
+                InternedCutoff::Token(token) => marks.at_offset(self.queries.tokens[token as usize].get(partition)),
             };
-            (partition, stand)
+            (partition, position)
         };
-        self.marks().map(stand).collect()
+        self.checkpoints().map(position).collect()
     }
 }
 
 /// Item indexes grouped by entity, in their original order.
-struct Grouped {
+struct IndexesByEntity {
     first: usize,
     starts: Vec<u32>,
     numbers: Vec<u32>,
 }
 
-impl Grouped {
+impl IndexesByEntity {
     fn new(entities: Range<usize>, of: impl Iterator<Item = u32> + Clone) -> Self {
         let first = entities.start;
         let of = of.map(|entity| entity as usize - first);
@@ -169,13 +177,13 @@ impl Grouped {
 }
 
 /// A shard that holds one entity at a time.
-struct Bench {
+struct ReplayShard {
     shard: Shard,
     ranges: RangeSet,
     frame: Frame,
 }
 
-impl Bench {
+impl ReplayShard {
     fn new(plan: &Arc<Plan>) -> Self {
         let frame = Frame {
             topic: TopicId::default(),
@@ -193,33 +201,40 @@ impl Bench {
         Self { shard: Shard::new(Arc::clone(plan)), ranges: RangeSet::from_iter([RangeId::WHOLE]), frame }
     }
 
-    fn begin(&mut self) {
+    fn reset(&mut self) {
         self.shard.add_range(RangeId::WHOLE, PartitionPositions::new());
     }
 
-    /// Applies rows of one partition and advances it to `stand`.
-    fn apply(&mut self, history: &History, entity: &Entity, rows: &[Held], partition: PartitionId, stand: Stand) {
-        let Entity { view, hash, ref key } = *entity;
+    /// Applies rows of one partition and advances it to `position`.
+    fn apply(
+        &mut self,
+        history: &TrainingHistory,
+        entity: &QueriedEntity,
+        rows: &[RetainedRow],
+        partition: PartitionId,
+        position: VisiblePosition,
+    ) {
+        let QueriedEntity { view, hash, ref key } = *entity;
         self.frame.partition = partition;
-        self.frame.to = stand.next;
-        self.frame.max_after = stand.max;
+        self.frame.to = position.next;
+        self.frame.max_after = position.max;
         self.frame.rows.clear();
         for held in rows {
-            let Held { ts, offset, present, bad, .. } = *held;
+            let RetainedRow { ts, offset, present, bad, .. } = *held;
             let head = RowHead { hash, ts, offset, present, bad, view, key_len: 0, number_len: 0 };
-            self.frame.rows.push(head, key, history.held().numbers(held));
-            self.frame.rows.set_texts(history.held().texts(held));
+            self.frame.rows.push(head, key, history.retained_rows().numbers(held));
+            self.frame.rows.set_texts(history.retained_rows().texts(held));
         }
         self.shard.apply(&self.frame, &self.ranges);
     }
 
-    fn read(&mut self, entity: &Entity, question: u32, as_of: Timestamp, asker: &mut impl Asker) {
+    fn read(&mut self, entity: &QueriedEntity, query: u32, as_of: Timestamp, handler: &mut impl QueryHandler) {
         // Always succeeds: the single range holds every key, and queries name views of the plan.
-        let sent = asker.sent(question as usize);
+        let sent = handler.request_values(query as usize);
         let view = usize::from(entity.view);
         let as_of = AsOf::At(as_of);
         if let Some(reading) = self.shard.read_with(view, &entity.key, as_of, sent.row(0)) {
-            asker.answered(question as usize, reading);
+            handler.on_result(query as usize, reading);
         }
     }
 }

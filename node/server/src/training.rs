@@ -16,7 +16,9 @@ use std::sync::Arc;
 
 use anyhow::{Context, bail};
 use featuregrid_actors::shard::ViewReading;
-use featuregrid_actors::training::{Asker, History, HistoryError, Known, Questions};
+use featuregrid_actors::training::{
+    QueryHandler, TrainingHistory, TrainingHistoryError, TrainingMode, TrainingQueries,
+};
 use featuregrid_protocol::key::{self, KeyHash};
 use featuregrid_protocol::limits::{KEY_PART_BYTES_MAX, TRAINING_PARTS_MAX};
 use featuregrid_protocol::plan::Plan;
@@ -51,7 +53,7 @@ pub struct TrainingSet {
 #[derive(Clone, Copy, Debug)]
 pub struct Asked {
     /// Which events count.
-    pub known: Known,
+    pub known: TrainingMode,
     /// The approximate limit in bytes for the spine, its values and the events of one part of its keys.
     pub memory: usize,
 }
@@ -97,7 +99,7 @@ pub fn build(plan: &Arc<Plan>, spine: Spine, events: &[Events], asked: Asked) ->
 }
 
 fn is_too_large(error: &anyhow::Error) -> bool {
-    matches!(error.downcast_ref(), Some(HistoryError::TooLarge { .. }))
+    matches!(error.downcast_ref(), Some(TrainingHistoryError::TooLarge { .. }))
 }
 
 /// Reads the events once per part of the keys. Returns the record counters, and the numbers of rows and duplicates of
@@ -106,7 +108,7 @@ fn answer(
     plan: &Arc<Plan>,
     spine: &Spine,
     events: &[Events],
-    (known, memory): (Known, usize),
+    (known, memory): (TrainingMode, usize),
     parts: u64,
     answers: &mut Answers,
 ) -> anyhow::Result<(PartitionCounters, usize, u64)> {
@@ -115,9 +117,9 @@ fn answer(
     let mut duplicate = 0;
     for part in 0..parts {
         let (questions, places) = ask(plan, spine, known, |hash| hash % parts == part)?;
-        let mut history = History::new(questions, memory);
+        let mut history = TrainingHistory::new(questions, memory);
         events::read(plan, events, &mut history)?;
-        history.answer(Row { plan, spine, places: &places, answers })?;
+        history.evaluate(Row { plan, spine, places: &places, answers })?;
         counters = history.counters();
         applied += history.rows();
         duplicate += history.duplicates();
@@ -133,14 +135,14 @@ struct Row<'a> {
     answers: &'a mut Answers,
 }
 
-impl Asker for Row<'_> {
-    fn sent(&self, question: usize) -> TypedRequestColumns {
+impl QueryHandler for Row<'_> {
+    fn request_values(&self, question: usize) -> TypedRequestColumns {
         let (row, view) = self.places[question];
         // Cannot fail: the values were validated when the query was built.
         self.spine.sent(self.plan, view.into(), row as usize).unwrap_or_default()
     }
 
-    fn answered(&mut self, question: usize, reading: ViewReading) {
+    fn on_result(&mut self, question: usize, reading: ViewReading) {
         let (row, view) = self.places[question];
         self.answers.put(row as usize, view.into(), &reading);
     }
@@ -151,10 +153,10 @@ impl Asker for Row<'_> {
 fn ask(
     plan: &Arc<Plan>,
     spine: &Spine,
-    known: Known,
+    known: TrainingMode,
     is_of_part: impl Fn(u64) -> bool,
-) -> anyhow::Result<(Questions, Vec<(u32, u16)>)> {
-    let mut questions = Questions::new(Arc::clone(plan), known);
+) -> anyhow::Result<(TrainingQueries, Vec<(u32, u16)>)> {
+    let mut questions = TrainingQueries::new(Arc::clone(plan), known);
     let mut places = Vec::new();
     let views = spine.views(plan)?;
     let mut bytes = Vec::new();
@@ -180,7 +182,7 @@ fn ask(
             is_asked |= is_whole;
             if is_whole && is_of_part(KeyHash::of(&bytes).0) {
                 spine.sent(plan, *view, number)?;
-                questions.ask(*view, &bytes, row.as_of, &row.knowledge);
+                questions.push(*view, &bytes, row.as_of, &row.knowledge);
                 places.push((number as u32, *view as u16));
             }
         }

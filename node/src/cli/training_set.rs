@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use clap::ValueEnum;
-use featuregrid_actors::training::Known;
+use featuregrid_actors::training::TrainingMode;
 use featuregrid_protocol::position::PartitionCounters;
 use featuregrid_server::files;
 use featuregrid_server::history::Library;
@@ -69,8 +69,8 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let spine = Spine::read(&arguments.spine, &plan, memory)?;
     table::check(&plan, &spine, &arguments.output)?;
     let known = match arguments.known {
-        Which::AsKnown => Known::AsKnown,
-        Which::AsHappened => Known::AsHappened,
+        Which::AsKnown => TrainingMode::AsKnown,
+        Which::AsHappened => TrainingMode::AsHappened,
     };
     let events = arguments.events.iter().map(|given| events(given)).collect::<anyhow::Result<Vec<_>>>()?;
     let set = build(&plan, spine, &events, Asked { known, memory })?;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use featuregrid_actors::decode;
-use featuregrid_actors::training::{History, Knowledge, Known, Questions};
+use featuregrid_actors::training::{TrainingHistory, TrainingMode, TrainingQueries, VisibilityCutoff};
 use featuregrid_oracle::{Answer, AsOf, Oracle, Record};
 use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId};
 use featuregrid_protocol::plan::Plan;
@@ -83,12 +83,17 @@ fn run(case: Case, plan: &Arc<Plan>, partitions: &[PartitionId]) -> Run {
     Run { log, served }
 }
 
-fn history(plan: &Arc<Plan>, run: &Run, known: Known, knows: impl Fn(&Served) -> Knowledge) -> Result<History, String> {
-    let mut questions = Questions::new(plan.clone(), known);
+fn history(
+    plan: &Arc<Plan>,
+    run: &Run,
+    known: TrainingMode,
+    knows: impl Fn(&Served) -> VisibilityCutoff,
+) -> Result<TrainingHistory, String> {
+    let mut questions = TrainingQueries::new(plan.clone(), known);
     for served in &run.served {
-        questions.ask(served.view, &served.key, served.as_of, &knows(served));
+        questions.push(served.view, &served.key, served.as_of, &knows(served));
     }
-    let mut history = History::new(questions, usize::MAX);
+    let mut history = TrainingHistory::new(questions, usize::MAX);
     let mut sorted: Vec<&(Step, Timestamp)> = run.log.iter().collect();
     // History files are read partition by partition.
     sorted.sort_by_key(|(step, _)| step.partition);
@@ -100,13 +105,13 @@ fn history(plan: &Arc<Plan>, run: &Run, known: Known, knows: impl Fn(&Served) ->
     Ok(history)
 }
 
-fn answers(history: &mut History) -> Result<Vec<Answer>, String> {
+fn answers(history: &mut TrainingHistory) -> Result<Vec<Answer>, String> {
     let mut answers = BTreeMap::new();
     let each = |question, reading: featuregrid_actors::shard::ViewReading| {
         let answer = Answer { instant: reading.evaluation_time, edge: reading.edge, readings: reading.readings };
         answers.insert(question, answer);
     };
-    history.answer(each).map_err(|error| error.to_string())?;
+    history.evaluate(each).map_err(|error| error.to_string())?;
     Ok(answers.into_values().collect())
 }
 
@@ -122,9 +127,11 @@ pub fn check(case: Case, tally: &mut Tally) -> Result<(), String> {
         let Served { view, key, as_of, token, .. } = served;
         format!("training, {what}: view {view} key {key:?} as of {as_of} at {token:?}")
     };
-    let by_token =
-        answers(&mut history(&plan, &run, Known::AsKnown, |served| Knowledge::Token(served.token.clone()))?)?;
-    let by_clock = answers(&mut history(&plan, &run, Known::AsKnown, |served| Knowledge::At(served.at))?)?;
+    let by_token = answers(&mut history(&plan, &run, TrainingMode::AsKnown, |served| {
+        VisibilityCutoff::Token(served.token.clone())
+    })?)?;
+    let by_clock =
+        answers(&mut history(&plan, &run, TrainingMode::AsKnown, |served| VisibilityCutoff::At(served.at))?)?;
     agree((by_token.len(), by_clock.len()), (run.served.len(), run.served.len()), || "training: rows".into())?;
     for (served, (by_token, by_clock)) in run.served.iter().zip(by_token.into_iter().zip(by_clock)) {
         agree(&by_token, &served.answer, || context("by token", served))?;
@@ -140,7 +147,7 @@ pub fn check(case: Case, tally: &mut Tally) -> Result<(), String> {
     }
     let all = OffsetVector(partitions.iter().map(|partition| (*partition, Offset::MAX)).collect());
     let cut = oracle.cut(ControlIndex(0), &all).map_err(|error| error.to_string())?;
-    let mut happened = history(&plan, &run, Known::AsHappened, |served| Knowledge::At(served.at))?;
+    let mut happened = history(&plan, &run, TrainingMode::AsHappened, |served| VisibilityCutoff::At(served.at))?;
     for (served, got) in run.served.iter().zip(answers(&mut happened)?) {
         let name = &plan.views[served.view].name;
         let want = cut.happened(name, &served.key, served.as_of).map_err(|error| error.to_string())?;

@@ -7,7 +7,7 @@ use featuregrid_protocol::value::Value;
 
 use super::*;
 use crate::shard::ViewReading;
-use crate::training::Knowledge;
+use crate::training::VisibilityCutoff;
 
 const DEFINITIONS: &str = "project: p
 entities:
@@ -28,40 +28,40 @@ feature_views:
 ";
 const P0: PartitionId = PartitionId(0);
 
-fn asks(known: Known, knowledge: &[Knowledge]) -> History {
+fn history_with_queries(known: TrainingMode, knowledge: &[VisibilityCutoff]) -> TrainingHistory {
     let plan: Plan = definition::compile(DEFINITIONS, "definitions", None, ControlIndex(0)).unwrap();
-    let mut questions = Questions::new(Arc::new(plan), known);
+    let mut queries = TrainingQueries::new(Arc::new(plan), known);
     let mut key = Vec::new();
     key::encode(["u1"], &mut key);
     for knowledge in knowledge {
-        questions.ask(0, &key, Timestamp(60_000_000), knowledge);
+        queries.push(0, &key, Timestamp(60_000_000), knowledge);
     }
-    History::new(questions, usize::MAX)
+    TrainingHistory::new(queries, usize::MAX)
 }
 
 fn event(
-    history: &mut History,
+    history: &mut TrainingHistory,
     user: &str,
     offset: Offset,
     applied_at: Option<i64>,
-) -> Result<RecordOutcome, HistoryError> {
+) -> Result<RecordOutcome, TrainingHistoryError> {
     let payload = format!(r#"{{"user_id":"{user}","ts":{offset},"id":{}}}"#, offset / 2);
     let payload = Some(payload.as_bytes());
     let record = RawRecord { offset, log_timestamp: Timestamp(0), admit: false, payload };
     history.record(P0, &record, applied_at.map(Timestamp))
 }
 
-fn counts(mut history: History) -> Vec<Value> {
+fn counts(mut history: TrainingHistory) -> Vec<Value> {
     let mut values = BTreeMap::new();
     history
-        .answer(|question, reading: ViewReading| _ = values.insert(question, reading.readings[0].value.clone()))
+        .evaluate(|query, reading: ViewReading| _ = values.insert(query, reading.readings[0].value.clone()))
         .unwrap();
     values.into_values().collect()
 }
 
 #[test]
 fn only_requested_rows_are_retained_without_duplicates() {
-    let mut history = asks(Known::AsHappened, &[Knowledge::At(Timestamp(0))]);
+    let mut history = history_with_queries(TrainingMode::AsHappened, &[VisibilityCutoff::At(Timestamp(0))]);
     for (offset, user) in (0..).zip(["u1", "u1", "u2", "u1"]) {
         event(&mut history, user, offset, None).unwrap();
     }
@@ -73,8 +73,10 @@ fn only_requested_rows_are_retained_without_duplicates() {
 #[test]
 fn incomparable_tokens_are_evaluated_correctly() {
     let other = PartitionId::of(SourceId(0), 1).unwrap();
-    let token = |p0, p1| Knowledge::Token(featuregrid_protocol::position::OffsetVector([(P0, p0), (other, p1)].into()));
-    let mut history = asks(Known::AsKnown, &[token(5, 0), token(0, 3), token(5, 3), token(0, 0), token(2, 2)]);
+    let token =
+        |p0, p1| VisibilityCutoff::Token(featuregrid_protocol::position::OffsetVector([(P0, p0), (other, p1)].into()));
+    let mut history =
+        history_with_queries(TrainingMode::AsKnown, &[token(5, 0), token(0, 3), token(5, 3), token(0, 0), token(2, 2)]);
     for offset in [0, 2, 4] {
         event(&mut history, "u1", offset, None).unwrap();
         let payload = Some(&br#"{"user_id":"u1","ts":0}"#[..]);
@@ -86,25 +88,25 @@ fn incomparable_tokens_are_evaluated_correctly() {
 
 #[test]
 fn invalid_input_and_exceeded_budget_are_rejected() {
-    let at = [Knowledge::At(Timestamp(10))];
+    let at = [VisibilityCutoff::At(Timestamp(10))];
     assert_eq!(
-        event(&mut asks(Known::AsKnown, &at), "u1", 3, None),
-        Err(HistoryError::NoAppliedAt { partition: P0, offset: 3 })
+        event(&mut history_with_queries(TrainingMode::AsKnown, &at), "u1", 3, None),
+        Err(TrainingHistoryError::NoAppliedAt { partition: P0, offset: 3 })
     );
-    let mut history = asks(Known::AsKnown, &at);
+    let mut history = history_with_queries(TrainingMode::AsKnown, &at);
     event(&mut history, "u1", 3, Some(9)).unwrap();
-    let again = HistoryError::OutOfOrder { partition: P0, offset: 3, next: 4 };
+    let again = TrainingHistoryError::OutOfOrder { partition: P0, offset: 3, next: 4 };
     assert_eq!(event(&mut history, "u1", 3, Some(9)), Err(again));
     let early = event(&mut history, "u1", 4, Some(8)).unwrap_err();
-    assert!(matches!(early, HistoryError::AppliedOutOfOrder { offset: 4, .. }), "{early}");
+    assert!(matches!(early, TrainingHistoryError::AppliedOutOfOrder { offset: 4, .. }), "{early}");
     let foreign = PartitionId::of(SourceId(7), 0).unwrap();
     let record = RawRecord { offset: 0, log_timestamp: Timestamp(0), admit: false, payload: None };
-    assert_eq!(history.record(foreign, &record, None), Err(HistoryError::UnknownSource(foreign)));
-    let questions = asks(Known::AsHappened, &at).questions;
-    let budget = questions.bytes() + 100;
-    let mut small = History::new(questions, budget);
+    assert_eq!(history.record(foreign, &record, None), Err(TrainingHistoryError::UnknownSource(foreign)));
+    let queries = history_with_queries(TrainingMode::AsHappened, &at).queries;
+    let budget = queries.bytes() + 100;
+    let mut small = TrainingHistory::new(queries, budget);
     for offset in 0..10 {
         event(&mut small, "u1", offset, None).unwrap();
     }
-    assert_eq!(small.answer(|_, _: ViewReading| {}), Err(HistoryError::TooLarge { budget }));
+    assert_eq!(small.evaluate(|_, _: ViewReading| {}), Err(TrainingHistoryError::TooLarge { budget }));
 }

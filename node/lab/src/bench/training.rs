@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arrow_array::{ArrayRef, Decimal128Array, Int64Array, RecordBatch, StringArray, TimestampMicrosecondArray};
-use featuregrid_actors::training::Known;
+use featuregrid_actors::training::TrainingMode;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_server::disk::Folder;
@@ -57,7 +57,7 @@ pub fn training(plan: &Arc<Plan>, events: u64, rows: u64) -> anyhow::Result<[(&'
         let written = spent(|| table::write(&set, &path("table.parquet")))?.1;
         Ok(Training { whole: built + written, written, decoded })
     };
-    Ok([("as happened", one(Known::AsHappened)?), ("as known", one(Known::AsKnown)?)])
+    Ok([("as happened", one(TrainingMode::AsHappened)?), ("as known", one(TrainingMode::AsKnown)?)])
 }
 
 fn spent<T>(work: impl FnOnce() -> anyhow::Result<T>) -> anyhow::Result<(T, Duration)> {

@@ -3,7 +3,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use featuregrid_actors::decode::RawRecord;
-use featuregrid_actors::training::Known;
+use featuregrid_actors::training::TrainingMode;
 use featuregrid_protocol::definition;
 use featuregrid_protocol::history::HistoryLink;
 use featuregrid_protocol::ids::{ControlIndex, PartitionId};
@@ -63,11 +63,11 @@ fn plan() -> Arc<Plan> {
     Arc::new(definition::compile(DEFINITIONS, "definitions", None, ControlIndex(0)).unwrap())
 }
 
-fn all(known: Known) -> Asked {
+fn all(known: TrainingMode) -> Asked {
     Asked { known, memory: usize::MAX }
 }
 
-fn built(spine: &Path, events: &Path, known: Known) -> anyhow::Result<TrainingSet> {
+fn built(spine: &Path, events: &Path, known: TrainingMode) -> anyhow::Result<TrainingSet> {
     let plan = plan();
     let spine = Spine::read(spine, &plan, usize::MAX)?;
     build(&plan, spine, &[Events::File(events.display().to_string())], all(known))
@@ -91,8 +91,8 @@ const LINES: [&str; 3] = [
 #[test]
 fn rows_keep_their_order_and_their_columns() {
     let files = Files::new();
-    let set =
-        built(&files.write("spine.jsonl", SPINE), &files.write("events.jsonl", EVENTS), Known::AsHappened).unwrap();
+    let set = built(&files.write("spine.jsonl", SPINE), &files.write("events.jsonl", EVENTS), TrainingMode::AsHappened)
+        .unwrap();
     table::write(&set, &files.path("out.jsonl")).unwrap();
     assert_eq!(files.text("out.jsonl").lines().collect::<Vec<_>>(), LINES);
     assert_eq!(compare(&set, &files.path("out.jsonl")).unwrap().differing, 0);
@@ -105,7 +105,7 @@ fn rows_keep_their_order_and_their_columns() {
 fn column_events_equal_payload_events() {
     let files = Files::new();
     let spine = files.write("spine.jsonl", &SPINE.replace("1767268860000", "\"2026-01-01T12:01:00Z\""));
-    let want = built(&spine, &files.write("events.jsonl", EVENTS), Known::AsHappened).unwrap();
+    let want = built(&spine, &files.write("events.jsonl", EVENTS), TrainingMode::AsHappened).unwrap();
     // Written as a table, a spine in Parquet is the same spine; and a table of events is the same events.
     table::write(&want, &files.path("spine.parquet")).unwrap();
     let columns = EVENTS.replace("\"ts\"", "\"event_timestamp\"").replace("1e400", "\"1e400\"");
@@ -118,7 +118,7 @@ fn column_events_equal_payload_events() {
     let counters = PartitionCounters::default();
     let table = TrainingSet { spine: columns, answers, counters, applied: 0, duplicate: 0, parts: 1 };
     table::write(&table, &files.path("events.parquet")).unwrap();
-    let got = built(&files.path("spine.parquet"), &files.path("events.parquet"), Known::AsHappened).unwrap();
+    let got = built(&files.path("spine.parquet"), &files.path("events.parquet"), TrainingMode::AsHappened).unwrap();
     table::write(&want, &files.path("want.jsonl")).unwrap();
     assert_eq!(compare(&got, &files.path("want.jsonl")).unwrap().differing, 0);
     assert_eq!(got.counters, want.counters);
@@ -129,7 +129,7 @@ fn training_reproduces_values_served_across_crashes() {
     let run = served::run(11).unwrap();
     let files = Files::new();
     crate::served::write(&run, files.0.path()).unwrap();
-    for (known, name) in [(Known::AsKnown, "as-known.jsonl"), (Known::AsHappened, "as-happened.jsonl")] {
+    for (known, name) in [(TrainingMode::AsKnown, "as-known.jsonl"), (TrainingMode::AsHappened, "as-happened.jsonl")] {
         let spine = || Spine::read(&files.path("spine.jsonl"), &run.plan, usize::MAX).unwrap();
         let events = [Events::File(files.path("events.parquet").display().to_string())];
         let whole = build(&run.plan, spine(), &events, all(known)).unwrap();
@@ -163,11 +163,11 @@ fn event_history_reproduces_served_values() {
         &run.plan,
         Spine::read(&files.path("spine.jsonl"), &run.plan, usize::MAX).unwrap(),
         &[Events::History(library())],
-        all(Known::AsKnown),
+        all(TrainingMode::AsKnown),
     );
     assert!(format!("{:#}", empty.unwrap_err()).contains("no event history of `payments`"));
     crate::served::keep(&run, &library()).unwrap();
-    for (known, name) in [(Known::AsKnown, "as-known.jsonl"), (Known::AsHappened, "as-happened.jsonl")] {
+    for (known, name) in [(TrainingMode::AsKnown, "as-known.jsonl"), (TrainingMode::AsHappened, "as-happened.jsonl")] {
         let spine = Spine::read(&files.path("spine.jsonl"), &run.plan, usize::MAX).unwrap();
         let set = build(&run.plan, spine, &[Events::History(library())], all(known)).unwrap();
         let found = compare(&set, &files.path(name)).unwrap();
@@ -180,7 +180,7 @@ fn event_history_reproduces_served_values() {
     let names = library().files("payments").unwrap();
     std::fs::remove_file(files.path("store/history").join(names[1].to_string())).unwrap();
     let spine = Spine::read(&files.path("spine.jsonl"), &run.plan, usize::MAX).unwrap();
-    let gone = build(&run.plan, spine, &[Events::History(library())], all(Known::AsHappened)).unwrap_err();
+    let gone = build(&run.plan, spine, &[Events::History(library())], all(TrainingMode::AsHappened)).unwrap_err();
     assert!(format!("{gone:#}").contains("the records in between are missing"), "{gone:#}");
 }
 
@@ -222,7 +222,7 @@ fn days_that_cannot_count_are_not_read() {
     let spine = files.write("spine.jsonl", &format!(r#"{{"user_id":"u1","as_of":"{}"}}"#, day(9, 60)));
     let build = |plan: &Arc<Plan>| {
         let spine = Spine::read(&spine, plan, usize::MAX).unwrap();
-        build(plan, spine, &[Events::History(library())], all(Known::AsHappened)).unwrap()
+        build(plan, spine, &[Events::History(library())], all(TrainingMode::AsHappened)).unwrap()
     };
     let spent = |set: &TrainingSet| set.answers.columns[0].value(0).to_string();
     let read = build(&plan);
@@ -240,7 +240,7 @@ fn errors_name_file_row_and_column() {
             + &format!(" {:#}", built(&files.path("spine.jsonl"), events, known).map(|_| ()).unwrap_err())
     };
     let says = |text: String, wanted: &[&str]| assert!(wanted.iter().all(|part| text.contains(part)), "{text}");
-    let happened = |spine: &str| mistake(spine, &events, Known::AsHappened);
+    let happened = |spine: &str| mistake(spine, &events, TrainingMode::AsHappened);
     says(happened(r#"{"user_id":"u1"}"#), &["add `as_of`"]);
     says(
         happened("{\"user_id\":\"u1\",\"as_of\":1}\n\n{\"user_id\":\"u1\",\"as_of\":\"noon\"}"),
@@ -249,19 +249,19 @@ fn errors_name_file_row_and_column() {
     says(happened(r#"{"user":"u1","as_of":1}"#), &["do not contain the join keys of a view", "user_id"]);
     says(happened(r#"{"user_id":null,"as_of":1}"#), &["spine.jsonl:1", "no view has a value"]);
     says(happened(r#"{"user_id":true,"as_of":1}"#), &["spine.jsonl:1", "user_id", "texts or numbers"]);
-    let known = |spine: &str| mistake(spine, &events, Known::AsKnown);
+    let known = |spine: &str| mistake(spine, &events, TrainingMode::AsKnown);
     says(known(r#"{"user_id":"u1","as_of":1}"#), &["events.jsonl:1", "applied_at"]);
     says(known(r#"{"user_id":"u1","as_of":1,"token":{"clicks":{"0":1}}}"#), &["spine.jsonl:1", "token", "clicks"]);
     says(known(r#"{"user_id":"u1","as_of":1,"token":{"payments":{"3":1}}}"#), &["p3", "no events of that partition"]);
     let log = files.write("log.jsonl", "{\"offset\":4,\"payload\":null}\n{\"offset\":4,\"payload\":null}");
-    says(mistake(SPINE, &log, Known::AsHappened), &["log.jsonl:2", "offset 4"]);
+    says(mistake(SPINE, &log, TrainingMode::AsHappened), &["log.jsonl:2", "offset 4"]);
     for (column, out) in [("mean", "out.parquet"), ("units__status", "out.parquet"), ("flags", "out.jsonl")] {
         let clash = files.write("clash.jsonl", &SPINE.replace("label", column));
         let clash = Spine::read(&clash, &plan(), usize::MAX).unwrap();
         let refused = table::check(&plan(), &clash, &files.path(out)).unwrap_err().to_string();
         says(refused, &["clash.jsonl", &format!("`{column}`"), out]);
     }
-    says(mistake(SPINE, &files.write("events.parquet", "no"), Known::AsHappened), &["events.parquet"]);
+    says(mistake(SPINE, &files.write("events.parquet", "no"), TrainingMode::AsHappened), &["events.parquet"]);
 }
 
 /// Request values are parsed as their declared type; an invalid one is reported with its row.
@@ -282,7 +282,7 @@ fn request_values_are_columns_of_the_spine() {
             &plan,
             Spine::read(&path, &plan, usize::MAX)?,
             &[Events::File(events.display().to_string())],
-            all(Known::AsHappened),
+            all(TrainingMode::AsHappened),
         )
     };
     let set = build(

@@ -16,7 +16,7 @@ mod stored;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
-use featuregrid_actors::training::History;
+use featuregrid_actors::training::TrainingHistory;
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::plan::{LatenessClock, Plan};
 
@@ -34,7 +34,7 @@ pub enum Events {
 ///
 /// # Errors
 /// When a file cannot be read, or a row of it cannot be used: file, row and column.
-pub fn read(plan: &Plan, given: &[Events], history: &mut History) -> anyhow::Result<()> {
+pub fn read(plan: &Plan, given: &[Events], history: &mut TrainingHistory) -> anyhow::Result<()> {
     let mut sink = Sink { plan, history };
     for given in given {
         let given = match given {
@@ -67,7 +67,7 @@ impl File<'_> {
 /// Where records go.
 struct Sink<'a> {
     plan: &'a Plan,
-    history: &'a mut History,
+    history: &'a mut TrainingHistory,
 }
 
 impl Sink<'_> {

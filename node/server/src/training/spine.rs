@@ -11,7 +11,7 @@ use std::borrow::Cow;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
-use featuregrid_actors::training::Knowledge;
+use featuregrid_actors::training::VisibilityCutoff;
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
@@ -56,7 +56,7 @@ pub struct Row {
     /// The evaluation time.
     pub as_of: Timestamp,
     /// The visible events; by default, those applied at `as_of`.
-    pub knowledge: Knowledge,
+    pub knowledge: VisibilityCutoff,
 }
 
 /// A spine, column by column.
@@ -110,10 +110,10 @@ impl Spine {
                     let place = || format!("{}, column `{TOKEN}`", spine.place(row));
                     let token = parse_token(plan, &token).with_context(place)?;
                     budget.take(token.0.len() * OFFSET_BYTES)?;
-                    Knowledge::Token(token)
+                    VisibilityCutoff::Token(token)
                 }
-                (None, Some(instant)) => Knowledge::At(instant),
-                (None, None) => Knowledge::At(as_of),
+                (None, Some(instant)) => VisibilityCutoff::At(instant),
+                (None, None) => VisibilityCutoff::At(as_of),
             };
             rows.push(Row { as_of, knowledge });
         }

@@ -23,11 +23,11 @@ pub(super) fn read(library: &Library, sink: &mut Sink<'_>) -> anyhow::Result<()>
         if names.is_empty() {
             bail!("{} has no event history of `{}`", library.place(), source.name);
         }
-        let needs_from = sink.history.questions().needs_from(id);
+        let needs_from = sink.history.queries().earliest_needed(id);
         for names in names.chunk_by(|a, b| a.partition == b.partition) {
             let number = names[0].partition;
             let partition = PartitionId::of(id, number).with_context(|| format!("there is no partition {number}"))?;
-            sink.history.knows(partition)?;
+            sink.history.register_partition(partition)?;
             let first = needs_from.map_or(Ok(0), |from| first(library, source, names, from))?;
             files(library, id, &names[first..], sink)?;
         }

@@ -59,7 +59,7 @@ use self::router::{RangeLookup, RangeLookupTable};
 use self::slab::PageSlab;
 use self::translate::{RowTranslation, TranslatedValues};
 use self::walk::GenerationStarts;
-use crate::window::{Bounds, Snapshots};
+use crate::window::{LadderBounds, WindowResults};
 
 pub use self::apply::AppliedFrame;
 pub use featuregrid_protocol::snapshot::RowCounts;
@@ -85,13 +85,13 @@ pub struct Shard {
 struct ScratchBuffers {
     leaving: Vec<u64>,
     /// One per group of the view being read. Only those in [`ScratchBuffers::wanted`] are valid.
-    window_results: Vec<Snapshots>,
+    window_results: Vec<WindowResults>,
     wanted: Vec<bool>,
     /// The index bucket of each ladder's page, for the entity being read.
     buckets: SmallVec<[Option<usize>; 4]>,
     /// One per result of the view being read. Only the needed ones are valid.
     readings: Vec<FeatureReading>,
-    bounds: Vec<Bounds>,
+    bounds: Vec<LadderBounds>,
     /// Per range: whether the frame advances it.
     moving: Vec<bool>,
     /// Cached row translations for the pair of plans in `translated`.

@@ -17,9 +17,9 @@ mod session;
 mod shape;
 mod units;
 
-pub(crate) use bounds::Bounds;
-pub(crate) use group::{Group, Tail};
-pub use instant::{AsOf, Instant, Seen, meant, resolve};
-pub(crate) use pass::{Pass, Reach, Snapshots};
-pub(crate) use session::{Extent, Piece};
-pub(crate) use shape::{Gather, Input, Shape, Target};
+pub(crate) use bounds::LadderBounds;
+pub(crate) use group::{WindowGroup, WindowTail};
+pub use instant::{AsOf, EvaluationTime, NewestEvents, requested_time, resolve};
+pub(crate) use pass::{PassInterval, WindowPass, WindowResults};
+pub(crate) use session::{SessionExtent, SessionPiece};
+pub(crate) use shape::{CollectionSpec, ColumnInput, LadderShape, WindowIndex};

@@ -27,7 +27,7 @@ use super::page::{EntityPage, POSITION_WORDS, PageMemory, StandalonePage, initia
 use super::raw::{RawHead, RawRow, RowOrder};
 use super::rows::TileRows;
 use crate::aggregate::{CellForm, TileCollections, ValueCollection, put_text, take_text};
-use crate::window::{Gather, Input, Shape};
+use crate::window::{CollectionSpec, ColumnInput, LadderShape};
 use featuregrid_protocol::varint::{ByteReader, CorruptState, put, put_signed};
 
 const VERSION: u8 = 1;
@@ -67,7 +67,7 @@ pub(crate) fn encode<M: PageMemory>(page: &EntityPage<'_, M>, out: &mut Vec<u8>)
                 None => put_signed(out, start.into()),
                 Some(last) => put(out, start.wrapping_sub(last) as u128),
             }
-            let collections = if shape.gathers.is_empty() { &[] } else { gathered.tile(index) };
+            let collections = if shape.collection_specs.is_empty() { &[] } else { gathered.tile(index) };
             put_cells(shape, page.form(), cells, collections, out);
             if let Some(rows) = shape.exact.then(|| gathered.rows(index).stored(shape)).flatten() {
                 put_rows(shape, rows, out);
@@ -81,7 +81,11 @@ pub(crate) fn encode<M: PageMemory>(page: &EntityPage<'_, M>, out: &mut Vec<u8>)
 }
 
 /// Appends rows in the total order, each with its texts.
-fn put_rows<'a>(shape: &Shape, rows: impl Iterator<Item = (RawRow<'a>, &'a [Option<Box<str>>])>, out: &mut Vec<u8>) {
+fn put_rows<'a>(
+    shape: &LadderShape,
+    rows: impl Iterator<Item = (RawRow<'a>, &'a [Option<Box<str>>])>,
+    out: &mut Vec<u8>,
+) {
     let mut last = None;
     for (row, texts) in rows {
         let (ts, position) = row.order();
@@ -104,12 +108,12 @@ fn put_rows<'a>(shape: &Shape, rows: impl Iterator<Item = (RawRow<'a>, &'a [Opti
 }
 
 /// (number index, column bit) of the columns whose number is stored and not derived from a text.
-fn values(shape: &Shape) -> impl Iterator<Item = (usize, u64)> + '_ {
+fn values(shape: &LadderShape) -> impl Iterator<Item = (usize, u64)> + '_ {
     let stored = shape.inputs.iter().enumerate().filter(|(_, input)| input.text.is_none() || input.is_ranked);
     stored.filter_map(|(column, input)| Some((input.value?, 1 << column)))
 }
 
-fn put_cells(shape: &Shape, form: CellForm, cells: &[u64], collections: &[ValueCollection], out: &mut Vec<u8>) {
+fn put_cells(shape: &LadderShape, form: CellForm, cells: &[u64], collections: &[ValueCollection], out: &mut Vec<u8>) {
     for column in 0..shape.cells.columns() {
         cell::put_cell(shape.cells.cell_spec(column), &shape.cells.load(cells, form, column), out);
     }
@@ -120,7 +124,7 @@ fn put_cells(shape: &Shape, form: CellForm, cells: &[u64], collections: &[ValueC
 ///
 /// # Errors
 /// [`CorruptState`] if the bytes are not an output of [`encode`].
-pub(crate) fn decode(shape: &Shape, key: &[u8], bytes: &[u8]) -> Result<StandalonePage, CorruptState> {
+pub(crate) fn decode(shape: &LadderShape, key: &[u8], bytes: &[u8]) -> Result<StandalonePage, CorruptState> {
     let mut input = ByteReader(bytes);
     if input.take(1)? != [VERSION] {
         return Err(CorruptState("a page has an unknown version"));
@@ -249,7 +253,7 @@ fn take_cells(
         };
         shape.cells.store(cells, form, column, &cell);
     }
-    if !shape.gathers.is_empty() {
+    if !shape.collection_specs.is_empty() {
         let collections = take_collections(shape, input, &counts)?;
         let gathered = page.memory.heap_mut();
         match tile {
@@ -262,11 +266,11 @@ fn take_cells(
 
 /// Reads the collections and validates them against the columns' row `counts`.
 fn take_collections(
-    shape: &Shape,
+    shape: &LadderShape,
     input: &mut ByteReader<'_>,
     counts: &[u64],
 ) -> Result<TileCollections, CorruptState> {
-    let take = |Gather { column, collects }: &Gather| {
+    let take = |CollectionSpec { column, collects }: &CollectionSpec| {
         let collection = ValueCollection::take(*collects, input)?;
         if collection.is_valid_for_count(counts[*column]) {
             Ok(collection)
@@ -274,12 +278,12 @@ fn take_collections(
             Err(CorruptState("a collection does not match the counts of its cell"))
         }
     };
-    shape.gathers.iter().map(take).collect::<Result<_, _>>().map(TileCollections::of)
+    shape.collection_specs.iter().map(take).collect::<Result<_, _>>().map(TileCollections::of)
 }
 
 /// Reads the `count` rows of the tile at `start`, unless there are too many to be stored.
 fn take_tile_rows(
-    shape: &Shape,
+    shape: &LadderShape,
     input: &mut ByteReader<'_>,
     (start, count): (Timestamp, u64),
     total: &mut PageWeight,
@@ -327,7 +331,7 @@ fn take_raw(
 
 /// Reads the row after `last` into `words` and returns its texts.
 fn take_row(
-    shape: &Shape,
+    shape: &LadderShape,
     input: &mut ByteReader<'_>,
     last: &mut Option<RowOrder>,
     words: &mut [u64],
@@ -342,7 +346,7 @@ fn take_row(
     let position = Position { partition: PartitionId(input.small()?), offset: input.small()? };
     let head = RawHead { order: (Timestamp(ts), position), present: input.small()?, bad: input.small()? };
     let columns = u64::MAX >> (64 - shape.inputs.len());
-    let has_value = |(column, input): (usize, &Input)| u64::from(input.value.is_some()) << column;
+    let has_value = |(column, input): (usize, &ColumnInput)| u64::from(input.value.is_some()) << column;
     let with_value = shape.inputs.iter().enumerate().map(has_value).fold(0, |bits, bit| bits | bit);
     if last.is_some_and(|last| last >= head.order) {
         return Err(CorruptState("rows are not sorted"));
@@ -367,7 +371,7 @@ fn take_row(
 
 /// Reads the texts of a raw row and fills in the words derived from them.
 fn take_row_texts(
-    shape: &Shape,
+    shape: &LadderShape,
     input: &mut ByteReader<'_>,
     taken: u64,
     words: &mut [u64],

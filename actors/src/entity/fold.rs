@@ -8,11 +8,11 @@ use featuregrid_protocol::time::{Span, Timestamp};
 use super::gathered::HeapFold;
 use super::page::{EntityPage, PageMemory};
 use crate::aggregate::{ValueCollection, merge};
-use crate::window::{Bounds, Shape};
+use crate::window::{LadderBounds, LadderShape};
 
 impl<M: PageMemory> EntityPage<'_, M> {
     /// Brings the page to its canonical form at T.
-    pub(crate) fn fold(&mut self, bounds: &Bounds, leaving: &mut Vec<u64>) {
+    pub(crate) fn fold(&mut self, bounds: &LadderBounds, leaving: &mut Vec<u64>) {
         self.flush_raw_rows(bounds, leaving);
         self.fold_tiles(bounds);
         if !self.shape.lifetime {
@@ -26,7 +26,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
     }
 
     /// Whether any level has a tile that is too old for it.
-    fn is_due(&self, bounds: &Bounds) -> bool {
+    fn is_due(&self, bounds: &LadderBounds) -> bool {
         let mut first = 0;
         (0..self.shape.levels.len()).rev().any(|level| {
             let at = first;
@@ -37,11 +37,11 @@ impl<M: PageMemory> EntityPage<'_, M> {
 
     /// Moves every tile to the level it belongs to, in one pass from the oldest. Starts stay ascending: all starts of a
     /// coarser level lie before its finer neighbour's boundary, and rounding down keeps the order.
-    pub(super) fn fold_tiles(&mut self, bounds: &Bounds) {
+    pub(super) fn fold_tiles(&mut self, bounds: &LadderBounds) {
         if !self.is_due(bounds) {
             return;
         }
-        let shape: &Shape = self.shape;
+        let shape: &LadderShape = self.shape;
         let form = self.form();
         let words = self.tile_words();
         let at = self.tiles_at();
@@ -52,7 +52,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
         let mut written = 0;
         let mut read = 0;
         let mut lens = [0usize; featuregrid_protocol::limits::LEVELS_MAX];
-        let is_gathered = !shape.gathers.is_empty() || shape.exact;
+        let is_gathered = !shape.collection_specs.is_empty() || shape.exact;
         let mut gathered = is_gathered.then(|| self.memory.heap_mut().start_fold());
         for from in (0..levels).rev() {
             for _ in 0..self.level_len(from) {
@@ -113,7 +113,12 @@ impl<M: PageMemory> EntityPage<'_, M> {
 }
 
 /// The level and start a tile of level `from` has at these bounds; `None` where it is pruned.
-fn target_tile(shape: &Shape, bounds: &Bounds, from: usize, start: Timestamp) -> Option<(usize, Timestamp)> {
+fn target_tile(
+    shape: &LadderShape,
+    bounds: &LadderBounds,
+    from: usize,
+    start: Timestamp,
+) -> Option<(usize, Timestamp)> {
     let mut level = from;
     let mut start = start;
     while start < bounds.levels[level] {

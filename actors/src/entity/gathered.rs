@@ -4,7 +4,7 @@
 use super::raw::RawRow;
 use super::rows::TileRows;
 use crate::aggregate::{TileCollections, ValueCollection, merge};
-use crate::window::Shape;
+use crate::window::LadderShape;
 
 /// The texts of one raw row, one per text column.
 pub(crate) type RowTexts = Box<[Option<Box<str>>]>;
@@ -80,7 +80,7 @@ impl PageHeap {
         self.rows[index] = rows;
     }
 
-    pub(super) fn add_row(&mut self, index: usize, shape: &Shape, row: RawRow<'_>, texts: &[Option<Box<str>>]) {
+    pub(super) fn add_row(&mut self, index: usize, shape: &LadderShape, row: RawRow<'_>, texts: &[Option<Box<str>>]) {
         let rows = &mut self.rows[index];
         let before = rows.bytes();
         rows.add(shape, row, texts);
@@ -165,7 +165,7 @@ impl HeapFold {
     }
 
     /// Merges `tile` into the last appended one.
-    pub(super) fn merge_into_last(&mut self, shape: &Shape, tile: TileHeap) {
+    pub(super) fn merge_into_last(&mut self, shape: &LadderShape, tile: TileHeap) {
         if let (Some(last), Some(later)) = (self.collections.last_mut(), tile.collections) {
             merge(last, &later);
         }

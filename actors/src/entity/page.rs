@@ -23,7 +23,7 @@ use super::gathered::PageHeap;
 use super::raw::{RawRow, RawRows};
 use super::tiles::TileSlice;
 use crate::aggregate::CellForm;
-use crate::window::Shape;
+use crate::window::LadderShape;
 
 /// The backing storage of one page.
 pub(crate) trait PageMemory {
@@ -76,19 +76,19 @@ pub(super) const WIDE: u64 = 1 << 48;
 /// A mutable view of a page.
 #[derive(Debug)]
 pub(crate) struct EntityPage<'a, M: PageMemory> {
-    pub(super) shape: &'a Shape,
+    pub(super) shape: &'a LadderShape,
     pub(super) memory: &'a mut M,
 }
 
 /// Words of an empty page with this key.
-pub(crate) fn initial_words(shape: &Shape, key: &[u8]) -> usize {
+pub(crate) fn initial_words(shape: &LadderShape, key: &[u8]) -> usize {
     let lifetime = if shape.lifetime { shape.cells.words(CellForm::Narrow) } else { 0 };
     // Room for one position and two rows: most keys of most sources are seen a few times.
     LEVELS + shape.level_words() + key.len().div_ceil(8) + POSITION_WORDS + lifetime + 2 * shape.row_words()
 }
 
 /// Whether the page in `words` has this key.
-pub(crate) fn has_key(shape: &Shape, words: &[u64], key: &[u8]) -> bool {
+pub(crate) fn has_key(shape: &LadderShape, words: &[u64], key: &[u8]) -> bool {
     if usize::from((words[COUNTS] >> 16) as u16) != key.len() {
         return false;
     }
@@ -99,19 +99,19 @@ pub(crate) fn has_key(shape: &Shape, words: &[u64], key: &[u8]) -> bool {
 }
 
 /// The key of the page in `words`.
-pub(crate) fn key_in(shape: &Shape, words: &[u64]) -> Vec<u8> {
+pub(crate) fn key_in(shape: &LadderShape, words: &[u64]) -> Vec<u8> {
     let len = usize::from((words[COUNTS] >> 16) as u16);
     words[LEVELS + shape.level_words()..].iter().flat_map(|word| word.to_le_bytes()).take(len).collect()
 }
 
 /// A word next to the newest raw row, for prefetching.
 #[inline]
-pub(crate) fn newest_raw_word(shape: &Shape, words: &[u64]) -> u64 {
+pub(crate) fn newest_raw_word(shape: &LadderShape, words: &[u64]) -> u64 {
     words[words.len().saturating_sub(tail_words(shape, words) + 1)]
 }
 
 /// The number of trailing words that hold raw rows. They must stay at the end when the page moves.
-pub(crate) fn tail_words(shape: &Shape, words: &[u64]) -> usize {
+pub(crate) fn tail_words(shape: &LadderShape, words: &[u64]) -> usize {
     usize::from(words[COUNTS] as u16) * shape.row_words()
 }
 
@@ -123,12 +123,12 @@ fn pack(chunk: &[u8]) -> u64 {
 
 impl<'a, M: PageMemory> EntityPage<'a, M> {
     /// Opens the existing page in `memory`.
-    pub(crate) fn open(shape: &'a Shape, memory: &'a mut M) -> Self {
+    pub(crate) fn open(shape: &'a LadderShape, memory: &'a mut M) -> Self {
         Self { shape, memory }
     }
 
     /// An empty page of `key` in `memory`, which has at least [`initial_words`].
-    pub(crate) fn create(shape: &'a Shape, memory: &'a mut M, key: &[u8]) -> Self {
+    pub(crate) fn create(shape: &'a LadderShape, memory: &'a mut M, key: &[u8]) -> Self {
         let words = memory.words_mut();
         words[..LEVELS + shape.level_words()].fill(0);
         words[NEWEST_TILED] = Timestamp::MIN.0 as u64;
@@ -141,8 +141,8 @@ impl<'a, M: PageMemory> EntityPage<'a, M> {
         let end = lifetime + if shape.lifetime { shape.cells.words(CellForm::Narrow) } else { 0 };
         words[lifetime..end].fill(0);
         words[END] = (end as u64) << 32;
-        if shape.lifetime && !shape.gathers.is_empty() {
-            memory.heap_mut().set_lifetime(shape.nothing());
+        if shape.lifetime && !shape.collection_specs.is_empty() {
+            memory.heap_mut().set_lifetime(shape.empty_collections());
         }
         Self { shape, memory }
     }
@@ -325,8 +325,8 @@ impl<'a, M: PageMemory> EntityPage<'a, M> {
         all[at + 1..at + words].fill(0);
         self.set_tiles_end(end + words);
         self.set_level_len(level, self.level_len(level) + 1);
-        if !self.shape.gathers.is_empty() {
-            self.memory.heap_mut().insert_tile(index, self.shape.nothing());
+        if !self.shape.collection_specs.is_empty() {
+            self.memory.heap_mut().insert_tile(index, self.shape.empty_collections());
         }
         if self.shape.exact {
             self.memory.heap_mut().insert_rows(index);

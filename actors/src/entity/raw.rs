@@ -9,7 +9,7 @@ use featuregrid_protocol::time::Timestamp;
 
 use super::gathered::RowTexts;
 use crate::aggregate::{CellForm, CellInput, CollectionItem, ValueCollection};
-use crate::window::{Gather, Input, Shape};
+use crate::window::{CollectionSpec, ColumnInput, LadderShape};
 
 /// A row's sort key in the total order of its entity: event time, then position in the source.
 pub(crate) type RowOrder = (Timestamp, Position);
@@ -22,7 +22,7 @@ pub(crate) struct RawRow<'a> {
 
 impl<'a> RawRow<'a> {
     #[inline]
-    pub(crate) fn new(shape: &Shape, words: &'a [u64]) -> Self {
+    pub(crate) fn new(shape: &LadderShape, words: &'a [u64]) -> Self {
         Self { words, packed: shape.is_packed() }
     }
 
@@ -60,10 +60,10 @@ impl<'a> RawRow<'a> {
     }
 
     /// Adds the row, with its `texts`, to the collections of the columns that count it.
-    pub(crate) fn gather(self, shape: &Shape, texts: &[Option<Box<str>>], collections: &mut [ValueCollection]) {
+    pub(crate) fn gather(self, shape: &LadderShape, texts: &[Option<Box<str>>], collections: &mut [ValueCollection]) {
         let taken = self.present() & !self.bad();
         let (ts, position) = self.order();
-        for (Gather { column, .. }, collection) in shape.gathers.iter().zip(collections) {
+        for (CollectionSpec { column, .. }, collection) in shape.collection_specs.iter().zip(collections) {
             let input = shape.inputs[*column];
             if taken >> column & 1 == 1 {
                 let word = input.value.map_or(0, |value| self.number(value));
@@ -87,13 +87,13 @@ impl<'a> RawRow<'a> {
 /// Contiguous raw rows.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RawRows<'a> {
-    shape: &'a Shape,
+    shape: &'a LadderShape,
     words: &'a [u64],
 }
 
 impl<'a> RawRows<'a> {
     #[inline]
-    pub(crate) fn new(shape: &'a Shape, words: &'a [u64]) -> Self {
+    pub(crate) fn new(shape: &'a LadderShape, words: &'a [u64]) -> Self {
         Self { shape, words }
     }
 
@@ -129,7 +129,7 @@ pub(crate) struct RawHead {
 impl RawHead {
     /// Writes it to the first words of a row.
     #[inline]
-    pub(crate) fn write(self, shape: &Shape, words: &mut [u64]) {
+    pub(crate) fn write(self, shape: &LadderShape, words: &mut [u64]) {
         let (ts, position) = self.order;
         let partition = u64::from(position.partition.0);
         words[0] = ts.0 as u64;
@@ -153,10 +153,10 @@ pub(crate) struct IncomingRow<'a> {
 
 /// Writes a row in the column layout of `shape`.
 #[inline]
-pub(crate) fn write(shape: &Shape, IncomingRow { partition, row, columns }: IncomingRow<'_>, words: &mut [u64]) {
+pub(crate) fn write(shape: &LadderShape, IncomingRow { partition, row, columns }: IncomingRow<'_>, words: &mut [u64]) {
     let head = row.head;
     let by_column = |bits: u64| {
-        let taken = if shape.is_straight {
+        let taken = if shape.is_identity_mapping {
             bits & (u64::MAX >> (64 - shape.inputs.len()))
         } else {
             let inputs = shape.inputs.iter().enumerate();
@@ -182,9 +182,9 @@ pub(crate) fn write(shape: &Shape, IncomingRow { partition, row, columns }: Inco
 }
 
 /// The row's texts, one per text column of `shape`.
-pub(crate) fn texts(shape: &Shape, IncomingRow { row, columns, .. }: IncomingRow<'_>) -> RowTexts {
+pub(crate) fn texts(shape: &LadderShape, IncomingRow { row, columns, .. }: IncomingRow<'_>) -> RowTexts {
     let with_text = row.head.present & !row.head.bad & shape.text_measures;
-    let of = |(column, input): (usize, &Input)| {
+    let of = |(column, input): (usize, &ColumnInput)| {
         input.text?;
         let is_taken = columns >> column & with_text >> input.measure & 1 == 1;
         let rank = (with_text & ((1 << input.measure) - 1)).count_ones() as usize;
@@ -200,7 +200,7 @@ pub(crate) fn order(partition: PartitionId, row: &Row<'_>) -> RowOrder {
 
 /// The bitwise OR of the magnitudes of the row's summed numbers.
 #[inline]
-pub(crate) fn magnitude(shape: &Shape, row: &Row<'_>) -> u64 {
+pub(crate) fn magnitude(shape: &LadderShape, row: &Row<'_>) -> u64 {
     let with_number = row.head.present & !row.head.bad & shape.value_measures;
     let all = |bits: u64, number: &i64| bits | number.unsigned_abs();
     if with_number & !shape.summed_measures == 0 {

@@ -8,18 +8,20 @@ use featuregrid_protocol::time::Timestamp;
 use super::page::{EntityPage, PageMemory};
 use super::raw::{RawRow, RawRows};
 use crate::aggregate::{CellForm, merge};
-use crate::window::{Extent, Group, Pass, Piece, Reach, Shape, Snapshots, Tail};
+use crate::window::{
+    LadderShape, PassInterval, SessionExtent, SessionPiece, WindowGroup, WindowPass, WindowResults, WindowTail,
+};
 
 impl<M: PageMemory> EntityPage<'_, M> {
     /// Evaluates all windows of `group` at `at` into `out`.
-    pub(crate) fn read(&self, group: &Group, at: Timestamp, out: &mut Snapshots) {
-        let shape: &Shape = self.shape;
+    pub(crate) fn read(&self, group: &WindowGroup, at: Timestamp, out: &mut WindowResults) {
+        let shape: &LadderShape = self.shape;
         let form = self.form();
-        let gathers = !shape.gathers.is_empty();
+        let gathers = !shape.collection_specs.is_empty();
         let gathered = self.memory.heap();
         let mut pass = match self.session(group, at) {
-            Some(session) => Pass::over(out, shape, group, form, session),
-            None => Pass::start(out, shape, group, form, at, |piece| self.is_crowded(piece)),
+            Some(session) => WindowPass::for_session(out, shape, group, form, session),
+            None => WindowPass::start(out, shape, group, form, at, |piece| self.is_crowded(piece)),
         };
         self.read_rows(&mut pass);
         let tiles = self.tiles();
@@ -37,7 +39,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
                     end -= 1;
                     continue;
                 }
-                let Reach { is_within, down_to } = pass.reach(tiles.start(end - 1));
+                let PassInterval { is_within, down_to } = pass.advance_to(tiles.start(end - 1));
                 if pass.is_past_all() && !is_whole {
                     return pass.finish();
                 }
@@ -59,12 +61,12 @@ impl<M: PageMemory> EntityPage<'_, M> {
     }
 
     /// Feeds the raw rows, in one batch per interval between two window edges.
-    fn read_rows(&self, pass: &mut Pass<'_>) {
-        let gathers = !self.shape.gathers.is_empty();
+    fn read_rows(&self, pass: &mut WindowPass<'_>) {
+        let gathers = !self.shape.collection_specs.is_empty();
         let gathered = self.memory.heap();
         let mut left = self.raw_rows();
         while let Some(newest) = left.iter().next() {
-            let Reach { is_within, down_to } = pass.reach(newest.ts());
+            let PassInterval { is_within, down_to } = pass.advance_to(newest.ts());
             let batch_len = left.iter().take_while(|row| row.ts() >= down_to).count();
             let (rows, others) = left.split_at(batch_len);
             if is_within {
@@ -82,8 +84,8 @@ impl<M: PageMemory> EntityPage<'_, M> {
 
     /// Whether an event at `ts`, before the evaluation time, lies in the longest window.
     pub(crate) fn is_in_longest_window(&self, ts: Timestamp, evaluation_time: Timestamp) -> bool {
-        let begins = |tail: &Tail| {
-            let crowded = tail.piece(evaluation_time).filter(|piece| self.is_crowded(piece));
+        let begins = |tail: &WindowTail| {
+            let crowded = tail.edge_hop(evaluation_time).filter(|piece| self.is_crowded(piece));
             crowded.map_or_else(|| tail.edge(evaluation_time), |piece| piece.start)
         };
         self.shape.lifetime || self.shape.longest().is_some_and(|tail| begins(tail) <= ts)
@@ -98,26 +100,31 @@ impl<M: PageMemory> EntityPage<'_, M> {
     }
 
     /// The extent of the group's session, found from the times of rows and tiles. `None` for other windows.
-    fn session(&self, group: &Group, at: Timestamp) -> Option<Extent> {
-        let (session, is_last) = group.sight.session()?;
+    fn session(&self, group: &WindowGroup, at: Timestamp) -> Option<SessionExtent> {
+        let (session, is_last) = group.anchor.session()?;
         let rows = (0..self.raw_len()).rev().map(|index| {
             let ts = self.raw(index).ts();
-            Piece { place: ts, first: ts, last: ts }
+            SessionPiece { place: ts, first: ts, last: ts }
         });
         let tiles = (0..self.tiles_len()).rev().map(|index| {
             let (place, cells) = self.tile(index);
             let rows = self.shape.cells.load(cells, self.form(), 0);
-            Piece { place, first: rows.first, last: rows.last }
+            SessionPiece { place, first: rows.first, last: rows.last }
         });
-        Some(Extent::find(session, is_last, at, rows.chain(tiles)))
+        Some(SessionExtent::find(session, is_last, at, rows.chain(tiles)))
     }
 }
 
 /// Feeds one row if it lies in a remaining window.
-fn feed(shape: &Shape, form: CellForm, (row, texts): (RawRow<'_>, &[Option<Box<str>>]), pass: &mut Pass<'_>) {
-    if pass.reach(row.ts()).is_within {
+fn feed(
+    shape: &LadderShape,
+    form: CellForm,
+    (row, texts): (RawRow<'_>, &[Option<Box<str>>]),
+    pass: &mut WindowPass<'_>,
+) {
+    if pass.advance_to(row.ts()).is_within {
         RawRows::new(shape, row.words()).add_to(form, pass.running());
-        if !shape.gathers.is_empty() {
+        if !shape.collection_specs.is_empty() {
             row.gather(shape, texts, pass.collected());
         }
     }

@@ -6,7 +6,7 @@ use super::page::{EntityPage, POSITION_WORDS, PageMemory, StandalonePage, initia
 use super::raw::{RawHead, RawRow};
 use super::rows::TileRows;
 use crate::aggregate::ValueCollection;
-use crate::window::{Gather, Input, Shape};
+use crate::window::{CollectionSpec, ColumnInput, LadderShape};
 
 /// For each new column of a ladder, its old index; `None` for an added column.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -14,16 +14,16 @@ pub(crate) struct ColumnRemap(pub(crate) Vec<Option<usize>>);
 
 impl ColumnRemap {
     /// Whether no page needs to change.
-    pub(crate) fn is_identity(&self, old: &Shape, new: &Shape) -> bool {
+    pub(crate) fn is_identity(&self, old: &LadderShape, new: &LadderShape) -> bool {
         old.inputs.len() == new.inputs.len()
             && self.0.iter().enumerate().all(|(column, from)| *from == Some(column))
             && old.cells == new.cells
-            && old.gathers == new.gathers
+            && old.collection_specs == new.collection_specs
     }
 }
 
 /// Returns a standalone copy of `old` in the layout `new`. Both ladders must have the same levels.
-pub(crate) fn remap<M: PageMemory>(old: &EntityPage<'_, M>, new: &Shape, map: &ColumnRemap) -> StandalonePage {
+pub(crate) fn remap<M: PageMemory>(old: &EntityPage<'_, M>, new: &LadderShape, map: &ColumnRemap) -> StandalonePage {
     let key = old.key();
     let mut memory = StandalonePage { words: vec![0; initial_words(new, &key)], ..StandalonePage::default() };
     let mut page = EntityPage::create(new, &mut memory, &key);
@@ -45,9 +45,9 @@ pub(crate) fn remap<M: PageMemory>(old: &EntityPage<'_, M>, new: &Shape, map: &C
     };
     let gathered = old.memory.heap();
     let collections = |old_collections: &[ValueCollection]| {
-        let mut collections = new.nothing();
-        for (Gather { column, collects }, collection) in new.gathers.iter().zip(&mut *collections) {
-            let from = map.0[*column].and_then(|from| old.shape.gather(from, *collects));
+        let mut collections = new.empty_collections();
+        for (CollectionSpec { column, collects }, collection) in new.collection_specs.iter().zip(&mut *collections) {
+            let from = map.0[*column].and_then(|from| old.shape.collection_index(from, *collects));
             if let Some(from) = from {
                 collection.clone_from(&old_collections[from]);
                 collection.truncate(*collects);
@@ -55,7 +55,7 @@ pub(crate) fn remap<M: PageMemory>(old: &EntityPage<'_, M>, new: &Shape, map: &C
         }
         collections
     };
-    let gathers = !new.gathers.is_empty();
+    let gathers = !new.collection_specs.is_empty();
     if new.lifetime {
         columns(old.lifetime(), page.lifetime_mut());
         if gathers {
@@ -69,7 +69,7 @@ pub(crate) fn remap<M: PageMemory>(old: &EntityPage<'_, M>, new: &Shape, map: &C
             page.insert_tile(level, index, start);
             columns(cells, page.tile_mut(index));
             if gathers {
-                let before = if old.shape.gathers.is_empty() { &[] } else { gathered.tile(index) };
+                let before = if old.shape.collection_specs.is_empty() { &[] } else { gathered.tile(index) };
                 page.memory.heap_mut().set_tile(index, collections(before));
             }
             if new.exact {
@@ -92,7 +92,7 @@ pub(crate) fn remap<M: PageMemory>(old: &EntityPage<'_, M>, new: &Shape, map: &C
 }
 
 /// Converts the stored rows of a tile, if any.
-fn move_rows((old, new): (&Shape, &Shape), map: &ColumnRemap, rows: &TileRows) -> TileRows {
+fn move_rows((old, new): (&LadderShape, &LadderShape), map: &ColumnRemap, rows: &TileRows) -> TileRows {
     let Some(stored) = rows.stored(old) else { return TileRows::TooMany };
     let mut moved = TileRows::default();
     let mut words = vec![0; new.row_words()];
@@ -105,7 +105,7 @@ fn move_rows((old, new): (&Shape, &Shape), map: &ColumnRemap, rows: &TileRows) -
 
 /// Writes a row in the new layout and returns its texts.
 fn move_row(
-    (old, new): (&Shape, &Shape),
+    (old, new): (&LadderShape, &LadderShape),
     map: &ColumnRemap,
     (row, texts): (RawRow<'_>, &[Option<Box<str>>]),
     words: &mut [u64],
@@ -120,7 +120,7 @@ fn move_row(
         words[new.row_head_words() + value] = number as u64;
     }
     let with_texts = new.inputs.iter().enumerate().filter(|(_, input)| input.text.is_some());
-    let before = |(column, _): (usize, &Input)| {
+    let before = |(column, _): (usize, &ColumnInput)| {
         let from = map.0[column].and_then(|from| old.inputs[from].text)?;
         texts.get(from).cloned().flatten()
     };

@@ -7,7 +7,7 @@ use featuregrid_protocol::limits::EXACT_ROWS_MAX;
 
 use super::gathered::{RowTexts, bytes_of};
 use super::raw::RawRow;
-use crate::window::Shape;
+use crate::window::LadderShape;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum TileRows {
@@ -34,7 +34,7 @@ impl Default for TileRows {
 }
 
 impl TileRows {
-    pub(super) fn add(&mut self, shape: &Shape, row: RawRow<'_>, texts: &[Option<Box<str>>]) {
+    pub(super) fn add(&mut self, shape: &LadderShape, row: RawRow<'_>, texts: &[Option<Box<str>>]) {
         match self {
             Self::Stored(stored_rows) if stored_rows.len(shape) < EXACT_ROWS_MAX => stored_rows.add(shape, row, texts),
             _ => *self = Self::TooMany,
@@ -42,7 +42,7 @@ impl TileRows {
     }
 
     /// Appends the rows of the following tile.
-    pub(super) fn join(&mut self, shape: &Shape, later: Self) {
+    pub(super) fn join(&mut self, shape: &LadderShape, later: Self) {
         match (&mut *self, later) {
             (Self::Stored(stored_rows), Self::Stored(later))
                 if stored_rows.len(shape) + later.len(shape) <= EXACT_ROWS_MAX =>
@@ -60,7 +60,7 @@ impl TileRows {
     /// The rows with their texts, oldest first; `None` if there are too many.
     pub(super) fn stored<'a>(
         &'a self,
-        shape: &'a Shape,
+        shape: &'a LadderShape,
     ) -> Option<impl DoubleEndedIterator<Item = (RawRow<'a>, &'a [Option<Box<str>>])>> {
         let Self::Stored(stored_rows) = self else { return None };
         let rows = stored_rows.words.chunks_exact(shape.row_words()).enumerate();
@@ -85,11 +85,11 @@ impl TileRows {
 }
 
 impl StoredRows {
-    fn len(&self, shape: &Shape) -> usize {
+    fn len(&self, shape: &LadderShape) -> usize {
         self.words.len() / shape.row_words()
     }
 
-    fn add(&mut self, shape: &Shape, row: RawRow<'_>, texts: &[Option<Box<str>>]) {
+    fn add(&mut self, shape: &LadderShape, row: RawRow<'_>, texts: &[Option<Box<str>>]) {
         let len = self.len(shape);
         let each = shape.row_words();
         // Rows are tiled in the total order, so the new one is usually last.

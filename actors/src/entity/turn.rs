@@ -9,7 +9,7 @@ use super::gathered::RowTexts;
 use super::page::{EntityPage, PageMemory};
 use super::raw::{self, IncomingRow, RawRow, RawRows, RowOrder};
 use crate::aggregate::ValueCollection;
-use crate::window::Bounds;
+use crate::window::LadderBounds;
 
 /// Raw rows that accumulate before tiling. Most updates then write only one row, and a page with few events needs no
 /// tiles.
@@ -24,7 +24,7 @@ struct TargetTile {
 impl<M: PageMemory> EntityPage<'_, M> {
     /// Applies one row. `bounds` are those of T after the frame: any row that they tile is also tiled in the canonical
     /// page.
-    pub(crate) fn apply_row(&mut self, bounds: &Bounds, leaving: &mut Vec<u64>, arrival: IncomingRow<'_>) {
+    pub(crate) fn apply_row(&mut self, bounds: &LadderBounds, leaving: &mut Vec<u64>, arrival: IncomingRow<'_>) {
         let IncomingRow { partition, row, .. } = arrival;
         if !self.add_weight(raw::magnitude(self.shape, row)) {
             self.recount_or_widen();
@@ -61,7 +61,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
     }
 
     /// Moves raw rows into tiles: those before the raw edge, and the oldest beyond the row limit.
-    pub(super) fn flush_raw_rows(&mut self, bounds: &Bounds, leaving: &mut Vec<u64>) {
+    pub(super) fn flush_raw_rows(&mut self, bounds: &LadderBounds, leaving: &mut Vec<u64>) {
         let len = self.raw_len();
         let before = (0..len).position(|index| self.raw(index).ts() >= bounds.raw).unwrap_or(len);
         let leave = before.max(len.saturating_sub(RAW_ROWS_MAX));
@@ -94,7 +94,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
     }
 
     /// Adds `rows` (newest first) to their tiles in one batch per tile, starting with the oldest.
-    fn tile_rows(&mut self, bounds: &Bounds, rows: RawRows<'_>, texts: &[RowTexts]) {
+    fn tile_rows(&mut self, bounds: &LadderBounds, rows: RawRows<'_>, texts: &[RowTexts]) {
         let mut left = rows;
         let mut done = 0;
         while let Some(oldest) = left.iter().next_back() {
@@ -108,7 +108,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
     }
 
     /// The tile for time `oldest` (`None` if it is pruned) and the end of its interval.
-    fn tile_of(&mut self, bounds: &Bounds, oldest: Timestamp) -> (Option<TargetTile>, Timestamp) {
+    fn tile_of(&mut self, bounds: &LadderBounds, oldest: Timestamp) -> (Option<TargetTile>, Timestamp) {
         let Some((level, start)) = bounds.place(self.shape, oldest) else { return (None, bounds.prune()) };
         let end = start + self.shape.levels[level].hop;
         // A coarse tile ends early where a finer level begins.
@@ -125,7 +125,7 @@ impl<M: PageMemory> EntityPage<'_, M> {
         let gather = |collections: &mut [ValueCollection]| {
             with_texts().for_each(|(row, texts)| row.gather(shape, texts, collections));
         };
-        let gathers = !shape.gathers.is_empty();
+        let gathers = !shape.collection_specs.is_empty();
         if shape.lifetime && open.is_none_or(|open| open.level > 0) {
             rows.add_to(form, self.lifetime_mut());
             if gathers {

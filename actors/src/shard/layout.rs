@@ -10,7 +10,7 @@ use featuregrid_protocol::time::{Span, Timestamp};
 use super::frontier::max_event_time;
 use crate::aggregate::{self, AnswerSpec, CollectionKind};
 use crate::expression::DerivedEvaluators;
-use crate::window::{Bounds, Shape, Target};
+use crate::window::{LadderBounds, LadderShape, WindowIndex};
 
 #[derive(Debug)]
 pub(crate) struct PlanLayout {
@@ -18,7 +18,7 @@ pub(crate) struct PlanLayout {
     /// In plan order.
     pub(crate) views: Vec<ViewLayout>,
     /// Ladders of all views, view by view.
-    pub(crate) shapes: Vec<Shape>,
+    pub(crate) shapes: Vec<LadderShape>,
     /// Per shape: its view and its ladder index within the view.
     pub(crate) places: Vec<(ViewId, u16)>,
 }
@@ -57,7 +57,7 @@ pub(crate) struct FeatureLayout {
 /// A window that a feature reads.
 #[derive(Debug)]
 pub(crate) struct WindowAccess {
-    pub(crate) target: Target,
+    pub(crate) target: WindowIndex,
     /// The index of its group among all groups of the view.
     pub(crate) group: usize,
     /// The index of the collection to read, if any.
@@ -69,12 +69,12 @@ pub(crate) struct WindowAccess {
 impl PlanLayout {
     pub(crate) fn new(plan: Arc<Plan>) -> Self {
         let mut views = Vec::new();
-        let mut shapes = Vec::<Shape>::new();
+        let mut shapes = Vec::<LadderShape>::new();
         let mut places = Vec::new();
         for view in &plan.views {
             let first = shapes.len();
             let source = plan.source_of(view);
-            shapes.extend((0..view.ladders.len()).map(|ladder| Shape::new(source, view, ladder)));
+            shapes.extend((0..view.ladders.len()).map(|ladder| LadderShape::new(source, view, ladder)));
             places.extend((0..view.ladders.len()).map(|ladder| (view.id, ladder as u16)));
             let features = features(view, &shapes[first..]);
             let id = view.id;
@@ -101,7 +101,7 @@ impl PlanLayout {
     }
 
     /// The boundaries of every ladder at the T of its view's source.
-    pub(crate) fn bounds(&self, clocks: &[Timestamp], out: &mut Vec<Bounds>) {
+    pub(crate) fn bounds(&self, clocks: &[Timestamp], out: &mut Vec<LadderBounds>) {
         out.clear();
         for view in &self.views {
             self.extend_bounds(view, max_event_time(clocks, view.source), out);
@@ -109,13 +109,13 @@ impl PlanLayout {
     }
 
     /// The boundaries of one view's ladders, in order.
-    pub(crate) fn bounds_of(&self, view: &ViewLayout, t_max: Timestamp, out: &mut Vec<Bounds>) {
+    pub(crate) fn bounds_of(&self, view: &ViewLayout, t_max: Timestamp, out: &mut Vec<LadderBounds>) {
         out.clear();
         self.extend_bounds(view, t_max, out);
     }
 
-    fn extend_bounds(&self, view: &ViewLayout, t_max: Timestamp, out: &mut Vec<Bounds>) {
-        out.extend(self.shapes[view.ladders.clone()].iter().map(|shape| Bounds::at(shape, t_max)));
+    fn extend_bounds(&self, view: &ViewLayout, t_max: Timestamp, out: &mut Vec<LadderBounds>) {
+        out.extend(self.shapes[view.ladders.clone()].iter().map(|shape| LadderBounds::at(shape, t_max)));
     }
 
     /// The index of a view.
@@ -142,7 +142,7 @@ fn dependencies(view: &ViewPlan) -> Vec<Vec<usize>> {
     dependencies
 }
 
-fn features(view: &ViewPlan, shapes: &[Shape]) -> Vec<FeatureLayout> {
+fn features(view: &ViewPlan, shapes: &[LadderShape]) -> Vec<FeatureLayout> {
     let layout = |feature: &featuregrid_protocol::plan::FeaturePlan| {
         let column = view.ladders[feature.ladder].columns[feature.column];
         let items = view.measures[column.measure].items();
@@ -154,7 +154,7 @@ fn features(view: &ViewPlan, shapes: &[Shape]) -> Vec<FeatureLayout> {
             WindowAccess {
                 target,
                 group: before + target.group,
-                gather: collected.and_then(|collects| shape.gather(feature.column, collects)),
+                gather: collected.and_then(|collects| shape.collection_index(feature.column, collects)),
                 last_n: window.last_n().map(|n| (n, requested)),
             }
         };

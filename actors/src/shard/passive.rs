@@ -18,7 +18,7 @@ use super::range::{RangeState, spread};
 use super::snapshot::canonical;
 use super::{InstallError, Shard};
 use crate::entity::EntityPage;
-use crate::window::Bounds;
+use crate::window::LadderBounds;
 
 #[derive(Clone, Copy, Debug)]
 struct EvictedEntity {
@@ -108,7 +108,7 @@ impl Shard {
         let buckets = self.ranges.iter().flat_map(|state| &state.tables).map(HashTable::num_buckets).sum::<usize>();
         // Two rounds, because the first only clears the bit of recently used pages.
         let mut left = 2 * buckets;
-        let mut bounds: (Option<usize>, Vec<Bounds>) = (None, Vec::new());
+        let mut bounds: (Option<usize>, Vec<LadderBounds>) = (None, Vec::new());
         while left > 0 && self.slab.used_bytes() > goal {
             let ClockHand { range, ladder, bucket } = self.records.hand;
             let Some(state) = self.ranges.get_mut(range) else {
@@ -142,7 +142,7 @@ impl Shard {
     }
 
     /// Removes all pages with this hash from memory; `None` if they are all empty.
-    fn take_entity(&mut self, at: usize, hash: u64, bounds: &[Bounds]) -> Option<EvictedRecord> {
+    fn take_entity(&mut self, at: usize, hash: u64, bounds: &[LadderBounds]) -> Option<EvictedRecord> {
         let state = &mut self.ranges[at];
         let layout = Arc::clone(&state.layout);
         let mut evicted = EvictedEntity {
@@ -163,7 +163,7 @@ impl Shard {
                 let leaving = &mut self.scratch.leaving;
                 if let Some(page) = canonical((&layout, ladder), &bounds[ladder], &mut entry.slot, slab, leaving) {
                     let newest = EntityPage::open(shape, &mut slab.lend(&mut entry.slot)).newest();
-                    evicted.expires_at = evicted.expires_at.max(shape.forgets_at(newest));
+                    evicted.expires_at = evicted.expires_at.max(shape.expires_at(newest));
                     evicted.mark = evicted.mark.later(entry.mark);
                     let is_known = |other: &SnapshotPage| (other.view, &other.key) == (page.view, &page.key);
                     evicted.keys += u32::from(!pages.iter().any(is_known));

@@ -21,7 +21,7 @@ use super::slab::{PageSlab, SlabSlot};
 use super::walk::{FIRST_GENERATION, GenerationStarts, SnapshotScan};
 use crate::dedup::{DedupHorizon, KnownIds};
 use crate::entity::{EntityPage, IncomingRow, has_key, initial_words};
-use crate::window::{Bounds, Shape};
+use crate::window::{LadderBounds, LadderShape};
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PageEntry {
@@ -143,7 +143,7 @@ impl RangeState {
         &mut self,
         ladder: usize,
         slab: &mut PageSlab,
-        (bounds, leaving): (&Bounds, &mut Vec<u64>),
+        (bounds, leaving): (&LadderBounds, &mut Vec<u64>),
         arrival: IncomingRow<'_>,
         hint: Option<usize>,
     ) {
@@ -163,7 +163,7 @@ impl RangeState {
     }
 
     /// Folds every page of a ladder to `bounds` and removes the empty ones.
-    pub(crate) fn sweep(&mut self, ladder: usize, bounds: &Bounds, slab: &mut PageSlab, leaving: &mut Vec<u64>) {
+    pub(crate) fn sweep(&mut self, ladder: usize, bounds: &LadderBounds, slab: &mut PageSlab, leaving: &mut Vec<u64>) {
         let shape = &self.layout.shapes[ladder];
         self.tables[ladder].retain(|entry| {
             let empty = {
@@ -194,7 +194,13 @@ pub(crate) fn horizon_of(plan: &Plan, partition: PartitionId, positions: &Partit
 
 /// The bucket of a key's page.
 #[inline]
-pub(crate) fn find(table: &PageTable, shape: &Shape, slab: &PageSlab, hash: KeyHash, key: &[u8]) -> Option<usize> {
+pub(crate) fn find(
+    table: &PageTable,
+    shape: &LadderShape,
+    slab: &PageSlab,
+    hash: KeyHash,
+    key: &[u8],
+) -> Option<usize> {
     table.find_bucket_index(spread(hash.0), |entry| entry.hash == hash.0 && has_key(shape, slab.words(entry.slot), key))
 }
 
@@ -208,7 +214,7 @@ pub(crate) fn bucket_hint(table: &PageTable, hash: KeyHash) -> Option<usize> {
 #[inline]
 fn find_or_create(
     table: &mut PageTable,
-    shape: &Shape,
+    shape: &LadderShape,
     slab: &mut PageSlab,
     (hash, key): (KeyHash, &[u8]),
     (hint, now): (Option<usize>, PageMark),

@@ -21,7 +21,9 @@ use super::range::{bucket_hint, find};
 use super::{ScratchBuffers, Shard};
 use crate::aggregate::{CellForm, MeasureAccumulator, ValueCollection, answer, compare_with_baseline, last_n};
 use crate::entity::{EntityPage, newest_raw_word};
-use crate::window::{AsOf, Instant, Pass, Seen, Shape, Snapshots, meant, resolve};
+use crate::window::{
+    AsOf, EvaluationTime, LadderShape, NewestEvents, WindowPass, WindowResults, requested_time, resolve,
+};
 
 /// Which results of a view are read, and in which order.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -106,7 +108,7 @@ impl Shard {
         layout.bounds_of(plan, t_max, &mut self.scratch.bounds);
         let seen = self.fold_entity(at, &layout, plan, hash, key);
         let source = layout.plan.source_of(&layout.plan.views[view]);
-        let requested = meant(as_of, seen, source.max_skew);
+        let requested = requested_time(as_of, seen, source.max_skew);
         let resolve = |requested| resolve(requested, seen, t_max, source.slack);
         let evaluation_time = resolve(requested);
         // A feature that excludes the current event is evaluated one tick earlier.
@@ -132,8 +134,8 @@ impl Shard {
             }
         }
         let shown = match evaluation_time {
-            Some(evaluation_time) => Instant { edge: plan.edge(evaluation_time, before), ..evaluation_time },
-            None => Instant { at: nominal_time(as_of), edge: EdgePrecision::Exact },
+            Some(evaluation_time) => EvaluationTime { edge: plan.edge(evaluation_time, before), ..evaluation_time },
+            None => EvaluationTime { at: nominal_time(as_of), edge: EdgePrecision::Exact },
         };
         Some(ViewReading {
             evaluation_time: shown.at,
@@ -168,8 +170,8 @@ impl Shard {
         view: &ViewLayout,
         hash: KeyHash,
         key: &[u8],
-    ) -> Seen {
-        let mut seen = Seen::default();
+    ) -> NewestEvents {
+        let mut seen = NewestEvents::default();
         self.scratch.buckets.clear();
         for ladder in view.ladders.clone() {
             let shape = &layout.shapes[ladder];
@@ -199,7 +201,7 @@ impl Shard {
         let ScratchBuffers { wanted, window_results: snapshots, .. } = &mut self.scratch;
         wanted.clear();
         wanted.resize(groups, false);
-        snapshots.resize_with(snapshots.len().max(groups), Snapshots::default);
+        snapshots.resize_with(snapshots.len().max(groups), WindowResults::default);
         let needed = results.iter().filter_map(|result| view.dependencies.get(*result)).flatten();
         for feature in needed.filter_map(|needed| view.features.get(*needed)) {
             wanted[feature.own.group] = true;
@@ -217,7 +219,7 @@ impl Shard {
         layout: &PlanLayout,
         view: &ViewLayout,
         evaluation_time: Timestamp,
-        before: Option<Instant>,
+        before: Option<EvaluationTime>,
     ) -> bool {
         let shapes = &layout.shapes[view.ladders.clone()];
         let mut groups = self.scratch.window_results.iter_mut().zip(&self.scratch.wanted);
@@ -231,7 +233,7 @@ impl Shard {
                 if !is_wanted && !determines_found {
                     continue;
                 }
-                let evaluation_time = match (group.sight.is_before, before) {
+                let evaluation_time = match (group.anchor.is_before, before) {
                     (false, _) => evaluation_time,
                     _ if mutations::enabled(Plant::CurrentIncluded) => evaluation_time,
                     (true, Some(before)) => before.at,
@@ -239,7 +241,7 @@ impl Shard {
                 };
                 match &mut memory {
                     Some(memory) => EntityPage::open(shape, memory).read(group, evaluation_time, out),
-                    None => Pass::start(out, shape, group, CellForm::Narrow, evaluation_time, |_| false).finish(),
+                    None => WindowPass::start(out, shape, group, CellForm::Narrow, evaluation_time, |_| false).finish(),
                 }
                 if determines_found {
                     found |= shape.longest.is_some_and(|window| out.rows(shape, Some(window)) > 0);
@@ -257,7 +259,7 @@ impl Shard {
         at: usize,
         layout: &PlanLayout,
         view: &ViewLayout,
-        evaluation_time: Instant,
+        evaluation_time: EvaluationTime,
     ) -> bool {
         let (Some(max_age), EdgePrecision::Exact) = (view.max_age, evaluation_time.edge) else { return false };
         let newest = view.ladders.clone().zip(&self.scratch.buckets).filter_map(|(ladder, bucket)| {
@@ -299,7 +301,7 @@ impl Shard {
         layout: &PlanLayout,
         view: &ViewLayout,
         feature: &FeatureLayout,
-        before: Option<Instant>,
+        before: Option<EvaluationTime>,
     ) -> FeatureReading {
         if feature.shift == WindowShift::Current && before.is_none() {
             return feature.answer.null_with_status(ValueStatus::OutOfRange);
@@ -308,12 +310,12 @@ impl Shard {
         let seen = |access: &WindowAccess| &self.scratch.window_results[access.group];
         let own = &feature.own;
         let window = feature.own.target.window;
-        let mut is_cut = seen(own).is_cut();
+        let mut is_cut = seen(own).is_truncated();
         let mut rounded = seen(own).is_rounded(window);
         let (rows, collected) = window_aggregate(shape, feature.column, own, seen(own));
         let mut reading = match (&feature.baseline, &collected) {
             (Some(baseline), Some(collected)) => {
-                is_cut |= seen(baseline).is_cut();
+                is_cut |= seen(baseline).is_truncated();
                 rounded |= seen(baseline).is_rounded(baseline.target.window);
                 let (baseline_rows, _) = window_aggregate(shape, feature.column, baseline, seen(baseline));
                 compare_with_baseline(&feature.answer, &rows, collected, &baseline_rows)
@@ -331,7 +333,7 @@ impl Shard {
 
 impl ViewLayout {
     /// Whether the evaluation time of any feature was rounded.
-    fn edge(&self, evaluation_time: Instant, before: Option<Instant>) -> EdgePrecision {
+    fn edge(&self, evaluation_time: EvaluationTime, before: Option<EvaluationTime>) -> EdgePrecision {
         let is_rounded = before.is_some_and(|before| before.edge == EdgePrecision::Rounded)
             && self.features.iter().any(|feature| feature.shift == WindowShift::Current);
         if is_rounded { EdgePrecision::Rounded } else { evaluation_time.edge }
@@ -341,12 +343,12 @@ impl ViewLayout {
 /// A column's aggregate over a window, or over its last n rows.
 #[inline]
 fn window_aggregate<'s>(
-    shape: &Shape,
+    shape: &LadderShape,
     column: usize,
     access: &WindowAccess,
-    seen: &'s Snapshots,
+    seen: &'s WindowResults,
 ) -> (MeasureAccumulator, Option<Cow<'s, ValueCollection>>) {
-    let rows = match shape.groups[access.target.group].sight.is_decaying() {
+    let rows = match shape.groups[access.target.group].anchor.is_decaying() {
         true => seen.decayed(shape, column),
         false => seen.cell(shape, access.target.window, column),
     };

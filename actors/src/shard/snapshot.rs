@@ -14,7 +14,7 @@ use super::layout::PlanLayout;
 use super::range::PageEntry;
 use super::slab::{PageSlab, SlabSlot};
 use crate::entity::{EntityPage, encode, key_in};
-use crate::window::Bounds;
+use crate::window::LadderBounds;
 
 /// A range at (control index, positions). Canonical, so equal on all replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,7 +45,7 @@ impl RangeSnapshot {
 /// Folds a page to `bounds` and encodes it; `None` if it is then empty.
 pub(super) fn canonical(
     (layout, ladder): (&PlanLayout, usize),
-    bounds: &Bounds,
+    bounds: &LadderBounds,
     slot: &mut SlabSlot,
     slab: &mut PageSlab,
     leaving: &mut Vec<u64>,

@@ -18,7 +18,7 @@ use super::layout::PlanLayout;
 use super::range::{PageEntry, PageTable, RangeState};
 use super::slab::PageSlab;
 use super::snapshot::{RangeSnapshot, canonical};
-use crate::window::Bounds;
+use crate::window::LadderBounds;
 
 /// Generation starts retained besides the oldest. After more consecutive failed commits, the next delta may be larger
 /// than necessary.
@@ -60,7 +60,7 @@ pub(crate) struct SnapshotScan {
     /// The scan includes pages changed in or after this generation.
     from: u32,
     /// Per ladder, at the scan's T(v).
-    bounds: Vec<Bounds>,
+    bounds: Vec<LadderBounds>,
     /// Unvisited pages per ladder.
     left: Vec<usize>,
     ladder: usize,
@@ -194,7 +194,7 @@ impl SnapshotScan {
     fn begin(
         state: &mut RangeState,
         positions: PartitionPositions,
-        bounds: Vec<Bounds>,
+        bounds: Vec<LadderBounds>,
         since: Option<&OffsetVector>,
     ) -> Self {
         let settled = since.and_then(|since| state.marks.trim_to(since));

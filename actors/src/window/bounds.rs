@@ -3,7 +3,7 @@
 use featuregrid_protocol::time::{Span, Timestamp};
 use smallvec::SmallVec;
 
-use super::Shape;
+use super::LadderShape;
 
 /// Overdue level-0 tiles that trigger a fold on update. A fold moves the whole page, so it is batched. Reads and
 /// snapshots always fold first.
@@ -11,7 +11,7 @@ const OVERDUE_TILES: i64 = 8;
 
 /// The boundaries of one ladder at one T.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Bounds {
+pub(crate) struct LadderBounds {
     /// Rows before this are tiled.
     pub(crate) raw: Timestamp,
     /// Per level: tiles that start before this have left it.
@@ -20,8 +20,8 @@ pub(crate) struct Bounds {
     pub(crate) overdue: Timestamp,
 }
 
-impl Bounds {
-    pub(crate) fn at(shape: &Shape, t_max: Timestamp) -> Self {
+impl LadderBounds {
+    pub(crate) fn at(shape: &LadderShape, t_max: Timestamp) -> Self {
         let levels: SmallVec<[Timestamp; 4]> =
             shape.levels.iter().map(|level| level.boundary(t_max, shape.slack)).collect();
         let overdue = Span(shape.levels[0].hop.0.saturating_mul(OVERDUE_TILES));
@@ -35,7 +35,7 @@ impl Bounds {
 
     /// The level of a row, and the start of its tile; `None` where it is pruned.
     #[inline]
-    pub(crate) fn place(&self, shape: &Shape, ts: Timestamp) -> Option<(usize, Timestamp)> {
+    pub(crate) fn place(&self, shape: &LadderShape, ts: Timestamp) -> Option<(usize, Timestamp)> {
         let level = self.levels.iter().position(|boundary| ts >= *boundary)?;
         Some((level, ts.floor(shape.levels[level].hop)))
     }

@@ -8,24 +8,26 @@ use featuregrid_protocol::mutations::Plant;
 use featuregrid_protocol::plan::{CalendarWindow, ExponentialDecay, LadderLevel, SessionWindow, Window, WindowShift};
 use featuregrid_protocol::time::{Span, Timestamp};
 
-use super::units::Units;
+use super::units::CalendarUnits;
 
 /// Windows with the same anchor.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Group {
-    pub(crate) sight: Sight,
+pub(crate) struct WindowGroup {
+    pub(crate) anchor: WindowAnchor,
     /// Without duplicates.
-    pub(crate) windows: Vec<Tail>,
+    pub(crate) windows: Vec<WindowTail>,
 }
 
-impl Group {
+impl WindowGroup {
     /// The end of the windows (of the newest, for panes) at reference time `from`. A session's end is found from its
     /// rows instead.
     pub(crate) fn end(&self, from: Timestamp) -> Timestamp {
-        match (self.sight.head, self.windows.first()) {
-            (Head::Hop { hop, .. }, _) => from.floor(hop),
-            (Head::Panes { hop, .. }, _) => self.windows.iter().map(|tail| tail.edge(from) + hop).max().unwrap_or(from),
-            (Head::Calendar(_), Some(Tail::Calendar { units, .. })) => units.start(from),
+        match (self.anchor.head, self.windows.first()) {
+            (WindowHead::Hop { hop, .. }, _) => from.floor(hop),
+            (WindowHead::Panes { hop, .. }, _) => {
+                self.windows.iter().map(|tail| tail.edge(from) + hop).max().unwrap_or(from)
+            }
+            (WindowHead::Calendar(_), Some(WindowTail::Calendar { units, .. })) => units.start(from),
             _ => from,
         }
     }
@@ -33,16 +35,16 @@ impl Group {
 
 /// Where a window begins.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Tail {
+pub(crate) enum WindowTail {
     /// At `floor_hop(from - span)`, where `from` is the group's reference time.
     Level(LadderLevel),
     /// At `from - span`, rounded down if that hop has too many rows.
     Exact(LadderLevel),
     /// At the start of the current calendar unit, or of the previous one.
-    Calendar { units: Units, is_complete: bool },
+    Calendar { units: CalendarUnits, is_complete: bool },
 }
 
-impl Tail {
+impl WindowTail {
     /// The window's start at reference time `from`.
     pub(crate) fn edge(&self, from: Timestamp) -> Timestamp {
         match self {
@@ -66,7 +68,7 @@ impl Tail {
 
     /// For an exact window, the hop that contains its edge. If the hop has too many rows, the edge is rounded to its
     /// start.
-    pub(crate) fn piece(&self, from: Timestamp) -> Option<Range<Timestamp>> {
+    pub(crate) fn edge_hop(&self, from: Timestamp) -> Option<Range<Timestamp>> {
         let Self::Exact(LadderLevel { hop, span }) = self else { return None };
         let begin = (from - *span).floor(*hop);
         Some(begin..begin + *hop)
@@ -75,17 +77,17 @@ impl Tail {
 
 /// The reference time and end that the windows of a group share.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Sight {
+pub(crate) struct WindowAnchor {
     /// Whether the group is evaluated one tick before the read's evaluation time.
     pub(crate) is_before: bool,
-    head: Head,
+    head: WindowHead,
 }
 
 /// Where the windows of a group end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Head {
+enum WindowHead {
     /// At the evaluation time.
-    Instant,
+    EvaluationTime,
     /// At the last multiple of `hop`, after shifting by `back`.
     Hop { hop: Span, back: Span },
     /// Disjoint windows of one `hop` each, shifted by `back`.
@@ -98,12 +100,12 @@ enum Head {
     HalfLives(Span),
 }
 
-impl Sight {
+impl WindowAnchor {
     /// Unshifted, and ending at the evaluation time.
-    pub(super) const INSTANT: Self = Self { is_before: false, head: Head::Instant };
+    pub(super) const EVALUATION_TIME: Self = Self { is_before: false, head: WindowHead::EvaluationTime };
 
     /// The anchor and tail of a window. Without a tail its start is unbounded.
-    pub(super) fn of(window: Window, shift: WindowShift) -> (Self, Option<Tail>) {
+    pub(super) fn of(window: Window, shift: WindowShift) -> (Self, Option<WindowTail>) {
         let (is_before, back) = match shift {
             WindowShift::Nothing => (false, None),
             WindowShift::Current => (true, None),
@@ -116,43 +118,48 @@ impl Sight {
                     // Panes of a series are whole hops apart, so those with the same remainder never overlap.
                     let rest = Span(back.0 % every.0);
                     let tail = LadderLevel { hop: every, span: Span(back.0 - rest.0) + span };
-                    (Head::Panes { hop: every, back: rest }, Some(Tail::Level(tail)))
+                    (WindowHead::Panes { hop: every, back: rest }, Some(WindowTail::Level(tail)))
                 } else {
-                    (Head::Hop { hop: every, back }, Some(Tail::Level(LadderLevel { hop: every, span })))
+                    (WindowHead::Hop { hop: every, back }, Some(WindowTail::Level(LadderLevel { hop: every, span })))
                 }
             }
             (Window::Rolling { span, hop }, Some(back)) => {
-                (Head::Hop { hop, back }, Some(Tail::Level(LadderLevel { hop, span })))
+                (WindowHead::Hop { hop, back }, Some(WindowTail::Level(LadderLevel { hop, span })))
             }
             (Window::Calendar { calendar, is_complete }, _) => {
-                let head = if is_complete { Head::Calendar(calendar) } else { Head::Instant };
-                (head, Some(Tail::Calendar { units: Units::new(calendar), is_complete }))
+                let head = if is_complete { WindowHead::Calendar(calendar) } else { WindowHead::EvaluationTime };
+                (head, Some(WindowTail::Calendar { units: CalendarUnits::new(calendar), is_complete }))
             }
-            (Window::Exact { span, hop }, _) => (Head::Instant, Some(Tail::Exact(LadderLevel { hop, span }))),
+            (Window::Exact { span, hop }, _) => {
+                (WindowHead::EvaluationTime, Some(WindowTail::Exact(LadderLevel { hop, span })))
+            }
             (Window::Session { session, is_last }, _) => {
-                (Head::Session { session, is_last }, window.tail().map(Tail::Level))
+                (WindowHead::Session { session, is_last }, window.tail().map(WindowTail::Level))
             }
             (Window::Decay(ExponentialDecay { half_life }), _) => {
-                let under_way = LadderLevel { hop: half_life, span: Span(0) };
-                (Head::HalfLives(half_life), Some(Tail::Level(under_way)))
+                let current = LadderLevel { hop: half_life, span: Span(0) };
+                (WindowHead::HalfLives(half_life), Some(WindowTail::Level(current)))
             }
-            _ => (Head::Instant, window.tail().map(Tail::Level)),
+            _ => (WindowHead::EvaluationTime, window.tail().map(WindowTail::Level)),
         };
         (Self { is_before, head }, tail)
     }
 
     /// The evaluation time minus the group's shift.
-    pub(crate) fn seen_from(self, instant: Timestamp) -> Timestamp {
+    pub(crate) fn reference_time(self, evaluation_time: Timestamp) -> Timestamp {
         match self.head {
-            Head::Instant | Head::Calendar(_) | Head::Session { .. } | Head::HalfLives(_) => instant,
-            Head::Hop { back, .. } | Head::Panes { back, .. } => instant - back,
+            WindowHead::EvaluationTime
+            | WindowHead::Calendar(_)
+            | WindowHead::Session { .. }
+            | WindowHead::HalfLives(_) => evaluation_time,
+            WindowHead::Hop { back, .. } | WindowHead::Panes { back, .. } => evaluation_time - back,
         }
     }
 
     /// For a session window: its definition, and whether it selects the last closed session.
     pub(crate) fn session(self) -> Option<(SessionWindow, bool)> {
         match self.head {
-            Head::Session { session, is_last } => Some((session, is_last)),
+            WindowHead::Session { session, is_last } => Some((session, is_last)),
             _ => None,
         }
     }
@@ -160,21 +167,21 @@ impl Sight {
     /// The length of each window, if the windows are disjoint panes.
     pub(crate) fn panes(self) -> Option<Span> {
         match self.head {
-            Head::Panes { hop, .. } | Head::HalfLives(hop) => Some(hop),
+            WindowHead::Panes { hop, .. } | WindowHead::HalfLives(hop) => Some(hop),
             _ => None,
         }
     }
 
     /// Whether the windows are half-life periods, which combine into one result.
     pub(crate) fn is_decaying(self) -> bool {
-        matches!(self.head, Head::HalfLives(_))
+        matches!(self.head, WindowHead::HalfLives(_))
     }
 
     /// The windows that the anchor implies: all retained half-lives, newest first.
-    pub(super) fn windows(self) -> Vec<Tail> {
-        let Head::HalfLives(hop) = self.head else { return Vec::new() };
+    pub(super) fn windows(self) -> Vec<WindowTail> {
+        let WindowHead::HalfLives(hop) = self.head else { return Vec::new() };
         (0..DECAY_PERIODS_MAX)
-            .map(|ago| Tail::Level(LadderLevel { hop, span: Span(hop.0.saturating_mul(ago)) }))
+            .map(|ago| WindowTail::Level(LadderLevel { hop, span: Span(hop.0.saturating_mul(ago)) }))
             .collect()
     }
 }

@@ -19,7 +19,7 @@ pub enum AsOf {
 
 /// The effective evaluation time of a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Instant {
+pub struct EvaluationTime {
     /// Rows before this may count.
     pub at: Timestamp,
     /// Whether the requested time was rounded.
@@ -28,7 +28,7 @@ pub struct Instant {
 
 /// The newest event times of an entity's pages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Seen {
+pub struct NewestEvents {
     /// The newest visible event.
     pub newest: Option<Timestamp>,
     /// The newest event that is no longer a raw row.
@@ -37,7 +37,7 @@ pub struct Seen {
 
 /// Resolves `as_of` to a timestamp, before rounding.
 #[must_use]
-pub fn meant(as_of: AsOf, seen: Seen, max_skew: Span) -> Timestamp {
+pub fn requested_time(as_of: AsOf, seen: NewestEvents, max_skew: Span) -> Timestamp {
     match (as_of, seen.newest) {
         (AsOf::At(at), _) => at,
         (AsOf::Now { clock }, Some(newest)) if newest <= clock + max_skew => clock.max(newest + Span::TICK),
@@ -47,15 +47,15 @@ pub fn meant(as_of: AsOf, seen: Seen, max_skew: Span) -> Timestamp {
 
 /// Rounds `at` down if a tiled event is at or after it. `None` if it is out of range, before T - slack.
 #[must_use]
-pub fn resolve(at: Timestamp, seen: Seen, t_max: Timestamp, slack: Span) -> Option<Instant> {
+pub fn resolve(at: Timestamp, seen: NewestEvents, t_max: Timestamp, slack: Span) -> Option<EvaluationTime> {
     if at < t_max - slack {
         return None;
     }
     match seen.newest_tiled {
         Some(tiled) if tiled >= at => {
-            Some(Instant { at: at.floor(EVALUATION_TIME_STEP), edge: EdgePrecision::Rounded })
+            Some(EvaluationTime { at: at.floor(EVALUATION_TIME_STEP), edge: EdgePrecision::Rounded })
         }
-        _ => Some(Instant { at, edge: EdgePrecision::Exact }),
+        _ => Some(EvaluationTime { at, edge: EdgePrecision::Exact }),
     }
 }
 
@@ -70,9 +70,9 @@ mod tests {
     }
 
     fn read(as_of: AsOf, newest: i64, tiled: Option<i64>, t_max: i64) -> Option<(Timestamp, EdgePrecision)> {
-        let seen = Seen { newest: Some(at(newest)), newest_tiled: tiled.map(at) };
-        let meant = meant(as_of, seen, Span::seconds(300));
-        resolve(meant, seen, at(t_max), Span::seconds(60)).map(|instant| (instant.at, instant.edge))
+        let seen = NewestEvents { newest: Some(at(newest)), newest_tiled: tiled.map(at) };
+        let requested_time = requested_time(as_of, seen, Span::seconds(300));
+        resolve(requested_time, seen, at(t_max), Span::seconds(60)).map(|resolved| (resolved.at, resolved.edge))
     }
 
     #[test]

@@ -9,17 +9,17 @@ use featuregrid_protocol::mutations;
 use featuregrid_protocol::mutations::Plant;
 use featuregrid_protocol::time::{Span, Timestamp};
 
-use super::group::Group;
-use super::{Extent, Shape};
+use super::group::WindowGroup;
+use super::{LadderShape, SessionExtent};
 use crate::aggregate::{CellForm, MeasureAccumulator, TileCollections, ValueCollection, decay, merge};
 
 /// The results of a pass, in buffers reused between reads: the cells of each window, the lifetime cells and the running
 /// cells. They use the page's form, since its weight bounds the sum of all its rows.
 #[derive(Debug)]
-pub(crate) struct Snapshots {
+pub(crate) struct WindowResults {
     words: Vec<u64>,
     /// Words of the cells of one window.
-    each: usize,
+    stride: usize,
     form: CellForm,
     /// The group's reference time.
     from: Timestamp,
@@ -30,42 +30,42 @@ pub(crate) struct Snapshots {
     /// Per window: whether its tail was rounded because its hop has too many rows.
     rounded: Vec<bool>,
     /// Whether the window is a session that may have started before the lookback limit.
-    is_cut: bool,
+    is_truncated: bool,
     /// The collections, in the same order as the cells. Empty if the ladder has none.
     collections: Vec<TileCollections>,
 }
 
-impl Default for Snapshots {
+impl Default for WindowResults {
     fn default() -> Self {
         Self {
             words: Vec::new(),
-            each: 0,
+            stride: 0,
             form: CellForm::Narrow,
             from: Timestamp::MIN,
             end: Timestamp::MIN,
             edges: Vec::new(),
             rounded: Vec::new(),
-            is_cut: false,
+            is_truncated: false,
             collections: Vec::new(),
         }
     }
 }
 
-impl Snapshots {
+impl WindowResults {
     /// The row count of a window; `None` selects the lifetime.
-    pub(crate) fn rows(&self, shape: &Shape, window: Option<usize>) -> u64 {
-        let at = window.unwrap_or(self.edges.len()) * self.each;
-        shape.cells.n(&self.words[at..at + self.each], self.form, 0)
+    pub(crate) fn rows(&self, shape: &LadderShape, window: Option<usize>) -> u64 {
+        let at = window.unwrap_or(self.edges.len()) * self.stride;
+        shape.cells.n(&self.words[at..at + self.stride], self.form, 0)
     }
 
-    pub(crate) fn is_cut(&self) -> bool {
-        self.is_cut
+    pub(crate) fn is_truncated(&self) -> bool {
+        self.is_truncated
     }
 
     /// The exclusive end of a window; `None` selects the lifetime.
-    pub(crate) fn head(&self, group: &Group, window: Option<usize>) -> Timestamp {
-        match (group.sight.panes(), window) {
-            (Some(length), Some(window)) if !group.sight.is_decaying() => {
+    pub(crate) fn head(&self, group: &WindowGroup, window: Option<usize>) -> Timestamp {
+        match (group.anchor.panes(), window) {
+            (Some(length), Some(window)) if !group.anchor.is_decaying() => {
                 group.windows[window].edge(self.from) + length
             }
             _ => self.end,
@@ -78,13 +78,13 @@ impl Snapshots {
     }
 
     /// The cell of `column` in a window's result; `None` selects the lifetime.
-    pub(crate) fn cell(&self, shape: &Shape, window: Option<usize>, column: usize) -> MeasureAccumulator {
-        let at = window.unwrap_or(self.edges.len()) * self.each;
-        shape.cells.load(&self.words[at..at + self.each], self.form, column)
+    pub(crate) fn cell(&self, shape: &LadderShape, window: Option<usize>, column: usize) -> MeasureAccumulator {
+        let at = window.unwrap_or(self.edges.len()) * self.stride;
+        shape.cells.load(&self.words[at..at + self.stride], self.form, column)
     }
 
     /// A column's total over all half-life periods, each weighted by its age.
-    pub(crate) fn decayed(&self, shape: &Shape, column: usize) -> MeasureAccumulator {
+    pub(crate) fn decayed(&self, shape: &LadderShape, column: usize) -> MeasureAccumulator {
         let mut total = MeasureAccumulator::default();
         for halvings in 0..self.edges.len() {
             decay::add(&mut total, &self.cell(shape, Some(halvings), column), halvings as u32);
@@ -100,7 +100,7 @@ impl Snapshots {
 
 /// The interval between two window edges that contains a given time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Reach {
+pub(crate) struct PassInterval {
     /// Whether the time is inside the current window, rather than at or after its end.
     pub(crate) is_within: bool,
     /// The inclusive start of the interval.
@@ -108,8 +108,8 @@ pub(crate) struct Reach {
 }
 
 #[derive(Debug)]
-pub(crate) struct Pass<'a> {
-    out: &'a mut Snapshots,
+pub(crate) struct WindowPass<'a> {
+    out: &'a mut WindowResults,
     /// The length of each window, if the windows are disjoint panes.
     panes: Option<Span>,
     /// The end of the current window.
@@ -117,14 +117,20 @@ pub(crate) struct Pass<'a> {
     next: usize,
 }
 
-impl<'a> Pass<'a> {
+impl<'a> WindowPass<'a> {
     /// Starts a pass for a session window, over cells of `form`.
-    pub(crate) fn over(out: &'a mut Snapshots, shape: &Shape, group: &Group, form: CellForm, session: Extent) -> Self {
+    pub(crate) fn for_session(
+        out: &'a mut WindowResults,
+        shape: &LadderShape,
+        group: &WindowGroup,
+        form: CellForm,
+        session: SessionExtent,
+    ) -> Self {
         let mut pass = Self::start(out, shape, group, form, session.end, |_| false);
         pass.out.edges.clear();
         pass.out.edges.push((session.tail, 0));
         pass.out.end = session.end;
-        pass.out.is_cut = session.is_cut;
+        pass.out.is_truncated = session.is_truncated;
         pass.head = session.head;
         pass
     }
@@ -132,48 +138,48 @@ impl<'a> Pass<'a> {
     /// Starts a pass for `group` at `at`, over cells of `form`. `is_crowded` reports whether an interval has too many
     /// rows for an exact edge.
     pub(crate) fn start(
-        out: &'a mut Snapshots,
-        shape: &Shape,
-        group: &Group,
+        out: &'a mut WindowResults,
+        shape: &LadderShape,
+        group: &WindowGroup,
         form: CellForm,
         at: Timestamp,
         is_crowded: impl Fn(&Range<Timestamp>) -> bool,
     ) -> Self {
-        let from = group.sight.seen_from(at);
-        out.each = shape.cells.words(form);
+        let from = group.anchor.reference_time(at);
+        out.stride = shape.cells.words(form);
         out.form = form;
         out.from = from;
-        out.is_cut = false;
+        out.is_truncated = false;
         out.edges.clear();
         out.rounded.clear();
         out.edges.extend(group.windows.iter().enumerate().map(|(index, window)| {
-            let crowded = window.piece(from).filter(&is_crowded);
+            let crowded = window.edge_hop(from).filter(&is_crowded);
             out.rounded.push(crowded.is_some());
             let edge = crowded.map_or_else(|| window.edge(from), |piece| piece.start);
             (if mutations::enabled(Plant::TailOffByOne) { edge + window.hop() } else { edge }, index)
         }));
         out.edges.sort_unstable_by(|a, b| b.cmp(a));
         out.words.clear();
-        out.words.resize(out.each * (out.edges.len() + 2), 0);
+        out.words.resize(out.stride * (out.edges.len() + 2), 0);
         out.collections.clear();
-        if !shape.gathers.is_empty() {
-            out.collections.resize_with(out.edges.len() + 2, || shape.nothing());
+        if !shape.collection_specs.is_empty() {
+            out.collections.resize_with(out.edges.len() + 2, || shape.empty_collections());
         }
         out.end = group.end(from);
-        let head = ended(out.end);
-        Self { out, panes: group.sight.panes(), head, next: 0 }
+        let head = exclusive_end(out.end);
+        Self { out, panes: group.anchor.panes(), head, next: 0 }
     }
 
     /// Moves back to `ts`, closing the windows that start after it, and returns its interval.
     #[inline]
-    pub(crate) fn reach(&mut self, ts: Timestamp) -> Reach {
+    pub(crate) fn advance_to(&mut self, ts: Timestamp) -> PassInterval {
         let mut edge = self.edge();
         while ts < self.head && ts < edge {
-            self.leave();
+            self.close_current();
             edge = self.edge();
         }
         let is_within = ts < self.head;
-        Reach { is_within, down_to: if is_within { edge } else { self.head } }
+        PassInterval { is_within, down_to: if is_within { edge } else { self.head } }
     }
 
     /// The next tail edge.
@@ -187,13 +193,13 @@ impl<'a> Pass<'a> {
     }
 
     /// Stores the running state as the current window's result and moves to the next window.
-    fn leave(&mut self) {
+    fn close_current(&mut self) {
         let Some((_, window)) = self.out.edges.get(self.next).copied() else { return };
         self.next += 1;
         if let Some(length) = self.panes {
             self.close_pane(window);
             let next = self.out.edges.get(self.next);
-            self.head = next.map_or(Timestamp::MIN, |(edge, _)| ended(*edge + length));
+            self.head = next.map_or(Timestamp::MIN, |(edge, _)| exclusive_end(*edge + length));
         } else {
             self.close(window);
         }
@@ -207,7 +213,7 @@ impl<'a> Pass<'a> {
     /// The running cells, to be added to.
     #[inline]
     pub(crate) fn running(&mut self) -> &mut [u64] {
-        let at = (self.out.edges.len() + 1) * self.out.each;
+        let at = (self.out.edges.len() + 1) * self.out.stride;
         &mut self.out.words[at..]
     }
 
@@ -217,11 +223,16 @@ impl<'a> Pass<'a> {
     }
 
     /// Sets the lifetime result to the running state plus the page's lifetime cells and collections.
-    pub(crate) fn close_lifetime(&mut self, shape: &Shape, kept: &[u64], collections: &[ValueCollection]) {
+    pub(crate) fn close_lifetime(
+        &mut self,
+        shape: &LadderShape,
+        lifetime_cells: &[u64],
+        collections: &[ValueCollection],
+    ) {
         let lifetime = self.out.edges.len();
         self.close(lifetime);
-        let at = lifetime * self.out.each;
-        shape.cells.merge(&mut self.out.words[at..at + self.out.each], self.out.form, kept);
+        let at = lifetime * self.out.stride;
+        shape.cells.merge(&mut self.out.words[at..at + self.out.stride], self.out.form, lifetime_cells);
         if let Some(lifetime) = self.out.collections.get_mut(lifetime) {
             merge(lifetime, collections);
         }
@@ -230,7 +241,7 @@ impl<'a> Pass<'a> {
     /// Closes the remaining windows with the running state.
     pub(crate) fn finish(mut self) {
         while !self.is_past_all() {
-            self.leave();
+            self.close_current();
         }
     }
 
@@ -253,13 +264,13 @@ impl<'a> Pass<'a> {
     }
 
     fn close_words(&mut self, row: usize) {
-        let each = self.out.each;
-        let running = (self.out.edges.len() + 1) * self.out.each;
-        self.out.words.copy_within(running..running + each, row * each);
+        let stride = self.out.stride;
+        let running = (self.out.edges.len() + 1) * self.out.stride;
+        self.out.words.copy_within(running..running + stride, row * stride);
     }
 }
 
 /// The exclusive end of a window, unless a mutation makes it inclusive.
-fn ended(head: Timestamp) -> Timestamp {
+fn exclusive_end(head: Timestamp) -> Timestamp {
     if mutations::enabled(Plant::HeadInclusive) { head + Span::TICK } else { head }
 }

@@ -9,7 +9,7 @@ use featuregrid_protocol::time::Timestamp;
 
 /// A raw row or a tile. All its events belong to one session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Piece {
+pub(crate) struct SessionPiece {
     /// Its position in a pass: a row's time or a tile's start.
     pub(crate) place: Timestamp,
     /// Its first event.
@@ -19,7 +19,7 @@ pub(crate) struct Piece {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Extent {
+pub(crate) struct SessionExtent {
     /// The position of the session's oldest piece.
     pub(crate) tail: Timestamp,
     /// An exclusive upper bound on the positions of its pieces, which excludes newer sessions.
@@ -27,12 +27,12 @@ pub(crate) struct Extent {
     /// One gap after the last event for a closed session; the evaluation time for an open one.
     pub(crate) end: Timestamp,
     /// Whether an event just before the lookback limit would belong to the session.
-    pub(crate) is_cut: bool,
+    pub(crate) is_truncated: bool,
 }
 
-impl Extent {
-    fn nothing(at: Timestamp) -> Self {
-        Self { tail: at, head: at, end: at, is_cut: false }
+impl SessionExtent {
+    fn empty(at: Timestamp) -> Self {
+        Self { tail: at, head: at, end: at, is_truncated: false }
     }
 
     /// Finds the session open at `at`, or the last closed one. `pieces` must be newest first.
@@ -40,12 +40,12 @@ impl Extent {
         session: SessionWindow,
         is_last: bool,
         at: Timestamp,
-        pieces: impl Iterator<Item = Piece>,
+        pieces: impl Iterator<Item = SessionPiece>,
     ) -> Self {
         let furthest = session.lookback_start(at);
         let before = pieces.skip_while(|piece| piece.place >= at);
         let mut pieces = before.take_while(|piece| piece.place >= furthest).peekable();
-        let is_cut = |oldest: &Piece| oldest.first - session.gap < furthest;
+        let is_truncated = |oldest: &SessionPiece| oldest.first - session.gap < furthest;
         let mut head = at;
         while let Some(newest) = pieces.next() {
             let mut oldest = newest;
@@ -55,16 +55,18 @@ impl Extent {
             // Only the newest session can be open: each older one is followed by more than a gap.
             let is_closed = at - newest.last > session.gap;
             match (is_last, is_closed) {
-                (false, false) => return Self { tail: oldest.place, head, end: at, is_cut: is_cut(&oldest) },
+                (false, false) => {
+                    return Self { tail: oldest.place, head, end: at, is_truncated: is_truncated(&oldest) };
+                }
                 (true, true) => {
                     let end = newest.last + session.gap;
-                    return Self { tail: oldest.place, head, end, is_cut: is_cut(&oldest) };
+                    return Self { tail: oldest.place, head, end, is_truncated: is_truncated(&oldest) };
                 }
                 (false, true) => break,
                 (true, false) => head = oldest.place,
             }
         }
-        Self::nothing(at)
+        Self::empty(at)
     }
 }
 
@@ -78,13 +80,13 @@ mod tests {
     const SESSION: SessionWindow = SessionWindow { gap: Span(30), within: Span(300), hop: Span(10) };
 
     /// Events before `raw_from` become tiles of `hop` ticks; the rest become rows.
-    fn pieces(times: &[i64], raw_from: i64, hop: i64) -> Vec<Piece> {
-        let mut pieces: Vec<Piece> = Vec::new();
+    fn pieces(times: &[i64], raw_from: i64, hop: i64) -> Vec<SessionPiece> {
+        let mut pieces: Vec<SessionPiece> = Vec::new();
         for ts in times.iter().map(|ts| Timestamp(*ts)) {
             let place = if ts.0 < raw_from { ts.floor(Span(hop)) } else { ts };
             match pieces.last_mut().filter(|last| last.place == place && ts.0 < raw_from) {
                 Some(last) => last.last = ts,
-                None => pieces.push(Piece { place, first: ts, last: ts }),
+                None => pieces.push(SessionPiece { place, first: ts, last: ts }),
             }
         }
         pieces.reverse();
@@ -103,7 +105,7 @@ mod tests {
             let pieces = pieces(&times, raw_from, hop);
             let furthest = (at - 300).div_euclid(10) * 10;
             times.retain(|ts| furthest <= *ts && *ts < at);
-            let found = Extent::find(SESSION, is_last, Timestamp(at), pieces.iter().copied());
+            let found = SessionExtent::find(SESSION, is_last, Timestamp(at), pieces.iter().copied());
             let sessions: Vec<&[i64]> = times.chunk_by(|one, next| next - one <= 30).collect();
             let is_closed = |session: &&[i64]| at - session[session.len() - 1] > 30;
             let want = match sessions.split_last() {
@@ -111,7 +113,7 @@ mod tests {
                 _ => sessions.iter().rfind(|session| is_closed(session)).copied(),
             };
             let held = pieces.iter().filter(|piece| found.tail <= piece.place && piece.place < found.head);
-            let held: Vec<&Piece> = held.collect();
+            let held: Vec<&SessionPiece> = held.collect();
             let edges = held.first().zip(held.last()).map(|(newest, oldest)| (oldest.first.0, newest.last.0));
             prop_assert_eq!(edges, want.map(|session| (session[0], session[session.len() - 1])));
             if let Some(session) = want {
@@ -119,7 +121,7 @@ mod tests {
                 prop_assert_eq!(found.end, Timestamp(end));
             }
             let first = want.and_then(|session| session.first());
-            prop_assert_eq!(found.is_cut, first.is_some_and(|first| (furthest - 30..furthest).any(|ts| first - ts <= 30)));
+            prop_assert_eq!(found.is_truncated, first.is_some_and(|first| (furthest - 30..furthest).any(|ts| first - ts <= 30)));
         }
     }
 }

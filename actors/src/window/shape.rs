@@ -6,14 +6,14 @@ use featuregrid_protocol::plan::{
 };
 use featuregrid_protocol::time::{Span, Timestamp};
 
-use super::group::{Group, Sight, Tail};
+use super::group::{WindowAnchor, WindowGroup, WindowTail};
 use crate::aggregate::{CellShape, CellSpec, CollectionKind, TileCollections};
 
 /// Up to this many columns, the presence and bad bits share a word with the partition.
 const PACKED_COLUMNS_MAX: usize = 16;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Shape {
+pub(crate) struct LadderShape {
     /// Finest first.
     pub(crate) levels: Vec<LadderLevel>,
     /// Whether tiles that leave level 0 are also merged into a lifetime aggregate.
@@ -27,9 +27,9 @@ pub(crate) struct Shape {
     /// The cells of a tile.
     pub(crate) cells: CellShape,
     /// One per column.
-    pub(crate) inputs: Vec<Input>,
+    pub(crate) inputs: Vec<ColumnInput>,
     /// The collections of each tile.
-    pub(crate) gathers: Vec<Gather>,
+    pub(crate) collection_specs: Vec<CollectionSpec>,
     /// How many columns have texts.
     pub(crate) text_columns: usize,
     /// Bit mask of the view's measures that have texts.
@@ -37,21 +37,21 @@ pub(crate) struct Shape {
     /// Bit mask of the measures that some column sums. Their magnitude determines the cell width.
     pub(crate) summed_measures: u64,
     /// Whether column c is measure c for all c, so that a row's bits need no permutation.
-    pub(crate) is_straight: bool,
+    pub(crate) is_identity_mapping: bool,
     /// Bit mask of the measures that have a value. A row's numbers are in this order.
     pub(crate) value_measures: u64,
     /// How many columns have a value.
     pub(crate) value_columns: usize,
     /// The features' windows, grouped by anchor. The first group ends at the evaluation time and contains the longest
     /// window.
-    pub(crate) groups: Vec<Group>,
+    pub(crate) groups: Vec<WindowGroup>,
     /// The longest one's index in the first group; `None` where only lifetime is kept.
     pub(crate) longest: Option<usize>,
 }
 
 /// The measure that feeds a column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Input {
+pub(crate) struct ColumnInput {
     /// The measure's bit.
     pub(crate) measure: u32,
     /// Index among a raw row's numbers, if the measure has a value.
@@ -64,21 +64,21 @@ pub(crate) struct Input {
 
 /// One collection of one column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Gather {
+pub(crate) struct CollectionSpec {
     pub(crate) column: usize,
     pub(crate) collects: CollectionKind,
 }
 
 /// The location of a feature's window in its ladder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Target {
-    /// Index into [`Shape::groups`].
+pub(crate) struct WindowIndex {
+    /// Index into [`LadderShape::groups`].
     pub(crate) group: usize,
     /// Index into the group's windows; `None` for the lifetime.
     pub(crate) window: Option<usize>,
 }
 
-impl Shape {
+impl LadderShape {
     /// The shape of `ladder` in `view`. The planner guarantees at least one level and one column.
     pub(crate) fn new(source: &SourcePlan, view: &ViewPlan, ladder: usize) -> Self {
         let plan: &LadderPlan = &view.ladders[ladder];
@@ -87,15 +87,15 @@ impl Shape {
             "every ladder covers the slack and counts rows"
         );
         let has_value = |measure: usize| view.measures[measure].value.is_some();
-        let kept = |column: &ColumnPlan| match has_value(column.measure) {
+        let spec = |column: &ColumnPlan| match has_value(column.measure) {
             true => CellSpec { has_value: true, keeps: column.accumulators },
             false => CellSpec { has_value: false, keeps: column.accumulators.of_rows() },
         };
-        let kept: Vec<CellSpec> = plan.columns.iter().map(kept).collect();
+        let spec: Vec<CellSpec> = plan.columns.iter().map(spec).collect();
         let mut value_columns = 0;
         let mut text_columns = 0;
         let has_text = |measure: usize| view.measures[measure].has_text();
-        let is_straight = plan.columns.iter().enumerate().all(|(column, kept)| kept.measure == column);
+        let is_identity_mapping = plan.columns.iter().enumerate().all(|(column, spec)| spec.measure == column);
         let inputs = plan
             .columns
             .iter()
@@ -105,30 +105,30 @@ impl Shape {
                 let text = has_text(column.measure).then_some(text_columns);
                 text_columns += usize::from(text.is_some());
                 let is_ranked = view.measures[column.measure].rank.is_some();
-                Input { measure: column.measure as u32, value, text, is_ranked }
+                ColumnInput { measure: column.measure as u32, value, text, is_ranked }
             })
             .collect();
-        let gather = |(column, kept): (usize, &CellSpec)| {
-            CollectionKind::of(kept.keeps).map(move |collects| Gather { column, collects })
+        let gather = |(column, spec): (usize, &CellSpec)| {
+            CollectionKind::of(spec.keeps).map(move |collects| CollectionSpec { column, collects })
         };
-        let gathers = kept.iter().enumerate().flat_map(gather).collect();
+        let collection_specs = spec.iter().enumerate().flat_map(gather).collect();
         let sums = |column: &&ColumnPlan| {
             column.accumulators.has(AccumulatorSet::SUM) || column.accumulators.has(AccumulatorSet::SQUARES)
         };
         let summed = plan.columns.iter().filter(sums).fold(0, |bits, column| bits | 1 << column.measure);
         let texts = (0..view.measures.len()).filter(|measure| has_text(*measure));
-        let mut groups = vec![Group { sight: Sight::INSTANT, windows: Vec::new() }];
+        let mut groups = vec![WindowGroup { anchor: WindowAnchor::EVALUATION_TIME, windows: Vec::new() }];
         let own = view.features.iter().filter(|feature| feature.ladder == ladder);
         let own = own.flat_map(|feature| {
             let baseline = feature.operator.baseline().map(|baseline| baseline.window);
-            [feature.window].into_iter().chain(baseline).map(|window| Sight::of(window, feature.shift))
+            [feature.window].into_iter().chain(baseline).map(|window| WindowAnchor::of(window, feature.shift))
         });
-        let tail = if plan.exact { Tail::Exact } else { Tail::Level };
+        let tail = if plan.exact { WindowTail::Exact } else { WindowTail::Level };
         let longest = plan.longest().map(tail);
-        for (sight, window) in own.chain([(Sight::INSTANT, longest.clone())]) {
-            let at = groups.iter().position(|group| group.sight == sight).unwrap_or(groups.len());
+        for (anchor, window) in own.chain([(WindowAnchor::EVALUATION_TIME, longest.clone())]) {
+            let at = groups.iter().position(|group| group.anchor == anchor).unwrap_or(groups.len());
             if at == groups.len() {
-                groups.push(Group { sight, windows: sight.windows() });
+                groups.push(WindowGroup { anchor, windows: anchor.windows() });
             }
             let windows = &mut groups[at].windows;
             windows.extend(window.filter(|window| !windows.contains(window)));
@@ -141,13 +141,13 @@ impl Shape {
             exact: plan.exact,
             slack: source.slack,
             slack_exact: source.slack_exact(),
-            cells: CellShape::new(kept),
+            cells: CellShape::new(spec),
             inputs,
-            gathers,
+            collection_specs,
             text_columns,
             text_measures: texts.fold(0, |bits, measure| bits | 1 << measure),
             summed_measures: summed,
-            is_straight,
+            is_identity_mapping,
             value_measures: value_bits.fold(0, |bits, (measure, _)| bits | 1 << measure),
             value_columns,
             groups,
@@ -156,30 +156,30 @@ impl Shape {
     }
 
     /// Locates a window, which must belong to a feature of this ladder.
-    pub(crate) fn target(&self, window: Window, shift: WindowShift) -> Target {
-        let (sight, window) = Sight::of(window, shift);
-        let group = self.groups.iter().position(|group| group.sight == sight).unwrap_or_default();
+    pub(crate) fn target(&self, window: Window, shift: WindowShift) -> WindowIndex {
+        let (anchor, window) = WindowAnchor::of(window, shift);
+        let group = self.groups.iter().position(|group| group.anchor == anchor).unwrap_or_default();
         let window = window.and_then(|window| self.groups[group].windows.iter().position(|known| *known == window));
-        Target { group, window }
+        WindowIndex { group, window }
     }
 
     /// The index of the column's collection of the given kind.
-    pub(crate) fn gather(&self, column: usize, asked: CollectionKind) -> Option<usize> {
-        self.gathers.iter().position(|gather| gather.column == column && gather.collects.serves(asked))
+    pub(crate) fn collection_index(&self, column: usize, requested: CollectionKind) -> Option<usize> {
+        self.collection_specs.iter().position(|gather| gather.column == column && gather.collects.serves(requested))
     }
 
     /// The collections of a tile without rows.
-    pub(crate) fn nothing(&self) -> TileCollections {
-        TileCollections::of(self.gathers.iter().map(|gather| gather.collects.empty()).collect())
+    pub(crate) fn empty_collections(&self) -> TileCollections {
+        TileCollections::of(self.collection_specs.iter().map(|gather| gather.collects.empty()).collect())
     }
 
     /// The longest window, by its tail.
-    pub(crate) fn longest(&self) -> Option<&Tail> {
+    pub(crate) fn longest(&self) -> Option<&WindowTail> {
         self.longest.map(|index| &self.groups[0].windows[index])
     }
 
     /// A T by which a page with this newest event has fully expired; never if it has a lifetime aggregate.
-    pub(crate) fn forgets_at(&self, newest: Timestamp) -> Timestamp {
+    pub(crate) fn expires_at(&self, newest: Timestamp) -> Timestamp {
         match self.levels.last() {
             Some(last) if !self.lifetime => {
                 newest + last.span + self.slack + last.hop + EVALUATION_TIME_STEP + Span::TICK

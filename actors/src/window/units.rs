@@ -10,12 +10,12 @@ const HOUR: Span = Span::seconds(3600);
 
 /// The units of one kind in one zone.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Units {
+pub(crate) struct CalendarUnits {
     calendar: CalendarWindow,
     zone: TimeZone,
 }
 
-impl Units {
+impl CalendarUnits {
     /// Falls back to UTC for an unknown zone, which a compiled plan does not contain.
     pub(super) fn new(calendar: CalendarWindow) -> Self {
         Self { calendar, zone: zone::find(calendar.zone.name()).unwrap_or(TimeZone::UTC) }
@@ -39,11 +39,11 @@ impl Units {
 
     /// The unrounded start of the unit in the zone; `None` outside the supported years.
     fn first(&self, t: Timestamp) -> Option<Timestamp> {
-        let instant = Instant::from_microsecond(t.0).ok()?;
-        let date = self.zone.to_datetime(instant).date();
+        let timestamp = Instant::from_microsecond(t.0).ok()?;
+        let date = self.zone.to_datetime(timestamp).date();
         let first = match self.calendar.unit {
             CalendarUnit::Hour => {
-                let ahead = Span::seconds(self.zone.to_offset(instant).seconds().into());
+                let ahead = Span::seconds(self.zone.to_offset(timestamp).seconds().into());
                 return Some((t + ahead).floor(HOUR) - ahead);
             }
             CalendarUnit::Day => date,

@@ -14,7 +14,7 @@ use proptest::prelude::*;
 use super::support::{FrameSchedule, ShardTestLog, VIEW, events, key_bytes, plans, schedules, shard};
 use crate::entity::{EntityPage, decode, encode};
 use crate::shard::{InstallError, RangeSnapshot, Shard};
-use crate::window::{AsOf, Shape};
+use crate::window::{AsOf, LadderShape};
 
 /// Applies a schedule. `interleave_reads` interleaves reads and digests, which must not affect the result.
 fn play(
@@ -145,7 +145,7 @@ proptest! {
                 bytes[at] = *value;
             }
             bytes.truncate(bytes.len() - cut);
-            let shape = Shape::new(&plan.sources[0], &plan.views[0], page.ladder.into());
+            let shape = LadderShape::new(&plan.sources[0], &plan.views[0], page.ladder.into());
             for bytes in [&bytes, &noise] {
                 if let Ok(mut memory) = decode(&shape, &key, bytes) {
                     let mut again = Vec::new();

@@ -14,7 +14,7 @@ use proptest::prelude::*;
 use super::support::{SECOND, ShardTestEvent, ShardTestLog, columns, key_bytes, measures, plan, shard, source, view};
 use crate::aggregate::CellForm;
 use crate::entity::{TileRows, initial_words};
-use crate::window::{AsOf, Shape};
+use crate::window::{AsOf, LadderShape};
 
 /// The shape of workload W1: 5 minutes, an hour, a day over all events and over purchases.
 pub(super) fn w1() -> Arc<Plan> {
@@ -199,7 +199,7 @@ proptest! {
         let source = &plan.sources[0];
         let view = &plan.views[0];
 
-        let shape = Shape::new(source, view, 0);
+        let shape = LadderShape::new(source, view, 0);
         let wide = shape.cells.words(CellForm::Wide);
         let wider = if lifetime { wide - shape.cells.words(CellForm::Narrow) } else { 0 };
         // A new page has room for two rows.

@@ -48,7 +48,7 @@ const KNOWN: [(CalendarUnit, &str, &str, &str, &str); 25] = [
 fn unit_starts_match_known_dates() {
     for (unit, place, t, want, before) in KNOWN {
         let [t, want, before] = [t, want, before].map(|text| Timestamp::parse(text).unwrap());
-        let units = Units::new(CalendarWindow::new(unit, place).unwrap());
+        let units = CalendarUnits::new(CalendarWindow::new(unit, place).unwrap());
         assert_eq!(units.start(t), want, "{unit:?} {place} {t}");
         assert_eq!(units.start_before(t), before, "before {unit:?} {place} {t}");
     }
@@ -69,7 +69,7 @@ fn only_known_zones_have_inexact_boundaries() {
             (CalendarUnit::Week, &[7 * 24]),
             (CalendarUnit::Month, &[28 * 24, 31 * 24]),
         ] {
-            let units = Units::new(CalendarWindow::new(unit, &name).unwrap());
+            let units = CalendarUnits::new(CalendarWindow::new(unit, &name).unwrap());
             for change in units.zone.following(since).take_while(|change| change.timestamp() < until) {
                 // Check the start of the unit that contains the transition, and of the next one.
                 let at = Timestamp(change.timestamp().as_microsecond());
@@ -94,7 +94,7 @@ fn only_known_zones_have_inexact_boundaries() {
 fn extreme_timestamps_do_not_panic() {
     for unit in CalendarUnit::ALL {
         let calendar = CalendarWindow::new(unit, "America/New_York").unwrap();
-        let units = Units::new(calendar);
+        let units = CalendarUnits::new(calendar);
         for t in [Timestamp::MIN, Timestamp(i64::MIN / 2), Timestamp(i64::MAX / 2), Timestamp::MAX] {
             assert!(units.start_before(t) <= units.start(t) && units.start(t) <= t, "{unit:?} {t}");
         }

@@ -30,7 +30,7 @@ mod state_is_function_of_logs;
 pub(crate) use durable_v_monotone::DurableVMonotone;
 pub(crate) use epochs_rise_by_one::EpochsRiseByOne;
 use featuregrid_actors::shard::ViewReading;
-use featuregrid_oracle::{Answer, AsOf};
+use featuregrid_oracle::{ReferenceAnswer, ReferenceAsOf};
 use featuregrid_protocol::control::ControlDecision;
 use featuregrid_protocol::ids::{ControlIndex, Epoch, Incarnation, Nonce, PartitionId};
 use featuregrid_protocol::manifest::Manifest;
@@ -66,13 +66,13 @@ pub enum Fact<'a> {
         view: &'a str,
         /// Canonical key bytes.
         key: &'a [u8],
-        as_of: AsOf,
+        as_of: ReferenceAsOf,
         /// The token that the request required.
         at_least: &'a OffsetVector,
         /// The token of the answer.
         v: &'a OffsetVector,
         got: &'a ViewReading,
-        want: &'a Answer,
+        want: &'a ReferenceAnswer,
         /// Names of the features.
         features: &'a [String],
     },

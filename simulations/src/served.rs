@@ -8,7 +8,7 @@ use featuregrid_actors::decode;
 use featuregrid_actors::decode::RecordDecoder;
 use featuregrid_actors::shard::{RangeSnapshot, Shard, ViewReading};
 use featuregrid_actors::window::AsOf;
-use featuregrid_oracle::{Oracle, Record};
+use featuregrid_oracle::{ReferenceModel, ReferenceRecord};
 use featuregrid_protocol::diagnostics::mistake::DefinitionErrors;
 use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId};
 use featuregrid_protocol::plan::Plan;
@@ -35,7 +35,7 @@ const STRIDE: u64 = 12;
 #[derive(Clone, Debug)]
 pub struct Recorded {
     pub partition: PartitionId,
-    pub record: Record,
+    pub record: ReferenceRecord,
     /// By the node's clock.
     pub applied_at: Timestamp,
 }
@@ -143,7 +143,7 @@ pub fn run(seed: u64) -> Result<Served, DefinitionErrors> {
     let clock = producer.clock;
     (0..PARTITIONS).for_each(|number| node.consume(PartitionId(number), clock, RECORDS, &mut producer.log));
     let log = producer.log;
-    let mut oracle = Oracle::new();
+    let mut oracle = ReferenceModel::new();
     oracle.activate(ControlIndex(0), OffsetVector::default(), Arc::clone(&plan));
     for recorded in &log {
         let pushed = oracle.push(recorded.partition, recorded.record.clone());
@@ -151,11 +151,11 @@ pub fn run(seed: u64) -> Result<Served, DefinitionErrors> {
     }
     let end = OffsetVector((0..PARTITIONS).map(|number| (PartitionId(number), Offset::MAX)).collect());
     let mut late = 0;
-    if let Ok(cut) = oracle.cut(ControlIndex(0), &end) {
+    if let Ok(cut) = oracle.state_at(ControlIndex(0), &end) {
         late = cut.totals().late;
         for asked in &mut asked {
             let views = plan.views.iter().map(|view| {
-                cut.happened(&view.name, &key_of(&view.name, &plan, asked), asked.as_of)
+                cut.read_as_happened(&view.name, &key_of(&view.name, &plan, asked), asked.as_of)
                     .map(|answer| View { edge: answer.edge, readings: answer.readings })
             });
             asked.happened = views.collect::<Result<_, _>>().unwrap_or_default();
@@ -209,7 +209,7 @@ impl Producer {
         let next = &mut self.next[partition.0 as usize];
         let offset = *next + if random.chance(30) { 2 } else { 0 };
         *next = offset + 1;
-        let record = Record { offset, log_timestamp: self.clock, admit: random.chance(5), payload };
+        let record = ReferenceRecord { offset, log_timestamp: self.clock, admit: random.chance(5), payload };
         self.log.push(Recorded { partition, record, applied_at: Timestamp::MAX });
         self.clock
     }
@@ -292,7 +292,7 @@ impl Node {
         let mut due: VecDeque<&mut Recorded> = own.filter(|recorded| recorded.record.offset >= from).collect();
         due.truncate(records as usize);
         for recorded in due {
-            let Record { offset, log_timestamp, admit, ref payload } = recorded.record;
+            let ReferenceRecord { offset, log_timestamp, admit, ref payload } = recorded.record;
             interpreter.record(&decode::RawRecord { offset, log_timestamp, admit, payload: payload.as_deref() });
             let is_new = recorded.applied_at == Timestamp::MAX;
             recorded.applied_at = recorded.applied_at.min(clock);

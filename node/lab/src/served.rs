@@ -12,7 +12,7 @@ use arrow_array::{
 };
 use arrow_schema::{Field, Schema};
 use featuregrid_actors::decode;
-use featuregrid_oracle::Record;
+use featuregrid_oracle::ReferenceRecord;
 use featuregrid_protocol::history::HistoryLink;
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::plan::Plan;
@@ -63,7 +63,7 @@ pub fn keep(run: &Served, library: &Library) -> anyhow::Result<()> {
             let mut draft = Draft::new(&run.plan, partition, chain.end(), usize::MAX)?;
             for _ in 0..FILE_RECORDS {
                 let Some(Recorded { record, applied_at, .. }) = own.peek() else { break };
-                let Record { offset, log_timestamp, admit, ref payload } = *record;
+                let ReferenceRecord { offset, log_timestamp, admit, ref payload } = *record;
                 let record = decode::RawRecord { offset, log_timestamp, admit, payload: payload.as_deref() };
                 // The first record of a new day goes into the next file.
                 if !draft.record(&record, *applied_at) {

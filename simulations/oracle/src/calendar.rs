@@ -9,29 +9,29 @@ use crate::window::floor;
 const DAY: i64 = 24 * 3600;
 
 /// Identifies a unit in local time, such as (year, month).
-type Page = (i64, i64);
+type LocalUnit = (i64, i64);
 
 /// The start of the unit that contains `t`, aligned to the hop and less than the maximum unit length before `t`.
 pub(crate) fn begin(calendar: CalendarWindow, t: Timestamp) -> Timestamp {
     let CalendarWindow { unit, zone, hop } = calendar;
     let furthest = floor(t - longest(calendar), hop) + hop;
     let zone = zone::find(zone.name()).unwrap_or(TimeZone::UTC);
-    let Some(now) = page(unit, &zone, t) else { return furthest };
+    let Some(now) = local_unit(unit, &zone, t) else { return furthest };
     if unit == CalendarUnit::Hour {
         return floor(Timestamp(now.0), hop).max(furthest);
     }
-    let is_of_it = |at: Timestamp| page(unit, &zone, at) == Some(now);
+    let is_in_unit = |at: Timestamp| local_unit(unit, &zone, at) == Some(now);
     let mut begin = None;
     let mut at = floor(t, hop);
     while at >= furthest {
-        if is_of_it(at) {
+        if is_in_unit(at) {
             begin = Some(at);
         }
         at = at - hop;
     }
     // A start between two hops is rounded down.
     match begin {
-        Some(begin) if begin > furthest && is_of_it(begin - Span::TICK) => begin - hop,
+        Some(begin) if begin > furthest && is_in_unit(begin - Span::TICK) => begin - hop,
         Some(begin) => begin,
         None => floor(t, hop),
     }
@@ -48,12 +48,12 @@ fn longest(CalendarWindow { unit, hop, .. }: CalendarWindow) -> Span {
     Span::seconds(if hop == Span::seconds(DAY) { usual } else { usual + 3 * 3600 })
 }
 
-fn page(unit: CalendarUnit, zone: &TimeZone, t: Timestamp) -> Option<Page> {
-    let instant = jiff::Timestamp::from_microsecond(t.0).ok()?;
-    let date = zone.to_datetime(instant).date();
+fn local_unit(unit: CalendarUnit, zone: &TimeZone, t: Timestamp) -> Option<LocalUnit> {
+    let timestamp = jiff::Timestamp::from_microsecond(t.0).ok()?;
+    let date = zone.to_datetime(timestamp).date();
     Some(match unit {
         CalendarUnit::Hour => {
-            let ahead = i64::from(zone.to_offset(instant).seconds()) * 1_000_000;
+            let ahead = i64::from(zone.to_offset(timestamp).seconds()) * 1_000_000;
             ((t.0 + ahead).div_euclid(3_600_000_000) * 3_600_000_000 - ahead, 0)
         }
         CalendarUnit::Day => (date.year().into(), date.day_of_year().into()),

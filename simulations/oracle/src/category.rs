@@ -9,21 +9,21 @@ use std::collections::BTreeMap;
 use featuregrid_protocol::limits;
 use num_bigint::{BigInt, BigUint};
 
-use crate::item::Item;
+use crate::item::ReferenceItem;
 use crate::statistics::nearest;
 
 #[derive(Debug, Default, PartialEq)]
-pub(crate) struct Categories {
+pub(crate) struct ReferenceCategories {
     /// Categories and their row counts, in ascending order of hash.
-    counted: Vec<(Item, u64)>,
+    counted: Vec<(ReferenceItem, u64)>,
     /// Rows of categories that are not counted individually.
     pub(crate) other: u64,
     rows: u64,
 }
 
-impl Categories {
-    pub(crate) fn of(items: &[Item]) -> Self {
-        let mut by_hash: BTreeMap<u64, (Item, u64)> = BTreeMap::new();
+impl ReferenceCategories {
+    pub(crate) fn of(items: &[ReferenceItem]) -> Self {
+        let mut by_hash: BTreeMap<u64, (ReferenceItem, u64)> = BTreeMap::new();
         for item in items {
             let (shown, count) = by_hash.entry(item.hash()).or_insert_with(|| (item.clone(), 0));
             // Texts with the same hash are one category, represented by the smaller text.
@@ -37,7 +37,7 @@ impl Categories {
     }
 
     /// The individually counted categories, most frequent first.
-    pub(crate) fn sorted(&self) -> Vec<(Item, u64)> {
+    pub(crate) fn sorted(&self) -> Vec<(ReferenceItem, u64)> {
         let mut sorted = self.counted.clone();
         // The sort is stable, so ties stay in hash order.
         sorted.sort_by_key(|(_, count)| std::cmp::Reverse(*count));

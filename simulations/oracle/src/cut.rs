@@ -11,32 +11,32 @@ use featuregrid_protocol::request::TypedRequestValue;
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::value::{EdgePrecision, FeatureReading, Value, ValueStatus};
 
-use crate::OracleError;
+use crate::ReferenceError;
 use crate::derived;
 use crate::feature;
-use crate::fold::Fold;
-use crate::judge::Row;
+use crate::fold::ReferenceFold;
+use crate::judge::ReferenceRow;
 use crate::window;
 
 /// The bounds of a window at one evaluation time.
 #[derive(Clone, Copy)]
-struct Reach {
+struct WindowBounds {
     start: Timestamp,
     /// Exclusive.
     end: Timestamp,
     /// The start was rounded because its hop has more rows than are stored individually.
     rounded: bool,
     /// The window may have begun before `start`.
-    is_cut: bool,
+    is_truncated: bool,
 }
 
-impl From<(Timestamp, Timestamp)> for Reach {
+impl From<(Timestamp, Timestamp)> for WindowBounds {
     fn from((start, end): (Timestamp, Timestamp)) -> Self {
-        Self { start, end, rounded: false, is_cut: false }
+        Self { start, end, rounded: false, is_truncated: false }
     }
 }
 
-impl Reach {
+impl WindowBounds {
     /// The bounds of `window` at time `at`, given the event times of the rows.
     fn of(window: Window, at: Timestamp, times: impl Iterator<Item = Timestamp>) -> Self {
         if let Window::Exact { span, hop } = window {
@@ -44,13 +44,13 @@ impl Reach {
             return Self { rounded, ..Self::from((start, at)) };
         }
         let edges = window::edges(window, at, times);
-        Self { is_cut: window::is_cut(window, at, edges), ..Self::from(edges) }
+        Self { is_truncated: window::is_truncated(window, at, edges), ..Self::from(edges) }
     }
 }
 
 /// The requested evaluation time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum AsOf {
+pub enum ReferenceAsOf {
     At(Timestamp),
     /// The clock of the node that received the request; an event slightly ahead of it is still seen.
     Now(Timestamp),
@@ -58,9 +58,9 @@ pub enum AsOf {
 
 /// The expected result of reading one view.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Answer {
+pub struct ReferenceAnswer {
     /// The effective evaluation time.
-    pub instant: Timestamp,
+    pub evaluation_time: Timestamp,
     /// Whether it was rounded.
     pub edge: EdgePrecision,
     /// One per feature of the view, in order of definition, then one per derived feature.
@@ -69,14 +69,14 @@ pub struct Answer {
 
 /// F(control log cut at an index, a token).
 #[derive(Clone, Debug)]
-pub struct Cut<'a> {
+pub struct ReferenceState<'a> {
     plan: &'a Arc<Plan>,
-    fold: &'a Fold,
+    fold: &'a ReferenceFold,
     v: OffsetVector,
 }
 
-impl<'a> Cut<'a> {
-    pub(crate) fn new(plan: &'a Arc<Plan>, fold: &'a Fold, v: OffsetVector) -> Self {
+impl<'a> ReferenceState<'a> {
+    pub(crate) fn new(plan: &'a Arc<Plan>, fold: &'a ReferenceFold, v: OffsetVector) -> Self {
         Self { plan, fold, v }
     }
 
@@ -111,8 +111,8 @@ impl<'a> Cut<'a> {
     /// Number of rows ever applied to the view: its records less rejected ones and duplicates.
     ///
     /// # Errors
-    /// [`OracleError::UnknownView`] when the plan has no such view.
-    pub fn applied(&self, view: &str) -> Result<u64, OracleError> {
+    /// [`ReferenceError::UnknownView`] when the plan has no such view.
+    pub fn applied(&self, view: &str) -> Result<u64, ReferenceError> {
         let id = self.view(view)?.id;
         let taken = self.totals().views.get(&id).map_or(0, |counters| counters.rows - counters.rejected);
         Ok(taken - self.fold.duplicates(&self.v, id))
@@ -121,28 +121,29 @@ impl<'a> Cut<'a> {
     /// Number of records that matched the view but were dropped for a duplicate event id.
     ///
     /// # Errors
-    /// [`OracleError::UnknownView`] when the plan has no such view.
-    pub fn duplicates(&self, view: &str) -> Result<u64, OracleError> {
+    /// [`ReferenceError::UnknownView`] when the plan has no such view.
+    pub fn duplicates(&self, view: &str) -> Result<u64, ReferenceError> {
         Ok(self.fold.duplicates(&self.v, self.view(view)?.id))
     }
 
-    /// [`Cut::applied`] for the keys whose canonical bytes satisfy `holds`, such as those of one range.
+    /// [`ReferenceState::applied`] for the keys whose canonical bytes satisfy `holds`, such as those of one range.
     ///
     /// # Errors
-    /// [`OracleError::UnknownView`] when the plan has no such view.
-    pub fn rows(&self, view: &str, holds: impl Fn(&[u8]) -> bool) -> Result<u64, OracleError> {
+    /// [`ReferenceError::UnknownView`] when the plan has no such view.
+    pub fn rows(&self, view: &str, holds: impl Fn(&[u8]) -> bool) -> Result<u64, ReferenceError> {
         let keys = self.fold.keys(self.view(view)?.id);
-        let visible = |rows: &[Row]| rows.iter().filter(|row| row.at.offset < self.v.get(row.at.partition)).count();
+        let visible =
+            |rows: &[ReferenceRow]| rows.iter().filter(|row| row.at.offset < self.v.get(row.at.partition)).count();
         Ok(keys.into_iter().flatten().filter(|(key, _)| holds(key)).map(|(_, rows)| visible(rows) as u64).sum())
     }
 
     /// The canonical key bytes of every key with a row in the view, in ascending order.
     ///
     /// # Errors
-    /// [`OracleError::UnknownView`] when the plan has no such view.
-    pub fn keys(&self, view: &str) -> Result<impl Iterator<Item = &'a [u8]> + '_, OracleError> {
+    /// [`ReferenceError::UnknownView`] when the plan has no such view.
+    pub fn keys(&self, view: &str) -> Result<impl Iterator<Item = &'a [u8]> + '_, ReferenceError> {
         let keys = self.fold.keys(self.view(view)?.id);
-        let visible = |rows: &[Row]| rows.iter().any(|row| row.at.offset < self.v.get(row.at.partition));
+        let visible = |rows: &[ReferenceRow]| rows.iter().any(|row| row.at.offset < self.v.get(row.at.partition));
         Ok(keys.into_iter().flatten().filter(move |(_, rows)| visible(rows)).map(|(key, _)| key.as_slice()))
     }
 
@@ -150,133 +151,152 @@ impl<'a> Cut<'a> {
     /// [`featuregrid_protocol::key::encode`].
     ///
     /// # Errors
-    /// [`OracleError::UnknownView`] when the plan has no such view.
-    pub fn read(&self, view: &str, key: &[u8], as_of: AsOf) -> Result<Answer, OracleError> {
+    /// [`ReferenceError::UnknownView`] when the plan has no such view.
+    pub fn read(&self, view: &str, key: &[u8], as_of: ReferenceAsOf) -> Result<ReferenceAnswer, ReferenceError> {
         self.read_with(view, key, as_of, &[])
     }
 
-    /// Like [`Cut::read`], with request values in the view's order of declaration. Missing values are null.
+    /// Like [`ReferenceState::read`], with request values in the view's order of declaration. Missing values are null.
     ///
     /// # Errors
-    /// [`OracleError::UnknownView`] when the plan has no such view.
+    /// [`ReferenceError::UnknownView`] when the plan has no such view.
     pub fn read_with(
         &self,
         view: &str,
         key: &[u8],
-        as_of: AsOf,
-        sent: &[TypedRequestValue],
-    ) -> Result<Answer, OracleError> {
-        self.answer(view, key, as_of, sent, false)
+        as_of: ReferenceAsOf,
+        request_values: &[TypedRequestValue],
+    ) -> Result<ReferenceAnswer, ReferenceError> {
+        self.answer(view, key, as_of, request_values, false)
     }
 
     /// The expected result in an "as it happened" training set: every row counts regardless of its arrival time, and
     /// `as_of` is exact however old it is.
     ///
     /// # Errors
-    /// [`OracleError::UnknownView`] when the plan has no such view.
-    pub fn happened(&self, view: &str, key: &[u8], as_of: Timestamp) -> Result<Answer, OracleError> {
-        self.answer(view, key, AsOf::At(as_of), &[], true)
+    /// [`ReferenceError::UnknownView`] when the plan has no such view.
+    pub fn read_as_happened(
+        &self,
+        view: &str,
+        key: &[u8],
+        as_of: Timestamp,
+    ) -> Result<ReferenceAnswer, ReferenceError> {
+        self.answer(view, key, ReferenceAsOf::At(as_of), &[], true)
     }
 
     fn answer(
         &self,
         view: &str,
         key: &[u8],
-        as_of: AsOf,
-        sent: &[TypedRequestValue],
+        as_of: ReferenceAsOf,
+        request_values: &[TypedRequestValue],
         is_exact: bool,
-    ) -> Result<Answer, OracleError> {
+    ) -> Result<ReferenceAnswer, ReferenceError> {
         let view = self.view(view)?;
         let rows = self.fold.keys(view.id).and_then(|keys| keys.get(key)).map_or(&[][..], Vec::as_slice);
-        let visible: Vec<&Row> = rows.iter().filter(|row| row.at.offset < self.v.get(row.at.partition)).collect();
-        let ladders: Vec<Vec<&Row>> = view.ladders.iter().map(|ladder| self.rows_of(ladder, &visible)).collect();
+        let visible: Vec<&ReferenceRow> =
+            rows.iter().filter(|row| row.at.offset < self.v.get(row.at.partition)).collect();
+        let ladders: Vec<Vec<&ReferenceRow>> =
+            view.ladders.iter().map(|ladder| self.rows_of(ladder, &visible)).collect();
 
         let source = &self.plan.sources[usize::from(view.source.0)];
         // Without compaction, no evaluation time is out of range or rounded.
         let t_max = if is_exact { Timestamp::MIN } else { self.t_max(view.source) };
-        let nothing = |status| {
+        let without_value = |status| {
             let partial = view.features.iter().map(|feature| is_partial(view, feature));
-            with_derived(view, partial.map(|partial| nothing(status, partial)).collect(), sent)
+            with_derived(view, partial.map(|partial| without_value(status, partial)).collect(), request_values)
         };
-        let asked = asked(&ladders, as_of, source.max_skew);
-        if asked < t_max - source.slack {
+        let requested = requested(&ladders, as_of, source.max_skew);
+        if requested < t_max - source.slack {
             // Report the requested time, not one adjusted to the key's newest event.
-            let (AsOf::At(instant) | AsOf::Now(instant)) = as_of;
-            return Ok(Answer { instant, edge: EdgePrecision::Exact, readings: nothing(ValueStatus::OutOfRange) });
+            let (ReferenceAsOf::At(evaluation_time) | ReferenceAsOf::Now(evaluation_time)) = as_of;
+            return Ok(ReferenceAnswer {
+                evaluation_time,
+                edge: EdgePrecision::Exact,
+                readings: without_value(ValueStatus::OutOfRange),
+            });
         }
         let raw_for = limits::SLACK_EXACT.min(source.slack);
-        let settled = |asked: Timestamp| {
-            let is_blurred = !is_exact && ladders.iter().any(|rows| newest_tiled(rows, t_max - raw_for) >= Some(asked));
-            if is_blurred {
-                (window::floor(asked, limits::EVALUATION_TIME_STEP), EdgePrecision::Rounded)
+        let settled = |requested: Timestamp| {
+            let is_rounded =
+                !is_exact && ladders.iter().any(|rows| newest_tiled(rows, t_max - raw_for) >= Some(requested));
+            if is_rounded {
+                (window::floor(requested, limits::EVALUATION_TIME_STEP), EdgePrecision::Rounded)
             } else {
-                (asked, EdgePrecision::Exact)
+                (requested, EdgePrecision::Exact)
             }
         };
-        let (instant, edge) = settled(asked);
+        let (evaluation_time, edge) = settled(requested);
         // A feature that excludes the current event is evaluated one tick earlier.
-        let before = Some(asked - Span::TICK).filter(|before| *before >= t_max - source.slack).map(settled);
+        let before = Some(requested - Span::TICK).filter(|before| *before >= t_max - source.slack).map(settled);
         let is_used = view.features.iter().any(|feature| feature.shift == WindowShift::Current);
         let is_edge_rounded =
             edge == EdgePrecision::Rounded || is_used && before.is_some_and(|(_, edge)| edge == EdgePrecision::Rounded);
         let shown_edge = if is_edge_rounded { EdgePrecision::Rounded } else { EdgePrecision::Exact };
 
         let found = view.ladders.iter().zip(&ladders).flat_map(|(ladder, rows)| {
-            let tail = longest_tail(ladder, rows, instant);
-            rows.iter().filter(move |row| tail <= row.ts && row.ts < instant)
+            let tail = longest_tail(ladder, rows, evaluation_time);
+            rows.iter().filter(move |row| tail <= row.ts && row.ts < evaluation_time)
         });
         let Some(newest) = found.map(|row| row.ts).max() else {
-            return Ok(Answer { instant, edge: shown_edge, readings: nothing(ValueStatus::NotFound) });
+            return Ok(ReferenceAnswer {
+                evaluation_time,
+                edge: shown_edge,
+                readings: without_value(ValueStatus::NotFound),
+            });
         };
         // Only tiles are known at a rounded evaluation time, so the maximum age is not checked.
-        let is_outside = edge == EdgePrecision::Exact && view.max_age.is_some_and(|max_age| instant - newest > max_age);
+        let is_outside =
+            edge == EdgePrecision::Exact && view.max_age.is_some_and(|max_age| evaluation_time - newest > max_age);
         // Cache the bounds: features share windows, and finding the start of a month or session is slow.
-        let mut known: Vec<((usize, Window, Timestamp), Reach)> = Vec::new();
-        let mut reach = |feature: &FeaturePlan, window: Window| {
+        let mut known: Vec<((usize, Window, Timestamp), WindowBounds)> = Vec::new();
+        let mut bounds = |feature: &FeaturePlan, window: Window| {
             let at = match feature.shift {
-                WindowShift::Nothing => instant,
+                WindowShift::Nothing => evaluation_time,
                 WindowShift::Current => before?.0,
-                WindowShift::Back(back) => return Some(Reach::from(window::edges_back(window, back, instant))),
+                WindowShift::Back(back) => {
+                    return Some(WindowBounds::from(window::edges_back(window, back, evaluation_time)));
+                }
             };
-            let asked = (feature.ladder, window, at);
-            let found = known.iter().find(|(other, _)| *other == asked).map(|(_, reach)| *reach);
+            let requested = (feature.ladder, window, at);
+            let found = known.iter().find(|(other, _)| *other == requested).map(|(_, bounds)| *bounds);
             let times = ladders.get(feature.ladder).into_iter().flatten().map(|row| row.ts);
-            let reach = found.unwrap_or_else(|| Reach::of(window, at, times));
-            known.extend(found.is_none().then_some((asked, reach)));
-            Some(reach)
+            let bounds = found.unwrap_or_else(|| WindowBounds::of(window, at, times));
+            known.extend(found.is_none().then_some((requested, bounds)));
+            Some(bounds)
         };
         let readings = view.features.iter().map(|feature| {
             let rows = ladders.get(feature.ladder).map_or(&[][..], Vec::as_slice);
-            let baseline = feature.operator.baseline().and_then(|baseline| reach(feature, baseline.window));
-            let reading = match reach(feature, feature.window) {
-                None => self::nothing(ValueStatus::OutOfRange, is_partial(view, feature)),
+            let baseline = feature.operator.baseline().and_then(|baseline| bounds(feature, baseline.window));
+            let reading = match bounds(feature, feature.window) {
+                None => self::without_value(ValueStatus::OutOfRange, is_partial(view, feature)),
                 Some(own) => self.feature(view, feature, rows, own, baseline),
             };
             defaulted(reading, feature)
         });
-        let readings = with_derived(view, readings.collect(), sent);
+        let readings = with_derived(view, readings.collect(), request_values);
         // Results that depend only on request values are not subject to the maximum age.
         let readings = readings.into_iter().enumerate().map(|(result, reading)| {
-            if derived::is_of_the_entity(view, result) { aged(reading, is_outside) } else { reading }
+            if derived::depends_on_entity(view, result) { aged(reading, is_outside) } else { reading }
         });
-        Ok(Answer { instant, edge: shown_edge, readings: readings.collect() })
+        Ok(ReferenceAnswer { evaluation_time, edge: shown_edge, readings: readings.collect() })
     }
 
-    fn view(&self, name: &str) -> Result<&'a ViewPlan, OracleError> {
+    fn view(&self, name: &str) -> Result<&'a ViewPlan, ReferenceError> {
         self.plan
             .views
             .iter()
             .find(|view| view.name == name)
-            .ok_or_else(|| OracleError::UnknownView { index: self.plan.index, view: name.to_owned() })
+            .ok_or_else(|| ReferenceError::UnknownView { index: self.plan.index, view: name.to_owned() })
     }
 
     /// Whether a row lies at or after the activation of an entry.
-    fn follows(&self, row: &Row, index: ControlIndex) -> bool {
-        row.at.offset >= self.fold.begins(index, row.at.partition)
+    fn follows(&self, row: &ReferenceRow, index: ControlIndex) -> bool {
+        row.at.offset >= self.fold.activation_offset(index, row.at.partition)
     }
 
     /// The rows of a ladder: those since the activation of its first column, the row count.
-    fn rows_of<'r>(&self, ladder: &LadderPlan, visible: &[&'r Row]) -> Vec<&'r Row> {
+    fn rows_of<'r>(&self, ladder: &LadderPlan, visible: &[&'r ReferenceRow]) -> Vec<&'r ReferenceRow> {
         let since = ladder.columns.first().map_or(self.plan.index, |column| column.since);
         visible.iter().filter(|row| self.follows(row, since)).copied().collect()
     }
@@ -285,37 +305,37 @@ impl<'a> Cut<'a> {
         &self,
         view: &ViewPlan,
         feature: &FeaturePlan,
-        rows: &[&Row],
-        own: Reach,
-        baseline: Option<Reach>,
+        rows: &[&ReferenceRow],
+        own: WindowBounds,
+        baseline: Option<WindowBounds>,
     ) -> FeatureReading {
         let column = view.ladders[feature.ladder].columns[feature.column];
         let measure = &view.measures[column.measure];
-        let inputs = |Reach { start, end, .. }: Reach| -> Vec<crate::list::Placed> {
+        let inputs = |WindowBounds { start, end, .. }: WindowBounds| -> Vec<crate::list::Placed> {
             rows.iter()
                 .filter(|row| start <= row.ts && row.ts < end && self.follows(row, column.since))
                 .filter_map(|row| Some((row.ts, row.at, row.input(measure.id)?.clone())))
                 .collect()
         };
         let reaches = || [own].into_iter().chain(baseline);
-        let question = feature::Question {
+        let query = feature::FeatureQuery {
             operator: feature.operator,
             items: measure.items(),
             window: feature.window,
             end: own.end,
             baseline: baseline.map_or((own.end, Vec::new()), |baseline| (baseline.end, inputs(baseline))),
-            partial_coverage: is_partial(view, feature) || reaches().any(|reach| reach.is_cut),
+            partial_coverage: is_partial(view, feature) || reaches().any(|reach| reach.is_truncated),
             rounded: reaches().any(|reach| reach.rounded),
         };
-        feature::answer(&question, inputs(own))
+        feature::answer(&query, inputs(own))
     }
 }
 
 /// The evaluation time before rounding.
-fn asked(ladders: &[Vec<&Row>], as_of: AsOf, max_skew: Span) -> Timestamp {
+fn requested(ladders: &[Vec<&ReferenceRow>], as_of: ReferenceAsOf, max_skew: Span) -> Timestamp {
     match as_of {
-        AsOf::At(t) => t,
-        AsOf::Now(clock) => match ladders.iter().flatten().map(|row| row.ts).max() {
+        ReferenceAsOf::At(t) => t,
+        ReferenceAsOf::Now(clock) => match ladders.iter().flatten().map(|row| row.ts).max() {
             Some(newest) if newest - clock <= max_skew => clock.max(newest + Span::TICK),
             _ => clock,
         },
@@ -328,9 +348,13 @@ fn is_partial(view: &ViewPlan, feature: &FeaturePlan) -> bool {
 }
 
 /// Appends the derived features to the readings.
-fn with_derived(view: &ViewPlan, mut readings: Vec<FeatureReading>, sent: &[TypedRequestValue]) -> Vec<FeatureReading> {
+fn with_derived(
+    view: &ViewPlan,
+    mut readings: Vec<FeatureReading>,
+    request_values: &[TypedRequestValue],
+) -> Vec<FeatureReading> {
     for derived in &view.derived {
-        readings.push(derived::answer(view, derived, &readings, sent));
+        readings.push(derived::answer(view, derived, &readings, request_values));
     }
     readings
 }
@@ -358,12 +382,12 @@ fn aged(reading: FeatureReading, is_outside: bool) -> FeatureReading {
 }
 
 /// A feature without a value, for a reason that all features of the view share.
-fn nothing(status: ValueStatus, partial_coverage: bool) -> FeatureReading {
+fn without_value(status: ValueStatus, partial_coverage: bool) -> FeatureReading {
     FeatureReading { value: Value::Null, status, inexact_input: false, partial_coverage, rounded: false }
 }
 
 /// The start of a ladder's longest window at `t`. A key is found if it has a row in that window.
-fn longest_tail(ladder: &LadderPlan, rows: &[&Row], t: Timestamp) -> Timestamp {
+fn longest_tail(ladder: &LadderPlan, rows: &[&ReferenceRow], t: Timestamp) -> Timestamp {
     match ladder.levels.last() {
         Some(level) if ladder.exact => window::begin_exact((level.span, level.hop), t, rows.iter().map(|row| row.ts)).0,
         Some(level) if !ladder.lifetime => window::floor(t - level.span, level.hop),
@@ -373,8 +397,8 @@ fn longest_tail(ladder: &LadderPlan, rows: &[&Row], t: Timestamp) -> Timestamp {
 
 /// The newest event time that is no longer raw. The newest [`limits::RAW_ROWS_MAX`] rows in the total order are raw,
 /// unless they are older than `raw_since`.
-fn newest_tiled(rows: &[&Row], raw_since: Timestamp) -> Option<Timestamp> {
-    let mut newest_first: Vec<&&Row> = rows.iter().collect();
+fn newest_tiled(rows: &[&ReferenceRow], raw_since: Timestamp) -> Option<Timestamp> {
+    let mut newest_first: Vec<&&ReferenceRow> = rows.iter().collect();
     newest_first.sort_by_key(|row| std::cmp::Reverse((row.ts, row.at)));
     let raw: BTreeSet<_> =
         newest_first.iter().take(limits::RAW_ROWS_MAX).filter(|row| row.ts >= raw_since).map(|row| row.at).collect();

@@ -19,46 +19,47 @@ use crate::statistics::nearest;
 const HALVINGS: i64 = limits::DECAY_PERIODS_MAX - 1;
 
 /// Event time and number of a row; the number is 1 for counts.
-pub(crate) type Weighted = (Timestamp, i64);
+pub(crate) type TimedNumber = (Timestamp, i64);
 
 /// The weighted sum at `t` of numbers with `scale` decimal places.
-pub(crate) fn sum(decay: ExponentialDecay, t: Timestamp, rows: &[Weighted], scale: u8) -> f64 {
+pub(crate) fn sum(decay: ExponentialDecay, t: Timestamp, rows: &[TimedNumber], scale: u8) -> f64 {
     let (_, weighted) = totals(decay, t, rows);
     nearest(&weighted, &((weight(decay, t) << HALVINGS) * BigUint::from(10u8).pow(scale.into())))
 }
 
 /// The weighted mean; `None` without rows.
-pub(crate) fn mean(decay: ExponentialDecay, t: Timestamp, rows: &[Weighted], scale: u8) -> Option<f64> {
+pub(crate) fn mean(decay: ExponentialDecay, t: Timestamp, rows: &[TimedNumber], scale: u8) -> Option<f64> {
     let (weights, weighted) = totals(decay, t, rows);
     // The factor for `t` cancels out.
     (!rows.is_empty()).then(|| nearest(&weighted, &(weights * BigUint::from(10u8).pow(scale.into()))))
 }
 
 /// The weighted variance; `None` without rows.
-pub(crate) fn variance(decay: ExponentialDecay, t: Timestamp, rows: &[Weighted], scale: u8) -> Option<f64> {
+pub(crate) fn variance(decay: ExponentialDecay, t: Timestamp, rows: &[TimedNumber], scale: u8) -> Option<f64> {
     let (weights, weighted) = totals(decay, t, rows);
     let weights = BigInt::from(weights);
     // Multiply each distance from the mean by the total weight to stay in integers.
     let square = |number: i64| (&weights * number - &weighted).pow(2);
-    let squares: BigInt = rows.iter().map(|(ts, number)| BigInt::from(left(decay, t, *ts)) * square(*number)).sum();
+    let squares: BigInt =
+        rows.iter().map(|(ts, number)| BigInt::from(decayed_weight(decay, t, *ts)) * square(*number)).sum();
     let power = BigUint::from(10u8).pow(2 * u32::from(scale));
     (!rows.is_empty()).then(|| nearest(&squares, &(weights.magnitude().pow(3) * power)))
 }
 
 /// The total weight and the weighted sum.
-fn totals(decay: ExponentialDecay, t: Timestamp, rows: &[Weighted]) -> (BigUint, BigInt) {
+fn totals(decay: ExponentialDecay, t: Timestamp, rows: &[TimedNumber]) -> (BigUint, BigInt) {
     let mut weights = BigUint::ZERO;
     let mut weighted = BigInt::ZERO;
     for (ts, number) in rows {
-        let left = left(decay, t, *ts);
-        weighted += BigInt::from(left.clone()) * *number;
-        weights += left;
+        let decayed_weight = decayed_weight(decay, t, *ts);
+        weighted += BigInt::from(decayed_weight.clone()) * *number;
+        weights += decayed_weight;
     }
     (weights, weighted)
 }
 
 /// The weight at `t` of a row with event time `ts`, in units of the smallest counted weight.
-pub(crate) fn left(decay: ExponentialDecay, t: Timestamp, ts: Timestamp) -> BigUint {
+pub(crate) fn decayed_weight(decay: ExponentialDecay, t: Timestamp, ts: Timestamp) -> BigUint {
     let half_lives = |of: Timestamp| i128::from(of.0).div_euclid(decay.half_life.0.into());
     weight(decay, ts) << (i128::from(HALVINGS) - half_lives(t) + half_lives(ts))
 }
@@ -95,7 +96,7 @@ mod tests {
     const HOURLY: ExponentialDecay = ExponentialDecay { half_life: Span(HOUR) };
 
     fn count(t: i64, times: &[i64]) -> f64 {
-        let rows: Vec<Weighted> = times.iter().map(|ts| (Timestamp(*ts), 1)).collect();
+        let rows: Vec<TimedNumber> = times.iter().map(|ts| (Timestamp(*ts), 1)).collect();
         sum(HOURLY, Timestamp(t), &rows, 0)
     }
 
@@ -134,9 +135,9 @@ mod tests {
     proptest! {
         #[test]
         fn decayed_weight_is_within_error_bound(ts in -1_000_000_000_000i64..1_000_000_000_000, age in 0..40 * HOUR) {
-            let left = count(ts + age, &[ts]);
+            let decayed_weight = count(ts + age, &[ts]);
             let wanted = (-(age as f64) / HOUR as f64).exp2();
-            prop_assert!((left / wanted - 1.0).abs() < 8e-7, "{left} {wanted}");
+            prop_assert!((decayed_weight / wanted - 1.0).abs() < 8e-7, "{decayed_weight} {wanted}");
         }
     }
 }

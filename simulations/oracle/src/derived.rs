@@ -8,7 +8,7 @@ use featuregrid_protocol::request::TypedRequestValue;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::value::{self, FeatureReading, ValueStatus};
 
-use crate::expression::{Value, evaluate};
+use crate::expression::{ReferenceValue, evaluate};
 use crate::feature;
 
 /// Evaluates a derived feature; `readings` are the preceding results.
@@ -54,40 +54,42 @@ pub(crate) fn answer(
 }
 
 /// Whether a result depends on a feature, and not only on request values.
-pub(crate) fn is_of_the_entity(view: &ViewPlan, result: usize) -> bool {
+pub(crate) fn depends_on_entity(view: &ViewPlan, result: usize) -> bool {
     let Some(derived) = result.checked_sub(view.features.len()) else { return true };
     let results = view.features.len() + view.derived.len();
     let inputs = view.derived.get(derived).map(|derived| derived.formula.inputs()).unwrap_or_default();
-    inputs.into_iter().any(|(input, _)| input < results && is_of_the_entity(view, input))
+    inputs.into_iter().any(|(input, _)| input < results && depends_on_entity(view, input))
 }
 
-fn result(reading: Option<&FeatureReading>) -> Value {
+fn result(reading: Option<&FeatureReading>) -> ReferenceValue {
     match reading.map(|reading| &reading.value) {
-        None | Some(value::Value::Null) => Value::Null,
-        Some(value::Value::Bool(truth)) => Value::Bool(*truth),
-        Some(value::Value::Int(int)) => Value::Number(*int),
-        Some(value::Value::Decimal { unscaled, .. }) => Value::Number(*unscaled),
-        Some(value::Value::Float(float)) => Value::Float(*float),
-        Some(value::Value::Text(text)) => Value::Text(text.to_string()),
+        None | Some(value::Value::Null) => ReferenceValue::Null,
+        Some(value::Value::Bool(truth)) => ReferenceValue::Bool(*truth),
+        Some(value::Value::Int(int)) => ReferenceValue::Number(*int),
+        Some(value::Value::Decimal { unscaled, .. }) => ReferenceValue::Number(*unscaled),
+        Some(value::Value::Float(float)) => ReferenceValue::Float(*float),
+        Some(value::Value::Text(text)) => ReferenceValue::Text(text.to_string()),
         Some(value::Value::List(_) | value::Value::Counts(_)) => unreachable!("an expression takes one value"),
     }
 }
 
-fn of_request(sent: Option<&TypedRequestValue>) -> Value {
+fn of_request(sent: Option<&TypedRequestValue>) -> ReferenceValue {
     match sent {
-        None | Some(TypedRequestValue::Null) => Value::Null,
-        Some(TypedRequestValue::Bool(value)) => Value::Bool(*value),
-        Some(TypedRequestValue::Number(unscaled)) => Value::Number(i128::from(*unscaled)),
-        Some(TypedRequestValue::Text(text)) => Value::Text(text.to_string()),
-        Some(TypedRequestValue::Timestamp(at)) => Value::Timestamp(*at),
+        None | Some(TypedRequestValue::Null) => ReferenceValue::Null,
+        Some(TypedRequestValue::Bool(value)) => ReferenceValue::Bool(*value),
+        Some(TypedRequestValue::Number(unscaled)) => ReferenceValue::Number(i128::from(*unscaled)),
+        Some(TypedRequestValue::Text(text)) => ReferenceValue::Text(text.to_string()),
+        Some(TypedRequestValue::Timestamp(at)) => ReferenceValue::Timestamp(*at),
     }
 }
 
-fn number(value: Value, of: ValueType) -> value::Value {
+fn number(value: ReferenceValue, of: ValueType) -> value::Value {
     match (value, of) {
-        (Value::Number(unscaled), ValueType::Decimal(scale)) if scale > 0 => value::Value::Decimal { unscaled, scale },
-        (Value::Number(int), _) => value::Value::Int(int),
-        (Value::Float(float), _) => value::Value::Float(float),
+        (ReferenceValue::Number(unscaled), ValueType::Decimal(scale)) if scale > 0 => {
+            value::Value::Decimal { unscaled, scale }
+        }
+        (ReferenceValue::Number(int), _) => value::Value::Int(int),
+        (ReferenceValue::Float(float), _) => value::Value::Float(float),
         _ => value::Value::Null,
     }
 }

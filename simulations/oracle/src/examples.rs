@@ -22,7 +22,7 @@ use featuregrid_protocol::request::TypedRequestValue;
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::value::{FeatureReading, Value, ValueStatus};
 
-use crate::{Answer, AsOf, Oracle, Record};
+use crate::{ReferenceAnswer, ReferenceAsOf, ReferenceModel, ReferenceRecord};
 
 /// 2026-01-01T12:00:00Z, a multiple of every hop used here.
 const NOON: Timestamp = Timestamp(1_767_268_800_000_000);
@@ -37,11 +37,11 @@ fn seconds(seconds: i64) -> i64 {
     seconds * 1_000_000
 }
 
-struct Log(Oracle);
+struct TestLog(ReferenceModel);
 
-impl Log {
+impl TestLog {
     fn new(plan: Plan) -> Self {
-        let mut oracle = Oracle::new();
+        let mut oracle = ReferenceModel::new();
         oracle.activate(ControlIndex(0), OffsetVector::default(), plan);
         Self(oracle)
     }
@@ -49,7 +49,7 @@ impl Log {
     /// Appends a payload with the log timestamp noon plus `log_micros`.
     fn payload(&mut self, partition: u32, offset: Offset, log_micros: i64, payload: &str) {
         let payload = Some(payload.as_bytes().to_vec());
-        let record = Record { offset, log_timestamp: noon(log_micros), admit: false, payload };
+        let record = ReferenceRecord { offset, log_timestamp: noon(log_micros), admit: false, payload };
         self.0.push(PartitionId(partition), record).unwrap();
     }
 
@@ -61,15 +61,15 @@ impl Log {
     }
 
     /// Appends an event of user `u` at noon plus `micros` with these JSON members.
-    fn says(&mut self, micros: i64, members: &str) {
+    fn event_with(&mut self, micros: i64, members: &str) {
         let payload = format!(r#"{{"user_id":"u","ts":"{}",{members}}}"#, noon(micros));
         self.payload(0, micros as Offset, micros, &payload);
     }
 
-    fn read(&mut self, index: u64, v: &[Offset], user: &str, as_of: AsOf) -> Answer {
+    fn read(&mut self, index: u64, v: &[Offset], user: &str, as_of: ReferenceAsOf) -> ReferenceAnswer {
         let mut bytes = Vec::new();
         key::encode([user], &mut bytes);
-        self.0.cut(ControlIndex(index), &vector(v)).unwrap().read("spend", &bytes, as_of).unwrap()
+        self.0.state_at(ControlIndex(index), &vector(v)).unwrap().read("spend", &bytes, as_of).unwrap()
     }
 
     /// Reads with request values.
@@ -78,18 +78,18 @@ impl Log {
         index: u64,
         v: &[Offset],
         user: &str,
-        as_of: AsOf,
+        as_of: ReferenceAsOf,
         sent: &[TypedRequestValue],
     ) -> Vec<FeatureReading> {
         let mut bytes = Vec::new();
         key::encode([user], &mut bytes);
-        let cut = self.0.cut(ControlIndex(index), &vector(v)).unwrap();
+        let cut = self.0.state_at(ControlIndex(index), &vector(v)).unwrap();
         cut.read_with("spend", &bytes, as_of, sent).unwrap().readings
     }
 
     /// Reads the first feature at noon plus `micros`, at the end of the log.
     fn first(&mut self, user: &str, micros: i64) -> FeatureReading {
-        self.read(0, &[1000, 1000, 1000, 1000], user, AsOf::At(noon(micros))).readings.remove(0)
+        self.read(0, &[1000, 1000, 1000, 1000], user, ReferenceAsOf::At(noon(micros))).readings.remove(0)
     }
 }
 

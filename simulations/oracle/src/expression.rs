@@ -18,7 +18,7 @@ use crate::instant;
 
 /// A value of any type.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Value {
+pub enum ReferenceValue {
     Null,
     /// The computation did not yield a finite number.
     Bad,
@@ -32,12 +32,16 @@ pub enum Value {
 }
 
 /// The value of an expression over `inputs`, of an event at `event_time`.
-pub fn evaluate(expression: &Expression, inputs: &dyn Fn(usize, ValueType) -> Value, event_time: Timestamp) -> Value {
+pub fn evaluate(
+    expression: &Expression,
+    inputs: &dyn Fn(usize, ValueType) -> ReferenceValue,
+    event_time: Timestamp,
+) -> ReferenceValue {
     let of = expression.of;
     match &expression.kind {
         ExpressionKind::Input(at) => inputs(*at, of),
-        ExpressionKind::EventTime => Value::Timestamp(event_time),
-        ExpressionKind::Literal(literal) => written(literal),
+        ExpressionKind::EventTime => ReferenceValue::Timestamp(event_time),
+        ExpressionKind::Literal(literal) => literal_value(literal),
         ExpressionKind::Call(function, arguments) => {
             let types: Vec<ValueType> = arguments.iter().map(|argument| argument.of).collect();
             let values = arguments.iter().map(|argument| evaluate(argument, inputs, event_time)).collect();
@@ -46,109 +50,132 @@ pub fn evaluate(expression: &Expression, inputs: &dyn Fn(usize, ValueType) -> Va
     }
 }
 
-fn written(literal: &ExpressionLiteral) -> Value {
+fn literal_value(literal: &ExpressionLiteral) -> ReferenceValue {
     match literal {
-        ExpressionLiteral::Null => Value::Null,
-        ExpressionLiteral::Bool(value) => Value::Bool(*value),
-        ExpressionLiteral::Number(unscaled) => Value::Number(*unscaled),
-        ExpressionLiteral::Text(text) => Value::Text(text.clone()),
-        ExpressionLiteral::Timestamp(timestamp) => Value::Timestamp(*timestamp),
+        ExpressionLiteral::Null => ReferenceValue::Null,
+        ExpressionLiteral::Bool(value) => ReferenceValue::Bool(*value),
+        ExpressionLiteral::Number(unscaled) => ReferenceValue::Number(*unscaled),
+        ExpressionLiteral::Text(text) => ReferenceValue::Text(text.clone()),
+        ExpressionLiteral::Timestamp(timestamp) => ReferenceValue::Timestamp(*timestamp),
     }
 }
 
-fn apply(function: &ExpressionFunction, mut values: Vec<Value>, types: &[ValueType], of: ValueType) -> Value {
-    let is = |value: &Value, wanted: bool| *value == Value::Bool(wanted);
-    let is_absent = |value: &Value| matches!(value, Value::Null | Value::Bad);
+fn apply(
+    function: &ExpressionFunction,
+    mut values: Vec<ReferenceValue>,
+    types: &[ValueType],
+    of: ValueType,
+) -> ReferenceValue {
+    let is = |value: &ReferenceValue, wanted: bool| *value == ReferenceValue::Bool(wanted);
+    let is_absent = |value: &ReferenceValue| matches!(value, ReferenceValue::Null | ReferenceValue::Bad);
     // Functions that handle absent values themselves.
     match function {
-        ExpressionFunction::And if values.iter().any(|value| is(value, false)) => return Value::Bool(false),
-        ExpressionFunction::And if values.iter().all(|value| is(value, true)) => return Value::Bool(true),
-        ExpressionFunction::Or if values.iter().any(|value| is(value, true)) => return Value::Bool(true),
-        ExpressionFunction::Or if values.iter().all(|value| is(value, false)) => return Value::Bool(false),
-        ExpressionFunction::And | ExpressionFunction::Or => return Value::Null,
+        ExpressionFunction::And if values.iter().any(|value| is(value, false)) => return ReferenceValue::Bool(false),
+        ExpressionFunction::And if values.iter().all(|value| is(value, true)) => return ReferenceValue::Bool(true),
+        ExpressionFunction::Or if values.iter().any(|value| is(value, true)) => return ReferenceValue::Bool(true),
+        ExpressionFunction::Or if values.iter().all(|value| is(value, false)) => return ReferenceValue::Bool(false),
+        ExpressionFunction::And | ExpressionFunction::Or => return ReferenceValue::Null,
         ExpressionFunction::If => return values.swap_remove(if is(&values[0], true) { 1 } else { 2 }),
-        ExpressionFunction::IsNull => return Value::Bool(is_absent(&values[0])),
+        ExpressionFunction::IsNull => return ReferenceValue::Bool(is_absent(&values[0])),
         ExpressionFunction::Coalesce => {
-            let is_bad = values.contains(&Value::Bad);
-            let nothing = if is_bad { Value::Bad } else { Value::Null };
+            let is_bad = values.contains(&ReferenceValue::Bad);
+            let nothing = if is_bad { ReferenceValue::Bad } else { ReferenceValue::Null };
             return values.into_iter().find(|value| !is_absent(value)).unwrap_or(nothing);
         }
         _ => {}
     }
     // The other functions propagate null, then bad. A non-numeric result is null instead of bad.
     let is_number = of.is_number();
-    if values.contains(&Value::Null) || (!is_number && values.contains(&Value::Bad)) {
-        return Value::Null;
+    if values.contains(&ReferenceValue::Null) || (!is_number && values.contains(&ReferenceValue::Bad)) {
+        return ReferenceValue::Null;
     }
-    if values.contains(&Value::Bad) {
-        return Value::Bad;
+    if values.contains(&ReferenceValue::Bad) {
+        return ReferenceValue::Bad;
     }
-    computed(function, &values, types, of).unwrap_or(if is_number { Value::Bad } else { Value::Null })
+    computed(function, &values, types, of).unwrap_or(if is_number { ReferenceValue::Bad } else { ReferenceValue::Null })
 }
 
 /// Applies a function to arguments that are all present; `None` if the result is undefined.
-fn computed(function: &ExpressionFunction, values: &[Value], types: &[ValueType], of: ValueType) -> Option<Value> {
-    let truth = |value| Some(Value::Bool(value));
+fn computed(
+    function: &ExpressionFunction,
+    values: &[ReferenceValue],
+    types: &[ValueType],
+    of: ValueType,
+) -> Option<ReferenceValue> {
+    let truth = |value| Some(ReferenceValue::Bool(value));
     match (function, values) {
-        (ExpressionFunction::Not, [Value::Bool(value)]) => truth(!value),
+        (ExpressionFunction::Not, [ReferenceValue::Bool(value)]) => truth(!value),
         (ExpressionFunction::Compare(op), [left, right]) => truth(op.holds(order(left, right)?)),
         (ExpressionFunction::In, [value, list @ ..]) => truth(list.contains(value)),
-        (ExpressionFunction::Concat, [Value::Text(left), Value::Text(right)]) => {
-            Some(Value::Text(format!("{left}{right}")))
+        (ExpressionFunction::Concat, [ReferenceValue::Text(left), ReferenceValue::Text(right)]) => {
+            Some(ReferenceValue::Text(format!("{left}{right}")))
         }
-        (ExpressionFunction::Lower, [Value::Text(text)]) => Some(Value::Text(letters(text, 'A'..='Z', 32))),
-        (ExpressionFunction::Upper, [Value::Text(text)]) => Some(Value::Text(letters(text, 'a'..='z', -32))),
-        (ExpressionFunction::Trim, [Value::Text(text)]) => {
-            Some(Value::Text(text.trim_matches([' ', '\t', '\n', '\r']).into()))
+        (ExpressionFunction::Lower, [ReferenceValue::Text(text)]) => {
+            Some(ReferenceValue::Text(shift_chars(text, 'A'..='Z', 32)))
         }
-        (ExpressionFunction::Size, [Value::Text(text)]) => Some(Value::Number(text.chars().count() as i128)),
-        (ExpressionFunction::Contains, [Value::Text(text), Value::Text(part)]) => {
-            truth(places(text, part).next().is_some())
+        (ExpressionFunction::Upper, [ReferenceValue::Text(text)]) => {
+            Some(ReferenceValue::Text(shift_chars(text, 'a'..='z', -32)))
         }
-        (ExpressionFunction::StartsWith, [Value::Text(text), Value::Text(part)]) => {
-            truth(places(text, part).any(|at| at == 0))
+        (ExpressionFunction::Trim, [ReferenceValue::Text(text)]) => {
+            Some(ReferenceValue::Text(text.trim_matches([' ', '\t', '\n', '\r']).into()))
         }
-        (ExpressionFunction::EndsWith, [Value::Text(text), Value::Text(part)]) => {
-            truth(places(text, part).any(|at| at + part.len() == text.len()))
+        (ExpressionFunction::Size, [ReferenceValue::Text(text)]) => {
+            Some(ReferenceValue::Number(text.chars().count() as i128))
         }
-        (ExpressionFunction::Matches, [Value::Text(text), Value::Text(pattern)]) => {
+        (ExpressionFunction::Contains, [ReferenceValue::Text(text), ReferenceValue::Text(part)]) => {
+            truth(occurrences(text, part).next().is_some())
+        }
+        (ExpressionFunction::StartsWith, [ReferenceValue::Text(text), ReferenceValue::Text(part)]) => {
+            truth(occurrences(text, part).any(|at| at == 0))
+        }
+        (ExpressionFunction::EndsWith, [ReferenceValue::Text(text), ReferenceValue::Text(part)]) => {
+            truth(occurrences(text, part).any(|at| at + part.len() == text.len()))
+        }
+        (ExpressionFunction::Matches, [ReferenceValue::Text(text), ReferenceValue::Text(pattern)]) => {
             truth(expression::pattern(pattern).ok()?.find(text.as_bytes()).is_some())
         }
-        (ExpressionFunction::Hash(below), [Value::Text(text)]) => {
-            Some(Value::Number(i128::from(xxh3_64(text.as_bytes())) % i128::from(*below)))
+        (ExpressionFunction::Hash(below), [ReferenceValue::Text(text)]) => {
+            Some(ReferenceValue::Number(i128::from(xxh3_64(text.as_bytes())) % i128::from(*below)))
         }
-        (ExpressionFunction::Between, [Value::Timestamp(left), Value::Timestamp(right)]) => {
-            Some(Value::Number(i128::from(left.0) - i128::from(right.0)))
+        (ExpressionFunction::Between, [ReferenceValue::Timestamp(left), ReferenceValue::Timestamp(right)]) => {
+            Some(ReferenceValue::Number(i128::from(left.0) - i128::from(right.0)))
         }
-        (ExpressionFunction::Calendar(part, zone), [Value::Timestamp(at)]) => {
-            calendar(*part, zone, *at).map(Value::Number)
+        (ExpressionFunction::Calendar(part, zone), [ReferenceValue::Timestamp(at)]) => {
+            calendar(*part, zone, *at).map(ReferenceValue::Number)
         }
         (ExpressionFunction::Bucketize, [value, bounds @ ..]) => {
             let below = bounds.iter().filter(|bound| order(bound, value).is_some_and(Ordering::is_le));
-            Some(Value::Number(below.count() as i128))
+            Some(ReferenceValue::Number(below.count() as i128))
         }
-        (ExpressionFunction::Least, values) => furthest(values, Ordering::Less),
-        (ExpressionFunction::Greatest, values) => furthest(values, Ordering::Greater),
+        (ExpressionFunction::Least, values) => extreme(values, Ordering::Less),
+        (ExpressionFunction::Greatest, values) => extreme(values, Ordering::Greater),
         (ExpressionFunction::Convert, [value]) => convert(value, types[0], of),
-        (_, [Value::Float(_), ..]) => floats(function, values).and_then(|value| match of {
-            ValueType::Int => number::of_float(value, 0).map(Value::Number),
-            _ => number::finite(value).map(Value::Float),
+        (_, [ReferenceValue::Float(_), ..]) => floats(function, values).and_then(|value| match of {
+            ValueType::Int => number::of_float(value, 0).map(ReferenceValue::Number),
+            _ => number::finite(value).map(ReferenceValue::Float),
         }),
-        (ExpressionFunction::Divide, [Value::Number(left), Value::Number(right)]) => {
+        (ExpressionFunction::Divide, [ReferenceValue::Number(left), ReferenceValue::Number(right)]) => {
             let left = number::fraction(*left, types[0])?;
             let right = number::fraction(*right, types[1])?;
-            number::nearest(left.0 * right.1, left.1 * right.0).map(Value::Float)
+            number::nearest(left.0 * right.1, left.1 * right.0).map(ReferenceValue::Float)
         }
-        _ => exact(function, values, types, of).and_then(|value| i128::try_from(value).ok()).map(Value::Number),
+        _ => {
+            exact(function, values, types, of).and_then(|value| i128::try_from(value).ok()).map(ReferenceValue::Number)
+        }
     }
 }
 
 /// Exact numbers, with integers of any size.
-fn exact(function: &ExpressionFunction, values: &[Value], types: &[ValueType], of: ValueType) -> Option<BigInt> {
+fn exact(
+    function: &ExpressionFunction,
+    values: &[ReferenceValue],
+    types: &[ValueType],
+    of: ValueType,
+) -> Option<BigInt> {
     let numbers: Option<Vec<BigInt>> = values
         .iter()
         .map(|value| match value {
-            Value::Number(number) => Some(BigInt::from(*number)),
+            ReferenceValue::Number(number) => Some(BigInt::from(*number)),
             _ => None,
         })
         .collect();
@@ -180,11 +207,11 @@ fn exact(function: &ExpressionFunction, values: &[Value], types: &[ValueType], o
 }
 
 /// Float functions, as defined by IEEE 754 or `libm`.
-fn floats(function: &ExpressionFunction, values: &[Value]) -> Option<f64> {
+fn floats(function: &ExpressionFunction, values: &[ReferenceValue]) -> Option<f64> {
     let floats: Option<Vec<f64>> = values
         .iter()
         .map(|value| match value {
-            Value::Float(float) => Some(*float),
+            ReferenceValue::Float(float) => Some(*float),
             _ => None,
         })
         .collect();
@@ -205,68 +232,70 @@ fn floats(function: &ExpressionFunction, values: &[Value]) -> Option<f64> {
     })
 }
 
-fn convert(value: &Value, from: ValueType, to: ValueType) -> Option<Value> {
+fn convert(value: &ReferenceValue, from: ValueType, to: ValueType) -> Option<ReferenceValue> {
     match (value, to) {
-        (Value::Number(unscaled), ValueType::Text) => {
+        (ReferenceValue::Number(unscaled), ValueType::Text) => {
             let value = value::Value::Decimal { unscaled: *unscaled, scale: from.scale()? };
-            Some(Value::Text(value.to_string()))
+            Some(ReferenceValue::Text(value.to_string()))
         }
-        (Value::Number(unscaled), ValueType::Float) => {
+        (ReferenceValue::Number(unscaled), ValueType::Float) => {
             let (above, below) = number::fraction(*unscaled, from)?;
-            number::nearest(above, below).map(Value::Float)
+            number::nearest(above, below).map(ReferenceValue::Float)
         }
-        (Value::Number(unscaled), _) => {
+        (ReferenceValue::Number(unscaled), _) => {
             let value = number::half_even(number::power(to.scale()?) * unscaled, number::power(from.scale()?));
-            i128::try_from(value).ok().map(Value::Number)
+            i128::try_from(value).ok().map(ReferenceValue::Number)
         }
-        (Value::Float(float), ValueType::Text) => Some(Value::Text(float.to_string())),
-        (Value::Float(float), _) => number::of_float(*float, to.scale()?).map(Value::Number),
-        (Value::Bool(value), ValueType::Text) => Some(Value::Text(value.to_string())),
-        (Value::Timestamp(at), ValueType::Text) => Some(Value::Text(at.to_string())),
-        (Value::Text(text), ValueType::Float) => text.parse().ok().and_then(number::finite).map(Value::Float),
-        (Value::Text(text), ValueType::Timestamp) => instant::of_text(text).map(Value::Timestamp),
-        (Value::Text(text), _) => match crate::number::read(text, to.scale()?) {
-            crate::number::Number::Unscaled(unscaled) => Some(Value::Number(unscaled.into())),
-            crate::number::Number::Bad | crate::number::Number::Nonsense => None,
+        (ReferenceValue::Float(float), ValueType::Text) => Some(ReferenceValue::Text(float.to_string())),
+        (ReferenceValue::Float(float), _) => number::of_float(*float, to.scale()?).map(ReferenceValue::Number),
+        (ReferenceValue::Bool(value), ValueType::Text) => Some(ReferenceValue::Text(value.to_string())),
+        (ReferenceValue::Timestamp(at), ValueType::Text) => Some(ReferenceValue::Text(at.to_string())),
+        (ReferenceValue::Text(text), ValueType::Float) => {
+            text.parse().ok().and_then(number::finite).map(ReferenceValue::Float)
+        }
+        (ReferenceValue::Text(text), ValueType::Timestamp) => instant::of_text(text).map(ReferenceValue::Timestamp),
+        (ReferenceValue::Text(text), _) => match crate::number::read(text, to.scale()?) {
+            crate::number::ReferenceNumber::Unscaled(unscaled) => Some(ReferenceValue::Number(unscaled.into())),
+            crate::number::ReferenceNumber::Bad | crate::number::ReferenceNumber::Malformed => None,
         },
         _ => None,
     }
 }
 
 /// The first minimum or maximum, depending on `side`.
-fn furthest(values: &[Value], side: Ordering) -> Option<Value> {
+fn extreme(values: &[ReferenceValue], side: Ordering) -> Option<ReferenceValue> {
     let (first, rest) = values.split_first()?;
     let further = |found, value| if order(value, found) == Some(side) { value } else { found };
     Some(rest.iter().fold(first, further).clone())
 }
 
 /// How two values of one type compare.
-fn order(left: &Value, right: &Value) -> Option<Ordering> {
+fn order(left: &ReferenceValue, right: &ReferenceValue) -> Option<Ordering> {
     match (left, right) {
-        (Value::Bool(left), Value::Bool(right)) => Some(left.cmp(right)),
-        (Value::Number(left), Value::Number(right)) => Some(left.cmp(right)),
-        (Value::Float(left), Value::Float(right)) => left.partial_cmp(right),
-        (Value::Text(left), Value::Text(right)) => Some(left.as_bytes().cmp(right.as_bytes())),
-        (Value::Timestamp(left), Value::Timestamp(right)) => Some(left.cmp(right)),
+        (ReferenceValue::Bool(left), ReferenceValue::Bool(right)) => Some(left.cmp(right)),
+        (ReferenceValue::Number(left), ReferenceValue::Number(right)) => Some(left.cmp(right)),
+        (ReferenceValue::Float(left), ReferenceValue::Float(right)) => left.partial_cmp(right),
+        (ReferenceValue::Text(left), ReferenceValue::Text(right)) => Some(left.as_bytes().cmp(right.as_bytes())),
+        (ReferenceValue::Timestamp(left), ReferenceValue::Timestamp(right)) => Some(left.cmp(right)),
         _ => None,
     }
 }
 
 /// Shifts the code points in `which` by `by`.
-fn letters(text: &str, which: std::ops::RangeInclusive<char>, by: i32) -> String {
+fn shift_chars(text: &str, which: std::ops::RangeInclusive<char>, by: i32) -> String {
     let moved = |c: char| char::from_u32((c as u32).wrapping_add_signed(by)).unwrap_or(c);
     text.chars().map(|c| if which.contains(&c) { moved(c) } else { c }).collect()
 }
 
 /// All byte offsets at which `part` occurs in `text`.
-fn places<'t>(text: &'t str, part: &'t str) -> impl Iterator<Item = usize> + 't {
+fn occurrences<'t>(text: &'t str, part: &'t str) -> impl Iterator<Item = usize> + 't {
     (0..=text.len()).filter(move |at| text.as_bytes()[*at..].starts_with(part.as_bytes()))
 }
 
 /// A part of the date and time in a zone, counted year by year; `None` outside the years 1 to 9999.
 fn calendar(part: DatePart, name: &str, at: Timestamp) -> Option<i128> {
-    let instant = jiff::Timestamp::from_microsecond(at.0).ok()?;
-    let offset = i64::from(zone::find(name)?.to_offset(instant).seconds());
+    let timestamp = jiff::Timestamp::from_microsecond(at.0).ok()?;
+    let offset = i64::from(zone::find(name)?.to_offset(timestamp).seconds());
     let seconds = at.0.div_euclid(1_000_000) + offset;
     let days = seconds.div_euclid(86_400);
     let second = seconds.rem_euclid(86_400);

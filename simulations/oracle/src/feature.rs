@@ -39,9 +39,9 @@ use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::value::{FeatureReading, Value, ValueCounts, ValueStatus};
 use num_bigint::{BigInt, BigUint};
 
-use crate::category::Categories;
-use crate::item::{Item, number};
-use crate::judge::Input;
+use crate::category::ReferenceCategories;
+use crate::item::{ReferenceItem, number};
+use crate::judge::ReferenceInput;
 use crate::list::Placed;
 use crate::statistics::{mean, nearest, variance};
 use crate::{anomaly, decay, distinct, list, percentile};
@@ -66,7 +66,7 @@ pub(crate) fn default(operator: Operator, constant: &ConstantValue) -> Value {
 }
 
 /// The parameters for evaluating one feature.
-pub(crate) struct Question {
+pub(crate) struct FeatureQuery {
     pub(crate) operator: Operator,
     /// The measure's value type.
     pub(crate) items: MeasureType,
@@ -81,19 +81,19 @@ pub(crate) struct Question {
 }
 
 /// Evaluates the feature over the inputs in its window.
-pub(crate) fn answer(question: &Question, mut inputs: Vec<Placed>) -> FeatureReading {
-    let is_bad = |(.., input): &Placed| *input == Input::Bad;
-    let inexact_input = inputs.iter().chain(&question.baseline.1).any(is_bad);
-    count(&mut inputs, question.window);
-    let (value, status) = answered(question, &inputs);
-    let partial_coverage = question.partial_coverage;
-    let rounded = question.rounded;
+pub(crate) fn answer(query: &FeatureQuery, mut inputs: Vec<Placed>) -> FeatureReading {
+    let is_bad = |(.., input): &Placed| *input == ReferenceInput::Bad;
+    let inexact_input = inputs.iter().chain(&query.baseline.1).any(is_bad);
+    count(&mut inputs, query.window);
+    let (value, status) = apply_operator(query, &inputs);
+    let partial_coverage = query.partial_coverage;
+    let rounded = query.rounded;
     FeatureReading { value, status, inexact_input, partial_coverage, rounded }
 }
 
 /// Drops bad rows, sorts the rest in the total order, and applies the limit of a last-n window.
 fn count(inputs: &mut Vec<Placed>, window: Window) {
-    inputs.retain(|(.., input)| *input != Input::Bad);
+    inputs.retain(|(.., input)| *input != ReferenceInput::Bad);
     // Sort keys are unique.
     inputs.sort_by_key(|(ts, at, _)| (*ts, *at));
     if let Some(n) = window.last_n() {
@@ -102,35 +102,35 @@ fn count(inputs: &mut Vec<Placed>, window: Window) {
 }
 
 /// `rows` must be in the total order and contain no bad rows.
-fn answered(question: &Question, rows: &[Placed]) -> (Value, ValueStatus) {
+fn apply_operator(query: &FeatureQuery, rows: &[Placed]) -> (Value, ValueStatus) {
     let item = |(.., input): &'_ Placed| match input {
-        Input::Value(item) | Input::Ranked(_, item) => Some(item.clone()),
-        Input::Counted | Input::Bad => None,
+        ReferenceInput::Value(item) | ReferenceInput::Ranked(_, item) => Some(item.clone()),
+        ReferenceInput::Counted | ReferenceInput::Bad => None,
     };
-    let items: Vec<Item> = rows.iter().filter_map(item).collect();
-    match question.operator {
+    let items: Vec<ReferenceItem> = rows.iter().filter_map(item).collect();
+    match query.operator {
         Operator::Mode
         | Operator::ModeShare
         | Operator::TopK(_)
         | Operator::TopKShare(_)
         | Operator::Histogram
-        | Operator::Entropy => of_categories(question, &Categories::of(&items)),
-        _ => known(of_rows(question, rows, &items)),
+        | Operator::Entropy => of_categories(query, &ReferenceCategories::of(&items)),
+        _ => with_status(of_rows(query, rows, &items)),
     }
 }
 
-fn known(value: Option<Value>) -> (Value, ValueStatus) {
+fn with_status(value: Option<Value>) -> (Value, ValueStatus) {
     match value {
         Some(value) => (value, ValueStatus::Present),
         None => (Value::Null, ValueStatus::NullValue),
     }
 }
 
-fn of_categories(question: &Question, categories: &Categories) -> (Value, ValueStatus) {
+fn of_categories(query: &FeatureQuery, categories: &ReferenceCategories) -> (Value, ValueStatus) {
     let sorted = categories.sorted();
-    let shown = |item: &Item| item.value(question.items);
+    let shown = |item: &ReferenceItem| item.value(query.items);
     let share = |count: u64| Value::Float(categories.share(count));
-    let value = match question.operator {
+    let value = match query.operator {
         Operator::Mode => sorted.first().map(|(item, _)| shown(item)),
         Operator::ModeShare => sorted.first().map(|(_, count)| share(*count)),
         Operator::TopK(k) => Some(Value::List(sorted.iter().take(k.into()).map(|(item, _)| shown(item)).collect())),
@@ -144,25 +144,25 @@ fn of_categories(question: &Question, categories: &Categories) -> (Value, ValueS
         Operator::Entropy => categories.entropy().map(Value::Float),
         other => unreachable!("{other:?} counts no categories"),
     };
-    match (categories.other, question.operator) {
-        (0, _) => known(value),
+    match (categories.other, query.operator) {
+        (0, _) => with_status(value),
         (_, Operator::Histogram) => (value.unwrap_or(Value::Null), ValueStatus::Overflow),
         _ => (Value::Null, ValueStatus::Overflow),
     }
 }
 
 /// `None` where there is no value.
-fn of_rows(question: &Question, rows: &[Placed], items: &[Item]) -> Option<Value> {
-    let numbers: Vec<i64> = items.iter().map(Item::number).collect();
+fn of_rows(query: &FeatureQuery, rows: &[Placed], items: &[ReferenceItem]) -> Option<Value> {
+    let numbers: Vec<i64> = items.iter().map(ReferenceItem::number).collect();
     let sum: i128 = numbers.iter().map(|number| i128::from(*number)).sum();
     let times: Vec<i128> = rows.iter().map(|(ts, ..)| i128::from(ts.0)).collect();
 
-    let shown = |item: &Item| item.value(question.items);
-    let listed = |items: Vec<Item>| Some(Value::List(items.iter().map(shown).collect()));
-    let exact = |unscaled: i128| number(unscaled, question.items);
-    let scale = if let MeasureType::Numbers(domain) = question.items { domain.scale() } else { 0 };
+    let shown = |item: &ReferenceItem| item.value(query.items);
+    let listed = |items: Vec<ReferenceItem>| Some(Value::List(items.iter().map(shown).collect()));
+    let exact = |unscaled: i128| number(unscaled, query.items);
+    let scale = if let MeasureType::Numbers(domain) = query.items { domain.scale() } else { 0 };
     let less = |spread| if spread == VarianceKind::Sample { 1 } else { 0 };
-    match question.operator {
+    match query.operator {
         Operator::Count => Some(Value::Int(rows.len() as i128)),
         Operator::Sum => Some(exact(sum)),
         Operator::Mean => mean(sum, numbers.len() as u64, scale).map(Value::Float),
@@ -182,18 +182,18 @@ fn of_rows(question: &Question, rows: &[Placed], items: &[Item]) -> Option<Value
         Operator::Percentile(percent) => percentile::of(&numbers, percent).map(|number| exact(number.into())),
         Operator::Median => percentile::of(&numbers, Operator::HALF).map(|number| exact(number.into())),
         Operator::DistinctCount => Some(Value::Int(distinct::count(numbers))),
-        Operator::Any => (!items.is_empty()).then(|| Value::Bool(items.contains(&Item::Truth(true)))),
-        Operator::All => (!items.is_empty()).then(|| Value::Bool(!items.contains(&Item::Truth(false)))),
+        Operator::Any => (!items.is_empty()).then(|| Value::Bool(items.contains(&ReferenceItem::Bool(true)))),
+        Operator::All => (!items.is_empty()).then(|| Value::Bool(!items.contains(&ReferenceItem::Bool(false)))),
         Operator::TimeSinceFirst | Operator::TimeSinceLast => {
-            let since = if question.operator == Operator::TimeSinceFirst { times.first()? } else { times.last()? };
-            let micros = i128::from(question.end.0) - since;
+            let since = if query.operator == Operator::TimeSinceFirst { times.first()? } else { times.last()? };
+            let micros = i128::from(query.end.0) - since;
             Some(number(micros, MeasureType::Numbers(NumericDomain::Decimal(6))))
         }
         Operator::MeanGap => {
             let gaps: Vec<i128> = times.windows(2).map(|pair| pair[1] - pair[0]).collect();
             mean(gaps.iter().sum(), gaps.len() as u64, 6).map(Value::Float)
         }
-        Operator::Rate => match question.window {
+        Operator::Rate => match query.window {
             Window::Rolling { span, .. }
             | Window::Exact { span, .. }
             | Window::Tumbling { span }
@@ -209,14 +209,14 @@ fn of_rows(question: &Question, rows: &[Placed], items: &[Item]) -> Option<Value
             | Window::Decay(_) => None,
         },
         Operator::DecayedCount => {
-            let rows: Vec<decay::Weighted> = rows.iter().map(|(ts, ..)| (*ts, 1)).collect();
-            Some(Value::Float(decay::sum(question.window.decay()?, question.end, &rows, 0)))
+            let rows: Vec<decay::TimedNumber> = rows.iter().map(|(ts, ..)| (*ts, 1)).collect();
+            Some(Value::Float(decay::sum(query.window.decay()?, query.end, &rows, 0)))
         }
         Operator::DecayedSum | Operator::DecayedMean | Operator::DecayedVariance | Operator::DecayedStddev => {
-            let rows: Vec<decay::Weighted> = rows.iter().map(|(ts, ..)| *ts).zip(numbers).collect();
-            let decay = question.window.decay()?;
-            let t = question.end;
-            match question.operator {
+            let rows: Vec<decay::TimedNumber> = rows.iter().map(|(ts, ..)| *ts).zip(numbers).collect();
+            let decay = query.window.decay()?;
+            let t = query.end;
+            match query.operator {
                 Operator::DecayedSum => Some(Value::Float(decay::sum(decay, t, &rows, scale))),
                 Operator::DecayedVariance => decay::variance(decay, t, &rows, scale).map(Value::Float),
                 Operator::DecayedStddev => {
@@ -226,10 +226,12 @@ fn of_rows(question: &Question, rows: &[Placed], items: &[Item]) -> Option<Value
             }
         }
         Operator::AnomalyCount(baseline) => {
-            Some(Value::Int(anomaly::count(&percentile::known(&numbers), &weighed(question), baseline.sigmas)? as i128))
+            Some(Value::Int(
+                anomaly::count(&percentile::bucketed(&numbers), &weighted_baseline(query), baseline.sigmas)? as i128,
+            ))
         }
         Operator::AnomalyRate(baseline) => {
-            let count = anomaly::count(&percentile::known(&numbers), &weighed(question), baseline.sigmas)?;
+            let count = anomaly::count(&percentile::bucketed(&numbers), &weighted_baseline(query), baseline.sigmas)?;
             mean(count as i128, numbers.len() as u64, 0).map(Value::Float)
         }
         other => unreachable!("{other:?} counts categories"),
@@ -237,14 +239,14 @@ fn of_rows(question: &Question, rows: &[Placed], items: &[Item]) -> Option<Value
 }
 
 /// Weights and numbers of the baseline.
-fn weighed(question: &Question) -> Vec<(BigUint, i64)> {
-    let (end, mut inputs) = question.baseline.clone();
-    question.operator.baseline().iter().for_each(|baseline| count(&mut inputs, baseline.window));
-    let decay = question.operator.decay(question.window);
-    let weight = |ts| decay.map_or(BigUint::from(1u8), |decay| decay::left(decay, end, ts));
+fn weighted_baseline(query: &FeatureQuery) -> Vec<(BigUint, i64)> {
+    let (end, mut inputs) = query.baseline.clone();
+    query.operator.baseline().iter().for_each(|baseline| count(&mut inputs, baseline.window));
+    let decay = query.operator.decay(query.window);
+    let weight = |ts| decay.map_or(BigUint::from(1u8), |decay| decay::decayed_weight(decay, end, ts));
     let numbers = inputs.into_iter().filter_map(|(ts, _, input)| match input {
-        Input::Value(item) => Some((weight(ts), item.number())),
-        Input::Counted | Input::Ranked(..) | Input::Bad => None,
+        ReferenceInput::Value(item) => Some((weight(ts), item.number())),
+        ReferenceInput::Counted | ReferenceInput::Ranked(..) | ReferenceInput::Bad => None,
     });
     numbers.collect()
 }

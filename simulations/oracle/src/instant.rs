@@ -2,25 +2,25 @@
 
 use featuregrid_protocol::time::Timestamp;
 
-use crate::json::Json;
+use crate::json::ReferenceJson;
 
 /// Parses RFC 3339 text or whole milliseconds since 1970.
-pub(crate) fn read(json: &Json<'_>) -> Option<Timestamp> {
+pub(crate) fn read(json: &ReferenceJson<'_>) -> Option<Timestamp> {
     match json {
-        Json::Number(text) => {
+        ReferenceJson::Number(text) => {
             let digits = text.strip_prefix('-').unwrap_or(text);
             let whole = digits.bytes().all(|byte| byte.is_ascii_digit());
             let millis = whole.then(|| text.parse::<i64>().ok()).flatten()?;
             Timestamp::from_millis(millis)
         }
-        Json::Text(text) => of_text(text),
+        ReferenceJson::Text(text) => of_text(text),
         _ => None,
     }
 }
 
 /// Parses RFC 3339 text. The common format is parsed independently; [`Timestamp::parse`] defines the other ones.
 pub(crate) fn of_text(text: &str) -> Option<Timestamp> {
-    usual(text.as_bytes()).or_else(|| Timestamp::parse(text).ok())
+    parse_common(text.as_bytes()).or_else(|| Timestamp::parse(text).ok())
 }
 
 /// The (year, month, day) that is `days` after 1970-01-01.
@@ -43,7 +43,7 @@ pub(crate) fn date(mut days: i64) -> (i64, i64, i64) {
 }
 
 /// `YYYY-MM-DDTHH:MM:SS[.1 to 9 digits](Z|+HH:MM|-HH:MM)` within its ranges.
-fn usual(text: &[u8]) -> Option<Timestamp> {
+fn parse_common(text: &[u8]) -> Option<Timestamp> {
     let [year, month, day] = [number(text, 0, 4)?, number(text, 5, 2)?, number(text, 8, 2)?];
     let [hour, minute, second] = [number(text, 11, 2)?, number(text, 14, 2)?, number(text, 17, 2)?];
     let marks = [text[4], text[7], text[10], text[13], text[16]];
@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     fn text(text: &str) -> Option<i64> {
-        read(&Json::Text(text.into())).map(|instant| instant.0)
+        read(&ReferenceJson::Text(text.into())).map(|timestamp| timestamp.0)
     }
 
     #[test]
@@ -133,14 +133,14 @@ mod tests {
 
     #[test]
     fn whole_milliseconds() {
-        let number = |text| read(&Json::Number(text)).map(|instant| instant.0);
+        let number = |text| read(&ReferenceJson::Number(text)).map(|timestamp| timestamp.0);
         assert_eq!(number("1767268800000"), Some(1_767_268_800_000_000));
         assert_eq!(number("-1"), Some(-1000));
         for none in ["1.0", "1e3", "9223372036854775807", "253402300800000", "99999999999999999999"] {
             assert_eq!(number(none), None, "{none}");
         }
-        assert_eq!(read(&Json::Bool(true)), None);
-        assert_eq!(read(&Json::Null), None);
+        assert_eq!(read(&ReferenceJson::Bool(true)), None);
+        assert_eq!(read(&ReferenceJson::Null), None);
     }
 
     proptest! {
@@ -151,7 +151,7 @@ mod tests {
             fraction in "(\\.[0-9]{1,9})?", zone in "Z|[+-][01][0-9]:[0-5][0-9]",
         ) {
             let text = format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}{fraction}{zone}");
-            let read = usual(text.as_bytes());
+            let read = parse_common(text.as_bytes());
             prop_assert_eq!(read, Timestamp::parse(&text).ok(), "{}", text);
         }
     }

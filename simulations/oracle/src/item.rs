@@ -6,20 +6,20 @@ use featuregrid_protocol::value::Value;
 use xxhash_rust::xxh3::xxh3_64;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Item {
+pub(crate) enum ReferenceItem {
     /// Unscaled, in the measure's domain.
     Number(i64),
-    Truth(bool),
+    Bool(bool),
     /// Within the length limit for texts.
     Text(String),
 }
 
-impl Item {
+impl ReferenceItem {
     /// The numeric representation: 0 or 1 for a boolean, the hash for a text.
     pub(crate) fn number(&self) -> i64 {
         match self {
             Self::Number(number) => *number,
-            Self::Truth(truth) => i64::from(*truth),
+            Self::Bool(truth) => i64::from(*truth),
             Self::Text(text) => xxh3_64(text.as_bytes()) as i64,
         }
     }
@@ -27,7 +27,7 @@ impl Item {
     /// The hash that identifies and orders categories.
     pub(crate) fn hash(&self) -> u64 {
         match self {
-            Self::Number(_) | Self::Truth(_) => mix(self.number()),
+            Self::Number(_) | Self::Bool(_) => mix(self.number()),
             Self::Text(_) => self.number() as u64,
         }
     }
@@ -36,7 +36,7 @@ impl Item {
     pub(crate) fn value(&self, items: MeasureType) -> Value {
         match self {
             Self::Number(number) => self::number(i128::from(*number), items),
-            Self::Truth(truth) => Value::Bool(*truth),
+            Self::Bool(truth) => Value::Bool(*truth),
             Self::Text(text) => Value::Text(text.as_str().into()),
         }
     }
@@ -72,9 +72,9 @@ mod tests {
 
     #[test]
     fn boolean_is_hashed_as_number_and_text_as_bytes() {
-        assert_eq!([Item::Truth(false).hash(), Item::Truth(true).hash()], [0, mix(1)]);
+        assert_eq!([ReferenceItem::Bool(false).hash(), ReferenceItem::Bool(true).hash()], [0, mix(1)]);
         // As published for no input and seed 0.
-        assert_eq!(Item::Text(String::new()).hash(), 0x2d06_8005_38d3_94c2);
-        assert_eq!(Item::Text(String::new()).number() as u64, 0x2d06_8005_38d3_94c2);
+        assert_eq!(ReferenceItem::Text(String::new()).hash(), 0x2d06_8005_38d3_94c2);
+        assert_eq!(ReferenceItem::Text(String::new()).number() as u64, 0x2d06_8005_38d3_94c2);
     }
 }

@@ -9,7 +9,7 @@ use std::fmt;
 use serde_json::value::RawValue;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Json<'a> {
+pub(crate) enum ReferenceJson<'a> {
     Null,
     Bool(bool),
     /// Verbatim.
@@ -21,37 +21,38 @@ pub(crate) enum Json<'a> {
     Object(Vec<(Cow<'a, str>, &'a str)>),
 }
 
-impl<'a> Json<'a> {
+impl<'a> ReferenceJson<'a> {
     /// The value of a payload, or `None` where it is not exactly one JSON object in UTF-8 with paired surrogates.
     pub(crate) fn object(payload: &'a [u8]) -> Option<Self> {
         let text = std::str::from_utf8(payload).ok()?;
         let raw: &RawValue = serde_json::from_str(text).ok()?;
         let is_object = raw.get().starts_with('{') && surrogates_are_paired(raw.get());
-        is_object.then(|| Json::value(raw.get()))
+        is_object.then(|| ReferenceJson::value(raw.get()))
     }
 
     /// The value at a path, or null if it is missing. The last of duplicate names wins.
-    pub(crate) fn at(&self, path: &[String]) -> Json<'a> {
+    pub(crate) fn at(&self, path: &[String]) -> ReferenceJson<'a> {
         let Some((name, rest)) = path.split_first() else { return self.clone() };
-        let Json::Object(members) = self else { return Json::Null };
+        let ReferenceJson::Object(members) = self else { return ReferenceJson::Null };
         match members.iter().rev().find(|(member, _)| member == name) {
-            Some((_, text)) => Json::value(text).at(rest),
-            None => Json::Null,
+            Some((_, text)) => ReferenceJson::value(text).at(rest),
+            None => ReferenceJson::Null,
         }
     }
 
     /// `text` must be valid JSON.
     fn value(text: &'a str) -> Self {
         match text.as_bytes().first() {
-            Some(b'n') | None => Json::Null,
-            Some(b't') => Json::Bool(true),
-            Some(b'f') => Json::Bool(false),
-            Some(b'"') => serde_json::from_str::<Text<'_>>(text).map_or(Json::Null, |text| Json::Text(text.0)),
-            Some(b'[') => Json::Array,
-            Some(b'{') => {
-                serde_json::from_str::<Members<'_>>(text).map_or(Json::Null, |members| Json::Object(members.0))
+            Some(b'n') | None => ReferenceJson::Null,
+            Some(b't') => ReferenceJson::Bool(true),
+            Some(b'f') => ReferenceJson::Bool(false),
+            Some(b'"') => {
+                serde_json::from_str::<Text<'_>>(text).map_or(ReferenceJson::Null, |text| ReferenceJson::Text(text.0))
             }
-            Some(_) => Json::Number(text),
+            Some(b'[') => ReferenceJson::Array,
+            Some(b'{') => serde_json::from_str::<Members<'_>>(text)
+                .map_or(ReferenceJson::Null, |members| ReferenceJson::Object(members.0)),
+            Some(_) => ReferenceJson::Number(text),
         }
     }
 }
@@ -130,24 +131,24 @@ mod tests {
 
     #[test]
     fn numbers_keep_their_text() {
-        let json = Json::object(br#" {"a":{"b":12.50,"c":1e400}} "#).unwrap();
-        assert_eq!(json.at(&path("a.b")), Json::Number("12.50"));
-        assert_eq!(json.at(&path("a.c")), Json::Number("1e400"));
+        let json = ReferenceJson::object(br#" {"a":{"b":12.50,"c":1e400}} "#).unwrap();
+        assert_eq!(json.at(&path("a.b")), ReferenceJson::Number("12.50"));
+        assert_eq!(json.at(&path("a.c")), ReferenceJson::Number("1e400"));
     }
 
     #[test]
     fn a_missing_step_is_null() {
-        let json = Json::object(br#"{"a":"text","n":null}"#).unwrap();
+        let json = ReferenceJson::object(br#"{"a":"text","n":null}"#).unwrap();
         for missing in ["b", "a.b", "n", "n.x", "a.b.c"] {
-            assert_eq!(json.at(&path(missing)), Json::Null, "{missing}");
+            assert_eq!(json.at(&path(missing)), ReferenceJson::Null, "{missing}");
         }
     }
 
     #[test]
     fn escapes_are_read_and_the_last_of_doubled_names_counts() {
-        let json = Json::object(br#"{"a":"x\u0041\n","b":1,"\u0062":2}"#).unwrap();
-        assert_eq!(json.at(&path("a")), Json::Text("xA\n".into()));
-        assert_eq!(json.at(&path("b")), Json::Number("2"));
+        let json = ReferenceJson::object(br#"{"a":"x\u0041\n","b":1,"\u0062":2}"#).unwrap();
+        assert_eq!(json.at(&path("a")), ReferenceJson::Text("xA\n".into()));
+        assert_eq!(json.at(&path("b")), ReferenceJson::Number("2"));
     }
 
     #[test]
@@ -166,14 +167,14 @@ mod tests {
             b"{\"a\":[1,}",
         ];
         for payload in bad {
-            assert_eq!(Json::object(payload), None, "{}", String::from_utf8_lossy(payload));
+            assert_eq!(ReferenceJson::object(payload), None, "{}", String::from_utf8_lossy(payload));
         }
     }
 
     #[test]
     fn deep_nesting_is_accepted() {
         let deep = format!("{{\"a\":{}{}}}", "[".repeat(100_000), "]".repeat(100_000));
-        assert_eq!(Json::object(deep.as_bytes()).unwrap().at(&path("a")), Json::Array);
+        assert_eq!(ReferenceJson::object(deep.as_bytes()).unwrap().at(&path("a")), ReferenceJson::Array);
     }
 
     #[test]

@@ -10,10 +10,10 @@
 //!
 //! | result | method |
 //! |---|---|
-//! | the state at a control index and token | [`Oracle::cut`] |
-//! | the expected result of a read | [`Cut::read`] |
-//! | the keys that have rows | [`Cut::keys`] |
-//! | the record counters | [`Cut::accounting`] |
+//! | the state at a control index and token | [`ReferenceModel::state_at`] |
+//! | the expected result of a read | [`ReferenceState::read`] |
+//! | the keys that have rows | [`ReferenceState::keys`] |
+//! | the record counters | [`ReferenceState::accounting`] |
 
 mod log;
 mod json;
@@ -48,14 +48,14 @@ use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
 use thiserror::Error;
 
-pub use cut::{Answer, AsOf, Cut};
-pub use log::Record;
+pub use cut::{ReferenceAnswer, ReferenceAsOf, ReferenceState};
+pub use log::ReferenceRecord;
 
-use fold::Fold;
+use fold::ReferenceFold;
 
 /// A record or query was rejected; the state is unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub enum OracleError {
+pub enum ReferenceError {
     /// Records of a partition must arrive in the order of the log.
     #[error("offset {offset} of {partition} follows offset {last}; push each record of a partition once, in order")]
     OutOfOrder {
@@ -74,11 +74,11 @@ pub enum OracleError {
 
 /// Stores all records and activations, and computes the expected state from them.
 #[derive(Debug, Default)]
-pub struct Oracle {
-    partitions: BTreeMap<PartitionId, Vec<Record>>,
+pub struct ReferenceModel {
+    partitions: BTreeMap<PartitionId, Vec<ReferenceRecord>>,
     control: BTreeMap<ControlIndex, Activation>,
     /// Per requested control index: the log folded as if no later entry existed.
-    folds: BTreeMap<ControlIndex, Fold>,
+    folds: BTreeMap<ControlIndex, ReferenceFold>,
 }
 
 /// An ACTIVE entry of the control log.
@@ -88,7 +88,7 @@ struct Activation {
     plan: Arc<Plan>,
 }
 
-impl Oracle {
+impl ReferenceModel {
     /// An empty log without definitions.
     #[must_use]
     pub fn new() -> Self {
@@ -98,11 +98,11 @@ impl Oracle {
     /// Appends a record to the log; offsets may have holes.
     ///
     /// # Errors
-    /// [`OracleError::OutOfOrder`] when the partition already holds this offset or a later one.
-    pub fn push(&mut self, partition: PartitionId, record: Record) -> Result<(), OracleError> {
+    /// [`ReferenceError::OutOfOrder`] when the partition already holds this offset or a later one.
+    pub fn push(&mut self, partition: PartitionId, record: ReferenceRecord) -> Result<(), ReferenceError> {
         let records = self.partitions.entry(partition).or_default();
         if let Some(last) = records.last().map(|last| last.offset).filter(|last| *last >= record.offset) {
-            return Err(OracleError::OutOfOrder { partition, offset: record.offset, last });
+            return Err(ReferenceError::OutOfOrder { partition, offset: record.offset, last });
         }
         records.push(record);
         Ok(())
@@ -122,16 +122,18 @@ impl Oracle {
     /// The expected state F(control log cut at `index`, `v`).
     ///
     /// # Errors
-    /// [`OracleError::UnknownIndex`] when the entry is not active.
-    pub fn cut(&mut self, index: ControlIndex, v: &OffsetVector) -> Result<Cut<'_>, OracleError> {
-        let plan = &self.control.get(&index).ok_or(OracleError::UnknownIndex(index))?.plan;
+    /// [`ReferenceError::UnknownIndex`] when the entry is not active.
+    pub fn state_at(&mut self, index: ControlIndex, v: &OffsetVector) -> Result<ReferenceState<'_>, ReferenceError> {
+        let plan = &self.control.get(&index).ok_or(ReferenceError::UnknownIndex(index))?.plan;
         let control = &self.control;
         let fold = self.folds.entry(index).or_insert_with(|| {
-            Fold::new(control.range(..=index).map(|(index, activation)| (*index, activation.clone())).collect())
+            ReferenceFold::new(
+                control.range(..=index).map(|(index, activation)| (*index, activation.clone())).collect(),
+            )
         });
         for (partition, records) in &self.partitions {
             fold.advance(*partition, records, v.get(*partition));
         }
-        Ok(Cut::new(plan, fold, v.clone()))
+        Ok(ReferenceState::new(plan, fold, v.clone()))
     }
 }

@@ -5,7 +5,7 @@ use featuregrid_protocol::time::Timestamp;
 
 /// One record of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Record {
+pub struct ReferenceRecord {
     pub offset: Offset,
     /// CreateTime or append time, depending on the topic's configuration.
     pub log_timestamp: Timestamp,

@@ -2,59 +2,59 @@
 
 /// The result of parsing a text with `scale` decimal places.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Number {
+pub(crate) enum ReferenceNumber {
     /// value x 10^scale, half even.
     Unscaled(i64),
     /// Not finite, or out of the range of i64.
     Bad,
     /// Not a number.
-    Nonsense,
+    Malformed,
 }
 
 /// More whole digits than these never fit an i64 (19 digits); well within an i128 (38 digits).
 const WHOLE_DIGITS_MAX: i128 = 25;
 
-/// Reads `12`, `-12.50`, `+.5`, `1.25e3`; `NaN`, `Inf`, `-Infinity` in any case are [`Number::Bad`].
-pub(crate) fn read(text: &str, scale: u8) -> Number {
+/// Reads `12`, `-12.50`, `+.5`, `1.25e3`; `NaN`, `Inf`, `-Infinity` in any case are [`ReferenceNumber::Bad`].
+pub(crate) fn read(text: &str, scale: u8) -> ReferenceNumber {
     let (negative, unsigned) = match text.as_bytes().first() {
         Some(b'-') => (true, &text[1..]),
         Some(b'+') => (false, &text[1..]),
         _ => (false, text),
     };
     if ["nan", "inf", "infinity"].iter().any(|word| unsigned.eq_ignore_ascii_case(word)) {
-        return Number::Bad;
+        return ReferenceNumber::Bad;
     }
     let (mantissa, exponent) = match unsigned.split_once(['e', 'E']) {
         Some((mantissa, exponent)) => match read_exponent(exponent) {
             Some(exponent) => (mantissa, exponent),
-            None => return Number::Nonsense,
+            None => return ReferenceNumber::Malformed,
         },
         None => (unsigned, 0),
     };
     let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
     let all = format!("{whole}{fraction}");
     if all.is_empty() || !all.bytes().all(|byte| byte.is_ascii_digit()) {
-        return Number::Nonsense;
+        return ReferenceNumber::Malformed;
     }
     // The value x 10^scale is `digits` with the point after the first `point` of them.
     let digits = all.trim_start_matches('0');
     let point = whole.len() as i128 - (all.len() - digits.len()) as i128 + exponent + i128::from(scale);
     if digits.is_empty() || point < 0 {
-        return Number::Unscaled(0);
+        return ReferenceNumber::Unscaled(0);
     }
     if point > WHOLE_DIGITS_MAX {
-        return Number::Bad;
+        return ReferenceNumber::Bad;
     }
     let point = point as usize;
-    let kept = format!("0{:0<point$}", &digits[..point.min(digits.len())]);
+    let integer_digits = format!("0{:0<point$}", &digits[..point.min(digits.len())]);
     let cut = digits.get(point..).unwrap_or("");
-    let Ok(magnitude) = kept.parse::<i128>() else { return Number::Bad };
+    let Ok(magnitude) = integer_digits.parse::<i128>() else { return ReferenceNumber::Bad };
     let above_half =
         cut.starts_with(['6', '7', '8', '9']) || (cut.starts_with('5') && cut[1..].bytes().any(|digit| digit != b'0'));
     let half = cut.starts_with('5') && !above_half;
     let rounded = if above_half || (half && magnitude % 2 == 1) { magnitude + 1 } else { magnitude };
     let signed = if negative { -rounded } else { rounded };
-    i64::try_from(signed).map_or(Number::Bad, Number::Unscaled)
+    i64::try_from(signed).map_or(ReferenceNumber::Bad, ReferenceNumber::Unscaled)
 }
 
 /// Parses an exponent, clamped to a magnitude that no mantissa can compensate.
@@ -75,7 +75,7 @@ fn read_exponent(text: &str) -> Option<i128> {
 #[cfg(test)]
 mod tests {
     //! Expected values are computed by hand.
-    use super::Number::{Bad, Nonsense, Unscaled};
+    use super::ReferenceNumber::{Bad, Malformed, Unscaled};
     use super::*;
 
     #[test]
@@ -137,7 +137,7 @@ mod tests {
         for nonsense in
             ["", "-", "+", ".", "abc", "1,5", " 1", "1 ", "0x10", "1e", "1e+", "--1", "1.2.3", "e5", "1e5e5", "é"]
         {
-            assert_eq!(read(nonsense, 2), Nonsense, "{nonsense}");
+            assert_eq!(read(nonsense, 2), Malformed, "{nonsense}");
         }
     }
 }

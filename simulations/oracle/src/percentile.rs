@@ -14,16 +14,16 @@
 use featuregrid_protocol::limits;
 use featuregrid_protocol::plan::PercentileLevel;
 
-use crate::number::{self, Number};
+use crate::number::{self, ReferenceNumber};
 
 /// `None` without numbers.
 pub(crate) fn of(numbers: &[i64], percent: PercentileLevel) -> Option<i64> {
-    let known = known(numbers);
-    known.get(rank(percent, known.len()).checked_sub(1)?).copied()
+    let bucketed = bucketed(numbers);
+    bucketed.get(rank(percent, bucketed.len()).checked_sub(1)?).copied()
 }
 
 /// The numbers in ascending order, each as the middle of its bucket.
-pub(crate) fn known(numbers: &[i64]) -> Vec<i64> {
+pub(crate) fn bucketed(numbers: &[i64]) -> Vec<i64> {
     let mut sorted = numbers.to_vec();
     sorted.sort_unstable();
     let fits = |bits: &u32| {
@@ -39,7 +39,7 @@ pub(crate) fn known(numbers: &[i64]) -> Vec<i64> {
 
 /// The 1-based rank among `n` numbers.
 fn rank(percent: PercentileLevel, n: usize) -> usize {
-    let Number::Unscaled(parts) = number::read(&percent.to_string(), 4) else {
+    let ReferenceNumber::Unscaled(parts) = number::read(&percent.to_string(), 4) else {
         unreachable!("{percent} is a number with four digits after the point")
     };
     // Rounded up.

@@ -23,18 +23,18 @@ pub(crate) fn edges(
     times.sort_unstable();
     let sessions: Vec<(Timestamp, Timestamp)> =
         times.chunk_by(|one, next| *next - *one <= gap).map(|chunk| (chunk[0], chunk[chunk.len() - 1])).collect();
-    let is_under_way = |(_, newest): &&(Timestamp, Timestamp)| t - *newest <= gap;
+    let is_open = |(_, newest): &&(Timestamp, Timestamp)| t - *newest <= gap;
     if is_last {
-        let closed = sessions.iter().rfind(|session| !is_under_way(session));
+        let closed = sessions.iter().rfind(|session| !is_open(session));
         closed.map_or((t, t), |(first, newest)| (*first, *newest + gap))
     } else {
-        let under_way = sessions.last().filter(is_under_way);
-        under_way.map_or((t, t), |(first, _)| (*first, t))
+        let open = sessions.last().filter(is_open);
+        open.map_or((t, t), |(first, _)| (*first, t))
     }
 }
 
 /// Whether a session with these bounds may have begun before the lookback limit at `t`.
-pub(crate) fn is_cut(session: SessionWindow, t: Timestamp, (start, end): (Timestamp, Timestamp)) -> bool {
+pub(crate) fn is_truncated(session: SessionWindow, t: Timestamp, (start, end): (Timestamp, Timestamp)) -> bool {
     let uncounted = floor(t - session.within, session.hop) - Span::TICK;
     start < end && start - uncounted <= session.gap
 }
@@ -75,7 +75,11 @@ mod tests {
     fn session_near_lookback_limit_is_truncated() {
         let session = SessionWindow { gap: Span(30), within: Span(100), hop: Span(10) };
         let cut = |t: i64, times: &[i64]| {
-            is_cut(session, Timestamp(t), edges(session, false, Timestamp(t), times.iter().map(|ts| Timestamp(*ts))))
+            is_truncated(
+                session,
+                Timestamp(t),
+                edges(session, false, Timestamp(t), times.iter().map(|ts| Timestamp(*ts))),
+            )
         };
         // Rows count from 0 at time 109, and from 10 at time 110. A row at -1 or 9 would belong to the session.
         assert!(cut(109, &[29, 59, 89]) && cut(110, &[29, 59, 89]));

@@ -38,12 +38,12 @@ pub(crate) fn nearest(numerator: &BigInt, denominator: &BigUint) -> f64 {
     let quotient = &shifted / denominator;
     let rest = &shifted % denominator;
     let excess = quotient.bits() - BITS;
-    let kept = &quotient >> excess;
+    let truncated = &quotient >> excess;
     let lost = &quotient % (BigUint::from(1u8) << excess);
     let half = BigUint::from(1u8) << (excess - 1);
-    let is_odd = kept.bit(0);
+    let is_odd = truncated.bit(0);
     let up = lost > half || (lost == half && (rest != BigUint::ZERO || is_odd));
-    let mantissa = u64::try_from(kept).unwrap_or_default() + u64::from(up);
+    let mantissa = u64::try_from(truncated).unwrap_or_default() + u64::from(up);
     // At most 2^53, so exact; and a power of two changes only the exponent, far from both ends of its range.
     let value = mantissa as f64 * 2f64.powi((excess as i64 - shift as i64) as i32);
     if numerator.sign() == Sign::Minus { -value } else { value }

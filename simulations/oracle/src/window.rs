@@ -31,9 +31,9 @@ pub(crate) fn edges(window: Window, t: Timestamp, times: impl Iterator<Item = Ti
 }
 
 /// Whether a window with these bounds may have begun before the lookback limit at `t`.
-pub(crate) fn is_cut(window: Window, t: Timestamp, edges: (Timestamp, Timestamp)) -> bool {
+pub(crate) fn is_truncated(window: Window, t: Timestamp, edges: (Timestamp, Timestamp)) -> bool {
     match window {
-        Window::Session { session, .. } => session::is_cut(session, t, edges),
+        Window::Session { session, .. } => session::is_truncated(session, t, edges),
         _ => false,
     }
 }

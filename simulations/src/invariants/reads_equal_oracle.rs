@@ -19,8 +19,8 @@ impl Invariant for ReadsEqualOracle {
         if !v.covers(at_least) {
             return Err(format!("{}: older than the demanded token {at_least:?}", place()));
         }
-        if (got.evaluation_time, got.edge) != (want.instant, want.edge) {
-            let want = (want.instant, want.edge);
+        if (got.evaluation_time, got.edge) != (want.evaluation_time, want.edge) {
+            let want = (want.evaluation_time, want.edge);
             let got = (got.evaluation_time, got.edge);
             return Err(format!("{}: effective instant: want {want:?} got {got:?}", place()));
         }

@@ -3,7 +3,7 @@
 
 use std::fmt::Debug;
 
-use featuregrid_oracle::{Answer, AsOf, Cut, Oracle, OracleError};
+use featuregrid_oracle::{ReferenceAnswer, ReferenceAsOf, ReferenceError, ReferenceModel, ReferenceState};
 use featuregrid_protocol::ids::{ControlIndex, PartitionId};
 use featuregrid_protocol::key;
 use featuregrid_protocol::limits::EVALUATION_TIME_STEP;
@@ -62,8 +62,8 @@ impl Case {
 /// The differences or errors that end a case.
 struct Stop(Vec<String>);
 
-impl From<OracleError> for Stop {
-    fn from(error: OracleError) -> Self {
+impl From<ReferenceError> for Stop {
+    fn from(error: ReferenceError) -> Self {
         Self(vec![error.to_string()])
     }
 }
@@ -73,7 +73,7 @@ struct Run {
     plans: Vec<std::sync::Arc<Plan>>,
     partitions: Vec<PartitionId>,
     steps: Vec<Step>,
-    oracle: Oracle,
+    oracle: ReferenceModel,
     product: Product,
     /// Index of the plan in force.
     index: usize,
@@ -91,7 +91,7 @@ impl Run {
         let root = case.root();
         let extent = Extent::draw(&mut root.fork("extent"));
         let plans = plans::draw(&mut root.fork("plans"), &extent);
-        let mut oracle = Oracle::new();
+        let mut oracle = ReferenceModel::new();
         oracle.activate(ControlIndex(0), OffsetVector::default(), plans[0].clone());
         let partitions = partitions(&plans[0]);
         let steps = steps(&root, &extent, &partitions);
@@ -170,10 +170,10 @@ impl Run {
     /// Compares the record counters and a sample of values.
     fn look(&mut self, tally: &mut Tally, counted: &mut Counted, is_last: bool) -> Result<(), Stop> {
         let k = ControlIndex(self.index as u64);
-        let totals = self.oracle.cut(k, &self.product.read_to())?.totals();
+        let totals = self.oracle.state_at(k, &self.product.read_to())?.totals();
         same("records", self.product.outcomes(), Fates::from(&totals))?;
         let v = self.product.token();
-        let cut = self.oracle.cut(k, &v)?;
+        let cut = self.oracle.state_at(k, &v)?;
         let mut accounting = cut.accounting();
         accounting.retain(|_, counters: &mut PartitionCounters| counters.records > 0);
         same("accounting", self.product.accounting(), accounting)?;
@@ -216,11 +216,16 @@ impl Run {
 }
 
 /// Draws an evaluation time, with the name of the strategy used.
-fn instant(cut: &Cut<'_>, view: &ViewPlan, seen: &[Timestamp], random: &mut Random) -> (&'static str, AsOf) {
+fn instant(
+    cut: &ReferenceState<'_>,
+    view: &ViewPlan,
+    seen: &[Timestamp],
+    random: &mut Random,
+) -> (&'static str, ReferenceAsOf) {
     let source = cut.plan().source_of(view);
     let t = cut.t_max(view.source);
     let oldest = t - source.slack;
-    let usual = ("just behind T", AsOf::At(t + Span::TICK));
+    let usual = ("just behind T", ReferenceAsOf::At(t + Span::TICK));
     let near = Span(random.between(-2_000_000, 2_000_000));
     let recent = seen.len().saturating_sub(SEEN);
     let event = random.pick(&seen[recent..]).copied().unwrap_or(t);
@@ -231,7 +236,9 @@ fn instant(cut: &Cut<'_>, view: &ViewPlan, seen: &[Timestamp], random: &mut Rand
         0 => {
             return (
                 "now",
-                AsOf::Now(t + [near, Span(random.between(-25_000_000, 600_000_000))][random.below(2) as usize]),
+                ReferenceAsOf::Now(
+                    t + [near, Span(random.between(-25_000_000, 600_000_000))][random.below(2) as usize],
+                ),
             );
         }
         1 => ("within the slack", Some(oldest + Span(random.between(-1_000_000, source.slack.0)))),
@@ -249,7 +256,7 @@ fn instant(cut: &Cut<'_>, view: &ViewPlan, seen: &[Timestamp], random: &mut Rand
         }
         _ => return usual,
     };
-    at.map_or(usual, |at| (name, AsOf::At(at)))
+    at.map_or(usual, |at| (name, ReferenceAsOf::At(at)))
 }
 
 /// Compares state other than feature values.
@@ -261,19 +268,19 @@ fn same<T: PartialEq + Debug>(what: &str, got: T, want: T) -> Result<(), Stop> {
 fn lines(
     view: &ViewPlan,
     key: &[u8],
-    as_of: AsOf,
+    as_of: ReferenceAsOf,
     sent: &[TypedRequestValue],
-    want: &Answer,
-    got: &Answer,
+    want: &ReferenceAnswer,
+    got: &ReferenceAnswer,
 ) -> Vec<String> {
     let key = key::parts(key).join("/");
-    let (AsOf::At(at) | AsOf::Now(at)) = as_of;
+    let (ReferenceAsOf::At(at) | ReferenceAsOf::Now(at)) = as_of;
     let mut lines = Vec::new();
     let mut line = |feature: &str, want: String, got: String| {
         let feature = feature.replace(' ', "");
         lines.extend((want != got).then(|| format!("{} {key:?} {feature} {at} {want} {got}", view.name)));
     };
-    let shown = |answer: &Answer| format!("{}/{:?}", answer.instant, answer.edge);
+    let shown = |answer: &ReferenceAnswer| format!("{}/{:?}", answer.evaluation_time, answer.edge);
     line("(instant)", shown(want), shown(got));
     let names = view.results().chain(std::iter::repeat("(no such result)"));
     for ((name, want), got) in names.zip(&want.readings).zip(&got.readings) {

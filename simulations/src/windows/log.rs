@@ -1,6 +1,6 @@
 //! Generates the log of one case, with lagging partitions, clock jumps, and events delayed by whole window lengths.
 
-use featuregrid_oracle::Record;
+use featuregrid_oracle::ReferenceRecord;
 use featuregrid_protocol::ids::{PartitionId, SourceId};
 use featuregrid_protocol::limits::ID_OFFSETS_MAX;
 use featuregrid_protocol::plan::Plan;
@@ -105,7 +105,7 @@ impl Extent {
 #[derive(Clone, Debug)]
 pub struct Step {
     pub partition: PartitionId,
-    pub record: Record,
+    pub record: ReferenceRecord,
     /// The drawn event time, even if the payload does not encode it validly.
     pub drawn: Timestamp,
 }
@@ -151,7 +151,7 @@ pub fn steps(root: &Random, extent: &Extent, partitions: &[PartitionId]) -> Vec<
         let offset = next[partition] + hole + if random.chance(120) { 3 } else { 0 };
         next[partition] = offset + 1;
         let admit = random.chance(50);
-        let record = Record { offset, log_timestamp: clock, admit, payload };
+        let record = ReferenceRecord { offset, log_timestamp: clock, admit, payload };
         Step { partition: partitions[partition], record, drawn }
     };
     (0..extent.records).map(step).collect()

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use featuregrid_actors::decode::{DecodedChunk, RecordDecoder, RecordOutcome};
 use featuregrid_actors::shard::{BoundedShard, MemoryBound, MemoryEvictionStore, RangeSnapshot, Shard};
 use featuregrid_actors::{decode, window};
-use featuregrid_oracle::{Answer, AsOf, Record};
+use featuregrid_oracle::{ReferenceAnswer, ReferenceAsOf, ReferenceRecord};
 use featuregrid_protocol::ids::{PartitionId, SourceId, ViewId};
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::plan::Plan;
@@ -58,8 +58,8 @@ impl Product {
     }
 
     /// Decodes a record; its rows are applied at the next cut.
-    pub fn record(&mut self, partition: PartitionId, record: &Record) {
-        let Record { offset, log_timestamp, admit, ref payload } = *record;
+    pub fn record(&mut self, partition: PartitionId, record: &ReferenceRecord) {
+        let ReferenceRecord { offset, log_timestamp, admit, ref payload } = *record;
         let record = decode::RawRecord { offset, log_timestamp, admit, payload: payload.as_deref() };
         let outcome = self.interpreter(partition).record(&record);
         self.outcomes.records += 1;
@@ -209,14 +209,20 @@ impl Product {
         (rows.applied, rows.duplicate)
     }
 
-    pub fn read(&mut self, view: usize, key: &[u8], as_of: AsOf, sent: TypedRequestRow<'_>) -> Answer {
+    pub fn read(
+        &mut self,
+        view: usize,
+        key: &[u8],
+        as_of: ReferenceAsOf,
+        sent: TypedRequestRow<'_>,
+    ) -> ReferenceAnswer {
         let as_of = match as_of {
-            AsOf::At(t) => window::AsOf::At(t),
-            AsOf::Now(clock) => window::AsOf::Now { clock },
+            ReferenceAsOf::At(t) => window::AsOf::At(t),
+            ReferenceAsOf::Now(clock) => window::AsOf::Now { clock },
         };
         let shard = self.with(vec![KeyHash::of(key)]);
         let Some(reading) = shard.read_with(view, key, as_of, sent) else { unreachable!("every range is here") };
-        Answer { instant: reading.evaluation_time, edge: reading.edge, readings: reading.readings }
+        ReferenceAnswer { evaluation_time: reading.evaluation_time, edge: reading.edge, readings: reading.readings }
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use featuregrid_oracle::Answer;
+use featuregrid_oracle::ReferenceAnswer;
 use featuregrid_protocol::limits::{BUCKETS_MAX, DISTINCT_EXACT_MAX};
 use featuregrid_protocol::plan::{Measure, MeasureType, Operator, Plan, ViewPlan, Window, WindowShift};
 use featuregrid_protocol::position::PartitionCounters;
@@ -114,7 +114,7 @@ fn size(records: u64) -> &'static str {
 }
 
 impl Counted {
-    pub(super) fn add(&mut self, chosen: &'static str, view: &ViewPlan, answer: &Answer) {
+    pub(super) fn add(&mut self, chosen: &'static str, view: &ViewPlan, answer: &ReferenceAnswer) {
         *self.by_instant.entry(chosen).or_default() += 1;
         if answer.edge == EdgePrecision::Rounded {
             *self.by_instant.entry("(rounded)").or_default() += 1;

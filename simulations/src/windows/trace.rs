@@ -2,7 +2,7 @@
 
 use std::fmt::{self, Write as _};
 
-use featuregrid_oracle::Answer;
+use featuregrid_oracle::ReferenceAnswer;
 use featuregrid_protocol::plan::Plan;
 use xxhash_rust::xxh3::Xxh3;
 
@@ -24,11 +24,11 @@ impl Trace {
         self.0.update(payload);
     }
 
-    pub(super) fn read(&mut self, key: &[u8], asked: fmt::Arguments<'_>, answer: &Answer) {
+    pub(super) fn read(&mut self, key: &[u8], asked: fmt::Arguments<'_>, answer: &ReferenceAnswer) {
         self.numbers([key.len() as u64]);
         self.0.update(key);
         self.text(asked);
-        self.numbers([answer.instant.0 as u64, answer.edge as u64, answer.readings.len() as u64]);
+        self.numbers([answer.evaluation_time.0 as u64, answer.edge as u64, answer.readings.len() as u64]);
         for reading in &answer.readings {
             let flags = u64::from(reading.inexact_input) | u64::from(reading.partial_coverage) << 1;
             self.numbers([reading.status as u64, flags]);

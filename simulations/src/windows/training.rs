@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use featuregrid_actors::decode;
 use featuregrid_actors::training::{TrainingHistory, TrainingMode, TrainingQueries, VisibilityCutoff};
-use featuregrid_oracle::{Answer, AsOf, Oracle, Record};
+use featuregrid_oracle::{ReferenceAnswer, ReferenceAsOf, ReferenceModel, ReferenceRecord};
 use featuregrid_protocol::ids::{ControlIndex, Offset, PartitionId};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::OffsetVector;
@@ -25,7 +25,7 @@ struct Served {
     token: OffsetVector,
     /// When, by the node's clock.
     at: Timestamp,
-    answer: Answer,
+    answer: ReferenceAnswer,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -76,7 +76,7 @@ fn run(case: Case, plan: &Arc<Plan>, partitions: &[PartitionId]) -> Run {
             let (from, to) = [(0, 1_000_000), (-2_000_000, 0), (-15_000_000, -10_000_000), (-25_000_000, 0)]
                 [random.below(4) as usize];
             let as_of = t + Span(random.between(from, to));
-            let answer = product.read(view, &key, AsOf::At(as_of), TypedRequestRow::default());
+            let answer = product.read(view, &key, ReferenceAsOf::At(as_of), TypedRequestRow::default());
             served.push(Served { view, key, as_of, token: product.token(), at: clock, answer });
         }
     }
@@ -98,17 +98,21 @@ fn history(
     // History files are read partition by partition.
     sorted.sort_by_key(|(step, _)| step.partition);
     for (Step { partition, record, .. }, applied_at) in sorted {
-        let Record { offset, log_timestamp, admit, ref payload } = *record;
+        let ReferenceRecord { offset, log_timestamp, admit, ref payload } = *record;
         let record = decode::RawRecord { offset, log_timestamp, admit, payload: payload.as_deref() };
         history.record(*partition, &record, Some(*applied_at)).map_err(|error| error.to_string())?;
     }
     Ok(history)
 }
 
-fn answers(history: &mut TrainingHistory) -> Result<Vec<Answer>, String> {
+fn answers(history: &mut TrainingHistory) -> Result<Vec<ReferenceAnswer>, String> {
     let mut answers = BTreeMap::new();
     let each = |question, reading: featuregrid_actors::shard::ViewReading| {
-        let answer = Answer { instant: reading.evaluation_time, edge: reading.edge, readings: reading.readings };
+        let answer = ReferenceAnswer {
+            evaluation_time: reading.evaluation_time,
+            edge: reading.edge,
+            readings: reading.readings,
+        };
         answers.insert(question, answer);
     };
     history.evaluate(each).map_err(|error| error.to_string())?;
@@ -140,17 +144,17 @@ pub fn check(case: Case, tally: &mut Tally) -> Result<(), String> {
         tally.rounded += u64::from(served.answer.edge == EdgePrecision::Rounded);
         tally.out_of_range += u64::from(served.answer.readings.iter().all(|got| got.status == ValueStatus::OutOfRange));
     }
-    let mut oracle = Oracle::new();
+    let mut oracle = ReferenceModel::new();
     oracle.activate(ControlIndex(0), OffsetVector::default(), plan.clone());
     for (step, _) in &run.log {
         oracle.push(step.partition, step.record.clone()).map_err(|error| error.to_string())?;
     }
     let all = OffsetVector(partitions.iter().map(|partition| (*partition, Offset::MAX)).collect());
-    let cut = oracle.cut(ControlIndex(0), &all).map_err(|error| error.to_string())?;
+    let cut = oracle.state_at(ControlIndex(0), &all).map_err(|error| error.to_string())?;
     let mut happened = history(&plan, &run, TrainingMode::AsHappened, |served| VisibilityCutoff::At(served.at))?;
     for (served, got) in run.served.iter().zip(answers(&mut happened)?) {
         let name = &plan.views[served.view].name;
-        let want = cut.happened(name, &served.key, served.as_of).map_err(|error| error.to_string())?;
+        let want = cut.read_as_happened(name, &served.key, served.as_of).map_err(|error| error.to_string())?;
         tally.differ += u64::from(got.readings != served.answer.readings);
         agree(got, want, || context("as happened", served))?;
         tally.happened += 1;

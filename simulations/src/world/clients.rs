@@ -1,7 +1,7 @@
 //! Simulated clients. They read random keys at random nodes, now or at a nearby time, often with the token of an
 //! earlier reply. They ignore placement, so most reads reach a node that does not own the key.
 
-use featuregrid_oracle::AsOf;
+use featuregrid_oracle::ReferenceAsOf;
 use featuregrid_protocol::ids::NodeId;
 use featuregrid_protocol::key;
 use featuregrid_protocol::position::OffsetVector;
@@ -43,13 +43,13 @@ impl Clients {
         key::encode([part.as_str()], &mut bytes);
         let wall = Timestamp(EPOCH.0 + now);
         let as_of = match self.random.below(10) {
-            0..5 => AsOf::Now(wall),
+            0..5 => ReferenceAsOf::Now(wall),
             // Whole seconds hit the edges of windows and tiles.
-            5 => AsOf::At(Timestamp(wall.0 / 1_000_000 * 1_000_000 + self.random.between(-2, 2) * 1_000_000)),
+            5 => ReferenceAsOf::At(Timestamp(wall.0 / 1_000_000 * 1_000_000 + self.random.between(-2, 2) * 1_000_000)),
             // Tenths of seconds hit event times.
-            6 => AsOf::At(Timestamp(wall.0 / 100_000 * 100_000 - self.random.between(0, 15) * 100_000)),
-            7..9 => AsOf::At(Timestamp(wall.0 + self.random.between(-4_000_000, 3_000_000))),
-            _ => AsOf::At(Timestamp(wall.0 + self.random.between(5_000_000, 70_000_000))),
+            6 => ReferenceAsOf::At(Timestamp(wall.0 / 100_000 * 100_000 - self.random.between(0, 15) * 100_000)),
+            7..9 => ReferenceAsOf::At(Timestamp(wall.0 + self.random.between(-4_000_000, 3_000_000))),
+            _ => ReferenceAsOf::At(Timestamp(wall.0 + self.random.between(5_000_000, 70_000_000))),
         };
         let client = self.reads as usize % self.tokens.len();
         let at_least = if self.random.chance(400) { self.tokens[client].clone() } else { OffsetVector::default() };

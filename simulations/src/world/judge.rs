@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use featuregrid_oracle::{Answer, AsOf, Oracle, OracleError, Record};
+use featuregrid_oracle::{ReferenceAnswer, ReferenceAsOf, ReferenceError, ReferenceModel, ReferenceRecord};
 use featuregrid_protocol::ids::{ControlIndex, PartitionId};
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::plan::Plan;
@@ -14,7 +14,7 @@ use super::log::LogRecord;
 
 #[derive(Debug, Default)]
 pub struct Judge {
-    oracle: Oracle,
+    oracle: ReferenceModel,
     plans: BTreeMap<ControlIndex, Arc<Plan>>,
 }
 
@@ -23,10 +23,10 @@ pub type RangeTruth = (BTreeMap<PartitionId, PartitionCounters>, Vec<(Arc<str>, 
 
 impl Judge {
     /// Records an appended log record.
-    pub fn record(&mut self, partition: PartitionId, record: &LogRecord) -> Result<(), OracleError> {
+    pub fn record(&mut self, partition: PartitionId, record: &LogRecord) -> Result<(), ReferenceError> {
         let payload = record.payload.as_ref().map(|payload| payload.to_vec());
         let LogRecord { offset, timestamp: log_timestamp, admit, .. } = *record;
-        self.oracle.push(partition, Record { offset, log_timestamp, admit, payload })
+        self.oracle.push(partition, ReferenceRecord { offset, log_timestamp, admit, payload })
     }
 
     /// An entry came into force.
@@ -54,14 +54,19 @@ impl Judge {
         v: &OffsetVector,
         view: &str,
         key: &[u8],
-        as_of: AsOf,
-    ) -> Result<Answer, OracleError> {
-        self.oracle.cut(index, v)?.read(view, key, as_of)
+        as_of: ReferenceAsOf,
+    ) -> Result<ReferenceAnswer, ReferenceError> {
+        self.oracle.state_at(index, v)?.read(view, key, as_of)
     }
 
     /// The expected counters and applied rows of a range.
-    pub fn range(&mut self, index: ControlIndex, v: &OffsetVector, range: RangeId) -> Result<RangeTruth, OracleError> {
-        let cut = self.oracle.cut(index, v)?;
+    pub fn range(
+        &mut self,
+        index: ControlIndex,
+        v: &OffsetVector,
+        range: RangeId,
+    ) -> Result<RangeTruth, ReferenceError> {
+        let cut = self.oracle.state_at(index, v)?;
         let mut rows = Vec::new();
         for view in &cut.plan().views {
             let count = cut.rows(&view.name, |key| range.contains(KeyHash::of(key)))?;

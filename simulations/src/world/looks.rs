@@ -5,7 +5,7 @@ use std::sync::Arc;
 use featuregrid_actors::ports::ObjectKey;
 use featuregrid_actors::shard::{DigestBuilder, RangeSnapshot, Shard};
 use featuregrid_actors::{snapshot, window};
-use featuregrid_oracle::AsOf;
+use featuregrid_oracle::ReferenceAsOf;
 use featuregrid_protocol::ids::{Incarnation, NodeId, Nonce};
 use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::position::{self, OffsetVector};
@@ -79,7 +79,7 @@ impl World<'_, '_> {
             id: 0,
             view: plan.views[view].name.clone(),
             key: page.key.clone(),
-            as_of: AsOf::At(at),
+            as_of: ReferenceAsOf::At(at),
             at_least: OffsetVector::default(),
         };
         let v = position::offsets(&snapshot.head.positions);

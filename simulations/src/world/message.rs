@@ -4,7 +4,7 @@ use featuregrid_actors::feed::CrossCheck;
 use featuregrid_actors::feed::messages::{ToReader, ToReceiver};
 use featuregrid_actors::ownership;
 use featuregrid_actors::shard::ViewReading;
-use featuregrid_oracle::AsOf;
+use featuregrid_oracle::ReferenceAsOf;
 use featuregrid_protocol::ids::{Epoch, Incarnation, NodeId, Offset, PartitionId};
 use featuregrid_protocol::position::{OffsetVector, PartitionPosition};
 use featuregrid_protocol::range::RangeId;
@@ -67,7 +67,7 @@ pub struct Read {
     pub view: String,
     /// Canonical key bytes.
     pub key: Vec<u8>,
-    pub as_of: AsOf,
+    pub as_of: ReferenceAsOf,
     /// The token that the state must cover.
     pub at_least: OffsetVector,
 }

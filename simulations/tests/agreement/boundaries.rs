@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use featuregrid_oracle::{AsOf, Oracle, Record};
+use featuregrid_oracle::{ReferenceAsOf, ReferenceModel, ReferenceRecord};
 use featuregrid_protocol::definition::compile;
 use featuregrid_protocol::ids::{ControlIndex, PartitionId};
 use featuregrid_protocol::key;
@@ -81,7 +81,7 @@ fn check(&(zone, at, ending, before, after): &(&str, &str, &[&str], i64, i64)) -
     let plan = compile(&definitions(zone), zone, None, ControlIndex(0)).map_err(|mistakes| mistakes.to_string())?;
     let plan = Arc::new(plan);
     let partition = PartitionId(0);
-    let mut oracle = Oracle::new();
+    let mut oracle = ReferenceModel::new();
     oracle.activate(ControlIndex(0), OffsetVector::default(), Arc::clone(&plan));
     let mut product = Product::new(Arc::clone(&plan), &[partition]);
     let mut key = Vec::new();
@@ -94,15 +94,19 @@ fn check(&(zone, at, ending, before, after): &(&str, &str, &[&str], i64, i64)) -
     for (offset, time) in (0..).zip(&times) {
         let ts = at + Span(*time);
         let payload = format!("{{\"user\":\"u\",\"amount\":{},\"ts\":\"{ts}\"}}", offset * offset - 700);
-        let record =
-            Record { offset: offset as u64, log_timestamp: ts, admit: false, payload: Some(payload.into_bytes()) };
+        let record = ReferenceRecord {
+            offset: offset as u64,
+            log_timestamp: ts,
+            admit: false,
+            payload: Some(payload.into_bytes()),
+        };
         oracle.push(partition, record.clone()).expect("offsets rise");
         product.record(partition, &record);
         product.cut(partition);
-        let cut = oracle.cut(ControlIndex(0), &product.token()).expect("the index is active");
+        let cut = oracle.state_at(ControlIndex(0), &product.token()).expect("the index is active");
         // A tick after it, within the hour, on the next day and in the next month.
         for later in [1, HOUR / 2, 24 * HOUR, 31 * 24 * HOUR] {
-            let as_of = AsOf::At(ts + Span(later));
+            let as_of = ReferenceAsOf::At(ts + Span(later));
             let want = cut.read("v", &key, as_of).expect("the view is planned");
             compared += want.readings.len();
             agree(product.read(0, &key, as_of, TypedRequestRow::default()), want, || {
@@ -110,7 +114,7 @@ fn check(&(zone, at, ending, before, after): &(&str, &str, &[&str], i64, i64)) -
             })?;
         }
         // Check the counts a tick after the event against the table. An event at the boundary belongs to the new unit.
-        let answer = product.read(0, &key, AsOf::At(ts + Span::TICK), TypedRequestRow::default());
+        let answer = product.read(0, &key, ReferenceAsOf::At(ts + Span::TICK), TypedRequestRow::default());
         let count = |unit: &str, which: &str| {
             let result = plan.views[0].result_index(&format!("count_{unit}_{which}"));
             result.map(|result| answer.readings[result].value.clone())

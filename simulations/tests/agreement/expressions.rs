@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use featuregrid_actors::expression::{
     CompiledExpression, CompiledFilter, ExpressionCell, ExpressionInputs, ExpressionRow,
 };
-use featuregrid_oracle::expression::{Value, evaluate};
+use featuregrid_oracle::expression::{ReferenceValue, evaluate};
 use featuregrid_protocol::expression::{Expression, ExpressionKind, ValueType, read};
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_simulations::random::Random;
@@ -168,28 +168,30 @@ fn instant(random: &mut Random, depth: u64) -> String {
 }
 
 /// One input of a row.
-fn value(random: &mut Random, of: ValueType) -> Value {
+fn value(random: &mut Random, of: ValueType) -> ReferenceValue {
     if random.chance(100) {
-        return Value::Null;
+        return ReferenceValue::Null;
     }
     match of {
-        ValueType::Bool => Value::Bool(random.chance(500)),
-        ValueType::Text => Value::Text(one(random, &TEXTS).to_owned()),
+        ValueType::Bool => ReferenceValue::Bool(random.chance(500)),
+        ValueType::Text => ReferenceValue::Text(one(random, &TEXTS).to_owned()),
         ValueType::Timestamp => match random.below(3) {
             // Near the start of summer time in Europe.
-            0 => Value::Timestamp(Timestamp(1_774_746_000_000_000 + random.between(-7_200, 7_200) * 1_000_000)),
-            1 => Value::Timestamp(Timestamp(random.between(-62_135_596_800_000_000, 253_402_214_400_000_000))),
-            _ => Value::Timestamp(Timestamp(random.between(0, 2_000_000_000_000_000))),
+            0 => {
+                ReferenceValue::Timestamp(Timestamp(1_774_746_000_000_000 + random.between(-7_200, 7_200) * 1_000_000))
+            }
+            1 => ReferenceValue::Timestamp(Timestamp(random.between(-62_135_596_800_000_000, 253_402_214_400_000_000))),
+            _ => ReferenceValue::Timestamp(Timestamp(random.between(0, 2_000_000_000_000_000))),
         },
-        ValueType::Float => Value::Float(match random.below(5) {
+        ValueType::Float => ReferenceValue::Float(match random.below(5) {
             0 => random.between(-4, 4) as f64 / 2.0,
             1 => random.between(-1_000_000, 1_000_000) as f64 / 1024.0,
             2 => [1e300, -1e300, 1e-300, 2f64.powi(126), 9_007_199_254_740_993.0][random.below(5) as usize],
             3 => 0.0,
             _ => f64::from_bits(random.below(u64::MAX)),
         }),
-        ValueType::Int | ValueType::Decimal(_) if random.chance(60) => Value::Bad,
-        ValueType::Int | ValueType::Decimal(_) => Value::Number(match random.below(5) {
+        ValueType::Int | ValueType::Decimal(_) if random.chance(60) => ReferenceValue::Bad,
+        ValueType::Int | ValueType::Decimal(_) => ReferenceValue::Number(match random.below(5) {
             0 => random.between(-4, 4).into(),
             1 => random.between(-2_000, 2_000).into(),
             2 => random.between(i64::MIN, i64::MAX).into(),
@@ -200,27 +202,27 @@ fn value(random: &mut Random, of: ValueType) -> Value {
 }
 
 /// Converts to the product's representation.
-fn cell(value: &Value) -> ExpressionCell<'_> {
+fn cell(value: &ReferenceValue) -> ExpressionCell<'_> {
     match value {
-        Value::Null => ExpressionCell::Null,
-        Value::Bad => ExpressionCell::Bad,
-        Value::Bool(value) => ExpressionCell::Bool(*value),
-        Value::Number(value) => ExpressionCell::Number(*value),
-        Value::Float(value) => ExpressionCell::Float(*value),
-        Value::Text(value) => ExpressionCell::Text(value),
-        Value::Timestamp(value) => ExpressionCell::Timestamp(*value),
+        ReferenceValue::Null => ExpressionCell::Null,
+        ReferenceValue::Bad => ExpressionCell::Bad,
+        ReferenceValue::Bool(value) => ExpressionCell::Bool(*value),
+        ReferenceValue::Number(value) => ExpressionCell::Number(*value),
+        ReferenceValue::Float(value) => ExpressionCell::Float(*value),
+        ReferenceValue::Text(value) => ExpressionCell::Text(value),
+        ReferenceValue::Timestamp(value) => ExpressionCell::Timestamp(*value),
     }
 }
 
-fn owned(cell: ExpressionCell<'_>) -> Value {
+fn owned(cell: ExpressionCell<'_>) -> ReferenceValue {
     match cell {
-        ExpressionCell::Null => Value::Null,
-        ExpressionCell::Bad => Value::Bad,
-        ExpressionCell::Bool(value) => Value::Bool(value),
-        ExpressionCell::Number(value) => Value::Number(value),
-        ExpressionCell::Float(value) => Value::Float(value),
-        ExpressionCell::Text(value) => Value::Text(value.to_owned()),
-        ExpressionCell::Timestamp(value) => Value::Timestamp(value),
+        ExpressionCell::Null => ReferenceValue::Null,
+        ExpressionCell::Bad => ReferenceValue::Bad,
+        ExpressionCell::Bool(value) => ReferenceValue::Bool(value),
+        ExpressionCell::Number(value) => ReferenceValue::Number(value),
+        ExpressionCell::Float(value) => ReferenceValue::Float(value),
+        ExpressionCell::Text(value) => ReferenceValue::Text(value.to_owned()),
+        ExpressionCell::Timestamp(value) => ReferenceValue::Timestamp(value),
     }
 }
 
@@ -234,15 +236,15 @@ fn operations(expression: &Expression, drawn: &mut BTreeMap<String, u64>) {
     });
 }
 
-fn answer(value: &Value) -> &'static str {
+fn answer(value: &ReferenceValue) -> &'static str {
     match value {
-        Value::Null => "null",
-        Value::Bad => "bad",
-        Value::Bool(_) => "bool",
-        Value::Number(_) => "number",
-        Value::Float(_) => "float",
-        Value::Text(_) => "text",
-        Value::Timestamp(_) => "timestamp",
+        ReferenceValue::Null => "null",
+        ReferenceValue::Bad => "bad",
+        ReferenceValue::Bool(_) => "bool",
+        ReferenceValue::Number(_) => "number",
+        ReferenceValue::Float(_) => "float",
+        ReferenceValue::Text(_) => "text",
+        ReferenceValue::Timestamp(_) => "timestamp",
     }
 }
 
@@ -264,12 +266,12 @@ fn compiled_expressions_match_reference() {
         let program = CompiledExpression::new(&expression, &mut inputs);
         let filter = (expression.of == ValueType::Bool).then(|| CompiledFilter::new(&expression, &mut inputs));
         for _ in 0..ROWS {
-            let values: Vec<Value> = INPUTS.iter().map(|(_, of)| value(&mut random, *of)).collect();
-            let values: Vec<Value> = values
+            let values: Vec<ReferenceValue> = INPUTS.iter().map(|(_, of)| value(&mut random, *of)).collect();
+            let values: Vec<ReferenceValue> = values
                 .into_iter()
                 .map(|value| match value {
-                    Value::Float(float) if !float.is_finite() => Value::Null,
-                    Value::Float(float) => Value::Float(float + 0.0),
+                    ReferenceValue::Float(float) if !float.is_finite() => ReferenceValue::Null,
+                    ReferenceValue::Float(float) => ReferenceValue::Float(float + 0.0),
                     other => other,
                 })
                 .collect();
@@ -279,13 +281,13 @@ fn compiled_expressions_match_reference() {
                 inputs.cells().iter().map(|(input, _)| cell(&values[*input])).collect();
             let got = program.run(&ExpressionRow { cells: &cells, event_time }, owned);
             let same = match (&got, &want) {
-                (Value::Float(got), Value::Float(want)) => got.to_bits() == want.to_bits(),
+                (ReferenceValue::Float(got), ReferenceValue::Float(want)) => got.to_bits() == want.to_bits(),
                 _ => got == want,
             };
             assert!(same, "expression {at}: {text}\n got {got:?}\nwant {want:?}\nover {values:?} at {event_time}");
             if let Some(filter) = &filter {
                 let holds = filter.holds(&ExpressionRow { cells: &cells, event_time });
-                let is_true = want == Value::Bool(true);
+                let is_true = want == ReferenceValue::Bool(true);
                 assert_eq!(holds, is_true, "filter {at}: {text}\nover {values:?} at {event_time}");
             }
             *answers.entry(answer(&want)).or_insert(0u64) += 1;

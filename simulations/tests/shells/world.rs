@@ -12,7 +12,7 @@ use featuregrid_actors::ownership::control::ActivationHistory;
 use featuregrid_actors::ports::MonotonicTime;
 use featuregrid_actors::shard::{MemoryBound, MemoryEvictionStore, ResultSelection, ScannedRange};
 use featuregrid_actors::{decode, window};
-use featuregrid_oracle::AsOf;
+use featuregrid_oracle::ReferenceAsOf;
 use featuregrid_protocol::ids::{ControlIndex, Epoch, Nonce, PartitionId, TopicId};
 use featuregrid_protocol::key::{self, KeyHash};
 use featuregrid_protocol::limits::CHILD_RESTARTS_MAX;
@@ -159,7 +159,7 @@ impl World {
         }
         let wall = Timestamp(EPOCH.0 + self.now);
         for user in 0..u64::from(WORKLOAD.keys) {
-            let is_answered = self.ask("user_spend", &format!("u{user}"), AsOf::Now(wall), end.clone()).await;
+            let is_answered = self.ask("user_spend", &format!("u{user}"), ReferenceAsOf::Now(wall), end.clone()).await;
             assert!(is_answered, "u{user} is not answered in the end");
         }
         for shard in 0..SHARDS {
@@ -331,24 +331,24 @@ impl World {
             _ => ("shop_sales", format!("s{}", self.random.below(8))),
         };
         let as_of = match self.random.below(3) {
-            0 => AsOf::At(Timestamp(wall / 100_000 * 100_000 - self.random.between(0, 15) * 100_000)),
-            1 => AsOf::At(Timestamp(wall + self.random.between(-4_000_000, 60_000_000))),
-            _ => AsOf::Now(Timestamp(wall)),
+            0 => ReferenceAsOf::At(Timestamp(wall / 100_000 * 100_000 - self.random.between(0, 15) * 100_000)),
+            1 => ReferenceAsOf::At(Timestamp(wall + self.random.between(-4_000_000, 60_000_000))),
+            _ => ReferenceAsOf::Now(Timestamp(wall)),
         };
         let at_least = if self.random.chance(200) { self.log_end() } else { OffsetVector::default() };
         self.ask(view, &name, as_of, at_least).await;
     }
 
     /// Reads a key and checks the result against the reference implementation. Returns whether there was a result.
-    async fn ask(&mut self, view: &'static str, name: &str, as_of: AsOf, at_least: OffsetVector) -> bool {
+    async fn ask(&mut self, view: &'static str, name: &str, as_of: ReferenceAsOf, at_least: OffsetVector) -> bool {
         let mut bytes = Vec::new();
         key::encode([name], &mut bytes);
         let range = RangeId::of(KeyHash::of(&bytes), RANGES.ilog2() as u8);
         let life = self.life(self.feeds[&range].shard);
         let at = self.plan.views.iter().position(|it| it.name == view).expect("the view is defined");
         let seen_from = match as_of {
-            AsOf::At(at) => window::AsOf::At(at),
-            AsOf::Now(clock) => window::AsOf::Now { clock },
+            ReferenceAsOf::At(at) => window::AsOf::At(at),
+            ReferenceAsOf::Now(clock) => window::AsOf::Now { clock },
         };
         let item = ShardReadItem { slot: 0, selection: 0, key: bytes.as_slice().into(), as_of: seen_from, row: 0 };
         let asked = ShardRead {
@@ -367,7 +367,7 @@ impl World {
                 let want = self.judge.read(got.index, v, view, &bytes, as_of).expect("the index and view exist");
                 assert!(v.covers(&at_least), "{view} {name}: {v:?} is older than {at_least:?}");
                 let got = (got.evaluation_time, got.edge, &got.readings);
-                assert_eq!(got, (want.instant, want.edge, &want.readings), "{view} {name} {as_of:?} {v:?}");
+                assert_eq!(got, (want.evaluation_time, want.edge, &want.readings), "{view} {name} {as_of:?} {v:?}");
                 self.told.trace = xxh3_64_with_seed(format!("{view} {name} {v:?} {got:?}").as_bytes(), self.told.trace);
                 self.mark("answers");
                 return true;

@@ -1,7 +1,7 @@
 //! Compares gRPC replies with the reference implementation, at the offsets and evaluation time that each reply reports.
 
 use anyhow::Context;
-use featuregrid_oracle::{AsOf, Oracle};
+use featuregrid_oracle::{ReferenceAsOf, ReferenceModel};
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::key;
 use featuregrid_protocol::time::Timestamp;
@@ -39,7 +39,7 @@ impl Heard {
     ///
     /// # Errors
     /// The reply lacks a token or an evaluation time.
-    pub fn compare(&self, oracle: &mut Oracle, comparison: &mut Comparison) -> anyhow::Result<()> {
+    pub fn compare(&self, oracle: &mut ReferenceModel, comparison: &mut Comparison) -> anyhow::Result<()> {
         let Self { asked, reply } = self;
         for view in &reply.views {
             let columns: Vec<&FeatureColumn> =
@@ -52,8 +52,8 @@ impl Heard {
                 let as_of = Timestamp(asked.as_of_micros.unwrap_or(*instant));
                 let mut key = Vec::new();
                 key::encode(entity.parts.iter().map(String::as_str), &mut key);
-                let cut = oracle.cut(ControlIndex(reply.control_index), &encode::offsets(Some(token.clone())))?;
-                let wanted = cut.read(&view.view, &key, AsOf::At(as_of))?;
+                let cut = oracle.state_at(ControlIndex(reply.control_index), &encode::offsets(Some(token.clone())))?;
+                let wanted = cut.read(&view.view, &key, ReferenceAsOf::At(as_of))?;
                 for (column, reading) in columns.iter().zip(&wanted.readings) {
                     comparison.compared += 1;
                     let want = want(reading, wanted.edge);

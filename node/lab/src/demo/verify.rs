@@ -10,7 +10,7 @@ use anyhow::{Context, bail};
 use featuregrid_actors::ownership::control::ActivationHistory;
 use featuregrid_actors::shard::ResultSelection;
 use featuregrid_actors::window::AsOf;
-use featuregrid_oracle::{AsOf as OracleAsOf, Oracle, Record};
+use featuregrid_oracle::{ReferenceAsOf as OracleAsOf, ReferenceModel, ReferenceRecord};
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::key;
 use featuregrid_protocol::position::{OffsetVector, PartitionCounters};
@@ -75,13 +75,13 @@ impl Comparison {
 }
 
 /// Loads a node's log up to `v` into the reference implementation.
-pub fn read_oracle(node: &Node, v: &OffsetVector) -> anyhow::Result<Oracle> {
+pub fn read_oracle(node: &Node, v: &OffsetVector) -> anyhow::Result<ReferenceModel> {
     read_log(&*node.log, &node.plans.now(), v)
 }
 
 /// Loads a log up to `v` into the reference implementation, with the given history of definitions.
-pub fn read_log(log: &dyn Log, history: &ActivationHistory, v: &OffsetVector) -> anyhow::Result<Oracle> {
-    let mut oracle = Oracle::new();
+pub fn read_log(log: &dyn Log, history: &ActivationHistory, v: &OffsetVector) -> anyhow::Result<ReferenceModel> {
+    let mut oracle = ReferenceModel::new();
     for activation in history.iter() {
         oracle.activate(activation.index, activation.at.clone(), Arc::clone(&activation.plan));
     }
@@ -100,7 +100,7 @@ pub fn read_log(log: &dyn Log, history: &ActivationHistory, v: &OffsetVector) ->
                 let offset = record.offset;
                 let log_timestamp = record.log_timestamp;
                 let admit = record.admit;
-                if let Err(error) = oracle.push(partition, Record { offset, log_timestamp, admit, payload }) {
+                if let Err(error) = oracle.push(partition, ReferenceRecord { offset, log_timestamp, admit, payload }) {
                     wrong = Some(error);
                 }
             }
@@ -134,9 +134,9 @@ fn instants(t_max: Timestamp) -> Vec<Timestamp> {
 ///
 /// # Errors
 /// A read fails, or the reference implementation lacks the node's definitions or records.
-pub async fn compare(node: &Node, oracle: &mut Oracle, v: &OffsetVector) -> anyhow::Result<Comparison> {
+pub async fn compare(node: &Node, oracle: &mut ReferenceModel, v: &OffsetVector) -> anyhow::Result<Comparison> {
     let index = node.plans.latest().index;
-    let cut = oracle.cut(index, v)?;
+    let cut = oracle.state_at(index, v)?;
     let plan = Arc::clone(cut.plan());
     let mut comparison = Comparison::default();
     for (at, view) in plan.views.iter().enumerate() {
@@ -168,7 +168,7 @@ pub async fn compare(node: &Node, oracle: &mut Oracle, v: &OffsetVector) -> anyh
                     let mut check = Check { view: &view.name, key, as_of, comparison: &mut comparison };
                     check.value(
                         "instant",
-                        &shown_instant(want.instant, want.edge),
+                        &shown_instant(want.evaluation_time, want.edge),
                         &shown_instant(got.evaluation_time, got.edge),
                     );
                     for ((result, want), got) in view.results().zip(&want.readings).zip(&got.readings) {
@@ -243,12 +243,12 @@ fn shown(reading: &FeatureReading) -> String {
 /// The reference implementation lacks a view.
 pub fn accounting(
     status: &Status,
-    oracle: &mut Oracle,
+    oracle: &mut ReferenceModel,
     node: &Node,
     v: &OffsetVector,
     expected: Option<Expected>,
 ) -> anyhow::Result<Result<(), String>> {
-    let cut = oracle.cut(node.plans.latest().index, v)?;
+    let cut = oracle.state_at(node.plans.latest().index, v)?;
     let totals = cut.totals();
     if !status.accounting_holds {
         return Ok(Err(format!("the accounting of the node does not hold: {:?} {:?}", status.totals, status.views)));

@@ -184,7 +184,7 @@ fn payments(even: &Even) -> Parameters {
 mod tests {
     use std::collections::BTreeMap;
 
-    use featuregrid_oracle::{Oracle, Record};
+    use featuregrid_oracle::{ReferenceModel, ReferenceRecord};
     use featuregrid_protocol::definition;
     use featuregrid_protocol::ids::ControlIndex;
     use featuregrid_protocol::position::OffsetVector;
@@ -207,7 +207,7 @@ mod tests {
             let elsewhere = definition::compile(&workload.definitions_of("other"), "demo", None, ControlIndex(0));
             assert_eq!(elsewhere.unwrap_or_else(|mistakes| panic!("{mistakes}")).sources[0].topic, "other");
 
-            let mut oracle = Oracle::new();
+            let mut oracle = ReferenceModel::new();
             oracle.activate(ControlIndex(0), OffsetVector::default(), plan);
             let mut next = BTreeMap::new();
             let mut records = workload.records(Play::history(3, 5000, 4, Timestamp(1_767_225_600_000_000)));
@@ -218,9 +218,11 @@ mod tests {
                 *offset += 1;
                 let log_timestamp = record.log_timestamp;
                 let offset = offset_of_it;
-                oracle.push(record.partition, Record { offset, log_timestamp, admit: false, payload }).unwrap();
+                oracle
+                    .push(record.partition, ReferenceRecord { offset, log_timestamp, admit: false, payload })
+                    .unwrap();
             }
-            let totals = oracle.cut(ControlIndex(0), &OffsetVector(next)).unwrap().totals();
+            let totals = oracle.state_at(ControlIndex(0), &OffsetVector(next)).unwrap().totals();
             assert_eq!((totals.records, totals.routed), (5000, 5000), "{workload:?}");
             assert_eq!(records.expected().routed, 5000);
             let rejected: u64 = totals.views.values().map(|view| view.rejected).sum();

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use featuregrid_oracle::{AsOf, Oracle};
+use featuregrid_oracle::{ReferenceAsOf, ReferenceModel};
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::key;
 use featuregrid_protocol::plan::Operator;
@@ -121,8 +121,8 @@ async fn compare(
     let v = node.log_ends()?;
     node.catch_up(&v, Instant::now() + VISIBLE_MAX).await?;
     let mut client = FeatureGridClient::connect(format!("http://{}", server.address())).await?;
-    let mut oracle: Oracle = read_oracle(node, &v)?;
-    let cut = oracle.cut(node.plans.latest().index, &v)?;
+    let mut oracle: ReferenceModel = read_oracle(node, &v)?;
+    let cut = oracle.state_at(node.plans.latest().index, &v)?;
     verified.late = cut.totals().late;
     for view in Operator::ALL.map(Operator::name) {
         let keys: Vec<Vec<u8>> = cut.keys(view)?.map(<[u8]>::to_vec).collect();
@@ -130,7 +130,7 @@ async fn compare(
             for keys in keys.chunks(BATCH) {
                 let columns = read(&mut client, view, keys, as_of, &v).await?;
                 for (at, key) in keys.iter().enumerate() {
-                    let want = cut.read(view, key, AsOf::At(as_of))?;
+                    let want = cut.read(view, key, ReferenceAsOf::At(as_of))?;
                     let edge = want.edge;
                     for (column, want) in columns.iter().zip(&want.readings) {
                         *present.entry(column.feature.clone()).or_default() +=

@@ -9,7 +9,7 @@ use anyhow::Context;
 use featuregrid_actors::shard::ResultSelection;
 use featuregrid_actors::window::AsOf;
 use featuregrid_lab::demo::{append, verify};
-use featuregrid_oracle::Oracle;
+use featuregrid_oracle::ReferenceModel;
 use featuregrid_protocol::key;
 use featuregrid_server::clock;
 use featuregrid_server::node::Node;
@@ -51,7 +51,7 @@ pub(super) async fn run(arguments: &Arguments, stage: Stage) -> anyhow::Result<E
 pub(super) struct Verified {
     /// The reference implementation, loaded with the whole log.
     #[cfg_attr(not(feature = "plants"), expect(dead_code, reason = "only used by --kills"))]
-    pub(super) oracle: Oracle,
+    pub(super) oracle: ReferenceModel,
     pub(super) comparison: verify::Comparison,
     state: Status,
     accounting: Result<(), String>,

@@ -6,11 +6,11 @@ use featuregrid_protocol::position::{PartitionCounters, ViewCounters};
 use featuregrid_protocol::time::Span;
 
 use super::plans::{edge, is};
-use super::{Log, NOON, noon, seconds, vector};
-use crate::{OracleError, Record};
+use super::{NOON, TestLog, noon, seconds, vector};
+use crate::{ReferenceError, ReferenceRecord};
 
-fn counters(log: &mut Log, v: &[u64], partition: u32) -> PartitionCounters {
-    let cut = log.0.cut(ControlIndex(0), &vector(v)).unwrap();
+fn counters(log: &mut TestLog, v: &[u64], partition: u32) -> PartitionCounters {
+    let cut = log.0.state_at(ControlIndex(0), &vector(v)).unwrap();
     let counters = cut.accounting().remove(&PartitionId(partition)).unwrap_or_default();
     assert!(counters.balanced());
     counters
@@ -18,7 +18,7 @@ fn counters(log: &mut Log, v: &[u64], partition: u32) -> PartitionCounters {
 
 #[test]
 fn lateness_depends_on_own_partition() {
-    let mut log = Log::new(edge());
+    let mut log = TestLog::new(edge());
     log.event(0, 0, "u", seconds(100), "1");
     log.event(0, 1, "u", seconds(40), "1"); // exactly allowed_lateness behind
     log.event(0, 2, "u", seconds(40) - 1, "1"); // one tick more
@@ -35,7 +35,7 @@ fn lateness_depends_on_own_partition() {
 fn lateness_by_append_time_depends_on_own_record() {
     let mut plan = edge();
     plan.sources[0].lateness_clock = LatenessClock::AppendTime;
-    let mut log = Log::new(plan);
+    let mut log = TestLog::new(plan);
     let records = [
         (seconds(100), seconds(40)), // exactly allowed_lateness behind its append
         (seconds(100), seconds(40) - 1),
@@ -66,7 +66,7 @@ fn only_valid_timestamps_advance_max_event_time() {
         (event(seconds(100), good).replace("ts", "at"), false),
         (event(seconds(100), good).replace('}', ""), false),
     ] {
-        let mut log = Log::new(edge());
+        let mut log = TestLog::new(edge());
         log.payload(0, 0, 0, &event(1, good));
         log.payload(0, 1, 0, &middle);
         log.payload(0, 2, 0, &probe);
@@ -78,7 +78,7 @@ fn only_valid_timestamps_advance_max_event_time() {
 
 #[test]
 fn the_future_is_measured_from_the_record() {
-    let mut log = Log::new(edge());
+    let mut log = TestLog::new(edge());
     let at = |micros| format!(r#"{{"user_id":"u","ts":"{}"}}"#, noon(micros));
     log.payload(0, 0, 0, &at(seconds(300)));
     log.payload(0, 1, 0, &at(seconds(300) + 1));
@@ -89,11 +89,15 @@ fn the_future_is_measured_from_the_record() {
 
 #[test]
 fn an_admitted_record_is_never_late() {
-    let mut log = Log::new(edge());
+    let mut log = TestLog::new(edge());
     log.event(0, 0, "u", seconds(1000), "1");
     let payload = format!(r#"{{"user_id":"u","ts":"{NOON}"}}"#);
-    let record =
-        |offset, admit| Record { offset, log_timestamp: NOON, admit, payload: Some(payload.clone().into_bytes()) };
+    let record = |offset, admit| ReferenceRecord {
+        offset,
+        log_timestamp: NOON,
+        admit,
+        payload: Some(payload.clone().into_bytes()),
+    };
     log.0.push(PartitionId(0), record(1, true)).unwrap();
     log.0.push(PartitionId(0), record(2, false)).unwrap();
     let counters = counters(&mut log, &[3], 0);
@@ -108,7 +112,7 @@ fn every_record_is_counted_once() {
     (other.id, other.name, other.filter) = (ViewId(2), "other".into(), None);
     other.measures.truncate(1);
     other.features.truncate(2);
-    let mut log = Log::new(plan.clone());
+    let mut log = TestLog::new(plan.clone());
     let purchase = |rest: &str| format!(r#"{{"ts":"{NOON}","type":"purchase",{rest}}}"#);
     let payloads = [
         purchase(r#""user_id":"u","amount":1"#),                     // routed
@@ -124,7 +128,7 @@ fn every_record_is_counted_once() {
     for (at, payload) in payloads.iter().enumerate() {
         log.payload(0, at as u64 * 3, 0, payload);
     }
-    let tombstone = Record { offset: 100, log_timestamp: NOON, admit: false, payload: None };
+    let tombstone = ReferenceRecord { offset: 100, log_timestamp: NOON, admit: false, payload: None };
     log.0.push(PartitionId(0), tombstone).unwrap();
     let mut want = PartitionCounters {
         records: 9,
@@ -136,7 +140,7 @@ fn every_record_is_counted_once() {
         views: [(ViewId(1), ViewCounters { rows: 6, rejected: 4 })].into(),
     };
     assert_eq!(counters(&mut log, &[101], 0), want);
-    assert_eq!(log.0.cut(ControlIndex(0), &vector(&[101])).unwrap().applied("spend"), Ok(2));
+    assert_eq!(log.0.state_at(ControlIndex(0), &vector(&[101])).unwrap().applied("spend"), Ok(2));
 
     // With a second view that rejects only unusable keys, two of the four dead letters and both unmatched records are
     // routed.
@@ -149,11 +153,11 @@ fn every_record_is_counted_once() {
 
 #[test]
 fn repeated_offset_and_unknown_index_are_errors() {
-    let mut log = Log::new(edge());
+    let mut log = TestLog::new(edge());
     log.event(0, 5, "u", 0, "1");
-    let again = Record { offset: 5, log_timestamp: NOON + Span(1), admit: false, payload: None };
-    let wrong = OracleError::OutOfOrder { partition: PartitionId(0), offset: 5, last: 5 };
+    let again = ReferenceRecord { offset: 5, log_timestamp: NOON + Span(1), admit: false, payload: None };
+    let wrong = ReferenceError::OutOfOrder { partition: PartitionId(0), offset: 5, last: 5 };
     assert_eq!(log.0.push(PartitionId(0), again), Err(wrong));
-    let unknown = log.0.cut(ControlIndex(3), &vector(&[])).map(|cut| cut.t_max(SourceId(0)));
-    assert_eq!(unknown, Err(OracleError::UnknownIndex(ControlIndex(3))));
+    let unknown = log.0.state_at(ControlIndex(3), &vector(&[])).map(|cut| cut.t_max(SourceId(0)));
+    assert_eq!(unknown, Err(ReferenceError::UnknownIndex(ControlIndex(3))));
 }

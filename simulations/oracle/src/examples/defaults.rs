@@ -6,10 +6,10 @@ use featuregrid_protocol::time::Span;
 use featuregrid_protocol::value::{EdgePrecision, FeatureReading, Value, ValueStatus};
 
 use super::plans::{amount, plan, rows};
-use super::{AsOf, Log, decimal, none, noon, seconds};
+use super::{ReferenceAsOf, TestLog, decimal, none, noon, seconds};
 
 /// Count, sum, mean, min and max of the amount in five minutes, beside a count in an hour; every default is 7.5 or 7.
-fn log(max_age: Option<i64>, with_defaults: bool) -> Log {
+fn log(max_age: Option<i64>, with_defaults: bool) -> TestLog {
     use Operator::{Count, Max, Mean, Min, Sum};
     let mut list = [Count, Sum, Mean, Min, Max].map(|operator| (operator, 1, 300)).to_vec();
     list.push((Count, 0, 3600));
@@ -24,15 +24,15 @@ fn log(max_age: Option<i64>, with_defaults: bool) -> Log {
         };
         feature.default = with_defaults.then_some(default);
     }
-    Log::new(plan)
+    TestLog::new(plan)
 }
 
 fn with(status: ValueStatus, reading: FeatureReading) -> FeatureReading {
     FeatureReading { status, ..reading }
 }
 
-fn at(log: &mut Log, micros: i64) -> Vec<FeatureReading> {
-    log.read(0, &[100, 100], "u", AsOf::At(noon(micros))).readings
+fn at(log: &mut TestLog, micros: i64) -> Vec<FeatureReading> {
+    log.read(0, &[100, 100], "u", ReferenceAsOf::At(noon(micros))).readings
 }
 
 #[test]
@@ -85,7 +85,7 @@ fn max_age_is_not_checked_at_rounded_time() {
     log.event(0, 0, "u", 0, "2.50");
     log.event(0, 1, "u", seconds(100), "1");
     log.event(0, 2, "v", seconds(200), "1");
-    let answer = log.read(0, &[3], "u", AsOf::At(noon(seconds(99))));
-    assert_eq!((answer.edge, answer.instant), (EdgePrecision::Rounded, noon(seconds(95))));
+    let answer = log.read(0, &[3], "u", ReferenceAsOf::At(noon(seconds(99))));
+    assert_eq!((answer.edge, answer.evaluation_time), (EdgePrecision::Rounded, noon(seconds(95))));
     assert_eq!(answer.readings[1], decimal(250));
 }

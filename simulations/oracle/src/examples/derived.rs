@@ -8,10 +8,10 @@ use featuregrid_protocol::time::Span;
 use featuregrid_protocol::value::{FeatureReading, Value, ValueStatus};
 
 use super::plans::{amount, plan, rows};
-use super::{AsOf, Log, none, noon, present, seconds};
+use super::{ReferenceAsOf, TestLog, none, noon, present, seconds};
 
 /// Three derived features over a 5-minute count, a 1-hour count and a 5-minute mean.
-fn log(default: Option<i64>, max_age: Option<i64>) -> Log {
+fn log(default: Option<i64>, max_age: Option<i64>) -> TestLog {
     let list = [(Operator::Count, 0, 300), (Operator::Count, 0, 3600), (Operator::Mean, 1, 300)];
     let mut plan = plan(&[(0, &list)], vec![rows(), amount()]);
     let names =
@@ -23,11 +23,11 @@ fn log(default: Option<i64>, max_age: Option<i64>) -> Log {
         formulas.into_iter().map(|formula| DerivedFeature { name: "derived".into(), formula, default: None }).collect();
     view.features[2].default = default.map(|unscaled| ConstantValue::Number { unscaled, domain: NumericDomain::Int });
     view.max_age = max_age.map(Span::seconds);
-    Log::new(plan)
+    TestLog::new(plan)
 }
 
-fn derived(log: &mut Log, micros: i64) -> Vec<FeatureReading> {
-    log.read(0, &[100], "u", AsOf::At(noon(micros))).readings.split_off(3)
+fn derived(log: &mut TestLog, micros: i64) -> Vec<FeatureReading> {
+    log.read(0, &[100], "u", ReferenceAsOf::At(noon(micros))).readings.split_off(3)
 }
 
 fn float(value: f64) -> FeatureReading {
@@ -94,11 +94,12 @@ fn of_request() -> Plan {
 
 #[test]
 fn request_values_are_inputs() {
-    let mut log = Log::new(of_request());
+    let mut log = TestLog::new(of_request());
     log.event(0, 0, "u", 0, "1.50");
     log.event(0, 1, "u", seconds(1), "2.50");
-    let mut read =
-        |micros, sent: &[TypedRequestValue]| log.read_with(0, &[100], "u", AsOf::At(noon(micros)), sent).split_off(2);
+    let mut read = |micros, sent: &[TypedRequestValue]| {
+        log.read_with(0, &[100], "u", ReferenceAsOf::At(noon(micros)), sent).split_off(2)
+    };
     let int = |int| present(Value::Int(int));
     let defaulted = |value| FeatureReading { status: ValueStatus::Defaulted, ..present(value) };
     let sent = [
@@ -119,10 +120,10 @@ fn request_values_are_inputs() {
 
 #[test]
 fn request_only_result_ignores_entity_status() {
-    let mut log = Log::new(of_request());
+    let mut log = TestLog::new(of_request());
     log.event(0, 0, "u", 0, "1.50");
     let mut read = |user: &str, micros, sent: &[TypedRequestValue]| {
-        log.read_with(0, &[100], user, AsOf::At(noon(micros)), sent).split_off(2)
+        log.read_with(0, &[100], user, ReferenceAsOf::At(noon(micros)), sent).split_off(2)
     };
     let sent =
         [TypedRequestValue::Number(300), TypedRequestValue::Text("DE".into()), TypedRequestValue::Timestamp(noon(0))];

@@ -6,8 +6,8 @@ use featuregrid_protocol::time::Span;
 use featuregrid_protocol::value::{EdgePrecision, FeatureReading, ValueStatus};
 
 use super::plans::{amount, plan, rows};
-use super::{Log, count, decimal, none, noon, seconds};
-use crate::AsOf;
+use super::{TestLog, count, decimal, none, noon, seconds};
+use crate::ReferenceAsOf;
 
 const SPAN: Span = Span::seconds(300);
 
@@ -37,12 +37,12 @@ fn rounded(reading: FeatureReading) -> FeatureReading {
 #[test]
 fn a_row_leaves_after_the_tick_at_which_it_is_as_old_as_the_window() {
     let list = [(Operator::Count, 0, WindowShift::Nothing), (Operator::Count, 0, WindowShift::Current)];
-    let mut log = Log::new(exact(&list, vec![rows()]));
+    let mut log = TestLog::new(exact(&list, vec![rows()]));
     let first = seconds(2) + 1;
     let second = seconds(4);
     log.event(0, 0, "u", first, "1");
     log.event(0, 1, "u", second, "1");
-    let mut at = |micros| log.read(0, &[1000], "u", AsOf::At(noon(micros))).readings;
+    let mut at = |micros| log.read(0, &[1000], "u", ReferenceAsOf::At(noon(micros))).readings;
     assert_eq!(at(second), [count(1), count(1)]);
     assert_eq!(at(second + 1), [count(2), count(1)]);
     assert_eq!(at(first + SPAN.0), [count(2), count(2)]);
@@ -57,14 +57,14 @@ fn a_row_leaves_after_the_tick_at_which_it_is_as_old_as_the_window() {
 fn too_many_rows_in_tail_hop_round_the_start() {
     let most = EXACT_ROWS_MAX as i64;
     let list = [(Operator::Count, 0, WindowShift::Nothing), (Operator::Sum, 1, WindowShift::Nothing)];
-    let mut log = Log::new(exact(&list, vec![rows(), amount()]));
+    let mut log = TestLog::new(exact(&list, vec![rows(), amount()]));
     // Rows count towards the limit with or without an amount. The limit applies per five-second hop.
     let amount = |nth: i64| if nth == 0 { "1" } else { "null" };
     (0..most).for_each(|nth| log.event(0, nth as u64, "u", seconds(5) + nth, amount(nth)));
     log.event(1, 0, "u", seconds(5) - 1, "2");
     log.event(1, 1, "u", seconds(10), "4");
-    let at = |log: &mut Log, micros: i64| {
-        let answer = log.read(0, &[1000, 1000, 1000], "u", AsOf::At(noon(micros + SPAN.0)));
+    let at = |log: &mut TestLog, micros: i64| {
+        let answer = log.read(0, &[1000, 1000, 1000], "u", ReferenceAsOf::At(noon(micros + SPAN.0)));
         assert_eq!(answer.edge, EdgePrecision::Exact);
         answer.readings
     };
@@ -86,7 +86,7 @@ fn too_many_rows_in_tail_hop_round_the_start() {
 
 #[test]
 fn key_is_found_until_rounded_tail_expires() {
-    let mut log = Log::new(exact(&[(Operator::Count, 0, WindowShift::Nothing)], vec![rows()]));
+    let mut log = TestLog::new(exact(&[(Operator::Count, 0, WindowShift::Nothing)], vec![rows()]));
     let all = EXACT_ROWS_MAX as i64 + 1;
     (0..all).for_each(|nth| log.event(0, nth as u64, "u", nth, "1"));
     assert_eq!(log.first("u", seconds(5) + SPAN.0 - 1), rounded(count(all.into())));

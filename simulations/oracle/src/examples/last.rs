@@ -5,7 +5,7 @@ use featuregrid_protocol::time::Span;
 use featuregrid_protocol::value::{FeatureReading, Value, ValueStatus};
 
 use super::plans::{amount, plan, rows};
-use super::{AsOf, Log, count, decimal, none, noon, present, seconds};
+use super::{ReferenceAsOf, TestLog, count, decimal, none, noon, present, seconds};
 
 /// A plan over the last three rows, optionally `within` a number of seconds.
 fn last_three(list: &[(Operator, usize)], within: Option<i64>) -> Plan {
@@ -25,8 +25,8 @@ fn last_three(list: &[(Operator, usize)], within: Option<i64>) -> Plan {
 fn the_last_three_rows_of_a_measure() {
     use Operator::{Count, First, Max, MeanGap, Sum, TimeSinceFirst};
     let list = [(Count, 0), (Count, 1), (Sum, 1), (Max, 1), (First, 1), (MeanGap, 0), (TimeSinceFirst, 1)];
-    let mut log = Log::new(last_three(&list, None));
-    let read = |log: &mut Log, micros| log.read(0, &[1000, 1000], "u", AsOf::At(noon(micros))).readings;
+    let mut log = TestLog::new(last_three(&list, None));
+    let read = |log: &mut TestLog, micros| log.read(0, &[1000, 1000], "u", ReferenceAsOf::At(noon(micros))).readings;
     let seconds_of = |micros: i128| present(Value::Decimal { unscaled: micros, scale: 6 });
     let gap = |gap: f64| present(Value::Float(gap));
     log.event(0, 0, "u", 0, "9");
@@ -60,7 +60,7 @@ fn the_last_three_rows_of_a_measure() {
 
 #[test]
 fn rows_older_than_within_are_excluded() {
-    let mut log = Log::new(last_three(&[(Operator::Sum, 1)], Some(60)));
+    let mut log = TestLog::new(last_three(&[(Operator::Sum, 1)], Some(60)));
     for (offset, (second, amount)) in [(0, "1"), (30, "2"), (32, "4"), (34, "8")].into_iter().enumerate() {
         log.event(0, offset as u64, "u", seconds(second), amount);
     }
@@ -73,7 +73,7 @@ fn rows_older_than_within_are_excluded() {
 
 #[test]
 fn bad_numbers_are_skipped_and_flagged() {
-    let mut log = Log::new(last_three(&[(Operator::Sum, 1)], None));
+    let mut log = TestLog::new(last_three(&[(Operator::Sum, 1)], None));
     for (offset, amount) in ["1", "2", "4", "1e30", "8"].into_iter().enumerate() {
         log.event(0, offset as u64, "u", offset as i64, amount);
     }

@@ -8,16 +8,16 @@ use featuregrid_protocol::time::Span;
 use featuregrid_protocol::value::{FeatureReading, Value, ValueCounts, ValueStatus};
 
 use super::plans::{amount, kind, plan, rows, vip};
-use super::{AsOf, Log, count, none, noon, present, seconds};
+use super::{ReferenceAsOf, TestLog, count, none, noon, present, seconds};
 
 /// A log with these operators over a measure in a five-minute window.
-fn log<const N: usize>(measure: Measure, operators: [Operator; N]) -> Log {
-    Log::new(plan(&[(0, &operators.map(|operator| (operator, 1, 300)))], vec![rows(), measure]))
+fn log<const N: usize>(measure: Measure, operators: [Operator; N]) -> TestLog {
+    TestLog::new(plan(&[(0, &operators.map(|operator| (operator, 1, 300)))], vec![rows(), measure]))
 }
 
 /// Reads at one second after noon, at the end of the log.
-fn read_all(log: &mut Log) -> Vec<FeatureReading> {
-    log.read(0, &[1_000_000, 1_000_000], "u", AsOf::At(noon(seconds(1)))).readings
+fn read_all(log: &mut TestLog) -> Vec<FeatureReading> {
+    log.read(0, &[1_000_000, 1_000_000], "u", ReferenceAsOf::At(noon(seconds(1)))).readings
 }
 
 fn text(text: &str) -> Value {
@@ -41,9 +41,9 @@ fn overflow(value: Value) -> FeatureReading {
 }
 
 /// An event for each of these hundredths, a microsecond apart.
-fn amounts(log: &mut Log, from: i64, hundredths: impl IntoIterator<Item = i64>) {
+fn amounts(log: &mut TestLog, from: i64, hundredths: impl IntoIterator<Item = i64>) {
     for (micros, hundredths) in (from..).zip(hundredths) {
-        log.says(micros, &format!(r#""amount":{hundredths}e-2"#));
+        log.event_with(micros, &format!(r#""amount":{hundredths}e-2"#));
     }
 }
 
@@ -52,7 +52,7 @@ fn lists_of_the_first_and_the_last() {
     use Operator::{First, FirstN, Last, LastN, LastNDistinct};
     let mut log = log(kind(), [First, Last, FirstN(2), FirstN(64), LastN(3), LastNDistinct(2), LastNDistinct(64)]);
     for (micros, kind) in (0..).zip([r#""a""#, r#""b""#, r#""a""#, "null", r#""c""#, r#""""#, r#""c""#]) {
-        log.says(micros, &format!(r#""type":{kind}"#));
+        log.event_with(micros, &format!(r#""type":{kind}"#));
     }
     let want = [
         present(text("a")),
@@ -84,9 +84,9 @@ fn min_by_and_max_by_select_by_rank() {
     let mut log = log(by_amount, [MinBy, MaxBy]);
     let events = [("a", "2"), ("b", "7"), ("c", "2"), ("d", "7.00"), ("e", "null"), ("f", "5")];
     for (micros, (kind, amount)) in (0..).zip(events) {
-        log.says(micros, &format!(r#""type":"{kind}","amount":{amount}"#));
+        log.event_with(micros, &format!(r#""type":"{kind}","amount":{amount}"#));
     }
-    log.says(9, r#""amount":9"#);
+    log.event_with(9, r#""amount":9"#);
     assert_eq!(read_all(&mut log), [present(text("a")), present(text("d"))]);
     let mut late = |offset, micros, kind, amount| {
         log.payload(
@@ -100,7 +100,7 @@ fn min_by_and_max_by_select_by_rank() {
     late(21, 3, "later", "7");
     assert_eq!(read_all(&mut log), [present(text("earlier")), present(text("later"))]);
     // An invalid rank or value is skipped and flagged.
-    log.says(30, r#""type":"g","amount":1e400"#);
+    log.event_with(30, r#""type":"g","amount":1e400"#);
     let inexact = |value| FeatureReading { inexact_input: true, ..present(value) };
     assert_eq!(read_all(&mut log), [inexact(text("earlier")), inexact(text("later"))]);
 }
@@ -127,7 +127,7 @@ fn empty_window_yields_empty_lists_and_nulls() {
         All,
     ];
     let mut log = log(vip(), operators);
-    log.says(0, r#""vip":null"#);
+    log.event_with(0, r#""vip":null"#);
     let mut want = vec![texts([]); 5];
     want.extend([present(counts(&[], 0)), count(0)]);
     want.extend(vec![none(ValueStatus::NullValue); 6]);
@@ -142,22 +142,22 @@ fn operators_work_on_booleans() {
     let list = |truths: &[bool]| Value::List(truths.iter().copied().map(Value::Bool).collect());
     let of = |truth| Value::Bool(truth);
 
-    log.says(0, r#""vip":false"#);
+    log.event_with(0, r#""vip":false"#);
     let histogram = counts(&[(of(false), 1)], 0);
     let one = list(&[false]);
     let no = of(false);
     let want = [no.clone(), no.clone(), no.clone(), no.clone(), one.clone(), one, no.clone(), histogram, Value::Int(1)];
     assert_eq!(read_all(&mut log), want.map(present));
 
-    log.says(1, r#""vip":true"#);
-    log.says(2, r#""vip":null"#);
+    log.event_with(1, r#""vip":true"#);
+    log.event_with(2, r#""vip":null"#);
     let both = list(&[true, false]);
     // On a tie false comes first, because only 0 has the hash 0.
     let histogram = counts(&[(of(false), 1), (of(true), 1)], 0);
     let want = [of(true), no.clone(), no.clone(), of(true), both.clone(), both, no, histogram, Value::Int(2)];
     assert_eq!(read_all(&mut log), want.map(present));
 
-    log.says(3, r#""vip":true"#);
+    log.event_with(3, r#""vip":true"#);
     let want = counts(&[(of(true), 2), (of(false), 1)], 0);
     assert_eq!(read_all(&mut log)[6..8], [of(true), want].map(present));
 }
@@ -167,17 +167,17 @@ fn a_text_of_more_than_128_bytes_is_bad() {
     use Operator::{Count, FirstN, Histogram, Last, ModeShare};
     let mut log = log(kind(), [Count, FirstN(9), Histogram, ModeShare, Last]);
     // The second text has 64 characters.
-    let kept = ["x".repeat(128), "\u{e9}".repeat(64)];
-    log.says(0, &format!(r#""type":"{}""#, kept[0]));
-    log.says(1, &format!(r#""type":"{}""#, kept[1]));
-    let list = texts([kept[0].as_str(), kept[1].as_str()]);
+    let longest = ["x".repeat(128), "\u{e9}".repeat(64)];
+    log.event_with(0, &format!(r#""type":"{}""#, longest[0]));
+    log.event_with(1, &format!(r#""type":"{}""#, longest[1]));
+    let list = texts([longest[0].as_str(), longest[1].as_str()]);
     assert_eq!(read_all(&mut log)[..2], [count(2), list.clone()]);
-    log.says(2, &format!(r#""type":"{}""#, "x".repeat(129)));
-    log.says(3, &format!(r#""type":"{}""#, "\u{e9}".repeat(65)));
+    log.event_with(2, &format!(r#""type":"{}""#, "x".repeat(129)));
+    log.event_with(3, &format!(r#""type":"{}""#, "\u{e9}".repeat(65)));
     let readings = read_all(&mut log);
     let inexact = |reading: FeatureReading| FeatureReading { inexact_input: true, ..reading };
     assert_eq!(readings[..2], [count(2), list].map(inexact));
-    assert_eq!(readings[3..], [present(Value::Float(0.5)), present(text(&kept[1]))].map(inexact));
+    assert_eq!(readings[3..], [present(Value::Float(0.5)), present(text(&longest[1]))].map(inexact));
 }
 
 #[test]
@@ -201,7 +201,7 @@ fn equally_frequent_categories_are_ordered_by_hash() {
 
     // A bad number does not count towards any share.
     amounts(&mut log, 6, [500, 300, 300]);
-    log.says(9, r#""amount":1e400"#);
+    log.event_with(9, r#""amount":1e400"#);
     let each = [(300, 3), (500, 2), (100, 1), (400, 1), (600, 1), (200, 1)];
     let want = [
         present(cents(300)),
@@ -217,17 +217,17 @@ fn equally_frequent_categories_are_ordered_by_hash() {
 #[test]
 fn entropy_of_even_and_uneven_categories() {
     let mut log = log(kind(), [Operator::Entropy]);
-    let mut says = |micros: i64, kind: &str| {
-        log.says(micros, &format!(r#""type":"{kind}""#));
+    let mut entropy_after = |micros: i64, kind: &str| {
+        log.event_with(micros, &format!(r#""type":"{kind}""#));
         match read_all(&mut log)[0] {
             FeatureReading { value: Value::Float(entropy), status: ValueStatus::Present, .. } => entropy,
             ref other => panic!("{other:?}"),
         }
     };
-    assert_eq!([says(0, "a"), says(1, "a")].map(f64::to_bits), [0, 0], "no minus zero");
+    assert_eq!([entropy_after(0, "a"), entropy_after(1, "a")].map(f64::to_bits), [0, 0], "no minus zero");
     // ln 3 - 2/3 ln 2
-    assert!((says(2, "b") - 0.636_514_168_294_812_8).abs() < 1e-15);
-    assert_eq!(says(3, "b"), LN_2);
+    assert!((entropy_after(2, "b") - 0.636_514_168_294_812_8).abs() < 1e-15);
+    assert_eq!(entropy_after(3, "b"), LN_2);
 }
 
 #[test]
@@ -268,9 +268,9 @@ fn overflow_is_not_hidden_by_default_or_age() {
     let formulas = ["mode + 1", "coalesce(entropy, 3.0)"].map(|formula| read(formula, &names, false).unwrap());
     view.derived =
         formulas.into_iter().map(|formula| DerivedFeature { name: "derived".into(), formula, default: None }).collect();
-    let mut log = Log::new(plan);
+    let mut log = TestLog::new(plan);
     amounts(&mut log, 0, 0..65);
-    let mut at = |micros| log.read(0, &[100], "u", AsOf::At(noon(micros))).readings;
+    let mut at = |micros| log.read(0, &[100], "u", ReferenceAsOf::At(noon(micros))).readings;
     let null = overflow(Value::Null);
     let derived = [none(ValueStatus::Overflow), present(Value::Float(3.0))];
     let readings = at(100);
@@ -296,12 +296,12 @@ fn defaults_and_formulas_work_on_texts_and_booleans() {
     let formulas = formulas.map(|formula| read(formula, &names, false).unwrap());
     view.derived =
         formulas.into_iter().map(|formula| DerivedFeature { name: "derived".into(), formula, default: None }).collect();
-    let mut log = Log::new(plan);
-    log.says(0, r#""type":null,"vip":null"#);
+    let mut log = TestLog::new(plan);
+    log.event_with(0, r#""type":null,"vip":null"#);
     let defaults = [text("unknown"), Value::Bool(false), Value::Int(7), Value::Int(2), Value::Int(0)];
     let defaulted = |value| FeatureReading { status: ValueStatus::Defaulted, ..present(value) };
     assert_eq!(read_all(&mut log), defaults.map(defaulted));
-    log.says(1, r#""type":"b","vip":true"#);
+    log.event_with(1, r#""type":"b","vip":true"#);
     let values = [text("b"), Value::Bool(true), Value::Int(1), Value::Int(1), Value::Int(1)];
     assert_eq!(read_all(&mut log), values.map(present));
 }

@@ -7,12 +7,12 @@ use featuregrid_protocol::plan::{Measure, MeasureType, Operator, PercentileLevel
 use featuregrid_protocol::value::{FeatureReading, Value};
 
 use super::plans::{amount, kind, plan, rows, vip};
-use super::{AsOf, Log, count, noon, present, seconds};
+use super::{ReferenceAsOf, TestLog, count, noon, present, seconds};
 
 /// Percentiles of the amount in five minutes.
-fn log<const N: usize>(percents: [&str; N]) -> Log {
+fn log<const N: usize>(percents: [&str; N]) -> TestLog {
     let features = percents.map(|percent| (percentile(percent), 1, 300));
-    Log::new(plan(&[(0, &features)], vec![rows(), amount()]))
+    TestLog::new(plan(&[(0, &features)], vec![rows(), amount()]))
 }
 
 fn percentile(percent: &str) -> Operator {
@@ -20,8 +20,8 @@ fn percentile(percent: &str) -> Operator {
 }
 
 /// Reads at the end of the log, in hundredths.
-fn read_all(log: &mut Log) -> Vec<i128> {
-    let readings = log.read(0, &[1_000_000], "u", AsOf::At(noon(seconds(1)))).readings;
+fn read_all(log: &mut TestLog) -> Vec<i128> {
+    let readings = log.read(0, &[1_000_000], "u", ReferenceAsOf::At(noon(seconds(1)))).readings;
     let value = |reading: &FeatureReading| match reading.value {
         Value::Decimal { unscaled, scale: 2 } => unscaled,
         ref other => panic!("{other}"),
@@ -30,9 +30,9 @@ fn read_all(log: &mut Log) -> Vec<i128> {
 }
 
 /// An event for each of these hundredths, a microsecond apart.
-fn amounts(log: &mut Log, from: i64, hundredths: impl IntoIterator<Item = i64>) {
+fn amounts(log: &mut TestLog, from: i64, hundredths: impl IntoIterator<Item = i64>) {
     for (micros, hundredths) in (from..).zip(hundredths) {
-        log.says(micros, &format!(r#""amount":{hundredths}e-2"#));
+        log.event_with(micros, &format!(r#""amount":{hundredths}e-2"#));
     }
 }
 
@@ -87,10 +87,10 @@ fn the_ends_of_the_range() {
 #[test]
 fn buckets_are_those_of_the_window() {
     let list = [(percentile("99.9"), 1, 300), (percentile("99.9"), 1, 0), (Operator::Median, 1, 300)];
-    let mut log = Log::new(plan(&[(0, &list)], vec![rows(), amount()]));
+    let mut log = TestLog::new(plan(&[(0, &list)], vec![rows(), amount()]));
     amounts(&mut log, 0, [256]);
     amounts(&mut log, seconds(400), (1..256).chain([257]));
-    let readings = log.read(0, &[u64::MAX], "u", AsOf::At(noon(seconds(401)))).readings;
+    let readings = log.read(0, &[u64::MAX], "u", ReferenceAsOf::At(noon(seconds(401)))).readings;
     let cents = |unscaled| present(Value::Decimal { unscaled, scale: 2 });
     assert_eq!(readings, [cents(257), cents(256), cents(128)]);
 }
@@ -98,10 +98,10 @@ fn buckets_are_those_of_the_window() {
 #[test]
 fn different_numbers_are_counted_to_128_and_then_estimated() {
     let list = [(Operator::DistinctCount, 1, 300), (Operator::Count, 1, 300)];
-    let mut log = Log::new(plan(&[(0, &list)], vec![rows(), amount()]));
+    let mut log = TestLog::new(plan(&[(0, &list)], vec![rows(), amount()]));
     let mut read = |micros, hundredths: std::ops::Range<i64>| {
         amounts(&mut log, micros, hundredths);
-        log.read(0, &[1_000_000], "u", AsOf::At(noon(seconds(1)))).readings
+        log.read(0, &[1_000_000], "u", ReferenceAsOf::At(noon(seconds(1)))).readings
     };
     assert_eq!(read(0, -128..0), [count(128), count(128)]);
     assert_eq!(read(128, -128..0), [count(128), count(256)]);
@@ -124,12 +124,12 @@ fn distinct_count_works_on_texts_and_booleans() {
         rank: None,
     };
     let list = [1, 2, 3].map(|column| (Operator::DistinctCount, column, 300));
-    let mut log = Log::new(plan(&[(0, &list)], vec![rows(), hash, vip(), kind()]));
+    let mut log = TestLog::new(plan(&[(0, &list)], vec![rows(), hash, vip(), kind()]));
     for (micros, rest) in
         (0..).zip([r#""a","vip":true"#, r#""b","vip":true"#, r#""a","vip":false"#, r#""","vip":null"#])
     {
-        log.says(micros, &format!(r#""type":{rest}"#));
+        log.event_with(micros, &format!(r#""type":{rest}"#));
     }
-    let readings = log.read(0, &[1000], "u", AsOf::At(noon(seconds(1)))).readings;
+    let readings = log.read(0, &[1000], "u", ReferenceAsOf::At(noon(seconds(1)))).readings;
     assert_eq!(readings, [count(3), count(2), count(3)]);
 }

@@ -5,11 +5,11 @@ use featuregrid_protocol::time::Span;
 use featuregrid_protocol::value::{EdgePrecision, FeatureReading, Value, ValueStatus};
 
 use super::plans::{amount, edge, is, plan, rows};
-use super::{Log, count, decimal, none, present, seconds};
+use super::{TestLog, count, decimal, none, present, seconds};
 
 #[test]
 fn event_enters_and_leaves_window() {
-    let mut log = Log::new(edge());
+    let mut log = TestLog::new(edge());
     log.event(0, 0, "u1", 0, "10");
     let five_minutes = seconds(300);
     assert_eq!(log.first("u1", 0), none(ValueStatus::NotFound));
@@ -25,11 +25,11 @@ fn event_enters_and_leaves_window() {
 
 #[test]
 fn ten_tenths_are_one() {
-    let mut log = Log::new(edge());
+    let mut log = TestLog::new(edge());
     for second in 0..10 {
         log.event(0, second as u64, "u2", seconds(second), "0.1");
     }
-    let answer = log.read(0, &[10], "u2", super::AsOf::At(super::noon(seconds(60))));
+    let answer = log.read(0, &[10], "u2", super::ReferenceAsOf::At(super::noon(seconds(60))));
     assert_eq!(answer.readings, [count(10), count(10), decimal(100)]);
 }
 
@@ -37,12 +37,12 @@ fn ten_tenths_are_one() {
 fn every_operator_over_half_even_amounts() {
     use Operator::{Count, Max, Mean, Min, Sum};
     let list = [Count, Sum, Mean, Min, Max].map(|operator| (operator, 1, 300));
-    let mut log = Log::new(plan(&[(0, &list)], vec![rows(), amount()]));
+    let mut log = TestLog::new(plan(&[(0, &list)], vec![rows(), amount()]));
     // 0.00, 0.02, 0.02, -1.00 and 12.50 in hundredths; null is not in the measure.
     for (offset, amount) in ["0.005", "0.015", "0.025", "-1", "\"12.50\"", "null"].iter().enumerate() {
         log.event(0, offset as u64, "u", offset as i64, amount);
     }
-    let answer = log.read(0, &[6], "u", super::AsOf::At(super::noon(100)));
+    let answer = log.read(0, &[6], "u", super::ReferenceAsOf::At(super::noon(100)));
     let mean = present(Value::Float(1154.0 / 500.0));
     assert_eq!(answer.readings, [count(5), decimal(1154), mean, decimal(-100), decimal(1250)]);
 }
@@ -59,9 +59,9 @@ fn with_shifted(mut plan: Plan, shift: WindowShift) -> Plan {
 #[test]
 fn the_event_that_triggers_a_read_is_left_out() {
     let counts = &[(Operator::Count, 0, 300), (Operator::Count, 0, 0)];
-    let mut log = Log::new(with_shifted(plan(&[(0, counts)], vec![rows()]), WindowShift::Current));
-    let read = |log: &mut Log, micros| {
-        let answer = log.read(0, &[1000], "u", super::AsOf::At(super::noon(micros)));
+    let mut log = TestLog::new(with_shifted(plan(&[(0, counts)], vec![rows()]), WindowShift::Current));
+    let read = |log: &mut TestLog, micros| {
+        let answer = log.read(0, &[1000], "u", super::ReferenceAsOf::At(super::noon(micros)));
         let values = answer.readings.iter().map(|reading| (reading.value.clone(), reading.status)).collect::<Vec<_>>();
         (answer.edge, values)
     };
@@ -88,14 +88,14 @@ fn the_event_that_triggers_a_read_is_left_out() {
 #[test]
 fn shifted_feature_is_out_of_range_at_oldest_time() {
     let counts = &[(Operator::Count, 0, 300)];
-    let mut log = Log::new(with_shifted(plan(&[(0, counts)], vec![rows()]), WindowShift::Current));
+    let mut log = TestLog::new(with_shifted(plan(&[(0, counts)], vec![rows()]), WindowShift::Current));
     log.event(0, 0, "u", 0, "1");
     log.event(0, 1, "u", seconds(699), "1");
     // The slack is five minutes.
     log.event(0, 2, "v", seconds(1000), "1");
     let last = 700;
-    let read = |log: &mut Log, micros| {
-        let answer = log.read(0, &[1000], "u", super::AsOf::At(super::noon(micros)));
+    let read = |log: &mut TestLog, micros| {
+        let answer = log.read(0, &[1000], "u", super::ReferenceAsOf::At(super::noon(micros)));
         answer.readings.iter().map(|reading| reading.status).collect::<Vec<_>>()
     };
     assert_eq!(read(&mut log, seconds(last) - 1), [ValueStatus::OutOfRange, ValueStatus::OutOfRange]);
@@ -110,10 +110,10 @@ fn offset_window_aligns_both_edges_to_hop() {
     // Five minutes, ten minutes ago, at a hop of five seconds.
     let ladder: &mut LadderPlan = &mut plan.views[0].ladders[0];
     ladder.levels = vec![LadderLevel { hop: Span(seconds(5)), span: Span(seconds(900)) }];
-    let mut log = Log::new(plan);
+    let mut log = TestLog::new(plan);
     log.event(0, 0, "u", seconds(2), "1");
     let mut at = |micros| {
-        let answer = log.read(0, &[1000], "u", super::AsOf::At(super::noon(micros)));
+        let answer = log.read(0, &[1000], "u", super::ReferenceAsOf::At(super::noon(micros)));
         answer.readings.iter().map(|reading| (reading.value.clone(), reading.status)).collect::<Vec<_>>()
     };
     let two =
@@ -130,26 +130,27 @@ fn offset_window_aligns_both_edges_to_hop() {
 fn null_and_bad_numbers_are_skipped() {
     use Operator::{Count, Max, Mean, Min, Sum};
     let list = [Count, Sum, Mean, Min, Max].map(|operator| (operator, 1, 300));
-    let mut log = Log::new(plan(&[(0, &list)], vec![rows(), amount()]));
+    let mut log = TestLog::new(plan(&[(0, &list)], vec![rows(), amount()]));
     log.event(0, 0, "u", 0, "null");
     let empty = none(ValueStatus::NullValue);
-    let answer = log.read(0, &[1], "u", super::AsOf::At(super::noon(10)));
+    let answer = log.read(0, &[1], "u", super::ReferenceAsOf::At(super::noon(10)));
     assert_eq!(answer.readings, [count(0), decimal(0), empty.clone(), empty.clone(), empty.clone()]);
 
     log.event(0, 1, "u", 1, "1e30");
     log.event(0, 2, "u", 2, "\"NaN\"");
     let inexact = |reading: FeatureReading| FeatureReading { inexact_input: true, ..reading };
-    let answer = log.read(0, &[3], "u", super::AsOf::At(super::noon(10)));
+    let answer = log.read(0, &[3], "u", super::ReferenceAsOf::At(super::noon(10)));
     assert_eq!(answer.readings, [count(0), decimal(0), empty.clone(), empty.clone(), empty.clone()].map(inexact));
 }
 
 #[test]
 fn lifetime_includes_expired_events() {
-    let mut log = Log::new(plan(&[(0, &[(Operator::Count, 0, 300), (Operator::Sum, 1, 0)])], vec![rows(), amount()]));
+    let mut log =
+        TestLog::new(plan(&[(0, &[(Operator::Count, 0, 300), (Operator::Sum, 1, 0)])], vec![rows(), amount()]));
     log.event(0, 0, "u", 0, "1.5");
     log.event(0, 1, "u", seconds(86_400), "2");
     log.event(0, 2, "v", seconds(172_800), "3");
-    let answer = log.read(0, &[3], "u", super::AsOf::At(super::noon(seconds(172_800))));
+    let answer = log.read(0, &[3], "u", super::ReferenceAsOf::At(super::noon(seconds(172_800))));
     assert_eq!(answer.readings, [count(0), decimal(350)]);
 }
 
@@ -159,13 +160,13 @@ fn a_feature_filter_takes_its_rows_only() {
     purchases.id = featuregrid_protocol::ids::ColumnId(7);
     purchases.filter = Some(is(2, "purchase"));
     let mut log =
-        Log::new(plan(&[(0, &[(Operator::Count, 1, 300), (Operator::Count, 0, 300)])], vec![rows(), purchases]));
+        TestLog::new(plan(&[(0, &[(Operator::Count, 1, 300), (Operator::Count, 0, 300)])], vec![rows(), purchases]));
     let ts = super::noon(0);
     for (offset, kind) in [r#""purchase""#, r#""view""#, "null"].iter().enumerate() {
         let payload = format!(r#"{{"user_id":"u","type":{kind},"ts":"{ts}"}}"#);
         log.payload(0, offset as u64, 0, &payload);
     }
-    assert_eq!(log.read(0, &[3], "u", super::AsOf::At(super::noon(1))).readings, [count(1), count(3)]);
+    assert_eq!(log.read(0, &[3], "u", super::ReferenceAsOf::At(super::noon(1))).readings, [count(1), count(3)]);
 }
 
 /// Counts over these windows, in a ladder with tiles of five minutes and an hour of them.
@@ -188,12 +189,12 @@ fn tumbling_windows_begin_and_end_on_multiples_of_their_length() {
     let span = Span(seconds(300));
     let complete = |ago: i64| Window::Complete { span, every: span, ago: Span(ago * span.0) };
     let windows = [Window::Tumbling { span }, complete(0), complete(1), complete(2)];
-    let mut log = Log::new(counts_over(&windows.map(|window| (window, WindowShift::Nothing))));
+    let mut log = TestLog::new(counts_over(&windows.map(|window| (window, WindowShift::Nothing))));
     for (offset, second) in [0, 299, 300, 301, 900].into_iter().enumerate() {
         log.event(0, offset as u64, "u", seconds(second), "1");
     }
     let mut at = |micros| {
-        let answer = log.read(0, &[1000], "u", super::AsOf::At(super::noon(micros)));
+        let answer = log.read(0, &[1000], "u", super::ReferenceAsOf::At(super::noon(micros)));
         answer.readings.iter().map(|reading| reading.value.clone()).collect::<Vec<_>>()
     };
     let four = |values: [i128; 4]| values.map(Value::Int).to_vec();
@@ -212,7 +213,7 @@ fn hopping_windows_complete_at_each_step() {
     let hopping =
         |ago| Window::Complete { span: Span(seconds(600)), every: Span(seconds(300)), ago: Span(seconds(ago)) };
     let back = WindowShift::Back(Span(seconds(299)));
-    let mut log = Log::new(counts_over(&[
+    let mut log = TestLog::new(counts_over(&[
         (hopping(0), WindowShift::Nothing),
         (hopping(0), back),
         (hopping(0), WindowShift::Current),
@@ -220,7 +221,7 @@ fn hopping_windows_complete_at_each_step() {
     log.event(0, 0, "u", seconds(1), "1");
     log.event(0, 1, "u", seconds(300), "1");
     let mut at = |micros| {
-        let answer = log.read(0, &[1000], "u", super::AsOf::At(super::noon(micros)));
+        let answer = log.read(0, &[1000], "u", super::ReferenceAsOf::At(super::noon(micros)));
         answer.readings.iter().map(|reading| reading.value.clone()).collect::<Vec<_>>()
     };
     let three = |values: [i128; 3]| values.map(Value::Int).to_vec();
@@ -238,7 +239,7 @@ fn hopping_windows_complete_at_each_step() {
 fn key_is_found_only_within_tumbling_window() {
     let mut plan = counts_over(&[(Window::Tumbling { span: Span(seconds(300)) }, WindowShift::Nothing)]);
     plan.views[0].ladders[0].levels[1].span = Span(0);
-    let mut log = Log::new(plan);
+    let mut log = TestLog::new(plan);
     log.event(0, 0, "u", seconds(1), "1");
     assert_eq!(log.first("u", seconds(1) + 1), count(1));
     assert_eq!(log.first("u", seconds(300) - 1), count(1));

@@ -6,7 +6,7 @@ use super::*;
 
 /// The value of a text over `a` (2.50), `n` (7), `m` (0.125), `t` ("Ab c"), `at` (a Saturday, 23:30 in UTC), `none` (a null
 /// number) and `bad`.
-fn value(text: &str) -> Value {
+fn value(text: &str) -> ReferenceValue {
     const INPUTS: [(&str, ValueType); 8] = [
         ("a", ValueType::Decimal(2)),
         ("n", ValueType::Int),
@@ -18,14 +18,14 @@ fn value(text: &str) -> Value {
         ("ok", ValueType::Bool),
     ];
     let values = [
-        Value::Number(250),
-        Value::Number(7),
-        Value::Float(0.125),
-        Value::Text("Ab c".to_owned()),
-        Value::Timestamp(Timestamp(1_767_483_000_000_000)),
-        Value::Null,
-        Value::Bad,
-        Value::Bool(true),
+        ReferenceValue::Number(250),
+        ReferenceValue::Number(7),
+        ReferenceValue::Float(0.125),
+        ReferenceValue::Text("Ab c".to_owned()),
+        ReferenceValue::Timestamp(Timestamp(1_767_483_000_000_000)),
+        ReferenceValue::Null,
+        ReferenceValue::Bad,
+        ReferenceValue::Bool(true),
     ];
     let expression = read(text, &INPUTS, true).unwrap_or_else(|mistakes| panic!("{mistakes}"));
     evaluate(&expression, &|at, _| values[at].clone(), Timestamp(0))
@@ -33,7 +33,7 @@ fn value(text: &str) -> Value {
 
 #[test]
 fn every_function_by_hand() {
-    use Value::{Bad, Bool, Float, Null, Number};
+    use ReferenceValue::{Bad, Bool, Float, Null, Number};
     for (text, want) in [
         ("a + 1.005", Number(3505)),
         ("a - n", Number(-450)),
@@ -75,11 +75,11 @@ fn every_function_by_hand() {
         ("n in [1, 7.5]", Bool(false)),
         ("none in [1]", Null),
         ("t == 'Ab c' && t < 'a'", Bool(true)),
-        ("lower(t) + upper('é' + t)", Value::Text("ab céAB C".to_owned())),
+        ("lower(t) + upper('é' + t)", ReferenceValue::Text("ab céAB C".to_owned())),
         ("size('é' + trim(' x '))", Number(2)),
         ("t.contains('b ') && t.startsWith('A') && t.ends_with('c')", Bool(true)),
         ("t.matches('^[A-Z]')", Bool(true)),
-        ("text(a)", Value::Text("2.5".to_owned())),
+        ("text(a)", ReferenceValue::Text("2.5".to_owned())),
         ("int('12.5') + int('x')", Bad),
         ("decimal('12.505', 2)", Number(1250)),
         ("hour_of_day(at)", Number(23)),

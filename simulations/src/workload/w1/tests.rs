@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use featuregrid_oracle::{Oracle, Record};
+use featuregrid_oracle::{ReferenceModel, ReferenceRecord};
 use featuregrid_protocol::definition;
 use featuregrid_protocol::ids::{ControlIndex, Offset};
 use featuregrid_protocol::plan::Plan;
@@ -16,7 +16,7 @@ fn plan() -> Plan {
 
 fn check(parameters: Parameters) -> Expected {
     let mut workload = W1::new(parameters);
-    let mut oracle = Oracle::new();
+    let mut oracle = ReferenceModel::new();
     let plan = plan();
     let view = plan.views[0].id;
     oracle.activate(ControlIndex(0), OffsetVector::default(), plan);
@@ -24,11 +24,11 @@ fn check(parameters: Parameters) -> Expected {
     for produced in workload.by_ref() {
         let offset = next.entry(produced.partition).or_default();
         let Produced { log_timestamp, payload, .. } = produced;
-        let record = Record { offset: *offset, log_timestamp, admit: false, payload };
+        let record = ReferenceRecord { offset: *offset, log_timestamp, admit: false, payload };
         oracle.push(produced.partition, record).unwrap();
         *offset += 1;
     }
-    let totals = oracle.cut(ControlIndex(0), &OffsetVector(next)).unwrap().totals();
+    let totals = oracle.state_at(ControlIndex(0), &OffsetVector(next)).unwrap().totals();
     let view = totals.views.get(&view).copied().unwrap_or_default();
     let expected = workload.expected();
     let judged = Expected {

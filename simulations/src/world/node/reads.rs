@@ -1,7 +1,7 @@
 //! The read path of a simulated node: answers from local replicas, waits for tokens, and forwards other reads.
 
 use featuregrid_actors::window;
-use featuregrid_oracle::AsOf;
+use featuregrid_oracle::ReferenceAsOf;
 use featuregrid_protocol::ids::NodeId;
 use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::time::{Span, Timestamp};
@@ -74,8 +74,8 @@ impl Node {
         }
         // "Now" is the clock of the node that answers.
         let (as_of, meant) = match read.as_of {
-            AsOf::At(at) => (window::AsOf::At(at), AsOf::At(at)),
-            AsOf::Now(_) => (window::AsOf::Now { clock: around.wall }, AsOf::Now(around.wall)),
+            ReferenceAsOf::At(at) => (window::AsOf::At(at), ReferenceAsOf::At(at)),
+            ReferenceAsOf::Now(_) => (window::AsOf::Now { clock: around.wall }, ReferenceAsOf::Now(around.wall)),
         };
         let Some(view) = shard.plan().views.iter().position(|view| view.name == read.view) else { return true };
         let Some(reading) = shard.read(view, &read.key, as_of) else { return true };

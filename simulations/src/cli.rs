@@ -15,7 +15,7 @@ use serde_json::json;
 use thiserror::Error;
 
 use crate::plan::RunPlan;
-use crate::report::{Adder, RunReport, Summary, Violation};
+use crate::report::{InvariantViolation, RunReport, SimSummary, SimSummaryBuilder};
 use crate::scenarios::{self, Scenario};
 use crate::windows::golden::{self, GoldenError};
 use crate::world;
@@ -184,7 +184,7 @@ fn run_plan(plan: &RunPlan, trace: Option<&mut String>) -> RunReport {
     run.unwrap_or_else(|cause| {
         let text = cause.downcast_ref::<String>().map(String::as_str);
         let found = text.or_else(|| cause.downcast_ref::<&str>().copied()).unwrap_or("no message").to_owned();
-        let violation = Some(Violation { invariant: "no_panic", at_ms: 0, found });
+        let violation = Some(InvariantViolation { invariant: "no_panic", at_ms: 0, found });
         RunReport { violation, ..RunReport::default() }
     })
 }
@@ -204,7 +204,7 @@ fn run_seeds(name: &str, how: &How, plant: Option<&str>, save: Option<&Path>) ->
     let of_seed = |seed| scenario.unwrap_or_else(|| scenarios::of_seed(seed));
     let seeds = how.seeds.unwrap_or((0, 100));
     let (runs, core_seconds) = parallel(seeds, how, |seed| run_plan(&(of_seed(seed).expand)(seed), None));
-    let mut adder = Adder::default();
+    let mut adder = SimSummaryBuilder::default();
     for (seed, run) in (seeds.0..).zip(&runs) {
         adder.add(run);
         if run.violation.is_some() {
@@ -261,7 +261,7 @@ fn replay(what: &str, seed: u64, trace: Option<&Path>, plant: Option<&str>) -> R
         write(path, lines.as_bytes())?;
     }
     describe(&plan, &run, plant);
-    let mut adder = Adder::default();
+    let mut adder = SimSummaryBuilder::default();
     adder.add(&run);
     print_summary(&adder.finish(0.0), Format::Json)?;
     Ok(run.violation.is_none())
@@ -360,7 +360,7 @@ fn choose(plant: Option<Plant>) -> Result<(), CliError> {
     plant.map_or(Ok(()), |_| Err(CliError::NoPlants))
 }
 
-fn print_summary(summary: &Summary, format: Format) -> Result<(), CliError> {
+fn print_summary(summary: &SimSummary, format: Format) -> Result<(), CliError> {
     if format == Format::Text {
         println!(
             "{} seeds, {} violations, {} rows lost, {} readings differ, {:.2} simulated hours",

@@ -13,19 +13,19 @@ pub struct RunPlan {
     pub scenario: String,
     /// The seed it was expanded from; also seeds the run's random streams.
     pub seed: u64,
-    pub cluster: Cluster,
-    pub workload: Workload,
+    pub cluster: ClusterPlan,
+    pub workload: WorkloadPlan,
     /// Length of the phase with faults, milliseconds.
     pub safety_ms: u32,
     /// Time to recover after that phase, milliseconds.
     pub liveness_ms: u32,
     /// In order of time.
-    pub faults: Vec<Fault>,
+    pub faults: Vec<ScheduledFault>,
 }
 
 /// Cluster size and node settings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Cluster {
+pub struct ClusterPlan {
     /// Nodes that start with the run.
     pub nodes: u32,
     /// Nodes that exist only once a fault starts them.
@@ -53,7 +53,7 @@ pub struct Cluster {
 
 /// The generated events and reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Workload {
+pub struct WorkloadPlan {
     /// Records appended per second, all partitions.
     pub events_per_s: u32,
     /// Reads per second, all nodes.
@@ -79,15 +79,15 @@ pub struct Workload {
 
 /// A fault or operation and its start time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Fault {
+pub struct ScheduledFault {
     pub at_ms: u32,
     #[serde(flatten)]
-    pub kind: FaultKind,
+    pub kind: SimFaultKind,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", tag = "fault")]
-pub enum FaultKind {
+pub enum SimFaultKind {
     /// The node dies, loses its memory, and starts again later.
     Crash { node: u32, for_ms: u32 },
     /// The node pauses and keeps its memory; messages to it are lost.
@@ -138,7 +138,7 @@ pub enum FaultKind {
     Quiet { for_ms: u32 },
 }
 
-impl FaultKind {
+impl SimFaultKind {
     /// The name in reports.
     #[must_use]
     pub fn name(&self) -> &'static str {

@@ -4,11 +4,11 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// One stream of numbers (SplitMix64).
 #[derive(Clone, Debug)]
-pub struct Random {
+pub struct RandomStream {
     state: u64,
 }
 
-impl Random {
+impl RandomStream {
     /// The root of a run's randomness.
     #[must_use]
     pub fn new(seed: u64) -> Self {
@@ -57,10 +57,10 @@ mod tests {
 
     #[test]
     fn streams_are_reproducible_and_independent() {
-        let root = Random::new(7);
+        let root = RandomStream::new(7);
         let mut net = root.fork("net");
         net.next();
-        assert_eq!(root.fork("store").next(), Random::new(7).fork("store").next());
+        assert_eq!(root.fork("store").next(), RandomStream::new(7).fork("store").next());
         assert_ne!(root.fork("store").next(), root.fork("net").next());
         assert!((0..1000).all(|_| net.below(3) < 3 && (-2..=2).contains(&net.between(-2, 2))));
     }

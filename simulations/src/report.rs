@@ -6,7 +6,7 @@ use serde::Serialize;
 
 /// The first invariant that broke, and when.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Violation {
+pub struct InvariantViolation {
     pub invariant: &'static str,
     /// Simulated milliseconds since the run began.
     pub at_ms: u64,
@@ -16,7 +16,7 @@ pub struct Violation {
 
 #[derive(Clone, Debug, Default)]
 pub struct RunReport {
-    pub violation: Option<Violation>,
+    pub violation: Option<InvariantViolation>,
     /// Rows that an owner's state lacks or has twice, as counted by the accounting.
     pub rows_lost: u64,
     /// Readings that differ from the reference implementation.
@@ -37,7 +37,7 @@ pub struct RunReport {
 
 /// Totals of many runs; the fields are the keys of `--report json`.
 #[derive(Clone, Debug, Default, Serialize)]
-pub struct Summary {
+pub struct SimSummary {
     /// Runs.
     pub seeds: u64,
     /// Runs in which an invariant broke.
@@ -47,10 +47,10 @@ pub struct Summary {
     pub simulated_hours: f64,
     /// Processor time of the runs, as wall time of busy threads.
     pub core_hours: f64,
-    pub density: Density,
+    pub density: ActivityRates,
     /// Faults begun, by kind.
     pub faults: BTreeMap<&'static str, u64>,
-    pub cas: Cas,
+    pub cas: CasOutcomes,
     /// Coverage counters, by name.
     pub marks: BTreeMap<&'static str, u64>,
     /// Hash over the runs' hashes in order of seed.
@@ -59,7 +59,7 @@ pub struct Summary {
 
 /// Conditional writes by outcome. In the last two cases the writer received no reply.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
-pub struct Cas {
+pub struct CasOutcomes {
     /// Applied.
     pub done: u64,
     /// 412: the precondition failed.
@@ -74,7 +74,7 @@ pub struct Cas {
 
 /// Activity per simulated time; low rates mean that a run was idle.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
-pub struct Density {
+pub struct ActivityRates {
     /// Records per second.
     pub events_per_s: f64,
     /// Compared reads per second.
@@ -87,15 +87,15 @@ pub struct Density {
 
 /// Adds runs up, in order of seed.
 #[derive(Debug, Default)]
-pub struct Adder {
-    summary: Summary,
+pub struct SimSummaryBuilder {
+    summary: SimSummary,
     simulated_ms: u64,
     events: u64,
     reads: u64,
     hash: u64,
 }
 
-impl Adder {
+impl SimSummaryBuilder {
     pub fn add(&mut self, run: &RunReport) {
         let summary = &mut self.summary;
         summary.seeds += 1;
@@ -115,19 +115,19 @@ impl Adder {
     }
 
     #[must_use]
-    pub fn finish(mut self, core_seconds: f64) -> Summary {
+    pub fn finish(mut self, core_seconds: f64) -> SimSummary {
         let hours = self.simulated_ms as f64 / 3_600_000.0;
         let per = |count: u64, time: f64| if time > 0.0 { (count as f64 / time * 100.0).round() / 100.0 } else { 0.0 };
         let mark = |name: &str| self.summary.marks.get(name).copied().unwrap_or(0);
         let moves = mark("owner_changes");
-        self.summary.cas = Cas {
+        self.summary.cas = CasOutcomes {
             done: mark("writes_done"),
             lost: mark("writes_lost"),
             conflict409: mark("conflict409"),
             unknown_applied: mark("unknown_applied"),
             unknown_lost: mark("unknown_lost"),
         };
-        self.summary.density = Density {
+        self.summary.density = ActivityRates {
             events_per_s: per(self.events, hours * 3_600.0),
             reads_per_s: per(self.reads, hours * 3_600.0),
             faults_per_h: per(self.summary.faults.values().sum(), hours),

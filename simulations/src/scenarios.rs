@@ -14,8 +14,8 @@ mod values;
 
 use featuregrid_protocol::mutations::Plant;
 
-use crate::plan::{Cluster, Fault, FaultKind, RunPlan, Workload};
-use crate::random::Random;
+use crate::plan::{ClusterPlan, RunPlan, ScheduledFault, SimFaultKind, WorkloadPlan};
+use crate::random::RandomStream;
 
 #[derive(Clone, Copy, Debug)]
 pub struct Scenario {
@@ -73,8 +73,8 @@ impl Draft {
     /// A fault-free cluster whose settings vary with the seed.
     #[must_use]
     pub fn new(scenario: &'static str, seed: u64) -> Self {
-        let mut random = Random::new(seed).fork(scenario).fork("shape");
-        let cluster = Cluster {
+        let mut random = RandomStream::new(seed).fork(scenario).fork("shape");
+        let cluster = ClusterPlan {
             nodes: random.between(3, 4) as u32,
             spare_nodes: 0,
             partitions: random.between(2, 4) as u32,
@@ -87,15 +87,15 @@ impl Draft {
             snapshot_ms: *random.pick(&[1_500, 4_000, 9_000]).unwrap_or(&4_000),
             suspect_ms: *random.pick(&[700, 1_500]).unwrap_or(&1_500),
         };
-        let workload = Workload {
+        let workload = WorkloadPlan {
             events_per_s: random.between(55, 120) as u32,
             reads_per_s: random.between(22, 40) as u32,
             keys: *random.pick(&[12, 60, 200]).unwrap_or(&60),
             disorder_ms: random.between(0, 1_400) as u32,
             odd: random.between(2, 25) as u32,
             holes: random.between(0, 120) as u32,
-            repeats: Random::new(seed).fork(scenario).fork("repeats").between(0, 40) as u32,
-            leaps: Random::new(seed).fork(scenario).fork("leaps").between(0, 2) as u32,
+            repeats: RandomStream::new(seed).fork(scenario).fork("repeats").between(0, 40) as u32,
+            leaps: RandomStream::new(seed).fork(scenario).fork("leaps").between(0, 2) as u32,
             spell_ms: 0,
         };
         let safety_ms = random.between(35_000, 60_000) as u32;
@@ -113,13 +113,13 @@ impl Draft {
 
     /// A stream for the scenario's own draws.
     #[must_use]
-    pub fn random(&self, consumer: &str) -> Random {
-        Random::new(self.plan.seed).fork(&self.plan.scenario).fork(consumer)
+    pub fn random(&self, consumer: &str) -> RandomStream {
+        RandomStream::new(self.plan.seed).fork(&self.plan.scenario).fork(consumer)
     }
 
     /// Adds a fault.
-    pub fn at(&mut self, at_ms: u32, kind: FaultKind) {
-        self.plan.faults.push(Fault { at_ms, kind });
+    pub fn at(&mut self, at_ms: u32, kind: SimFaultKind) {
+        self.plan.faults.push(ScheduledFault { at_ms, kind });
     }
 
     /// One more node that does not start with the run.

@@ -18,7 +18,7 @@ use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::value::{EdgePrecision, FeatureReading, ValueStatus};
 use featuregrid_protocol::{definition, key};
 
-use crate::random::Random;
+use crate::random::RandomStream;
 
 pub const DEFINITIONS: &str = include_str!("served/definitions.yaml");
 
@@ -112,7 +112,7 @@ impl Served {
 /// The built-in definitions do not compile.
 pub fn run(seed: u64) -> Result<Served, DefinitionErrors> {
     let plan = Arc::new(definition::compile(DEFINITIONS, "served", None, ControlIndex(0))?);
-    let root = Random::new(seed);
+    let root = RandomStream::new(seed);
     let mut producer = Producer::new(root.fork("producer"));
     let mut node = Node::new(Arc::clone(&plan));
     let mut pace = root.fork("pace");
@@ -175,21 +175,21 @@ fn key_of(view: &str, plan: &Plan, asked: &Asked) -> Vec<u8> {
 }
 
 /// Draws a user from a skewed distribution.
-fn user(random: &mut Random) -> u64 {
+fn user(random: &mut RandomStream) -> u64 {
     let among = 1 + random.below(USERS);
     random.below(among)
 }
 
 /// Appends records: most on time, some out of order, late or duplicated.
 struct Producer {
-    random: Random,
+    random: RandomStream,
     clock: Timestamp,
     next: [Offset; PARTITIONS as usize],
     log: Vec<Recorded>,
 }
 
 impl Producer {
-    fn new(random: Random) -> Self {
+    fn new(random: RandomStream) -> Self {
         Self { random, clock: START, next: [0; PARTITIONS as usize], log: Vec::new() }
     }
 
@@ -215,7 +215,7 @@ impl Producer {
     }
 }
 
-fn payload(random: &mut Random, user: u64, clock: Timestamp) -> Vec<u8> {
+fn payload(random: &mut RandomStream, user: u64, clock: Timestamp) -> Vec<u8> {
     let back = [100_000, 2_000_000, 28_000_000, 90_000_000][[0, 0, 0, 1, 1, 1, 1, 2, 2, 3][random.below(10) as usize]];
     let ts = clock - Span(random.between(0, back));
     let kind = ["purchase", "purchase", "purchase", "view", "refund"][random.below(5) as usize];

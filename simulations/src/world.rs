@@ -45,7 +45,7 @@ use crate::environment::net::SimNet;
 use crate::environment::store::{SimStore, WriteClass};
 use crate::invariants::Fact;
 use crate::plan::RunPlan;
-use crate::random::Random;
+use crate::random::RandomStream;
 use crate::report::RunReport;
 
 /// The wall clock's time when a run begins: 2026-01-01T00:00:00Z.
@@ -126,7 +126,7 @@ struct Machine {
 struct World<'p, 't> {
     plan: &'p RunPlan,
     heap: Heap<Event>,
-    random: Random,
+    random: RandomStream,
     log: SimLog,
     store: SimStore,
     net: SimNet,
@@ -157,7 +157,7 @@ struct World<'p, 't> {
 
 impl<'p, 't> World<'p, 't> {
     fn new(plan: &'p RunPlan, trace: Option<&'t mut String>) -> Self {
-        let root = Random::new(plan.seed).fork(&plan.scenario);
+        let root = RandomStream::new(plan.seed).fork(&plan.scenario);
         let mut topic = TopicId::default();
         topic.0[..8].copy_from_slice(&root.fork("topic").next().to_le_bytes());
         let cluster = &plan.cluster;
@@ -296,7 +296,8 @@ impl<'p, 't> World<'p, 't> {
         let v0 =
             OffsetVector(self.log.partitions().iter().map(|(partition, log)| (*partition, log.earliest())).collect());
         let genesis = ControlChange::Genesis { ranges: self.plan.cluster.ranges, v0, definitions: TEXTS[0].to_owned() };
-        let stream = Random::new(self.plan.seed).fork(&self.plan.scenario).fork(&format!("node {node} {process}"));
+        let stream =
+            RandomStream::new(self.plan.seed).fork(&self.plan.scenario).fork(&format!("node {node} {process}"));
         machine.node = Some(Node::new(node, stream, genesis, &self.plan.cluster));
         self.watch.note(now, node.0, "start", process, String::new);
         self.heap.push(now, Event::Turn { node, process });

@@ -4,7 +4,7 @@ use featuregrid_protocol::ids::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::heap::Micros;
-use crate::random::Random;
+use crate::random::RandomStream;
 
 /// The message classes that scenario rules can match.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -82,7 +82,7 @@ pub struct Cut {
 
 #[derive(Debug)]
 pub struct SimNet {
-    random: Random,
+    random: RandomStream,
     weather: NetWeather,
     cuts: Vec<Cut>,
     rules: Vec<(usize, NetRule)>,
@@ -93,7 +93,7 @@ pub struct SimNet {
 impl SimNet {
     /// A network without faults.
     #[must_use]
-    pub fn new(random: Random) -> Self {
+    pub fn new(random: RandomStream) -> Self {
         Self { random, weather: NetWeather::default(), cuts: Vec::new(), rules: Vec::new(), sent: 0, lost: 0 }
     }
 
@@ -195,7 +195,7 @@ mod tests {
 
     #[test]
     fn cuts_are_one_way_and_rules_count() {
-        let mut net = SimNet::new(Random::new(1));
+        let mut net = SimNet::new(RandomStream::new(1));
         let a = NodeId(0);
         let b = NodeId(1);
         net.cut(Cut { from: a, to: b });

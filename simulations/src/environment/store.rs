@@ -15,7 +15,7 @@ use featuregrid_protocol::manifest::Manifest;
 use serde::{Deserialize, Serialize};
 
 use super::heap::Micros;
-use crate::random::Random;
+use crate::random::RandomStream;
 
 /// The write classes that scenario rules can match.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -105,9 +105,9 @@ pub enum Says {
 
 #[derive(Debug)]
 pub struct SimStore {
-    random: Random,
+    random: RandomStream,
     /// Which unknown outcomes are quick errors.
-    errors: Random,
+    errors: RandomStream,
     objects: InMemoryObjects,
     weather: StoreWeather,
     rules: Vec<(usize, StoreRule)>,
@@ -118,7 +118,7 @@ pub struct SimStore {
 impl SimStore {
     /// An empty store without faults.
     #[must_use]
-    pub fn new(random: Random) -> Self {
+    pub fn new(random: RandomStream) -> Self {
         Self {
             errors: random.fork("errors"),
             random,
@@ -199,7 +199,7 @@ impl SimStore {
                 };
             }
             // A broken connection leaves the outcome unknown like a timeout, but fails sooner.
-            let broken = |fate: Fate, errors: &mut Random| Fate {
+            let broken = |fate: Fate, errors: &mut RandomStream| Fate {
                 answers: if errors.chance(500) { usual + back } else { fate.answers },
                 ..fate
             };

@@ -5,7 +5,7 @@ use featuregrid_protocol::mutations::Plant;
 use super::{Draft, Scenario};
 use crate::environment::net::{MessageClass, NetTreat};
 use crate::environment::store::{StoreTreat, WriteClass};
-use crate::plan::{FaultKind, RunPlan};
+use crate::plan::{RunPlan, SimFaultKind};
 
 /// One scenario per trace.
 pub(super) const ALL: &[Scenario] = &[
@@ -69,7 +69,7 @@ fn b1(seed: u64) -> RunPlan {
     let mut draft = Draft::script("b1_decision_lands_late", seed, [0, 1, 2, 0], [0, 1]);
     let apply = draft.about(8_000, "apply");
     draft.write(apply, Some(0), WriteClass::Decision, 8, StoreTreat::UnknownLandsMs(2_100));
-    draft.at(apply, FaultKind::Apply { node: 0 });
+    draft.at(apply, SimFaultKind::Apply { node: 0 });
     draft.finish()
 }
 
@@ -78,7 +78,7 @@ fn b2(seed: u64) -> RunPlan {
     draft.plan().workload.events_per_s = 120;
     for step in 0..5 {
         let apply = draft.about(6_000 + 4_000 * step, "apply");
-        draft.at(apply, FaultKind::Apply { node: step % 3 });
+        draft.at(apply, SimFaultKind::Apply { node: step % 3 });
     }
     draft.finish()
 }
@@ -89,11 +89,11 @@ fn b3(seed: u64) -> RunPlan {
     let mut draft = Draft::script("b3_zombie_reader", seed, [0, 1, 0, 1], [2, 2]);
     draft.plan().cluster.standbys = 0;
     draft.plan().cluster.turn_ms = 10;
-    draft.at(8_000, FaultKind::Quiet { for_ms: 7_900 });
-    draft.at(9_000, FaultKind::Freeze { node: 2, for_ms: 7_000 });
-    draft.at(12_500, FaultKind::Apply { node: 0 });
+    draft.at(8_000, SimFaultKind::Quiet { for_ms: 7_900 });
+    draft.at(9_000, SimFaultKind::Freeze { node: 2, for_ms: 7_000 });
+    draft.at(12_500, SimFaultKind::Apply { node: 0 });
     for (node, partition) in [(0, 0), (0, 1), (1, 0), (1, 1)] {
-        draft.at(15_800, FaultKind::FetchStall { node, partition, for_ms: 600 });
+        draft.at(15_800, SimFaultKind::FetchStall { node, partition, for_ms: 600 });
     }
     draft.finish()
 }
@@ -104,8 +104,8 @@ fn b4(seed: u64) -> RunPlan {
     let joiner = draft.spare();
     let apply = draft.about(8_000, "apply");
     draft.from(apply - 100, 1_500, MessageClass::Report, 1, NetTreat::Drop);
-    draft.at(apply, FaultKind::Apply { node: 0 });
-    draft.at(apply + 150, FaultKind::Join { node: joiner });
+    draft.at(apply, SimFaultKind::Apply { node: 0 });
+    draft.at(apply + 150, SimFaultKind::Join { node: joiner });
     draft.finish()
 }
 
@@ -114,7 +114,7 @@ fn starve(draft: &mut Draft, at_ms: u32, for_ms: u32) {
     for node in [0, 2] {
         draft.to(at_ms, for_ms, MessageClass::Frame, node, NetTreat::Drop);
         for partition in [0, 1] {
-            draft.at(at_ms, FaultKind::FetchStall { node, partition, for_ms });
+            draft.at(at_ms, SimFaultKind::FetchStall { node, partition, for_ms });
         }
     }
 }
@@ -129,9 +129,9 @@ fn b5(seed: u64) -> RunPlan {
     let joiner = draft.spare();
     starve(&mut draft, 7_000, 11_500);
     let crash = draft.about(9_600, "crash");
-    draft.at(crash, FaultKind::Crash { node: 1, for_ms: 20_000 });
-    draft.at(crash + 6_000, FaultKind::Apply { node: 0 });
-    draft.at(crash + 7_200, FaultKind::Join { node: joiner });
+    draft.at(crash, SimFaultKind::Crash { node: 1, for_ms: 20_000 });
+    draft.at(crash + 6_000, SimFaultKind::Apply { node: 0 });
+    draft.at(crash + 7_200, SimFaultKind::Join { node: joiner });
     draft.finish()
 }
 
@@ -140,8 +140,8 @@ fn b6(seed: u64) -> RunPlan {
     let mut draft = Draft::script("b6_partition_after_report", seed, [0, 1, 2, 0], [0, 1]);
     let apply = draft.about(8_000, "apply");
     draft.from(apply - 100, 1_500, MessageClass::Report, 1, NetTreat::Drop);
-    draft.at(apply, FaultKind::Apply { node: 0 });
-    draft.at(apply + 200, FaultKind::AddPartition);
+    draft.at(apply, SimFaultKind::Apply { node: 0 });
+    draft.at(apply + 200, SimFaultKind::AddPartition);
     draft.finish()
 }
 
@@ -150,11 +150,11 @@ fn b6(seed: u64) -> RunPlan {
 fn b7(seed: u64) -> RunPlan {
     let mut draft = Draft::script("b7_leased_again", seed, [0, 1, 2, 0], [0, 1]);
     draft.plan().safety_ms = 30_000;
-    draft.at(7_000, FaultKind::StoreCut { node: 2, for_ms: 11_000 });
+    draft.at(7_000, SimFaultKind::StoreCut { node: 2, for_ms: 11_000 });
     draft.apart(7_000, 11_000, 2, 0);
     draft.apart(7_000, 11_000, 2, 1);
     let apply = draft.about(13_500, "apply");
-    draft.at(apply, FaultKind::Apply { node: 0 });
+    draft.at(apply, SimFaultKind::Apply { node: 0 });
     draft.finish()
 }
 
@@ -162,8 +162,8 @@ fn b8(seed: u64) -> RunPlan {
     let mut draft = Draft::script("b8_coordinator_dies", seed, [0, 1, 2, 1], [2, 1]);
     let apply = draft.about(8_000, "apply");
     draft.from(apply - 100, 1_500, MessageClass::Report, 1, NetTreat::Drop);
-    draft.at(apply, FaultKind::Apply { node: 0 });
-    draft.at(apply + 600, FaultKind::Crash { node: 0, for_ms: 4_000 });
+    draft.at(apply, SimFaultKind::Apply { node: 0 });
+    draft.at(apply + 600, SimFaultKind::Crash { node: 0, for_ms: 4_000 });
     draft.finish()
 }
 
@@ -175,8 +175,8 @@ fn b9(seed: u64) -> RunPlan {
     draft.plan().cluster.snapshot_ms = 9_000;
     starve(&mut draft, 7_000, 11_500);
     let apply = draft.about(9_000, "apply");
-    draft.at(apply, FaultKind::Apply { node: 0 });
-    draft.at(apply + 800, FaultKind::Crash { node: 1, for_ms: 20_000 });
-    draft.at(apply + 5_000, FaultKind::Apply { node: 2 });
+    draft.at(apply, SimFaultKind::Apply { node: 0 });
+    draft.at(apply + 800, SimFaultKind::Crash { node: 1, for_ms: 20_000 });
+    draft.at(apply + 5_000, SimFaultKind::Apply { node: 2 });
     draft.finish()
 }

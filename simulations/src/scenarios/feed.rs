@@ -4,7 +4,7 @@ use featuregrid_protocol::mutations::Plant;
 
 use super::{Draft, Scenario};
 use crate::environment::net::{MessageClass, NetTreat, NetWeather};
-use crate::plan::{FaultKind, RunPlan};
+use crate::plan::{RunPlan, SimFaultKind};
 
 /// One scenario per trace.
 pub(super) const ALL: &[Scenario] = &[
@@ -59,11 +59,11 @@ fn a1(seed: u64) -> RunPlan {
     draft.plan().cluster.standbys = 0;
     draft.plan().cluster.snapshot_ms = 4_000;
     let crash = draft.about(14_150, "crash");
-    draft.at(8_000, FaultKind::Quiet { for_ms: 6_000 });
+    draft.at(8_000, SimFaultKind::Quiet { for_ms: 6_000 });
     draft.to(13_950, crash - 13_950, MessageClass::Frame, 1, NetTreat::AgainMs(1_200));
-    draft.at(crash, FaultKind::Crash { node: 1, for_ms: 100 });
-    draft.at(crash, FaultKind::Move { range: 0, to: 2 });
-    draft.at(crash, FaultKind::Move { range: 1, to: 1 });
+    draft.at(crash, SimFaultKind::Crash { node: 1, for_ms: 100 });
+    draft.at(crash, SimFaultKind::Move { range: 0, to: 2 });
+    draft.at(crash, SimFaultKind::Move { range: 1, to: 1 });
     draft.to(crash, 1_800, MessageClass::Frame, 1, NetTreat::Drop);
     draft.finish()
 }
@@ -74,7 +74,7 @@ fn a2(seed: u64) -> RunPlan {
     draft.plan().cluster.standbys = 0;
     draft.plan().cluster.snapshot_ms = 1_500;
     let crash = draft.about(8_000, "crash");
-    draft.at(crash, FaultKind::Crash { node: 1, for_ms: 9_000 });
+    draft.at(crash, SimFaultKind::Crash { node: 1, for_ms: 9_000 });
     draft.finish()
 }
 
@@ -82,9 +82,9 @@ fn a3(seed: u64) -> RunPlan {
     let mut draft = Draft::script("a3_frame_of_an_old_set", seed, [0, 1, 2, 0], [0, 1]);
     draft.plan().cluster.standbys = 0;
     let weather = NetWeather { loss: 0, duplicate: 200, reorder: 400, delay_ms: 400 };
-    draft.at(4_000, FaultKind::Net { weather, for_ms: 20_000 });
+    draft.at(4_000, SimFaultKind::Net { weather, for_ms: 20_000 });
     for (step, range) in [0, 1, 2, 3, 0, 1].into_iter().enumerate() {
-        draft.at(5_000 + 3_000 * step as u32, FaultKind::Move { range, to: (range + 1 + step as u32) % 3 });
+        draft.at(5_000 + 3_000 * step as u32, SimFaultKind::Move { range, to: (range + 1 + step as u32) % 3 });
     }
     draft.finish()
 }
@@ -95,10 +95,10 @@ fn a4(seed: u64) -> RunPlan {
     draft.plan().cluster.snapshot_ms = 9_000;
     for step in 0..9 {
         let range = step % 4;
-        draft.at(7_000 + 2_000 * step, FaultKind::Move { range, to: (range + 2 + step / 4) % 3 });
+        draft.at(7_000 + 2_000 * step, SimFaultKind::Move { range, to: (range + 2 + step / 4) % 3 });
     }
     let crash = draft.about(12_000, "crash");
-    draft.at(crash, FaultKind::Crash { node: 2, for_ms: 2_000 });
+    draft.at(crash, SimFaultKind::Crash { node: 2, for_ms: 2_000 });
     draft.finish()
 }
 
@@ -107,8 +107,8 @@ fn a5(seed: u64) -> RunPlan {
     draft.plan().workload.odd = 30;
     for (step, node) in [1, 2, 0, 1].into_iter().enumerate() {
         let at = 6_000 + 4_000 * step as u32;
-        draft.at(at, FaultKind::ReaderTo { partition: 0, node });
-        draft.at(at + 1_000, FaultKind::ReaderTo { partition: 1, node });
+        draft.at(at, SimFaultKind::ReaderTo { partition: 0, node });
+        draft.at(at + 1_000, SimFaultKind::ReaderTo { partition: 1, node });
     }
     draft.finish()
 }
@@ -117,7 +117,7 @@ fn a5(seed: u64) -> RunPlan {
 fn a6(seed: u64) -> RunPlan {
     let mut draft = Draft::script("a6_reader_believes_a_map", seed, [0, 1, 2, 0], [0, 1]);
     for (step, range) in [1, 2, 3].into_iter().enumerate() {
-        draft.at(6_000 + 5_000 * step as u32, FaultKind::Move { range, to: (range + 1) % 3 });
+        draft.at(6_000 + 5_000 * step as u32, SimFaultKind::Move { range, to: (range + 1) % 3 });
     }
     draft.finish()
 }
@@ -125,6 +125,6 @@ fn a6(seed: u64) -> RunPlan {
 fn gaps(seed: u64) -> RunPlan {
     let mut draft = Draft::script("gaps_and_duplicates", seed, [0, 1, 2, 0], [0, 1]);
     let weather = NetWeather { loss: 150, duplicate: 150, reorder: 200, delay_ms: 200 };
-    draft.at(5_000, FaultKind::Net { weather, for_ms: 15_000 });
+    draft.at(5_000, SimFaultKind::Net { weather, for_ms: 15_000 });
     draft.finish()
 }

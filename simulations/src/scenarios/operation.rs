@@ -3,8 +3,8 @@
 
 use super::{Draft, Scenario};
 use crate::environment::store::{StoreRule, StoreTreat, WriteClass};
-use crate::plan::{FaultKind, RunPlan};
-use crate::random::Random;
+use crate::plan::{RunPlan, SimFaultKind};
+use crate::random::RandomStream;
 
 /// In order of increasing severity.
 pub(super) const ALL: &[Scenario] = &[
@@ -60,7 +60,7 @@ fn hot_key(seed: u64) -> RunPlan {
     for range in 0..draft.ranges() {
         let at = random.between(4_000, 30_000) as u32;
         let to = node(&draft, &mut random);
-        draft.at(at, FaultKind::Move { range, to });
+        draft.at(at, SimFaultKind::Move { range, to });
     }
     draft.finish()
 }
@@ -68,13 +68,13 @@ fn hot_key(seed: u64) -> RunPlan {
 fn live_reshard(seed: u64) -> RunPlan {
     let mut draft = Draft::new("live_reshard", seed);
     let joined = draft.spare();
-    draft.at(4_000, FaultKind::Join { node: joined });
+    draft.at(4_000, SimFaultKind::Join { node: joined });
     let mut random = draft.random("moves");
     for at in (6_000..draft.safety_ms() - 3_000).step_by(4_000) {
         let first = node(&draft, &mut random);
         for range in 0..draft.ranges() {
             let to = (first + range) % (draft.nodes() + 1);
-            draft.at(at + range * 40, FaultKind::Move { range, to });
+            draft.at(at + range * 40, SimFaultKind::Move { range, to });
         }
     }
     draft.finish()
@@ -102,9 +102,9 @@ fn rolling_upgrade(seed: u64) -> RunPlan {
         drain(&mut draft, at, node);
         // Some nodes are stopped before the drain completes.
         let stops = at + random.between(500, 5_000) as u32;
-        draft.at(stops, FaultKind::Crash { node, for_ms: random.between(200, 2_500) as u32 });
+        draft.at(stops, SimFaultKind::Crash { node, for_ms: random.between(200, 2_500) as u32 });
         for range in (node..draft.ranges()).step_by(draft.nodes() as usize) {
-            draft.at(stops + 3_000, FaultKind::Move { range, to: node });
+            draft.at(stops + 3_000, SimFaultKind::Move { range, to: node });
         }
     }
     draft.finish()
@@ -117,16 +117,16 @@ fn crash_during_handoff(seed: u64) -> RunPlan {
         let from = node(&draft, &mut random);
         let range = random.below(u64::from(draft.ranges())) as u32;
         let to = (from + 1) % draft.nodes();
-        draft.at(at - 3_000, FaultKind::Move { range, to: from });
+        draft.at(at - 3_000, SimFaultKind::Move { range, to: from });
         // Delay the transfer so that a node can die during it.
         let class = if random.chance(500) { WriteClass::Release } else { WriteClass::Claim };
         let treat = if random.chance(500) { StoreTreat::DelayMs(900) } else { StoreTreat::UnknownLandsMs(900) };
         let rule = StoreRule { node: None, class, skip: 0, count: 2, treat };
-        draft.at(at, FaultKind::Write { rule, for_ms: 4_000 });
-        draft.at(at, FaultKind::Move { range, to });
+        draft.at(at, SimFaultKind::Write { rule, for_ms: 4_000 });
+        draft.at(at, SimFaultKind::Move { range, to });
         let dies = if random.chance(500) { from } else { to };
         let for_ms = random.between(200, 6_000) as u32;
-        draft.at(at + random.between(50, 1_500) as u32, FaultKind::Crash { node: dies, for_ms });
+        draft.at(at + random.between(50, 1_500) as u32, SimFaultKind::Crash { node: dies, for_ms });
     }
     draft.finish()
 }
@@ -139,14 +139,14 @@ fn asymmetric_partition(seed: u64) -> RunPlan {
     let is_deaf = random.chance(500);
     for other in (0..draft.nodes()).filter(|other| *other != lone) {
         let (from, to) = if is_deaf { (other, lone) } else { (lone, other) };
-        draft.at(5_000, FaultKind::Cut { from, to, for_ms: half - 6_000 });
+        draft.at(5_000, SimFaultKind::Cut { from, to, for_ms: half - 6_000 });
     }
     let from = lone;
     let to = (lone + 1) % draft.nodes();
     let mut at = half;
     while at < draft.safety_ms() - 2_000 {
         let for_ms = random.between(100, 1_200) as u32;
-        draft.at(at, FaultKind::Cut { from, to, for_ms });
+        draft.at(at, SimFaultKind::Cut { from, to, for_ms });
         at += for_ms + random.between(100, 1_200) as u32;
     }
     draft.finish()
@@ -165,10 +165,10 @@ fn split_brain(seed: u64) -> RunPlan {
     }
     for range in 0..draft.ranges() {
         let to = node(&draft, &mut random);
-        draft.at(at + random.between(0, 6_000) as u32, FaultKind::Move { range, to });
+        draft.at(at + random.between(0, 6_000) as u32, SimFaultKind::Move { range, to });
     }
     let asked = node(&draft, &mut random);
-    draft.at(at + 2_000, FaultKind::Apply { node: asked });
+    draft.at(at + 2_000, SimFaultKind::Apply { node: asked });
     draft.finish()
 }
 
@@ -176,10 +176,10 @@ fn split_brain(seed: u64) -> RunPlan {
 fn drain(draft: &mut Draft, at: u32, leaves: u32) {
     for range in 0..draft.ranges() {
         let to = (leaves + 1 + range % (draft.nodes() - 1)) % draft.nodes();
-        draft.at(at, FaultKind::Move { range, to });
+        draft.at(at, SimFaultKind::Move { range, to });
     }
 }
 
-fn node(draft: &Draft, random: &mut Random) -> u32 {
+fn node(draft: &Draft, random: &mut RandomStream) -> u32 {
     random.below(u64::from(draft.nodes())) as u32
 }

@@ -6,7 +6,7 @@ use super::script::ALWAYS;
 use super::{Draft, Scenario};
 use crate::environment::net::{MessageClass, NetTreat};
 use crate::environment::store::{StoreTreat, WriteClass};
-use crate::plan::{FaultKind, RunPlan};
+use crate::plan::{RunPlan, SimFaultKind};
 
 /// One scenario per trace.
 pub(super) const ALL: &[Scenario] = &[
@@ -84,8 +84,8 @@ fn c1(seed: u64) -> RunPlan {
     let at = draft.about(8_000, "move");
     // The move is cancelled before its outcome is known.
     for (range, from, to, at) in [(0, 0, 1, at), (2, 2, 0, at + 6_000)] {
-        draft.at(at, FaultKind::Move { range, to });
-        draft.at(at + 600, FaultKind::Move { range, to: from });
+        draft.at(at, SimFaultKind::Move { range, to });
+        draft.at(at + 600, SimFaultKind::Move { range, to: from });
     }
     draft.finish()
 }
@@ -105,8 +105,8 @@ fn c3(seed: u64) -> RunPlan {
     let mut draft = Draft::script("c3_first_delta", seed, [1, 1, 1, 1], [0, 2]);
     draft.plan().cluster.snapshot_ms = 2_500;
     let crash = draft.about(9_000, "crash");
-    draft.at(crash, FaultKind::Crash { node: 1, for_ms: 14_000 });
-    draft.at(crash + 9_000, FaultKind::Crash { node: 0, for_ms: 3_000 });
+    draft.at(crash, SimFaultKind::Crash { node: 1, for_ms: 14_000 });
+    draft.at(crash + 9_000, SimFaultKind::Crash { node: 0, for_ms: 3_000 });
     draft.finish()
 }
 
@@ -114,10 +114,10 @@ fn c3(seed: u64) -> RunPlan {
 /// the durable offsets.
 fn quiet(name: &'static str, seed: u64) -> Draft {
     let mut draft = Draft::script(name, seed, [1, 1, 1, 1], [0, 2]);
-    (4..16).for_each(|range| draft.at(0, FaultKind::Move { range, to: 1 }));
+    (4..16).for_each(|range| draft.at(0, SimFaultKind::Move { range, to: 1 }));
     let plan = draft.plan();
     (plan.cluster.ranges, plan.cluster.snapshot_ms, plan.workload.spell_ms) = (16, 400, 3_000);
-    draft.at(5_000, FaultKind::ShortRetention { for_ms: ALWAYS });
+    draft.at(5_000, SimFaultKind::ShortRetention { for_ms: ALWAYS });
     draft
 }
 
@@ -126,7 +126,7 @@ fn c4(seed: u64) -> RunPlan {
     let mut draft = quiet("c4_record_and_commit", seed);
     let apply = draft.about(8_000, "apply");
     draft.write(apply, None, WriteClass::Commit, 60, StoreTreat::UnknownLandsMs(1_700));
-    draft.at(apply, FaultKind::Apply { node: 0 });
+    draft.at(apply, SimFaultKind::Apply { node: 0 });
     draft.finish()
 }
 
@@ -136,14 +136,14 @@ fn c5(seed: u64) -> RunPlan {
     let mut draft = quiet("c5_record_until_the_fence", seed);
     let silence = draft.about(8_000, "silence");
     draft.from(silence, 12_000, MessageClass::Heartbeat, 1, NetTreat::Drop);
-    draft.at(silence + 4_000, FaultKind::Crash { node: 1, for_ms: 8_000 });
+    draft.at(silence + 4_000, SimFaultKind::Crash { node: 1, for_ms: 8_000 });
     draft.finish()
 }
 
 fn c6(seed: u64) -> RunPlan {
     let mut draft = quiet("c6_record_of_the_dead", seed);
     let crash = draft.about(11_000, "crash");
-    draft.at(crash, FaultKind::Crash { node: 1, for_ms: 8_000 });
+    draft.at(crash, SimFaultKind::Crash { node: 1, for_ms: 8_000 });
     draft.finish()
 }
 
@@ -155,7 +155,7 @@ fn c7(seed: u64) -> RunPlan {
         draft.to(7_000, 10_500, MessageClass::Frame, node, NetTreat::Drop);
     }
     let crash = draft.about(10_200, "crash");
-    draft.at(crash, FaultKind::Crash { node: 1, for_ms: 10_000 });
+    draft.at(crash, SimFaultKind::Crash { node: 1, for_ms: 10_000 });
     draft.finish()
 }
 
@@ -168,7 +168,7 @@ fn c8(seed: u64) -> RunPlan {
     for (round, begins) in [7_000, 17_000].into_iter().enumerate() {
         draft.from(begins, 7_000, MessageClass::Heartbeat, 1, NetTreat::Drop);
         let cut = begins + 1_500 + (seed as u32 * 97 + round as u32 * 211) % 700;
-        draft.at(cut, FaultKind::StoreCut { node: 1, for_ms: 5_000 });
+        draft.at(cut, SimFaultKind::StoreCut { node: 1, for_ms: 5_000 });
     }
     draft.finish()
 }
@@ -176,8 +176,8 @@ fn c8(seed: u64) -> RunPlan {
 fn c9(seed: u64) -> RunPlan {
     let mut draft = Draft::script("c9_restart_within_lease", seed, [0, 1, 2, 1], [0, 2]);
     let crash = draft.about(8_000, "crash");
-    draft.at(crash, FaultKind::Crash { node: 1, for_ms: 200 });
-    draft.at(crash + 8_000, FaultKind::Crash { node: 0, for_ms: 400 });
+    draft.at(crash, SimFaultKind::Crash { node: 1, for_ms: 200 });
+    draft.at(crash + 8_000, SimFaultKind::Crash { node: 0, for_ms: 400 });
     draft.finish()
 }
 
@@ -185,7 +185,7 @@ fn c9(seed: u64) -> RunPlan {
 fn rivals(seed: u64) -> RunPlan {
     let mut draft = Draft::script("rival_claims", seed, [1, 1, 1, 1], [0, 2]);
     let crash = draft.about(8_000, "crash");
-    draft.at(crash, FaultKind::Crash { node: 1, for_ms: 9_000 });
+    draft.at(crash, SimFaultKind::Crash { node: 1, for_ms: 9_000 });
     draft.apart(crash, 10_000, 0, 2);
     // Both claim at nearly the same moment; slow writes make the moments overlap.
     draft.write(crash, None, WriteClass::Claim, 200, StoreTreat::DelayMs(500));

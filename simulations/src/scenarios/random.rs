@@ -5,8 +5,8 @@ use super::script::ALWAYS;
 use super::{Draft, Scenario};
 use crate::environment::net::{MessageClass, NetRule, NetTreat, NetWeather};
 use crate::environment::store::{StoreRule, StoreTreat, StoreWeather, WriteClass};
-use crate::plan::{FaultKind, RunPlan};
-use crate::random::Random;
+use crate::plan::{RunPlan, SimFaultKind};
+use crate::random::RandomStream;
 
 /// Every random scenario, gentlest first.
 pub const ALL: &[Scenario] = &[
@@ -194,7 +194,7 @@ fn swarm_over(mut draft: Draft, always: &[Kind], sometimes: &[Kind]) -> RunPlan 
 }
 
 /// Schedules faults of one kind at random times.
-fn strew(draft: &mut Draft, random: &mut Random, kind: Kind) {
+fn strew(draft: &mut Draft, random: &mut RandomStream, kind: Kind) {
     let times = match kind {
         Kind::Clocks | Kind::Join | Kind::LoneLeader | Kind::Sleeper | Kind::ShortRetention => 1,
         Kind::Outage => random.between(1, 2),
@@ -207,12 +207,12 @@ fn strew(draft: &mut Draft, random: &mut Random, kind: Kind) {
         let node = random.below(u64::from(draft.nodes())) as u32;
         let for_ms = random.between(300, 9_000) as u32;
         match kind {
-            Kind::Crash => draft.at(at, FaultKind::Crash { node, for_ms }),
-            Kind::Suspend => draft.at(at, FaultKind::Suspend { node, for_ms }),
-            Kind::Freeze => draft.at(at, FaultKind::Freeze { node, for_ms }),
+            Kind::Crash => draft.at(at, SimFaultKind::Crash { node, for_ms }),
+            Kind::Suspend => draft.at(at, SimFaultKind::Suspend { node, for_ms }),
+            Kind::Freeze => draft.at(at, SimFaultKind::Freeze { node, for_ms }),
             Kind::Clocks => {
                 for node in 0..draft.nodes() {
-                    draft.at(0, FaultKind::ClockRate { node, ppm: random.between(-50_000, 50_000) as i32 });
+                    draft.at(0, SimFaultKind::ClockRate { node, ppm: random.between(-50_000, 50_000) as i32 });
                 }
             }
             Kind::Weather => {
@@ -222,13 +222,13 @@ fn strew(draft: &mut Draft, random: &mut Random, kind: Kind) {
                     reorder: random.below(300) as u32,
                     delay_ms: random.between(1, 600) as u32,
                 };
-                draft.at(at, FaultKind::Net { weather, for_ms: for_ms * 2 });
+                draft.at(at, SimFaultKind::Net { weather, for_ms: for_ms * 2 });
             }
             Kind::Cut => {
                 let to = (node + 1 + random.below(u64::from(draft.nodes() - 1)) as u32) % draft.nodes();
-                draft.at(at, FaultKind::Cut { from: node, to, for_ms });
+                draft.at(at, SimFaultKind::Cut { from: node, to, for_ms });
                 if random.chance(500) {
-                    draft.at(at, FaultKind::Cut { from: to, to: node, for_ms });
+                    draft.at(at, SimFaultKind::Cut { from: to, to: node, for_ms });
                 }
             }
             Kind::Unknown => {
@@ -240,43 +240,43 @@ fn strew(draft: &mut Draft, random: &mut Random, kind: Kind) {
                     slow: random.below(400) as u32,
                     delay_ms: random.between(1, 1_200) as u32,
                 };
-                draft.at(at, FaultKind::Store { weather, for_ms: for_ms * 2 });
+                draft.at(at, SimFaultKind::Store { weather, for_ms: for_ms * 2 });
             }
             Kind::Outage => {
                 let weather = StoreWeather { outage: true, ..StoreWeather::default() };
-                draft.at(at, FaultKind::Store { weather, for_ms: for_ms.min(6_000) });
+                draft.at(at, SimFaultKind::Store { weather, for_ms: for_ms.min(6_000) });
             }
-            Kind::StoreCut => draft.at(at, FaultKind::StoreCut { node, for_ms }),
-            Kind::Quiet => draft.at(at, FaultKind::Quiet { for_ms: for_ms / 3 }),
-            Kind::Apply => draft.at(at, FaultKind::Apply { node }),
+            Kind::StoreCut => draft.at(at, SimFaultKind::StoreCut { node, for_ms }),
+            Kind::Quiet => draft.at(at, SimFaultKind::Quiet { for_ms: for_ms / 3 }),
+            Kind::Apply => draft.at(at, SimFaultKind::Apply { node }),
             Kind::Move => {
                 let range = random.below(u64::from(draft.ranges())) as u32;
-                draft.at(at, FaultKind::Move { range, to: node });
+                draft.at(at, SimFaultKind::Move { range, to: node });
                 if random.chance(400) {
                     // Change the target during the move.
                     let to = random.below(u64::from(draft.nodes())) as u32;
-                    draft.at(at + random.between(200, 1_500) as u32, FaultKind::Move { range, to });
+                    draft.at(at + random.between(200, 1_500) as u32, SimFaultKind::Move { range, to });
                 }
             }
             Kind::Join => {
                 let node = draft.spare();
-                draft.at(at, FaultKind::Join { node });
+                draft.at(at, SimFaultKind::Join { node });
             }
             Kind::Log => match random.below(4) {
-                0 => draft.at(at, FaultKind::AddPartition),
-                1 => draft.at(at, FaultKind::Retention),
-                2 => draft.at(at, FaultKind::LeaderChange { partition: random.below(2) as u32 }),
-                _ => draft.at(at, FaultKind::FetchStall { node, partition: random.below(2) as u32, for_ms }),
+                0 => draft.at(at, SimFaultKind::AddPartition),
+                1 => draft.at(at, SimFaultKind::Retention),
+                2 => draft.at(at, SimFaultKind::LeaderChange { partition: random.below(2) as u32 }),
+                _ => draft.at(at, SimFaultKind::FetchStall { node, partition: random.below(2) as u32, for_ms }),
             },
             Kind::Relapse => {
                 // Crash twice more, during recovery.
                 let mut crash = at;
                 for _ in 0..3 {
-                    draft.at(crash, FaultKind::Crash { node, for_ms: 50 });
+                    draft.at(crash, SimFaultKind::Crash { node, for_ms: 50 });
                     crash += 50 + random.between(1, 2_500) as u32;
                 }
             }
-            Kind::ShortRetention => draft.at(at / 2, FaultKind::ShortRetention { for_ms: ALWAYS }),
+            Kind::ShortRetention => draft.at(at / 2, SimFaultKind::ShortRetention { for_ms: ALWAYS }),
             Kind::LoneLeader => lone_leader(draft, random, node),
             Kind::Sleeper => sleeper(draft, random, node),
             Kind::Write => {
@@ -287,16 +287,16 @@ fn strew(draft: &mut Draft, random: &mut Random, kind: Kind) {
                     _ => StoreTreat::UnknownLandsMs(random.between(100, 3_000) as u32),
                 };
                 let rule = StoreRule { node: None, class, skip: 0, count: random.between(1, 4) as u32, treat };
-                draft.at(at, FaultKind::Write { rule, for_ms: 20_000 });
+                draft.at(at, SimFaultKind::Write { rule, for_ms: 20_000 });
             }
-            Kind::Readers => draft.at(at, FaultKind::ReaderTo { partition: random.below(2) as u32, node }),
+            Kind::Readers => draft.at(at, SimFaultKind::ReaderTo { partition: random.below(2) as u32, node }),
         }
     }
 }
 
 /// Only one node receives rows; it snapshots them and dies. Definitions change while the other nodes lag, and then its
 /// snapshots are restored.
-fn lone_leader(draft: &mut Draft, random: &mut Random, leader: u32) {
+fn lone_leader(draft: &mut Draft, random: &mut RandomStream, leader: u32) {
     let at = random.between(5_000, i64::from(draft.safety_ms()) - 16_000) as u32;
     let for_ms = random.between(8_000, 13_000) as u32;
     for node in (0..draft.nodes()).filter(|node| *node != leader) {
@@ -308,42 +308,42 @@ fn lone_leader(draft: &mut Draft, random: &mut Random, leader: u32) {
             count: u32::MAX,
             treat: NetTreat::Drop,
         };
-        draft.at(at, FaultKind::Message { rule, for_ms });
+        draft.at(at, SimFaultKind::Message { rule, for_ms });
         for partition in 0..draft.partitions() {
-            draft.at(at, FaultKind::FetchStall { node, partition, for_ms });
-            draft.at(at.saturating_sub(2_000), FaultKind::ReaderTo { partition, node: leader });
+            draft.at(at, SimFaultKind::FetchStall { node, partition, for_ms });
+            draft.at(at.saturating_sub(2_000), SimFaultKind::ReaderTo { partition, node: leader });
         }
     }
     let crash = at + random.between(1_500, 4_000) as u32;
-    draft.at(crash, FaultKind::Crash { node: leader, for_ms: random.between(500, 15_000) as u32 });
+    draft.at(crash, SimFaultKind::Crash { node: leader, for_ms: random.between(500, 15_000) as u32 });
     let other = (leader + 1) % draft.nodes();
-    draft.at(crash + random.between(4_500, 7_000) as u32, FaultKind::Apply { node: other });
+    draft.at(crash + random.between(4_500, 7_000) as u32, SimFaultKind::Apply { node: other });
     let late = crash + random.between(6_000, 9_500) as u32;
     if random.chance(500) {
-        draft.at(late, FaultKind::Crash { node: other, for_ms: 300 });
+        draft.at(late, SimFaultKind::Crash { node: other, for_ms: 300 });
     } else {
         let node = draft.spare();
-        draft.at(late, FaultKind::Join { node });
+        draft.at(late, SimFaultKind::Join { node });
     }
 }
 
 /// A reader is frozen while the log is idle and definitions change, and resumes when records arrive.
-fn sleeper(draft: &mut Draft, random: &mut Random, node: u32) {
+fn sleeper(draft: &mut Draft, random: &mut RandomStream, node: u32) {
     let at = random.between(5_000, i64::from(draft.safety_ms()) - 12_000) as u32;
     let sleep = random.between(6_000, 9_000) as u32;
     for partition in 0..draft.partitions() {
-        draft.at(at.saturating_sub(2_000), FaultKind::ReaderTo { partition, node });
+        draft.at(at.saturating_sub(2_000), SimFaultKind::ReaderTo { partition, node });
     }
     for range in 0..draft.ranges() {
         let to = (node + 1 + random.below(u64::from(draft.nodes() - 1)) as u32) % draft.nodes();
-        draft.at(at.saturating_sub(4_000), FaultKind::Move { range, to });
+        draft.at(at.saturating_sub(4_000), SimFaultKind::Move { range, to });
     }
-    draft.at(at.saturating_sub(800), FaultKind::Quiet { for_ms: sleep + 700 });
-    draft.at(at, FaultKind::Freeze { node, for_ms: sleep });
-    draft.at(at + random.between(2_800, 5_000) as u32, FaultKind::Apply { node: (node + 1) % draft.nodes() });
+    draft.at(at.saturating_sub(800), SimFaultKind::Quiet { for_ms: sleep + 700 });
+    draft.at(at, SimFaultKind::Freeze { node, for_ms: sleep });
+    draft.at(at + random.between(2_800, 5_000) as u32, SimFaultKind::Apply { node: (node + 1) % draft.nodes() });
     for other in (0..draft.nodes()).filter(|other| *other != node) {
         for partition in 0..draft.partitions() {
-            draft.at(at + sleep - 200, FaultKind::FetchStall { node: other, partition, for_ms: 600 });
+            draft.at(at + sleep - 200, SimFaultKind::FetchStall { node: other, partition, for_ms: 600 });
         }
     }
 }

@@ -3,7 +3,7 @@
 use super::Draft;
 use crate::environment::net::{MessageClass, NetRule, NetTreat};
 use crate::environment::store::{StoreRule, StoreTreat, WriteClass};
-use crate::plan::FaultKind;
+use crate::plan::SimFaultKind;
 
 /// A duration or count that exceeds any run.
 pub(super) const ALWAYS: u32 = 1_000_000;
@@ -22,10 +22,10 @@ impl Draft {
         let has_all = |node: u32| owners.iter().all(|owner| *owner == node);
         plan.cluster.weights = (0..3).map(|node| if has_all(node) { 1_000 } else { 1 }).collect();
         for (range, to) in (0..).zip(owners) {
-            draft.at(0, FaultKind::Move { range, to });
+            draft.at(0, SimFaultKind::Move { range, to });
         }
         for (partition, node) in (0..).zip(readers) {
-            draft.at(0, FaultKind::ReaderTo { partition, node });
+            draft.at(0, SimFaultKind::ReaderTo { partition, node });
         }
         draft
     }
@@ -50,19 +50,19 @@ impl Draft {
         treat: NetTreat,
     ) {
         let rule = NetRule { from, to, class: Some(class), skip: 0, count: ALWAYS, treat };
-        self.at(at_ms, FaultKind::Message { rule, for_ms });
+        self.at(at_ms, SimFaultKind::Message { rule, for_ms });
     }
 
     /// Injects a fault into the next `count` writes of a class.
     pub(super) fn write(&mut self, at_ms: u32, node: Option<u32>, class: WriteClass, count: u32, treat: StoreTreat) {
         let rule = StoreRule { node, class, skip: 0, count, treat };
-        self.at(at_ms, FaultKind::Write { rule, for_ms: ALWAYS });
+        self.at(at_ms, SimFaultKind::Write { rule, for_ms: ALWAYS });
     }
 
     /// Disconnects two nodes in both directions.
     pub(super) fn apart(&mut self, at_ms: u32, for_ms: u32, one: u32, other: u32) {
-        self.at(at_ms, FaultKind::Cut { from: one, to: other, for_ms });
-        self.at(at_ms, FaultKind::Cut { from: other, to: one, for_ms });
+        self.at(at_ms, SimFaultKind::Cut { from: one, to: other, for_ms });
+        self.at(at_ms, SimFaultKind::Cut { from: other, to: one, for_ms });
     }
 
     /// Adds up to 300 ms of seeded jitter.

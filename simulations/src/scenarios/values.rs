@@ -3,7 +3,7 @@
 use featuregrid_protocol::mutations::Plant;
 
 use super::{Draft, Scenario};
-use crate::plan::{FaultKind, RunPlan};
+use crate::plan::{RunPlan, SimFaultKind};
 
 /// One scenario per semantic rule.
 pub(super) const ALL: &[Scenario] = &[
@@ -87,7 +87,7 @@ fn snapshots(seed: u64) -> RunPlan {
     let mut draft = calm("frequent_snapshots", seed);
     draft.plan().cluster.snapshot_ms = 1_000;
     for (step, range) in [0, 1, 2].into_iter().enumerate() {
-        draft.at(7_000 + 5_000 * step as u32, FaultKind::Move { range, to: (range + 1) % 3 });
+        draft.at(7_000 + 5_000 * step as u32, SimFaultKind::Move { range, to: (range + 1) % 3 });
     }
     draft.finish()
 }
@@ -109,7 +109,7 @@ fn retries(seed: u64) -> RunPlan {
     (draft.plan().workload.repeats, draft.plan().workload.leaps) = (200, 20);
     draft.plan().workload.disorder_ms = 600;
     for (step, range) in [0, 1, 2].into_iter().enumerate() {
-        draft.at(7_000 + 5_000 * step as u32, FaultKind::Move { range, to: (range + 1) % 3 });
+        draft.at(7_000 + 5_000 * step as u32, SimFaultKind::Move { range, to: (range + 1) % 3 });
     }
     draft.finish()
 }

@@ -19,7 +19,7 @@ use super::plans;
 use super::product::{Fates, Product};
 use super::tally::{Counted, Tally};
 use super::trace::Trace;
-use crate::random::Random;
+use crate::random::RandomStream;
 
 /// Maximum number of records read before their rows are sent; more do not fit a frame.
 const WAITING_MAX: u64 = 200;
@@ -43,8 +43,8 @@ pub struct Difference {
 impl Case {
     /// The root of the case's random streams.
     #[must_use]
-    pub fn root(self) -> Random {
-        Random::new(self.seed).fork(&format!("case {}", self.number))
+    pub fn root(self) -> RandomStream {
+        RandomStream::new(self.seed).fork(&format!("case {}", self.number))
     }
 
     /// Runs the case and returns its trace hash and differences. Coverage is counted even if there are differences.
@@ -77,8 +77,8 @@ struct Run {
     product: Product,
     /// Index of the plan in force.
     index: usize,
-    reads: Random,
-    delivery: Random,
+    reads: RandomStream,
+    delivery: RandomStream,
     /// Records read but not yet sent, per partition.
     waiting: Vec<u64>,
     held: Option<usize>,
@@ -220,7 +220,7 @@ fn instant(
     cut: &ReferenceState<'_>,
     view: &ViewPlan,
     seen: &[Timestamp],
-    random: &mut Random,
+    random: &mut RandomStream,
 ) -> (&'static str, ReferenceAsOf) {
     let source = cut.plan().source_of(view);
     let t = cut.t_max(view.source);

@@ -28,7 +28,7 @@ use featuregrid_protocol::{definition, key};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use crate::random::Random;
+use crate::random::RandomStream;
 
 /// The definitions of newly written golden files.
 pub const DEFINITIONS: &str = include_str!("golden.yaml");
@@ -180,7 +180,7 @@ fn bytes_of(hex: &str) -> Option<Vec<u8>> {
 
 /// Records of two users with two devices each: most on time, some late, duplicated, malformed or simultaneous.
 fn records() -> Vec<Line> {
-    let mut random = Random::new(1);
+    let mut random = RandomStream::new(1);
     let mut next = [0u64; PARTITIONS as usize];
     let mut clock = START;
     let mut last = None;
@@ -206,7 +206,7 @@ fn records() -> Vec<Line> {
     (0..RECORDS).map(record).collect()
 }
 
-fn payload(random: &mut Random, user: u64, clock: Timestamp) -> Option<String> {
+fn payload(random: &mut RandomStream, user: u64, clock: Timestamp) -> Option<String> {
     let back = [0, 2_000_000, 500_000_000, 900_000_000][[0, 1, 1, 1, 1, 1, 2, 2, 2, 3][random.below(10) as usize]];
     // Whole seconds, so that some events share a timestamp.
     let ts = (clock - Span(random.between(0, back))).floor(Span::seconds(1));

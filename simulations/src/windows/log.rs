@@ -7,7 +7,7 @@ use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::{Span, Timestamp};
 
 use super::payloads::{Payloads, Variety};
-use crate::random::Random;
+use crate::random::RandomStream;
 
 /// Partitions of the first source; other sources have one.
 const PARTITIONS: u32 = 3;
@@ -86,7 +86,7 @@ impl Extent {
     };
 
     #[must_use]
-    pub fn draw(random: &mut Random) -> Self {
+    pub fn draw(random: &mut RandomStream) -> Self {
         if random.chance(80) {
             return Self { records: 1_500 + random.below(2_500), ..Self::MANY };
         }
@@ -122,7 +122,7 @@ pub fn partitions(plan: &Plan) -> Vec<PartitionId> {
 
 /// Generates records with clock jumps, offset gaps and payloads of every shape.
 #[must_use]
-pub fn steps(root: &Random, extent: &Extent, partitions: &[PartitionId]) -> Vec<Step> {
+pub fn steps(root: &RandomStream, extent: &Extent, partitions: &[PartitionId]) -> Vec<Step> {
     let mut random = root.fork("log");
     let mut holes = root.fork("holes");
     let mut lags = root.fork("lags");

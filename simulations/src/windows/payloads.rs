@@ -2,7 +2,7 @@
 
 use featuregrid_protocol::time::{Span, Timestamp};
 
-use crate::random::Random;
+use crate::random::RandomStream;
 
 const USERS: &[&str] = &[
     r#""ann""#,
@@ -104,7 +104,7 @@ const UNUSED: &[&str] = &[
 
 #[derive(Debug)]
 pub struct Payloads {
-    random: Random,
+    random: RandomStream,
     variety: Variety,
     /// How far behind the clock an event may lie.
     behind: Span,
@@ -122,7 +122,7 @@ pub enum Variety {
 
 impl Payloads {
     #[must_use]
-    pub fn new(random: Random, variety: Variety, behind: Span) -> Self {
+    pub fn new(random: RandomStream, variety: Variety, behind: Span) -> Self {
         Self { random, variety, behind, last: Timestamp::MIN }
     }
 
@@ -275,7 +275,7 @@ impl Payloads {
 }
 
 /// A time within one tick of a window edge.
-pub(super) fn beside_an_edge(ts: Timestamp, random: &mut Random) -> Timestamp {
+pub(super) fn beside_an_edge(ts: Timestamp, random: &mut RandomStream) -> Timestamp {
     const STEPS_MS: [i64; 9] = [500, 1_000, 5_000, 10_000, 20_000, 60_000, 900_000, 3_600_000, 86_400_000];
     let step = random.pick(&STEPS_MS).map_or(Span::TICK, |step| Span::millis(*step));
     ts.floor(step) + Span(random.between(-1, 1))

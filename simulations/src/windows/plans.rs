@@ -15,7 +15,7 @@ use featuregrid_protocol::request::TypedRequestValue;
 use featuregrid_protocol::time::{Span, Timestamp};
 
 use super::log::Extent;
-use crate::random::Random;
+use crate::random::RandomStream;
 
 /// A hop that aligns with the calendar units of every time zone.
 const QUARTER: Span = Span::seconds(900);
@@ -71,7 +71,7 @@ fn of_fields(text: &str) -> Expression {
 
 /// Three plans, each the successor of the one before, for a log of this extent.
 #[must_use]
-pub fn draw(random: &mut Random, extent: &Extent) -> Vec<Arc<Plan>> {
+pub fn draw(random: &mut RandomStream, extent: &Extent) -> Vec<Arc<Plan>> {
     let sources: Vec<SourcePlan> = (0..=random.below(2)).map(|at| source(at, extent, random)).collect();
     let mut views: Vec<ViewPlan> = Vec::new();
     let user = ("user", JoinKey::Field(0));
@@ -124,7 +124,7 @@ pub fn draw(random: &mut Random, extent: &Extent) -> Vec<Arc<Plan>> {
 }
 
 /// Sources share their fields and differ in their rules of time.
-fn source(at: u64, extent: &Extent, random: &mut Random) -> SourcePlan {
+fn source(at: u64, extent: &Extent, random: &mut RandomStream) -> SourcePlan {
     let allowed_lateness = lateness(Span::seconds(5 + at as i64), extent, random);
     SourcePlan {
         name: format!("source_{at}"),
@@ -147,7 +147,7 @@ fn source(at: u64, extent: &Extent, random: &mut Random) -> SourcePlan {
 }
 
 /// Draws an allowed lateness from `least` up to twice the longest window.
-fn lateness(least: Span, extent: &Extent, random: &mut Random) -> Span {
+fn lateness(least: Span, extent: &Extent, random: &mut RandomStream) -> Span {
     match random.below(3) {
         0 => least,
         _ if extent.behind <= least => least,
@@ -161,12 +161,12 @@ fn field(name: &str, path: &[&str], kind: Option<FieldKind>) -> FieldPlan {
 }
 
 /// One of the filters, or none.
-fn filter(random: &mut Random) -> Option<Expression> {
+fn filter(random: &mut RandomStream) -> Option<Expression> {
     random.pick(&FILTERS).filter(|_| random.chance(600)).map(|text| of_fields(text))
 }
 
 /// Adds measures, with ids derived from their expressions. Each is added to all existing ladders from `index` on.
-fn add_measures(view: &mut ViewPlan, index: ControlIndex, random: &mut Random) {
+fn add_measures(view: &mut ViewPlan, index: ControlIndex, random: &mut RandomStream) {
     for _ in 0..random.below(3) {
         let filter = filter(random);
         let value = match random.below(8) {
@@ -228,7 +228,7 @@ fn fits(operator: Operator, measure: &Measure) -> bool {
 }
 
 /// Every applicable operator without decay, with a random parameter if it takes one.
-fn operators<'m>(measure: &'m Measure, random: &'m mut Random) -> impl Iterator<Item = Operator> + 'm {
+fn operators<'m>(measure: &'m Measure, random: &'m mut RandomStream) -> impl Iterator<Item = Operator> + 'm {
     let fitting = Operator::ALL.into_iter().filter(|operator| fits(*operator, measure) && !operator.is_decayed());
     fitting.map(|operator| {
         let written = match operator.parameter() {
@@ -243,7 +243,7 @@ fn operators<'m>(measure: &'m Measure, random: &'m mut Random) -> impl Iterator<
 }
 
 /// Draws the aggregates of a column: all, or those that a few operators need.
-fn keeps(measure: &Measure, random: &mut Random) -> AccumulatorSet {
+fn keeps(measure: &Measure, random: &mut RandomStream) -> AccumulatorSet {
     let most = if random.chance(500) { 1000 } else { 400 };
     let needed: Vec<AccumulatorSet> =
         operators(measure, random).map(|operator| operator.accumulators(measure.items())).collect();
@@ -253,7 +253,7 @@ fn keeps(measure: &Measure, random: &mut Random) -> AccumulatorSet {
 }
 
 /// Draws decayed aggregates that the ladder supports for a measure.
-fn decayed(ladder: &LadderPlan, measure: &Measure, random: &mut Random) -> Option<AccumulatorSet> {
+fn decayed(ladder: &LadderPlan, measure: &Measure, random: &mut RandomStream) -> Option<AccumulatorSet> {
     let hops = ladder.levels.iter().flat_map(|level| (1..=3).map(move |times| Span(level.hop.0 * times)));
     let decays = hops.map(|half_life| ExponentialDecay { half_life });
     let able: Vec<ExponentialDecay> =
@@ -281,7 +281,7 @@ fn decayed(ladder: &LadderPlan, measure: &Measure, random: &mut Random) -> Optio
 }
 
 /// Adds columns as a new feature would, and drops aggregates as a removed feature would.
-fn change_columns(view: &mut ViewPlan, index: ControlIndex, random: &mut Random) {
+fn change_columns(view: &mut ViewPlan, index: ControlIndex, random: &mut RandomStream) {
     for ladder in &mut view.ladders {
         let measure = random.below(view.measures.len() as u64) as usize;
         let is_new = ladder.columns.iter().any(|column| column.measure == measure && column.since == index);
@@ -297,7 +297,7 @@ fn change_columns(view: &mut ViewPlan, index: ControlIndex, random: &mut Random)
     }
 }
 
-fn forget_a_measure(view: &mut ViewPlan, random: &mut Random) {
+fn forget_a_measure(view: &mut ViewPlan, random: &mut RandomStream) {
     let gone = random.below(view.measures.len() as u64) as usize;
     if gone == 0 {
         return;
@@ -309,7 +309,7 @@ fn forget_a_measure(view: &mut ViewPlan, random: &mut Random) {
     }
 }
 
-fn add_ladder(view: &mut ViewPlan, index: ControlIndex, extent: &Extent, random: &mut Random) {
+fn add_ladder(view: &mut ViewPlan, index: ControlIndex, extent: &Extent, random: &mut RandomStream) {
     let second = Span::seconds(1);
     let five = Span::seconds(5);
     let level = |hop, span| LadderLevel { hop, span: Span::seconds(span) };
@@ -341,7 +341,7 @@ fn add_ladder(view: &mut ViewPlan, index: ControlIndex, extent: &Extent, random:
 }
 
 /// Draws levels for windows of up to `longest`.
-fn levels_up_to(longest: Span, random: &mut Random) -> Vec<LadderLevel> {
+fn levels_up_to(longest: Span, random: &mut RandomStream) -> Vec<LadderLevel> {
     // Each hop divides the later ones, and the first few divide the rounding step of evaluation times.
     const HOPS_MS: [i64; 10] =
         [500, 1_000, 5_000, 10_000, 20_000, 60_000, 900_000, 1_800_000, 6 * 3_600_000, 86_400_000];
@@ -363,7 +363,7 @@ fn levels_up_to(longest: Span, random: &mut Random) -> Vec<LadderLevel> {
 }
 
 /// Declares a random subset of the request values, in random order.
-fn declare(view: &mut ViewPlan, random: &mut Random) {
+fn declare(view: &mut ViewPlan, random: &mut RandomStream) {
     view.request.clear();
     let mut left: Vec<(&str, FieldKind)> = SENT.to_vec();
     while !left.is_empty() && random.chance(800) {
@@ -373,7 +373,7 @@ fn declare(view: &mut ViewPlan, random: &mut Random) {
 }
 
 /// Adds a few derived features over earlier results and request values.
-fn derive(view: &mut ViewPlan, random: &mut Random) {
+fn derive(view: &mut ViewPlan, random: &mut RandomStream) {
     view.derived.clear();
     let mut names = Names::default();
     view.features.iter().for_each(|feature| names.add(answers(view, feature)));
@@ -401,7 +401,7 @@ fn derive(view: &mut ViewPlan, random: &mut Random) {
 }
 
 /// A number made of one request value.
-fn of_request(value: &RequestValue, random: &mut Random) -> String {
+fn of_request(value: &RequestValue, random: &mut RandomStream) -> String {
     let name = format!("request.{}", value.name);
     let chosen = random.below(2);
     match (value.kind, chosen) {
@@ -416,7 +416,7 @@ fn of_request(value: &RequestValue, random: &mut Random) -> String {
 }
 
 /// Draws the request values of one read, some of them null.
-pub fn send(view: &ViewPlan, random: &mut Random) -> Vec<TypedRequestValue> {
+pub fn send(view: &ViewPlan, random: &mut RandomStream) -> Vec<TypedRequestValue> {
     let value = |value: &RequestValue| match value.kind {
         _ if random.chance(200) => TypedRequestValue::Null,
         FieldKind::Number(_) => TypedRequestValue::Number(match random.below(3) {
@@ -465,8 +465,8 @@ impl Names {
         self.all.push((name, of));
     }
 
-    fn number(&self, depth: u64, random: &mut Random) -> String {
-        let part = |random: &mut Random| self.number(depth.saturating_sub(1), random);
+    fn number(&self, depth: u64, random: &mut RandomStream) -> String {
+        let part = |random: &mut RandomStream| self.number(depth.saturating_sub(1), random);
         match random.below(depth * 2 + 1) {
             0 => match (random.below(6), random.pick(&self.texts), random.pick(&self.numbers)) {
                 (0, Some(text), _) => format!("size({text})"),
@@ -483,8 +483,8 @@ impl Names {
         }
     }
 
-    fn truth(&self, depth: u64, random: &mut Random) -> String {
-        let part = |random: &mut Random| self.number(depth.saturating_sub(1), random);
+    fn truth(&self, depth: u64, random: &mut RandomStream) -> String {
+        let part = |random: &mut RandomStream| self.number(depth.saturating_sub(1), random);
         match (random.below(4), random.pick(&self.texts), random.pick(&self.truths)) {
             (0, Some(text), _) => format!("({text} < 'p')"),
             (1, Some(text), Some(truth)) => format!("({truth} || is_null({text}))"),
@@ -495,7 +495,7 @@ impl Names {
 }
 
 /// Adds a random subset of the supported operators for each column and window, some with a default.
-fn name_features(view: &mut ViewPlan, random: &mut Random) {
+fn name_features(view: &mut ViewPlan, random: &mut RandomStream) {
     view.features.clear();
     for (ladder, plan) in view.ladders.iter().enumerate() {
         for (column, kept) in plan.columns.iter().enumerate() {
@@ -551,7 +551,7 @@ fn name_features(view: &mut ViewPlan, random: &mut Random) {
 }
 
 /// Draws a default of the feature's result type. Lists and counts are never null and have none.
-fn default(answers: ResultType, random: &mut Random) -> Option<ConstantValue> {
+fn default(answers: ResultType, random: &mut RandomStream) -> Option<ConstantValue> {
     let ResultType::Scalar(of) = answers else { return None };
     let domain = match of {
         ValueType::Bool => return Some(ConstantValue::Bool(random.chance(500))),
@@ -566,7 +566,7 @@ fn default(answers: ResultType, random: &mut Random) -> Option<ConstantValue> {
 }
 
 /// Draws windows that a ladder supports, some without the current event and some with an offset.
-fn windows(plan: &LadderPlan, random: &mut Random) -> Vec<(Window, WindowShift)> {
+fn windows(plan: &LadderPlan, random: &mut RandomStream) -> Vec<(Window, WindowShift)> {
     let mut windows = Vec::new();
     for LadderLevel { hop, span } in plan.levels.iter().copied().filter(|level| level.span > Span(0)) {
         if plan.exact {
@@ -587,7 +587,7 @@ fn windows(plan: &LadderPlan, random: &mut Random) -> Vec<(Window, WindowShift)>
         windows.extend(shifts.into_iter().filter(|_| random.chance(400)));
     }
     for LadderLevel { hop, .. } in plan.levels.iter().copied() {
-        let hops = |random: &mut Random, most| Span(hop.0 * random.between(1, most));
+        let hops = |random: &mut RandomStream, most| Span(hop.0 * random.between(1, most));
         let every = hops(random, 3);
         let span = Span(every.0 * random.between(1, 4));
         let ago = Span(every.0 * random.between(0, 4));
@@ -638,7 +638,7 @@ fn windows(plan: &LadderPlan, random: &mut Random) -> Vec<(Window, WindowShift)>
 }
 
 /// Draws a calendar window in a random time zone.
-fn calendar(random: &mut Random) -> Window {
+fn calendar(random: &mut RandomStream) -> Window {
     const PLACES: [&str; 6] =
         ["UTC", "Europe/Berlin", "America/New_York", "Asia/Kolkata", "Asia/Kathmandu", "Pacific/Auckland"];
     let place = random.pick(&PLACES);

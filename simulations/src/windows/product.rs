@@ -15,7 +15,7 @@ use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::request::TypedRequestRow;
 use featuregrid_protocol::time::Timestamp;
 
-use crate::random::Random;
+use crate::random::RandomStream;
 
 #[derive(Debug)]
 pub struct Product {
@@ -137,7 +137,7 @@ impl Product {
     ///
     /// # Errors
     /// A snapshot is rejected, or the restored state encodes differently.
-    pub fn restore(&mut self, random: &mut Random) -> Result<(), String> {
+    pub fn restore(&mut self, random: &mut RandomStream) -> Result<(), String> {
         let all: Vec<RangeId> = self.ranges.iter().collect();
         let chosen = if random.chance(500) { all.clone() } else { random.pick(&all).copied().into_iter().collect() };
         let plan = Arc::clone(self.shard.shard().plan());

@@ -7,7 +7,7 @@ use super::even::{Even, Moment, Timeline};
 use super::text::{hex, instant};
 use super::zipf::Zipf;
 use super::{Expected, Produced, Records};
-use crate::random::Random;
+use crate::random::RandomStream;
 
 /// Room for the longest event.
 const BYTES: usize = 420;
@@ -45,14 +45,14 @@ pub struct Clicks {
     timeline: Timeline,
     users: Zipf,
     items: Zipf,
-    who: Random,
-    content: Random,
+    who: RandomStream,
+    content: RandomStream,
 }
 
 impl Clicks {
     #[must_use]
     pub fn new(even: Even) -> Self {
-        let root = Random::new(even.seed);
+        let root = RandomStream::new(even.seed);
         let timeline = Timeline::new(even, &root);
         let users = Zipf::new(timeline.keys());
         let items = Zipf::new(ITEMS);

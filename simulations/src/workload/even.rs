@@ -5,7 +5,7 @@ use featuregrid_protocol::partitioner;
 use featuregrid_protocol::time::{Span, Timestamp};
 
 use super::{Expected, Produced};
-use crate::random::Random;
+use crate::random::RandomStream;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Even {
@@ -29,7 +29,7 @@ pub struct Even {
 #[derive(Clone, Debug)]
 pub(super) struct Timeline {
     even: Even,
-    times: Random,
+    times: RandomStream,
     records: u64,
 }
 
@@ -41,7 +41,7 @@ pub(super) struct Moment {
 }
 
 impl Timeline {
-    pub(super) fn new(even: Even, root: &Random) -> Self {
+    pub(super) fn new(even: Even, root: &RandomStream) -> Self {
         Self { times: root.fork("time"), even, records: 0 }
     }
 

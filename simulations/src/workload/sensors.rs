@@ -5,7 +5,7 @@ use std::io::Write as _;
 use super::even::{Even, Moment, Timeline};
 use super::text::{hex, instant};
 use super::{Expected, Produced, Records};
-use crate::random::Random;
+use crate::random::RandomStream;
 
 /// Room for the longest reading.
 const BYTES: usize = 256;
@@ -17,14 +17,14 @@ const LOCATIONS: [&str; 6] = ["hall-1", "hall-2", "hall-3", "roof", "cellar", "y
 #[derive(Clone, Debug)]
 pub struct Sensors {
     timeline: Timeline,
-    sensors: Random,
-    content: Random,
+    sensors: RandomStream,
+    content: RandomStream,
 }
 
 impl Sensors {
     #[must_use]
     pub fn new(even: Even) -> Self {
-        let root = Random::new(even.seed);
+        let root = RandomStream::new(even.seed);
         Self { sensors: root.fork("sensor"), content: root.fork("content"), timeline: Timeline::new(even, &root) }
     }
 

@@ -11,7 +11,7 @@ use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::partitioner;
 use featuregrid_protocol::time::{Span, Timestamp};
 
-use crate::random::Random;
+use crate::random::RandomStream;
 
 use super::zipf::Zipf;
 use super::{Expected, Produced, Records};
@@ -73,10 +73,10 @@ impl Parameters {
 pub struct W1 {
     parameters: Parameters,
     users: Zipf,
-    user_stream: Random,
-    time_stream: Random,
-    fate_stream: Random,
-    content_stream: Random,
+    user_stream: RandomStream,
+    time_stream: RandomStream,
+    fate_stream: RandomStream,
+    content_stream: RandomStream,
     expected: Expected,
     /// Late records that were drawn but could not be placed in a partition yet.
     owed: u64,
@@ -94,7 +94,7 @@ enum Fate {
 impl W1 {
     #[must_use]
     pub fn new(parameters: Parameters) -> Self {
-        let root = Random::new(parameters.seed);
+        let root = RandomStream::new(parameters.seed);
         Self {
             users: Zipf::new(parameters.users),
             user_stream: root.fork("user"),

@@ -3,7 +3,7 @@
 //! For the exponent of W1 only additions, multiplications and divisions of floats are used, which are rounded alike
 //! everywhere; `powf` is not, so other exponents are for measurements alone.
 
-use crate::random::Random;
+use crate::random::RandomStream;
 
 /// Ranks `0..n`; rank r has a weight of (r + 1)^-s.
 #[derive(Clone, Debug)]
@@ -45,7 +45,7 @@ impl Zipf {
     }
 
     /// Draws a rank.
-    pub fn draw(&self, random: &mut Random) -> u32 {
+    pub fn draw(&self, random: &mut RandomStream) -> u32 {
         // The high half of the product is the slot, its low half a uniform remainder.
         let product = u128::from(random.next()) * self.slots.len() as u128;
         let slot = (product >> 64) as u32;
@@ -88,7 +88,7 @@ mod tests {
     #[test]
     fn ranks_are_drawn_by_their_weight() {
         let zipf = Zipf::new(100);
-        let mut random = Random::new(1);
+        let mut random = RandomStream::new(1);
         let mut drawn = [0u32; 100];
         for _ in 0..200_000 {
             drawn[zipf.draw(&mut random) as usize] += 1;

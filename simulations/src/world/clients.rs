@@ -11,14 +11,14 @@ use super::message::{Read, ReadAnswer};
 use super::{EPOCH, Event, Power, World};
 use crate::environment::heap::Micros;
 use crate::invariants::Fact;
-use crate::plan::Workload;
-use crate::random::Random;
+use crate::plan::WorkloadPlan;
+use crate::random::RandomStream;
 
 /// Clients, each with the token it saw last.
 #[derive(Debug)]
 pub struct Clients {
-    random: Random,
-    workload: Workload,
+    random: RandomStream,
+    workload: WorkloadPlan,
     tokens: Vec<OffsetVector>,
     reads: u64,
 }
@@ -26,7 +26,7 @@ pub struct Clients {
 impl Clients {
     /// A handful of clients that have read nothing yet.
     #[must_use]
-    pub fn new(random: Random, workload: Workload) -> Self {
+    pub fn new(random: RandomStream, workload: WorkloadPlan) -> Self {
         Self { random, workload, tokens: vec![OffsetVector::default(); 5], reads: 0 }
     }
 

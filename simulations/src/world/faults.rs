@@ -9,7 +9,7 @@ use crate::environment::heap::Micros;
 use crate::environment::net::{Cut, NetWeather};
 use crate::environment::store::StoreWeather;
 use crate::invariants::Fact;
-use crate::plan::FaultKind;
+use crate::plan::SimFaultKind;
 
 /// How long a log with short retention keeps records below the durable offsets.
 const FORGET_AFTER: Micros = 1_000_000;
@@ -22,79 +22,79 @@ impl World<'_, '_> {
         self.watch.note(now, 0, "fault", at as u64, || format!("{kind:?}"));
         let mut ends = None;
         match kind {
-            FaultKind::Crash { node, for_ms } => self.crash(NodeId(*node), i64::from(*for_ms) * 1_000),
-            FaultKind::Suspend { node, for_ms } => {
+            SimFaultKind::Crash { node, for_ms } => self.crash(NodeId(*node), i64::from(*for_ms) * 1_000),
+            SimFaultKind::Suspend { node, for_ms } => {
                 self.stand_still(NodeId(*node), Power::Suspended);
                 ends = Some(for_ms);
             }
-            FaultKind::Freeze { node, for_ms } => {
+            SimFaultKind::Freeze { node, for_ms } => {
                 self.stand_still(NodeId(*node), Power::Frozen);
                 ends = Some(for_ms);
             }
-            FaultKind::ClockRate { node, ppm } => {
+            SimFaultKind::ClockRate { node, ppm } => {
                 if let Some(machine) = self.machines.get_mut(*node as usize) {
                     machine.clock.set_rate(now, *ppm);
                 }
             }
-            FaultKind::Net { weather, for_ms } => {
+            SimFaultKind::Net { weather, for_ms } => {
                 self.net.set_weather(*weather);
                 ends = Some(for_ms);
             }
-            FaultKind::Cut { from, to, for_ms } => {
+            SimFaultKind::Cut { from, to, for_ms } => {
                 self.net.cut(Cut { from: NodeId(*from), to: NodeId(*to) });
                 ends = Some(for_ms);
             }
-            FaultKind::Message { rule, for_ms } => {
+            SimFaultKind::Message { rule, for_ms } => {
                 self.net.add_rule(at, rule.clone());
                 ends = Some(for_ms);
             }
-            FaultKind::StoreCut { node, for_ms } => {
+            SimFaultKind::StoreCut { node, for_ms } => {
                 self.store.cut_off(NodeId(*node), true);
                 if let Some(machine) = self.machines.get_mut(*node as usize) {
                     machine.still += i64::from(*for_ms) * 1_000;
                 }
                 ends = Some(for_ms);
             }
-            FaultKind::Store { weather, for_ms } => {
+            SimFaultKind::Store { weather, for_ms } => {
                 self.set_store_weather(*weather);
                 ends = Some(for_ms);
             }
-            FaultKind::Write { rule, for_ms } => {
+            SimFaultKind::Write { rule, for_ms } => {
                 self.store.add_rule(at, rule.clone());
                 ends = Some(for_ms);
             }
-            FaultKind::Apply { node } => self.apply_next(NodeId(*node)),
-            FaultKind::Move { range, to } => {
+            SimFaultKind::Apply { node } => self.apply_next(NodeId(*node)),
+            SimFaultKind::Move { range, to } => {
                 let ranges = RangeId::split_evenly(self.plan.cluster.ranges);
                 if let Some(range) = ranges.get(*range as usize) {
                     self.wishes.ranges.insert(*range, NodeId(*to));
                 }
             }
-            FaultKind::Join { node } => self.start(NodeId(*node)),
-            FaultKind::AddPartition => {
+            SimFaultKind::Join { node } => self.start(NodeId(*node)),
+            SimFaultKind::AddPartition => {
                 if self.log.partitions().len() < 8 {
                     self.log.add_partition();
                 }
             }
-            FaultKind::LeaderChange { partition } => self.log.change_leader(PartitionId(*partition)),
-            FaultKind::Retention => {
+            SimFaultKind::LeaderChange { partition } => self.log.change_leader(PartitionId(*partition)),
+            SimFaultKind::Retention => {
                 self.forgettable = self.least_durable();
                 self.forget();
             }
-            FaultKind::ShortRetention { for_ms } => {
+            SimFaultKind::ShortRetention { for_ms } => {
                 self.forgetful_until = now + i64::from(*for_ms) * 1_000;
                 self.heap.push(now, Event::Forget);
             }
-            FaultKind::FetchStall { node, partition, for_ms } => {
+            SimFaultKind::FetchStall { node, partition, for_ms } => {
                 if let Some(machine) = self.machines.get_mut(*node as usize) {
                     machine.stalled.insert(PartitionId(*partition));
                 }
                 ends = Some(for_ms);
             }
-            FaultKind::ReaderTo { partition, node } => {
+            SimFaultKind::ReaderTo { partition, node } => {
                 self.wishes.readers.insert(PartitionId(*partition), NodeId(*node));
             }
-            FaultKind::Quiet { for_ms } => self.quiet_until = now + i64::from(*for_ms) * 1_000,
+            SimFaultKind::Quiet { for_ms } => self.quiet_until = now + i64::from(*for_ms) * 1_000,
         }
         if let Some(for_ms) = ends {
             self.heap.push(now + i64::from(*for_ms) * 1_000, Event::FaultEnd(at));
@@ -107,14 +107,14 @@ impl World<'_, '_> {
             return;
         }
         match &self.plan.faults[at].kind {
-            FaultKind::Suspend { node, .. } | FaultKind::Freeze { node, .. } => self.wake(NodeId(*node)),
-            FaultKind::Net { .. } => self.net.set_weather(NetWeather::default()),
-            FaultKind::Cut { from, to, .. } => self.net.mend(Cut { from: NodeId(*from), to: NodeId(*to) }),
-            FaultKind::Store { .. } => self.set_store_weather(StoreWeather::default()),
-            FaultKind::Message { .. } => self.net.remove_rule(at),
-            FaultKind::Write { .. } => self.store.remove_rule(at),
-            FaultKind::StoreCut { node, .. } => self.store.cut_off(NodeId(*node), false),
-            FaultKind::FetchStall { node, partition, .. } => {
+            SimFaultKind::Suspend { node, .. } | SimFaultKind::Freeze { node, .. } => self.wake(NodeId(*node)),
+            SimFaultKind::Net { .. } => self.net.set_weather(NetWeather::default()),
+            SimFaultKind::Cut { from, to, .. } => self.net.mend(Cut { from: NodeId(*from), to: NodeId(*to) }),
+            SimFaultKind::Store { .. } => self.set_store_weather(StoreWeather::default()),
+            SimFaultKind::Message { .. } => self.net.remove_rule(at),
+            SimFaultKind::Write { .. } => self.store.remove_rule(at),
+            SimFaultKind::StoreCut { node, .. } => self.store.cut_off(NodeId(*node), false),
+            SimFaultKind::FetchStall { node, partition, .. } => {
                 if let Some(machine) = self.machines.get_mut(*node as usize) {
                     machine.stalled.remove(&PartitionId(*partition));
                 }

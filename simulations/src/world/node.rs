@@ -34,8 +34,8 @@ use super::library::Library;
 use super::log::SimLog;
 use super::message::{Message, ReadAnswer};
 use crate::environment::heap::Micros;
-use crate::plan::Cluster;
-use crate::random::Random;
+use crate::plan::ClusterPlan;
+use crate::random::RandomStream;
 
 /// Fast garbage collection, because runs last only seconds.
 const GARBAGE: GarbageSettings = GarbageSettings { every: Span::millis(900), age: Span::millis(1_500) };
@@ -62,7 +62,7 @@ pub struct Around<'a> {
     pub log: &'a SimLog,
     /// Compiled definitions.
     pub library: &'a mut Library,
-    pub cluster: &'a Cluster,
+    pub cluster: &'a ClusterPlan,
     pub wishes: &'a Wishes,
     /// Partitions whose log this node cannot reach.
     pub stalled: &'a BTreeSet<PartitionId>,
@@ -102,7 +102,7 @@ pub struct Node {
     pub id: NodeId,
     /// The current or most recent incarnation.
     pub me: Incarnation,
-    random: Random,
+    random: RandomStream,
     /// Protocols B and C.
     pub steward: OwnershipEngine,
     genesis: ControlChange,
@@ -126,7 +126,7 @@ pub struct Node {
 impl Node {
     /// A process that begins with empty memory.
     #[must_use]
-    pub fn new(id: NodeId, mut random: Random, genesis: ControlChange, cluster: &Cluster) -> Self {
+    pub fn new(id: NodeId, mut random: RandomStream, genesis: ControlChange, cluster: &ClusterPlan) -> Self {
         let steward = OwnershipEngine::new(id, random.next(), Some(genesis.clone())).with_garbage_settings(GARBAGE);
         Self {
             id,

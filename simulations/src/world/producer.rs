@@ -12,8 +12,8 @@ use featuregrid_protocol::time::Timestamp;
 use super::EPOCH;
 use super::log::SimLog;
 use crate::environment::heap::Micros;
-use crate::plan::Workload;
-use crate::random::Random;
+use crate::plan::WorkloadPlan;
+use crate::random::RandomStream;
 
 /// Records that may be sent again: those of about a second, the allowed lateness.
 const RECENT: usize = 100;
@@ -22,15 +22,15 @@ const AT_A_TIME: u64 = 2;
 
 #[derive(Debug)]
 pub struct Producer {
-    random: Random,
-    workload: Workload,
+    random: RandomStream,
+    workload: WorkloadPlan,
     repeats: Repeats,
 }
 
 /// Recent records and ids, for generating duplicates.
 #[derive(Debug)]
 struct Repeats {
-    random: Random,
+    random: RandomStream,
     per_mille: u32,
     sent: VecDeque<(PartitionId, Arc<[u8]>)>,
     /// How many ids were given out.
@@ -77,7 +77,7 @@ impl Repeats {
 
 impl Producer {
     #[must_use]
-    pub fn new(random: Random, workload: Workload) -> Self {
+    pub fn new(random: RandomStream, workload: WorkloadPlan) -> Self {
         let repeats =
             Repeats { random: random.fork("repeats"), per_mille: workload.repeats, sent: VecDeque::new(), ids: 0 };
         Self { random, workload, repeats }

@@ -7,7 +7,7 @@ use xxhash_rust::xxh3::Xxh3;
 
 use crate::environment::heap::Micros;
 use crate::invariants::{self, Fact, Invariant};
-use crate::report::{RunReport, Violation};
+use crate::report::{InvariantViolation, RunReport};
 
 pub struct Watch<'t> {
     pub report: RunReport,
@@ -50,7 +50,7 @@ impl<'t> Watch<'t> {
                     _ => {}
                 }
                 self.report.violation =
-                    Some(Violation { invariant: invariant.name(), at_ms: (at / 1_000) as u64, found });
+                    Some(InvariantViolation { invariant: invariant.name(), at_ms: (at / 1_000) as u64, found });
                 return;
             }
         }

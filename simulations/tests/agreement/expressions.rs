@@ -11,7 +11,7 @@ use featuregrid_actors::expression::{
 use featuregrid_oracle::expression::{ReferenceValue, evaluate};
 use featuregrid_protocol::expression::{Expression, ExpressionKind, ValueType, read};
 use featuregrid_protocol::time::Timestamp;
-use featuregrid_simulations::random::Random;
+use featuregrid_simulations::random::RandomStream;
 
 const INPUTS: [(&str, ValueType); 12] = [
     ("n", ValueType::Int),
@@ -31,15 +31,15 @@ const TEXTS: [&str; 9] = ["", "a", "Ab c", " é ", "12.5", "-7", "NaN", "2026-03
 const EXPRESSIONS: u64 = 30_000;
 const ROWS: u64 = 8;
 
-fn one<'l>(random: &mut Random, list: &[&'l str]) -> &'l str {
+fn one<'l>(random: &mut RandomStream, list: &[&'l str]) -> &'l str {
     list[random.below(list.len() as u64) as usize]
 }
 
-fn text_literal(random: &mut Random) -> String {
+fn text_literal(random: &mut RandomStream) -> String {
     format!("{:?}", one(random, &TEXTS))
 }
 
-fn number_literal(random: &mut Random) -> String {
+fn number_literal(random: &mut RandomStream) -> String {
     match random.below(4) {
         0 => random.between(-3, 12).to_string(),
         1 => format!("{}.{}", random.between(-20, 20), random.below(1000)),
@@ -48,7 +48,7 @@ fn number_literal(random: &mut Random) -> String {
     }
 }
 
-fn of_type(random: &mut Random, depth: u64, of: ValueType) -> String {
+fn of_type(random: &mut RandomStream, depth: u64, of: ValueType) -> String {
     match of {
         ValueType::Bool => truth(random, depth),
         ValueType::Text => text(random, depth),
@@ -57,12 +57,12 @@ fn of_type(random: &mut Random, depth: u64, of: ValueType) -> String {
     }
 }
 
-fn any(random: &mut Random, depth: u64) -> String {
+fn any(random: &mut RandomStream, depth: u64) -> String {
     let of = [ValueType::Bool, ValueType::Int, ValueType::Text, ValueType::Timestamp][random.below(4) as usize];
     of_type(random, depth, of)
 }
 
-fn truth(random: &mut Random, depth: u64) -> String {
+fn truth(random: &mut RandomStream, depth: u64) -> String {
     if depth == 0 {
         return one(random, &["p", "p", "true", "false"]).to_owned();
     }
@@ -103,11 +103,11 @@ fn truth(random: &mut Random, depth: u64) -> String {
     }
 }
 
-fn zone(random: &mut Random) -> &'static str {
+fn zone(random: &mut RandomStream) -> &'static str {
     one(random, &["", ", 'Europe/Berlin'", ", 'America/New_York'", ", 'Australia/Lord_Howe'", ", 'Asia/Kathmandu'"])
 }
 
-fn number(random: &mut Random, depth: u64) -> String {
+fn number(random: &mut RandomStream, depth: u64) -> String {
     if depth == 0 {
         return match random.below(4) {
             0 => number_literal(random),
@@ -143,7 +143,7 @@ fn number(random: &mut Random, depth: u64) -> String {
     }
 }
 
-fn text(random: &mut Random, depth: u64) -> String {
+fn text(random: &mut RandomStream, depth: u64) -> String {
     if depth == 0 {
         return if random.chance(300) { text_literal(random) } else { one(random, &["s", "t"]).to_owned() };
     }
@@ -157,7 +157,7 @@ fn text(random: &mut Random, depth: u64) -> String {
     }
 }
 
-fn instant(random: &mut Random, depth: u64) -> String {
+fn instant(random: &mut RandomStream, depth: u64) -> String {
     match random.below(if depth == 0 { 3 } else { 6 }) {
         0 => "event_time()".to_owned(),
         1 | 2 => one(random, &["x", "y"]).to_owned(),
@@ -168,7 +168,7 @@ fn instant(random: &mut Random, depth: u64) -> String {
 }
 
 /// One input of a row.
-fn value(random: &mut Random, of: ValueType) -> ReferenceValue {
+fn value(random: &mut RandomStream, of: ValueType) -> ReferenceValue {
     if random.chance(100) {
         return ReferenceValue::Null;
     }
@@ -250,7 +250,7 @@ fn answer(value: &ReferenceValue) -> &'static str {
 
 #[test]
 fn compiled_expressions_match_reference() {
-    let mut random = Random::new(7);
+    let mut random = RandomStream::new(7);
     let mut drawn = BTreeMap::new();
     let mut answers = BTreeMap::new();
     let mut refused = 0u64;

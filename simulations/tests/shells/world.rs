@@ -21,8 +21,8 @@ use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::{OffsetVector, PartitionPosition, PartitionPositions, offsets};
 use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::time::Timestamp;
-use featuregrid_simulations::plan::Workload;
-use featuregrid_simulations::random::Random;
+use featuregrid_simulations::plan::WorkloadPlan;
+use featuregrid_simulations::random::RandomStream;
 use featuregrid_simulations::world::EPOCH;
 use featuregrid_simulations::world::judge::Judge;
 use featuregrid_simulations::world::library::{Library, TEXTS};
@@ -37,7 +37,7 @@ const RANGES: u32 = 4;
 const SHARDS: usize = 2;
 /// Bytes per shard above which entities are evicted.
 const MEMORY: usize = 64 << 10;
-const WORKLOAD: Workload = Workload {
+const WORKLOAD: WorkloadPlan = WorkloadPlan {
     events_per_s: 100,
     reads_per_s: 0,
     keys: 400,
@@ -71,7 +71,7 @@ pub(crate) struct Told {
 }
 
 pub(crate) struct World {
-    random: Random,
+    random: RandomStream,
     now: i64,
     producer: Producer,
     log: SimLog,
@@ -108,7 +108,7 @@ fn child(number: usize, life: &Life, plan: &Arc<Plan>) -> SupervisedChild {
 
 impl World {
     pub(crate) async fn begin(seed: u64) -> Self {
-        let random = Random::new(seed).fork("shells");
+        let random = RandomStream::new(seed).fork("shells");
         let plan = Library::default().plan(TEXTS[0], None, ControlIndex(0)).expect("genesis compiles");
         let mut judge = Judge::default();
         judge.activate(OffsetVector::default(), Arc::clone(&plan));

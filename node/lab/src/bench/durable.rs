@@ -24,7 +24,7 @@ use featuregrid_server::object_store::settings::StoreSettings;
 use featuregrid_server::routing::{Asked, GridRead};
 use featuregrid_server::serve::Server;
 use featuregrid_server::telemetry::Stage;
-use featuregrid_simulations::random::Random;
+use featuregrid_simulations::random::RandomStream;
 use featuregrid_simulations::workload::w1::{Parameters, W1};
 use serde_json::{Value, json};
 use tokio::task::spawn_blocking;
@@ -274,7 +274,7 @@ fn one(node: &Node, user: &str) -> GridRead {
 
 /// Measures the latency of in-process single-user reads.
 async fn probe(node: &Node, plan: &Plan) -> anyhow::Result<Percentiles> {
-    let mut random = Random::new(12);
+    let mut random = RandomStream::new(12);
     let mut latencies = Vec::with_capacity(PROBES);
     for _ in 0..PROBES {
         let read = one(node, &format!("u{}", random.below(plan.entities.into()) + 1));

@@ -10,7 +10,7 @@ use featuregrid_protocol::key::KeyHash;
 use featuregrid_protocol::limits::FRAME_ROWS_MAX;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::Span;
-use featuregrid_simulations::random::Random;
+use featuregrid_simulations::random::RandomStream;
 use hashbrown::HashTable;
 
 use super::rows::{Frames, START, shard};
@@ -36,7 +36,7 @@ pub fn fold(plan: Plan, entities: u64, events: u64) -> Fold {
     let plan = Arc::new(plan);
     let (mut shard, ranges) = shard(&plan, RANGES);
     let mut frames = Frames::new(&plan);
-    let mut random = Random::new(1);
+    let mut random = RandomStream::new(1);
     let mut happened = 0;
     let mut spent = std::time::Duration::ZERO;
     for event in (0..entities + events).step_by(FRAME_ROWS_MAX) {
@@ -67,7 +67,7 @@ fn limit(entities: u64, events: u64) -> f64 {
         let hash = hash(user);
         index.insert_unique(hash, (hash, user as u32), |(hash, _)| *hash);
     }
-    let mut random = Random::new(2);
+    let mut random = RandomStream::new(2);
     let mut spent = std::time::Duration::ZERO;
     for _ in 0..events / BATCH as u64 {
         let hashes: [u64; BATCH] = std::array::from_fn(|_| hash(random.below(entities)));

@@ -8,7 +8,7 @@ use featuregrid_protocol::diagnostics::mistake::DefinitionErrors;
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::limits::FRAME_ROWS_MAX;
 use featuregrid_protocol::time::Span;
-use featuregrid_simulations::random::Random;
+use featuregrid_simulations::random::RandomStream;
 
 use super::rows::{DISORDER, Frames, START, shard};
 
@@ -65,7 +65,7 @@ pub fn ids(count: u64) -> Result<Ids, DefinitionErrors> {
     let plan = Arc::new(definition::compile(DEFINITIONS, "ids", None, ControlIndex(0))?);
     let (mut shard, ranges) = shard(&plan, RANGES);
     let mut frames = Frames::new(&plan);
-    let mut random = Random::new(1);
+    let mut random = RandomStream::new(1);
     let mut bytes_after_quarter = 0;
     for from in (0..count).step_by(FRAME_ROWS_MAX) {
         if bytes_after_quarter == 0 && from >= count / 4 {

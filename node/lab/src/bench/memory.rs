@@ -5,7 +5,7 @@ use std::sync::Arc;
 use featuregrid_protocol::limits::FRAME_ROWS_MAX;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::Span;
-use featuregrid_simulations::random::Random;
+use featuregrid_simulations::random::RandomStream;
 
 use super::rows::{DISORDER, Frames, START, pages, shard};
 
@@ -44,7 +44,7 @@ pub fn memory(
     let plan = Arc::new(plan);
     let (mut shard, ranges) = shard(&plan, 1);
     let mut frames = Frames::new(&plan);
-    let mut random = Random::new(1);
+    let mut random = RandomStream::new(1);
     let mut done = 0;
     let mut largest = 0;
     let mut look = 0;

@@ -13,7 +13,7 @@ use featuregrid_server::disk::Folder;
 use featuregrid_server::training::events::Events;
 use featuregrid_server::training::spine::Spine;
 use featuregrid_server::training::{Asked, build, table};
-use featuregrid_simulations::random::Random;
+use featuregrid_simulations::random::RandomStream;
 use parquet::arrow::ArrowWriter;
 use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
 
@@ -74,7 +74,7 @@ fn decode(path: &Path) -> anyhow::Result<()> {
 }
 
 /// Draws a user from a skewed distribution.
-fn user(random: &mut Random) -> u64 {
+fn user(random: &mut RandomStream) -> u64 {
     let among = 1 + random.below(USERS);
     random.below(among)
 }
@@ -98,7 +98,7 @@ fn write(
 
 fn write_events(path: &Path, events: u64) -> anyhow::Result<()> {
     const KINDS: [&str; 5] = ["purchase", "view", "view", "cart", "refund"];
-    let mut random = Random::new(3);
+    let mut random = RandomStream::new(3);
     let mut next = [0i64; PARTITIONS as usize];
     write(path, events, |from, to| {
         let clock =
@@ -130,7 +130,7 @@ fn write_events(path: &Path, events: u64) -> anyhow::Result<()> {
 }
 
 fn write_spine(path: &Path, rows: u64) -> anyhow::Result<()> {
-    let mut random = Random::new(4);
+    let mut random = RandomStream::new(4);
     write(path, rows, |from, to| {
         let users = StringArray::from_iter_values((from..to).map(|_| format!("u{}", user(&mut random))));
         let as_of =

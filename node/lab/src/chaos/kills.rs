@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use featuregrid_server::crash::Point;
-use featuregrid_simulations::random::Random;
+use featuregrid_simulations::random::RandomStream;
 
 /// Few enough ranges that a small machine snapshots all of them every second.
 pub const RANGES: u32 = 64;
@@ -38,7 +38,7 @@ pub enum End {
 /// The pending and completed kills.
 #[derive(Clone, Debug)]
 pub struct Schedule {
-    random: Random,
+    random: RandomStream,
     open: VecDeque<Way>,
     died: BTreeMap<Way, u64>,
     missed: usize,
@@ -48,7 +48,7 @@ impl Schedule {
     /// Schedules `kills` kills, rounded up to whole rounds.
     #[must_use]
     pub fn new(seed: u64, kills: u32) -> Self {
-        let mut random = Random::new(seed).fork("kills");
+        let mut random = RandomStream::new(seed).fork("kills");
         let mut open = VecDeque::new();
         while open.len() < kills as usize {
             let mut round = WAYS.to_vec();

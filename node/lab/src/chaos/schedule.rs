@@ -3,7 +3,7 @@
 //! Each round contains every fault once, in random order. Faults do not overlap, so a cluster with two replicas
 //! tolerates each without a failed read.
 
-use featuregrid_simulations::random::Random;
+use featuregrid_simulations::random::RandomStream;
 use serde::Serialize;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -24,7 +24,7 @@ pub enum Trouble {
 /// Holds the remaining faults of the current round.
 #[derive(Clone, Debug)]
 pub struct Schedule {
-    random: Random,
+    random: RandomStream,
     round: Vec<Trouble>,
 }
 
@@ -32,7 +32,7 @@ impl Schedule {
     /// The same seed gives the same schedule.
     #[must_use]
     pub fn new(seed: u64) -> Self {
-        Self { random: Random::new(seed).fork("chaos"), round: Vec::new() }
+        Self { random: RandomStream::new(seed).fork("chaos"), round: Vec::new() }
     }
 
     /// The next fault and its target: one of `nodes`, or a new number for a join.

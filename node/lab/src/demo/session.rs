@@ -5,7 +5,7 @@ use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::wire::v1::{EntityKey, GetFeaturesRequest, GetFeaturesResponse};
 use featuregrid_server::convert::encode;
-use featuregrid_simulations::random::Random;
+use featuregrid_simulations::random::RandomStream;
 
 use super::workload::Workload;
 
@@ -19,14 +19,14 @@ const AHEAD: [Span; 3] = [Span::TICK, Span::seconds(1800), Span::seconds(4 * 360
 pub struct Session {
     workload: Workload,
     entities: usize,
-    random: Random,
+    random: RandomStream,
     token: OffsetVector,
     newest: Option<Timestamp>,
 }
 
 impl Session {
     #[must_use]
-    pub fn new(workload: Workload, random: Random) -> Self {
+    pub fn new(workload: Workload, random: RandomStream) -> Self {
         Self { workload, entities: ENTITIES, random, token: OffsetVector::default(), newest: None }
     }
 
@@ -89,7 +89,7 @@ mod tests {
 
     #[test]
     fn token_regression_is_detected() {
-        let mut session = Session::new(Workload::Payments, Random::new(3));
+        let mut session = Session::new(Workload::Payments, RandomStream::new(3));
         assert_eq!(session.ask().as_of_micros, None);
         // Two ranges of one reply may be at different offsets.
         assert!(session.hear(&reply(&[[3, 9], [5, 7]], 1_000_000)));

@@ -11,7 +11,7 @@ use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::Span;
 use featuregrid_protocol::wire::v1::{EntityKey, GetFeaturesRequest, GetFeaturesResponse};
 use featuregrid_server::convert::encode;
-use featuregrid_simulations::random::Random;
+use featuregrid_simulations::random::RandomStream;
 use parking_lot::Mutex;
 use serde::Serialize;
 use tokio::task::JoinSet;
@@ -67,13 +67,13 @@ pub(super) struct Readers {
     workload: Workload,
     monotonic: bool,
     sessions: Vec<Arc<Mutex<Session>>>,
-    random: Random,
+    random: RandomStream,
 }
 
 impl Readers {
     pub(super) fn new(client: Client, settings: &Settings) -> Self {
         let Settings { workload, entities, monotonic, seed, .. } = *settings;
-        let random = Random::new(seed).fork("load");
+        let random = RandomStream::new(seed).fork("load");
         let session = |number| {
             let random = random.fork(&format!("session {number}"));
             Arc::new(Mutex::new(Session::new(workload, random).of(entities)))
@@ -166,7 +166,7 @@ struct Told {
 }
 
 impl Told {
-    fn take(&mut self, answered: Answered, random: &mut Random) {
+    fn take(&mut self, answered: Answered, random: &mut RandomStream) {
         let Answered { due, took, answer } = answered;
         self.counts.reads.fetch_add(1, Ordering::Relaxed);
         match answer {

@@ -4,7 +4,7 @@ use featuregrid_lab::bench::ids::{HORIZON, ids};
 use featuregrid_lab::bench::memory::{Memory, memory};
 use featuregrid_lab::bench::{plan, round, six};
 use featuregrid_protocol::time::Span;
-use featuregrid_simulations::random::Random;
+use featuregrid_simulations::random::RandomStream;
 use featuregrid_simulations::workload::zipf::Zipf;
 use serde_json::{Value, json};
 
@@ -97,7 +97,7 @@ fn of_six_windows(&Arguments { keys, events, span, .. }: &Arguments, exponent: f
     let zipf = Zipf::with_exponent(u32::try_from(keys).unwrap_or(u32::MAX), exponent);
     let mut cases = Vec::new();
     let mut measure = |case: &str, features: &[&str], limit: usize| -> anyhow::Result<Memory> {
-        let mut random = Random::new(2);
+        let mut random = RandomStream::new(2);
         let told = |done: u64| eprintln!("{case}: {done} of {events} events");
         let measured = memory(six::plan(features)?, keys, events, span, |_| zipf.draw(&mut random).into(), told);
         let tiles = measured.tiles_per_entity.iter();

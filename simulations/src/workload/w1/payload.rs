@@ -2,7 +2,7 @@
 
 use featuregrid_protocol::time::{Span, Timestamp};
 
-use crate::random::Random;
+use crate::random::RandomStream;
 use crate::workload::text::{hex, instant, number};
 
 const KINDS: [&str; 10] =
@@ -70,7 +70,7 @@ pub(super) struct Event {
 }
 
 impl Event {
-    pub(super) fn draw(random: &mut Random, user: u32, ts: Timestamp) -> Self {
+    pub(super) fn draw(random: &mut RandomStream, user: u32, ts: Timestamp) -> Self {
         // Squared, so that small amounts are common: 0.01 to 1000.00.
         let root = random.below(100_000);
         Self { ts, user, id: random.next(), parts: random.next(), cents: root * root / 100_000 + 1 }
@@ -196,7 +196,7 @@ mod tests {
 
     #[test]
     fn amounts_have_two_digits() {
-        let mut event = Event::draw(&mut Random::new(1), 7, Timestamp(0));
+        let mut event = Event::draw(&mut RandomStream::new(1), 7, Timestamp(0));
         (event.cents, event.parts) = (1205, 0);
         let text = String::from_utf8(event.json(b"u7")).unwrap();
         assert!(text.contains(r#""event_type":"purchase","properties":{"amount":12.05,"#), "{text}");

@@ -15,7 +15,7 @@ use featuregrid_protocol::range::RangeSet;
 use featuregrid_protocol::time::Span;
 
 use super::{Act, Around, Node};
-use crate::plan::Cluster;
+use crate::plan::ClusterPlan;
 use crate::world::message::Message;
 
 const HEARTBEAT_EVERY: Span = Span::millis(200);
@@ -35,7 +35,7 @@ pub(super) struct Peers {
 }
 
 impl Peers {
-    pub(super) fn new(me: NodeId, cluster: &Cluster) -> Self {
+    pub(super) fn new(me: NodeId, cluster: &ClusterPlan) -> Self {
         let adviser = Rebalancer::new(me, 1 + cluster.standbys as usize);
         Self { heard: BTreeMap::new(), claims: AnnouncedClaims::default(), adviser, beat: MonotonicTime::MIN }
     }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use featuregrid_server::disk::Folder;
-use featuregrid_simulations::random::Random;
+use featuregrid_simulations::random::RandomStream;
 use redis::Connection;
 use serde_json::{Value, json};
 use tokio::process::{Child, Command};
@@ -68,7 +68,7 @@ impl Redis {
     pub(super) async fn round(&mut self, rate: f64, lasts: Duration) -> anyhow::Result<Percentiles> {
         let mut connection = self.connection.take().context("the Redis connection was lost in an earlier round")?;
         let asked = spawn_blocking(move || {
-            let mut random = Random::new(11);
+            let mut random = RandomStream::new(11);
             let requests: Vec<Vec<String>> =
                 (0..REQUESTS).map(|_| users(&mut random, KEYS).iter().map(|user| key(user)).collect()).collect();
             let mut latencies = Vec::new();

@@ -8,7 +8,7 @@ use featuregrid_protocol::wire::v1::feature_grid_client::FeatureGridClient;
 use featuregrid_protocol::wire::v1::{
     EntityKey, FeatureColumn, GetFeaturesRequest, GetFeaturesResponse, Status, Token,
 };
-use featuregrid_simulations::random::Random;
+use featuregrid_simulations::random::RandomStream;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use tonic::transport::{Channel, Endpoint};
@@ -51,7 +51,7 @@ impl Readers {
 
     /// Sends the case's requests at its rate and waits for the last reply. Blocks the thread.
     pub(in crate::bench) fn round(&self, runtime: &Handle, case: &Case, lasts: Duration) -> anyhow::Result<Round> {
-        let mut random = Random::new(11);
+        let mut random = RandomStream::new(11);
         let requests: Vec<GetFeaturesRequest> = (0..REQUESTS).map(|_| request(&mut random, case)).collect();
         let mut tasks = JoinSet::new();
         let mut latencies = Vec::new();
@@ -101,7 +101,7 @@ impl Readers {
     }
 }
 
-fn request(random: &mut Random, case: &Case) -> GetFeaturesRequest {
+fn request(random: &mut RandomStream, case: &Case) -> GetFeaturesRequest {
     let entity = |user: String| EntityKey { parts: vec![user], as_of_micros: None };
     GetFeaturesRequest {
         entities: users(random, case.entities).into_iter().map(entity).collect(),

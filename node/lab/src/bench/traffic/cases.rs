@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use featuregrid_simulations::random::Random;
+use featuregrid_simulations::random::RandomStream;
 use featuregrid_simulations::workload::w1::DEFINITIONS;
 
 /// Number of users, for both events and reads.
@@ -62,7 +62,7 @@ impl fmt::Display for Case {
 }
 
 /// Users for one request, each equally likely.
-pub(in crate::bench) fn users(random: &mut Random, count: usize) -> Vec<String> {
+pub(in crate::bench) fn users(random: &mut RandomStream, count: usize) -> Vec<String> {
     (0..count).map(|_| format!("u{}", random.below(u64::from(USERS)) + 1)).collect()
 }
 

@@ -7,7 +7,7 @@ use featuregrid_actors::expression::{
 };
 use featuregrid_protocol::expression::{Expression, ValueType, read};
 use featuregrid_protocol::time::Timestamp;
-use featuregrid_simulations::random::Random;
+use featuregrid_simulations::random::RandomStream;
 
 use super::{Case, median, scaled};
 
@@ -36,8 +36,8 @@ struct Payment {
 }
 
 impl Payment {
-    fn draw(random: &mut Random) -> Self {
-        let is_there = |random: &mut Random| !random.chance(30);
+    fn draw(random: &mut RandomStream) -> Self {
+        let is_there = |random: &mut RandomStream| !random.chance(30);
         Self {
             amount: is_there(random).then(|| random.between(-1_000, 200_000).into()),
             quantity: is_there(random).then(|| random.between(0, 20).into()),
@@ -59,7 +59,7 @@ impl Payment {
 }
 
 pub(super) fn cases(scale: u64) -> Vec<Case> {
-    let mut random = Random::new(1);
+    let mut random = RandomStream::new(1);
     let rows: Vec<Payment> = (0..ROWS).map(|_| Payment::draw(&mut random)).collect();
     let rounds = scaled(ROUNDS, scale);
     let mut cases = Vec::new();

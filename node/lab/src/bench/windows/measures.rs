@@ -6,7 +6,7 @@ use featuregrid_protocol::diagnostics::mistake::DefinitionErrors;
 use featuregrid_protocol::frame::Frame;
 use featuregrid_protocol::limits::FRAME_ROWS_MAX;
 use featuregrid_protocol::time::Span;
-use featuregrid_simulations::random::Random;
+use featuregrid_simulations::random::RandomStream;
 
 use super::{Case, median, scaled};
 use crate::bench::rows::{Frames, START, shard};
@@ -36,7 +36,7 @@ fn folded(measures: usize, events: u64) -> Result<f64, DefinitionErrors> {
     let plan = Arc::new(six::over("5m, 1h, 24h", &sums)?);
     let (mut shard, ranges) = shard(&plan, 1);
     let mut frames = Frames::new(&plan);
-    let mut random = Random::new(1);
+    let mut random = RandomStream::new(1);
     let mut happened = 0;
     let mut batch = |count: u64| -> Vec<Frame> {
         let frame = |from: u64| {

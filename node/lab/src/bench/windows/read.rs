@@ -10,7 +10,7 @@ use featuregrid_actors::window::AsOf;
 use featuregrid_protocol::diagnostics::mistake::DefinitionErrors;
 use featuregrid_protocol::limits::FRAME_ROWS_MAX;
 use featuregrid_protocol::time::{Span, Timestamp};
-use featuregrid_simulations::random::Random;
+use featuregrid_simulations::random::RandomStream;
 
 use super::{Case, median, scaled};
 use crate::bench::rows::{Frames, START, encode, pages, shard};
@@ -27,7 +27,7 @@ pub(super) fn case(scale: u64) -> Result<Case, DefinitionErrors> {
     let plan = Arc::new(six::plan(six::FULL)?);
     let (mut shard, ranges) = shard(&plan, 1);
     let mut frames = Frames::new(&plan);
-    let mut random = Random::new(1);
+    let mut random = RandomStream::new(1);
     let times = instants(START + Span::seconds(30 * 86_400));
     let newest = times.last().copied().unwrap_or(START);
     let rows: Vec<(u64, Timestamp, i64)> = times

@@ -9,7 +9,7 @@ use featuregrid_lab::demo::replies::Heard;
 use featuregrid_lab::demo::session::Session;
 use featuregrid_lab::demo::workload::Workload;
 use featuregrid_protocol::wire::v1::feature_grid_client::FeatureGridClient;
-use featuregrid_simulations::random::Random;
+use featuregrid_simulations::random::RandomStream;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tonic::Request;
@@ -42,7 +42,7 @@ pub(super) struct Told {
 }
 
 impl Told {
-    fn keep(&mut self, heard: Heard, random: &mut Random) {
+    fn keep(&mut self, heard: Heard, random: &mut RandomStream) {
         if self.replies.len() < REPLIES_MAX {
             self.replies.push(heard);
         } else if let Some(place) = self.replies.get_mut(random.below(self.reads) as usize) {
@@ -65,7 +65,7 @@ impl Clients {
         let end = Arc::default();
         let mut tasks = JoinSet::new();
         for client in 0..CLIENTS {
-            let random = Random::new(seed).fork(&format!("client {client}"));
+            let random = RandomStream::new(seed).fork(&format!("client {client}"));
             let client = Client {
                 // Connects on the first request and reconnects as needed.
                 node: FeatureGridClient::new(node.connect_lazy()),
@@ -101,7 +101,7 @@ impl Clients {
 struct Client {
     node: FeatureGridClient<Channel>,
     session: Session,
-    random: Random,
+    random: RandomStream,
     told: Arc<Mutex<Told>>,
     end: Arc<AtomicBool>,
 }

@@ -23,14 +23,14 @@ use crate::world;
 /// Run the deterministic cluster simulator.
 #[derive(Debug, Parser)]
 #[command(name = "sim")]
-pub struct Command {
+pub struct SimCommand {
     #[command(subcommand)]
-    what: Subcommands,
+    subcommand: SimSubcommand,
 }
 
 /// The subcommands of `sim`.
 #[derive(Debug, Subcommand)]
-pub enum Subcommands {
+pub enum SimSubcommand {
     /// List the scenarios and the known bugs that each detects.
     List,
     /// Run a scenario, or all of them in turn, over a range of seeds.
@@ -39,10 +39,10 @@ pub enum Subcommands {
         scenario: String,
         /// Over which seeds.
         #[command(flatten)]
-        how: How,
+        options: SeedArguments,
         /// Enable a known bug; needs a build with `--features plants`.
-        #[arg(long)]
-        plant: Option<String>,
+        #[arg(long = "plant")]
+        mutation: Option<String>,
         /// Folder to which the plan of each failing seed is written.
         #[arg(long)]
         save: Option<PathBuf>,
@@ -58,13 +58,13 @@ pub enum Subcommands {
         #[arg(long)]
         trace: Option<PathBuf>,
         /// Enable a known bug; needs a build with `--features plants`.
-        #[arg(long)]
-        plant: Option<String>,
+        #[arg(long = "plant")]
+        mutation: Option<String>,
     },
     /// Compare random definitions over random events with the reference implementation.
-    Windows(windows::Arguments),
+    Windows(windows::WindowsArguments),
     /// Explore all sequences of ownership changes of one range between two nodes, within a size.
-    Model(model::Arguments),
+    Model(model::ModelArguments),
     /// Print a golden file of stored state and values, or check one.
     Golden {
         /// Golden file of this or an earlier release to check; without it, a new one is printed.
@@ -77,13 +77,13 @@ pub enum Subcommands {
         name: Option<String>,
         /// Over which seeds.
         #[command(flatten)]
-        how: How,
+        options: SeedArguments,
     },
 }
 
 /// Seed range, parallelism and output format.
 #[derive(Debug, clap::Args)]
-pub struct How {
+pub struct SeedArguments {
     /// Range of seeds A..B, without B.
     #[arg(long, value_parser = parse_seeds)]
     seeds: Option<(u64, u64)>,
@@ -110,7 +110,7 @@ enum CliError {
     #[error("there is no scenario `{0}`; `sim list` lists them")]
     Scenario(String),
     #[error("there is no known bug `{0}`; `sim list` lists them")]
-    Plant(String),
+    UnknownMutation(String),
     #[cfg(not(feature = "plants"))]
     #[error("this build cannot enable known bugs; build with `--features plants`")]
     NoPlants,
@@ -146,8 +146,8 @@ where
     I: IntoIterator<Item = T>,
     T: Into<std::ffi::OsString> + Clone,
 {
-    match Command::try_parse_from(arguments) {
-        Ok(command) => execute(&command.what),
+    match SimCommand::try_parse_from(arguments) {
+        Ok(command) => execute(&command.subcommand),
         Err(error) => {
             let _ = error.print();
             ExitCode::from(error.exit_code() as u8)
@@ -157,16 +157,20 @@ where
 
 /// Runs a parsed command.
 #[must_use]
-pub fn execute(what: &Subcommands) -> ExitCode {
-    let done = match what {
-        Subcommands::List => list(),
-        Subcommands::Run { scenario, how, plant, save } => run_seeds(scenario, how, plant.as_deref(), save.as_deref()),
-        Subcommands::Replay { what, seed, trace, plant } => replay(what, *seed, trace.as_deref(), plant.as_deref()),
-        Subcommands::Windows(arguments) => windows::run(arguments),
-        Subcommands::Model(arguments) => model::run(arguments),
-        Subcommands::Golden { check } => golden(check.as_deref()),
-        Subcommands::Plants { name: Some(name), how } => plant_median(name, how),
-        Subcommands::Plants { name: None, how } => plants(how),
+pub fn execute(subcommand: &SimSubcommand) -> ExitCode {
+    let done = match subcommand {
+        SimSubcommand::List => list(),
+        SimSubcommand::Run { scenario, options, mutation, save } => {
+            run_seeds(scenario, options, mutation.as_deref(), save.as_deref())
+        }
+        SimSubcommand::Replay { what: subcommand, seed, trace, mutation } => {
+            replay(subcommand, *seed, trace.as_deref(), mutation.as_deref())
+        }
+        SimSubcommand::Windows(arguments) => windows::run(arguments),
+        SimSubcommand::Model(arguments) => model::run(arguments),
+        SimSubcommand::Golden { check } => golden(check.as_deref()),
+        SimSubcommand::Plants { name: Some(name), options } => mutation_median(name, options),
+        SimSubcommand::Plants { name: None, options } => mutations(options),
     };
     match done {
         Ok(true) => ExitCode::SUCCESS,
@@ -191,41 +195,46 @@ fn run_plan(plan: &RunPlan, trace: Option<&mut String>) -> RunReport {
 
 fn list() -> Result<bool, CliError> {
     for scenario in scenarios::all() {
-        let plants: Vec<&str> = scenario.plants.iter().map(|plant| plant.name()).collect();
-        let catches = if plants.is_empty() { String::new() } else { format!(" [detects {}]", plants.join(", ")) };
+        let mutations: Vec<&str> = scenario.plants.iter().map(|mutation| mutation.name()).collect();
+        let catches = if mutations.is_empty() { String::new() } else { format!(" [detects {}]", mutations.join(", ")) };
         println!("{:<28} {}{catches}", scenario.name, scenario.about);
     }
     Ok(true)
 }
 
-fn run_seeds(name: &str, how: &How, plant: Option<&str>, save: Option<&Path>) -> Result<bool, CliError> {
-    choose(plant.map(find_plant).transpose()?)?;
+fn run_seeds(
+    name: &str,
+    options: &SeedArguments,
+    mutation: Option<&str>,
+    save: Option<&Path>,
+) -> Result<bool, CliError> {
+    enable_mutation(mutation.map(find_mutation).transpose()?)?;
     let scenario = (name != "all").then(|| find_scenario(name)).transpose()?;
     let of_seed = |seed| scenario.unwrap_or_else(|| scenarios::of_seed(seed));
-    let seeds = how.seeds.unwrap_or((0, 100));
-    let (runs, core_seconds) = parallel(seeds, how, |seed| run_plan(&(of_seed(seed).expand)(seed), None));
-    let mut adder = SimSummaryBuilder::default();
+    let seeds = options.seeds.unwrap_or((0, 100));
+    let (runs, core_seconds) = parallel(seeds, options, |seed| run_plan(&(of_seed(seed).expand)(seed), None));
+    let mut builder = SimSummaryBuilder::default();
     for (seed, run) in (seeds.0..).zip(&runs) {
-        adder.add(run);
+        builder.add(run);
         if run.violation.is_some() {
             let plan = (of_seed(seed).expand)(seed);
-            describe(&plan, run, plant);
+            describe(&plan, run, mutation);
             if let Some(folder) = save {
                 save_plan(folder, &plan)?;
             }
         }
     }
-    let summary = adder.finish(core_seconds);
-    print_summary(&summary, how.report)?;
+    let summary = builder.finish(core_seconds);
+    print_summary(&summary, options.report)?;
     Ok(summary.violations == 0 && summary.rows_lost == 0 && summary.differing == 0)
 }
 
 /// Prints the violated invariant, its time, and the command that reproduces it.
-fn describe(plan: &RunPlan, run: &RunReport, plant: Option<&str>) {
+fn describe(plan: &RunPlan, run: &RunReport, mutation: Option<&str>) {
     let Some(violation) = &run.violation else { return };
-    let plant = plant.map(|name| format!(" --plant {name}")).unwrap_or_default();
+    let mutation = mutation.map(|name| format!(" --plant {name}")).unwrap_or_default();
     println!("VIOLATED {} at {} ms: {}", violation.invariant, violation.at_ms, violation.found);
-    println!("  featuregrid sim replay {} --seed {}{plant} --trace trace.txt", plan.scenario, plan.seed);
+    println!("  featuregrid sim replay {} --seed {}{mutation} --trace trace.txt", plan.scenario, plan.seed);
 }
 
 fn save_plan(folder: &Path, plan: &RunPlan) -> Result<(), CliError> {
@@ -244,8 +253,8 @@ fn read(path: &Path) -> Result<String, CliError> {
     std::fs::read_to_string(path).map_err(|error| CliError::File { path: path.to_owned(), error })
 }
 
-fn replay(what: &str, seed: u64, trace: Option<&Path>, plant: Option<&str>) -> Result<bool, CliError> {
-    choose(plant.map(find_plant).transpose()?)?;
+fn replay(what: &str, seed: u64, trace: Option<&Path>, mutation: Option<&str>) -> Result<bool, CliError> {
+    enable_mutation(mutation.map(find_mutation).transpose()?)?;
     let path = Path::new(what);
     let plan = match scenarios::find(what) {
         Some(scenario) => (scenario.expand)(seed),
@@ -260,10 +269,10 @@ fn replay(what: &str, seed: u64, trace: Option<&Path>, plant: Option<&str>) -> R
     if let Some(path) = trace {
         write(path, lines.as_bytes())?;
     }
-    describe(&plan, &run, plant);
-    let mut adder = SimSummaryBuilder::default();
-    adder.add(&run);
-    print_summary(&adder.finish(0.0), Format::Json)?;
+    describe(&plan, &run, mutation);
+    let mut builder = SimSummaryBuilder::default();
+    builder.add(&run);
+    print_summary(&builder.finish(0.0), Format::Json)?;
     Ok(run.violation.is_none())
 }
 
@@ -278,31 +287,31 @@ fn golden(file: Option<&Path>) -> Result<bool, CliError> {
 }
 
 /// Default seeds for a mutation's scenario. One should suffice; the rest cover the scenario's variation.
-const OWN_SEEDS: (u64, u64) = (0, 20);
+const MUTATION_SEEDS: (u64, u64) = (0, 20);
 
-fn plants(how: &How) -> Result<bool, CliError> {
-    let seeds = how.seeds.unwrap_or(OWN_SEEDS);
+fn mutations(options: &SeedArguments) -> Result<bool, CliError> {
+    let seeds = options.seeds.unwrap_or(MUTATION_SEEDS);
     let mut uncaught = Vec::new();
-    let wrong: Vec<&Plant> = Plant::ALL.iter().filter(|plant| plant.breaks_a_rule()).collect();
-    for plant in &wrong {
-        let plant = *plant;
-        choose(Some(*plant))?;
-        let caught = match scenarios::of_plant(*plant) {
+    let wrong: Vec<&Plant> = Plant::ALL.iter().filter(|mutation| mutation.breaks_a_rule()).collect();
+    for mutation in &wrong {
+        let mutation = *mutation;
+        enable_mutation(Some(*mutation))?;
+        let caught = match scenarios::of_plant(*mutation) {
             Some(scenario) => first_caught(scenario, seeds),
             None => windows::caught(seeds.0),
         };
-        if how.report == Format::Text || caught.is_none() {
+        if options.report == Format::Text || caught.is_none() {
             match &caught {
-                Some(by) => println!("{:<26} detected by {by}", plant.name()),
-                None => println!("{:<26} NOT DETECTED", plant.name()),
+                Some(by) => println!("{:<26} detected by {by}", mutation.name()),
+                None => println!("{:<26} NOT DETECTED", mutation.name()),
             }
         }
         if caught.is_none() {
-            uncaught.push(plant.name());
+            uncaught.push(mutation.name());
         }
     }
-    choose(None)?;
-    if how.report == Format::Text {
+    enable_mutation(None)?;
+    if options.report == Format::Text {
         println!("{} known bugs, {} not detected", wrong.len(), uncaught.len());
     }
     println!("{}", json!({ "plants": wrong.len(), "uncaught": uncaught.len(), "names": uncaught }));
@@ -319,11 +328,11 @@ fn first_caught(scenario: Scenario, seeds: (u64, u64)) -> Option<String> {
 
 /// Measures how many random seeds it takes to detect a mutation: the median distance from each seed of the range to the
 /// next detecting seed, wrapping around.
-fn plant_median(name: &str, how: &How) -> Result<bool, CliError> {
-    choose(Some(find_plant(name)?))?;
-    let seeds = how.seeds.unwrap_or((0, 1_000));
-    let (runs, _) = parallel(seeds, how, |seed| run_plan(&(scenarios::random_of(seed).expand)(seed), None));
-    choose(None)?;
+fn mutation_median(name: &str, options: &SeedArguments) -> Result<bool, CliError> {
+    enable_mutation(Some(find_mutation(name)?))?;
+    let seeds = options.seeds.unwrap_or((0, 1_000));
+    let (runs, _) = parallel(seeds, options, |seed| run_plan(&(scenarios::random_of(seed).expand)(seed), None));
+    enable_mutation(None)?;
     let caught: Vec<u64> =
         (seeds.0..).zip(&runs).filter(|(_, run)| run.violation.is_some()).map(|(seed, _)| seed).collect();
     let count = seeds.1 - seeds.0;
@@ -345,19 +354,23 @@ fn find_scenario(name: &str) -> Result<Scenario, CliError> {
     scenarios::find(name).ok_or_else(|| CliError::Scenario(name.to_owned()))
 }
 
-fn find_plant(name: &str) -> Result<Plant, CliError> {
-    Plant::ALL.iter().find(|plant| plant.name() == name).copied().ok_or_else(|| CliError::Plant(name.to_owned()))
+fn find_mutation(name: &str) -> Result<Plant, CliError> {
+    Plant::ALL
+        .iter()
+        .find(|mutation| mutation.name() == name)
+        .copied()
+        .ok_or_else(|| CliError::UnknownMutation(name.to_owned()))
 }
 
 #[cfg(feature = "plants")]
-fn choose(plant: Option<Plant>) -> Result<(), CliError> {
-    featuregrid_protocol::mutations::choose(plant);
+fn enable_mutation(mutation: Option<Plant>) -> Result<(), CliError> {
+    featuregrid_protocol::mutations::choose(mutation);
     Ok(())
 }
 
 #[cfg(not(feature = "plants"))]
-fn choose(plant: Option<Plant>) -> Result<(), CliError> {
-    plant.map_or(Ok(()), |_| Err(CliError::NoPlants))
+fn enable_mutation(mutation: Option<Plant>) -> Result<(), CliError> {
+    mutation.map_or(Ok(()), |_| Err(CliError::NoPlants))
 }
 
 fn print_summary(summary: &SimSummary, format: Format) -> Result<(), CliError> {
@@ -376,8 +389,12 @@ fn print_summary(summary: &SimSummary, format: Format) -> Result<(), CliError> {
     clippy::disallowed_methods,
     reason = "threads over seeds and the time they took; every world stays on one thread"
 )]
-fn parallel(seeds: (u64, u64), how: &How, one: impl Fn(u64) -> RunReport + Sync) -> (Vec<RunReport>, f64) {
-    let jobs = how.jobs.or_else(|| std::thread::available_parallelism().ok().map(Into::into)).unwrap_or(1).max(1);
+fn parallel(
+    seeds: (u64, u64),
+    options: &SeedArguments,
+    one: impl Fn(u64) -> RunReport + Sync,
+) -> (Vec<RunReport>, f64) {
+    let jobs = options.jobs.or_else(|| std::thread::available_parallelism().ok().map(Into::into)).unwrap_or(1).max(1);
     let next = AtomicU64::new(seeds.0);
     let results = Mutex::new((Vec::new(), 0.0));
     std::thread::scope(|scope| {

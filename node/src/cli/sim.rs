@@ -33,7 +33,7 @@ pub(super) enum Command {
         report: Report,
     },
     #[command(flatten)]
-    World(featuregrid_simulations::cli::Subcommands),
+    World(featuregrid_simulations::cli::SimSubcommand),
 }
 
 pub(super) fn run(command: &Command) -> anyhow::Result<ExitCode> {

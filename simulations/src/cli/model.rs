@@ -3,12 +3,12 @@
 use featuregrid_protocol::time::Span;
 use serde_json::json;
 
-use super::{CliError, Format, choose, find_plant};
+use super::{CliError, Format, enable_mutation, find_mutation};
 use crate::model::{Size, explore};
 
 /// Bounds of the model.
 #[derive(Debug, clap::Args)]
-pub struct Arguments {
+pub struct ModelArguments {
     /// Number of faults: lost or late requests, replies and messages, pauses, disconnections, false alarms.
     #[arg(long, default_value_t = 1)]
     troubles: u8,
@@ -28,20 +28,20 @@ pub struct Arguments {
     #[arg(long, default_value_t = 10_000_000)]
     states_max: usize,
     /// Enable a known bug; needs a build with `--features plants`.
-    #[arg(long)]
-    plant: Option<String>,
+    #[arg(long = "plant")]
+    mutation: Option<String>,
     /// Output format.
     #[arg(short = 'o', long, visible_alias = "output", value_enum, default_value = "text")]
     report: Format,
 }
 
-pub(super) fn run(arguments: &Arguments) -> Result<bool, CliError> {
-    let Arguments { troubles, moves, news, processes, tick_ms, states_max, plant, report: format } = arguments;
-    choose(plant.as_deref().map(find_plant).transpose()?)?;
+pub(super) fn run(arguments: &ModelArguments) -> Result<bool, CliError> {
+    let ModelArguments { troubles, moves, news, processes, tick_ms, states_max, mutation, report: format } = arguments;
+    enable_mutation(mutation.as_deref().map(find_mutation).transpose()?)?;
     let tick = Span::millis(i64::from(*tick_ms));
     let size = Size { troubles: *troubles, moves: *moves, news: *news, processes: usize::from(*processes), tick };
     let report = explore(size, *states_max);
-    choose(None)?;
+    enable_mutation(None)?;
     if let Some(violation) = &report.violation {
         println!("VIOLATED {}, after:\n  {}", violation.found, violation.course.join("\n  "));
     }

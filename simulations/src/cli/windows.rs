@@ -2,17 +2,17 @@
 
 use clap::builder::RangedU64ValueParser;
 
-use super::{CliError, Format, choose, find_plant, parse_number};
+use super::{CliError, Format, enable_mutation, find_mutation, parse_number};
 use crate::windows::case::{Case, Difference};
 use crate::windows::{Report, compare, one};
 
 /// Maximum number of differences printed per case; all are counted.
 const SHOWN_MAX: usize = 5;
 /// Number of values compared before a mutation counts as undetected.
-const PLANTED_VALUES: u64 = 300_000;
+const MUTATION_VALUES: u64 = 300_000;
 
 #[derive(Debug, clap::Args)]
-pub struct Arguments {
+pub struct WindowsArguments {
     /// Minimum number of values to compare.
     ///
     /// Values of keys without events, and those out of range, are compared but not counted.
@@ -25,22 +25,22 @@ pub struct Arguments {
     #[arg(long, conflicts_with = "compare")]
     case: Option<u64>,
     /// Enable a known bug; needs a build with `--features plants`.
-    #[arg(long)]
-    plant: Option<String>,
+    #[arg(long = "plant")]
+    mutation: Option<String>,
     /// Output format.
     #[arg(short = 'o', long, visible_alias = "output", value_enum, default_value = "text")]
     report: Format,
 }
 
-pub(super) fn run(arguments: &Arguments) -> Result<bool, CliError> {
-    let &Arguments { seed, case, report: format, ref plant, .. } = arguments;
-    choose(plant.as_deref().map(find_plant).transpose()?)?;
+pub(super) fn run(arguments: &WindowsArguments) -> Result<bool, CliError> {
+    let &WindowsArguments { seed, case, report: format, ref mutation, .. } = arguments;
+    enable_mutation(mutation.as_deref().map(find_mutation).transpose()?)?;
     let report = match case {
         Some(number) => one(Case { seed, number }),
         None => compare(seed, arguments.compare),
     };
-    choose(None)?;
-    show(&report.differences, plant.as_deref());
+    enable_mutation(None)?;
+    show(&report.differences, mutation.as_deref());
     if format == Format::Text {
         println!("{}", tables(&report));
     }
@@ -50,17 +50,17 @@ pub(super) fn run(arguments: &Arguments) -> Result<bool, CliError> {
 
 /// Describes the first case that detects the enabled mutation.
 pub(super) fn caught(seed: u64) -> Option<String> {
-    let report = compare(seed, PLANTED_VALUES);
+    let report = compare(seed, MUTATION_VALUES);
     let first = report.differences.first()?;
     Some(format!("windows seed {seed} case {}", first.case.number))
 }
 
 /// Prints the differences of each case after the command that reproduces it.
-fn show(differences: &[Difference], plant: Option<&str>) {
-    let plant = plant.map(|name| format!(" --plant {name}")).unwrap_or_default();
+fn show(differences: &[Difference], mutation: Option<&str>) {
+    let mutation = mutation.map(|name| format!(" --plant {name}")).unwrap_or_default();
     for of_case in differences.chunk_by(|a, b| a.case == b.case) {
         let Case { seed, number } = of_case[0].case;
-        eprintln!("featuregrid sim windows --seed {seed} --case {number}{plant}");
+        eprintln!("featuregrid sim windows --seed {seed} --case {number}{mutation}");
         eprintln!("  view key feature as_of want got");
         of_case.iter().take(SHOWN_MAX).for_each(|Difference { line, .. }| eprintln!("  {line}"));
         if of_case.len() > SHOWN_MAX {

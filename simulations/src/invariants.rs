@@ -38,7 +38,7 @@ use featuregrid_protocol::position::{OffsetVector, PartitionCounters, PartitionP
 use featuregrid_protocol::range::RangeId;
 pub(crate) use no_effect_without_lease::NoEffectWithoutLease;
 
-use crate::environment::heap::Micros;
+use crate::environment::heap::SimMicros;
 
 /// An event of the simulation, as seen by a global observer.
 #[derive(Clone, Copy, Debug)]
@@ -118,9 +118,9 @@ pub enum Fact<'a> {
     Held {
         node: Incarnation,
         index: ControlIndex,
-        for_us: Micros,
+        for_us: SimMicros,
         /// Extra time allowed because the store was unavailable or the node was paused.
-        excused_us: Micros,
+        excused_us: SimMicros,
     },
     /// The size of a queue.
     Queue { node: Incarnation, name: &'static str, length: usize, bound: usize },
@@ -140,7 +140,7 @@ pub trait Invariant {
     ///
     /// # Errors
     /// A description of the violation.
-    fn observe(&mut self, at: Micros, fact: &Fact<'_>) -> Result<(), String>;
+    fn observe(&mut self, at: SimMicros, fact: &Fact<'_>) -> Result<(), String>;
 }
 
 /// Creates all invariants.

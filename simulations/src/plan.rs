@@ -3,8 +3,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::environment::net::{NetRule, NetWeather};
-use crate::environment::store::{StoreRule, StoreWeather};
+use crate::environment::net::{NetFaultRates, NetRule};
+use crate::environment::store::{StoreFaultRates, StoreRule};
 
 /// Fully determines a run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -101,7 +101,7 @@ pub enum SimFaultKind {
         ppm: i32,
     },
     /// The network misbehaves.
-    Net { weather: NetWeather, for_ms: u32 },
+    Net { weather: NetFaultRates, for_ms: u32 },
     /// A one-way network partition.
     Cut { from: u32, to: u32, for_ms: u32 },
     /// Single messages are treated by a rule.
@@ -109,7 +109,7 @@ pub enum SimFaultKind {
     /// One node cannot reach the store.
     StoreCut { node: u32, for_ms: u32 },
     /// The store misbehaves.
-    Store { weather: StoreWeather, for_ms: u32 },
+    Store { weather: StoreFaultRates, for_ms: u32 },
     /// Single writes are treated by a rule.
     Write { rule: StoreRule, for_ms: u32 },
     /// The next definitions are applied at a node.

@@ -40,7 +40,7 @@ use node::{Act, Around, Node, Wishes};
 use producer::Producer;
 use watch::Watch;
 
-use crate::environment::heap::{Heap, Micros};
+use crate::environment::heap::{EventQueue, SimMicros};
 use crate::environment::net::SimNet;
 use crate::environment::store::{SimStore, WriteClass};
 use crate::invariants::Fact;
@@ -73,7 +73,7 @@ enum Event {
         node: NodeId,
         process: u64,
         request: StoreRequest,
-        answers: Option<Micros>,
+        answers: Option<SimMicros>,
     },
     /// A reply of the store arrives.
     Reply {
@@ -119,13 +119,13 @@ struct Machine {
     asleep: Vec<Event>,
     stalled: BTreeSet<PartitionId>,
     /// Total time paused or disconnected from the store; extends the bound on holds.
-    still: Micros,
-    still_since: Option<Micros>,
+    still: SimMicros,
+    still_since: Option<SimMicros>,
 }
 
 struct World<'p, 't> {
     plan: &'p RunPlan,
-    heap: Heap<Event>,
+    heap: EventQueue<Event>,
     random: RandomStream,
     log: SimLog,
     store: SimStore,
@@ -143,16 +143,16 @@ struct World<'p, 't> {
     /// Index of the next definitions to apply.
     text: usize,
     /// No records are produced before this time.
-    quiet_until: Micros,
+    quiet_until: SimMicros,
     /// End of the short retention.
-    forgetful_until: Micros,
+    forgetful_until: SimMicros,
     /// The durable offsets at the last retention run.
     forgettable: OffsetVector,
     /// Faults are over.
     healed: bool,
     /// Total duration of store outages; extends the bound on holds.
-    outage: Micros,
-    outage_since: Option<Micros>,
+    outage: SimMicros,
+    outage_since: Option<SimMicros>,
 }
 
 impl<'p, 't> World<'p, 't> {
@@ -178,7 +178,7 @@ impl<'p, 't> World<'p, 't> {
         });
         Self {
             plan,
-            heap: Heap::default(),
+            heap: EventQueue::default(),
             random: root.fork("world"),
             log: SimLog::new(topic, cluster.partitions),
             store: SimStore::new(root.fork("store")),
@@ -225,7 +225,7 @@ impl<'p, 't> World<'p, 't> {
         self.watch.finish()
     }
 
-    fn run_until(&mut self, until: Micros) {
+    fn run_until(&mut self, until: SimMicros) {
         while !self.watch.is_over()
             && let Some(event) = self.heap.pop(until)
         {
@@ -380,41 +380,41 @@ impl<'p, 't> World<'p, 't> {
 
     fn ask_store(&mut self, node: NodeId, process: u64, request: StoreRequest) {
         let now = self.heap.now();
-        let fate = self.store.fate(now, node, &request);
+        let fate = self.store.schedule(now, node, &request);
         if let StoreRequest::Get { id, key, .. } | StoreRequest::Put { id, key, .. } = &request {
             let what = if matches!(request, StoreRequest::Get { .. }) { "reads" } else { "writes" };
             self.watch.note(now, node.0, what, id.count, || format!("{key}: {fate:?}"));
-            if matches!((key, fate.says), (ObjectKey::Decision(_), Some(_))) {
+            if matches!((key, fate.failure), (ObjectKey::Decision(_), Some(_))) {
                 // No hold can end while the store withholds the decision.
                 self.outage += fate.lands.unwrap_or(fate.answers) - now;
             }
         }
-        match (&request, fate.says, fate.lands) {
-            (StoreRequest::Put { .. }, Some(crate::environment::store::Says::Conflict), _) => {
+        match (&request, fate.failure, fate.lands) {
+            (StoreRequest::Put { .. }, Some(crate::environment::store::InjectedFailure::Conflict), _) => {
                 self.watch.mark("conflict409")
             }
-            (StoreRequest::Put { .. }, Some(crate::environment::store::Says::Nothing), None) => {
+            (StoreRequest::Put { .. }, Some(crate::environment::store::InjectedFailure::Timeout), None) => {
                 self.watch.mark("unknown_lost")
             }
             (_, _, Some(_)) => self.durable.leaves(&request),
             _ => {}
         }
-        if let Some(says) = fate.says {
-            let reply = SimStore::say(&request, says);
+        if let Some(says) = fate.failure {
+            let reply = SimStore::failure_reply(&request, says);
             self.heap.push(fate.answers, Event::Reply { node, process, reply });
         }
         if let Some(lands) = fate.lands {
-            let answers = fate.says.is_none().then_some(fate.answers);
+            let answers = fate.failure.is_none().then_some(fate.answers);
             self.heap.push(lands, Event::Land { node, process, request, answers });
         }
     }
 
-    fn land(&mut self, node: NodeId, process: u64, request: &StoreRequest, answers: Option<Micros>) {
+    fn land(&mut self, node: NodeId, process: u64, request: &StoreRequest, answers: Option<SimMicros>) {
         let now = self.heap.now();
         let reply = match request {
             StoreRequest::Put { key, body, .. } => {
                 let class = self.store.class(key, body);
-                let reply = self.store.land(now, request);
+                let reply = self.store.perform(now, request);
                 let done = matches!(reply, StoreReply::Put { outcome: PutOutcome::Done(_), .. });
                 self.watch.note(now, node.0, "put", u64::from(done), || format!("{key} {class:?} landed: {done}"));
                 self.watch.mark(match (answers, done) {
@@ -430,11 +430,11 @@ impl<'p, 't> World<'p, 't> {
                 reply
             }
             StoreRequest::Delete { key, .. } => {
-                let reply = self.store.land(now, request);
+                let reply = self.store.perform(now, request);
                 self.removed(key);
                 reply
             }
-            _ => self.store.land(now, request),
+            _ => self.store.perform(now, request),
         };
         if let Some(at) = answers {
             self.heap.push(at, Event::Reply { node, process, reply });
@@ -541,7 +541,7 @@ impl<'p, 't> World<'p, 't> {
     }
 
     /// The extra time allowed for a hold that began at `since`.
-    fn excuse(&self, node: NodeId, since: Micros) -> Micros {
+    fn excuse(&self, node: NodeId, since: SimMicros) -> SimMicros {
         let now = self.heap.now();
         let machine = &self.machines[node.0 as usize];
         let still = machine.still + machine.still_since.map_or(0, |at| now - at);

@@ -4,18 +4,18 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 /// Simulated microseconds since the run began.
-pub type Micros = i64;
+pub type SimMicros = i64;
 
 #[derive(Debug)]
-pub struct Heap<E> {
+pub struct EventQueue<E> {
     entries: BinaryHeap<Reverse<Entry<E>>>,
     sequence: u64,
-    now: Micros,
+    now: SimMicros,
 }
 
 #[derive(Debug)]
 struct Entry<E> {
-    at: Micros,
+    at: SimMicros,
     sequence: u64,
     event: E,
 }
@@ -40,27 +40,27 @@ impl<E> Ord for Entry<E> {
     }
 }
 
-impl<E> Default for Heap<E> {
+impl<E> Default for EventQueue<E> {
     fn default() -> Self {
         Self { entries: BinaryHeap::new(), sequence: 0, now: 0 }
     }
 }
 
-impl<E> Heap<E> {
+impl<E> EventQueue<E> {
     /// The time of the event popped last.
     #[must_use]
-    pub fn now(&self) -> Micros {
+    pub fn now(&self) -> SimMicros {
         self.now
     }
 
     /// Schedules `event`; a time in the past means now.
-    pub fn push(&mut self, at: Micros, event: E) {
+    pub fn push(&mut self, at: SimMicros, event: E) {
         self.sequence += 1;
         self.entries.push(Reverse(Entry { at: at.max(self.now), sequence: self.sequence, event }));
     }
 
     /// Moves time to the next event that is not after `until`.
-    pub fn pop(&mut self, until: Micros) -> Option<E> {
+    pub fn pop(&mut self, until: SimMicros) -> Option<E> {
         if self.entries.peek()?.0.at > until {
             self.now = until;
             return None;
@@ -87,7 +87,7 @@ mod tests {
 
     #[test]
     fn equal_times_keep_their_order() {
-        let mut heap = Heap::default();
+        let mut heap = EventQueue::default();
         heap.push(5, "b");
         heap.push(3, "a");
         heap.push(5, "c");

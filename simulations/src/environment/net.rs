@@ -3,7 +3,7 @@
 use featuregrid_protocol::ids::NodeId;
 use serde::{Deserialize, Serialize};
 
-use super::heap::Micros;
+use super::heap::SimMicros;
 use crate::random::RandomStream;
 
 /// The message classes that scenario rules can match.
@@ -31,7 +31,7 @@ pub enum MessageClass {
 /// Network-wide fault rates, per mille of messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct NetWeather {
+pub struct NetFaultRates {
     /// Lost.
     pub loss: u32,
     /// Delivered twice.
@@ -59,12 +59,12 @@ pub struct NetRule {
     pub skip: u32,
     /// Number of messages affected after those.
     pub count: u32,
-    pub treat: NetTreat,
+    pub treat: NetRuleAction,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum NetTreat {
+pub enum NetRuleAction {
     /// Never arrives.
     Drop,
     /// Delayed by this many milliseconds.
@@ -75,7 +75,7 @@ pub enum NetTreat {
 
 /// A directed cut between two nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Cut {
+pub struct LinkCut {
     pub from: NodeId,
     pub to: NodeId,
 }
@@ -83,8 +83,8 @@ pub struct Cut {
 #[derive(Debug)]
 pub struct SimNet {
     random: RandomStream,
-    weather: NetWeather,
-    cuts: Vec<Cut>,
+    fault_rates: NetFaultRates,
+    cuts: Vec<LinkCut>,
     rules: Vec<(usize, NetRule)>,
     sent: u64,
     lost: u64,
@@ -94,20 +94,20 @@ impl SimNet {
     /// A network without faults.
     #[must_use]
     pub fn new(random: RandomStream) -> Self {
-        Self { random, weather: NetWeather::default(), cuts: Vec::new(), rules: Vec::new(), sent: 0, lost: 0 }
+        Self { random, fault_rates: NetFaultRates::default(), cuts: Vec::new(), rules: Vec::new(), sent: 0, lost: 0 }
     }
 
-    pub fn set_weather(&mut self, weather: NetWeather) {
-        self.weather = weather;
+    pub fn set_fault_rates(&mut self, fault_rates: NetFaultRates) {
+        self.fault_rates = fault_rates;
     }
 
-    /// Nothing passes in this direction until [`Self::mend`].
-    pub fn cut(&mut self, cut: Cut) {
+    /// Nothing passes in this direction until [`Self::reconnect`].
+    pub fn cut(&mut self, cut: LinkCut) {
         self.cuts.push(cut);
     }
 
     /// Undoes one [`Self::cut`].
-    pub fn mend(&mut self, cut: Cut) {
+    pub fn reconnect(&mut self, cut: LinkCut) {
         if let Some(at) = self.cuts.iter().position(|known| *known == cut) {
             self.cuts.swap_remove(at);
         }
@@ -125,7 +125,7 @@ impl SimNet {
 
     /// Ends every fault.
     pub fn heal(&mut self) {
-        self.weather = NetWeather::default();
+        self.fault_rates = NetFaultRates::default();
         self.cuts.clear();
         self.rules.clear();
     }
@@ -139,11 +139,11 @@ impl SimNet {
     /// The times at which a message sent at `now` arrives: none, one or two.
     pub fn route(
         &mut self,
-        now: Micros,
+        now: SimMicros,
         from: NodeId,
         to: NodeId,
         class: MessageClass,
-    ) -> (Option<Micros>, Option<Micros>) {
+    ) -> (Option<SimMicros>, Option<SimMicros>) {
         self.sent += 1;
         let usual = now + if from == to { 10 } else { self.random.between(200, 1_500) };
         if self.cuts.iter().any(|cut| cut.from == from && cut.to == to) {
@@ -152,28 +152,28 @@ impl SimNet {
         }
         if let Some(treat) = self.rule(from, to, class) {
             return match treat {
-                NetTreat::Drop => {
+                NetRuleAction::Drop => {
                     self.lost += 1;
                     (None, None)
                 }
-                NetTreat::DelayMs(ms) => (Some(usual + i64::from(ms) * 1_000), None),
-                NetTreat::AgainMs(ms) => (Some(usual), Some(usual + i64::from(ms) * 1_000)),
+                NetRuleAction::DelayMs(ms) => (Some(usual + i64::from(ms) * 1_000), None),
+                NetRuleAction::AgainMs(ms) => (Some(usual), Some(usual + i64::from(ms) * 1_000)),
             };
         }
         if from == to {
             return (Some(usual), None);
         }
-        if self.random.chance(self.weather.loss) {
+        if self.random.chance(self.fault_rates.loss) {
             self.lost += 1;
             return (None, None);
         }
-        let longest = i64::from(self.weather.delay_ms) * 1_000;
-        let extra = if self.random.chance(self.weather.reorder) { self.random.between(0, longest) } else { 0 };
-        let again = self.random.chance(self.weather.duplicate).then(|| usual + self.random.between(0, longest));
+        let longest = i64::from(self.fault_rates.delay_ms) * 1_000;
+        let extra = if self.random.chance(self.fault_rates.reorder) { self.random.between(0, longest) } else { 0 };
+        let again = self.random.chance(self.fault_rates.duplicate).then(|| usual + self.random.between(0, longest));
         (Some(usual + extra), again)
     }
 
-    fn rule(&mut self, from: NodeId, to: NodeId, class: MessageClass) -> Option<NetTreat> {
+    fn rule(&mut self, from: NodeId, to: NodeId, class: MessageClass) -> Option<NetRuleAction> {
         let (_, rule) = self.rules.iter_mut().find(|(_, rule)| {
             rule.count > 0
                 && rule.from.is_none_or(|node| node == from.0)
@@ -198,11 +198,14 @@ mod tests {
         let mut net = SimNet::new(RandomStream::new(1));
         let a = NodeId(0);
         let b = NodeId(1);
-        net.cut(Cut { from: a, to: b });
+        net.cut(LinkCut { from: a, to: b });
         assert_eq!(net.route(0, a, b, MessageClass::Frame), (None, None));
         assert!(net.route(0, b, a, MessageClass::Frame).0.is_some());
         net.heal();
-        net.add_rule(1, NetRule { from: None, to: Some(1), class: None, skip: 1, count: 1, treat: NetTreat::Drop });
+        net.add_rule(
+            1,
+            NetRule { from: None, to: Some(1), class: None, skip: 1, count: 1, treat: NetRuleAction::Drop },
+        );
         let arrived: Vec<bool> = (0..3).map(|_| net.route(0, a, b, MessageClass::Read).0.is_some()).collect();
         assert_eq!(arrived, [true, false, true]);
     }

@@ -14,7 +14,7 @@ use featuregrid_protocol::lease::{Lease, LeaseState};
 use featuregrid_protocol::manifest::Manifest;
 use serde::{Deserialize, Serialize};
 
-use super::heap::Micros;
+use super::heap::SimMicros;
 use crate::random::RandomStream;
 
 /// The write classes that scenario rules can match.
@@ -42,7 +42,7 @@ pub enum WriteClass {
 /// Store-wide fault rates, per mille of requests.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct StoreWeather {
+pub struct StoreFaultRates {
     /// No request is performed or answered.
     pub outage: bool,
     /// Writes that are applied, immediately or late, without a reply.
@@ -70,12 +70,12 @@ pub struct StoreRule {
     pub skip: u32,
     /// Number of writes affected after those.
     pub count: u32,
-    pub treat: StoreTreat,
+    pub treat: StoreRuleAction,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum StoreTreat {
+pub enum StoreRuleAction {
     /// No reply; applied after this many milliseconds.
     UnknownLandsMs(u32),
     /// No reply; never applied.
@@ -87,18 +87,18 @@ pub enum StoreTreat {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Fate {
+pub struct RequestSchedule {
     /// When the request is performed, if ever.
-    pub lands: Option<Micros>,
+    pub lands: Option<SimMicros>,
     /// When the reply arrives.
-    pub answers: Micros,
+    pub answers: SimMicros,
     /// A failure that replaces the real reply.
-    pub says: Option<Says>,
+    pub failure: Option<InjectedFailure>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Says {
-    Nothing,
+pub enum InjectedFailure {
+    Timeout,
     /// 409.
     Conflict,
 }
@@ -109,7 +109,7 @@ pub struct SimStore {
     /// Which unknown outcomes are quick errors.
     errors: RandomStream,
     objects: InMemoryObjects,
-    weather: StoreWeather,
+    fault_rates: StoreFaultRates,
     rules: Vec<(usize, StoreRule)>,
     /// Nodes that cannot reach it.
     cut_off: BTreeSet<NodeId>,
@@ -123,19 +123,19 @@ impl SimStore {
             errors: random.fork("errors"),
             random,
             objects: InMemoryObjects::default(),
-            weather: StoreWeather::default(),
+            fault_rates: StoreFaultRates::default(),
             rules: Vec::new(),
             cut_off: BTreeSet::new(),
         }
     }
 
-    pub fn set_weather(&mut self, weather: StoreWeather) {
-        self.weather = weather;
+    pub fn set_fault_rates(&mut self, fault_rates: StoreFaultRates) {
+        self.fault_rates = fault_rates;
     }
 
     #[must_use]
-    pub fn weather(&self) -> StoreWeather {
-        self.weather
+    pub fn fault_rates(&self) -> StoreFaultRates {
+        self.fault_rates
     }
 
     /// Adds a rule for single writes under a name.
@@ -159,7 +159,7 @@ impl SimStore {
 
     /// Ends all faults; requests in flight are still performed.
     pub fn heal(&mut self) {
-        self.weather = StoreWeather::default();
+        self.fault_rates = StoreFaultRates::default();
         self.rules.clear();
         self.cut_off.clear();
     }
@@ -175,63 +175,70 @@ impl SimStore {
     }
 
     /// Draws the timing and failure of a request made at `now`.
-    pub fn fate(&mut self, now: Micros, node: NodeId, request: &StoreRequest) -> Fate {
+    pub fn schedule(&mut self, now: SimMicros, node: NodeId, request: &StoreRequest) -> RequestSchedule {
         let deadline = now + request.deadline().0;
         let usual = now + self.random.between(1_000, 8_000);
         let back = self.random.between(500, 3_000);
-        let plain = |lands: Micros| {
+        let plain = |lands: SimMicros| {
             let answers = lands + back;
-            let says = (answers > deadline).then_some(Says::Nothing);
-            Fate { lands: Some(lands), answers: answers.min(deadline), says }
+            let failure = (answers > deadline).then_some(InjectedFailure::Timeout);
+            RequestSchedule { lands: Some(lands), answers: answers.min(deadline), failure }
         };
-        let unknown = |lands| Fate { lands, answers: deadline, says: Some(Says::Nothing) };
-        if self.weather.outage || self.cut_off.contains(&node) {
+        let unknown = |lands| RequestSchedule { lands, answers: deadline, failure: Some(InjectedFailure::Timeout) };
+        if self.fault_rates.outage || self.cut_off.contains(&node) {
             return unknown(None);
         }
         if let StoreRequest::Put { key, body, .. } = request {
             let class = self.class(key, body);
             if let Some(treat) = self.rule(node, class) {
                 return match treat {
-                    StoreTreat::UnknownLandsMs(ms) => unknown(Some(usual + i64::from(ms) * 1_000)),
-                    StoreTreat::UnknownLost => unknown(None),
-                    StoreTreat::Conflict => Fate { lands: None, answers: usual + back, says: Some(Says::Conflict) },
-                    StoreTreat::DelayMs(ms) => plain(usual + i64::from(ms) * 1_000),
+                    StoreRuleAction::UnknownLandsMs(ms) => unknown(Some(usual + i64::from(ms) * 1_000)),
+                    StoreRuleAction::UnknownLost => unknown(None),
+                    StoreRuleAction::Conflict => {
+                        RequestSchedule { lands: None, answers: usual + back, failure: Some(InjectedFailure::Conflict) }
+                    }
+                    StoreRuleAction::DelayMs(ms) => plain(usual + i64::from(ms) * 1_000),
                 };
             }
             // A broken connection leaves the outcome unknown like a timeout, but fails sooner.
-            let broken = |fate: Fate, errors: &mut RandomStream| Fate {
-                answers: if errors.chance(500) { usual + back } else { fate.answers },
-                ..fate
+            let broken = |schedule: RequestSchedule, errors: &mut RandomStream| RequestSchedule {
+                answers: if errors.chance(500) { usual + back } else { schedule.answers },
+                ..schedule
             };
-            if self.random.chance(self.weather.unknown_applied) {
-                let late = self.random.between(0, i64::from(self.weather.delay_ms) * 3_000);
+            if self.random.chance(self.fault_rates.unknown_applied) {
+                let late = self.random.between(0, i64::from(self.fault_rates.delay_ms) * 3_000);
                 let lands = usual + if self.random.chance(500) { late } else { 0 };
                 return broken(unknown(Some(lands)), &mut self.errors);
             }
-            if self.random.chance(self.weather.unknown_lost) {
+            if self.random.chance(self.fault_rates.unknown_lost) {
                 return broken(unknown(None), &mut self.errors);
             }
-            if self.random.chance(self.weather.conflict) {
-                return Fate { lands: None, answers: usual + back, says: Some(Says::Conflict) };
+            if self.random.chance(self.fault_rates.conflict) {
+                return RequestSchedule {
+                    lands: None,
+                    answers: usual + back,
+                    failure: Some(InjectedFailure::Conflict),
+                };
             }
         }
-        let slow = self.random.chance(self.weather.slow);
-        let extra = if slow { self.random.between(0, i64::from(self.weather.delay_ms) * 1_000) } else { 0 };
+        let slow = self.random.chance(self.fault_rates.slow);
+        let extra = if slow { self.random.between(0, i64::from(self.fault_rates.delay_ms) * 1_000) } else { 0 };
         plain(usual + extra)
     }
 
     /// Performs a request and returns its real reply.
-    pub fn land(&mut self, now: Micros, request: &StoreRequest) -> StoreReply {
+    pub fn perform(&mut self, now: SimMicros, request: &StoreRequest) -> StoreReply {
         self.objects.perform(MonotonicTime(now), request)
     }
 
     #[must_use]
-    pub fn say(request: &StoreRequest, says: Says) -> StoreReply {
+    pub fn failure_reply(request: &StoreRequest, failure: InjectedFailure) -> StoreReply {
         match request {
             StoreRequest::Get { id, .. } => StoreReply::Get { id: *id, outcome: GetOutcome::Unavailable },
             StoreRequest::List { id, .. } => StoreReply::List { id: *id, outcome: ListOutcome::Unavailable },
             StoreRequest::Put { id, .. } => {
-                let outcome = if says == Says::Conflict { PutOutcome::Retry } else { PutOutcome::Unknown };
+                let outcome =
+                    if failure == InjectedFailure::Conflict { PutOutcome::Retry } else { PutOutcome::Unknown };
                 StoreReply::Put { id: *id, outcome }
             }
             StoreRequest::Delete { id, .. } => StoreReply::Delete { id: *id, outcome: DeleteOutcome::Unknown },
@@ -254,18 +261,17 @@ impl SimStore {
                 _ => WriteClass::Lease,
             },
             ObjectKey::Manifest(_) => {
-                let standing =
-                    self.objects.object(key).and_then(|object| codec::decode::<Manifest>(&object.bytes).ok());
-                match (codec::decode::<Manifest>(body), standing) {
+                let current = self.objects.object(key).and_then(|object| codec::decode::<Manifest>(&object.bytes).ok());
+                match (codec::decode::<Manifest>(body), current) {
                     (Ok(written), _) if written.owner.is_none() => WriteClass::Release,
-                    (Ok(written), Some(standing)) if written.epoch <= standing.epoch => WriteClass::Commit,
+                    (Ok(written), Some(current)) if written.epoch <= current.epoch => WriteClass::Commit,
                     _ => WriteClass::Claim,
                 }
             }
         }
     }
 
-    fn rule(&mut self, node: NodeId, class: WriteClass) -> Option<StoreTreat> {
+    fn rule(&mut self, node: NodeId, class: WriteClass) -> Option<StoreRuleAction> {
         let matches = |(_, rule): &&mut (usize, StoreRule)| {
             rule.count > 0 && rule.class == class && rule.node.is_none_or(|wanted| wanted == node.0)
         };

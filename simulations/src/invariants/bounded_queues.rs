@@ -1,7 +1,7 @@
 //! Law 7: no queue is longer than its bound, in any run.
 
 use super::{Fact, Invariant};
-use crate::environment::heap::Micros;
+use crate::environment::heap::SimMicros;
 
 #[derive(Debug)]
 pub(super) struct BoundedQueues;
@@ -11,7 +11,7 @@ impl Invariant for BoundedQueues {
         "bounded_queues"
     }
 
-    fn observe(&mut self, _: Micros, fact: &Fact<'_>) -> Result<(), String> {
+    fn observe(&mut self, _: SimMicros, fact: &Fact<'_>) -> Result<(), String> {
         match fact {
             Fact::Queue { node, name, length, bound } if length > bound => {
                 Err(format!("{node}: {name} has {length} entries, at most {bound} are allowed"))

@@ -7,7 +7,7 @@ use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::position::OffsetVector;
 
 use super::{Fact, Invariant};
-use crate::environment::heap::Micros;
+use crate::environment::heap::SimMicros;
 
 #[derive(Debug, Default)]
 pub(super) struct DecisionsAgree {
@@ -20,7 +20,7 @@ impl Invariant for DecisionsAgree {
         "decisions_agree"
     }
 
-    fn observe(&mut self, _: Micros, fact: &Fact<'_>) -> Result<(), String> {
+    fn observe(&mut self, _: SimMicros, fact: &Fact<'_>) -> Result<(), String> {
         match fact {
             Fact::Decided { index, decision } => {
                 if let Some(before) = self.decided.insert(*index, (*decision).clone())

@@ -4,7 +4,7 @@
 use featuregrid_protocol::position;
 
 use super::{Fact, Invariant};
-use crate::environment::heap::Micros;
+use crate::environment::heap::SimMicros;
 
 #[derive(Debug)]
 pub(crate) struct DurableVMonotone;
@@ -14,7 +14,7 @@ impl Invariant for DurableVMonotone {
         "durable_v_monotone"
     }
 
-    fn observe(&mut self, _: Micros, fact: &Fact<'_>) -> Result<(), String> {
+    fn observe(&mut self, _: SimMicros, fact: &Fact<'_>) -> Result<(), String> {
         match fact {
             Fact::Manifest { before: Some(before), after } => {
                 let was = position::offsets(&before.positions);

@@ -1,7 +1,7 @@
 //! The epoch of a range rises by one with every claim, and with nothing else.
 
 use super::{Fact, Invariant};
-use crate::environment::heap::Micros;
+use crate::environment::heap::SimMicros;
 
 #[derive(Debug)]
 pub(crate) struct EpochsRiseByOne;
@@ -11,7 +11,7 @@ impl Invariant for EpochsRiseByOne {
         "epochs_rise_by_one"
     }
 
-    fn observe(&mut self, _: Micros, fact: &Fact<'_>) -> Result<(), String> {
+    fn observe(&mut self, _: SimMicros, fact: &Fact<'_>) -> Result<(), String> {
         let Fact::Manifest { before: Some(before), after } = fact else { return Ok(()) };
         let from = before.epoch.0;
         let to = after.epoch.0;

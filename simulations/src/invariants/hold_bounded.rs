@@ -3,10 +3,10 @@
 use featuregrid_protocol::limits::HOLD_MAX;
 
 use super::{Fact, Invariant};
-use crate::environment::heap::Micros;
+use crate::environment::heap::SimMicros;
 
 /// Allowance for a slow clock, the node's tick interval, and the round trips that create and read a decision.
-const ROOM: Micros = 2_500_000;
+const ROOM: SimMicros = 2_500_000;
 
 #[derive(Debug)]
 pub(super) struct HoldBounded;
@@ -16,7 +16,7 @@ impl Invariant for HoldBounded {
         "hold_bounded"
     }
 
-    fn observe(&mut self, _: Micros, fact: &Fact<'_>) -> Result<(), String> {
+    fn observe(&mut self, _: SimMicros, fact: &Fact<'_>) -> Result<(), String> {
         let Fact::Held { node, index, for_us, excused_us } = fact else { return Ok(()) };
         let bound = HOLD_MAX.0 + ROOM + excused_us;
         if *for_us <= bound {

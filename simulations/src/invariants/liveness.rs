@@ -2,7 +2,7 @@
 //! of the log under the newest definitions, and no intact partition is halted.
 
 use super::{Fact, Invariant};
-use crate::environment::heap::Micros;
+use crate::environment::heap::SimMicros;
 
 #[derive(Debug)]
 pub(super) struct Liveness;
@@ -12,7 +12,7 @@ impl Invariant for Liveness {
         "liveness"
     }
 
-    fn observe(&mut self, _: Micros, fact: &Fact<'_>) -> Result<(), String> {
+    fn observe(&mut self, _: SimMicros, fact: &Fact<'_>) -> Result<(), String> {
         match fact {
             Fact::Halted { node, reason } => Err(format!("{node} gave up: {reason}")),
             Fact::End { missing } if !missing.is_empty() => Err(missing.join("; ")),

@@ -2,7 +2,7 @@
 //! own release is written.
 
 use super::{Fact, Invariant};
-use crate::environment::heap::Micros;
+use crate::environment::heap::SimMicros;
 
 #[derive(Debug)]
 pub(crate) struct NoEffectWithoutLease;
@@ -12,7 +12,7 @@ impl Invariant for NoEffectWithoutLease {
         "no_effect_without_lease"
     }
 
-    fn observe(&mut self, _: Micros, fact: &Fact<'_>) -> Result<(), String> {
+    fn observe(&mut self, _: SimMicros, fact: &Fact<'_>) -> Result<(), String> {
         let Fact::Output { node, range, epoch, standing, .. } = fact else { return Ok(()) };
         match standing {
             Some(manifest) if manifest.owner == Some(*node) && manifest.epoch == *epoch => Ok(()),

@@ -1,7 +1,7 @@
 //! A range has applied exactly the rows before its offset vector, each once.
 
 use super::{Fact, Invariant};
-use crate::environment::heap::Micros;
+use crate::environment::heap::SimMicros;
 
 #[derive(Debug)]
 pub(super) struct NoRowsLost;
@@ -11,7 +11,7 @@ impl Invariant for NoRowsLost {
         "no_rows_lost"
     }
 
-    fn observe(&mut self, _: Micros, fact: &Fact<'_>) -> Result<(), String> {
+    fn observe(&mut self, _: SimMicros, fact: &Fact<'_>) -> Result<(), String> {
         let Fact::State { node, range, positions, rows, .. } = fact else { return Ok(()) };
         match rows.iter().find(|(_, here, oracle)| here != oracle) {
             None => Ok(()),

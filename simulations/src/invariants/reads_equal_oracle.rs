@@ -2,7 +2,7 @@
 //! feature's value and status.
 
 use super::{Fact, Invariant};
-use crate::environment::heap::Micros;
+use crate::environment::heap::SimMicros;
 
 #[derive(Debug)]
 pub(super) struct ReadsEqualOracle;
@@ -12,7 +12,7 @@ impl Invariant for ReadsEqualOracle {
         "reads_equal_oracle"
     }
 
-    fn observe(&mut self, _: Micros, fact: &Fact<'_>) -> Result<(), String> {
+    fn observe(&mut self, _: SimMicros, fact: &Fact<'_>) -> Result<(), String> {
         let Fact::Read { node, view, key, as_of, at_least, v, got, want, features } = fact else { return Ok(()) };
         let key = featuregrid_protocol::key::parts(key).join(",");
         let place = || format!("{node} {view} {key} as_of {as_of:?} at {} {v:?}", got.index);

@@ -7,7 +7,7 @@ use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::range::RangeId;
 
 use super::{Fact, Invariant};
-use crate::environment::heap::Micros;
+use crate::environment::heap::SimMicros;
 
 #[derive(Debug, Default)]
 pub(super) struct RecoveryRepeats {
@@ -19,7 +19,7 @@ impl Invariant for RecoveryRepeats {
         "recovery_repeats"
     }
 
-    fn observe(&mut self, _: Micros, fact: &Fact<'_>) -> Result<(), String> {
+    fn observe(&mut self, _: SimMicros, fact: &Fact<'_>) -> Result<(), String> {
         let Fact::Recovered { node, range, version, index, v, state } = fact else { return Ok(()) };
         let known = *self.seen.entry((*range, *version, *index, (*v).clone())).or_insert(*state);
         if known == *state {

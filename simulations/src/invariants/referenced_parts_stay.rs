@@ -1,7 +1,7 @@
 //! A part is deleted only if neither the current manifest nor one in flight refers to it.
 
 use super::{Fact, Invariant};
-use crate::environment::heap::Micros;
+use crate::environment::heap::SimMicros;
 
 #[derive(Debug)]
 pub(super) struct ReferencedPartsStay;
@@ -11,7 +11,7 @@ impl Invariant for ReferencedPartsStay {
         "referenced_parts_stay"
     }
 
-    fn observe(&mut self, _: Micros, fact: &Fact<'_>) -> Result<(), String> {
+    fn observe(&mut self, _: SimMicros, fact: &Fact<'_>) -> Result<(), String> {
         let Fact::Removed { part, manifests } = fact else { return Ok(()) };
         let refers = manifests.iter().find(|manifest| manifest.parts.iter().any(|named| named.name == *part));
         refers.map_or(Ok(()), |manifest| {

@@ -6,7 +6,7 @@ use featuregrid_protocol::ids::{Epoch, Incarnation};
 use featuregrid_protocol::range::RangeId;
 
 use super::{Fact, Invariant};
-use crate::environment::heap::Micros;
+use crate::environment::heap::SimMicros;
 
 #[derive(Debug, Default)]
 pub(super) struct SingleOwnerPerEpoch {
@@ -19,7 +19,7 @@ impl Invariant for SingleOwnerPerEpoch {
         "single_owner_per_epoch"
     }
 
-    fn observe(&mut self, _: Micros, fact: &Fact<'_>) -> Result<(), String> {
+    fn observe(&mut self, _: SimMicros, fact: &Fact<'_>) -> Result<(), String> {
         let (range, epoch, owner) = match fact {
             Fact::Manifest { after, .. } => match after.owner {
                 Some(owner) => (after.range, after.epoch, owner),

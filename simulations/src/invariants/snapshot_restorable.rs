@@ -1,7 +1,7 @@
 //! Every stored manifest can be restored on its own: its parts exist, decode, and match its positions and index.
 
 use super::{Fact, Invariant};
-use crate::environment::heap::Micros;
+use crate::environment::heap::SimMicros;
 
 #[derive(Debug)]
 pub(super) struct SnapshotRestorable;
@@ -11,7 +11,7 @@ impl Invariant for SnapshotRestorable {
         "snapshot_restorable"
     }
 
-    fn observe(&mut self, _: Micros, fact: &Fact<'_>) -> Result<(), String> {
+    fn observe(&mut self, _: SimMicros, fact: &Fact<'_>) -> Result<(), String> {
         let Fact::Restored { manifest, state } = fact else { return Ok(()) };
         let place = format!("{} {} of {:?}", manifest.range, manifest.epoch, manifest.owner);
         match state {

@@ -8,7 +8,7 @@ use featuregrid_protocol::position::{self, OffsetVector};
 use featuregrid_protocol::range::RangeId;
 
 use super::{Fact, Invariant};
-use crate::environment::heap::Micros;
+use crate::environment::heap::SimMicros;
 
 #[derive(Debug, Default)]
 pub(super) struct StateIsFunctionOfLogs {
@@ -20,7 +20,7 @@ impl Invariant for StateIsFunctionOfLogs {
         "state_is_function_of_logs"
     }
 
-    fn observe(&mut self, at: Micros, fact: &Fact<'_>) -> Result<(), String> {
+    fn observe(&mut self, at: SimMicros, fact: &Fact<'_>) -> Result<(), String> {
         let Fact::State { node, range, index, positions, hash, accounting, .. } = fact else { return Ok(()) };
         for (partition, position) in *positions {
             let want = accounting.get(partition).cloned().unwrap_or_default();

@@ -3,8 +3,8 @@
 use featuregrid_protocol::mutations::Plant;
 
 use super::{Draft, Scenario};
-use crate::environment::net::{MessageClass, NetTreat};
-use crate::environment::store::{StoreTreat, WriteClass};
+use crate::environment::net::{MessageClass, NetRuleAction};
+use crate::environment::store::{StoreRuleAction, WriteClass};
 use crate::plan::{RunPlan, SimFaultKind};
 
 /// One scenario per trace.
@@ -68,7 +68,7 @@ pub(super) const ALL: &[Scenario] = &[
 fn b1(seed: u64) -> RunPlan {
     let mut draft = Draft::script("b1_decision_lands_late", seed, [0, 1, 2, 0], [0, 1]);
     let apply = draft.about(8_000, "apply");
-    draft.write(apply, Some(0), WriteClass::Decision, 8, StoreTreat::UnknownLandsMs(2_100));
+    draft.write(apply, Some(0), WriteClass::Decision, 8, StoreRuleAction::UnknownLandsMs(2_100));
     draft.at(apply, SimFaultKind::Apply { node: 0 });
     draft.finish()
 }
@@ -103,7 +103,7 @@ fn b4(seed: u64) -> RunPlan {
     let mut draft = Draft::script("b4_joiner_under_hold", seed, [0, 1, 2, 0], [0, 1]);
     let joiner = draft.spare();
     let apply = draft.about(8_000, "apply");
-    draft.from(apply - 100, 1_500, MessageClass::Report, 1, NetTreat::Drop);
+    draft.from(apply - 100, 1_500, MessageClass::Report, 1, NetRuleAction::Drop);
     draft.at(apply, SimFaultKind::Apply { node: 0 });
     draft.at(apply + 150, SimFaultKind::Join { node: joiner });
     draft.finish()
@@ -112,7 +112,7 @@ fn b4(seed: u64) -> RunPlan {
 /// Nodes 0 and 2 receive no frames and cannot fetch from the log.
 fn starve(draft: &mut Draft, at_ms: u32, for_ms: u32) {
     for node in [0, 2] {
-        draft.to(at_ms, for_ms, MessageClass::Frame, node, NetTreat::Drop);
+        draft.to(at_ms, for_ms, MessageClass::Frame, node, NetRuleAction::Drop);
         for partition in [0, 1] {
             draft.at(at_ms, SimFaultKind::FetchStall { node, partition, for_ms });
         }
@@ -139,7 +139,7 @@ fn b5(seed: u64) -> RunPlan {
 fn b6(seed: u64) -> RunPlan {
     let mut draft = Draft::script("b6_partition_after_report", seed, [0, 1, 2, 0], [0, 1]);
     let apply = draft.about(8_000, "apply");
-    draft.from(apply - 100, 1_500, MessageClass::Report, 1, NetTreat::Drop);
+    draft.from(apply - 100, 1_500, MessageClass::Report, 1, NetRuleAction::Drop);
     draft.at(apply, SimFaultKind::Apply { node: 0 });
     draft.at(apply + 200, SimFaultKind::AddPartition);
     draft.finish()
@@ -161,7 +161,7 @@ fn b7(seed: u64) -> RunPlan {
 fn b8(seed: u64) -> RunPlan {
     let mut draft = Draft::script("b8_coordinator_dies", seed, [0, 1, 2, 1], [2, 1]);
     let apply = draft.about(8_000, "apply");
-    draft.from(apply - 100, 1_500, MessageClass::Report, 1, NetTreat::Drop);
+    draft.from(apply - 100, 1_500, MessageClass::Report, 1, NetRuleAction::Drop);
     draft.at(apply, SimFaultKind::Apply { node: 0 });
     draft.at(apply + 600, SimFaultKind::Crash { node: 0, for_ms: 4_000 });
     draft.finish()

@@ -3,7 +3,7 @@
 use featuregrid_protocol::mutations::Plant;
 
 use super::{Draft, Scenario};
-use crate::environment::net::{MessageClass, NetTreat, NetWeather};
+use crate::environment::net::{MessageClass, NetFaultRates, NetRuleAction};
 use crate::plan::{RunPlan, SimFaultKind};
 
 /// One scenario per trace.
@@ -60,11 +60,11 @@ fn a1(seed: u64) -> RunPlan {
     draft.plan().cluster.snapshot_ms = 4_000;
     let crash = draft.about(14_150, "crash");
     draft.at(8_000, SimFaultKind::Quiet { for_ms: 6_000 });
-    draft.to(13_950, crash - 13_950, MessageClass::Frame, 1, NetTreat::AgainMs(1_200));
+    draft.to(13_950, crash - 13_950, MessageClass::Frame, 1, NetRuleAction::AgainMs(1_200));
     draft.at(crash, SimFaultKind::Crash { node: 1, for_ms: 100 });
     draft.at(crash, SimFaultKind::Move { range: 0, to: 2 });
     draft.at(crash, SimFaultKind::Move { range: 1, to: 1 });
-    draft.to(crash, 1_800, MessageClass::Frame, 1, NetTreat::Drop);
+    draft.to(crash, 1_800, MessageClass::Frame, 1, NetRuleAction::Drop);
     draft.finish()
 }
 
@@ -81,7 +81,7 @@ fn a2(seed: u64) -> RunPlan {
 fn a3(seed: u64) -> RunPlan {
     let mut draft = Draft::script("a3_frame_of_an_old_set", seed, [0, 1, 2, 0], [0, 1]);
     draft.plan().cluster.standbys = 0;
-    let weather = NetWeather { loss: 0, duplicate: 200, reorder: 400, delay_ms: 400 };
+    let weather = NetFaultRates { loss: 0, duplicate: 200, reorder: 400, delay_ms: 400 };
     draft.at(4_000, SimFaultKind::Net { weather, for_ms: 20_000 });
     for (step, range) in [0, 1, 2, 3, 0, 1].into_iter().enumerate() {
         draft.at(5_000 + 3_000 * step as u32, SimFaultKind::Move { range, to: (range + 1 + step as u32) % 3 });
@@ -124,7 +124,7 @@ fn a6(seed: u64) -> RunPlan {
 
 fn gaps(seed: u64) -> RunPlan {
     let mut draft = Draft::script("gaps_and_duplicates", seed, [0, 1, 2, 0], [0, 1]);
-    let weather = NetWeather { loss: 150, duplicate: 150, reorder: 200, delay_ms: 200 };
+    let weather = NetFaultRates { loss: 150, duplicate: 150, reorder: 200, delay_ms: 200 };
     draft.at(5_000, SimFaultKind::Net { weather, for_ms: 15_000 });
     draft.finish()
 }

@@ -2,7 +2,7 @@
 //! plan.
 
 use super::{Draft, Scenario};
-use crate::environment::store::{StoreRule, StoreTreat, WriteClass};
+use crate::environment::store::{StoreRule, StoreRuleAction, WriteClass};
 use crate::plan::{RunPlan, SimFaultKind};
 use crate::random::RandomStream;
 
@@ -120,7 +120,8 @@ fn crash_during_handoff(seed: u64) -> RunPlan {
         draft.at(at - 3_000, SimFaultKind::Move { range, to: from });
         // Delay the transfer so that a node can die during it.
         let class = if random.chance(500) { WriteClass::Release } else { WriteClass::Claim };
-        let treat = if random.chance(500) { StoreTreat::DelayMs(900) } else { StoreTreat::UnknownLandsMs(900) };
+        let treat =
+            if random.chance(500) { StoreRuleAction::DelayMs(900) } else { StoreRuleAction::UnknownLandsMs(900) };
         let rule = StoreRule { node: None, class, skip: 0, count: 2, treat };
         draft.at(at, SimFaultKind::Write { rule, for_ms: 4_000 });
         draft.at(at, SimFaultKind::Move { range, to });

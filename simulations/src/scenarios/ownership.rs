@@ -4,8 +4,8 @@ use featuregrid_protocol::mutations::Plant;
 
 use super::script::ALWAYS;
 use super::{Draft, Scenario};
-use crate::environment::net::{MessageClass, NetTreat};
-use crate::environment::store::{StoreTreat, WriteClass};
+use crate::environment::net::{MessageClass, NetRuleAction};
+use crate::environment::store::{StoreRuleAction, WriteClass};
 use crate::plan::{RunPlan, SimFaultKind};
 
 /// One scenario per trace.
@@ -80,7 +80,7 @@ pub(super) const ALL: &[Scenario] = &[
 
 fn c1(seed: u64) -> RunPlan {
     let mut draft = Draft::script("c1_unknown_release", seed, [0, 1, 2, 0], [0, 1]);
-    draft.write(7_000, None, WriteClass::Release, 2, StoreTreat::UnknownLandsMs(1_600));
+    draft.write(7_000, None, WriteClass::Release, 2, StoreRuleAction::UnknownLandsMs(1_600));
     let at = draft.about(8_000, "move");
     // The move is cancelled before its outcome is known.
     for (range, from, to, at) in [(0, 0, 1, at), (2, 2, 0, at + 6_000)] {
@@ -95,7 +95,7 @@ fn c2(seed: u64) -> RunPlan {
     draft.plan().cluster.snapshot_ms = 1_200;
     for at in [7_000, 12_000] {
         let at = draft.about(at, "commit");
-        draft.write(at, None, WriteClass::Commit, 6, StoreTreat::UnknownLandsMs(1_700));
+        draft.write(at, None, WriteClass::Commit, 6, StoreRuleAction::UnknownLandsMs(1_700));
     }
     draft.finish()
 }
@@ -125,7 +125,7 @@ fn quiet(name: &'static str, seed: u64) -> Draft {
 fn c4(seed: u64) -> RunPlan {
     let mut draft = quiet("c4_record_and_commit", seed);
     let apply = draft.about(8_000, "apply");
-    draft.write(apply, None, WriteClass::Commit, 60, StoreTreat::UnknownLandsMs(1_700));
+    draft.write(apply, None, WriteClass::Commit, 60, StoreRuleAction::UnknownLandsMs(1_700));
     draft.at(apply, SimFaultKind::Apply { node: 0 });
     draft.finish()
 }
@@ -135,7 +135,7 @@ fn c4(seed: u64) -> RunPlan {
 fn c5(seed: u64) -> RunPlan {
     let mut draft = quiet("c5_record_until_the_fence", seed);
     let silence = draft.about(8_000, "silence");
-    draft.from(silence, 12_000, MessageClass::Heartbeat, 1, NetTreat::Drop);
+    draft.from(silence, 12_000, MessageClass::Heartbeat, 1, NetRuleAction::Drop);
     draft.at(silence + 4_000, SimFaultKind::Crash { node: 1, for_ms: 8_000 });
     draft.finish()
 }
@@ -152,7 +152,7 @@ fn c7(seed: u64) -> RunPlan {
     let mut draft = Draft::script("c7_standby_behind", seed, [1, 1, 1, 1], [1, 1]);
     draft.plan().cluster.snapshot_ms = 1_500;
     for node in [0, 2] {
-        draft.to(7_000, 10_500, MessageClass::Frame, node, NetTreat::Drop);
+        draft.to(7_000, 10_500, MessageClass::Frame, node, NetRuleAction::Drop);
     }
     let crash = draft.about(10_200, "crash");
     draft.at(crash, SimFaultKind::Crash { node: 1, for_ms: 10_000 });
@@ -166,7 +166,7 @@ fn c8(seed: u64) -> RunPlan {
     cluster.clock_ppm = vec![50_000, -50_000, 50_000];
     (cluster.turn_ms, cluster.suspect_ms) = (10, 1_500);
     for (round, begins) in [7_000, 17_000].into_iter().enumerate() {
-        draft.from(begins, 7_000, MessageClass::Heartbeat, 1, NetTreat::Drop);
+        draft.from(begins, 7_000, MessageClass::Heartbeat, 1, NetRuleAction::Drop);
         let cut = begins + 1_500 + (seed as u32 * 97 + round as u32 * 211) % 700;
         draft.at(cut, SimFaultKind::StoreCut { node: 1, for_ms: 5_000 });
     }
@@ -188,7 +188,7 @@ fn rivals(seed: u64) -> RunPlan {
     draft.at(crash, SimFaultKind::Crash { node: 1, for_ms: 9_000 });
     draft.apart(crash, 10_000, 0, 2);
     // Both claim at nearly the same moment; slow writes make the moments overlap.
-    draft.write(crash, None, WriteClass::Claim, 200, StoreTreat::DelayMs(500));
+    draft.write(crash, None, WriteClass::Claim, 200, StoreRuleAction::DelayMs(500));
     draft.finish()
 }
 
@@ -197,7 +197,7 @@ fn takeover(seed: u64) -> RunPlan {
     let mut draft = Draft::script("takeover_of_the_living", seed, [1, 1, 1, 1], [0, 2]);
     draft.plan().cluster.turn_ms = 10;
     let at = draft.about(7_000, "silence");
-    draft.from(at, 8_000, MessageClass::Heartbeat, 1, NetTreat::Drop);
-    draft.write(at + 2_000, Some(1), WriteClass::Lease, 20, StoreTreat::UnknownLost);
+    draft.from(at, 8_000, MessageClass::Heartbeat, 1, NetRuleAction::Drop);
+    draft.write(at + 2_000, Some(1), WriteClass::Lease, 20, StoreRuleAction::UnknownLost);
     draft.finish()
 }

@@ -3,8 +3,8 @@
 
 use super::script::ALWAYS;
 use super::{Draft, Scenario};
-use crate::environment::net::{MessageClass, NetRule, NetTreat, NetWeather};
-use crate::environment::store::{StoreRule, StoreTreat, StoreWeather, WriteClass};
+use crate::environment::net::{MessageClass, NetFaultRates, NetRule, NetRuleAction};
+use crate::environment::store::{StoreFaultRates, StoreRule, StoreRuleAction, WriteClass};
 use crate::plan::{RunPlan, SimFaultKind};
 use crate::random::RandomStream;
 
@@ -216,7 +216,7 @@ fn strew(draft: &mut Draft, random: &mut RandomStream, kind: Kind) {
                 }
             }
             Kind::Weather => {
-                let weather = NetWeather {
+                let weather = NetFaultRates {
                     loss: random.below(150) as u32,
                     duplicate: random.below(150) as u32,
                     reorder: random.below(300) as u32,
@@ -232,7 +232,7 @@ fn strew(draft: &mut Draft, random: &mut RandomStream, kind: Kind) {
                 }
             }
             Kind::Unknown => {
-                let weather = StoreWeather {
+                let weather = StoreFaultRates {
                     outage: false,
                     unknown_applied: random.below(250) as u32,
                     unknown_lost: random.below(250) as u32,
@@ -243,7 +243,7 @@ fn strew(draft: &mut Draft, random: &mut RandomStream, kind: Kind) {
                 draft.at(at, SimFaultKind::Store { weather, for_ms: for_ms * 2 });
             }
             Kind::Outage => {
-                let weather = StoreWeather { outage: true, ..StoreWeather::default() };
+                let weather = StoreFaultRates { outage: true, ..StoreFaultRates::default() };
                 draft.at(at, SimFaultKind::Store { weather, for_ms: for_ms.min(6_000) });
             }
             Kind::StoreCut => draft.at(at, SimFaultKind::StoreCut { node, for_ms }),
@@ -282,9 +282,9 @@ fn strew(draft: &mut Draft, random: &mut RandomStream, kind: Kind) {
             Kind::Write => {
                 let class = random.pick(&WRITES).copied().unwrap_or(WriteClass::Release);
                 let treat = match random.below(4) {
-                    0 => StoreTreat::UnknownLost,
-                    1 => StoreTreat::Conflict,
-                    _ => StoreTreat::UnknownLandsMs(random.between(100, 3_000) as u32),
+                    0 => StoreRuleAction::UnknownLost,
+                    1 => StoreRuleAction::Conflict,
+                    _ => StoreRuleAction::UnknownLandsMs(random.between(100, 3_000) as u32),
                 };
                 let rule = StoreRule { node: None, class, skip: 0, count: random.between(1, 4) as u32, treat };
                 draft.at(at, SimFaultKind::Write { rule, for_ms: 20_000 });
@@ -306,7 +306,7 @@ fn lone_leader(draft: &mut Draft, random: &mut RandomStream, leader: u32) {
             class: Some(MessageClass::Frame),
             skip: 0,
             count: u32::MAX,
-            treat: NetTreat::Drop,
+            treat: NetRuleAction::Drop,
         };
         draft.at(at, SimFaultKind::Message { rule, for_ms });
         for partition in 0..draft.partitions() {

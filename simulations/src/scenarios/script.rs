@@ -1,8 +1,8 @@
 //! Helpers for scripted scenarios: a small cluster with fixed placement, and individual faults.
 
 use super::Draft;
-use crate::environment::net::{MessageClass, NetRule, NetTreat};
-use crate::environment::store::{StoreRule, StoreTreat, WriteClass};
+use crate::environment::net::{MessageClass, NetRule, NetRuleAction};
+use crate::environment::store::{StoreRule, StoreRuleAction, WriteClass};
 use crate::plan::SimFaultKind;
 
 /// A duration or count that exceeds any run.
@@ -31,12 +31,12 @@ impl Draft {
     }
 
     /// Injects a fault into the messages of a class to a node.
-    pub(super) fn to(&mut self, at_ms: u32, for_ms: u32, class: MessageClass, to: u32, treat: NetTreat) {
+    pub(super) fn to(&mut self, at_ms: u32, for_ms: u32, class: MessageClass, to: u32, treat: NetRuleAction) {
         self.message(at_ms, for_ms, class, None, Some(to), treat);
     }
 
     /// Injects a fault into the messages of a class from a node.
-    pub(super) fn from(&mut self, at_ms: u32, for_ms: u32, class: MessageClass, from: u32, treat: NetTreat) {
+    pub(super) fn from(&mut self, at_ms: u32, for_ms: u32, class: MessageClass, from: u32, treat: NetRuleAction) {
         self.message(at_ms, for_ms, class, Some(from), None, treat);
     }
 
@@ -47,14 +47,21 @@ impl Draft {
         class: MessageClass,
         from: Option<u32>,
         to: Option<u32>,
-        treat: NetTreat,
+        treat: NetRuleAction,
     ) {
         let rule = NetRule { from, to, class: Some(class), skip: 0, count: ALWAYS, treat };
         self.at(at_ms, SimFaultKind::Message { rule, for_ms });
     }
 
     /// Injects a fault into the next `count` writes of a class.
-    pub(super) fn write(&mut self, at_ms: u32, node: Option<u32>, class: WriteClass, count: u32, treat: StoreTreat) {
+    pub(super) fn write(
+        &mut self,
+        at_ms: u32,
+        node: Option<u32>,
+        class: WriteClass,
+        count: u32,
+        treat: StoreRuleAction,
+    ) {
         let rule = StoreRule { node, class, skip: 0, count, treat };
         self.at(at_ms, SimFaultKind::Write { rule, for_ms: ALWAYS });
     }

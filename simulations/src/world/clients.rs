@@ -9,7 +9,7 @@ use featuregrid_protocol::time::Timestamp;
 
 use super::message::{Read, ReadAnswer};
 use super::{EPOCH, Event, Power, World};
-use crate::environment::heap::Micros;
+use crate::environment::heap::SimMicros;
 use crate::invariants::Fact;
 use crate::plan::WorkloadPlan;
 use crate::random::RandomStream;
@@ -31,7 +31,7 @@ impl Clients {
     }
 
     /// The next read, and the node it goes to.
-    fn next(&mut self, now: Micros, nodes: &[NodeId]) -> Option<(NodeId, Read)> {
+    fn next(&mut self, now: SimMicros, nodes: &[NodeId]) -> Option<(NodeId, Read)> {
         let to = *self.random.pick(nodes)?;
         self.reads += 1;
         let (view, part) = match self.random.below(10) {
@@ -62,7 +62,7 @@ impl Clients {
         self.random.below(keys + 1).min(self.random.below(keys))
     }
 
-    fn pause(&mut self) -> Micros {
+    fn pause(&mut self) -> SimMicros {
         let mean = 1_000_000 / i64::from(self.workload.reads_per_s.max(1));
         self.random.between(mean / 4, mean * 7 / 4)
     }

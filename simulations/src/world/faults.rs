@@ -5,14 +5,14 @@ use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::range::RangeId;
 
 use super::{Event, Power, TEXTS, World};
-use crate::environment::heap::Micros;
-use crate::environment::net::{Cut, NetWeather};
-use crate::environment::store::StoreWeather;
+use crate::environment::heap::SimMicros;
+use crate::environment::net::{LinkCut, NetFaultRates};
+use crate::environment::store::StoreFaultRates;
 use crate::invariants::Fact;
 use crate::plan::SimFaultKind;
 
 /// How long a log with short retention keeps records below the durable offsets.
-const FORGET_AFTER: Micros = 1_000_000;
+const FORGET_AFTER: SimMicros = 1_000_000;
 
 impl World<'_, '_> {
     pub(super) fn begin_fault(&mut self, at: usize) {
@@ -37,11 +37,11 @@ impl World<'_, '_> {
                 }
             }
             SimFaultKind::Net { weather, for_ms } => {
-                self.net.set_weather(*weather);
+                self.net.set_fault_rates(*weather);
                 ends = Some(for_ms);
             }
             SimFaultKind::Cut { from, to, for_ms } => {
-                self.net.cut(Cut { from: NodeId(*from), to: NodeId(*to) });
+                self.net.cut(LinkCut { from: NodeId(*from), to: NodeId(*to) });
                 ends = Some(for_ms);
             }
             SimFaultKind::Message { rule, for_ms } => {
@@ -108,9 +108,9 @@ impl World<'_, '_> {
         }
         match &self.plan.faults[at].kind {
             SimFaultKind::Suspend { node, .. } | SimFaultKind::Freeze { node, .. } => self.wake(NodeId(*node)),
-            SimFaultKind::Net { .. } => self.net.set_weather(NetWeather::default()),
-            SimFaultKind::Cut { from, to, .. } => self.net.mend(Cut { from: NodeId(*from), to: NodeId(*to) }),
-            SimFaultKind::Store { .. } => self.set_store_weather(StoreWeather::default()),
+            SimFaultKind::Net { .. } => self.net.set_fault_rates(NetFaultRates::default()),
+            SimFaultKind::Cut { from, to, .. } => self.net.reconnect(LinkCut { from: NodeId(*from), to: NodeId(*to) }),
+            SimFaultKind::Store { .. } => self.set_store_weather(StoreFaultRates::default()),
             SimFaultKind::Message { .. } => self.net.remove_rule(at),
             SimFaultKind::Write { .. } => self.store.remove_rule(at),
             SimFaultKind::StoreCut { node, .. } => self.store.cut_off(NodeId(*node), false),
@@ -124,7 +124,7 @@ impl World<'_, '_> {
     }
 
     /// The process dies, and another starts later.
-    pub(super) fn crash(&mut self, node: NodeId, for_us: Micros) {
+    pub(super) fn crash(&mut self, node: NodeId, for_us: SimMicros) {
         let now = self.heap.now();
         let Some(machine) = self.machines.get_mut(node.0 as usize) else { return };
         if machine.power == Power::Off {
@@ -166,14 +166,14 @@ impl World<'_, '_> {
         }
     }
 
-    fn set_store_weather(&mut self, weather: StoreWeather) {
+    fn set_store_weather(&mut self, weather: StoreFaultRates) {
         let now = self.heap.now();
-        match (self.store.weather().outage, weather.outage) {
+        match (self.store.fault_rates().outage, weather.outage) {
             (false, true) => self.outage_since = Some(now),
             (true, false) => self.outage += self.outage_since.take().map_or(0, |since| now - since),
             _ => {}
         }
-        self.store.set_weather(weather);
+        self.store.set_fault_rates(weather);
     }
 
     /// The next definitions are applied at a node, or at the next one that runs.
@@ -220,7 +220,7 @@ impl World<'_, '_> {
     pub(super) fn heal(&mut self) {
         self.healed = true;
         self.net.heal();
-        self.set_store_weather(StoreWeather::default());
+        self.set_store_weather(StoreFaultRates::default());
         self.store.heal();
         self.wishes.readers.clear();
         for node in (0..self.machines.len() as u32).map(NodeId) {
@@ -236,7 +236,7 @@ impl World<'_, '_> {
     }
 
     /// Runs after the last fault until the cluster has recovered or the plan's time limit is reached.
-    pub(super) fn live(&mut self, since: Micros) {
+    pub(super) fn live(&mut self, since: SimMicros) {
         let until = since + i64::from(self.plan.liveness_ms) * 1_000;
         let mut missing = Vec::new();
         while !self.watch.is_over() && self.heap.now() < until {

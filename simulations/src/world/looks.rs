@@ -16,10 +16,10 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::message::{Read, ReadAnswer};
 use super::{EPOCH, Event, Power, World};
-use crate::environment::heap::Micros;
+use crate::environment::heap::SimMicros;
 use crate::invariants::Fact;
 
-const LOOK_EVERY: Micros = 350_000;
+const LOOK_EVERY: SimMicros = 350_000;
 
 impl World<'_, '_> {
     /// Inspects a random replica and schedules the next inspection.

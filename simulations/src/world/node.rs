@@ -33,7 +33,7 @@ use reads::Waiting;
 use super::library::Library;
 use super::log::SimLog;
 use super::message::{Message, ReadAnswer};
-use crate::environment::heap::Micros;
+use crate::environment::heap::SimMicros;
 use crate::plan::ClusterPlan;
 use crate::random::RandomStream;
 
@@ -52,7 +52,7 @@ pub struct Wishes {
 /// The environment passed to a node with every call.
 pub struct Around<'a> {
     /// The world's time, for the trace only.
-    pub now: Micros,
+    pub now: SimMicros,
     /// The node's monotonic clock.
     pub mono: MonotonicTime,
     /// The same for the feed.
@@ -80,7 +80,7 @@ pub enum Act {
     /// A decision was applied.
     Obeyed(ControlIndex, ControlDecision),
     /// A hold ended that began at this time.
-    Held(ControlIndex, Micros),
+    Held(ControlIndex, SimMicros),
     /// A range was restored from this version of its manifest.
     Recovered(RangeId, Nonce),
     /// A partition was halted.
@@ -117,7 +117,7 @@ pub struct Node {
     record_due: MonotonicTime,
     peers: Peers,
     running: bool,
-    held: Option<(ControlIndex, Micros)>,
+    held: Option<(ControlIndex, SimMicros)>,
     /// Definitions waiting to be proposed.
     wanted: VecDeque<String>,
     waiting: VecDeque<Waiting>,

@@ -11,7 +11,7 @@ use featuregrid_protocol::time::Timestamp;
 
 use super::EPOCH;
 use super::log::SimLog;
-use crate::environment::heap::Micros;
+use crate::environment::heap::SimMicros;
 use crate::plan::WorkloadPlan;
 use crate::random::RandomStream;
 
@@ -84,13 +84,13 @@ impl Producer {
     }
 
     /// Draws the time until the next record.
-    pub fn pause(&mut self) -> Micros {
+    pub fn pause(&mut self) -> SimMicros {
         let mean = 1_000_000 / i64::from(self.workload.events_per_s.max(1));
         self.random.between(mean / 4, mean * 7 / 4)
     }
 
     /// Appends one record and returns its partition.
-    pub fn append(&mut self, now: Micros, log: &mut SimLog) -> Option<PartitionId> {
+    pub fn append(&mut self, now: SimMicros, log: &mut SimLog) -> Option<PartitionId> {
         let partitions = log.partitions().len() as u64;
         let user = self.user(now);
         // Usually by key, as producers do; sometimes elsewhere, so that one key's rows come from several partitions.
@@ -115,7 +115,7 @@ impl Producer {
     }
 
     /// The minimum of two draws makes a few users hot. With activity periods, only the current period's users appear.
-    fn user(&mut self, now: Micros) -> u64 {
+    fn user(&mut self, now: SimMicros) -> u64 {
         let keys = u64::from(self.workload.keys.max(1));
         let drawn = self.random.below(keys).min(self.random.below(keys));
         match self.spell(now) {
@@ -125,11 +125,11 @@ impl Producer {
     }
 
     /// The index of the current activity period, if periods are enabled.
-    fn spell(&self, now: Micros) -> Option<u64> {
+    fn spell(&self, now: SimMicros) -> Option<u64> {
         (now / 1_000).unsigned_abs().checked_div(u64::from(self.workload.spell_ms))
     }
 
-    fn payload(&mut self, now: Micros, user: u64) -> Option<Vec<u8>> {
+    fn payload(&mut self, now: SimMicros, user: u64) -> Option<Vec<u8>> {
         let wall = EPOCH + featuregrid_protocol::time::Span(now);
         let odd = self.workload.odd;
         let disorder = self.random.between(0, i64::from(self.workload.disorder_ms) * 1_000);

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 
 use xxhash_rust::xxh3::Xxh3;
 
-use crate::environment::heap::Micros;
+use crate::environment::heap::SimMicros;
 use crate::invariants::{self, Fact, Invariant};
 use crate::report::{InvariantViolation, RunReport};
 
@@ -35,7 +35,7 @@ impl<'t> Watch<'t> {
     }
 
     /// Passes a fact to every invariant.
-    pub fn observe(&mut self, at: Micros, fact: &Fact<'_>) {
+    pub fn observe(&mut self, at: SimMicros, fact: &Fact<'_>) {
         if self.report.violation.is_some() {
             return;
         }
@@ -57,7 +57,7 @@ impl<'t> Watch<'t> {
     }
 
     /// Adds an event to the trace hash, and to the trace if one is recorded. `text` is not hashed.
-    pub fn note(&mut self, at: Micros, node: u32, kind: &'static str, detail: u64, text: impl FnOnce() -> String) {
+    pub fn note(&mut self, at: SimMicros, node: u32, kind: &'static str, detail: u64, text: impl FnOnce() -> String) {
         let mut bytes = [0u8; 20];
         bytes[..8].copy_from_slice(&at.to_le_bytes());
         bytes[8..12].copy_from_slice(&node.to_le_bytes());

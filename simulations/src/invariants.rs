@@ -42,13 +42,13 @@ use crate::environment::heap::SimMicros;
 
 /// An event of the simulation, as seen by a global observer.
 #[derive(Clone, Copy, Debug)]
-pub enum Fact<'a> {
+pub enum ObservedFact<'a> {
     /// A manifest was written to the store.
     Manifest { before: Option<&'a Manifest>, after: &'a Manifest },
     /// A decision was written to the store.
     Decided { index: ControlIndex, decision: &'a ControlDecision },
     /// A node applied a decision.
-    Obeyed { node: Incarnation, index: ControlIndex, decision: &'a ControlDecision },
+    DecisionApplied { node: Incarnation, index: ControlIndex, decision: &'a ControlDecision },
     /// A node had an externally visible effect.
     Output {
         node: Incarnation,
@@ -58,7 +58,7 @@ pub enum Fact<'a> {
         /// Which of the node's processes it was.
         process: u64,
         /// The manifest in the store at that moment.
-        standing: Option<&'a Manifest>,
+        current: Option<&'a Manifest>,
     },
     /// A read was answered.
     Read {
@@ -133,19 +133,19 @@ pub enum Fact<'a> {
     },
 }
 
-pub trait Invariant {
+pub trait SimInvariant {
     /// Its name in reports.
     fn name(&self) -> &'static str;
     /// Checks a fact.
     ///
     /// # Errors
     /// A description of the violation.
-    fn observe(&mut self, at: SimMicros, fact: &Fact<'_>) -> Result<(), String>;
+    fn observe(&mut self, at: SimMicros, fact: &ObservedFact<'_>) -> Result<(), String>;
 }
 
 /// Creates all invariants.
 #[must_use]
-pub fn all() -> Vec<Box<dyn Invariant>> {
+pub fn all() -> Vec<Box<dyn SimInvariant>> {
     vec![
         Box::new(reads_equal_oracle::ReadsEqualOracle),
         Box::<state_is_function_of_logs::StateIsFunctionOfLogs>::default(),
@@ -160,6 +160,6 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
         Box::new(referenced_parts_stay::ReferencedPartsStay),
         Box::<recovery_repeats::RecoveryRepeats>::default(),
         Box::new(bounded_queues::BoundedQueues),
-        Box::new(liveness::Liveness),
+        Box::new(liveness::LivenessInvariant),
     ]
 }

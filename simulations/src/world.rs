@@ -43,7 +43,7 @@ use watch::Watch;
 use crate::environment::heap::{EventQueue, SimMicros};
 use crate::environment::net::SimNet;
 use crate::environment::store::{SimStore, WriteClass};
-use crate::invariants::Fact;
+use crate::invariants::ObservedFact;
 use crate::plan::RunPlan;
 use crate::random::RandomStream;
 use crate::report::RunReport;
@@ -338,26 +338,26 @@ impl<'p, 't> World<'p, 't> {
             Act::Output(range, epoch) => {
                 self.watch.note(now, id.0, "output", range.prefix ^ epoch.0, || format!("{range} {epoch}"));
                 let standing = self.durable.manifest(range);
-                self.watch.observe(now, &Fact::Output { node: me, range, epoch, process, standing });
+                self.watch.observe(now, &ObservedFact::Output { node: me, range, epoch, process, current: standing });
             }
             Act::Obeyed(index, decision) => {
                 self.watch.note(now, id.0, "obeyed", index.0, || format!("{index} {decision:?}"));
-                self.watch.observe(now, &Fact::Obeyed { node: me, index, decision: &decision });
+                self.watch.observe(now, &ObservedFact::DecisionApplied { node: me, index, decision: &decision });
             }
             Act::Held(index, since) => {
                 let excused_us = self.excuse(id, since);
                 let for_us = now - since;
-                self.watch.observe(now, &Fact::Held { node: me, index, for_us, excused_us });
+                self.watch.observe(now, &ObservedFact::Held { node: me, index, for_us, excused_us });
             }
             Act::Recovered(range, version) => self.look_at_recovered(id, range, version),
             Act::Halted(reason) => {
                 self.watch.note(now, id.0, "halted", 0, || reason.clone());
-                self.watch.observe(now, &Fact::Halted { node: me, reason: &reason });
+                self.watch.observe(now, &ObservedFact::Halted { node: me, reason: &reason });
             }
             Act::Mark(name, times) => self.watch.mark_many(name, times),
             Act::Answer(answer) => self.judge_read(&answer),
             Act::Queue(name, length, bound) => {
-                self.watch.observe(now, &Fact::Queue { node: me, name, length, bound });
+                self.watch.observe(now, &ObservedFact::Queue { node: me, name, length, bound });
             }
             Act::Note(kind, text) => self.watch.note(now, id.0, kind, text.len() as u64, || text),
             Act::Restart => {
@@ -456,7 +456,7 @@ impl<'p, 't> World<'p, 't> {
             ObjectKey::Decision(index) => {
                 let Ok(decision) = codec::decode::<ControlDecision>(body) else { return };
                 self.watch.note(now, 0, "decided", index.0, || format!("{index} {decision:?}"));
-                self.watch.observe(now, &Fact::Decided { index: *index, decision: &decision });
+                self.watch.observe(now, &ObservedFact::Decided { index: *index, decision: &decision });
                 if let (ControlDecision::Active(at), Some(entry)) = (decision, self.entries.get(index).cloned()) {
                     self.watch.mark("activations");
                     self.in_force(&entry, at);
@@ -476,7 +476,7 @@ impl<'p, 't> World<'p, 't> {
                 if class == WriteClass::Claim && before.is_some() {
                     self.watch.mark("owner_changes");
                 }
-                self.watch.observe(now, &Fact::Manifest { before: before.as_ref(), after: &manifest });
+                self.watch.observe(now, &ObservedFact::Manifest { before: before.as_ref(), after: &manifest });
                 self.show_durable(*range);
                 if class != WriteClass::Claim {
                     self.look_at_manifest(&manifest);
@@ -510,7 +510,7 @@ impl<'p, 't> World<'p, 't> {
         let ObjectKey::Part(range, part) = key else { return };
         let standing = self.store.object(&ObjectKey::Manifest(*range)).map(|object| &object.etag);
         let manifests = self.durable.live_or_in_flight(*range, standing);
-        self.watch.observe(self.heap.now(), &Fact::Removed { part, manifests: &manifests });
+        self.watch.observe(self.heap.now(), &ObservedFact::Removed { part, manifests: &manifests });
     }
 
     fn in_force(&mut self, entry: &ControlEntry, at: OffsetVector) {
@@ -531,7 +531,7 @@ impl<'p, 't> World<'p, 't> {
             if let Err(error) = self.judge.record(partition, record) {
                 let reason = error.to_string();
                 let node = featuregrid_protocol::ids::Incarnation::default();
-                self.watch.observe(now, &Fact::Halted { node, reason: &reason });
+                self.watch.observe(now, &ObservedFact::Halted { node, reason: &reason });
             }
         }
         if !self.healed {

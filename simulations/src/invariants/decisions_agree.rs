@@ -6,24 +6,24 @@ use featuregrid_protocol::control::ControlDecision;
 use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::position::OffsetVector;
 
-use super::{Fact, Invariant};
+use super::{ObservedFact, SimInvariant};
 use crate::environment::heap::SimMicros;
 
 #[derive(Debug, Default)]
 pub(super) struct DecisionsAgree {
-    decided: BTreeMap<ControlIndex, ControlDecision>,
+    decisions: BTreeMap<ControlIndex, ControlDecision>,
     at: OffsetVector,
 }
 
-impl Invariant for DecisionsAgree {
+impl SimInvariant for DecisionsAgree {
     fn name(&self) -> &'static str {
         "decisions_agree"
     }
 
-    fn observe(&mut self, _: SimMicros, fact: &Fact<'_>) -> Result<(), String> {
+    fn observe(&mut self, _: SimMicros, fact: &ObservedFact<'_>) -> Result<(), String> {
         match fact {
-            Fact::Decided { index, decision } => {
-                if let Some(before) = self.decided.insert(*index, (*decision).clone())
+            ObservedFact::Decided { index, decision } => {
+                if let Some(before) = self.decisions.insert(*index, (*decision).clone())
                     && before != **decision
                 {
                     return Err(format!("{index}: {before:?} became {decision:?}"));
@@ -36,7 +36,7 @@ impl Invariant for DecisionsAgree {
                 }
                 Ok(())
             }
-            Fact::Obeyed { node, index, decision } if index.0 > 0 => match self.decided.get(index) {
+            ObservedFact::DecisionApplied { node, index, decision } if index.0 > 0 => match self.decisions.get(index) {
                 Some(known) if known == *decision => Ok(()),
                 known => Err(format!("{node} obeyed {decision:?} for {index}, the store says {known:?}")),
             },

@@ -3,20 +3,20 @@
 
 use featuregrid_protocol::position;
 
-use super::{Fact, Invariant};
+use super::{ObservedFact, SimInvariant};
 use crate::environment::heap::SimMicros;
 
 #[derive(Debug)]
 pub(crate) struct DurableVMonotone;
 
-impl Invariant for DurableVMonotone {
+impl SimInvariant for DurableVMonotone {
     fn name(&self) -> &'static str {
         "durable_v_monotone"
     }
 
-    fn observe(&mut self, _: SimMicros, fact: &Fact<'_>) -> Result<(), String> {
+    fn observe(&mut self, _: SimMicros, fact: &ObservedFact<'_>) -> Result<(), String> {
         match fact {
-            Fact::Manifest { before: Some(before), after } => {
+            ObservedFact::Manifest { before: Some(before), after } => {
                 let was = position::offsets(&before.positions);
                 let is = position::offsets(&after.positions);
                 if !is.covers(&was) {
@@ -29,7 +29,7 @@ impl Invariant for DurableVMonotone {
                 }
                 Ok(())
             }
-            Fact::Durable { range, before, after } if !after.covers(before) => {
+            ObservedFact::Durable { range, before, after } if !after.covers(before) => {
                 Err(format!("{range} was durable up to {before:?}, and is up to {after:?}"))
             }
             _ => Ok(()),

@@ -1,18 +1,18 @@
 //! The epoch of a range rises by one with every claim, and with nothing else.
 
-use super::{Fact, Invariant};
+use super::{ObservedFact, SimInvariant};
 use crate::environment::heap::SimMicros;
 
 #[derive(Debug)]
 pub(crate) struct EpochsRiseByOne;
 
-impl Invariant for EpochsRiseByOne {
+impl SimInvariant for EpochsRiseByOne {
     fn name(&self) -> &'static str {
         "epochs_rise_by_one"
     }
 
-    fn observe(&mut self, _: SimMicros, fact: &Fact<'_>) -> Result<(), String> {
-        let Fact::Manifest { before: Some(before), after } = fact else { return Ok(()) };
+    fn observe(&mut self, _: SimMicros, fact: &ObservedFact<'_>) -> Result<(), String> {
+        let ObservedFact::Manifest { before: Some(before), after } = fact else { return Ok(()) };
         let from = before.epoch.0;
         let to = after.epoch.0;
         let claimed = after.owner.is_some() && after.owner != before.owner;

@@ -2,23 +2,23 @@
 
 use featuregrid_protocol::limits::HOLD_MAX;
 
-use super::{Fact, Invariant};
+use super::{ObservedFact, SimInvariant};
 use crate::environment::heap::SimMicros;
 
 /// Allowance for a slow clock, the node's tick interval, and the round trips that create and read a decision.
-const ROOM: SimMicros = 2_500_000;
+const MARGIN: SimMicros = 2_500_000;
 
 #[derive(Debug)]
 pub(super) struct HoldBounded;
 
-impl Invariant for HoldBounded {
+impl SimInvariant for HoldBounded {
     fn name(&self) -> &'static str {
         "hold_bounded"
     }
 
-    fn observe(&mut self, _: SimMicros, fact: &Fact<'_>) -> Result<(), String> {
-        let Fact::Held { node, index, for_us, excused_us } = fact else { return Ok(()) };
-        let bound = HOLD_MAX.0 + ROOM + excused_us;
+    fn observe(&mut self, _: SimMicros, fact: &ObservedFact<'_>) -> Result<(), String> {
+        let ObservedFact::Held { node, index, for_us, excused_us } = fact else { return Ok(()) };
+        let bound = HOLD_MAX.0 + MARGIN + excused_us;
         if *for_us <= bound {
             return Ok(());
         }

@@ -1,19 +1,21 @@
 //! Every read, at every token, exactly equals that of the reference implementation: evaluation time, edge, and each
 //! feature's value and status.
 
-use super::{Fact, Invariant};
+use super::{ObservedFact, SimInvariant};
 use crate::environment::heap::SimMicros;
 
 #[derive(Debug)]
 pub(super) struct ReadsEqualOracle;
 
-impl Invariant for ReadsEqualOracle {
+impl SimInvariant for ReadsEqualOracle {
     fn name(&self) -> &'static str {
         "reads_equal_oracle"
     }
 
-    fn observe(&mut self, _: SimMicros, fact: &Fact<'_>) -> Result<(), String> {
-        let Fact::Read { node, view, key, as_of, at_least, v, got, want, features } = fact else { return Ok(()) };
+    fn observe(&mut self, _: SimMicros, fact: &ObservedFact<'_>) -> Result<(), String> {
+        let ObservedFact::Read { node, view, key, as_of, at_least, v, got, want, features } = fact else {
+            return Ok(());
+        };
         let key = featuregrid_protocol::key::parts(key).join(",");
         let place = || format!("{node} {view} {key} as_of {as_of:?} at {} {v:?}", got.index);
         if !v.covers(at_least) {

@@ -6,7 +6,7 @@ use featuregrid_protocol::ids::{ControlIndex, Nonce};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::range::RangeId;
 
-use super::{Fact, Invariant};
+use super::{ObservedFact, SimInvariant};
 use crate::environment::heap::SimMicros;
 
 #[derive(Debug, Default)]
@@ -14,13 +14,13 @@ pub(super) struct RecoveryRepeats {
     seen: BTreeMap<(RangeId, Nonce, ControlIndex, OffsetVector), [u8; 32]>,
 }
 
-impl Invariant for RecoveryRepeats {
+impl SimInvariant for RecoveryRepeats {
     fn name(&self) -> &'static str {
         "recovery_repeats"
     }
 
-    fn observe(&mut self, _: SimMicros, fact: &Fact<'_>) -> Result<(), String> {
-        let Fact::Recovered { node, range, version, index, v, state } = fact else { return Ok(()) };
+    fn observe(&mut self, _: SimMicros, fact: &ObservedFact<'_>) -> Result<(), String> {
+        let ObservedFact::Recovered { node, range, version, index, v, state } = fact else { return Ok(()) };
         let known = *self.seen.entry((*range, *version, *index, (*v).clone())).or_insert(*state);
         if known == *state {
             return Ok(());

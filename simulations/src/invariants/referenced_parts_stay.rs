@@ -1,18 +1,18 @@
 //! A part is deleted only if neither the current manifest nor one in flight refers to it.
 
-use super::{Fact, Invariant};
+use super::{ObservedFact, SimInvariant};
 use crate::environment::heap::SimMicros;
 
 #[derive(Debug)]
 pub(super) struct ReferencedPartsStay;
 
-impl Invariant for ReferencedPartsStay {
+impl SimInvariant for ReferencedPartsStay {
     fn name(&self) -> &'static str {
         "referenced_parts_stay"
     }
 
-    fn observe(&mut self, _: SimMicros, fact: &Fact<'_>) -> Result<(), String> {
-        let Fact::Removed { part, manifests } = fact else { return Ok(()) };
+    fn observe(&mut self, _: SimMicros, fact: &ObservedFact<'_>) -> Result<(), String> {
+        let ObservedFact::Removed { part, manifests } = fact else { return Ok(()) };
         let refers = manifests.iter().find(|manifest| manifest.parts.iter().any(|named| named.name == *part));
         refers.map_or(Ok(()), |manifest| {
             Err(format!(

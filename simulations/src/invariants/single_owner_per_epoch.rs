@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use featuregrid_protocol::ids::{Epoch, Incarnation};
 use featuregrid_protocol::range::RangeId;
 
-use super::{Fact, Invariant};
+use super::{ObservedFact, SimInvariant};
 use crate::environment::heap::SimMicros;
 
 #[derive(Debug, Default)]
@@ -14,18 +14,18 @@ pub(super) struct SingleOwnerPerEpoch {
     processes: BTreeMap<Incarnation, u64>,
 }
 
-impl Invariant for SingleOwnerPerEpoch {
+impl SimInvariant for SingleOwnerPerEpoch {
     fn name(&self) -> &'static str {
         "single_owner_per_epoch"
     }
 
-    fn observe(&mut self, _: SimMicros, fact: &Fact<'_>) -> Result<(), String> {
+    fn observe(&mut self, _: SimMicros, fact: &ObservedFact<'_>) -> Result<(), String> {
         let (range, epoch, owner) = match fact {
-            Fact::Manifest { after, .. } => match after.owner {
+            ObservedFact::Manifest { after, .. } => match after.owner {
                 Some(owner) => (after.range, after.epoch, owner),
                 None => return Ok(()),
             },
-            Fact::Output { node, range, epoch, process, .. } => {
+            ObservedFact::Output { node, range, epoch, process, .. } => {
                 let known = *self.processes.entry(*node).or_insert(*process);
                 if known != *process {
                     return Err(format!("{range} {epoch}: two processes act as {node}"));

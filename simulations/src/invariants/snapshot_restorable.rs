@@ -1,18 +1,18 @@
 //! Every stored manifest can be restored on its own: its parts exist, decode, and match its positions and index.
 
-use super::{Fact, Invariant};
+use super::{ObservedFact, SimInvariant};
 use crate::environment::heap::SimMicros;
 
 #[derive(Debug)]
 pub(super) struct SnapshotRestorable;
 
-impl Invariant for SnapshotRestorable {
+impl SimInvariant for SnapshotRestorable {
     fn name(&self) -> &'static str {
         "snapshot_restorable"
     }
 
-    fn observe(&mut self, _: SimMicros, fact: &Fact<'_>) -> Result<(), String> {
-        let Fact::Restored { manifest, state } = fact else { return Ok(()) };
+    fn observe(&mut self, _: SimMicros, fact: &ObservedFact<'_>) -> Result<(), String> {
+        let ObservedFact::Restored { manifest, state } = fact else { return Ok(()) };
         let place = format!("{} {} of {:?}", manifest.range, manifest.epoch, manifest.owner);
         match state {
             Err(why) => Err(format!("{place}: {why}")),

@@ -7,7 +7,7 @@ use featuregrid_protocol::ids::ControlIndex;
 use featuregrid_protocol::position::{self, OffsetVector};
 use featuregrid_protocol::range::RangeId;
 
-use super::{Fact, Invariant};
+use super::{ObservedFact, SimInvariant};
 use crate::environment::heap::SimMicros;
 
 #[derive(Debug, Default)]
@@ -15,13 +15,13 @@ pub(super) struct StateIsFunctionOfLogs {
     seen: BTreeMap<(RangeId, ControlIndex, OffsetVector), (u64, String)>,
 }
 
-impl Invariant for StateIsFunctionOfLogs {
+impl SimInvariant for StateIsFunctionOfLogs {
     fn name(&self) -> &'static str {
         "state_is_function_of_logs"
     }
 
-    fn observe(&mut self, at: SimMicros, fact: &Fact<'_>) -> Result<(), String> {
-        let Fact::State { node, range, index, positions, hash, accounting, .. } = fact else { return Ok(()) };
+    fn observe(&mut self, at: SimMicros, fact: &ObservedFact<'_>) -> Result<(), String> {
+        let ObservedFact::State { node, range, index, positions, hash, accounting, .. } = fact else { return Ok(()) };
         for (partition, position) in *positions {
             let want = accounting.get(partition).cloned().unwrap_or_default();
             if position.counters != want {

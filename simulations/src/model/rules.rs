@@ -2,11 +2,12 @@
 
 use super::process::Process;
 use super::{RANGE, store::Store};
-use crate::invariants::{DurableVMonotone, EpochsRiseByOne, Fact, Invariant, NoEffectWithoutLease};
+use crate::invariants::{DurableVMonotone, EpochsRiseByOne, NoEffectWithoutLease, ObservedFact, SimInvariant};
 
 /// Checks a fact against the stateless invariants.
-pub(super) fn check(fact: &Fact<'_>) -> Result<(), String> {
-    let invariants: [&mut dyn Invariant; 3] = [&mut EpochsRiseByOne, &mut DurableVMonotone, &mut NoEffectWithoutLease];
+pub(super) fn check(fact: &ObservedFact<'_>) -> Result<(), String> {
+    let invariants: [&mut dyn SimInvariant; 3] =
+        [&mut EpochsRiseByOne, &mut DurableVMonotone, &mut NoEffectWithoutLease];
     for invariant in invariants {
         invariant.observe(0, fact).map_err(|found| format!("{}: {found}", invariant.name()))?;
     }
@@ -24,7 +25,13 @@ pub(super) fn check_effects<'a>(store: &Store, processes: impl Iterator<Item = &
         if let Some(other) = acting.replace(node) {
             return Err(format!("two processes may have effects at once: those of {other} and {node}"));
         }
-        check(&Fact::Output { node, range: RANGE, epoch, process: process as u64, standing: standing.as_ref() })?;
+        check(&ObservedFact::Output {
+            node,
+            range: RANGE,
+            epoch,
+            process: process as u64,
+            current: standing.as_ref(),
+        })?;
     }
     Ok(acting.is_some())
 }

@@ -9,7 +9,7 @@ use featuregrid_protocol::position::{OffsetVector, offsets};
 
 use super::shared::Shared;
 use super::{Mark, RANGE, rules};
-use crate::invariants::Fact;
+use crate::invariants::ObservedFact;
 
 #[derive(Clone, Default)]
 pub(super) struct Store(InMemoryObjects);
@@ -44,9 +44,9 @@ impl Store {
                 if codec::decode::<Manifest>(body).is_ok_and(|theirs| theirs.epoch < after.epoch));
             return Ok((reply, refused.then_some(Mark::ZombieRefused)));
         }
-        rules::check(&Fact::Manifest { before: Some(&before), after: &after })?;
+        rules::check(&ObservedFact::Manifest { before: Some(&before), after: &after })?;
         if let (Some(before), Some(after)) = (was_durable, self.durable()) {
-            rules::check(&Fact::Durable { range: RANGE, before: &before, after: &after })?;
+            rules::check(&ObservedFact::Durable { range: RANGE, before: &before, after: &after })?;
         }
         if let Some(part) = after.parts.iter().find(|part| !self.has_part(&part.name)) {
             return Err(format!("the manifest of {} names part {}, which is gone", after.epoch, part.name));

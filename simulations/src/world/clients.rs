@@ -10,7 +10,7 @@ use featuregrid_protocol::time::Timestamp;
 use super::message::{Read, ReadAnswer};
 use super::{EPOCH, Event, Power, World};
 use crate::environment::heap::SimMicros;
-use crate::invariants::Fact;
+use crate::invariants::ObservedFact;
 use crate::plan::WorkloadPlan;
 use crate::random::RandomStream;
 
@@ -97,7 +97,7 @@ impl World<'_, '_> {
             Ok(want) => want,
             Err(error) => {
                 let reason = format!("answered under {}, but {error}", reading.index);
-                self.watch.observe(now, &Fact::Halted { node: *node, reason: &reason });
+                self.watch.observe(now, &ObservedFact::Halted { node: *node, reason: &reason });
                 return;
             }
         };
@@ -105,7 +105,7 @@ impl World<'_, '_> {
         let view = plan.and_then(|plan| plan.views.iter().find(|view| view.name == read.view));
         let features: Vec<String> = view.iter().flat_map(|view| view.results()).map(str::to_owned).collect();
         self.watch.note(now, node.node.0, "read", read.id, || format!("{} {:?} {v:?}", read.view, reading.readings));
-        let fact = Fact::Read {
+        let fact = ObservedFact::Read {
             node: *node,
             view: &read.view,
             key: &read.key,

@@ -12,7 +12,7 @@ use featuregrid_protocol::position::{OffsetVector, offsets};
 use featuregrid_protocol::range::RangeId;
 
 use super::World;
-use crate::invariants::Fact;
+use crate::invariants::ObservedFact;
 
 #[derive(Debug, Default)]
 pub(super) struct Durable {
@@ -90,6 +90,6 @@ impl World<'_, '_> {
         let Some(stands) = self.durable.stands(range) else { return };
         let after = offsets(&stands.positions);
         let before = self.durable.shown.insert(range, after.clone()).unwrap_or_default();
-        self.watch.observe(self.heap.now(), &Fact::Durable { range, before: &before, after: &after });
+        self.watch.observe(self.heap.now(), &ObservedFact::Durable { range, before: &before, after: &after });
     }
 }

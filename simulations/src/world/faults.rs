@@ -8,7 +8,7 @@ use super::{Event, Power, TEXTS, World};
 use crate::environment::heap::SimMicros;
 use crate::environment::net::{LinkCut, NetFaultRates};
 use crate::environment::store::StoreFaultRates;
-use crate::invariants::Fact;
+use crate::invariants::ObservedFact;
 use crate::plan::SimFaultKind;
 
 /// How long a log with short retention keeps records below the durable offsets.
@@ -251,7 +251,7 @@ impl World<'_, '_> {
         if missing.is_empty() {
             self.look_at_everything();
         }
-        self.watch.observe(now, &Fact::End { missing: &missing });
+        self.watch.observe(now, &ObservedFact::End { missing: &missing });
     }
 
     /// The unmet liveness conditions.

@@ -17,7 +17,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::message::{Read, ReadAnswer};
 use super::{EPOCH, Event, Power, World};
 use crate::environment::heap::SimMicros;
-use crate::invariants::Fact;
+use crate::invariants::ObservedFact;
 
 const LOOK_EVERY: SimMicros = 350_000;
 
@@ -106,7 +106,7 @@ impl World<'_, '_> {
         self.watch.mark("states_compared");
         self.watch
             .note(now, node.node.0, "state", hash, || format!("{} {} {v:?}", snapshot.head.range, snapshot.head.index));
-        let fact = Fact::State {
+        let fact = ObservedFact::State {
             node,
             range: snapshot.head.range,
             index: snapshot.head.index,
@@ -130,7 +130,7 @@ impl World<'_, '_> {
         let mut pages = DigestBuilder::default();
         plan.views.iter().for_each(|view| shard.visit(view.id, range, &mut |page| pages.add(page)));
         let state = pages.finish().sha256;
-        self.watch.observe(self.heap.now(), &Fact::Recovered { node: me, range, version, index, v: &v, state });
+        self.watch.observe(self.heap.now(), &ObservedFact::Recovered { node: me, range, version, index, v: &v, state });
     }
 
     /// Restores a manifest into an empty shard and checks the state.
@@ -144,7 +144,7 @@ impl World<'_, '_> {
             Ok(snapshot) => Ok((snapshot.head.index, &snapshot.head.positions)),
             Err(why) => Err(why.as_str()),
         };
-        self.watch.observe(now, &Fact::Restored { manifest, state });
+        self.watch.observe(now, &ObservedFact::Restored { manifest, state });
         if let Ok(snapshot) = &restored {
             self.show_state(manifest.owner.unwrap_or_default(), snapshot);
         }

@@ -6,12 +6,12 @@ use std::fmt::Write as _;
 use xxhash_rust::xxh3::Xxh3;
 
 use crate::environment::heap::SimMicros;
-use crate::invariants::{self, Fact, Invariant};
+use crate::invariants::{self, ObservedFact, SimInvariant};
 use crate::report::{InvariantViolation, RunReport};
 
 pub struct Watch<'t> {
     pub report: RunReport,
-    invariants: Vec<Box<dyn Invariant>>,
+    invariants: Vec<Box<dyn SimInvariant>>,
     hasher: Xxh3,
     trace: Option<&'t mut String>,
 }
@@ -35,15 +35,15 @@ impl<'t> Watch<'t> {
     }
 
     /// Passes a fact to every invariant.
-    pub fn observe(&mut self, at: SimMicros, fact: &Fact<'_>) {
+    pub fn observe(&mut self, at: SimMicros, fact: &ObservedFact<'_>) {
         if self.report.violation.is_some() {
             return;
         }
         for invariant in &mut self.invariants {
             if let Err(found) = invariant.observe(at, fact) {
                 match fact {
-                    Fact::Read { .. } => self.report.differing += 1,
-                    Fact::State { rows, .. } => {
+                    ObservedFact::Read { .. } => self.report.differing += 1,
+                    ObservedFact::State { rows, .. } => {
                         self.report.rows_lost +=
                             rows.iter().map(|(_, here, oracle)| here.abs_diff(*oracle)).sum::<u64>();
                     }

@@ -1,4 +1,4 @@
-//! A model checker for ownership and transfer of one range between two nodes. It visits every state within a [`Size`].
+//! A model checker for ownership and transfer of one range between two nodes. It visits every state within a [`ModelBounds`].
 //!
 //! Each process runs the product's [`OwnershipEngine`](featuregrid_actors::ownership::engine::OwnershipEngine), and the store enforces the port's
 //! write conditions. Time advances in steps, 10 % faster on one node (5 % drift each way). Within a step, everything in
@@ -38,19 +38,19 @@ const RANGE: RangeId = RangeId { prefix: 0, bits: 0 };
 
 /// Bounds of one trace. The number of states grows about tenfold with each fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Size {
-    pub troubles: u8,
+pub struct ModelBounds {
+    pub faults: u8,
     /// Planned moves.
     pub moves: u8,
     /// Advances of the durable offsets, by a commit or a lease record.
-    pub news: u8,
+    pub commits: u8,
     /// The first two processes run on the two nodes; each further one replaces an earlier one.
     pub processes: usize,
     /// The time step on the node with the slow clock. Shorter durations are not distinguished.
     pub tick: Span,
 }
 
-impl Size {
+impl ModelBounds {
     fn tick(&self, node: NodeId) -> Span {
         if node == NodeId(0) { self.tick } else { Span(self.tick.0 * 11 / 10) }
     }
@@ -59,7 +59,7 @@ impl Size {
 /// A notable outcome of a transition, counted for coverage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Mark {
+pub enum CoverageMark {
     /// The range of an incarnation reported as dead was claimed.
     Takeover,
     /// A released range was claimed by the transfer target.
@@ -70,7 +70,7 @@ pub enum Mark {
     ZombieRefused,
 }
 
-impl Mark {
+impl CoverageMark {
     fn of(before: &Manifest, after: &Manifest) -> Option<Self> {
         (before.epoch < after.epoch).then(|| match before.owner {
             Some(_) => Self::Takeover,
@@ -81,29 +81,29 @@ impl Mark {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Violation {
+pub struct ModelViolation {
     /// A description of the violation.
     pub found: String,
     /// A shortest trace that leads to it.
-    pub course: Vec<String>,
+    pub trace: Vec<String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct Report {
+pub struct ModelReport {
     /// Number of distinct states.
     pub states: usize,
     /// Number of transitions.
     pub steps: u64,
     /// Transitions per outcome.
-    pub marks: BTreeMap<Mark, u64>,
+    pub marks: BTreeMap<CoverageMark, u64>,
     /// Whether all states were visited.
     pub is_complete: bool,
-    pub violation: Option<Violation>,
+    pub violation: Option<ModelViolation>,
 }
 
 /// Visits every state within the bounds, but stops soon after `states_max` states.
 #[must_use]
-pub fn explore(size: Size, states_max: usize) -> Report {
+pub fn explore(size: ModelBounds, states_max: usize) -> ModelReport {
     search::search(size, states_max)
 }
 

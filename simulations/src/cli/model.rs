@@ -4,7 +4,7 @@ use featuregrid_protocol::time::Span;
 use serde_json::json;
 
 use super::{CliError, Format, enable_mutation, find_mutation};
-use crate::model::{Size, explore};
+use crate::model::{ModelBounds, explore};
 
 /// Bounds of the model.
 #[derive(Debug, clap::Args)]
@@ -39,11 +39,12 @@ pub(super) fn run(arguments: &ModelArguments) -> Result<bool, CliError> {
     let ModelArguments { troubles, moves, news, processes, tick_ms, states_max, mutation, report: format } = arguments;
     enable_mutation(mutation.as_deref().map(find_mutation).transpose()?)?;
     let tick = Span::millis(i64::from(*tick_ms));
-    let size = Size { troubles: *troubles, moves: *moves, news: *news, processes: usize::from(*processes), tick };
+    let size =
+        ModelBounds { faults: *troubles, moves: *moves, commits: *news, processes: usize::from(*processes), tick };
     let report = explore(size, *states_max);
     enable_mutation(None)?;
     if let Some(violation) = &report.violation {
-        println!("VIOLATED {}, after:\n  {}", violation.found, violation.course.join("\n  "));
+        println!("VIOLATED {}, after:\n  {}", violation.found, violation.trace.join("\n  "));
     }
     if *format == Format::Text {
         let whole = if report.is_complete { "every state" } else { "not every state" };

@@ -6,104 +6,131 @@
 use featuregrid_actors::ports::{ObjectKey, StoreRequest};
 
 use super::RANGE;
-use super::process::{Flight, Patience, Process};
-use super::step::{Step, Who};
-use super::world::World;
+use super::process::{InFlightRequest, ModelProcess, ReplyDelay};
+use super::step::{ModelStep, ProcessIndex};
+use super::world::ModelState;
 
-impl World {
-    pub(super) fn steps(&self) -> Vec<Step> {
+impl ModelState {
+    pub(super) fn steps(&self) -> Vec<ModelStep> {
         if let Some(step) = self.renewal() {
             return vec![step];
         }
         let mut steps = Vec::new();
         if self.processes.iter().all(|process| process.may_wait()) {
-            steps.push(Step::Pass);
+            steps.push(ModelStep::Tick);
         }
-        steps.extend((0..self.given_up.len()).map(Step::LandLate));
-        for (who, process) in self.processes.iter().enumerate() {
-            for (which, flight) in process.flights.iter().enumerate() {
-                of_request(who, process, which, flight, &mut steps);
+        steps.extend((0..self.timed_out.len()).map(ModelStep::ApplyLate));
+        for (process_index, process) in self.processes.iter().enumerate() {
+            for (index, flight) in process.requests.iter().enumerate() {
+                push_request_steps(process_index, process, index, flight, &mut steps);
             }
             if !process.is_awake {
-                steps.push(Step::Resume(who));
+                steps.push(ModelStep::Resume(process_index));
             }
             let newest = self.processes.iter().rposition(|other| other.node == process.node);
-            if !process.is_alive() && newest == Some(who) && self.processes.len() < self.size.processes {
-                steps.push(Step::Succeed(who));
+            if !process.is_alive() && newest == Some(process_index) && self.processes.len() < self.size.processes {
+                steps.push(ModelStep::Restart(process_index));
             }
             if process.is_alive() {
-                self.of_living(who, process, &mut steps);
+                self.push_process_steps(process_index, process, &mut steps);
             }
         }
-        steps.retain(|step| self.size.troubles > 0 || !self.is_trouble(*step));
+        steps.retain(|step| self.size.faults > 0 || !self.is_fault(*step));
         steps
     }
 
-    fn of_living(&self, who: Who, process: &Process, steps: &mut Vec<Step>) {
-        for (which, letter) in process.letters.iter().enumerate() {
-            steps.extend([Step::Hear(who, which), Step::Miss(who, which)]);
-            steps.extend((!letter.is_slow).then_some(Step::Linger(who, which)));
+    fn push_process_steps(&self, process_index: ProcessIndex, process: &ModelProcess, steps: &mut Vec<ModelStep>) {
+        for (index, message) in process.inbox.iter().enumerate() {
+            steps.extend([
+                ModelStep::DeliverMessage(process_index, index),
+                ModelStep::DropMessage(process_index, index),
+            ]);
+            steps.extend((!message.is_slow).then_some(ModelStep::DelayMessage(process_index, index)));
         }
-        steps
-            .extend([Step::Suspend(who), if process.reaches_store { Step::CutOff(who) } else { Step::Reconnect(who) }]);
-        steps.extend(process.is_cutting.then_some(Step::Cut(who)));
-        if process.owns() && self.size.news > 0 {
-            steps.extend([Step::Commit(who), Step::Stand(who)]);
+        steps.extend([
+            ModelStep::Suspend(process_index),
+            if process.reaches_store {
+                ModelStep::Disconnect(process_index)
+            } else {
+                ModelStep::Reconnect(process_index)
+            },
+        ]);
+        steps.extend(process.is_cutting.then_some(ModelStep::Cut(process_index)));
+        if process.owns() && self.size.commits > 0 {
+            steps.extend([ModelStep::Commit(process_index), ModelStep::AdvanceIdle(process_index)]);
         }
-        let is_giving = process.steward.ownership(RANGE).is_some_and(|tenure| tenure.outgoing_transfer().is_some());
-        for (whom, other) in self.processes.iter().enumerate().filter(|(_, other)| other.node != process.node) {
-            let Some(life) = other.steward.incarnation() else { continue };
-            if !process.accused.contains(&life) {
-                steps.push(Step::Accuse(who, whom));
+        let is_transferring =
+            process.engine.ownership(RANGE).is_some_and(|ownership| ownership.outgoing_transfer().is_some());
+        for (other_index, other) in self.processes.iter().enumerate().filter(|(_, other)| other.node != process.node) {
+            let Some(incarnation) = other.engine.incarnation() else { continue };
+            if !process.suspected.contains(&incarnation) {
+                steps.push(ModelStep::Suspect(process_index, other_index));
             }
-            if process.owns() && !is_giving && self.size.moves > 0 && !other.has_ended() {
-                steps.push(Step::Give(who, whom));
+            if process.owns() && !is_transferring && self.size.moves > 0 && !other.has_ended() {
+                steps.push(ModelStep::Transfer(process_index, other_index));
             }
         }
     }
 
     /// Whether a step consumes the fault budget.
-    pub(super) fn is_trouble(&self, step: Step) -> bool {
+    pub(super) fn is_fault(&self, step: ModelStep) -> bool {
         match step {
-            Step::Land(who, _) | Step::Accuse(_, who) => self.processes[who].is_alive(),
-            Step::Delay(..) | Step::Lose(..) | Step::Unanswered(..) | Step::GiveUp(..) => true,
-            Step::Miss(..) | Step::Linger(..) | Step::Suspend(..) | Step::CutOff(..) => true,
+            ModelStep::Apply(process_index, _) | ModelStep::Suspect(_, process_index) => {
+                self.processes[process_index].is_alive()
+            }
+            ModelStep::Delay(..) | ModelStep::Lose(..) | ModelStep::Unanswered(..) | ModelStep::TimeOut(..) => true,
+            ModelStep::DropMessage(..)
+            | ModelStep::DelayMessage(..)
+            | ModelStep::Suspend(..)
+            | ModelStep::Disconnect(..) => true,
             _ => false,
         }
     }
 
     /// Partial-order reduction: a lease renewal that cannot fail and that no other process observes commutes with all
     /// concurrent steps, so it is taken first.
-    fn renewal(&self) -> Option<Step> {
-        let is_watched = |who: Who| {
-            let here = &self.processes[who];
-            let others = self.processes.iter().enumerate().filter(|(other, _)| *other != who);
-            let life = here.steward.incarnation();
-            others
-                .into_iter()
-                .any(|(_, other)| other.node == here.node || life.is_some_and(|life| other.accused.contains(&life)))
+    fn renewal(&self) -> Option<ModelStep> {
+        let is_watched = |process_index: ProcessIndex| {
+            let here = &self.processes[process_index];
+            let others = self.processes.iter().enumerate().filter(|(other, _)| *other != process_index);
+            let incarnation = here.engine.incarnation();
+            others.into_iter().any(|(_, other)| {
+                other.node == here.node || incarnation.is_some_and(|incarnation| other.suspected.contains(&incarnation))
+            })
         };
-        let is_renewal = |flight: &Flight| matches!(flight.request, StoreRequest::Put { key: ObjectKey::Lease(_), .. });
-        let awake = self.processes.iter().enumerate().filter(|(who, here)| here.is_alive() && !is_watched(*who));
-        let mut found =
-            awake.filter_map(|(who, here)| Some(Step::Answer(who, here.flights.iter().position(is_renewal)?)));
-        found.next().filter(|_| self.size.troubles == 0)
+        let is_renewal =
+            |flight: &InFlightRequest| matches!(flight.request, StoreRequest::Put { key: ObjectKey::Lease(_), .. });
+        let awake = self
+            .processes
+            .iter()
+            .enumerate()
+            .filter(|(process_index, here)| here.is_alive() && !is_watched(*process_index));
+        let mut found = awake.filter_map(|(process_index, here)| {
+            Some(ModelStep::Answer(process_index, here.requests.iter().position(is_renewal)?))
+        });
+        found.next().filter(|_| self.size.faults == 0)
     }
 }
 
-fn of_request(who: Who, process: &Process, which: usize, flight: &Flight, steps: &mut Vec<Step>) {
+fn push_request_steps(
+    process_index: ProcessIndex,
+    process: &ModelProcess,
+    index: usize,
+    flight: &InFlightRequest,
+    steps: &mut Vec<ModelStep>,
+) {
     if process.is_alive() {
-        steps.push(Step::Answer(who, which));
+        steps.push(ModelStep::Answer(process_index, index));
     }
     if flight.reply.is_some() {
         return;
     }
-    steps.push(Step::Land(who, which));
+    steps.push(ModelStep::Apply(process_index, index));
     if process.is_alive() {
-        steps.push(Step::Lose(who, which));
-        steps.extend((flight.patience == Patience::Usual).then_some(Step::Delay(who, which)));
+        steps.push(ModelStep::Lose(process_index, index));
+        steps.extend((flight.delay == ReplyDelay::Immediate).then_some(ModelStep::Delay(process_index, index)));
         if matches!(flight.request, StoreRequest::Put { .. }) {
-            steps.extend([Step::Unanswered(who, which), Step::GiveUp(who, which)]);
+            steps.extend([ModelStep::Unanswered(process_index, index), ModelStep::TimeOut(process_index, index)]);
         }
     }
 }

@@ -17,21 +17,21 @@ use xxhash_rust::xxh3::{Xxh3, xxh3_64, xxh3_128};
 
 /// The fingerprint of one part of a state.
 #[derive(Clone, Debug)]
-pub(super) struct Likeness {
+pub(super) struct StateFingerprint {
     text: u128,
     /// Hashed identifiers in order of first appearance; the text has only their indices. Other parts may share them.
     names: Vec<u64>,
 }
 
-impl Likeness {
+impl StateFingerprint {
     /// Fingerprints `part`, with times relative to `now`.
     pub(super) fn of(now: MonotonicTime, part: &impl Debug) -> Self {
-        let mut reader = Reader { now, ..Reader::default() };
+        let mut normalizer = DebugNormalizer { now, ..DebugNormalizer::default() };
         // Writing to a string cannot fail.
-        let _ = write!(reader, "{part:?}");
+        let _ = write!(normalizer, "{part:?}");
         Self {
-            text: xxh3_128(reader.text.as_bytes()),
-            names: reader.names.iter().map(|name| xxh3_64(name.as_bytes())).collect(),
+            text: xxh3_128(normalizer.text.as_bytes()),
+            names: normalizer.names.iter().map(|name| xxh3_64(name.as_bytes())).collect(),
         }
     }
 
@@ -55,7 +55,7 @@ impl Likeness {
 
 /// Normalizes output piece by piece, as `derive(Debug)` writes it.
 #[derive(Debug, Default)]
-struct Reader {
+struct DebugNormalizer {
     now: MonotonicTime,
     text: String,
     names: Vec<String>,
@@ -63,13 +63,13 @@ struct Reader {
     field: String,
     last: String,
     /// Kind and nesting depth of the value being captured.
-    taking: Option<(What, usize)>,
-    taken: String,
+    capturing: Option<(CaptureKind, usize)>,
+    captured: String,
 }
 
 /// The kinds of values that are normalized.
 #[derive(Clone, Copy, Debug)]
-enum What {
+enum CaptureKind {
     Instant,
     Name,
     /// An identifier generator; omitted, because it always yields fresh identifiers.
@@ -78,39 +78,39 @@ enum What {
     Bytes,
 }
 
-impl Reader {
-    fn begins(&self, piece: &str) -> Option<What> {
+impl DebugNormalizer {
+    fn capture_kind(&self, piece: &str) -> Option<CaptureKind> {
         match (self.last.as_str(), piece) {
-            ("MonotonicTime", "(") => Some(What::Instant),
-            ("Nonce" | "ObjectEtag", "(") | ("RequestId", " { ") => Some(What::Name),
-            ("NonceGenerator" | "RequestIdAllocator", " { ") => Some(What::Source),
-            (": ", "[") if matches!(self.field.as_str(), "body" | "bytes") => Some(What::Bytes),
-            (": ", "\"") if self.field == "name" => Some(What::Name),
+            ("MonotonicTime", "(") => Some(CaptureKind::Instant),
+            ("Nonce" | "ObjectEtag", "(") | ("RequestId", " { ") => Some(CaptureKind::Name),
+            ("NonceGenerator" | "RequestIdAllocator", " { ") => Some(CaptureKind::Source),
+            (": ", "[") if matches!(self.field.as_str(), "body" | "bytes") => Some(CaptureKind::Bytes),
+            (": ", "\"") if self.field == "name" => Some(CaptureKind::Name),
             _ => None,
         }
     }
 
-    fn took(&mut self, what: What) -> fmt::Result {
-        let taken = std::mem::take(&mut self.taken);
-        match what {
-            What::Instant => {
-                let distance = self.distance(MonotonicTime(taken.parse().unwrap_or_default()));
+    fn finish_capture(&mut self, kind: CaptureKind) -> fmt::Result {
+        let captured = std::mem::take(&mut self.captured);
+        match kind {
+            CaptureKind::Instant => {
+                let distance = self.distance(MonotonicTime(captured.parse().unwrap_or_default()));
                 write!(self.text, "{distance}")
             }
-            What::Name => {
-                let known = self.names.iter().position(|name| *name == taken).unwrap_or(self.names.len());
+            CaptureKind::Name => {
+                let known = self.names.iter().position(|name| *name == captured).unwrap_or(self.names.len());
                 if known == self.names.len() {
-                    self.names.push(taken);
+                    self.names.push(captured);
                 }
                 write!(self.text, "#{known}")
             }
-            What::Source => Ok(()),
-            What::Bytes => {
-                let bytes: Vec<u8> = taken.split(", ").filter_map(|byte| byte.parse().ok()).collect();
+            CaptureKind::Source => Ok(()),
+            CaptureKind::Bytes => {
+                let bytes: Vec<u8> = captured.split(", ").filter_map(|byte| byte.parse().ok()).collect();
                 match (codec::decode::<Lease>(&bytes), codec::decode::<Manifest>(&bytes)) {
                     (Ok(lease), _) => write!(self, "{lease:?}"),
                     (_, Ok(manifest)) => write!(self, "{manifest:?}"),
-                    _ => self.text.write_str(&taken),
+                    _ => self.text.write_str(&captured),
                 }
             }
         }
@@ -128,25 +128,25 @@ impl Reader {
     }
 }
 
-impl fmt::Write for Reader {
+impl fmt::Write for DebugNormalizer {
     fn write_str(&mut self, piece: &str) -> fmt::Result {
-        if let Some((what, depth)) = self.taking {
+        if let Some((kind, depth)) = self.capturing {
             let depth = match piece {
                 "(" | "[" | "{" | " { " => depth + 1,
                 ")" | "]" | "}" | " }" => depth - 1,
                 "\"" if self.field == "name" => depth - 1,
                 _ => depth,
             };
-            self.taking = (depth > 0).then_some((what, depth));
+            self.capturing = (depth > 0).then_some((kind, depth));
             if depth == 0 {
                 self.last.clear();
-                return self.took(what);
+                return self.finish_capture(kind);
             }
-            self.taken.push_str(piece);
+            self.captured.push_str(piece);
             return Ok(());
         }
-        self.taking = self.begins(piece).map(|what| (what, 1));
-        if self.taking.is_some() {
+        self.capturing = self.capture_kind(piece).map(|kind| (kind, 1));
+        if self.capturing.is_some() {
             return Ok(());
         }
         if piece == ": " {
@@ -170,7 +170,7 @@ mod tests {
     use super::*;
 
     fn digest(now: i64, part: &impl Debug) -> u128 {
-        Likeness::digest([Likeness::of(MonotonicTime(now), part)].iter())
+        StateFingerprint::digest([StateFingerprint::of(MonotonicTime(now), part)].iter())
     }
 
     #[test]
@@ -187,8 +187,8 @@ mod tests {
 
     #[test]
     fn parts_may_share_names() {
-        let [a, b] = ["a", "b"].map(|name| Likeness::of(MonotonicTime(0), &ObjectEtag(name.to_owned())));
-        assert_eq!(Likeness::digest([&a, &a].into_iter()), Likeness::digest([&b, &b].into_iter()));
-        assert_ne!(Likeness::digest([&a, &a].into_iter()), Likeness::digest([&a, &b].into_iter()));
+        let [a, b] = ["a", "b"].map(|name| StateFingerprint::of(MonotonicTime(0), &ObjectEtag(name.to_owned())));
+        assert_eq!(StateFingerprint::digest([&a, &a].into_iter()), StateFingerprint::digest([&b, &b].into_iter()));
+        assert_ne!(StateFingerprint::digest([&a, &a].into_iter()), StateFingerprint::digest([&a, &b].into_iter()));
     }
 }

@@ -17,31 +17,31 @@ use featuregrid_protocol::range::RangeSet;
 use featuregrid_protocol::time::Span;
 
 use super::RANGE;
-use super::shared::Shared;
-use super::store::Store;
+use super::shared::CopyOnWrite;
+use super::store::ModelStore;
 
 /// A store request that awaits its reply.
 #[derive(Clone, Debug)]
-pub(super) struct Flight {
+pub(super) struct InFlightRequest {
     pub(super) request: StoreRequest,
     /// Set once the store has performed the request.
     pub(super) reply: Option<StoreReply>,
-    pub(super) patience: Patience,
+    pub(super) delay: ReplyDelay,
 }
 
 /// The delay of a reply. The request deadline limits it to less than two time steps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Patience {
+pub(super) enum ReplyDelay {
     /// The reply arrives in this time step.
-    Usual,
+    Immediate,
     /// The reply may arrive in the next time step.
-    Long,
+    OneStep,
     /// The delay has elapsed.
-    Over,
+    Elapsed,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Letter {
+pub(super) struct InFlightMessage {
     pub(super) from: Incarnation,
     pub(super) message: OwnershipMessage,
     /// Whether any number of time steps may pass before delivery.
@@ -49,53 +49,53 @@ pub(super) struct Letter {
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Process {
+pub(super) struct ModelProcess {
     pub(super) node: NodeId,
-    pub(super) steward: OwnershipEngine,
+    pub(super) engine: OwnershipEngine,
     pub(super) now: MonotonicTime,
     pub(super) is_awake: bool,
     pub(super) reaches_store: bool,
-    pub(super) flights: Vec<Flight>,
-    pub(super) letters: Vec<Letter>,
+    pub(super) requests: Vec<InFlightRequest>,
+    pub(super) inbox: Vec<InFlightMessage>,
     pub(super) outbox: Vec<(Incarnation, OwnershipMessage)>,
     /// The next offset of the only partition.
     applied: u64,
     /// Whether effects have stopped for a cut that has not been submitted yet.
     pub(super) is_cutting: bool,
     /// Incarnations that this process considers dead.
-    pub(super) accused: Vec<Incarnation>,
+    pub(super) suspected: Vec<Incarnation>,
 }
 
-impl Process {
+impl ModelProcess {
     pub(super) fn new(node: NodeId, seed: u64) -> Self {
         let genesis = ControlChange::Genesis { ranges: 1, v0: at(0), definitions: String::new() };
         // Disable garbage collection: the time since its last run would distinguish states.
         let never = GarbageSettings { every: Span(i64::MAX), age: GARBAGE_AGE };
         Self {
             node,
-            steward: OwnershipEngine::new(node, seed, Some(genesis)).with_garbage_settings(never),
+            engine: OwnershipEngine::new(node, seed, Some(genesis)).with_garbage_settings(never),
             now: MonotonicTime(0),
             is_awake: true,
             reaches_store: true,
-            flights: Vec::new(),
-            letters: Vec::new(),
+            requests: Vec::new(),
+            inbox: Vec::new(),
             outbox: Vec::new(),
             applied: 0,
             is_cutting: false,
-            accused: Vec::new(),
+            suspected: Vec::new(),
         }
     }
 
     pub(super) fn owns(&self) -> bool {
-        self.steward.role(RANGE) == RangeRole::Owner
+        self.engine.role(RANGE) == RangeRole::Owner
     }
 
     pub(super) fn may_have_effects(&self) -> bool {
-        self.steward.may_have_effects(self.now, RANGE)
+        self.engine.may_have_effects(self.now, RANGE)
     }
 
     pub(super) fn has_ended(&self) -> bool {
-        self.steward.lease_loss().is_some()
+        self.engine.lease_loss().is_some()
     }
 
     /// Whether the process is neither paused nor ended.
@@ -105,33 +105,38 @@ impl Process {
 
     /// Whether time may pass before anything else happens here.
     pub(super) fn may_wait(&self) -> bool {
-        let flights = self.flights.iter().all(|flight| flight.patience == Patience::Long);
-        !self.is_alive() || !self.is_cutting && flights && self.letters.iter().all(|letter| letter.is_slow)
+        let requests = self.requests.iter().all(|flight| flight.delay == ReplyDelay::OneStep);
+        !self.is_alive() || !self.is_cutting && requests && self.inbox.iter().all(|message| message.is_slow)
     }
 
-    pub(super) fn pass(&mut self, span: Span, is_wished: bool, store: &mut Shared<Store>) -> Result<(), String> {
+    pub(super) fn advance_time(
+        &mut self,
+        span: Span,
+        is_desired: bool,
+        store: &mut CopyOnWrite<ModelStore>,
+    ) -> Result<(), String> {
         self.now = self.now + span;
-        self.flights.iter_mut().for_each(|flight| flight.patience = Patience::Over);
-        if self.is_alive() { self.look(is_wished, store) } else { Ok(()) }
+        self.requests.iter_mut().for_each(|flight| flight.delay = ReplyDelay::Elapsed);
+        if self.is_alive() { self.poll(is_desired, store) } else { Ok(()) }
     }
 
     /// Passes the time, the desired placement and the failure detector's results to the engine.
-    pub(super) fn look(&mut self, is_wished: bool, store: &mut Shared<Store>) -> Result<(), String> {
+    pub(super) fn poll(&mut self, is_desired: bool, store: &mut CopyOnWrite<ModelStore>) -> Result<(), String> {
         for what in [ProgressSource::Reader, ProgressSource::Fold, ProgressSource::Disk] {
-            self.steward.report_progress(what);
+            self.engine.report_progress(what);
         }
-        self.steward.set_applied(RANGE, at(self.applied));
-        let wished: RangeSet = is_wished.then_some(RANGE).into_iter().collect();
-        self.turn(store, |steward, now| steward.set_desired(now, &wished))?;
-        for life in self.accused.clone() {
-            self.turn(store, |steward, now| steward.report_down(now, life))?;
+        self.engine.set_applied(RANGE, at(self.applied));
+        let desired: RangeSet = is_desired.then_some(RANGE).into_iter().collect();
+        self.drive(store, |engine, now| engine.set_desired(now, &desired))?;
+        for incarnation in self.suspected.clone() {
+            self.drive(store, |engine, now| engine.report_down(now, incarnation))?;
         }
         Ok(())
     }
 
     /// Commits one more record, regardless of the snapshot schedule. Returns whether the commit started.
-    pub(super) fn commit(&mut self, store: &mut Shared<Store>) -> Result<bool, String> {
-        match self.steward.commit(self.now, RANGE, snapshot(self.applied + 1)) {
+    pub(super) fn commit(&mut self, store: &mut CopyOnWrite<ModelStore>) -> Result<bool, String> {
+        match self.engine.commit(self.now, RANGE, snapshot(self.applied + 1)) {
             Ok(effects) => {
                 self.applied += 1;
                 self.perform(effects, store).map(|()| true)
@@ -145,16 +150,16 @@ impl Process {
     }
 
     /// Advances past a record that has no row for this range. Returns whether the offset will be written to the lease.
-    pub(super) fn stand(&mut self) -> bool {
+    pub(super) fn advance_idle(&mut self) -> bool {
         let stands = [(RANGE, positions(self.applied + 1))];
-        let begins = self.steward.advance_idle(self.now, &stands).is_ok();
+        let begins = self.engine.advance_idle(self.now, &stands).is_ok();
         self.applied += u64::from(begins);
         begins
     }
 
     /// Submits the state at the cut, or catches up first.
-    pub(super) fn cut(&mut self, store: &mut Shared<Store>) -> Result<(), String> {
-        match self.steward.commit_and_release(self.now, RANGE, snapshot(self.applied)) {
+    pub(super) fn cut(&mut self, store: &mut CopyOnWrite<ModelStore>) -> Result<(), String> {
+        match self.engine.commit_and_release(self.now, RANGE, snapshot(self.applied)) {
             Ok(effects) => {
                 self.is_cutting = false;
                 self.perform(effects, store)
@@ -168,31 +173,31 @@ impl Process {
     }
 
     /// Passes an input to the engine and performs its effects.
-    pub(super) fn turn(
+    pub(super) fn drive(
         &mut self,
-        store: &mut Shared<Store>,
+        store: &mut CopyOnWrite<ModelStore>,
         input: impl FnOnce(&mut OwnershipEngine, MonotonicTime) -> Vec<OwnershipEffect>,
     ) -> Result<(), String> {
-        let effects = input(&mut self.steward, self.now);
+        let effects = input(&mut self.engine, self.now);
         self.perform(effects, store)
     }
 
-    fn perform(&mut self, effects: Vec<OwnershipEffect>, store: &mut Shared<Store>) -> Result<(), String> {
+    fn perform(&mut self, effects: Vec<OwnershipEffect>, store: &mut CopyOnWrite<ModelStore>) -> Result<(), String> {
         let mut effects = VecDeque::from(effects);
         while let Some(effect) = effects.pop_front() {
             match effect {
                 OwnershipEffect::Store(request) if !self.reaches_store => {
-                    effects.extend(self.steward.reply(self.now, &request.unanswered()));
+                    effects.extend(self.engine.reply(self.now, &request.unanswered()));
                 }
-                OwnershipEffect::Store(request) if self.steward.is_running() && decides_ownership(&request) => {
-                    self.flights.push(Flight { request, reply: None, patience: Patience::Usual });
+                OwnershipEffect::Store(request) if self.engine.is_running() && decides_ownership(&request) => {
+                    self.requests.push(InFlightRequest { request, reply: None, delay: ReplyDelay::Immediate });
                 }
                 OwnershipEffect::Store(request) => {
                     let (reply, _) = store.perform(&request)?;
-                    effects.extend(self.steward.reply(self.now, &reply));
+                    effects.extend(self.engine.reply(self.now, &reply));
                 }
                 OwnershipEffect::Send { to, message } => self.outbox.push((to, message)),
-                OwnershipEffect::Restore => effects.extend(self.steward.on_restored(self.now)),
+                OwnershipEffect::Restore => effects.extend(self.engine.on_restored(self.now)),
                 OwnershipEffect::StopEffects { .. } => self.is_cutting = true,
                 OwnershipEffect::ResumeEffects { .. } | OwnershipEffect::Demote { .. } => self.is_cutting = false,
                 OwnershipEffect::End(_) => self.end(),
@@ -205,9 +210,10 @@ impl Process {
 
     /// Ends the process. Writes in flight may still be applied.
     fn end(&mut self) {
-        let may_land = |flight: &Flight| flight.reply.is_none() && matches!(flight.request, StoreRequest::Put { .. });
-        self.flights.retain(may_land);
-        self.letters.clear();
+        let may_land =
+            |flight: &InFlightRequest| flight.reply.is_none() && matches!(flight.request, StoreRequest::Put { .. });
+        self.requests.retain(may_land);
+        self.inbox.clear();
         self.is_cutting = false;
     }
 }

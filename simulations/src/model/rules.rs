@@ -1,7 +1,7 @@
 //! The invariants of the model: the simulator's stateless ones, and mutual exclusion of effects.
 
-use super::process::Process;
-use super::{RANGE, store::Store};
+use super::process::ModelProcess;
+use super::{RANGE, store::ModelStore};
 use crate::invariants::{DurableVMonotone, EpochsRiseByOne, NoEffectWithoutLease, ObservedFact, SimInvariant};
 
 /// Checks a fact against the stateless invariants.
@@ -16,22 +16,19 @@ pub(super) fn check(fact: &ObservedFact<'_>) -> Result<(), String> {
 
 /// Checks that only the owner may have effects, and returns whether it may. Paused processes count, because they may
 /// resume at any moment.
-pub(super) fn check_effects<'a>(store: &Store, processes: impl Iterator<Item = &'a Process>) -> Result<bool, String> {
-    let standing = store.manifest();
+pub(super) fn check_effects<'a>(
+    store: &ModelStore,
+    processes: impl Iterator<Item = &'a ModelProcess>,
+) -> Result<bool, String> {
+    let current = store.manifest();
     let mut acting = None;
     for (process, here) in processes.enumerate().filter(|(_, process)| process.may_have_effects()) {
-        let (Some(node), Some(manifest)) = (here.steward.incarnation(), here.steward.manifest(RANGE)) else { continue };
+        let (Some(node), Some(manifest)) = (here.engine.incarnation(), here.engine.manifest(RANGE)) else { continue };
         let epoch = manifest.epoch;
         if let Some(other) = acting.replace(node) {
             return Err(format!("two processes may have effects at once: those of {other} and {node}"));
         }
-        check(&ObservedFact::Output {
-            node,
-            range: RANGE,
-            epoch,
-            process: process as u64,
-            current: standing.as_ref(),
-        })?;
+        check(&ObservedFact::Output { node, range: RANGE, epoch, process: process as u64, current: current.as_ref() })?;
     }
     Ok(acting.is_some())
 }

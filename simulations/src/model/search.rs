@@ -2,44 +2,44 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::step::Step;
-use super::world::World;
-use super::{Report, Size, Violation};
+use super::step::ModelStep;
+use super::world::ModelState;
+use super::{ModelBounds, ModelReport, ModelViolation};
 
 /// For each state, the predecessor and step by which it was first reached.
-type Ways = Vec<(u32, Step)>;
+type Predecessors = Vec<(u32, ModelStep)>;
 
 /// Stops when all states are visited, an invariant is violated, or `states_max` is exceeded.
-pub(super) fn search(size: Size, states_max: usize) -> Report {
-    let mut report = Report::default();
-    let begin = match World::new(size) {
+pub(super) fn search(size: ModelBounds, states_max: usize) -> ModelReport {
+    let mut report = ModelReport::default();
+    let begin = match ModelState::new(size) {
         Ok(begin) => begin,
-        Err(found) => return Report { violation: Some(Violation { found, course: Vec::new() }), ..report },
+        Err(found) => return ModelReport { violation: Some(ModelViolation { found, trace: Vec::new() }), ..report },
     };
     let mut seen: BTreeMap<u128, u32> = [(begin.digest(), 0)].into();
-    let mut ways: Ways = vec![(0, Step::Pass)];
+    let mut predecessors: Predecessors = vec![(0, ModelStep::Tick)];
     let mut served = vec![begin.is_served];
     // The fault-free transitions.
-    let mut calm: Vec<(u32, u32)> = Vec::new();
+    let mut fault_free: Vec<(u32, u32)> = Vec::new();
     let mut open = VecDeque::from([(0, begin)]);
     while let Some((from, world)) = open.pop_front() {
         for step in world.steps() {
             report.steps += 1;
             let mut next = world.clone();
             if let Err(found) = next.take(step) {
-                let course = course(&ways, from).into_iter().chain([step]);
-                report.violation = Some(Violation { found, course: course.map(|step| step.to_string()).collect() });
+                let trace = trace(&predecessors, from).into_iter().chain([step]);
+                report.violation = Some(ModelViolation { found, trace: trace.map(|step| step.to_string()).collect() });
                 report.states = seen.len();
                 return report;
             }
             next.marks.iter().for_each(|mark| *report.marks.entry(*mark).or_default() += 1);
-            let new = ways.len() as u32;
+            let new = predecessors.len() as u32;
             let to = *seen.entry(next.digest()).or_insert(new);
-            if !world.is_trouble(step) {
-                calm.push((from, to));
+            if !world.is_fault(step) {
+                fault_free.push((from, to));
             }
             if to == new {
-                ways.push((from, step));
+                predecessors.push((from, step));
                 served.push(next.is_served);
                 open.push_back((new, next));
             }
@@ -50,17 +50,17 @@ pub(super) fn search(size: Size, states_max: usize) -> Report {
         }
     }
     report.is_complete = true;
-    report.violation = hopeless(&calm, served).map(|state| Violation {
+    report.violation = first_stuck_state(&fault_free, served).map(|state| ModelViolation {
         found: "from here on nobody can have effects any more".to_owned(),
-        course: course(&ways, state).iter().map(ToString::to_string).collect(),
+        trace: trace(&predecessors, state).iter().map(ToString::to_string).collect(),
     });
     report
 }
 
-fn course(ways: &Ways, mut state: u32) -> Vec<Step> {
+fn trace(predecessors: &Predecessors, mut state: u32) -> Vec<ModelStep> {
     let mut steps = Vec::new();
     while state != 0 {
-        let (from, step) = ways[state as usize];
+        let (from, step) = predecessors[state as usize];
         steps.push(step);
         state = from;
     }
@@ -69,16 +69,16 @@ fn course(ways: &Ways, mut state: u32) -> Vec<Step> {
 }
 
 /// The nearest state without a fault-free path to a state in which the range is served.
-fn hopeless(calm: &[(u32, u32)], mut hopeful: Vec<bool>) -> Option<u32> {
-    let mut spreads = true;
-    while std::mem::take(&mut spreads) {
+fn first_stuck_state(fault_free: &[(u32, u32)], mut can_recover: Vec<bool>) -> Option<u32> {
+    let mut changed = true;
+    while std::mem::take(&mut changed) {
         // Most transitions lead to later states, so a few rounds in reverse order suffice.
-        for (from, to) in calm.iter().rev() {
-            if hopeful[*to as usize] && !hopeful[*from as usize] {
-                hopeful[*from as usize] = true;
-                spreads = true;
+        for (from, to) in fault_free.iter().rev() {
+            if can_recover[*to as usize] && !can_recover[*from as usize] {
+                can_recover[*from as usize] = true;
+                changed = true;
             }
         }
     }
-    hopeful.iter().position(|hopeful| !hopeful).map(|state| state as u32)
+    can_recover.iter().position(|can_recover| !can_recover).map(|state| state as u32)
 }

@@ -7,30 +7,30 @@ use std::rc::Rc;
 
 use featuregrid_actors::ports::MonotonicTime;
 
-use super::likeness::Likeness;
+use super::likeness::StateFingerprint;
 
 #[derive(Clone, Debug)]
-pub(super) struct Shared<T>(Rc<(T, OnceCell<Likeness>)>);
+pub(super) struct CopyOnWrite<T>(Rc<(T, OnceCell<StateFingerprint>)>);
 
-impl<T: Clone + Debug> Shared<T> {
+impl<T: Clone + Debug> CopyOnWrite<T> {
     pub(super) fn new(part: T) -> Self {
         Self(Rc::new((part, OnceCell::new())))
     }
 
     /// Unshares the part and clears its fingerprint.
-    pub(super) fn change(&mut self) -> &mut T {
-        let (part, likeness) = Rc::make_mut(&mut self.0);
-        *likeness = OnceCell::new();
+    pub(super) fn make_mut(&mut self) -> &mut T {
+        let (part, fingerprint) = Rc::make_mut(&mut self.0);
+        *fingerprint = OnceCell::new();
         part
     }
 
     /// The fingerprint, with times relative to `now`.
-    pub(super) fn likeness(&self, now: MonotonicTime) -> &Likeness {
-        self.0.1.get_or_init(|| Likeness::of(now, &self.0.0))
+    pub(super) fn fingerprint(&self, now: MonotonicTime) -> &StateFingerprint {
+        self.0.1.get_or_init(|| StateFingerprint::of(now, &self.0.0))
     }
 }
 
-impl<T> Deref for Shared<T> {
+impl<T> Deref for CopyOnWrite<T> {
     type Target = T;
 
     fn deref(&self) -> &T {

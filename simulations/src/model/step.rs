@@ -3,75 +3,81 @@
 use std::fmt;
 
 /// Processes are numbered in start order.
-pub(super) type Who = usize;
+pub(super) type ProcessIndex = usize;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Step {
+pub(super) enum ModelStep {
     /// Time advances, and every running process is polled.
-    Pass,
+    Tick,
     /// A reply is delivered; the store first performs the request if it has not yet.
-    Answer(Who, usize),
+    Answer(ProcessIndex, usize),
     /// The store performs a request; the reply is delivered later.
-    Land(Who, usize),
+    Apply(ProcessIndex, usize),
     /// A request is delayed by one time step.
-    Delay(Who, usize),
+    Delay(ProcessIndex, usize),
     /// A request never arrives.
-    Lose(Who, usize),
+    Lose(ProcessIndex, usize),
     /// A write is applied, but its reply is lost.
-    Unanswered(Who, usize),
+    Unanswered(ProcessIndex, usize),
     /// A write times out and may be applied later.
-    GiveUp(Who, usize),
+    TimeOut(ProcessIndex, usize),
     /// A timed-out write is applied.
-    LandLate(usize),
-    Hear(Who, usize),
-    Miss(Who, usize),
-    Linger(Who, usize),
+    ApplyLate(usize),
+    DeliverMessage(ProcessIndex, usize),
+    DropMessage(ProcessIndex, usize),
+    DelayMessage(ProcessIndex, usize),
     /// A process pauses, possibly forever, which also models a crash.
-    Suspend(Who),
-    Resume(Who),
+    Suspend(ProcessIndex),
+    Resume(ProcessIndex),
     /// A process loses access to the store.
-    CutOff(Who),
+    Disconnect(ProcessIndex),
     /// A process regains access to the store.
-    Reconnect(Who),
+    Reconnect(ProcessIndex),
     /// The first process considers the second dead.
-    Accuse(Who, Who),
+    Suspect(ProcessIndex, ProcessIndex),
     /// Another process begins on the node of this one.
-    Succeed(Who),
+    Restart(ProcessIndex),
     /// The owner commits a snapshot.
-    Commit(Who),
+    Commit(ProcessIndex),
     /// The owner advances the idle range's offsets in its lease.
-    Stand(Who),
+    AdvanceIdle(ProcessIndex),
     /// The owner starts to transfer the range.
-    Give(Who, Who),
+    Transfer(ProcessIndex, ProcessIndex),
     /// Effects have stopped, and the state at the cut is submitted.
-    Cut(Who),
+    Cut(ProcessIndex),
 }
 
-impl fmt::Display for Step {
+impl fmt::Display for ModelStep {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let name = |who: &Who| char::from(b'A' + *who as u8);
+        let name = |process: &ProcessIndex| char::from(b'A' + *process as u8);
         match self {
-            Self::Pass => write!(f, "time passes"),
-            Self::Answer(who, which) => write!(f, "{}: request {which} is answered", name(who)),
-            Self::Land(who, which) => write!(f, "{}: request {which} is performed, its answer takes long", name(who)),
-            Self::Delay(who, which) => write!(f, "{}: request {which} takes long", name(who)),
-            Self::Lose(who, which) => write!(f, "{}: request {which} is lost", name(who)),
-            Self::Unanswered(who, which) => write!(f, "{}: request {which} is performed, its answer lost", name(who)),
-            Self::GiveUp(who, which) => write!(f, "{}: request {which} is given up, and may land later", name(who)),
-            Self::LandLate(which) => write!(f, "request {which} of those given up lands"),
-            Self::Hear(who, which) => write!(f, "{}: message {which} arrives", name(who)),
-            Self::Miss(who, which) => write!(f, "{}: message {which} is lost", name(who)),
-            Self::Linger(who, which) => write!(f, "{}: message {which} takes long", name(who)),
-            Self::Suspend(who) => write!(f, "{} pauses", name(who)),
-            Self::Resume(who) => write!(f, "{} resumes", name(who)),
-            Self::CutOff(who) => write!(f, "{} does not reach the store any more", name(who)),
-            Self::Reconnect(who) => write!(f, "{} reaches the store again", name(who)),
-            Self::Accuse(by, whom) => write!(f, "{} takes {} for dead", name(by), name(whom)),
-            Self::Succeed(who) => write!(f, "another process begins on the node of {}", name(who)),
-            Self::Commit(who) => write!(f, "{} commits", name(who)),
-            Self::Stand(who) => write!(f, "{} has no news, and says how far in its lease", name(who)),
-            Self::Give(from, to) => write!(f, "{} begins to give the range to {}", name(from), name(to)),
-            Self::Cut(who) => write!(f, "{} hands in the cut", name(who)),
+            Self::Tick => write!(f, "time passes"),
+            Self::Answer(process, which) => write!(f, "{}: request {which} is answered", name(process)),
+            Self::Apply(process, which) => {
+                write!(f, "{}: request {which} is performed, its answer takes long", name(process))
+            }
+            Self::Delay(process, which) => write!(f, "{}: request {which} takes long", name(process)),
+            Self::Lose(process, which) => write!(f, "{}: request {which} is lost", name(process)),
+            Self::Unanswered(process, which) => {
+                write!(f, "{}: request {which} is performed, its answer lost", name(process))
+            }
+            Self::TimeOut(process, which) => {
+                write!(f, "{}: request {which} is given up, and may land later", name(process))
+            }
+            Self::ApplyLate(which) => write!(f, "request {which} of those given up lands"),
+            Self::DeliverMessage(process, which) => write!(f, "{}: message {which} arrives", name(process)),
+            Self::DropMessage(process, which) => write!(f, "{}: message {which} is lost", name(process)),
+            Self::DelayMessage(process, which) => write!(f, "{}: message {which} takes long", name(process)),
+            Self::Suspend(process) => write!(f, "{} pauses", name(process)),
+            Self::Resume(process) => write!(f, "{} resumes", name(process)),
+            Self::Disconnect(process) => write!(f, "{} does not reach the store any more", name(process)),
+            Self::Reconnect(process) => write!(f, "{} reaches the store again", name(process)),
+            Self::Suspect(by, suspect) => write!(f, "{} takes {} for dead", name(by), name(suspect)),
+            Self::Restart(process) => write!(f, "another process begins on the node of {}", name(process)),
+            Self::Commit(process) => write!(f, "{} commits", name(process)),
+            Self::AdvanceIdle(process) => write!(f, "{} has no news, and says how far in its lease", name(process)),
+            Self::Transfer(from, to) => write!(f, "{} begins to give the range to {}", name(from), name(to)),
+            Self::Cut(process) => write!(f, "{} hands in the cut", name(process)),
         }
     }
 }

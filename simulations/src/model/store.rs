@@ -7,14 +7,14 @@ use featuregrid_protocol::lease::Lease;
 use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::position::{OffsetVector, offsets};
 
-use super::shared::Shared;
-use super::{Mark, RANGE, rules};
+use super::shared::CopyOnWrite;
+use super::{CoverageMark, RANGE, rules};
 use crate::invariants::ObservedFact;
 
 #[derive(Clone, Default)]
-pub(super) struct Store(InMemoryObjects);
+pub(super) struct ModelStore(InMemoryObjects);
 
-impl Store {
+impl ModelStore {
     fn read<T: StoredRecord>(&self, key: &ObjectKey) -> Option<T> {
         self.0.object(key).and_then(|object| codec::decode(&object.bytes).ok())
     }
@@ -33,7 +33,7 @@ impl Store {
         Some(offsets(&manifest.positions))
     }
 
-    fn perform(&mut self, request: &StoreRequest) -> Result<(StoreReply, Option<Mark>), String> {
+    fn perform(&mut self, request: &StoreRequest) -> Result<(StoreReply, Option<CoverageMark>), String> {
         let before = self.manifest();
         let was_durable = self.durable();
         let reply = self.0.perform(MonotonicTime(0), request);
@@ -42,7 +42,7 @@ impl Store {
         if *outcome == PutOutcome::Lost {
             let refused = matches!(request, StoreRequest::Put { key: ObjectKey::Manifest(_), body, .. }
                 if codec::decode::<Manifest>(body).is_ok_and(|theirs| theirs.epoch < after.epoch));
-            return Ok((reply, refused.then_some(Mark::ZombieRefused)));
+            return Ok((reply, refused.then_some(CoverageMark::ZombieRefused)));
         }
         rules::check(&ObservedFact::Manifest { before: Some(&before), after: &after })?;
         if let (Some(before), Some(after)) = (was_durable, self.durable()) {
@@ -51,7 +51,7 @@ impl Store {
         if let Some(part) = after.parts.iter().find(|part| !self.has_part(&part.name)) {
             return Err(format!("the manifest of {} names part {}, which is gone", after.epoch, part.name));
         }
-        Ok((reply, Mark::of(&before, &after)))
+        Ok((reply, CoverageMark::of(&before, &after)))
     }
 
     fn has_part(&self, name: &str) -> bool {
@@ -59,22 +59,22 @@ impl Store {
     }
 }
 
-impl Shared<Store> {
+impl CopyOnWrite<ModelStore> {
     /// Performs a request; returns the reply and its coverage mark.
     ///
     /// # Errors
     /// The write violates an invariant.
-    pub(super) fn perform(&mut self, request: &StoreRequest) -> Result<(StoreReply, Option<Mark>), String> {
+    pub(super) fn perform(&mut self, request: &StoreRequest) -> Result<(StoreReply, Option<CoverageMark>), String> {
         match request {
-            StoreRequest::Put { .. } | StoreRequest::Delete { .. } => self.change().perform(request),
+            StoreRequest::Put { .. } | StoreRequest::Delete { .. } => self.make_mut().perform(request),
             // Reads leave the store shared.
-            StoreRequest::Get { .. } | StoreRequest::List { .. } => Store::clone(self).perform(request),
+            StoreRequest::Get { .. } | StoreRequest::List { .. } => ModelStore::clone(self).perform(request),
         }
     }
 }
 
 /// Prints only leases and manifests, because unreferenced parts must not distinguish states.
-impl std::fmt::Debug for Store {
+impl std::fmt::Debug for ModelStore {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let named = |key: &ObjectKey| matches!(key, ObjectKey::Lease(_) | ObjectKey::Manifest(_));
         f.debug_map().entries(self.0.iter().filter(|(key, _)| named(key))).finish()

@@ -3,43 +3,43 @@
 use featuregrid_actors::ports::{MonotonicTime, StoreReply, StoreRequest};
 use featuregrid_protocol::ids::NodeId;
 
-use super::likeness::Likeness;
-use super::process::{Flight, Letter, Patience, Process};
-use super::shared::Shared;
-use super::step::{Step, Who};
-use super::store::Store;
-use super::{Mark, Size, rules};
+use super::likeness::StateFingerprint;
+use super::process::{InFlightMessage, InFlightRequest, ModelProcess, ReplyDelay};
+use super::shared::CopyOnWrite;
+use super::step::{ModelStep, ProcessIndex};
+use super::store::ModelStore;
+use super::{CoverageMark, ModelBounds, rules};
 
 #[derive(Clone, Debug)]
-pub(super) struct World {
+pub(super) struct ModelState {
     /// The remaining budget.
-    pub(super) size: Size,
-    pub(super) store: Shared<Store>,
-    pub(super) processes: Vec<Shared<Process>>,
+    pub(super) size: ModelBounds,
+    pub(super) store: CopyOnWrite<ModelStore>,
+    pub(super) processes: Vec<CopyOnWrite<ModelProcess>>,
     /// Timed-out writes that may still be applied.
-    pub(super) given_up: Shared<Vec<StoreRequest>>,
+    pub(super) timed_out: CopyOnWrite<Vec<StoreRequest>>,
     /// Outcomes of the last step.
-    pub(super) marks: Vec<Mark>,
+    pub(super) marks: Vec<CoverageMark>,
     /// Whether any process may have effects.
     pub(super) is_served: bool,
 }
 
-impl World {
+impl ModelState {
     /// Two nodes run, and the first owns the range.
-    pub(super) fn new(size: Size) -> Result<Self, String> {
+    pub(super) fn new(size: ModelBounds) -> Result<Self, String> {
         let mut world = Self {
-            size: Size { troubles: 0, ..size },
-            store: Shared::new(Store::default()),
+            size: ModelBounds { faults: 0, ..size },
+            store: CopyOnWrite::new(ModelStore::default()),
             processes: Vec::new(),
-            given_up: Shared::new(Vec::new()),
+            timed_out: CopyOnWrite::new(Vec::new()),
             marks: Vec::new(),
             is_served: false,
         };
         for node in [NodeId(0), NodeId(1)] {
-            world.begin(node)?;
+            world.start_process(node)?;
             // More than enough steps for a node to start.
             for _ in 0..100 {
-                let usual = |step: &Step| matches!(step, Step::Answer(..) | Step::Pass);
+                let usual = |step: &ModelStep| matches!(step, ModelStep::Answer(..) | ModelStep::Tick);
                 if let Some(step) = world.steps().into_iter().rfind(usual) {
                     world.take(step)?;
                 }
@@ -53,136 +53,144 @@ impl World {
     ///
     /// # Errors
     /// The step violates an invariant.
-    pub(super) fn take(&mut self, step: Step) -> Result<(), String> {
-        self.size.troubles -= u8::from(self.is_trouble(step));
+    pub(super) fn take(&mut self, step: ModelStep) -> Result<(), String> {
+        self.size.faults -= u8::from(self.is_fault(step));
         self.marks.clear();
         match step {
-            Step::Pass => {
-                for who in 0..self.processes.len() {
-                    let is_wished = self.is_wished(who);
-                    let tick = self.size.tick(self.processes[who].node);
-                    self.with(who, |process, store| process.pass(tick, is_wished, store))?;
+            ModelStep::Tick => {
+                for process_index in 0..self.processes.len() {
+                    let is_desired = self.is_desired(process_index);
+                    let tick = self.size.tick(self.processes[process_index].node);
+                    self.with(process_index, |process, store| process.advance_time(tick, is_desired, store))?;
                 }
             }
-            Step::Answer(who, which) => {
-                let Flight { request, reply, .. } = self.processes[who].change().flights.remove(which);
-                let reply = reply.map_or_else(|| self.land(&request), Ok)?;
-                self.reply(who, &reply)?;
+            ModelStep::Answer(process_index, index) => {
+                let InFlightRequest { request, reply, .. } =
+                    self.processes[process_index].make_mut().requests.remove(index);
+                let reply = reply.map_or_else(|| self.perform(&request), Ok)?;
+                self.reply(process_index, &reply)?;
             }
-            Step::Land(who, which) => {
-                let request = self.processes[who].flights[which].request.clone();
-                let reply = self.land(&request)?;
-                let flight = &mut self.processes[who].change().flights[which];
-                (flight.reply, flight.patience) = (Some(reply), flight.patience.max(Patience::Long));
+            ModelStep::Apply(process_index, index) => {
+                let request = self.processes[process_index].requests[index].request.clone();
+                let reply = self.perform(&request)?;
+                let flight = &mut self.processes[process_index].make_mut().requests[index];
+                (flight.reply, flight.delay) = (Some(reply), flight.delay.max(ReplyDelay::OneStep));
             }
-            Step::Delay(who, which) => self.processes[who].change().flights[which].patience = Patience::Long,
-            Step::Lose(who, which) => {
-                let Flight { request, .. } = self.processes[who].change().flights.remove(which);
-                self.reply(who, &request.unanswered())?;
+            ModelStep::Delay(process_index, index) => {
+                self.processes[process_index].make_mut().requests[index].delay = ReplyDelay::OneStep
             }
-            Step::Unanswered(who, which) => {
-                let Flight { request, .. } = self.processes[who].change().flights.remove(which);
-                self.land(&request)?;
-                self.reply(who, &request.unanswered())?;
+            ModelStep::Lose(process_index, index) => {
+                let InFlightRequest { request, .. } = self.processes[process_index].make_mut().requests.remove(index);
+                self.reply(process_index, &request.unanswered())?;
             }
-            Step::GiveUp(who, which) => {
-                let Flight { request, .. } = self.processes[who].change().flights.remove(which);
-                self.reply(who, &request.unanswered())?;
-                self.given_up.change().push(request);
+            ModelStep::Unanswered(process_index, index) => {
+                let InFlightRequest { request, .. } = self.processes[process_index].make_mut().requests.remove(index);
+                self.perform(&request)?;
+                self.reply(process_index, &request.unanswered())?;
             }
-            Step::LandLate(which) => {
-                let request = self.given_up.change().remove(which);
-                self.land(&request)?;
+            ModelStep::TimeOut(process_index, index) => {
+                let InFlightRequest { request, .. } = self.processes[process_index].make_mut().requests.remove(index);
+                self.reply(process_index, &request.unanswered())?;
+                self.timed_out.make_mut().push(request);
             }
-            Step::Hear(who, which) => {
-                let Letter { from, message, .. } = self.processes[who].change().letters.remove(which);
-                self.with(who, |process, store| {
-                    process.turn(store, |steward, now| steward.receive(now, from, &message))
+            ModelStep::ApplyLate(index) => {
+                let request = self.timed_out.make_mut().remove(index);
+                self.perform(&request)?;
+            }
+            ModelStep::DeliverMessage(process_index, index) => {
+                let InFlightMessage { from, message, .. } =
+                    self.processes[process_index].make_mut().inbox.remove(index);
+                self.with(process_index, |process, store| {
+                    process.drive(store, |engine, now| engine.receive(now, from, &message))
                 })?;
             }
-            Step::Miss(who, which) => drop(self.processes[who].change().letters.remove(which)),
-            Step::Linger(who, which) => self.processes[who].change().letters[which].is_slow = true,
-            Step::Suspend(who) => self.processes[who].change().is_awake = false,
-            Step::Resume(who) => {
-                self.processes[who].change().is_awake = true;
-                self.look(who)?;
+            ModelStep::DropMessage(process_index, index) => {
+                drop(self.processes[process_index].make_mut().inbox.remove(index))
             }
-            Step::CutOff(who) => self.processes[who].change().reaches_store = false,
-            Step::Reconnect(who) => self.processes[who].change().reaches_store = true,
-            Step::Accuse(who, whom) => {
-                let life = self.processes[whom].steward.incarnation();
-                self.processes[who].change().accused.extend(life);
-                self.look(who)?;
+            ModelStep::DelayMessage(process_index, index) => {
+                self.processes[process_index].make_mut().inbox[index].is_slow = true
             }
-            Step::Succeed(who) => self.begin(self.processes[who].node)?,
-            Step::Commit(who) => {
-                let begins = self.with(who, Process::commit)?;
-                self.size.news -= u8::from(begins);
+            ModelStep::Suspend(process_index) => self.processes[process_index].make_mut().is_awake = false,
+            ModelStep::Resume(process_index) => {
+                self.processes[process_index].make_mut().is_awake = true;
+                self.poll(process_index)?;
             }
-            Step::Stand(who) => {
-                let begins = self.processes[who].change().stand();
-                self.size.news -= u8::from(begins);
+            ModelStep::Disconnect(process_index) => self.processes[process_index].make_mut().reaches_store = false,
+            ModelStep::Reconnect(process_index) => self.processes[process_index].make_mut().reaches_store = true,
+            ModelStep::Suspect(process_index, other_index) => {
+                let incarnation = self.processes[other_index].engine.incarnation();
+                self.processes[process_index].make_mut().suspected.extend(incarnation);
+                self.poll(process_index)?;
             }
-            Step::Give(who, whom) => {
+            ModelStep::Restart(process_index) => self.start_process(self.processes[process_index].node)?,
+            ModelStep::Commit(process_index) => {
+                let begins = self.with(process_index, ModelProcess::commit)?;
+                self.size.commits -= u8::from(begins);
+            }
+            ModelStep::AdvanceIdle(process_index) => {
+                let begins = self.processes[process_index].make_mut().advance_idle();
+                self.size.commits -= u8::from(begins);
+            }
+            ModelStep::Transfer(process_index, other_index) => {
                 self.size.moves -= 1;
-                let to = self.processes[whom].steward.incarnation().unwrap_or_default();
-                let give = |process: &mut Process, store: &mut Shared<Store>| {
+                let to = self.processes[other_index].engine.incarnation().unwrap_or_default();
+                let transfer = |process: &mut ModelProcess, store: &mut CopyOnWrite<ModelStore>| {
                     // A refused transfer changes nothing.
-                    process.turn(store, |steward, now| steward.transfer(now, super::RANGE, to).unwrap_or_default())
+                    process.drive(store, |engine, now| engine.transfer(now, super::RANGE, to).unwrap_or_default())
                 };
-                self.with(who, give)?;
+                self.with(process_index, transfer)?;
             }
-            Step::Cut(who) => self.with(who, Process::cut)?,
+            ModelStep::Cut(process_index) => self.with(process_index, ModelProcess::cut)?,
         }
         self.is_served = rules::check_effects(&self.store, self.processes.iter().map(|process| &**process))?;
         Ok(())
     }
 
     /// Starts a process with its own seed.
-    fn begin(&mut self, node: NodeId) -> Result<(), String> {
-        let who = self.processes.len();
-        self.processes.push(Shared::new(Process::new(node, who as u64)));
-        self.look(who)
+    fn start_process(&mut self, node: NodeId) -> Result<(), String> {
+        let process_index = self.processes.len();
+        self.processes.push(CopyOnWrite::new(ModelProcess::new(node, process_index as u64)));
+        self.poll(process_index)
     }
 
-    fn look(&mut self, who: Who) -> Result<(), String> {
-        let is_wished = self.is_wished(who);
-        self.with(who, |process, store| process.look(is_wished, store))
+    fn poll(&mut self, process_index: ProcessIndex) -> Result<(), String> {
+        let is_desired = self.is_desired(process_index);
+        self.with(process_index, |process, store| process.poll(is_desired, store))
     }
 
     /// Placement leaves the range on its node until the owner is considered dead.
-    fn is_wished(&self, who: Who) -> bool {
-        let here = &self.processes[who];
+    fn is_desired(&self, process_index: ProcessIndex) -> bool {
+        let here = &self.processes[process_index];
         let manifest = self.store.manifest();
         let home = manifest.and_then(|manifest| manifest.owner.or(manifest.released_to));
-        home.is_none_or(|life| life.node == here.node || here.accused.contains(&life))
+        home.is_none_or(|incarnation| incarnation.node == here.node || here.suspected.contains(&incarnation))
     }
 
-    fn land(&mut self, request: &StoreRequest) -> Result<StoreReply, String> {
+    fn perform(&mut self, request: &StoreRequest) -> Result<StoreReply, String> {
         let (reply, mark) = self.store.perform(request)?;
         self.marks.extend(mark);
         Ok(reply)
     }
 
-    fn reply(&mut self, who: Who, reply: &StoreReply) -> Result<(), String> {
-        self.with(who, |process, store| process.turn(store, |steward, now| steward.reply(now, reply)))
+    fn reply(&mut self, process_index: ProcessIndex, reply: &StoreReply) -> Result<(), String> {
+        self.with(process_index, |process, store| process.drive(store, |engine, now| engine.reply(now, reply)))
     }
 
     /// Runs `act` on a process and the store, then sends the process's outgoing messages.
     fn with<T>(
         &mut self,
-        who: Who,
-        act: impl FnOnce(&mut Process, &mut Shared<Store>) -> Result<T, String>,
+        process_index: ProcessIndex,
+        act: impl FnOnce(&mut ModelProcess, &mut CopyOnWrite<ModelStore>) -> Result<T, String>,
     ) -> Result<T, String> {
-        let process = self.processes[who].change();
+        let process = self.processes[process_index].make_mut();
         let done = act(process, &mut self.store)?;
-        let from = process.steward.incarnation().unwrap_or_default();
+        let from = process.engine.incarnation().unwrap_or_default();
         for (to, message) in std::mem::take(&mut process.outbox) {
-            let letter = Letter { from, message, is_slow: false };
-            let there = self.processes.iter_mut().find(|there| there.steward.incarnation() == Some(to));
+            let in_flight = InFlightMessage { from, message, is_slow: false };
+            let there = self.processes.iter_mut().find(|there| there.engine.incarnation() == Some(to));
             // A duplicate of a message in flight adds no behaviour.
-            if let Some(there) = there.filter(|there| !there.has_ended() && !there.letters.contains(&letter)) {
-                there.change().letters.push(letter);
+            if let Some(there) = there.filter(|there| !there.has_ended() && !there.inbox.contains(&in_flight)) {
+                there.make_mut().inbox.push(in_flight);
             }
         }
         Ok(done)
@@ -190,9 +198,9 @@ impl World {
 
     /// Equal for equivalent states.
     pub(super) fn digest(&self) -> u128 {
-        let size = Likeness::of(MonotonicTime(0), &self.size);
-        let parts = [&size, self.store.likeness(MonotonicTime(0)), self.given_up.likeness(MonotonicTime(0))];
-        let processes = self.processes.iter().map(|process| process.likeness(process.now));
-        Likeness::digest(parts.into_iter().chain(processes))
+        let size = StateFingerprint::of(MonotonicTime(0), &self.size);
+        let parts = [&size, self.store.fingerprint(MonotonicTime(0)), self.timed_out.fingerprint(MonotonicTime(0))];
+        let processes = self.processes.iter().map(|process| process.fingerprint(process.now));
+        StateFingerprint::digest(parts.into_iter().chain(processes))
     }
 }

@@ -195,7 +195,7 @@ fn run_plan(plan: &RunPlan, trace: Option<&mut String>) -> RunReport {
 
 fn list() -> Result<bool, CliError> {
     for scenario in scenarios::all() {
-        let mutations: Vec<&str> = scenario.plants.iter().map(|mutation| mutation.name()).collect();
+        let mutations: Vec<&str> = scenario.mutations.iter().map(|mutation| mutation.name()).collect();
         let catches = if mutations.is_empty() { String::new() } else { format!(" [detects {}]", mutations.join(", ")) };
         println!("{:<28} {}{catches}", scenario.name, scenario.about);
     }
@@ -296,7 +296,7 @@ fn mutations(options: &SeedArguments) -> Result<bool, CliError> {
     for mutation in &wrong {
         let mutation = *mutation;
         enable_mutation(Some(*mutation))?;
-        let caught = match scenarios::of_plant(*mutation) {
+        let caught = match scenarios::of_mutation(*mutation) {
             Some(scenario) => first_caught(scenario, seeds),
             None => windows::caught(seeds.0),
         };

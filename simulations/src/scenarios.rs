@@ -24,7 +24,7 @@ pub struct Scenario {
     /// One line for `sim list`.
     pub about: &'static str,
     /// The mutations that it must detect.
-    pub plants: &'static [Plant],
+    pub mutations: &'static [Plant],
     /// A seed's plan.
     pub expand: fn(u64) -> RunPlan,
 }
@@ -42,8 +42,8 @@ pub fn find(name: &str) -> Option<Scenario> {
 
 /// The scenario that must detect a mutation.
 #[must_use]
-pub fn of_plant(plant: Plant) -> Option<Scenario> {
-    all().into_iter().find(|scenario| scenario.plants.contains(&plant))
+pub fn of_mutation(mutation: Plant) -> Option<Scenario> {
+    all().into_iter().find(|scenario| scenario.mutations.contains(&mutation))
 }
 
 /// The random scenario for a seed.
@@ -65,11 +65,11 @@ pub fn of_seed(seed: u64) -> Scenario {
 }
 
 #[derive(Debug)]
-pub struct Draft {
+pub struct RunPlanBuilder {
     plan: RunPlan,
 }
 
-impl Draft {
+impl RunPlanBuilder {
     /// A fault-free cluster whose settings vary with the seed.
     #[must_use]
     pub fn new(scenario: &'static str, seed: u64) -> Self {

@@ -2,7 +2,7 @@
 
 use featuregrid_protocol::mutations::Plant;
 
-use super::{Draft, Scenario};
+use super::{RunPlanBuilder, Scenario};
 use crate::environment::net::{MessageClass, NetRuleAction};
 use crate::environment::store::{StoreRuleAction, WriteClass};
 use crate::plan::{RunPlan, SimFaultKind};
@@ -12,72 +12,72 @@ pub(super) const ALL: &[Scenario] = &[
     Scenario {
         name: "b1_decision_lands_late",
         about: "ACTIVE is written in time and stored two seconds later",
-        plants: &[Plant::B1HoldTimesOut],
+        mutations: &[Plant::B1HoldTimesOut],
         expand: b1,
     },
     Scenario {
         name: "b2_next_not_largest",
         about: "definitions change repeatedly under load",
-        plants: &[Plant::B2ReportsLargest],
+        mutations: &[Plant::B2ReportsLargest],
         expand: b2,
     },
     Scenario {
         name: "b3_zombie_reader",
         about: "a fenced reader resumes at the activation offset and reads on with the old definitions",
-        plants: &[Plant::B3ZombieIndex],
+        mutations: &[Plant::B3ZombieIndex],
         expand: b3,
     },
     Scenario {
         name: "b4_joiner_under_hold",
         about: "a node starts while a control log entry is undecided",
-        plants: &[Plant::B4JoinerIgnores],
+        mutations: &[Plant::B4JoinerIgnores],
         expand: b4,
     },
     Scenario {
         name: "b5_dead_owner_ahead",
         about: "the manifests of a dead owner are ahead of the offsets that other nodes report",
-        plants: &[Plant::B5DeadOwnerAhead],
+        mutations: &[Plant::B5DeadOwnerAhead],
         expand: b5,
     },
     Scenario {
         name: "b6_partition_after_report",
         about: "the topic gets partitions while a control log entry is undecided",
-        plants: &[Plant::B6NewPartition],
+        mutations: &[Plant::B6NewPartition],
         expand: b6,
     },
     Scenario {
         name: "b7_leased_again",
         about: "a disconnected node reads past the activation offset, then gets a new lease",
-        plants: &[Plant::B7NoRestore],
+        mutations: &[Plant::B7NoRestore],
         expand: b7,
     },
     Scenario {
         name: "b8_coordinator_dies",
         about: "the coordinator dies between control log entry and decision",
-        plants: &[Plant::B8OnlyCoordinatorAborts],
+        mutations: &[Plant::B8OnlyCoordinatorAborts],
         expand: b8,
     },
     Scenario {
         name: "b9_activation_never_falls",
         about: "the node that was ahead at one activation is dead at the next",
-        plants: &[Plant::B9WithoutPrevious],
+        mutations: &[Plant::B9WithoutPrevious],
         expand: b9,
     },
 ];
 
 fn b1(seed: u64) -> RunPlan {
-    let mut draft = Draft::script("b1_decision_lands_late", seed, [0, 1, 2, 0], [0, 1]);
-    let apply = draft.about(8_000, "apply");
+    let mut draft = RunPlanBuilder::script("b1_decision_lands_late", seed, [0, 1, 2, 0], [0, 1]);
+    let apply = draft.jittered(8_000, "apply");
     draft.write(apply, Some(0), WriteClass::Decision, 8, StoreRuleAction::UnknownLandsMs(2_100));
     draft.at(apply, SimFaultKind::Apply { node: 0 });
     draft.finish()
 }
 
 fn b2(seed: u64) -> RunPlan {
-    let mut draft = Draft::script("b2_next_not_largest", seed, [0, 1, 2, 0], [0, 1]);
+    let mut draft = RunPlanBuilder::script("b2_next_not_largest", seed, [0, 1, 2, 0], [0, 1]);
     draft.plan().workload.events_per_s = 120;
     for step in 0..5 {
-        let apply = draft.about(6_000 + 4_000 * step, "apply");
+        let apply = draft.jittered(6_000 + 4_000 * step, "apply");
         draft.at(apply, SimFaultKind::Apply { node: step % 3 });
     }
     draft.finish()
@@ -86,7 +86,7 @@ fn b2(seed: u64) -> RunPlan {
 /// Node 2 owns nothing and reads all partitions. It is frozen while the log is idle and an entry is activated, and
 /// resumes when records arrive that the new readers cannot fetch yet.
 fn b3(seed: u64) -> RunPlan {
-    let mut draft = Draft::script("b3_zombie_reader", seed, [0, 1, 0, 1], [2, 2]);
+    let mut draft = RunPlanBuilder::script("b3_zombie_reader", seed, [0, 1, 0, 1], [2, 2]);
     draft.plan().cluster.standbys = 0;
     draft.plan().cluster.turn_ms = 10;
     draft.at(8_000, SimFaultKind::Quiet { for_ms: 7_900 });
@@ -100,9 +100,9 @@ fn b3(seed: u64) -> RunPlan {
 
 /// Node 1's reports are lost for a while, which prolongs the hold. Node 3 joins meanwhile and knows no peers yet.
 fn b4(seed: u64) -> RunPlan {
-    let mut draft = Draft::script("b4_joiner_under_hold", seed, [0, 1, 2, 0], [0, 1]);
+    let mut draft = RunPlanBuilder::script("b4_joiner_under_hold", seed, [0, 1, 2, 0], [0, 1]);
     let joiner = draft.spare();
-    let apply = draft.about(8_000, "apply");
+    let apply = draft.jittered(8_000, "apply");
     draft.from(apply - 100, 1_500, MessageClass::Report, 1, NetRuleAction::Drop);
     draft.at(apply, SimFaultKind::Apply { node: 0 });
     draft.at(apply + 150, SimFaultKind::Join { node: joiner });
@@ -110,7 +110,7 @@ fn b4(seed: u64) -> RunPlan {
 }
 
 /// Nodes 0 and 2 receive no frames and cannot fetch from the log.
-fn starve(draft: &mut Draft, at_ms: u32, for_ms: u32) {
+fn starve(draft: &mut RunPlanBuilder, at_ms: u32, for_ms: u32) {
     for node in [0, 2] {
         draft.to(at_ms, for_ms, MessageClass::Frame, node, NetRuleAction::Drop);
         for partition in [0, 1] {
@@ -122,13 +122,13 @@ fn starve(draft: &mut Draft, at_ms: u32, for_ms: u32) {
 /// Frames reach only node 1, which commits and dies. The survivors own its ranges with lagging replicas when the next
 /// entry is activated. Node 3 joins and restores the dead owner's snapshots.
 fn b5(seed: u64) -> RunPlan {
-    let mut draft = Draft::script("b5_dead_owner_ahead", seed, [1, 1, 0, 2], [1, 1]);
+    let mut draft = RunPlanBuilder::script("b5_dead_owner_ahead", seed, [1, 1, 0, 2], [1, 1]);
     // Every survivor has a replica, so none reads the manifests for a restore before the entry.
     draft.plan().cluster.standbys = 2;
     draft.plan().cluster.snapshot_ms = 1_500;
     let joiner = draft.spare();
     starve(&mut draft, 7_000, 11_500);
-    let crash = draft.about(9_600, "crash");
+    let crash = draft.jittered(9_600, "crash");
     draft.at(crash, SimFaultKind::Crash { node: 1, for_ms: 20_000 });
     draft.at(crash + 6_000, SimFaultKind::Apply { node: 0 });
     draft.at(crash + 7_200, SimFaultKind::Join { node: joiner });
@@ -137,8 +137,8 @@ fn b5(seed: u64) -> RunPlan {
 
 /// Node 1's reports are lost for a while; meanwhile the topic gets another partition, and records in it.
 fn b6(seed: u64) -> RunPlan {
-    let mut draft = Draft::script("b6_partition_after_report", seed, [0, 1, 2, 0], [0, 1]);
-    let apply = draft.about(8_000, "apply");
+    let mut draft = RunPlanBuilder::script("b6_partition_after_report", seed, [0, 1, 2, 0], [0, 1]);
+    let apply = draft.jittered(8_000, "apply");
     draft.from(apply - 100, 1_500, MessageClass::Report, 1, NetRuleAction::Drop);
     draft.at(apply, SimFaultKind::Apply { node: 0 });
     draft.at(apply + 200, SimFaultKind::AddPartition);
@@ -148,19 +148,19 @@ fn b6(seed: u64) -> RunPlan {
 /// Node 2 can reach neither the store nor its peers. It keeps applying records past the activation offsets of an entry
 /// that its peers activate.
 fn b7(seed: u64) -> RunPlan {
-    let mut draft = Draft::script("b7_leased_again", seed, [0, 1, 2, 0], [0, 1]);
+    let mut draft = RunPlanBuilder::script("b7_leased_again", seed, [0, 1, 2, 0], [0, 1]);
     draft.plan().safety_ms = 30_000;
     draft.at(7_000, SimFaultKind::StoreCut { node: 2, for_ms: 11_000 });
-    draft.apart(7_000, 11_000, 2, 0);
-    draft.apart(7_000, 11_000, 2, 1);
-    let apply = draft.about(13_500, "apply");
+    draft.disconnect(7_000, 11_000, 2, 0);
+    draft.disconnect(7_000, 11_000, 2, 1);
+    let apply = draft.jittered(13_500, "apply");
     draft.at(apply, SimFaultKind::Apply { node: 0 });
     draft.finish()
 }
 
 fn b8(seed: u64) -> RunPlan {
-    let mut draft = Draft::script("b8_coordinator_dies", seed, [0, 1, 2, 1], [2, 1]);
-    let apply = draft.about(8_000, "apply");
+    let mut draft = RunPlanBuilder::script("b8_coordinator_dies", seed, [0, 1, 2, 1], [2, 1]);
+    let apply = draft.jittered(8_000, "apply");
     draft.from(apply - 100, 1_500, MessageClass::Report, 1, NetRuleAction::Drop);
     draft.at(apply, SimFaultKind::Apply { node: 0 });
     draft.at(apply + 600, SimFaultKind::Crash { node: 0, for_ms: 4_000 });
@@ -170,11 +170,11 @@ fn b8(seed: u64) -> RunPlan {
 /// Node 1 reads the log and owns nothing. Its frames are lost, so it alone determines the activation offsets. Then it
 /// dies, and the other nodes report lower offsets.
 fn b9(seed: u64) -> RunPlan {
-    let mut draft = Draft::script("b9_activation_never_falls", seed, [0, 2, 0, 2], [1, 1]);
+    let mut draft = RunPlanBuilder::script("b9_activation_never_falls", seed, [0, 2, 0, 2], [1, 1]);
     draft.plan().cluster.standbys = 0;
     draft.plan().cluster.snapshot_ms = 9_000;
     starve(&mut draft, 7_000, 11_500);
-    let apply = draft.about(9_000, "apply");
+    let apply = draft.jittered(9_000, "apply");
     draft.at(apply, SimFaultKind::Apply { node: 0 });
     draft.at(apply + 800, SimFaultKind::Crash { node: 1, for_ms: 20_000 });
     draft.at(apply + 5_000, SimFaultKind::Apply { node: 2 });

@@ -1,7 +1,7 @@
 //! Scenarios of routine operation: network partitions, drains, upgrades and resharding. Each seed yields a different
 //! plan.
 
-use super::{Draft, Scenario};
+use super::{RunPlanBuilder, Scenario};
 use crate::environment::store::{StoreRule, StoreRuleAction, WriteClass};
 use crate::plan::{RunPlan, SimFaultKind};
 use crate::random::RandomStream;
@@ -11,49 +11,49 @@ pub(super) const ALL: &[Scenario] = &[
     Scenario {
         name: "hot_key",
         about: "nearly all events and reads belong to three users",
-        plants: &[],
+        mutations: &[],
         expand: hot_key,
     },
     Scenario {
         name: "live_reshard",
         about: "a node joins and all ranges move, repeatedly",
-        plants: &[],
+        mutations: &[],
         expand: live_reshard,
     },
     Scenario {
         name: "drain_storm",
         about: "nodes are drained one after the other, before the previous one has finished",
-        plants: &[],
+        mutations: &[],
         expand: drain_storm,
     },
     Scenario {
         name: "rolling_upgrade",
         about: "each node in turn hands over its ranges, restarts and gets them back",
-        plants: &[],
+        mutations: &[],
         expand: rolling_upgrade,
     },
     Scenario {
         name: "crash_during_handoff",
         about: "the old or new owner dies while a range moves",
-        plants: &[],
+        mutations: &[],
         expand: crash_during_handoff,
     },
     Scenario {
         name: "asymmetric_partition",
         about: "a node can only send or only receive messages; then a link fails intermittently",
-        plants: &[],
+        mutations: &[],
         expand: asymmetric_partition,
     },
     Scenario {
         name: "split_brain",
         about: "a network partition while ranges move and definitions change",
-        plants: &[],
+        mutations: &[],
         expand: split_brain,
     },
 ];
 
 fn hot_key(seed: u64) -> RunPlan {
-    let mut draft = Draft::new("hot_key", seed);
+    let mut draft = RunPlanBuilder::new("hot_key", seed);
     let workload = &mut draft.plan().workload;
     (workload.keys, workload.events_per_s, workload.reads_per_s) = (3, 160, 40);
     let mut random = draft.random("moves");
@@ -66,7 +66,7 @@ fn hot_key(seed: u64) -> RunPlan {
 }
 
 fn live_reshard(seed: u64) -> RunPlan {
-    let mut draft = Draft::new("live_reshard", seed);
+    let mut draft = RunPlanBuilder::new("live_reshard", seed);
     let joined = draft.spare();
     draft.at(4_000, SimFaultKind::Join { node: joined });
     let mut random = draft.random("moves");
@@ -81,7 +81,7 @@ fn live_reshard(seed: u64) -> RunPlan {
 }
 
 fn drain_storm(seed: u64) -> RunPlan {
-    let mut draft = Draft::new("drain_storm", seed);
+    let mut draft = RunPlanBuilder::new("drain_storm", seed);
     let mut random = draft.random("drains");
     let mut at = 4_000;
     let mut leaves = 0;
@@ -94,7 +94,7 @@ fn drain_storm(seed: u64) -> RunPlan {
 }
 
 fn rolling_upgrade(seed: u64) -> RunPlan {
-    let mut draft = Draft::new("rolling_upgrade", seed);
+    let mut draft = RunPlanBuilder::new("rolling_upgrade", seed);
     let mut random = draft.random("upgrade");
     let each = (draft.safety_ms() - 6_000) / draft.nodes();
     for node in 0..draft.nodes() {
@@ -111,7 +111,7 @@ fn rolling_upgrade(seed: u64) -> RunPlan {
 }
 
 fn crash_during_handoff(seed: u64) -> RunPlan {
-    let mut draft = Draft::new("crash_during_handoff", seed);
+    let mut draft = RunPlanBuilder::new("crash_during_handoff", seed);
     let mut random = draft.random("handoffs");
     for at in (5_000..draft.safety_ms() - 9_000).step_by(9_000) {
         let from = node(&draft, &mut random);
@@ -133,17 +133,17 @@ fn crash_during_handoff(seed: u64) -> RunPlan {
 }
 
 fn asymmetric_partition(seed: u64) -> RunPlan {
-    let mut draft = Draft::new("asymmetric_partition", seed);
+    let mut draft = RunPlanBuilder::new("asymmetric_partition", seed);
     let mut random = draft.random("cuts");
-    let lone = node(&draft, &mut random);
+    let isolated = node(&draft, &mut random);
     let half = draft.safety_ms() / 2;
-    let is_deaf = random.chance(500);
-    for other in (0..draft.nodes()).filter(|other| *other != lone) {
-        let (from, to) = if is_deaf { (other, lone) } else { (lone, other) };
+    let cannot_receive = random.chance(500);
+    for other in (0..draft.nodes()).filter(|other| *other != isolated) {
+        let (from, to) = if cannot_receive { (other, isolated) } else { (isolated, other) };
         draft.at(5_000, SimFaultKind::Cut { from, to, for_ms: half - 6_000 });
     }
-    let from = lone;
-    let to = (lone + 1) % draft.nodes();
+    let from = isolated;
+    let to = (isolated + 1) % draft.nodes();
     let mut at = half;
     while at < draft.safety_ms() - 2_000 {
         let for_ms = random.between(100, 1_200) as u32;
@@ -154,33 +154,33 @@ fn asymmetric_partition(seed: u64) -> RunPlan {
 }
 
 fn split_brain(seed: u64) -> RunPlan {
-    let mut draft = Draft::new("split_brain", seed);
+    let mut draft = RunPlanBuilder::new("split_brain", seed);
     let mut random = draft.random("halves");
     let at = random.between(5_000, 9_000) as u32;
     let for_ms = random.between(8_000, 18_000) as u32;
     let split = random.between(1, i64::from(draft.nodes()) - 1) as u32;
     for one in 0..split {
         for other in split..draft.nodes() {
-            draft.apart(at, for_ms, one, other);
+            draft.disconnect(at, for_ms, one, other);
         }
     }
     for range in 0..draft.ranges() {
         let to = node(&draft, &mut random);
         draft.at(at + random.between(0, 6_000) as u32, SimFaultKind::Move { range, to });
     }
-    let asked = node(&draft, &mut random);
-    draft.at(at + 2_000, SimFaultKind::Apply { node: asked });
+    let coordinator = node(&draft, &mut random);
+    draft.at(at + 2_000, SimFaultKind::Apply { node: coordinator });
     draft.finish()
 }
 
 /// Moves all ranges round-robin to the other nodes.
-fn drain(draft: &mut Draft, at: u32, leaves: u32) {
+fn drain(draft: &mut RunPlanBuilder, at: u32, leaves: u32) {
     for range in 0..draft.ranges() {
         let to = (leaves + 1 + range % (draft.nodes() - 1)) % draft.nodes();
         draft.at(at, SimFaultKind::Move { range, to });
     }
 }
 
-fn node(draft: &Draft, random: &mut RandomStream) -> u32 {
+fn node(draft: &RunPlanBuilder, random: &mut RandomStream) -> u32 {
     random.below(u64::from(draft.nodes())) as u32
 }

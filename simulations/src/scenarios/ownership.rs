@@ -3,7 +3,7 @@
 use featuregrid_protocol::mutations::Plant;
 
 use super::script::ALWAYS;
-use super::{Draft, Scenario};
+use super::{RunPlanBuilder, Scenario};
 use crate::environment::net::{MessageClass, NetRuleAction};
 use crate::environment::store::{StoreRuleAction, WriteClass};
 use crate::plan::{RunPlan, SimFaultKind};
@@ -13,75 +13,75 @@ pub(super) const ALL: &[Scenario] = &[
     Scenario {
         name: "c1_unknown_release",
         about: "the release of a range gets no reply and is stored later",
-        plants: &[Plant::C1UnknownRelease],
+        mutations: &[Plant::C1UnknownRelease],
         expand: c1,
     },
     Scenario {
         name: "c2_unknown_commit",
         about: "a commit gets no reply and is stored later, during garbage collection",
-        plants: &[Plant::C2PartsDeleted],
+        mutations: &[Plant::C2PartsDeleted],
         expand: c2,
     },
     Scenario {
         name: "c3_first_delta",
         about: "an old replica becomes the owner, and its first incremental snapshot is restored",
-        plants: &[Plant::C3DirtySincePromotion],
+        mutations: &[Plant::C3DirtySincePromotion],
         expand: c3,
     },
     Scenario {
         name: "c4_record_and_commit",
         about: "manifests of unchanged ranges are undecided while the lease advances their offsets",
-        plants: &[Plant::C4RecordOvertakes],
+        mutations: &[Plant::C4RecordOvertakes],
         expand: c4,
     },
     Scenario {
         name: "c5_record_until_the_fence",
         about: "a disconnected owner advances the offsets of unchanged ranges until it is fenced",
-        plants: &[Plant::C5RecordOutsideFence],
+        mutations: &[Plant::C5RecordOutsideFence],
         expand: c5,
     },
     Scenario {
         name: "c6_record_of_the_dead",
         about: "an owner dies, and the log has deleted the records before the offsets in its lease",
-        plants: &[Plant::C6RecordIgnored],
+        mutations: &[Plant::C6RecordIgnored],
         expand: c6,
     },
     Scenario {
         name: "c7_standby_behind",
         about: "a replica that is behind the manifest becomes the owner",
-        plants: &[Plant::C7VRegresses],
+        mutations: &[Plant::C7VRegresses],
         expand: c7,
     },
     Scenario {
         name: "c8_clocks_apart",
         about: "the owner has a slow clock and is disconnected; its successor has a fast clock",
-        plants: &[Plant::C8EqualClocks],
+        mutations: &[Plant::C8EqualClocks],
         expand: c8,
     },
     Scenario {
         name: "c9_restart_within_lease",
         about: "a process restarts while the lease of the previous process is still valid",
-        plants: &[Plant::C9OldIncarnation],
+        mutations: &[Plant::C9OldIncarnation],
         expand: c9,
     },
     Scenario {
         name: "rival_claims",
         about: "two disconnected nodes claim the same ranges",
-        plants: &[Plant::LostTakenAsRetry],
+        mutations: &[Plant::LostTakenAsRetry],
         expand: rivals,
     },
     Scenario {
         name: "takeover_of_the_living",
         about: "an owner is suspected dead and does not renew its lease, but still writes",
-        plants: &[Plant::ClaimWithoutWaiting],
+        mutations: &[Plant::ClaimWithoutWaiting],
         expand: takeover,
     },
 ];
 
 fn c1(seed: u64) -> RunPlan {
-    let mut draft = Draft::script("c1_unknown_release", seed, [0, 1, 2, 0], [0, 1]);
+    let mut draft = RunPlanBuilder::script("c1_unknown_release", seed, [0, 1, 2, 0], [0, 1]);
     draft.write(7_000, None, WriteClass::Release, 2, StoreRuleAction::UnknownLandsMs(1_600));
-    let at = draft.about(8_000, "move");
+    let at = draft.jittered(8_000, "move");
     // The move is cancelled before its outcome is known.
     for (range, from, to, at) in [(0, 0, 1, at), (2, 2, 0, at + 6_000)] {
         draft.at(at, SimFaultKind::Move { range, to });
@@ -91,10 +91,10 @@ fn c1(seed: u64) -> RunPlan {
 }
 
 fn c2(seed: u64) -> RunPlan {
-    let mut draft = Draft::script("c2_unknown_commit", seed, [0, 1, 2, 0], [0, 1]);
+    let mut draft = RunPlanBuilder::script("c2_unknown_commit", seed, [0, 1, 2, 0], [0, 1]);
     draft.plan().cluster.snapshot_ms = 1_200;
     for at in [7_000, 12_000] {
-        let at = draft.about(at, "commit");
+        let at = draft.jittered(at, "commit");
         draft.write(at, None, WriteClass::Commit, 6, StoreRuleAction::UnknownLandsMs(1_700));
     }
     draft.finish()
@@ -102,9 +102,9 @@ fn c2(seed: u64) -> RunPlan {
 
 /// Owners die while their standbys are up to date; their successors commit, and die too.
 fn c3(seed: u64) -> RunPlan {
-    let mut draft = Draft::script("c3_first_delta", seed, [1, 1, 1, 1], [0, 2]);
+    let mut draft = RunPlanBuilder::script("c3_first_delta", seed, [1, 1, 1, 1], [0, 2]);
     draft.plan().cluster.snapshot_ms = 2_500;
-    let crash = draft.about(9_000, "crash");
+    let crash = draft.jittered(9_000, "crash");
     draft.at(crash, SimFaultKind::Crash { node: 1, for_ms: 14_000 });
     draft.at(crash + 9_000, SimFaultKind::Crash { node: 0, for_ms: 3_000 });
     draft.finish()
@@ -112,8 +112,8 @@ fn c3(seed: u64) -> RunPlan {
 
 /// Node 1 owns sixteen mostly idle ranges and often records their offsets in its lease. The log deletes records below
 /// the durable offsets.
-fn quiet(name: &'static str, seed: u64) -> Draft {
-    let mut draft = Draft::script(name, seed, [1, 1, 1, 1], [0, 2]);
+fn quiet(name: &'static str, seed: u64) -> RunPlanBuilder {
+    let mut draft = RunPlanBuilder::script(name, seed, [1, 1, 1, 1], [0, 2]);
     (4..16).for_each(|range| draft.at(0, SimFaultKind::Move { range, to: 1 }));
     let plan = draft.plan();
     (plan.cluster.ranges, plan.cluster.snapshot_ms, plan.workload.spell_ms) = (16, 400, 3_000);
@@ -124,7 +124,7 @@ fn quiet(name: &'static str, seed: u64) -> Draft {
 /// New definitions require writing their index to every manifest; those writes are applied late.
 fn c4(seed: u64) -> RunPlan {
     let mut draft = quiet("c4_record_and_commit", seed);
-    let apply = draft.about(8_000, "apply");
+    let apply = draft.jittered(8_000, "apply");
     draft.write(apply, None, WriteClass::Commit, 60, StoreRuleAction::UnknownLandsMs(1_700));
     draft.at(apply, SimFaultKind::Apply { node: 0 });
     draft.finish()
@@ -134,7 +134,7 @@ fn c4(seed: u64) -> RunPlan {
 /// is fenced.
 fn c5(seed: u64) -> RunPlan {
     let mut draft = quiet("c5_record_until_the_fence", seed);
-    let silence = draft.about(8_000, "silence");
+    let silence = draft.jittered(8_000, "silence");
     draft.from(silence, 12_000, MessageClass::Heartbeat, 1, NetRuleAction::Drop);
     draft.at(silence + 4_000, SimFaultKind::Crash { node: 1, for_ms: 8_000 });
     draft.finish()
@@ -142,26 +142,26 @@ fn c5(seed: u64) -> RunPlan {
 
 fn c6(seed: u64) -> RunPlan {
     let mut draft = quiet("c6_record_of_the_dead", seed);
-    let crash = draft.about(11_000, "crash");
+    let crash = draft.jittered(11_000, "crash");
     draft.at(crash, SimFaultKind::Crash { node: 1, for_ms: 8_000 });
     draft.finish()
 }
 
 /// Frames reach only node 1, which commits and dies; its standbys are promoted far behind.
 fn c7(seed: u64) -> RunPlan {
-    let mut draft = Draft::script("c7_standby_behind", seed, [1, 1, 1, 1], [1, 1]);
+    let mut draft = RunPlanBuilder::script("c7_standby_behind", seed, [1, 1, 1, 1], [1, 1]);
     draft.plan().cluster.snapshot_ms = 1_500;
     for node in [0, 2] {
         draft.to(7_000, 10_500, MessageClass::Frame, node, NetRuleAction::Drop);
     }
-    let crash = draft.about(10_200, "crash");
+    let crash = draft.jittered(10_200, "crash");
     draft.at(crash, SimFaultKind::Crash { node: 1, for_ms: 10_000 });
     draft.finish()
 }
 
 /// Node 1 is silent, so its lease is watched; then it cannot renew. When it is cut off differs from seed to seed.
 fn c8(seed: u64) -> RunPlan {
-    let mut draft = Draft::script("c8_clocks_apart", seed, [1, 1, 1, 1], [0, 2]);
+    let mut draft = RunPlanBuilder::script("c8_clocks_apart", seed, [1, 1, 1, 1], [0, 2]);
     let cluster = &mut draft.plan().cluster;
     cluster.clock_ppm = vec![50_000, -50_000, 50_000];
     (cluster.turn_ms, cluster.suspect_ms) = (10, 1_500);
@@ -174,8 +174,8 @@ fn c8(seed: u64) -> RunPlan {
 }
 
 fn c9(seed: u64) -> RunPlan {
-    let mut draft = Draft::script("c9_restart_within_lease", seed, [0, 1, 2, 1], [0, 2]);
-    let crash = draft.about(8_000, "crash");
+    let mut draft = RunPlanBuilder::script("c9_restart_within_lease", seed, [0, 1, 2, 1], [0, 2]);
+    let crash = draft.jittered(8_000, "crash");
     draft.at(crash, SimFaultKind::Crash { node: 1, for_ms: 200 });
     draft.at(crash + 8_000, SimFaultKind::Crash { node: 0, for_ms: 400 });
     draft.finish()
@@ -183,10 +183,10 @@ fn c9(seed: u64) -> RunPlan {
 
 /// After node 1 dies, the two survivors cannot reach each other.
 fn rivals(seed: u64) -> RunPlan {
-    let mut draft = Draft::script("rival_claims", seed, [1, 1, 1, 1], [0, 2]);
-    let crash = draft.about(8_000, "crash");
+    let mut draft = RunPlanBuilder::script("rival_claims", seed, [1, 1, 1, 1], [0, 2]);
+    let crash = draft.jittered(8_000, "crash");
     draft.at(crash, SimFaultKind::Crash { node: 1, for_ms: 9_000 });
-    draft.apart(crash, 10_000, 0, 2);
+    draft.disconnect(crash, 10_000, 0, 2);
     // Both claim at nearly the same moment; slow writes make the moments overlap.
     draft.write(crash, None, WriteClass::Claim, 200, StoreRuleAction::DelayMs(500));
     draft.finish()
@@ -194,9 +194,9 @@ fn rivals(seed: u64) -> RunPlan {
 
 /// Node 1's heartbeats are lost, then its lease renewals, while it otherwise keeps working.
 fn takeover(seed: u64) -> RunPlan {
-    let mut draft = Draft::script("takeover_of_the_living", seed, [1, 1, 1, 1], [0, 2]);
+    let mut draft = RunPlanBuilder::script("takeover_of_the_living", seed, [1, 1, 1, 1], [0, 2]);
     draft.plan().cluster.turn_ms = 10;
-    let at = draft.about(7_000, "silence");
+    let at = draft.jittered(7_000, "silence");
     draft.from(at, 8_000, MessageClass::Heartbeat, 1, NetRuleAction::Drop);
     draft.write(at + 2_000, Some(1), WriteClass::Lease, 20, StoreRuleAction::UnknownLost);
     draft.finish()

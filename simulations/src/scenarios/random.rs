@@ -2,7 +2,7 @@
 //! combinations and long quiet stretches both occur.
 
 use super::script::ALWAYS;
-use super::{Draft, Scenario};
+use super::{RunPlanBuilder, Scenario};
 use crate::environment::net::{MessageClass, NetFaultRates, NetRule, NetRuleAction};
 use crate::environment::store::{StoreFaultRates, StoreRule, StoreRuleAction, WriteClass};
 use crate::plan::{RunPlan, SimFaultKind};
@@ -10,50 +10,50 @@ use crate::random::RandomStream;
 
 /// Every random scenario, gentlest first.
 pub const ALL: &[Scenario] = &[
-    Scenario { name: "steady", about: "no faults", plants: &[], expand: steady },
+    Scenario { name: "steady", about: "no faults", mutations: &[], expand: steady },
     Scenario {
         name: "crash_loop",
         about: "nodes crash, lose their memory and restart",
-        plants: &[],
+        mutations: &[],
         expand: crash_loop,
     },
     Scenario {
         name: "zombies",
         about: "nodes freeze and resume after their ranges have moved",
-        plants: &[],
+        mutations: &[],
         expand: zombies,
     },
     Scenario {
         name: "store_brownout",
         about: "object store: unknown results, 409, delays, outages",
-        plants: &[],
+        mutations: &[],
         expand: store_brownout,
     },
     Scenario {
         name: "lossy_net",
         about: "network: loss, duplicates, reordering, one-way disconnections",
-        plants: &[],
+        mutations: &[],
         expand: lossy_net,
     },
     Scenario {
         name: "moves_and_joins",
         about: "ranges move under load, nodes join",
-        plants: &[],
+        mutations: &[],
         expand: moves_and_joins,
     },
     Scenario {
         name: "definitions_under_load",
         about: "definitions change while everything runs",
-        plants: &[],
+        mutations: &[],
         expand: definitions_under_load,
     },
     Scenario {
         name: "durable",
         about: "crashes, also during recovery, object store faults, and a log that deletes old records",
-        plants: &[],
+        mutations: &[],
         expand: durable,
     },
-    Scenario { name: "everything", about: "all faults at once", plants: &[], expand: everything },
+    Scenario { name: "everything", about: "all faults at once", mutations: &[], expand: everything },
 ];
 
 /// Write classes that faults target. Releases are listed twice, because losing one costs most.
@@ -70,12 +70,12 @@ const WRITES: [WriteClass; 8] = [
 
 /// A kind of fault a seed may take.
 #[derive(Clone, Copy)]
-enum Kind {
+enum FaultFamily {
     Crash,
     Suspend,
     Freeze,
     Clocks,
-    Weather,
+    LossyNet,
     Cut,
     Unknown,
     Outage,
@@ -86,44 +86,67 @@ enum Kind {
     Join,
     Log,
     Readers,
-    Relapse,
+    RepeatedCrash,
     ShortRetention,
     LoneLeader,
-    Sleeper,
+    FrozenReader,
     Write,
 }
 
 fn steady(seed: u64) -> RunPlan {
-    Draft::new("steady", seed).finish()
+    RunPlanBuilder::new("steady", seed).finish()
 }
 
 fn crash_loop(seed: u64) -> RunPlan {
-    swarm("crash_loop", seed, &[Kind::Crash, Kind::Suspend, Kind::Readers], &[Kind::Clocks, Kind::Log, Kind::Apply])
+    swarm(
+        "crash_loop",
+        seed,
+        &[FaultFamily::Crash, FaultFamily::Suspend, FaultFamily::Readers],
+        &[FaultFamily::Clocks, FaultFamily::Log, FaultFamily::Apply],
+    )
 }
 
 fn zombies(seed: u64) -> RunPlan {
     swarm(
         "zombies",
         seed,
-        &[Kind::Freeze, Kind::Freeze],
-        &[Kind::Sleeper, Kind::Quiet, Kind::StoreCut, Kind::Clocks, Kind::Apply, Kind::Cut, Kind::Move],
+        &[FaultFamily::Freeze, FaultFamily::Freeze],
+        &[
+            FaultFamily::FrozenReader,
+            FaultFamily::Quiet,
+            FaultFamily::StoreCut,
+            FaultFamily::Clocks,
+            FaultFamily::Apply,
+            FaultFamily::Cut,
+            FaultFamily::Move,
+        ],
     )
 }
 
 fn store_brownout(seed: u64) -> RunPlan {
-    swarm("store_brownout", seed, &[Kind::Unknown, Kind::Outage], &[Kind::Write, Kind::Crash, Kind::Move, Kind::Apply])
+    swarm(
+        "store_brownout",
+        seed,
+        &[FaultFamily::Unknown, FaultFamily::Outage],
+        &[FaultFamily::Write, FaultFamily::Crash, FaultFamily::Move, FaultFamily::Apply],
+    )
 }
 
 fn lossy_net(seed: u64) -> RunPlan {
-    swarm("lossy_net", seed, &[Kind::Weather, Kind::Cut], &[Kind::Readers, Kind::Move, Kind::Log])
+    swarm(
+        "lossy_net",
+        seed,
+        &[FaultFamily::LossyNet, FaultFamily::Cut],
+        &[FaultFamily::Readers, FaultFamily::Move, FaultFamily::Log],
+    )
 }
 
 fn moves_and_joins(seed: u64) -> RunPlan {
     swarm(
         "moves_and_joins",
         seed,
-        &[Kind::Move, Kind::Move, Kind::Write, Kind::Join],
-        &[Kind::Weather, Kind::Readers, Kind::Crash],
+        &[FaultFamily::Move, FaultFamily::Move, FaultFamily::Write, FaultFamily::Join],
+        &[FaultFamily::LossyNet, FaultFamily::Readers, FaultFamily::Crash],
     )
 }
 
@@ -131,27 +154,27 @@ fn definitions_under_load(seed: u64) -> RunPlan {
     swarm(
         "definitions_under_load",
         seed,
-        &[Kind::Apply, Kind::Apply],
+        &[FaultFamily::Apply, FaultFamily::Apply],
         &[
-            Kind::LoneLeader,
-            Kind::Sleeper,
-            Kind::Crash,
-            Kind::Weather,
-            Kind::Log,
-            Kind::Move,
-            Kind::Freeze,
-            Kind::Quiet,
+            FaultFamily::LoneLeader,
+            FaultFamily::FrozenReader,
+            FaultFamily::Crash,
+            FaultFamily::LossyNet,
+            FaultFamily::Log,
+            FaultFamily::Move,
+            FaultFamily::Freeze,
+            FaultFamily::Quiet,
         ],
     )
 }
 
 fn everything(seed: u64) -> RunPlan {
-    use Kind::{
-        Apply, Clocks, Crash, Cut, Freeze, Join, Log, Move, Outage, Quiet, Readers, StoreCut, Suspend, Unknown,
-        Weather, Write,
+    use FaultFamily::{
+        Apply, Clocks, Crash, Cut, Freeze, Join, Log, LossyNet, Move, Outage, Quiet, Readers, StoreCut, Suspend,
+        Unknown, Write,
     };
     let all = &[
-        Crash, Suspend, Freeze, Clocks, Weather, Cut, Unknown, Outage, Apply, Move, Join, Log, Readers, StoreCut,
+        Crash, Suspend, Freeze, Clocks, LossyNet, Cut, Unknown, Outage, Apply, Move, Join, Log, Readers, StoreCut,
         Quiet, Write,
     ];
     swarm("everything", seed, &[], all)
@@ -159,7 +182,7 @@ fn everything(seed: u64) -> RunPlan {
 
 /// Short runs with frequent snapshots; in most seeds some ranges are idle.
 fn durable(seed: u64) -> RunPlan {
-    let mut draft = Draft::new("durable", seed);
+    let mut draft = RunPlanBuilder::new("durable", seed);
     let mut random = draft.random("state");
     let plan = draft.plan();
     plan.safety_ms = random.between(12_000, 16_000) as u32;
@@ -170,36 +193,49 @@ fn durable(seed: u64) -> RunPlan {
     (plan.workload.events_per_s, plan.workload.reads_per_s) = (110, 40);
     swarm_over(
         draft,
-        &[Kind::ShortRetention, Kind::Unknown, Kind::Relapse],
-        &[Kind::Relapse, Kind::Crash, Kind::Outage, Kind::Write, Kind::StoreCut, Kind::Freeze, Kind::Move, Kind::Apply],
+        &[FaultFamily::ShortRetention, FaultFamily::Unknown, FaultFamily::RepeatedCrash],
+        &[
+            FaultFamily::RepeatedCrash,
+            FaultFamily::Crash,
+            FaultFamily::Outage,
+            FaultFamily::Write,
+            FaultFamily::StoreCut,
+            FaultFamily::Freeze,
+            FaultFamily::Move,
+            FaultFamily::Apply,
+        ],
     )
 }
 
 /// Takes every kind of `always` and each of `sometimes` with even odds.
-fn swarm(name: &'static str, seed: u64, always: &[Kind], sometimes: &[Kind]) -> RunPlan {
-    swarm_over(Draft::new(name, seed), always, sometimes)
+fn swarm(name: &'static str, seed: u64, always: &[FaultFamily], sometimes: &[FaultFamily]) -> RunPlan {
+    swarm_over(RunPlanBuilder::new(name, seed), always, sometimes)
 }
 
-fn swarm_over(mut draft: Draft, always: &[Kind], sometimes: &[Kind]) -> RunPlan {
+fn swarm_over(mut draft: RunPlanBuilder, always: &[FaultFamily], sometimes: &[FaultFamily]) -> RunPlan {
     let mut random = draft.random("swarm");
     for kind in always {
-        strew(&mut draft, &mut random, *kind);
+        schedule_faults(&mut draft, &mut random, *kind);
     }
     for kind in sometimes {
         if random.chance(500) {
-            strew(&mut draft, &mut random, *kind);
+            schedule_faults(&mut draft, &mut random, *kind);
         }
     }
     draft.finish()
 }
 
 /// Schedules faults of one kind at random times.
-fn strew(draft: &mut Draft, random: &mut RandomStream, kind: Kind) {
+fn schedule_faults(draft: &mut RunPlanBuilder, random: &mut RandomStream, kind: FaultFamily) {
     let times = match kind {
-        Kind::Clocks | Kind::Join | Kind::LoneLeader | Kind::Sleeper | Kind::ShortRetention => 1,
-        Kind::Outage => random.between(1, 2),
-        Kind::Apply => random.between(1, 3),
-        Kind::Move => random.between(3, 9),
+        FaultFamily::Clocks
+        | FaultFamily::Join
+        | FaultFamily::LoneLeader
+        | FaultFamily::FrozenReader
+        | FaultFamily::ShortRetention => 1,
+        FaultFamily::Outage => random.between(1, 2),
+        FaultFamily::Apply => random.between(1, 3),
+        FaultFamily::Move => random.between(3, 9),
         _ => random.between(1, 4),
     };
     for _ in 0..times {
@@ -207,15 +243,15 @@ fn strew(draft: &mut Draft, random: &mut RandomStream, kind: Kind) {
         let node = random.below(u64::from(draft.nodes())) as u32;
         let for_ms = random.between(300, 9_000) as u32;
         match kind {
-            Kind::Crash => draft.at(at, SimFaultKind::Crash { node, for_ms }),
-            Kind::Suspend => draft.at(at, SimFaultKind::Suspend { node, for_ms }),
-            Kind::Freeze => draft.at(at, SimFaultKind::Freeze { node, for_ms }),
-            Kind::Clocks => {
+            FaultFamily::Crash => draft.at(at, SimFaultKind::Crash { node, for_ms }),
+            FaultFamily::Suspend => draft.at(at, SimFaultKind::Suspend { node, for_ms }),
+            FaultFamily::Freeze => draft.at(at, SimFaultKind::Freeze { node, for_ms }),
+            FaultFamily::Clocks => {
                 for node in 0..draft.nodes() {
                     draft.at(0, SimFaultKind::ClockRate { node, ppm: random.between(-50_000, 50_000) as i32 });
                 }
             }
-            Kind::Weather => {
+            FaultFamily::LossyNet => {
                 let weather = NetFaultRates {
                     loss: random.below(150) as u32,
                     duplicate: random.below(150) as u32,
@@ -224,14 +260,14 @@ fn strew(draft: &mut Draft, random: &mut RandomStream, kind: Kind) {
                 };
                 draft.at(at, SimFaultKind::Net { weather, for_ms: for_ms * 2 });
             }
-            Kind::Cut => {
+            FaultFamily::Cut => {
                 let to = (node + 1 + random.below(u64::from(draft.nodes() - 1)) as u32) % draft.nodes();
                 draft.at(at, SimFaultKind::Cut { from: node, to, for_ms });
                 if random.chance(500) {
                     draft.at(at, SimFaultKind::Cut { from: to, to: node, for_ms });
                 }
             }
-            Kind::Unknown => {
+            FaultFamily::Unknown => {
                 let weather = StoreFaultRates {
                     outage: false,
                     unknown_applied: random.below(250) as u32,
@@ -242,14 +278,14 @@ fn strew(draft: &mut Draft, random: &mut RandomStream, kind: Kind) {
                 };
                 draft.at(at, SimFaultKind::Store { weather, for_ms: for_ms * 2 });
             }
-            Kind::Outage => {
+            FaultFamily::Outage => {
                 let weather = StoreFaultRates { outage: true, ..StoreFaultRates::default() };
                 draft.at(at, SimFaultKind::Store { weather, for_ms: for_ms.min(6_000) });
             }
-            Kind::StoreCut => draft.at(at, SimFaultKind::StoreCut { node, for_ms }),
-            Kind::Quiet => draft.at(at, SimFaultKind::Quiet { for_ms: for_ms / 3 }),
-            Kind::Apply => draft.at(at, SimFaultKind::Apply { node }),
-            Kind::Move => {
+            FaultFamily::StoreCut => draft.at(at, SimFaultKind::StoreCut { node, for_ms }),
+            FaultFamily::Quiet => draft.at(at, SimFaultKind::Quiet { for_ms: for_ms / 3 }),
+            FaultFamily::Apply => draft.at(at, SimFaultKind::Apply { node }),
+            FaultFamily::Move => {
                 let range = random.below(u64::from(draft.ranges())) as u32;
                 draft.at(at, SimFaultKind::Move { range, to: node });
                 if random.chance(400) {
@@ -258,17 +294,17 @@ fn strew(draft: &mut Draft, random: &mut RandomStream, kind: Kind) {
                     draft.at(at + random.between(200, 1_500) as u32, SimFaultKind::Move { range, to });
                 }
             }
-            Kind::Join => {
+            FaultFamily::Join => {
                 let node = draft.spare();
                 draft.at(at, SimFaultKind::Join { node });
             }
-            Kind::Log => match random.below(4) {
+            FaultFamily::Log => match random.below(4) {
                 0 => draft.at(at, SimFaultKind::AddPartition),
                 1 => draft.at(at, SimFaultKind::Retention),
                 2 => draft.at(at, SimFaultKind::LeaderChange { partition: random.below(2) as u32 }),
                 _ => draft.at(at, SimFaultKind::FetchStall { node, partition: random.below(2) as u32, for_ms }),
             },
-            Kind::Relapse => {
+            FaultFamily::RepeatedCrash => {
                 // Crash twice more, during recovery.
                 let mut crash = at;
                 for _ in 0..3 {
@@ -276,10 +312,10 @@ fn strew(draft: &mut Draft, random: &mut RandomStream, kind: Kind) {
                     crash += 50 + random.between(1, 2_500) as u32;
                 }
             }
-            Kind::ShortRetention => draft.at(at / 2, SimFaultKind::ShortRetention { for_ms: ALWAYS }),
-            Kind::LoneLeader => lone_leader(draft, random, node),
-            Kind::Sleeper => sleeper(draft, random, node),
-            Kind::Write => {
+            FaultFamily::ShortRetention => draft.at(at / 2, SimFaultKind::ShortRetention { for_ms: ALWAYS }),
+            FaultFamily::LoneLeader => lone_leader(draft, random, node),
+            FaultFamily::FrozenReader => frozen_reader(draft, random, node),
+            FaultFamily::Write => {
                 let class = random.pick(&WRITES).copied().unwrap_or(WriteClass::Release);
                 let treat = match random.below(4) {
                     0 => StoreRuleAction::UnknownLost,
@@ -289,14 +325,14 @@ fn strew(draft: &mut Draft, random: &mut RandomStream, kind: Kind) {
                 let rule = StoreRule { node: None, class, skip: 0, count: random.between(1, 4) as u32, treat };
                 draft.at(at, SimFaultKind::Write { rule, for_ms: 20_000 });
             }
-            Kind::Readers => draft.at(at, SimFaultKind::ReaderTo { partition: random.below(2) as u32, node }),
+            FaultFamily::Readers => draft.at(at, SimFaultKind::ReaderTo { partition: random.below(2) as u32, node }),
         }
     }
 }
 
 /// Only one node receives rows; it snapshots them and dies. Definitions change while the other nodes lag, and then its
 /// snapshots are restored.
-fn lone_leader(draft: &mut Draft, random: &mut RandomStream, leader: u32) {
+fn lone_leader(draft: &mut RunPlanBuilder, random: &mut RandomStream, leader: u32) {
     let at = random.between(5_000, i64::from(draft.safety_ms()) - 16_000) as u32;
     let for_ms = random.between(8_000, 13_000) as u32;
     for node in (0..draft.nodes()).filter(|node| *node != leader) {
@@ -328,7 +364,7 @@ fn lone_leader(draft: &mut Draft, random: &mut RandomStream, leader: u32) {
 }
 
 /// A reader is frozen while the log is idle and definitions change, and resumes when records arrive.
-fn sleeper(draft: &mut Draft, random: &mut RandomStream, node: u32) {
+fn frozen_reader(draft: &mut RunPlanBuilder, random: &mut RandomStream, node: u32) {
     let at = random.between(5_000, i64::from(draft.safety_ms()) - 12_000) as u32;
     let sleep = random.between(6_000, 9_000) as u32;
     for partition in 0..draft.partitions() {

@@ -1,6 +1,6 @@
 //! Helpers for scripted scenarios: a small cluster with fixed placement, and individual faults.
 
-use super::Draft;
+use super::RunPlanBuilder;
 use crate::environment::net::{MessageClass, NetRule, NetRuleAction};
 use crate::environment::store::{StoreRule, StoreRuleAction, WriteClass};
 use crate::plan::SimFaultKind;
@@ -8,7 +8,7 @@ use crate::plan::SimFaultKind;
 /// A duration or count that exceeds any run.
 pub(super) const ALWAYS: u32 = 1_000_000;
 
-impl Draft {
+impl RunPlanBuilder {
     /// A cluster of three nodes, two partitions and four ranges. `owners` has the initial owner of each range,
     /// `readers` the reader of each partition.
     pub(super) fn script(name: &'static str, seed: u64, owners: [u32; 4], readers: [u32; 2]) -> Self {
@@ -67,13 +67,13 @@ impl Draft {
     }
 
     /// Disconnects two nodes in both directions.
-    pub(super) fn apart(&mut self, at_ms: u32, for_ms: u32, one: u32, other: u32) {
+    pub(super) fn disconnect(&mut self, at_ms: u32, for_ms: u32, one: u32, other: u32) {
         self.at(at_ms, SimFaultKind::Cut { from: one, to: other, for_ms });
         self.at(at_ms, SimFaultKind::Cut { from: other, to: one, for_ms });
     }
 
     /// Adds up to 300 ms of seeded jitter.
-    pub(super) fn about(&self, at_ms: u32, consumer: &str) -> u32 {
+    pub(super) fn jittered(&self, at_ms: u32, consumer: &str) -> u32 {
         at_ms + self.random(consumer).below(300) as u32
     }
 }

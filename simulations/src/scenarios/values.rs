@@ -2,7 +2,7 @@
 
 use featuregrid_protocol::mutations::Plant;
 
-use super::{Draft, Scenario};
+use super::{RunPlanBuilder, Scenario};
 use crate::plan::{RunPlan, SimFaultKind};
 
 /// One scenario per semantic rule.
@@ -10,81 +10,91 @@ pub(super) const ALL: &[Scenario] = &[
     Scenario {
         name: "tail_edges",
         about: "reads at the start of windows",
-        plants: &[Plant::TailOffByOne, Plant::ExactNotCut],
+        mutations: &[Plant::TailOffByOne, Plant::ExactNotCut],
         expand: tails,
     },
     Scenario {
         name: "head_edges",
         about: "reads at the times of events",
-        plants: &[Plant::HeadInclusive, Plant::CurrentIncluded],
+        mutations: &[Plant::HeadInclusive, Plant::CurrentIncluded],
         expand: heads,
     },
     Scenario {
         name: "slow_and_fast_clocks",
         about: "nodes with different clocks return equal values",
-        plants: &[Plant::TFromWallClock],
+        mutations: &[Plant::TFromWallClock],
         expand: clocks,
     },
-    Scenario { name: "late_records", about: "many records are late", plants: &[Plant::LateMovesPrefix], expand: late },
+    Scenario {
+        name: "late_records",
+        about: "many records are late",
+        mutations: &[Plant::LateMovesPrefix],
+        expand: late,
+    },
     Scenario {
         name: "frequent_snapshots",
         about: "frequent snapshots and restores",
-        plants: &[Plant::TornSnapshot],
+        mutations: &[Plant::TornSnapshot],
         expand: snapshots,
     },
     Scenario {
         name: "coarse_tiles",
         about: "old tiles are merged into larger ones",
-        plants: &[Plant::FoldWrongHop],
+        mutations: &[Plant::FoldWrongHop],
         expand: tiles,
     },
     Scenario {
         name: "ties",
         about: "one hot key, many out-of-order events",
-        plants: &[Plant::RawByArrival],
+        mutations: &[Plant::RawByArrival],
         expand: ties,
     },
     Scenario {
         name: "retries",
         about: "producers send duplicate records and reuse event ids",
-        plants: &[Plant::IdKeptTooShort, Plant::IdKeptByArrival],
+        mutations: &[Plant::IdKeptTooShort, Plant::IdKeptByArrival],
         expand: retries,
     },
-    Scenario { name: "half_cents", about: "amounts that are rounded", plants: &[Plant::RoundHalfUp], expand: halves },
+    Scenario {
+        name: "half_cents",
+        about: "amounts that are rounded",
+        mutations: &[Plant::RoundHalfUp],
+        expand: halves,
+    },
 ];
 
-fn calm(name: &'static str, seed: u64) -> Draft {
-    let mut draft = Draft::script(name, seed, [0, 1, 2, 0], [0, 1]);
+fn fault_free(name: &'static str, seed: u64) -> RunPlanBuilder {
+    let mut draft = RunPlanBuilder::script(name, seed, [0, 1, 2, 0], [0, 1]);
     let workload = &mut draft.plan().workload;
     (workload.reads_per_s, workload.keys) = (40, 12);
     draft
 }
 
 fn tails(seed: u64) -> RunPlan {
-    calm("tail_edges", seed).finish()
+    fault_free("tail_edges", seed).finish()
 }
 
 fn heads(seed: u64) -> RunPlan {
-    let mut draft = calm("head_edges", seed);
+    let mut draft = fault_free("head_edges", seed);
     draft.plan().workload.disorder_ms = 300;
     draft.plan().workload.events_per_s = 110;
     draft.finish()
 }
 
 fn clocks(seed: u64) -> RunPlan {
-    let mut draft = calm("slow_and_fast_clocks", seed);
+    let mut draft = fault_free("slow_and_fast_clocks", seed);
     draft.plan().cluster.clock_ppm = vec![50_000, 0, -50_000];
     draft.finish()
 }
 
 fn late(seed: u64) -> RunPlan {
-    let mut draft = calm("late_records", seed);
+    let mut draft = fault_free("late_records", seed);
     draft.plan().workload.odd = 60;
     draft.finish()
 }
 
 fn snapshots(seed: u64) -> RunPlan {
-    let mut draft = calm("frequent_snapshots", seed);
+    let mut draft = fault_free("frequent_snapshots", seed);
     draft.plan().cluster.snapshot_ms = 1_000;
     for (step, range) in [0, 1, 2].into_iter().enumerate() {
         draft.at(7_000 + 5_000 * step as u32, SimFaultKind::Move { range, to: (range + 1) % 3 });
@@ -93,19 +103,19 @@ fn snapshots(seed: u64) -> RunPlan {
 }
 
 fn tiles(seed: u64) -> RunPlan {
-    let mut draft = calm("coarse_tiles", seed);
+    let mut draft = fault_free("coarse_tiles", seed);
     draft.plan().safety_ms = 45_000;
     draft.finish()
 }
 
 fn ties(seed: u64) -> RunPlan {
-    let mut draft = calm("ties", seed);
+    let mut draft = fault_free("ties", seed);
     (draft.plan().workload.keys, draft.plan().workload.disorder_ms) = (2, 1_400);
     draft.finish()
 }
 
 fn retries(seed: u64) -> RunPlan {
-    let mut draft = calm("retries", seed);
+    let mut draft = fault_free("retries", seed);
     (draft.plan().workload.repeats, draft.plan().workload.leaps) = (200, 20);
     draft.plan().workload.disorder_ms = 600;
     for (step, range) in [0, 1, 2].into_iter().enumerate() {
@@ -115,5 +125,5 @@ fn retries(seed: u64) -> RunPlan {
 }
 
 fn halves(seed: u64) -> RunPlan {
-    calm("half_cents", seed).finish()
+    fault_free("half_cents", seed).finish()
 }

@@ -33,7 +33,7 @@ const STRIDE: u64 = 12;
 
 /// A record of the log, and when the node first made it visible.
 #[derive(Clone, Debug)]
-pub struct Recorded {
+pub struct AppliedRecord {
     pub partition: PartitionId,
     pub record: ReferenceRecord,
     /// By the node's clock.
@@ -42,7 +42,7 @@ pub struct Recorded {
 
 /// A read of every view for one user and card, with its results.
 #[derive(Clone, Debug)]
-pub struct Asked {
+pub struct ServedRead {
     pub user: String,
     pub card: String,
     pub as_of: Timestamp,
@@ -51,14 +51,14 @@ pub struct Asked {
     /// The offsets that the node had applied.
     pub token: OffsetVector,
     /// The served results, by view.
-    pub served: Vec<View>,
+    pub served: Vec<ServedView>,
     /// The results had all events arrived in time, from the reference implementation over the whole log.
-    pub happened: Vec<View>,
+    pub happened: Vec<ServedView>,
 }
 
 /// The answer of one view.
 #[derive(Clone, Debug, PartialEq)]
-pub struct View {
+pub struct ServedView {
     /// Whether the evaluation time was rounded.
     pub edge: EdgePrecision,
     /// By result.
@@ -66,12 +66,12 @@ pub struct View {
 }
 
 #[derive(Debug)]
-pub struct Served {
+pub struct ServingRun {
     pub plan: Arc<Plan>,
     /// In append order.
-    pub log: Vec<Recorded>,
+    pub log: Vec<AppliedRecord>,
     /// In request order.
-    pub asked: Vec<Asked>,
+    pub reads: Vec<ServedRead>,
     /// Crashes of the node.
     pub restarts: u64,
     /// Events that arrived after a read of their key with a later evaluation time.
@@ -82,7 +82,7 @@ pub struct Served {
 
 /// Counts of unusual results, which show that a run covered them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Marks {
+pub struct ServingCoverage {
     /// Reads with a rounded evaluation time.
     pub rounded: u64,
     /// Reads that were refused as too old.
@@ -91,12 +91,12 @@ pub struct Marks {
     pub corrected: u64,
 }
 
-impl Served {
+impl ServingRun {
     #[must_use]
-    pub fn marks(&self) -> Marks {
-        let count = |is: &dyn Fn(&Asked) -> bool| self.asked.iter().filter(|asked| is(asked)).count() as u64;
-        let refused = |view: &View| view.readings.iter().all(|reading| reading.status == ValueStatus::OutOfRange);
-        Marks {
+    pub fn marks(&self) -> ServingCoverage {
+        let count = |is: &dyn Fn(&ServedRead) -> bool| self.reads.iter().filter(|asked| is(asked)).count() as u64;
+        let refused = |view: &ServedView| view.readings.iter().all(|reading| reading.status == ValueStatus::OutOfRange);
+        ServingCoverage {
             rounded: count(&|asked| asked.served.iter().any(|view| view.edge == EdgePrecision::Rounded)),
             out_of_range: count(&|asked| asked.served.iter().any(refused)),
             corrected: count(&|asked| {
@@ -110,11 +110,11 @@ impl Served {
 ///
 /// # Errors
 /// The built-in definitions do not compile.
-pub fn run(seed: u64) -> Result<Served, DefinitionErrors> {
+pub fn run(seed: u64) -> Result<ServingRun, DefinitionErrors> {
     let plan = Arc::new(definition::compile(DEFINITIONS, "served", None, ControlIndex(0))?);
     let root = RandomStream::new(seed);
     let mut producer = Producer::new(root.fork("producer"));
-    let mut node = Node::new(Arc::clone(&plan));
+    let mut node = ServingNode::new(Arc::clone(&plan));
     let mut pace = root.fork("pace");
     let mut reads = root.fork("reads");
     let mut asked = Vec::new();
@@ -136,7 +136,7 @@ pub fn run(seed: u64) -> Result<Served, DefinitionErrors> {
             let as_of = clock - Span(reads.between(0, back));
             let user = format!("u{}", user(&mut reads));
             let card = format!("c{}", reads.below(2));
-            asked.push(node.ask(user, card, as_of, clock));
+            asked.push(node.read(user, card, as_of, clock));
         }
     }
     // Apply the remaining records.
@@ -156,17 +156,17 @@ pub fn run(seed: u64) -> Result<Served, DefinitionErrors> {
         for asked in &mut asked {
             let views = plan.views.iter().map(|view| {
                 cut.read_as_happened(&view.name, &key_of(&view.name, &plan, asked), asked.as_of)
-                    .map(|answer| View { edge: answer.edge, readings: answer.readings })
+                    .map(|answer| ServedView { edge: answer.edge, readings: answer.readings })
             });
             asked.happened = views.collect::<Result<_, _>>().unwrap_or_default();
         }
     }
-    let Node { restarts, late_corrections, .. } = node;
-    Ok(Served { plan, log, asked, restarts, late_corrections, late })
+    let ServingNode { restarts, late_corrections, .. } = node;
+    Ok(ServingRun { plan, log, reads: asked, restarts, late_corrections, late })
 }
 
 /// The canonical key bytes of a view for a read.
-fn key_of(view: &str, plan: &Plan, asked: &Asked) -> Vec<u8> {
+fn key_of(view: &str, plan: &Plan, asked: &ServedRead) -> Vec<u8> {
     let mut bytes = Vec::new();
     let keys = plan.view(view).map_or(&[][..], |view| view.keys.as_slice());
     let parts = keys.iter().map(|(name, _)| if name == "card" { asked.card.as_str() } else { asked.user.as_str() });
@@ -185,7 +185,7 @@ struct Producer {
     random: RandomStream,
     clock: Timestamp,
     next: [Offset; PARTITIONS as usize],
-    log: Vec<Recorded>,
+    log: Vec<AppliedRecord>,
 }
 
 impl Producer {
@@ -210,7 +210,7 @@ impl Producer {
         let offset = *next + if random.chance(30) { 2 } else { 0 };
         *next = offset + 1;
         let record = ReferenceRecord { offset, log_timestamp: self.clock, admit: random.chance(5), payload };
-        self.log.push(Recorded { partition, record, applied_at: Timestamp::MAX });
+        self.log.push(AppliedRecord { partition, record, applied_at: Timestamp::MAX });
         self.clock
     }
 }
@@ -235,7 +235,7 @@ fn payload(random: &mut RandomStream, user: u64, clock: Timestamp) -> Vec<u8> {
 }
 
 /// The product's record path and its last snapshot.
-struct Node {
+struct ServingNode {
     plan: Arc<Plan>,
     interpreters: BTreeMap<PartitionId, RecordDecoder>,
     shard: Shard,
@@ -244,16 +244,24 @@ struct Node {
     restarts: u64,
     late_corrections: u64,
     /// The latest evaluation time read, per view and key.
-    asked: BTreeMap<(u16, Vec<u8>), Timestamp>,
+    latest_reads: BTreeMap<(u16, Vec<u8>), Timestamp>,
 }
 
-impl Node {
+impl ServingNode {
     fn new(plan: Arc<Plan>) -> Self {
         let shard = Shard::new(Arc::clone(&plan));
         let ranges = RangeSet::from_iter([RangeId::WHOLE]);
         let (interpreters, asked) = Default::default();
-        let mut node =
-            Self { plan, interpreters, shard, ranges, durable: None, restarts: 0, late_corrections: 0, asked };
+        let mut node = Self {
+            plan,
+            interpreters,
+            shard,
+            ranges,
+            durable: None,
+            restarts: 0,
+            late_corrections: 0,
+            latest_reads: asked,
+        };
         node.start();
         node
     }
@@ -285,11 +293,11 @@ impl Node {
     }
 
     /// Reads and applies the next records of a partition.
-    fn consume(&mut self, partition: PartitionId, clock: Timestamp, records: u64, log: &mut [Recorded]) {
+    fn consume(&mut self, partition: PartitionId, clock: Timestamp, records: u64, log: &mut [AppliedRecord]) {
         let Some(interpreter) = self.interpreters.get_mut(&partition) else { return };
         let from = interpreter.position().next;
         let own = log.iter_mut().filter(|recorded| recorded.partition == partition);
-        let mut due: VecDeque<&mut Recorded> = own.filter(|recorded| recorded.record.offset >= from).collect();
+        let mut due: VecDeque<&mut AppliedRecord> = own.filter(|recorded| recorded.record.offset >= from).collect();
         due.truncate(records as usize);
         for recorded in due {
             let ReferenceRecord { offset, log_timestamp, admit, ref payload } = recorded.record;
@@ -299,7 +307,7 @@ impl Node {
             let Some(chunk) = interpreter.cut() else { continue };
             if is_new {
                 let corrects = |row: &featuregrid_protocol::row::Row<'_>| {
-                    self.asked.get(&(row.head.view, row.key.to_vec())).is_some_and(|asked| row.head.ts < *asked)
+                    self.latest_reads.get(&(row.head.view, row.key.to_vec())).is_some_and(|asked| row.head.ts < *asked)
                 };
                 self.late_corrections += chunk.rows.iter().filter(corrects).count() as u64;
             }
@@ -307,16 +315,16 @@ impl Node {
         }
     }
 
-    fn ask(&mut self, user: String, card: String, as_of: Timestamp, clock: Timestamp) -> Asked {
+    fn read(&mut self, user: String, card: String, as_of: Timestamp, clock: Timestamp) -> ServedRead {
         let token = self.shard.positions(RangeId::WHOLE).map(offsets).unwrap_or_default();
         let served = Vec::new();
         let happened = Vec::new();
-        let mut asked = Asked { user, card, as_of, asked_at: clock, token, served, happened };
+        let mut asked = ServedRead { user, card, as_of, asked_at: clock, token, served, happened };
         for (at, view) in self.plan.views.iter().enumerate() {
             let key = key_of(&view.name, &self.plan, &asked);
             let Some(ViewReading { edge, readings, .. }) = self.shard.read(at, &key, AsOf::At(as_of)) else { continue };
-            asked.served.push(View { edge, readings });
-            let last = self.asked.entry((at as u16, key)).or_insert(as_of);
+            asked.served.push(ServedView { edge, readings });
+            let last = self.latest_reads.entry((at as u16, key)).or_insert(as_of);
             *last = (*last).max(as_of);
         }
         asked
@@ -330,10 +338,10 @@ mod tests {
     #[test]
     fn a_run_has_crashes_corrections_and_refusals() {
         let served = run(7).unwrap();
-        let Marks { rounded, out_of_range, corrected } = served.marks();
+        let ServingCoverage { rounded, out_of_range, corrected } = served.marks();
         let met = [served.restarts, served.late_corrections, served.late, rounded, out_of_range, corrected];
         assert!(met.into_iter().all(|count| count > 5), "{met:?}");
         let again = run(7).unwrap();
-        assert!(again.asked.iter().zip(&served.asked).all(|(a, b)| a.served == b.served && a.token == b.token));
+        assert!(again.reads.iter().zip(&served.reads).all(|(a, b)| a.served == b.served && a.token == b.token));
     }
 }

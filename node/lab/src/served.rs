@@ -21,7 +21,7 @@ use featuregrid_server::convert::json::to_json;
 use featuregrid_server::history::{Chain, Draft, Library};
 use featuregrid_server::training::answers::Mark;
 use featuregrid_server::training::spine::token_json;
-use featuregrid_simulations::served::{Asked, DEFINITIONS, Recorded, Served, View};
+use featuregrid_simulations::served::{AppliedRecord, DEFINITIONS, ServedRead, ServedView, ServingRun};
 use parquet::arrow::ArrowWriter;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value as Json, json};
@@ -30,12 +30,12 @@ use serde_json::{Map, Value as Json, json};
 const FILE_RECORDS: usize = 500;
 
 /// Writes definitions, events, spine and the expected values (as known and as happened) into a folder.
-pub fn write(run: &Served, folder: &Path) -> anyhow::Result<()> {
+pub fn write(run: &ServingRun, folder: &Path) -> anyhow::Result<()> {
     create_dir_all(folder).with_context(|| folder.display().to_string())?;
     lines(folder, "definitions.yaml", std::iter::once(DEFINITIONS.trim_end().to_owned()))?;
-    lines(folder, "spine.jsonl", run.asked.iter().map(|asked| spine(&run.plan, asked).to_string()))?;
-    lines(folder, "as-known.jsonl", run.asked.iter().map(|asked| answer(&run.plan, &asked.served)))?;
-    lines(folder, "as-happened.jsonl", run.asked.iter().map(|asked| answer(&run.plan, &asked.happened)))?;
+    lines(folder, "spine.jsonl", run.reads.iter().map(|asked| spine(&run.plan, asked).to_string()))?;
+    lines(folder, "as-known.jsonl", run.reads.iter().map(|asked| answer(&run.plan, &asked.served)))?;
+    lines(folder, "as-happened.jsonl", run.reads.iter().map(|asked| answer(&run.plan, &asked.happened)))?;
     let path = folder.join("events.parquet");
     events(&run.log, &path).with_context(|| path.display().to_string())
 }
@@ -44,7 +44,7 @@ pub fn write(run: &Served, folder: &Path) -> anyhow::Result<()> {
 ///
 /// # Errors
 /// A write fails, or the store already has a history.
-pub fn keep(run: &Served, library: &Library) -> anyhow::Result<()> {
+pub fn keep(run: &ServingRun, library: &Library) -> anyhow::Result<()> {
     let (store, runtime) = library.store();
     let partitions: BTreeSet<PartitionId> = run.log.iter().map(|recorded| recorded.partition).collect();
     for partition in partitions {
@@ -62,7 +62,7 @@ pub fn keep(run: &Served, library: &Library) -> anyhow::Result<()> {
         while own.peek().is_some() {
             let mut draft = Draft::new(&run.plan, partition, chain.end(), usize::MAX)?;
             for _ in 0..FILE_RECORDS {
-                let Some(Recorded { record, applied_at, .. }) = own.peek() else { break };
+                let Some(AppliedRecord { record, applied_at, .. }) = own.peek() else { break };
                 let ReferenceRecord { offset, log_timestamp, admit, ref payload } = *record;
                 let record = decode::RawRecord { offset, log_timestamp, admit, payload: payload.as_deref() };
                 // The first record of a new day goes into the next file.
@@ -89,7 +89,7 @@ fn lines(folder: &Path, name: &str, lines: impl Iterator<Item = String>) -> anyh
     out.flush().with_context(name)
 }
 
-fn spine(plan: &Plan, asked: &Asked) -> Json {
+fn spine(plan: &Plan, asked: &ServedRead) -> Json {
     json!({
         "user_id": asked.user, "card": asked.card, "as_of": asked.as_of.to_string(),
         "known_at": asked.asked_at.to_string(), "token": token_json(plan, &asked.token),
@@ -97,7 +97,7 @@ fn spine(plan: &Plan, asked: &Asked) -> Json {
 }
 
 /// Formats a row like `training-set`, but always with flags.
-fn answer(plan: &Plan, views: &[View]) -> String {
+fn answer(plan: &Plan, views: &[ServedView]) -> String {
     let mut features = Vec::new();
     let mut status = Map::new();
     let mut flags = Map::new();
@@ -120,12 +120,12 @@ fn answer(plan: &Plan, views: &[View]) -> String {
     )
 }
 
-fn events(log: &[Recorded], path: &Path) -> anyhow::Result<()> {
-    let instants = |of: fn(&Recorded) -> i64| -> ArrayRef {
+fn events(log: &[AppliedRecord], path: &Path) -> anyhow::Result<()> {
+    let instants = |of: fn(&AppliedRecord) -> i64| -> ArrayRef {
         let micros = log.iter().map(|recorded| Some(of(recorded)));
         Arc::new(micros.collect::<TimestampMicrosecondArray>().with_timezone("UTC"))
     };
-    let ints = |of: fn(&Recorded) -> i64| -> ArrayRef {
+    let ints = |of: fn(&AppliedRecord) -> i64| -> ArrayRef {
         Arc::new(log.iter().map(|recorded| Some(of(recorded))).collect::<Int64Array>())
     };
     let payload = log.iter().map(|recorded| recorded.record.payload.as_deref());

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use clap::Subcommand;
 use featuregrid_lab::served::{keep, write};
 use featuregrid_server::history::Library;
-use featuregrid_simulations::served::{self, Marks};
+use featuregrid_simulations::served::{self, ServingCoverage};
 use serde_json::json;
 
 use super::Report;
@@ -46,8 +46,8 @@ pub(super) fn run(command: &Command) -> anyhow::Result<ExitCode> {
     if let Some(url) = history {
         keep(&run, &Library::open(&super::store::named(url, "--history")?)?)?;
     }
-    let Marks { rounded, out_of_range, corrected } = run.marks();
-    let served = run.asked.len();
+    let ServingCoverage { rounded, out_of_range, corrected } = run.marks();
+    let served = run.reads.len();
     let restarts = run.restarts;
     let late_corrections = run.late_corrections;
     match report {

@@ -134,7 +134,7 @@ fn training_reproduces_values_served_across_crashes() {
         let events = [Events::File(files.path("events.parquet").display().to_string())];
         let whole = build(&run.plan, spine(), &events, all(known)).unwrap();
         let found = compare(&whole, &files.path(name)).unwrap();
-        assert_eq!((whole.answers.rows(), found.differing), (run.asked.len(), 0), "{:?}", found.shown);
+        assert_eq!((whole.answers.rows(), found.differing), (run.reads.len(), 0), "{:?}", found.shown);
         assert!(found.compared > 50_000);
         // In less memory, the events are read part by part.
         let held = spine().bytes() + Answers::bytes(&run.plan, &whole.spine);

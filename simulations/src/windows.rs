@@ -23,10 +23,10 @@ use std::fmt::Debug;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use case::{Case, Difference};
+use case::{CaseDifference, WindowsCase};
 use parking_lot::Mutex;
 use serde::Serialize;
-use tally::{Counted, Tally};
+use tally::{ReadCoverage, WindowsCoverage};
 
 /// A run stops after this many differing cases.
 const DIFFERING_CASES_MAX: usize = 20;
@@ -35,7 +35,7 @@ const TRAINED_EVERY: u64 = 16;
 
 /// The result of a run; the fields are the keys of `--report json`.
 #[derive(Clone, Debug, Serialize)]
-pub struct Report {
+pub struct WindowsReport {
     pub seed: u64,
     pub cases: u64,
     /// Compared values whose key was found and whose evaluation time was in range.
@@ -47,25 +47,25 @@ pub struct Report {
     /// Hash of all inputs and reads, in order; the same for every build.
     pub trace_hash: String,
     /// Coverage histograms.
-    pub drawn: Tally,
+    pub drawn: WindowsCoverage,
     #[serde(skip)]
-    pub differences: Vec<Difference>,
+    pub differences: Vec<CaseDifference>,
 }
 
 /// Runs the cases of a seed on all cores until `values` values were compared or too many cases differ. Results are
 /// counted in case order, so a run is the same on every machine.
 #[must_use]
 #[expect(clippy::disallowed_methods, reason = "a case sees no other, and shares nothing but the count")]
-pub fn compare(seed: u64, values: u64) -> Report {
+pub fn compare(seed: u64, values: u64) -> WindowsReport {
     let next = AtomicU64::new(0);
-    let run = Mutex::new(Run::new(seed, values));
+    let run = Mutex::new(ComparisonRun::new(seed, values));
     let work = || {
         loop {
             let number = next.fetch_add(1, Ordering::Relaxed);
-            let outcome = Outcome::of(Case { seed, number });
+            let outcome = CaseOutcome::of(WindowsCase { seed, number });
             let mut run = run.lock();
-            run.ended(number, outcome);
-            if run.is_over() {
+            run.add_outcome(number, outcome);
+            if run.is_finished() {
                 break;
             }
         }
@@ -77,10 +77,10 @@ pub fn compare(seed: u64, values: u64) -> Report {
 
 /// Runs one case of a seed alone.
 #[must_use]
-pub fn one(case: Case) -> Report {
-    let mut run = Run { cases: case.number, ..Run::new(case.seed, u64::MAX) };
-    run.ended(case.number, Outcome::of(case));
-    Report { cases: 1, ..run.finish() }
+pub fn run_case(case: WindowsCase) -> WindowsReport {
+    let mut run = ComparisonRun { cases: case.number, ..ComparisonRun::new(case.seed, u64::MAX) };
+    run.add_outcome(case.number, CaseOutcome::of(case));
+    WindowsReport { cases: 1, ..run.finish() }
 }
 
 /// Checks a result of the product against the reference implementation.
@@ -91,69 +91,69 @@ pub fn agree<T: PartialEq + Debug>(got: T, want: T, context: impl FnOnce() -> St
     if got == want { Ok(()) } else { Err(format!("{}\n  got {got:?}\n want {want:?}", context())) }
 }
 
-struct Outcome {
-    tally: Tally,
+struct CaseOutcome {
+    tally: WindowsCoverage,
     compared: u64,
     absent: u64,
     hash: u64,
-    differences: Vec<Difference>,
+    differences: Vec<CaseDifference>,
 }
 
-impl Outcome {
-    fn of(case: Case) -> Self {
-        let mut tally = Tally::default();
-        let mut counted = Counted::default();
+impl CaseOutcome {
+    fn of(case: WindowsCase) -> Self {
+        let mut tally = WindowsCoverage::default();
+        let mut counted = ReadCoverage::default();
         // A panic is a difference like any other.
         let run = catch_unwind(AssertUnwindSafe(|| {
             let (hash, mut differences) = case.run(&mut tally, &mut counted);
             if case.number % TRAINED_EVERY == TRAINED_EVERY - 1 {
-                let mut trained = training::Tally::default();
+                let mut trained = training::TrainingCoverage::default();
                 let checked = training::check(case, &mut trained);
-                tally.trained(&trained);
-                differences.extend(checked.err().map(|line| Difference { case, line }));
+                tally.count_training(&trained);
+                differences.extend(checked.err().map(|line| CaseDifference { case, line }));
             }
             (hash, differences)
         }));
         let (hash, differences) = run.unwrap_or_else(|cause| {
             let text = cause.downcast_ref::<String>().map(String::as_str);
             let text = text.or_else(|| cause.downcast_ref::<&str>().copied()).unwrap_or("no message");
-            (0, vec![Difference { case, line: format!("panic: {text}") }])
+            (0, vec![CaseDifference { case, line: format!("panic: {text}") }])
         });
-        tally.read(&counted);
+        tally.count_reads(&counted);
         Self { tally, compared: counted.compared, absent: counted.absent, hash, differences }
     }
 }
 
 /// Accumulates outcomes in case order.
-struct Run {
+struct ComparisonRun {
     seed: u64,
     /// How many values are to be compared.
     values: u64,
     /// Number of the next case to count.
     cases: u64,
     /// Cases that finished out of order.
-    early: BTreeMap<u64, Outcome>,
+    early: BTreeMap<u64, CaseOutcome>,
     differing_cases: usize,
     compared: u64,
     absent: u64,
-    tally: Tally,
+    tally: WindowsCoverage,
     hash: u64,
-    differences: Vec<Difference>,
+    differences: Vec<CaseDifference>,
 }
 
-impl Run {
+impl ComparisonRun {
     fn new(seed: u64, values: u64) -> Self {
         let (early, tally, differences) = Default::default();
         Self { seed, values, cases: 0, early, differing_cases: 0, compared: 0, absent: 0, tally, hash: 0, differences }
     }
 
-    fn is_over(&self) -> bool {
+    fn is_finished(&self) -> bool {
         self.compared >= self.values || self.differing_cases >= DIFFERING_CASES_MAX
     }
 
-    fn ended(&mut self, number: u64, outcome: Outcome) {
+    fn add_outcome(&mut self, number: u64, outcome: CaseOutcome) {
         self.early.insert(number, outcome);
-        while !self.is_over()
+        while !self.is_finished()
             && let Some(outcome) = self.early.remove(&self.cases)
         {
             self.cases += 1;
@@ -166,8 +166,8 @@ impl Run {
         }
     }
 
-    fn finish(self) -> Report {
-        Report {
+    fn finish(self) -> WindowsReport {
+        WindowsReport {
             seed: self.seed,
             cases: self.cases,
             compared: self.compared,

@@ -3,8 +3,8 @@
 use clap::builder::RangedU64ValueParser;
 
 use super::{CliError, Format, enable_mutation, find_mutation, parse_number};
-use crate::windows::case::{Case, Difference};
-use crate::windows::{Report, compare, one};
+use crate::windows::case::{CaseDifference, WindowsCase};
+use crate::windows::{WindowsReport, compare, run_case};
 
 /// Maximum number of differences printed per case; all are counted.
 const SHOWN_MAX: usize = 5;
@@ -36,7 +36,7 @@ pub(super) fn run(arguments: &WindowsArguments) -> Result<bool, CliError> {
     let &WindowsArguments { seed, case, report: format, ref mutation, .. } = arguments;
     enable_mutation(mutation.as_deref().map(find_mutation).transpose()?)?;
     let report = match case {
-        Some(number) => one(Case { seed, number }),
+        Some(number) => run_case(WindowsCase { seed, number }),
         None => compare(seed, arguments.compare),
     };
     enable_mutation(None)?;
@@ -56,13 +56,13 @@ pub(super) fn caught(seed: u64) -> Option<String> {
 }
 
 /// Prints the differences of each case after the command that reproduces it.
-fn show(differences: &[Difference], mutation: Option<&str>) {
+fn show(differences: &[CaseDifference], mutation: Option<&str>) {
     let mutation = mutation.map(|name| format!(" --plant {name}")).unwrap_or_default();
     for of_case in differences.chunk_by(|a, b| a.case == b.case) {
-        let Case { seed, number } = of_case[0].case;
+        let WindowsCase { seed, number } = of_case[0].case;
         eprintln!("featuregrid sim windows --seed {seed} --case {number}{mutation}");
         eprintln!("  view key feature as_of want got");
-        of_case.iter().take(SHOWN_MAX).for_each(|Difference { line, .. }| eprintln!("  {line}"));
+        of_case.iter().take(SHOWN_MAX).for_each(|CaseDifference { line, .. }| eprintln!("  {line}"));
         if of_case.len() > SHOWN_MAX {
             eprintln!("  and {} more", of_case.len() - SHOWN_MAX);
         }
@@ -70,7 +70,7 @@ fn show(differences: &[Difference], mutation: Option<&str>) {
 }
 
 /// Formats the coverage histograms as tables.
-fn tables(report: &Report) -> String {
+fn tables(report: &WindowsReport) -> String {
     let mut lines = Vec::new();
     for (name, histogram) in report.drawn.histograms() {
         lines.push(name.replace('_', " "));

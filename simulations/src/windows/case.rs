@@ -13,34 +13,34 @@ use featuregrid_protocol::request::{TypedRequestColumns, TypedRequestValue};
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::value::FeatureReading;
 
-use super::log::{Extent, Step, partitions, steps};
-use super::payloads::beside_an_edge;
+use super::log::{CaseParameters, LogStep, partitions, steps};
+use super::payloads::near_window_edge;
 use super::plans;
-use super::product::{Fates, Product};
-use super::tally::{Counted, Tally};
-use super::trace::Trace;
+use super::product::{OutcomeCounts, ProductPipeline};
+use super::tally::{ReadCoverage, WindowsCoverage};
+use super::trace::TraceHasher;
 use crate::random::RandomStream;
 
 /// Maximum number of records read before their rows are sent; more do not fit a frame.
 const WAITING_MAX: u64 = 200;
 /// Number of recent event times near which reads are placed.
-const SEEN: usize = 16;
+const RECENT_EVENTS: usize = 16;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Case {
+pub struct WindowsCase {
     pub seed: u64,
     pub number: u64,
 }
 
 /// A value or other state that differs from the reference implementation.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Difference {
-    pub case: Case,
+pub struct CaseDifference {
+    pub case: WindowsCase,
     /// `view key feature as_of want got`.
     pub line: String,
 }
 
-impl Case {
+impl WindowsCase {
     /// The root of the case's random streams.
     #[must_use]
     pub fn root(self) -> RandomStream {
@@ -48,33 +48,33 @@ impl Case {
     }
 
     /// Runs the case and returns its trace hash and differences. Coverage is counted even if there are differences.
-    pub(super) fn run(self, tally: &mut Tally, counted: &mut Counted) -> (u64, Vec<Difference>) {
-        let mut run = Run::new(self);
-        tally.drawn(&run.extent, &run.plans[0]);
-        if let Err(Stop(lines)) = run.through(tally, counted) {
+    pub(super) fn run(self, tally: &mut WindowsCoverage, counted: &mut ReadCoverage) -> (u64, Vec<CaseDifference>) {
+        let mut run = CaseRun::new(self);
+        tally.count_case(&run.extent, &run.plans[0]);
+        if let Err(CaseFailure(lines)) = run.run_to_end(tally, counted) {
             let case = self;
-            return (run.trace.finish(), lines.into_iter().map(|line| Difference { case, line }).collect());
+            return (run.trace.finish(), lines.into_iter().map(|line| CaseDifference { case, line }).collect());
         }
         (run.trace.finish(), Vec::new())
     }
 }
 
 /// The differences or errors that end a case.
-struct Stop(Vec<String>);
+struct CaseFailure(Vec<String>);
 
-impl From<ReferenceError> for Stop {
+impl From<ReferenceError> for CaseFailure {
     fn from(error: ReferenceError) -> Self {
         Self(vec![error.to_string()])
     }
 }
 
-struct Run {
-    extent: Extent,
+struct CaseRun {
+    extent: CaseParameters,
     plans: Vec<std::sync::Arc<Plan>>,
     partitions: Vec<PartitionId>,
-    steps: Vec<Step>,
+    steps: Vec<LogStep>,
     oracle: ReferenceModel,
-    product: Product,
+    product: ProductPipeline,
     /// Index of the plan in force.
     index: usize,
     reads: RandomStream,
@@ -83,20 +83,20 @@ struct Run {
     waiting: Vec<u64>,
     held: Option<usize>,
     seen: Vec<Timestamp>,
-    trace: Trace,
+    trace: TraceHasher,
 }
 
-impl Run {
-    fn new(case: Case) -> Self {
+impl CaseRun {
+    fn new(case: WindowsCase) -> Self {
         let root = case.root();
-        let extent = Extent::draw(&mut root.fork("extent"));
+        let extent = CaseParameters::draw(&mut root.fork("extent"));
         let plans = plans::draw(&mut root.fork("plans"), &extent);
         let mut oracle = ReferenceModel::new();
         oracle.activate(ControlIndex(0), OffsetVector::default(), plans[0].clone());
         let partitions = partitions(&plans[0]);
         let steps = steps(&root, &extent, &partitions);
-        let product = Product::new(plans[0].clone(), &partitions);
-        let mut trace = Trace::default();
+        let product = ProductPipeline::new(plans[0].clone(), &partitions);
+        let mut trace = TraceHasher::default();
         plans.iter().for_each(|plan| trace.plan(plan));
         steps.iter().for_each(|step| trace.step(step));
         Self {
@@ -116,33 +116,33 @@ impl Run {
         }
     }
 
-    fn through(&mut self, tally: &mut Tally, counted: &mut Counted) -> Result<(), Stop> {
+    fn run_to_end(&mut self, tally: &mut WindowsCoverage, counted: &mut ReadCoverage) -> Result<(), CaseFailure> {
         let switch_every = self.extent.records / self.plans.len() as u64 + 1;
-        tally.happened("records", self.extent.records);
+        tally.count_event("records", self.extent.records);
         for (at, step) in (1..).zip(std::mem::take(&mut self.steps)) {
             self.seen.push(step.drawn);
             self.deliver(&step)?;
             if at % switch_every == 0 {
-                tally.happened("changes of definitions", 1);
+                tally.count_event("changes of definitions", 1);
                 self.switch();
             }
             if self.delivery.chance(self.extent.restores) {
-                tally.happened("restores from bytes", 1);
-                self.product.restore(&mut self.delivery).map_err(|error| Stop(vec![error]))?;
+                tally.count_event("restores from bytes", 1);
+                self.product.restore(&mut self.delivery).map_err(|error| CaseFailure(vec![error]))?;
             }
             let is_last = at == self.extent.records;
             if is_last {
                 self.partitions.iter().for_each(|partition| self.product.cut(*partition));
             }
-            if is_last || self.reads.chance(self.extent.looks) {
-                self.look(tally, counted, is_last)?;
+            if is_last || self.reads.chance(self.extent.comparisons) {
+                self.compare(tally, counted, is_last)?;
             }
         }
         Ok(())
     }
 
     /// Reads a record; its rows are sent at once, later, or much later than those of other partitions.
-    fn deliver(&mut self, step: &Step) -> Result<(), Stop> {
+    fn deliver(&mut self, step: &LogStep) -> Result<(), CaseFailure> {
         self.oracle.push(step.partition, step.record.clone())?;
         self.product.record(step.partition, &step.record);
         let random = &mut self.delivery;
@@ -168,17 +168,22 @@ impl Run {
     }
 
     /// Compares the record counters and a sample of values.
-    fn look(&mut self, tally: &mut Tally, counted: &mut Counted, is_last: bool) -> Result<(), Stop> {
+    fn compare(
+        &mut self,
+        tally: &mut WindowsCoverage,
+        counted: &mut ReadCoverage,
+        is_last: bool,
+    ) -> Result<(), CaseFailure> {
         let k = ControlIndex(self.index as u64);
         let totals = self.oracle.state_at(k, &self.product.read_to())?.totals();
-        same("records", self.product.outcomes(), Fates::from(&totals))?;
+        same("records", self.product.outcomes(), OutcomeCounts::from(&totals))?;
         let v = self.product.token();
         let cut = self.oracle.state_at(k, &v)?;
         let mut accounting = cut.accounting();
         accounting.retain(|_, counters: &mut PartitionCounters| counters.records > 0);
         same("accounting", self.product.accounting(), accounting)?;
         if is_last {
-            tally.went(&totals);
+            tally.count_outcomes(&totals);
         }
         self.trace.numbers([totals.late, totals.routed, totals.records]);
         let mut differing = Vec::new();
@@ -186,7 +191,7 @@ impl Run {
             let rows = self.product.rows(plan.id);
             same(&plan.name, rows, (cut.applied(&plan.name)?, cut.duplicates(&plan.name)?))?;
             if is_last {
-                tally.happened("duplicates", rows.1);
+                tally.count_event("duplicates", rows.1);
             }
             if self.reads.chance(400) {
                 continue;
@@ -199,8 +204,8 @@ impl Run {
             // Occasionally add a key without events.
             keys.extend(random.chance(100).then_some(&b"\x01\0?"[..]));
             for key in keys {
-                let (chosen, as_of) = instant(&cut, plan, &self.seen, random);
-                let sent = plans::send(plan, random);
+                let (chosen, as_of) = draw_evaluation_time(&cut, plan, &self.seen, random);
+                let sent = plans::draw_request_values(plan, random);
                 let columns = TypedRequestColumns::of_one(sent.clone());
                 let want = cut.read_with(&plan.name, key, as_of, &sent)?;
                 let got = self.product.read(view, key, as_of, columns.row(0));
@@ -211,12 +216,12 @@ impl Run {
                 }
             }
         }
-        if differing.is_empty() { Ok(()) } else { Err(Stop(differing)) }
+        if differing.is_empty() { Ok(()) } else { Err(CaseFailure(differing)) }
     }
 }
 
 /// Draws an evaluation time, with the name of the strategy used.
-fn instant(
+fn draw_evaluation_time(
     cut: &ReferenceState<'_>,
     view: &ViewPlan,
     seen: &[Timestamp],
@@ -227,7 +232,7 @@ fn instant(
     let oldest = t - source.slack;
     let usual = ("just behind T", ReferenceAsOf::At(t + Span::TICK));
     let near = Span(random.between(-2_000_000, 2_000_000));
-    let recent = seen.len().saturating_sub(SEEN);
+    let recent = seen.len().saturating_sub(RECENT_EVENTS);
     let event = random.pick(&seen[recent..]).copied().unwrap_or(t);
     let tick = Span(random.between(-1, 1));
     let told = |at: Timestamp| Some(at).filter(|at| *at >= oldest);
@@ -244,7 +249,7 @@ fn instant(
         1 => ("within the slack", Some(oldest + Span(random.between(-1_000_000, source.slack.0)))),
         2 => ("beside an event", told(event + tick)),
         3 => ("on a step", told((t + near).floor(EVALUATION_TIME_STEP) + tick)),
-        4 => ("where windows end", told(beside_an_edge(t + near, random))),
+        4 => ("where windows end", told(near_window_edge(t + near, random))),
         5 | 6 => {
             let window = random.pick(&view.features).map(|feature| feature.window);
             let on = |hop: Span, span: Span, times: i64| event.floor(hop) + span + Span(hop.0 * times);
@@ -260,8 +265,8 @@ fn instant(
 }
 
 /// Compares state other than feature values.
-fn same<T: PartialEq + Debug>(what: &str, got: T, want: T) -> Result<(), Stop> {
-    if got == want { Ok(()) } else { Err(Stop(vec![format!("{what}: want {want:?} got {got:?}")])) }
+fn same<T: PartialEq + Debug>(what: &str, got: T, want: T) -> Result<(), CaseFailure> {
+    if got == want { Ok(()) } else { Err(CaseFailure(vec![format!("{what}: want {want:?} got {got:?}")])) }
 }
 
 /// Every result that differs, as `view key feature as_of want got`.

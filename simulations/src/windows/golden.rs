@@ -95,7 +95,8 @@ enum Line {
         view: String,
         key: Vec<String>,
         as_of: String,
-        instant: String,
+        #[serde(rename = "instant")]
+        evaluation_time: String,
         edge: String,
         /// By name: value, status, flags.
         results: BTreeMap<String, String>,
@@ -109,8 +110,8 @@ enum Line {
 pub fn write() -> Result<String, GoldenError> {
     let mut lines = vec![Line::Head { golden: VERSION }, Line::Definitions { definitions: DEFINITIONS.to_owned() }];
     lines.extend(records());
-    let mut node = Node::new(&lines)?;
-    lines.extend(node.says());
+    let mut node = GoldenNode::new(&lines)?;
+    lines.extend(node.output_lines());
     let shown = lines.iter().map(|line| shown(line) + "\n");
     Ok(shown.collect())
 }
@@ -123,29 +124,29 @@ pub fn write() -> Result<String, GoldenError> {
 pub fn check(text: &str) -> Result<usize, GoldenError> {
     let mut lines = Vec::new();
     for (number, line) in (1..).zip(text.lines()) {
-        let parsed = serde_json::from_str(line).map_err(|error| broken(number, line, &error))?;
+        let parsed = serde_json::from_str(line).map_err(|error| line_error(number, line, &error))?;
         if let Line::Head { golden } = parsed
             && golden != VERSION
         {
-            return Err(broken(number, line, &format!("version {golden}")));
+            return Err(line_error(number, line, &format!("version {golden}")));
         }
         lines.push(parsed);
     }
     let is_input = |line: &Line| matches!(line, Line::Head { .. } | Line::Definitions { .. } | Line::Record { .. });
     let inputs = lines.iter().take_while(|line| is_input(line)).count();
     let (given, wanted) = lines.split_at(inputs);
-    let mut node = Node::new(given)?;
-    same(inputs, wanted, &node.says())?;
+    let mut node = GoldenNode::new(given)?;
+    same(inputs, wanted, &node.output_lines())?;
     let snapshot = wanted.iter().find_map(|line| match line {
         Line::Snapshot { snapshot } => bytes_of(snapshot),
         _ => None,
     });
     node.restore(&snapshot.ok_or_else(|| GoldenError::Restore("the file has none".into()))?)?;
-    same(inputs, wanted, &node.says())?;
+    same(inputs, wanted, &node.output_lines())?;
     Ok(lines.len())
 }
 
-fn broken(line: usize, text: &str, error: &dyn ToString) -> GoldenError {
+fn line_error(line: usize, text: &str, error: &dyn ToString) -> GoldenError {
     GoldenError::Line { line, text: text.chars().take(80).collect(), error: error.to_string() }
 }
 
@@ -226,12 +227,12 @@ fn payload(random: &mut RandomStream, user: u64, clock: Timestamp) -> Option<Str
     ))
 }
 
-struct Node {
+struct GoldenNode {
     plan: Arc<Plan>,
     shard: Shard,
 }
 
-impl Node {
+impl GoldenNode {
     /// Creates a node that has applied all records in `lines`.
     fn new(lines: &[Line]) -> Result<Self, GoldenError> {
         let definitions = lines.iter().find_map(|line| match line {
@@ -239,7 +240,7 @@ impl Node {
             _ => None,
         });
         let plan = definition::compile(definitions.unwrap_or_default(), "golden", None, ControlIndex(0));
-        let plan = Arc::new(plan.map_err(|mistakes| broken(2, "definitions", &mistakes))?);
+        let plan = Arc::new(plan.map_err(|mistakes| line_error(2, "definitions", &mistakes))?);
         let start = (0..PARTITIONS).map(|number| (PartitionId(number), PartitionPosition::start(0)));
         let positions: PartitionPositions = start.collect();
         let interpreter = |(partition, position): (&PartitionId, &PartitionPosition)| {
@@ -252,7 +253,7 @@ impl Node {
         for (number, line) in (1..).zip(lines) {
             let Line::Record { partition, offset, log_timestamp, payload } = line else { continue };
             let partition = PartitionId(*partition);
-            let unknown = || broken(number, &shown(line), &"no such partition");
+            let unknown = || line_error(number, &shown(line), &"no such partition");
             let interpreter = interpreters.get_mut(&partition).ok_or_else(unknown)?;
             let payload = payload.as_ref().map(String::as_bytes);
             let log_timestamp = Timestamp(*log_timestamp);
@@ -272,7 +273,7 @@ impl Node {
         installed.map_err(|error| GoldenError::Restore(error.to_string()))
     }
 
-    fn says(&mut self) -> Vec<Line> {
+    fn output_lines(&mut self) -> Vec<Line> {
         let mut lines = self.stored();
         lines.extend(self.reads());
         lines
@@ -311,7 +312,7 @@ impl Node {
                 for back in BACK {
                     let as_of = t - Span(back);
                     let Some(reading) = self.shard.read(at, &bytes, AsOf::At(as_of)) else { continue };
-                    let told = view.results().zip(&reading.readings).map(|(name, reading)| {
+                    let results = view.results().zip(&reading.readings).map(|(name, reading)| {
                         let flag = |is_set: bool, name: &'static str| if is_set { name } else { "" };
                         let inexact = flag(reading.inexact_input, " inexact_input");
                         let partial = flag(reading.partial_coverage, " partial_coverage");
@@ -321,9 +322,9 @@ impl Node {
                         view: view.name.clone(),
                         key: parts.iter().map(|part| (*part).to_owned()).collect(),
                         as_of: as_of.to_string(),
-                        instant: reading.evaluation_time.to_string(),
+                        evaluation_time: reading.evaluation_time.to_string(),
                         edge: format!("{:?}", reading.edge).to_lowercase(),
-                        results: told.collect(),
+                        results: results.collect(),
                     });
                 }
             }

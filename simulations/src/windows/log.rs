@@ -6,7 +6,7 @@ use featuregrid_protocol::limits::ID_OFFSETS_MAX;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::{Span, Timestamp};
 
-use super::payloads::{Payloads, Variety};
+use super::payloads::{PayloadGenerator, ValueCardinality};
 use crate::random::RandomStream;
 
 /// Partitions of the first source; other sources have one.
@@ -14,7 +14,7 @@ const PARTITIONS: u32 = 3;
 
 /// Start times, mostly just before the local end of a special day: one of 23 or 25 hours, a leap day, or the last of a
 /// month or year.
-const BEGINS: [&str; 8] = [
+const START_TIMES: [&str; 8] = [
     "2026-01-01T12:00:00Z",
     "2026-03-29T21:57:00Z",
     "2026-10-25T22:57:00Z",
@@ -35,8 +35,8 @@ const SCALES: [(&str, Span, [i64; 3]); 4] = [
 
 /// Size and time scale of a case's log, and how often results are compared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Extent {
-    pub variety: Variety,
+pub struct CaseParameters {
+    pub variety: ValueCardinality,
     /// Name of the time scale.
     pub scale: &'static str,
     /// Maximum window length, except for calendar and lifetime windows.
@@ -49,37 +49,37 @@ pub struct Extent {
     /// Maximum lag of a partition's clock.
     pub lag: Span,
     /// Per mille of records that are duplicates.
-    pub copies: u32,
+    pub duplicates: u32,
     /// Per mille of records after which values are compared.
-    pub looks: u32,
+    pub comparisons: u32,
     /// Number of entities compared per view.
     pub keys: usize,
     /// Per mille of records after which the state is snapshotted and restored.
     pub restores: u32,
 }
 
-impl Extent {
+impl CaseParameters {
     /// A short log.
     pub const FEW: Self = Self {
-        variety: Variety::Few,
+        variety: ValueCardinality::Few,
         scale: SCALES[0].0,
         longest: SCALES[0].1,
         records: 160,
         leaps: SCALES[0].2,
         behind: Span::seconds(12),
         lag: Span(0),
-        copies: 250,
-        looks: 10,
+        duplicates: 250,
+        comparisons: 10,
         keys: 1,
         restores: 8,
     };
     /// A log with enough values per key within seconds to make results approximate.
     const MANY: Self = Self {
-        variety: Variety::Many,
+        variety: ValueCardinality::Many,
         records: 2_000,
         leaps: [1_000, 10_000, 20_000],
-        copies: 50,
-        looks: 2,
+        duplicates: 50,
+        comparisons: 2,
         keys: 8,
         restores: 2,
         ..Self::FEW
@@ -103,7 +103,7 @@ impl Extent {
 
 /// One step of a log: a record of a partition.
 #[derive(Clone, Debug)]
-pub struct Step {
+pub struct LogStep {
     pub partition: PartitionId,
     pub record: ReferenceRecord,
     /// The drawn event time, even if the payload does not encode it validly.
@@ -122,12 +122,12 @@ pub fn partitions(plan: &Plan) -> Vec<PartitionId> {
 
 /// Generates records with clock jumps, offset gaps and payloads of every shape.
 #[must_use]
-pub fn steps(root: &RandomStream, extent: &Extent, partitions: &[PartitionId]) -> Vec<Step> {
+pub fn steps(root: &RandomStream, extent: &CaseParameters, partitions: &[PartitionId]) -> Vec<LogStep> {
     let mut random = root.fork("log");
     let mut holes = root.fork("holes");
     let mut lags = root.fork("lags");
-    let mut payloads = Payloads::new(root.fork("payloads"), extent.variety, extent.behind);
-    let begin = root.fork("begin").pick(&BEGINS).and_then(|begin| Timestamp::parse(begin).ok());
+    let mut payloads = PayloadGenerator::new(root.fork("payloads"), extent.variety, extent.behind);
+    let begin = root.fork("begin").pick(&START_TIMES).and_then(|begin| Timestamp::parse(begin).ok());
     let mut clock = begin.unwrap_or(Timestamp(0));
     let lag = |_| if lags.chance(500) { Span(lags.between(0, extent.lag.0)) } else { Span(0) };
     let lags: Vec<Span> = partitions.iter().map(lag).collect();
@@ -140,7 +140,7 @@ pub fn steps(root: &RandomStream, extent: &Extent, partitions: &[PartitionId]) -
         let mut payload = payloads.draw(clock - lags[partition]);
         let mut drawn = payloads.last;
         if let Some((first, copy, of)) =
-            sent.iter().rev().nth(random.below(8) as usize).filter(|_| random.chance(extent.copies))
+            sent.iter().rev().nth(random.below(8) as usize).filter(|_| random.chance(extent.duplicates))
         {
             // Resend a record, mostly to the same partition, sometimes after its id has expired.
             partition = if extent.lag > Span(0) || random.chance(700) { *first } else { partition };
@@ -152,7 +152,7 @@ pub fn steps(root: &RandomStream, extent: &Extent, partitions: &[PartitionId]) -
         next[partition] = offset + 1;
         let admit = random.chance(50);
         let record = ReferenceRecord { offset, log_timestamp: clock, admit, payload };
-        Step { partition: partitions[partition], record, drawn }
+        LogStep { partition: partitions[partition], record, drawn }
     };
     (0..extent.records).map(step).collect()
 }

@@ -103,9 +103,9 @@ const UNUSED: &[&str] = &[
 ];
 
 #[derive(Debug)]
-pub struct Payloads {
+pub struct PayloadGenerator {
     random: RandomStream,
-    variety: Variety,
+    variety: ValueCardinality,
     /// How far behind the clock an event may lie.
     behind: Span,
     /// The event time that was drawn last.
@@ -113,16 +113,16 @@ pub struct Payloads {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Variety {
+pub enum ValueCardinality {
     /// Few enough values for exact results, over many users.
     Few,
     /// Enough values for approximate results, skewed towards small ones, mostly for one user.
     Many,
 }
 
-impl Payloads {
+impl PayloadGenerator {
     #[must_use]
-    pub fn new(random: RandomStream, variety: Variety, behind: Span) -> Self {
+    pub fn new(random: RandomStream, variety: ValueCardinality, behind: Span) -> Self {
         Self { random, variety, behind, last: Timestamp::MIN }
     }
 
@@ -193,7 +193,7 @@ impl Payloads {
 
     /// Whether to allow a shape that is often rejected. Rare at high cardinality, where most records must be accepted.
     fn is_odd(&mut self) -> bool {
-        self.random.chance(if self.variety == Variety::Few { 500 } else { 100 })
+        self.random.chance(if self.variety == ValueCardinality::Few { 500 } else { 100 })
     }
 
     /// Draws one of `of` shapes; the last is the plain one.
@@ -204,13 +204,13 @@ impl Payloads {
     fn user(&mut self) -> String {
         match self.random.below(100) {
             0 => format!("\"{}\"", "k".repeat(1025)),
-            1..90 if self.variety == Variety::Many => r#""ann""#.to_owned(),
+            1..90 if self.variety == ValueCardinality::Many => r#""ann""#.to_owned(),
             _ => self.pick(USERS),
         }
     }
 
     fn amount(&mut self) -> String {
-        if self.variety == Variety::Few || self.random.chance(50) {
+        if self.variety == ValueCardinality::Few || self.random.chance(50) {
             return self.pick(AMOUNTS);
         }
         // Of any magnitude.
@@ -222,11 +222,11 @@ impl Payloads {
         match self.random.below(40) {
             0 => "null".to_owned(),
             1 if self.is_odd() => ["7", "true", "[]"][self.random.below(3) as usize].to_owned(),
-            2..36 if self.variety == Variety::Many => format!("\"shop {}\"", self.skewed(11)),
+            2..36 if self.variety == ValueCardinality::Many => format!("\"shop {}\"", self.skewed(11)),
             _ => {
                 let shop = self.pick(SHOPS);
-                let (letter, times) = shop.split_once('*').unwrap_or((&shop, "1"));
-                format!("\"{}\"", letter.repeat(times.parse().unwrap_or(1)))
+                let (text, times) = shop.split_once('*').unwrap_or((&shop, "1"));
+                format!("\"{}\"", text.repeat(times.parse().unwrap_or(1)))
             }
         }
     }
@@ -241,7 +241,7 @@ impl Payloads {
         let back = [1_000, 2_000_000, 12_000_000, self.behind.0][self.random.below(4) as usize];
         let ahead = if self.random.chance(50) { 13_000_000 } else { 0 };
         let ts = clock + Span(self.random.between(-back, ahead));
-        let ts = if self.random.chance(200) { beside_an_edge(ts, &mut self.random) } else { ts };
+        let ts = if self.random.chance(200) { near_window_edge(ts, &mut self.random) } else { ts };
         self.last = ts;
         let text = ts.to_string();
         let body = text.trim_end_matches('Z');
@@ -275,7 +275,7 @@ impl Payloads {
 }
 
 /// A time within one tick of a window edge.
-pub(super) fn beside_an_edge(ts: Timestamp, random: &mut RandomStream) -> Timestamp {
+pub(super) fn near_window_edge(ts: Timestamp, random: &mut RandomStream) -> Timestamp {
     const STEPS_MS: [i64; 9] = [500, 1_000, 5_000, 10_000, 20_000, 60_000, 900_000, 3_600_000, 86_400_000];
     let step = random.pick(&STEPS_MS).map_or(Span::TICK, |step| Span::millis(*step));
     ts.floor(step) + Span(random.between(-1, 1))

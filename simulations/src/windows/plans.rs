@@ -14,7 +14,7 @@ use featuregrid_protocol::plan::{
 use featuregrid_protocol::request::TypedRequestValue;
 use featuregrid_protocol::time::{Span, Timestamp};
 
-use super::log::Extent;
+use super::log::CaseParameters;
 use crate::random::RandomStream;
 
 /// A hop that aligns with the calendar units of every time zone.
@@ -56,7 +56,7 @@ const SIGMAS: [&str; 7] = ["0.0001", "0.5", "1", "1.4142", "2", "2.5", "1000"];
 const LENGTHS: [&str; 6] = ["1", "2", "3", "5", "20", "64"];
 
 /// The request values that views may declare.
-const SENT: [(&str, FieldKind); 5] = [
+const REQUEST_VALUES: [(&str, FieldKind); 5] = [
     ("amount", FieldKind::Number(NumericDomain::Decimal(2))),
     ("items", FieldKind::Number(NumericDomain::Int)),
     ("country", FieldKind::Text),
@@ -71,7 +71,7 @@ fn of_fields(text: &str) -> Expression {
 
 /// Three plans, each the successor of the one before, for a log of this extent.
 #[must_use]
-pub fn draw(random: &mut RandomStream, extent: &Extent) -> Vec<Arc<Plan>> {
+pub fn draw(random: &mut RandomStream, extent: &CaseParameters) -> Vec<Arc<Plan>> {
     let sources: Vec<SourcePlan> = (0..=random.below(2)).map(|at| source(at, extent, random)).collect();
     let mut views: Vec<ViewPlan> = Vec::new();
     let user = ("user", JoinKey::Field(0));
@@ -104,7 +104,7 @@ pub fn draw(random: &mut RandomStream, extent: &Extent) -> Vec<Arc<Plan>> {
         }
         for view in &mut plan.views {
             if index > 0 && random.chance(300) {
-                forget_a_measure(view, random);
+                remove_measure(view, random);
             }
             add_measures(view, plan.index, random);
             if index == 0 || random.chance(500) {
@@ -113,7 +113,7 @@ pub fn draw(random: &mut RandomStream, extent: &Extent) -> Vec<Arc<Plan>> {
             if index > 0 {
                 change_columns(view, plan.index, random);
             }
-            name_features(view, random);
+            draw_features(view, random);
             declare(view, random);
             derive(view, random);
             view.max_age = random.chance(500).then(|| Span::millis(random.between(1, 30_000)));
@@ -124,7 +124,7 @@ pub fn draw(random: &mut RandomStream, extent: &Extent) -> Vec<Arc<Plan>> {
 }
 
 /// Sources share their fields and differ in their rules of time.
-fn source(at: u64, extent: &Extent, random: &mut RandomStream) -> SourcePlan {
+fn source(at: u64, extent: &CaseParameters, random: &mut RandomStream) -> SourcePlan {
     let allowed_lateness = lateness(Span::seconds(5 + at as i64), extent, random);
     SourcePlan {
         name: format!("source_{at}"),
@@ -147,7 +147,7 @@ fn source(at: u64, extent: &Extent, random: &mut RandomStream) -> SourcePlan {
 }
 
 /// Draws an allowed lateness from `least` up to twice the longest window.
-fn lateness(least: Span, extent: &Extent, random: &mut RandomStream) -> Span {
+fn lateness(least: Span, extent: &CaseParameters, random: &mut RandomStream) -> Span {
     match random.below(3) {
         0 => least,
         _ if extent.behind <= least => least,
@@ -297,7 +297,7 @@ fn change_columns(view: &mut ViewPlan, index: ControlIndex, random: &mut RandomS
     }
 }
 
-fn forget_a_measure(view: &mut ViewPlan, random: &mut RandomStream) {
+fn remove_measure(view: &mut ViewPlan, random: &mut RandomStream) {
     let gone = random.below(view.measures.len() as u64) as usize;
     if gone == 0 {
         return;
@@ -309,7 +309,7 @@ fn forget_a_measure(view: &mut ViewPlan, random: &mut RandomStream) {
     }
 }
 
-fn add_ladder(view: &mut ViewPlan, index: ControlIndex, extent: &Extent, random: &mut RandomStream) {
+fn add_ladder(view: &mut ViewPlan, index: ControlIndex, extent: &CaseParameters, random: &mut RandomStream) {
     let second = Span::seconds(1);
     let five = Span::seconds(5);
     let level = |hop, span| LadderLevel { hop, span: Span::seconds(span) };
@@ -334,8 +334,8 @@ fn add_ladder(view: &mut ViewPlan, index: ControlIndex, extent: &Extent, random:
         ladder.columns.extend(decayed.map(|keeps| ColumnPlan { measure, accumulators: keeps, since: index }));
     }
     let kind = |ladder: &LadderPlan| (ladder.levels.clone(), ladder.lifetime, ladder.exact);
-    let lives = |other: &LadderPlan| kind(other) == kind(&ladder);
-    if !view.ladders.iter().any(lives) {
+    let is_same_kind = |other: &LadderPlan| kind(other) == kind(&ladder);
+    if !view.ladders.iter().any(is_same_kind) {
         view.ladders.push(ladder);
     }
 }
@@ -365,7 +365,7 @@ fn levels_up_to(longest: Span, random: &mut RandomStream) -> Vec<LadderLevel> {
 /// Declares a random subset of the request values, in random order.
 fn declare(view: &mut ViewPlan, random: &mut RandomStream) {
     view.request.clear();
-    let mut left: Vec<(&str, FieldKind)> = SENT.to_vec();
+    let mut left: Vec<(&str, FieldKind)> = REQUEST_VALUES.to_vec();
     while !left.is_empty() && random.chance(800) {
         let (name, kind) = left.swap_remove(random.below(left.len() as u64) as usize);
         view.request.push(RequestValue { name: name.to_owned(), kind });
@@ -375,7 +375,7 @@ fn declare(view: &mut ViewPlan, random: &mut RandomStream) {
 /// Adds a few derived features over earlier results and request values.
 fn derive(view: &mut ViewPlan, random: &mut RandomStream) {
     view.derived.clear();
-    let mut names = Names::default();
+    let mut names = FormulaInputs::default();
     view.features.iter().for_each(|feature| names.add(answers(view, feature)));
     let count: u64 = random.below(5);
     let sent: Vec<String> = view.request.iter().map(|value| format!("request.{}", value.name)).collect();
@@ -385,7 +385,7 @@ fn derive(view: &mut ViewPlan, random: &mut RandomStream) {
         let mut inputs: Vec<(&str, ValueType)> = names.all.iter().map(|(name, of)| (name.as_str(), *of)).collect();
         inputs.extend(behind.map(|_| ("", ValueType::Int)));
         inputs.extend(sent.iter().map(String::as_str).zip(view.request.iter().map(|value| value.kind.into())));
-        let mut drawn = if random.chance(700) { names.clone() } else { Names::default() };
+        let mut drawn = if random.chance(700) { names.clone() } else { FormulaInputs::default() };
         // Repeat the request values, so that formulas mix them with the far more numerous results.
         for _ in 0..=drawn.numbers.len() / (2 * view.request.len()).max(1) {
             drawn.numbers.extend(view.request.iter().map(|value| of_request(value, random)));
@@ -416,7 +416,7 @@ fn of_request(value: &RequestValue, random: &mut RandomStream) -> String {
 }
 
 /// Draws the request values of one read, some of them null.
-pub fn send(view: &ViewPlan, random: &mut RandomStream) -> Vec<TypedRequestValue> {
+pub fn draw_request_values(view: &ViewPlan, random: &mut RandomStream) -> Vec<TypedRequestValue> {
     let value = |value: &RequestValue| match value.kind {
         _ if random.chance(200) => TypedRequestValue::Null,
         FieldKind::Number(_) => TypedRequestValue::Number(match random.below(3) {
@@ -439,7 +439,7 @@ fn answers(view: &ViewPlan, feature: &FeaturePlan) -> ResultType {
 
 /// The inputs available to formulas.
 #[derive(Clone, Default)]
-struct Names {
+struct FormulaInputs {
     /// All results in order. Formulas do not use lists or counts.
     all: Vec<(String, ValueType)>,
     numbers: Vec<String>,
@@ -447,7 +447,7 @@ struct Names {
     texts: Vec<String>,
 }
 
-impl Names {
+impl FormulaInputs {
     fn add(&mut self, answers: ResultType) {
         let name = format!("r{}", self.all.len());
         let of = match answers {
@@ -495,15 +495,15 @@ impl Names {
 }
 
 /// Adds a random subset of the supported operators for each column and window, some with a default.
-fn name_features(view: &mut ViewPlan, random: &mut RandomStream) {
+fn draw_features(view: &mut ViewPlan, random: &mut RandomStream) {
     view.features.clear();
     for (ladder, plan) in view.ladders.iter().enumerate() {
-        for (column, kept) in plan.columns.iter().enumerate() {
-            let Some(decay) = kept.accumulators.decay() else { continue };
+        for (column, column_plan) in plan.columns.iter().enumerate() {
+            let Some(decay) = column_plan.accumulators.decay() else { continue };
             let operators = Operator::ALL.into_iter().filter(|operator| operator.is_decayed());
-            let items = view.measures[kept.measure].items();
-            for operator in
-                operators.filter(|operator| kept.accumulators.has(operator.accumulators(items).decaying(Some(decay))))
+            let items = view.measures[column_plan.measure].items();
+            for operator in operators
+                .filter(|operator| column_plan.accumulators.has(operator.accumulators(items).decaying(Some(decay))))
             {
                 for (window, shift) in
                     [WindowShift::Nothing, WindowShift::Current].map(|shift| (Window::Decay(decay), shift))
@@ -519,17 +519,21 @@ fn name_features(view: &mut ViewPlan, random: &mut RandomStream) {
             // A baseline has the same shift as its feature.
             let beside: Vec<Window> =
                 windows.iter().filter(|(_, other)| *other == shift).map(|(window, _)| *window).collect();
-            for (column, kept) in plan.columns.iter().enumerate() {
-                let measure = &view.measures[kept.measure];
+            for (column, column_plan) in plan.columns.iter().enumerate() {
+                let measure = &view.measures[column_plan.measure];
                 let has_length = !matches!(window, Window::Calendar { .. } | Window::Session { .. });
                 let able = |operator: &Operator| {
-                    let is_asked = has_length || *operator != Operator::Rate;
-                    let is_asked = is_asked && !(operator.is_ranked() && window.last_n().is_some());
-                    is_asked && kept.accumulators.has(operator.accumulators_for_window(measure.items(), window))
+                    let is_allowed = has_length || *operator != Operator::Rate;
+                    let is_allowed = is_allowed && !(operator.is_ranked() && window.last_n().is_some());
+                    is_allowed
+                        && column_plan.accumulators.has(operator.accumulators_for_window(measure.items(), window))
                 };
                 // A decaying baseline is not among these windows, and supports any shift except an offset.
-                let decay =
-                    kept.accumulators.decay().filter(|_| !matches!(shift, WindowShift::Back(_))).map(Window::Decay);
+                let decay = column_plan
+                    .accumulators
+                    .decay()
+                    .filter(|_| !matches!(shift, WindowShift::Back(_)))
+                    .map(Window::Decay);
                 let operators: Vec<Operator> = operators(measure, random).collect();
                 for operator in operators {
                     let baseline = decay.or_else(|| random.pick(&beside).copied()).unwrap_or(window);
@@ -604,8 +608,8 @@ fn windows(plan: &LadderPlan, random: &mut RandomStream) -> Vec<(Window, WindowS
         }
     }
     // Sessions require tiles that store the times of their rows.
-    let tells = plan.columns.first().is_some_and(|rows| rows.accumulators.has(AccumulatorSet::TIMES));
-    for LadderLevel { hop, span } in plan.levels.iter().copied().filter(|level| tells && level.span >= level.hop) {
+    let has_times = plan.columns.first().is_some_and(|rows| rows.accumulators.has(AccumulatorSet::TIMES));
+    for LadderLevel { hop, span } in plan.levels.iter().copied().filter(|level| has_times && level.span >= level.hop) {
         let gap = Span(random.between(hop.0, span.0.min(hop.0 * 3)));
         let session = SessionWindow { gap, within: Span(random.between(gap.0, span.0)), hop };
         for is_last in [false, true] {

@@ -18,7 +18,7 @@ use featuregrid_protocol::time::Timestamp;
 use crate::random::RandomStream;
 
 #[derive(Debug)]
-pub struct Product {
+pub struct ProductPipeline {
     interpreters: BTreeMap<PartitionId, RecordDecoder>,
     /// Record outcomes, without the per-view counters.
     outcomes: PartitionCounters,
@@ -29,9 +29,9 @@ pub struct Product {
 }
 
 /// Number of chunks between evictions.
-const PASSIVATE_EVERY: usize = 4;
+const EVICT_EVERY: usize = 4;
 /// Bytes per eviction; usually a subset of the pages.
-const PASSIVATED_BYTES: usize = 4096;
+const EVICTED_BYTES: usize = 4096;
 
 /// A shard that evicts to an in-memory store.
 fn bounded(plan: Arc<Plan>) -> BoundedShard {
@@ -41,7 +41,7 @@ fn bounded(plan: Arc<Plan>) -> BoundedShard {
     )
 }
 
-impl Product {
+impl ProductPipeline {
     /// At the beginning of these partitions.
     #[must_use]
     pub fn new(plan: Arc<Plan>, partitions: &[PartitionId]) -> Self {
@@ -90,8 +90,8 @@ impl Product {
         let ranges = self.ranges.clone();
         self.with(frame.rows.iter().map(|row| row.head.hash).collect()).apply(&frame, &ranges);
         self.applied += 1;
-        if self.applied.is_multiple_of(PASSIVATE_EVERY)
-            && let Err(error) = self.shard.evict(PASSIVATED_BYTES)
+        if self.applied.is_multiple_of(EVICT_EVERY)
+            && let Err(error) = self.shard.evict(EVICTED_BYTES)
         {
             unreachable!("records in memory are written: {error}");
         }
@@ -163,8 +163,8 @@ impl Product {
 
     /// Outcomes of all decoded records.
     #[must_use]
-    pub fn outcomes(&self) -> Fates {
-        Fates::from(&self.outcomes)
+    pub fn outcomes(&self) -> OutcomeCounts {
+        OutcomeCounts::from(&self.outcomes)
     }
 
     /// Next offset to apply, per partition.
@@ -228,9 +228,9 @@ impl Product {
 
 /// Record counts: (late, dead-lettered, tombstones, unmatched, routed).
 #[derive(Debug, PartialEq, Eq)]
-pub struct Fates([u64; 5]);
+pub struct OutcomeCounts([u64; 5]);
 
-impl From<&PartitionCounters> for Fates {
+impl From<&PartitionCounters> for OutcomeCounts {
     fn from(counters: &PartitionCounters) -> Self {
         let PartitionCounters { late, dead_lettered, tombstones, unmatched, routed, .. } = *counters;
         Self([late, dead_lettered, tombstones, unmatched, routed])

@@ -10,46 +10,46 @@ use featuregrid_protocol::time::Span;
 use featuregrid_protocol::value::{EdgePrecision, Value, ValueStatus};
 use serde::Serialize;
 
-use super::log::Extent;
+use super::log::CaseParameters;
 use super::training;
 
 /// Counts by name.
-pub type Histogram = BTreeMap<String, u64>;
+pub type CoverageHistogram = BTreeMap<String, u64>;
 
-/// All histograms; the fields are the keys of `drawn` in a report.
+/// All histograms; the fields are the keys of `count_case` in a report.
 #[derive(Clone, Debug, Default, Serialize)]
-pub struct Tally {
+pub struct WindowsCoverage {
     /// Found values by operator and input type.
-    pub operators: Histogram,
+    pub operators: CoverageHistogram,
     /// Found values by kind of window.
-    pub windows: Histogram,
+    pub windows: CoverageHistogram,
     /// Found values by window length.
-    pub window_lengths: Histogram,
+    pub window_lengths: CoverageHistogram,
     /// Found values by window shift.
-    pub shifts: Histogram,
+    pub shifts: CoverageHistogram,
     /// All values by status.
-    pub statuses: Histogram,
+    pub statuses: CoverageHistogram,
     /// Values by flag.
-    pub flags: Histogram,
+    pub flags: CoverageHistogram,
     /// Reads by the strategy that chose their evaluation time.
-    pub instants: Histogram,
+    pub instants: CoverageHistogram,
     /// Cases by time scale.
-    pub scales: Histogram,
+    pub scales: CoverageHistogram,
     /// Cases by number of records.
-    pub sizes: Histogram,
+    pub sizes: CoverageHistogram,
     /// Sources by allowed lateness.
-    pub lateness: Histogram,
+    pub lateness: CoverageHistogram,
     /// Cases by maximum partition lag.
-    pub lags: Histogram,
+    pub lags: CoverageHistogram,
     /// Records by outcome.
-    pub fates: Histogram,
+    pub fates: CoverageHistogram,
     /// Other events.
-    pub events: Histogram,
+    pub events: CoverageHistogram,
 }
 
 /// The read counters of one case, keyed by static strings to avoid formatting.
 #[derive(Debug, Default)]
-pub(super) struct Counted {
+pub(super) struct ReadCoverage {
     by_operator: BTreeMap<(&'static str, &'static str), u64>,
     by_window: BTreeMap<&'static str, u64>,
     by_length: BTreeMap<&'static str, u64>,
@@ -63,7 +63,7 @@ pub(super) struct Counted {
 }
 
 /// Whether the key was found and the evaluation time was in range.
-fn is_there(status: ValueStatus) -> bool {
+fn is_found(status: ValueStatus) -> bool {
     !matches!(status, ValueStatus::NotFound | ValueStatus::OutOfRange)
 }
 
@@ -113,7 +113,7 @@ fn size(records: u64) -> &'static str {
     }
 }
 
-impl Counted {
+impl ReadCoverage {
     pub(super) fn add(&mut self, chosen: &'static str, view: &ViewPlan, answer: &ReferenceAnswer) {
         *self.by_instant.entry(chosen).or_default() += 1;
         if answer.edge == EdgePrecision::Rounded {
@@ -121,7 +121,7 @@ impl Counted {
         }
         for reading in &answer.readings {
             *self.by_status.entry(reading.status.name()).or_default() += 1;
-            *if is_there(reading.status) { &mut self.compared } else { &mut self.absent } += 1;
+            *if is_found(reading.status) { &mut self.compared } else { &mut self.absent } += 1;
             let flags = [
                 ("inexact input", reading.inexact_input),
                 ("partial coverage", reading.partial_coverage),
@@ -130,8 +130,8 @@ impl Counted {
             flags.iter().filter(|(_, is_set)| *is_set).for_each(|(name, _)| self.flag(name, 1));
         }
         let mut many = Vec::new();
-        let told = view.features.iter().zip(&answer.readings).filter(|(_, reading)| is_there(reading.status));
-        for (feature, reading) in told.clone() {
+        let found = view.features.iter().zip(&answer.readings).filter(|(_, reading)| is_found(reading.status));
+        for (feature, reading) in found.clone() {
             let column = view.ladders[feature.ladder].columns[feature.column];
             let reads = read_by(&view.measures[column.measure]);
             *self.by_operator.entry((feature.operator.name(), reads)).or_default() += 1;
@@ -150,13 +150,13 @@ impl Counted {
                 many.extend((*different > certain as i128).then_some((column.measure, feature.window)));
             }
         }
-        let bucketed = told.filter(|(feature, _)| {
+        let bucketed = found.filter(|(feature, _)| {
             let measure = view.ladders[feature.ladder].columns[feature.column].measure;
             let is_percentile = matches!(feature.operator, Operator::Percentile(_) | Operator::Median);
             is_percentile && many.contains(&(measure, feature.window))
         });
         self.flag("percentile of buckets", bucketed.count() as u64);
-        let derived = answer.readings.iter().skip(view.features.len()).filter(|reading| is_there(reading.status));
+        let derived = answer.readings.iter().skip(view.features.len()).filter(|reading| is_found(reading.status));
         *self.by_operator.entry(("derived", "results")).or_default() += derived.count() as u64;
     }
 
@@ -165,8 +165,8 @@ impl Counted {
     }
 }
 
-impl Tally {
-    pub(super) fn drawn(&mut self, extent: &Extent, plan: &Plan) {
+impl WindowsCoverage {
+    pub(super) fn count_case(&mut self, extent: &CaseParameters, plan: &Plan) {
         count(&mut self.scales, extent.scale, 1);
         count(&mut self.sizes, size(extent.records), 1);
         count(&mut self.lags, length(extent.lag), 1);
@@ -177,7 +177,7 @@ impl Tally {
         }
     }
 
-    pub(super) fn read(&mut self, counted: &Counted) {
+    pub(super) fn count_reads(&mut self, counted: &ReadCoverage) {
         for ((operator, reads), times) in &counted.by_operator {
             count(&mut self.operators, &format!("{operator} of {reads}"), *times);
         }
@@ -194,7 +194,7 @@ impl Tally {
         }
     }
 
-    pub(super) fn went(&mut self, counters: &PartitionCounters) {
+    pub(super) fn count_outcomes(&mut self, counters: &PartitionCounters) {
         let PartitionCounters { late, dead_lettered, tombstones, unmatched, routed, .. } = *counters;
         let fates = [
             ("late", late),
@@ -206,12 +206,12 @@ impl Tally {
         fates.into_iter().for_each(|(name, times)| count(&mut self.fates, name, times));
     }
 
-    pub(super) fn happened(&mut self, what: &'static str, times: u64) {
+    pub(super) fn count_event(&mut self, what: &'static str, times: u64) {
         count(&mut self.events, what, times);
     }
 
-    pub(super) fn trained(&mut self, training: &training::Tally) {
-        let training::Tally { known, happened, differ, out_of_range, rounded } = *training;
+    pub(super) fn count_training(&mut self, training: &training::TrainingCoverage) {
+        let training::TrainingCoverage { known, happened, differ, out_of_range, rounded } = *training;
         let counts = [
             ("training rows as known", known),
             ("training rows as happened", happened),
@@ -219,7 +219,7 @@ impl Tally {
             ("training rows out of range", out_of_range),
             ("training rows with a rounded instant", rounded),
         ];
-        counts.into_iter().for_each(|(name, times)| self.happened(name, times));
+        counts.into_iter().for_each(|(name, times)| self.count_event(name, times));
     }
 
     /// Adds the counts of `other`.
@@ -245,7 +245,7 @@ impl Tally {
     }
 
     /// Every histogram with its name.
-    pub fn histograms(&self) -> impl Iterator<Item = (&'static str, &Histogram)> {
+    pub fn histograms(&self) -> impl Iterator<Item = (&'static str, &CoverageHistogram)> {
         [
             ("operators", &self.operators),
             ("windows", &self.windows),
@@ -265,7 +265,7 @@ impl Tally {
     }
 }
 
-fn count(histogram: &mut Histogram, name: &str, times: u64) {
+fn count(histogram: &mut CoverageHistogram, name: &str, times: u64) {
     if let Some(counted) = histogram.get_mut(name) {
         *counted += times;
     } else if times > 0 {

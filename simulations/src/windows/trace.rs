@@ -6,28 +6,28 @@ use featuregrid_oracle::ReferenceAnswer;
 use featuregrid_protocol::plan::Plan;
 use xxhash_rust::xxh3::Xxh3;
 
-use super::log::Step;
+use super::log::LogStep;
 
 #[derive(Clone, Default)]
-pub(super) struct Trace(Xxh3);
+pub(super) struct TraceHasher(Xxh3);
 
-impl Trace {
+impl TraceHasher {
     pub(super) fn plan(&mut self, plan: &Plan) {
         self.text(format_args!("{plan:?}"));
     }
 
-    pub(super) fn step(&mut self, step: &Step) {
-        let Step { partition, ref record, drawn } = *step;
+    pub(super) fn step(&mut self, step: &LogStep) {
+        let LogStep { partition, ref record, drawn } = *step;
         self.numbers([u64::from(partition.0), record.offset, record.log_timestamp.0 as u64, drawn.0 as u64]);
         let payload = record.payload.as_deref().unwrap_or_default();
         self.numbers([u64::from(record.admit), u64::from(record.payload.is_some()), payload.len() as u64]);
         self.0.update(payload);
     }
 
-    pub(super) fn read(&mut self, key: &[u8], asked: fmt::Arguments<'_>, answer: &ReferenceAnswer) {
+    pub(super) fn read(&mut self, key: &[u8], request: fmt::Arguments<'_>, answer: &ReferenceAnswer) {
         self.numbers([key.len() as u64]);
         self.0.update(key);
-        self.text(asked);
+        self.text(request);
         self.numbers([answer.evaluation_time.0 as u64, answer.edge as u64, answer.readings.len() as u64]);
         for reading in &answer.readings {
             let flags = u64::from(reading.inexact_input) | u64::from(reading.partial_coverage) << 1;
@@ -51,7 +51,7 @@ impl Trace {
     }
 }
 
-impl fmt::Write for Trace {
+impl fmt::Write for TraceHasher {
     fn write_str(&mut self, text: &str) -> fmt::Result {
         self.0.update(text.as_bytes());
         Ok(())

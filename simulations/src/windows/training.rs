@@ -13,12 +13,12 @@ use featuregrid_protocol::request::TypedRequestRow;
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::value::{EdgePrecision, ValueStatus};
 
-use super::case::Case;
-use super::log::{Extent, Step, partitions, steps};
-use super::product::Product;
+use super::case::WindowsCase;
+use super::log::{CaseParameters, LogStep, partitions, steps};
+use super::product::ProductPipeline;
 use super::{agree, plans};
 
-struct Served {
+struct RecordedRead {
     view: usize,
     key: Vec<u8>,
     as_of: Timestamp,
@@ -29,7 +29,7 @@ struct Served {
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Tally {
+pub struct TrainingCoverage {
     /// Rows compared "as known", by token and by clock.
     pub known: u64,
     /// Rows compared "as it happened".
@@ -42,19 +42,19 @@ pub struct Tally {
 }
 
 /// The records with the times at which they were applied, and the reads served in between.
-struct Run {
-    log: Vec<(Step, Timestamp)>,
-    served: Vec<Served>,
+struct TrainingRun {
+    log: Vec<(LogStep, Timestamp)>,
+    served: Vec<RecordedRead>,
 }
 
-fn run(case: Case, plan: &Arc<Plan>, partitions: &[PartitionId]) -> Run {
+fn run(case: WindowsCase, plan: &Arc<Plan>, partitions: &[PartitionId]) -> TrainingRun {
     let mut random = case.root().fork("training");
-    let mut product = Product::new(plan.clone(), partitions);
+    let mut product = ProductPipeline::new(plan.clone(), partitions);
     let mut served = Vec::new();
-    let mut log: Vec<(Step, Timestamp)> = Vec::new();
+    let mut log: Vec<(LogStep, Timestamp)> = Vec::new();
     let mut waiting: BTreeMap<PartitionId, Vec<usize>> = BTreeMap::new();
     let mut keys = Vec::new();
-    for (clock, step) in (0..).map(Timestamp).zip(steps(&case.root(), &Extent::FEW, partitions)) {
+    for (clock, step) in (0..).map(Timestamp).zip(steps(&case.root(), &CaseParameters::FEW, partitions)) {
         product.record(step.partition, &step.record);
         let partition = step.partition;
         waiting.entry(partition).or_default().push(log.len());
@@ -77,27 +77,27 @@ fn run(case: Case, plan: &Arc<Plan>, partitions: &[PartitionId]) -> Run {
                 [random.below(4) as usize];
             let as_of = t + Span(random.between(from, to));
             let answer = product.read(view, &key, ReferenceAsOf::At(as_of), TypedRequestRow::default());
-            served.push(Served { view, key, as_of, token: product.token(), at: clock, answer });
+            served.push(RecordedRead { view, key, as_of, token: product.token(), at: clock, answer });
         }
     }
-    Run { log, served }
+    TrainingRun { log, served }
 }
 
 fn history(
     plan: &Arc<Plan>,
-    run: &Run,
+    run: &TrainingRun,
     known: TrainingMode,
-    knows: impl Fn(&Served) -> VisibilityCutoff,
+    knows: impl Fn(&RecordedRead) -> VisibilityCutoff,
 ) -> Result<TrainingHistory, String> {
     let mut questions = TrainingQueries::new(plan.clone(), known);
     for served in &run.served {
         questions.push(served.view, &served.key, served.as_of, &knows(served));
     }
     let mut history = TrainingHistory::new(questions, usize::MAX);
-    let mut sorted: Vec<&(Step, Timestamp)> = run.log.iter().collect();
+    let mut sorted: Vec<&(LogStep, Timestamp)> = run.log.iter().collect();
     // History files are read partition by partition.
     sorted.sort_by_key(|(step, _)| step.partition);
-    for (Step { partition, record, .. }, applied_at) in sorted {
+    for (LogStep { partition, record, .. }, applied_at) in sorted {
         let ReferenceRecord { offset, log_timestamp, admit, ref payload } = *record;
         let record = decode::RawRecord { offset, log_timestamp, admit, payload: payload.as_deref() };
         history.record(*partition, &record, Some(*applied_at)).map_err(|error| error.to_string())?;
@@ -123,12 +123,12 @@ fn answers(history: &mut TrainingHistory) -> Result<Vec<ReferenceAnswer>, String
 ///
 /// # Errors
 /// The first difference.
-pub fn check(case: Case, tally: &mut Tally) -> Result<(), String> {
-    let plan = plans::draw(&mut case.root().fork("plans"), &Extent::FEW).swap_remove(0);
+pub fn check(case: WindowsCase, tally: &mut TrainingCoverage) -> Result<(), String> {
+    let plan = plans::draw(&mut case.root().fork("plans"), &CaseParameters::FEW).swap_remove(0);
     let partitions = partitions(&plan);
     let run = run(case, &plan, &partitions);
-    let context = |what: &str, served: &Served| {
-        let Served { view, key, as_of, token, .. } = served;
+    let context = |what: &str, served: &RecordedRead| {
+        let RecordedRead { view, key, as_of, token, .. } = served;
         format!("training, {what}: view {view} key {key:?} as of {as_of} at {token:?}")
     };
     let by_token = answers(&mut history(&plan, &run, TrainingMode::AsKnown, |served| {

@@ -14,7 +14,7 @@ use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::value::Value;
 
 use featuregrid_simulations::windows::agree;
-use featuregrid_simulations::windows::product::Product;
+use featuregrid_simulations::windows::product::ProductPipeline;
 
 /// (zone, boundary, units that end there, hours of the day before, hours of the day after)
 const BOUNDARIES: [(&str, &str, &[&str], i64, i64); 14] = [
@@ -83,7 +83,7 @@ fn check(&(zone, at, ending, before, after): &(&str, &str, &[&str], i64, i64)) -
     let partition = PartitionId(0);
     let mut oracle = ReferenceModel::new();
     oracle.activate(ControlIndex(0), OffsetVector::default(), Arc::clone(&plan));
-    let mut product = Product::new(Arc::clone(&plan), &[partition]);
+    let mut product = ProductPipeline::new(Arc::clone(&plan), &[partition]);
     let mut key = Vec::new();
     key::encode(["u"], &mut key);
     // Events within a tick of each edge of the two adjacent days, and one in each hour.

@@ -7,14 +7,14 @@
 mod boundaries;
 mod expressions;
 
-use featuregrid_simulations::windows::case::Case;
-use featuregrid_simulations::windows::{Report, compare, one};
+use featuregrid_simulations::windows::case::WindowsCase;
+use featuregrid_simulations::windows::{WindowsReport, compare, run_case};
 use parking_lot::Mutex;
 
 /// Serializes the tests, because a mutation is enabled for the whole process.
 static ALONE: Mutex<()> = Mutex::new(());
 
-fn differences(report: &Report) -> String {
+fn differences(report: &WindowsReport) -> String {
     let lines = report.differences.iter().take(20).map(|it| format!("case {}: {}", it.case.number, it.line));
     lines.collect::<Vec<_>>().join("\n")
 }
@@ -68,7 +68,7 @@ fn seed_determines_the_run() {
     assert_eq!((first.compared, &first.trace_hash), (again.compared, &again.trace_hash));
     assert_ne!(first.trace_hash, other.trace_hash);
     // A case behaves the same alone as within a run.
-    let alone: Vec<Report> = (0..first.cases).map(|number| one(Case { seed: 5, number })).collect();
+    let alone: Vec<WindowsReport> = (0..first.cases).map(|number| run_case(WindowsCase { seed: 5, number })).collect();
     assert_eq!(alone.iter().map(|case| case.compared).sum::<u64>(), first.compared);
 }
 
@@ -107,7 +107,7 @@ mod plants {
         for plant in CAUGHT {
             choose(Some(*plant));
             let missed = compare(1, 300_000);
-            let first = missed.differences.first().map(|first| (first.case, one(first.case)));
+            let first = missed.differences.first().map(|first| (first.case, run_case(first.case)));
             choose(None);
             let Some((case, alone)) = first else { panic!("{} was not caught", plant.name()) };
             println!("{} is caught by case {}", plant.name(), case.number);

@@ -12,11 +12,11 @@ pub mod zipf;
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::time::Timestamp;
 
-pub use self::even::Even;
+pub use self::even::EvenParameters;
 
 /// A record to append to the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Produced {
+pub struct GeneratedRecord {
     /// The partition its key lands in.
     pub partition: PartitionId,
     pub key: Vec<u8>,
@@ -28,7 +28,7 @@ pub struct Produced {
 
 /// Expected outcomes of the records generated so far, known by construction and not by decoding them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Expected {
+pub struct ExpectedCounts {
     pub records: u64,
     /// Dated too far behind the partition's maximum event time.
     pub late: u64,
@@ -44,7 +44,7 @@ pub struct Expected {
 }
 
 /// Records in the order they are appended.
-pub trait Records: Iterator<Item = Produced> + Send {
+pub trait RecordGenerator: Iterator<Item = GeneratedRecord> + Send {
     /// Expected outcomes of the records generated so far.
-    fn expected(&self) -> Expected;
+    fn expected(&self) -> ExpectedCounts;
 }

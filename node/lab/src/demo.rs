@@ -15,13 +15,13 @@ pub mod workload;
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_server::ingest::{Log, LogError, NewRecord};
-use featuregrid_simulations::workload::Produced;
+use featuregrid_simulations::workload::GeneratedRecord;
 
 /// Records per append: one commit of the embedded log or one producer batch.
 pub const APPEND_RECORDS: usize = 4096;
 
 /// Appends all records to the first source. Returns the next offset of each partition that got records.
-pub fn append(log: &dyn Log, records: &mut dyn Iterator<Item = Produced>) -> Result<OffsetVector, LogError> {
+pub fn append(log: &dyn Log, records: &mut dyn Iterator<Item = GeneratedRecord>) -> Result<OffsetVector, LogError> {
     let mut ends = OffsetVector::default();
     loop {
         let batch: Vec<NewRecord> = records.take(APPEND_RECORDS).map(new_record).collect();
@@ -35,7 +35,7 @@ pub fn append(log: &dyn Log, records: &mut dyn Iterator<Item = Produced>) -> Res
     }
 }
 
-fn new_record(record: Produced) -> NewRecord {
-    let Produced { key, log_timestamp, payload, .. } = record;
+fn new_record(record: GeneratedRecord) -> NewRecord {
+    let GeneratedRecord { key, log_timestamp, payload, .. } = record;
     NewRecord { source: SourceId(0), key: Some(key), timestamp: log_timestamp, admit: false, payload }
 }

@@ -27,7 +27,7 @@ use featuregrid_server::ingest::Log;
 use featuregrid_server::ingest::embedded::PARTITIONS;
 use featuregrid_server::ingest::kafka::{KafkaLog, Topics, create_topic};
 use featuregrid_server::node::{Node, Settings};
-use featuregrid_simulations::workload::w1::{Parameters, W1};
+use featuregrid_simulations::workload::w1::{W1Parameters, W1Workload};
 use serde_json::{Value, json};
 
 use super::Report;
@@ -250,7 +250,7 @@ pub(in crate::cli) async fn fill(brokers: &str, events: u64) -> anyhow::Result<S
     create_topic(brokers, &topic, PARTITIONS).await?;
     let log = KafkaLog::new(brokers, Topics::one(&topic))?;
     let begin = Instant::now();
-    append(&log, &mut W1::new(Parameters::new(7, events)))?;
+    append(&log, &mut W1Workload::new(W1Parameters::new(7, events)))?;
     eprintln!("{events} events are in `{topic}` after {:.0} s", begin.elapsed().as_secs_f64());
     Ok(topic)
 }

@@ -3,10 +3,10 @@
 
 use std::io::Write as _;
 
-use super::even::{Even, Moment, Timeline};
-use super::text::{hex, instant};
-use super::zipf::Zipf;
-use super::{Expected, Produced, Records};
+use super::even::{EvenParameters, EvenTimeline, RecordTimes};
+use super::text::{hex, timestamp};
+use super::zipf::ZipfSampler;
+use super::{ExpectedCounts, GeneratedRecord, RecordGenerator};
 use crate::random::RandomStream;
 
 /// Room for the longest event.
@@ -41,25 +41,25 @@ const LOCATIONS: [&str; 8] = ["DE", "FR", "US", "GB", "IT", "ES", "CH", "AT"];
 
 /// Events in the order they are appended.
 #[derive(Clone, Debug)]
-pub struct Clicks {
-    timeline: Timeline,
-    users: Zipf,
-    items: Zipf,
-    who: RandomStream,
+pub struct ClickWorkload {
+    timeline: EvenTimeline,
+    users: ZipfSampler,
+    items: ZipfSampler,
+    user_stream: RandomStream,
     content: RandomStream,
 }
 
-impl Clicks {
+impl ClickWorkload {
     #[must_use]
-    pub fn new(even: Even) -> Self {
+    pub fn new(even: EvenParameters) -> Self {
         let root = RandomStream::new(even.seed);
-        let timeline = Timeline::new(even, &root);
-        let users = Zipf::new(timeline.keys());
-        let items = Zipf::new(ITEMS);
-        Self { timeline, users, items, who: root.fork("user"), content: root.fork("content") }
+        let timeline = EvenTimeline::new(even, &root);
+        let users = ZipfSampler::new(timeline.keys());
+        let items = ZipfSampler::new(ITEMS);
+        Self { timeline, users, items, user_stream: root.fork("user"), content: root.fork("content") }
     }
 
-    fn payload(&mut self, user: u32, moment: Moment) -> Vec<u8> {
+    fn payload(&mut self, user: u32, moment: RecordTimes) -> Vec<u8> {
         let id = self.content.next();
         let kind = KINDS[self.content.below(KINDS.len() as u64) as usize];
         let session = u64::from(user) << 32 | (moment.event.0 / 1_800_000_000) as u64 & 0xffff_ffff;
@@ -67,7 +67,7 @@ impl Clicks {
         out.extend_from_slice(br#"{"metadata":{"event_id":"evt-"#);
         hex(&mut out, id);
         out.extend_from_slice(br#"","timestamp":""#);
-        instant(&mut out, moment.event);
+        timestamp(&mut out, moment.event);
         out.extend_from_slice(br#"","source":"shop","version":"1.0"},"payload":{"session_id":"s-"#);
         hex(&mut out, session);
         // Writing to memory cannot fail.
@@ -91,19 +91,19 @@ impl Clicks {
     }
 }
 
-impl Iterator for Clicks {
-    type Item = Produced;
+impl Iterator for ClickWorkload {
+    type Item = GeneratedRecord;
 
-    fn next(&mut self) -> Option<Produced> {
+    fn next(&mut self) -> Option<GeneratedRecord> {
         let moment = self.timeline.next()?;
-        let user = self.users.draw(&mut self.who) + 1;
+        let user = self.users.draw(&mut self.user_stream) + 1;
         let payload = self.payload(user, moment);
         Some(self.timeline.produced(format!("u{user}").into_bytes(), moment, payload))
     }
 }
 
-impl Records for Clicks {
-    fn expected(&self) -> Expected {
+impl RecordGenerator for ClickWorkload {
+    fn expected(&self) -> ExpectedCounts {
         self.timeline.expected()
     }
 }

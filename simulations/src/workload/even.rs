@@ -4,11 +4,11 @@ use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::partitioner;
 use featuregrid_protocol::time::{Span, Timestamp};
 
-use super::{Expected, Produced};
+use super::{ExpectedCounts, GeneratedRecord};
 use crate::random::RandomStream;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Even {
+pub struct EvenParameters {
     /// Equal parameters make equal records.
     pub seed: u64,
     /// How many records.
@@ -27,47 +27,47 @@ pub struct Even {
 
 /// The time line of a workload: which record is next, and when.
 #[derive(Clone, Debug)]
-pub(super) struct Timeline {
-    even: Even,
+pub(super) struct EvenTimeline {
+    parameters: EvenParameters,
     times: RandomStream,
     records: u64,
 }
 
 /// Log timestamp and event time of a record.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Moment {
+pub(super) struct RecordTimes {
     created: Timestamp,
     pub(super) event: Timestamp,
 }
 
-impl Timeline {
-    pub(super) fn new(even: Even, root: &RandomStream) -> Self {
-        Self { times: root.fork("time"), even, records: 0 }
+impl EvenTimeline {
+    pub(super) fn new(parameters: EvenParameters, root: &RandomStream) -> Self {
+        Self { times: root.fork("time"), parameters, records: 0 }
     }
 
     pub(super) fn keys(&self) -> u32 {
-        self.even.keys.max(1)
+        self.parameters.keys.max(1)
     }
 
     /// The times of the next record, in whole milliseconds; `None` after the last.
-    pub(super) fn next(&mut self) -> Option<Moment> {
-        let Even { events, start, span, disorder, .. } = &self.even;
+    pub(super) fn next(&mut self) -> Option<RecordTimes> {
+        let EvenParameters { events, start, span, disorder, .. } = &self.parameters;
         if self.records >= *events {
             return None;
         }
         let passed = u128::from(self.records) * span.0.max(0) as u128 / u128::from(*events);
         self.records += 1;
         let created = *start + Span::millis((passed / 1000) as i64);
-        Some(Moment { created, event: created - Span::millis(self.times.between(0, disorder.0.max(0) / 1000)) })
+        Some(RecordTimes { created, event: created - Span::millis(self.times.between(0, disorder.0.max(0) / 1000)) })
     }
 
-    pub(super) fn produced(&self, key: Vec<u8>, moment: Moment, payload: Vec<u8>) -> Produced {
-        let partition = PartitionId(partitioner::partition(&key, self.even.partitions));
-        Produced { partition, key, log_timestamp: moment.created, payload: Some(payload) }
+    pub(super) fn produced(&self, key: Vec<u8>, moment: RecordTimes, payload: Vec<u8>) -> GeneratedRecord {
+        let partition = PartitionId(partitioner::partition(&key, self.parameters.partitions));
+        GeneratedRecord { partition, key, log_timestamp: moment.created, payload: Some(payload) }
     }
 
     /// Every record is routed: none is late, malformed or unmatched.
-    pub(super) fn expected(&self) -> Expected {
-        Expected { records: self.records, routed: self.records, ..Expected::default() }
+    pub(super) fn expected(&self) -> ExpectedCounts {
+        ExpectedCounts { records: self.records, routed: self.records, ..ExpectedCounts::default() }
     }
 }

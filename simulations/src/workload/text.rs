@@ -21,7 +21,7 @@ pub(super) fn hex(out: &mut Vec<u8>, value: u64) {
 }
 
 /// `2026-01-01T12:00:00.000Z`: RFC 3339 with milliseconds, for the years 1970 to 9999.
-pub(super) fn instant(out: &mut Vec<u8>, ts: Timestamp) {
+pub(super) fn timestamp(out: &mut Vec<u8>, ts: Timestamp) {
     let millis = ts.0.max(0) as u64 / 1000;
     let days = millis / 86_400_000;
     let of_day = millis % 86_400_000;
@@ -64,7 +64,7 @@ mod tests {
         for days in (0..2_900_000).step_by(61) {
             let ts = Timestamp(days * 86_400_000_000 + days * 29_000 % 86_400_000_000);
             let mut text = Vec::new();
-            instant(&mut text, ts);
+            timestamp(&mut text, ts);
             let text = String::from_utf8(text).unwrap();
             assert_eq!(Timestamp::parse(&text), Ok(ts), "{text}");
         }

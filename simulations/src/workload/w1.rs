@@ -13,9 +13,9 @@ use featuregrid_protocol::time::{Span, Timestamp};
 
 use crate::random::RandomStream;
 
-use super::zipf::Zipf;
-use super::{Expected, Produced, Records};
-use payload::{Event, Malformed};
+use super::zipf::ZipfSampler;
+use super::{ExpectedCounts, GeneratedRecord, RecordGenerator};
+use payload::{PayloadDefect, PaymentEvent};
 
 /// The definitions the workload is made for: one view by user, thirty features.
 pub const DEFINITIONS: &str = include_str!("../../../tests/accept/fraud.yaml");
@@ -26,7 +26,7 @@ const ALLOWED_LATENESS: Span = Span::seconds(60);
 const LATE_BY: Span = Span::seconds(120);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Parameters {
+pub struct W1Parameters {
     /// Equal parameters make equal records.
     pub seed: u64,
     /// How many records.
@@ -49,7 +49,7 @@ pub struct Parameters {
     pub tombstones: u32,
 }
 
-impl Parameters {
+impl W1Parameters {
     /// The standard W1 parameters.
     #[must_use]
     pub fn new(seed: u64, events: u64) -> Self {
@@ -70,39 +70,39 @@ impl Parameters {
 
 /// The records of W1, in the order they are appended.
 #[derive(Clone, Debug)]
-pub struct W1 {
-    parameters: Parameters,
-    users: Zipf,
+pub struct W1Workload {
+    parameters: W1Parameters,
+    users: ZipfSampler,
     user_stream: RandomStream,
     time_stream: RandomStream,
     fate_stream: RandomStream,
     content_stream: RandomStream,
-    expected: Expected,
+    expected: ExpectedCounts,
     /// Late records that were drawn but could not be placed in a partition yet.
-    owed: u64,
+    pending_late: u64,
     malformed: usize,
     /// The maximum accepted event time of each partition.
     newest: Vec<Timestamp>,
 }
 
-enum Fate {
+enum RecordKind {
     Good,
-    Malformed(Malformed),
+    Malformed(PayloadDefect),
     Tombstone,
 }
 
-impl W1 {
+impl W1Workload {
     #[must_use]
-    pub fn new(parameters: Parameters) -> Self {
+    pub fn new(parameters: W1Parameters) -> Self {
         let root = RandomStream::new(parameters.seed);
         Self {
-            users: Zipf::new(parameters.users),
+            users: ZipfSampler::new(parameters.users),
             user_stream: root.fork("user"),
             time_stream: root.fork("time"),
             fate_stream: root.fork("fate"),
             content_stream: root.fork("content"),
-            expected: Expected::default(),
-            owed: 0,
+            expected: ExpectedCounts::default(),
+            pending_late: 0,
             malformed: 0,
             newest: vec![Timestamp::MIN; parameters.partitions.max(1) as usize],
             parameters,
@@ -111,27 +111,27 @@ impl W1 {
 
     /// Expected outcomes of the records generated so far.
     #[must_use]
-    pub fn expected(&self) -> Expected {
+    pub fn expected(&self) -> ExpectedCounts {
         self.expected
     }
 
-    fn fate(&mut self) -> Fate {
-        let Parameters { tombstones, malformed, late, .. } = self.parameters;
+    fn fate(&mut self) -> RecordKind {
+        let W1Parameters { tombstones, malformed, late, .. } = self.parameters;
         let drawn = self.fate_stream.below(100_000) as u32;
         if drawn < tombstones {
-            return Fate::Tombstone;
+            return RecordKind::Tombstone;
         }
         if drawn < tombstones + malformed {
             self.malformed += 1;
-            return Fate::Malformed(Malformed::ALL[self.malformed % Malformed::ALL.len()]);
+            return RecordKind::Malformed(PayloadDefect::ALL[self.malformed % PayloadDefect::ALL.len()]);
         }
-        self.owed += u64::from(drawn < tombstones + malformed + late);
-        Fate::Good
+        self.pending_late += u64::from(drawn < tombstones + malformed + late);
+        RecordKind::Good
     }
 
     /// CreateTime of the next record, on a whole millisecond.
     fn created(&self) -> Timestamp {
-        let Parameters { start, span, events, .. } = &self.parameters;
+        let W1Parameters { start, span, events, .. } = &self.parameters;
         let passed = u128::from(self.expected.records) * span.0.max(0) as u128 / u128::from((*events).max(1));
         *start + Span::millis((passed / 1000) as i64)
     }
@@ -141,8 +141,8 @@ impl W1 {
     fn event_time(&mut self, partition: PartitionId, disordered: Timestamp) -> Timestamp {
         let newest = &mut self.newest[partition.0 as usize];
         let shifted = disordered - LATE_BY;
-        if self.owed > 0 && shifted < *newest - ALLOWED_LATENESS {
-            self.owed -= 1;
+        if self.pending_late > 0 && shifted < *newest - ALLOWED_LATENESS {
+            self.pending_late -= 1;
             self.expected.late += 1;
             return shifted;
         }
@@ -152,10 +152,10 @@ impl W1 {
     }
 }
 
-impl Iterator for W1 {
-    type Item = Produced;
+impl Iterator for W1Workload {
+    type Item = GeneratedRecord;
 
-    fn next(&mut self) -> Option<Produced> {
+    fn next(&mut self) -> Option<GeneratedRecord> {
         if self.expected.records >= self.parameters.events {
             return None;
         }
@@ -167,19 +167,19 @@ impl Iterator for W1 {
         let partition = PartitionId(partitioner::partition(&key, self.parameters.partitions));
         let fate = self.fate();
         self.expected.records += 1;
-        let mut event = Event::draw(&mut self.content_stream, user, disordered);
+        let mut event = PaymentEvent::draw(&mut self.content_stream, user, disordered);
         let payload = match fate {
-            Fate::Tombstone => {
+            RecordKind::Tombstone => {
                 self.expected.tombstones += 1;
                 None
             }
-            Fate::Good => {
+            RecordKind::Good => {
                 event.ts = self.event_time(partition, disordered);
                 Some(event.json(&key))
             }
-            Fate::Malformed(kind) => {
+            RecordKind::Malformed(kind) => {
                 self.expected.dead_lettered += 1;
-                if kind.is_found_by_the_view() {
+                if kind.is_rejected_by_view() {
                     self.expected.rejected += 1;
                     let newest = &mut self.newest[partition.0 as usize];
                     *newest = disordered.max(*newest);
@@ -187,12 +187,12 @@ impl Iterator for W1 {
                 Some(event.malformed(&key, kind))
             }
         };
-        Some(Produced { partition, key, log_timestamp: created, payload })
+        Some(GeneratedRecord { partition, key, log_timestamp: created, payload })
     }
 }
 
-impl Records for W1 {
-    fn expected(&self) -> Expected {
+impl RecordGenerator for W1Workload {
+    fn expected(&self) -> ExpectedCounts {
         self.expected
     }
 }

@@ -7,12 +7,12 @@ use crate::random::RandomStream;
 
 /// Ranks `0..n`; rank r has a weight of (r + 1)^-s.
 #[derive(Clone, Debug)]
-pub struct Zipf {
+pub struct ZipfSampler {
     /// Per slot: keep the slot below this share of 2^32, else take the other rank.
     slots: Vec<(u32, u32)>,
 }
 
-impl Zipf {
+impl ZipfSampler {
     /// A table of `n` ranks, at least one, where s is 0.8.
     pub(super) fn new(n: u32) -> Self {
         Self::of((1..=n.max(1)).map(weight).collect())
@@ -87,7 +87,7 @@ mod tests {
 
     #[test]
     fn ranks_are_drawn_by_their_weight() {
-        let zipf = Zipf::new(100);
+        let zipf = ZipfSampler::new(100);
         let mut random = RandomStream::new(1);
         let mut drawn = [0u32; 100];
         for _ in 0..200_000 {
@@ -100,6 +100,6 @@ mod tests {
             // Five standard deviations of a count.
             assert!((got - want).abs() < 5.0 * want.sqrt(), "rank {rank}: {got} of {want}");
         }
-        assert_eq!(Zipf::new(1).draw(&mut random), 0);
+        assert_eq!(ZipfSampler::new(1).draw(&mut random), 0);
     }
 }

@@ -25,7 +25,7 @@ use featuregrid_server::routing::{Asked, GridRead};
 use featuregrid_server::serve::Server;
 use featuregrid_server::telemetry::Stage;
 use featuregrid_simulations::random::RandomStream;
-use featuregrid_simulations::workload::w1::{Parameters, W1};
+use featuregrid_simulations::workload::w1::{W1Parameters, W1Workload};
 use serde_json::{Value, json};
 use tokio::task::spawn_blocking;
 
@@ -112,9 +112,9 @@ async fn catch_up(node: &Node) -> anyhow::Result<()> {
 /// Creates a log filled with W1 events.
 async fn log(folder: &Folder, events: u64, users: u32) -> anyhow::Result<EmbeddedLog> {
     let log = EmbeddedLog::open(&DataDir::open(folder.path())?.log(), 1)?;
-    let parameters = Parameters { users, start: now() - HISTORY, span: HISTORY, ..Parameters::new(7, events) };
+    let parameters = W1Parameters { users, start: now() - HISTORY, span: HISTORY, ..W1Parameters::new(7, events) };
     let filled = log.clone();
-    spawn_blocking(move || append(&filled, &mut W1::new(parameters))).await.context("appending panicked")??;
+    spawn_blocking(move || append(&filled, &mut W1Workload::new(parameters))).await.context("appending panicked")??;
     Ok(log)
 }
 
@@ -221,10 +221,16 @@ impl Large {
         node.stop().await;
         drop(own);
         let events = u64::from(plan.rate) * 60;
-        let parameters =
-            Parameters { users: plan.entities, start: now(), span: Span::seconds(60), ..Parameters::new(9, events) };
+        let parameters = W1Parameters {
+            users: plan.entities,
+            start: now(),
+            span: Span::seconds(60),
+            ..W1Parameters::new(9, events)
+        };
         let missed = log.clone();
-        spawn_blocking(move || append(&missed, &mut W1::new(parameters))).await.context("appending panicked")??;
+        spawn_blocking(move || append(&missed, &mut W1Workload::new(parameters)))
+            .await
+            .context("appending panicked")??;
         let begin = Instant::now();
         let (node, _folder) = start(plan, &log, "large", NEVER).await?;
         let started = begin.elapsed();

@@ -11,8 +11,8 @@ use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_server::history::{Draft, HistoryError};
-use featuregrid_simulations::workload::Produced;
-use featuregrid_simulations::workload::w1::{Parameters, W1};
+use featuregrid_simulations::workload::GeneratedRecord;
+use featuregrid_simulations::workload::w1::{W1Parameters, W1Workload};
 
 use super::cpu;
 
@@ -31,10 +31,11 @@ pub struct Kept {
 
 /// Decodes `events` records as a node does, then encodes the same records as history files.
 pub fn history(plan: &Arc<Plan>, events: u64) -> Result<Kept, HistoryError> {
-    let produced: Vec<Produced> = W1::new(Parameters { partitions: 1, ..Parameters::new(7, events) }).collect();
+    let produced: Vec<GeneratedRecord> =
+        W1Workload::new(W1Parameters { partitions: 1, ..W1Parameters::new(7, events) }).collect();
     let records = || {
         let numbered = (0..).zip(&produced);
-        numbered.map(|(offset, Produced { log_timestamp, payload, .. })| RawRecord {
+        numbered.map(|(offset, GeneratedRecord { log_timestamp, payload, .. })| RawRecord {
             offset,
             log_timestamp: *log_timestamp,
             admit: false,

@@ -17,7 +17,7 @@ use featuregrid_server::disk::{DataDir, Folder};
 use featuregrid_server::ingest::{Log, OpenLog};
 use featuregrid_server::node::{Node, Settings};
 use featuregrid_server::serve::Server;
-use featuregrid_simulations::workload::w1::{Parameters, W1};
+use featuregrid_simulations::workload::w1::{W1Parameters, W1Workload};
 pub use redis::Peer;
 use redis::Redis;
 use serde_json::{Value, json};
@@ -136,10 +136,10 @@ async fn measure(
 async fn fill(node: &Arc<Node>, events: u64) -> anyhow::Result<f64> {
     let now = clock::wall();
     let start = (now - HISTORY).floor(Span::millis(1));
-    let parameters = Parameters { users: USERS, start, span: HISTORY, ..Parameters::new(7, events) };
+    let parameters = W1Parameters { users: USERS, start, span: HISTORY, ..W1Parameters::new(7, events) };
     let log: Arc<dyn Log> = Arc::clone(&node.log);
     let begin = Instant::now();
-    let ends = spawn_blocking(move || append(&*log, &mut W1::new(parameters))).await.context("appending")??;
+    let ends = spawn_blocking(move || append(&*log, &mut W1Workload::new(parameters))).await.context("appending")??;
     node.catch_up(&ends, Instant::now() + VISIBLE_MAX).await?;
     Ok(events as f64 / begin.elapsed().as_secs_f64())
 }

@@ -20,7 +20,7 @@ use featuregrid_server::ingest::{Log, LogEvent};
 use featuregrid_server::node::Node;
 use featuregrid_server::node::status::Status;
 use featuregrid_server::routing::{Asked, GridRead};
-use featuregrid_simulations::workload::Expected;
+use featuregrid_simulations::workload::ExpectedCounts;
 use serde::Serialize;
 
 /// Keys read at once.
@@ -246,7 +246,7 @@ pub fn accounting(
     oracle: &mut ReferenceModel,
     node: &Node,
     v: &OffsetVector,
-    expected: Option<Expected>,
+    expected: Option<ExpectedCounts>,
 ) -> anyhow::Result<Result<(), String>> {
     let cut = oracle.state_at(node.plans.latest().index, v)?;
     let totals = cut.totals();

@@ -1,10 +1,10 @@
 //! The simulated workloads: their records, their definitions, and the features that demos show.
 
 use featuregrid_protocol::time::{Span, Timestamp};
-use featuregrid_simulations::workload::clicks::Clicks;
-use featuregrid_simulations::workload::sensors::Sensors;
-use featuregrid_simulations::workload::w1::{self, Parameters, W1};
-use featuregrid_simulations::workload::{Even, Records};
+use featuregrid_simulations::workload::clicks::ClickWorkload;
+use featuregrid_simulations::workload::sensors::SensorWorkload;
+use featuregrid_simulations::workload::w1::{self, W1Parameters, W1Workload};
+use featuregrid_simulations::workload::{EvenParameters, RecordGenerator};
 
 /// Few enough users that each has frequent events.
 const USERS: u32 = 1000;
@@ -139,45 +139,45 @@ impl Workload {
         }
     }
 
-    fn even(self, play: Play) -> Even {
+    fn even(self, play: Play) -> EvenParameters {
         let Play { seed, events, partitions, start, span, disorder } = play;
-        Even { seed, events, partitions, keys: self.keys(), start, span, disorder }
+        EvenParameters { seed, events, partitions, keys: self.keys(), start, span, disorder }
     }
 
     /// Generates records, none of them late or malformed.
     #[must_use]
-    pub fn records(self, play: Play) -> Box<dyn Records> {
+    pub fn records(self, play: Play) -> Box<dyn RecordGenerator> {
         let even = self.even(play);
         match self {
-            Self::Payments => Box::new(W1::new(Parameters { late: 0, malformed: 0, ..payments(&even) })),
-            Self::Sensors => Box::new(Sensors::new(even)),
-            Self::Clicks => Box::new(Clicks::new(even)),
+            Self::Payments => Box::new(W1Workload::new(W1Parameters { late: 0, malformed: 0, ..payments(&even) })),
+            Self::Sensors => Box::new(SensorWorkload::new(even)),
+            Self::Clicks => Box::new(ClickWorkload::new(even)),
         }
     }
 
     /// Generates records; payments include late and malformed ones, as in a real topic.
     #[must_use]
-    pub fn messy(self, play: Play) -> Box<dyn Records> {
+    pub fn messy(self, play: Play) -> Box<dyn RecordGenerator> {
         match self {
-            Self::Payments => Box::new(W1::new(payments(&self.even(play)))),
+            Self::Payments => Box::new(W1Workload::new(payments(&self.even(play)))),
             Self::Sensors | Self::Clicks => self.records(play),
         }
     }
 
     /// Generates the records of a verification run.
     #[must_use]
-    pub fn reference(self, seed: u64, events: u64) -> Box<dyn Records> {
-        let Parameters { partitions, start, span, disorder, .. } = Parameters::new(seed, events);
+    pub fn reference(self, seed: u64, events: u64) -> Box<dyn RecordGenerator> {
+        let W1Parameters { partitions, start, span, disorder, .. } = W1Parameters::new(seed, events);
         match self {
-            Self::Payments => Box::new(W1::new(Parameters::new(seed, events))),
+            Self::Payments => Box::new(W1Workload::new(W1Parameters::new(seed, events))),
             Self::Sensors | Self::Clicks => self.records(Play { seed, events, partitions, start, span, disorder }),
         }
     }
 }
 
-fn payments(even: &Even) -> Parameters {
-    let Even { seed, events, partitions, keys, start, span, disorder } = even.clone();
-    Parameters { partitions, users: keys, start, span, disorder, ..Parameters::new(seed, events) }
+fn payments(even: &EvenParameters) -> W1Parameters {
+    let EvenParameters { seed, events, partitions, keys, start, span, disorder } = even.clone();
+    W1Parameters { partitions, users: keys, start, span, disorder, ..W1Parameters::new(seed, events) }
 }
 
 #[cfg(test)]

@@ -21,7 +21,7 @@ use featuregrid_server::ingest::Log;
 use featuregrid_server::ingest::embedded::EmbeddedLog;
 use featuregrid_server::node::{Node, Settings};
 use featuregrid_server::serve::Server;
-use featuregrid_simulations::workload::w1::{Parameters, W1};
+use featuregrid_simulations::workload::w1::{W1Parameters, W1Workload};
 use tonic::transport::Channel;
 
 use super::catalogue::{definitions, features};
@@ -67,15 +67,15 @@ pub async fn verify(seed: u64, events: u64) -> anyhow::Result<Verified> {
     let folder = Folder::open(None)?;
     let data = Arc::new(DataDir::open(folder.path())?);
     let log: Arc<dyn Log> = Arc::new(EmbeddedLog::open(&data.log(), 1)?);
-    let parameters = Parameters {
+    let parameters = W1Parameters {
         users: USERS,
         start: START,
         span: SPAN,
         disorder: DISORDER,
         late: LATE,
-        ..Parameters::new(seed, events)
+        ..W1Parameters::new(seed, events)
     };
-    let mut records = W1::new(parameters);
+    let mut records = W1Workload::new(parameters);
     let mut verified = Verified::default();
     let mut present = BTreeMap::new();
     for part in 0..2 {

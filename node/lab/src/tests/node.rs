@@ -18,7 +18,7 @@ use featuregrid_server::node::status::status;
 use featuregrid_server::node::*;
 use featuregrid_server::routing::{Asked, GridRead, ReadError};
 use featuregrid_server::telemetry::Stage;
-use featuregrid_simulations::workload::w1::{DEFINITIONS, Parameters, W1};
+use featuregrid_simulations::workload::w1::{DEFINITIONS, W1Parameters, W1Workload};
 
 use crate::demo::verify;
 
@@ -35,20 +35,20 @@ mod history;
 struct World {
     data: Arc<DataDir>,
     log: EmbeddedLog,
-    records: W1,
+    records: W1Workload,
 }
 
 impl World {
     fn new(folder: &tempfile::TempDir) -> Self {
         let data = Arc::new(DataDir::open(folder.path()).unwrap());
         let log = EmbeddedLog::open(&data.log(), 1).unwrap();
-        let records = W1::new(Parameters { users: 500, ..Parameters::new(11, 30_000) });
+        let records = W1Workload::new(W1Parameters { users: 500, ..W1Parameters::new(11, 30_000) });
         Self { data, log, records }
     }
 
     fn append(&mut self, count: usize) {
         let records = self.records.by_ref().take(count);
-        let append = |record: featuregrid_simulations::workload::Produced| NewRecord {
+        let append = |record: featuregrid_simulations::workload::GeneratedRecord| NewRecord {
             admit: false,
             source: SourceId(0),
             key: Some(record.key),

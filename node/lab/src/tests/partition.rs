@@ -15,22 +15,25 @@ use featuregrid_protocol::time::Timestamp;
 use featuregrid_server::ingest::partition::*;
 use featuregrid_server::ingest::surroundings::Groups;
 use featuregrid_server::ingest::walk::Walk;
-use featuregrid_simulations::workload::Produced;
-use featuregrid_simulations::workload::w1::{Parameters, W1};
+use featuregrid_simulations::workload::GeneratedRecord;
+use featuregrid_simulations::workload::w1::{W1Parameters, W1Workload};
 use proptest::prelude::*;
 
 const PARTITION: PartitionId = PartitionId(0);
 const RECORDS: usize = 1_500;
 
-fn records() -> Vec<Produced> {
-    let of_partition = |record: &Produced| record.partition == PARTITION;
-    W1::new(Parameters { users: 60, ..Parameters::new(5, 20_000) }).filter(of_partition).take(RECORDS).collect()
+fn records() -> Vec<GeneratedRecord> {
+    let of_partition = |record: &GeneratedRecord| record.partition == PARTITION;
+    W1Workload::new(W1Parameters { users: 60, ..W1Parameters::new(5, 20_000) })
+        .filter(of_partition)
+        .take(RECORDS)
+        .collect()
 }
 
 /// Feeds the decoder with records up to `until`.
-fn read(walk: &mut Walk, records: &[Produced], until: Offset) {
+fn read(walk: &mut Walk, records: &[GeneratedRecord], until: Offset) {
     for offset in walk.next()..until {
-        let Produced { log_timestamp, payload, .. } = &records[offset as usize];
+        let GeneratedRecord { log_timestamp, payload, .. } = &records[offset as usize];
         let record = RawRecord { offset, log_timestamp: *log_timestamp, admit: false, payload: payload.as_deref() };
         walk.record(&record);
     }
@@ -38,7 +41,13 @@ fn read(walk: &mut Walk, records: &[Produced], until: Offset) {
 }
 
 /// Advances a node's decoder to `until`, if it has one.
-fn read_on(feed: &mut PartitionFeed, now: Timestamp, records: &[Produced], until: Offset, wants: &mut Vec<Want>) {
+fn read_on(
+    feed: &mut PartitionFeed,
+    now: Timestamp,
+    records: &[GeneratedRecord],
+    until: Offset,
+    wants: &mut Vec<Want>,
+) {
     if let Some(walk) = feed.walk() {
         read(walk, records, until);
     }
@@ -131,7 +140,7 @@ impl Holder {
     }
 
     /// Performs the pending actions and returns the messages for other nodes.
-    fn perform(&mut self, now: Timestamp, records: &[Produced]) -> Vec<(NodeId, FeedMessage)> {
+    fn perform(&mut self, now: Timestamp, records: &[GeneratedRecord]) -> Vec<(NodeId, FeedMessage)> {
         let mut said = Vec::new();
         let mut wants = VecDeque::from(std::mem::take(&mut self.wants));
         while let Some(want) = wants.pop_front() {
@@ -163,7 +172,7 @@ impl Holder {
 
 /// Nodes 1, 2, ... that hold everything, and a log that grows by three records a turn.
 struct Nodes {
-    records: Vec<Produced>,
+    records: Vec<GeneratedRecord>,
     holders: Vec<Holder>,
     turn: i64,
     end: Offset,

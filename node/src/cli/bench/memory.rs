@@ -5,7 +5,7 @@ use featuregrid_lab::bench::memory::{Memory, memory};
 use featuregrid_lab::bench::{plan, round, six};
 use featuregrid_protocol::time::Span;
 use featuregrid_simulations::random::RandomStream;
-use featuregrid_simulations::workload::zipf::Zipf;
+use featuregrid_simulations::workload::zipf::ZipfSampler;
 use serde_json::{Value, json};
 
 use super::print;
@@ -94,7 +94,7 @@ fn of_w1(&Arguments { keys, events, span, .. }: &Arguments) -> anyhow::Result<Va
 }
 
 fn of_six_windows(&Arguments { keys, events, span, .. }: &Arguments, exponent: f64) -> anyhow::Result<Value> {
-    let zipf = Zipf::with_exponent(u32::try_from(keys).unwrap_or(u32::MAX), exponent);
+    let zipf = ZipfSampler::with_exponent(u32::try_from(keys).unwrap_or(u32::MAX), exponent);
     let mut cases = Vec::new();
     let mut measure = |case: &str, features: &[&str], limit: usize| -> anyhow::Result<Memory> {
         let mut random = RandomStream::new(2);

@@ -21,7 +21,7 @@ use featuregrid_protocol::position::OffsetVector;
 use featuregrid_server::disk::DataDir;
 use featuregrid_server::ingest::Log;
 use featuregrid_server::serve::Server;
-use featuregrid_simulations::workload::Records;
+use featuregrid_simulations::workload::RecordGenerator;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 use tokio::time::interval;
@@ -96,10 +96,10 @@ fn add_deaths(report: &mut Value, schedule: &Schedule, told: &Told) {
 /// Appends records while kills are pending, and returns the remaining records.
 async fn play(
     log: Arc<dyn Log>,
-    mut records: Box<dyn Records>,
+    mut records: Box<dyn RecordGenerator>,
     bulk: u64,
     open: Arc<AtomicUsize>,
-) -> anyhow::Result<Box<dyn Records>> {
+) -> anyhow::Result<Box<dyn RecordGenerator>> {
     let mut steps = interval(STEP);
     loop {
         steps.tick().await;
@@ -115,9 +115,9 @@ async fn play(
 /// Appends the next `count` records. Returns the new end offsets of the affected partitions and the remaining records.
 async fn append_some(
     log: Arc<dyn Log>,
-    mut records: Box<dyn Records>,
+    mut records: Box<dyn RecordGenerator>,
     count: u64,
-) -> anyhow::Result<(OffsetVector, Box<dyn Records>)> {
+) -> anyhow::Result<(OffsetVector, Box<dyn RecordGenerator>)> {
     let appending = tokio::task::spawn_blocking(move || {
         let ends = append(&*log, &mut records.by_ref().take(count as usize))?;
         anyhow::Ok((ends, records))

@@ -15,7 +15,7 @@ use featuregrid_server::clock;
 use featuregrid_server::node::Node;
 use featuregrid_server::node::status::{Status, ViewStatus, status};
 use featuregrid_server::routing::{Asked, GridRead};
-use featuregrid_simulations::workload::{Expected, Records};
+use featuregrid_simulations::workload::{ExpectedCounts, RecordGenerator};
 use serde_json::{Map, Value, json};
 
 use super::{Arguments, READ_MAX, Stage, start};
@@ -55,13 +55,13 @@ pub(super) struct Verified {
     pub(super) comparison: verify::Comparison,
     state: Status,
     accounting: Result<(), String>,
-    expected: Expected,
+    expected: ExpectedCounts,
     freshness: Vec<Duration>,
 }
 
 impl Verified {
     /// Appends what is left of the records one by one, and compares everything.
-    pub(super) async fn of(node: &Node, mut records: Box<dyn Records>) -> anyhow::Result<Self> {
+    pub(super) async fn of(node: &Node, mut records: Box<dyn RecordGenerator>) -> anyhow::Result<Self> {
         let freshness = append_one_by_one(node, &mut *records).await?;
         let expected = records.expected();
         let v = node.log_ends()?;
@@ -122,7 +122,7 @@ pub(super) fn percentile(sorted: &[Duration], percent: usize) -> Option<f64> {
 }
 
 /// Appends the remaining records one by one. Returns the sorted times until each was visible to a read.
-async fn append_one_by_one(node: &Node, records: &mut dyn Records) -> anyhow::Result<Vec<Duration>> {
+async fn append_one_by_one(node: &Node, records: &mut dyn RecordGenerator) -> anyhow::Result<Vec<Duration>> {
     let mut took = Vec::new();
     for record in records {
         let mut bytes = Vec::new();

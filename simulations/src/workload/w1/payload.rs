@@ -3,7 +3,7 @@
 use featuregrid_protocol::time::{Span, Timestamp};
 
 use crate::random::RandomStream;
-use crate::workload::text::{hex, instant, number};
+use crate::workload::text::{hex, number, timestamp};
 
 const KINDS: [&str; 10] =
     ["purchase", "view", "purchase", "view", "cart", "view", "purchase", "view", "view", "refund"];
@@ -17,7 +17,7 @@ const BYTES: usize = 384;
 const FUTURE: Span = Span::seconds(3600);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Malformed {
+pub(super) enum PayloadDefect {
     /// The payload ends in the middle.
     Truncated,
     NoTimestamp,
@@ -33,7 +33,7 @@ pub(super) enum Malformed {
     NullKey,
 }
 
-impl Malformed {
+impl PayloadDefect {
     pub(super) const ALL: [Self; 8] = [
         Self::Truncated,
         Self::NoTimestamp,
@@ -46,7 +46,7 @@ impl Malformed {
     ];
 
     /// Whether the record passes the source-level checks and is rejected only by a view.
-    pub(super) fn is_found_by_the_view(self) -> bool {
+    pub(super) fn is_rejected_by_view(self) -> bool {
         matches!(self, Self::AmountIsBool | Self::AmountIsWords | Self::NullKey)
     }
 }
@@ -59,7 +59,7 @@ pub(super) fn user(user: u32) -> Vec<u8> {
     text
 }
 
-pub(super) struct Event {
+pub(super) struct PaymentEvent {
     /// Event time, on a whole millisecond.
     pub(super) ts: Timestamp,
     user: u32,
@@ -69,7 +69,7 @@ pub(super) struct Event {
     cents: u64,
 }
 
-impl Event {
+impl PaymentEvent {
     pub(super) fn draw(random: &mut RandomStream, user: u32, ts: Timestamp) -> Self {
         // Squared, so that small amounts are common: 0.01 to 1000.00.
         let root = random.below(100_000);
@@ -85,40 +85,40 @@ impl Event {
         out
     }
 
-    pub(super) fn malformed(&self, key: &[u8], kind: Malformed) -> Vec<u8> {
+    pub(super) fn malformed(&self, key: &[u8], kind: PayloadDefect) -> Vec<u8> {
         let mut out = Vec::with_capacity(BYTES);
         match kind {
-            Malformed::Truncated => {
+            PayloadDefect::Truncated => {
                 out = self.json(key);
                 out.truncate(out.len() / 2 + (self.parts >> 60) as usize);
             }
-            Malformed::NotAnObject => {
+            PayloadDefect::NotAnObject => {
                 out.push(b'[');
                 out.extend_from_slice(&self.json(key));
                 out.push(b']');
             }
-            Malformed::NoTimestamp => {
+            PayloadDefect::NoTimestamp => {
                 self.metadata(&mut out, None);
                 self.payload(&mut out, Some(key), |out| self.amount(out));
                 self.context(&mut out);
             }
-            Malformed::UnreadableTimestamp => {
+            PayloadDefect::UnreadableTimestamp => {
                 out.extend_from_slice(br#"{"metadata":{"timestamp":"yesterday at noon"},"#);
                 self.payload(&mut out, Some(key), |out| self.amount(out));
                 self.context(&mut out);
             }
-            Malformed::Future => {
+            PayloadDefect::Future => {
                 self.metadata(&mut out, Some(self.ts + FUTURE));
                 self.payload(&mut out, Some(key), |out| self.amount(out));
                 self.context(&mut out);
             }
-            Malformed::AmountIsBool | Malformed::AmountIsWords => {
-                let words: &[u8] = if kind == Malformed::AmountIsBool { b"true" } else { b"\"twelve\"" };
+            PayloadDefect::AmountIsBool | PayloadDefect::AmountIsWords => {
+                let words: &[u8] = if kind == PayloadDefect::AmountIsBool { b"true" } else { b"\"twelve\"" };
                 self.metadata(&mut out, Some(self.ts));
                 self.payload(&mut out, Some(key), |out| out.extend_from_slice(words));
                 self.context(&mut out);
             }
-            Malformed::NullKey => {
+            PayloadDefect::NullKey => {
                 self.metadata(&mut out, Some(self.ts));
                 self.payload(&mut out, None, |out| self.amount(out));
                 self.context(&mut out);
@@ -132,7 +132,7 @@ impl Event {
         hex(out, self.id);
         if let Some(ts) = ts {
             out.extend_from_slice(br#"","timestamp":""#);
-            instant(out, ts);
+            timestamp(out, ts);
         }
         out.extend_from_slice(br#"","source":""#);
         out.extend_from_slice(SOURCES[self.part(0, SOURCES.len())].as_bytes());
@@ -196,7 +196,7 @@ mod tests {
 
     #[test]
     fn amounts_have_two_digits() {
-        let mut event = Event::draw(&mut RandomStream::new(1), 7, Timestamp(0));
+        let mut event = PaymentEvent::draw(&mut RandomStream::new(1), 7, Timestamp(0));
         (event.cents, event.parts) = (1205, 0);
         let text = String::from_utf8(event.json(b"u7")).unwrap();
         assert!(text.contains(r#""event_type":"purchase","properties":{"amount":12.05,"#), "{text}");

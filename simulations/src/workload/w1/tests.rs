@@ -14,8 +14,8 @@ fn plan() -> Plan {
     definition::compile(DEFINITIONS, "fraud.yaml", None, ControlIndex(0)).unwrap()
 }
 
-fn check(parameters: Parameters) -> Expected {
-    let mut workload = W1::new(parameters);
+fn check(parameters: W1Parameters) -> ExpectedCounts {
+    let mut workload = W1Workload::new(parameters);
     let mut oracle = ReferenceModel::new();
     let plan = plan();
     let view = plan.views[0].id;
@@ -23,7 +23,7 @@ fn check(parameters: Parameters) -> Expected {
     let mut next: BTreeMap<PartitionId, Offset> = BTreeMap::new();
     for produced in workload.by_ref() {
         let offset = next.entry(produced.partition).or_default();
-        let Produced { log_timestamp, payload, .. } = produced;
+        let GeneratedRecord { log_timestamp, payload, .. } = produced;
         let record = ReferenceRecord { offset: *offset, log_timestamp, admit: false, payload };
         oracle.push(produced.partition, record).unwrap();
         *offset += 1;
@@ -31,7 +31,7 @@ fn check(parameters: Parameters) -> Expected {
     let totals = oracle.state_at(ControlIndex(0), &OffsetVector(next)).unwrap().totals();
     let view = totals.views.get(&view).copied().unwrap_or_default();
     let expected = workload.expected();
-    let judged = Expected {
+    let judged = ExpectedCounts {
         records: totals.records,
         late: totals.late,
         dead_lettered: totals.dead_lettered,
@@ -47,7 +47,7 @@ fn check(parameters: Parameters) -> Expected {
 
 #[test]
 fn expected_counts_match_reference() {
-    let expected = check(Parameters::new(7, 100_000));
+    let expected = check(W1Parameters::new(7, 100_000));
     assert_eq!(expected.records, 100_000);
     assert!((900..1100).contains(&expected.late), "{expected:?}");
     assert!((60..140).contains(&expected.dead_lettered), "{expected:?}");
@@ -57,12 +57,12 @@ fn expected_counts_match_reference() {
 #[test]
 fn expected_counts_hold_for_extreme_parameters() {
     // Minutes between the records of a partition: a late one waits until its partition allows it.
-    check(Parameters { late: 20_000, ..Parameters::new(1, 2_000) });
-    check(Parameters { users: 1, span: Span::seconds(30 * 86_400), ..Parameters::new(2, 20_000) });
-    let odd = Parameters { partitions: 1, malformed: 30_000, tombstones: 30_000, ..Parameters::new(3, 5_000) };
+    check(W1Parameters { late: 20_000, ..W1Parameters::new(1, 2_000) });
+    check(W1Parameters { users: 1, span: Span::seconds(30 * 86_400), ..W1Parameters::new(2, 20_000) });
+    let odd = W1Parameters { partitions: 1, malformed: 30_000, tombstones: 30_000, ..W1Parameters::new(3, 5_000) };
     let expected = check(odd);
     assert!(expected.tombstones > 1_000 && expected.rejected > 300, "{expected:?}");
-    assert_eq!(check(Parameters::new(4, 0)), Expected::default());
+    assert_eq!(check(W1Parameters::new(4, 0)), ExpectedCounts::default());
 }
 
 #[test]
@@ -70,25 +70,25 @@ fn definitions_match_workload_constants() {
     let plan = plan();
     assert_eq!(plan.views.iter().map(|view| view.features.len()).collect::<Vec<_>>(), [30]);
     assert_eq!(plan.sources[0].allowed_lateness, ALLOWED_LATENESS);
-    assert!(LATE_BY > ALLOWED_LATENESS + Parameters::new(0, 0).disorder);
+    assert!(LATE_BY > ALLOWED_LATENESS + W1Parameters::new(0, 0).disorder);
 }
 
 #[test]
 fn equal_parameters_make_equal_records() {
-    let records = |seed| W1::new(Parameters::new(seed, 1_000)).collect::<Vec<_>>();
+    let records = |seed| W1Workload::new(W1Parameters::new(seed, 1_000)).collect::<Vec<_>>();
     assert_eq!(records(5), records(5));
     assert_ne!(records(5), records(6));
 }
 
 #[test]
 fn records_are_of_the_declared_size_and_spread() {
-    let records: Vec<Produced> = W1::new(Parameters::new(7, 20_000)).collect();
+    let records: Vec<GeneratedRecord> = W1Workload::new(W1Parameters::new(7, 20_000)).collect();
     let bytes: usize = records.iter().filter_map(|record| record.payload.as_ref()).map(Vec::len).sum();
     let mean = bytes / records.len();
     assert!((290..330).contains(&mean), "{mean} bytes");
     let first = records.first().unwrap().log_timestamp;
     let last = records.last().unwrap().log_timestamp;
-    assert_eq!(first, Parameters::new(7, 1).start);
+    assert_eq!(first, W1Parameters::new(7, 1).start);
     assert!(last - first > Span::seconds(48 * 3600 - 60) && last - first < Span::seconds(48 * 3600));
     for partition in 0..4 {
         let share = records.iter().filter(|record| record.partition == PartitionId(partition)).count();

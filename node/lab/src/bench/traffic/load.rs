@@ -9,7 +9,7 @@ use anyhow::{Context, anyhow};
 use featuregrid_protocol::time::Span;
 use featuregrid_server::clock;
 use featuregrid_server::ingest::Log;
-use featuregrid_simulations::workload::w1::{Parameters, W1};
+use featuregrid_simulations::workload::w1::{W1Parameters, W1Workload};
 
 use super::now;
 use crate::demo::{APPEND_RECORDS, append};
@@ -52,8 +52,8 @@ impl Drop for Load {
 
 fn run(log: &dyn Log, (rate, users): (f64, u32), stop: &AtomicBool) -> anyhow::Result<f64> {
     let span = Span((EVENTS as f64 / rate * 1e6) as i64);
-    let parameters = Parameters { users, start: now(), span, ..Parameters::new(8, EVENTS) };
-    let mut events = W1::new(parameters).peekable();
+    let parameters = W1Parameters { users, start: now(), span, ..W1Parameters::new(8, EVENTS) };
+    let mut events = W1Workload::new(parameters).peekable();
     let begin = Instant::now();
     let mut appended = 0_u64;
     while !stop.load(Ordering::Relaxed) {

@@ -7,8 +7,8 @@ use featuregrid_protocol::key;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::Timestamp;
 
-use super::message::{Read, ReadAnswer};
-use super::{EPOCH, Event, Power, World};
+use super::message::{SimRead, SimReadReply};
+use super::{EPOCH, MachineState, SimEvent, SimWorld};
 use crate::environment::heap::SimMicros;
 use crate::invariants::ObservedFact;
 use crate::plan::WorkloadPlan;
@@ -16,14 +16,14 @@ use crate::random::RandomStream;
 
 /// Clients, each with the token it saw last.
 #[derive(Debug)]
-pub struct Clients {
+pub struct SimClients {
     random: RandomStream,
     workload: WorkloadPlan,
     tokens: Vec<OffsetVector>,
     reads: u64,
 }
 
-impl Clients {
+impl SimClients {
     /// A handful of clients that have read nothing yet.
     #[must_use]
     pub fn new(random: RandomStream, workload: WorkloadPlan) -> Self {
@@ -31,7 +31,7 @@ impl Clients {
     }
 
     /// The next read, and the node it goes to.
-    fn next(&mut self, now: SimMicros, nodes: &[NodeId]) -> Option<(NodeId, Read)> {
+    fn next(&mut self, now: SimMicros, nodes: &[NodeId]) -> Option<(NodeId, SimRead)> {
         let to = *self.random.pick(nodes)?;
         self.reads += 1;
         let (view, part) = match self.random.below(10) {
@@ -53,7 +53,7 @@ impl Clients {
         };
         let client = self.reads as usize % self.tokens.len();
         let at_least = if self.random.chance(400) { self.tokens[client].clone() } else { OffsetVector::default() };
-        Some((to, Read { id: self.reads, view: view.to_owned(), key: bytes, as_of, at_least }))
+        Some((to, SimRead { id: self.reads, view: view.to_owned(), key: bytes, as_of, at_least }))
     }
 
     fn user(&mut self) -> u64 {
@@ -68,43 +68,43 @@ impl Clients {
     }
 }
 
-impl World<'_, '_> {
+impl SimWorld<'_, '_> {
     pub(super) fn client_read(&mut self) {
         let now = self.heap.now();
-        let on = |machine: &super::Machine| matches!(machine.power, Power::On);
+        let on = |machine: &super::Machine| matches!(machine.state, MachineState::On);
         let nodes: Vec<NodeId> =
             (0..).map(NodeId).zip(&self.machines).filter(|(_, machine)| on(machine)).map(|(node, _)| node).collect();
         if let Some((to, read)) = self.clients.next(now, &nodes) {
-            self.with_node(to, |node, around| node.on_read(around, to, read, 0));
+            self.with_node(to, |node, context| node.on_read(context, to, read, 0));
         }
         let pause = self.clients.pause();
-        self.heap.push(now + pause, Event::Read);
+        self.heap.push(now + pause, SimEvent::Read);
     }
 
     /// Records the token of a reply and checks the reply.
-    pub(super) fn judge_read(&mut self, answer: &ReadAnswer) {
+    pub(super) fn on_read_answer(&mut self, answer: &SimReadReply) {
         let client = answer.read.id as usize % self.clients.tokens.len();
         self.clients.tokens[client].raise(&answer.v);
-        self.watch.report.reads += 1;
+        self.observer.report.reads += 1;
         self.compare(answer);
     }
 
     /// Compares a reply with the reference implementation.
-    pub(super) fn compare(&mut self, answer: &ReadAnswer) {
+    pub(super) fn compare(&mut self, answer: &SimReadReply) {
         let now = self.heap.now();
-        let ReadAnswer { read, node, v, reading } = answer;
-        let want = match self.judge.read(reading.index, v, &read.view, &read.key, read.as_of) {
+        let SimReadReply { read, node, v, reading } = answer;
+        let want = match self.reference.read(reading.index, v, &read.view, &read.key, read.as_of) {
             Ok(want) => want,
             Err(error) => {
                 let reason = format!("answered under {}, but {error}", reading.index);
-                self.watch.observe(now, &ObservedFact::Halted { node: *node, reason: &reason });
+                self.observer.observe(now, &ObservedFact::Halted { node: *node, reason: &reason });
                 return;
             }
         };
-        let plan = self.judge.plan(reading.index);
+        let plan = self.reference.plan(reading.index);
         let view = plan.and_then(|plan| plan.views.iter().find(|view| view.name == read.view));
         let features: Vec<String> = view.iter().flat_map(|view| view.results()).map(str::to_owned).collect();
-        self.watch.note(now, node.node.0, "read", read.id, || format!("{} {:?} {v:?}", read.view, reading.readings));
+        self.observer.note(now, node.node.0, "read", read.id, || format!("{} {:?} {v:?}", read.view, reading.readings));
         let fact = ObservedFact::Read {
             node: *node,
             view: &read.view,
@@ -116,6 +116,6 @@ impl World<'_, '_> {
             want: &want,
             features: &features,
         };
-        self.watch.observe(now, &fact);
+        self.observer.observe(now, &fact);
     }
 }

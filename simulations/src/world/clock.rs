@@ -7,13 +7,13 @@ use super::EPOCH;
 use crate::environment::heap::SimMicros;
 
 #[derive(Clone, Copy, Debug)]
-pub struct Clock {
+pub struct SimClock {
     ppm: i64,
     since: SimMicros,
     local: SimMicros,
 }
 
-impl Clock {
+impl SimClock {
     /// A clock that was started at an arbitrary value.
     #[must_use]
     pub fn new(start: SimMicros, ppm: i32) -> Self {
@@ -53,7 +53,7 @@ mod tests {
 
     #[test]
     fn rate_change_keeps_monotonic_clock_continuous() {
-        let mut clock = Clock::new(100, 50_000);
+        let mut clock = SimClock::new(100, 50_000);
         assert_eq!(clock.monotonic(1_000_000), MonotonicTime(100 + 1_050_000));
         clock.set_rate(1_000_000, -50_000);
         assert_eq!(clock.monotonic(1_000_000), MonotonicTime(100 + 1_050_000));

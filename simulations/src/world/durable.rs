@@ -11,27 +11,27 @@ use featuregrid_protocol::node_record::NodeRecord;
 use featuregrid_protocol::position::{OffsetVector, offsets};
 use featuregrid_protocol::range::RangeId;
 
-use super::World;
+use super::SimWorld;
 use crate::invariants::ObservedFact;
 
 #[derive(Debug, Default)]
-pub(super) struct Durable {
+pub(super) struct DurabilityTracker {
     manifests: BTreeMap<RangeId, Manifest>,
     records: BTreeMap<Incarnation, NodeRecord>,
     /// The durable offsets last reported to the invariants.
-    shown: BTreeMap<RangeId, OffsetVector>,
+    reported: BTreeMap<RangeId, OffsetVector>,
     /// Manifests that were sent and have not arrived.
     in_flight: BTreeMap<RequestId, (PutCondition, Manifest)>,
 }
 
-impl Durable {
+impl DurabilityTracker {
     /// The manifest of a range, as it was written.
     pub(super) fn manifest(&self, range: RangeId) -> Option<&Manifest> {
         self.manifests.get(&range)
     }
 
     /// The manifest of a range, advanced by its owner's lease record.
-    pub(super) fn stands(&self, range: RangeId) -> Option<Manifest> {
+    pub(super) fn effective_manifest(&self, range: RangeId) -> Option<Manifest> {
         let mut manifest = self.manifests.get(&range)?.clone();
         let record = manifest.owner.and_then(|owner| self.records.get(&owner));
         record.into_iter().for_each(|record| record.raise(&mut manifest));
@@ -40,7 +40,7 @@ impl Durable {
 
     /// The durable offsets of a range.
     pub(super) fn v(&self, range: RangeId) -> OffsetVector {
-        self.shown.get(&range).cloned().unwrap_or_default()
+        self.reported.get(&range).cloned().unwrap_or_default()
     }
 
     /// Records a written manifest and returns the previous one.
@@ -49,8 +49,8 @@ impl Durable {
     }
 
     /// Records a written lease and returns the ranges whose offsets may have changed.
-    pub(super) fn write_record(&mut self, life: Incarnation, record: NodeRecord) -> Vec<RangeId> {
-        let before = self.records.insert(life, record.clone()).unwrap_or_default();
+    pub(super) fn write_record(&mut self, incarnation: Incarnation, record: NodeRecord) -> Vec<RangeId> {
+        let before = self.records.insert(incarnation, record.clone()).unwrap_or_default();
         if before == record {
             return Vec::new();
         }
@@ -61,7 +61,7 @@ impl Durable {
     }
 
     /// Tracks a write that was sent and will reach the store.
-    pub(super) fn leaves(&mut self, request: &StoreRequest) {
+    pub(super) fn on_sent(&mut self, request: &StoreRequest) {
         if let StoreRequest::Put { id, key: ObjectKey::Manifest(_), body, condition } = request
             && let Ok(manifest) = codec::decode::<Manifest>(body)
         {
@@ -69,27 +69,27 @@ impl Durable {
         }
     }
 
-    pub(super) fn arrives(&mut self, request: &StoreRequest) {
+    pub(super) fn on_arrived(&mut self, request: &StoreRequest) {
         self.in_flight.remove(&request.id());
     }
 
     /// The current manifest, and those in flight whose condition matches the current version.
-    pub(super) fn live_or_in_flight(&self, range: RangeId, standing: Option<&ObjectEtag>) -> Vec<&Manifest> {
+    pub(super) fn live_or_in_flight(&self, range: RangeId, current: Option<&ObjectEtag>) -> Vec<&Manifest> {
         let may_land = |condition: &PutCondition| match condition {
-            PutCondition::Absent => standing.is_none(),
-            PutCondition::Matches(etag) => standing == Some(etag),
+            PutCondition::Absent => current.is_none(),
+            PutCondition::Matches(etag) => current == Some(etag),
         };
         let in_flight = self.in_flight.values().filter(|(condition, _)| may_land(condition)).map(|(_, next)| next);
         self.manifests.get(&range).into_iter().chain(in_flight.filter(|next| next.range == range)).collect()
     }
 }
 
-impl World<'_, '_> {
+impl SimWorld<'_, '_> {
     /// Reports the durable offsets of a range to the invariants.
-    pub(super) fn show_durable(&mut self, range: RangeId) {
-        let Some(stands) = self.durable.stands(range) else { return };
-        let after = offsets(&stands.positions);
-        let before = self.durable.shown.insert(range, after.clone()).unwrap_or_default();
-        self.watch.observe(self.heap.now(), &ObservedFact::Durable { range, before: &before, after: &after });
+    pub(super) fn report_durable(&mut self, range: RangeId) {
+        let Some(effective_manifest) = self.durable.effective_manifest(range) else { return };
+        let after = offsets(&effective_manifest.positions);
+        let before = self.durable.reported.insert(range, after.clone()).unwrap_or_default();
+        self.observer.observe(self.heap.now(), &ObservedFact::Durable { range, before: &before, after: &after });
     }
 }

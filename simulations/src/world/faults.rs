@@ -4,7 +4,7 @@ use featuregrid_protocol::ids::{Incarnation, NodeId, PartitionId};
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::range::RangeId;
 
-use super::{Event, Power, TEXTS, World};
+use super::{MachineState, SimEvent, SimWorld, TEXTS};
 use crate::environment::heap::SimMicros;
 use crate::environment::net::{LinkCut, NetFaultRates};
 use crate::environment::store::StoreFaultRates;
@@ -12,23 +12,23 @@ use crate::invariants::ObservedFact;
 use crate::plan::SimFaultKind;
 
 /// How long a log with short retention keeps records below the durable offsets.
-const FORGET_AFTER: SimMicros = 1_000_000;
+const RETENTION_DELAY: SimMicros = 1_000_000;
 
-impl World<'_, '_> {
+impl SimWorld<'_, '_> {
     pub(super) fn begin_fault(&mut self, at: usize) {
         let now = self.heap.now();
         let kind = &self.plan.faults[at].kind;
-        *self.watch.report.faults.entry(kind.name()).or_default() += 1;
-        self.watch.note(now, 0, "fault", at as u64, || format!("{kind:?}"));
+        *self.observer.report.faults.entry(kind.name()).or_default() += 1;
+        self.observer.note(now, 0, "fault", at as u64, || format!("{kind:?}"));
         let mut ends = None;
         match kind {
             SimFaultKind::Crash { node, for_ms } => self.crash(NodeId(*node), i64::from(*for_ms) * 1_000),
             SimFaultKind::Suspend { node, for_ms } => {
-                self.stand_still(NodeId(*node), Power::Suspended);
+                self.pause(NodeId(*node), MachineState::Suspended);
                 ends = Some(for_ms);
             }
             SimFaultKind::Freeze { node, for_ms } => {
-                self.stand_still(NodeId(*node), Power::Frozen);
+                self.pause(NodeId(*node), MachineState::Frozen);
                 ends = Some(for_ms);
             }
             SimFaultKind::ClockRate { node, ppm } => {
@@ -51,12 +51,12 @@ impl World<'_, '_> {
             SimFaultKind::StoreCut { node, for_ms } => {
                 self.store.cut_off(NodeId(*node), true);
                 if let Some(machine) = self.machines.get_mut(*node as usize) {
-                    machine.still += i64::from(*for_ms) * 1_000;
+                    machine.paused += i64::from(*for_ms) * 1_000;
                 }
                 ends = Some(for_ms);
             }
             SimFaultKind::Store { weather, for_ms } => {
-                self.set_store_weather(*weather);
+                self.set_store_faults(*weather);
                 ends = Some(for_ms);
             }
             SimFaultKind::Write { rule, for_ms } => {
@@ -67,7 +67,7 @@ impl World<'_, '_> {
             SimFaultKind::Move { range, to } => {
                 let ranges = RangeId::split_evenly(self.plan.cluster.ranges);
                 if let Some(range) = ranges.get(*range as usize) {
-                    self.wishes.ranges.insert(*range, NodeId(*to));
+                    self.overrides.ranges.insert(*range, NodeId(*to));
                 }
             }
             SimFaultKind::Join { node } => self.start(NodeId(*node)),
@@ -78,12 +78,12 @@ impl World<'_, '_> {
             }
             SimFaultKind::LeaderChange { partition } => self.log.change_leader(PartitionId(*partition)),
             SimFaultKind::Retention => {
-                self.forgettable = self.least_durable();
-                self.forget();
+                self.deletable = self.least_durable();
+                self.truncate_log();
             }
             SimFaultKind::ShortRetention { for_ms } => {
-                self.forgetful_until = now + i64::from(*for_ms) * 1_000;
-                self.heap.push(now, Event::Forget);
+                self.short_retention_until = now + i64::from(*for_ms) * 1_000;
+                self.heap.push(now, SimEvent::Retention);
             }
             SimFaultKind::FetchStall { node, partition, for_ms } => {
                 if let Some(machine) = self.machines.get_mut(*node as usize) {
@@ -92,12 +92,12 @@ impl World<'_, '_> {
                 ends = Some(for_ms);
             }
             SimFaultKind::ReaderTo { partition, node } => {
-                self.wishes.readers.insert(PartitionId(*partition), NodeId(*node));
+                self.overrides.readers.insert(PartitionId(*partition), NodeId(*node));
             }
             SimFaultKind::Quiet { for_ms } => self.quiet_until = now + i64::from(*for_ms) * 1_000,
         }
         if let Some(for_ms) = ends {
-            self.heap.push(now + i64::from(*for_ms) * 1_000, Event::FaultEnd(at));
+            self.heap.push(now + i64::from(*for_ms) * 1_000, SimEvent::FaultEnd(at));
         }
     }
 
@@ -110,7 +110,7 @@ impl World<'_, '_> {
             SimFaultKind::Suspend { node, .. } | SimFaultKind::Freeze { node, .. } => self.wake(NodeId(*node)),
             SimFaultKind::Net { .. } => self.net.set_fault_rates(NetFaultRates::default()),
             SimFaultKind::Cut { from, to, .. } => self.net.reconnect(LinkCut { from: NodeId(*from), to: NodeId(*to) }),
-            SimFaultKind::Store { .. } => self.set_store_weather(StoreFaultRates::default()),
+            SimFaultKind::Store { .. } => self.set_store_faults(StoreFaultRates::default()),
             SimFaultKind::Message { .. } => self.net.remove_rule(at),
             SimFaultKind::Write { .. } => self.store.remove_rule(at),
             SimFaultKind::StoreCut { node, .. } => self.store.cut_off(NodeId(*node), false),
@@ -127,46 +127,46 @@ impl World<'_, '_> {
     pub(super) fn crash(&mut self, node: NodeId, for_us: SimMicros) {
         let now = self.heap.now();
         let Some(machine) = self.machines.get_mut(node.0 as usize) else { return };
-        if machine.power == Power::Off {
+        if machine.state == MachineState::Off {
             return;
         }
-        machine.power = Power::Off;
+        machine.state = MachineState::Off;
         machine.node = None;
-        machine.asleep.clear();
-        if let Some(since) = machine.still_since.take() {
-            machine.still += now - since;
+        machine.deferred.clear();
+        if let Some(since) = machine.paused_since.take() {
+            machine.paused += now - since;
         }
-        self.watch.note(now, node.0, "crash", 0, String::new);
-        self.heap.push(now + for_us, Event::Start { node });
+        self.observer.note(now, node.0, "crash", 0, String::new);
+        self.heap.push(now + for_us, SimEvent::Start { node });
     }
 
-    fn stand_still(&mut self, node: NodeId, power: Power) {
+    fn pause(&mut self, node: NodeId, power: MachineState) {
         let now = self.heap.now();
         if let Some(machine) = self.machines.get_mut(node.0 as usize)
-            && machine.power == Power::On
+            && machine.state == MachineState::On
         {
-            machine.power = power;
-            machine.still_since = Some(now);
+            machine.state = power;
+            machine.paused_since = Some(now);
         }
     }
 
     fn wake(&mut self, node: NodeId) {
         let now = self.heap.now();
         let Some(machine) = self.machines.get_mut(node.0 as usize) else { return };
-        if !matches!(machine.power, Power::Frozen | Power::Suspended) {
+        if !matches!(machine.state, MachineState::Frozen | MachineState::Suspended) {
             return;
         }
-        machine.power = Power::On;
-        if let Some(since) = machine.still_since.take() {
-            machine.still += now - since;
+        machine.state = MachineState::On;
+        if let Some(since) = machine.paused_since.take() {
+            machine.paused += now - since;
         }
-        self.watch.mark("wakes");
-        for event in std::mem::take(&mut machine.asleep) {
+        self.observer.mark("wakes");
+        for event in std::mem::take(&mut machine.deferred) {
             self.heap.push(now, event);
         }
     }
 
-    fn set_store_weather(&mut self, weather: StoreFaultRates) {
+    fn set_store_faults(&mut self, weather: StoreFaultRates) {
         let now = self.heap.now();
         match (self.store.fault_rates().outage, weather.outage) {
             (false, true) => self.outage_since = Some(now),
@@ -183,7 +183,7 @@ impl World<'_, '_> {
         let order = (0..count).map(|step| (node.0 as usize + step) % count);
         for at in order {
             let machine = &mut self.machines[at];
-            if machine.power == Power::On
+            if machine.state == MachineState::On
                 && let Some(node) = &mut machine.node
             {
                 node.apply(text);
@@ -200,19 +200,19 @@ impl World<'_, '_> {
         OffsetVector(self.log.partitions().keys().map(|partition| (*partition, least(*partition))).collect())
     }
 
-    fn forget(&mut self) {
-        for (partition, earliest) in &self.forgettable.0 {
+    fn truncate_log(&mut self) {
+        for (partition, earliest) in &self.deletable.0 {
             self.log.retain_from(*partition, *earliest);
         }
     }
 
     /// Deletes the records that were durable one interval ago. A node that restored then has started to read by now.
-    pub(super) fn forget_in_time(&mut self) {
+    pub(super) fn run_retention(&mut self) {
         let now = self.heap.now();
-        self.forget();
-        self.forgettable = self.least_durable();
-        if now < self.forgetful_until {
-            self.heap.push(now + FORGET_AFTER, Event::Forget);
+        self.truncate_log();
+        self.deletable = self.least_durable();
+        if now < self.short_retention_until {
+            self.heap.push(now + RETENTION_DELAY, SimEvent::Retention);
         }
     }
 
@@ -220,26 +220,26 @@ impl World<'_, '_> {
     pub(super) fn heal(&mut self) {
         self.healed = true;
         self.net.heal();
-        self.set_store_weather(StoreFaultRates::default());
+        self.set_store_faults(StoreFaultRates::default());
         self.store.heal();
-        self.wishes.readers.clear();
+        self.overrides.readers.clear();
         for node in (0..self.machines.len() as u32).map(NodeId) {
             self.machines[node.0 as usize].stalled.clear();
             self.wake(node);
             let ran = self.machines[node.0 as usize].process > 0;
-            if ran && self.machines[node.0 as usize].power == Power::Off {
+            if ran && self.machines[node.0 as usize].state == MachineState::Off {
                 self.start(node);
             }
         }
         let now = self.heap.now();
-        self.watch.note(now, 0, "healed", 0, String::new);
+        self.observer.note(now, 0, "healed", 0, String::new);
     }
 
     /// Runs after the last fault until the cluster has recovered or the plan's time limit is reached.
-    pub(super) fn live(&mut self, since: SimMicros) {
+    pub(super) fn await_recovery(&mut self, since: SimMicros) {
         let until = since + i64::from(self.plan.liveness_ms) * 1_000;
         let mut missing = Vec::new();
-        while !self.watch.is_over() && self.heap.now() < until {
+        while !self.observer.has_violation() && self.heap.now() < until {
             let next = self.heap.now() + 500_000;
             self.run_until(next);
             missing = self.missing();
@@ -249,22 +249,22 @@ impl World<'_, '_> {
         }
         let now = self.heap.now();
         if missing.is_empty() {
-            self.look_at_everything();
+            self.inspect_all();
         }
-        self.watch.observe(now, &ObservedFact::End { missing: &missing });
+        self.observer.observe(now, &ObservedFact::End { missing: &missing });
     }
 
     /// The unmet liveness conditions.
     fn missing(&self) -> Vec<String> {
         let mut missing = Vec::new();
-        let newest = self.judge.latest().map(|plan| plan.index);
+        let newest = self.reference.latest().map(|plan| plan.index);
         let now = self.heap.now();
         for range in RangeId::split_evenly(self.plan.cluster.ranges) {
             let owner: Option<Incarnation> = self.durable.manifest(range).and_then(|manifest| manifest.owner);
             let active = owner.is_some_and(|owner| {
                 let machine = &self.machines[owner.node.0 as usize];
                 let mono = machine.clock.monotonic(now);
-                machine.node.as_ref().is_some_and(|node| node.me == owner && node.steward.may_have_effects(mono, range))
+                machine.node.as_ref().is_some_and(|node| node.me == owner && node.engine.may_have_effects(mono, range))
             });
             if !active {
                 missing.push(format!("{range} has no active owner, its manifest names {owner:?}"));

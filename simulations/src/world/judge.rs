@@ -10,29 +10,29 @@ use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::{OffsetVector, PartitionCounters};
 use featuregrid_protocol::range::RangeId;
 
-use super::log::LogRecord;
+use super::log::SimLogRecord;
 
 #[derive(Debug, Default)]
-pub struct Judge {
-    oracle: ReferenceModel,
+pub struct ReferenceAdapter {
+    reference: ReferenceModel,
     plans: BTreeMap<ControlIndex, Arc<Plan>>,
 }
 
 /// Expected counters per partition and applied rows per view, for a range at one control index and offset vector.
-pub type RangeTruth = (BTreeMap<PartitionId, PartitionCounters>, Vec<(Arc<str>, u64)>);
+pub type ExpectedRangeCounts = (BTreeMap<PartitionId, PartitionCounters>, Vec<(Arc<str>, u64)>);
 
-impl Judge {
+impl ReferenceAdapter {
     /// Records an appended log record.
-    pub fn record(&mut self, partition: PartitionId, record: &LogRecord) -> Result<(), ReferenceError> {
+    pub fn record(&mut self, partition: PartitionId, record: &SimLogRecord) -> Result<(), ReferenceError> {
         let payload = record.payload.as_ref().map(|payload| payload.to_vec());
-        let LogRecord { offset, timestamp: log_timestamp, admit, .. } = *record;
-        self.oracle.push(partition, ReferenceRecord { offset, log_timestamp, admit, payload })
+        let SimLogRecord { offset, timestamp: log_timestamp, admit, .. } = *record;
+        self.reference.push(partition, ReferenceRecord { offset, log_timestamp, admit, payload })
     }
 
     /// An entry came into force.
     pub fn activate(&mut self, at: OffsetVector, plan: Arc<Plan>) {
         self.plans.insert(plan.index, Arc::clone(&plan));
-        self.oracle.activate(plan.index, at, plan);
+        self.reference.activate(plan.index, at, plan);
     }
 
     /// The newest plan in force.
@@ -56,7 +56,7 @@ impl Judge {
         key: &[u8],
         as_of: ReferenceAsOf,
     ) -> Result<ReferenceAnswer, ReferenceError> {
-        self.oracle.state_at(index, v)?.read(view, key, as_of)
+        self.reference.state_at(index, v)?.read(view, key, as_of)
     }
 
     /// The expected counters and applied rows of a range.
@@ -65,8 +65,8 @@ impl Judge {
         index: ControlIndex,
         v: &OffsetVector,
         range: RangeId,
-    ) -> Result<RangeTruth, ReferenceError> {
-        let cut = self.oracle.state_at(index, v)?;
+    ) -> Result<ExpectedRangeCounts, ReferenceError> {
+        let cut = self.reference.state_at(index, v)?;
         let mut rows = Vec::new();
         for view in &cut.plan().views {
             let count = cut.rows(&view.name, |key| range.contains(KeyHash::of(key)))?;

@@ -18,11 +18,11 @@ pub const TEXTS: &[&str] = &[
 
 /// Plans by text, index and the plan before.
 #[derive(Debug, Default)]
-pub struct Library {
+pub struct SimPlanCache {
     plans: BTreeMap<(u64, ControlIndex, Option<ControlIndex>), Arc<Plan>>,
 }
 
-impl Library {
+impl SimPlanCache {
     /// Compiles a text as entry `index` after `previous`.
     pub fn plan(&mut self, text: &str, previous: Option<&Plan>, index: ControlIndex) -> Result<Arc<Plan>, String> {
         let key = (xxh3_64(text.as_bytes()), index, previous.map(|plan| plan.index));
@@ -40,7 +40,7 @@ mod tests {
 
     #[test]
     fn every_text_compiles_after_every_other() {
-        let mut library = Library::default();
+        let mut library = SimPlanCache::default();
         for before in TEXTS {
             let first = library.plan(before, None, ControlIndex(0)).unwrap();
             for after in TEXTS {

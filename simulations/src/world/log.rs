@@ -7,7 +7,7 @@ use featuregrid_protocol::ids::{LeaderEpoch, Offset, PartitionId, TopicId};
 use featuregrid_protocol::time::Timestamp;
 
 #[derive(Clone, Debug)]
-pub struct LogRecord {
+pub struct SimLogRecord {
     /// Its offset; the next record's is larger by one or more.
     pub offset: Offset,
     /// CreateTime.
@@ -19,11 +19,11 @@ pub struct LogRecord {
 }
 
 #[derive(Clone, Debug)]
-pub enum Fetched<'a> {
+pub enum SimFetchResult<'a> {
     /// Records from the requested offset on.
     Records {
         /// In order of offset.
-        records: &'a [LogRecord],
+        records: &'a [SimLogRecord],
         /// Where the next fetch begins.
         next: Offset,
         /// The leader that answered.
@@ -39,8 +39,8 @@ pub enum Fetched<'a> {
 }
 
 #[derive(Clone, Debug, Default)]
-pub struct Partition {
-    records: Vec<LogRecord>,
+pub struct SimPartition {
+    records: Vec<SimLogRecord>,
     /// Records before this index were deleted by retention.
     dropped: usize,
     earliest: Offset,
@@ -48,7 +48,7 @@ pub struct Partition {
     leader_epoch: LeaderEpoch,
 }
 
-impl Partition {
+impl SimPartition {
     /// First offset that can still be read.
     #[must_use]
     pub fn earliest(&self) -> Offset {
@@ -63,7 +63,7 @@ impl Partition {
 
     /// All records ever appended, including deleted ones; the input of the reference implementation.
     #[must_use]
-    pub fn history(&self) -> &[LogRecord] {
+    pub fn history(&self) -> &[SimLogRecord] {
         &self.records
     }
 }
@@ -72,14 +72,14 @@ impl Partition {
 #[derive(Clone, Debug, Default)]
 pub struct SimLog {
     topic: TopicId,
-    partitions: BTreeMap<PartitionId, Partition>,
+    partitions: BTreeMap<PartitionId, SimPartition>,
 }
 
 impl SimLog {
     /// A topic with `partitions` empty partitions.
     #[must_use]
     pub fn new(topic: TopicId, partitions: u32) -> Self {
-        Self { topic, partitions: (0..partitions).map(|p| (PartitionId(p), Partition::default())).collect() }
+        Self { topic, partitions: (0..partitions).map(|p| (PartitionId(p), SimPartition::default())).collect() }
     }
 
     #[must_use]
@@ -88,14 +88,14 @@ impl SimLog {
     }
 
     #[must_use]
-    pub fn partitions(&self) -> &BTreeMap<PartitionId, Partition> {
+    pub fn partitions(&self) -> &BTreeMap<PartitionId, SimPartition> {
         &self.partitions
     }
 
     /// Adds an empty partition.
     pub fn add_partition(&mut self) -> PartitionId {
         let partition = PartitionId(self.partitions.len() as u32);
-        self.partitions.insert(partition, Partition::default());
+        self.partitions.insert(partition, SimPartition::default());
         partition
     }
 
@@ -109,7 +109,7 @@ impl SimLog {
     ) -> Option<Offset> {
         let log = self.partitions.get_mut(&partition)?;
         let offset = log.next + hole;
-        log.records.push(LogRecord { offset, timestamp, admit: false, payload });
+        log.records.push(SimLogRecord { offset, timestamp, admit: false, payload });
         log.next = offset + 1;
         Some(offset)
     }
@@ -138,21 +138,21 @@ impl SimLog {
 
     /// Up to `max` records at or after `from`.
     #[must_use]
-    pub fn fetch(&self, partition: PartitionId, from: Offset, max: usize) -> Fetched<'_> {
-        let Some(log) = self.partitions.get(&partition) else { return Fetched::Unknown };
+    pub fn fetch(&self, partition: PartitionId, from: Offset, max: usize) -> SimFetchResult<'_> {
+        let Some(log) = self.partitions.get(&partition) else { return SimFetchResult::Unknown };
         if from < log.earliest {
-            return Fetched::OutOfRange { earliest: log.earliest };
+            return SimFetchResult::OutOfRange { earliest: log.earliest };
         }
-        let kept = &log.records[log.dropped..];
-        let first = kept.partition_point(|record| record.offset < from);
-        let records = &kept[first..kept.len().min(first + max)];
-        let all = first + records.len() == kept.len();
+        let retained = &log.records[log.dropped..];
+        let first = retained.partition_point(|record| record.offset < from);
+        let records = &retained[first..retained.len().min(first + max)];
+        let all = first + records.len() == retained.len();
         let next = match records.last() {
             _ if all => log.next.max(from),
             Some(last) => last.offset + 1,
             None => from,
         };
-        Fetched::Records { records, next, leader_epoch: log.leader_epoch }
+        SimFetchResult::Records { records, next, leader_epoch: log.leader_epoch }
     }
 }
 
@@ -169,11 +169,11 @@ mod tests {
             log.append(P, hole, Timestamp(0), None);
         }
         log.append_marker(P);
-        let Fetched::Records { records, next, .. } = log.fetch(P, 1, 1) else { panic!("records") };
+        let SimFetchResult::Records { records, next, .. } = log.fetch(P, 1, 1) else { panic!("records") };
         assert_eq!((records[0].offset, next), (3, 4));
-        let Fetched::Records { records, next, .. } = log.fetch(P, next, 10) else { panic!("records") };
+        let SimFetchResult::Records { records, next, .. } = log.fetch(P, next, 10) else { panic!("records") };
         assert_eq!((records[0].offset, next), (4, 6));
         log.retain_from(P, 4);
-        assert!(matches!(log.fetch(P, 3, 1), Fetched::OutOfRange { earliest: 4 }));
+        assert!(matches!(log.fetch(P, 3, 1), SimFetchResult::OutOfRange { earliest: 4 }));
     }
 }

@@ -14,49 +14,49 @@ use featuregrid_protocol::snapshot::SnapshotPage;
 use featuregrid_protocol::time::Timestamp;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::message::{Read, ReadAnswer};
-use super::{EPOCH, Event, Power, World};
+use super::message::{SimRead, SimReadReply};
+use super::{EPOCH, MachineState, SimEvent, SimWorld};
 use crate::environment::heap::SimMicros;
 use crate::invariants::ObservedFact;
 
-const LOOK_EVERY: SimMicros = 350_000;
+const INSPECT_INTERVAL: SimMicros = 350_000;
 
-impl World<'_, '_> {
+impl SimWorld<'_, '_> {
     /// Inspects a random replica and schedules the next inspection.
-    pub(super) fn look(&mut self) {
+    pub(super) fn inspect_random(&mut self) {
         let now = self.heap.now();
         let node = NodeId(self.random.below(self.machines.len() as u64) as u32);
         let pick = self.random.next();
         let machine = &self.machines[node.0 as usize];
-        if machine.power == Power::On
+        if machine.state == MachineState::On
             && let Some(host) = &machine.node
             && host.is_running()
         {
             let ranges: Vec<RangeId> = host.shard.iter().flat_map(Shard::ranges).collect();
             if !ranges.is_empty() {
-                self.look_at(node, ranges[(pick % ranges.len() as u64) as usize], 3);
+                self.inspect(node, ranges[(pick % ranges.len() as u64) as usize], 3);
             }
         }
-        self.heap.push(now + LOOK_EVERY, Event::Look);
+        self.heap.push(now + INSPECT_INTERVAL, SimEvent::Inspect);
     }
 
-    pub(super) fn look_at_everything(&mut self) {
+    pub(super) fn inspect_all(&mut self) {
         for node in (0..self.machines.len() as u32).map(NodeId) {
             let host = self.machines[node.0 as usize].node.as_ref();
             let ranges: Vec<RangeId> =
                 host.into_iter().flat_map(|host| host.shard.iter()).flat_map(Shard::ranges).collect();
             for range in ranges {
-                self.look_at(node, range, 40);
+                self.inspect(node, range, 40);
             }
         }
     }
 
     /// Checks a replica's state and reads some of its keys.
-    fn look_at(&mut self, node: NodeId, range: RangeId, keys: usize) {
+    fn inspect(&mut self, node: NodeId, range: RangeId, keys: usize) {
         let Some(host) = self.machines[node.0 as usize].node.as_mut() else { return };
         let me = host.me;
         let Some(snapshot) = host.shard.as_mut().and_then(|shard| shard.snapshot(range)) else { return };
-        self.show_state(me, &snapshot);
+        self.report_state(me, &snapshot);
         let wall = Timestamp(EPOCH.0 + self.heap.now());
         let first = self.random.next();
         let pages = snapshot.pages.len();
@@ -70,12 +70,12 @@ impl World<'_, '_> {
     /// Reads a key directly from the shard and checks the result.
     fn probe(&mut self, node: NodeId, snapshot: &RangeSnapshot, page: &SnapshotPage, at: Timestamp) {
         let Some(host) = self.machines[node.0 as usize].node.as_mut() else { return };
-        let plan = self.judge.plan(snapshot.head.index);
+        let plan = self.reference.plan(snapshot.head.index);
         let view = plan.and_then(|plan| plan.views.iter().position(|view| view.id == page.view));
         let (Some(plan), Some(view)) = (plan, view) else { return };
         let Some(shard) = &mut host.shard else { return };
         let Some(reading) = shard.read(view, &page.key, window::AsOf::At(at)) else { return };
-        let read = Read {
+        let read = SimRead {
             id: 0,
             view: plan.views[view].name.clone(),
             key: page.key.clone(),
@@ -83,28 +83,30 @@ impl World<'_, '_> {
             at_least: OffsetVector::default(),
         };
         let v = position::offsets(&snapshot.head.positions);
-        let answer = ReadAnswer { read, node: host.me, v, reading };
-        self.watch.mark("probes");
+        let answer = SimReadReply { read, node: host.me, v, reading };
+        self.observer.mark("probes");
         self.compare(&answer);
     }
 
-    fn show_state(&mut self, node: Incarnation, snapshot: &RangeSnapshot) {
+    fn report_state(&mut self, node: Incarnation, snapshot: &RangeSnapshot) {
         let now = self.heap.now();
         let v = position::offsets(&snapshot.head.positions);
-        let Ok((accounting, truth)) = self.judge.range(snapshot.head.index, &v, snapshot.head.range) else { return };
-        let plan = self.judge.plan(snapshot.head.index);
+        let Ok((accounting, expected)) = self.reference.range(snapshot.head.index, &v, snapshot.head.range) else {
+            return;
+        };
+        let plan = self.reference.plan(snapshot.head.index);
         let id =
             |name: &str| plan.and_then(|plan| plan.views.iter().find(|view| view.name == name)).map(|view| view.id);
-        let rows: Vec<(String, u64, u64)> = truth
+        let rows: Vec<(String, u64, u64)> = expected
             .iter()
             .map(|(name, rows)| {
-                let here = id(name).and_then(|id| snapshot.head.rows.get(&id)).map_or(0, |rows| rows.applied);
-                (name.to_string(), here, *rows)
+                let actual = id(name).and_then(|id| snapshot.head.rows.get(&id)).map_or(0, |rows| rows.applied);
+                (name.to_string(), actual, *rows)
             })
             .collect();
         let hash = xxh3_64(&snapshot.encode().unwrap_or_default());
-        self.watch.mark("states_compared");
-        self.watch
+        self.observer.mark("states_compared");
+        self.observer
             .note(now, node.node.0, "state", hash, || format!("{} {} {v:?}", snapshot.head.range, snapshot.head.index));
         let fact = ObservedFact::State {
             node,
@@ -115,11 +117,11 @@ impl World<'_, '_> {
             accounting: &accounting,
             rows: &rows,
         };
-        self.watch.observe(now, &fact);
+        self.observer.observe(now, &fact);
     }
 
     /// Reports the page digest of a restored range. Takes no snapshot, because the node's own scan must be the first.
-    pub(super) fn look_at_recovered(&mut self, node: NodeId, range: RangeId, version: Nonce) {
+    pub(super) fn inspect_recovered(&mut self, node: NodeId, range: RangeId, version: Nonce) {
         let Some(host) = self.machines[node.0 as usize].node.as_mut() else { return };
         let me = host.me;
         let Some(shard) = &mut host.shard else { return };
@@ -130,11 +132,12 @@ impl World<'_, '_> {
         let mut pages = DigestBuilder::default();
         plan.views.iter().for_each(|view| shard.visit(view.id, range, &mut |page| pages.add(page)));
         let state = pages.finish().sha256;
-        self.watch.observe(self.heap.now(), &ObservedFact::Recovered { node: me, range, version, index, v: &v, state });
+        self.observer
+            .observe(self.heap.now(), &ObservedFact::Recovered { node: me, range, version, index, v: &v, state });
     }
 
     /// Restores a manifest into an empty shard and checks the state.
-    pub(super) fn look_at_manifest(&mut self, manifest: &Manifest) {
+    pub(super) fn inspect_manifest(&mut self, manifest: &Manifest) {
         let now = self.heap.now();
         if manifest.parts.is_empty() {
             return;
@@ -144,9 +147,9 @@ impl World<'_, '_> {
             Ok(snapshot) => Ok((snapshot.head.index, &snapshot.head.positions)),
             Err(why) => Err(why.as_str()),
         };
-        self.watch.observe(now, &ObservedFact::Restored { manifest, state });
+        self.observer.observe(now, &ObservedFact::Restored { manifest, state });
         if let Ok(snapshot) = &restored {
-            self.show_state(manifest.owner.unwrap_or_default(), snapshot);
+            self.report_state(manifest.owner.unwrap_or_default(), snapshot);
         }
     }
 
@@ -157,9 +160,9 @@ impl World<'_, '_> {
             object.map(|object| Arc::clone(&object.bytes)).ok_or_else(|| format!("part {name} is missing"))
         };
         let parts = manifest.parts.iter().map(|named| part(&named.name)).collect::<Result<Vec<_>, String>>()?;
-        let plan = self.judge.plan(manifest.index).ok_or_else(|| format!("{} is not active", manifest.index))?;
+        let plan = self.reference.plan(manifest.index).ok_or_else(|| format!("{} is not active", manifest.index))?;
         let mut shard = Shard::new(Arc::clone(plan));
-        snapshot::rebuild(&mut shard, manifest, &parts, |index| self.judge.plan(index).cloned())
+        snapshot::rebuild(&mut shard, manifest, &parts, |index| self.reference.plan(index).cloned())
             .map_err(|error| error.to_string())?;
         shard.snapshot(range).ok_or_else(|| "it holds another range".to_owned())
     }

@@ -12,9 +12,9 @@ use featuregrid_protocol::range::RangeId;
 use crate::environment::net::MessageClass;
 
 #[derive(Clone, Debug)]
-pub enum Message {
+pub enum SimMessage {
     /// Protocols B and C, addressed to one incarnation.
-    Steward { from: Incarnation, to: Incarnation, message: ownership::OwnershipMessage },
+    Ownership { from: Incarnation, to: Incarnation, message: ownership::OwnershipMessage },
     /// Protocol A, to the node's reader of the partition.
     ToReader(ToReader),
     /// Protocol A, addressed to one incarnation.
@@ -22,9 +22,9 @@ pub enum Message {
     /// Liveness signal and ownership hint.
     Heartbeat { from: Incarnation, owned: Vec<(RangeId, Epoch)> },
     /// A forwarded read.
-    Read { from: NodeId, read: Read },
+    Read { from: NodeId, read: SimRead },
     /// The reply to a forwarded read.
-    Answer { answer: ReadAnswer },
+    Answer { answer: SimReadReply },
     /// Asks a second reader to cross-check a position.
     AskSecondReader {
         from: NodeId,
@@ -35,15 +35,15 @@ pub enum Message {
         frame_to: Offset,
     },
     /// The result of a cross-check.
-    SecondReader { partition: PartitionId, opinion: CrossCheck },
+    SecondReader { partition: PartitionId, cross_check: CrossCheck },
 }
 
-impl Message {
+impl SimMessage {
     /// The class that network rules match on.
     #[must_use]
     pub fn class(&self) -> MessageClass {
         match self {
-            Self::Steward { message, .. } => match message {
+            Self::Ownership { message, .. } => match message {
                 ownership::OwnershipMessage::PollControlLog { .. } | ownership::OwnershipMessage::Report { .. } => {
                     MessageClass::Report
                 }
@@ -62,7 +62,7 @@ impl Message {
 }
 
 #[derive(Clone, Debug)]
-pub struct Read {
+pub struct SimRead {
     pub id: u64,
     pub view: String,
     /// Canonical key bytes.
@@ -73,8 +73,8 @@ pub struct Read {
 }
 
 #[derive(Clone, Debug)]
-pub struct ReadAnswer {
-    pub read: Read,
+pub struct SimReadReply {
+    pub read: SimRead,
     pub node: Incarnation,
     /// The token of the state that was read.
     pub v: OffsetVector,

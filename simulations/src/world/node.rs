@@ -13,7 +13,7 @@ mod walk;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use copies::Copy;
+use copies::SimReplica;
 use featuregrid_actors::feed::receiver::FeedReceiver;
 use featuregrid_actors::ownership::ProgressSource;
 use featuregrid_actors::ownership::control::ActivationHistory;
@@ -26,13 +26,13 @@ use featuregrid_protocol::ids::{ControlIndex, Epoch, Incarnation, NodeId, Nonce,
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::time::{Span, Timestamp};
-use peers::Peers;
-use reading::Reading;
-use reads::Waiting;
+use peers::SimPeers;
+use reading::SimPartitionReader;
+use reads::SimWaitingRead;
 
-use super::library::Library;
+use super::library::SimPlanCache;
 use super::log::SimLog;
-use super::message::{Message, ReadAnswer};
+use super::message::{SimMessage, SimReadReply};
 use crate::environment::heap::SimMicros;
 use crate::plan::ClusterPlan;
 use crate::random::RandomStream;
@@ -42,7 +42,7 @@ const GARBAGE: GarbageSettings = GarbageSettings { every: Span::millis(900), age
 
 /// Operator requests, visible to all nodes.
 #[derive(Clone, Debug, Default)]
-pub struct Wishes {
+pub struct PlacementOverrides {
     /// Targets of pending range moves.
     pub ranges: BTreeMap<RangeId, NodeId>,
     /// Readers that override placement.
@@ -50,7 +50,7 @@ pub struct Wishes {
 }
 
 /// The environment passed to a node with every call.
-pub struct Around<'a> {
+pub struct SimNodeContext<'a> {
     /// The world's time, for the trace only.
     pub now: SimMicros,
     /// The node's monotonic clock.
@@ -61,24 +61,24 @@ pub struct Around<'a> {
     pub wall: Timestamp,
     pub log: &'a SimLog,
     /// Compiled definitions.
-    pub library: &'a mut Library,
+    pub plan_cache: &'a mut SimPlanCache,
     pub cluster: &'a ClusterPlan,
-    pub wishes: &'a Wishes,
+    pub overrides: &'a PlacementOverrides,
     /// Partitions whose log this node cannot reach.
     pub stalled: &'a BTreeSet<PartitionId>,
     /// Collects the node's actions.
-    pub acts: &'a mut Vec<Act>,
+    pub actions: &'a mut Vec<SimAction>,
 }
 
 /// An action that a node requests, or an event that it reports.
 #[derive(Clone, Debug)]
-pub enum Act {
-    Send(NodeId, Message),
+pub enum SimAction {
+    Send(NodeId, SimMessage),
     Store(StoreRequest),
     /// An output happened.
     Output(RangeId, Epoch),
     /// A decision was applied.
-    Obeyed(ControlIndex, ControlDecision),
+    DecisionApplied(ControlIndex, ControlDecision),
     /// A hold ended that began at this time.
     Held(ControlIndex, SimMicros),
     /// A range was restored from this version of its manifest.
@@ -88,7 +88,7 @@ pub enum Act {
     /// Adds to a coverage counter.
     Mark(&'static str, u64),
     /// A read was answered.
-    Answer(Box<ReadAnswer>),
+    Answer(Box<SimReadReply>),
     /// Name, length and bound of a queue.
     Queue(&'static str, usize, usize),
     /// A trace line. Its kind and the length of its text are part of the trace hash.
@@ -98,52 +98,52 @@ pub enum Act {
 }
 
 /// A node's process: everything in it is lost in a crash.
-pub struct Node {
+pub struct SimNode {
     pub id: NodeId,
     /// The current or most recent incarnation.
     pub me: Incarnation,
     random: RandomStream,
     /// Protocols B and C.
-    pub steward: OwnershipEngine,
+    pub engine: OwnershipEngine,
     genesis: ControlChange,
     /// The activations known; `None` before genesis was read.
     pub history: Option<ActivationHistory>,
     pub shard: Option<Shard>,
     /// Protocol A, receiving side.
     pub receivers: BTreeMap<PartitionId, FeedReceiver>,
-    readings: BTreeMap<PartitionId, Reading>,
-    copies: BTreeMap<RangeId, Copy>,
+    readers: BTreeMap<PartitionId, SimPartitionReader>,
+    replicas: BTreeMap<RangeId, SimReplica>,
     /// When the offsets of idle ranges are next advanced.
     record_due: MonotonicTime,
-    peers: Peers,
+    peers: SimPeers,
     running: bool,
     held: Option<(ControlIndex, SimMicros)>,
     /// Definitions waiting to be proposed.
-    wanted: VecDeque<String>,
-    waiting: VecDeque<Waiting>,
+    pending_definitions: VecDeque<String>,
+    waiting: VecDeque<SimWaitingRead>,
 }
 
-impl Node {
+impl SimNode {
     /// A process that begins with empty memory.
     #[must_use]
     pub fn new(id: NodeId, mut random: RandomStream, genesis: ControlChange, cluster: &ClusterPlan) -> Self {
-        let steward = OwnershipEngine::new(id, random.next(), Some(genesis.clone())).with_garbage_settings(GARBAGE);
+        let engine = OwnershipEngine::new(id, random.next(), Some(genesis.clone())).with_garbage_settings(GARBAGE);
         Self {
             id,
             me: Incarnation { node: id, boot: 0 },
             random,
-            steward,
+            engine,
             genesis,
             history: None,
             shard: None,
             receivers: BTreeMap::new(),
-            readings: BTreeMap::new(),
-            copies: BTreeMap::new(),
+            readers: BTreeMap::new(),
+            replicas: BTreeMap::new(),
             record_due: MonotonicTime::MIN,
-            peers: Peers::new(id, cluster),
+            peers: SimPeers::new(id, cluster),
             running: false,
             held: None,
-            wanted: VecDeque::new(),
+            pending_definitions: VecDeque::new(),
             waiting: VecDeque::new(),
         }
     }
@@ -156,88 +156,92 @@ impl Node {
 
     /// Queues definitions to be proposed by this node.
     pub fn apply(&mut self, definitions: String) {
-        self.wanted.push_back(definitions);
+        self.pending_definitions.push_back(definitions);
     }
 
-    pub fn on_store(&mut self, around: &mut Around<'_>, reply: &StoreReply) {
-        let effects = self.steward.reply(around.mono, reply);
-        self.perform(around, effects);
+    pub fn on_store(&mut self, context: &mut SimNodeContext<'_>, reply: &StoreReply) {
+        let effects = self.engine.reply(context.mono, reply);
+        self.perform(context, effects);
     }
 
-    pub fn on_message(&mut self, around: &mut Around<'_>, message: Message) {
+    pub fn on_message(&mut self, context: &mut SimNodeContext<'_>, message: SimMessage) {
         match message {
-            Message::Steward { from, to, message } => {
-                if Some(to) == self.steward.incarnation() {
-                    let effects = self.steward.receive(around.mono, from, &message);
-                    self.perform(around, effects);
+            SimMessage::Ownership { from, to, message } => {
+                if Some(to) == self.engine.incarnation() {
+                    let effects = self.engine.receive(context.mono, from, &message);
+                    self.perform(context, effects);
                 }
             }
-            Message::ToReader(message) => self.on_to_reader(around, message),
-            Message::ToReceiver { to, message } => self.on_to_receiver(around, to, &message),
-            Message::Heartbeat { from, owned } => self.peers.heard(around.mono, from, owned),
-            Message::Read { from, read } => self.on_read(around, from, read, 1),
-            Message::Answer { answer } => around.acts.push(Act::Answer(Box::new(answer))),
-            Message::AskSecondReader { from, partition, at, .. } => self.on_ask_second(around, from, partition, &at),
-            Message::SecondReader { partition, opinion } => self.on_second(around, partition, &opinion),
+            SimMessage::ToReader(message) => self.on_to_reader(context, message),
+            SimMessage::ToReceiver { to, message } => self.on_to_receiver(context, to, &message),
+            SimMessage::Heartbeat { from, owned } => self.peers.heard(context.mono, from, owned),
+            SimMessage::Read { from, read } => self.on_read(context, from, read, 1),
+            SimMessage::Answer { answer } => context.actions.push(SimAction::Answer(Box::new(answer))),
+            SimMessage::AskSecondReader { from, partition, at, .. } => {
+                self.on_cross_check_request(context, from, partition, &at)
+            }
+            SimMessage::SecondReader { partition, cross_check } => {
+                self.on_cross_check(context, partition, &cross_check)
+            }
         }
     }
 
     /// One tick: advances timers, reads the log and runs periodic tasks.
-    pub fn on_turn(&mut self, around: &mut Around<'_>) {
+    pub fn on_tick(&mut self, context: &mut SimNodeContext<'_>) {
         for progress in [ProgressSource::Reader, ProgressSource::Fold, ProgressSource::Disk] {
-            self.steward.report_progress(progress);
+            self.engine.report_progress(progress);
         }
-        let effects = self.steward.tick(around.mono);
-        self.perform(around, effects);
-        if self.steward.lease_loss().is_some() {
-            self.begin_again(around);
+        let effects = self.engine.tick(context.mono);
+        self.perform(context, effects);
+        if self.engine.lease_loss().is_some() {
+            self.start_new_incarnation(context);
         }
-        self.turn_feed(around);
+        self.tick_feed(context);
         if self.running {
-            self.look_after_peers(around);
-            self.look_after_copies(around);
-            self.look_after_definitions(around);
-            self.show_outputs(around);
+            self.maintain_peers(context);
+            self.maintain_replicas(context);
+            self.propose_definitions(context);
+            self.emit_outputs(context);
         }
-        self.turn_reads(around);
+        self.retry_reads(context);
     }
 
     /// Starts a new incarnation after the lease was lost. The process keeps its state provisionally.
-    fn begin_again(&mut self, around: &mut Around<'_>) {
-        around.acts.push(Act::Mark("lapses", 1));
-        self.steward = OwnershipEngine::new(self.id, self.random.next(), Some(self.genesis.clone()))
+    fn start_new_incarnation(&mut self, context: &mut SimNodeContext<'_>) {
+        context.actions.push(SimAction::Mark("lapses", 1));
+        self.engine = OwnershipEngine::new(self.id, self.random.next(), Some(self.genesis.clone()))
             .with_garbage_settings(GARBAGE);
         self.running = false;
-        self.readings.clear();
+        self.readers.clear();
         if let Some((index, since)) = self.held.take() {
-            around.acts.push(Act::Held(index, since));
-            self.end_hold(around);
+            context.actions.push(SimAction::Held(index, since));
+            self.end_hold(context);
         }
-        let effects = self.steward.tick(around.mono);
-        self.perform(around, effects);
+        let effects = self.engine.tick(context.mono);
+        self.perform(context, effects);
     }
 
     /// Emits an output for every range that may have effects now, so that the invariants can check ownership.
-    fn show_outputs(&mut self, around: &mut Around<'_>) {
-        for range in self.copies.keys() {
-            if self.steward.may_have_effects(around.mono, *range)
-                && let Some(manifest) = self.steward.manifest(*range)
+    fn emit_outputs(&mut self, context: &mut SimNodeContext<'_>) {
+        for range in self.replicas.keys() {
+            if self.engine.may_have_effects(context.mono, *range)
+                && let Some(manifest) = self.engine.manifest(*range)
             {
-                around.acts.push(Act::Output(*range, manifest.epoch));
+                context.actions.push(SimAction::Output(*range, manifest.epoch));
             }
         }
     }
 
-    fn look_after_definitions(&mut self, around: &mut Around<'_>) {
-        let Some(text) = self.wanted.front() else { return };
-        if let Ok(effects) = self.steward.propose(
-            around.mono,
+    fn propose_definitions(&mut self, context: &mut SimNodeContext<'_>) {
+        let Some(text) = self.pending_definitions.front() else { return };
+        if let Ok(effects) = self.engine.propose(
+            context.mono,
             ControlChange::Definitions { definitions: text.clone(), start_offsets: OffsetVector::default() },
             false,
         ) {
-            self.wanted.pop_front();
-            around.acts.push(Act::Mark("proposals", 1));
-            self.perform(around, effects);
+            self.pending_definitions.pop_front();
+            context.actions.push(SimAction::Mark("proposals", 1));
+            self.perform(context, effects);
         }
     }
 

@@ -18,10 +18,10 @@ use crate::random::RandomStream;
 /// Records that may be sent again: those of about a second, the allowed lateness.
 const RECENT: usize = 100;
 /// Number of active users per activity period.
-const AT_A_TIME: u64 = 2;
+const ACTIVE_USERS: u64 = 2;
 
 #[derive(Debug)]
-pub struct Producer {
+pub struct SimProducer {
     random: RandomStream,
     workload: WorkloadPlan,
     repeats: Repeats,
@@ -75,7 +75,7 @@ impl Repeats {
     }
 }
 
-impl Producer {
+impl SimProducer {
     #[must_use]
     pub fn new(random: RandomStream, workload: WorkloadPlan) -> Self {
         let repeats =
@@ -118,14 +118,14 @@ impl Producer {
     fn user(&mut self, now: SimMicros) -> u64 {
         let keys = u64::from(self.workload.keys.max(1));
         let drawn = self.random.below(keys).min(self.random.below(keys));
-        match self.spell(now) {
-            Some(spell) => (drawn % AT_A_TIME + spell * AT_A_TIME) % keys,
+        match self.period(now) {
+            Some(period) => (drawn % ACTIVE_USERS + period * ACTIVE_USERS) % keys,
             None => drawn,
         }
     }
 
     /// The index of the current activity period, if periods are enabled.
-    fn spell(&self, now: SimMicros) -> Option<u64> {
+    fn period(&self, now: SimMicros) -> Option<u64> {
         (now / 1_000).unsigned_abs().checked_div(u64::from(self.workload.spell_ms))
     }
 
@@ -169,7 +169,7 @@ impl Producer {
             let _ = write!(json, "\"u{user}\"");
         }
         let drawn = self.random.below(7);
-        let shop = self.spell(now).map_or(drawn, |spell| spell % 7);
+        let shop = self.period(now).map_or(drawn, |period| period % 7);
         let _ = write!(json, "}},\"type\":\"{kind}\",\"shop\":\"s{shop}\"");
         match self.random.below(1_000) {
             0..40 => {}

@@ -5,12 +5,12 @@ use crate::scenarios;
 fn the_same_seed_gives_the_same_trace() {
     for name in ["steady", "everything"] {
         let plan = (scenarios::find(name).unwrap().expand)(5);
-        let mut once = String::new();
-        let mut twice = String::new();
-        let first = super::run(&plan, Some(&mut once));
-        let second = super::run(&plan, Some(&mut twice));
+        let mut first_trace = String::new();
+        let mut second_trace = String::new();
+        let first = super::run(&plan, Some(&mut first_trace));
+        let second = super::run(&plan, Some(&mut second_trace));
         assert_eq!(first.trace_hash, second.trace_hash);
-        assert!(once == twice, "the traces differ although their hashes do not");
+        assert!(first_trace == second_trace, "the traces differ although their hashes do not");
         let other = super::run(&(scenarios::find(name).unwrap().expand)(6), None);
         assert_ne!(first.trace_hash, other.trace_hash);
     }

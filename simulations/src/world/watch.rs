@@ -9,14 +9,14 @@ use crate::environment::heap::SimMicros;
 use crate::invariants::{self, ObservedFact, SimInvariant};
 use crate::report::{InvariantViolation, RunReport};
 
-pub struct Watch<'t> {
+pub struct RunObserver<'t> {
     pub report: RunReport,
     invariants: Vec<Box<dyn SimInvariant>>,
     hasher: Xxh3,
     trace: Option<&'t mut String>,
 }
 
-impl<'t> Watch<'t> {
+impl<'t> RunObserver<'t> {
     /// `trace` receives one line per event.
     #[must_use]
     pub fn new(trace: Option<&'t mut String>) -> Self {
@@ -45,7 +45,7 @@ impl<'t> Watch<'t> {
                     ObservedFact::Read { .. } => self.report.differing += 1,
                     ObservedFact::State { rows, .. } => {
                         self.report.rows_lost +=
-                            rows.iter().map(|(_, here, oracle)| here.abs_diff(*oracle)).sum::<u64>();
+                            rows.iter().map(|(_, actual, expected)| actual.abs_diff(*expected)).sum::<u64>();
                     }
                     _ => {}
                 }
@@ -70,7 +70,7 @@ impl<'t> Watch<'t> {
     }
 
     #[must_use]
-    pub fn is_over(&self) -> bool {
+    pub fn has_violation(&self) -> bool {
         self.report.violation.is_some()
     }
 

@@ -24,10 +24,10 @@ use featuregrid_protocol::time::Timestamp;
 use featuregrid_simulations::plan::WorkloadPlan;
 use featuregrid_simulations::random::RandomStream;
 use featuregrid_simulations::world::EPOCH;
-use featuregrid_simulations::world::judge::Judge;
-use featuregrid_simulations::world::library::{Library, TEXTS};
-use featuregrid_simulations::world::log::{Fetched, SimLog};
-use featuregrid_simulations::world::producer::Producer;
+use featuregrid_simulations::world::judge::ReferenceAdapter;
+use featuregrid_simulations::world::library::{SimPlanCache, TEXTS};
+use featuregrid_simulations::world::log::{SimFetchResult, SimLog};
+use featuregrid_simulations::world::producer::SimProducer;
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -73,9 +73,9 @@ pub(crate) struct Told {
 pub(crate) struct World {
     random: RandomStream,
     now: i64,
-    producer: Producer,
+    producer: SimProducer,
     log: SimLog,
-    judge: Judge,
+    judge: ReferenceAdapter,
     plan: Arc<Plan>,
     history: Arc<ActivationHistory>,
     lives: Vec<Life>,
@@ -109,8 +109,8 @@ fn child(number: usize, life: &Life, plan: &Arc<Plan>) -> SupervisedChild {
 impl World {
     pub(crate) async fn begin(seed: u64) -> Self {
         let random = RandomStream::new(seed).fork("shells");
-        let plan = Library::default().plan(TEXTS[0], None, ControlIndex(0)).expect("genesis compiles");
-        let mut judge = Judge::default();
+        let plan = SimPlanCache::default().plan(TEXTS[0], None, ControlIndex(0)).expect("genesis compiles");
+        let mut judge = ReferenceAdapter::default();
         judge.activate(OffsetVector::default(), Arc::clone(&plan));
         let lives: Vec<Life> = (0..SHARDS).map(|_| Life::default()).collect();
         let children = lives.iter().enumerate().map(|(number, life)| child(number, life, &plan)).collect();
@@ -118,7 +118,7 @@ impl World {
         let feed = |(at, range)| (range, Feed { shard: at % SHARDS, fed: None, stored: None, walk: None });
         Self {
             now: 0,
-            producer: Producer::new(random.fork("producer"), WORKLOAD),
+            producer: SimProducer::new(random.fork("producer"), WORKLOAD),
             log: SimLog::new(TopicId::default(), PARTITIONS),
             judge,
             history: Arc::new(ActivationHistory::new(Arc::clone(&plan))),
@@ -211,7 +211,8 @@ impl World {
         let mut frames = Vec::new();
         for (partition, reading) in readings {
             let most = self.random.below(40) as usize;
-            let Fetched::Records { records, next, .. } = self.log.fetch(*partition, reading.position().next, most)
+            let SimFetchResult::Records { records, next, .. } =
+                self.log.fetch(*partition, reading.position().next, most)
             else {
                 unreachable!("nothing is forgotten");
             };

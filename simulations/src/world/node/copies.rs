@@ -13,13 +13,13 @@ use featuregrid_protocol::position::{OffsetVector, PartitionPosition, PartitionP
 use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::time::Span;
 
-use super::{Act, Around, Node};
+use super::{SimAction, SimNode, SimNodeContext};
 
 /// Delay before retrying a restore whose result was unusable.
-const RESTORE_AGAIN: Span = Span::millis(400);
+const RESTORE_RETRY: Span = Span::millis(400);
 
 #[derive(Clone, Debug)]
-pub(super) struct Copy {
+pub(super) struct SimReplica {
     /// When the pending restore was requested.
     restoring: Option<MonotonicTime>,
     /// When the next snapshot is due.
@@ -27,72 +27,72 @@ pub(super) struct Copy {
     /// The ownership engine waits for the snapshot at the cut.
     cutting: bool,
     /// Its pages are being encoded.
-    walking: bool,
+    scanning: bool,
 }
 
-impl Node {
+impl SimNode {
     /// Restores the replicas that placement or ownership require, drops the rest, and snapshots owned ranges.
-    pub(super) fn look_after_copies(&mut self, around: &mut Around<'_>) {
-        for range in self.steward.ranges() {
+    pub(super) fn maintain_replicas(&mut self, context: &mut SimNodeContext<'_>) {
+        for range in self.engine.ranges() {
             let placed = self.is_placed(range);
-            let role = self.steward.role(range);
-            let leaving = self.steward.ownership(range).is_some_and(|tenure| tenure.outgoing_transfer().is_some());
+            let role = self.engine.role(range);
+            let leaving = self.engine.ownership(range).is_some_and(|ownership| ownership.outgoing_transfer().is_some());
             if placed || role != RangeRole::None || leaving {
-                self.want_copy(around, range);
-            } else if self.copies.contains_key(&range) {
-                self.drop_copy(around, range);
+                self.ensure_replica(context, range);
+            } else if self.replicas.contains_key(&range) {
+                self.drop_replica(context, range);
             }
             if let Some(v) = self.token(range) {
-                self.steward.set_applied(range, v);
+                self.engine.set_applied(range, v);
             }
         }
         let cutting: Vec<RangeId> =
-            self.copies.iter().filter(|(_, copy)| copy.cutting).map(|(range, _)| *range).collect();
+            self.replicas.iter().filter(|(_, replica)| replica.cutting).map(|(range, _)| *range).collect();
         for range in cutting {
-            self.cut(around, range);
+            self.cut(context, range);
         }
         let owned: Vec<RangeId> = self.owned().map(|(range, _)| range).collect();
         for range in &owned {
-            self.make_durable(around, *range);
+            self.snapshot_if_due(context, *range);
         }
-        if self.record_due <= around.mono {
-            self.record_due = around.mono + Span::millis(i64::from(around.cluster.snapshot_ms));
-            self.record(around, owned);
+        if self.record_due <= context.mono {
+            self.record_due = context.mono + Span::millis(i64::from(context.cluster.snapshot_ms));
+            self.record(context, owned);
         }
     }
 
     /// Starts a restore unless the replica is present or being restored.
-    pub(super) fn want_copy(&mut self, around: &mut Around<'_>, range: RangeId) {
-        let fresh = Copy { restoring: None, due: around.mono, cutting: false, walking: false };
-        let copy = self.copies.entry(range).or_insert(fresh);
+    pub(super) fn ensure_replica(&mut self, context: &mut SimNodeContext<'_>, range: RangeId) {
+        let fresh = SimReplica { restoring: None, due: context.mono, cutting: false, scanning: false };
+        let replica = self.replicas.entry(range).or_insert(fresh);
         let has_state = self.shard.as_ref().is_some_and(|shard| shard.positions(range).is_some());
-        if has_state || copy.restoring.is_some_and(|asked| around.mono - asked < Span(RESTORE_AGAIN.0 * 10)) {
+        if has_state || replica.restoring.is_some_and(|asked| context.mono - asked < Span(RESTORE_RETRY.0 * 10)) {
             return;
         }
-        copy.restoring = Some(around.mono);
-        around.acts.push(Act::Mark("restores", 1));
-        let effects = self.steward.restore(around.mono, range);
-        self.perform(around, effects);
+        replica.restoring = Some(context.mono);
+        context.actions.push(SimAction::Mark("restores", 1));
+        let effects = self.engine.restore(context.mono, range);
+        self.perform(context, effects);
     }
 
     /// Installs a restored snapshot.
     pub(super) fn on_restored(
         &mut self,
-        around: &mut Around<'_>,
+        context: &mut SimNodeContext<'_>,
         range: RangeId,
         manifest: Option<&Manifest>,
         parts: &[Arc<[u8]>],
     ) {
-        let (Some(history), Some(copy)) = (&self.history, self.copies.get_mut(&range)) else { return };
+        let (Some(history), Some(replica)) = (&self.history, self.replicas.get_mut(&range)) else { return };
         let newest = history.latest().index;
         if let Some(index) = manifest.map(|manifest| manifest.index).filter(|index| *index > newest) {
             // The snapshot has a control index unknown to this node: fetch the control log, then retry.
-            copy.restoring = Some(MonotonicTime(around.mono.0 - RESTORE_AGAIN.0 * 9));
-            let effects = self.steward.on_unknown_index(around.mono, index);
-            self.perform(around, effects);
+            replica.restoring = Some(MonotonicTime(context.mono.0 - RESTORE_RETRY.0 * 9));
+            let effects = self.engine.on_unknown_index(context.mono, index);
+            self.perform(context, effects);
             return;
         }
-        copy.restoring = None;
+        replica.restoring = None;
         if self.shard.is_none() {
             let mut shard = Shard::new(Arc::clone(&history.latest().plan));
             history.iter().for_each(|activation| shard.register_plan(Arc::clone(&activation.plan)));
@@ -120,42 +120,44 @@ impl Node {
         };
         match done {
             Ok(()) => {
-                around.acts.push(Act::Recovered(range, manifest.map(|manifest| manifest.nonce).unwrap_or_default()));
-                self.follow(around, range);
+                context
+                    .actions
+                    .push(SimAction::Recovered(range, manifest.map(|manifest| manifest.nonce).unwrap_or_default()));
+                self.follow(context, range);
             }
-            Err(why) => around.acts.push(Act::Halted(format!("range {range} cannot be restored: {why}"))),
+            Err(why) => context.actions.push(SimAction::Halted(format!("range {range} cannot be restored: {why}"))),
         }
     }
 
-    pub(super) fn drop_copy(&mut self, around: &mut Around<'_>, range: RangeId) {
-        self.copies.remove(&range);
-        self.unfollow(around, range);
+    pub(super) fn drop_replica(&mut self, context: &mut SimNodeContext<'_>, range: RangeId) {
+        self.replicas.remove(&range);
+        self.unfollow(context, range);
         if let Some(shard) = &mut self.shard {
             shard.remove_range(range);
         }
     }
 
     /// Starts the snapshot at the cut of a transfer.
-    pub(super) fn begin_cut(&mut self, around: &mut Around<'_>, range: RangeId) {
-        if let Some(copy) = self.copies.get_mut(&range) {
-            copy.cutting = true;
+    pub(super) fn begin_cut(&mut self, context: &mut SimNodeContext<'_>, range: RangeId) {
+        if let Some(replica) = self.replicas.get_mut(&range) {
+            replica.cutting = true;
         }
-        self.cut(around, range);
+        self.cut(context, range);
     }
 
     /// Called when a transfer has completed or was aborted.
     pub(super) fn end_cut(&mut self, range: RangeId) {
-        if let Some(copy) = self.copies.get_mut(&range) {
-            copy.cutting = false;
+        if let Some(replica) = self.replicas.get_mut(&range) {
+            replica.cutting = false;
         }
     }
 
-    fn cut(&mut self, around: &mut Around<'_>, range: RangeId) {
+    fn cut(&mut self, context: &mut SimNodeContext<'_>, range: RangeId) {
         let Some(snapshot) = self.snapshot(range) else { return };
-        match self.steward.commit_and_release(around.mono, range, snapshot) {
+        match self.engine.commit_and_release(context.mono, range, snapshot) {
             Ok(effects) => {
                 self.end_cut(range);
-                self.perform(around, effects);
+                self.perform(context, effects);
             }
             Err(CommitError::NotOwner(_)) => self.end_cut(range),
             Err(_) => {}
@@ -175,82 +177,82 @@ impl Node {
 
     /// The start offsets of the next delta; `None` if a base is due.
     fn since(&self, range: RangeId) -> Option<OffsetVector> {
-        let manifest = self.steward.manifest(range).filter(|manifest| !base_is_due(&manifest.parts))?;
+        let manifest = self.engine.manifest(range).filter(|manifest| !base_is_due(&manifest.parts))?;
         Some(manifest.parts_offsets())
     }
 
     /// Whether the range is unchanged since its last part.
-    fn is_quiet(&self, range: RangeId) -> bool {
-        let parts_v = self.steward.manifest(range).map(Manifest::parts_offsets);
+    fn is_idle(&self, range: RangeId) -> bool {
+        let parts_v = self.engine.manifest(range).map(Manifest::parts_offsets);
         let changed = parts_v.and_then(|v| self.shard.as_ref()?.has_changed_since(range, &v));
         changed == Some(false)
     }
 
     /// Advances the offsets of idle ranges in the lease record.
-    fn record(&mut self, around: &mut Around<'_>, owned: Vec<RangeId>) {
+    fn record(&mut self, context: &mut SimNodeContext<'_>, owned: Vec<RangeId>) {
         let Some(shard) = &self.shard else { return };
-        let quiet = owned.into_iter().filter(|range| self.is_quiet(*range));
-        let stands: Vec<(RangeId, PartitionPositions)> =
+        let quiet = owned.into_iter().filter(|range| self.is_idle(*range));
+        let idle_positions: Vec<(RangeId, PartitionPositions)> =
             quiet.filter_map(|range| Some((range, shard.positions(range)?.clone()))).collect();
-        if self.steward.advance_idle(around.mono, &stands) == Err(IdleAdvanceError::Undecided) {
-            around.acts.push(Act::Mark("records_undecided", 1));
+        if self.engine.advance_idle(context.mono, &idle_positions) == Err(IdleAdvanceError::Undecided) {
+            context.actions.push(SimAction::Mark("records_undecided", 1));
         }
     }
 
     /// Continues a snapshot scan and commits it when complete.
-    fn walk(&mut self, around: &mut Around<'_>, range: RangeId) {
+    fn continue_scan(&mut self, context: &mut SimNodeContext<'_>, range: RangeId) {
         let words = self.random.between(1, 400) as usize;
         let Some(shard) = &mut self.shard else { return };
         if shard.scan(range, words) != Some(ScanProgress::Done) {
             return;
         }
         let Some(walked) = shard.take_scan(range) else { return };
-        if let Some(copy) = self.copies.get_mut(&range) {
-            copy.walking = false;
+        if let Some(replica) = self.replicas.get_mut(&range) {
+            replica.scanning = false;
         }
         let is_delta = walked.head().since.is_some();
         let Ok(snapshot) = EncodedSnapshot::of(&walked.into_snapshot()) else { return };
-        match self.steward.commit(around.mono, range, snapshot) {
+        match self.engine.commit(context.mono, range, snapshot) {
             Ok(effects) => {
-                around.acts.push(Act::Mark(if is_delta { "deltas" } else { "bases" }, 1));
-                around.acts.push(Act::Mark("commits", 1));
-                self.perform(around, effects);
+                context.actions.push(SimAction::Mark(if is_delta { "deltas" } else { "bases" }, 1));
+                context.actions.push(SimAction::Mark("commits", 1));
+                self.perform(context, effects);
             }
             Err(CommitError::Behind { .. } | CommitError::OldIndex { .. } | CommitError::Detached(_)) => {
-                around.acts.push(Act::Mark("commits_behind", 1));
+                context.actions.push(SimAction::Mark("commits_behind", 1));
             }
             Err(_) => {}
         }
     }
 
-    fn make_durable(&mut self, around: &mut Around<'_>, range: RangeId) {
-        let Some(copy) = self.copies.get(&range) else { return };
-        if copy.walking {
-            return self.walk(around, range);
+    fn snapshot_if_due(&mut self, context: &mut SimNodeContext<'_>, range: RangeId) {
+        let Some(replica) = self.replicas.get(&range) else { return };
+        if replica.scanning {
+            return self.continue_scan(context, range);
         }
-        if copy.due > around.mono || copy.cutting {
+        if replica.due > context.mono || replica.cutting {
             return;
         }
-        let every = Span::millis(i64::from(around.cluster.snapshot_ms));
+        let every = Span::millis(i64::from(context.cluster.snapshot_ms));
         let jitter = Span(self.random.between(0, every.0 / 4));
-        if let Some(copy) = self.copies.get_mut(&range) {
-            copy.due = around.mono + every + jitter;
+        if let Some(replica) = self.replicas.get_mut(&range) {
+            replica.due = context.mono + every + jitter;
         }
-        if self.is_quiet(range) {
+        if self.is_idle(range) {
             return;
         }
         let since = self.since(range);
         let begun = self.shard.as_mut().is_some_and(|shard| shard.begin_scan(range, since.as_ref()).is_some());
-        if let Some(copy) = self.copies.get_mut(&range) {
-            copy.walking = begun;
+        if let Some(replica) = self.replicas.get_mut(&range) {
+            replica.scanning = begun;
         }
     }
 
     /// Drops all state, because state built without a lease cannot be trusted.
     pub(super) fn drop_everything(&mut self) {
         self.shard = None;
-        self.copies.clear();
+        self.replicas.clear();
         self.receivers.clear();
-        self.readings.clear();
+        self.readers.clear();
     }
 }

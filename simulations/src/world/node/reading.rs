@@ -10,27 +10,27 @@ use featuregrid_protocol::ids::{Incarnation, Offset, PartitionId};
 use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::time::Timestamp;
 
-use super::walk::{Lost, Walk};
+use super::walk::{RecordsDeleted, SimPartitionDecoder};
 use crate::world::log::SimLog;
 
 #[derive(Debug)]
-pub(super) struct Reading {
+pub(super) struct SimPartitionReader {
     partition: PartitionId,
     pub(super) sender: FeedSender,
-    live: Walk,
-    replays: BTreeMap<ReplayId, (Walk, Offset)>,
+    live: SimPartitionDecoder,
+    replays: BTreeMap<ReplayId, (SimPartitionDecoder, Offset)>,
     pulls: VecDeque<ReplayId>,
     /// When the last message from a receiver arrived.
-    heard: Timestamp,
+    last_message: Timestamp,
     /// The sender's counters as last reported.
-    told: SenderStatistics,
+    reported: SenderStatistics,
 }
 
-pub(super) type Outgoing = Vec<(Incarnation, ToReceiver)>;
+pub(super) type ReaderOutbox = Vec<(Incarnation, ToReceiver)>;
 
 /// The environment passed to a reader with every call.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Surroundings<'a> {
+pub(super) struct SimReaderContext<'a> {
     /// The node's monotonic clock.
     pub(super) now: Timestamp,
     pub(super) log: &'a SimLog,
@@ -38,79 +38,79 @@ pub(super) struct Surroundings<'a> {
     pub(super) history: &'a ActivationHistory,
 }
 
-impl Reading {
+impl SimPartitionReader {
     /// Starts at a subscriber's position.
     pub(super) fn new(
         me: Incarnation,
         partition: PartitionId,
         start: &PartitionPosition,
-        around: Surroundings<'_>,
+        context: SimReaderContext<'_>,
     ) -> Self {
-        let leader = match around.log.fetch(partition, Offset::MAX, 0) {
-            crate::world::log::Fetched::Records { leader_epoch, .. } => leader_epoch,
+        let leader = match context.log.fetch(partition, Offset::MAX, 0) {
+            crate::world::log::SimFetchResult::Records { leader_epoch, .. } => leader_epoch,
             _ => featuregrid_protocol::ids::LeaderEpoch(0),
         };
-        let origin = FeedOrigin { topic: around.log.topic(), partition, leader };
-        let latest = around.history.latest();
+        let origin = FeedOrigin { topic: context.log.topic(), partition, leader };
+        let latest = context.history.latest();
         let sender = FeedSender::new(me, origin, start, latest.index, latest.at.get(partition));
-        let live = Walk::new(around.history, partition, sender.head().clone());
+        let live = SimPartitionDecoder::new(context.history, partition, sender.head().clone());
         Self {
             partition,
             sender,
             live,
             replays: BTreeMap::new(),
             pulls: VecDeque::new(),
-            heard: around.now,
-            told: SenderStatistics::default(),
+            last_message: context.now,
+            reported: SenderStatistics::default(),
         }
     }
 
-    pub(super) fn on_message(&mut self, around: Surroundings<'_>, message: ToReader, out: &mut Outgoing) {
-        self.heard = around.now;
+    pub(super) fn on_message(&mut self, context: SimReaderContext<'_>, message: ToReader, out: &mut ReaderOutbox) {
+        self.last_message = context.now;
         let mut effects = Vec::new();
-        self.sender.on_message(around.now, message, &mut effects);
-        self.perform(around, effects, out);
+        self.sender.on_message(context.now, message, &mut effects);
+        self.perform(context, effects, out);
     }
 
     /// Reads new records, ticks the sender and serves replays.
-    pub(super) fn on_turn(&mut self, around: Surroundings<'_>, records: usize, out: &mut Outgoing) {
+    pub(super) fn on_tick(&mut self, context: SimReaderContext<'_>, records: usize, out: &mut ReaderOutbox) {
         let mut effects = Vec::new();
         let mut chunks = Vec::new();
-        if let Ok(leader) = self.live.step(around.log, around.history, records, Offset::MAX, &mut chunks) {
+        if let Ok(leader) = self.live.step(context.log, context.history, records, Offset::MAX, &mut chunks) {
             if leader > self.sender.origin().leader {
                 // The simulated log loses no records on a leader change, so the common prefix is the whole log.
-                let end = around.log.partitions().get(&self.partition).map_or(0, |log| log.end());
+                let end = context.log.partitions().get(&self.partition).map_or(0, |log| log.end());
                 self.sender.on_leader_change(leader, end, &mut effects);
             }
             for chunk in chunks {
-                self.sender.on_chunk(around.now, chunk, &mut effects);
+                self.sender.on_chunk(context.now, chunk, &mut effects);
             }
         }
-        self.sender.on_tick(around.now, &mut effects);
-        self.perform(around, effects, out);
+        self.sender.on_tick(context.now, &mut effects);
+        self.perform(context, effects, out);
         for _ in 0..self.pulls.len() {
             let Some(id) = self.pulls.pop_front() else { break };
-            self.pull(around, id, records, out);
+            self.pull(context, id, records, out);
         }
     }
 
     /// Notifies the sender of a hold, a release or an activation, and performs its effects.
-    pub(super) fn tell(
+    pub(super) fn notify(
         &mut self,
-        around: Surroundings<'_>,
-        out: &mut Outgoing,
-        tell: impl FnOnce(&mut FeedSender, &mut Vec<SenderEffect>),
+        context: SimReaderContext<'_>,
+        out: &mut ReaderOutbox,
+        notify: impl FnOnce(&mut FeedSender, &mut Vec<SenderEffect>),
     ) {
         let mut effects = Vec::new();
-        tell(&mut self.sender, &mut effects);
-        self.perform(around, effects, out);
+        notify(&mut self.sender, &mut effects);
+        self.perform(context, effects, out);
     }
 
     /// The increase of the sender's counters since the last call, by name.
-    pub(super) fn news(&mut self) -> [(&'static str, u64); 4] {
-        let before = self.told;
+    pub(super) fn take_counters(&mut self) -> [(&'static str, u64); 4] {
+        let before = self.reported;
         let now = *self.sender.statistics();
-        self.told = now;
+        self.reported = now;
         [
             ("replays", now.replays - before.replays),
             ("fell_behind", now.fell_behind - before.fell_behind),
@@ -122,7 +122,7 @@ impl Reading {
     /// Whether the reader has no subscriptions and no recent messages, so that it can stop.
     #[must_use]
     pub(super) fn is_idle(&self, now: Timestamp) -> bool {
-        self.sender.subscriptions() == 0 && now - self.heard > featuregrid_protocol::time::Span::seconds(5)
+        self.sender.subscriptions() == 0 && now - self.last_message > featuregrid_protocol::time::Span::seconds(5)
     }
 
     /// Whether retention has deleted the next record. The reader can then only restart at a subscriber's later
@@ -132,37 +132,39 @@ impl Reading {
         log.partitions().get(&self.partition).is_some_and(|log| log.earliest() > self.live.position().next)
     }
 
-    fn pull(&mut self, around: Surroundings<'_>, id: ReplayId, records: usize, out: &mut Outgoing) {
+    fn pull(&mut self, context: SimReaderContext<'_>, id: ReplayId, records: usize, out: &mut ReaderOutbox) {
         let mut effects = Vec::new();
-        let Some((walk, until)) = self.replays.get_mut(&id) else { return };
+        let Some((decoder, until)) = self.replays.get_mut(&id) else { return };
         let mut chunks = Vec::new();
-        match walk.step(around.log, around.history, records, *until, &mut chunks) {
+        match decoder.step(context.log, context.history, records, *until, &mut chunks) {
             Ok(_) if chunks.is_empty() => self.pulls.push_back(id),
             Ok(_) => {
                 for chunk in &chunks {
-                    self.sender.on_replay_chunk(around.now, id, chunk, &mut effects);
+                    self.sender.on_replay_chunk(context.now, id, chunk, &mut effects);
                 }
             }
-            Err(Lost { earliest }) => self.sender.on_replay_lost(around.now, id, earliest, &mut effects),
+            Err(RecordsDeleted { earliest }) => self.sender.on_replay_lost(context.now, id, earliest, &mut effects),
         }
-        self.perform(around, effects, out);
+        self.perform(context, effects, out);
     }
 
-    fn perform(&mut self, around: Surroundings<'_>, effects: Vec<SenderEffect>, out: &mut Outgoing) {
+    fn perform(&mut self, context: SimReaderContext<'_>, effects: Vec<SenderEffect>, out: &mut ReaderOutbox) {
         for effect in effects {
             match effect {
                 SenderEffect::Send { to, frame } => out.push((to, ToReceiver::Frame(frame))),
                 SenderEffect::Included { to, answer } => out.push((to, ToReceiver::Included(answer))),
                 SenderEffect::Refused { to, answer } => out.push((to, ToReceiver::Refused(answer))),
                 SenderEffect::OpenReplay { id, from, until } => {
-                    let walk = Walk::new(around.history, self.partition, from);
-                    self.replays.insert(id, (walk, until));
+                    let decoder = SimPartitionDecoder::new(context.history, self.partition, from);
+                    self.replays.insert(id, (decoder, until));
                 }
                 SenderEffect::PullReplay { id } => self.pulls.push_back(id),
                 SenderEffect::CloseReplay { id } => {
                     self.replays.remove(&id);
                 }
-                SenderEffect::Reread { from } => self.live = Walk::new(around.history, self.partition, from),
+                SenderEffect::Reread { from } => {
+                    self.live = SimPartitionDecoder::new(context.history, self.partition, from)
+                }
                 SenderEffect::Halt(_) => {}
             }
         }

@@ -5,22 +5,22 @@ use featuregrid_actors::ownership::control::ActivationHistory;
 use featuregrid_protocol::ids::{LeaderEpoch, Offset, PartitionId};
 use featuregrid_protocol::position::PartitionPosition;
 
-use crate::world::log::{Fetched, SimLog};
+use crate::world::log::{SimFetchResult, SimLog};
 
 /// Retention has deleted the next record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Lost {
+pub(super) struct RecordsDeleted {
     /// First offset the log still has.
     pub(super) earliest: Offset,
 }
 
 #[derive(Debug)]
-pub(super) struct Walk {
+pub(super) struct SimPartitionDecoder {
     interpreter: RecordDecoder,
     index: featuregrid_protocol::ids::ControlIndex,
 }
 
-impl Walk {
+impl SimPartitionDecoder {
     pub(super) fn new(history: &ActivationHistory, partition: PartitionId, start: PartitionPosition) -> Self {
         let plan = history.plan_at(partition, start.next);
         let index = plan.index;
@@ -36,7 +36,7 @@ impl Walk {
     /// Decodes at most `records` records below `until` into `chunks`, and returns the leader epoch.
     ///
     /// # Errors
-    /// [`Lost`] if retention has deleted the next record.
+    /// [`RecordsDeleted`] if retention has deleted the next record.
     pub(super) fn step(
         &mut self,
         log: &SimLog,
@@ -44,7 +44,7 @@ impl Walk {
         records: usize,
         until: Offset,
         chunks: &mut Vec<DecodedChunk>,
-    ) -> Result<LeaderEpoch, Lost> {
+    ) -> Result<LeaderEpoch, RecordsDeleted> {
         let partition = self.interpreter.partition();
         let mut left = records;
         let mut leader = LeaderEpoch(0);
@@ -58,12 +58,12 @@ impl Walk {
             let switch = history.next_switch(partition, from).map_or(Offset::MAX, |(offset, _)| offset);
             let limit = until.min(switch);
             let (found, next) = match log.fetch(partition, from, left) {
-                Fetched::Records { records, next, leader_epoch } => {
+                SimFetchResult::Records { records, next, leader_epoch } => {
                     leader = leader_epoch;
                     (records, next)
                 }
-                Fetched::OutOfRange { earliest } => return Err(Lost { earliest }),
-                Fetched::Unknown => break,
+                SimFetchResult::OutOfRange { earliest } => return Err(RecordsDeleted { earliest }),
+                SimFetchResult::Unknown => break,
             };
             for record in found.iter().take_while(|record| record.offset < limit) {
                 left -= 1;

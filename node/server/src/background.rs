@@ -11,10 +11,10 @@ const NICENESS: i32 = 10;
 /// One per process, never shut down: it drives connections that other runtimes use too.
 static RUNTIME: LazyLock<io::Result<Runtime>> = LazyLock::new(|| {
     // On Linux, niceness is per thread and inherited. If the call fails, the work runs at normal priority.
-    let gives_way = || {
+    let lower_priority = || {
         let _ = rustix::process::nice(NICENESS);
     };
-    Builder::new_multi_thread().thread_name("background").enable_all().on_thread_start(gives_way).build()
+    Builder::new_multi_thread().thread_name("background").enable_all().on_thread_start(lower_priority).build()
 });
 
 /// The background runtime. Must be called within a tokio runtime, which is the fallback if no threads can be spawned.

@@ -6,12 +6,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 /// `POINT:N`: abort at the Nth hit of the crash point, or at the first later hit that allows it.
-pub const AT: &str = "FEATUREGRID_CRASH_AT";
-/// Like [`AT`], but suspends the process, as `kill -STOP` does.
+pub const CRASH_AT: &str = "FEATUREGRID_CRASH_AT";
+/// Like [`CRASH_AT`], but suspends the process, as `kill -STOP` does.
 const FREEZE_AT: &str = "FEATUREGRID_FREEZE_AT";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Point {
+pub enum CrashPoint {
     /// A part is being uploaded.
     InUpload,
     /// A part is uploaded, but its manifest is not written.
@@ -24,7 +24,7 @@ pub enum Point {
     InMove,
 }
 
-impl Point {
+impl CrashPoint {
     pub const ALL: [Self; 5] = [Self::InUpload, Self::UploadToCas, Self::CasToCommit, Self::InRecovery, Self::InMove];
 
     /// The name used in the environment variables.
@@ -41,38 +41,38 @@ impl Point {
 
     /// The line on standard error by which a test distinguishes this crash from any other.
     #[must_use]
-    pub fn last_words(self) -> String {
+    pub fn crash_message(self) -> String {
         format!("killed at {}, as requested", self.name())
     }
 }
 
 #[derive(Clone, Copy)]
-struct Asked {
-    point: Point,
+struct CrashRequest {
+    point: CrashPoint,
     /// The hit that triggers the crash.
     nth: u64,
     freezes: bool,
 }
 
-static ASKED: OnceLock<Option<Asked>> = OnceLock::new();
-static PASSED: AtomicU64 = AtomicU64::new(0);
+static REQUEST: OnceLock<Option<CrashRequest>> = OnceLock::new();
+static HITS: AtomicU64 = AtomicU64::new(0);
 /// When the process suspended itself.
 static STOPPED: OnceLock<Instant> = OnceLock::new();
 /// Some threads run briefly after the stop signal; no test resumes the process this soon.
-const STANDS_MIN: Duration = Duration::from_secs(1);
+const FREEZE_MIN: Duration = Duration::from_secs(1);
 
-fn asked() -> Option<Asked> {
-    *ASKED.get_or_init(|| {
+fn request() -> Option<CrashRequest> {
+    *REQUEST.get_or_init(|| {
         let freezes = std::env::var_os(FREEZE_AT).is_some();
-        let text = std::env::var(if freezes { FREEZE_AT } else { AT }).ok()?;
+        let text = std::env::var(if freezes { FREEZE_AT } else { CRASH_AT }).ok()?;
         let (name, nth) = text.split_once(':')?;
-        let point = Point::ALL.into_iter().find(|point| point.name() == name)?;
-        Some(Asked { point, nth: nth.parse().ok()?, freezes })
+        let point = CrashPoint::ALL.into_iter().find(|point| point.name() == name)?;
+        Some(CrashRequest { point, nth: nth.parse().ok()?, freezes })
     })
 }
 
 /// Crashes if a crash at `point` is due.
-pub fn at(point: Point) {
+pub fn at(point: CrashPoint) {
     if is_due(point) {
         die(point);
     }
@@ -80,15 +80,15 @@ pub fn at(point: Point) {
 
 /// Counts a hit of `point` and returns whether to call [`die`].
 #[must_use]
-pub fn is_due(point: Point) -> bool {
+pub fn is_due(point: CrashPoint) -> bool {
     STOPPED.get().is_none()
-        && asked().is_some_and(|it| it.point == point && PASSED.fetch_add(1, Ordering::Relaxed) + 1 >= it.nth)
+        && request().is_some_and(|it| it.point == point && HITS.fetch_add(1, Ordering::Relaxed) + 1 >= it.nth)
 }
 
 /// Aborts without running destructors or flushing, like a power failure. In freeze mode, suspends the process and
 /// returns when it is resumed.
-pub fn die(point: Point) {
-    if asked().is_some_and(|it| it.freezes) {
+pub fn die(point: CrashPoint) {
+    if request().is_some_and(|it| it.freezes) {
         // If two threads get here concurrently, the first time is kept.
         let _ = STOPPED.set(Instant::now());
         eprintln!("stopped at {}, as requested", point.name());
@@ -96,12 +96,12 @@ pub fn die(point: Point) {
         let _ = rustix::process::kill_process(rustix::process::getpid(), rustix::process::Signal::STOP);
         return;
     }
-    eprintln!("{}", point.last_words());
+    eprintln!("{}", point.crash_message());
     std::process::abort();
 }
 
 /// Whether the process was suspended and resumed, so that its actions may be stale.
 #[must_use]
 pub fn has_frozen() -> bool {
-    STOPPED.get().is_some_and(|at| at.elapsed() >= STANDS_MIN)
+    STOPPED.get().is_some_and(|at| at.elapsed() >= FREEZE_MIN)
 }

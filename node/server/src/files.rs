@@ -40,7 +40,7 @@ pub fn text_and_plan(path: &Path) -> anyhow::Result<(String, Plan)> {
 }
 
 /// Parses a JSON timestamp: RFC 3339, or whole milliseconds since 1970.
-pub fn instant(given: &Json) -> anyhow::Result<Timestamp> {
+pub fn parse_timestamp(given: &Json) -> anyhow::Result<Timestamp> {
     match given {
         Json::String(text) => Ok(Timestamp::parse(text)?),
         other => {

@@ -28,7 +28,7 @@ use thiserror::Error;
 use tonic::transport::Server as Transport;
 use tonic_health::server::HealthReporter;
 
-use crate::listening::{Bound, GIVEN_UP_MAX, Listening};
+use crate::listening::{BoundPort, PENDING_RESETS_MAX, RunningServer};
 use crate::node::Node;
 use crate::tls::Tls;
 
@@ -51,7 +51,7 @@ const STOP_PATIENCE: Duration = Duration::from_secs(2);
 
 pub struct Server {
     health: HealthReporter,
-    listening: Listening,
+    listening: RunningServer,
 }
 
 impl Server {
@@ -63,7 +63,7 @@ impl Server {
     /// Like [`Self::start`]; with `tls`, clients must present a certificate.
     pub async fn start_for(node: Arc<Node>, listen: &str, tls: Option<&Arc<Tls>>) -> Result<Self, ServeError> {
         let refused = |error| ServeError::Listen(listen.to_owned(), error);
-        let bound = Bound::to(listen).await.map_err(refused)?;
+        let bound = BoundPort::bind(listen).await.map_err(refused)?;
         let (health, health_service) = tonic_health::server::health_reporter();
         health.set_not_serving::<FeatureGridServer<Service>>().await;
         health.set_service_status("", tonic_health::ServingStatus::NotServing).await;
@@ -73,7 +73,7 @@ impl Server {
             .build_v1()
             .map_err(|error| ServeError::Reflection(error.to_string()))?;
         let router = Transport::builder()
-            .http2_max_pending_accept_reset_streams(Some(GIVEN_UP_MAX))
+            .http2_max_pending_accept_reset_streams(Some(PENDING_RESETS_MAX))
             .add_service(health_service)
             .add_service(reflection)
             .add_service(AdminServer::new(AdminService::new(Arc::clone(&node))))

@@ -197,7 +197,7 @@ fn read_spine(path: &Path) -> anyhow::Result<Vec<Asked>> {
         let Some(as_of) = keys.get("as_of").filter(|as_of| !as_of.is_null()) else {
             bail!("{}: add `as_of`, for example \"as_of\": \"2026-01-01T12:00:00Z\"", place());
         };
-        let as_of = files::instant(as_of).with_context(|| format!("{}: as_of", place()))?;
+        let as_of = files::parse_timestamp(as_of).with_context(|| format!("{}: as_of", place()))?;
         let written = serde_json::from_str(&text).with_context(place)?;
         spine.push(Asked { line, keys, written, as_of });
     }

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use featuregrid_server::crash::Point;
+use featuregrid_server::crash::CrashPoint;
 use featuregrid_simulations::random::RandomStream;
 
 /// Few enough ranges that a small machine snapshots all of them every second.
@@ -21,16 +21,21 @@ const ROUNDS: [u32; 3] = [1, 3, 6];
 pub const STEP: Duration = Duration::from_millis(20);
 
 /// A crash point, or `None` for an external kill at a random time.
-type Way = Option<Point>;
+type Way = Option<CrashPoint>;
 
-const WAYS: [Way; 5] =
-    [Some(Point::InUpload), Some(Point::UploadToCas), Some(Point::CasToCommit), Some(Point::InRecovery), None];
+const WAYS: [Way; 5] = [
+    Some(CrashPoint::InUpload),
+    Some(CrashPoint::UploadToCas),
+    Some(CrashPoint::CasToCommit),
+    Some(CrashPoint::InRecovery),
+    None,
+];
 
 /// How an incarnation ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
     /// It aborts when it passes the crash point for the n-th time.
-    At(Point, u64),
+    At(CrashPoint, u64),
     /// It is killed externally after this time.
     After(Duration),
 }
@@ -65,7 +70,7 @@ impl Schedule {
         let rounds = ROUNDS[self.random.below(ROUNDS.len() as u64) as usize];
         let mut drawn = |max: u32| 1 + self.random.below(max.into());
         Some(match way {
-            Some(Point::InRecovery) => End::At(Point::InRecovery, drawn(RANGES)),
+            Some(CrashPoint::InRecovery) => End::At(CrashPoint::InRecovery, drawn(RANGES)),
             Some(point) => End::At(point, drawn(rounds * RANGES)),
             None => End::After(Duration::from_millis(drawn(RUNNING_MAX.as_millis() as u32))),
         })
@@ -96,7 +101,7 @@ impl Schedule {
     /// Number of kills so far, by the name of their mode.
     #[must_use]
     pub fn died(&self) -> BTreeMap<&'static str, u64> {
-        self.died.iter().map(|(way, count)| (way.map_or("running", Point::name), *count)).collect()
+        self.died.iter().map(|(way, count)| (way.map_or("running", CrashPoint::name), *count)).collect()
     }
 }
 
@@ -118,7 +123,7 @@ mod tests {
             let mut schedule = Schedule::new(7, kills);
             while let Some(end) = schedule.next_end() {
                 match end {
-                    End::At(Point::InRecovery, nth) => assert!((1..=u64::from(RANGES)).contains(&nth)),
+                    End::At(CrashPoint::InRecovery, nth) => assert!((1..=u64::from(RANGES)).contains(&nth)),
                     End::At(_, nth) => assert!((1..=6 * u64::from(RANGES)).contains(&nth)),
                     End::After(time) => assert!(time <= RUNNING_MAX),
                 }
@@ -141,7 +146,7 @@ mod tests {
         assert!(!schedule.is_stuck() && WAYS.iter().flatten().all(|point| died[point.name()] == 4), "{died:?}");
         assert!(died["running"] > 4);
         for _ in 0..6 {
-            schedule = Schedule { open: [Some(Point::InUpload)].into(), ..schedule };
+            schedule = Schedule { open: [Some(CrashPoint::InUpload)].into(), ..schedule };
             schedule.ended(false);
         }
         assert!(schedule.is_stuck());

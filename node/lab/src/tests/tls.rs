@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use featuregrid_server::listening::{Bound, Listening};
+use featuregrid_server::listening::{BoundPort, RunningServer};
 use featuregrid_server::tls::*;
 use tonic::transport::{Endpoint, Server};
 
@@ -13,14 +13,14 @@ fn files(folder: &Path, signed: &Authority, believed: &Authority, name: &str, is
     signed.equip(folder, &[believed], name, is_expired).unwrap()
 }
 
-async fn serve(settings: TlsSettings) -> Listening {
+async fn serve(settings: TlsSettings) -> RunningServer {
     let (_, health) = tonic_health::server::health_reporter();
     let tls = Tls::load(settings).unwrap();
-    Bound::to("127.0.0.1:0").await.unwrap().serve("a test", Server::builder().add_service(health), Some(&tls))
+    BoundPort::bind("127.0.0.1:0").await.unwrap().serve("a test", Server::builder().add_service(health), Some(&tls))
 }
 
 /// The TLS failure that a client with these settings gets, if any.
-async fn hears(server: &Listening, settings: Option<TlsSettings>) -> Option<String> {
+async fn hears(server: &RunningServer, settings: Option<TlsSettings>) -> Option<String> {
     let dial = Dial::new(settings.map(|settings| Tls::load(settings).unwrap()));
     let endpoint = Endpoint::from_shared(format!("http://{}", server.address)).unwrap();
     refusal(&dial.lazily(&endpoint)).await
@@ -52,7 +52,8 @@ async fn each_handshake_failure_is_explained() {
     let old = serve(files(&of("old"), &ours, &ours, NAME, true)).await;
     assert_eq!(hears(&old, Some(client.clone())).await.unwrap(), "its certificate has expired");
     let (_, health) = tonic_health::server::health_reporter();
-    let plain = Bound::to("127.0.0.1:0").await.unwrap().serve("a test", Server::builder().add_service(health), None);
+    let plain =
+        BoundPort::bind("127.0.0.1:0").await.unwrap().serve("a test", Server::builder().add_service(health), None);
     assert_eq!(hears(&plain, Some(client)).await.unwrap(), "it does not use TLS");
 }
 

@@ -39,7 +39,7 @@ use super::gossip::{Gossip, Keyring, Profile, Seat};
 use super::ownership::{Company, Ledger};
 use super::snapshots::offsets::durable;
 use crate::ingest::surroundings::OtherReaders;
-use crate::listening::Bound;
+use crate::listening::BoundPort;
 use crate::routing::{Elsewhere, Grid, Pending, Phase, Question, Reply};
 use crate::tls::{Dial, Tls};
 
@@ -125,7 +125,7 @@ impl Neighbours {
         tls: Option<&Arc<Tls>>,
     ) -> Result<Arc<Self>, PeerError> {
         let refused = |error| PeerError::Listen(settings.listen.clone(), error);
-        let bound = Bound::to(&settings.listen).await.map_err(refused)?;
+        let bound = BoundPort::bind(&settings.listen).await.map_err(refused)?;
         let socket = UdpSocket::bind(bound.address).map_err(refused)?;
         let address = reached_at(&settings, bound.address).await?;
         let keyring = Arc::new(keyring);

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use super::kept::KeptFacts;
 use super::meter::Used;
 use super::object::{BoxFuture, ObjectStore};
-use crate::crash::{self, Point};
+use crate::crash::{self, CrashPoint};
 
 /// Polls of an upload before the crash. A few KB reach the kernel after two or three; a server's reply takes hundreds.
 const TURNS: u32 = 8;
@@ -37,10 +37,10 @@ impl Lethal {
         let mut uploaded = self.uploaded.lock();
         match key {
             ObjectKey::Part(range, _) => {
-                crash::at(Point::UploadToCas);
+                crash::at(CrashPoint::UploadToCas);
                 uploaded.insert(*range);
             }
-            ObjectKey::Manifest(range) if uploaded.remove(range) => crash::at(Point::CasToCommit),
+            ObjectKey::Manifest(range) if uploaded.remove(range) => crash::at(CrashPoint::CasToCommit),
             _ => {}
         }
     }
@@ -51,7 +51,7 @@ impl ObjectStore for Lethal {
         let key = match &request {
             StoreRequest::Put { key, body, .. } => {
                 if matches!(key, ObjectKey::Manifest(_)) && is_release(body) {
-                    crash::at(Point::InMove);
+                    crash::at(CrashPoint::InMove);
                 }
                 Some(key.clone())
             }
@@ -63,7 +63,7 @@ impl ObjectStore for Lethal {
         let answer = self.inner.perform(request);
         Box::pin(async move {
             let reply = match key {
-                Some(ObjectKey::Part(..)) if crash::is_due(Point::InUpload) => outrun(answer).await,
+                Some(ObjectKey::Part(..)) if crash::is_due(CrashPoint::InUpload) => outrun(answer).await,
                 _ => answer.await,
             };
             if let (Some(key), StoreReply::Put { outcome, .. }) = (&key, &reply) {
@@ -104,6 +104,6 @@ async fn outrun(mut answer: BoxFuture<'_, StoreReply>) -> StoreReply {
         }
         tokio::task::yield_now().await;
     }
-    crash::die(Point::InUpload);
+    crash::die(CrashPoint::InUpload);
     answer.await
 }

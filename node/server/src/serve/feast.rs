@@ -14,12 +14,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use axum::serve::ListenerExt as _;
 
 use super::ServeError;
-use crate::listening::{Bound, Listening, Told};
+use crate::listening::{BoundPort, RunningServer, ShutdownSignal};
 use crate::node::Node;
 
 pub struct FeastServer {
     serving: Arc<AtomicBool>,
-    listening: Listening,
+    listening: RunningServer,
 }
 
 impl FeastServer {
@@ -29,7 +29,7 @@ impl FeastServer {
     /// [`ServeError::Feast`] if the address is in use or not local.
     pub async fn start(node: Arc<Node>, listen: &str) -> Result<Self, ServeError> {
         let refused = |error| ServeError::Feast(listen.to_owned(), error);
-        let Bound { listener, address } = Bound::to(listen).await.map_err(refused)?;
+        let BoundPort { listener, address } = BoundPort::bind(listen).await.map_err(refused)?;
         // Without it each reply waits for the peer's delayed acknowledgement: 40 ms.
         let listener = listener.tap_io(|stream| {
             if let Err(error) = stream.set_nodelay(true) {
@@ -38,8 +38,9 @@ impl FeastServer {
         });
         let serving = Arc::new(AtomicBool::new(false));
         let router = http::router(node, Arc::clone(&serving));
-        let serve = |told: Told| axum::serve(listener, router).with_graceful_shutdown(told.stop()).into_future();
-        let listening = Listening::start("the Feast port", address, serve);
+        let serve =
+            |told: ShutdownSignal| axum::serve(listener, router).with_graceful_shutdown(told.wait()).into_future();
+        let listening = RunningServer::start("the Feast port", address, serve);
         tracing::info!(%address, "listening for Feast clients");
         Ok(Self { serving, listening })
     }

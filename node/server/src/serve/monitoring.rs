@@ -18,7 +18,7 @@ use thiserror::Error;
 use tokio::sync::Mutex;
 
 use self::sample::sample;
-use crate::listening::{Bound, Listening, Told};
+use crate::listening::{BoundPort, RunningServer, ShutdownSignal};
 use crate::node::Node;
 
 /// How long a scrape waits for shards and brokers before it returns the previous values. Prometheus times out after 10
@@ -33,7 +33,7 @@ pub struct ListenError(String, std::io::Error);
 
 /// Runs from process start, so that a node with a long recovery passes its liveness probe.
 pub struct MonitoringServer {
-    listening: Listening,
+    listening: RunningServer,
     watched: Arc<Watched>,
 }
 
@@ -50,15 +50,16 @@ impl MonitoringServer {
     /// Starts the server: live but not ready, and without metrics until a node is attached.
     pub async fn start(listen: &str) -> Result<Self, ListenError> {
         let refused = |error| ListenError(listen.to_owned(), error);
-        let Bound { listener, address } = Bound::to(listen).await.map_err(refused)?;
+        let BoundPort { listener, address } = BoundPort::bind(listen).await.map_err(refused)?;
         let watched = Arc::new(Watched::default());
         let routes = Router::new()
             .route("/metrics", get(metrics))
             .route("/livez", get(|| async { "alive\n" }))
             .route("/readyz", get(ready))
             .with_state(Arc::clone(&watched));
-        let serve = |told: Told| axum::serve(listener, routes).with_graceful_shutdown(told.stop()).into_future();
-        let listening = Listening::start("the server of metrics", address, serve);
+        let serve =
+            |told: ShutdownSignal| axum::serve(listener, routes).with_graceful_shutdown(told.wait()).into_future();
+        let listening = RunningServer::start("the server of metrics", address, serve);
         tracing::info!(%address, "metrics at /metrics, probes at /livez and /readyz");
         Ok(Self { listening, watched })
     }

@@ -15,20 +15,20 @@ use super::hearsay::Hearsay;
 use super::message::{Said, Word};
 use crate::cluster::gossip::Keyring;
 use crate::cluster::ownership::Ledger;
-use crate::listening::{Bound, GIVEN_UP_MAX, Listening};
+use crate::listening::{BoundPort, PENDING_RESETS_MAX, RunningServer};
 use crate::routing::{Grid, Question};
 use crate::tls::Tls;
 
 /// Listens until it is dropped.
 pub(super) struct PeerServer {
-    _listening: Listening,
+    _listening: RunningServer,
 }
 
 impl PeerServer {
-    pub(super) fn start(bound: Bound, ear: Ear, tls: Option<&Arc<Tls>>) -> Self {
+    pub(super) fn start(bound: BoundPort, ear: Ear, tls: Option<&Arc<Tls>>) -> Self {
         let alive = Some(Duration::from_secs(2));
         let router = Transport::builder()
-            .http2_max_pending_accept_reset_streams(Some(GIVEN_UP_MAX))
+            .http2_max_pending_accept_reset_streams(Some(PENDING_RESETS_MAX))
             .http2_keepalive_interval(alive)
             .http2_keepalive_timeout(alive)
             .add_service(Service::new(ear).max_decoding_message_size(MESSAGE_BYTES_MAX));

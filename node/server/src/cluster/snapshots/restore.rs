@@ -73,7 +73,7 @@ pub async fn restore(
         shard.install(installed).await.map_err(|_| RestoreError::Gone)??;
         recovery.stands(range, bytes);
         #[cfg(feature = "plants")]
-        crate::crash::at(crate::crash::Point::InRecovery);
+        crate::crash::at(crate::crash::CrashPoint::InRecovery);
         standing.push((range, positions));
     }
 }

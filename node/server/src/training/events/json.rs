@@ -9,7 +9,7 @@ use serde_json::value::RawValue;
 use serde_json::{Map, Value as Json};
 
 use super::{File, Sink};
-use crate::files::{instant, lines};
+use crate::files::{lines, parse_timestamp};
 
 /// A record of a log.
 #[derive(Deserialize)]
@@ -60,8 +60,9 @@ fn logged(file: &File<'_>, sink: &mut Sink<'_>, text: &str) -> anyhow::Result<()
     let logged: Logged<'_> = serde_json::from_str(text)?;
     let source = logged.source.as_deref().map_or(Ok(file.source), |name| sink.source(name))?;
     let (partition, offset) = sink.place(source, logged.partition, Some(logged.offset))?;
-    let log_timestamp = logged.log_timestamp.map(|given| instant(&given).context("log_timestamp")).transpose()?;
-    let applied_at = logged.applied_at.map(|given| instant(&given).context("applied_at")).transpose()?;
+    let log_timestamp =
+        logged.log_timestamp.map(|given| parse_timestamp(&given).context("log_timestamp")).transpose()?;
+    let applied_at = logged.applied_at.map(|given| parse_timestamp(&given).context("applied_at")).transpose()?;
     // A JSON string is unquoted; any other value is the payload verbatim.
     let unquoted;
     let payload = match logged.payload.map(RawValue::get) {

@@ -114,7 +114,7 @@ impl Cells {
     pub(super) fn instant(&self, row: usize) -> anyhow::Result<Option<Timestamp>> {
         Ok(match self {
             Self::Instant(cells) => cells[row].map(Timestamp),
-            _ => self.json(row).as_ref().map(files::instant).transpose()?,
+            _ => self.json(row).as_ref().map(files::parse_timestamp).transpose()?,
         })
     }
 }

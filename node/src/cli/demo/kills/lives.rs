@@ -86,7 +86,7 @@ impl Lives {
             Ok(status) => {
                 let status = status?;
                 let words = self.words_since(before)?;
-                if !matches!(end, End::At(point, _) if words.lines().any(|line| line == point.last_words())) {
+                if !matches!(end, End::At(point, _) if words.lines().any(|line| line == point.crash_message())) {
                     let last = words.lines().last().unwrap_or_default();
                     let said = self.said.display();
                     bail!(
@@ -111,7 +111,7 @@ impl Lives {
 
     fn begin(&self, end: End) -> anyhow::Result<Child> {
         let environment = match end {
-            End::At(point, nth) => vec![(crash::AT, format!("{}:{nth}", point.name()))],
+            End::At(point, nth) => vec![(crash::CRASH_AT, format!("{}:{nth}", point.name()))],
             End::After(_) => Vec::new(),
         };
         self.parent.start(&self.flags, &environment, &self.said)

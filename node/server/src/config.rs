@@ -20,8 +20,8 @@ pub use self::layers::{Effective, Given, Layer, Origin};
 pub use self::reference::reference;
 pub use self::schema::schema;
 pub use self::values::{Kind, size};
-use crate::cluster::gossip::{Keyring, Profile};
-use crate::cluster::peers::GridSettings;
+use crate::cluster::gossip::{ClusterKeyring, GossipProfile};
+use crate::cluster::peers::ClusterSettings;
 use crate::disk::OBJECTS;
 use crate::history::Keeping;
 use crate::ingest::kafka::{GroupName, KafkaSettings};
@@ -72,7 +72,7 @@ pub struct Config {
     /// `node.one_partition_after_the_other`
     pub one_after_the_other: bool,
     /// The section `gossip`, with name, zone and weight; `None` for a single node.
-    pub grid: Option<GridSettings>,
+    pub grid: Option<ClusterSettings>,
     /// `store.url`; `None` is the folder in `node.data`.
     pub store: Option<Place>,
     /// The other settings of `store`.
@@ -173,7 +173,7 @@ fn history(effective: &Effective) -> Option<Keeping> {
 }
 
 /// `None` for a single node.
-fn grid(effective: &Effective) -> Result<Option<GridSettings>, ConfigError> {
+fn grid(effective: &Effective) -> Result<Option<ClusterSettings>, ConfigError> {
     let text = |name: &str| effective.get(name).map(str::to_owned);
     let Some(listen) = text("gossip.listen").filter(|listen| listen != "off") else { return Ok(None) };
     let refused =
@@ -185,7 +185,7 @@ fn grid(effective: &Effective) -> Result<Option<GridSettings>, ConfigError> {
         return refused("a cluster needs Kafka; set kafka.brokers (--brokers)");
     }
     let keys = text("gossip.keys");
-    if let Some(Err(error)) = keys.as_deref().map(Keyring::parse) {
+    if let Some(Err(error)) = keys.as_deref().map(ClusterKeyring::parse) {
         return Err(ConfigError(vec![format!("{}: gossip.keys: {error}", effective.origin("gossip.keys"))]));
     }
     if keys.is_none() && effective.get("gossip.insecure") != Some("true") {
@@ -194,16 +194,16 @@ fn grid(effective: &Effective) -> Result<Option<GridSettings>, ConfigError> {
         );
     }
     let seeds = text("gossip.seeds").unwrap_or_default();
-    Ok(Some(GridSettings {
+    Ok(Some(ClusterSettings {
         name: text("node.name"),
         zone: text("node.zone").unwrap_or_default(),
         weight: effective.get("node.weight").and_then(|text| text.parse().ok()).unwrap_or(1),
-        copies: effective.get("gossip.copies").and_then(|text| text.parse().ok()).unwrap_or(2),
+        replicas: effective.get("gossip.copies").and_then(|text| text.parse().ok()).unwrap_or(2),
         listen,
         advertise: text("gossip.advertise"),
         seeds: seeds.split(',').map(|seed| seed.trim().to_owned()).filter(|seed| !seed.is_empty()).collect(),
         keys,
-        profile: if effective.get("gossip.profile") == Some("mid") { Profile::Mid } else { Profile::Fast },
+        profile: if effective.get("gossip.profile") == Some("mid") { GossipProfile::Mid } else { GossipProfile::Fast },
     }))
 }
 

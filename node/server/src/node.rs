@@ -17,10 +17,10 @@ use thiserror::Error;
 use tokio::sync::oneshot;
 
 use self::observed::Observed;
-use crate::cluster::ownership::{Keeper, KeeperError, Ledger};
-use crate::cluster::peers::Neighbours;
-use crate::cluster::replicas::Copies;
-use crate::cluster::snapshots::Snapshots;
+use crate::cluster::ownership::{OwnershipHandle, OwnershipTask, OwnershipTaskError};
+use crate::cluster::peers::ClusterMembers;
+use crate::cluster::replicas::ReplicaManager;
+use crate::cluster::snapshots::SnapshotTasks;
 use crate::cluster::snapshots::offsets::durable;
 use crate::disk::{DataDir, DataDirError};
 use crate::history::{Historian, Keeping};
@@ -50,7 +50,7 @@ const FAREWELL: Duration = Duration::from_millis(250);
 
 pub struct Settings {
     /// `None` for a single node.
-    pub neighbours: Option<Arc<Neighbours>>,
+    pub neighbours: Option<Arc<ClusterMembers>>,
     /// Text of the definitions.
     pub definitions: String,
     /// Name of the definitions file in error messages.
@@ -122,7 +122,7 @@ pub enum StartError {
     DeadLetters(#[from] DeadLetterError),
     /// Loading the definitions, acquiring the lease or claiming ranges failed.
     #[error(transparent)]
-    Keeper(#[from] KeeperError),
+    Keeper(#[from] OwnershipTaskError),
     /// A thread or folder could not be created.
     #[error("{0}: {1}")]
     System(&'static str, std::io::Error),
@@ -160,18 +160,18 @@ pub struct Node {
     supervisor: ActorRef<SupervisorMessage>,
     _watch: Watch,
     pub recovery: Arc<Recovery>,
-    pub snapshots: Snapshots,
-    pub ledger: Ledger,
+    pub snapshots: SnapshotTasks,
+    pub ledger: OwnershipHandle,
     /// `None` if the event history is disabled.
     pub historian: Option<Historian>,
     /// `None` for a single node.
-    pub neighbours: Option<Arc<Neighbours>>,
+    pub neighbours: Option<Arc<ClusterMembers>>,
     telling: Option<tokio::task::JoinHandle<()>>,
-    _copies: Option<Copies>,
+    _copies: Option<ReplicaManager>,
     /// Persists the log end samples from which staleness is computed.
     _dating: log_ends::Keeping,
     /// Dropped last: the lease must outlive all work that depends on it.
-    keeper: Option<Keeper>,
+    keeper: Option<OwnershipTask>,
     _data: Arc<DataDir>,
 }
 
@@ -179,7 +179,7 @@ impl Node {
     /// Whether the lease allows the node to act.
     #[must_use]
     pub fn is_leased(&self) -> bool {
-        self.keeper.as_ref().is_some_and(Keeper::is_leased)
+        self.keeper.as_ref().is_some_and(OwnershipTask::is_leased)
     }
 
     /// The latest known epoch of each range, from local ownership or heartbeats; 0 until a range has its first owner.
@@ -209,9 +209,9 @@ impl Node {
     /// Requests immediate snapshots on all nodes and waits until every range is snapshotted at or after `v`.
     pub async fn make_durable(&self, v: &OffsetVector) {
         while !self.durable().is_some_and(|durable| durable.covers(v)) {
-            self.ledger.hurry();
+            self.ledger.request_snapshots();
             if let Some(neighbours) = &self.neighbours {
-                neighbours.hurry();
+                neighbours.request_snapshots();
             }
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
@@ -288,7 +288,7 @@ impl Node {
         let is_of_grid = self.neighbours.is_some();
         let over = async move {
             // A single node keeps serving after losing its lease: no other node could replace it.
-            if is_of_grid { ledger.over().await } else { std::future::pending().await }
+            if is_of_grid { ledger.ended().await } else { std::future::pending().await }
         };
         async move {
             let Some(gave_up) = gave_up else { return std::future::pending().await };
@@ -307,7 +307,7 @@ impl Node {
         let late = Instant::now() + LEAVE_MAX;
         let answers = || self.grid.holdings().at(|phase| phase == Phase::Here);
         let is_needed = || self.ledger.owned().count() > 0 || !neighbours.is_held_elsewhere(&answers());
-        while is_needed() && neighbours.has_heirs(self.me.node) && Instant::now() < late {
+        while is_needed() && neighbours.has_successors(self.me.node) && Instant::now() < late {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         match self.ledger.owned().count() {
@@ -325,7 +325,7 @@ impl Node {
             telling.abort();
         }
         if let Some(neighbours) = self.neighbours.take() {
-            neighbours.part().await;
+            neighbours.announce_departure().await;
             tokio::time::sleep(FAREWELL).await;
         }
         self.stop.store(true, Ordering::Relaxed);

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::Span;
-use featuregrid_server::cluster::peers::GridSettings;
+use featuregrid_server::cluster::peers::ClusterSettings;
 use featuregrid_server::config::Config;
 use featuregrid_server::files;
 use featuregrid_server::ingest::kafka::{Cluster, check_topics, missing_topics};
@@ -193,7 +193,7 @@ async fn bucket(config: &Config) -> Vec<Finding> {
 }
 
 /// Checks that the seeds resolve and accept connections.
-async fn nodes(grid: &GridSettings) -> Vec<Finding> {
+async fn nodes(grid: &ClusterSettings) -> Vec<Finding> {
     const WHAT: &str = "other nodes";
     let mut findings = Vec::new();
     for seed in &grid.seeds {

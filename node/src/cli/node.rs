@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use featuregrid_protocol::plan::Plan;
-use featuregrid_server::cluster::gossip::Keyring;
-use featuregrid_server::cluster::peers::Neighbours;
+use featuregrid_server::cluster::gossip::ClusterKeyring;
+use featuregrid_server::cluster::peers::ClusterMembers;
 use featuregrid_server::config::{CONFIG_BYTES_MAX, Config, DiskBudget, Effective, FlagGroup, Given};
 use featuregrid_server::disk::DataDir;
 use featuregrid_server::files;
@@ -147,8 +147,9 @@ impl<'c> Prepared<'c> {
         let neighbours = match &config.grid {
             None => None,
             Some(grid) => {
-                let keyring = grid.keys.as_deref().map_or_else(|| Ok(Keyring::insecure()), Keyring::parse)?;
-                Some(Neighbours::listen(grid.clone(), keyring, tls.as_ref()).await?)
+                let keyring =
+                    grid.keys.as_deref().map_or_else(|| Ok(ClusterKeyring::insecure()), ClusterKeyring::parse)?;
+                Some(ClusterMembers::listen(grid.clone(), keyring, tls.as_ref()).await?)
             }
         };
         let settings = Settings {

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail};
 use featuregrid_protocol::wire::v1::admin_client::AdminClient;
 use featuregrid_protocol::wire::v1::{DrainRequest, GetMembersRequest, GetRangesRequest, Member, Range};
-use featuregrid_server::cluster::gossip::Keyring;
+use featuregrid_server::cluster::gossip::ClusterKeyring;
 use featuregrid_server::config::Given;
 use featuregrid_server::object_store::local::LocalStore;
 use featuregrid_server::object_store::object::ObjectStore as _;
@@ -97,7 +97,7 @@ impl Grid {
             flags.push(("--tls-name", name.into()));
         }
         let parent = Parent::new()?;
-        let key = Keyring::new_key();
+        let key = ClusterKeyring::new_key();
         let folder = folder.to_owned();
         let dial = Dial::new(tls.map(Tls::load).transpose()?);
         Ok(Self { parent, flags, key, dial, folder, shared, places, running: BTreeMap::new() })

@@ -16,18 +16,18 @@ use featuregrid_protocol::ids::Nonce;
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 
-pub use self::keyring::{KeyError, Keyring};
-pub use self::seat::Seat;
-use self::thread::Talker;
+pub use self::keyring::{ClusterKeyError, ClusterKeyring};
+pub use self::seat::MemberId;
+use self::thread::GossipThread;
 
 /// Seeds are resolved repeatedly, because the pods behind a name change.
-const SEEDS_EVERY: Duration = Duration::from_secs(5);
+const RESOLVE_INTERVAL: Duration = Duration::from_secs(5);
 /// The interval while no seed resolves to another node.
-const SEEDS_EVERY_ALONE: Duration = Duration::from_millis(500);
+const RESOLVE_INTERVAL_ALONE: Duration = Duration::from_millis(500);
 
 /// Failure detection timing: a trade-off between fast detection and tolerance of stalls.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Profile {
+pub enum GossipProfile {
     /// About a second; a process that stalls as long is suspected wrongly, which costs little.
     #[default]
     Fast,
@@ -36,52 +36,52 @@ pub enum Profile {
 }
 
 /// Called with all known members whenever the list changes.
-pub type Listener = Box<dyn Fn(Vec<(Seat, MemberLiveness)>) + Send>;
+pub type MembershipListener = Box<dyn Fn(Vec<(MemberId, MemberLiveness)>) + Send>;
 
-pub struct Beginning {
+pub struct GossipSettings {
     pub socket: UdpSocket,
-    pub me: Seat,
+    pub me: MemberId,
     /// The cluster's genesis nonce. Datagrams of other clusters are dropped.
-    pub grid: Nonce,
-    pub keyring: Arc<Keyring>,
+    pub cluster: Nonce,
+    pub keyring: Arc<ClusterKeyring>,
     /// `HOST:PORT` of the seed nodes; a name may resolve to several addresses.
     pub seeds: Vec<String>,
-    pub profile: Profile,
-    pub listener: Listener,
+    pub profile: GossipProfile,
+    pub listener: MembershipListener,
 }
 
 /// Resolved addresses of the seeds.
 type Seeds = Arc<Mutex<Vec<SocketAddr>>>;
 
 /// Runs gossip until dropped, then announces departure.
-pub struct Gossip {
-    talker: Option<Talker>,
-    looking: JoinHandle<()>,
+pub struct GossipService {
+    thread: Option<GossipThread>,
+    resolver: JoinHandle<()>,
 }
 
-impl Gossip {
+impl GossipService {
     /// Must be called within a tokio runtime.
     ///
     /// # Errors
     /// The thread cannot be spawned.
-    pub fn start(beginning: Beginning) -> std::io::Result<Self> {
+    pub fn start(settings: GossipSettings) -> std::io::Result<Self> {
         let found = Seeds::default();
-        let names = beginning.seeds.clone();
-        let own = beginning.me.address;
-        let looking = tokio::runtime::Handle::current().spawn(look_up(names, own, Arc::clone(&found)));
-        Ok(Self { talker: Some(Talker::start(beginning, found)?), looking })
+        let names = settings.seeds.clone();
+        let own = settings.me.address;
+        let resolver = tokio::runtime::Handle::current().spawn(resolve_seeds(names, own, Arc::clone(&found)));
+        Ok(Self { thread: Some(GossipThread::start(settings, found)?), resolver })
     }
 }
 
-impl Drop for Gossip {
+impl Drop for GossipService {
     fn drop(&mut self) {
-        self.looking.abort();
-        drop(self.talker.take());
+        self.resolver.abort();
+        drop(self.thread.take());
     }
 }
 
 /// Resolves the seeds periodically.
-async fn look_up(names: Vec<String>, own: SocketAddr, found: Seeds) {
+async fn resolve_seeds(names: Vec<String>, own: SocketAddr, found: Seeds) {
     loop {
         let mut addresses = Vec::new();
         for name in &names {
@@ -93,7 +93,7 @@ async fn look_up(names: Vec<String>, own: SocketAddr, found: Seeds) {
         }
         let is_alone = addresses.is_empty();
         *found.lock() = addresses;
-        tokio::time::sleep(if is_alone { SEEDS_EVERY_ALONE } else { SEEDS_EVERY }).await;
+        tokio::time::sleep(if is_alone { RESOLVE_INTERVAL_ALONE } else { RESOLVE_INTERVAL }).await;
     }
 }
 

@@ -35,10 +35,10 @@ use parking_lot::RwLock;
 use thiserror::Error;
 use tokio::sync::{oneshot, watch};
 
-pub use self::applying::{Applied, ApplyError};
-pub use self::company::{Alone, Company};
-pub use self::moving::Moving;
-use self::shell::Shell;
+pub use self::applying::{AppliedDefinitions, ApplyError};
+pub use self::company::{ClusterView, SingleNode};
+pub use self::moving::TransferTracker;
+use self::shell::OwnershipEventLoop;
 use crate::ingest::LogError;
 use crate::ingest::barrier::Barrier;
 use crate::object_store::object::ObjectStore;
@@ -47,11 +47,11 @@ use crate::state::plans::Plans;
 /// Capacity of the input queue: enough for the replies to all concurrent range requests. Senders block when it is full.
 const INPUTS_MAX: usize = 1 << 14;
 /// Startup timeout. Waiting for the previous process's lease takes 3 s, and claims take well below 10 s.
-const BEGIN_MAX: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Why an incarnation did not start. The store is unchanged, except for at most one new control log entry.
 #[derive(Debug, Error)]
-pub enum KeeperError {
+pub enum OwnershipTaskError {
     /// The definitions do not compile under those in force.
     #[error(transparent)]
     Definitions(#[from] DefinitionErrors),
@@ -73,21 +73,21 @@ pub enum KeeperError {
     #[error(
         "the node did not start within a minute; last step: {0}; check the object store, and the disk for space and speed"
     )]
-    Late(String),
+    Timeout(String),
     #[error("lease thread: {0}")]
     Thread(#[from] std::io::Error),
 }
 
 /// Returns the earliest offsets of the partitions of a plan's sources.
-pub type Earliest = dyn Fn(&Plan) -> Result<OffsetVector, LogError> + Send + Sync;
+pub type EarliestOffsetsFn = dyn Fn(&Plan) -> Result<OffsetVector, LogError> + Send + Sync;
 
 #[derive(Clone)]
-pub struct Beginning {
+pub struct OwnershipSettings {
     pub node: NodeId,
-    pub company: Arc<dyn Company>,
+    pub cluster_view: Arc<dyn ClusterView>,
     /// Number of replicas per range.
-    pub copies: usize,
-    pub earliest: Arc<Earliest>,
+    pub replicas: usize,
+    pub earliest: Arc<EarliestOffsetsFn>,
     /// Stops the log readers during a definitions change.
     pub barrier: Arc<Barrier>,
     /// Number of ranges if the cluster is new.
@@ -100,7 +100,7 @@ pub struct Beginning {
 
 /// The result of starting an incarnation.
 #[derive(Clone, Debug)]
-pub struct Begun {
+pub struct StartedIncarnation {
     pub me: Incarnation,
     /// All plans with their activation offsets; updated on later activations.
     pub plans: Arc<Plans>,
@@ -114,11 +114,11 @@ pub struct Begun {
 }
 
 /// Reports whether readers and shards make progress. Checked before the lease is renewed.
-pub type Vital = Box<dyn Fn() -> (bool, bool) + Send + Sync>;
+pub type LivenessCheck = Box<dyn Fn() -> (bool, bool) + Send + Sync>;
 
 /// Why the snapshot of a range could not be loaded.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub enum StoredError {
+pub enum SnapshotLoadError {
     /// It does not decode.
     #[error("stored object {0}: {1}; restore it from a copy of the object store, or start with a new one")]
     Damaged(String, String),
@@ -129,7 +129,7 @@ pub enum StoredError {
 
 /// The last committed manifests of the owned ranges, with offsets advanced as recorded in the lease.
 #[derive(Clone, Debug, Default)]
-pub struct Owned {
+pub struct OwnedRanges {
     manifests: Arc<RwLock<BTreeMap<RangeId, Arc<Manifest>>>>,
     /// Counts of ranges acquired and ranges lost.
     moves: Arc<[AtomicU64; 2]>,
@@ -137,15 +137,15 @@ pub struct Owned {
 
 /// State that the ownership task publishes to other threads.
 #[derive(Clone)]
-struct Shown {
-    owned: Owned,
-    moving: Arc<Moving>,
+struct PublishedState {
+    owned: OwnedRanges,
+    transfers: Arc<TransferTracker>,
     placement: Arc<ArcSwap<Placement>>,
-    over: watch::Sender<Option<String>>,
+    ended: watch::Sender<Option<String>>,
 }
 
-impl Shown {
-    fn placed(&self, placement: &Placement) {
+impl PublishedState {
+    fn set_placement(&self, placement: &Placement) {
         if **self.placement.load() != *placement {
             self.placement.store(Arc::new(placement.clone()));
         }
@@ -153,11 +153,11 @@ impl Shown {
 
     /// Marks the incarnation as ended. Only the first reason is kept.
     fn end(&self, why: String) {
-        self.over.send_if_modified(|over| over.is_none() && over.replace(why).is_none());
+        self.ended.send_if_modified(|ended| ended.is_none() && ended.replace(why).is_none());
     }
 }
 
-impl Owned {
+impl OwnedRanges {
     /// The manifest of a range, if it is owned.
     #[must_use]
     pub fn of(&self, range: RangeId) -> Option<Arc<Manifest>> {
@@ -207,7 +207,7 @@ impl Owned {
 
 /// Why a snapshot or an offset advance was not committed.
 #[derive(Debug, Error)]
-pub enum DurableError {
+pub enum SnapshotCommitError {
     /// Nothing was written.
     #[error(transparent)]
     Refused(#[from] CommitError),
@@ -224,36 +224,64 @@ pub enum DurableError {
 
 /// The latest snapshot of a range.
 #[derive(Debug)]
-pub struct Stored {
+pub struct StoredSnapshot {
     /// `None` if the range never had an owner.
     pub manifest: Option<Arc<Manifest>>,
     /// The parts it names, in its order.
     pub parts: Vec<Arc<[u8]>>,
 }
 
-enum Input {
+enum TaskInput {
     Reply(StoreReply),
-    Commit { range: RangeId, snapshot: Box<EncodedSnapshot>, done: oneshot::Sender<Result<(), DurableError>> },
-    Stand { stands: Vec<(RangeId, PartitionPositions)>, done: oneshot::Sender<Result<Vec<RangeId>, DurableError>> },
-    Restore { range: RangeId, done: oneshot::Sender<Result<Stored, StoredError>> },
-    Heard { from: Incarnation, to: Incarnation, message: OwnershipMessage },
-    Applied { range: RangeId, v: OffsetVector },
-    Cut { range: RangeId, snapshot: Box<EncodedSnapshot> },
-    Give { range: RangeId, to: Incarnation, done: oneshot::Sender<Result<(), TransferError>> },
-    Apply { definitions: String, within: Duration, done: oneshot::Sender<Result<Applied, ApplyError>> },
+    Commit {
+        range: RangeId,
+        snapshot: Box<EncodedSnapshot>,
+        done: oneshot::Sender<Result<(), SnapshotCommitError>>,
+    },
+    AdvanceIdle {
+        positions: Vec<(RangeId, PartitionPositions)>,
+        done: oneshot::Sender<Result<Vec<RangeId>, SnapshotCommitError>>,
+    },
+    Restore {
+        range: RangeId,
+        done: oneshot::Sender<Result<StoredSnapshot, SnapshotLoadError>>,
+    },
+    Received {
+        from: Incarnation,
+        to: Incarnation,
+        message: OwnershipMessage,
+    },
+    Applied {
+        range: RangeId,
+        v: OffsetVector,
+    },
+    Cut {
+        range: RangeId,
+        snapshot: Box<EncodedSnapshot>,
+    },
+    Transfer {
+        range: RangeId,
+        to: Incarnation,
+        done: oneshot::Sender<Result<(), TransferError>>,
+    },
+    Apply {
+        definitions: String,
+        timeout: Duration,
+        done: oneshot::Sender<Result<AppliedDefinitions, ApplyError>>,
+    },
     Stop,
 }
 
 /// A handle for requests to the ownership task.
 #[derive(Clone)]
-pub struct Ledger {
-    inputs: SyncSender<Input>,
-    shown: Shown,
+pub struct OwnershipHandle {
+    inputs: SyncSender<TaskInput>,
+    published: PublishedState,
     leased: Arc<AtomicBool>,
-    hurry: Arc<AtomicBool>,
+    request_snapshots: Arc<AtomicBool>,
 }
 
-impl Ledger {
+impl OwnershipHandle {
     /// Whether the lease allowed writes at the last tick.
     #[must_use]
     pub fn is_leased(&self) -> bool {
@@ -261,173 +289,179 @@ impl Ledger {
     }
 
     /// Requests an immediate snapshot of all owned ranges.
-    pub fn hurry(&self) {
-        self.hurry.store(true, Ordering::Relaxed);
+    pub fn request_snapshots(&self) {
+        self.request_snapshots.store(true, Ordering::Relaxed);
     }
 
     /// Whether immediate snapshots were requested since the last call.
     #[must_use]
-    pub fn take_hurry(&self) -> bool {
-        self.hurry.swap(false, Ordering::Relaxed)
+    pub fn take_snapshot_request(&self) -> bool {
+        self.request_snapshots.swap(false, Ordering::Relaxed)
     }
 
     /// The manifests as they were committed last.
     #[must_use]
-    pub fn owned(&self) -> &Owned {
-        &self.shown.owned
+    pub fn owned(&self) -> &OwnedRanges {
+        &self.published.owned
     }
 
     #[must_use]
-    pub fn moving(&self) -> &Moving {
-        &self.shown.moving
+    pub fn transfers(&self) -> &TransferTracker {
+        &self.published.transfers
     }
 
     /// Where ranges should be, as this node sees it.
     #[must_use]
     pub fn placement(&self) -> Arc<Placement> {
-        self.shown.placement.load_full()
+        self.published.placement.load_full()
     }
 
     /// Resolves with the reason when the lease is lost.
-    pub async fn over(&self) -> String {
-        let mut over = self.shown.over.subscribe();
+    pub async fn ended(&self) -> String {
+        let mut ended = self.published.ended.subscribe();
         // `self` holds the sender, so the channel stays open.
-        let why = over.wait_for(Option::is_some).await.map(|why| why.clone());
+        let why = ended.wait_for(Option::is_some).await.map(|why| why.clone());
         why.ok().flatten().unwrap_or_default()
     }
 
     /// Delivers a message from another incarnation. Dropped if the queue is full; the protocols retry.
-    pub fn heard(&self, from: Incarnation, to: Incarnation, message: OwnershipMessage) {
-        let _ = self.inputs.try_send(Input::Heard { from, to, message });
+    pub fn deliver(&self, from: Incarnation, to: Incarnation, message: OwnershipMessage) {
+        let _ = self.inputs.try_send(TaskInput::Received { from, to, message });
     }
 
     /// Reports the offsets of the local replica of a range in transfer.
     pub fn applied(&self, range: RangeId, v: OffsetVector) {
-        let _ = self.inputs.try_send(Input::Applied { range, v });
+        let _ = self.inputs.try_send(TaskInput::Applied { range, v });
     }
 
     /// Submits the final snapshot of a range in transfer, from which the new owner starts. It is requested again if
     /// rejected.
     pub fn cut(&self, range: RangeId, snapshot: EncodedSnapshot) {
-        let _ = self.inputs.try_send(Input::Cut { range, snapshot: Box::new(snapshot) });
+        let _ = self.inputs.try_send(TaskInput::Cut { range, snapshot: Box::new(snapshot) });
     }
 
     /// Starts transferring an owned range.
-    pub async fn give(&self, range: RangeId, to: Incarnation) -> Result<(), TransferError> {
-        let (done, given) = oneshot::channel();
+    pub async fn transfer(&self, range: RangeId, to: Incarnation) -> Result<(), TransferError> {
+        let (done, result) = oneshot::channel();
         let refused = TransferError::NotOwner(range);
-        self.inputs.send(Input::Give { range, to, done }).map_err(|_| refused)?;
-        given.await.unwrap_or(Err(refused))
+        self.inputs.send(TaskInput::Transfer { range, to, done }).map_err(|_| refused)?;
+        result.await.unwrap_or(Err(refused))
     }
 
     /// Activates definitions in the whole cluster and returns their activation offsets. They must compile against the
     /// current ones.
-    pub async fn apply(&self, definitions: String, within: Duration) -> Result<Applied, ApplyError> {
+    pub async fn apply(&self, definitions: String, timeout: Duration) -> Result<AppliedDefinitions, ApplyError> {
         let (done, applied) = oneshot::channel();
-        self.inputs.send(Input::Apply { definitions, within, done }).map_err(|_| ApplyError::Ended)?;
+        self.inputs.send(TaskInput::Apply { definitions, timeout, done }).map_err(|_| ApplyError::Ended)?;
         applied.await.unwrap_or(Err(ApplyError::Ended))
     }
 
     /// Commits a snapshot of an owned range. Waits until the outcome is known, however long the store is unavailable.
-    pub async fn commit(&self, range: RangeId, snapshot: EncodedSnapshot) -> Result<(), DurableError> {
-        let (done, certain) = oneshot::channel();
-        let input = Input::Commit { range, snapshot: Box::new(snapshot), done };
-        self.inputs.send(input).map_err(|_| DurableError::Ended)?;
-        certain.await.unwrap_or(Err(DurableError::Ended))
+    pub async fn commit(&self, range: RangeId, snapshot: EncodedSnapshot) -> Result<(), SnapshotCommitError> {
+        let (done, result) = oneshot::channel();
+        let input = TaskInput::Commit { range, snapshot: Box::new(snapshot), done };
+        self.inputs.send(input).map_err(|_| SnapshotCommitError::Ended)?;
+        result.await.unwrap_or(Err(SnapshotCommitError::Ended))
     }
 
     /// Advances the offsets of idle ranges in one batch, as part of the next lease renewal. Returns the ranges that
     /// advanced.
-    pub async fn stand(&self, stands: Vec<(RangeId, PartitionPositions)>) -> Result<Vec<RangeId>, DurableError> {
-        let (done, certain) = oneshot::channel();
-        self.inputs.send(Input::Stand { stands, done }).map_err(|_| DurableError::Ended)?;
-        certain.await.unwrap_or(Err(DurableError::Ended))
+    pub async fn advance_idle(
+        &self,
+        positions: Vec<(RangeId, PartitionPositions)>,
+    ) -> Result<Vec<RangeId>, SnapshotCommitError> {
+        let (done, result) = oneshot::channel();
+        self.inputs.send(TaskInput::AdvanceIdle { positions, done }).map_err(|_| SnapshotCommitError::Ended)?;
+        result.await.unwrap_or(Err(SnapshotCommitError::Ended))
     }
 
     /// Loads the latest snapshot of a range, regardless of its owner.
-    pub async fn restore(&self, range: RangeId) -> Result<Stored, StoredError> {
+    pub async fn restore(&self, range: RangeId) -> Result<StoredSnapshot, SnapshotLoadError> {
         let (done, stored) = oneshot::channel();
-        self.inputs.send(Input::Restore { range, done }).map_err(|_| StoredError::Ended)?;
-        stored.await.unwrap_or(Err(StoredError::Ended))
+        self.inputs.send(TaskInput::Restore { range, done }).map_err(|_| SnapshotLoadError::Ended)?;
+        stored.await.unwrap_or(Err(SnapshotLoadError::Ended))
     }
 }
 
 /// Keeps the lease until it is dropped.
-pub struct Keeper {
-    ledger: Ledger,
-    vital: Arc<OnceLock<Vital>>,
+pub struct OwnershipTask {
+    ownership: OwnershipHandle,
+    liveness_check: Arc<OnceLock<LivenessCheck>>,
     thread: Option<JoinHandle<()>>,
 }
 
 /// Starts an incarnation and its ownership thread. Must be called within a tokio runtime.
-pub async fn begin(store: Arc<dyn ObjectStore>, beginning: Beginning) -> Result<(Begun, Keeper), KeeperError> {
+pub async fn start(
+    store: Arc<dyn ObjectStore>,
+    settings: OwnershipSettings,
+) -> Result<(StartedIncarnation, OwnershipTask), OwnershipTaskError> {
     let runtime = tokio::runtime::Handle::current();
-    let vital = Arc::new(OnceLock::new());
+    let liveness_check = Arc::new(OnceLock::new());
     let leased = Arc::new(AtomicBool::new(true));
-    let asked = Arc::clone(&vital);
-    let shown = Arc::clone(&leased);
-    let (told, begun) = oneshot::channel();
+    let thread_check = Arc::clone(&liveness_check);
+    let thread_leased = Arc::clone(&leased);
+    let (started_sender, started) = oneshot::channel();
     let (inputs, received) = sync_channel(INPUTS_MAX);
-    let owned = Owned::default();
-    let moving = Arc::default();
+    let owned = OwnedRanges::default();
+    let transfers = Arc::default();
     let placement = Arc::default();
-    let over = watch::Sender::new(None);
-    let shown_to_all = Shown { owned, moving, placement, over };
-    let ledger = Ledger {
+    let ended = watch::Sender::new(None);
+    let published = PublishedState { owned, transfers, placement, ended };
+    let ownership = OwnershipHandle {
         inputs: inputs.clone(),
-        shown: shown_to_all.clone(),
+        published: published.clone(),
         leased: Arc::clone(&leased),
-        hurry: Arc::default(),
+        request_snapshots: Arc::default(),
     };
-    beginning.company.tell(ledger.clone());
+    settings.cluster_view.attach(ownership.clone());
     let thread = std::thread::Builder::new().name("lease".to_owned()).spawn(move || {
-        let began = Shell::begin(store, runtime, (inputs, received), shown_to_all, &beginning);
-        let mut shell = match began {
-            Ok((shell, begun)) => {
+        let began = OwnershipEventLoop::start(store, runtime, (inputs, received), published, &settings);
+        let mut event_loop = match began {
+            Ok((event_loop, started)) => {
                 // A caller that gave up has dropped the task, which also sends `Stop`.
-                let _ = told.send(Ok(begun));
-                shell
+                let _ = started_sender.send(Ok(started));
+                event_loop
             }
             Err(error) => {
-                let _ = told.send(Err(error));
+                let _ = started_sender.send(Err(error));
                 return;
             }
         };
-        shell.keep(&asked, &shown);
-        shown.store(false, Ordering::Relaxed);
-        shell.leave();
+        event_loop.run(&thread_check, &thread_leased);
+        thread_leased.store(false, Ordering::Relaxed);
+        event_loop.release_lease();
     })?;
-    let keeper = Keeper { ledger, vital, thread: Some(thread) };
-    match begun.await {
-        Ok(begun) => Ok((begun?, keeper)),
-        Err(_) => Err(KeeperError::Late("the lease thread ended".to_owned())),
+    let ownership_task = OwnershipTask { ownership, liveness_check, thread: Some(thread) };
+    match started.await {
+        Ok(started) => Ok((started?, ownership_task)),
+        Err(_) => Err(OwnershipTaskError::Timeout("the lease thread ended".to_owned())),
     }
 }
 
-impl Keeper {
+impl OwnershipTask {
     /// From now on, the lease is renewed only while this check reports progress.
-    pub fn attend(&self, vital: Vital) {
-        if self.vital.set(vital).is_err() {
+    pub fn set_liveness_check(&self, liveness_check: LivenessCheck) {
+        if self.liveness_check.set(liveness_check).is_err() {
             tracing::error!("the lease already has a health check");
         }
     }
 
     #[must_use]
-    pub fn ledger(&self) -> &Ledger {
-        &self.ledger
+    pub fn ownership(&self) -> &OwnershipHandle {
+        &self.ownership
     }
 
     /// Whether the lease allows the node to act, as of the last tick.
     #[must_use]
     pub fn is_leased(&self) -> bool {
-        self.ledger.is_leased()
+        self.ownership.is_leased()
     }
 }
 
-impl Drop for Keeper {
+impl Drop for OwnershipTask {
     fn drop(&mut self) {
         // Fails only if the thread has already exited.
-        let _ = self.ledger.inputs.send(Input::Stop);
+        let _ = self.ownership.inputs.send(TaskInput::Stop);
         if let Some(thread) = self.thread.take()
             && thread.join().is_err()
         {

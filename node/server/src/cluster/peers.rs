@@ -28,29 +28,29 @@ use parking_lot::{Mutex, MutexGuard};
 use thiserror::Error;
 use xxhash_rust::xxh3::xxh3_64;
 
-use self::asking::Asking;
-use self::hearsay::Hearsay;
-pub use self::hearsay::Neighbour;
-use self::links::Links;
-use self::message::{Notice, Word};
-use self::server::{Ear, PeerServer};
+use self::asking::PeerReadClient;
+pub use self::hearsay::ClusterMember;
+use self::hearsay::Membership;
+use self::links::PeerLinks;
+use self::message::{Heartbeat, PeerMessage};
+use self::server::{PeerServer, PeerService};
 use super::gossip;
-use super::gossip::{Gossip, Keyring, Profile, Seat};
-use super::ownership::{Company, Ledger};
+use super::gossip::{ClusterKeyring, GossipProfile, GossipService, MemberId};
+use super::ownership::{ClusterView, OwnershipHandle};
 use super::snapshots::offsets::durable;
 use crate::ingest::surroundings::OtherReaders;
 use crate::listening::BoundPort;
 use crate::routing::{Elsewhere, Grid, Pending, Phase, Question, Reply};
 use crate::tls::{Dial, Tls};
 
-const NOTICE_EVERY: Duration = Duration::from_millis(200);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(200);
 /// A node that discovers no peer within this time starts alone.
-const SETTLED_AFTER: Duration = Duration::from_millis(1500);
+const DISCOVERY_TIMEOUT: Duration = Duration::from_millis(1500);
 /// Bind address of the probe socket that finds the local address towards a seed.
 const ANY: &str = "0.0.0.0:0";
 
 /// Handles feed messages from other nodes.
-pub type Feeding = Box<dyn Fn(FeedMessage) + Send + Sync>;
+pub type FeedHandler = Box<dyn Fn(FeedMessage) + Send + Sync>;
 
 /// Why a node cannot join a cluster.
 #[derive(Debug, Error)]
@@ -64,7 +64,7 @@ pub enum PeerError {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct GridSettings {
+pub struct ClusterSettings {
     /// The node's name, which identifies it across restarts. Defaults to host name and port.
     pub name: Option<String>,
     /// Replicas of a range are placed in different zones.
@@ -72,7 +72,7 @@ pub struct GridSettings {
     /// The node's relative share of ranges.
     pub weight: u32,
     /// How many nodes hold each range.
-    pub copies: usize,
+    pub replicas: usize,
     /// `HOST:PORT` of datagrams and streams between nodes.
     pub listen: String,
     /// The host at which other nodes reach this one. Defaults to that of `listen`, or the local address towards the
@@ -82,83 +82,83 @@ pub struct GridSettings {
     pub seeds: Vec<String>,
     /// The cluster's keys. With `None`, any sender that reaches the port is trusted.
     pub keys: Option<String>,
-    pub profile: Profile,
+    pub profile: GossipProfile,
 }
 
 /// The serving state that this node advertises in heartbeats.
 #[derive(Clone, Debug, Default)]
-struct Own {
+struct ServingState {
     serves: bool,
     address: String,
 }
 
-pub struct Neighbours {
-    settings: GridSettings,
+pub struct ClusterMembers {
+    settings: ClusterSettings,
     name: String,
     address: SocketAddr,
-    keyring: Arc<Keyring>,
-    hearsay: Arc<Hearsay>,
-    links: Links,
+    keyring: Arc<ClusterKeyring>,
+    membership: Arc<Membership>,
+    links: PeerLinks,
     /// Separate streams, so that other messages do not queue behind rows.
-    feeds: Links,
-    feeding: Arc<OnceLock<Feeding>>,
-    asking: Arc<Asking>,
+    feeds: PeerLinks,
+    feed_handler: Arc<OnceLock<FeedHandler>>,
+    read_client: Arc<PeerReadClient>,
     /// Set once the node has shards.
-    grid: Arc<OnceLock<Weak<Grid>>>,
-    own: Arc<Mutex<Own>>,
+    router: Arc<OnceLock<Weak<Grid>>>,
+    serving: Arc<Mutex<ServingState>>,
     /// Taken when the incarnation joins.
     socket: Mutex<Option<UdpSocket>>,
-    ledger: Arc<OnceLock<Ledger>>,
+    ownership: Arc<OnceLock<OwnershipHandle>>,
     /// The incarnation, and when it joined.
     joined: OnceLock<(Incarnation, Instant)>,
-    gossip: Mutex<Option<Gossip>>,
+    gossip: Mutex<Option<GossipService>>,
     runtime: tokio::runtime::Handle,
     _server: PeerServer,
 }
 
-impl Neighbours {
+impl ClusterMembers {
     /// Binds the peer port. With `tls`, peers must present a certificate. The node is announced only once its
     /// incarnation has started. Must be called within a tokio runtime.
     pub async fn listen(
-        settings: GridSettings,
-        keyring: Keyring,
+        settings: ClusterSettings,
+        keyring: ClusterKeyring,
         tls: Option<&Arc<Tls>>,
     ) -> Result<Arc<Self>, PeerError> {
         let refused = |error| PeerError::Listen(settings.listen.clone(), error);
         let bound = BoundPort::bind(&settings.listen).await.map_err(refused)?;
         let socket = UdpSocket::bind(bound.address).map_err(refused)?;
-        let address = reached_at(&settings, bound.address).await?;
+        let address = advertised_address(&settings, bound.address).await?;
         let keyring = Arc::new(keyring);
-        let hearsay = Arc::new(Hearsay::default());
-        let ledger = Arc::new(OnceLock::new());
-        let grid = Arc::new(OnceLock::new());
-        let feeding = Arc::new(OnceLock::new());
-        let ear = Ear {
+        let membership = Arc::new(Membership::default());
+        let ownership = Arc::new(OnceLock::new());
+        let router = Arc::new(OnceLock::new());
+        let feed_handler = Arc::new(OnceLock::new());
+        let service = PeerService {
             keyring: Arc::clone(&keyring),
-            hearsay: Arc::clone(&hearsay),
-            ledger: Arc::clone(&ledger),
-            grid: Arc::clone(&grid),
-            feeding: Arc::clone(&feeding),
+            membership: Arc::clone(&membership),
+            ownership: Arc::clone(&ownership),
+            router: Arc::clone(&router),
+            feed_handler: Arc::clone(&feed_handler),
         };
-        let server = PeerServer::start(bound, ear, tls);
+        let server = PeerServer::start(bound, service, tls);
         let name = settings.name.clone().unwrap_or_else(|| format!("{}:{}", host_name(), address.port()));
         tracing::info!(name, %address, "listening for other nodes");
         let runtime = tokio::runtime::Handle::current();
-        let dial = Dial::new(tls.cloned());
+        let dialer = Dial::new(tls.cloned());
         Ok(Arc::new(Self {
-            links: Links::new(runtime.clone(), Arc::clone(&hearsay), Arc::clone(&keyring), dial.clone()),
-            feeds: Links::new(runtime.clone(), Arc::clone(&hearsay), Arc::clone(&keyring), dial.clone()),
-            feeding,
-            asking: Arc::new(Asking::new(Arc::clone(&hearsay), Arc::clone(&keyring), dial)),
-            grid,
+            links: PeerLinks::new(runtime.clone(), Arc::clone(&membership), Arc::clone(&keyring), dialer.clone()),
+            feeds: PeerLinks::new(runtime.clone(), Arc::clone(&membership), Arc::clone(&keyring), dialer.clone()),
+            feed_handler,
+            read_client: Arc::new(PeerReadClient::new(Arc::clone(&membership), Arc::clone(&keyring), dialer)),
+            router,
             settings,
             name,
             address,
             keyring,
-            hearsay,
-            own: Arc::default(),
+            membership,
+            serving: Arc::default(),
             socket: Mutex::new(Some(socket)),
-            ledger,
+            ownership,
             joined: OnceLock::new(),
             gossip: Mutex::default(),
             runtime,
@@ -176,96 +176,97 @@ impl Neighbours {
     pub fn set_serving(&self, address: SocketAddr) {
         // Remote clients cannot use an unspecified address.
         let ip = if address.ip().is_unspecified() { self.address.ip() } else { address.ip() };
-        let mut own = self.own.lock();
+        let mut own = self.serving.lock();
         (own.serves, own.address) = (true, SocketAddr::new(ip, address.port()).to_string());
     }
 
     /// Sets the router that answers forwarded reads.
-    pub fn answer_from(&self, grid: &Arc<Grid>) {
-        if self.grid.set(Arc::downgrade(grid)).is_err() {
+    pub fn set_router(&self, router: &Arc<Grid>) {
+        if self.router.set(Arc::downgrade(router)).is_err() {
             tracing::error!("two nodes use the same port");
         }
     }
 
-    pub fn feed(&self, feeding: Feeding) {
-        if self.feeding.set(feeding).is_err() {
+    pub fn set_feed_handler(&self, feed_handler: FeedHandler) {
+        if self.feed_handler.set(feed_handler).is_err() {
             tracing::error!("two nodes use the same port");
         }
     }
 
     /// How many nodes are to hold each range.
     #[must_use]
-    pub fn copies(&self) -> usize {
-        self.settings.copies
+    pub fn replicas(&self) -> usize {
+        self.settings.replicas
     }
 
     #[must_use]
     pub fn is_leaving(&self) -> bool {
-        self.hearsay.intent() != MemberIntent::Stay
+        self.membership.intent() != MemberIntent::Stay
     }
 
     /// Announces that this node is about to stop. Its placement stays reserved for a while, unless an operator has
     /// asked it to leave.
     pub fn pause(&self) {
-        if self.hearsay.intent() == MemberIntent::Stay {
-            self.hearsay.intend(MemberIntent::Pause);
+        if self.membership.intent() == MemberIntent::Stay {
+            self.membership.set_intent(MemberIntent::Pause);
         }
         // The node may exit before the next heartbeat is due.
         if let Some((me, _)) = self.joined.get() {
-            self.tell_all(*me);
+            self.broadcast_heartbeat(*me);
         }
     }
 
     /// Whether all these ranges are served by other nodes that are not leaving.
     #[must_use]
     pub fn is_held_elsewhere(&self, ranges: &RangeSet) -> bool {
-        self.hearsay.is_held_elsewhere(ranges)
+        self.membership.is_held_elsewhere(ranges)
     }
 
     /// All known members, including this node, sorted by name.
     #[must_use]
-    pub fn all(&self) -> Vec<Neighbour> {
-        self.hearsay.all()
+    pub fn all(&self) -> Vec<ClusterMember> {
+        self.membership.all()
     }
 
     /// Range ownership as advertised in heartbeats.
     #[must_use]
-    pub fn claims_heard(&self) -> AnnouncedClaims {
-        self.hearsay.claims()
+    pub fn advertised_claims(&self) -> AnnouncedClaims {
+        self.membership.claims()
     }
 
     /// The advertised epoch of each range, in input order.
     pub fn epochs(&self, ranges: impl Iterator<Item = RangeId>) -> Vec<u64> {
-        self.hearsay.epochs(ranges)
+        self.membership.epochs(ranges)
     }
 
     /// The offsets up to which all ranges are snapshotted; `None` while some have no owner.
     #[must_use]
     pub fn durable(&self, ranges: u32) -> Option<OffsetVector> {
-        self.hearsay.durable(ranges)
+        self.membership.durable(ranges)
     }
 
     /// Whether this is the live node with the lowest id, which does the work that only one node should do.
     #[must_use]
-    pub fn is_first(&self) -> bool {
-        self.hearsay.is_first()
+    pub fn has_lowest_id(&self) -> bool {
+        self.membership.has_lowest_id()
     }
 
     /// Requests immediate snapshots from the other nodes.
-    pub fn hurry(&self) {
-        self.hearsay.seats().iter().for_each(|seat| self.links.say(seat.life.node, Word::Hurry));
+    pub fn request_snapshots(&self) {
+        self.membership
+            .peers()
+            .iter()
+            .for_each(|member_id| self.links.send(member_id.incarnation.node, PeerMessage::SnapshotNow));
     }
 
     /// Whether some node can take over from `leaving`.
     #[must_use]
-    pub fn has_heirs(&self, leaving: NodeId) -> bool {
-        self.all()
-            .iter()
-            .any(|it| it.member.node() != leaving && it.is_there() && it.member.intent == MemberIntent::Stay)
+    pub fn has_successors(&self, leaving: NodeId) -> bool {
+        self.all().iter().any(|it| it.member.node() != leaving && it.is_up() && it.member.intent == MemberIntent::Stay)
     }
 
     /// Announces departure, so that peers need not wait for failure detection.
-    pub async fn part(&self) {
+    pub async fn announce_departure(&self) {
         let gossip = self.gossip.lock().take();
         if tokio::task::spawn_blocking(move || drop(gossip)).await.is_err() {
             tracing::warn!("cannot announce the departure of this node");
@@ -273,29 +274,33 @@ impl Neighbours {
     }
 
     /// Sets a node's intent on behalf of an operator.
-    pub fn ask_to_intend(&self, node: NodeId, intent: MemberIntent) {
-        if node == self.node() { self.hearsay.intend(intent) } else { self.links.say(node, Word::Intend(intent)) }
+    pub fn request_intent(&self, node: NodeId, intent: MemberIntent) {
+        if node == self.node() {
+            self.membership.set_intent(intent)
+        } else {
+            self.links.send(node, PeerMessage::SetIntent(intent))
+        }
     }
 
     /// Asks the owner of a range to move it.
-    pub fn ask_to_give(&self, owner: NodeId, range: RangeId, to: Incarnation) {
-        self.links.say(owner, Word::Give { range, to });
+    pub fn request_transfer(&self, owner: NodeId, range: RangeId, to: Incarnation) {
+        self.links.send(owner, PeerMessage::Transfer { range, to });
     }
 
-    fn notice(&self, me: Incarnation) -> Notice {
-        let own = self.own.lock().clone();
-        let owned = self.ledger.get().map(|ledger| ledger.owned().all()).unwrap_or_default();
-        let Own { serves, address } = own;
-        let grid = self.grid.get().and_then(Weak::upgrade);
-        let held = grid.as_ref().map(|grid| grid.holdings().at(|phase| phase == Phase::Here)).unwrap_or_default();
-        let index = grid.as_ref().map_or(ControlIndex(0), |grid| grid.plan().index);
-        let durable = grid.map(|grid| durable(&owned, grid.progress())).unwrap_or_default();
-        Notice {
+    fn heartbeat(&self, me: Incarnation) -> Heartbeat {
+        let own = self.serving.lock().clone();
+        let owned = self.ownership.get().map(|ownership| ownership.owned().all()).unwrap_or_default();
+        let ServingState { serves, address } = own;
+        let router = self.router.get().and_then(Weak::upgrade);
+        let held = router.as_ref().map(|router| router.holdings().at(|phase| phase == Phase::Here)).unwrap_or_default();
+        let index = router.as_ref().map_or(ControlIndex(0), |router| router.plan().index);
+        let durable = router.map(|router| durable(&owned, router.progress())).unwrap_or_default();
+        Heartbeat {
             from: me,
             name: self.name.clone(),
             zone: self.settings.zone.clone(),
             weight: self.settings.weight,
-            intent: self.hearsay.intent(),
+            intent: self.membership.intent(),
             serves,
             index,
             address,
@@ -306,41 +311,41 @@ impl Neighbours {
     }
 
     /// Sends a heartbeat to all members and records it locally.
-    fn tell_all(&self, me: Incarnation) {
-        let notice = self.notice(me);
-        self.hearsay.notice(notice.clone());
-        for seat in self.hearsay.seats() {
-            if seat.life.node != me.node {
-                self.links.say(seat.life.node, Word::Notice(notice.clone()));
+    fn broadcast_heartbeat(&self, me: Incarnation) {
+        let heartbeat = self.heartbeat(me);
+        self.membership.record_heartbeat(heartbeat.clone());
+        for member_id in self.membership.peers() {
+            if member_id.incarnation.node != me.node {
+                self.links.send(member_id.incarnation.node, PeerMessage::Heartbeat(heartbeat.clone()));
             }
         }
     }
 }
 
-impl Company for Neighbours {
-    fn tell(&self, ledger: Ledger) {
-        if self.ledger.set(ledger).is_err() {
+impl ClusterView for ClusterMembers {
+    fn attach(&self, ownership: OwnershipHandle) {
+        if self.ownership.set(ownership).is_err() {
             tracing::error!("two node processes use the same port");
         }
     }
 
-    fn join(&self, me: Incarnation, grid: Nonce) -> std::io::Result<()> {
+    fn join(&self, me: Incarnation, cluster: Nonce) -> std::io::Result<()> {
         let Some(socket) = self.socket.lock().take() else {
             return Err(std::io::Error::other("this port is already part of a cluster"));
         };
-        let seat = Seat { life: me, address: self.address, denials: 0 };
-        self.hearsay.join(seat.clone(), grid);
-        self.hearsay.notice(self.notice(me));
+        let member_id = MemberId { incarnation: me, address: self.address, rejoins: 0 };
+        self.membership.join(member_id.clone(), cluster);
+        self.membership.record_heartbeat(self.heartbeat(me));
         let _guard = self.runtime.enter();
-        let hearsay = Arc::clone(&self.hearsay);
-        let gossip = Gossip::start(gossip::Beginning {
+        let membership = Arc::clone(&self.membership);
+        let gossip = GossipService::start(gossip::GossipSettings {
             socket,
-            me: seat,
-            grid,
+            me: member_id,
+            cluster,
             keyring: Arc::clone(&self.keyring),
             seeds: self.settings.seeds.clone(),
             profile: self.settings.profile,
-            listener: Box::new(move |seats| hearsay.heard(seats)),
+            listener: Box::new(move |members| membership.set_members(members)),
         })?;
         *self.gossip.lock() = Some(gossip);
         // The socket can be taken only once, so this is the first call.
@@ -348,61 +353,61 @@ impl Company for Neighbours {
         Ok(())
     }
 
-    fn is_settled(&self) -> bool {
+    fn is_discovery_done(&self) -> bool {
         let Some((me, since)) = self.joined.get() else { return false };
-        self.tell_all(*me);
-        self.hearsay.knows_everybody() || since.elapsed() >= SETTLED_AFTER
+        self.broadcast_heartbeat(*me);
+        self.membership.has_all_heartbeats() || since.elapsed() >= DISCOVERY_TIMEOUT
     }
 
     fn members(&self) -> Vec<PlacementMember> {
-        self.hearsay.members()
+        self.membership.members()
     }
 
     fn claims(&self) -> AnnouncedClaims {
-        self.claims_heard()
+        self.advertised_claims()
     }
 
-    fn serves(&self) -> bool {
+    fn has_serving_peer(&self) -> bool {
         let me = self.node();
-        self.all().iter().any(|it| it.member.node() != me && it.serves && it.is_there())
+        self.all().iter().any(|it| it.member.node() != me && it.serves && it.is_up())
     }
 
     fn send(&self, to: Incarnation, message: OwnershipMessage) {
-        self.links.say(to.node, Word::Steward { to, message });
+        self.links.send(to.node, PeerMessage::Ownership { to, message });
     }
 }
 
-impl OtherReaders for Neighbours {
+impl OtherReaders for ClusterMembers {
     fn candidates(&self) -> Vec<PlacementCandidate> {
-        self.hearsay.readers()
+        self.membership.readers()
     }
 
-    fn say(&self, to: NodeId, said: FeedMessage) {
-        self.feeds.say(to, Word::Feed(said));
+    fn say(&self, to: NodeId, message: FeedMessage) {
+        self.feeds.send(to, PeerMessage::Feed(message));
     }
 }
 
-impl Elsewhere for Neighbours {
+impl Elsewhere for ClusterMembers {
     fn holders(&self, range: RangeId) -> Vec<NodeId> {
-        self.hearsay.holders(range)
+        self.membership.holders(range)
     }
 
     fn hearing(&self) -> MutexGuard<'_, UnresponsiveNodes<NodeId>> {
-        self.hearsay.hearing()
+        self.membership.unresponsive_nodes()
     }
 
-    fn ask(&self, node: NodeId, question: Arc<Question>, deadline: Instant) -> Pending<Option<Reply>> {
-        let asking = Arc::clone(&self.asking);
-        Box::pin(async move { asking.ask(node, &question, deadline).await })
+    fn ask(&self, node: NodeId, request: Arc<Question>, deadline: Instant) -> Pending<Option<Reply>> {
+        let read_client = Arc::clone(&self.read_client);
+        Box::pin(async move { read_client.send(node, &request, deadline).await })
     }
 }
 
 /// Sends heartbeats until the task is aborted.
-pub async fn keep_telling(neighbours: Arc<Neighbours>) {
+pub async fn send_heartbeats(cluster_members: Arc<ClusterMembers>) {
     loop {
-        tokio::time::sleep(NOTICE_EVERY).await;
-        if let Some((me, _)) = neighbours.joined.get() {
-            neighbours.tell_all(*me);
+        tokio::time::sleep(HEARTBEAT_INTERVAL).await;
+        if let Some((me, _)) = cluster_members.joined.get() {
+            cluster_members.broadcast_heartbeat(*me);
         }
     }
 }
@@ -418,7 +423,7 @@ fn host_name() -> String {
 }
 
 /// The address to advertise to other nodes.
-async fn reached_at(settings: &GridSettings, bound: SocketAddr) -> Result<SocketAddr, PeerError> {
+async fn advertised_address(settings: &ClusterSettings, bound: SocketAddr) -> Result<SocketAddr, PeerError> {
     let with = |ip: IpAddr| SocketAddr::new(ip, bound.port());
     if let Some(host) = &settings.advertise {
         let found = tokio::net::lookup_host((host.as_str(), bound.port())).await;

@@ -31,24 +31,24 @@ use parking_lot::Mutex;
 use thiserror::Error;
 use tokio::task::JoinSet;
 
-use self::debt::Debt;
-use super::ownership::{DurableError, Ledger};
+use self::debt::PendingUploads;
+use super::ownership::{OwnershipHandle, SnapshotCommitError};
 use crate::routing::{Grid, Phase};
 use crate::{background, clock};
 
 /// Scheduling interval, well below the shortest snapshot interval.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// Minimum interval between warnings about failed snapshots.
-const COMPLAIN_EVERY: Span = Span::seconds(30);
+const WARN_INTERVAL: Span = Span::seconds(30);
 
 /// Returns the number of records applied since the node started.
-pub type Applied = Box<dyn Fn() -> u64 + Send + Sync>;
+pub type AppliedRecordsFn = Box<dyn Fn() -> u64 + Send + Sync>;
 
 /// Why a snapshot attempt failed.
 #[derive(Debug, Error)]
-enum FailedError {
+enum SnapshotAttemptError {
     #[error("the shard is restarting")]
-    Gone,
+    ShardRestarting,
     #[error("not enough memory for compression: {0}")]
     Encode(std::io::Error),
     #[error(
@@ -56,27 +56,27 @@ enum FailedError {
     )]
     TooLarge(usize),
     #[error(transparent)]
-    Durable(#[from] DurableError),
+    Durable(#[from] SnapshotCommitError),
 }
 
 /// Snapshot counters for status and metrics.
 #[derive(Debug, Default)]
-pub struct Durability {
+pub struct SnapshotCounters {
     bases: AtomicU64,
     deltas: AtomicU64,
     quiet: AtomicU64,
     failed: AtomicU64,
     bytes: AtomicU64,
     /// Parts that were encoded and are not committed.
-    debt: Debt,
+    pending_uploads: PendingUploads,
     /// Age of the oldest snapshot at the last check, in microseconds.
     oldest: AtomicI64,
     alarm: AtomicBool,
 }
 
-/// A point-in-time copy of [`Durability`].
+/// A point-in-time copy of [`SnapshotCounters`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct DurabilityFacts {
+pub struct SnapshotStats {
     /// Bases committed.
     pub bases: u64,
     /// Deltas committed.
@@ -88,24 +88,24 @@ pub struct DurabilityFacts {
     /// Bytes of committed parts.
     pub bytes: u64,
     /// Bytes of parts that wait for the store.
-    pub debt: u64,
+    pub pending_bytes: u64,
     /// Age of the oldest snapshot.
     pub oldest: Span,
     /// Whether that is too old.
     pub alarm: bool,
 }
 
-impl Durability {
+impl SnapshotCounters {
     #[must_use]
-    pub fn facts(&self) -> DurabilityFacts {
+    pub fn stats(&self) -> SnapshotStats {
         let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-        DurabilityFacts {
+        SnapshotStats {
             bases: count(&self.bases),
             deltas: count(&self.deltas),
             quiet: count(&self.quiet),
             failed: count(&self.failed),
             bytes: count(&self.bytes),
-            debt: self.debt.bytes(),
+            pending_bytes: self.pending_uploads.bytes(),
             oldest: Span(self.oldest.load(Ordering::Relaxed)),
             alarm: self.alarm.load(Ordering::Relaxed),
         }
@@ -113,66 +113,67 @@ impl Durability {
 }
 
 #[derive(Clone)]
-struct Shared {
-    grid: Arc<Grid>,
-    ledger: Ledger,
-    durability: Arc<Durability>,
+struct SnapshotContext {
+    router: Arc<Grid>,
+    ownership: OwnershipHandle,
+    durability: Arc<SnapshotCounters>,
     /// The offsets of idle ranges do not fit into the lease, so they are committed like other ranges.
     is_record_full: Arc<AtomicBool>,
 }
 
-enum Turn {
+enum AttemptOutcome {
     /// A part was committed.
     Durable,
     /// The range has no new rows; it is advanced through the lease.
-    Quiet,
+    Idle,
 }
 
 /// The snapshot tasks. They stop on drop.
-pub struct Snapshots {
-    cadence: Arc<Mutex<SnapshotScheduler>>,
-    durability: Arc<Durability>,
+pub struct SnapshotTasks {
+    scheduler: Arc<Mutex<SnapshotScheduler>>,
+    durability: Arc<SnapshotCounters>,
     tasks: [tokio::task::JoinHandle<()>; 3],
 }
 
-impl Snapshots {
+impl SnapshotTasks {
     /// Snapshots each range once per `interval` after it is restored and owned. `applied` counts the records applied so
     /// far.
     #[must_use]
-    pub fn start(grid: Arc<Grid>, ledger: Ledger, interval: Span, applied: Applied) -> Self {
-        let durability = Arc::new(Durability::default());
-        let cadence = Arc::new(Mutex::new(SnapshotScheduler::new(interval, SNAPSHOT_RECORDS)));
-        let shared = Shared { grid, ledger, durability: Arc::clone(&durability), is_record_full: Arc::default() };
-        let recording = tokio::spawn(record::run(shared.clone(), Arc::clone(&cadence)));
-        let handing = tokio::spawn(handover::run(shared.clone()));
-        let task = tokio::spawn(run(shared, Arc::clone(&cadence), applied));
-        Self { cadence, durability, tasks: [task, recording, handing] }
+    pub fn start(router: Arc<Grid>, ownership: OwnershipHandle, interval: Span, applied: AppliedRecordsFn) -> Self {
+        let durability = Arc::new(SnapshotCounters::default());
+        let scheduler = Arc::new(Mutex::new(SnapshotScheduler::new(interval, SNAPSHOT_RECORDS)));
+        let context =
+            SnapshotContext { router, ownership, durability: Arc::clone(&durability), is_record_full: Arc::default() };
+        let recording = tokio::spawn(record::run(context.clone(), Arc::clone(&scheduler)));
+        let handing = tokio::spawn(handover::run(context.clone()));
+        let task = tokio::spawn(run(context, Arc::clone(&scheduler), applied));
+        Self { scheduler, durability, tasks: [task, recording, handing] }
     }
 
     #[must_use]
-    pub fn durability(&self) -> DurabilityFacts {
-        self.durability.facts()
+    pub fn durability(&self) -> SnapshotStats {
+        self.durability.stats()
     }
 
     pub fn set_interval(&self, interval: Span) {
-        self.cadence.lock().set_interval(clock::monotonic(), interval);
+        self.scheduler.lock().set_interval(clock::monotonic(), interval);
     }
 }
 
-impl Drop for Snapshots {
+impl Drop for SnapshotTasks {
     fn drop(&mut self) {
         self.tasks.iter().for_each(tokio::task::JoinHandle::abort);
     }
 }
 
-async fn run(shared: Shared, cadence: Arc<Mutex<SnapshotScheduler>>, applied: Applied) {
-    if shared.grid.recovery().complete().await.is_err() {
+async fn run(context: SnapshotContext, scheduler: Arc<Mutex<SnapshotScheduler>>, applied: AppliedRecordsFn) {
+    if context.router.recovery().complete().await.is_err() {
         return;
     }
     let mut known = BTreeSet::new();
-    let mut attempts: JoinSet<(RangeId, Result<Turn, FailedError>)> = JoinSet::new();
-    let mut complained = MonotonicTime::MIN;
-    let mut ticks = tokio::time::interval(LOOK_EVERY);
+    let mut attempts: JoinSet<(RangeId, Result<AttemptOutcome, SnapshotAttemptError>)> = JoinSet::new();
+    let mut last_warning = MonotonicTime::MIN;
+    let mut ticks = tokio::time::interval(CHECK_INTERVAL);
     loop {
         tokio::select! {
             _ = ticks.tick() => {}
@@ -180,53 +181,53 @@ async fn run(shared: Shared, cadence: Arc<Mutex<SnapshotScheduler>>, applied: Ap
                 let Ok((range, done)) = ended else { continue };
                 let now = clock::monotonic();
                 // A range that was or is being transferred is snapshotted by its new owner.
-                let is_gone = shared.ledger.owned().of(range).is_none()
-                    || matches!(done, Err(FailedError::Durable(DurableError::Lost(_))));
+                let is_gone = context.ownership.owned().of(range).is_none()
+                    || matches!(done, Err(SnapshotAttemptError::Durable(SnapshotCommitError::Lost(_))));
                 let is_leaving =
-                    matches!(done, Err(FailedError::Durable(DurableError::Refused(CommitError::NotOwner(_)))));
+                    matches!(done, Err(SnapshotAttemptError::Durable(SnapshotCommitError::Refused(CommitError::NotOwner(_)))));
                 if let (Err(error), false) = (&done, is_gone || is_leaving) {
-                    shared.durability.failed.fetch_add(1, Ordering::Relaxed);
-                    if now - complained >= COMPLAIN_EVERY {
-                        complained = now;
+                    context.durability.failed.fetch_add(1, Ordering::Relaxed);
+                    if now - last_warning >= WARN_INTERVAL {
+                        last_warning = now;
                         tracing::warn!(%range, %error, "cannot write the snapshot of a range; trying again");
                     }
                 }
-                let mut cadence = cadence.lock();
+                let mut scheduler = scheduler.lock();
                 if is_gone {
                     // If it is already owned again, it is scheduled as a new range.
                     known.remove(&range);
-                    cadence.remove_range(range);
+                    scheduler.remove_range(range);
                 }
                 match done {
-                    Ok(Turn::Quiet) => cadence.finish_idle(now, range),
-                    done => cadence.finish(now, range, done.is_ok()),
+                    Ok(AttemptOutcome::Idle) => scheduler.finish_idle(now, range),
+                    done => scheduler.finish(now, range, done.is_ok()),
                 }
             }
         }
         let now = clock::monotonic();
         let applied = applied();
-        let mut cadence = cadence.lock();
-        if shared.ledger.take_hurry() {
-            cadence.make_all_due(now);
+        let mut scheduler = scheduler.lock();
+        if context.ownership.take_snapshot_request() {
+            scheduler.make_all_due(now);
         }
         // After a takeover, a range can be owned before it is restored.
-        let mut owned = shared.ledger.owned().ranges();
-        owned.retain(|range| shared.grid.holdings().phase(*range) >= Phase::Joining);
+        let mut owned = context.ownership.owned().ranges();
+        owned.retain(|range| context.router.holdings().phase(*range) >= Phase::Joining);
         if owned != known {
-            known.difference(&owned).for_each(|range| cadence.remove_range(*range));
-            cadence.add_ranges(now, applied, owned.difference(&known).copied().collect::<Vec<_>>().into_iter());
+            known.difference(&owned).for_each(|range| scheduler.remove_range(*range));
+            scheduler.add_ranges(now, applied, owned.difference(&known).copied().collect::<Vec<_>>().into_iter());
             known = owned;
         }
         // Without a lease nothing can be committed, so do not encode.
-        while shared.ledger.is_leased()
-            && let Some(range) = cadence.begin(now, applied)
+        while context.ownership.is_leased()
+            && let Some(range) = scheduler.begin(now, applied)
         {
-            let shared = shared.clone();
-            attempts.spawn(async move { (range, shared.make_durable(range).await) });
+            let context = context.clone();
+            attempts.spawn(async move { (range, context.snapshot_range(range).await) });
         }
-        let alarm = cadence.is_overdue(now);
-        shared.durability.oldest.store(cadence.oldest(now).0, Ordering::Relaxed);
-        if shared.durability.alarm.swap(alarm, Ordering::Relaxed) != alarm {
+        let alarm = scheduler.is_overdue(now);
+        context.durability.oldest.store(scheduler.oldest(now).0, Ordering::Relaxed);
+        if context.durability.alarm.swap(alarm, Ordering::Relaxed) != alarm {
             if alarm {
                 tracing::error!("no snapshots for three intervals; check the object store; reads and ingest continue");
             } else {
@@ -236,35 +237,42 @@ async fn run(shared: Shared, cadence: Arc<Mutex<SnapshotScheduler>>, applied: Ap
     }
 }
 
-impl Shared {
-    async fn make_durable(&self, range: RangeId) -> Result<Turn, FailedError> {
-        let Some(manifest) = self.ledger.owned().of(range) else { return Err(DurableError::Lost(range).into()) };
-        let shard = self.grid.shard_of(range);
+impl SnapshotContext {
+    async fn snapshot_range(&self, range: RangeId) -> Result<AttemptOutcome, SnapshotAttemptError> {
+        let Some(manifest) = self.ownership.owned().of(range) else {
+            return Err(SnapshotCommitError::Lost(range).into());
+        };
+        let shard = self.router.shard_of(range);
         let v = manifest.parts_offsets();
-        let changed = shard.changed(range, v.clone()).await.map_err(|_| FailedError::Gone)?;
+        let changed = shard.changed(range, v.clone()).await.map_err(|_| SnapshotAttemptError::ShardRestarting)?;
         if changed.is_some_and(|changed| !changed.has_rows) && !self.is_record_full.load(Ordering::Relaxed) {
-            return Ok(Turn::Quiet);
+            return Ok(AttemptOutcome::Idle);
         }
         let since = (!base_is_due(&manifest.parts)).then_some(v);
-        let walked = shard.scan(range, since).await.map_err(|_| FailedError::Gone)?.ok_or(FailedError::Gone)?;
-        let is_delta = walked.head().since.is_some();
+        let scanned = shard
+            .scan(range, since)
+            .await
+            .map_err(|_| SnapshotAttemptError::ShardRestarting)?
+            .ok_or(SnapshotAttemptError::ShardRestarting)?;
+        let is_delta = scanned.head().since.is_some();
         // An upper bound: length prefixes enlarge pages and ids before compression.
-        let ids: usize = walked.head().ids.iter().map(|list| list.known.len() * ID_BYTES_MAX as usize).sum();
-        let most = walked.bytes() / 4 * 5 + ids + BLOCK_BYTES;
-        let mut room = self.durability.debt.room_for(most).await.ok_or(FailedError::Gone)?;
-        let encoded = background::run(move || EncodedSnapshot::of(&walked.into_snapshot())).await;
-        let snapshot = encoded.flatten().map_err(FailedError::Encode)?;
+        let ids: usize = scanned.head().ids.iter().map(|list| list.known.len() * ID_BYTES_MAX as usize).sum();
+        let most = scanned.bytes() / 4 * 5 + ids + BLOCK_BYTES;
+        let mut reservation =
+            self.durability.pending_uploads.reserve(most).await.ok_or(SnapshotAttemptError::ShardRestarting)?;
+        let encoded = background::run(move || EncodedSnapshot::of(&scanned.into_snapshot())).await;
+        let snapshot = encoded.flatten().map_err(SnapshotAttemptError::Encode)?;
         if snapshot.part.len() > PART_BYTES_MAX {
-            return Err(FailedError::TooLarge(snapshot.part.len()));
+            return Err(SnapshotAttemptError::TooLarge(snapshot.part.len()));
         }
-        room.fill(snapshot.part.len());
+        reservation.fill(snapshot.part.len());
         let bytes = snapshot.part.len() as u64;
-        self.ledger.commit(range, snapshot).await?;
-        drop(room);
+        self.ownership.commit(range, snapshot).await?;
+        drop(reservation);
         self.durability.bytes.fetch_add(bytes, Ordering::Relaxed);
         let counter = if is_delta { &self.durability.deltas } else { &self.durability.bases };
         counter.fetch_add(1, Ordering::Relaxed);
         tracing::debug!(%range, bytes, is_delta, "durable");
-        Ok(Turn::Durable)
+        Ok(AttemptOutcome::Durable)
     }
 }

@@ -23,7 +23,7 @@ use tokio::runtime::Handle;
 use super::chain::Chain;
 use super::draft::Draft;
 use super::{HistoryError, Written};
-use crate::cluster::ownership::Ledger;
+use crate::cluster::ownership::OwnershipHandle;
 use crate::ingest::{Bounds, Log, LogEvent};
 use crate::object_store::object::ObjectStore;
 use crate::object_store::read::try_list;
@@ -56,7 +56,7 @@ pub struct Surroundings {
     /// The partitions, their start positions and whether they are halted.
     pub progress: Arc<Progress>,
     /// The node's lease and the manifests of its ranges.
-    pub ledger: Ledger,
+    pub ledger: OwnershipHandle,
     pub store: Arc<dyn ObjectStore>,
     /// Returns the offsets that are visible to reads.
     pub shown: Box<dyn Fn() -> OffsetVector + Send + Sync>,

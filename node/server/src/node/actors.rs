@@ -14,7 +14,7 @@ use tokio::sync::oneshot;
 
 use super::StartError;
 use super::observed::{Observed, folding, slicing};
-use crate::cluster::ownership::Ledger;
+use crate::cluster::ownership::OwnershipHandle;
 use crate::cluster::snapshots::restore::{RestoreError, restore};
 use crate::disk::passive::PassiveFolder;
 use crate::ingest::reader::{Listeners, Reader, ReaderArguments};
@@ -41,7 +41,7 @@ pub(super) struct Started {
 #[derive(Clone)]
 pub(super) struct Needs {
     pub(super) around: Surroundings,
-    pub(super) ledger: Ledger,
+    pub(super) ledger: OwnershipHandle,
     /// Number of ranges in the cluster.
     pub(super) ranges: u32,
     pub(super) holdings: Arc<Holdings>,

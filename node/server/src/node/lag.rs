@@ -19,7 +19,7 @@ pub async fn tell_durable(node: &Node) {
     loop {
         tokio::time::sleep(TELL_EVERY).await;
         // Only one node commits; otherwise the offsets could go backwards.
-        if node.neighbours.as_ref().is_some_and(|neighbours| !neighbours.is_first()) {
+        if node.neighbours.as_ref().is_some_and(|neighbours| !neighbours.has_lowest_id()) {
             continue;
         }
         let Some(mut durable) = node.durable() else { continue };

@@ -10,7 +10,7 @@ use featuregrid_protocol::position::OffsetVector;
 use parking_lot::Mutex;
 
 use crate::clock;
-use crate::cluster::ownership::Vital;
+use crate::cluster::ownership::LivenessCheck;
 use crate::routing::Grid;
 use crate::state::progress::Progress;
 use crate::telemetry::freshness::Freshness;
@@ -97,7 +97,7 @@ pub(super) fn slicing(observed: &Arc<Observed>) -> SliceHook {
 }
 
 /// A check of whether readers and shards make progress.
-pub(super) fn vital(grid: &Arc<Grid>, progress: &Arc<Progress>, observed: &Arc<Observed>) -> Vital {
+pub(super) fn vital(grid: &Arc<Grid>, progress: &Arc<Progress>, observed: &Arc<Observed>) -> LivenessCheck {
     let grid = Arc::clone(grid);
     let progress = Arc::clone(progress);
     let observed = Arc::clone(observed);

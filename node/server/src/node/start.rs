@@ -15,10 +15,12 @@ use super::actors::{Needs, Started};
 use super::observed::{Observed, vital};
 use super::{LetterTopicName, Node, Settings, StartError, bounds};
 use crate::clock;
-use crate::cluster::ownership::{Alone, Beginning, Begun, Company, Keeper, KeeperError, Ledger};
-use crate::cluster::peers::Neighbours;
-use crate::cluster::replicas::Copies;
-use crate::cluster::snapshots::Snapshots;
+use crate::cluster::ownership::{
+    ClusterView, OwnershipHandle, OwnershipSettings, OwnershipTask, OwnershipTaskError, SingleNode, StartedIncarnation,
+};
+use crate::cluster::peers::ClusterMembers;
+use crate::cluster::replicas::ReplicaManager;
+use crate::cluster::snapshots::SnapshotTasks;
 use crate::cluster::{ownership, peers, replicas};
 use crate::disk::passive::PassiveFolder;
 use crate::history::{self, Historian, Keeping};
@@ -52,7 +54,7 @@ impl Node {
         let objects = object_store(&settings)?;
         let barrier = Arc::new(Barrier::default());
         let (begun, keeper) = acquire_lease(&settings, &objects, &barrier).await?;
-        let telling = settings.neighbours.clone().map(|neighbours| tokio::spawn(peers::keep_telling(neighbours)));
+        let telling = settings.neighbours.clone().map(|neighbours| tokio::spawn(peers::send_heartbeats(neighbours)));
 
         let plan = begun.plans.latest();
         let opened = OpenedLog::inspect((settings.log)(&plan)?, &objects, &begun.v0, started_at).await?;
@@ -61,14 +63,14 @@ impl Node {
         let letters = dead_letter_store(settings.dead_letters.as_ref(), &letter_file, &plan)?;
         let around = ingest_context(&settings, &begun, &plan, &opened, &letters, barrier)?;
 
-        let parts = actor_parts(&settings, &begun, &around, keeper.ledger());
+        let parts = actor_parts(&settings, &begun, &around, keeper.ownership());
         let Started { grid, readers, supervisor, gave_up } = parts.clone().start().await?;
         let watch = opened.watch(&parts, readers)?;
         #[cfg(feature = "plants")]
         super::plant::stall_a_shard(&grid, &parts.observed);
         // A previous process may have served everything that the log holds now, and reads must not go back.
         grid.raise_floors(&ends);
-        keeper.attend(vital(&grid, &around.progress, &parts.observed));
+        keeper.set_liveness_check(vital(&grid, &around.progress, &parts.observed));
 
         Ok(Self {
             _copies: settings.neighbours.clone().map(|neighbours| start_replication(neighbours, &grid, &parts, ends)),
@@ -116,16 +118,16 @@ async fn acquire_lease(
     settings: &Settings,
     objects: &Arc<dyn ObjectStore>,
     barrier: &Arc<Barrier>,
-) -> Result<(Begun, Keeper), KeeperError> {
+) -> Result<(StartedIncarnation, OwnershipTask), OwnershipTaskError> {
     let neighbours = settings.neighbours.as_ref();
     let open_log = Arc::clone(&settings.log);
-    let arguments = Beginning {
+    let arguments = OwnershipSettings {
         node: neighbours.map_or(NodeId(0), |neighbours| neighbours.node()),
-        company: match neighbours {
-            Some(neighbours) => Arc::clone(neighbours) as Arc<dyn Company>,
-            None => Arc::new(Alone::default()),
+        cluster_view: match neighbours {
+            Some(neighbours) => Arc::clone(neighbours) as Arc<dyn ClusterView>,
+            None => Arc::new(SingleNode::default()),
         },
-        copies: neighbours.map_or(1, |neighbours| neighbours.copies()),
+        replicas: neighbours.map_or(1, |neighbours| neighbours.replicas()),
         earliest: Arc::new(move |plan: &Plan| {
             let log = open_log(plan)?;
             bounds(&*log, &log.partitions()?).map(|(earliest, _)| earliest)
@@ -135,7 +137,7 @@ async fn acquire_lease(
         definitions: settings.definitions.clone(),
         file: settings.file.clone(),
     };
-    ownership::begin(Arc::clone(objects), arguments).await
+    ownership::start(Arc::clone(objects), arguments).await
 }
 
 struct OpenedLog {
@@ -208,7 +210,7 @@ fn dead_letter_store(
 
 fn ingest_context(
     settings: &Settings,
-    begun: &Begun,
+    begun: &StartedIncarnation,
     plan: &Plan,
     opened: &OpenedLog,
     letters: &Arc<dyn Letters>,
@@ -235,7 +237,12 @@ fn ingest_context(
     })
 }
 
-fn actor_parts(settings: &Settings, begun: &Begun, around: &Surroundings, ledger: &Ledger) -> Needs {
+fn actor_parts(
+    settings: &Settings,
+    begun: &StartedIncarnation,
+    around: &Surroundings,
+    ledger: &OwnershipHandle,
+) -> Needs {
     // In a cluster, other replicas serve reads until this one has caught up.
     let phase = if settings.neighbours.is_some() { Phase::Joining } else { Phase::Here };
     let bytes = settings.passivated;
@@ -253,18 +260,33 @@ fn actor_parts(settings: &Settings, begun: &Begun, around: &Surroundings, ledger
 }
 
 /// Accepts reads and rows from other nodes, and starts to add and remove replicas.
-fn start_replication(neighbours: Arc<Neighbours>, grid: &Arc<Grid>, parts: &Needs, ends: OffsetVector) -> Copies {
+fn start_replication(
+    neighbours: Arc<ClusterMembers>,
+    grid: &Arc<Grid>,
+    parts: &Needs,
+    ends: OffsetVector,
+) -> ReplicaManager {
     let Needs { around, ledger, listeners, observed, .. } = parts.clone();
-    neighbours.answer_from(grid);
+    neighbours.set_router(grid);
     let readers = listeners.clone();
     let progress = Arc::clone(&around.progress);
-    neighbours.feed(Box::new(move |message| {
+    neighbours.set_feed_handler(Box::new(move |message| {
         if let Some(place) = progress.place(message.partition()) {
             readers.pass(place, message);
         }
     }));
     let shown = Arc::new(move || observed.shown());
-    Copies::start(replicas::Needs { grid: Arc::clone(grid), around, ledger, listeners, neighbours, shown }, ends)
+    ReplicaManager::start(
+        replicas::ReplicaContext {
+            router: Arc::clone(grid),
+            ingest: around,
+            ownership: ledger,
+            listeners,
+            cluster_members: neighbours,
+            visible_offsets: shown,
+        },
+        ends,
+    )
 }
 
 fn start_history(settings: Keeping, parts: &Needs, objects: &Arc<dyn ObjectStore>) -> Result<Historian, StartError> {
@@ -280,8 +302,8 @@ fn start_history(settings: Keeping, parts: &Needs, objects: &Arc<dyn ObjectStore
     Historian::start(around, settings).map_err(|error| StartError::System("event history", error))
 }
 
-fn start_snapshots(interval: Span, grid: &Arc<Grid>, parts: &Needs) -> Snapshots {
+fn start_snapshots(interval: Span, grid: &Arc<Grid>, parts: &Needs) -> SnapshotTasks {
     let observed = Arc::clone(&parts.observed);
     let applied = Box::new(move || observed.applied.load(Ordering::Relaxed));
-    Snapshots::start(Arc::clone(grid), parts.ledger.clone(), interval, applied)
+    SnapshotTasks::start(Arc::clone(grid), parts.ledger.clone(), interval, applied)
 }

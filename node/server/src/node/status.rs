@@ -5,7 +5,7 @@ use featuregrid_protocol::position::{PartitionCounters, PartitionPosition};
 
 use super::Node;
 use crate::clock;
-use crate::cluster::snapshots::DurabilityFacts;
+use crate::cluster::snapshots::SnapshotStats;
 use crate::history::{self, Historian};
 use crate::object_store::meter::Used;
 use crate::state::rebuild::RebuildFacts;
@@ -106,7 +106,7 @@ pub struct Status {
     pub paused: bool,
     /// Control log, leases, manifests.
     pub store: StoreStatus,
-    pub durability: DurabilityFacts,
+    pub durability: SnapshotStats,
     /// `None` if the event history is disabled.
     pub history: Option<history::Facts>,
     pub recovery: RecoveryStatus,

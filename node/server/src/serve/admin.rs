@@ -13,7 +13,7 @@ use tonic::{Request, Response, Status};
 
 use super::service::{deadline, event, refused};
 use super::{actor, apply, members};
-use crate::cluster::snapshots::DurabilityFacts;
+use crate::cluster::snapshots::SnapshotStats;
 use crate::convert::encode;
 use crate::history;
 use crate::ingest::NewRecord;
@@ -74,8 +74,8 @@ fn recovery(RecoveryStatus { from, ranges, bytes, rebuild }: RecoveryStatus) -> 
     }
 }
 
-fn durability(facts: DurabilityFacts) -> v1::DurabilityStatus {
-    let DurabilityFacts { bases, deltas, quiet, failed, bytes, debt, oldest, alarm } = facts;
+fn durability(facts: SnapshotStats) -> v1::DurabilityStatus {
+    let SnapshotStats { bases, deltas, quiet, failed, bytes, pending_bytes: debt, oldest, alarm } = facts;
     v1::DurabilityStatus {
         oldest_micros: oldest.0,
         alarm,

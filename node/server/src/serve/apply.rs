@@ -9,7 +9,7 @@ use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::wire::v1;
 use tonic::Status;
 
-use crate::cluster::ownership::{Applied, ApplyError};
+use crate::cluster::ownership::{AppliedDefinitions, ApplyError};
 use crate::node::Node;
 
 pub(super) async fn apply(
@@ -34,7 +34,8 @@ pub(super) async fn apply(
         )));
     }
     let within = deadline.saturating_duration_since(Instant::now());
-    let Applied { index, at, stood } = node.ledger.apply(request.definitions, within).await.map_err(refused)?;
+    let AppliedDefinitions { index, at, paused: stood } =
+        node.ledger.apply(request.definitions, within).await.map_err(refused)?;
     Ok(v1::ApplyResponse { control_index: index.0, at: offsets(node, &at), paused_micros: stood.0 })
 }
 
@@ -63,6 +64,6 @@ fn refused(error: ApplyError) -> Status {
     match error {
         ApplyError::Refused(_) | ApplyError::Ended => Status::unavailable(error.to_string()),
         ApplyError::Superseded => Status::aborted(error.to_string()),
-        ApplyError::Late(_) => Status::deadline_exceeded(error.to_string()),
+        ApplyError::Timeout(_) => Status::deadline_exceeded(error.to_string()),
     }
 }

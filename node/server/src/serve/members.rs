@@ -10,21 +10,21 @@ use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::wire::v1;
 use tonic::Status;
 
-use crate::cluster::peers::{Neighbour, Neighbours};
+use crate::cluster::peers::{ClusterMember, ClusterMembers};
 use crate::node::Node;
 
-fn all(node: &Node) -> Vec<Neighbour> {
+fn all(node: &Node) -> Vec<ClusterMember> {
     node.neighbours.as_ref().map_or_else(Vec::new, |neighbours| neighbours.all())
 }
 
 pub(super) fn members(node: &Node) -> v1::GetMembersResponse {
-    let member = |neighbour: Neighbour| v1::Member {
+    let member = |neighbour: ClusterMember| v1::Member {
         state: neighbour.state().to_owned(),
         name: neighbour.name,
         zone: neighbour.member.zone.to_string(),
         weight: neighbour.member.weight,
         address: neighbour.address,
-        gossip: neighbour.seat.address.to_string(),
+        gossip: neighbour.member_id.address.to_string(),
         boot: neighbour.member.incarnation.boot,
         ranges: neighbour.owned as u32,
         held: neighbour.held as u32,
@@ -43,7 +43,7 @@ pub(super) async fn ranges(node: &Node, request: &v1::GetRangesRequest) -> v1::G
     let all = all(node);
     let placement = node.ledger.placement();
     let owned = node.ledger.owned().all();
-    let claims = node.neighbours.as_ref().map(|neighbours| neighbours.claims_heard()).unwrap_or_default();
+    let claims = node.neighbours.as_ref().map(|neighbours| neighbours.advertised_claims()).unwrap_or_default();
     let name = |node: NodeId| {
         let found = all.iter().find(|it| it.member.node() == node);
         found.map_or_else(|| node.to_string(), |it| it.name.clone())
@@ -62,7 +62,7 @@ pub(super) async fn ranges(node: &Node, request: &v1::GetRangesRequest) -> v1::G
     v1::GetRangesResponse { ranges: RangeId::split_evenly(node.grid.ranges()).into_iter().map(range).collect() }
 }
 
-fn grid(node: &Node) -> Result<&Neighbours, Status> {
+fn grid(node: &Node) -> Result<&ClusterMembers, Status> {
     let alone = || {
         Status::failed_precondition("this is a single node; start it with --gossip and --seeds, and start other nodes")
     };
@@ -70,10 +70,10 @@ fn grid(node: &Node) -> Result<&Neighbours, Status> {
 }
 
 /// Finds a live member by name.
-fn find(neighbours: &Neighbours, name: &str) -> Result<Neighbour, Status> {
+fn find(neighbours: &ClusterMembers, name: &str) -> Result<ClusterMember, Status> {
     let all = neighbours.all();
-    let names = all.iter().filter(|it| it.is_there()).map(|it| it.name.as_str()).collect::<Vec<_>>().join(", ");
-    let found = all.iter().find(|it| it.name == name && it.is_there()).cloned();
+    let names = all.iter().filter(|it| it.is_up()).map(|it| it.name.as_str()).collect::<Vec<_>>().join(", ");
+    let found = all.iter().find(|it| it.name == name && it.is_up()).cloned();
     found.ok_or_else(|| Status::not_found(format!("there is no node `{name}`; available: {names}")))
 }
 
@@ -88,11 +88,11 @@ pub(super) async fn move_range(node: &Node, request: &v1::MoveRangeRequest) -> R
     }
     let to = find(neighbours, &request.node)?.member.incarnation;
     if node.ledger.owned().of(range).is_some() {
-        let given = node.ledger.give(range, to).await;
+        let given = node.ledger.transfer(range, to).await;
         given.map_err(|error| Status::failed_precondition(error.to_string()))?;
     } else {
         let nobody = || Status::unavailable(format!("{range} has no owner at the moment; try again"));
-        neighbours.ask_to_give(neighbours.claims_heard().owner(range).ok_or_else(nobody)?.node, range, to);
+        neighbours.request_transfer(neighbours.advertised_claims().owner(range).ok_or_else(nobody)?.node, range, to);
     }
     Ok(v1::MoveRangeResponse {})
 }
@@ -103,9 +103,9 @@ pub(super) fn drain(node: &Node, request: &v1::DrainRequest) -> Result<v1::Drain
         "" => neighbours.node(),
         name => find(neighbours, name)?.member.node(),
     };
-    if !request.undo && !neighbours.has_heirs(leaving) {
+    if !request.undo && !neighbours.has_successors(leaving) {
         return Err(Status::failed_precondition("there is no other node for its ranges; start one first"));
     }
-    neighbours.ask_to_intend(leaving, if request.undo { MemberIntent::Stay } else { MemberIntent::Leave });
+    neighbours.request_intent(leaving, if request.undo { MemberIntent::Stay } else { MemberIntent::Leave });
     Ok(v1::DrainResponse {})
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::process::ExitCode;
 
-use featuregrid_server::cluster::snapshots::inventory::{Kept, inventory};
+use featuregrid_server::cluster::snapshots::inventory::{RangeInventory, inventory};
 use featuregrid_server::object_store::open::open;
 use serde_json::json;
 
@@ -40,11 +40,11 @@ fn kind(place: usize) -> &'static str {
     if place == 0 { "base" } else { "delta" }
 }
 
-fn as_json(kept: &Kept) -> serde_json::Value {
+fn as_json(kept: &RangeInventory) -> serde_json::Value {
     let manifest = &kept.manifest;
     // Partition ids as in tokens: for the first source, the id is the partition number.
     let v: BTreeMap<String, u64> =
-        kept.v().0.into_iter().map(|(partition, next)| (partition.0.to_string(), next)).collect();
+        kept.offsets().0.into_iter().map(|(partition, next)| (partition.0.to_string(), next)).collect();
     let parts = manifest.parts.iter().enumerate();
     let parts = parts.map(|(at, part)| json!({ "name": part.name, "kind": kind(at), "bytes": part.bytes }));
     json!({
@@ -54,9 +54,9 @@ fn as_json(kept: &Kept) -> serde_json::Value {
     })
 }
 
-fn row(kept: &Kept) -> Vec<String> {
+fn row(kept: &RangeInventory) -> Vec<String> {
     let manifest = &kept.manifest;
-    let v: Vec<String> = kept.v().0.iter().map(|(partition, next)| format!("{partition}:{next}")).collect();
+    let v: Vec<String> = kept.offsets().0.iter().map(|(partition, next)| format!("{partition}:{next}")).collect();
     let parts = manifest.parts.iter().enumerate();
     let parts: Vec<String> = parts.map(|(at, part)| format!("{} {} {}", kind(at), part.name, part.bytes)).collect();
     vec![
@@ -96,7 +96,7 @@ mod tests {
             parts: vec![part("aa", 500), part("bb", 20)],
             nonce: Nonce(1),
         };
-        let kept = Kept { manifest, age: Span::millis(12_345) };
+        let kept = RangeInventory { manifest, age: Span::millis(12_345) };
         let cells = ["1f/8", "3", "n2.7", "1", "12s", "520", "p0:70 s1p2:9", "base aa 500, delta bb 20"];
         assert_eq!(row(&kept), cells);
         let json = as_json(&kept);

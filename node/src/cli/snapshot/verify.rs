@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use featuregrid_server::cluster::snapshots::inventory::verify::{Verified, verify};
+use featuregrid_server::cluster::snapshots::inventory::verify::{SnapshotVerification, verify};
 use featuregrid_server::object_store::open::open;
 use serde_json::json;
 
@@ -26,7 +26,7 @@ pub(in crate::cli) struct Arguments {
 pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     let store = open(&arguments.store.settings()?).await?;
     let verified = verify(&store, &mut |damage| say!("damaged: {damage}")).await?;
-    let Verified { ranges, parts, bytes, damaged } = verified;
+    let SnapshotVerification { ranges, parts, bytes, damaged } = verified;
     match arguments.report {
         Report::Text => say!("ranges={ranges} parts={parts} bytes={bytes} damaged={damaged}"),
         Report::Json => {

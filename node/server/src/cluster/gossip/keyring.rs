@@ -17,17 +17,17 @@ pub(super) const SEAL_BYTES: usize = NONCE_BYTES + 16;
 /// An invalid key; holds its position, starting at 1.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("key {0} is not 32 bytes in base64; make one with: head -c 32 /dev/urandom | base64")]
-pub struct KeyError(usize);
+pub struct ClusterKeyError(usize);
 
 #[derive(Clone)]
-pub struct Keyring(Vec<XChaCha20Poly1305>);
+pub struct ClusterKeyring(Vec<XChaCha20Poly1305>);
 
-impl Keyring {
+impl ClusterKeyring {
     /// Parses comma-separated base64 keys.
-    pub fn parse(text: &str) -> Result<Self, KeyError> {
+    pub fn parse(text: &str) -> Result<Self, ClusterKeyError> {
         let key = |(at, key): (usize, &str)| {
-            let bytes = BASE64_STANDARD.decode(key.trim()).map_err(|_| KeyError(at + 1))?;
-            XChaCha20Poly1305::new_from_slice(&bytes).map_err(|_| KeyError(at + 1))
+            let bytes = BASE64_STANDARD.decode(key.trim()).map_err(|_| ClusterKeyError(at + 1))?;
+            XChaCha20Poly1305::new_from_slice(&bytes).map_err(|_| ClusterKeyError(at + 1))
         };
         text.split(',').enumerate().map(key).collect::<Result<_, _>>().map(Self)
     }
@@ -46,26 +46,30 @@ impl Keyring {
 
     /// Encrypts a message and binds it to the cluster.
     #[must_use]
-    pub fn seal(&self, grid: Nonce, message: &[u8]) -> Vec<u8> {
-        let about = grid.0.to_le_bytes();
-        let Some(key) = self.0.first() else { return [&about, message].concat() };
+    pub fn seal(&self, cluster: Nonce, message: &[u8]) -> Vec<u8> {
+        let associated_data = cluster.0.to_le_bytes();
+        let Some(key) = self.0.first() else { return [&associated_data, message].concat() };
         let mut nonce = [0; NONCE_BYTES];
         let random = [entropy::bytes(), entropy::bytes()].concat();
         nonce.copy_from_slice(&random[..NONCE_BYTES]);
         // It fails for messages of more than 256 GB.
-        let sealed = key.encrypt(XNonce::from_slice(&nonce), Payload { msg: message, aad: &about }).unwrap_or_default();
+        let sealed = key
+            .encrypt(XNonce::from_slice(&nonce), Payload { msg: message, aad: &associated_data })
+            .unwrap_or_default();
         [&nonce[..], &sealed].concat()
     }
 
     /// Decrypts a message; `None` unless it was sealed for this cluster with one of the keys.
     #[must_use]
-    pub fn open(&self, grid: Nonce, sealed: &[u8]) -> Option<Vec<u8>> {
-        let about = grid.0.to_le_bytes();
+    pub fn open(&self, cluster: Nonce, sealed: &[u8]) -> Option<Vec<u8>> {
+        let associated_data = cluster.0.to_le_bytes();
         if self.0.is_empty() {
-            return sealed.strip_prefix(&about).map(<[u8]>::to_vec);
+            return sealed.strip_prefix(&associated_data).map(<[u8]>::to_vec);
         }
         let (nonce, message) = sealed.split_at_checked(NONCE_BYTES)?;
-        self.0.iter().find_map(|key| key.decrypt(XNonce::from_slice(nonce), Payload { msg: message, aad: &about }).ok())
+        self.0.iter().find_map(|key| {
+            key.decrypt(XNonce::from_slice(nonce), Payload { msg: message, aad: &associated_data }).ok()
+        })
     }
 }
 
@@ -76,29 +80,29 @@ mod tests {
     #[test]
     fn keys_can_be_rotated_node_by_node() {
         let [old, new] = [[1; 32], [2; 32]].map(|key| BASE64_STANDARD.encode(key));
-        let keyring = |text: &str| Keyring::parse(text).unwrap();
+        let keyring = |text: &str| ClusterKeyring::parse(text).unwrap();
         let before = keyring(&old);
         let both = keyring(&format!("{new}, {old}"));
         let after = keyring(&new);
-        let grid = Nonce(7);
+        let cluster = Nonce(7);
         let message = b"hello".as_slice();
-        let sealed = before.seal(grid, message);
+        let sealed = before.seal(cluster, message);
         assert_eq!(sealed.len(), message.len() + SEAL_BYTES);
-        assert_eq!(both.open(grid, &sealed).as_deref(), Some(message));
-        assert_eq!(after.open(grid, &sealed), None);
-        assert_eq!(before.open(grid, &both.seal(grid, message)), None, "the first seals");
+        assert_eq!(both.open(cluster, &sealed).as_deref(), Some(message));
+        assert_eq!(after.open(cluster, &sealed), None);
+        assert_eq!(before.open(cluster, &both.seal(cluster, message)), None, "the first seals");
         assert_eq!(before.open(Nonce(8), &sealed), None, "another grid with the same key");
         let damaged = sealed.iter().enumerate().map(|(at, byte)| byte ^ u8::from(at == 30)).collect::<Vec<_>>();
-        assert!([&damaged[..], &sealed[..20], &[]].iter().all(|bytes| before.open(grid, bytes).is_none()));
-        let insecure = Keyring::insecure();
-        assert_eq!(insecure.open(grid, &insecure.seal(grid, message)).as_deref(), Some(message));
-        assert_eq!(insecure.open(Nonce(8), &insecure.seal(grid, message)), None);
+        assert!([&damaged[..], &sealed[..20], &[]].iter().all(|bytes| before.open(cluster, bytes).is_none()));
+        let insecure = ClusterKeyring::insecure();
+        assert_eq!(insecure.open(cluster, &insecure.seal(cluster, message)).as_deref(), Some(message));
+        assert_eq!(insecure.open(Nonce(8), &insecure.seal(cluster, message)), None);
     }
 
     #[test]
     fn invalid_key_is_reported() {
         let good = BASE64_STANDARD.encode([1; 32]);
-        assert_eq!(Keyring::parse(&format!("{good},short")).err(), Some(KeyError(2)));
-        assert!(Keyring::parse("").err().unwrap().to_string().contains("/dev/urandom"));
+        assert_eq!(ClusterKeyring::parse(&format!("{good},short")).err(), Some(ClusterKeyError(2)));
+        assert!(ClusterKeyring::parse("").err().unwrap().to_string().contains("/dev/urandom"));
     }
 }

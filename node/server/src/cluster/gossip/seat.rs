@@ -7,18 +7,18 @@ use serde::{Deserialize, Serialize};
 
 /// An incarnation and its address. Gossip and gRPC use the same port number.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Seat {
-    pub life: Incarnation,
+pub struct MemberId {
+    pub incarnation: Incarnation,
     pub address: SocketAddr,
     /// Incremented each time the member rejoins after it was declared down.
-    pub denials: u32,
+    pub rejoins: u32,
 }
 
-impl foca::Identity for Seat {
+impl foca::Identity for MemberId {
     type Addr = SocketAddr;
 
     fn renew(&self) -> Option<Self> {
-        Some(Self { denials: self.denials + 1, ..self.clone() })
+        Some(Self { rejoins: self.rejoins + 1, ..self.clone() })
     }
 
     fn addr(&self) -> SocketAddr {
@@ -26,6 +26,6 @@ impl foca::Identity for Seat {
     }
 
     fn win_addr_conflict(&self, other: &Self) -> bool {
-        (self.life.boot, self.denials) > (other.life.boot, other.denials)
+        (self.incarnation.boot, self.rejoins) > (other.incarnation.boot, other.rejoins)
     }
 }

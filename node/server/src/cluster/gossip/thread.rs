@@ -15,7 +15,7 @@ use rand::SeedableRng as _;
 use rand::rngs::StdRng;
 
 use super::keyring::SEAL_BYTES;
-use super::{Beginning, Profile, Seat, Seeds};
+use super::{GossipProfile, GossipSettings, MemberId, Seeds};
 use crate::entropy;
 
 /// Below the MTU of common networks.
@@ -23,29 +23,29 @@ const DATAGRAM_BYTES: usize = 1400;
 /// Maximum time between checks of the stop flag.
 const WAIT_MAX: Duration = Duration::from_millis(50);
 /// Interval of announcements to the seeds, which heal a partitioned cluster.
-const GREET_EVERY: Duration = Duration::from_secs(5);
+const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(5);
 /// The interval while no other member is known.
-const GREET_EVERY_ALONE: Duration = Duration::from_millis(200);
+const ANNOUNCE_INTERVAL_ALONE: Duration = Duration::from_millis(200);
 /// How long members that are down are remembered.
 const REMEMBER_DEAD: Duration = Duration::from_secs(300);
 
-pub(super) struct Talker {
+pub(super) struct GossipThread {
     stop: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
 }
 
-impl Talker {
-    pub(super) fn start(beginning: Beginning, seeds: Seeds) -> std::io::Result<Self> {
+impl GossipThread {
+    pub(super) fn start(settings: GossipSettings, seeds: Seeds) -> std::io::Result<Self> {
         let stop = Arc::new(AtomicBool::new(false));
         let own = Arc::clone(&stop);
         let thread = std::thread::Builder::new()
             .name("gossip".to_owned())
-            .spawn(move || Loop::new(beginning, seeds).run(&own))?;
+            .spawn(move || GossipLoop::new(settings, seeds).run(&own))?;
         Ok(Self { stop, thread: Some(thread) })
     }
 }
 
-impl Drop for Talker {
+impl Drop for GossipThread {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
         if let Some(thread) = self.thread.take()
@@ -56,10 +56,10 @@ impl Drop for Talker {
     }
 }
 
-fn config(profile: Profile) -> Config {
+fn config(profile: GossipProfile) -> Config {
     let (period, rtt, suspect, gossip) = match profile {
-        Profile::Fast => (250, 80, 600, 50),
-        Profile::Mid => (500, 150, 1500, 100),
+        GossipProfile::Fast => (250, 80, 600, 50),
+        GossipProfile::Mid => (500, 150, 1500, 100),
     };
     let three = NonZeroUsize::MIN.saturating_add(2);
     let often = |millis, num_members| Some(PeriodicParams { frequency: Duration::from_millis(millis), num_members });
@@ -78,41 +78,41 @@ fn config(profile: Profile) -> Config {
     }
 }
 
-struct Loop {
-    beginning: Beginning,
+struct GossipLoop {
+    settings: GossipSettings,
     seeds: Seeds,
-    foca: Foca<Seat, PostcardCodec, StdRng, NoCustomBroadcast>,
-    runtime: AccumulatingRuntime<Seat>,
+    foca: Foca<MemberId, PostcardCodec, StdRng, NoCustomBroadcast>,
+    runtime: AccumulatingRuntime<MemberId>,
     /// Ordered by due time, then by insertion.
-    timers: BTreeMap<(Instant, u64), Timer<Seat>>,
+    timers: BTreeMap<(Instant, u64), Timer<MemberId>>,
     count: u64,
-    greet: Instant,
-    told: Vec<(Seat, MemberLiveness)>,
+    announce: Instant,
+    last_members: Vec<(MemberId, MemberLiveness)>,
 }
 
-impl Loop {
-    fn new(beginning: Beginning, seeds: Seeds) -> Self {
+impl GossipLoop {
+    fn new(settings: GossipSettings, seeds: Seeds) -> Self {
         let random = StdRng::seed_from_u64(entropy::number());
-        let foca = Foca::new(beginning.me.clone(), config(beginning.profile), random, PostcardCodec);
+        let foca = Foca::new(settings.me.clone(), config(settings.profile), random, PostcardCodec);
         let timers = BTreeMap::new();
         let runtime = AccumulatingRuntime::new();
-        Self { beginning, seeds, foca, runtime, timers, count: 0, greet: Instant::now(), told: Vec::new() }
+        Self { settings, seeds, foca, runtime, timers, count: 0, announce: Instant::now(), last_members: Vec::new() }
     }
 
     fn run(mut self, stop: &AtomicBool) {
         let mut buffer = [0; DATAGRAM_BYTES];
         while !stop.load(Ordering::Relaxed) {
-            self.greet();
+            self.announce();
             self.receive(&mut buffer);
             while let Some(timer) = self.timers.first_entry().filter(|timer| timer.key().0 <= Instant::now()) {
                 let timer = timer.remove();
                 let done = self.foca.handle_timer(timer, &mut self.runtime);
-                self.carry_out(done);
+                self.flush_effects(done);
             }
-            self.tell();
+            self.notify_listener();
         }
         let done = self.foca.leave_cluster(&mut self.runtime);
-        self.carry_out(done);
+        self.flush_effects(done);
     }
 
     /// Waits for a datagram, but not past the next timer.
@@ -123,13 +123,13 @@ impl Loop {
             .map_or(WAIT_MAX, |((due, _), _)| due.saturating_duration_since(Instant::now()));
         let wait = due.clamp(Duration::from_millis(1), WAIT_MAX);
         let received =
-            self.beginning.socket.set_read_timeout(Some(wait)).and_then(|()| self.beginning.socket.recv(buffer));
+            self.settings.socket.set_read_timeout(Some(wait)).and_then(|()| self.settings.socket.recv(buffer));
         match received {
             Ok(length) => {
                 // A datagram that fails to decrypt is not from this cluster.
-                if let Some(message) = self.beginning.keyring.open(self.beginning.grid, &buffer[..length]) {
+                if let Some(message) = self.settings.keyring.open(self.settings.cluster, &buffer[..length]) {
                     let done = self.foca.handle_data(&message, &mut self.runtime);
-                    self.carry_out(done);
+                    self.flush_effects(done);
                 }
             }
             Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {}
@@ -139,28 +139,28 @@ impl Loop {
     }
 
     /// Announces this node to the seeds, so that a new or partitioned cluster merges.
-    fn greet(&mut self) {
-        if self.greet > Instant::now() {
+    fn announce(&mut self) {
+        if self.announce > Instant::now() {
             return;
         }
-        let every = if self.foca.num_members() == 0 { GREET_EVERY_ALONE } else { GREET_EVERY };
-        self.greet = Instant::now() + every;
+        let every = if self.foca.num_members() == 0 { ANNOUNCE_INTERVAL_ALONE } else { ANNOUNCE_INTERVAL };
+        self.announce = Instant::now() + every;
         let seeds = self.seeds.lock().clone();
         for address in seeds {
-            let seat = Seat { life: Incarnation::default(), address, denials: 0 };
-            let done = self.foca.announce(seat, &mut self.runtime);
-            self.carry_out(done);
+            let seed = MemberId { incarnation: Incarnation::default(), address, rejoins: 0 };
+            let done = self.foca.announce(seed, &mut self.runtime);
+            self.flush_effects(done);
         }
     }
 
-    fn carry_out(&mut self, done: Result<(), foca::Error>) {
+    fn flush_effects(&mut self, done: Result<(), foca::Error>) {
         if let Err(error) = done {
             tracing::trace!(%error, "gossip");
         }
         while let Some((to, message)) = self.runtime.to_send() {
-            let sealed = self.beginning.keyring.seal(self.beginning.grid, &message);
+            let sealed = self.settings.keyring.seal(self.settings.cluster, &message);
             // The protocol tolerates lost datagrams.
-            let _ = self.beginning.socket.send_to(&sealed, to.address);
+            let _ = self.settings.socket.send_to(&sealed, to.address);
         }
         while let Some((after, timer)) = self.runtime.to_schedule() {
             self.count += 1;
@@ -170,18 +170,18 @@ impl Loop {
     }
 
     /// Notifies the listener if the member list has changed.
-    fn tell(&mut self) {
+    fn notify_listener(&mut self) {
         let liveness = |state| match state {
             State::Alive => MemberLiveness::Alive,
             State::Suspect => MemberLiveness::Suspect,
             State::Down => MemberLiveness::Down,
         };
         let members = self.foca.iter_membership_state();
-        let now: Vec<(Seat, MemberLiveness)> =
+        let now: Vec<(MemberId, MemberLiveness)> =
             members.map(|member| (member.id().clone(), liveness(member.state()))).collect();
-        if now != self.told {
-            self.told.clone_from(&now);
-            (self.beginning.listener)(now);
+        if now != self.last_members {
+            self.last_members.clone_from(&now);
+            (self.settings.listener)(now);
         }
     }
 }

@@ -12,13 +12,13 @@ use thiserror::Error;
 use tokio::sync::oneshot;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Applied {
+pub struct AppliedDefinitions {
     /// Their control log index.
     pub index: ControlIndex,
     /// The activation offsets; 0 for partitions without an entry.
     pub at: OffsetVector,
     /// How long this node's readers were paused.
-    pub stood: Span,
+    pub paused: Span,
 }
 
 /// Why definitions were not activated.
@@ -34,37 +34,37 @@ pub enum ApplyError {
     #[error(
         "the definitions were not activated in time: {0}; check `featuregrid members` and the object store, then apply them again"
     )]
-    Late(String),
+    Timeout(String),
     /// The lease is gone, and with it the right to propose.
     #[error("the lease of this node has ended; apply the definitions at another node")]
     Ended,
 }
 
-pub(super) struct Applying {
+pub(super) struct PendingApply {
     pub(super) definitions: String,
-    until: Instant,
+    deadline: Instant,
     /// Why the last attempt failed.
     why: String,
-    done: oneshot::Sender<Result<Applied, ApplyError>>,
+    done: oneshot::Sender<Result<AppliedDefinitions, ApplyError>>,
 }
 
-impl Applying {
+impl PendingApply {
     pub(super) fn new(
         definitions: String,
-        within: Duration,
-        done: oneshot::Sender<Result<Applied, ApplyError>>,
+        timeout: Duration,
+        done: oneshot::Sender<Result<AppliedDefinitions, ApplyError>>,
     ) -> Self {
         let why = "not all nodes have reported their offsets".to_owned();
-        Self { definitions, until: Instant::now() + within, why, done }
+        Self { definitions, deadline: Instant::now() + timeout, why, done }
     }
 
     /// Whether the deadline has passed or the caller has gone.
-    pub(super) fn is_late(&self) -> bool {
-        self.done.is_closed() || Instant::now() >= self.until
+    pub(super) fn is_expired(&self) -> bool {
+        self.done.is_closed() || Instant::now() >= self.deadline
     }
 
     /// Records the outcome of an attempt; the engine may retry.
-    pub(super) fn tried(&mut self, conclusion: &ProposalOutcome) {
+    pub(super) fn record_attempt(&mut self, conclusion: &ProposalOutcome) {
         match conclusion {
             ProposalOutcome::Decided(ControlDecision::Active(_)) | ProposalOutcome::Superseded => {}
             ProposalOutcome::Decided(ControlDecision::Aborted) => {
@@ -76,13 +76,13 @@ impl Applying {
         }
     }
 
-    pub(super) fn end(self, how: Result<Applied, ApplyError>) {
+    pub(super) fn end(self, result: Result<AppliedDefinitions, ApplyError>) {
         // The caller may have gone.
-        let _ = self.done.send(how);
+        let _ = self.done.send(result);
     }
 
-    pub(super) fn late(self) {
-        let why = ApplyError::Late(self.why.clone());
+    pub(super) fn time_out(self) {
+        let why = ApplyError::Timeout(self.why.clone());
         self.end(Err(why));
     }
 }

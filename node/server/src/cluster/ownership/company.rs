@@ -7,48 +7,48 @@ use featuregrid_actors::ownership::placement::{AnnouncedClaims, MemberIntent, Me
 use featuregrid_protocol::ids::{Incarnation, Nonce};
 use parking_lot::Mutex;
 
-use super::Ledger;
+use super::OwnershipHandle;
 
-pub trait Company: Send + Sync {
+pub trait ClusterView: Send + Sync {
     /// Sets the recipient of incoming messages. Called before the incarnation starts.
-    fn tell(&self, ledger: Ledger);
+    fn attach(&self, ownership: OwnershipHandle);
     /// Announces this incarnation to the cluster with the given genesis nonce.
     ///
     /// # Errors
     /// Gossip cannot be started.
-    fn join(&self, me: Incarnation, grid: Nonce) -> std::io::Result<()>;
+    fn join(&self, me: Incarnation, cluster: Nonce) -> std::io::Result<()>;
     /// Whether initial peer discovery has finished. A node that claims ranges before that would claim all of them.
-    fn is_settled(&self) -> bool;
+    fn is_discovery_done(&self) -> bool;
     /// All known members, including this node.
     fn members(&self) -> Vec<PlacementMember>;
     /// Range ownership as advertised in heartbeats.
     fn claims(&self) -> AnnouncedClaims;
     /// Whether another node already serves reads. If so, a starting node keeps the cluster's definitions.
-    fn serves(&self) -> bool;
+    fn has_serving_peer(&self) -> bool;
     /// Sends a message, best effort.
     fn send(&self, to: Incarnation, message: OwnershipMessage);
 }
 
 /// A cluster of one node.
 #[derive(Debug, Default)]
-pub struct Alone(Mutex<Option<Incarnation>>);
+pub struct SingleNode(Mutex<Option<Incarnation>>);
 
-impl Company for Alone {
-    fn tell(&self, _: Ledger) {}
+impl ClusterView for SingleNode {
+    fn attach(&self, _: OwnershipHandle) {}
 
     fn join(&self, me: Incarnation, _: Nonce) -> std::io::Result<()> {
         *self.0.lock() = Some(me);
         Ok(())
     }
 
-    fn is_settled(&self) -> bool {
+    fn is_discovery_done(&self) -> bool {
         true
     }
 
     fn members(&self) -> Vec<PlacementMember> {
         let me = *self.0.lock();
-        let member = |life| PlacementMember {
-            incarnation: life,
+        let member = |incarnation| PlacementMember {
+            incarnation,
             liveness: MemberLiveness::Alive,
             zone: Arc::from(""),
             weight: 1,
@@ -61,7 +61,7 @@ impl Company for Alone {
         AnnouncedClaims::default()
     }
 
-    fn serves(&self) -> bool {
+    fn has_serving_peer(&self) -> bool {
         false
     }
 

@@ -10,25 +10,25 @@ use featuregrid_protocol::time::Span;
 use parking_lot::Mutex;
 
 #[derive(Debug, Default)]
-pub struct Moving {
-    wanted: Mutex<Wanted>,
+pub struct TransferTracker {
+    requests: Mutex<TransferRequests>,
     /// Ranges with paused effects, and when each pause began.
     stopped: Mutex<BTreeMap<RangeId, MonotonicTime>>,
     longest: AtomicI64,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Wanted {
+pub struct TransferRequests {
     /// Ranges whose offsets must be reported.
     pub followed: BTreeSet<RangeId>,
     /// Ranges that need a final snapshot; their effects are paused.
     pub cuts: BTreeSet<RangeId>,
 }
 
-impl Moving {
+impl TransferTracker {
     #[must_use]
-    pub fn wanted(&self) -> Wanted {
-        self.wanted.lock().clone()
+    pub fn requests(&self) -> TransferRequests {
+        self.requests.lock().clone()
     }
 
     /// The longest pause of any outgoing transfer so far.
@@ -38,22 +38,22 @@ impl Moving {
     }
 
     pub(super) fn follow(&self, ranges: BTreeSet<RangeId>) {
-        self.wanted.lock().followed = ranges;
+        self.requests.lock().followed = ranges;
     }
 
     /// Records that a range's effects are paused, and requests its final snapshot.
     pub(super) fn stop(&self, now: MonotonicTime, range: RangeId) {
-        self.wanted.lock().cuts.insert(range);
+        self.requests.lock().cuts.insert(range);
         self.stopped.lock().insert(range, now);
     }
 
     /// Withdraws the request for the final snapshot.
     pub(super) fn end_cut(&self, range: RangeId) {
-        self.wanted.lock().cuts.remove(&range);
+        self.requests.lock().cuts.remove(&range);
     }
 
     /// Records that effects have resumed, on any node. Returns the length of the pause, if there was one.
-    pub(super) fn go_on(&self, now: MonotonicTime, range: RangeId) -> Option<Span> {
+    pub(super) fn resume(&self, now: MonotonicTime, range: RangeId) -> Option<Span> {
         self.end_cut(range);
         let since = self.stopped.lock().remove(&range)?;
         self.longest.fetch_max((now - since).0, Ordering::Relaxed);

@@ -20,9 +20,10 @@ use featuregrid_protocol::time::Span;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, oneshot};
 
-use super::applying::{Applied, ApplyError, Applying};
+use super::applying::{AppliedDefinitions, ApplyError, PendingApply};
 use super::{
-    BEGIN_MAX, Beginning, Begun, Company, DurableError, Input, KeeperError, Shown, Stored, StoredError, Vital,
+    ClusterView, LivenessCheck, OwnershipSettings, OwnershipTaskError, PublishedState, START_TIMEOUT,
+    SnapshotCommitError, SnapshotLoadError, StartedIncarnation, StoredSnapshot, TaskInput,
 };
 use crate::ingest::barrier::Barrier;
 use crate::object_store::object::ObjectStore;
@@ -32,7 +33,7 @@ use crate::{clock, entropy};
 /// Maximum interval between engine ticks.
 const TICK: Duration = Duration::from_millis(20);
 /// Timeout for releasing the lease. Releasing is optional: it saves the next incarnation 3 s.
-const LEAVE_MAX: Duration = Duration::from_secs(2);
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Concurrent requests for small objects: enough to claim all ranges of a large node within a second without
 /// overloading the store.
 const SMALL_MAX: usize = 64;
@@ -40,14 +41,14 @@ const SMALL_MAX: usize = 64;
 /// delay the lease.
 const LARGE_MAX: usize = 8;
 
-pub(super) struct Shell {
-    steward: OwnershipEngine,
+pub(super) struct OwnershipEventLoop {
+    engine: OwnershipEngine,
     store: Arc<dyn ObjectStore>,
     runtime: Handle,
     small: Arc<Semaphore>,
     large: Arc<Semaphore>,
-    inputs: SyncSender<Input>,
-    received: Receiver<Input>,
+    inputs: SyncSender<TaskInput>,
+    received: Receiver<TaskInput>,
     effects: VecDeque<OwnershipEffect>,
     file: String,
     me: Option<Incarnation>,
@@ -55,45 +56,45 @@ pub(super) struct Shell {
     barrier: Arc<Barrier>,
     /// The control entry for which the readers are paused, and since when. Its coordinator awaits their offsets.
     held: Option<(ControlIndex, MonotonicTime)>,
-    applying: Option<Applying>,
+    pending_apply: Option<PendingApply>,
     /// The text of the active definitions.
     definitions: String,
     v0: OffsetVector,
     /// The genesis nonce, which identifies the cluster.
-    grid: Nonce,
-    company: Arc<dyn Company>,
-    adviser: Rebalancer,
+    cluster: Nonce,
+    cluster_view: Arc<dyn ClusterView>,
+    rebalancer: Rebalancer,
     /// Whether peer discovery has finished, so that the rebalancer may run.
-    is_in_company: bool,
+    has_joined: bool,
     /// Whether readers and shards have begun.
     is_reading: bool,
-    shown: Shown,
-    commits: BTreeMap<RangeId, oneshot::Sender<Result<(), DurableError>>>,
+    published: PublishedState,
+    commits: BTreeMap<RangeId, oneshot::Sender<Result<(), SnapshotCommitError>>>,
     /// The caller waiting for idle ranges to be recorded in the lease.
-    recording: Option<oneshot::Sender<Result<Vec<RangeId>, DurableError>>>,
-    restores: BTreeMap<RangeId, Vec<oneshot::Sender<Result<Stored, StoredError>>>>,
+    recording: Option<oneshot::Sender<Result<Vec<RangeId>, SnapshotCommitError>>>,
+    restores: BTreeMap<RangeId, Vec<oneshot::Sender<Result<StoredSnapshot, SnapshotLoadError>>>>,
     ended: Option<LeaseLoss>,
     stopped: bool,
 }
 
-impl Shell {
+impl OwnershipEventLoop {
     /// Starts an incarnation.
-    pub(super) fn begin(
+    pub(super) fn start(
         store: Arc<dyn ObjectStore>,
         runtime: Handle,
-        (inputs, received): (SyncSender<Input>, Receiver<Input>),
-        shown: Shown,
-        beginning: &Beginning,
-    ) -> Result<(Self, Begun), KeeperError> {
+        (inputs, received): (SyncSender<TaskInput>, Receiver<TaskInput>),
+        published: PublishedState,
+        settings: &OwnershipSettings,
+    ) -> Result<(Self, StartedIncarnation), OwnershipTaskError> {
         // Validate the requested definitions before writing anything.
-        let plan = definition::compile(&beginning.definitions, &beginning.file, None, ControlIndex(0))?;
+        let plan = definition::compile(&settings.definitions, &settings.file, None, ControlIndex(0))?;
         let genesis = ControlChange::Genesis {
-            ranges: beginning.ranges,
-            v0: (beginning.earliest)(&plan)?,
-            definitions: beginning.definitions.clone(),
+            ranges: settings.ranges,
+            v0: (settings.earliest)(&plan)?,
+            definitions: settings.definitions.clone(),
         };
-        let mut shell = Self {
-            steward: OwnershipEngine::new(beginning.node, entropy::number(), Some(genesis)),
+        let mut event_loop = Self {
+            engine: OwnershipEngine::new(settings.node, entropy::number(), Some(genesis)),
             store,
             runtime,
             small: Arc::new(Semaphore::new(SMALL_MAX)),
@@ -101,71 +102,73 @@ impl Shell {
             inputs,
             received,
             effects: VecDeque::new(),
-            file: beginning.file.clone(),
+            file: settings.file.clone(),
             me: None,
             plans: None,
-            barrier: Arc::clone(&beginning.barrier),
+            barrier: Arc::clone(&settings.barrier),
             held: None,
-            applying: None,
+            pending_apply: None,
             definitions: String::new(),
             v0: OffsetVector::default(),
-            grid: Nonce::default(),
-            company: Arc::clone(&beginning.company),
-            adviser: Rebalancer::new(beginning.node, beginning.copies),
-            is_in_company: false,
+            cluster: Nonce::default(),
+            cluster_view: Arc::clone(&settings.cluster_view),
+            rebalancer: Rebalancer::new(settings.node, settings.replicas),
+            has_joined: false,
             is_reading: false,
-            shown,
+            published,
             commits: BTreeMap::new(),
             recording: None,
             restores: BTreeMap::new(),
             ended: None,
             stopped: false,
         };
-        let late = Instant::now() + BEGIN_MAX;
-        shell.turn_until(late, "reading the control log", |shell| shell.steward.is_running())?;
-        let Some(me) = shell.me else { return Err(KeeperError::Late("no lease".to_owned())) };
-        shell.company.join(me, shell.grid)?;
-        shell.turn_until(late, "discovering other nodes", |shell| shell.company.is_settled())?;
-        shell.is_in_company = true;
-        if shell.definitions != beginning.definitions {
-            shell.activate(late, beginning)?;
+        let deadline = Instant::now() + START_TIMEOUT;
+        event_loop.run_until(deadline, "reading the control log", |event_loop| event_loop.engine.is_running())?;
+        let Some(me) = event_loop.me else { return Err(OwnershipTaskError::Timeout("no lease".to_owned())) };
+        event_loop.cluster_view.join(me, event_loop.cluster)?;
+        event_loop
+            .run_until(deadline, "discovering other nodes", |event_loop| event_loop.cluster_view.is_discovery_done())?;
+        event_loop.has_joined = true;
+        if event_loop.definitions != settings.definitions {
+            event_loop.activate(deadline, settings)?;
         }
-        shell.turn_until(late, "computing the ranges of this node", |shell| shell.held(me).is_some())?;
-        let ranges = shell.steward.ranges().len() as u32;
-        let held = shell.held(me).unwrap_or_default();
-        let Some(plans) = shell.plans.clone() else {
-            return Err(KeeperError::Late("the control log is empty".to_owned()));
+        event_loop
+            .run_until(deadline, "computing the ranges of this node", |event_loop| event_loop.held(me).is_some())?;
+        let ranges = event_loop.engine.ranges().len() as u32;
+        let held = event_loop.held(me).unwrap_or_default();
+        let Some(plans) = event_loop.plans.clone() else {
+            return Err(OwnershipTaskError::Timeout("the control log is empty".to_owned()));
         };
-        let v0 = shell.v0.clone();
-        Ok((shell, Begun { me, plans, v0, ranges, held }))
+        let v0 = event_loop.v0.clone();
+        Ok((event_loop, StartedIncarnation { me, plans, v0, ranges, held }))
     }
 
     /// Runs until a stop is requested or the lease is lost.
-    pub(super) fn keep(&mut self, vital: &OnceLock<Vital>, leased: &AtomicBool) {
+    pub(super) fn run(&mut self, liveness_check: &OnceLock<LivenessCheck>, leased: &AtomicBool) {
         self.is_reading = true;
         while !self.stopped && self.ended.is_none() {
             // Until a liveness check is set, assume progress.
-            let (reads, folds) = vital.get().map_or((true, true), |vital| vital());
+            let (reads, folds) = liveness_check.get().map_or((true, true), |liveness_check| liveness_check());
             if reads {
-                self.steward.report_progress(ProgressSource::Reader);
+                self.engine.report_progress(ProgressSource::Reader);
             }
             if folds {
-                self.steward.report_progress(ProgressSource::Fold);
+                self.engine.report_progress(ProgressSource::Fold);
             }
-            if let Err(error) = self.turn(TICK) {
+            if let Err(error) = self.step(TICK) {
                 tracing::error!(%error, "error in the lease thread; it continues");
             }
-            leased.store(self.steward.is_leased(clock::monotonic()), Ordering::Relaxed);
+            leased.store(self.engine.is_leased(clock::monotonic()), Ordering::Relaxed);
         }
         // The lease is lost, so no activation decision will arrive. Open the barrier so that readers continue.
         self.barrier.open();
     }
 
-    pub(super) fn leave(&mut self) {
-        let late = Instant::now() + LEAVE_MAX;
-        self.push(|shell, now| shell.steward.leave(now));
-        while self.ended.is_none() && Instant::now() < late {
-            if let Err(error) = self.turn(Duration::from_millis(1)) {
+    pub(super) fn release_lease(&mut self) {
+        let deadline = Instant::now() + RELEASE_TIMEOUT;
+        self.push(|event_loop, now| event_loop.engine.leave(now));
+        while self.ended.is_none() && Instant::now() < deadline {
+            if let Err(error) = self.step(Duration::from_millis(1)) {
                 tracing::warn!(%error, "the lease was not released; the next start waits until it has expired");
                 return;
             }
@@ -178,92 +181,97 @@ impl Shell {
     }
 
     /// Handles queued inputs, waiting up to `wait` for the first, then ticks the engine and performs its effects.
-    fn turn(&mut self, wait: Duration) -> Result<(), KeeperError> {
+    fn step(&mut self, wait: Duration) -> Result<(), OwnershipTaskError> {
         let mut input = self.received.recv_timeout(wait).ok();
         while let Some(next) = input {
-            self.take(next);
+            self.handle_input(next);
             // Perform the engine's effects before giving it the next input.
             self.perform_all()?;
             input = self.received.try_recv().ok();
         }
-        self.push(|shell, now| shell.steward.tick(now));
-        self.report();
-        if let Some(late) = self.applying.take_if(|applying| applying.is_late()) {
-            self.steward.withdraw();
-            late.late();
+        self.push(|event_loop, now| event_loop.engine.tick(now));
+        self.report_offsets();
+        if let Some(expired) = self.pending_apply.take_if(|pending_apply| pending_apply.is_expired()) {
+            self.engine.withdraw();
+            expired.time_out();
         }
-        self.care();
+        self.rebalance();
         self.perform_all()
     }
 
     /// Runs the rebalancer when it is due, and publishes the placement and the ranges in transfer.
-    fn care(&mut self) {
+    fn rebalance(&mut self) {
         let now = clock::monotonic();
-        if self.is_in_company && self.adviser.is_due(now) {
-            let members = self.company.members();
-            let claims = self.company.claims();
-            let effects = self.adviser.rebalance(now, &members, &claims, &mut self.steward);
+        if self.has_joined && self.rebalancer.is_due(now) {
+            let members = self.cluster_view.members();
+            let claims = self.cluster_view.claims();
+            let effects = self.rebalancer.rebalance(now, &members, &claims, &mut self.engine);
             self.effects.extend(effects);
-            self.shown.placed(self.adviser.placement());
+            self.published.set_placement(self.rebalancer.placement());
         }
         if self.is_reading {
-            let moves = self.steward.ranges().into_iter().filter(|range| self.moves(*range));
-            self.shown.moving.follow(moves.collect());
+            let moves = self.engine.ranges().into_iter().filter(|range| self.is_transferring(*range));
+            self.published.transfers.follow(moves.collect());
         }
     }
 
     /// Reports this node's offsets once all readers have stopped for a definitions change.
-    fn report(&mut self) {
+    fn report_offsets(&mut self) {
         if let Some((index, _)) = self.held
             && let Some(reached) = self.barrier.reached()
         {
             // For partitions not read yet, the manifests supply any higher offsets.
             let mut frontier = self.v0.clone();
             frontier.raise(&reached);
-            self.push(|shell, now| shell.steward.on_held(now, index, frontier));
+            self.push(|event_loop, now| event_loop.engine.on_held(now, index, frontier));
         }
     }
 
     /// Resumes the readers after an entry was decided, and returns the length of the pause.
-    fn go_on(&mut self) -> Span {
+    fn resume_readers(&mut self) -> Span {
         self.barrier.open();
         self.held.take().map_or(Span(0), |(_, since)| clock::monotonic() - since)
     }
 
     /// Whether the range is in a transfer that needs the offsets of the local replica.
-    fn moves(&self, range: RangeId) -> bool {
-        let giving = self.steward.ownership(range).and_then(|tenure| tenure.outgoing_transfer());
-        giving.is_some_and(|giver| giver.phase() == TransferPhase::Preparing)
-            || self.steward.role(range) == RangeRole::Standby
+    fn is_transferring(&self, range: RangeId) -> bool {
+        let outgoing = self.engine.ownership(range).and_then(|ownership| ownership.outgoing_transfer());
+        outgoing.is_some_and(|source| source.phase() == TransferPhase::Preparing)
+            || self.engine.role(range) == RangeRole::Standby
     }
 
-    fn perform_all(&mut self) -> Result<(), KeeperError> {
+    fn perform_all(&mut self) -> Result<(), OwnershipTaskError> {
         while let Some(effect) = self.effects.pop_front() {
             self.perform(effect)?;
         }
         Ok(())
     }
 
-    fn turn_until(&mut self, late: Instant, what: &str, done: impl Fn(&Self) -> bool) -> Result<(), KeeperError> {
+    fn run_until(
+        &mut self,
+        deadline: Instant,
+        what: &str,
+        done: impl Fn(&Self) -> bool,
+    ) -> Result<(), OwnershipTaskError> {
         // Readers and shards have not started yet, so assume progress.
         while !done(self) {
-            self.steward.report_progress(ProgressSource::Reader);
-            self.steward.report_progress(ProgressSource::Fold);
-            self.turn(Duration::from_millis(1))?;
+            self.engine.report_progress(ProgressSource::Reader);
+            self.engine.report_progress(ProgressSource::Fold);
+            self.step(Duration::from_millis(1))?;
             if let Some(lapse) = self.ended {
-                return Err(KeeperError::Ended(lapse));
+                return Err(OwnershipTaskError::Ended(lapse));
             }
-            if self.stopped || Instant::now() >= late {
-                return Err(KeeperError::Late(what.to_owned()));
+            if self.stopped || Instant::now() >= deadline {
+                return Err(OwnershipTaskError::Timeout(what.to_owned()));
             }
         }
         Ok(())
     }
 
     /// Activates changed definitions at startup, with the same barrier as under load.
-    fn activate(&mut self, late: Instant, beginning: &Beginning) -> Result<(), KeeperError> {
-        if self.company.serves() {
-            let file = &beginning.file;
+    fn activate(&mut self, deadline: Instant, settings: &OwnershipSettings) -> Result<(), OwnershipTaskError> {
+        if self.cluster_view.has_serving_peer() {
+            let file = &settings.file;
             let index = self.plans.as_ref().map(|plans| plans.latest().index);
             let advice = "apply the file with `featuregrid apply`";
             tracing::warn!(
@@ -276,26 +284,26 @@ impl Shell {
         }
         let previous = self.plans.as_ref().map(|plans| plans.latest());
         let next = previous.as_ref().map_or(ControlIndex(0), |previous| ControlIndex(previous.index.0 + 1));
-        let plan = definition::compile(&beginning.definitions, &beginning.file, previous.as_deref(), next)?;
-        let mut begins = (beginning.earliest)(&plan)?;
+        let plan = definition::compile(&settings.definitions, &settings.file, previous.as_deref(), next)?;
+        let mut begins = (settings.earliest)(&plan)?;
         begins.0.retain(|partition, _| {
             previous.as_ref().is_none_or(|previous| previous.source(partition.source()).is_none())
         });
-        let _span = tracing::info_span!("activation", index = %next, file = beginning.file).entered();
+        let _span = tracing::info_span!("activation", index = %next, file = settings.file).entered();
         tracing::info!("activating changed definitions");
         // The coordinator needs every range to have an owner that can report.
-        self.turn_until(late, "claiming ranges", Self::has_its_share)?;
-        let change = ControlChange::Definitions { definitions: beginning.definitions.clone(), start_offsets: begins };
-        let effects = self.steward.propose(clock::monotonic(), change, false)?;
+        self.run_until(deadline, "claiming ranges", Self::owns_placed_ranges)?;
+        let change = ControlChange::Definitions { definitions: settings.definitions.clone(), start_offsets: begins };
+        let effects = self.engine.propose(clock::monotonic(), change, false)?;
         self.effects.extend(effects);
-        self.turn_until(late, "activating definitions", |shell| shell.definitions == beginning.definitions)
+        self.run_until(deadline, "activating definitions", |event_loop| event_loop.definitions == settings.definitions)
     }
 
     /// The ranges to replicate, once all are placed. A node without any takes the first, because a reader needs a range
     /// to derive its start position.
     fn held(&self, me: Incarnation) -> Option<RangeSet> {
-        let ranges = self.steward.ranges();
-        let placement = self.adviser.placement();
+        let ranges = self.engine.ranges();
+        let placement = self.rebalancer.placement();
         ranges.iter().all(|range| placement.owner(*range).is_some()).then(|| {
             let held: RangeSet =
                 ranges.iter().copied().filter(|range| placement.replicas(*range).contains(&me.node)).collect();
@@ -304,23 +312,24 @@ impl Shell {
     }
 
     /// Whether every range that is placed here is owned here.
-    fn has_its_share(&self) -> bool {
+    fn owns_placed_ranges(&self) -> bool {
         let me = self.me.map(|me| me.node);
-        let placement = self.adviser.placement();
-        let ranges = self.steward.ranges();
+        let placement = self.rebalancer.placement();
+        let ranges = self.engine.ranges();
         let is_placed = ranges.iter().all(|range| placement.owner(*range).is_some());
-        is_placed && ranges.iter().all(|range| placement.owner(*range) != me || self.shown.owned.of(*range).is_some())
+        is_placed
+            && ranges.iter().all(|range| placement.owner(*range) != me || self.published.owned.of(*range).is_some())
     }
 
-    fn take(&mut self, input: Input) {
+    fn handle_input(&mut self, input: TaskInput) {
         match input {
-            Input::Reply(reply) => {
-                self.steward.report_progress(ProgressSource::Disk);
-                self.push(|shell, now| shell.steward.reply(now, &reply));
+            TaskInput::Reply(reply) => {
+                self.engine.report_progress(ProgressSource::Disk);
+                self.push(|event_loop, now| event_loop.engine.reply(now, &reply));
             }
             // Send errors are ignored here and below: the caller may have gone.
-            Input::Commit { range, snapshot, done } => {
-                match self.steward.commit(clock::monotonic(), range, *snapshot) {
+            TaskInput::Commit { range, snapshot, done } => {
+                match self.engine.commit(clock::monotonic(), range, *snapshot) {
                     Ok(effects) => {
                         self.effects.extend(effects);
                         self.commits.insert(range, done);
@@ -328,72 +337,78 @@ impl Shell {
                     Err(error) => drop(done.send(Err(error.into()))),
                 }
             }
-            Input::Stand { stands, done } => match self.steward.advance_idle(clock::monotonic(), &stands) {
-                Ok(()) => self.recording = Some(done),
-                Err(error) => drop(done.send(Err(error.into()))),
-            },
-            Input::Restore { range, done } => {
-                self.restores.entry(range).or_default().push(done);
-                self.push(|shell, now| shell.steward.restore(now, range));
-            }
-            Input::Heard { from, to, message } => {
-                if self.me == Some(to) {
-                    self.push(|shell, now| shell.steward.receive(now, from, &message));
+            TaskInput::AdvanceIdle { positions, done } => {
+                match self.engine.advance_idle(clock::monotonic(), &positions) {
+                    Ok(()) => self.recording = Some(done),
+                    Err(error) => drop(done.send(Err(error.into()))),
                 }
             }
-            Input::Applied { range, v } => self.steward.set_applied(range, v),
-            Input::Cut { range, snapshot } => {
-                match self.steward.commit_and_release(clock::monotonic(), range, *snapshot) {
+            TaskInput::Restore { range, done } => {
+                self.restores.entry(range).or_default().push(done);
+                self.push(|event_loop, now| event_loop.engine.restore(now, range));
+            }
+            TaskInput::Received { from, to, message } => {
+                if self.me == Some(to) {
+                    self.push(|event_loop, now| event_loop.engine.receive(now, from, &message));
+                }
+            }
+            TaskInput::Applied { range, v } => self.engine.set_applied(range, v),
+            TaskInput::Cut { range, snapshot } => {
+                match self.engine.commit_and_release(clock::monotonic(), range, *snapshot) {
                     Ok(effects) => {
-                        self.shown.moving.end_cut(range);
+                        self.published.transfers.end_cut(range);
                         self.effects.extend(effects);
                     }
                     Err(error) => tracing::debug!(%range, %error, "the snapshot of a moving range is repeated"),
                 }
             }
-            Input::Give { range, to, done } => {
-                let given =
-                    self.steward.transfer(clock::monotonic(), range, to).map(|effects| self.effects.extend(effects));
-                let _ = done.send(given);
+            TaskInput::Transfer { range, to, done } => {
+                let result =
+                    self.engine.transfer(clock::monotonic(), range, to).map(|effects| self.effects.extend(effects));
+                let _ = done.send(result);
             }
-            Input::Apply { definitions, within, done } => {
-                let applying = Applying::new(definitions, within, done);
-                if applying.definitions == self.definitions
+            TaskInput::Apply { definitions, timeout: within, done } => {
+                let pending_apply = PendingApply::new(definitions, within, done);
+                if pending_apply.definitions == self.definitions
                     && let Some(plans) = &self.plans
                 {
                     let latest = plans.now().latest().clone();
-                    return applying.end(Ok(Applied { index: latest.index, at: latest.at, stood: Span(0) }));
+                    return pending_apply.end(Ok(AppliedDefinitions {
+                        index: latest.index,
+                        at: latest.at,
+                        paused: Span(0),
+                    }));
                 }
-                let definitions = applying.definitions.clone();
+                let definitions = pending_apply.definitions.clone();
                 let begins = OffsetVector::default();
                 let change = ControlChange::Definitions { definitions, start_offsets: begins };
-                match self.steward.propose(clock::monotonic(), change, false) {
+                match self.engine.propose(clock::monotonic(), change, false) {
                     Ok(effects) => {
                         self.effects.extend(effects);
-                        self.applying = Some(applying);
+                        self.pending_apply = Some(pending_apply);
                     }
-                    Err(error) => applying.end(Err(error.into())),
+                    Err(error) => pending_apply.end(Err(error.into())),
                 }
             }
-            Input::Stop => self.stopped = true,
+            TaskInput::Stop => self.stopped = true,
         }
     }
 
-    fn perform(&mut self, effect: OwnershipEffect) -> Result<(), KeeperError> {
+    fn perform(&mut self, effect: OwnershipEffect) -> Result<(), OwnershipTaskError> {
         match effect {
-            OwnershipEffect::Store(request) => self.ask(request),
-            OwnershipEffect::Send { to, message } => self.company.send(to, message),
+            OwnershipEffect::Store(request) => self.spawn_request(request),
+            OwnershipEffect::Send { to, message } => self.cluster_view.send(to, message),
             OwnershipEffect::Damaged { key, error } => {
                 let error = error.to_string();
                 if let ObjectKey::Manifest(range) = key {
                     for done in self.restores.remove(&range).unwrap_or_default() {
-                        let _ = done.send(Err(StoredError::Damaged(key.to_string(), error.clone())));
+                        let _ = done.send(Err(SnapshotLoadError::Damaged(key.to_string(), error.clone())));
                     }
                 }
-                return Err(KeeperError::Damaged(key.to_string(), error));
+                return Err(OwnershipTaskError::Damaged(key.to_string(), error));
             }
             OwnershipEffect::Leased(me) => self.me = Some(me),
-            OwnershipEffect::Restore => self.push(|shell, now| shell.steward.on_restored(now)),
+            OwnershipEffect::Restore => self.push(|event_loop, now| event_loop.engine.on_restored(now)),
             OwnershipEffect::Hold { index } => {
                 tracing::info!(%index, "definitions are about to change; log readers are paused");
                 self.barrier.close();
@@ -401,56 +416,57 @@ impl Shell {
             }
             OwnershipEffect::Activate { entry, at } => self.activated(entry, at)?,
             OwnershipEffect::Abort { index } => {
-                let stood_ms = self.go_on().0 / 1000;
+                let stood_ms = self.resume_readers().0 / 1000;
                 tracing::info!(%index, stood_ms, "the change of definitions was aborted; log readers continue");
             }
             OwnershipEffect::Proposed { index, conclusion } => self.proposed(index, &conclusion),
             OwnershipEffect::Promote { range, manifest } => {
-                self.shown.moving.go_on(clock::monotonic(), range);
-                self.shown.owned.set(manifest);
+                self.published.transfers.resume(clock::monotonic(), range);
+                self.published.owned.set(manifest);
             }
             OwnershipEffect::Committed { range, .. } => {
-                self.show(range);
+                self.publish_manifest(range);
                 if let Some(done) = self.commits.remove(&range) {
                     let _ = done.send(Ok(()));
                 }
             }
             OwnershipEffect::Recorded { ranges } => {
-                ranges.iter().for_each(|range| self.show(*range));
+                ranges.iter().for_each(|range| self.publish_manifest(*range));
                 if let Some(done) = self.recording.take() {
                     let _ = done.send(Ok(ranges));
                 }
             }
             OwnershipEffect::Restored { range, manifest, parts } => {
                 for done in self.restores.remove(&range).unwrap_or_default() {
-                    let _ = done.send(Ok(Stored { manifest: manifest.clone(), parts: parts.clone() }));
+                    let _ = done.send(Ok(StoredSnapshot { manifest: manifest.clone(), parts: parts.clone() }));
                 }
             }
             OwnershipEffect::End(lapse) => {
                 if lapse != LeaseLoss::Left {
                     tracing::error!(?lapse, "the lease is lost; restart this node");
-                    self.shown.end(format!("the lease is lost ({lapse:?}); restart this node"));
+                    self.published.end(format!("the lease is lost ({lapse:?}); restart this node"));
                 }
                 self.ended = Some(lapse);
             }
             OwnershipEffect::Demote { range, epoch, to } => {
                 tracing::debug!(%range, %epoch, ?to, "the range is owned by another node");
-                self.shown.moving.end_cut(range);
-                if self.steward.ownership(range).is_none_or(|tenure| tenure.outgoing_transfer().is_none()) {
+                self.published.transfers.end_cut(range);
+                if self.engine.ownership(range).is_none_or(|ownership| ownership.outgoing_transfer().is_none()) {
                     // Ownership was lost during a transfer, so no `Moved` effect will follow.
-                    self.shown.moving.go_on(clock::monotonic(), range);
+                    self.published.transfers.resume(clock::monotonic(), range);
                 }
-                self.shown.owned.remove(range);
+                self.published.owned.remove(range);
                 if let Some(done) = self.commits.remove(&range) {
-                    let _ = done.send(Err(DurableError::Lost(range)));
+                    let _ = done.send(Err(SnapshotCommitError::Lost(range)));
                 }
             }
-            OwnershipEffect::StopEffects { range } => self.shown.moving.stop(clock::monotonic(), range),
+            OwnershipEffect::StopEffects { range } => self.published.transfers.stop(clock::monotonic(), range),
             OwnershipEffect::ResumeEffects { range } => {
-                self.shown.moving.go_on(clock::monotonic(), range);
+                self.published.transfers.resume(clock::monotonic(), range);
             }
             OwnershipEffect::Moved { range, to } => {
-                let paused_ms = self.shown.moving.go_on(clock::monotonic(), range).map(|paused| paused.0 / 1000);
+                let paused_ms =
+                    self.published.transfers.resume(clock::monotonic(), range).map(|paused| paused.0 / 1000);
                 tracing::info!(%range, %to, paused_ms, "the range has moved");
             }
             // The replica manager follows placement and transfers, not these effects.
@@ -463,14 +479,14 @@ impl Shell {
     }
 
     /// Publishes the current manifest of a range.
-    fn show(&self, range: RangeId) {
-        if let Some(manifest) = self.steward.manifest(range) {
-            self.shown.owned.set(Arc::new(manifest.clone()));
+    fn publish_manifest(&self, range: RangeId) {
+        if let Some(manifest) = self.engine.manifest(range) {
+            self.published.owned.set(Arc::new(manifest.clone()));
         }
     }
 
     /// Runs a store request on the runtime. The reply arrives as an input.
-    fn ask(&self, request: StoreRequest) {
+    fn spawn_request(&self, request: StoreRequest) {
         let is_large = matches!(
             &request,
             StoreRequest::Get { key: ObjectKey::Part(..), .. } | StoreRequest::Put { key: ObjectKey::Part(..), .. }
@@ -488,7 +504,7 @@ impl Shell {
             };
             let reply = tokio::time::timeout(deadline, performed).await.unwrap_or(nothing);
             // Fails only if the task has stopped.
-            let _ = inputs.send(Input::Reply(reply));
+            let _ = inputs.send(TaskInput::Reply(reply));
         });
     }
 
@@ -496,15 +512,18 @@ impl Shell {
         tracing::info!(%index, ?conclusion, "the proposal of definitions has ended");
         match conclusion {
             ProposalOutcome::Superseded => {
-                self.applying.take().into_iter().for_each(|applying| applying.end(Err(ApplyError::Superseded)));
+                self.pending_apply
+                    .take()
+                    .into_iter()
+                    .for_each(|pending_apply| pending_apply.end(Err(ApplyError::Superseded)));
             }
-            other => self.applying.iter_mut().for_each(|applying| applying.tried(other)),
+            other => self.pending_apply.iter_mut().for_each(|pending_apply| pending_apply.record_attempt(other)),
         }
     }
 
-    fn activated(&mut self, entry: ControlEntry, at: OffsetVector) -> Result<(), KeeperError> {
+    fn activated(&mut self, entry: ControlEntry, at: OffsetVector) -> Result<(), OwnershipTaskError> {
         if entry.index == ControlIndex(0) {
-            self.grid = entry.nonce;
+            self.cluster = entry.nonce;
         }
         for (partition, begin) in &entry.change.start_offsets().0 {
             self.v0.0.entry(*partition).or_insert(*begin);
@@ -518,10 +537,10 @@ impl Shell {
         }
         text.clone_into(&mut self.definitions);
         // Publish the plan before the readers resume.
-        let stood = self.go_on();
-        tracing::info!(index = %entry.index, stood_ms = stood.0 / 1000, "definitions are active");
-        if let Some(applying) = self.applying.take_if(|applying| applying.definitions == *text) {
-            applying.end(Ok(Applied { index: entry.index, at, stood }));
+        let paused = self.resume_readers();
+        tracing::info!(index = %entry.index, stood_ms = paused.0 / 1000, "definitions are active");
+        if let Some(pending_apply) = self.pending_apply.take_if(|pending_apply| pending_apply.definitions == *text) {
+            pending_apply.end(Ok(AppliedDefinitions { index: entry.index, at, paused }));
         }
         Ok(())
     }

@@ -13,43 +13,43 @@ use featuregrid_protocol::wire::peer::peer_client::PeerClient;
 use parking_lot::Mutex;
 use tonic::transport::{Channel, Endpoint};
 
-use super::hearsay::Hearsay;
-use crate::cluster::gossip::Keyring;
+use super::hearsay::Membership;
+use crate::cluster::gossip::ClusterKeyring;
 use crate::routing::{Question, Reply};
 use crate::tls::Dial;
 
-const CONNECT_MAX: Duration = Duration::from_millis(500);
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 /// Keepalive interval and timeout: an unresponsive connection is closed after twice this.
-const ALIVE_EVERY: Duration = Duration::from_secs(1);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum size of a message, including encryption overhead.
 pub(super) const MESSAGE_BYTES_MAX: usize = OBJECT_BYTES_MAX + (64 << 10);
 
-pub(super) struct Asking {
-    hearsay: Arc<Hearsay>,
-    keyring: Arc<Keyring>,
-    dial: Dial,
+pub(super) struct PeerReadClient {
+    membership: Arc<Membership>,
+    keyring: Arc<ClusterKeyring>,
+    dialer: Dial,
     channels: Mutex<BTreeMap<NodeId, (SocketAddr, PeerClient<Channel>)>>,
 }
 
-impl Asking {
-    pub(super) fn new(hearsay: Arc<Hearsay>, keyring: Arc<Keyring>, dial: Dial) -> Self {
-        Self { hearsay, keyring, dial, channels: Mutex::default() }
+impl PeerReadClient {
+    pub(super) fn new(membership: Arc<Membership>, keyring: Arc<ClusterKeyring>, dialer: Dial) -> Self {
+        Self { membership, keyring, dialer, channels: Mutex::default() }
     }
 
     /// Sends a request; `None` if it fails or the deadline passes.
-    pub(super) async fn ask(&self, node: NodeId, question: &Question, deadline: Instant) -> Option<Reply> {
-        let answered = tokio::time::timeout_at(deadline.into(), self.try_ask(node, question)).await.ok()?;
+    pub(super) async fn send(&self, node: NodeId, request: &Question, deadline: Instant) -> Option<Reply> {
+        let answered = tokio::time::timeout_at(deadline.into(), self.try_send(node, request)).await.ok()?;
         answered
-            .inspect(|_| self.hearsay.hearing().record_reply(&node))
+            .inspect(|_| self.membership.unresponsive_nodes().record_reply(&node))
             .inspect_err(|error| tracing::debug!(%node, %error, "a node did not answer"))
             .ok()
     }
 
-    async fn try_ask(&self, node: NodeId, question: &Question) -> anyhow::Result<Reply> {
-        let (_, grid) = self.hearsay.me().ok_or_else(|| anyhow::anyhow!("this node is still starting"))?;
-        let body = self.keyring.seal(grid, &codec::encode(question)?);
+    async fn try_send(&self, node: NodeId, request: &Question) -> anyhow::Result<Reply> {
+        let (_, cluster) = self.membership.me().ok_or_else(|| anyhow::anyhow!("this node is still starting"))?;
+        let body = self.keyring.seal(cluster, &codec::encode(request)?);
         let Sealed { body } = self.client(node)?.ask(Sealed { body }).await?.into_inner();
-        let opened = self.keyring.open(grid, &body).ok_or_else(|| {
+        let opened = self.keyring.open(cluster, &body).ok_or_else(|| {
             anyhow::anyhow!("the message is not encrypted with a key of this cluster; check gossip.keys")
         })?;
         Ok(codec::decode::<Reply>(&opened)?)
@@ -58,17 +58,17 @@ impl Asking {
     /// The client for a node. It connects on first use and reconnects after failures.
     fn client(&self, node: NodeId) -> anyhow::Result<PeerClient<Channel>> {
         let address =
-            self.hearsay.seat(node).ok_or_else(|| anyhow::anyhow!("the node is not a cluster member"))?.address;
+            self.membership.member_id(node).ok_or_else(|| anyhow::anyhow!("the node is not a cluster member"))?.address;
         let mut channels = self.channels.lock();
         if let Some((_, client)) = channels.get(&node).filter(|(known, _)| *known == address) {
             return Ok(client.clone());
         }
         let endpoint = Endpoint::from_shared(format!("http://{address}"))?
-            .connect_timeout(CONNECT_MAX)
-            .http2_keep_alive_interval(ALIVE_EVERY)
-            .keep_alive_timeout(ALIVE_EVERY)
+            .connect_timeout(CONNECT_TIMEOUT)
+            .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
+            .keep_alive_timeout(KEEPALIVE_INTERVAL)
             .tcp_nodelay(true);
-        let client = PeerClient::new(self.dial.lazily(&endpoint)).max_decoding_message_size(MESSAGE_BYTES_MAX);
+        let client = PeerClient::new(self.dialer.lazily(&endpoint)).max_decoding_message_size(MESSAGE_BYTES_MAX);
         channels.insert(node, (address, client.clone()));
         Ok(client)
     }

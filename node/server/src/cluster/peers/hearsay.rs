@@ -12,18 +12,18 @@ use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::range::{RangeId, RangeSet};
 use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
-use super::message::Notice;
-use crate::cluster::gossip::Seat;
+use super::message::Heartbeat;
+use crate::cluster::gossip::MemberId;
 use crate::telemetry::names::MEMBER_STATES;
 
 /// A member as displayed to users.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Neighbour {
+pub struct ClusterMember {
     /// The input to placement.
     pub member: PlacementMember,
     pub name: String,
     /// Where other nodes reach it.
-    pub seat: Seat,
+    pub member_id: MemberId,
     /// Whether it serves reads.
     pub serves: bool,
     /// The address at which it serves reads.
@@ -36,7 +36,7 @@ pub struct Neighbour {
     pub held: usize,
 }
 
-impl Neighbour {
+impl ClusterMember {
     /// One of [`MEMBER_STATES`].
     #[must_use]
     pub fn state(&self) -> &'static str {
@@ -50,75 +50,82 @@ impl Neighbour {
 
     /// Whether it is alive or only suspected.
     #[must_use]
-    pub fn is_there(&self) -> bool {
+    pub fn is_up(&self) -> bool {
         self.member.liveness < MemberLiveness::Down
     }
 }
 
 #[derive(Debug, Default)]
-struct Heard {
-    me: Option<(Seat, Nonce)>,
+struct MembershipState {
+    me: Option<(MemberId, Nonce)>,
     /// This node's own intent.
     intent: MemberIntent,
     /// The other members, from gossip.
-    seats: BTreeMap<NodeId, (Seat, MemberLiveness)>,
-    notices: BTreeMap<NodeId, Notice>,
+    peers: BTreeMap<NodeId, (MemberId, MemberLiveness)>,
+    heartbeats: BTreeMap<NodeId, Heartbeat>,
     claims: AnnouncedClaims,
 }
 
 /// A member known from both gossip and a heartbeat.
-struct Present<'h> {
-    seat: &'h Seat,
+struct KnownMember<'h> {
+    member_id: &'h MemberId,
     liveness: MemberLiveness,
-    notice: &'h Notice,
+    heartbeat: &'h Heartbeat,
 }
 
-impl Present<'_> {
+impl KnownMember<'_> {
     fn member(&self) -> PlacementMember {
-        let Self { seat, liveness, notice } = self;
-        let zone = Arc::from(notice.zone.as_str());
+        let Self { member_id, liveness, heartbeat } = self;
+        let zone = Arc::from(heartbeat.zone.as_str());
         PlacementMember {
-            incarnation: seat.life,
+            incarnation: member_id.incarnation,
             liveness: *liveness,
             zone,
-            weight: notice.weight,
-            intent: notice.intent,
+            weight: heartbeat.weight,
+            intent: heartbeat.intent,
         }
     }
 }
 
-impl Heard {
+impl MembershipState {
     /// All such members, including this node, sorted by name.
-    fn present<'h>(&'h self) -> Vec<Present<'h>> {
-        let me = self.me.iter().map(|(seat, _)| (seat, MemberLiveness::Alive));
-        let seats = self.seats.values().map(|(seat, liveness)| (seat, *liveness)).chain(me);
-        let present = |(seat, liveness): (&'h Seat, MemberLiveness)| {
-            let notice = self.notices.get(&seat.life.node).filter(|notice| notice.from == seat.life)?;
-            Some(Present { seat, liveness, notice })
+    fn present<'h>(&'h self) -> Vec<KnownMember<'h>> {
+        let me = self.me.iter().map(|(member_id, _)| (member_id, MemberLiveness::Alive));
+        let peers = self.peers.values().map(|(member_id, liveness)| (member_id, *liveness)).chain(me);
+        let present = |(member_id, liveness): (&'h MemberId, MemberLiveness)| {
+            let heartbeat = self
+                .heartbeats
+                .get(&member_id.incarnation.node)
+                .filter(|heartbeat| heartbeat.from == member_id.incarnation)?;
+            Some(KnownMember { member_id, liveness, heartbeat })
         };
-        let mut all: Vec<_> = seats.filter_map(present).collect();
-        all.sort_by(|one, other| one.notice.name.cmp(&other.notice.name));
+        let mut all: Vec<_> = peers.filter_map(present).collect();
+        all.sort_by(|one, other| one.heartbeat.name.cmp(&other.heartbeat.name));
         all
     }
 
     /// The ranges owned according to a heartbeat, minus those claimed by other nodes since: a failed node sends no
     /// update.
-    fn owned<'h>(&'h self, notice: &'h Notice) -> impl Iterator<Item = RangeId> + 'h {
-        let ranges = notice.owned.iter().map(|(range, _)| *range);
-        ranges.filter(|range| self.claims.owner(*range) == Some(notice.from))
+    fn owned<'h>(&'h self, heartbeat: &'h Heartbeat) -> impl Iterator<Item = RangeId> + 'h {
+        let ranges = heartbeat.owned.iter().map(|(range, _)| *range);
+        ranges.filter(|range| self.claims.owner(*range) == Some(heartbeat.from))
     }
 
-    /// See [`Hearsay::holders`].
+    /// See [`Membership::holders`].
     fn holders(&self, range: RangeId) -> Vec<NodeId> {
-        let me = self.me.as_ref().map(|(seat, _)| seat.life.node);
+        let me = self.me.as_ref().map(|(member_id, _)| member_id.incarnation.node);
         let owner = self.claims.owner(range);
         let mut holders: Vec<(MemberLiveness, bool, NodeId)> = Vec::new();
-        for notice in self.notices.values().filter(|notice| Some(notice.from.node) != me && notice.held.contains(range))
+        for heartbeat in self
+            .heartbeats
+            .values()
+            .filter(|heartbeat| Some(heartbeat.from.node) != me && heartbeat.held.contains(range))
         {
             // Ignore heartbeats of an earlier incarnation.
-            let seat = self.seats.get(&notice.from.node).filter(|(seat, _)| seat.life == notice.from);
-            if let Some((_, liveness)) = seat.filter(|(_, liveness)| *liveness < MemberLiveness::Down) {
-                holders.push((*liveness, owner != Some(notice.from), notice.from.node));
+            let member_id =
+                self.peers.get(&heartbeat.from.node).filter(|(member_id, _)| member_id.incarnation == heartbeat.from);
+            if let Some((_, liveness)) = member_id.filter(|(_, liveness)| *liveness < MemberLiveness::Down) {
+                holders.push((*liveness, owner != Some(heartbeat.from), heartbeat.from.node));
             }
         }
         holders.sort_unstable();
@@ -127,59 +134,62 @@ impl Heard {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Hearsay {
-    heard: RwLock<Heard>,
+pub(super) struct Membership {
+    state: RwLock<MembershipState>,
     /// Nodes that have stopped replying. Gossip detects them half a second later.
-    hearing: Mutex<UnresponsiveNodes<NodeId>>,
+    unresponsive_nodes: Mutex<UnresponsiveNodes<NodeId>>,
 }
 
-impl Hearsay {
-    fn read(&self) -> RwLockReadGuard<'_, Heard> {
-        self.heard.read()
+impl Membership {
+    fn read(&self) -> RwLockReadGuard<'_, MembershipState> {
+        self.state.read()
     }
 
-    fn write(&self) -> RwLockWriteGuard<'_, Heard> {
-        self.heard.write()
+    fn write(&self) -> RwLockWriteGuard<'_, MembershipState> {
+        self.state.write()
     }
 
     /// Records this node's identity and cluster.
-    pub(super) fn join(&self, me: Seat, grid: Nonce) {
-        self.write().me = Some((me, grid));
+    pub(super) fn join(&self, me: MemberId, cluster: Nonce) {
+        self.write().me = Some((me, cluster));
     }
 
     /// This incarnation and its cluster's nonce, once it has joined.
     pub(super) fn me(&self) -> Option<(Incarnation, Nonce)> {
-        self.read().me.as_ref().map(|(seat, grid)| (seat.life, *grid))
+        self.read().me.as_ref().map(|(member_id, cluster)| (member_id.incarnation, *cluster))
     }
 
     /// Replaces the member list with that from gossip, keeping the newest incarnation of each node.
-    pub(super) fn heard(&self, all: Vec<(Seat, MemberLiveness)>) {
-        let mut heard = self.write();
-        heard.seats.clear();
-        for (seat, liveness) in all {
-            let is_news = heard.seats.get(&seat.life.node).is_none_or(|(known, _)| known.life <= seat.life);
-            if is_news {
-                heard.seats.insert(seat.life.node, (seat, liveness));
+    pub(super) fn set_members(&self, all: Vec<(MemberId, MemberLiveness)>) {
+        let mut state = self.write();
+        state.peers.clear();
+        for (member_id, liveness) in all {
+            let is_newest = state
+                .peers
+                .get(&member_id.incarnation.node)
+                .is_none_or(|(known, _)| known.incarnation <= member_id.incarnation);
+            if is_newest {
+                state.peers.insert(member_id.incarnation.node, (member_id, liveness));
             }
         }
     }
 
-    pub(super) fn hearing(&self) -> MutexGuard<'_, UnresponsiveNodes<NodeId>> {
-        self.hearing.lock()
+    pub(super) fn unresponsive_nodes(&self) -> MutexGuard<'_, UnresponsiveNodes<NodeId>> {
+        self.unresponsive_nodes.lock()
     }
 
     /// Records a heartbeat, which also marks its sender as responsive.
-    pub(super) fn notice(&self, notice: Notice) {
-        self.hearing().record_reply(&notice.from.node);
-        let mut heard = self.write();
-        let is_old = heard.notices.get(&notice.from.node).is_some_and(|known| known.from > notice.from);
+    pub(super) fn record_heartbeat(&self, heartbeat: Heartbeat) {
+        self.unresponsive_nodes().record_reply(&heartbeat.from.node);
+        let mut state = self.write();
+        let is_old = state.heartbeats.get(&heartbeat.from.node).is_some_and(|known| known.from > heartbeat.from);
         if !is_old {
-            heard.claims.update(notice.from, notice.owned.iter().copied());
-            heard.notices.insert(notice.from.node, notice);
+            state.claims.update(heartbeat.from, heartbeat.owned.iter().copied());
+            state.heartbeats.insert(heartbeat.from.node, heartbeat);
         }
     }
 
-    pub(super) fn intend(&self, intent: MemberIntent) {
+    pub(super) fn set_intent(&self, intent: MemberIntent) {
         self.write().intent = intent;
     }
 
@@ -188,70 +198,73 @@ impl Hearsay {
     }
 
     /// The other members that are not down.
-    pub(super) fn seats(&self) -> Vec<Seat> {
-        let heard = self.read();
-        heard
-            .seats
+    pub(super) fn peers(&self) -> Vec<MemberId> {
+        let state = self.read();
+        state
+            .peers
             .values()
             .filter(|(_, liveness)| *liveness < MemberLiveness::Down)
-            .map(|(seat, _)| seat.clone())
+            .map(|(member_id, _)| member_id.clone())
             .collect()
     }
 
-    pub(super) fn seat(&self, node: NodeId) -> Option<Seat> {
-        self.read().seats.get(&node).map(|(seat, _)| seat.clone())
+    pub(super) fn member_id(&self, node: NodeId) -> Option<MemberId> {
+        self.read().peers.get(&node).map(|(member_id, _)| member_id.clone())
     }
 
     /// The other nodes that serve a range: healthy ones first, and among them the owner.
     pub(super) fn holders(&self, range: RangeId) -> Vec<NodeId> {
         let mut holders = self.read().holders(range);
-        self.hearing().order(&mut holders);
+        self.unresponsive_nodes().order(&mut holders);
         holders
     }
 
     /// Whether all these ranges are served by other nodes that are not leaving.
     pub(super) fn is_held_elsewhere(&self, ranges: &RangeSet) -> bool {
-        let heard = self.read();
-        let stays = |node: &NodeId| heard.notices.get(node).is_some_and(|notice| notice.intent == MemberIntent::Stay);
-        ranges.iter().all(|range| heard.holders(range).iter().any(stays))
+        let state = self.read();
+        let stays =
+            |node: &NodeId| state.heartbeats.get(node).is_some_and(|heartbeat| heartbeat.intent == MemberIntent::Stay);
+        ranges.iter().all(|range| state.holders(range).iter().any(stays))
     }
 
     /// Whether there are peers and each has sent a heartbeat.
-    pub(super) fn knows_everybody(&self) -> bool {
-        let seats = self.seats();
-        let heard = self.read();
-        !seats.is_empty()
-            && seats.iter().all(|seat| heard.notices.get(&seat.life.node).is_some_and(|it| it.from == seat.life))
+    pub(super) fn has_all_heartbeats(&self) -> bool {
+        let peers = self.peers();
+        let state = self.read();
+        !peers.is_empty()
+            && peers.iter().all(|member_id| {
+                state.heartbeats.get(&member_id.incarnation.node).is_some_and(|it| it.from == member_id.incarnation)
+            })
     }
 
     /// The offsets up to which all ranges are snapshotted; `None` while some have no known owner. This is a lower
     /// bound: a range that changed owner since a heartbeat may be further ahead.
     pub(super) fn durable(&self, ranges: u32) -> Option<OffsetVector> {
-        let heard = self.read();
-        let owners = || heard.notices.values().filter(|notice| heard.owned(notice).next().is_some());
-        let owned: RangeSet = owners().flat_map(|notice| heard.owned(notice)).collect();
+        let state = self.read();
+        let owners = || state.heartbeats.values().filter(|heartbeat| state.owned(heartbeat).next().is_some());
+        let owned: RangeSet = owners().flat_map(|heartbeat| state.owned(heartbeat)).collect();
         let least = |least: OffsetVector, durable: &OffsetVector| {
             OffsetVector(
                 least.0.into_iter().map(|(partition, at)| (partition, at.min(durable.get(partition)))).collect(),
             )
         };
-        let mut durable = owners().map(|notice| &notice.durable);
+        let mut durable = owners().map(|heartbeat| &heartbeat.durable);
         let first = durable.next().filter(|_| owned.len() == ranges as usize)?.clone();
         Some(durable.fold(first, least))
     }
 
     /// Whether this node has the lowest id among the members that are not down.
-    pub(super) fn is_first(&self) -> bool {
-        let heard = self.read();
-        let me = heard.me.as_ref().map(|(seat, _)| seat.life.node);
-        let others = heard.seats.iter().filter(|(_, (_, liveness))| *liveness < MemberLiveness::Down);
+    pub(super) fn has_lowest_id(&self) -> bool {
+        let state = self.read();
+        let me = state.me.as_ref().map(|(member_id, _)| member_id.incarnation.node);
+        let others = state.peers.iter().filter(|(_, (_, liveness))| *liveness < MemberLiveness::Down);
         others.map(|(node, _)| Some(*node)).all(|node| me <= node)
     }
 
     /// The advertised epoch of each range, in input order.
     pub(super) fn epochs(&self, ranges: impl Iterator<Item = RangeId>) -> Vec<u64> {
-        let heard = self.read();
-        ranges.map(|range| heard.claims.epoch(range).0).collect()
+        let state = self.read();
+        ranges.map(|range| state.claims.epoch(range).0).collect()
     }
 
     pub(super) fn claims(&self) -> AnnouncedClaims {
@@ -264,27 +277,27 @@ impl Hearsay {
 
     /// The nodes eligible to read partitions for the cluster: serving, alive and not leaving.
     pub(super) fn readers(&self) -> Vec<PlacementCandidate> {
-        let heard = self.read();
-        let reads = |it: &Present<'_>| {
-            it.notice.serves && it.notice.intent == MemberIntent::Stay && it.liveness == MemberLiveness::Alive
+        let state = self.read();
+        let reads = |it: &KnownMember<'_>| {
+            it.heartbeat.serves && it.heartbeat.intent == MemberIntent::Stay && it.liveness == MemberLiveness::Alive
         };
-        heard.present().into_iter().filter(reads).map(|it| it.member().candidate(false)).collect()
+        state.present().into_iter().filter(reads).map(|it| it.member().candidate(false)).collect()
     }
 
     /// All members known from both gossip and a heartbeat.
-    pub(super) fn all(&self) -> Vec<Neighbour> {
-        let heard = self.read();
-        let neighbour = |present: Present<'_>| Neighbour {
+    pub(super) fn all(&self) -> Vec<ClusterMember> {
+        let state = self.read();
+        let to_member = |present: KnownMember<'_>| ClusterMember {
             member: present.member(),
-            name: present.notice.name.clone(),
-            seat: present.seat.clone(),
-            serves: present.notice.serves,
-            address: present.notice.address.clone(),
-            index: present.notice.index,
-            owned: heard.owned(present.notice).count(),
-            held: present.notice.held.len(),
+            name: present.heartbeat.name.clone(),
+            member_id: present.member_id.clone(),
+            serves: present.heartbeat.serves,
+            address: present.heartbeat.address.clone(),
+            index: present.heartbeat.index,
+            owned: state.owned(present.heartbeat).count(),
+            held: present.heartbeat.held.len(),
         };
-        heard.present().into_iter().map(neighbour).collect()
+        state.present().into_iter().map(to_member).collect()
     }
 }
 

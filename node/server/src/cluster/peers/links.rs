@@ -15,84 +15,92 @@ use tokio::sync::mpsc::{Receiver, Sender, channel};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Endpoint;
 
-use super::hearsay::Hearsay;
-use super::message::{Said, Word};
-use crate::cluster::gossip::Keyring;
+use super::hearsay::Membership;
+use super::message::{Envelope, PeerMessage};
+use crate::cluster::gossip::ClusterKeyring;
 use crate::tls::Dial;
 
 /// Queue capacity per peer. Excess messages are dropped.
 const WAITING_MAX: usize = 1024;
-const CONNECT_MAX: Duration = Duration::from_secs(1);
-const AGAIN: Duration = Duration::from_millis(100);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+const RECONNECT_DELAY: Duration = Duration::from_millis(100);
 
-struct Line {
+struct PeerLink {
     address: SocketAddr,
-    waiting: Sender<Sealed>,
+    queue: Sender<Sealed>,
 }
 
-pub(super) struct Links {
+pub(super) struct PeerLinks {
     runtime: Handle,
-    hearsay: Arc<Hearsay>,
-    keyring: Arc<Keyring>,
-    dial: Dial,
-    lines: Mutex<BTreeMap<NodeId, Line>>,
+    membership: Arc<Membership>,
+    keyring: Arc<ClusterKeyring>,
+    dialer: Dial,
+    links: Mutex<BTreeMap<NodeId, PeerLink>>,
 }
 
-impl Links {
-    pub(super) fn new(runtime: Handle, hearsay: Arc<Hearsay>, keyring: Arc<Keyring>, dial: Dial) -> Self {
-        Self { runtime, hearsay, keyring, dial, lines: Mutex::default() }
+impl PeerLinks {
+    pub(super) fn new(
+        runtime: Handle,
+        membership: Arc<Membership>,
+        keyring: Arc<ClusterKeyring>,
+        dialer: Dial,
+    ) -> Self {
+        Self { runtime, membership, keyring, dialer, links: Mutex::default() }
     }
 
     /// Sends a message, best effort.
-    pub(super) fn say(&self, to: NodeId, word: Word) {
-        let (Some((from, grid)), Some(seat)) = (self.hearsay.me(), self.hearsay.seat(to)) else { return };
-        let body = match codec::encode(&Said { from, word }) {
-            Ok(message) => self.keyring.seal(grid, &message),
+    pub(super) fn send(&self, to: NodeId, word: PeerMessage) {
+        let (Some((from, cluster)), Some(member_id)) = (self.membership.me(), self.membership.member_id(to)) else {
+            return;
+        };
+        let body = match codec::encode(&Envelope { from, message: word }) {
+            Ok(message) => self.keyring.seal(cluster, &message),
             Err(error) => return tracing::error!(%error, "cannot encode a message to another node"),
         };
-        let mut lines = self.lines.lock();
-        let line = lines.entry(to).or_insert_with(|| self.line(seat.address));
-        if line.address != seat.address {
-            *line = self.line(seat.address);
+        let mut links = self.links.lock();
+        let link = links.entry(to).or_insert_with(|| self.open_link(member_id.address));
+        if link.address != member_id.address {
+            *link = self.open_link(member_id.address);
         }
-        if line.waiting.try_send(Sealed { body }).is_err() {
+        if link.queue.try_send(Sealed { body }).is_err() {
             tracing::trace!(%to, "a message was dropped because the queue is full");
         }
     }
 
-    fn line(&self, address: SocketAddr) -> Line {
-        let (waiting, received) = channel(WAITING_MAX);
-        self.runtime.spawn(carry(self.dial.clone(), address, received));
-        Line { address, waiting }
+    fn open_link(&self, address: SocketAddr) -> PeerLink {
+        let (queue, received) = channel(WAITING_MAX);
+        self.runtime.spawn(run_link(self.dialer.clone(), address, received));
+        PeerLink { address, queue }
     }
 }
 
 /// Forwards queued messages to one address, reconnecting as needed, until the queue is closed.
-async fn carry(dial: Dial, address: SocketAddr, mut waiting: Receiver<Sealed>) {
-    while let Some(first) = waiting.recv().await {
-        if let Err(error) = stream(&dial, address, first, &mut waiting).await {
+async fn run_link(dialer: Dial, address: SocketAddr, mut queue: Receiver<Sealed>) {
+    while let Some(first) = queue.recv().await {
+        if let Err(error) = stream(&dialer, address, first, &mut queue).await {
             tracing::debug!(%address, %error, "the connection to another node was lost");
         }
-        tokio::time::sleep(AGAIN).await;
+        tokio::time::sleep(RECONNECT_DELAY).await;
     }
 }
 
 /// One stream; ends when it breaks.
-async fn stream(dial: &Dial, address: SocketAddr, first: Sealed, waiting: &mut Receiver<Sealed>) -> anyhow::Result<()> {
-    let endpoint = Endpoint::from_shared(format!("http://{address}"))?.connect_timeout(CONNECT_MAX).tcp_nodelay(true);
-    let mut client = PeerClient::new(dial.connect(&endpoint).await?);
+async fn stream(dialer: &Dial, address: SocketAddr, first: Sealed, queue: &mut Receiver<Sealed>) -> anyhow::Result<()> {
+    let endpoint =
+        Endpoint::from_shared(format!("http://{address}"))?.connect_timeout(CONNECT_TIMEOUT).tcp_nodelay(true);
+    let mut client = PeerClient::new(dialer.connect(&endpoint).await?);
     let (carried, stream) = channel(WAITING_MAX);
     carried.send(first).await?;
-    let speaking = client.speak(ReceiverStream::new(stream));
+    let call = client.speak(ReceiverStream::new(stream));
     let pumping = async {
-        while let Some(message) = waiting.recv().await {
+        while let Some(message) = queue.recv().await {
             if carried.send(message).await.is_err() {
                 return;
             }
         }
     };
     tokio::select! {
-        spoken = speaking => { spoken?; }
+        result = call => { result?; }
         () = pumping => {}
     }
     Ok(())

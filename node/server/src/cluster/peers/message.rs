@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 /// A node's description and ranges, sent periodically.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Notice {
+pub(super) struct Heartbeat {
     pub(super) from: Incarnation,
     pub(super) name: String,
     pub(super) zone: String,
@@ -29,19 +29,19 @@ pub(super) struct Notice {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Word {
-    Notice(Notice),
+pub(super) enum PeerMessage {
+    Heartbeat(Heartbeat),
     /// Protocols B and C, addressed to one incarnation.
-    Steward {
+    Ownership {
         to: Incarnation,
         message: OwnershipMessage,
     },
     /// An operator sets the node's intent.
-    Intend(MemberIntent),
+    SetIntent(MemberIntent),
     /// Requests an immediate snapshot of all owned ranges.
-    Hurry,
+    SnapshotNow,
     /// An operator requests the transfer of a range.
-    Give {
+    Transfer {
         range: RangeId,
         to: Incarnation,
     },
@@ -51,12 +51,12 @@ pub(super) enum Word {
 
 /// A message with its sender.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Said {
+pub(super) struct Envelope {
     pub(super) from: Incarnation,
-    pub(super) word: Word,
+    pub(super) message: PeerMessage,
 }
 
-impl StoredRecord for Said {
+impl StoredRecord for Envelope {
     const KIND: u16 = 32;
     const VERSION: u16 = 1;
     const NAME: &'static str = "peer message";

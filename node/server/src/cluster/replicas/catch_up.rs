@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use featuregrid_protocol::position::offsets;
 use featuregrid_protocol::range::RangeSet;
 
-use super::Shown;
+use super::VisibleOffsetsFn;
 use crate::ingest::reader::stand;
 use crate::ingest::surroundings::Surroundings;
 use crate::ingest::worker::{Ears, Worker};
@@ -17,13 +17,13 @@ use crate::routing::Grid;
 use crate::state::progress::Progress;
 
 /// Maximum lag behind the node's readers at which ranges count as caught up.
-const CLOSE: Duration = Duration::from_millis(500);
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const LAG_MAX: Duration = Duration::from_millis(500);
+const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Stops the thread on drop, including when the future is cancelled.
-struct Ends(Arc<AtomicBool>);
+struct StopGuard(Arc<AtomicBool>);
 
-impl Drop for Ends {
+impl Drop for StopGuard {
     fn drop(&mut self) {
         self.0.store(true, Ordering::Relaxed);
     }
@@ -34,39 +34,40 @@ impl Drop for Ends {
 /// # Errors
 /// Usually because retention has deleted records that they need.
 pub(super) async fn catch_up(
-    around: &Surroundings,
-    grid: &Arc<Grid>,
+    context: &Surroundings,
+    router: &Arc<Grid>,
     ranges: &RangeSet,
-    shown: &Shown,
+    visible_offsets: &VisibleOffsetsFn,
 ) -> Result<(), String> {
-    let partitions = around.progress.partitions().into_iter();
-    let partitions: Vec<_> = partitions.filter(|partition| around.progress.halted(*partition).is_none()).collect();
-    let (shards, groups) = stand(grid, &around.progress, &partitions, ranges).await;
-    let begins = partitions.iter().map(|partition| (*partition, around.progress.begin(*partition)));
+    let partitions = context.progress.partitions().into_iter();
+    let partitions: Vec<_> = partitions.filter(|partition| context.progress.halted(*partition).is_none()).collect();
+    let (shards, groups) = stand(router, &context.progress, &partitions, ranges).await;
+    let begins = partitions.iter().map(|partition| (*partition, context.progress.begin(*partition)));
     let progress = Arc::new(Progress::new(begins));
-    let ends = Ends(Arc::default());
+    let stop_guard = StopGuard(Arc::default());
     let own = Surroundings {
         others: None,
         letters: None,
         progress: Arc::clone(&progress),
-        stop: Arc::clone(&ends.0),
+        stop: Arc::clone(&stop_guard.0),
         reading: Arc::default(),
         one_after_the_other: false,
-        ..around.clone()
+        ..context.clone()
     };
     let mut reading = tokio::task::spawn_blocking(move || {
         // This worker receives no commands: changes in the meantime are handled when the ranges join.
-        let (_told, commands) = sync_channel(0);
-        let (_said, heard) = sync_channel(0);
-        let worker = Worker::new(own, shards, Ears { commands, heard }, groups).map_err(|error| error.to_string())?;
+        let (_command_sender, commands) = sync_channel(0);
+        let (_message_sender, messages) = sync_channel(0);
+        let worker =
+            Worker::new(own, shards, Ears { commands, heard: messages }, groups).map_err(|error| error.to_string())?;
         worker.run().map_err(|error| error.to_string())
     });
     loop {
-        let mut target = shown();
+        let mut target = visible_offsets();
         let since = Instant::now();
         target.0.retain(|partition, _| partitions.contains(partition));
         loop {
-            let standing = grid.standing(ranges).await;
+            let standing = router.standing(ranges).await;
             if standing.len() < ranges.len() {
                 return Err("a shard was restarted".to_owned());
             }
@@ -76,14 +77,14 @@ pub(super) async fn catch_up(
             if let Some(why) = progress.any_halted() {
                 return Err(why);
             }
-            if let Ok(ended) = tokio::time::timeout(LOOK_EVERY, &mut reading).await {
+            if let Ok(ended) = tokio::time::timeout(CHECK_INTERVAL, &mut reading).await {
                 return Err(ended.map_err(|error| error.to_string()).flatten().err().unwrap_or_default());
             }
         }
-        if since.elapsed() < CLOSE {
+        if since.elapsed() < LAG_MAX {
             break;
         }
     }
-    drop(ends);
+    drop(stop_guard);
     reading.await.map_err(|error| error.to_string())?
 }

@@ -25,7 +25,7 @@ use crate::object_store::read::{SilentError, get, list};
 pub enum InventoryError {
     /// The object store does not respond.
     #[error(transparent)]
-    Silent(#[from] SilentError),
+    Unavailable(#[from] SilentError),
     /// A manifest does not decode.
     #[error("{0} in {1}: {2}; see node/RECOVERY.md")]
     Damaged(ObjectKey, String, CodecError),
@@ -36,16 +36,16 @@ pub enum InventoryError {
 
 /// The stored snapshot of one range.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Kept {
+pub struct RangeInventory {
     pub manifest: Manifest,
     /// How long ago the manifest was written, by the store's clock.
     pub age: Span,
 }
 
-impl Kept {
+impl RangeInventory {
     /// The offsets up to which the range is snapshotted.
     #[must_use]
-    pub fn v(&self) -> OffsetVector {
+    pub fn offsets(&self) -> OffsetVector {
         offsets(&self.manifest.positions)
     }
 
@@ -67,17 +67,19 @@ async fn ranges(store: &dyn ObjectStore) -> Result<Vec<(RangeId, Span)>, Invento
 }
 
 /// The snapshots of all ranges, in order. Idle ranges get the offsets recorded in their owner's lease.
-pub async fn inventory(store: &Arc<dyn ObjectStore>) -> Result<Vec<Kept>, InventoryError> {
+pub async fn inventory(store: &Arc<dyn ObjectStore>) -> Result<Vec<RangeInventory>, InventoryError> {
     let read = async |store: Arc<dyn ObjectStore>, range, age| {
-        manifest(&*store, range).await.map(|manifest| Kept { manifest, age })
+        manifest(&*store, range).await.map(|manifest| RangeInventory { manifest, age })
     };
     let mut all = Vec::new();
-    each_range(store, STORE_READS_MAX, read, |kept| all.push(kept)).await?;
-    all.sort_by_key(|kept: &Kept| kept.manifest.range);
-    let owners: BTreeSet<Incarnation> = all.iter().filter_map(|kept| kept.manifest.owner).collect();
+    each_range(store, STORE_READS_MAX, read, |entry| all.push(entry)).await?;
+    all.sort_by_key(|entry: &RangeInventory| entry.manifest.range);
+    let owners: BTreeSet<Incarnation> = all.iter().filter_map(|entry| entry.manifest.owner).collect();
     for owner in owners {
         let Some(Lease { record, .. }) = stored(&**store, ObjectKey::Lease(owner)).await? else { continue };
-        for Kept { manifest: of_range, .. } in all.iter_mut().filter(|kept| kept.manifest.owner == Some(owner)) {
+        for RangeInventory { manifest: of_range, .. } in
+            all.iter_mut().filter(|entry| entry.manifest.owner == Some(owner))
+        {
             if record.is_newer_than(of_range) {
                 *of_range = manifest(&**store, of_range.range).await?;
             }
@@ -87,24 +89,24 @@ pub async fn inventory(store: &Arc<dyn ObjectStore>) -> Result<Vec<Kept>, Invent
     Ok(all)
 }
 
-/// Runs `look` for every range, `at_once` at a time, and passes the results to `take` in completion order.
+/// Runs `inspect` for every range, `concurrency` at a time, and passes the results to `on_result` in completion order.
 async fn each_range<T: Send + 'static, L: Future<Output = Result<T, InventoryError>> + Send + 'static>(
     store: &Arc<dyn ObjectStore>,
-    at_once: usize,
-    look: impl Fn(Arc<dyn ObjectStore>, RangeId, Span) -> L,
-    mut take: impl FnMut(T),
+    concurrency: usize,
+    inspect: impl Fn(Arc<dyn ObjectStore>, RangeId, Span) -> L,
+    mut on_result: impl FnMut(T),
 ) -> Result<(), InventoryError> {
     let mut waiting = ranges(&**store).await?.into_iter();
-    let mut looking = JoinSet::new();
+    let mut tasks = JoinSet::new();
     loop {
-        while looking.len() < at_once
+        while tasks.len() < concurrency
             && let Some((range, age)) = waiting.next()
         {
-            looking.spawn(look(Arc::clone(store), range, age));
+            tasks.spawn(inspect(Arc::clone(store), range, age));
         }
-        match looking.join_next().await {
+        match tasks.join_next().await {
             None => return Ok(()),
-            Some(Ok(looked)) => take(looked?),
+            Some(Ok(result)) => on_result(result?),
             Some(Err(panicked)) => std::panic::resume_unwind(panicked.into_panic()),
         }
     }

@@ -9,43 +9,43 @@ use featuregrid_actors::snapshot::cadence::SnapshotScheduler;
 use featuregrid_protocol::range::RangeId;
 use parking_lot::Mutex;
 
-use super::{LOOK_EVERY, Shared};
+use super::{CHECK_INTERVAL, SnapshotContext};
 use crate::clock;
-use crate::cluster::ownership::DurableError;
+use crate::cluster::ownership::SnapshotCommitError;
 
 /// Runs until it is aborted.
-pub(super) async fn run(shared: Shared, cadence: Arc<Mutex<SnapshotScheduler>>) {
-    let mut ticks = tokio::time::interval(LOOK_EVERY);
+pub(super) async fn run(context: SnapshotContext, scheduler: Arc<Mutex<SnapshotScheduler>>) {
+    let mut ticks = tokio::time::interval(CHECK_INTERVAL);
     loop {
         ticks.tick().await;
-        let begins = || cadence.lock().begin_record(clock::monotonic());
-        if !shared.ledger.is_leased() || !begins() {
+        let begins = || scheduler.lock().begin_record(clock::monotonic());
+        if !context.ownership.is_leased() || !begins() {
             continue;
         }
-        let moved = shared.record().await;
+        let moved = context.advance_idle().await;
         if let Err(error) = &moved {
             // Lease failures and shard restarts are reported separately.
             tracing::debug!(%error, "cannot advance the offsets of unchanged ranges; trying again");
         }
-        let mut cadence = cadence.lock();
-        cadence.finish_record(clock::monotonic(), moved.as_deref().ok());
+        let mut scheduler = scheduler.lock();
+        scheduler.finish_record(clock::monotonic(), moved.as_deref().ok());
     }
 }
 
-impl Shared {
+impl SnapshotContext {
     /// Records every range without rows since its last part, and returns those that advanced.
-    async fn record(&self) -> Result<Vec<RangeId>, DurableError> {
-        let mut stands = Vec::new();
-        for (range, manifest) in self.ledger.owned().all() {
+    async fn advance_idle(&self) -> Result<Vec<RangeId>, SnapshotCommitError> {
+        let mut idle = Vec::new();
+        for (range, manifest) in self.ownership.owned().all() {
             // The ranges of a restarting shard do not advance.
-            if let Ok(Some(changed)) = self.grid.shard_of(range).changed(range, manifest.parts_offsets()).await
+            if let Ok(Some(changed)) = self.router.shard_of(range).changed(range, manifest.parts_offsets()).await
                 && !changed.has_rows
             {
-                stands.push((range, changed.positions));
+                idle.push((range, changed.positions));
             }
         }
-        let moved = self.ledger.stand(stands).await;
-        let is_full = matches!(moved, Err(DurableError::NotRecorded(IdleAdvanceError::TooLarge)));
+        let moved = self.ownership.advance_idle(idle).await;
+        let is_full = matches!(moved, Err(SnapshotCommitError::NotRecorded(IdleAdvanceError::TooLarge)));
         if self.is_record_full.swap(is_full, Ordering::Relaxed) != is_full && is_full {
             tracing::warn!(
                 "the offsets of unchanged ranges do not fit into the lease; their manifests are written one by one"

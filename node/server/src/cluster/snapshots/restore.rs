@@ -8,13 +8,13 @@ use featuregrid_protocol::range::RangeId;
 use thiserror::Error;
 use tokio::task::JoinSet;
 
-use crate::cluster::ownership::{Ledger, StoredError};
+use crate::cluster::ownership::{OwnershipHandle, SnapshotLoadError};
 use crate::ingest::surroundings::Stand;
 use crate::state::plans::Plans;
 use crate::state::recovery::Recovery;
 
 /// Ranges per shard that are fetched while another is decoded.
-const AHEAD: usize = 3;
+const PREFETCH: usize = 3;
 
 /// Why a range was not restored. Its snapshot is unchanged.
 #[derive(Debug, Error)]
@@ -24,17 +24,17 @@ pub enum RestoreError {
     Rebuild(#[from] RebuildError),
     /// The snapshot cannot be loaded.
     #[error("snapshot: {0}")]
-    Stored(#[from] StoredError),
+    Stored(#[from] SnapshotLoadError),
     /// The shard ended meanwhile.
     #[error("a shard stopped during the restore")]
-    Gone,
+    ShardStopped,
 }
 
 /// Restores `ranges` into a shard and returns them grouped by position. `begins` has the start position of every
 /// partition.
 pub async fn restore(
     shard: &ShardHandle,
-    ledger: &Ledger,
+    ownership: &OwnershipHandle,
     plans: &Plans,
     begins: &PartitionPositions,
     ranges: &[RangeId],
@@ -42,16 +42,16 @@ pub async fn restore(
 ) -> Result<Vec<Stand>, RestoreError> {
     let mut left = ranges.to_vec();
     let mut reading = JoinSet::new();
-    let mut standing = Vec::new();
+    let mut restored = Vec::new();
     loop {
-        while reading.len() < AHEAD
+        while reading.len() < PREFETCH
             && let Some(range) = recovery.next_of(&mut left)
         {
-            let ledger = ledger.clone();
-            reading.spawn(async move { (range, ledger.restore(range).await) });
+            let ownership = ownership.clone();
+            reading.spawn(async move { (range, ownership.restore(range).await) });
         }
-        let Some(read) = reading.join_next().await else { return Ok(Stand::group(standing)) };
-        let (range, stored) = read.map_err(|_| RestoreError::Gone)?;
+        let Some(read) = reading.join_next().await else { return Ok(Stand::group(restored)) };
+        let (range, stored) = read.map_err(|_| RestoreError::ShardStopped)?;
         let stored = stored?;
         let bytes = stored.parts.iter().map(|part| part.len() as u64).sum();
         let mut positions = stored.manifest.as_ref().map(|manifest| manifest.positions.clone()).unwrap_or_default();
@@ -70,10 +70,10 @@ pub async fn restore(
             history,
             positions: positions_then,
         };
-        shard.install(installed).await.map_err(|_| RestoreError::Gone)??;
+        shard.install(installed).await.map_err(|_| RestoreError::ShardStopped)??;
         recovery.stands(range, bytes);
         #[cfg(feature = "plants")]
         crate::crash::at(crate::crash::CrashPoint::InRecovery);
-        standing.push((range, positions));
+        restored.push((range, positions));
     }
 }

@@ -7,8 +7,8 @@ use featuregrid_protocol::position::{PartitionPositions, offsets, t_max};
 use featuregrid_protocol::time::Timestamp;
 
 use crate::clock;
-use crate::cluster::peers::Neighbour;
-use crate::cluster::snapshots::DurabilityFacts;
+use crate::cluster::peers::ClusterMember;
+use crate::cluster::snapshots::SnapshotStats;
 use crate::ingest::LogError;
 use crate::node::Node;
 use crate::node::status::{Status, status};
@@ -77,7 +77,7 @@ impl Sampled {
         }
         let owned = node.ledger.owned().all();
         let states: Vec<&str> = match &node.neighbours {
-            Some(neighbours) => neighbours.all().iter().map(Neighbour::state).collect(),
+            Some(neighbours) => neighbours.all().iter().map(ClusterMember::state).collect(),
             None => vec![MEMBER_STATES[0]],
         };
         for (level, state) in self.members.iter().zip(MEMBER_STATES) {
@@ -96,7 +96,7 @@ impl Sampled {
         for (counter, ranges) in self.moves.iter().zip(node.ledger.owned().moves()) {
             raise(counter, ranges);
         }
-        self.move_pause.set(seconds(node.ledger.moving().longest_pause()));
+        self.move_pause.set(seconds(node.ledger.transfers().longest_pause()));
         self.epoch.set(owned.values().map(|manifest| manifest.epoch.0).max().unwrap_or(0));
         self.lease.set(u64::from(node.is_leased()));
         self.control_index.set(state.index.0);
@@ -112,7 +112,8 @@ impl Sampled {
         for (counter, count) in self.parts_read.iter().zip([hits, misses]) {
             raise(counter, count);
         }
-        let DurabilityFacts { bases, deltas, quiet, failed, bytes, debt, oldest, alarm } = state.durability;
+        let SnapshotStats { bases, deltas, quiet, failed, bytes, pending_bytes: debt, oldest, alarm } =
+            state.durability;
         self.snapshot_age.set(seconds(oldest));
         for (counter, count) in self.snapshots.iter().zip([bases, deltas, quiet, failed]) {
             raise(counter, count);

@@ -3,15 +3,15 @@ use featuregrid_protocol::ids::{Epoch, Offset, PartitionId};
 
 use super::*;
 
-fn life(node: u32) -> Incarnation {
+fn incarnation(node: u32) -> Incarnation {
     Incarnation { node: NodeId(node), boot: 1 }
 }
 
 /// A heartbeat that claims these ranges, out of four, with the given epoch and snapshot offset.
-fn notice(node: u32, owned: &[usize], epoch: u64, durable: Offset) -> Notice {
+fn heartbeat(node: u32, owned: &[usize], epoch: u64, durable: Offset) -> Heartbeat {
     let ranges = RangeId::split_evenly(4);
-    Notice {
-        from: life(node),
+    Heartbeat {
+        from: incarnation(node),
         name: format!("node-{node}"),
         zone: String::new(),
         weight: 1,
@@ -27,36 +27,37 @@ fn notice(node: u32, owned: &[usize], epoch: u64, durable: Offset) -> Notice {
 
 #[test]
 fn failed_node_does_not_hold_back_durable_offsets() {
-    let hearsay = Hearsay::default();
-    let durable = || hearsay.durable(4).map(|durable| durable.get(PartitionId(0)));
-    hearsay.notice(notice(1, &[0, 1], 1, 70));
+    let membership = Membership::default();
+    let durable = || membership.durable(4).map(|durable| durable.get(PartitionId(0)));
+    membership.record_heartbeat(heartbeat(1, &[0, 1], 1, 70));
     assert_eq!(durable(), None, "the other ranges have no known owner");
-    hearsay.notice(notice(2, &[2, 3], 1, 50));
+    membership.record_heartbeat(heartbeat(2, &[2, 3], 1, 50));
     assert_eq!(durable(), Some(50));
     // The second is lost, and the first has taken one of its ranges so far.
-    let seat = |node| Seat { life: life(node), address: ([127, 0, 0, 1], 1).into(), denials: 0 };
-    hearsay.heard(vec![(seat(1), MemberLiveness::Alive), (seat(2), MemberLiveness::Down)]);
-    hearsay.notice(notice(1, &[0, 1, 2], 2, 80));
+    let member_id = |node| MemberId { incarnation: incarnation(node), address: ([127, 0, 0, 1], 1).into(), rejoins: 0 };
+    membership.set_members(vec![(member_id(1), MemberLiveness::Alive), (member_id(2), MemberLiveness::Down)]);
+    membership.record_heartbeat(heartbeat(1, &[0, 1, 2], 2, 80));
     assert_eq!(durable(), Some(50), "the other range has not advanced");
-    hearsay.notice(notice(1, &[0, 1, 2, 3], 2, 90));
+    membership.record_heartbeat(heartbeat(1, &[0, 1, 2, 3], 2, 90));
     assert_eq!(durable(), Some(90));
-    let owned: Vec<_> = hearsay.all().iter().map(|neighbour| (neighbour.state(), neighbour.owned)).collect();
+    let owned: Vec<_> = membership.all().iter().map(|member| (member.state(), member.owned)).collect();
     assert_eq!(owned, [("alive", 4), ("down", 0)]);
 }
 
 #[test]
 fn unresponsive_node_is_queried_last_until_its_next_heartbeat() {
-    let hearsay = Hearsay::default();
+    let membership = Membership::default();
     let range = RangeId::split_evenly(4)[0];
-    let seat = |node| Seat { life: life(node), address: ([127, 0, 0, 1], 1).into(), denials: 0 };
-    hearsay.heard(vec![(seat(1), MemberLiveness::Alive), (seat(2), MemberLiveness::Alive)]);
-    let holds = |node, owned: &[usize]| Notice { held: [range].into_iter().collect(), ..notice(node, owned, 1, 0) };
-    hearsay.notice(holds(1, &[0]));
-    hearsay.notice(holds(2, &[]));
-    assert_eq!(hearsay.holders(range), [NodeId(1), NodeId(2)]);
-    let replies = hearsay.hearing().replies(&NodeId(1));
-    hearsay.hearing().record_timeout(&NodeId(1), replies);
-    assert_eq!(hearsay.holders(range), [NodeId(2), NodeId(1)]);
-    hearsay.notice(holds(1, &[0]));
-    assert_eq!(hearsay.holders(range), [NodeId(1), NodeId(2)]);
+    let member_id = |node| MemberId { incarnation: incarnation(node), address: ([127, 0, 0, 1], 1).into(), rejoins: 0 };
+    membership.set_members(vec![(member_id(1), MemberLiveness::Alive), (member_id(2), MemberLiveness::Alive)]);
+    let holds =
+        |node, owned: &[usize]| Heartbeat { held: [range].into_iter().collect(), ..heartbeat(node, owned, 1, 0) };
+    membership.record_heartbeat(holds(1, &[0]));
+    membership.record_heartbeat(holds(2, &[]));
+    assert_eq!(membership.holders(range), [NodeId(1), NodeId(2)]);
+    let replies = membership.unresponsive_nodes().replies(&NodeId(1));
+    membership.unresponsive_nodes().record_timeout(&NodeId(1), replies);
+    assert_eq!(membership.holders(range), [NodeId(2), NodeId(1)]);
+    membership.record_heartbeat(holds(1, &[0]));
+    assert_eq!(membership.holders(range), [NodeId(1), NodeId(2)]);
 }

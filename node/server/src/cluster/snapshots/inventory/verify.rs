@@ -22,27 +22,27 @@ use crate::object_store::read::{SilentError, get};
 
 /// A corrupt or missing part, or a corrupt manifest.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Damage {
+pub struct SnapshotDamage {
     pub range: RangeId,
     /// The part's name and the affected bytes; `None` for the manifest.
     pub part: Option<(String, Range<u64>)>,
-    pub why: String,
+    pub reason: String,
 }
 
-impl fmt::Display for Damage {
+impl fmt::Display for SnapshotDamage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { range, part, why } = self;
+        let Self { range, part, reason } = self;
         match part {
             Some((name, bytes)) => {
-                write!(f, "part {name} of range {range}, bytes {}..{}: {why}", bytes.start, bytes.end)
+                write!(f, "part {name} of range {range}, bytes {}..{}: {reason}", bytes.start, bytes.end)
             }
-            None => write!(f, "manifest of range {range}: {why}"),
+            None => write!(f, "manifest of range {range}: {reason}"),
         }
     }
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Verified {
+pub struct SnapshotVerification {
     /// Ranges with a manifest.
     pub ranges: u64,
     /// Parts that the manifests name.
@@ -53,21 +53,24 @@ pub struct Verified {
     pub damaged: u64,
 }
 
-/// Verifies all snapshots and calls `tell` for each damage found.
+/// Verifies all snapshots and calls `on_damage` for each damage found.
 ///
 /// # Errors
 /// The store does not respond or contains no snapshots.
-pub async fn verify(store: &Arc<dyn ObjectStore>, tell: &mut dyn FnMut(&Damage)) -> Result<Verified, InventoryError> {
-    let mut all = Verified::default();
-    let look = async |store: Arc<dyn ObjectStore>, range, _| verify_range(&*store, range).await;
-    let add = |(parts, damages): (Vec<SnapshotPart>, Vec<Damage>)| {
-        damages.iter().for_each(&mut *tell);
+pub async fn verify(
+    store: &Arc<dyn ObjectStore>,
+    on_damage: &mut dyn FnMut(&SnapshotDamage),
+) -> Result<SnapshotVerification, InventoryError> {
+    let mut all = SnapshotVerification::default();
+    let verifier = async |store: Arc<dyn ObjectStore>, range, _| verify_range(&*store, range).await;
+    let add = |(parts, damages): (Vec<SnapshotPart>, Vec<SnapshotDamage>)| {
+        damages.iter().for_each(&mut *on_damage);
         all.ranges += 1;
         all.parts += parts.len() as u64;
         all.bytes += parts.iter().map(|part| part.bytes).sum::<u64>();
         all.damaged += damages.len() as u64;
     };
-    each_range(store, VERIFY_RANGES_MAX, look, add).await?;
+    each_range(store, VERIFY_RANGES_MAX, verifier, add).await?;
     Ok(all)
 }
 
@@ -75,17 +78,17 @@ pub async fn verify(store: &Arc<dyn ObjectStore>, tell: &mut dyn FnMut(&Damage))
 async fn verify_range(
     store: &dyn ObjectStore,
     range: RangeId,
-) -> Result<(Vec<SnapshotPart>, Vec<Damage>), InventoryError> {
-    let mut judged = None;
+) -> Result<(Vec<SnapshotPart>, Vec<SnapshotDamage>), InventoryError> {
+    let mut previous_attempt = None;
     loop {
         let found = match manifest(store, range).await {
             Ok(found) => found,
             Err(InventoryError::Damaged(_, _, error)) => {
-                return Ok((Vec::new(), vec![Damage { range, part: None, why: error.to_string() }]));
+                return Ok((Vec::new(), vec![SnapshotDamage { range, part: None, reason: error.to_string() }]));
             }
             Err(error) => return Err(error),
         };
-        match judged.take() {
+        match previous_attempt.take() {
             // The manifest is unchanged, so the damage is real.
             Some((nonce, damages)) if nonce == found.nonce => return Ok((found.parts, damages)),
             _ => {}
@@ -94,20 +97,20 @@ async fn verify_range(
         if damages.is_empty() {
             return Ok((found.parts, damages));
         }
-        judged = Some((found.nonce, damages));
+        previous_attempt = Some((found.nonce, damages));
     }
 }
 
-async fn verify_parts(store: &dyn ObjectStore, manifest: &Manifest) -> Result<Vec<Damage>, SilentError> {
+async fn verify_parts(store: &dyn ObjectStore, manifest: &Manifest) -> Result<Vec<SnapshotDamage>, SilentError> {
     let mut damages = Vec::new();
     let mut before = None::<RangeHead>;
     for part in &manifest.parts {
-        let mut look = Look { store, range: manifest.range, part, damages: &mut damages };
-        let Some(head) = look.whole().await? else { return Ok(damages) };
-        let stood = before.as_ref().map(|head| (offsets(&head.positions), head.index));
-        let follows = head.follows(stood.as_ref().map(|(v, index)| (v, *index)));
+        let mut verifier = PartVerifier { store, range: manifest.range, part, damages: &mut damages };
+        let Some(head) = verifier.verify().await? else { return Ok(damages) };
+        let previous = before.as_ref().map(|head| (offsets(&head.positions), head.index));
+        let follows = head.follows(previous.as_ref().map(|(v, index)| (v, *index)));
         if head.range != manifest.range || !follows || offsets(&head.positions) != part.v {
-            look.damaged(
+            verifier.report_damage(
                 0..part.bytes,
                 "it does not continue the previous part, or its offsets differ from the manifest",
             );
@@ -118,42 +121,42 @@ async fn verify_parts(store: &dyn ObjectStore, manifest: &Manifest) -> Result<Ve
     Ok(damages)
 }
 
-struct Look<'l> {
+struct PartVerifier<'l> {
     store: &'l dyn ObjectStore,
     range: RangeId,
     part: &'l SnapshotPart,
-    damages: &'l mut Vec<Damage>,
+    damages: &'l mut Vec<SnapshotDamage>,
 }
 
-impl Look<'_> {
-    fn damaged(&mut self, bytes: Range<u64>, why: impl fmt::Display) {
+impl PartVerifier<'_> {
+    fn report_damage(&mut self, bytes: Range<u64>, reason: impl fmt::Display) {
         let part = Some((self.part.name.clone(), bytes));
-        self.damages.push(Damage { range: self.range, part, why: why.to_string() });
+        self.damages.push(SnapshotDamage { range: self.range, part, reason: reason.to_string() });
     }
 
-    async fn bytes(&mut self, bytes: Range<u64>) -> Result<Option<Arc<[u8]>>, SilentError> {
+    async fn fetch(&mut self, bytes: Range<u64>) -> Result<Option<Arc<[u8]>>, SilentError> {
         let key = ObjectKey::Part(self.range, self.part.name.clone());
         let found = get(self.store, &key, Some(bytes)).await?;
         if found.is_none() {
-            self.damaged(0..self.part.bytes, "it is missing");
+            self.report_damage(0..self.part.bytes, "it is missing");
         }
         Ok(found.map(|object| object.bytes))
     }
 
     /// Verifies the whole part. Returns its head if that is readable.
-    async fn whole(&mut self) -> Result<Option<RangeHead>, SilentError> {
+    async fn verify(&mut self) -> Result<Option<RangeHead>, SilentError> {
         let end = self.part.bytes;
         let tail = end.saturating_sub(FOOTER_BYTES)..end;
         // Request one extra byte to detect an object that is too long.
-        let Some(footer) = self.bytes(tail.start..end + 1).await? else { return Ok(None) };
+        let Some(footer) = self.fetch(tail.start..end + 1).await? else { return Ok(None) };
         let footer = match PartFooter::read(&footer, end) {
             Ok(footer) => footer,
             Err(error) => {
-                self.damaged(tail, error);
+                self.report_damage(tail, error);
                 return Ok(None);
             }
         };
-        let Some(bytes) = self.bytes(footer.index()).await? else { return Ok(None) };
+        let Some(bytes) = self.fetch(footer.index()).await? else { return Ok(None) };
         let index = match PartIndex::read(&footer, &bytes) {
             Ok(index) => index,
             Err(error) => {
@@ -162,16 +165,16 @@ impl Look<'_> {
                 } else {
                     None
                 };
-                self.damaged(place.and_then(|place| footer.find(place)).unwrap_or(footer.index()), error);
+                self.report_damage(place.and_then(|place| footer.find(place)).unwrap_or(footer.index()), error);
                 return Ok(None);
             }
         };
         drop(bytes);
-        Ok(self.blocks(&index).await?.then_some(index.head))
+        Ok(self.verify_blocks(&index).await?.then_some(index.head))
     }
 
     /// Verifies the blocks in batches. Returns `false` if the part is missing.
-    async fn blocks(&mut self, index: &PartIndex) -> Result<bool, SilentError> {
+    async fn verify_blocks(&mut self, index: &PartIndex) -> Result<bool, SilentError> {
         let mut at = 0;
         let mut number = 0;
         let mut last = None::<SnapshotPage>;
@@ -180,11 +183,11 @@ impl Look<'_> {
             let fits = rest.iter().take_while(|block| block.stored.end - at <= VERIFY_BYTES).count();
             let some = &rest[..fits.max(1).min(rest.len())];
             let to = some.last().map_or(HEADER_BYTES, |block| block.stored.end);
-            let Some(bytes) = self.bytes(at..to).await? else { return Ok(false) };
+            let Some(bytes) = self.fetch(at..to).await? else { return Ok(false) };
             if at == 0
                 && let Err(error) = check_start(&bytes)
             {
-                self.damaged(0..HEADER_BYTES, error);
+                self.report_damage(0..HEADER_BYTES, error);
             }
             for (number, block) in (number..).zip(some) {
                 let within = (block.stored.start - at) as usize..(block.stored.end - at) as usize;
@@ -192,7 +195,7 @@ impl Look<'_> {
                 let read = read.and_then(|pages| check_order(number, last.as_ref(), &pages).map(|()| pages));
                 match read {
                     Ok(mut pages) => last = pages.pop(),
-                    Err(error) => self.damaged(block.stored.clone(), error),
+                    Err(error) => self.report_damage(block.stored.clone(), error),
                 }
             }
             number += some.len();

@@ -75,7 +75,7 @@ async fn flipped_bit_is_reported_with_its_location() {
         let refused = read_part(&damaged).unwrap_err();
         let [damage] = &damages[..] else { panic!("{place}: {damages:?}") };
         let (part, bytes) = damage.part.as_ref().unwrap();
-        assert_eq!((part, &damage.why), (&name, &refused.to_string()));
+        assert_eq!((part, &damage.reason), (&name, &refused.to_string()));
         // A damaged footer can make any other section appear damaged.
         assert!(bytes.contains(&(place as u64)) || place >= whole.len() - FOOTER_BYTES as usize, "{place}: {damage}");
     }
@@ -95,7 +95,7 @@ async fn missing_truncated_and_misordered_parts_are_reported() {
     let late = ("late", late.len(), 95);
     let why = async |parts: &[(&str, usize, u64)]| {
         let damages = verify_parts(&store, &manifest(parts)).await.unwrap();
-        damages.into_iter().map(|damage| damage.why).collect::<Vec<_>>().join("; ")
+        damages.into_iter().map(|damage| damage.reason).collect::<Vec<_>>().join("; ")
     };
     assert_eq!(why(&[]).await, "");
     assert_eq!(why(&[base, delta, late]).await, "");
@@ -118,10 +118,10 @@ async fn damaged_manifest_counts_once_in_the_totals() {
     let other = RangeId::split_evenly(2)[1];
     put(&store, ObjectKey::Manifest(other), b"nonsense").await;
     let store: Arc<dyn ObjectStore> = Arc::new(store);
-    let mut told = Vec::new();
-    let verified = verify(&store, &mut |damage| told.push(damage.to_string())).await.unwrap();
-    assert_eq!(verified, Verified { ranges: 2, parts: 1, bytes: base.len() as u64, damaged: 1 });
-    assert_eq!(told, ["manifest of range 1/1: manifest: not a featuregrid object"]);
+    let mut reported = Vec::new();
+    let verified = verify(&store, &mut |damage| reported.push(damage.to_string())).await.unwrap();
+    assert_eq!(verified, SnapshotVerification { ranges: 2, parts: 1, bytes: base.len() as u64, damaged: 1 });
+    assert_eq!(reported, ["manifest of range 1/1: manifest: not a featuregrid object"]);
     let empty: Arc<dyn ObjectStore> = Arc::new(MemoryStore::default());
     assert!(matches!(verify(&empty, &mut |_| {}).await, Err(InventoryError::Empty(_))));
 }

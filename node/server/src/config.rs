@@ -1,7 +1,7 @@
 //! The settings of a node.
 //!
-//! [`catalogue`] declares each of them. [`Effective::resolve`] merges and checks the texts of defaults, file,
-//! environment and flags, in rising precedence; [`Config::of`] converts them to types.
+//! [`catalogue`] declares each of them. [`EffectiveSettings::resolve`] merges and checks the texts of defaults, file,
+//! environment and flags, in rising precedence; [`NodeConfig::of`] converts them to types.
 
 mod catalogue;
 mod file;
@@ -15,11 +15,11 @@ use std::path::{Path, PathBuf};
 use featuregrid_protocol::time::Span;
 use thiserror::Error;
 
-pub use self::catalogue::{FlagGroup, Setting, SettingFlag, settings};
-pub use self::layers::{Effective, Given, Layer, Origin};
+pub use self::catalogue::{FlagGroup, SettingFlag, SettingSpec, settings};
+pub use self::layers::{EffectiveSettings, FlagValue, SettingOrigin, SettingValue};
 pub use self::reference::reference;
 pub use self::schema::schema;
-pub use self::values::{Kind, size};
+pub use self::values::{SettingKind, size};
 use crate::cluster::gossip::{ClusterKeyring, GossipProfile};
 use crate::cluster::peers::ClusterSettings;
 use crate::disk::OBJECTS;
@@ -42,11 +42,11 @@ pub const CONFIG_BYTES_MAX: usize = 1 << 20;
 pub struct ConfigError(pub Vec<String>);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Listen {
+pub struct ListenAddress {
     /// `HOST:PORT`.
     pub address: String,
     /// Whether the user set it: then failing to bind is an error. Another node may use the default address.
-    pub is_asked: bool,
+    pub is_explicit: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,7 +58,7 @@ pub enum DiskBudget {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Config {
+pub struct NodeConfig {
     /// `node.definitions`
     pub definitions: Option<PathBuf>,
     /// `node.data`
@@ -76,7 +76,7 @@ pub struct Config {
     /// `store.url`; `None` is the folder in `node.data`.
     pub store: Option<Place>,
     /// The other settings of `store`.
-    pub bucketed: Bucketed,
+    pub bucket: Bucketed,
     /// `store.snapshot_interval`
     pub snapshot_interval: Span,
     /// `store.prices`
@@ -86,9 +86,9 @@ pub struct Config {
     /// `serve.listen`
     pub listen: String,
     /// `serve.feast`; `None` is off.
-    pub feast: Option<Listen>,
+    pub feast: Option<ListenAddress>,
     /// `serve.metrics`; `None` is off.
-    pub metrics: Option<Listen>,
+    pub metrics: Option<ListenAddress>,
     /// `None` without TLS.
     pub tls: Option<TlsSettings>,
     /// `kafka.brokers`
@@ -101,16 +101,16 @@ pub struct Config {
     pub group: GroupName,
 }
 
-impl Config {
+impl NodeConfig {
     /// Converts checked texts to types.
     ///
     /// # Errors
     /// Settings that contradict each other.
-    pub fn of(effective: &Effective) -> Result<Self, ConfigError> {
+    pub fn of(effective: &EffectiveSettings) -> Result<Self, ConfigError> {
         let text = |name: &str| effective.get(name).map(str::to_owned);
         let listen = |name: &str| {
             let address = text(name).filter(|address| address != "off")?;
-            Some(Listen { address, is_asked: effective.origin(name) != Origin::Default })
+            Some(ListenAddress { address, is_explicit: effective.origin(name) != SettingOrigin::Default })
         };
         let missing = |name: &str| ConfigError(vec![format!("{name} is not set; set it")]);
         let ranges = effective.get("node.ranges").and_then(|text| text.parse().ok());
@@ -131,7 +131,7 @@ impl Config {
             one_after_the_other: effective.get("node.one_partition_after_the_other") == Some("true"),
             grid: grid(effective)?,
             store: text("store.url").and_then(|text| Place::parse(&text).ok()),
-            bucketed: bucketed(effective)?,
+            bucket: bucket(effective)?,
             snapshot_interval: Span::parse(interval).map_err(|_| missing("store.snapshot_interval"))?,
             prices: (effective.get("store.prices") != Some("off")).then_some(Prices::UsEast1),
             history: text("store.url").and_then(|_| history(effective)),
@@ -149,8 +149,8 @@ impl Config {
             },
         };
         let needs_brokers = effective.kafka().map(|(_, layer)| ("kafka.settings", layer.origin.clone())).next();
-        let letters = || ("kafka.dead_letters", effective.origin("kafka.dead_letters"));
-        let needs_brokers = needs_brokers.or_else(|| config.dead_letters.as_ref().map(|_| letters()));
+        let dead_letters = || ("kafka.dead_letters", effective.origin("kafka.dead_letters"));
+        let needs_brokers = needs_brokers.or_else(|| config.dead_letters.as_ref().map(|_| dead_letters()));
         if let (None, Some((name, origin))) = (&config.brokers, needs_brokers) {
             let why = format!("{origin}: {name} needs Kafka; set kafka.brokers (--brokers)");
             return Err(ConfigError(vec![why]));
@@ -162,18 +162,18 @@ impl Config {
     #[must_use]
     pub fn store(&self, data: &Path) -> StoreSettings {
         let place = self.store.clone().unwrap_or_else(|| Place::Folder(data.join(OBJECTS)));
-        StoreSettings { place, bucketed: self.bucketed.clone(), prices: self.prices }
+        StoreSettings { place, bucketed: self.bucket.clone(), prices: self.prices }
     }
 }
 
 /// `None` if the history is off.
-fn history(effective: &Effective) -> Option<Keeping> {
+fn history(effective: &EffectiveSettings) -> Option<Keeping> {
     let span = |name: &str| Span::parse(effective.get(name)?).ok();
     Some(Keeping { every: span("history.every")?, keep: span("history.keep") })
 }
 
 /// `None` for a single node.
-fn grid(effective: &Effective) -> Result<Option<ClusterSettings>, ConfigError> {
+fn grid(effective: &EffectiveSettings) -> Result<Option<ClusterSettings>, ConfigError> {
     let text = |name: &str| effective.get(name).map(str::to_owned);
     let Some(listen) = text("gossip.listen").filter(|listen| listen != "off") else { return Ok(None) };
     let refused =
@@ -211,7 +211,7 @@ fn grid(effective: &Effective) -> Result<Option<ClusterSettings>, ConfigError> {
 ///
 /// # Errors
 /// Settings that contradict each other.
-pub fn tls(effective: &Effective) -> Result<Option<TlsSettings>, ConfigError> {
+pub fn tls(effective: &EffectiveSettings) -> Result<Option<TlsSettings>, ConfigError> {
     let file = |name: &str| effective.get(name).map(PathBuf::from);
     let own = match (file("tls.certificate"), file("tls.key")) {
         (Some(certificate), Some(key)) => Some(Own { certificate, key }),
@@ -230,7 +230,7 @@ pub fn tls(effective: &Effective) -> Result<Option<TlsSettings>, ConfigError> {
     Ok(Some(TlsSettings { ca, own, name: effective.get("tls.name").unwrap_or_default().to_owned() }))
 }
 
-fn bucketed(effective: &Effective) -> Result<Bucketed, ConfigError> {
+fn bucket(effective: &EffectiveSettings) -> Result<Bucketed, ConfigError> {
     let text = |name: &str| effective.get(name).map(str::to_owned);
     let key = text("store.kms_key");
     let encryption = match effective.get("store.sse") {

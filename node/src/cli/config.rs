@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use clap::Subcommand;
-use featuregrid_server::config::{Effective, reference, schema};
+use featuregrid_server::config::{EffectiveSettings, reference, schema};
 use serde_json::json;
 
 use super::output::{Output, say, table};
@@ -48,8 +48,8 @@ pub(super) fn run(command: &Command) -> anyhow::Result<ExitCode> {
     match show.output {
         Output::Json => say!("{}", as_json(&effective)),
         Output::Table => {
-            let row = |(name, layer): (String, &featuregrid_server::config::Layer)| {
-                vec![name, layer.shown(), layer.origin.to_string()]
+            let row = |(name, layer): (String, &featuregrid_server::config::SettingValue)| {
+                vec![name, layer.display(), layer.origin.to_string()]
             };
             table(&["setting", "value", "from"], &effective.iter().map(row).collect::<Vec<_>>());
         }
@@ -57,9 +57,9 @@ pub(super) fn run(command: &Command) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn as_json(effective: &Effective) -> serde_json::Value {
-    let setting = |(name, layer): (String, &featuregrid_server::config::Layer)| {
-        let value = layer.value.as_ref().map(|_| layer.shown());
+fn as_json(effective: &EffectiveSettings) -> serde_json::Value {
+    let setting = |(name, layer): (String, &featuregrid_server::config::SettingValue)| {
+        let value = layer.value.as_ref().map(|_| layer.display());
         (name, json!({ "value": value, "from": layer.origin.to_string() }))
     };
     serde_json::Value::Object(effective.iter().map(setting).collect())

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::Span;
 use featuregrid_server::cluster::peers::ClusterSettings;
-use featuregrid_server::config::Config;
+use featuregrid_server::config::NodeConfig;
 use featuregrid_server::files;
 use featuregrid_server::ingest::kafka::{Cluster, check_topics, missing_topics};
 use featuregrid_server::object_store::open::open;
@@ -69,7 +69,7 @@ fn finding(what: &'static str, verdict: Verdict, found: impl Into<String>) -> Fi
 
 /// Exit code 0 only if nothing is bad.
 pub(super) async fn run(arguments: Doctor) -> anyhow::Result<ExitCode> {
-    let config = Config::of(&arguments.serve.effective()?)?;
+    let config = NodeConfig::of(&arguments.serve.effective()?)?;
     let (definitions, plan) = definitions(&config);
     let mut findings = vec![definitions, open_files()];
     findings.extend(certificates(&config));
@@ -92,7 +92,7 @@ pub(super) async fn run(arguments: Doctor) -> anyhow::Result<ExitCode> {
     Ok(if is_well { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-fn definitions(config: &Config) -> (Finding, Option<Plan>) {
+fn definitions(config: &NodeConfig) -> (Finding, Option<Plan>) {
     const WHAT: &str = "definitions";
     let Some(path) = &config.definitions else {
         return (finding(WHAT, Verdict::Bad, "missing; set --definitions FILE"), None);
@@ -116,7 +116,7 @@ fn open_files() -> Finding {
 }
 
 /// Checks that the node's certificate, key and trust roots can be loaded.
-fn certificates(config: &Config) -> Option<Finding> {
+fn certificates(config: &NodeConfig) -> Option<Finding> {
     const WHAT: &str = "certificates";
     Some(match Tls::of_node(config.tls.clone()?) {
         Ok(_) => finding(WHAT, Verdict::Good, "valid, and the key matches"),
@@ -125,7 +125,7 @@ fn certificates(config: &Config) -> Option<Finding> {
 }
 
 /// Checks the brokers and the topics of the definitions.
-async fn kafka(config: &Config, plan: Option<&Plan>) -> Option<Finding> {
+async fn kafka(config: &NodeConfig, plan: Option<&Plan>) -> Option<Finding> {
     const WHAT: &str = "Kafka";
     let brokers = config.brokers.as_ref()?;
     let Some(plan) = plan else {
@@ -155,7 +155,7 @@ async fn kafka(config: &Config, plan: Option<&Plan>) -> Option<Finding> {
 }
 
 /// Checks that the store supports conditional writes, and compares its clock with the local one.
-async fn bucket(config: &Config) -> Vec<Finding> {
+async fn bucket(config: &NodeConfig) -> Vec<Finding> {
     const WHAT: &str = "object store";
     let folder = config.data.clone().unwrap_or_default();
     let settings = config.store(&folder);

@@ -8,7 +8,7 @@ use anyhow::{Context, bail};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_server::cluster::gossip::ClusterKeyring;
 use featuregrid_server::cluster::peers::ClusterMembers;
-use featuregrid_server::config::{CONFIG_BYTES_MAX, Config, DiskBudget, Effective, FlagGroup, Given};
+use featuregrid_server::config::{CONFIG_BYTES_MAX, DiskBudget, EffectiveSettings, FlagGroup, FlagValue, NodeConfig};
 use featuregrid_server::disk::DataDir;
 use featuregrid_server::files;
 use featuregrid_server::ingest::OpenLog;
@@ -43,25 +43,25 @@ impl HasFlagGroup for NodeArguments {
 
 impl NodeArguments {
     /// The effective settings, including the command's own flags in `more`.
-    pub(super) fn effective(&self, more: &[Given]) -> anyhow::Result<Effective> {
+    pub(super) fn effective(&self, more: &[FlagValue]) -> anyhow::Result<EffectiveSettings> {
         effective(self.config.as_deref(), &[&self.flags.values, more].concat())
     }
 
     /// The effective settings as a typed configuration.
-    pub(super) fn resolve(&self, more: &[Given]) -> anyhow::Result<Config> {
-        Ok(Config::of(&self.effective(more)?)?)
+    pub(super) fn resolve(&self, more: &[FlagValue]) -> anyhow::Result<NodeConfig> {
+        Ok(NodeConfig::of(&self.effective(more)?)?)
     }
 }
 
 /// Resolves the settings. Precedence: flags, environment, configuration file, defaults.
-pub(super) fn effective(config: Option<&Path>, flags: &[Given]) -> anyhow::Result<Effective> {
+pub(super) fn effective(config: Option<&Path>, flags: &[FlagValue]) -> anyhow::Result<EffectiveSettings> {
     let named = std::env::var_os("FEATUREGRID_CONFIG").filter(|name| !name.is_empty()).map(PathBuf::from);
     let file = config.map(Path::to_owned).or(named).as_deref().map(read).transpose()?;
     let file = file.as_ref().map(|(name, text)| (name.as_str(), text.as_str()));
     // Variables that are not UTF-8 cannot be settings.
     let environment =
         std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
-    Ok(Effective::resolve(file, environment, flags)?)
+    Ok(EffectiveSettings::resolve(file, environment, flags)?)
 }
 
 fn read(path: &Path) -> anyhow::Result<(String, String)> {
@@ -77,7 +77,7 @@ fn read(path: &Path) -> anyhow::Result<(String, String)> {
 /// A node whose definitions, Kafka settings and certificates are validated. Nothing is written to disk until it starts,
 /// so a configuration error leaves nothing behind.
 pub(super) struct Prepared<'c> {
-    config: &'c Config,
+    config: &'c NodeConfig,
     /// The name of the definitions file.
     file: String,
     text: String,
@@ -88,7 +88,7 @@ pub(super) struct Prepared<'c> {
 }
 
 impl<'c> Prepared<'c> {
-    pub(super) fn new(config: &'c Config) -> anyhow::Result<Self> {
+    pub(super) fn new(config: &'c NodeConfig) -> anyhow::Result<Self> {
         let Some(definitions) = &config.definitions else {
             bail!("no definitions; set --definitions FILE, or node.definitions in the configuration file");
         };
@@ -182,7 +182,7 @@ fn disk_budget(asked: DiskBudget, data: &DataDir) -> anyhow::Result<u64> {
     })
 }
 
-async fn letter_topic(config: &Config, cluster: Option<Cluster>) -> anyhow::Result<Option<LetterTopicName>> {
+async fn letter_topic(config: &NodeConfig, cluster: Option<Cluster>) -> anyhow::Result<Option<LetterTopicName>> {
     let (Some(cluster), Some(name)) = (cluster, config.dead_letters.clone()) else {
         return Ok(None);
     };

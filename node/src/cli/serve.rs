@@ -6,7 +6,7 @@ use std::sync::Arc;
 use anyhow::bail;
 use featuregrid_lab::processes::attend_parent;
 use featuregrid_server::clock;
-use featuregrid_server::config::{Config, Effective, FlagGroup, Listen};
+use featuregrid_server::config::{EffectiveSettings, FlagGroup, ListenAddress, NodeConfig};
 use featuregrid_server::node::Node;
 use featuregrid_server::node::lag::tell_durable;
 use featuregrid_server::serve::monitoring::MonitoringServer;
@@ -38,7 +38,7 @@ impl HasFlagGroup for Arguments {
 }
 
 impl Arguments {
-    pub(super) fn effective(&self) -> anyhow::Result<Effective> {
+    pub(super) fn effective(&self) -> anyhow::Result<EffectiveSettings> {
         self.node.effective(&[self.flags.values.clone(), self.store.given()].concat())
     }
 }
@@ -47,7 +47,7 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     plant(arguments.plant.as_deref())?;
     attend_parent()?;
     let effective = arguments.effective()?;
-    let config = Config::of(&effective)?;
+    let config = NodeConfig::of(&effective)?;
     let Some(data) = &config.data else {
         bail!("no data folder; set --data DIR, or node.data in the configuration file");
     };
@@ -86,7 +86,7 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
 
 /// Answers clients until the process is told to stop or the node fails. No server is left when it returns.
 async fn serve(
-    config: &Config,
+    config: &NodeConfig,
     node: &Arc<Node>,
     tls: Option<&Arc<Tls>>,
     monitoring: Option<&MonitoringServer>,
@@ -95,7 +95,7 @@ async fn serve(
     let feast = match &config.feast {
         None => Ok(None),
         // Feast clients present no certificate, so with TLS this endpoint must be enabled explicitly.
-        Some(listen) if tls.is_some() && !listen.is_asked => Ok(None),
+        Some(listen) if tls.is_some() && !listen.is_explicit => Ok(None),
         Some(listen) => optional_server(listen, FeastServer::start(Arc::clone(node), &listen.address).await),
     };
     let feast = match feast {
@@ -145,10 +145,10 @@ async fn serve(
 }
 
 /// An error for a configured address; for a default address that is in use, a warning and no server.
-fn optional_server<S, E: std::fmt::Display>(listen: &Listen, started: Result<S, E>) -> Result<Option<S>, E> {
+fn optional_server<S, E: std::fmt::Display>(listen: &ListenAddress, started: Result<S, E>) -> Result<Option<S>, E> {
     match started {
         Ok(server) => Ok(Some(server)),
-        Err(error) if listen.is_asked => Err(error),
+        Err(error) if listen.is_explicit => Err(error),
         Err(error) => {
             tracing::warn!(%error, "the default address is in use; the endpoint is disabled");
             Ok(None)

@@ -3,7 +3,7 @@
 use std::marker::PhantomData;
 
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
-use featuregrid_server::config::{FlagGroup, Given, Kind, Setting, SettingFlag, settings};
+use featuregrid_server::config::{FlagGroup, FlagValue, SettingFlag, SettingKind, SettingSpec, settings};
 
 /// Arguments that include a group of flags. clap selects flags by type, not by value.
 pub(super) trait HasFlagGroup {
@@ -13,11 +13,11 @@ pub(super) trait HasFlagGroup {
 /// The flags of the group of `A` that were used. Their values are checked later, with those of file and environment.
 #[derive(Debug)]
 pub(super) struct SettingFlags<A> {
-    pub(super) values: Vec<Given>,
+    pub(super) values: Vec<FlagValue>,
     group: PhantomData<A>,
 }
 
-fn flags_of(group: FlagGroup) -> impl Iterator<Item = (&'static Setting, SettingFlag)> {
+fn flags_of(group: FlagGroup) -> impl Iterator<Item = (&'static SettingSpec, SettingFlag)> {
     settings().filter_map(|setting| Some((setting, setting.flag?))).filter(move |(_, flag)| flag.group == group)
 }
 
@@ -25,16 +25,16 @@ fn id(flag: SettingFlag) -> &'static str {
     flag.name.trim_start_matches('-')
 }
 
-fn argument(setting: &Setting, flag: SettingFlag) -> Arg {
+fn argument(setting: &SettingSpec, flag: SettingFlag) -> Arg {
     // Only in the text: a default of clap would override the file and the environment.
-    let default = setting.default.filter(|_| setting.kind != Kind::Switch);
+    let default = setting.default.filter(|_| setting.kind != SettingKind::Switch);
     let default = default.map(|value| format!(" [default: {value}]")).unwrap_or_default();
     let help = format!("{}{default}", flag.help);
     let long_help = format!("{help}\n\n{} [setting: {}] [env: {}]", setting.meaning, setting.name, setting.variable());
     let argument = Arg::new(id(flag)).long(id(flag)).help(help).long_help(long_help);
     match setting.kind {
-        Kind::Switch => argument.num_args(0).default_missing_value("true").action(ArgAction::Set),
-        Kind::KafkaSettings => argument.value_name(flag.value_name).action(ArgAction::Append),
+        SettingKind::Switch => argument.num_args(0).default_missing_value("true").action(ArgAction::Set),
+        SettingKind::KafkaSettings => argument.value_name(flag.value_name).action(ArgAction::Append),
         _ => argument.value_name(flag.value_name),
     }
 }
@@ -53,7 +53,7 @@ impl<A: HasFlagGroup> FromArgMatches for SettingFlags<A> {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
         let values = flags_of(A::GROUP).filter_map(|(setting, flag)| {
             let lines: Vec<String> = matches.get_many(id(flag))?.cloned().collect();
-            Some(Given { name: setting.name, flag: flag.name, value: lines.join("\n") })
+            Some(FlagValue { name: setting.name, flag: flag.name, value: lines.join("\n") })
         });
         Ok(Self { values: values.collect(), group: PhantomData })
     }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::bail;
 use clap::Subcommand;
 use featuregrid_protocol::wire::v1::GetDigestRequest;
-use featuregrid_server::config::Given;
+use featuregrid_server::config::FlagValue;
 use featuregrid_server::disk::Folder;
 use featuregrid_server::node::digest::digest;
 use serde_json::json;
@@ -90,7 +90,7 @@ async fn of_running(address: &str, wait: Duration) -> anyhow::Result<Digested> {
 }
 
 async fn of_log(arguments: &Arguments) -> anyhow::Result<Digested> {
-    let data = arguments.data.as_ref().map(|data| Given {
+    let data = arguments.data.as_ref().map(|data| FlagValue {
         name: "node.data",
         flag: "--data",
         value: data.display().to_string(),

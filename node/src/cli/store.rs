@@ -1,7 +1,7 @@
 //! The object store flags, shared by all commands that open a store.
 
 use anyhow::Context;
-use featuregrid_server::config::{Config, FlagGroup, Given};
+use featuregrid_server::config::{FlagGroup, FlagValue, NodeConfig};
 use featuregrid_server::object_store::settings::StoreSettings;
 
 use super::node::effective;
@@ -21,7 +21,7 @@ impl HasFlagGroup for StoreArguments {
 
 impl StoreArguments {
     /// The flags that were set, as overrides of settings.
-    pub(super) fn given(&self) -> Vec<Given> {
+    pub(super) fn given(&self) -> Vec<FlagValue> {
         self.flags.values.clone()
     }
 
@@ -39,14 +39,14 @@ impl StoreArguments {
 /// The store at a URL from a flag other than `--store`. Its access settings come from the environment or the
 /// configuration file.
 pub(super) fn named(url: &str, flag: &'static str) -> anyhow::Result<StoreSettings> {
-    required(settings(&[Given { name: "store.url", flag, value: url.to_owned() }])?)
+    required(settings(&[FlagValue { name: "store.url", flag, value: url.to_owned() }])?)
 }
 
 fn required(settings: Option<StoreSettings>) -> anyhow::Result<StoreSettings> {
     settings.context("no object store; set --store s3://BUCKET/PREFIX or --store file:///FOLDER")
 }
 
-fn settings(given: &[Given]) -> anyhow::Result<Option<StoreSettings>> {
-    let Config { store, bucketed, prices, .. } = Config::of(&effective(None, given)?)?;
+fn settings(given: &[FlagValue]) -> anyhow::Result<Option<StoreSettings>> {
+    let NodeConfig { store, bucket: bucketed, prices, .. } = NodeConfig::of(&effective(None, given)?)?;
     Ok(store.map(|place| StoreSettings { place, bucketed, prices }))
 }

@@ -12,7 +12,7 @@ use anyhow::{Context, bail};
 use featuregrid_protocol::wire::v1::admin_client::AdminClient;
 use featuregrid_protocol::wire::v1::{DrainRequest, GetMembersRequest, GetRangesRequest, Member, Range};
 use featuregrid_server::cluster::gossip::ClusterKeyring;
-use featuregrid_server::config::Given;
+use featuregrid_server::config::FlagValue;
 use featuregrid_server::object_store::local::LocalStore;
 use featuregrid_server::object_store::object::ObjectStore as _;
 use featuregrid_server::tls::{Dial, Tls, TlsSettings};
@@ -49,7 +49,7 @@ pub struct Common<'a> {
     pub definitions: &'a str,
     pub brokers: &'a str,
     /// Flags of the object store. If empty, a shared folder is used.
-    pub store: Vec<Given>,
+    pub store: Vec<FlagValue>,
     /// TLS settings of nodes and clients.
     pub tls: Option<TlsSettings>,
 }

@@ -11,15 +11,15 @@ mod kafka;
 
 use featuregrid_protocol::diagnostics::suggest;
 
-use super::values::Kind;
+use super::values::SettingKind;
 
 pub(super) const VARIABLE_PREFIX: &str = "FEATUREGRID_";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Setting {
+pub struct SettingSpec {
     /// `section.key`.
     pub name: &'static str,
-    pub kind: Kind,
+    pub kind: SettingKind,
     /// A setting with a default cannot be unset.
     pub default: Option<&'static str>,
     pub meaning: &'static str,
@@ -50,7 +50,7 @@ pub enum FlagGroup {
 }
 
 /// All settings, in the order of the reference file.
-pub fn settings() -> impl Iterator<Item = &'static Setting> {
+pub fn settings() -> impl Iterator<Item = &'static SettingSpec> {
     [
         node::SETTINGS,
         gossip::SETTINGS,
@@ -64,7 +64,7 @@ pub fn settings() -> impl Iterator<Item = &'static Setting> {
     .flatten()
 }
 
-impl Setting {
+impl SettingSpec {
     pub(super) fn of(name: &str) -> Option<&'static Self> {
         settings().find(|setting| setting.name == name)
     }

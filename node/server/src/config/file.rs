@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use saphyr_parser::{Event, Marker, Parser, ScalarStyle};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Entry {
+pub(super) struct ConfigEntry {
     /// `section.key`.
     pub(super) name: String,
     /// `None` is `~`.
@@ -17,28 +17,28 @@ pub(super) struct Entry {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Unreadable {
+pub(super) struct ConfigSyntaxError {
     pub(super) line: usize,
     pub(super) column: usize,
     pub(super) why: String,
 }
 
 /// A key whose value has not come yet.
-struct Key {
+struct PendingKey {
     name: String,
     line: usize,
     column: usize,
 }
 
 /// Reads `section: { key: value }`, in order of the file.
-pub(super) fn parse(text: &str) -> Result<Vec<Entry>, Unreadable> {
+pub(super) fn parse(text: &str) -> Result<Vec<ConfigEntry>, ConfigSyntaxError> {
     let mut parser = Parser::new_from_str(text);
     let mut entries = Vec::new();
     let mut seen = BTreeSet::new();
     // The keys whose maps are open, and the key that waits for its value.
-    let mut path: Vec<Key> = Vec::new();
+    let mut path: Vec<PendingKey> = Vec::new();
     let mut depth: usize = 0;
-    let mut key: Option<Key> = None;
+    let mut key: Option<PendingKey> = None;
     while let Some(event) = parser.next_event() {
         let (event, span) = event.map_err(|error| {
             let why = format!("this is not valid YAML: {}; check indentation and quotes up to here", error.info());
@@ -59,17 +59,21 @@ pub(super) fn parse(text: &str) -> Result<Vec<Entry>, Unreadable> {
                     }
                 }
                 None => {
-                    key = Some(Key { name: text.into_owned(), line: line(&span.start), column: span.start.col() + 1 })
+                    key = Some(PendingKey {
+                        name: text.into_owned(),
+                        line: line(&span.start),
+                        column: span.start.col() + 1,
+                    })
                 }
                 Some(own) => {
                     let name = joined(&path, &own.name);
                     if !seen.insert(name.clone()) {
                         let why = format!("`{name}` is set twice; remove one");
-                        return Err(Unreadable { line: own.line, column: own.column, why });
+                        return Err(ConfigSyntaxError { line: own.line, column: own.column, why });
                     }
                     let is_null = style == ScalarStyle::Plain && matches!(&*text, "" | "~" | "null");
                     let value = (!is_null).then(|| text.into_owned());
-                    entries.push(Entry { name, value, line: own.line, column: own.column });
+                    entries.push(ConfigEntry { name, value, line: own.line, column: own.column });
                 }
             },
             Event::MappingStart(..) => {
@@ -95,7 +99,7 @@ pub(super) fn parse(text: &str) -> Result<Vec<Entry>, Unreadable> {
     Ok(entries)
 }
 
-fn joined(path: &[Key], key: &str) -> String {
+fn joined(path: &[PendingKey], key: &str) -> String {
     path.iter().map(|key| key.name.as_str()).chain([key]).collect::<Vec<_>>().join(".")
 }
 
@@ -103,8 +107,8 @@ fn line(marker: &Marker) -> usize {
     marker.line().max(1)
 }
 
-fn at(marker: &Marker, why: String) -> Unreadable {
-    Unreadable { line: line(marker), column: marker.col() + 1, why }
+fn at(marker: &Marker, why: String) -> ConfigSyntaxError {
+    ConfigSyntaxError { line: line(marker), column: marker.col() + 1, why }
 }
 
 #[cfg(test)]

@@ -7,16 +7,16 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use super::ConfigError;
-use super::catalogue::{Setting, VARIABLE_PREFIX, advice, settings};
-use super::file::{self, Entry};
-use super::values::Kind;
+use super::catalogue::{SettingSpec, VARIABLE_PREFIX, advice, settings};
+use super::file::{self, ConfigEntry};
+use super::values::SettingKind;
 use crate::ingest::kafka::KafkaSettings;
 
 /// Several settings under one name.
 const KAFKA: &str = "kafka.settings";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Origin {
+pub enum SettingOrigin {
     Default,
     File {
         file: String,
@@ -27,7 +27,7 @@ pub enum Origin {
     Flag(String),
 }
 
-impl fmt::Display for Origin {
+impl fmt::Display for SettingOrigin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Default => f.write_str("default"),
@@ -39,7 +39,7 @@ impl fmt::Display for Origin {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Given {
+pub struct FlagValue {
     /// `section.key`.
     pub name: &'static str,
     /// For example `--ranges`.
@@ -49,29 +49,29 @@ pub struct Given {
 
 /// An effective value and its origin.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Layer {
+pub struct SettingValue {
     /// `None` is: not set.
     pub value: Option<String>,
-    pub origin: Origin,
-    kind: Kind,
+    pub origin: SettingOrigin,
+    kind: SettingKind,
 }
 
-impl Layer {
+impl SettingValue {
     /// The value for output, with secrets hidden.
     #[must_use]
-    pub fn shown(&self) -> String {
-        self.value.as_deref().map_or_else(|| "~".to_owned(), |value| self.kind.shown(value))
+    pub fn display(&self) -> String {
+        self.value.as_deref().map_or_else(|| "~".to_owned(), |value| self.kind.display(value))
     }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Effective {
-    values: BTreeMap<&'static str, Layer>,
+pub struct EffectiveSettings {
+    values: BTreeMap<&'static str, SettingValue>,
     /// librdkafka's, by their own names.
-    kafka: BTreeMap<String, Layer>,
+    kafka: BTreeMap<String, SettingValue>,
 }
 
-impl Effective {
+impl EffectiveSettings {
     /// Merges the defaults, the file (its name and text), the environment and the flags.
     ///
     /// # Errors
@@ -79,20 +79,20 @@ impl Effective {
     pub fn resolve(
         file: Option<(&str, &str)>,
         environment: impl IntoIterator<Item = (String, String)>,
-        flags: &[Given],
+        flags: &[FlagValue],
     ) -> Result<Self, ConfigError> {
-        let mut layers = Layers::default();
+        let mut layers = SettingsMerger::default();
         for setting in settings() {
-            layers.put(setting.name, setting.default.map(str::to_owned), Origin::Default, "");
+            layers.put(setting.name, setting.default.map(str::to_owned), SettingOrigin::Default, "");
         }
         if let Some((name, text)) = file {
             layers.file(name, text);
         }
         layers.environment(environment);
-        for Given { name, flag, value } in flags {
-            layers.put(name, Some(value.clone()), Origin::Flag((*flag).to_owned()), "");
+        for FlagValue { name, flag, value } in flags {
+            layers.put(name, Some(value.clone()), SettingOrigin::Flag((*flag).to_owned()), "");
         }
-        let Layers { values, kafka, wrong } = layers;
+        let SettingsMerger { values, kafka, errors: wrong } = layers;
         if wrong.is_empty() { Ok(Self { values, kafka }) } else { Err(ConfigError(wrong)) }
     }
 
@@ -103,17 +103,17 @@ impl Effective {
     }
 
     #[must_use]
-    pub fn origin(&self, name: &str) -> Origin {
-        self.values.get(name).map_or(Origin::Default, |layer| layer.origin.clone())
+    pub fn origin(&self, name: &str) -> SettingOrigin {
+        self.values.get(name).map_or(SettingOrigin::Default, |layer| layer.origin.clone())
     }
 
     /// librdkafka's settings, by their own names.
-    pub fn kafka(&self) -> impl Iterator<Item = (&str, &Layer)> {
+    pub fn kafka(&self) -> impl Iterator<Item = (&str, &SettingValue)> {
         self.kafka.iter().map(|(name, layer)| (name.as_str(), layer))
     }
 
     /// Every setting in the order of the reference, with `kafka.settings` expanded.
-    pub fn iter(&self) -> impl Iterator<Item = (String, &Layer)> {
+    pub fn iter(&self) -> impl Iterator<Item = (String, &SettingValue)> {
         settings().flat_map(|setting| {
             let own = self.values.get(setting.name).map(|layer| (setting.name.to_owned(), layer));
             let kafka = self.kafka().map(|(name, layer)| (format!("{KAFKA}.{name}"), layer));
@@ -128,16 +128,16 @@ impl Effective {
 }
 
 #[derive(Default)]
-struct Layers {
-    values: BTreeMap<&'static str, Layer>,
-    kafka: BTreeMap<String, Layer>,
-    wrong: Vec<String>,
+struct SettingsMerger {
+    values: BTreeMap<&'static str, SettingValue>,
+    kafka: BTreeMap<String, SettingValue>,
+    errors: Vec<String>,
 }
 
-impl Layers {
+impl SettingsMerger {
     fn file(&mut self, name: &str, text: &str) {
-        let origin = |line| Origin::File { file: name.to_owned(), line };
-        let shown =
+        let origin = |line| SettingOrigin::File { file: name.to_owned(), line };
+        let display =
             |line: usize| text.lines().nth(line - 1).map_or_else(String::new, |it| format!("\n  {line} | {it}"));
         let entries = match file::parse(text) {
             Ok(entries) => entries,
@@ -145,20 +145,22 @@ impl Layers {
                 let line = wrong.line;
                 let column = wrong.column;
                 let why = wrong.why;
-                return self.wrong.push(format!("{name}:{line}:{column}: {why}{}", shown(line)));
+                return self.errors.push(format!("{name}:{line}:{column}: {why}{}", display(line)));
             }
         };
-        for Entry { name: key, value, line, column } in entries {
+        for ConfigEntry { name: key, value, line, column } in entries {
             let place = format!("{name}:{line}:{column}: ");
             if let Some(kafka) = key.strip_prefix(KAFKA).and_then(|rest| rest.strip_prefix('.')) {
                 self.put_kafka(kafka, value, origin(line), &place);
                 continue;
             }
-            match Setting::of(&key) {
+            match SettingSpec::of(&key) {
                 // An empty section is allowed.
                 None if value.is_none() && is_section(&key) => {}
-                None => self.wrong.push(format!("{place}there is no setting `{key}`; {}{}", advice(&key), shown(line))),
-                Some(setting) => self.put_at(setting, value, origin(line), &place, &shown(line)),
+                None => {
+                    self.errors.push(format!("{place}there is no setting `{key}`; {}{}", advice(&key), display(line)))
+                }
+                Some(setting) => self.put_at(setting, value, origin(line), &place, &display(line)),
             }
         }
     }
@@ -173,71 +175,71 @@ impl Layers {
         let mut ours: Vec<_> = environment.into_iter().filter_map(ours).collect();
         ours.sort();
         for (key, name, value) in ours {
-            match Setting::of(&key).filter(|setting| setting.variable() == name) {
+            match SettingSpec::of(&key).filter(|setting| setting.variable() == name) {
                 None => {
-                    let meant = Setting::of(&key).map(|it| format!("did you mean `{}`?", it.variable()));
+                    let meant = SettingSpec::of(&key).map(|it| format!("did you mean `{}`?", it.variable()));
                     let meant = meant.unwrap_or_else(|| {
                         let advice = advice(&key);
                         let near = settings().find(|setting| advice.contains(&format!("`{}`", setting.name)));
                         near.map_or(advice, |near| format!("did you mean `{}`?", near.variable()))
                     });
-                    self.wrong.push(format!("environment {name}: there is no setting `{key}`; {meant}"));
+                    self.errors.push(format!("environment {name}: there is no setting `{key}`; {meant}"));
                 }
                 // Templates render unset values as empty variables.
                 Some(setting) => {
                     let value = Some(value).filter(|value| !value.is_empty());
                     let place = format!("environment {name}: ");
-                    self.put_at(setting, value, Origin::Environment(name), &place, "");
+                    self.put_at(setting, value, SettingOrigin::Environment(name), &place, "");
                 }
             }
         }
     }
 
-    fn put(&mut self, name: &'static str, value: Option<String>, origin: Origin, line: &str) {
+    fn put(&mut self, name: &'static str, value: Option<String>, origin: SettingOrigin, line: &str) {
         let place = format!("{origin}: ");
-        match Setting::of(name) {
+        match SettingSpec::of(name) {
             Some(setting) => self.put_at(setting, value, origin, &place, line),
-            None => self.wrong.push(format!("{place}there is no setting `{name}`")),
+            None => self.errors.push(format!("{place}there is no setting `{name}`")),
         }
     }
 
     /// One of librdkafka's settings from a table of the file; `None` removes it. In an error, the line is not
     /// shown: it may hold a secret.
-    fn put_kafka(&mut self, name: &str, value: Option<String>, origin: Origin, place: &str) {
+    fn put_kafka(&mut self, name: &str, value: Option<String>, origin: SettingOrigin, place: &str) {
         let Some(value) = value else {
             self.kafka.remove(name);
             return;
         };
         match KafkaSettings::parse([format!("{name}={value}").as_str()]) {
-            Ok(_) => self.lay_kafka(name, value, origin),
-            Err(error) => self.wrong.push(format!("{place}{KAFKA}: {error}")),
+            Ok(_) => self.insert_kafka(name, value, origin),
+            Err(error) => self.errors.push(format!("{place}{KAFKA}: {error}")),
         }
     }
 
-    fn lay_kafka(&mut self, name: &str, value: String, origin: Origin) {
-        let kind = if KafkaSettings::is_secret(name) { Kind::Secret } else { Kind::Text };
-        self.kafka.insert(name.to_owned(), Layer { value: Some(value), origin, kind });
+    fn insert_kafka(&mut self, name: &str, value: String, origin: SettingOrigin) {
+        let kind = if KafkaSettings::is_secret(name) { SettingKind::Secret } else { SettingKind::Text };
+        self.kafka.insert(name.to_owned(), SettingValue { value: Some(value), origin, kind });
     }
 
-    fn put_at(&mut self, setting: &Setting, value: Option<String>, origin: Origin, place: &str, line: &str) {
+    fn put_at(&mut self, setting: &SettingSpec, value: Option<String>, origin: SettingOrigin, place: &str, line: &str) {
         if let Some(Err(why)) = value.as_deref().map(|value| setting.kind.check(value)) {
-            self.wrong.push(format!("{place}{}: {why}{line}", setting.name));
+            self.errors.push(format!("{place}{}: {why}{line}", setting.name));
             return;
         }
         if value.is_none() && setting.default.is_some() {
-            self.wrong.push(format!("{place}{} cannot be null; remove it to use its default{line}", setting.name));
+            self.errors.push(format!("{place}{} cannot be null; remove it to use its default{line}", setting.name));
             return;
         }
-        if setting.kind == Kind::KafkaSettings {
+        if setting.kind == SettingKind::KafkaSettings {
             let text = value.unwrap_or_default();
             // `check` has parsed it before.
             for (name, value) in KafkaSettings::parse(text.lines()).unwrap_or_default().into_pairs() {
-                self.lay_kafka(&name, value, origin.clone());
+                self.insert_kafka(&name, value, origin.clone());
             }
-            self.values.entry(setting.name).or_insert(Layer { value: None, origin, kind: setting.kind });
+            self.values.entry(setting.name).or_insert(SettingValue { value: None, origin, kind: setting.kind });
             return;
         }
-        self.values.insert(setting.name, Layer { value, origin, kind: setting.kind });
+        self.values.insert(setting.name, SettingValue { value, origin, kind: setting.kind });
     }
 }
 

@@ -1,6 +1,6 @@
 //! The reference file: a configuration with every setting, its meaning, range and default.
 
-use super::catalogue::{Setting, settings};
+use super::catalogue::{SettingSpec, settings};
 
 const HEAD: &str = "\
 # All settings of `featuregrid serve` with their defaults. `featuregrid config show` prints this file.
@@ -30,7 +30,7 @@ pub fn reference() -> String {
     text
 }
 
-fn facts(setting: &Setting) -> String {
+fn facts(setting: &SettingSpec) -> String {
     let unit = setting.kind.unit().map(|unit| format!(" Unit: {unit}.")).unwrap_or_default();
     let flag = setting.flag.map(|flag| format!(" Flag: {}.", flag.name)).unwrap_or_default();
     format!("Range: {}.{unit} Default: {}.{flag}", setting.range, setting.default.unwrap_or("not set"))

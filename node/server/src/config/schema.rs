@@ -3,7 +3,7 @@
 use serde_json::{Map, Value, json};
 
 use super::catalogue::settings;
-use super::values::Kind;
+use super::values::SettingKind;
 
 #[must_use]
 pub fn schema() -> Value {
@@ -25,30 +25,30 @@ fn object(properties: Map<String, Value>) -> Value {
     json!({ "type": "object", "additionalProperties": false, "properties": properties })
 }
 
-fn of(kind: Kind) -> Value {
+fn of(kind: SettingKind) -> Value {
     let size = r"[1-9][0-9]*(KiB|MiB|GiB)?";
     let sizes = |words: &str| json!({ "type": ["string", "integer"], "pattern": format!("^({words}|{size})$") });
     match kind {
-        Kind::Text | Kind::Secret => json!({ "type": "string", "minLength": 1 }),
-        Kind::Address => json!({ "type": "string", "pattern": "^.+:[0-9]+$" }),
-        Kind::AddressOrOff => json!({ "type": "string", "pattern": "^(off|.+:[0-9]+)$" }),
-        Kind::Addresses => json!({ "type": "string", "pattern": "^.+:[0-9]+(,.+:[0-9]+)*$" }),
-        Kind::KafkaSettings => {
+        SettingKind::Text | SettingKind::Secret => json!({ "type": "string", "minLength": 1 }),
+        SettingKind::Address => json!({ "type": "string", "pattern": "^.+:[0-9]+$" }),
+        SettingKind::AddressOrOff => json!({ "type": "string", "pattern": "^(off|.+:[0-9]+)$" }),
+        SettingKind::Addresses => json!({ "type": "string", "pattern": "^.+:[0-9]+(,.+:[0-9]+)*$" }),
+        SettingKind::KafkaSettings => {
             json!({ "type": "object", "additionalProperties": { "type": ["string", "number", "boolean", "null"] } })
         }
-        Kind::PowerOfTwo(most) => json!({ "type": "integer", "minimum": 1, "maximum": most }),
-        Kind::Count(least, most) => json!({ "type": "integer", "minimum": least, "maximum": most }),
-        Kind::Budget => sizes("half"),
-        Kind::BudgetOrOff => sizes("half|off"),
-        Kind::Duration(..) => json!({ "type": "string", "pattern": "^[0-9]" }),
-        Kind::DurationOr(word, ..) => json!({ "type": "string", "pattern": format!("^({word}|[0-9].*)$") }),
-        Kind::Switch => json!({ "type": "boolean" }),
+        SettingKind::PowerOfTwo(most) => json!({ "type": "integer", "minimum": 1, "maximum": most }),
+        SettingKind::Count(least, most) => json!({ "type": "integer", "minimum": least, "maximum": most }),
+        SettingKind::Budget => sizes("half"),
+        SettingKind::BudgetOrOff => sizes("half|off"),
+        SettingKind::Duration(..) => json!({ "type": "string", "pattern": "^[0-9]" }),
+        SettingKind::DurationOr(word, ..) => json!({ "type": "string", "pattern": format!("^({word}|[0-9].*)$") }),
+        SettingKind::Switch => json!({ "type": "boolean" }),
         // YAML reads `true` and `false` as booleans.
-        Kind::OneOf(words) => json!({ "enum": words.iter().flat_map(|word| {
+        SettingKind::OneOf(words) => json!({ "enum": words.iter().flat_map(|word| {
             let meant = serde_json::from_str(word).ok();
             [Some(json!(word)), meant].into_iter().flatten()
         }).collect::<Vec<Value>>() }),
-        Kind::Store => json!({ "type": "string", "pattern": "^(s3|file)://" }),
-        Kind::Endpoint => json!({ "type": "string", "pattern": "^https?://" }),
+        SettingKind::Store => json!({ "type": "string", "pattern": "^(s3|file)://" }),
+        SettingKind::Endpoint => json!({ "type": "string", "pattern": "^https?://" }),
     }
 }

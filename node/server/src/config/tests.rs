@@ -2,19 +2,23 @@
 
 use super::*;
 
-fn resolve(file: Option<&str>, environment: &[(&str, &str)], flags: &[Given]) -> Result<Effective, ConfigError> {
+fn resolve(
+    file: Option<&str>,
+    environment: &[(&str, &str)],
+    flags: &[FlagValue],
+) -> Result<EffectiveSettings, ConfigError> {
     let environment = environment.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
-    Effective::resolve(file.map(|text| ("grid.yaml", text)), environment, flags)
+    EffectiveSettings::resolve(file.map(|text| ("grid.yaml", text)), environment, flags)
 }
 
-fn flag(name: &'static str, flag: &'static str, value: &str) -> Given {
-    Given { name, flag, value: value.to_owned() }
+fn flag(name: &'static str, flag: &'static str, value: &str) -> FlagValue {
+    FlagValue { name, flag, value: value.to_owned() }
 }
 
 #[test]
 fn defaults_equal_the_constants() {
-    let config = Config::of(&resolve(None, &[], &[]).unwrap()).unwrap();
-    let code = Config {
+    let config = NodeConfig::of(&resolve(None, &[], &[]).unwrap()).unwrap();
+    let code = NodeConfig {
         grid: None,
         definitions: None,
         data: None,
@@ -24,12 +28,12 @@ fn defaults_equal_the_constants() {
         snapshot_interval: crate::node::SNAPSHOT_INTERVAL,
         one_after_the_other: false,
         store: None,
-        bucketed: Bucketed::default(),
+        bucket: Bucketed::default(),
         prices: Some(Prices::UsEast1),
         history: None,
         listen: ADDRESS.to_owned(),
-        feast: Some(Listen { address: "127.0.0.1:6566".to_owned(), is_asked: false }),
-        metrics: Some(Listen { address: "127.0.0.1:9464".to_owned(), is_asked: false }),
+        feast: Some(ListenAddress { address: "127.0.0.1:6566".to_owned(), is_explicit: false }),
+        metrics: Some(ListenAddress { address: "127.0.0.1:9464".to_owned(), is_explicit: false }),
         tls: None,
         brokers: None,
         kafka_settings: KafkaSettings::default(),
@@ -58,7 +62,7 @@ fn reference_file_sets_every_setting_to_its_default() {
 #[test]
 fn every_setting_but_a_secret_has_a_flag() {
     for setting in settings() {
-        assert_eq!(setting.flag.is_none(), setting.kind == Kind::Secret, "{}", setting.name);
+        assert_eq!(setting.flag.is_none(), setting.kind == SettingKind::Secret, "{}", setting.name);
     }
 }
 
@@ -85,20 +89,20 @@ fn flags_win_over_the_environment_over_the_file_over_the_reference() {
 #[test]
 fn an_address_that_is_named_is_asked_for_even_where_it_is_the_default() {
     let file = "serve:\n  feast: 127.0.0.1:6566\n  metrics: off\n";
-    let config = Config::of(&resolve(Some(file), &[], &[]).unwrap()).unwrap();
-    assert_eq!(config.feast, Some(Listen { address: "127.0.0.1:6566".to_owned(), is_asked: true }));
+    let config = NodeConfig::of(&resolve(Some(file), &[], &[]).unwrap()).unwrap();
+    assert_eq!(config.feast, Some(ListenAddress { address: "127.0.0.1:6566".to_owned(), is_explicit: true }));
     assert_eq!(config.metrics, None);
 }
 
 #[test]
 fn who_shows_a_certificate_has_its_key_and_believes_somebody() {
-    let wrong = |file: &str| Config::of(&resolve(Some(file), &[], &[]).unwrap()).unwrap_err().to_string();
+    let wrong = |file: &str| NodeConfig::of(&resolve(Some(file), &[], &[]).unwrap()).unwrap_err().to_string();
     assert_eq!(wrong("tls:\n  ca: a\n  certificate: b\n"), "grid.yaml:3: tls.certificate needs tls.key");
     assert!(
         wrong("tls:\n  certificate: b\n  key: c\n")
             .starts_with("grid.yaml:2: tls.certificate needs tls.ca to verify other certificates")
     );
-    let config = Config::of(&resolve(Some("tls:\n  ca: a\n"), &[], &[]).unwrap()).unwrap();
+    let config = NodeConfig::of(&resolve(Some("tls:\n  ca: a\n"), &[], &[]).unwrap()).unwrap();
     assert_eq!(config.tls, Some(TlsSettings { ca: "a".into(), own: None, name: "featuregrid".to_owned() }));
 }
 
@@ -135,7 +139,7 @@ fn every_mistake_names_its_place_and_a_way_out() {
 #[test]
 fn a_topic_needs_brokers() {
     let flags = [flag("kafka.dead_letters", "--dead-letters", "dead")];
-    let wrong = Config::of(&resolve(None, &[], &flags).unwrap()).unwrap_err();
+    let wrong = NodeConfig::of(&resolve(None, &[], &flags).unwrap()).unwrap_err();
     assert!(wrong.to_string().starts_with("flag --dead-letters: kafka.dead_letters needs Kafka"), "{wrong}");
 }
 
@@ -143,9 +147,9 @@ fn a_topic_needs_brokers() {
 fn settings_of_librdkafka_are_checked_and_their_secrets_hidden() {
     let file = "kafka:\n  brokers: a:1\n  settings: |\n    client.id=grid\n    sasl.password=swordfish\n";
     let effective = resolve(Some(file), &[], &[]).unwrap();
-    let shown: Vec<String> = effective.kafka().map(|(name, layer)| format!("{name} {}", layer.shown())).collect();
+    let shown: Vec<String> = effective.kafka().map(|(name, layer)| format!("{name} {}", layer.display())).collect();
     assert_eq!(shown, ["client.id grid", "sasl.password (hidden)"]);
-    assert!(!format!("{:?}", Config::of(&effective).unwrap()).contains("swordfish"));
+    assert!(!format!("{:?}", NodeConfig::of(&effective).unwrap()).contains("swordfish"));
     let wrong = resolve(Some(&file.replace("client.id", "client.idd")), &[], &[]).unwrap_err().to_string();
     assert!(
         wrong.starts_with("grid.yaml:3:3: kafka.settings: librdkafka has no setting `client.idd`; did you mean"),
@@ -163,7 +167,7 @@ fn each_setting_of_librdkafka_is_laid_over_by_itself() {
     let shown: Vec<(String, String)> = effective
         .iter()
         .filter(|(name, _)| name.starts_with("kafka.settings"))
-        .map(|(name, layer)| (name, format!("{} from {}", layer.shown(), layer.origin)))
+        .map(|(name, layer)| (name, format!("{} from {}", layer.display(), layer.origin)))
         .collect();
     let wanted = [
         ("client.id", "flag from flag --kafka-setting"),
@@ -180,7 +184,7 @@ fn each_setting_of_librdkafka_is_laid_over_by_itself() {
         "sasl.username=bob",
         "security.protocol=SASL_PLAINTEXT",
     ]);
-    assert_eq!(Config::of(&effective).unwrap().kafka_settings, given.unwrap());
+    assert_eq!(NodeConfig::of(&effective).unwrap().kafka_settings, given.unwrap());
 
     // Nothing is what a template leaves empty; `~` takes one away.
     let empty = resolve(Some(file), &[("FEATUREGRID_KAFKA__SETTINGS", "")], &[]).unwrap();
@@ -196,7 +200,7 @@ fn each_setting_of_librdkafka_is_laid_over_by_itself() {
         "grid.yaml:5:5: kafka.settings: librdkafka has no setting `sasl.pasword`; did you mean `sasl.password`?";
     assert_eq!(wrong.to_string(), wanted);
     let wrong =
-        Config::of(&resolve(None, &[("FEATUREGRID_KAFKA__SETTINGS", "client.id=a")], &[]).unwrap()).unwrap_err();
+        NodeConfig::of(&resolve(None, &[("FEATUREGRID_KAFKA__SETTINGS", "client.id=a")], &[]).unwrap()).unwrap_err();
     assert!(
         wrong.to_string().starts_with("environment FEATUREGRID_KAFKA__SETTINGS: kafka.settings needs Kafka"),
         "{wrong}"
@@ -207,7 +211,7 @@ fn each_setting_of_librdkafka_is_laid_over_by_itself() {
 fn a_store_is_a_bucket_or_a_folder() {
     let file = "store:\n  url: s3://grid/prod\n  endpoint: http://127.0.0.1:7070\n  sse: aws:kms\n  kms_key: alias/grid\n  prices: off\n";
     let config =
-        Config::of(&resolve(Some(file), &[("FEATUREGRID_STORE__REGION", "eu-central-1")], &[]).unwrap()).unwrap();
+        NodeConfig::of(&resolve(Some(file), &[("FEATUREGRID_STORE__REGION", "eu-central-1")], &[]).unwrap()).unwrap();
     let StoreSettings { place, bucketed, prices } = config.store(Path::new("/data"));
     assert_eq!(place, Place::Bucket { bucket: "grid".to_owned(), prefix: "prod/".to_owned() });
     let want = Bucketed {
@@ -217,12 +221,12 @@ fn a_store_is_a_bucket_or_a_folder() {
         encryption: Encryption::Kms(Some("alias/grid".to_owned())),
     };
     assert_eq!((bucketed, prices), (want, None));
-    let usual = Config::of(&resolve(None, &[], &[]).unwrap()).unwrap();
+    let usual = NodeConfig::of(&resolve(None, &[], &[]).unwrap()).unwrap();
     assert_eq!(usual.store(Path::new("/data")).place, Place::Folder(PathBuf::from("/data/objects")));
     let wrong = resolve(Some("store:\n  url: grid\n"), &[], &[]).unwrap_err().to_string();
     assert!(wrong.starts_with("grid.yaml:2:3: store.url: `grid` is not an object store"), "{wrong}");
     let flags = [flag("store.kms_key", "--store-kms-key", "k")];
-    let wrong = Config::of(&resolve(None, &[], &flags).unwrap()).unwrap_err().to_string();
+    let wrong = NodeConfig::of(&resolve(None, &[], &flags).unwrap()).unwrap_err().to_string();
     assert!(
         wrong.starts_with("flag --store-kms-key: store.kms_key needs store.sse aws:kms, but that is bucket; change it, or remove the key"),
         "{wrong}"

@@ -6,7 +6,7 @@ use crate::ingest::kafka::{HIDDEN, KafkaSettings};
 use crate::object_store::settings::Place;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum SettingKind {
     /// Anything that is not empty.
     Text,
     /// `HOST:PORT`.
@@ -41,7 +41,7 @@ pub enum Kind {
     Endpoint,
 }
 
-impl Kind {
+impl SettingKind {
     /// What is wrong with `text`, and what to write instead.
     pub(super) fn check(self, text: &str) -> Result<(), String> {
         match self {
@@ -89,7 +89,7 @@ impl Kind {
     }
 
     /// The value for output, with secrets hidden.
-    pub(super) fn shown(self, text: &str) -> String {
+    pub(super) fn display(self, text: &str) -> String {
         match self {
             Self::Secret | Self::KafkaSettings => HIDDEN.to_owned(),
             _ => text.to_owned(),
@@ -140,45 +140,45 @@ mod tests {
     #[test]
     fn each_kind_accepts_only_its_values() {
         let taken = [
-            (Kind::Address, "127.0.0.1:0"),
-            (Kind::Address, "[::1]:7450"),
-            (Kind::AddressOrOff, "off"),
-            (Kind::AddressOrOff, "0.0.0.0:6566"),
-            (Kind::Addresses, "a:9092, b:9092"),
-            (Kind::PowerOfTwo(16), "16"),
-            (Kind::Count(1, 5), "5"),
-            (Kind::Budget, "half"),
-            (Kind::Budget, "8GiB"),
-            (Kind::BudgetOrOff, "off"),
-            (Kind::BudgetOrOff, "half"),
-            (Kind::Switch, "true"),
-            (Kind::DurationOr("off", Span::seconds(1), Span::seconds(60)), "off"),
-            (Kind::DurationOr("off", Span::seconds(1), Span::seconds(60)), "1m"),
-            (Kind::Text, "payments"),
-            (Kind::OneOf(&["auto", "true"]), "auto"),
-            (Kind::Store, "s3://grid/a"),
-            (Kind::Endpoint, "https://s3.example:7070"),
+            (SettingKind::Address, "127.0.0.1:0"),
+            (SettingKind::Address, "[::1]:7450"),
+            (SettingKind::AddressOrOff, "off"),
+            (SettingKind::AddressOrOff, "0.0.0.0:6566"),
+            (SettingKind::Addresses, "a:9092, b:9092"),
+            (SettingKind::PowerOfTwo(16), "16"),
+            (SettingKind::Count(1, 5), "5"),
+            (SettingKind::Budget, "half"),
+            (SettingKind::Budget, "8GiB"),
+            (SettingKind::BudgetOrOff, "off"),
+            (SettingKind::BudgetOrOff, "half"),
+            (SettingKind::Switch, "true"),
+            (SettingKind::DurationOr("off", Span::seconds(1), Span::seconds(60)), "off"),
+            (SettingKind::DurationOr("off", Span::seconds(1), Span::seconds(60)), "1m"),
+            (SettingKind::Text, "payments"),
+            (SettingKind::OneOf(&["auto", "true"]), "auto"),
+            (SettingKind::Store, "s3://grid/a"),
+            (SettingKind::Endpoint, "https://s3.example:7070"),
         ];
         let refused = [
-            (Kind::Address, "7450"),
-            (Kind::Address, ":7450"),
-            (Kind::Address, "host:port"),
-            (Kind::AddressOrOff, "on"),
-            (Kind::Addresses, "a:9092,b"),
-            (Kind::PowerOfTwo(16), "32"),
-            (Kind::PowerOfTwo(16), "3"),
-            (Kind::PowerOfTwo(16), "0"),
-            (Kind::Count(1, 5), "6"),
-            (Kind::Budget, "most"),
-            (Kind::DurationOr("off", Span::seconds(1), Span::seconds(60)), "2m"),
-            (Kind::Budget, "off"),
-            (Kind::BudgetOrOff, "no"),
-            (Kind::Switch, "yes"),
-            (Kind::Text, " "),
-            (Kind::OneOf(&["auto", "true"]), "false"),
-            (Kind::Store, "grid"),
-            (Kind::Endpoint, "s3.example:7070"),
-            (Kind::Endpoint, "https://"),
+            (SettingKind::Address, "7450"),
+            (SettingKind::Address, ":7450"),
+            (SettingKind::Address, "host:port"),
+            (SettingKind::AddressOrOff, "on"),
+            (SettingKind::Addresses, "a:9092,b"),
+            (SettingKind::PowerOfTwo(16), "32"),
+            (SettingKind::PowerOfTwo(16), "3"),
+            (SettingKind::PowerOfTwo(16), "0"),
+            (SettingKind::Count(1, 5), "6"),
+            (SettingKind::Budget, "most"),
+            (SettingKind::DurationOr("off", Span::seconds(1), Span::seconds(60)), "2m"),
+            (SettingKind::Budget, "off"),
+            (SettingKind::BudgetOrOff, "no"),
+            (SettingKind::Switch, "yes"),
+            (SettingKind::Text, " "),
+            (SettingKind::OneOf(&["auto", "true"]), "false"),
+            (SettingKind::Store, "grid"),
+            (SettingKind::Endpoint, "s3.example:7070"),
+            (SettingKind::Endpoint, "https://"),
         ];
         assert!(taken.iter().all(|(kind, text)| kind.check(text) == Ok(())));
         assert!(refused.iter().all(|(kind, text)| kind.check(text).is_err()));

@@ -19,7 +19,7 @@ use featuregrid_protocol::range::RangeId;
 use featuregrid_protocol::wire::v1::feature_grid_client::FeatureGridClient;
 use featuregrid_protocol::wire::v1::{EntityKey, GetFeaturesRequest, Range};
 use featuregrid_server::clock;
-use featuregrid_server::config::Given;
+use featuregrid_server::config::FlagValue;
 use featuregrid_server::disk::Folder;
 use featuregrid_server::ingest::Log;
 use featuregrid_server::ingest::embedded::PARTITIONS;
@@ -106,8 +106,8 @@ struct Bench<'a> {
 impl Bench<'_> {
     /// Starts a cluster and waits until it has caught up.
     async fn begin(&self, nodes: usize) -> anyhow::Result<Grid> {
-        let below = |given: Given| match given.name {
-            "store.url" => Given { value: format!("{}/{nodes}", given.value), ..given },
+        let below = |given: FlagValue| match given.name {
+            "store.url" => FlagValue { value: format!("{}/{nodes}", given.value), ..given },
             _ => given,
         };
         let common = Common {

@@ -1,11 +1,11 @@
 //! The settings of the section `gossip`.
 
-use super::{FlagGroup, Kind, Setting, SettingFlag};
+use super::{FlagGroup, SettingFlag, SettingKind, SettingSpec};
 
-pub(super) const SETTINGS: &[Setting] = &[
-    Setting {
+pub(super) const SETTINGS: &[SettingSpec] = &[
+    SettingSpec {
         name: "gossip.listen",
-        kind: Kind::AddressOrOff,
+        kind: SettingKind::AddressOrOff,
         default: Some("off"),
         meaning: "Address for traffic between nodes, UDP and TCP; `off` for a single node. The nodes of a cluster \
             need the same store.url, topics and gossip.keys.",
@@ -17,9 +17,9 @@ pub(super) const SETTINGS: &[Setting] = &[
             help: "Address for other nodes (TCP and UDP), or off for a single node",
         }),
     },
-    Setting {
+    SettingSpec {
         name: "gossip.advertise",
-        kind: Kind::Text,
+        kind: SettingKind::Text,
         default: None,
         meaning: "Host under which other nodes reach this one. If it is not set: the host of gossip.listen or, where \
             that is 0.0.0.0, the local address from which the first seed is reached.",
@@ -31,9 +31,9 @@ pub(super) const SETTINGS: &[Setting] = &[
             help: "Host name or address at which other nodes reach this node",
         }),
     },
-    Setting {
+    SettingSpec {
         name: "gossip.seeds",
-        kind: Kind::Addresses,
+        kind: SettingKind::Addresses,
         default: None,
         meaning: "Nodes to contact first; they tell the addresses of the others. A DNS name that resolves to several \
             nodes is enough, for example that of a headless service.",
@@ -45,9 +45,9 @@ pub(super) const SETTINGS: &[Setting] = &[
             help: "Gossip addresses of some nodes, to find the others",
         }),
     },
-    Setting {
+    SettingSpec {
         name: "gossip.keys",
-        kind: Kind::Secret,
+        kind: SettingKind::Secret,
         default: None,
         meaning: "Keys that encrypt the traffic between nodes. The first key encrypts, all of them decrypt. To \
             rotate, restart all nodes three times: with OLD,NEW, then NEW,OLD, then NEW. Keys are never \
@@ -55,9 +55,9 @@ pub(super) const SETTINGS: &[Setting] = &[
         range: "32 bytes in base64, several separated by commas",
         flag: None,
     },
-    Setting {
+    SettingSpec {
         name: "gossip.insecure",
-        kind: Kind::Switch,
+        kind: SettingKind::Switch,
         default: Some("false"),
         meaning: "Run without gossip.keys: any process that reaches the port can join the cluster. For trials on one \
             machine.",
@@ -69,9 +69,9 @@ pub(super) const SETTINGS: &[Setting] = &[
             help: "Accept messages of other nodes without a key",
         }),
     },
-    Setting {
+    SettingSpec {
         name: "gossip.profile",
-        kind: Kind::OneOf(&["fast", "mid"]),
+        kind: SettingKind::OneOf(&["fast", "mid"]),
         default: Some("fast"),
         meaning: "Time until a node that does not respond is considered down: about one second (fast), or two to \
             three (mid) for machines or networks that often stall.",
@@ -83,9 +83,9 @@ pub(super) const SETTINGS: &[Setting] = &[
             help: "Failure detection: fast (about 1 s) or mid (2 to 3 s, for machines that stall)",
         }),
     },
-    Setting {
+    SettingSpec {
         name: "gossip.copies",
-        kind: Kind::Count(1, 7),
+        kind: SettingKind::Count(1, 7),
         default: Some("2"),
         meaning: "Number of nodes that hold each range: its owner and the replicas that can take over. It must be \
             equal on all nodes. With fewer nodes than this, every node holds all ranges.",

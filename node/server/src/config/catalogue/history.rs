@@ -3,12 +3,12 @@
 use featuregrid_protocol::limits;
 use featuregrid_protocol::time::Span;
 
-use super::{FlagGroup, Kind, Setting, SettingFlag};
+use super::{FlagGroup, SettingFlag, SettingKind, SettingSpec};
 
-pub(super) const SETTINGS: &[Setting] = &[
-    Setting {
+pub(super) const SETTINGS: &[SettingSpec] = &[
+    SettingSpec {
         name: "history.every",
-        kind: Kind::DurationOr("off", Span::seconds(1), Span::seconds(3600)),
+        kind: SettingKind::DurationOr("off", Span::seconds(1), Span::seconds(3600)),
         default: Some("5m"),
         meaning: "Interval at which new events are written to store.url as Parquet, for training sets that need \
             events older than the topic's retention. The node reads the topic a second time for this. Without \
@@ -21,9 +21,9 @@ pub(super) const SETTINGS: &[Setting] = &[
             help: "Interval at which new events are written to --store as Parquet, or off",
         }),
     },
-    Setting {
+    SettingSpec {
         name: "history.keep",
-        kind: Kind::DurationOr("forever", Span::seconds(86_400), limits::DURATION_MAX),
+        kind: SettingKind::DurationOr("forever", Span::seconds(86_400), limits::DURATION_MAX),
         default: Some("forever"),
         meaning: "Retention of these files, by the day in their path.",
         range: "1d to 36500d, or forever",

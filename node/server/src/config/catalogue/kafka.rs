@@ -1,11 +1,11 @@
 //! The settings of the section `kafka`.
 
-use super::{FlagGroup, Kind, Setting, SettingFlag};
+use super::{FlagGroup, SettingFlag, SettingKind, SettingSpec};
 
-pub(super) const SETTINGS: &[Setting] = &[
-    Setting {
+pub(super) const SETTINGS: &[SettingSpec] = &[
+    SettingSpec {
         name: "kafka.brokers",
-        kind: Kind::Addresses,
+        kind: SettingKind::Addresses,
         default: None,
         meaning: "Bootstrap servers. If they are not set, the log is a file in node.data, which `featuregrid push` \
             writes.",
@@ -17,9 +17,9 @@ pub(super) const SETTINGS: &[Setting] = &[
             help: "Kafka bootstrap servers; without them, the log is a file in --data",
         }),
     },
-    Setting {
+    SettingSpec {
         name: "kafka.settings",
-        kind: Kind::KafkaSettings,
+        kind: SettingKind::KafkaSettings,
         default: None,
         meaning: "Settings of librdkafka under their own names, for consumers and producers. Secrets are never \
             printed. File, environment and flags are merged setting by setting, so a password can come from \
@@ -32,9 +32,9 @@ pub(super) const SETTINGS: &[Setting] = &[
             help: "Setting of librdkafka; may be repeated",
         }),
     },
-    Setting {
+    SettingSpec {
         name: "kafka.dead_letters",
-        kind: Kind::Text,
+        kind: SettingKind::Text,
         default: None,
         meaning: "Topic for dead-letter records; created if it is missing. If it is not set, they are written to a \
             file in node.data.",
@@ -47,9 +47,9 @@ pub(super) const SETTINGS: &[Setting] = &[
                 --data",
         }),
     },
-    Setting {
+    SettingSpec {
         name: "kafka.group",
-        kind: Kind::Text,
+        kind: SettingKind::Text,
         default: Some("auto"),
         meaning: "Consumer group to which the node commits the offsets of its snapshots, so that monitoring tools \
             show the lag. No consumer joins the group, and the node does not read these offsets. With ACLs, \

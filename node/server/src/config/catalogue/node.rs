@@ -1,14 +1,14 @@
 //! The settings of the section `node`.
 
-use super::{FlagGroup, Kind, Setting, SettingFlag};
+use super::{FlagGroup, SettingFlag, SettingKind, SettingSpec};
 
 /// Each range has a manifest, which every start has to claim.
 const RANGES_MAX: u32 = 1 << 14;
 
-pub(super) const SETTINGS: &[Setting] = &[
-    Setting {
+pub(super) const SETTINGS: &[SettingSpec] = &[
+    SettingSpec {
         name: "node.definitions",
-        kind: Kind::Text,
+        kind: SettingKind::Text,
         default: None,
         meaning: "The definitions file: sources, views and feature services. Required.",
         range: "path of a YAML file",
@@ -19,9 +19,9 @@ pub(super) const SETTINGS: &[Setting] = &[
             help: "Definitions file (YAML)",
         }),
     },
-    Setting {
+    SettingSpec {
         name: "node.data",
-        kind: Kind::Text,
+        kind: SettingKind::Text,
         default: None,
         meaning: "The data folder of this node: caches, and everything that has no other place (log without Kafka, \
             objects without store.url, dead letters without kafka.dead_letters). Created if it is missing; \
@@ -34,9 +34,9 @@ pub(super) const SETTINGS: &[Setting] = &[
             help: "Data folder; only one process can use it at a time",
         }),
     },
-    Setting {
+    SettingSpec {
         name: "node.ranges",
-        kind: Kind::PowerOfTwo(RANGES_MAX),
+        kind: SettingKind::PowerOfTwo(RANGES_MAX),
         default: Some("256"),
         meaning: "Number of key ranges of a new cluster. Ranges are the unit of placement, ownership and snapshots. \
             The number is fixed at the first start: a later value must be equal.",
@@ -48,9 +48,9 @@ pub(super) const SETTINGS: &[Setting] = &[
             help: "Number of key ranges of a new cluster, a power of two; cannot be changed later",
         }),
     },
-    Setting {
+    SettingSpec {
         name: "node.memory_budget",
-        kind: Kind::Budget,
+        kind: SettingKind::Budget,
         default: Some("half"),
         meaning: "Limit for entity state in memory. When it is reached, the node stops consuming events until there \
             is room; it still answers reads. At 75 % of the limit, the least recently used entities are \
@@ -63,9 +63,9 @@ pub(super) const SETTINGS: &[Setting] = &[
             help: "Size of entity state at which ingest pauses: for example 8GiB, or half of the memory",
         }),
     },
-    Setting {
+    SettingSpec {
         name: "node.disk_budget",
-        kind: Kind::BudgetOrOff,
+        kind: SettingKind::BudgetOrOff,
         default: Some("half"),
         meaning: "Disk limit for caches in node.data: half for evicted entities, half for copies of snapshots, which \
             save downloads from the bucket after a restart. Both can be rebuilt. If the disk is full, the node \
@@ -78,9 +78,9 @@ pub(super) const SETTINGS: &[Setting] = &[
             help: "Disk space for caches in --data: for example 50GiB, half of the free space, or off",
         }),
     },
-    Setting {
+    SettingSpec {
         name: "node.one_partition_after_the_other",
-        kind: Kind::Switch,
+        kind: SettingKind::Switch,
         default: Some("false"),
         meaning: "Read one partition to its end before starting the next. This is slower and does not change any \
             value; it is meant for tests that prove this.",
@@ -92,9 +92,9 @@ pub(super) const SETTINGS: &[Setting] = &[
             help: "Read the partitions one after the other, each to its end (for tests)",
         }),
     },
-    Setting {
+    SettingSpec {
         name: "node.name",
-        kind: Kind::Text,
+        kind: SettingKind::Text,
         default: None,
         meaning: "Name of this node, unique in the cluster. A node keeps its identity as long as it keeps its name, \
             even if its address changes. Without a name, host name and port of gossip.listen are used.",
@@ -106,9 +106,9 @@ pub(super) const SETTINGS: &[Setting] = &[
             help: "Name of the node, unique in its cluster; without it, host name and port",
         }),
     },
-    Setting {
+    SettingSpec {
         name: "node.zone",
-        kind: Kind::Text,
+        kind: SettingKind::Text,
         default: None,
         meaning: "Availability zone of this node. The replicas of a range are placed in different zones where \
             possible.",
@@ -120,9 +120,9 @@ pub(super) const SETTINGS: &[Setting] = &[
             help: "Availability zone; the replicas of a range are placed in different zones",
         }),
     },
-    Setting {
+    SettingSpec {
         name: "node.weight",
-        kind: Kind::Count(1, 1000),
+        kind: SettingKind::Count(1, 1000),
         default: Some("1"),
         meaning: "Relative share of ranges that this node owns: a node of weight 2 owns twice as many as a node of \
             weight 1.",

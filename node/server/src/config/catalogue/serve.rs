@@ -1,11 +1,11 @@
 //! The settings of the section `serve`.
 
-use super::{FlagGroup, Kind, Setting, SettingFlag};
+use super::{FlagGroup, SettingFlag, SettingKind, SettingSpec};
 
-pub(super) const SETTINGS: &[Setting] = &[
-    Setting {
+pub(super) const SETTINGS: &[SettingSpec] = &[
+    SettingSpec {
         name: "serve.listen",
-        kind: Kind::Address,
+        kind: SettingKind::Address,
         default: Some("127.0.0.1:7450"),
         meaning: "Address of the gRPC API, which the command line uses, too.",
         range: "HOST:PORT; port 0 takes a free one",
@@ -16,9 +16,9 @@ pub(super) const SETTINGS: &[Setting] = &[
             help: "Address for gRPC clients",
         }),
     },
-    Setting {
+    SettingSpec {
         name: "serve.feast",
-        kind: Kind::AddressOrOff,
+        kind: SettingKind::AddressOrOff,
         default: Some("127.0.0.1:6566"),
         meaning: "Address of Feast's HTTP API (`online_store: {type: remote}`). If the default address is in use, \
             the node logs a warning and disables the endpoint. If an address that you set is in use, the node \
@@ -31,9 +31,9 @@ pub(super) const SETTINGS: &[Setting] = &[
             help: "Address for Feast clients (`online_store: {type: remote}`), or off",
         }),
     },
-    Setting {
+    SettingSpec {
         name: "serve.metrics",
-        kind: Kind::AddressOrOff,
+        kind: SettingKind::AddressOrOff,
         default: Some("127.0.0.1:9464"),
         meaning: "Address of /metrics for Prometheus and of the probes /livez and /readyz. An address in use is \
             handled as for serve.feast.",

@@ -2,12 +2,12 @@
 
 use featuregrid_protocol::time::Span;
 
-use super::{FlagGroup, Kind, Setting, SettingFlag};
+use super::{FlagGroup, SettingFlag, SettingKind, SettingSpec};
 
-pub(super) const SETTINGS: &[Setting] = &[
-    Setting {
+pub(super) const SETTINGS: &[SettingSpec] = &[
+    SettingSpec {
         name: "store.url",
-        kind: Kind::Store,
+        kind: SettingKind::Store,
         default: None,
         meaning: "Object store for the control log, leases, manifests, snapshots and event history; shared by all \
             nodes of a cluster. If it is not set, a folder in node.data is used. At each start the node tests \
@@ -20,9 +20,9 @@ pub(super) const SETTINGS: &[Setting] = &[
             help: "Object store: s3://BUCKET/PREFIX or file:///FOLDER",
         }),
     },
-    Setting {
+    SettingSpec {
         name: "store.endpoint",
-        kind: Kind::Endpoint,
+        kind: SettingKind::Endpoint,
         default: None,
         meaning: "Endpoint of an S3 server other than AWS. If it is not set, AWS_ENDPOINT_URL_S3 and \
             AWS_ENDPOINT_URL apply.",
@@ -34,9 +34,9 @@ pub(super) const SETTINGS: &[Setting] = &[
             help: "Endpoint of an S3-compatible server other than AWS",
         }),
     },
-    Setting {
+    SettingSpec {
         name: "store.region",
-        kind: Kind::Text,
+        kind: SettingKind::Text,
         default: None,
         meaning: "Region of the bucket. If it is not set: AWS_REGION; else us-east-1 if there is an endpoint, or \
             that of the AWS profile or instance. There is no setting for credentials. They come from the \
@@ -50,9 +50,9 @@ pub(super) const SETTINGS: &[Setting] = &[
             help: "Region of the bucket",
         }),
     },
-    Setting {
+    SettingSpec {
         name: "store.path_style",
-        kind: Kind::OneOf(&["auto", "true", "false"]),
+        kind: SettingKind::OneOf(&["auto", "true", "false"]),
         default: Some("auto"),
         meaning: "Put the bucket's name into the path of a request instead of the host name. auto: true if there is \
             an endpoint.",
@@ -64,9 +64,9 @@ pub(super) const SETTINGS: &[Setting] = &[
             help: "Path-style requests: true, false, or auto (true with --store-endpoint)",
         }),
     },
-    Setting {
+    SettingSpec {
         name: "store.sse",
-        kind: Kind::OneOf(&["bucket", "AES256", "aws:kms"]),
+        kind: SettingKind::OneOf(&["bucket", "AES256", "aws:kms"]),
         default: Some("bucket"),
         meaning: "Server-side encryption of new objects: default of the bucket, keys of S3 (AES256), or a KMS key \
             (aws:kms).",
@@ -78,9 +78,9 @@ pub(super) const SETTINGS: &[Setting] = &[
             help: "Server-side encryption: bucket (its default encryption), AES256 or aws:kms",
         }),
     },
-    Setting {
+    SettingSpec {
         name: "store.kms_key",
-        kind: Kind::Text,
+        kind: SettingKind::Text,
         default: None,
         meaning: "KMS key for store.sse aws:kms. If it is not set, the AWS managed key for S3 is used.",
         range: "id, alias or ARN of a key",
@@ -91,9 +91,9 @@ pub(super) const SETTINGS: &[Setting] = &[
             help: "KMS key for --store-sse aws:kms",
         }),
     },
-    Setting {
+    SettingSpec {
         name: "store.snapshot_interval",
-        kind: Kind::Duration(Span::seconds(1), Span::seconds(3600)),
+        kind: SettingKind::Duration(Span::seconds(1), Span::seconds(3600)),
         default: Some("60s"),
         meaning: "Interval between snapshots of a range. After a crash, later records are replayed from the log. A \
             shorter interval means less to replay and more requests to the store.",
@@ -105,9 +105,9 @@ pub(super) const SETTINGS: &[Setting] = &[
             help: "Interval between snapshots of a range",
         }),
     },
-    Setting {
+    SettingSpec {
         name: "store.prices",
-        kind: Kind::OneOf(&["us-east-1", "off"]),
+        kind: SettingKind::OneOf(&["us-east-1", "off"]),
         default: Some("us-east-1"),
         meaning: "Price list for the cost of requests in `featuregrid status`.",
         range: "us-east-1 (S3 Standard there) or off",

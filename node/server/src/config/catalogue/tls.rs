@@ -1,11 +1,11 @@
 //! The settings of the section `tls`.
 
-use super::{FlagGroup, Kind, Setting, SettingFlag};
+use super::{FlagGroup, SettingFlag, SettingKind, SettingSpec};
 
-pub(super) const SETTINGS: &[Setting] = &[
-    Setting {
+pub(super) const SETTINGS: &[SettingSpec] = &[
+    SettingSpec {
         name: "tls.ca",
-        kind: Kind::Text,
+        kind: SettingKind::Text,
         default: None,
         meaning: "Certificates of the CAs that sign the certificates of nodes and clients. Setting this enables \
             mutual TLS for all connections between nodes and from gRPC clients; commands read this section \
@@ -20,9 +20,9 @@ pub(super) const SETTINGS: &[Setting] = &[
             help: "Certificate authority (PEM) of nodes and clients; turns mutual TLS on",
         }),
     },
-    Setting {
+    SettingSpec {
         name: "tls.certificate",
-        kind: Kind::Text,
+        kind: SettingKind::Text,
         default: None,
         meaning: "Certificate chain of this node or client: its own certificate first, then the intermediate ones.",
         range: "path of a PEM file; needs tls.key",
@@ -33,9 +33,9 @@ pub(super) const SETTINGS: &[Setting] = &[
             help: "Certificate chain of this node (PEM)",
         }),
     },
-    Setting {
+    SettingSpec {
         name: "tls.key",
-        kind: Kind::Text,
+        kind: SettingKind::Text,
         default: None,
         meaning: "Private key of tls.certificate.",
         range: "path of a PEM file",
@@ -46,9 +46,9 @@ pub(super) const SETTINGS: &[Setting] = &[
             help: "Private key of --tls-certificate (PEM)",
         }),
     },
-    Setting {
+    SettingSpec {
         name: "tls.name",
-        kind: Kind::Text,
+        kind: SettingKind::Text,
         default: Some("featuregrid"),
         meaning: "DNS name in the certificates of all nodes. Nodes and clients check it instead of the node's \
             address.",

@@ -34,5 +34,5 @@ pub fn flags(reading: &FeatureReading, edge: EdgePrecision) -> u32 {
         (reading.partial_coverage, FeatureColumn::PARTIAL_COVERAGE),
         (matches!(reading.value, Value::Null), FeatureColumn::NO_VALUE),
     ];
-    bits.into_iter().filter(|(is_so, _)| *is_so).fold(0, |flags, (_, bit)| flags | bit)
+    bits.into_iter().filter(|(is_set, _)| *is_set).fold(0, |flags, (_, bit)| flags | bit)
 }

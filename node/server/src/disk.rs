@@ -36,29 +36,29 @@ pub struct DataDir {
 
 /// A user-specified folder, or a temporary one that is removed on drop.
 #[derive(Debug)]
-pub struct Folder {
+pub struct WorkFolder {
     path: PathBuf,
-    passes: bool,
+    is_temporary: bool,
 }
 
-impl Folder {
+impl WorkFolder {
     /// The named folder, or a new one among the system's temporary files.
     ///
     /// # Errors
     /// When the system refuses to make one.
     pub fn open(named: Option<&Path>) -> io::Result<Self> {
         if let Some(path) = named {
-            return Ok(Self { path: path.to_owned(), passes: false });
+            return Ok(Self { path: path.to_owned(), is_temporary: false });
         }
         let name = format!("featuregrid-{}", crate::object_store::local::hex(&crate::entropy::bytes()));
         let path = std::env::temp_dir().join(name);
         std::fs::create_dir(&path)?;
-        Ok(Self { path, passes: true })
+        Ok(Self { path, is_temporary: true })
     }
 
     /// Passes `done` through. On an error the folder is kept for diagnosis.
-    pub fn after<T, E>(mut self, done: Result<T, E>) -> Result<T, E> {
-        self.passes &= done.is_ok();
+    pub fn keep_on_error<T, E>(mut self, done: Result<T, E>) -> Result<T, E> {
+        self.is_temporary &= done.is_ok();
         done
     }
 
@@ -68,9 +68,9 @@ impl Folder {
     }
 }
 
-impl Drop for Folder {
+impl Drop for WorkFolder {
     fn drop(&mut self) {
-        if self.passes
+        if self.is_temporary
             && let Err(error) = std::fs::remove_dir_all(&self.path)
         {
             tracing::warn!(path = %self.path.display(), %error, "cannot delete a temporary folder");
@@ -126,7 +126,7 @@ impl DataDir {
     }
 
     /// Free disk space plus the size of the existing snapshot cache, in bytes.
-    pub fn room(&self) -> io::Result<u64> {
+    pub fn available_bytes(&self) -> io::Result<u64> {
         let copies = std::fs::metadata(self.parts()).map_or(0, |file| file.blocks() * 512);
         Ok(free_bytes(&self.path)? + copies)
     }

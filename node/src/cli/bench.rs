@@ -21,7 +21,7 @@ use featuregrid_lab::bench::training::training;
 use featuregrid_lab::bench::windows::{Case, windows};
 use featuregrid_lab::bench::{ingest, round};
 use featuregrid_lab::demo::append;
-use featuregrid_server::disk::{DataDir, Folder};
+use featuregrid_server::disk::{DataDir, WorkFolder};
 use featuregrid_server::entropy;
 use featuregrid_server::ingest::Log;
 use featuregrid_server::ingest::embedded::PARTITIONS;
@@ -277,7 +277,7 @@ async fn stage_of(brokers: &str, topic: &str, stage: Stage) -> anyhow::Result<Us
         Stage::Limit => ingest::limit(brokers, topic),
         Stage::Poll | Stage::Decode | Stage::Feed => ingest::read(brokers, topic, stage),
         Stage::Node => {
-            let folder = Folder::open(None)?;
+            let folder = WorkFolder::open(None)?;
             let meter = Meter::start();
             let log: Arc<dyn Log> = Arc::new(KafkaLog::new(brokers, Topics::one(topic))?);
             let open = Box::new(move |_: &_| Ok(Arc::clone(&log)));

@@ -21,7 +21,7 @@ use anyhow::bail;
 use clap::ValueEnum;
 use featuregrid_lab::demo::workload::Workload;
 use featuregrid_protocol::ids::PartitionId;
-use featuregrid_server::disk::{DataDir, Folder};
+use featuregrid_server::disk::{DataDir, WorkFolder};
 use featuregrid_server::ingest::Log;
 use featuregrid_server::ingest::embedded::{EmbeddedLog, PARTITIONS};
 use featuregrid_server::ingest::kafka::{KafkaLog, Topics, create_topic};
@@ -135,7 +135,7 @@ struct Stage {
 
 pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     plant(arguments.plant.as_deref())?;
-    let folder = Folder::open(arguments.data.as_deref())?;
+    let folder = WorkFolder::open(arguments.data.as_deref())?;
     let data = Arc::new(DataDir::open(folder.path())?);
     let log = open(&arguments, &data).await?;
     let objects = match arguments.store.named()? {
@@ -148,7 +148,7 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
             done = nodes::run(&arguments, stage, nodes) => done,
             () = stopped() => Ok(INTERRUPTED.into()),
         };
-        return folder.after(done);
+        return folder.keep_on_error(done);
     }
     if !arguments.verify {
         return live::run(&arguments, stage).await;

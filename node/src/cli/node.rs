@@ -177,7 +177,9 @@ fn disk_budget(asked: DiskBudget, data: &DataDir) -> anyhow::Result<u64> {
         DiskBudget::Off => 0,
         DiskBudget::Bytes(bytes) => bytes,
         DiskBudget::Half => {
-            data.room().context("cannot read the free space of the disk of node.data; set node.disk_budget")? / 2
+            data.available_bytes()
+                .context("cannot read the free space of the disk of node.data; set node.disk_budget")?
+                / 2
         }
     })
 }

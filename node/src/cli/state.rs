@@ -9,7 +9,7 @@ use anyhow::bail;
 use clap::Subcommand;
 use featuregrid_protocol::wire::v1::GetDigestRequest;
 use featuregrid_server::config::FlagValue;
-use featuregrid_server::disk::Folder;
+use featuregrid_server::disk::WorkFolder;
 use featuregrid_server::node::digest::digest;
 use serde_json::json;
 
@@ -99,7 +99,7 @@ async fn of_log(arguments: &Arguments) -> anyhow::Result<Digested> {
     if config.definitions.is_none() {
         bail!("set --address to ask a running node, or --definitions to read the log");
     }
-    let folder = Folder::open(config.data.as_deref())?;
+    let folder = WorkFolder::open(config.data.as_deref())?;
     let deadline = Instant::now() + arguments.wait;
     let node = Prepared::new(&config)?.start(folder.path()).await?;
     let ends = node.log_ends()?;

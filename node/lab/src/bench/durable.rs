@@ -15,7 +15,7 @@ use featuregrid_protocol::key;
 use featuregrid_protocol::limits::LEASE_SUCCESSOR;
 use featuregrid_protocol::time::Span;
 use featuregrid_server::clock;
-use featuregrid_server::disk::{DataDir, Folder};
+use featuregrid_server::disk::{DataDir, WorkFolder};
 use featuregrid_server::ingest::embedded::EmbeddedLog;
 use featuregrid_server::node::{Node, Settings};
 use featuregrid_server::object_store::meter::Amount;
@@ -83,7 +83,7 @@ pub async fn durable(plan: &Plan) -> anyhow::Result<Value> {
 }
 
 /// Starts a node in a new folder, with its objects below the prefix `name`.
-async fn start(plan: &Plan, log: &EmbeddedLog, name: &str, interval: Span) -> anyhow::Result<(Node, Folder)> {
+async fn start(plan: &Plan, log: &EmbeddedLog, name: &str, interval: Span) -> anyhow::Result<(Node, WorkFolder)> {
     start_within(plan, log, name, interval, usize::MAX).await
 }
 
@@ -94,8 +94,8 @@ async fn start_within(
     name: &str,
     interval: Span,
     memory_budget: usize,
-) -> anyhow::Result<(Node, Folder)> {
-    let folder = Folder::open(None)?;
+) -> anyhow::Result<(Node, WorkFolder)> {
+    let folder = WorkFolder::open(None)?;
     let place = plan.store.place.below(name);
     let data = Arc::new(DataDir::open(folder.path())?);
     let objects = Some(open(&StoreSettings { place, ..plan.store.clone() }).await?);
@@ -110,7 +110,7 @@ async fn catch_up(node: &Node) -> anyhow::Result<()> {
 }
 
 /// Creates a log filled with W1 events.
-async fn log(folder: &Folder, events: u64, users: u32) -> anyhow::Result<EmbeddedLog> {
+async fn log(folder: &WorkFolder, events: u64, users: u32) -> anyhow::Result<EmbeddedLog> {
     let log = EmbeddedLog::open(&DataDir::open(folder.path())?.log(), 1)?;
     let parameters = W1Parameters { users, start: now() - HISTORY, span: HISTORY, ..W1Parameters::new(7, events) };
     let filled = log.clone();
@@ -120,7 +120,7 @@ async fn log(folder: &Folder, events: u64, users: u32) -> anyhow::Result<Embedde
 
 /// Measures CPU time per event, alternately without and with snapshots.
 async fn ingest(plan: &Plan) -> anyhow::Result<Value> {
-    let folder = Folder::open(None)?;
+    let folder = WorkFolder::open(None)?;
     let log = log(&folder, plan.events, super::traffic::cases::USERS).await?;
     let mut with = Vec::new();
     let mut without = Vec::new();
@@ -151,13 +151,13 @@ struct Large {
     log: EmbeddedLog,
     entities: u64,
     /// The folders of the log and of the node.
-    folders: (Folder, Folder),
+    folders: (WorkFolder, WorkFolder),
 }
 
 impl Large {
     /// Four events per user are enough to create nearly all entities.
     async fn fill(plan: &Plan) -> anyhow::Result<Self> {
-        let folder = Folder::open(None)?;
+        let folder = WorkFolder::open(None)?;
         let log = log(&folder, u64::from(plan.entities) * 4, plan.entities).await?;
         let (node, own) = start(plan, &log, "large", NEVER).await?;
         catch_up(&node).await?;

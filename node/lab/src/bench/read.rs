@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use anyhow::Context;
 use featuregrid_protocol::time::Span;
 use featuregrid_server::clock;
-use featuregrid_server::disk::{DataDir, Folder};
+use featuregrid_server::disk::{DataDir, WorkFolder};
 use featuregrid_server::ingest::{Log, OpenLog};
 use featuregrid_server::node::{Node, Settings};
 use featuregrid_server::serve::Server;
@@ -40,7 +40,7 @@ pub struct Plan {
     /// The log's name in the report.
     pub log_name: &'static str,
     /// The node's folder.
-    pub folder: Folder,
+    pub folder: WorkFolder,
     /// The data directory in [`Self::folder`].
     pub data: Arc<DataDir>,
     pub ranges: u32,

@@ -9,7 +9,7 @@ use arrow_array::{ArrayRef, Decimal128Array, Int64Array, RecordBatch, StringArra
 use featuregrid_actors::training::TrainingMode;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::{Span, Timestamp};
-use featuregrid_server::disk::Folder;
+use featuregrid_server::disk::WorkFolder;
 use featuregrid_server::training::events::Events;
 use featuregrid_server::training::spine::Spine;
 use featuregrid_server::training::{Asked, build, table};
@@ -44,7 +44,7 @@ pub struct Training {
 /// # Errors
 /// When a file cannot be written or read.
 pub fn training(plan: &Arc<Plan>, events: u64, rows: u64) -> anyhow::Result<[(&'static str, Training); 2]> {
-    let folder = Folder::open(None)?;
+    let folder = WorkFolder::open(None)?;
     let path = |name: &str| folder.path().join(name);
     write_events(&path("events.parquet"), events)?;
     write_spine(&path("spine.parquet"), rows)?;

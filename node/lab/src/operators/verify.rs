@@ -16,7 +16,7 @@ use featuregrid_protocol::value::{EdgePrecision, FeatureReading};
 use featuregrid_protocol::wire::v1::feature_grid_client::FeatureGridClient;
 use featuregrid_protocol::wire::v1::{EntityKey, FeatureColumn, GetFeaturesRequest};
 use featuregrid_server::convert::encode;
-use featuregrid_server::disk::{DataDir, Folder};
+use featuregrid_server::disk::{DataDir, WorkFolder};
 use featuregrid_server::ingest::Log;
 use featuregrid_server::ingest::embedded::EmbeddedLog;
 use featuregrid_server::node::{Node, Settings};
@@ -64,7 +64,7 @@ pub struct Verified {
 
 /// Runs a node on `events` generated events and compares all its values.
 pub async fn verify(seed: u64, events: u64) -> anyhow::Result<Verified> {
-    let folder = Folder::open(None)?;
+    let folder = WorkFolder::open(None)?;
     let data = Arc::new(DataDir::open(folder.path())?);
     let log: Arc<dyn Log> = Arc::new(EmbeddedLog::open(&data.log(), 1)?);
     let parameters = W1Parameters {

@@ -23,40 +23,40 @@ const FREE_BYTES_MIN: u64 = 1 << 30;
 
 /// Where shards store evicted entities.
 #[derive(Clone, Debug)]
-pub struct PassiveFolder {
+pub struct EvictionFolder {
     pub path: PathBuf,
     /// Bytes of records that each shard may keep there.
     pub bytes: u64,
 }
 
 #[derive(Debug)]
-struct PassiveFile {
+struct EvictionFile {
     database: Database,
-    folder: PassiveFolder,
+    folder: EvictionFolder,
     metrics: Arc<Metrics>,
     /// Total size of the stored records.
     bytes: u64,
 }
 
-impl PassiveFolder {
+impl EvictionFolder {
     /// Creates an empty eviction file.
     pub fn open(&self, metrics: Arc<Metrics>) -> io::Result<Box<dyn EvictionStore>> {
         let path = self.path.join(format!("passive-{}", crate::object_store::local::hex(&crate::entropy::bytes())));
         let file = OpenOptions::new().read(true).write(true).create_new(true).open(&path)?;
         // Unlink it now, so that the space is freed however the process exits.
         std::fs::remove_file(&path)?;
-        Ok(Box::new(PassiveFile::new(Unsynced(file), self.clone(), metrics)?))
+        Ok(Box::new(EvictionFile::new(Unsynced(file), self.clone(), metrics)?))
     }
 }
 
-impl PassiveFile {
-    fn new(file: impl StorageBackend, folder: PassiveFolder, metrics: Arc<Metrics>) -> io::Result<Self> {
+impl EvictionFile {
+    fn new(file: impl StorageBackend, folder: EvictionFolder, metrics: Arc<Metrics>) -> io::Result<Self> {
         let opened = Builder::new().set_cache_size(CACHE_BYTES).create_with_backend(file);
         Ok(Self { database: opened.map_err(io::Error::other)?, folder, metrics, bytes: 0 })
     }
 }
 
-impl EvictionStore for PassiveFile {
+impl EvictionStore for EvictionFile {
     fn has_room(&mut self) -> bool {
         self.bytes < self.folder.bytes && super::free_bytes(&self.folder.path).is_ok_and(|free| free > FREE_BYTES_MIN)
     }
@@ -66,20 +66,25 @@ impl EvictionStore for PassiveFile {
     }
 
     fn write(&mut self, records: &[(u64, Vec<u8>)], gone: &[u64]) -> io::Result<()> {
-        self.bytes = change(&self.database, self.bytes, records, gone).map_err(io::Error::other)?;
+        self.bytes = write_records(&self.database, self.bytes, records, gone).map_err(io::Error::other)?;
         Ok(())
     }
 
     fn read(&mut self, numbers: &[u64]) -> io::Result<Vec<Vec<u8>>> {
         let begin = clock::monotonic();
-        let records = look(&self.database, numbers).map_err(io::Error::other)?;
+        let records = read_records(&self.database, numbers).map_err(io::Error::other)?;
         self.metrics.spent(Stage::Activate, clock::monotonic() - begin);
         records.into_iter().map(|record| record.ok_or_else(|| io::ErrorKind::NotFound.into())).collect()
     }
 }
 
 /// Writes and removes records in one transaction, and returns the new total size.
-fn change(database: &Database, before: u64, records: &[(u64, Vec<u8>)], gone: &[u64]) -> Result<u64, redb::Error> {
+fn write_records(
+    database: &Database,
+    before: u64,
+    records: &[(u64, Vec<u8>)],
+    gone: &[u64],
+) -> Result<u64, redb::Error> {
     let mut bytes = before;
     let writing = database.begin_write()?;
     {
@@ -96,7 +101,7 @@ fn change(database: &Database, before: u64, records: &[(u64, Vec<u8>)], gone: &[
     Ok(bytes)
 }
 
-fn look(database: &Database, numbers: &[u64]) -> Result<Vec<Option<Vec<u8>>>, redb::Error> {
+fn read_records(database: &Database, numbers: &[u64]) -> Result<Vec<Option<Vec<u8>>>, redb::Error> {
     let table = database.begin_read()?.open_table(RECORDS)?;
     let read = |number| Ok(table.get(number)?.map(|record| record.value().to_vec()));
     numbers.iter().map(read).collect()
@@ -134,7 +139,7 @@ mod tests {
     use featuregrid_protocol::ids::ControlIndex;
 
     use super::*;
-    use crate::disk::sim_disk::{Fault, SimDisk};
+    use crate::disk::sim_disk::{DiskFault, SimDisk};
 
     fn metrics() -> Arc<Metrics> {
         let text = crate::testing::DEFINITIONS;
@@ -151,9 +156,9 @@ mod tests {
         let mut failed = 0;
         for seed in 0..200 {
             let disk = SimDisk::new(seed);
-            let folder = PassiveFolder { path: std::env::temp_dir(), bytes: u64::MAX };
-            let mut file = PassiveFile::new(disk.clone(), folder, Arc::clone(&metrics)).unwrap();
-            disk.fail_after(seed, Fault::Refusal(io::ErrorKind::StorageFull));
+            let folder = EvictionFolder { path: std::env::temp_dir(), bytes: u64::MAX };
+            let mut file = EvictionFile::new(disk.clone(), folder, Arc::clone(&metrics)).unwrap();
+            disk.fail_after(seed, DiskFault::Refusal(io::ErrorKind::StorageFull));
             for turn in 0..20 {
                 let all: Vec<_> = (turn * 10..turn * 10 + 10).map(record).collect();
                 let numbers: Vec<u64> = all.iter().map(|(number, _)| *number).collect();
@@ -171,7 +176,7 @@ mod tests {
     #[test]
     fn records_read_back_and_removal_frees_space() {
         let folder = tempfile::tempdir().unwrap();
-        let at = PassiveFolder { path: folder.path().to_owned(), bytes: 3000 };
+        let at = EvictionFolder { path: folder.path().to_owned(), bytes: 3000 };
         let mut file = at.open(metrics()).unwrap();
         let records: Vec<_> = (0..4).map(record).collect();
         file.write(&records, &[]).unwrap();

@@ -10,7 +10,7 @@ use redb::StorageBackend;
 use crate::testing::TestRng;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Fault {
+pub(crate) enum DiskFault {
     /// A power cut: every call fails until [`SimDisk::restart`].
     Power,
     /// One call is refused.
@@ -31,8 +31,8 @@ struct Disk {
     /// Changes since the last sync.
     unsynced: Vec<Change>,
     /// The pending fault, and the number of calls before it.
-    fault: Option<(u64, Fault)>,
-    is_dark: bool,
+    fault: Option<(u64, DiskFault)>,
+    is_powered_off: bool,
 }
 
 #[derive(Debug)]
@@ -60,11 +60,11 @@ impl SimDisk {
     pub(crate) fn new(seed: u64) -> Self {
         let (now, synced, unsynced) = Default::default();
         let random = TestRng::new(seed);
-        Self(Arc::new(Mutex::new(Disk { random, now, synced, unsynced, fault: None, is_dark: false })))
+        Self(Arc::new(Mutex::new(Disk { random, now, synced, unsynced, fault: None, is_powered_off: false })))
     }
 
     /// Injects a fault after `calls` more calls.
-    pub(crate) fn fail_after(&self, calls: u64, fault: Fault) {
+    pub(crate) fn fail_after(&self, calls: u64, fault: DiskFault) {
         self.disk().fault = Some((calls, fault));
     }
 
@@ -94,7 +94,7 @@ impl SimDisk {
             Change::Write(at, bytes).apply(synced);
         }
         disk.now = disk.synced.clone();
-        (disk.fault, disk.is_dark) = (None, false);
+        (disk.fault, disk.is_powered_off) = (None, false);
     }
 
     /// The file is replaced by an empty one.
@@ -124,24 +124,24 @@ impl SimDisk {
     fn call(&self) -> io::Result<MutexGuard<'_, Disk>> {
         let mut disk = self.disk();
         match &mut disk.fault {
-            Some((0, Fault::Refusal(kind))) => {
+            Some((0, DiskFault::Refusal(kind))) => {
                 let refused = io::Error::from(*kind);
                 disk.fault = None;
                 return Err(refused);
             }
-            Some((0, Fault::Power)) => disk.is_dark = true,
+            Some((0, DiskFault::Power)) => disk.is_powered_off = true,
             Some((calls, _)) => *calls -= 1,
             None => {}
         }
-        if disk.is_dark { Err(io::Error::other("the power is gone")) } else { Ok(disk) }
+        if disk.is_powered_off { Err(io::Error::other("the power is gone")) } else { Ok(disk) }
     }
 
     fn change(&self, change: Change) -> io::Result<()> {
-        let was_dark = self.disk().is_dark;
+        let was_powered_off = self.disk().is_powered_off;
         let called = self.call().map(drop);
         let mut disk = self.disk();
         // A write in progress during the power cut may also survive.
-        if called.is_ok() || disk.is_dark && !was_dark {
+        if called.is_ok() || disk.is_powered_off && !was_powered_off {
             change.apply(&mut disk.now);
             disk.unsynced.push(change);
         }

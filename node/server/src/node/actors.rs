@@ -16,7 +16,7 @@ use super::StartError;
 use super::observed::{Observed, folding, slicing};
 use crate::cluster::ownership::OwnershipHandle;
 use crate::cluster::snapshots::restore::{RestoreError, restore};
-use crate::disk::passive::PassiveFolder;
+use crate::disk::passive::EvictionFolder;
 use crate::ingest::reader::{Listeners, Reader, ReaderArguments};
 use crate::ingest::surroundings::{Stand, Surroundings};
 use crate::routing::{Elsewhere, Grid, Holdings, Parts};
@@ -50,7 +50,7 @@ pub(super) struct Needs {
     pub(super) listeners: Listeners,
     pub(super) recovery: Arc<Recovery>,
     /// Disk space for evicted entities, shared by all shards.
-    pub(super) passive: Option<PassiveFolder>,
+    pub(super) passive: Option<EvictionFolder>,
 }
 
 /// The shards of the initial start, and the read router built from them.
@@ -104,9 +104,9 @@ impl Needs {
 
     /// A shard's share of memory and disk; `None` if eviction is disabled or its file cannot be created.
     fn bound(&self) -> Option<MemoryBound> {
-        let PassiveFolder { path, bytes } = self.passive.clone()?;
+        let EvictionFolder { path, bytes } = self.passive.clone()?;
         let shards = self.shards();
-        let folder = PassiveFolder { path, bytes: bytes / shards as u64 };
+        let folder = EvictionFolder { path, bytes: bytes / shards as u64 };
         let opened = folder.open(Arc::clone(&self.around.metrics)).inspect_err(|error| {
             let advice = "check the disk of node.data; all entities of this shard stay in memory";
             tracing::warn!(%error, advice, "cannot create the file for evicted entities");

@@ -22,7 +22,7 @@ use crate::cluster::peers::ClusterMembers;
 use crate::cluster::replicas::ReplicaManager;
 use crate::cluster::snapshots::SnapshotTasks;
 use crate::cluster::{ownership, peers, replicas};
-use crate::disk::passive::PassiveFolder;
+use crate::disk::passive::EvictionFolder;
 use crate::history::{self, Historian, Keeping};
 use crate::ingest::barrier::Barrier;
 use crate::ingest::begins::Begins;
@@ -255,7 +255,7 @@ fn actor_parts(
         observed: Arc::new(Observed::new(Arc::clone(&around.freshness), Arc::clone(&around.metrics))),
         listeners: Listeners::default(),
         recovery: Arc::new(Recovery::of(begun.held.iter())),
-        passive: (bytes > 0).then(|| PassiveFolder { path: settings.data.folder().to_owned(), bytes }),
+        passive: (bytes > 0).then(|| EvictionFolder { path: settings.data.folder().to_owned(), bytes }),
     }
 }
 

@@ -20,7 +20,7 @@ use featuregrid_protocol::wire::v1::feature_grid_client::FeatureGridClient;
 use featuregrid_protocol::wire::v1::{EntityKey, GetFeaturesRequest, Range};
 use featuregrid_server::clock;
 use featuregrid_server::config::FlagValue;
-use featuregrid_server::disk::Folder;
+use featuregrid_server::disk::WorkFolder;
 use featuregrid_server::ingest::Log;
 use featuregrid_server::ingest::embedded::PARTITIONS;
 use featuregrid_server::ingest::kafka::{KafkaLog, Topics};
@@ -56,12 +56,12 @@ pub(in crate::cli) struct Arguments {
 }
 
 pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
-    let folder = Folder::open(None)?;
+    let folder = WorkFolder::open(None)?;
     let measured = tokio::select! {
         report = measure(&arguments, folder.path()) => report,
         () = stopped() => return Ok(INTERRUPTED.into()),
     };
-    print(arguments.report, &folder.after(measured)?);
+    print(arguments.report, &folder.keep_on_error(measured)?);
     Ok(ExitCode::SUCCESS)
 }
 

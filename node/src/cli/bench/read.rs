@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use featuregrid_lab::bench::read::{Peer, Plan, read};
-use featuregrid_server::disk::{DataDir, Folder};
+use featuregrid_server::disk::{DataDir, WorkFolder};
 use featuregrid_server::entropy;
 use featuregrid_server::ingest::embedded::{EmbeddedLog, PARTITIONS};
 use featuregrid_server::ingest::kafka::{KafkaLog, Topics, create_topic};
@@ -41,7 +41,7 @@ pub(in crate::cli) struct Arguments {
 }
 
 pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
-    let folder = Folder::open(None)?;
+    let folder = WorkFolder::open(None)?;
     let data = Arc::new(DataDir::open(folder.path())?);
     let log: Box<OpenLog> = match &arguments.brokers {
         None => EmbeddedLog::open(&data.log(), 1)?.for_plans(),

@@ -10,7 +10,7 @@ use featuregrid_lab::certificates::{Authority, NODE};
 use featuregrid_lab::demo::workload::Workload;
 use featuregrid_lab::processes::grid::{Common, Grid};
 use featuregrid_protocol::client::{Client, ClientTimeouts};
-use featuregrid_server::disk::Folder;
+use featuregrid_server::disk::WorkFolder;
 use featuregrid_server::tls::{Dial, Tls, TlsSettings, refusal};
 use serde_json::{Value, json};
 use tonic::transport::Endpoint;
@@ -52,9 +52,9 @@ pub(in crate::cli) struct Arguments {
 
 /// Exit code 0 only if every invalid client got the expected reason and no read failed.
 pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
-    let folder = Folder::open(None)?;
+    let folder = WorkFolder::open(None)?;
     let tested = test(arguments, folder.path()).await;
-    folder.after(tested)
+    folder.keep_on_error(tested)
 }
 
 async fn test(arguments: Arguments, folder: &Path) -> anyhow::Result<ExitCode> {

@@ -5,7 +5,7 @@ use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
-use featuregrid_server::disk::Folder;
+use featuregrid_server::disk::WorkFolder;
 use featuregrid_simulations::random::RandomStream;
 use redis::Connection;
 use serde_json::{Value, json};
@@ -46,7 +46,7 @@ pub(super) struct Redis {
 }
 
 impl Redis {
-    pub(super) async fn start(peer: Peer, folder: &Folder) -> anyhow::Result<Self> {
+    pub(super) async fn start(peer: Peer, folder: &WorkFolder) -> anyhow::Result<Self> {
         let (address, server) = match peer {
             Peer::At(address) => (address, None),
             Peer::Own => {
@@ -101,7 +101,7 @@ impl Redis {
 }
 
 /// Starts a server without persistence on a port that was free a moment ago.
-fn own(folder: &Folder) -> anyhow::Result<(String, Child)> {
+fn own(folder: &WorkFolder) -> anyhow::Result<(String, Child)> {
     let port = TcpListener::bind("127.0.0.1:0")?.local_addr()?.port().to_string();
     let mut command = Command::new("redis-server");
     command.args(["--port", &port, "--bind", "127.0.0.1", "--save", "", "--appendonly", "no", "--dir"]);

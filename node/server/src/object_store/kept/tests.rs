@@ -8,7 +8,7 @@ use featuregrid_protocol::range::RangeId;
 
 use super::file::{Part, REST, builder};
 use super::*;
-use crate::disk::sim_disk::{Fault, SimDisk};
+use crate::disk::sim_disk::{DiskFault, SimDisk};
 use crate::object_store::memory::MemoryStore;
 use crate::testing::TestRng;
 
@@ -62,7 +62,7 @@ fn copies_are_right_or_gone_after_any_power_cut() {
         let mut number = 0;
         let mut now = MonotonicTime(0);
         for _ in 0..20 {
-            disk.fail_after(random.below(120), Fault::Power);
+            disk.fail_after(random.below(120), DiskFault::Power);
             let before = file(&disk);
             in_opening += usize::from(before.bytes() == 0 && number > 0);
             for _ in 0..random.below(8) {
@@ -94,7 +94,7 @@ fn write_error_suspends_caching_temporarily() {
         let file = file(&disk);
         file.write(MonotonicTime(0), &[part(0), part(1)]);
         let kind = if seed % 2 == 0 { ErrorKind::StorageFull } else { ErrorKind::Other };
-        disk.fail_after(random.below(30), Fault::Refusal(kind));
+        disk.fail_after(random.below(30), DiskFault::Refusal(kind));
         for number in 2..12 {
             file.write(MonotonicTime(0) + REST, &[part(number)]);
             found(&file, 12, &mut random);

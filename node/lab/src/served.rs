@@ -18,7 +18,7 @@ use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_server::convert::json::to_json;
-use featuregrid_server::history::{Chain, Draft, Library};
+use featuregrid_server::history::{HistoryChain, HistoryFileBuilder, HistoryReader};
 use featuregrid_server::training::answers::Mark;
 use featuregrid_server::training::spine::token_json;
 use featuregrid_simulations::served::{AppliedRecord, DEFINITIONS, ServedRead, ServedView, ServingRun};
@@ -44,7 +44,7 @@ pub fn write(run: &ServingRun, folder: &Path) -> anyhow::Result<()> {
 ///
 /// # Errors
 /// A write fails, or the store already has a history.
-pub fn keep(run: &ServingRun, library: &Library) -> anyhow::Result<()> {
+pub fn keep(run: &ServingRun, library: &HistoryReader) -> anyhow::Result<()> {
     let (store, runtime) = library.store();
     let partitions: BTreeSet<PartitionId> = run.log.iter().map(|recorded| recorded.partition).collect();
     for partition in partitions {
@@ -53,14 +53,14 @@ pub fn keep(run: &ServingRun, library: &Library) -> anyhow::Result<()> {
         let Some(first) = own.peek() else { continue };
         let begin =
             HistoryLink { next: 0, max: Timestamp::MIN, logged: first.record.log_timestamp, applied: Timestamp::MIN };
-        let chain = Chain::begin(Arc::clone(store), &source.name, partition, begin);
+        let chain = HistoryChain::begin(Arc::clone(store), &source.name, partition, begin);
         let mut chain = runtime.block_on(chain)?;
         runtime.block_on(chain.follow())?;
         if chain.end() != begin {
             bail!("{} already has an event history; choose an empty one", library.place());
         }
         while own.peek().is_some() {
-            let mut draft = Draft::new(&run.plan, partition, chain.end(), usize::MAX)?;
+            let mut draft = HistoryFileBuilder::new(&run.plan, partition, chain.end(), usize::MAX)?;
             for _ in 0..FILE_RECORDS {
                 let Some(AppliedRecord { record, applied_at, .. }) = own.peek() else { break };
                 let ReferenceRecord { offset, log_timestamp, admit, ref payload } = *record;

@@ -23,7 +23,7 @@ pub use self::values::{SettingKind, size};
 use crate::cluster::gossip::{ClusterKeyring, GossipProfile};
 use crate::cluster::peers::ClusterSettings;
 use crate::disk::OBJECTS;
-use crate::history::Keeping;
+use crate::history::HistorySettings;
 use crate::ingest::kafka::{GroupName, KafkaSettings};
 use crate::object_store::prices::Prices;
 use crate::object_store::settings::{Bucketed, Encryption, Place, StoreSettings};
@@ -82,7 +82,7 @@ pub struct NodeConfig {
     /// `store.prices`
     pub prices: Option<Prices>,
     /// `None` if the history is off or there is no `store.url`.
-    pub history: Option<Keeping>,
+    pub history: Option<HistorySettings>,
     /// `serve.listen`
     pub listen: String,
     /// `serve.feast`; `None` is off.
@@ -167,9 +167,9 @@ impl NodeConfig {
 }
 
 /// `None` if the history is off.
-fn history(effective: &EffectiveSettings) -> Option<Keeping> {
+fn history(effective: &EffectiveSettings) -> Option<HistorySettings> {
     let span = |name: &str| Span::parse(effective.get(name)?).ok();
-    Some(Keeping { every: span("history.every")?, keep: span("history.keep") })
+    Some(HistorySettings { interval: span("history.every")?, retention: span("history.keep") })
 }
 
 /// `None` for a single node.

@@ -1,10 +1,10 @@
 //! The event history: accepted events as Parquet files in the object store, because windows and training sets need
 //! events for longer than a topic retains them.
 //!
-//! [`Historian`] reads the log a second time, behind ingest, and writes the files; [`Library`] or any Parquet tool
+//! [`HistoryWriter`] reads the log a second time, behind ingest, and writes the files; [`HistoryReader`] or any Parquet tool
 //! reads them. Files are written atomically, and each event is in exactly one.
 //!
-//! Parts: [`Draft`] builds one file, `Sheet` encodes its columns, [`Chain`] keeps the files of a partition contiguous.
+//! Parts: [`HistoryFileBuilder`] builds one file, `EventEncoder` encodes its columns, [`HistoryChain`] keeps the files of a partition contiguous.
 
 mod chain;
 mod draft;
@@ -14,10 +14,10 @@ mod sheet;
 #[cfg(test)]
 mod tests;
 
-pub use self::chain::Chain;
-pub use self::draft::{Draft, Written};
-pub use self::historian::{Facts, Historian, Keeping, Surroundings};
-pub use self::library::Library;
+pub use self::chain::HistoryChain;
+pub use self::draft::{EncodedHistoryFile, HistoryFileBuilder};
+pub use self::historian::{HistoryContext, HistorySettings, HistoryStats, HistoryWriter};
+pub use self::library::HistoryReader;
 
 use featuregrid_protocol::codec::CodecError;
 use featuregrid_protocol::ids::{Offset, PartitionId};
@@ -28,14 +28,14 @@ use crate::ingest::LogError;
 
 /// A failure to read or write a history file. Existing files are unchanged.
 #[derive(Debug, Error)]
-pub enum HistoryError {
+pub enum EventHistoryError {
     #[error("{0} does not belong to a source of the active definitions")]
     NoSource(PartitionId),
     #[error(transparent)]
     Log(#[from] LogError),
     /// The log has more records but delivers none.
     #[error("{partition} of `{topic}`: no records for {seconds} s after offset {next}, although the log has more")]
-    Silent {
+    LogStalled {
         topic: String,
         partition: PartitionId,
         /// The next offset to read.
@@ -47,7 +47,7 @@ pub enum HistoryError {
     #[error(
         "{partition}: the event history needs offset {wanted}, but the log begins at {earliest}; it continues from the next snapshot"
     )]
-    Forgotten {
+    LogTruncated {
         partition: PartitionId,
         /// The offset at which the history has to continue.
         wanted: Offset,
@@ -56,7 +56,7 @@ pub enum HistoryError {
     },
     /// The outcome of a store request is unknown; a retry resolves it.
     #[error("{0} does not answer; trying again")]
-    Undecided(String),
+    UnknownOutcome(String),
     /// An object is truncated or is not a history file.
     #[error("{0} in {1} is damaged: {2}; restore it from a copy of the object store")]
     Damaged(String, String, String),

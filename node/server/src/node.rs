@@ -23,7 +23,7 @@ use crate::cluster::replicas::ReplicaManager;
 use crate::cluster::snapshots::SnapshotTasks;
 use crate::cluster::snapshots::offsets::durable;
 use crate::disk::{DataDir, DataDirError};
-use crate::history::{Historian, Keeping};
+use crate::history::{HistorySettings, HistoryWriter};
 use crate::ingest::dead_letters::file::LetterFile;
 use crate::ingest::dead_letters::{DeadLetterError, Letters};
 use crate::ingest::kafka::Cluster;
@@ -74,7 +74,7 @@ pub struct Settings {
     /// Interval between two snapshots of a range.
     pub snapshot_interval: Span,
     /// `None` disables the event history.
-    pub history: Option<Keeping>,
+    pub history: Option<HistorySettings>,
 }
 
 impl Settings {
@@ -163,7 +163,7 @@ pub struct Node {
     pub snapshots: SnapshotTasks,
     pub ledger: OwnershipHandle,
     /// `None` if the event history is disabled.
-    pub historian: Option<Historian>,
+    pub historian: Option<HistoryWriter>,
     /// `None` for a single node.
     pub neighbours: Option<Arc<ClusterMembers>>,
     telling: Option<tokio::task::JoinHandle<()>>,
@@ -345,7 +345,7 @@ impl Node {
         // A thread or task may still hold the dead-letter file, which the next incarnation must find closed. The
         // history writer uses the object store, so it must end before the runtime does.
         let file = Arc::downgrade(&self.letter_file);
-        let historian = self.historian.as_ref().map(Historian::thread);
+        let historian = self.historian.as_ref().map(HistoryWriter::thread);
         drop(self);
         let lasts = || file.strong_count() > 0 || historian.as_ref().is_some_and(|it| it.strong_count() > 0);
         while lasts() && Instant::now() < late {

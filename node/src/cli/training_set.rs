@@ -8,7 +8,7 @@ use clap::ValueEnum;
 use featuregrid_actors::training::TrainingMode;
 use featuregrid_protocol::position::PartitionCounters;
 use featuregrid_server::files;
-use featuregrid_server::history::Library;
+use featuregrid_server::history::HistoryReader;
 use featuregrid_server::training::compare::{Comparison, compare};
 use featuregrid_server::training::events::Events;
 use featuregrid_server::training::spine::Spine;
@@ -83,7 +83,7 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
 
 fn events(given: &str) -> anyhow::Result<Events> {
     if given.starts_with("s3://") || given.starts_with("file://") {
-        return Library::open(&super::store::named(given, "--events")?).map(Events::History);
+        return HistoryReader::open(&super::store::named(given, "--events")?).map(Events::History);
     }
     Ok(Events::File(given.to_owned()))
 }

@@ -10,7 +10,7 @@ use featuregrid_protocol::limits::HISTORY_FILE_BYTES;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::time::Timestamp;
-use featuregrid_server::history::{Draft, HistoryError};
+use featuregrid_server::history::{EventHistoryError, HistoryFileBuilder};
 use featuregrid_simulations::workload::GeneratedRecord;
 use featuregrid_simulations::workload::w1::{W1Parameters, W1Workload};
 
@@ -30,7 +30,7 @@ pub struct Kept {
 }
 
 /// Decodes `events` records as a node does, then encodes the same records as history files.
-pub fn history(plan: &Arc<Plan>, events: u64) -> Result<Kept, HistoryError> {
+pub fn history(plan: &Arc<Plan>, events: u64) -> Result<Kept, EventHistoryError> {
     let produced: Vec<GeneratedRecord> =
         W1Workload::new(W1Parameters { partitions: 1, ..W1Parameters::new(7, events) }).collect();
     let records = || {
@@ -57,7 +57,7 @@ pub fn history(plan: &Arc<Plan>, events: u64) -> Result<Kept, HistoryError> {
     let mut file_bytes = 0;
     let mut rest = records().peekable();
     while rest.peek().is_some() {
-        let mut draft = Draft::new(plan, PARTITION, end, HISTORY_FILE_BYTES)?;
+        let mut draft = HistoryFileBuilder::new(plan, PARTITION, end, HISTORY_FILE_BYTES)?;
         while let Some(record) = rest.peek() {
             let goes_on = draft.record(record, record.log_timestamp);
             if draft.next() > record.offset {

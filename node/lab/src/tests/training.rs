@@ -10,7 +10,7 @@ use featuregrid_protocol::ids::{ControlIndex, PartitionId};
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::PartitionCounters;
 use featuregrid_protocol::time::{Span, Timestamp};
-use featuregrid_server::history::{Chain, Draft, Library};
+use featuregrid_server::history::{HistoryChain, HistoryFileBuilder, HistoryReader};
 use featuregrid_server::object_store::settings::{Place, StoreSettings};
 use featuregrid_server::training::answers::Answers;
 use featuregrid_server::training::compare::compare;
@@ -158,7 +158,7 @@ fn event_history_reproduces_served_values() {
     crate::served::write(&run, files.0.path()).unwrap();
     let place = Place::Folder(files.path("store"));
     let settings = StoreSettings { place, bucketed: Default::default(), prices: None };
-    let library = || Library::open(&settings).unwrap();
+    let library = || HistoryReader::open(&settings).unwrap();
     let empty = build(
         &run.plan,
         Spine::read(&files.path("spine.jsonl"), &run.plan, usize::MAX).unwrap(),
@@ -195,8 +195,10 @@ fn days_that_cannot_count_are_not_read() {
     let for_ever = compiled(&text);
     let files = Files::new();
     let place = Place::Folder(files.path("store"));
-    let library =
-        || Library::open(&StoreSettings { place: place.clone(), bucketed: Default::default(), prices: None }).unwrap();
+    let library = || {
+        HistoryReader::open(&StoreSettings { place: place.clone(), bucketed: Default::default(), prices: None })
+            .unwrap()
+    };
     let partition = PartitionId(0);
     let day = |day: u64, seconds: i64| {
         Timestamp::parse(&format!("2026-01-0{day}T12:00:00Z")).unwrap() + Span::seconds(seconds)
@@ -207,9 +209,9 @@ fn days_that_cannot_count_are_not_read() {
     let library_of = library();
     let (store, runtime) = library_of.store();
     let begin = HistoryLink { next: 0, max: Timestamp::MIN, logged: events[0].0, applied: Timestamp::MIN };
-    let mut chain = runtime.block_on(Chain::begin(Arc::clone(store), "payments", partition, begin)).unwrap();
+    let mut chain = runtime.block_on(HistoryChain::begin(Arc::clone(store), "payments", partition, begin)).unwrap();
     while chain.end().next < events.len() as u64 {
-        let mut draft = Draft::new(&plan, partition, chain.end(), usize::MAX).unwrap();
+        let mut draft = HistoryFileBuilder::new(&plan, partition, chain.end(), usize::MAX).unwrap();
         for (offset, (at, id)) in (0..).zip(&events).skip(chain.end().next as usize) {
             let payload = format!(r#"{{"user_id":"u1","amount":1,"ts":"{at}","id":"{id}"}}"#);
             let record = RawRecord { offset, log_timestamp: *at, admit: false, payload: Some(payload.as_bytes()) };

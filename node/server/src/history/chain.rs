@@ -15,14 +15,14 @@ use featuregrid_protocol::history::{HistoryBookmark, HistoryFileMetadata, Histor
 use featuregrid_protocol::ids::{Offset, PartitionId};
 use parquet::file::metadata::ParquetMetaDataReader;
 
-use super::HistoryError;
-use super::draft::Written;
+use super::EventHistoryError;
+use super::draft::EncodedHistoryFile;
 use crate::entropy;
 use crate::object_store::object::ObjectStore;
 use crate::object_store::read::try_get;
 
 #[derive(Debug)]
-pub struct Chain {
+pub struct HistoryChain {
     store: Arc<dyn ObjectStore>,
     requests: RequestIdAllocator,
     source: String,
@@ -30,14 +30,14 @@ pub struct Chain {
     /// The end of the last known file.
     end: HistoryLink,
     /// False if a file may have been appended at `end`.
-    is_certain: bool,
+    is_end_known: bool,
     /// The version of the bookmark, if known.
     bookmark: Option<ObjectEtag>,
     /// A lower bound of the bookmark's offset.
     marked: Offset,
 }
 
-impl Chain {
+impl HistoryChain {
     /// Opens the chain of a partition, if it exists.
     ///
     /// # Errors
@@ -46,30 +46,30 @@ impl Chain {
         store: Arc<dyn ObjectStore>,
         source: &str,
         partition: PartitionId,
-    ) -> Result<Option<Self>, HistoryError> {
+    ) -> Result<Option<Self>, EventHistoryError> {
         let Some((end, etag)) = bookmark(&*store, partition).await? else { return Ok(None) };
         let requests = RequestIdAllocator::new(entropy::number(), 0);
         let source = source.to_owned();
         let bookmark = Some(etag);
-        Ok(Some(Self { store, requests, source, partition, end, is_certain: false, bookmark, marked: end.next }))
+        Ok(Some(Self { store, requests, source, partition, end, is_end_known: false, bookmark, marked: end.next }))
     }
 
     /// Opens the chain of a partition, creating it at `begin` if it does not exist.
     ///
     /// # Errors
-    /// As [`Chain::find`].
+    /// As [`HistoryChain::find`].
     pub async fn begin(
         store: Arc<dyn ObjectStore>,
         source: &str,
         partition: PartitionId,
         begin: HistoryLink,
-    ) -> Result<Self, HistoryError> {
+    ) -> Result<Self, EventHistoryError> {
         let id = RequestIdAllocator::new(entropy::number(), 0).next_id();
         let key = ObjectKey::Bookmark(partition);
         let body = encoded(partition, begin)?;
         // The outcome is irrelevant: the first bookmark that lands defines the start.
         store.perform(StoreRequest::Put { id, key, body, condition: PutCondition::Absent }).await;
-        let undecided = HistoryError::Undecided(store.place());
+        let undecided = EventHistoryError::UnknownOutcome(store.place());
         Self::find(store, source, partition).await?.ok_or(undecided)
     }
 
@@ -83,14 +83,14 @@ impl Chain {
     ///
     /// # Errors
     /// The store does not answer, or a file is damaged.
-    pub async fn follow(&mut self) -> Result<(), HistoryError> {
-        while !self.is_certain {
+    pub async fn follow(&mut self) -> Result<(), EventHistoryError> {
+        while !self.is_end_known {
             let key = self.key();
             match try_get(&*self.store, &key, None).await {
-                Some(None) => self.is_certain = true,
-                None => return Err(HistoryError::Undecided(self.store.place())),
+                Some(None) => self.is_end_known = true,
+                None => return Err(EventHistoryError::UnknownOutcome(self.store.place())),
                 Some(Some(object)) => {
-                    let damaged = |why| HistoryError::Damaged(key.path(), self.store.place(), why);
+                    let damaged = |why| EventHistoryError::Damaged(key.path(), self.store.place(), why);
                     let contents = contents(object.bytes).map_err(damaged)?;
                     if ObjectKey::History(contents.to.file(&self.source, self.partition)) == key {
                         return Err(damaged("it contains no offsets".to_owned()));
@@ -106,28 +106,28 @@ impl Chain {
     ///
     /// # Errors
     /// The outcome of the write is unknown; a later [`Self::follow`] resolves it.
-    pub async fn append(&mut self, file: Written) -> Result<bool, HistoryError> {
+    pub async fn append(&mut self, file: EncodedHistoryFile) -> Result<bool, EventHistoryError> {
         debug_assert_eq!(file.contents.from, self.end, "a file begins where the one before ends");
         let id = self.requests.next_id();
         let key = self.key();
         let request = StoreRequest::Put { id, key, body: file.bytes.into(), condition: PutCondition::Absent };
-        self.is_certain = false;
+        self.is_end_known = false;
         match self.store.perform(request).await {
             StoreReply::Put { outcome: PutOutcome::Done(_), .. } => {
-                (self.end, self.is_certain) = (file.contents.to, true);
-                self.mark().await;
+                (self.end, self.is_end_known) = (file.contents.to, true);
+                self.advance_bookmark().await;
                 Ok(true)
             }
             StoreReply::Put { outcome: PutOutcome::Lost, .. } => {
                 self.follow().await?;
                 Ok(false)
             }
-            _ => Err(HistoryError::Undecided(self.store.place())),
+            _ => Err(EventHistoryError::UnknownOutcome(self.store.place())),
         }
     }
 
     /// Moves the bookmark to the end. On failure, the next writer only has a few more files to follow.
-    async fn mark(&mut self) {
+    async fn advance_bookmark(&mut self) {
         if self.bookmark.is_none() {
             let found = bookmark(&*self.store, self.partition).await;
             // Never move the bookmark backwards.
@@ -157,17 +157,17 @@ impl Chain {
 async fn bookmark(
     store: &dyn ObjectStore,
     partition: PartitionId,
-) -> Result<Option<(HistoryLink, ObjectEtag)>, HistoryError> {
+) -> Result<Option<(HistoryLink, ObjectEtag)>, EventHistoryError> {
     let key = ObjectKey::Bookmark(partition);
-    let found = try_get(store, &key, None).await.ok_or_else(|| HistoryError::Undecided(store.place()))?;
+    let found = try_get(store, &key, None).await.ok_or_else(|| EventHistoryError::UnknownOutcome(store.place()))?;
     let Some(object) = found else { return Ok(None) };
-    let damaged = |error: CodecError| HistoryError::Damaged(key.path(), store.place(), error.to_string());
+    let damaged = |error: CodecError| EventHistoryError::Damaged(key.path(), store.place(), error.to_string());
     Ok(Some((codec::decode::<HistoryBookmark>(&object.bytes).map_err(damaged)?.link, object.etag)))
 }
 
-fn encoded(partition: PartitionId, link: HistoryLink) -> Result<Arc<[u8]>, HistoryError> {
+fn encoded(partition: PartitionId, link: HistoryLink) -> Result<Arc<[u8]>, EventHistoryError> {
     let encoded = codec::encode(&HistoryBookmark { partition, link });
-    encoded.map(Into::into).map_err(HistoryError::Bookmark)
+    encoded.map(Into::into).map_err(EventHistoryError::Bookmark)
 }
 
 /// Reads the history metadata from a file's footer.
@@ -177,8 +177,8 @@ fn encoded(partition: PartitionId, link: HistoryLink) -> Result<Arc<[u8]>, Histo
 pub(super) fn contents(file: impl AsRef<[u8]> + Send + 'static) -> Result<HistoryFileMetadata, String> {
     let file = Bytes::from_owner(file);
     let metadata = ParquetMetaDataReader::new().parse_and_finish(&file).map_err(|error| error.to_string())?;
-    let told = metadata.file_metadata().key_value_metadata().into_iter().flatten();
-    let told = told.filter(|pair| pair.key == METADATA_KEY).find_map(|pair| pair.value.as_deref());
-    let told = told.ok_or("its offsets are missing; it was not written by featuregrid")?;
-    serde_json::from_str(told).map_err(|error| error.to_string())
+    let footer_value = metadata.file_metadata().key_value_metadata().into_iter().flatten();
+    let footer_value = footer_value.filter(|pair| pair.key == METADATA_KEY).find_map(|pair| pair.value.as_deref());
+    let footer_value = footer_value.ok_or("its offsets are missing; it was not written by featuregrid")?;
+    serde_json::from_str(footer_value).map_err(|error| error.to_string())
 }

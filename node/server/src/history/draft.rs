@@ -10,13 +10,13 @@ use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::Timestamp;
 use parquet::errors::ParquetError;
 
-use super::HistoryError;
-use super::sheet::Sheet;
+use super::EventHistoryError;
+use super::sheet::EventEncoder;
 
 /// A file being written, under one plan.
-pub struct Draft {
+pub struct HistoryFileBuilder {
     passage: HistorySegment,
-    sheet: Sheet,
+    encoder: EventEncoder,
     /// The size at which the file is closed.
     bytes_max: usize,
     is_open: bool,
@@ -25,12 +25,12 @@ pub struct Draft {
 
 /// A finished file, ready for upload.
 #[derive(Debug)]
-pub struct Written {
+pub struct EncodedHistoryFile {
     pub contents: HistoryFileMetadata,
     pub bytes: Vec<u8>,
 }
 
-impl Draft {
+impl HistoryFileBuilder {
     /// Starts a file at `from`.
     ///
     /// # Errors
@@ -40,22 +40,22 @@ impl Draft {
         partition: PartitionId,
         from: HistoryLink,
         bytes_max: usize,
-    ) -> Result<Self, HistoryError> {
-        let source = plan.source(partition.source()).ok_or(HistoryError::NoSource(partition))?;
-        let sheet = Sheet::new(source, partition)?;
+    ) -> Result<Self, EventHistoryError> {
+        let source = plan.source(partition.source()).ok_or(EventHistoryError::NoSource(partition))?;
+        let encoder = EventEncoder::new(source, partition)?;
         let passage = HistorySegment::new(Arc::clone(plan), partition, from);
-        Ok(Self { passage, sheet, bytes_max, is_open: true, failed: None })
+        Ok(Self { passage, encoder, bytes_max, is_open: true, failed: None })
     }
 
     /// Adds the next record, visible since `applied_at`, and returns whether the file accepts more. A record of a later
     /// day closes the file and is not added.
     pub fn record(&mut self, record: &RawRecord<'_>, applied_at: Timestamp) -> bool {
-        let sheet = &mut self.sheet;
+        let encoder = &mut self.encoder;
         let failed = &mut self.failed;
         let step = self.passage.record(record, applied_at, |event, applied| {
-            *failed = sheet.push(event, applied, record.payload.unwrap_or_default()).err();
+            *failed = encoder.push(event, applied, record.payload.unwrap_or_default()).err();
         });
-        self.is_open = step != SegmentStep::NextDay && self.failed.is_none() && self.sheet.bytes() < self.bytes_max;
+        self.is_open = step != SegmentStep::NextDay && self.failed.is_none() && self.encoder.bytes() < self.bytes_max;
         self.is_open
     }
 
@@ -77,17 +77,17 @@ impl Draft {
     }
 
     /// Closes and encodes the file.
-    pub fn finish(self) -> Result<Written, HistoryError> {
+    pub fn finish(self) -> Result<EncodedHistoryFile, EventHistoryError> {
         if let Some(error) = self.failed {
             return Err(error.into());
         }
         let contents = self.passage.end();
-        Ok(Written { contents, bytes: self.sheet.finish(&contents)? })
+        Ok(EncodedHistoryFile { contents, bytes: self.encoder.finish(&contents)? })
     }
 
     /// Encodes a file that marks the offsets up to `to` as lost.
-    pub fn missing(self, to: HistoryLink) -> Result<Written, HistoryError> {
+    pub fn missing(self, to: HistoryLink) -> Result<EncodedHistoryFile, EventHistoryError> {
         let contents = HistoryFileMetadata { to, is_missing: true, ..self.passage.end() };
-        Ok(Written { contents, bytes: self.sheet.finish(&contents)? })
+        Ok(EncodedHistoryFile { contents, bytes: self.encoder.finish(&contents)? })
     }
 }

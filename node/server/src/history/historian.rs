@@ -20,9 +20,9 @@ use featuregrid_protocol::time::{Span, Timestamp};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
-use super::chain::Chain;
-use super::draft::Draft;
-use super::{HistoryError, Written};
+use super::chain::HistoryChain;
+use super::draft::HistoryFileBuilder;
+use super::{EncodedHistoryFile, EventHistoryError};
 use crate::cluster::ownership::OwnershipHandle;
 use crate::ingest::{Bounds, Log, LogEvent};
 use crate::object_store::object::ObjectStore;
@@ -32,39 +32,39 @@ use crate::state::progress::Progress;
 use crate::{clock, entropy};
 
 /// How often visible offsets are sampled. This is the precision of `applied_at`.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
-const POLL: Duration = Duration::from_millis(100);
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
+const POLL_TIMEOUT: Duration = Duration::from_millis(100);
 /// If the log has more records but delivers none for this long, the partition is skipped until the next interval.
-const PATIENCE: Duration = Duration::from_secs(30);
+const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// The minimum time between two warnings.
-const COMPLAIN_EVERY: Duration = Duration::from_secs(30);
+const WARN_INTERVAL: Duration = Duration::from_secs(30);
 /// How often expired files are deleted. A listing costs one request per 1,000 files.
-const CLEAR_EVERY: Duration = Duration::from_secs(3600);
+const CLEANUP_INTERVAL: Duration = Duration::from_secs(3600);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Keeping {
+pub struct HistorySettings {
     /// The write interval.
-    pub every: Span,
+    pub interval: Span,
     /// The retention of files; unlimited if `None`.
-    pub keep: Option<Span>,
+    pub retention: Option<Span>,
 }
 
 /// The inputs and the output of the history writer.
-pub struct Surroundings {
+pub struct HistoryContext {
     pub log: Arc<dyn Log>,
     pub plans: Arc<Plans>,
     /// The partitions, their start positions and whether they are halted.
     pub progress: Arc<Progress>,
     /// The node's lease and the manifests of its ranges.
-    pub ledger: OwnershipHandle,
+    pub ownership: OwnershipHandle,
     pub store: Arc<dyn ObjectStore>,
     /// Returns the offsets that are visible to reads.
-    pub shown: Box<dyn Fn() -> OffsetVector + Send + Sync>,
+    pub visible_offsets: Box<dyn Fn() -> OffsetVector + Send + Sync>,
 }
 
 /// Totals since the node started.
 #[derive(Debug, Default)]
-struct Done {
+struct WriteCounters {
     events: AtomicU64,
     bytes: AtomicU64,
     files: AtomicU64,
@@ -75,7 +75,7 @@ struct Done {
 
 /// Totals written since the node started, and the current lag.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Facts {
+pub struct HistoryStats {
     pub events: u64,
     pub bytes: u64,
     pub files: u64,
@@ -85,56 +85,56 @@ pub struct Facts {
     pub lag: BTreeMap<PartitionId, u64>,
 }
 
-type Seen = Arc<Mutex<BTreeMap<PartitionId, VisibilityTracker>>>;
+type VisibilityByPartition = Arc<Mutex<BTreeMap<PartitionId, VisibilityTracker>>>;
 
 /// The handle of the writer thread, which runs until this is dropped.
-pub struct Historian {
-    around: Arc<Surroundings>,
+pub struct HistoryWriter {
+    context: Arc<HistoryContext>,
     stop: Arc<AtomicBool>,
-    done: Arc<Done>,
+    counters: Arc<WriteCounters>,
     thread: Option<JoinHandle<()>>,
-    looking: tokio::task::JoinHandle<()>,
+    sampler: tokio::task::JoinHandle<()>,
 }
 
-impl Historian {
+impl HistoryWriter {
     /// Must be called within a tokio runtime.
     ///
     /// # Errors
     /// The thread cannot be spawned.
-    pub fn start(around: Surroundings, keeping: Keeping) -> std::io::Result<Self> {
+    pub fn start(context: HistoryContext, settings: HistorySettings) -> std::io::Result<Self> {
         let stop = Arc::new(AtomicBool::new(false));
-        let done = Arc::new(Done::default());
-        let seen = Seen::default();
-        let around = Arc::new(around);
-        let looking = tokio::spawn(look(Arc::clone(&around), Arc::clone(&seen)));
-        let writer = Writer {
-            around: Arc::clone(&around),
-            keeping,
-            seen,
+        let counters = Arc::new(WriteCounters::default());
+        let visibility = VisibilityByPartition::default();
+        let context = Arc::new(context);
+        let sampler = tokio::spawn(sample_visibility(Arc::clone(&context), Arc::clone(&visibility)));
+        let writer = WriterThread {
+            context: Arc::clone(&context),
+            settings,
+            visibility,
             stop: Arc::clone(&stop),
-            done: Arc::clone(&done),
+            counters: Arc::clone(&counters),
             runtime: Handle::current(),
             chains: BTreeMap::new(),
-            complained: None,
-            cleared: None,
+            last_warning: None,
+            last_cleanup: None,
         };
         let thread = std::thread::Builder::new().name("historian".to_owned()).spawn(move || writer.run())?;
-        Ok(Self { around, stop, done, thread: Some(thread), looking })
+        Ok(Self { context, stop, counters, thread: Some(thread), sampler })
     }
 
     #[must_use]
-    pub fn facts(&self) -> Facts {
+    pub fn stats(&self) -> HistoryStats {
         let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-        let ends = self.done.ends.lock().clone();
+        let ends = self.counters.ends.lock().clone();
         let lag = |(partition, next): (PartitionId, Offset)| {
             (partition, next.saturating_sub(ends.get(&partition).copied().unwrap_or_default()))
         };
-        Facts {
-            events: count(&self.done.events),
-            bytes: count(&self.done.bytes),
-            files: count(&self.done.files),
-            missing: count(&self.done.missing),
-            lag: (self.around.shown)().0.into_iter().map(lag).collect(),
+        HistoryStats {
+            events: count(&self.counters.events),
+            bytes: count(&self.counters.bytes),
+            files: count(&self.counters.files),
+            missing: count(&self.counters.missing),
+            lag: (self.context.visible_offsets)().0.into_iter().map(lag).collect(),
         }
     }
 
@@ -145,17 +145,17 @@ impl Historian {
     }
 
     /// Writes pending events now, without waiting for the interval to end.
-    pub fn hurry(&self) {
+    pub fn flush_now(&self) {
         if let Some(thread) = &self.thread {
             thread.thread().unpark();
         }
     }
 }
 
-impl Drop for Historian {
+impl Drop for HistoryWriter {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
-        self.looking.abort();
+        self.sampler.abort();
         // Not joined: an upload to an unresponsive store may take long, and the next writer handles either outcome.
         if let Some(thread) = self.thread.take() {
             thread.thread().unpark();
@@ -164,54 +164,54 @@ impl Drop for Historian {
 }
 
 /// Records when offsets become visible.
-async fn look(around: Arc<Surroundings>, seen: Seen) {
-    let mut ticks = tokio::time::interval(LOOK_EVERY);
+async fn sample_visibility(context: Arc<HistoryContext>, visibility: VisibilityByPartition) {
+    let mut ticks = tokio::time::interval(SAMPLE_INTERVAL);
     loop {
         ticks.tick().await;
-        let shown = (around.shown)();
+        let visible_offsets = (context.visible_offsets)();
         let now = clock::wall();
-        let mut seen = seen.lock();
-        for (partition, next) in shown.0 {
-            seen.entry(partition).or_default().record(next, now);
+        let mut visibility = visibility.lock();
+        for (partition, next) in visible_offsets.0 {
+            visibility.entry(partition).or_default().record(next, now);
         }
     }
 }
 
-struct Writer {
-    around: Arc<Surroundings>,
-    keeping: Keeping,
-    seen: Seen,
+struct WriterThread {
+    context: Arc<HistoryContext>,
+    settings: HistorySettings,
+    visibility: VisibilityByPartition,
     stop: Arc<AtomicBool>,
-    done: Arc<Done>,
+    counters: Arc<WriteCounters>,
     runtime: Handle,
-    chains: BTreeMap<PartitionId, Chain>,
-    complained: Option<Instant>,
-    cleared: Option<Instant>,
+    chains: BTreeMap<PartitionId, HistoryChain>,
+    last_warning: Option<Instant>,
+    last_cleanup: Option<Instant>,
 }
 
-enum Met<'r, 'a> {
+enum ScanItem<'r, 'a> {
     Record(&'r RawRecord<'a>),
     /// There are no more records before this offset.
-    Nothing(Offset),
+    SkipTo(Offset),
 }
 
-impl Writer {
+impl WriterThread {
     fn run(mut self) {
-        let every = Duration::from_micros(self.keeping.every.0.unsigned_abs());
+        let every = Duration::from_micros(self.settings.interval.0.unsigned_abs());
         while !self.is_stopped() {
             std::thread::park_timeout(every);
             // Round robin, one file each, so that a lagging partition does not delay the rest.
-            let mut behind = self.around.progress.partitions();
+            let mut behind = self.context.progress.partitions();
             while !behind.is_empty() {
                 behind.retain(|partition| match self.next_file(*partition) {
                     Ok(is_more) => is_more,
                     Err(error) => {
-                        self.complain(*partition, &error);
+                        self.log_failure(*partition, &error);
                         false
                     }
                 });
             }
-            self.clear();
+            self.delete_expired();
         }
     }
 
@@ -220,38 +220,38 @@ impl Writer {
     }
 
     /// Writes the next file of a partition and returns whether more may be pending.
-    fn next_file(&mut self, partition: PartitionId) -> Result<bool, HistoryError> {
-        let seen = self.seen.lock().get(&partition).cloned();
-        let Some(seen) = seen else { return Ok(false) };
+    fn next_file(&mut self, partition: PartitionId) -> Result<bool, EventHistoryError> {
+        let visibility = self.visibility.lock().get(&partition).cloned();
+        let Some(visibility) = visibility else { return Ok(false) };
         let mut chain = match self.chains.remove(&partition) {
             Some(chain) => chain,
-            None => match self.open(partition, &seen)? {
+            None => match self.open(partition, &visibility)? {
                 Some(chain) => chain,
                 None => return Ok(false),
             },
         };
-        let written = self.append(&mut chain, partition, &seen);
+        let written = self.append(&mut chain, partition, &visibility);
         let end = chain.end().next;
         self.chains.insert(partition, chain);
-        self.done.ends.lock().insert(partition, end);
-        if let Some(seen) = self.seen.lock().get_mut(&partition) {
-            seen.discard_before(end);
+        self.counters.ends.lock().insert(partition, end);
+        if let Some(visibility) = self.visibility.lock().get_mut(&partition) {
+            visibility.discard_before(end);
         }
         written
     }
 
     fn append(
         &self,
-        chain: &mut Chain,
+        chain: &mut HistoryChain,
         partition: PartitionId,
-        seen: &VisibilityTracker,
-    ) -> Result<bool, HistoryError> {
-        let around = Arc::clone(&self.around);
+        visibility: &VisibilityTracker,
+    ) -> Result<bool, EventHistoryError> {
+        let context = Arc::clone(&self.context);
         self.runtime.block_on(chain.follow())?;
-        if seen.next() <= chain.end().next || !self.may_write(partition) {
+        if visibility.next() <= chain.end().next || !self.may_write(partition) {
             return Ok(false);
         }
-        let Some(file) = self.draft(chain.end(), partition, seen)? else { return Ok(false) };
+        let Some(file) = self.build_file(chain.end(), partition, visibility)? else { return Ok(false) };
         // If the topic was re-created meanwhile, these records may differ from the applied ones.
         if !self.may_write(partition) {
             return Ok(false);
@@ -260,15 +260,15 @@ impl Writer {
         let bytes = file.bytes.len() as u64;
         if self.runtime.block_on(chain.append(file))? {
             let count = |counter: &AtomicU64, more| counter.fetch_add(more, Ordering::Relaxed);
-            count(&self.done.events, contents.events);
-            count(&self.done.bytes, bytes);
-            count(&self.done.files, 1);
+            count(&self.counters.events, contents.events);
+            count(&self.counters.bytes, bytes);
+            count(&self.counters.files, 1);
             let from = contents.from.next;
             let to = contents.to.next;
             let events = contents.events;
             if contents.is_missing {
-                count(&self.done.missing, to - from);
-                let topic = around.log.name(partition);
+                count(&self.counters.missing, to - from);
+                let topic = context.log.name(partition);
                 tracing::error!(
                     %partition, topic, from, to,
                     "the topic deleted records before they were written to the event history, which marks this interval as missing; increase the retention"
@@ -280,33 +280,35 @@ impl Writer {
     }
 
     fn may_write(&self, partition: PartitionId) -> bool {
-        !self.is_stopped() && self.around.ledger.is_leased() && self.around.progress.halted(partition).is_none()
+        !self.is_stopped() && self.context.ownership.is_leased() && self.context.progress.halted(partition).is_none()
     }
 
     /// Builds the file that begins at `from`. Returns `None` if the node is stopping.
-    fn draft(
+    fn build_file(
         &self,
         from: HistoryLink,
         partition: PartitionId,
-        seen: &VisibilityTracker,
-    ) -> Result<Option<Written>, HistoryError> {
-        let Surroundings { log, plans, .. } = &*self.around;
+        visibility: &VisibilityTracker,
+    ) -> Result<Option<EncodedHistoryFile>, EventHistoryError> {
+        let HistoryContext { log, plans, .. } = &*self.context;
         // Loaded after the visible offsets were sampled, so the plans for those offsets are included.
         let plans = plans.now();
         let plan = plans.plan_at(partition, from.next);
-        let mut draft = Draft::new(plan, partition, from, HISTORY_FILE_BYTES)?;
+        let mut draft = HistoryFileBuilder::new(plan, partition, from, HISTORY_FILE_BYTES)?;
         let Bounds { earliest, .. } = log.bounds(partition)?;
         if earliest > from.next {
-            let PartitionPosition { next, max, .. } = self.durable(partition, from.next, earliest)?;
+            let PartitionPosition { next, max, .. } = self.resume_position(partition, from.next, earliest)?;
             return draft.missing(HistoryLink { next, max, ..from }).map(Some);
         }
         // A file has the columns of one plan.
         let switch = plans.next_switch(partition, from.next).map_or(Offset::MAX, |(at, _)| at);
-        let until = seen.next().min(switch);
-        let is_whole = self.walk(partition, from.next, until, &mut |met| match met {
+        let until = visibility.next().min(switch);
+        let is_whole = self.scan(partition, from.next, until, &mut |item| match item {
             // All offsets below `until` have been sampled as visible.
-            Met::Record(record) => draft.record(record, seen.applied_at(record.offset).unwrap_or(Timestamp::MAX)),
-            Met::Nothing(before) => {
+            ScanItem::Record(record) => {
+                draft.record(record, visibility.applied_at(record.offset).unwrap_or(Timestamp::MAX))
+            }
+            ScanItem::SkipTo(before) => {
                 draft.advance_to(before);
                 true
             }
@@ -315,101 +317,105 @@ impl Writer {
     }
 
     /// Opens or creates the chain of a partition. Returns `None` if there is nothing to write yet.
-    fn open(&self, partition: PartitionId, seen: &VisibilityTracker) -> Result<Option<Chain>, HistoryError> {
-        let Surroundings { log, plans, progress, store, .. } = &*self.around;
+    fn open(
+        &self,
+        partition: PartitionId,
+        visibility: &VisibilityTracker,
+    ) -> Result<Option<HistoryChain>, EventHistoryError> {
+        let HistoryContext { log, plans, progress, store, .. } = &*self.context;
         let plan = plans.latest();
-        let source = plan.source(partition.source()).ok_or(HistoryError::NoSource(partition))?;
-        let found = self.runtime.block_on(Chain::find(Arc::clone(store), &source.name, partition))?;
+        let source = plan.source(partition.source()).ok_or(EventHistoryError::NoSource(partition))?;
+        let found = self.runtime.block_on(HistoryChain::find(Arc::clone(store), &source.name, partition))?;
         if found.is_some() || !self.may_write(partition) {
             return Ok(found);
         }
         let begin = progress.start(partition);
         let Bounds { earliest, .. } = log.bounds(partition)?;
         let PartitionPosition { next, max, .. } =
-            if earliest <= begin.next { begin } else { self.durable(partition, begin.next, earliest)? };
+            if earliest <= begin.next { begin } else { self.resume_position(partition, begin.next, earliest)? };
         let mut first = None;
-        self.walk(partition, next, seen.next(), &mut |met| {
-            if let Met::Record(record) = met {
-                first = seen.applied_at(record.offset).map(|applied| record.log_timestamp.min(applied));
+        self.scan(partition, next, visibility.next(), &mut |item| {
+            if let ScanItem::Record(record) = item {
+                first = visibility.applied_at(record.offset).map(|applied| record.log_timestamp.min(applied));
             }
             first.is_none()
         })?;
         let Some(logged) = first else { return Ok(None) };
         tracing::info!(%partition, from = next, "the event history starts");
         let begin = HistoryLink { next, max, logged, applied: Timestamp::MIN };
-        self.runtime.block_on(Chain::begin(Arc::clone(store), &source.name, partition, begin)).map(Some)
+        self.runtime.block_on(HistoryChain::begin(Arc::clone(store), &source.name, partition, begin)).map(Some)
     }
 
     /// The position at which the history resumes after the log deleted records: the earliest snapshot position that the
     /// log retains. Only snapshots have the maximum event time, which the lateness check needs.
-    fn durable(
+    fn resume_position(
         &self,
         partition: PartitionId,
         wanted: Offset,
         earliest: Offset,
-    ) -> Result<PartitionPosition, HistoryError> {
-        let owned = self.around.ledger.owned().all();
-        let stands = owned.values().filter_map(|manifest| manifest.positions.get(&partition));
-        let first = stands.filter(|position| position.next >= earliest).min_by_key(|position| position.next);
-        first.cloned().ok_or(HistoryError::Forgotten { partition, wanted, earliest })
+    ) -> Result<PartitionPosition, EventHistoryError> {
+        let owned = self.context.ownership.owned().all();
+        let positions = owned.values().filter_map(|manifest| manifest.positions.get(&partition));
+        let first = positions.filter(|position| position.next >= earliest).min_by_key(|position| position.next);
+        first.cloned().ok_or(EventHistoryError::LogTruncated { partition, wanted, earliest })
     }
 
     /// Passes the records of `[from, until)` to `take` until it returns false. Returns false if the writer was stopped.
-    fn walk(
+    fn scan(
         &self,
         partition: PartitionId,
         from: Offset,
         until: Offset,
-        take: &mut dyn FnMut(Met<'_, '_>) -> bool,
-    ) -> Result<bool, HistoryError> {
-        let log = &self.around.log;
+        take: &mut dyn FnMut(ScanItem<'_, '_>) -> bool,
+    ) -> Result<bool, EventHistoryError> {
+        let log = &self.context.log;
         let mut reader = log.open(&[(partition, from)])?;
         let mut next = from;
-        let mut goes_on = true;
-        let mut heard = Instant::now();
-        while goes_on && next < until {
+        let mut wants_more = true;
+        let mut last_progress = Instant::now();
+        while wants_more && next < until {
             if self.is_stopped() {
                 return Ok(false);
             }
             let before = next;
-            reader.poll(POLL, &mut |event| {
-                if !goes_on || next >= until {
+            reader.poll(POLL_TIMEOUT, &mut |event| {
+                if !wants_more || next >= until {
                     return;
                 }
-                goes_on = match event {
+                wants_more = match event {
                     LogEvent::Record(_, record, _) if record.offset < until => {
                         next = record.offset + 1;
-                        take(Met::Record(&record))
+                        take(ScanItem::Record(&record))
                     }
                     // The offsets between the last record and `until` are a gap in the log.
                     LogEvent::Record(..) => {
                         next = until;
-                        take(Met::Nothing(until))
+                        take(ScanItem::SkipTo(until))
                     }
                     LogEvent::End(_, end) => {
                         next = end.clamp(next, until);
-                        take(Met::Nothing(next))
+                        take(ScanItem::SkipTo(next))
                     }
                 };
             })?;
             if next > before {
-                heard = Instant::now();
-            } else if heard.elapsed() >= PATIENCE {
+                last_progress = Instant::now();
+            } else if last_progress.elapsed() >= STALL_TIMEOUT {
                 let topic = log.name(partition).to_owned();
-                return Err(HistoryError::Silent { topic, partition, next, seconds: PATIENCE.as_secs() });
+                return Err(EventHistoryError::LogStalled { topic, partition, next, seconds: STALL_TIMEOUT.as_secs() });
             }
         }
         Ok(true)
     }
 
     /// Logs a write failure, and an error if the log is about to delete unwritten records. Rate-limited.
-    fn complain(&mut self, partition: PartitionId, error: &HistoryError) {
-        if self.complained.is_some_and(|since| since.elapsed() < COMPLAIN_EVERY) {
+    fn log_failure(&mut self, partition: PartitionId, error: &EventHistoryError) {
+        if self.last_warning.is_some_and(|since| since.elapsed() < WARN_INTERVAL) {
             return;
         }
-        self.complained = Some(Instant::now());
+        self.last_warning = Some(Instant::now());
         tracing::warn!(%partition, %error, "cannot write the event history; trying again");
-        let (Some(chain), Ok(bounds)) = (self.chains.get(&partition), self.around.log.bounds(partition)) else {
+        let (Some(chain), Ok(bounds)) = (self.chains.get(&partition), self.context.log.bounds(partition)) else {
             return;
         };
         let held = bounds.end - bounds.earliest.min(bounds.end);
@@ -424,15 +430,15 @@ impl Writer {
     }
 
     /// Deletes files that are older than the retention.
-    fn clear(&mut self) {
-        let Some(keep) = self.keeping.keep else { return };
-        let is_due = self.cleared.is_none_or(|since| since.elapsed() >= CLEAR_EVERY);
-        if !is_due || self.is_stopped() || !self.around.ledger.is_leased() {
+    fn delete_expired(&mut self) {
+        let Some(keep) = self.settings.retention else { return };
+        let is_due = self.last_cleanup.is_none_or(|since| since.elapsed() >= CLEANUP_INTERVAL);
+        if !is_due || self.is_stopped() || !self.context.ownership.is_leased() {
             return;
         }
-        self.cleared = Some(Instant::now());
-        let store = &self.around.store;
-        let plan = self.around.plans.latest();
+        self.last_cleanup = Some(Instant::now());
+        let store = &self.context.store;
+        let plan = self.context.plans.latest();
         let Some(listed) = self.runtime.block_on(try_list(&**store, ObjectPrefix::History)) else { return };
         let mut requests = RequestIdAllocator::new(entropy::number(), 0);
         let first = UtcDay::of(clock::wall() - keep);

@@ -15,16 +15,16 @@ use crate::object_store::read::{try_get, try_list};
 use crate::object_store::settings::StoreSettings;
 
 /// Attempts per store request. A training set needs thousands of requests, so some will fail.
-const TRIES: usize = 5;
+const ATTEMPTS_MAX: usize = 5;
 
 /// A blocking reader of the history in one store.
 #[derive(Debug)]
-pub struct Library {
+pub struct HistoryReader {
     store: Arc<dyn ObjectStore>,
     runtime: Runtime,
 }
 
-impl Library {
+impl HistoryReader {
     /// Opens the configured store. Must not be called within a tokio runtime.
     pub fn open(settings: &StoreSettings) -> anyhow::Result<Self> {
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().context("starting threads")?;
@@ -48,7 +48,7 @@ impl Library {
     /// # Errors
     /// When the store does not answer.
     pub fn files(&self, source: &str) -> anyhow::Result<Vec<HistoryFileName>> {
-        let listed = self.ask(|| try_list(&*self.store, ObjectPrefix::History))?;
+        let listed = self.with_retries(|| try_list(&*self.store, ObjectPrefix::History))?;
         let names = listed.into_iter().filter_map(|listed| match listed.key {
             ObjectKey::History(name) if name.source == source => Some(name),
             _ => None,
@@ -64,7 +64,7 @@ impl Library {
     /// When the store does not answer, or the file is damaged or gone.
     pub fn file(&self, name: &HistoryFileName) -> anyhow::Result<(Bytes, HistoryFileMetadata)> {
         let key = ObjectKey::History(name.clone());
-        let found = self.ask(|| try_get(&*self.store, &key, None))?;
+        let found = self.with_retries(|| try_get(&*self.store, &key, None))?;
         let place = || format!("{key} in {}", self.place());
         let Some(object) = found else { bail!("{} was deleted during the read; try again", place()) };
         let bytes = Bytes::from_owner(object.bytes);
@@ -72,9 +72,9 @@ impl Library {
         Ok((bytes, contents))
     }
 
-    fn ask<T, A: Future<Output = Option<T>>>(&self, question: impl Fn() -> A) -> anyhow::Result<T> {
-        for _ in 0..TRIES {
-            if let Some(answer) = self.runtime.block_on(question()) {
+    fn with_retries<T, A: Future<Output = Option<T>>>(&self, request: impl Fn() -> A) -> anyhow::Result<T> {
+        for _ in 0..ATTEMPTS_MAX {
+            if let Some(answer) = self.runtime.block_on(request()) {
                 return Ok(answer);
             }
         }

@@ -35,7 +35,7 @@ const DIGITS: u8 = 19;
 const UTC: &str = "UTC";
 
 /// Columns that every file has or derives from its path. A declared field with such a name is only in the payload.
-const OWN: [&str; 10] = [
+const RESERVED_COLUMNS: [&str; 10] = [
     "event_timestamp",
     "event_id",
     "partition",
@@ -48,14 +48,14 @@ const OWN: [&str; 10] = [
     "day",
 ];
 /// Nearly monotonic columns, which delta encoding reduces to a few bits per row.
-const RISING: [&str; 4] = ["event_timestamp", "offset", "log_timestamp", "applied_at"];
+const DELTA_COLUMNS: [&str; 4] = ["event_timestamp", "offset", "log_timestamp", "applied_at"];
 
-pub(super) struct Sheet {
+pub(super) struct EventEncoder {
     writer: ArrowWriter<Vec<u8>>,
     schema: SchemaRef,
     partition: i32,
     /// Slots of the declared fields that have a column, and their columns.
-    fields: Vec<(usize, Cells)>,
+    fields: Vec<(usize, ColumnBuilder)>,
     /// The slot of the event id, where the source has one.
     id_slot: Option<usize>,
     event_timestamp: TimestampMicrosecondBuilder,
@@ -73,36 +73,39 @@ pub(super) struct Sheet {
 }
 
 /// A column of a declared field.
-enum Cells {
+enum ColumnBuilder {
     Text(StringBuilder),
     Bool(BooleanBuilder),
     Int(Int64Builder),
     Decimal(NumericDomain, Decimal128Builder),
-    Instant(TimestampMicrosecondBuilder),
+    Timestamp(TimestampMicrosecondBuilder),
 }
 
-fn instants() -> TimestampMicrosecondBuilder {
+fn timestamp_builder() -> TimestampMicrosecondBuilder {
     TimestampMicrosecondBuilder::new().with_timezone(UTC)
 }
 
-impl Sheet {
+impl EventEncoder {
     pub(super) fn new(source: &SourcePlan, partition: PartitionId) -> Result<Self, ParquetError> {
         let mut fields = Vec::new();
         for (slot, field) in source.fields.iter().enumerate() {
-            if !OWN.iter().any(|own| own.eq_ignore_ascii_case(&field.name)) {
-                fields.push((slot, Cells::of(field.kind)?));
+            if !RESERVED_COLUMNS.iter().any(|own| own.eq_ignore_ascii_case(&field.name)) {
+                fields.push((slot, ColumnBuilder::of(field.kind)?));
             }
         }
-        let instant = || DataType::Timestamp(TimeUnit::Microsecond, Some(UTC.into()));
-        let declared = fields.iter().map(|(slot, cells)| Column::new(&source.fields[*slot].name, cells.kind(), true));
-        let mut columns =
-            vec![Column::new("event_timestamp", instant(), false), Column::new("event_id", DataType::Utf8, true)];
+        let timestamp_type = || DataType::Timestamp(TimeUnit::Microsecond, Some(UTC.into()));
+        let declared =
+            fields.iter().map(|(slot, builder)| Column::new(&source.fields[*slot].name, builder.kind(), true));
+        let mut columns = vec![
+            Column::new("event_timestamp", timestamp_type(), false),
+            Column::new("event_id", DataType::Utf8, true),
+        ];
         columns.extend(declared);
         columns.extend([
             Column::new("partition", DataType::Int32, false),
             Column::new("offset", DataType::Int64, false),
-            Column::new("log_timestamp", instant(), true),
-            Column::new("applied_at", instant(), false),
+            Column::new("log_timestamp", timestamp_type(), true),
+            Column::new("applied_at", timestamp_type(), false),
             Column::new("admit", DataType::Boolean, false),
             Column::new("payload", DataType::Utf8, false),
         ]);
@@ -113,12 +116,12 @@ impl Sheet {
             partition: partition.number() as i32,
             fields,
             id_slot: source.event_id.as_ref().map(|_| source.fields.len() + 1),
-            event_timestamp: instants(),
+            event_timestamp: timestamp_builder(),
             event_id: StringBuilder::new(),
             partitions: Int32Builder::new(),
             offset: Int64Builder::new(),
-            log_timestamp: instants(),
-            applied_at: instants(),
+            log_timestamp: timestamp_builder(),
+            applied_at: timestamp_builder(),
             admit: BooleanBuilder::new(),
             payload: StringBuilder::new(),
             rows: 0,
@@ -134,8 +137,8 @@ impl Sheet {
         applied_at: Timestamp,
         payload: &[u8],
     ) -> Result<(), ParquetError> {
-        for (slot, cells) in &mut self.fields {
-            cells.push(&event.fields[*slot]);
+        for (slot, builder) in &mut self.fields {
+            builder.push(&event.fields[*slot]);
         }
         // An accepted event has an event time and is valid UTF-8.
         self.event_timestamp.append_value(event.event_time.unwrap_or(Timestamp::MIN).0);
@@ -148,7 +151,7 @@ impl Sheet {
         self.admit.append_value(event.admit);
         self.rows += 1;
         self.payload_bytes += payload.len();
-        if self.rows == BATCH_ROWS || self.payload_bytes >= BATCH_BYTES { self.hand_over() } else { Ok(()) }
+        if self.rows == BATCH_ROWS || self.payload_bytes >= BATCH_BYTES { self.flush_batch() } else { Ok(()) }
     }
 
     /// The approximate size of the file so far.
@@ -156,10 +159,10 @@ impl Sheet {
         self.bytes
     }
 
-    fn hand_over(&mut self) -> Result<(), ParquetError> {
+    fn flush_batch(&mut self) -> Result<(), ParquetError> {
         let mut columns: Vec<ArrayRef> =
             vec![Arc::new(self.event_timestamp.finish()), Arc::new(self.event_id.finish())];
-        columns.extend(self.fields.iter_mut().map(|(_, cells)| cells.finish()));
+        columns.extend(self.fields.iter_mut().map(|(_, builder)| builder.finish()));
         columns.extend([
             Arc::new(self.partitions.finish()) as ArrayRef,
             Arc::new(self.offset.finish()),
@@ -177,15 +180,15 @@ impl Sheet {
     /// Finishes the file and stores `contents` in its footer.
     pub(super) fn finish(mut self, contents: &HistoryFileMetadata) -> Result<Vec<u8>, ParquetError> {
         if self.rows > 0 {
-            self.hand_over()?;
+            self.flush_batch()?;
         }
-        let told = serde_json::to_string(contents).map_err(|error| ParquetError::External(error.into()))?;
-        self.writer.append_key_value_metadata(KeyValue::new(METADATA_KEY.to_owned(), told));
+        let json = serde_json::to_string(contents).map_err(|error| ParquetError::External(error.into()))?;
+        self.writer.append_key_value_metadata(KeyValue::new(METADATA_KEY.to_owned(), json));
         self.writer.into_inner()
     }
 }
 
-impl Cells {
+impl ColumnBuilder {
     fn of(kind: Option<FieldKind>) -> Result<Self, ArrowError> {
         Ok(match kind {
             None | Some(FieldKind::Text) => Self::Text(StringBuilder::new()),
@@ -195,7 +198,7 @@ impl Cells {
                 let decimals = Decimal128Builder::new().with_precision_and_scale(DIGITS, domain.scale() as i8)?;
                 Self::Decimal(domain, decimals)
             }
-            Some(FieldKind::Timestamp) => Self::Instant(instants()),
+            Some(FieldKind::Timestamp) => Self::Timestamp(timestamp_builder()),
         })
     }
 
@@ -205,29 +208,29 @@ impl Cells {
             Self::Bool(_) => DataType::Boolean,
             Self::Int(_) => DataType::Int64,
             Self::Decimal(domain, _) => DataType::Decimal128(DIGITS, domain.scale() as i8),
-            Self::Instant(_) => DataType::Timestamp(TimeUnit::Microsecond, Some(UTC.into())),
+            Self::Timestamp(_) => DataType::Timestamp(TimeUnit::Microsecond, Some(UTC.into())),
         }
     }
 
     fn push(&mut self, field: &DecodedField<'_>) {
         match self {
-            Self::Text(cells) => cells.append_option(text(field)),
-            Self::Bool(cells) => {
-                cells.append_option(if let DecodedField::Bool(truth) = field { Some(*truth) } else { None })
+            Self::Text(builder) => builder.append_option(text(field)),
+            Self::Bool(builder) => {
+                builder.append_option(if let DecodedField::Bool(truth) = field { Some(*truth) } else { None })
             }
-            Self::Int(cells) => cells.append_option(number(field, NumericDomain::Int)),
-            Self::Decimal(domain, cells) => cells.append_option(number(field, *domain).map(i128::from)),
-            Self::Instant(cells) => cells.append_option(parse_timestamp(field).map(|instant| instant.0)),
+            Self::Int(builder) => builder.append_option(number(field, NumericDomain::Int)),
+            Self::Decimal(domain, builder) => builder.append_option(number(field, *domain).map(i128::from)),
+            Self::Timestamp(builder) => builder.append_option(parse_timestamp(field).map(|time| time.0)),
         }
     }
 
     fn finish(&mut self) -> ArrayRef {
         match self {
-            Self::Text(cells) => Arc::new(cells.finish()),
-            Self::Bool(cells) => Arc::new(cells.finish()),
-            Self::Int(cells) => Arc::new(cells.finish()),
-            Self::Decimal(_, cells) => Arc::new(cells.finish()),
-            Self::Instant(cells) => Arc::new(cells.finish()),
+            Self::Text(builder) => Arc::new(builder.finish()),
+            Self::Bool(builder) => Arc::new(builder.finish()),
+            Self::Int(builder) => Arc::new(builder.finish()),
+            Self::Decimal(_, builder) => Arc::new(builder.finish()),
+            Self::Timestamp(builder) => Arc::new(builder.finish()),
         }
     }
 }
@@ -254,7 +257,7 @@ fn properties() -> Result<WriterProperties, ParquetError> {
         .set_max_row_group_row_count(Some(GROUP_ROWS))
         .set_max_row_group_bytes(Some(GROUP_BYTES))
         .set_statistics_enabled(EnabledStatistics::Chunk);
-    for name in RISING {
+    for name in DELTA_COLUMNS {
         let column = ColumnPath::from(name);
         properties = properties
             .set_column_dictionary_enabled(column.clone(), false)

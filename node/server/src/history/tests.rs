@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
 
 use super::chain::contents;
-use super::{Chain, Draft, HistoryError};
+use super::{EventHistoryError, HistoryChain, HistoryFileBuilder};
 use crate::object_store::object::{BoxFuture, ObjectStore};
 use crate::testing::TestRng;
 
@@ -98,7 +98,7 @@ impl Log {
 
 /// A store that drops, delays and interleaves requests.
 #[derive(Debug)]
-struct Hostile(Mutex<State>);
+struct FaultyStore(Mutex<State>);
 
 #[derive(Debug)]
 struct State {
@@ -106,11 +106,11 @@ struct State {
     random: TestRng,
     /// Unanswered writes that may still land.
     late: Vec<StoreRequest>,
-    is_calm: bool,
+    is_healthy: bool,
     lost: u64,
 }
 
-impl Hostile {
+impl FaultyStore {
     fn state(&self) -> parking_lot::MutexGuard<'_, State> {
         self.0.lock()
     }
@@ -122,7 +122,7 @@ impl State {
             let late = self.late.swap_remove(self.random.below(self.late.len() as u64) as usize);
             self.objects.perform(MonotonicTime(0), &late);
         }
-        let fate = if self.is_calm { 9 } else { self.random.below(10) };
+        let fate = if self.is_healthy { 9 } else { self.random.below(10) };
         match (&request, fate) {
             (StoreRequest::Put { .. }, 0) | (StoreRequest::Get { .. }, 0) => request.unanswered(),
             (StoreRequest::Put { .. }, 1) => {
@@ -151,7 +151,7 @@ async fn step() {
     std::future::poll_fn(|_| if std::mem::take(&mut is_first) { Poll::Pending } else { Poll::Ready(()) }).await;
 }
 
-impl ObjectStore for Hostile {
+impl ObjectStore for FaultyStore {
     fn perform(&self, request: StoreRequest) -> BoxFuture<'_, StoreReply> {
         Box::pin(async move {
             step().await;
@@ -167,18 +167,23 @@ impl ObjectStore for Hostile {
 }
 
 /// Runs one writer until everything is written.
-async fn life(store: Arc<Hostile>, log: Arc<Log>, plan: Arc<Plan>, mut random: TestRng) {
+async fn run_writer(store: Arc<FaultyStore>, log: Arc<Log>, plan: Arc<Plan>, mut random: TestRng) {
     while write(&store, &log, &plan, &mut random).await.is_err() {}
 }
 
-async fn write(store: &Arc<Hostile>, log: &Log, plan: &Arc<Plan>, random: &mut TestRng) -> Result<(), HistoryError> {
+async fn write(
+    store: &Arc<FaultyStore>,
+    log: &Log,
+    plan: &Arc<Plan>,
+    random: &mut TestRng,
+) -> Result<(), EventHistoryError> {
     let store: Arc<dyn ObjectStore> = Arc::clone(store) as _;
-    let mut chain = match Chain::find(Arc::clone(&store), "payments", PARTITION).await? {
+    let mut chain = match HistoryChain::find(Arc::clone(&store), "payments", PARTITION).await? {
         Some(chain) => chain,
         None => {
             let first = log.from(0).next().unwrap();
             let begin = HistoryLink { next: first.offset, max: first.max, logged: first.at, applied: Timestamp::MIN };
-            Chain::begin(store, "payments", PARTITION, begin).await?
+            HistoryChain::begin(store, "payments", PARTITION, begin).await?
         }
     };
     loop {
@@ -189,7 +194,7 @@ async fn write(store: &Arc<Hostile>, log: &Log, plan: &Arc<Plan>, random: &mut T
         }
         let until = log.end().min(from.next + 1 + random.below(30));
         let earliest = log.earliest();
-        let mut draft = Draft::new(plan, PARTITION, from, usize::MAX)?;
+        let mut draft = HistoryFileBuilder::new(plan, PARTITION, from, usize::MAX)?;
         let file = if earliest > from.next {
             let first = log.from(0).next().unwrap();
             draft.missing(HistoryLink { next: first.offset, max: first.max, ..from })?
@@ -219,33 +224,33 @@ async fn write(store: &Arc<Hostile>, log: &Log, plan: &Arc<Plan>, random: &mut T
 fn run(seed: u64) -> (Arc<Log>, InMemoryObjects, u64) {
     let root = TestRng::new(seed);
     let mut fate = root.fork("fate");
-    let mut births = root.fork("births");
+    let mut writer_seeds = root.fork("births");
     let log = Arc::new(Log::new(&mut root.fork("log")));
     let objects = InMemoryObjects::default();
     let random = root.fork("store");
-    let state = State { objects, random, late: Vec::new(), is_calm: false, lost: 0 };
-    let store = Arc::new(Hostile(Mutex::new(state)));
+    let state = State { objects, random, late: Vec::new(), is_healthy: false, lost: 0 };
+    let store = Arc::new(FaultyStore(Mutex::new(state)));
     let plan = plan();
-    let mut born = || {
-        let random = TestRng::new(births.next());
-        Box::pin(life(Arc::clone(&store), Arc::clone(&log), Arc::clone(&plan), random))
+    let mut new_writer = || {
+        let random = TestRng::new(writer_seeds.next());
+        Box::pin(run_writer(Arc::clone(&store), Arc::clone(&log), Arc::clone(&plan), random))
             as Pin<Box<dyn Future<Output = ()>>>
     };
     let mut context = Context::from_waker(Waker::noop());
-    let mut lives = vec![born(), born(), born()];
+    let mut writers = vec![new_writer(), new_writer(), new_writer()];
     for _ in 0..600 {
         let at = fate.below(3) as usize;
-        if fate.chance(15) || lives[at].as_mut().poll(&mut context).is_ready() {
-            lives[at] = born();
+        if fate.chance(15) || writers[at].as_mut().poll(&mut context).is_ready() {
+            writers[at] = new_writer();
         }
         if fate.chance(10) {
             let mut earliest = log.earliest.lock();
             *earliest = (*earliest + fate.below(40)).min(log.end() - 1);
         }
     }
-    store.state().is_calm = true;
-    drop(lives);
-    let mut last = born();
+    store.state().is_healthy = true;
+    drop(writers);
+    let mut last = new_writer();
     while last.as_mut().poll(&mut context).is_pending() {}
     drop(last);
     let state = store.state();
@@ -306,7 +311,7 @@ fn each_accepted_event_is_in_exactly_one_file() {
 #[test]
 fn columns_are_typed_and_the_payload_is_whole() {
     let from = HistoryLink { next: 0, max: Timestamp::MIN, logged: Timestamp(0), applied: Timestamp::MIN };
-    let mut draft = Draft::new(&plan(), PARTITION, from, usize::MAX).unwrap();
+    let mut draft = HistoryFileBuilder::new(&plan(), PARTITION, from, usize::MAX).unwrap();
     let payloads = [
         r#"{"user":"u1","amount":12.345,"ts":"1970-01-01T00:00:01Z","nested":{"offset":"x"}}"#,
         r#"{"user":7,"amount":1e400,"ts":2000,"more":[1]}"#,
@@ -343,7 +348,7 @@ fn columns_are_typed_and_the_payload_is_whole() {
 async fn foreign_file_is_reported_as_damaged() {
     let store: Arc<dyn ObjectStore> = Arc::new(crate::object_store::memory::MemoryStore::default());
     let begin = HistoryLink { next: 3, max: Timestamp::MIN, logged: Timestamp(0), applied: Timestamp::MIN };
-    let mut chain = Chain::begin(Arc::clone(&store), "payments", PARTITION, begin).await.unwrap();
+    let mut chain = HistoryChain::begin(Arc::clone(&store), "payments", PARTITION, begin).await.unwrap();
     let key = ObjectKey::History(begin.file("payments", PARTITION));
     let id = featuregrid_actors::ports::RequestIdAllocator::new(1, 1).next_id();
     let condition = featuregrid_actors::ports::PutCondition::Absent;

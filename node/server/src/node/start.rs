@@ -23,7 +23,7 @@ use crate::cluster::replicas::ReplicaManager;
 use crate::cluster::snapshots::SnapshotTasks;
 use crate::cluster::{ownership, peers, replicas};
 use crate::disk::passive::EvictionFolder;
-use crate::history::{self, Historian, Keeping};
+use crate::history::{self, HistorySettings, HistoryWriter};
 use crate::ingest::barrier::Barrier;
 use crate::ingest::begins::Begins;
 use crate::ingest::dead_letters::Letters;
@@ -289,17 +289,21 @@ fn start_replication(
     )
 }
 
-fn start_history(settings: Keeping, parts: &Needs, objects: &Arc<dyn ObjectStore>) -> Result<Historian, StartError> {
+fn start_history(
+    settings: HistorySettings,
+    parts: &Needs,
+    objects: &Arc<dyn ObjectStore>,
+) -> Result<HistoryWriter, StartError> {
     let observed = Arc::clone(&parts.observed);
-    let around = history::Surroundings {
+    let around = history::HistoryContext {
         log: Arc::clone(&parts.around.log),
         plans: Arc::clone(&parts.around.plans),
         progress: Arc::clone(&parts.around.progress),
-        ledger: parts.ledger.clone(),
+        ownership: parts.ledger.clone(),
         store: Arc::clone(objects),
-        shown: Box::new(move || observed.shown()),
+        visible_offsets: Box::new(move || observed.shown()),
     };
-    Historian::start(around, settings).map_err(|error| StartError::System("event history", error))
+    HistoryWriter::start(around, settings).map_err(|error| StartError::System("event history", error))
 }
 
 fn start_snapshots(interval: Span, grid: &Arc<Grid>, parts: &Needs) -> SnapshotTasks {

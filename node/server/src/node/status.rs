@@ -6,7 +6,7 @@ use featuregrid_protocol::position::{PartitionCounters, PartitionPosition};
 use super::Node;
 use crate::clock;
 use crate::cluster::snapshots::SnapshotStats;
-use crate::history::{self, Historian};
+use crate::history::{self, HistoryWriter};
 use crate::object_store::meter::Used;
 use crate::state::rebuild::RebuildFacts;
 
@@ -108,7 +108,7 @@ pub struct Status {
     pub store: StoreStatus,
     pub durability: SnapshotStats,
     /// `None` if the event history is disabled.
-    pub history: Option<history::Facts>,
+    pub history: Option<history::HistoryStats>,
     pub recovery: RecoveryStatus,
     /// Whether every accounting equation holds. That of a view's rows is checked only if this node holds all ranges at
     /// the same positions, as it does once everything is read.
@@ -183,7 +183,7 @@ pub async fn status(node: &Node) -> Status {
         paused: node.progress.is_paused(),
         store: StoreStatus { place: node.objects.place(), used: node.objects.used() },
         durability: node.snapshots.durability(),
-        history: node.historian.as_ref().map(Historian::facts),
+        history: node.historian.as_ref().map(HistoryWriter::stats),
         recovery: recovery(node),
         accounting_holds: balanced && (applied || !together),
     }

@@ -89,8 +89,8 @@ fn durability(facts: SnapshotStats) -> v1::DurabilityStatus {
     }
 }
 
-fn history(facts: &history::Facts) -> v1::HistoryStatus {
-    let history::Facts { events, bytes, files, missing, lag } = facts;
+fn history(facts: &history::HistoryStats) -> v1::HistoryStatus {
+    let history::HistoryStats { events, bytes, files, missing, lag } = facts;
     v1::HistoryStatus { events: *events, files: *files, bytes: *bytes, missing: *missing, lag: lag.values().sum() }
 }
 

@@ -20,14 +20,14 @@ use featuregrid_actors::training::TrainingHistory;
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::plan::{LatenessClock, Plan};
 
-use crate::history::Library;
+use crate::history::HistoryReader;
 
 #[derive(Debug)]
 pub enum Events {
     /// FILE, or SOURCE=FILE.
     File(String),
     /// The stored event history of all sources.
-    History(Library),
+    History(HistoryReader),
 }
 
 /// Reads all inputs in order.

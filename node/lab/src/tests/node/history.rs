@@ -1,12 +1,12 @@
 //! Tests of the event history: it is complete across restarts, accepts the same events as the state, and records gaps
 //! caused by retention.
 use featuregrid_protocol::history::HistoryFileMetadata;
-use featuregrid_server::history::{Keeping, Library};
+use featuregrid_server::history::{HistoryReader, HistorySettings};
 use featuregrid_server::object_store::settings::{Place, StoreSettings};
 
 use super::*;
 
-const HOURLY: Keeping = Keeping { every: Span::seconds(3600), keep: None };
+const HOURLY: HistorySettings = HistorySettings { interval: Span::seconds(3600), retention: None };
 
 impl World {
     fn keeping(&self) -> Settings {
@@ -19,13 +19,13 @@ impl World {
         let historian = node.historian.as_ref().unwrap();
         let late = Instant::now() + PATIENCE;
         loop {
-            let lag = historian.facts().lag;
+            let lag = historian.stats().lag;
             // Every partition was checked and has no lag.
             if lag.len() == self.log.ends().0.len() && lag.values().all(|lag| *lag == 0) {
                 return;
             }
             assert!(Instant::now() < late, "{lag:?}");
-            historian.hurry();
+            historian.flush_now();
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     }
@@ -35,7 +35,7 @@ impl World {
         let place = Place::Folder(self.data.objects());
         let settings = StoreSettings { place, bucketed: Default::default(), prices: None };
         let read = move || {
-            let library = Library::open(&settings).unwrap();
+            let library = HistoryReader::open(&settings).unwrap();
             let names = library.files("transactions").unwrap();
             names.iter().map(|name| library.file(name).unwrap().1).collect()
         };
@@ -93,7 +93,7 @@ async fn records_deleted_by_retention_are_recorded_as_missing() {
     world.kept(&node).await;
     let files = world.files().await;
     let missing = files.iter().filter(|file| file.is_missing).map(|file| file.to.next - file.from.next).sum::<u64>();
-    assert_eq!(node.historian.as_ref().unwrap().facts().missing, missing);
+    assert_eq!(node.historian.as_ref().unwrap().stats().missing, missing);
     assert!(missing > 0);
     assert_eq!(files.iter().map(|file| file.records).sum::<u64>() + missing, 6_000);
     node.stop().await;

@@ -12,7 +12,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use super::MonitoringServer;
 use crate::clock;
 use crate::disk::DataDir;
-use crate::history::Keeping;
+use crate::history::HistorySettings;
 use crate::ingest::embedded::EmbeddedLog;
 use crate::ingest::{Log as _, NewRecord};
 use crate::node::status::{Status, status};
@@ -113,7 +113,7 @@ fn event(at: Timestamp, kind: &str) -> NewRecord {
 }
 
 fn settings(data: DataDir, log: &EmbeddedLog) -> Settings {
-    let keeping = Keeping { every: featuregrid_protocol::time::Span::seconds(3600), keep: None };
+    let keeping = HistorySettings { interval: featuregrid_protocol::time::Span::seconds(3600), retention: None };
     let settings = Settings::new(DEFINITIONS, "edge.yaml", log.clone().for_plans(), Arc::new(data), 16);
     Settings { memory_budget: 1 << 30, history: Some(keeping), ..settings }
 }
@@ -149,12 +149,12 @@ async fn kept(node: &Node) {
     let historian = node.historian.as_ref().unwrap();
     let late = Instant::now() + Duration::from_secs(60);
     loop {
-        let facts = historian.facts();
+        let facts = historian.stats();
         if facts.events > 0 && facts.lag.values().all(|lag| *lag == 0) {
             return;
         }
         assert!(Instant::now() < late, "{facts:?}");
-        historian.hurry();
+        historian.flush_now();
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }

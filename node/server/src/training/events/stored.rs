@@ -9,10 +9,10 @@ use featuregrid_protocol::plan::SourcePlan;
 use featuregrid_protocol::time::Timestamp;
 
 use super::{File, Sink, parquet};
-use crate::history::Library;
+use crate::history::HistoryReader;
 
 /// Reads the relevant files of every source that has a view, one at a time.
-pub(super) fn read(library: &Library, sink: &mut Sink<'_>) -> anyhow::Result<()> {
+pub(super) fn read(library: &HistoryReader, sink: &mut Sink<'_>) -> anyhow::Result<()> {
     let plan = sink.plan;
     for (at, source) in plan.sources.iter().enumerate() {
         let id = SourceId(at as u16);
@@ -39,7 +39,12 @@ pub(super) fn read(library: &Library, sink: &mut Sink<'_>) -> anyhow::Result<()>
 ///
 /// An event's time exceeds its log time by at most the allowed skew, so earlier days can be skipped. Their event ids
 /// may still matter for deduplication, so reading starts far enough back that all skipped ids have expired.
-fn first(library: &Library, source: &SourcePlan, names: &[HistoryFileName], from: Timestamp) -> anyhow::Result<usize> {
+fn first(
+    library: &HistoryReader,
+    source: &SourcePlan,
+    names: &[HistoryFileName],
+    from: Timestamp,
+) -> anyhow::Result<usize> {
     let day = UtcDay::of(from - source.max_skew);
     let counts = names.iter().position(|name| name.day >= day).unwrap_or(names.len());
     if counts == 0 || source.event_id.is_none() || counts == names.len() {
@@ -60,7 +65,12 @@ fn first(library: &Library, source: &SourcePlan, names: &[HistoryFileName], from
 }
 
 /// Reads consecutive files of one partition.
-fn files(library: &Library, source: SourceId, names: &[HistoryFileName], sink: &mut Sink<'_>) -> anyhow::Result<()> {
+fn files(
+    library: &HistoryReader,
+    source: SourceId,
+    names: &[HistoryFileName],
+    sink: &mut Sink<'_>,
+) -> anyhow::Result<()> {
     let mut end = None;
     for name in names {
         let path = PathBuf::from(format!("{}/history/{name}", library.place()));

@@ -14,14 +14,17 @@ pub mod workload;
 
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::position::OffsetVector;
-use featuregrid_server::ingest::{Log, LogError, NewRecord};
+use featuregrid_server::ingest::{EventLog, LogError, NewRecord};
 use featuregrid_simulations::workload::GeneratedRecord;
 
 /// Records per append: one commit of the embedded log or one producer batch.
 pub const APPEND_RECORDS: usize = 4096;
 
 /// Appends all records to the first source. Returns the next offset of each partition that got records.
-pub fn append(log: &dyn Log, records: &mut dyn Iterator<Item = GeneratedRecord>) -> Result<OffsetVector, LogError> {
+pub fn append(
+    log: &dyn EventLog,
+    records: &mut dyn Iterator<Item = GeneratedRecord>,
+) -> Result<OffsetVector, LogError> {
     let mut ends = OffsetVector::default();
     loop {
         let batch: Vec<NewRecord> = records.take(APPEND_RECORDS).map(new_record).collect();

@@ -17,7 +17,7 @@ use anyhow::Context;
 use featuregrid_protocol::client::ClientTimeouts;
 use featuregrid_protocol::time::Span;
 use featuregrid_server::clock;
-use featuregrid_server::ingest::Log;
+use featuregrid_server::ingest::EventLog;
 use featuregrid_server::tls::Dial;
 use serde::Serialize;
 
@@ -83,7 +83,7 @@ pub struct Report {
 ///
 /// # Errors
 /// The log cannot be written or read, or the final reads fail.
-pub async fn run(settings: Settings, log: Arc<dyn Log>, verify: bool) -> anyhow::Result<(Report, Comparison)> {
+pub async fn run(settings: Settings, log: Arc<dyn EventLog>, verify: bool) -> anyhow::Result<(Report, Comparison)> {
     let asked = Arc::clone(&log);
     let partitions =
         tokio::task::spawn_blocking(move || asked.partitions()).await.context("the broker request panicked")??;

@@ -42,7 +42,7 @@ pub const POLL_RECORDS_MAX: usize = 1024;
 
 /// Which offsets a partition holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Bounds {
+pub struct PartitionBounds {
     /// The first retained offset.
     pub earliest: Offset,
     /// The offset after the last readable record.
@@ -122,23 +122,23 @@ impl LogError {
 
 /// A record's key and headers, needed only for dead letters.
 #[derive(Clone, Copy)]
-pub struct Origin<'a> {
+pub struct RecordMetadata<'a> {
     key: Option<&'a [u8]>,
-    headers: Option<&'a dyn Headers>,
+    headers: Option<&'a dyn LazyHeaders>,
 }
 
 /// A header of a record: its name, and its value if it has one.
-pub type Header = (String, Option<Vec<u8>>);
+pub type RecordHeader = (String, Option<Vec<u8>>);
 
 /// Headers that the client has not decoded yet.
-pub trait Headers {
+pub trait LazyHeaders {
     /// All of them, in order.
-    fn list(&self) -> Vec<Header>;
+    fn list(&self) -> Vec<RecordHeader>;
 }
 
-impl<'a> Origin<'a> {
+impl<'a> RecordMetadata<'a> {
     #[must_use]
-    pub fn new(key: Option<&'a [u8]>, headers: Option<&'a dyn Headers>) -> Self {
+    pub fn new(key: Option<&'a [u8]>, headers: Option<&'a dyn LazyHeaders>) -> Self {
         Self { key, headers }
     }
 
@@ -148,12 +148,12 @@ impl<'a> Origin<'a> {
     }
 
     #[must_use]
-    pub fn headers(&self) -> Vec<Header> {
-        self.headers.map(Headers::list).unwrap_or_default()
+    pub fn headers(&self) -> Vec<RecordHeader> {
+        self.headers.map(LazyHeaders::list).unwrap_or_default()
     }
 }
 
-impl std::fmt::Debug for Origin<'_> {
+impl std::fmt::Debug for RecordMetadata<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Origin").field("key", &self.key).field("headers", &self.headers()).finish()
     }
@@ -162,7 +162,7 @@ impl std::fmt::Debug for Origin<'_> {
 #[derive(Debug)]
 pub enum LogEvent<'a> {
     /// The next record of a partition, borrowed from the client's memory.
-    Record(PartitionId, RawRecord<'a>, Origin<'a>),
+    Record(PartitionId, RawRecord<'a>, RecordMetadata<'a>),
     /// All records before this offset were delivered.
     End(PartitionId, Offset),
 }
@@ -192,7 +192,7 @@ impl NewRecord {
 
 /// The name and id of a source's topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Identity {
+pub struct TopicIdentity {
     pub source: SourceId,
     pub name: String,
     /// Changes when the topic is re-created.
@@ -200,7 +200,7 @@ pub struct Identity {
 }
 
 /// The topics of a project's sources, or an embedded substitute.
-pub trait Log: Send + Sync {
+pub trait EventLog: Send + Sync {
     /// The name of a partition's topic or log file.
     fn name(&self, partition: PartitionId) -> &str;
     /// The id of a partition's topic; the default id if it is unknown.
@@ -209,7 +209,7 @@ pub trait Log: Send + Sync {
     ///
     /// # Errors
     /// [`LogError::Unavailable`].
-    fn identities(&self) -> Result<Vec<Identity>, LogError> {
+    fn identities(&self) -> Result<Vec<TopicIdentity>, LogError> {
         Ok(Vec::new())
     }
     /// Every partition of every source, ascending.
@@ -221,7 +221,7 @@ pub trait Log: Send + Sync {
     ///
     /// # Errors
     /// [`LogError::Unavailable`].
-    fn bounds(&self, partition: PartitionId) -> Result<Bounds, LogError>;
+    fn bounds(&self, partition: PartitionId) -> Result<PartitionBounds, LogError>;
     /// Where these partitions end now.
     ///
     /// # Errors
@@ -234,7 +234,7 @@ pub trait Log: Send + Sync {
     ///
     /// # Errors
     /// [`LogError::Unavailable`].
-    fn tell_durable(&self, next: &OffsetVector) -> Result<(), LogError> {
+    fn commit_durable_offsets(&self, next: &OffsetVector) -> Result<(), LogError> {
         let _ = next;
         Ok(())
     }
@@ -242,7 +242,7 @@ pub trait Log: Send + Sync {
     ///
     /// # Errors
     /// Any [`LogError`].
-    fn open(&self, from: &[(PartitionId, Offset)]) -> Result<Box<dyn LogReader>, LogError>;
+    fn open(&self, from: &[(PartitionId, Offset)]) -> Result<Box<dyn LogConsumer>, LogError>;
     /// Appends records, waits until all are durable, and returns their positions in input order.
     ///
     /// # Errors
@@ -251,16 +251,16 @@ pub trait Log: Send + Sync {
 }
 
 /// Opens the log of a plan's sources.
-pub type OpenLog = dyn Fn(&Plan) -> Result<Arc<dyn Log>, LogError> + Send + Sync;
+pub type OpenLog = dyn Fn(&Plan) -> Result<Arc<dyn EventLog>, LogError> + Send + Sync;
 
 /// Drops a consumer on another thread: closing a Kafka client takes 100 ms, which would stall reading.
-pub(crate) fn part(reader: Box<dyn LogReader>) {
+pub(crate) fn close_in_background(reader: Box<dyn LogConsumer>) {
     // If no thread can be spawned, the consumer is dropped here.
     drop(std::thread::Builder::new().name("log-end".to_owned()).spawn(move || drop(reader)));
 }
 
 /// A consumer of some partitions of a log.
-pub trait LogReader: Send {
+pub trait LogConsumer: Send {
     /// Replaces the assignment. Partitions already at the given offset are not interrupted.
     ///
     /// # Errors

@@ -24,11 +24,11 @@ use crate::cluster::snapshots::SnapshotTasks;
 use crate::cluster::snapshots::offsets::durable;
 use crate::disk::{DataDir, DataDirError};
 use crate::history::{HistorySettings, HistoryWriter};
-use crate::ingest::dead_letters::file::LetterFile;
-use crate::ingest::dead_letters::{DeadLetterError, Letters};
-use crate::ingest::kafka::Cluster;
-use crate::ingest::watch::Watch;
-use crate::ingest::{Log, LogError, OpenLog, log_ends};
+use crate::ingest::dead_letters::file::DeadLetterFile;
+use crate::ingest::dead_letters::{DeadLetterError, DeadLetterStore};
+use crate::ingest::kafka::KafkaCluster;
+use crate::ingest::watch::TopicWatcherHandle;
+use crate::ingest::{EventLog, LogError, OpenLog, log_ends};
 use crate::object_store::object::ObjectStore;
 use crate::object_store::once::OnceError;
 use crate::object_store::read::SilentError;
@@ -103,7 +103,7 @@ impl Settings {
 /// An existing topic for dead letters.
 #[derive(Clone, Debug)]
 pub struct LetterTopicName {
-    pub cluster: Cluster,
+    pub cluster: KafkaCluster,
     pub name: String,
 }
 
@@ -138,7 +138,7 @@ pub struct BehindError(String);
 /// A running node.
 pub struct Node {
     pub grid: Arc<Grid>,
-    pub log: Arc<dyn Log>,
+    pub log: Arc<dyn EventLog>,
     pub progress: Arc<Progress>,
     /// Current and earlier definitions.
     pub plans: Arc<Plans>,
@@ -150,15 +150,15 @@ pub struct Node {
     pub memory_budget: usize,
     /// Control log, leases, manifests.
     pub objects: Arc<dyn ObjectStore>,
-    pub letters: Arc<dyn Letters>,
+    pub letters: Arc<dyn DeadLetterStore>,
     /// Records which dead letters were replayed.
-    pub letter_file: Arc<LetterFile>,
+    pub letter_file: Arc<DeadLetterFile>,
     gave_up: Mutex<Option<oneshot::Receiver<String>>>,
     stop: Arc<AtomicBool>,
     /// Number of running reader threads.
     reading: Arc<AtomicUsize>,
     supervisor: ActorRef<SupervisorMessage>,
-    _watch: Watch,
+    _watch: TopicWatcherHandle,
     pub recovery: Arc<Recovery>,
     pub snapshots: SnapshotTasks,
     pub ledger: OwnershipHandle,
@@ -169,7 +169,7 @@ pub struct Node {
     telling: Option<tokio::task::JoinHandle<()>>,
     _copies: Option<ReplicaManager>,
     /// Persists the log end samples from which staleness is computed.
-    _dating: log_ends::Keeping,
+    _dating: log_ends::LogEndWriter,
     /// Dropped last: the lease must outlive all work that depends on it.
     keeper: Option<OwnershipTask>,
     _data: Arc<DataDir>,
@@ -355,7 +355,7 @@ impl Node {
 }
 
 /// Earliest and end offsets.
-fn bounds(log: &dyn Log, partitions: &[PartitionId]) -> Result<(OffsetVector, OffsetVector), LogError> {
+fn bounds(log: &dyn EventLog, partitions: &[PartitionId]) -> Result<(OffsetVector, OffsetVector), LogError> {
     let mut earliest = OffsetVector::default();
     let mut ends = OffsetVector::default();
     for partition in partitions {

@@ -23,9 +23,9 @@ use featuregrid_lab::bench::{ingest, round};
 use featuregrid_lab::demo::append;
 use featuregrid_server::disk::{DataDir, WorkFolder};
 use featuregrid_server::entropy;
-use featuregrid_server::ingest::Log;
+use featuregrid_server::ingest::EventLog;
 use featuregrid_server::ingest::embedded::PARTITIONS;
-use featuregrid_server::ingest::kafka::{KafkaLog, Topics, create_topic};
+use featuregrid_server::ingest::kafka::{KafkaLog, SourceTopics, create_topic};
 use featuregrid_server::node::{Node, Settings};
 use featuregrid_simulations::workload::w1::{W1Parameters, W1Workload};
 use serde_json::{Value, json};
@@ -248,7 +248,7 @@ async fn ingest(arguments: IngestArguments) -> anyhow::Result<ExitCode> {
 pub(in crate::cli) async fn fill(brokers: &str, events: u64) -> anyhow::Result<String> {
     let topic = format!("featuregrid-bench-{:016x}", entropy::number());
     create_topic(brokers, &topic, PARTITIONS).await?;
-    let log = KafkaLog::new(brokers, Topics::one(&topic))?;
+    let log = KafkaLog::new(brokers, SourceTopics::one(&topic))?;
     let begin = Instant::now();
     append(&log, &mut W1Workload::new(W1Parameters::new(7, events)))?;
     eprintln!("{events} events are in `{topic}` after {:.0} s", begin.elapsed().as_secs_f64());
@@ -279,7 +279,7 @@ async fn stage_of(brokers: &str, topic: &str, stage: Stage) -> anyhow::Result<Us
         Stage::Node => {
             let folder = WorkFolder::open(None)?;
             let meter = Meter::start();
-            let log: Arc<dyn Log> = Arc::new(KafkaLog::new(brokers, Topics::one(topic))?);
+            let log: Arc<dyn EventLog> = Arc::new(KafkaLog::new(brokers, SourceTopics::one(topic))?);
             let open = Box::new(move |_: &_| Ok(Arc::clone(&log)));
             let data = DataDir::open(folder.path())?;
             let definitions = featuregrid_simulations::workload::w1::DEFINITIONS;

@@ -22,9 +22,9 @@ use clap::ValueEnum;
 use featuregrid_lab::demo::workload::Workload;
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_server::disk::{DataDir, WorkFolder};
-use featuregrid_server::ingest::Log;
+use featuregrid_server::ingest::EventLog;
 use featuregrid_server::ingest::embedded::{EmbeddedLog, PARTITIONS};
-use featuregrid_server::ingest::kafka::{KafkaLog, Topics, create_topic};
+use featuregrid_server::ingest::kafka::{KafkaLog, SourceTopics, create_topic};
 use featuregrid_server::node::{Node, Settings};
 use featuregrid_server::object_store::object::ObjectStore;
 use featuregrid_server::object_store::open::open as open_store;
@@ -128,7 +128,7 @@ impl Arguments {
 /// The data directory, log and object store of a demo.
 struct Stage {
     data: Arc<DataDir>,
-    log: Arc<dyn Log>,
+    log: Arc<dyn EventLog>,
     /// The object store, if one was configured.
     objects: Option<Arc<dyn ObjectStore>>,
 }
@@ -179,7 +179,7 @@ async fn killed(_: &Arguments, _: Stage, _: u32) -> anyhow::Result<ExitCode> {
 }
 
 /// Opens the log, creating it if necessary.
-async fn open(arguments: &Arguments, data: &DataDir) -> anyhow::Result<Arc<dyn Log>> {
+async fn open(arguments: &Arguments, data: &DataDir) -> anyhow::Result<Arc<dyn EventLog>> {
     let Some(brokers) = &arguments.brokers else {
         let log = EmbeddedLog::open(&data.log(), 1)?;
         return Ok(Arc::new(log));
@@ -188,7 +188,7 @@ async fn open(arguments: &Arguments, data: &DataDir) -> anyhow::Result<Arc<dyn L
     if create_topic(brokers, topic, PARTITIONS).await? {
         eprintln!("created topic `{topic}` with {PARTITIONS} partitions");
     }
-    let log = KafkaLog::new(brokers, Topics::one(topic))?;
+    let log = KafkaLog::new(brokers, SourceTopics::one(topic))?;
     if log.partitions()?.len() != PARTITIONS as usize {
         bail!("topic `{topic}` does not have {PARTITIONS} partitions; choose another --topic, which will be created");
     }
@@ -202,7 +202,7 @@ async fn start(definitions: String, Stage { data, log, objects }: Stage) -> anyh
     Ok(Arc::new(Node::start(settings).await?))
 }
 
-fn is_empty(log: &dyn Log) -> anyhow::Result<bool> {
+fn is_empty(log: &dyn EventLog) -> anyhow::Result<bool> {
     for partition in log.partitions()? {
         let bounds = log.bounds(partition)?;
         if bounds.end > bounds.earliest {

@@ -9,7 +9,7 @@ use featuregrid_protocol::time::Span;
 use featuregrid_server::cluster::peers::ClusterSettings;
 use featuregrid_server::config::NodeConfig;
 use featuregrid_server::files;
-use featuregrid_server::ingest::kafka::{Cluster, check_topics, missing_topics};
+use featuregrid_server::ingest::kafka::{KafkaCluster, check_topics, missing_topics};
 use featuregrid_server::object_store::open::open;
 use featuregrid_server::object_store::selftest;
 use featuregrid_server::object_store::settings::Place;
@@ -131,7 +131,7 @@ async fn kafka(config: &NodeConfig, plan: Option<&Plan>) -> Option<Finding> {
     let Some(plan) = plan else {
         return Some(finding(WHAT, Verdict::Doubtful, "not checked, because the definitions name the topics"));
     };
-    let cluster = match Cluster::new(brokers, config.kafka_settings.clone()) {
+    let cluster = match KafkaCluster::new(brokers, config.kafka_settings.clone()) {
         Ok(cluster) => cluster,
         Err(error) => return Some(finding(WHAT, Verdict::Bad, error.to_string())),
     };

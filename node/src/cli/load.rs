@@ -10,7 +10,7 @@ use featuregrid_lab::load;
 use featuregrid_lab::load::{Settings, definitions};
 use featuregrid_protocol::client::ClientTimeouts;
 use featuregrid_protocol::limits::READ_ENTITIES_MAX;
-use featuregrid_server::ingest::kafka::{Cluster, KafkaLog, KafkaSettings, Topics};
+use featuregrid_server::ingest::kafka::{KafkaCluster, KafkaLog, KafkaSettings, SourceTopics};
 
 use super::output::{self, Output, say};
 use super::produce::{Produced, rate};
@@ -85,7 +85,7 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         );
     }
     let settings = KafkaSettings::parse(arguments.kafka_settings.iter().map(String::as_str))?;
-    let log = KafkaLog::new(&Cluster::new(&arguments.brokers, settings)?, Topics::of(&plan))?;
+    let log = KafkaLog::new(&KafkaCluster::new(&arguments.brokers, settings)?, SourceTopics::of(&plan))?;
     let settings = Settings {
         workload,
         addresses: arguments.addresses,

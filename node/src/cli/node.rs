@@ -13,7 +13,7 @@ use featuregrid_server::disk::DataDir;
 use featuregrid_server::files;
 use featuregrid_server::ingest::OpenLog;
 use featuregrid_server::ingest::embedded::EmbeddedLog;
-use featuregrid_server::ingest::kafka::{Cluster, KafkaLog, check_topics, create_topic, missing_topics};
+use featuregrid_server::ingest::kafka::{KafkaCluster, KafkaLog, check_topics, create_topic, missing_topics};
 use featuregrid_server::node::{LetterTopicName, Node, Settings};
 use featuregrid_server::object_store::kept::Kept;
 use featuregrid_server::object_store::open::open;
@@ -83,7 +83,7 @@ pub(super) struct Prepared<'c> {
     text: String,
     plan: Plan,
     /// `None` with the embedded log.
-    cluster: Option<Cluster>,
+    cluster: Option<KafkaCluster>,
     pub(super) tls: Option<Arc<Tls>>,
 }
 
@@ -93,7 +93,7 @@ impl<'c> Prepared<'c> {
             bail!("no definitions; set --definitions FILE, or node.definitions in the configuration file");
         };
         let (text, plan) = files::text_and_plan(definitions)?;
-        let connect = |brokers: &String| Cluster::new(brokers, config.kafka_settings.clone());
+        let connect = |brokers: &String| KafkaCluster::new(brokers, config.kafka_settings.clone());
         let cluster = config.brokers.as_ref().map(connect).transpose()?;
         let tls = config.tls.clone().map(Tls::of_node).transpose().context("cannot load the certificates of `tls`")?;
         Ok(Self { config, file: definitions.display().to_string(), text, plan, cluster, tls })
@@ -184,7 +184,7 @@ fn disk_budget(asked: DiskBudget, data: &DataDir) -> anyhow::Result<u64> {
     })
 }
 
-async fn letter_topic(config: &NodeConfig, cluster: Option<Cluster>) -> anyhow::Result<Option<LetterTopicName>> {
+async fn letter_topic(config: &NodeConfig, cluster: Option<KafkaCluster>) -> anyhow::Result<Option<LetterTopicName>> {
     let (Some(cluster), Some(name)) = (cluster, config.dead_letters.clone()) else {
         return Ok(None);
     };

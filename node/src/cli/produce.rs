@@ -10,8 +10,8 @@ use clap::ValueEnum;
 use featuregrid_lab::demo::play::{Pace, Player};
 use featuregrid_lab::demo::workload::{Play, WITHOUT_END, Workload};
 use featuregrid_server::clock;
-use featuregrid_server::ingest::Log;
-use featuregrid_server::ingest::kafka::{Cluster, KafkaLog, KafkaSettings, Topics, create_topic};
+use featuregrid_server::ingest::EventLog;
+use featuregrid_server::ingest::kafka::{KafkaCluster, KafkaLog, KafkaSettings, SourceTopics, create_topic};
 use serde_json::json;
 
 use super::output::{Output, say};
@@ -137,15 +137,15 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-async fn open(arguments: &Arguments, topic: &str) -> anyhow::Result<(Arc<dyn Log>, u32)> {
+async fn open(arguments: &Arguments, topic: &str) -> anyhow::Result<(Arc<dyn EventLog>, u32)> {
     let settings = KafkaSettings::parse(arguments.kafka_settings.iter().map(String::as_str))?;
-    let cluster = Cluster::new(&arguments.brokers, settings)?;
+    let cluster = KafkaCluster::new(&arguments.brokers, settings)?;
     if let Some(partitions) = arguments.create
         && create_topic(&cluster, topic, partitions).await?
     {
         eprintln!("created topic `{topic}` with {partitions} partitions");
     }
-    let log = KafkaLog::new(&cluster, Topics::one(topic))?;
+    let log = KafkaLog::new(&cluster, SourceTopics::one(topic))?;
     let asked = Arc::new(log);
     let own = Arc::clone(&asked);
     let partitions =

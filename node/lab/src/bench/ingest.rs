@@ -13,10 +13,10 @@ use featuregrid_protocol::ids::{Incarnation, PartitionId, TopicId};
 use featuregrid_protocol::position::{OffsetVector, PartitionPosition};
 use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::time::Timestamp;
-use featuregrid_server::ingest::kafka::{Cluster, KafkaLog, Topics};
-use featuregrid_server::ingest::partition::{PartitionFeed, Want};
-use featuregrid_server::ingest::walk::Walk;
-use featuregrid_server::ingest::{Log, LogEvent};
+use featuregrid_server::ingest::kafka::{KafkaCluster, KafkaLog, SourceTopics};
+use featuregrid_server::ingest::partition::{FeedAction, PartitionFeed};
+use featuregrid_server::ingest::walk::PartitionDecoder;
+use featuregrid_server::ingest::{EventLog, LogEvent};
 use rdkafka::Message;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::KafkaError;
@@ -86,8 +86,8 @@ fn bounds(log: &KafkaLog) -> anyhow::Result<(Vec<(PartitionId, u64)>, OffsetVect
 
 /// Runs the baseline consumer loop.
 pub fn limit(brokers: &str, topic: &str) -> anyhow::Result<Used> {
-    let (from, ends) = bounds(&KafkaLog::new(brokers, Topics::one(topic))?)?;
-    let consumer: BaseConsumer = Cluster::from(brokers).consumer().create()?;
+    let (from, ends) = bounds(&KafkaLog::new(brokers, SourceTopics::one(topic))?)?;
+    let consumer: BaseConsumer = KafkaCluster::from(brokers).consumer().create()?;
     let mut assignment = TopicPartitionList::new();
     for (partition, offset) in &from {
         assignment.add_partition_offset(topic, partition.0 as i32, rdkafka::Offset::Offset(*offset as i64))?;
@@ -119,7 +119,7 @@ pub fn limit(brokers: &str, topic: &str) -> anyhow::Result<Used> {
 /// # Errors
 /// When the brokers do not answer, or a feed halts.
 pub fn read(brokers: &str, topic: &str, stage: Stage) -> anyhow::Result<Used> {
-    let log = KafkaLog::new(brokers, Topics::one(topic))?;
+    let log = KafkaLog::new(brokers, SourceTopics::one(topic))?;
     let (from, ends) = bounds(&log)?;
     let history = Arc::new(ActivationHistory::new(Arc::new(super::plan()?)));
     let all: RangeSet = RangeId::split_evenly(256).into_iter().collect();
@@ -127,7 +127,7 @@ pub fn read(brokers: &str, topic: &str, stage: Stage) -> anyhow::Result<Used> {
     let mut lanes: BTreeMap<PartitionId, Lane> = BTreeMap::new();
     for (partition, next) in &from {
         let start = PartitionPosition::start(*next);
-        let walk = Walk::new(Arc::clone(&history), *partition, start.clone());
+        let walk = PartitionDecoder::new(Arc::clone(&history), *partition, start.clone());
         let groups = vec![(start, all.clone())];
         let me = Incarnation::default();
         let now = Timestamp(0);
@@ -148,7 +148,7 @@ pub fn read(brokers: &str, topic: &str, stage: Stage) -> anyhow::Result<Used> {
                 match stage {
                     Stage::Limit | Stage::Poll => {}
                     Stage::Decode => drop(lane.walk.record(&record)),
-                    Stage::Feed | Stage::Node => drop(lane.feed.walk().and_then(|walk| walk.record(&record))),
+                    Stage::Feed | Stage::Node => drop(lane.feed.decoder().and_then(|walk| walk.record(&record))),
                 }
             }
             LogEvent::End(partition, end) => {
@@ -166,14 +166,14 @@ pub fn read(brokers: &str, topic: &str, stage: Stage) -> anyhow::Result<Used> {
 }
 
 struct Lane {
-    walk: Walk,
+    walk: PartitionDecoder,
     feed: PartitionFeed,
     next: u64,
 }
 
 impl Lane {
     /// Passes the decoded rows on as far as `stage` goes, and returns their number.
-    fn turn(&mut self, stage: Stage, wants: &mut Vec<Want>) -> anyhow::Result<usize> {
+    fn turn(&mut self, stage: Stage, wants: &mut Vec<FeedAction>) -> anyhow::Result<usize> {
         match stage {
             Stage::Limit | Stage::Poll => return Ok(0),
             Stage::Decode => {
@@ -188,8 +188,8 @@ impl Lane {
         let mut rows = 0;
         for want in wants.drain(..) {
             match want {
-                Want::Apply(frame, _) => rows += frame.rows.len(),
-                Want::Halt(why) => bail!(why),
+                FeedAction::Apply(frame, _) => rows += frame.rows.len(),
+                FeedAction::Halt(why) => bail!(why),
                 _ => {}
             }
         }

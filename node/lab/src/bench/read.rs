@@ -14,7 +14,7 @@ use anyhow::Context;
 use featuregrid_protocol::time::Span;
 use featuregrid_server::clock;
 use featuregrid_server::disk::{DataDir, WorkFolder};
-use featuregrid_server::ingest::{Log, OpenLog};
+use featuregrid_server::ingest::{EventLog, OpenLog};
 use featuregrid_server::node::{Node, Settings};
 use featuregrid_server::serve::Server;
 use featuregrid_simulations::workload::w1::{W1Parameters, W1Workload};
@@ -137,7 +137,7 @@ async fn fill(node: &Arc<Node>, events: u64) -> anyhow::Result<f64> {
     let now = clock::wall();
     let start = (now - HISTORY).floor(Span::millis(1));
     let parameters = W1Parameters { users: USERS, start, span: HISTORY, ..W1Parameters::new(7, events) };
-    let log: Arc<dyn Log> = Arc::clone(&node.log);
+    let log: Arc<dyn EventLog> = Arc::clone(&node.log);
     let begin = Instant::now();
     let ends = spawn_blocking(move || append(&*log, &mut W1Workload::new(parameters))).await.context("appending")??;
     node.catch_up(&ends, Instant::now() + VISIBLE_MAX).await?;

@@ -7,7 +7,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use featuregrid_server::clock;
-use featuregrid_server::ingest::{Log, LogError};
+use featuregrid_server::ingest::{EventLog, LogError};
 use featuregrid_simulations::workload::{GeneratedRecord, RecordGenerator};
 
 use super::{APPEND_RECORDS, append};
@@ -49,7 +49,7 @@ pub struct Played {
 }
 
 impl Player {
-    pub fn start(records: Box<dyn RecordGenerator>, pace: Pace, log: Arc<dyn Log>) -> std::io::Result<Self> {
+    pub fn start(records: Box<dyn RecordGenerator>, pace: Pace, log: Arc<dyn EventLog>) -> std::io::Result<Self> {
         let progress = Arc::new(Progress::default());
         let own = Arc::clone(&progress);
         let thread = std::thread::Builder::new().name("player".to_owned()).spawn(move || {
@@ -94,7 +94,12 @@ impl Drop for Player {
     }
 }
 
-fn play(records: Box<dyn RecordGenerator>, pace: Pace, log: &dyn Log, progress: &Progress) -> Result<(), LogError> {
+fn play(
+    records: Box<dyn RecordGenerator>,
+    pace: Pace,
+    log: &dyn EventLog,
+    progress: &Progress,
+) -> Result<(), LogError> {
     let mut records = records.peekable();
     while !progress.stop.load(Ordering::Relaxed) && records.peek().is_some() {
         let batch = next_batch(&mut records, pace);

@@ -16,7 +16,7 @@ use featuregrid_protocol::key;
 use featuregrid_protocol::position::{OffsetVector, PartitionCounters};
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::value::FeatureReading;
-use featuregrid_server::ingest::{Log, LogEvent};
+use featuregrid_server::ingest::{EventLog, LogEvent};
 use featuregrid_server::node::Node;
 use featuregrid_server::node::status::Status;
 use featuregrid_server::routing::{Asked, GridRead};
@@ -80,7 +80,7 @@ pub fn read_oracle(node: &Node, v: &OffsetVector) -> anyhow::Result<ReferenceMod
 }
 
 /// Loads a log up to `v` into the reference implementation, with the given history of definitions.
-pub fn read_log(log: &dyn Log, history: &ActivationHistory, v: &OffsetVector) -> anyhow::Result<ReferenceModel> {
+pub fn read_log(log: &dyn EventLog, history: &ActivationHistory, v: &OffsetVector) -> anyhow::Result<ReferenceModel> {
     let mut oracle = ReferenceModel::new();
     for activation in history.iter() {
         oracle.activate(activation.index, activation.at.clone(), Arc::clone(&activation.plan));

@@ -17,7 +17,7 @@ use featuregrid_protocol::wire::v1::feature_grid_client::FeatureGridClient;
 use featuregrid_protocol::wire::v1::{EntityKey, FeatureColumn, GetFeaturesRequest};
 use featuregrid_server::convert::encode;
 use featuregrid_server::disk::{DataDir, WorkFolder};
-use featuregrid_server::ingest::Log;
+use featuregrid_server::ingest::EventLog;
 use featuregrid_server::ingest::embedded::EmbeddedLog;
 use featuregrid_server::node::{Node, Settings};
 use featuregrid_server::serve::Server;
@@ -66,7 +66,7 @@ pub struct Verified {
 pub async fn verify(seed: u64, events: u64) -> anyhow::Result<Verified> {
     let folder = WorkFolder::open(None)?;
     let data = Arc::new(DataDir::open(folder.path())?);
-    let log: Arc<dyn Log> = Arc::new(EmbeddedLog::open(&data.log(), 1)?);
+    let log: Arc<dyn EventLog> = Arc::new(EmbeddedLog::open(&data.log(), 1)?);
     let parameters = W1Parameters {
         users: USERS,
         start: START,
@@ -100,7 +100,7 @@ fn is_of(result: &str, feature: &str) -> bool {
     result.strip_prefix(feature).is_some_and(|rest| rest.starts_with('_'))
 }
 
-async fn start(data: &Arc<DataDir>, log: &Arc<dyn Log>) -> anyhow::Result<Arc<Node>> {
+async fn start(data: &Arc<DataDir>, log: &Arc<dyn EventLog>) -> anyhow::Result<Arc<Node>> {
     let log = Arc::clone(log);
     let open = Box::new(move |_: &_| Ok(Arc::clone(&log)));
     let settings = Settings::new(definitions(), "every operator over every window", open, Arc::clone(data), RANGES);

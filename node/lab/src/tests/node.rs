@@ -12,7 +12,7 @@ use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::value::{Value, ValueStatus};
 use featuregrid_server::disk::DataDir;
 use featuregrid_server::ingest::embedded::EmbeddedLog;
-use featuregrid_server::ingest::{Log, LogError, NewRecord, OpenLog};
+use featuregrid_server::ingest::{EventLog, LogError, NewRecord, OpenLog};
 use featuregrid_server::node::digest::{NodeDigest, digest};
 use featuregrid_server::node::status::status;
 use featuregrid_server::node::*;
@@ -24,8 +24,8 @@ use crate::demo::verify;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
-fn always(log: impl Log + 'static) -> Arc<OpenLog> {
-    let log: Arc<dyn Log> = Arc::new(log);
+fn always(log: impl EventLog + 'static) -> Arc<OpenLog> {
+    let log: Arc<dyn EventLog> = Arc::new(log);
     Arc::new(move |_| Ok(Arc::clone(&log)))
 }
 
@@ -280,7 +280,7 @@ async fn at_least_gives_read_your_writes() {
 #[tokio::test(flavor = "multi_thread")]
 async fn partitions_halt_when_retention_deleted_their_start() {
     struct Cut(EmbeddedLog);
-    impl Log for Cut {
+    impl EventLog for Cut {
         fn name(&self, partition: PartitionId) -> &str {
             self.0.name(partition)
         }
@@ -290,13 +290,13 @@ async fn partitions_halt_when_retention_deleted_their_start() {
         fn partitions(&self) -> Result<Vec<PartitionId>, LogError> {
             self.0.partitions()
         }
-        fn bounds(&self, partition: PartitionId) -> Result<featuregrid_server::ingest::Bounds, LogError> {
-            self.0.bounds(partition).map(|bounds| featuregrid_server::ingest::Bounds { earliest: 5, ..bounds })
+        fn bounds(&self, partition: PartitionId) -> Result<featuregrid_server::ingest::PartitionBounds, LogError> {
+            self.0.bounds(partition).map(|bounds| featuregrid_server::ingest::PartitionBounds { earliest: 5, ..bounds })
         }
         fn open(
             &self,
             from: &[(PartitionId, u64)],
-        ) -> Result<Box<dyn featuregrid_server::ingest::LogReader>, LogError> {
+        ) -> Result<Box<dyn featuregrid_server::ingest::LogConsumer>, LogError> {
             self.0.open(from)
         }
         fn append(&self, records: &[NewRecord]) -> Result<Vec<featuregrid_protocol::row::Position>, LogError> {
@@ -332,7 +332,7 @@ struct Growing {
     cut: Arc<AtomicU64>,
 }
 
-impl Log for Growing {
+impl EventLog for Growing {
     fn name(&self, partition: PartitionId) -> &str {
         self.log.name(partition)
     }
@@ -344,11 +344,11 @@ impl Log for Growing {
         partitions.truncate(self.shown.load(Ordering::Relaxed));
         Ok(partitions)
     }
-    fn bounds(&self, partition: PartitionId) -> Result<featuregrid_server::ingest::Bounds, LogError> {
+    fn bounds(&self, partition: PartitionId) -> Result<featuregrid_server::ingest::PartitionBounds, LogError> {
         let earliest = if partition.number() < 2 { 0 } else { self.cut.load(Ordering::Relaxed) };
-        self.log.bounds(partition).map(|bounds| featuregrid_server::ingest::Bounds { earliest, ..bounds })
+        self.log.bounds(partition).map(|bounds| featuregrid_server::ingest::PartitionBounds { earliest, ..bounds })
     }
-    fn open(&self, from: &[(PartitionId, u64)]) -> Result<Box<dyn featuregrid_server::ingest::LogReader>, LogError> {
+    fn open(&self, from: &[(PartitionId, u64)]) -> Result<Box<dyn featuregrid_server::ingest::LogConsumer>, LogError> {
         self.log.open(from)
     }
     fn append(&self, records: &[NewRecord]) -> Result<Vec<featuregrid_protocol::row::Position>, LogError> {
@@ -486,9 +486,9 @@ struct Fragile {
     polls: Arc<AtomicU64>,
 }
 
-struct FragileReader(Box<dyn featuregrid_server::ingest::LogReader>, Arc<AtomicU64>);
+struct FragileReader(Box<dyn featuregrid_server::ingest::LogConsumer>, Arc<AtomicU64>);
 
-impl Log for Fragile {
+impl EventLog for Fragile {
     fn name(&self, partition: PartitionId) -> &str {
         self.log.name(partition)
     }
@@ -498,10 +498,10 @@ impl Log for Fragile {
     fn partitions(&self) -> Result<Vec<PartitionId>, LogError> {
         self.log.partitions()
     }
-    fn bounds(&self, partition: PartitionId) -> Result<featuregrid_server::ingest::Bounds, LogError> {
+    fn bounds(&self, partition: PartitionId) -> Result<featuregrid_server::ingest::PartitionBounds, LogError> {
         self.log.bounds(partition)
     }
-    fn open(&self, from: &[(PartitionId, u64)]) -> Result<Box<dyn featuregrid_server::ingest::LogReader>, LogError> {
+    fn open(&self, from: &[(PartitionId, u64)]) -> Result<Box<dyn featuregrid_server::ingest::LogConsumer>, LogError> {
         Ok(Box::new(FragileReader(self.log.open(from)?, Arc::clone(&self.polls))))
     }
     fn append(&self, records: &[NewRecord]) -> Result<Vec<featuregrid_protocol::row::Position>, LogError> {
@@ -509,7 +509,7 @@ impl Log for Fragile {
     }
 }
 
-impl featuregrid_server::ingest::LogReader for FragileReader {
+impl featuregrid_server::ingest::LogConsumer for FragileReader {
     fn assign(&mut self, from: &[(PartitionId, u64)]) -> Result<(), LogError> {
         self.0.assign(from)
     }

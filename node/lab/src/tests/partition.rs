@@ -13,8 +13,8 @@ use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::row::RowBatch;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_server::ingest::partition::*;
-use featuregrid_server::ingest::surroundings::Groups;
-use featuregrid_server::ingest::walk::Walk;
+use featuregrid_server::ingest::surroundings::PositionGroups;
+use featuregrid_server::ingest::walk::PartitionDecoder;
 use featuregrid_simulations::workload::GeneratedRecord;
 use featuregrid_simulations::workload::w1::{W1Parameters, W1Workload};
 use proptest::prelude::*;
@@ -31,7 +31,7 @@ fn records() -> Vec<GeneratedRecord> {
 }
 
 /// Feeds the decoder with records up to `until`.
-fn read(walk: &mut Walk, records: &[GeneratedRecord], until: Offset) {
+fn read(walk: &mut PartitionDecoder, records: &[GeneratedRecord], until: Offset) {
     for offset in walk.next()..until {
         let GeneratedRecord { log_timestamp, payload, .. } = &records[offset as usize];
         let record = RawRecord { offset, log_timestamp: *log_timestamp, admit: false, payload: payload.as_deref() };
@@ -46,9 +46,9 @@ fn read_on(
     now: Timestamp,
     records: &[GeneratedRecord],
     until: Offset,
-    wants: &mut Vec<Want>,
+    wants: &mut Vec<FeedAction>,
 ) {
-    if let Some(walk) = feed.walk() {
+    if let Some(walk) = feed.decoder() {
         read(walk, records, until);
     }
     for chunk in feed.decoded() {
@@ -69,7 +69,7 @@ proptest! {
     ) {
         let records = records();
         let history = Arc::new(ActivationHistory::new(Arc::new(crate::bench::plan().unwrap())));
-        let walk = || Walk::new(Arc::clone(&history), PARTITION, PartitionPosition::start(0));
+        let walk = || PartitionDecoder::new(Arc::clone(&history), PARTITION, PartitionPosition::start(0));
         let mut whole = walk();
         read(&mut whole, &records, RECORDS as Offset);
         let whole = whole.take();
@@ -80,7 +80,7 @@ proptest! {
             read(&mut before, &records, *next);
             positions.insert(range, before.position().clone());
         }
-        let mut groups: Groups = Vec::new();
+        let mut groups: PositionGroups = Vec::new();
         for (range, position) in &positions {
             match groups.iter_mut().find(|(known, _)| known == position) {
                 Some((_, set)) => set.insert(*range),
@@ -93,7 +93,7 @@ proptest! {
         let topic = TopicId::default();
         let mut feed = PartitionFeed::new(me, topic, PARTITION, Arc::clone(&history), groups, now, &mut wants);
         prop_assert_eq!(feed.next(), positions.values().map(|position| position.next).min());
-        prop_assert!(matches!(wants[..], [Want::Read]));
+        prop_assert!(matches!(wants[..], [FeedAction::Read]));
         wants.clear();
 
         let mut rows: BTreeMap<RangeId, usize> = BTreeMap::new();
@@ -103,7 +103,7 @@ proptest! {
             let until = (feed.next().unwrap() + poll).min(RECORDS as Offset);
             read_on(&mut feed, now, &records, until, &mut wants);
             for want in wants.drain(..) {
-                let Want::Apply(frame, ranges) = want else { panic!("nothing is read twice: {want:?}") };
+                let FeedAction::Apply(frame, ranges) = want else { panic!("nothing is read twice: {want:?}") };
                 for range in ranges.iter() {
                     prop_assert_eq!(next.insert(range, frame.to), Some(frame.from));
                     *rows.entry(range).or_default() += count(&frame.rows, range, 0);
@@ -121,8 +121,8 @@ proptest! {
 /// A node that replicates all ranges.
 struct Holder {
     feed: PartitionFeed,
-    wants: Vec<Want>,
-    replays: BTreeMap<ReplayId, (Walk, Offset)>,
+    wants: Vec<FeedAction>,
+    replays: BTreeMap<ReplayId, (PartitionDecoder, Offset)>,
     next: Offset,
     rows: usize,
     /// Times the log was opened.
@@ -145,25 +145,26 @@ impl Holder {
         let mut wants = VecDeque::from(std::mem::take(&mut self.wants));
         while let Some(want) = wants.pop_front() {
             match want {
-                Want::Apply(frame, ranges) => {
+                FeedAction::Apply(frame, ranges) => {
                     assert_eq!((frame.from, ranges.len()), (self.next, 4));
                     (self.next, self.rows) = (frame.to, self.rows + frame.rows.len());
                 }
-                Want::Say(to, between) => said.push((to, between)),
-                Want::Read => self.opened += 1,
-                Want::Rest => {}
-                Want::OpenReplay { id, from, until } => {
-                    self.replays.insert(id, (Walk::new(Arc::clone(&self.feed.history), PARTITION, from), until));
+                FeedAction::Send(to, between) => said.push((to, between)),
+                FeedAction::Read => self.opened += 1,
+                FeedAction::StopReading => {}
+                FeedAction::OpenReplay { id, from, until } => {
+                    self.replays
+                        .insert(id, (PartitionDecoder::new(Arc::clone(&self.feed.history), PARTITION, from), until));
                 }
-                Want::PullReplay(id) => {
+                FeedAction::PullReplay(id) => {
                     let (walk, until) = self.replays.get_mut(&id).expect("it was opened");
                     read(walk, records, (walk.next() + 50).min(*until));
                     let chunks = walk.take();
                     chunks.iter().for_each(|chunk| self.feed.replayed(now, id, chunk, &mut self.wants));
                     wants.extend(self.wants.drain(..));
                 }
-                Want::CloseReplay(id) => drop(self.replays.remove(&id)),
-                Want::Halt(why) => panic!("{why}"),
+                FeedAction::CloseReplay(id) => drop(self.replays.remove(&id)),
+                FeedAction::Halt(why) => panic!("{why}"),
             }
         }
         said
@@ -228,7 +229,7 @@ impl Nodes {
             let said: Vec<_> = holders.iter_mut().flat_map(|holder| holder.perform(now, records)).collect();
             for (to, said) in said.into_iter().filter(|_| !course.is_cut) {
                 let holder = &mut holders[to.0 as usize - 1];
-                holder.feed.hear(now, said, &mut holder.wants);
+                holder.feed.on_message(now, said, &mut holder.wants);
             }
         }
     }
@@ -285,11 +286,11 @@ fn a_partition_is_read_once_for_two_nodes_and_by_both_when_they_are_apart() {
 fn new_reader_stays_subscribed_until_its_consumer_starts() {
     let mut nodes = Nodes::new(2);
     (0..150).for_each(|_| nodes.turn(Course::calm(1)));
-    assert!(nodes.holders[1].feed.is_fed());
+    assert!(nodes.holders[1].feed.is_fed_remotely());
     for turn in 0..20 {
         nodes.turn(Course { is_slow: turn < 10, ..Course::calm(2) });
         let other = &nodes.holders[1];
-        assert_eq!((other.next, other.feed.is_fed()), (nodes.end, turn < 10), "turn {turn}");
+        assert_eq!((other.next, other.feed.is_fed_remotely()), (nodes.end, turn < 10), "turn {turn}");
     }
     let [one, other] = &nodes.holders[..] else { panic!("there are two") };
     assert_eq!((one.rows, other.opened), (other.rows, 2));

@@ -40,7 +40,7 @@ pub use self::company::{ClusterView, SingleNode};
 pub use self::moving::TransferTracker;
 use self::shell::OwnershipEventLoop;
 use crate::ingest::LogError;
-use crate::ingest::barrier::Barrier;
+use crate::ingest::barrier::ReaderBarrier;
 use crate::object_store::object::ObjectStore;
 use crate::state::plans::Plans;
 
@@ -89,7 +89,7 @@ pub struct OwnershipSettings {
     pub replicas: usize,
     pub earliest: Arc<EarliestOffsetsFn>,
     /// Stops the log readers during a definitions change.
-    pub barrier: Arc<Barrier>,
+    pub barrier: Arc<ReaderBarrier>,
     /// Number of ranges if the cluster is new.
     pub ranges: u32,
     /// The text of the requested definitions.

@@ -38,7 +38,7 @@ use super::gossip;
 use super::gossip::{ClusterKeyring, GossipProfile, GossipService, MemberId};
 use super::ownership::{ClusterView, OwnershipHandle};
 use super::snapshots::offsets::durable;
-use crate::ingest::surroundings::OtherReaders;
+use crate::ingest::surroundings::FeedPeers;
 use crate::listening::BoundPort;
 use crate::routing::{Elsewhere, Grid, Pending, Phase, Question, Reply};
 use crate::tls::{Dial, Tls};
@@ -377,12 +377,12 @@ impl ClusterView for ClusterMembers {
     }
 }
 
-impl OtherReaders for ClusterMembers {
+impl FeedPeers for ClusterMembers {
     fn candidates(&self) -> Vec<PlacementCandidate> {
         self.membership.readers()
     }
 
-    fn say(&self, to: NodeId, message: FeedMessage) {
+    fn send_feed(&self, to: NodeId, message: FeedMessage) {
         self.feeds.send(to, PeerMessage::Feed(message));
     }
 }

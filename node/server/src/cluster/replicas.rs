@@ -22,8 +22,8 @@ use super::ownership::OwnershipHandle;
 use super::peers::ClusterMembers;
 use super::snapshots::restore::{RestoreError, restore};
 use crate::background;
-use crate::ingest::reader::Listeners;
-use crate::ingest::surroundings::{Command, Stand, Surroundings};
+use crate::ingest::reader::ReaderChannels;
+use crate::ingest::surroundings::{IngestContext, ReaderCommand, StartPosition};
 use crate::routing::{Elsewhere, Grid, Phase};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -50,9 +50,9 @@ enum AddReplicaError {
 #[derive(Clone)]
 pub struct ReplicaContext {
     pub router: Arc<Grid>,
-    pub ingest: Surroundings,
+    pub ingest: IngestContext,
     pub ownership: OwnershipHandle,
-    pub listeners: Listeners,
+    pub listeners: ReaderChannels,
     pub cluster_members: Arc<ClusterMembers>,
     pub visible_offsets: VisibleOffsetsFn,
 }
@@ -156,7 +156,7 @@ impl ReplicaContext {
             Ok(start_positions) => {
                 let from = (self.visible_offsets)();
                 self.router.holdings().enter(&ranges, Phase::Joining);
-                self.listeners.tell_all(|| Command::Joined(start_positions.clone()));
+                self.listeners.broadcast(|| ReaderCommand::Joined(start_positions.clone()));
                 tracing::info!(
                     ranges = ranges.len(),
                     took_ms = began.elapsed().as_millis() as u64,
@@ -172,7 +172,7 @@ impl ReplicaContext {
     }
 
     /// Restores the ranges from their snapshots and replays the log.
-    async fn restore_and_catch_up(&self, ranges: &RangeSet) -> Result<Vec<Stand>, AddReplicaError> {
+    async fn restore_and_catch_up(&self, ranges: &RangeSet) -> Result<Vec<StartPosition>, AddReplicaError> {
         let progress = &self.ingest.progress;
         let begins =
             progress.partitions().into_iter().map(|partition| (partition, progress.start(partition))).collect();
@@ -193,7 +193,7 @@ impl ReplicaContext {
         if standing.len() < ranges.len() {
             return Err(AddReplicaError::ShardRestarted);
         }
-        Ok(Stand::group(standing))
+        Ok(StartPosition::group(standing))
     }
 
     /// Local replicas whose ranges are placed only on other nodes, all of which already serve them.
@@ -242,7 +242,7 @@ impl ReplicaContext {
     /// Waits until no reader feeds these ranges. Only then may anything else advance them.
     async fn detach_from_readers(&self, ranges: &RangeSet) {
         let token = Arc::new(());
-        self.listeners.tell_all(|| Command::Left(ranges.clone(), Arc::clone(&token)));
+        self.listeners.broadcast(|| ReaderCommand::Left(ranges.clone(), Arc::clone(&token)));
         while Arc::strong_count(&token) > 1 {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }

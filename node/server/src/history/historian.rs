@@ -24,7 +24,7 @@ use super::chain::HistoryChain;
 use super::draft::HistoryFileBuilder;
 use super::{EncodedHistoryFile, EventHistoryError};
 use crate::cluster::ownership::OwnershipHandle;
-use crate::ingest::{Bounds, Log, LogEvent};
+use crate::ingest::{EventLog, LogEvent, PartitionBounds};
 use crate::object_store::object::ObjectStore;
 use crate::object_store::read::try_list;
 use crate::state::plans::Plans;
@@ -51,7 +51,7 @@ pub struct HistorySettings {
 
 /// The inputs and the output of the history writer.
 pub struct HistoryContext {
-    pub log: Arc<dyn Log>,
+    pub log: Arc<dyn EventLog>,
     pub plans: Arc<Plans>,
     /// The partitions, their start positions and whether they are halted.
     pub progress: Arc<Progress>,
@@ -295,7 +295,7 @@ impl WriterThread {
         let plans = plans.now();
         let plan = plans.plan_at(partition, from.next);
         let mut draft = HistoryFileBuilder::new(plan, partition, from, HISTORY_FILE_BYTES)?;
-        let Bounds { earliest, .. } = log.bounds(partition)?;
+        let PartitionBounds { earliest, .. } = log.bounds(partition)?;
         if earliest > from.next {
             let PartitionPosition { next, max, .. } = self.resume_position(partition, from.next, earliest)?;
             return draft.missing(HistoryLink { next, max, ..from }).map(Some);
@@ -330,7 +330,7 @@ impl WriterThread {
             return Ok(found);
         }
         let begin = progress.start(partition);
-        let Bounds { earliest, .. } = log.bounds(partition)?;
+        let PartitionBounds { earliest, .. } = log.bounds(partition)?;
         let PartitionPosition { next, max, .. } =
             if earliest <= begin.next { begin } else { self.resume_position(partition, begin.next, earliest)? };
         let mut first = None;

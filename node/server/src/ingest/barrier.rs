@@ -8,10 +8,10 @@ use featuregrid_protocol::position::OffsetVector;
 use parking_lot::{Condvar, Mutex};
 
 /// A stopped thread wakes at this interval to report liveness.
-const TURN: Duration = Duration::from_millis(20);
+const WAKE_INTERVAL: Duration = Duration::from_millis(20);
 
 #[derive(Debug, Default)]
-pub struct Barrier {
+pub struct ReaderBarrier {
     state: Mutex<State>,
     opened: Condvar,
 }
@@ -26,20 +26,20 @@ struct State {
 
 /// A thread's registration with the barrier. Deregisters on drop.
 #[derive(Debug)]
-pub struct Pass {
-    barrier: Arc<Barrier>,
+pub struct BarrierParticipant {
+    barrier: Arc<ReaderBarrier>,
     thread: u64,
 }
 
-impl Barrier {
+impl ReaderBarrier {
     /// Registers a thread.
     #[must_use]
-    pub fn join(self: &Arc<Self>) -> Pass {
+    pub fn join(self: &Arc<Self>) -> BarrierParticipant {
         let mut state = self.state.lock();
         state.joined += 1;
         let thread = state.joined;
         state.threads.insert(thread, None);
-        Pass { barrier: Arc::clone(self), thread }
+        BarrierParticipant { barrier: Arc::clone(self), thread }
     }
 
     /// Stops each thread before its next iteration.
@@ -67,7 +67,7 @@ impl Barrier {
     }
 }
 
-impl Pass {
+impl BarrierParticipant {
     /// If the barrier is closed, records `reached`, waits briefly and returns `true`: the thread must skip this
     /// iteration.
     pub fn is_stopped(&self, reached: impl FnOnce() -> OffsetVector) -> bool {
@@ -77,12 +77,12 @@ impl Pass {
         }
         state.threads.entry(self.thread).or_default().get_or_insert_with(reached);
         // The next iteration checks again, whatever ended the wait.
-        self.barrier.opened.wait_for(&mut state, TURN);
+        self.barrier.opened.wait_for(&mut state, WAKE_INTERVAL);
         true
     }
 }
 
-impl Drop for Pass {
+impl Drop for BarrierParticipant {
     fn drop(&mut self) {
         self.barrier.state.lock().threads.remove(&self.thread);
     }
@@ -100,7 +100,7 @@ mod tests {
 
     #[test]
     fn offsets_are_reported_only_when_all_threads_stopped() {
-        let barrier = Arc::new(Barrier::default());
+        let barrier = Arc::new(ReaderBarrier::default());
         let one = barrier.join();
         let other = barrier.join();
         assert!(!one.is_stopped(|| unreachable!("it is open")));

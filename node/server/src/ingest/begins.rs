@@ -11,16 +11,16 @@ use crate::object_store::object::ObjectStore;
 use crate::object_store::once::{OnceError, settle};
 
 #[derive(Clone, Debug)]
-pub struct Begins(Arc<dyn ObjectStore>);
+pub struct StartOffsets(Arc<dyn ObjectStore>);
 
-impl Begins {
+impl StartOffsets {
     #[must_use]
     pub fn of(store: Arc<dyn ObjectStore>) -> Self {
         Self(store)
     }
 
     /// Returns the recorded start offset of a partition, recording `earliest` if there is none.
-    pub async fn settle(&self, partition: PartitionId, earliest: Offset) -> Result<Offset, OnceError> {
+    pub async fn get_or_record(&self, partition: PartitionId, earliest: Offset) -> Result<Offset, OnceError> {
         let record = PartitionStart { partition, begin: earliest };
         settle(&*self.0, ObjectKey::StartOffset(partition), &record).await.map(|found| found.begin)
     }
@@ -34,13 +34,13 @@ mod tests {
     #[tokio::test]
     async fn first_recorded_start_offset_wins() {
         let folder = tempfile::tempdir().unwrap();
-        let begins = Begins::of(Arc::new(LocalStore::open(folder.path()).unwrap()));
-        assert_eq!(begins.settle(PartitionId(3), 70).await.unwrap(), 70);
-        assert_eq!(begins.settle(PartitionId(1 << 20), 0).await.unwrap(), 0);
-        let later = Begins::of(Arc::new(LocalStore::open(folder.path()).unwrap()));
-        assert_eq!(later.settle(PartitionId(3), 90).await.unwrap(), 70);
-        assert_eq!(later.settle(PartitionId(1 << 20), 90).await.unwrap(), 0);
+        let start_offsets = StartOffsets::of(Arc::new(LocalStore::open(folder.path()).unwrap()));
+        assert_eq!(start_offsets.get_or_record(PartitionId(3), 70).await.unwrap(), 70);
+        assert_eq!(start_offsets.get_or_record(PartitionId(1 << 20), 0).await.unwrap(), 0);
+        let later = StartOffsets::of(Arc::new(LocalStore::open(folder.path()).unwrap()));
+        assert_eq!(later.get_or_record(PartitionId(3), 90).await.unwrap(), 70);
+        assert_eq!(later.get_or_record(PartitionId(1 << 20), 90).await.unwrap(), 0);
         std::fs::write(folder.path().join(ObjectKey::StartOffset(PartitionId(3)).path()), b"nonsense").unwrap();
-        assert!(matches!(later.settle(PartitionId(3), 90).await, Err(OnceError::Damaged(..))));
+        assert!(matches!(later.get_or_record(PartitionId(3), 90).await, Err(OnceError::Damaged(..))));
     }
 }

@@ -12,7 +12,7 @@ use featuregrid_protocol::ids::{Offset, PartitionId};
 use featuregrid_protocol::time::Timestamp;
 use thiserror::Error;
 
-use crate::ingest::{Header, LogError};
+use crate::ingest::{LogError, RecordHeader};
 
 /// Dead letters cannot be written or read. The records are still in the log; their partitions must not advance past
 /// them.
@@ -33,19 +33,19 @@ pub struct DeadLetter {
     /// The record's timestamp in the log.
     pub timestamp: Timestamp,
     pub key: Option<Vec<u8>>,
-    pub headers: Vec<Header>,
+    pub headers: Vec<RecordHeader>,
     /// `None` if the payload was too large for the dead-letter store.
     pub payload: Option<Vec<u8>>,
 }
 
-pub trait Letters: Send + Sync {
+pub trait DeadLetterStore: Send + Sync {
     /// Stores dead letters durably. Writing one again either has no effect or adds a duplicate with the same partition
     /// and offset.
     ///
     /// # Errors
     /// Some of them may have been stored.
-    fn write(&self, letters: &[DeadLetter]) -> Result<(), DeadLetterError>;
+    fn write(&self, dead_letters: &[DeadLetter]) -> Result<(), DeadLetterError>;
 
     /// Passes each dead letter to `take` once, until it returns `false`.
-    fn each(&self, take: &mut dyn FnMut(DeadLetter) -> bool) -> Result<(), DeadLetterError>;
+    fn for_each(&self, take: &mut dyn FnMut(DeadLetter) -> bool) -> Result<(), DeadLetterError>;
 }

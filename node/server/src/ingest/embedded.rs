@@ -17,7 +17,9 @@ use featuregrid_protocol::time::Timestamp;
 use parking_lot::{Condvar, Mutex};
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
 
-use super::{Bounds, Log, LogError, LogEvent, LogReader, NewRecord, OpenLog, Origin, POLL_RECORDS_MAX};
+use super::{
+    EventLog, LogConsumer, LogError, LogEvent, NewRecord, OpenLog, POLL_RECORDS_MAX, PartitionBounds, RecordMetadata,
+};
 
 /// Partitions of a new log: as many as the reference workload, and enough readers for a small machine.
 pub const PARTITIONS: u32 = 4;
@@ -42,10 +44,10 @@ fn table_name(partition: PartitionId) -> String {
 /// A log in one file.
 #[derive(Clone)]
 pub struct EmbeddedLog {
-    shared: Arc<Shared>,
+    shared: Arc<LogFile>,
 }
 
-struct Shared {
+struct LogFile {
     name: String,
     topic: TopicId,
     /// Partitions per source.
@@ -71,7 +73,7 @@ impl EmbeddedLog {
         let (topic, partitions) = genesis(&database).map_err(|e| wrong(e.to_string()))?;
         let log_ends = ends(&database, sources, partitions).map_err(|e| wrong(e.to_string()))?;
         Ok(Self {
-            shared: Arc::new(Shared {
+            shared: Arc::new(LogFile {
                 name: path.display().to_string(),
                 topic,
                 partitions,
@@ -115,12 +117,12 @@ impl EmbeddedLog {
     }
 }
 
-impl Shared {
+impl LogFile {
     /// Writes in one durable transaction, then advances `ends`.
     fn write(&self, records: &[NewRecord]) -> Result<Vec<Position>, redb::Error> {
         let _appending = self.appending.lock();
         let ends = self.ends.lock().clone();
-        let mut places = Vec::with_capacity(records.len());
+        let mut positions = Vec::with_capacity(records.len());
         let mut by_partition: BTreeMap<PartitionId, Vec<&NewRecord>> = BTreeMap::new();
         let mut next = ends.clone();
         for record in records {
@@ -129,7 +131,7 @@ impl Shared {
             let Some((partition, end)) = known else {
                 return Err(redb::Error::Corrupted(format!("this log has no partition of {}", record.source)));
             };
-            places.push(Position { partition, offset: *end });
+            positions.push(Position { partition, offset: *end });
             *end += 1;
             by_partition.entry(partition).or_default().push(record);
         }
@@ -155,7 +157,7 @@ impl Shared {
         }
         transaction.commit()?;
         *self.ends.lock() = next;
-        Ok(places)
+        Ok(positions)
     }
 
     fn end(&self, partition: PartitionId) -> Offset {
@@ -204,7 +206,7 @@ fn ends(database: &Database, sources: usize, partitions: u32) -> Result<BTreeMap
     Ok(ends)
 }
 
-impl Log for EmbeddedLog {
+impl EventLog for EmbeddedLog {
     fn name(&self, _: PartitionId) -> &str {
         &self.shared.name
     }
@@ -217,36 +219,37 @@ impl Log for EmbeddedLog {
         Ok(self.ends().0.into_keys().collect())
     }
 
-    fn bounds(&self, partition: PartitionId) -> Result<Bounds, LogError> {
-        Ok(Bounds { earliest: 0, end: self.shared.end(partition) })
+    fn bounds(&self, partition: PartitionId) -> Result<PartitionBounds, LogError> {
+        Ok(PartitionBounds { earliest: 0, end: self.shared.end(partition) })
     }
 
-    fn open(&self, from: &[(PartitionId, Offset)]) -> Result<Box<dyn LogReader>, LogError> {
-        let mut reader = EmbeddedReader { shared: Arc::clone(&self.shared), next: Vec::new(), turn: 0, paused: false };
+    fn open(&self, from: &[(PartitionId, Offset)]) -> Result<Box<dyn LogConsumer>, LogError> {
+        let mut reader =
+            EmbeddedConsumer { shared: Arc::clone(&self.shared), next: Vec::new(), turn: 0, paused: false };
         reader.assign(from)?;
         Ok(Box::new(reader))
     }
 
     fn append(&self, records: &[NewRecord]) -> Result<Vec<Position>, LogError> {
         let shared = &self.shared;
-        let places = shared.write(records).map_err(|error| LogError::Unavailable {
+        let positions = shared.write(records).map_err(|error| LogError::Unavailable {
             what: format!("append to {}", shared.name),
             why: error.to_string(),
         })?;
         shared.grown.notify_all();
-        Ok(places)
+        Ok(positions)
     }
 }
 
-struct EmbeddedReader {
-    shared: Arc<Shared>,
+struct EmbeddedConsumer {
+    shared: Arc<LogFile>,
     /// Partition, next offset, and the last reported end.
     next: Vec<(PartitionId, Offset, Option<Offset>)>,
     turn: usize,
     paused: bool,
 }
 
-impl EmbeddedReader {
+impl EmbeddedConsumer {
     fn read(
         &self,
         partition: PartitionId,
@@ -263,7 +266,7 @@ impl EmbeddedReader {
             let (record, key) = decode(offset, value.value()).ok_or_else(|| {
                 redb::Error::Corrupted(format!("record {offset} of {partition} is shorter than its header"))
             })?;
-            sink(LogEvent::Record(partition, record, Origin::new(key, None)));
+            sink(LogEvent::Record(partition, record, RecordMetadata::new(key, None)));
             next = offset + 1;
         }
         Ok(next)
@@ -284,7 +287,7 @@ fn decode(offset: Offset, value: &[u8]) -> Option<(RawRecord<'_>, Option<&[u8]>)
     Some((record, (flags & HAS_KEY != 0).then_some(key)))
 }
 
-impl LogReader for EmbeddedReader {
+impl LogConsumer for EmbeddedConsumer {
     fn assign(&mut self, from: &[(PartitionId, Offset)]) -> Result<(), LogError> {
         for (partition, wanted) in from.iter().copied() {
             let end = self.shared.end(partition);
@@ -300,7 +303,7 @@ impl LogReader for EmbeddedReader {
         let all = self.next.len();
         for step in 0..all {
             let at = (self.turn + step) % all;
-            let (partition, next, told) = self.next[at];
+            let (partition, next, reported_end) = self.next[at];
             let end = self.shared.end(partition);
             if next < end && !self.paused {
                 let read = self.read(partition, next, sink);
@@ -311,14 +314,15 @@ impl LogReader for EmbeddedReader {
                 self.turn = (at + 1) % all; // one partition does not starve the others
                 return Ok(());
             }
-            if next >= end && told != Some(end) {
+            if next >= end && reported_end != Some(end) {
                 self.next[at].2 = Some(end);
                 sink(LogEvent::End(partition, end));
             }
         }
         let mut ends = self.shared.ends.lock();
-        let news = self.next.iter().any(|(partition, next, _)| ends.get(partition).is_some_and(|end| end > next));
-        if !news || self.paused {
+        let has_records =
+            self.next.iter().any(|(partition, next, _)| ends.get(partition).is_some_and(|end| end > next));
+        if !has_records || self.paused {
             // The caller polls again, whatever ended the wait.
             self.shared.grown.wait_for(&mut ends, wait);
         }

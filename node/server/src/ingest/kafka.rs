@@ -34,19 +34,19 @@ use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 
 pub use self::append_time::AppendTimeError;
-pub use self::cluster::Cluster;
+pub use self::cluster::KafkaCluster;
 pub use self::described::check_topics;
-use self::group::Group;
+use self::group::ConsumerGroup;
 pub use self::group::GroupName;
-use self::producer::{HeaderRef, Outgoing, Producer};
-use self::reader::KafkaReader;
+use self::producer::{HeaderRef, KafkaProducer, OutgoingRecord};
+use self::reader::KafkaConsumer;
 pub(crate) use self::settings::HIDDEN;
-pub use self::settings::{KafkaSettings, SettingsError};
+pub use self::settings::{KafkaSettings, KafkaSettingsError};
 pub use self::topic::{create_topic, missing_topics};
-use super::{Bounds, Header, Identity, Log, LogError, LogReader, NewRecord, OpenLog};
+use super::{EventLog, LogConsumer, LogError, NewRecord, OpenLog, PartitionBounds, RecordHeader, TopicIdentity};
 
 /// Timeout of broker requests; long enough for a broker restart.
-const ASK: Duration = Duration::from_secs(15);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// How long appends cache the partition list, and so how long a new partition may wait for its first record. Kafka's
 /// own producers default to five minutes.
@@ -61,32 +61,32 @@ const ADMITTED: [HeaderRef<'static>; 1] = [(ADMIT_HEADER, Some(b"1"))];
 
 /// The topics of a project's sources.
 pub struct KafkaLog {
-    cluster: Cluster,
-    topics: Topics,
+    cluster: KafkaCluster,
+    topics: SourceTopics,
     client: BaseConsumer,
     /// The first id seen for each topic.
     identities: Mutex<BTreeMap<SourceId, TopicId>>,
     /// The latest partition lists, with the time they were fetched.
     partitions: Mutex<BTreeMap<SourceId, (Instant, Vec<PartitionId>)>>,
     /// Made by the first append.
-    producer: OnceLock<Producer>,
+    producer: OnceLock<KafkaProducer>,
     /// The consumer group to which snapshotted offsets are committed.
-    group: Option<Group>,
+    group: Option<ConsumerGroup>,
 }
 
 /// A dead letter as a record.
-pub(crate) struct Letter<'a> {
+pub(crate) struct DeadLetterRecord<'a> {
     pub(crate) key: Option<&'a [u8]>,
     pub(crate) timestamp: Timestamp,
     pub(crate) payload: Option<&'a [u8]>,
-    pub(crate) headers: Vec<Header>,
+    pub(crate) headers: Vec<RecordHeader>,
 }
 
 /// The topic of each source. No two sources share a topic.
 #[derive(Clone, Debug)]
-pub struct Topics(Arc<[(SourceId, String)]>);
+pub struct SourceTopics(Arc<[(SourceId, String)]>);
 
-impl Topics {
+impl SourceTopics {
     #[must_use]
     pub fn of(plan: &Plan) -> Self {
         let source = |(at, source): (usize, &SourcePlan)| (SourceId(at as u16), source.topic.clone());
@@ -123,7 +123,7 @@ impl KafkaLog {
     ///
     /// # Errors
     /// [`LogError::Unavailable`] if the settings are refused.
-    pub fn new(cluster: impl Into<Cluster>, topics: Topics) -> Result<Self, LogError> {
+    pub fn new(cluster: impl Into<KafkaCluster>, topics: SourceTopics) -> Result<Self, LogError> {
         let cluster = cluster.into();
         let client = cluster.consumer().create();
         let client = client.map_err(unavailable(|| format!("Kafka client for {}", cluster.brokers())))?;
@@ -140,7 +140,7 @@ impl KafkaLog {
 
     fn partitions_of(&self, source: SourceId, name: &str) -> Result<Vec<PartitionId>, LogError> {
         let what = || format!("partitions of topic `{name}` at {}", self.cluster.brokers());
-        let metadata = self.client.fetch_metadata(Some(name), ASK).map_err(unavailable(what))?;
+        let metadata = self.client.fetch_metadata(Some(name), REQUEST_TIMEOUT).map_err(unavailable(what))?;
         let found = metadata.topics().iter().flat_map(|topic| topic.partitions());
         let number = |found: &rdkafka::metadata::MetadataPartition| u32::try_from(found.id()).ok();
         let mut partitions: Vec<PartitionId> =
@@ -158,7 +158,7 @@ impl KafkaLog {
     /// The partitions of a topic, cached: a recent list is good enough to place a record.
     fn recent_partitions_of(&self, source: SourceId, name: &str) -> Result<Vec<PartitionId>, LogError> {
         let known = self.partitions.lock().get(&source).cloned();
-        match known.filter(|(asked, _)| asked.elapsed() < PARTITIONS_AGE_MAX) {
+        match known.filter(|(fetched_at, _)| fetched_at.elapsed() < PARTITIONS_AGE_MAX) {
             Some((_, partitions)) => Ok(partitions),
             None => self.partitions_of(source, name),
         }
@@ -168,48 +168,48 @@ impl KafkaLog {
     ///
     /// # Errors
     /// [`LogError::TooLarge`], [`LogError::Unavailable`].
-    pub(crate) fn append_letters(&self, letters: &[Letter<'_>]) -> Result<(), LogError> {
+    pub(crate) fn append_dead_letters(&self, dead_letters: &[DeadLetterRecord<'_>]) -> Result<(), LogError> {
         let Some((source, name)) = self.topics.0.first() else { return Ok(()) };
         let partitions = self.recent_partitions_of(*source, name)?.len() as u32;
-        let mut headers: Vec<Vec<HeaderRef<'_>>> = Vec::with_capacity(letters.len());
-        for letter in letters {
-            headers.push(letter.headers.iter().map(|(name, value)| (name.as_str(), value.as_deref())).collect());
+        let mut headers: Vec<Vec<HeaderRef<'_>>> = Vec::with_capacity(dead_letters.len());
+        for dead_letter in dead_letters {
+            headers.push(dead_letter.headers.iter().map(|(name, value)| (name.as_str(), value.as_deref())).collect());
         }
-        let outgoing: Vec<Outgoing<'_>> = letters
+        let outgoing: Vec<OutgoingRecord<'_>> = dead_letters
             .iter()
             .zip(&headers)
-            .map(|(letter, headers)| Outgoing {
-                partition: partitioner::partition(letter.key.unwrap_or_default(), partitions) as i32,
-                key: letter.key,
-                timestamp: letter.timestamp.0.div_euclid(1000),
-                payload: letter.payload,
+            .map(|(dead_letter, headers)| OutgoingRecord {
+                partition: partitioner::partition(dead_letter.key.unwrap_or_default(), partitions) as i32,
+                key: dead_letter.key,
+                timestamp: dead_letter.timestamp.0.div_euclid(1000),
+                payload: dead_letter.payload,
                 headers,
             })
             .collect();
         self.producer()?.append(name, &outgoing).map(drop).map_err(refused(name))
     }
 
-    fn producer(&self) -> Result<&Producer, LogError> {
+    fn producer(&self) -> Result<&KafkaProducer, LogError> {
         if let Some(producer) = self.producer.get() {
             return Ok(producer);
         }
-        let made = Producer::new(&self.cluster.producer());
+        let made = KafkaProducer::new(&self.cluster.producer());
         let made = made.map_err(unavailable(|| format!("Kafka producer for {}", self.cluster.brokers())))?;
         Ok(self.producer.get_or_init(|| made))
     }
 
     /// Returns a function that opens the topics of any plan and commits snapshotted offsets to `group`.
     #[must_use]
-    pub fn for_plans(cluster: impl Into<Cluster>, group: GroupName) -> Box<OpenLog> {
+    pub fn for_plans(cluster: impl Into<KafkaCluster>, group: GroupName) -> Box<OpenLog> {
         let cluster = cluster.into();
         Box::new(move |plan| {
-            let log = Self::new(&cluster, Topics::of(plan))?;
-            Ok(Arc::new(Self { group: Group::of(&group, &plan.project), ..log }))
+            let log = Self::new(&cluster, SourceTopics::of(plan))?;
+            Ok(Arc::new(Self { group: ConsumerGroup::of(&group, &plan.project), ..log }))
         })
     }
 }
 
-impl Log for KafkaLog {
+impl EventLog for KafkaLog {
     fn name(&self, partition: PartitionId) -> &str {
         self.topics.name(partition)
     }
@@ -219,18 +219,18 @@ impl Log for KafkaLog {
         identities.get(&partition.source()).copied().unwrap_or_default()
     }
 
-    fn identities(&self) -> Result<Vec<Identity>, LogError> {
+    fn identities(&self) -> Result<Vec<TopicIdentity>, LogError> {
         let names: Vec<&str> = self.topics.0.iter().map(|(_, name)| name.as_str()).collect();
         let what = || format!("topic ids of {} at {}", self.topics.names(), self.cluster.brokers());
-        let found = native::topic_ids(self.client.client(), &names, ASK).map_err(unavailable(what))?;
+        let found = native::topic_ids(self.client.client(), &names, REQUEST_TIMEOUT).map_err(unavailable(what))?;
         let mut known = self.identities.lock();
         let mut identities = Vec::new();
         for (source, name) in self.topics.0.iter() {
             // Consumers detect a deleted topic. Brokers before 2.8 have no topic ids.
-            let told = found.get(name).copied().flatten().filter(|id| *id != TopicId::default());
-            if let Some(id) = told {
+            let reported = found.get(name).copied().flatten().filter(|id| *id != TopicId::default());
+            if let Some(id) = reported {
                 known.entry(*source).or_insert(id);
-                identities.push(Identity { source: *source, name: name.clone(), id });
+                identities.push(TopicIdentity { source: *source, name: name.clone(), id });
             }
         }
         Ok(identities)
@@ -245,7 +245,7 @@ impl Log for KafkaLog {
         Ok(partitions)
     }
 
-    fn bounds(&self, partition: PartitionId) -> Result<Bounds, LogError> {
+    fn bounds(&self, partition: PartitionId) -> Result<PartitionBounds, LogError> {
         bounds::bounds(&self.client, self.topics.name(partition), partition)
     }
 
@@ -253,17 +253,17 @@ impl Log for KafkaLog {
         bounds::ends(&self.client, &self.topics, partitions)
     }
 
-    fn tell_durable(&self, next: &OffsetVector) -> Result<(), LogError> {
+    fn commit_durable_offsets(&self, next: &OffsetVector) -> Result<(), LogError> {
         self.group.as_ref().map_or(Ok(()), |group| group.commit(&self.cluster, &self.topics, next))
     }
 
-    fn open(&self, from: &[(PartitionId, Offset)]) -> Result<Box<dyn LogReader>, LogError> {
+    fn open(&self, from: &[(PartitionId, Offset)]) -> Result<Box<dyn LogConsumer>, LogError> {
         let identities = self.identities.lock().clone();
-        Ok(Box::new(KafkaReader::open(&self.cluster, &self.topics, identities, from)?))
+        Ok(Box::new(KafkaConsumer::open(&self.cluster, &self.topics, identities, from)?))
     }
 
     fn append(&self, records: &[NewRecord]) -> Result<Vec<Position>, LogError> {
-        let mut places = vec![Position::default(); records.len()];
+        let mut positions = vec![Position::default(); records.len()];
         for (source, name) in self.topics.0.iter() {
             let own: Vec<usize> = (0..records.len()).filter(|at| records[*at].source == *source).collect();
             if own.is_empty() {
@@ -272,12 +272,12 @@ impl Log for KafkaLog {
             let all = self.recent_partitions_of(*source, name)?;
             let partitions: Vec<PartitionId> =
                 own.iter().map(|at| all[records[*at].partition(all.len() as u32) as usize]).collect();
-            let outgoing: Vec<Outgoing<'_>> = own
+            let outgoing: Vec<OutgoingRecord<'_>> = own
                 .iter()
                 .zip(&partitions)
                 .map(|(at, partition)| {
                     let NewRecord { key, timestamp, admit, payload, .. } = &records[*at];
-                    Outgoing {
+                    OutgoingRecord {
                         partition: partition.number() as i32,
                         key: key.as_deref(),
                         timestamp: timestamp.0.div_euclid(1000),
@@ -288,10 +288,10 @@ impl Log for KafkaLog {
                 .collect();
             let offsets = self.producer()?.append(name, &outgoing).map_err(refused(name))?;
             for ((at, partition), offset) in own.into_iter().zip(partitions).zip(offsets) {
-                places[at] = Position { partition, offset };
+                positions[at] = Position { partition, offset };
             }
         }
-        Ok(places)
+        Ok(positions)
     }
 }
 

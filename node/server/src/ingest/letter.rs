@@ -5,16 +5,16 @@ use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::plan::LatePolicy;
 
 use super::dead_letters::DeadLetter;
-use super::{Header, Origin};
+use super::{RecordHeader, RecordMetadata};
 
 /// Bytes of a key, and of all headers, that a dead letter keeps; larger ones are left in the log.
-const BESIDE_BYTES_MAX: usize = 1 << 20;
+const METADATA_BYTES_MAX: usize = 1 << 20;
 
 /// The dead letter for a record with this outcome, if it needs one.
-pub(super) fn letter(
+pub(super) fn dead_letter(
     partition: PartitionId,
     record: &RawRecord<'_>,
-    origin: Origin<'_>,
+    origin: RecordMetadata<'_>,
     outcome: RecordOutcome,
     late: LatePolicy,
 ) -> Option<DeadLetter> {
@@ -26,9 +26,9 @@ pub(super) fn letter(
             return None;
         }
     };
-    let beside = |header: &Header| header.0.len() + header.1.as_ref().map_or(0, Vec::len);
+    let header_bytes = |header: &RecordHeader| header.0.len() + header.1.as_ref().map_or(0, Vec::len);
     let mut headers = origin.headers();
-    if headers.iter().map(beside).sum::<usize>() > BESIDE_BYTES_MAX {
+    if headers.iter().map(header_bytes).sum::<usize>() > METADATA_BYTES_MAX {
         headers.clear();
     }
     Some(DeadLetter {
@@ -36,7 +36,7 @@ pub(super) fn letter(
         offset: record.offset,
         reason: reason.into(),
         timestamp: record.log_timestamp,
-        key: origin.key().filter(|key| key.len() <= BESIDE_BYTES_MAX).map(<[u8]>::to_vec),
+        key: origin.key().filter(|key| key.len() <= METADATA_BYTES_MAX).map(<[u8]>::to_vec),
         headers,
         payload: record.payload.map(<[u8]>::to_vec),
     })
@@ -53,8 +53,8 @@ mod tests {
     fn only_late_records_follow_the_policy() {
         let record = RawRecord { offset: 7, log_timestamp: Timestamp(0), admit: false, payload: Some(b"{}") };
         let reason = |outcome, late| {
-            let letter = letter(PartitionId(0), &record, Origin::new(None, None), outcome, late);
-            letter.map(|letter| letter.reason.to_string())
+            let dead_letter = dead_letter(PartitionId(0), &record, RecordMetadata::new(None, None), outcome, late);
+            dead_letter.map(|dead_letter| dead_letter.reason.to_string())
         };
         let late = Some("late".to_owned());
         let policies = [LatePolicy::DeadLetter, LatePolicy::SideOutput, LatePolicy::Drop];

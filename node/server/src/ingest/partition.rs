@@ -1,5 +1,5 @@
 //! The feed of one partition on one node: the receiver for local ranges and, while there are subscribers, a decoder and
-//! a sender. It does no I/O and returns each required action as a [`Want`].
+//! a sender. It does no I/O and returns each required action as a [`FeedAction`].
 //!
 //! ```text
 //! log -> decoder -> sender -+-> receiver -> shards      this node reads the partition
@@ -27,19 +27,19 @@ use featuregrid_protocol::position::PartitionPosition;
 use featuregrid_protocol::range::{RangeId, RangeSet};
 use featuregrid_protocol::time::Timestamp;
 
-use super::walk::Walk;
+use super::walk::PartitionDecoder;
 
 /// An action for the worker. Actions must be performed in order.
 #[derive(Debug)]
-pub enum Want {
+pub enum FeedAction {
     /// Apply the frame to these ranges, before the next frame of this partition.
     Apply(Frame, Arc<RangeSet>),
     /// Send a message to another node, best effort.
-    Say(NodeId, FeedMessage),
+    Send(NodeId, FeedMessage),
     /// Read the log from the decoder's position; discard chunks that were not yet passed back.
     Read,
     /// Stop reading the log: there are no subscribers.
-    Rest,
+    StopReading,
     /// Open a second consumer and decoder for a replay.
     OpenReplay {
         id: ReplayId,
@@ -55,8 +55,8 @@ pub enum Want {
 }
 
 /// Exists while this node reads the partition.
-struct Reading {
-    walk: Walk,
+struct LocalReader {
+    decoder: PartitionDecoder,
     sender: FeedSender,
 }
 
@@ -64,12 +64,12 @@ pub struct PartitionFeed {
     me: Incarnation,
     origin: FeedOrigin,
     pub history: Arc<ActivationHistory>,
-    reading: Option<Reading>,
+    local_reader: Option<LocalReader>,
     receiver: FeedReceiver,
-    choice: ReaderSelection,
+    selection: ReaderSelection,
     /// This node is switching to reading the partition itself. A consumer takes a while to start, so the remote
     /// subscription stays until the first local chunk.
-    begins: bool,
+    is_switching_to_local: bool,
     from_sender: VecDeque<SenderEffect>,
     from_receiver: VecDeque<ReceiverEffect>,
 }
@@ -85,7 +85,7 @@ impl PartitionFeed {
         history: Arc<ActivationHistory>,
         mut groups: Vec<(PartitionPosition, RangeSet)>,
         now: Timestamp,
-        wants: &mut Vec<Want>,
+        actions: &mut Vec<FeedAction>,
     ) -> Self {
         // The receiver's frontier is the group that comes first.
         groups.sort_by_key(|(position, _)| position.next);
@@ -96,25 +96,35 @@ impl PartitionFeed {
             receiver.add_ranges(now, &set, position, &mut out);
         }
         receiver.on_reader(now, me.node, &mut out);
-        let choice = ReaderSelection::new(me.node, partition);
+        let selection = ReaderSelection::new(me.node, partition);
         let from_sender = VecDeque::new();
-        let reading = None;
-        let begins = false;
+        let local_reader = None;
+        let is_switching_to_local = false;
         let from_receiver = out.into();
-        let mut feed = Self { me, origin, history, reading, receiver, choice, begins, from_sender, from_receiver };
-        feed.settle(now, wants);
+        let mut feed = Self {
+            me,
+            origin,
+            history,
+            local_reader,
+            receiver,
+            selection,
+            is_switching_to_local,
+            from_sender,
+            from_receiver,
+        };
+        feed.drain_effects(now, actions);
         feed
     }
 
     /// The decoder's next offset, if this node reads the partition.
     #[must_use]
     pub fn next(&self) -> Option<Offset> {
-        self.reading.as_ref().map(|reading| reading.walk.next())
+        self.local_reader.as_ref().map(|local_reader| local_reader.decoder.next())
     }
 
     /// Whether another node reads the partition for this one.
     #[must_use]
-    pub fn is_fed(&self) -> bool {
+    pub fn is_fed_remotely(&self) -> bool {
         self.receiver.reader().is_some_and(|reader| reader != self.me.node)
     }
 
@@ -126,66 +136,72 @@ impl PartitionFeed {
 
     /// Activates new definitions. The decoder switches at their activation offset, which is never before
     /// [`Self::reached`].
-    pub fn activate(&mut self, now: Timestamp, history: &Arc<ActivationHistory>, wants: &mut Vec<Want>) {
+    pub fn activate(&mut self, now: Timestamp, history: &Arc<ActivationHistory>, actions: &mut Vec<FeedAction>) {
         self.history = Arc::clone(history);
         let latest = history.latest();
         let mut out = Vec::new();
-        if let Some(Reading { walk, sender }) = &mut self.reading {
-            walk.know(Arc::clone(history));
+        if let Some(LocalReader { decoder, sender }) = &mut self.local_reader {
+            decoder.update_history(Arc::clone(history));
             sender.activate(now, latest.index, latest.at.get(self.origin.partition), &mut out);
         }
         self.from_sender.extend(out);
-        self.with_receiver(now, wants, |receiver, out| receiver.on_control(now, out));
+        self.with_receiver(now, actions, |receiver, out| receiver.on_control(now, out));
     }
 
     /// The decoder, if this node reads the partition.
-    pub fn walk(&mut self) -> Option<&mut Walk> {
-        self.reading.as_mut().map(|reading| &mut reading.walk)
+    pub fn decoder(&mut self) -> Option<&mut PartitionDecoder> {
+        self.local_reader.as_mut().map(|local_reader| &mut local_reader.decoder)
     }
 
     /// The chunks decoded since the last call. They must be passed back through [`Self::chunk`].
     pub fn decoded(&mut self) -> Vec<DecodedChunk> {
-        let Some(walk) = self.walk() else { return Vec::new() };
-        walk.cut();
-        walk.take()
+        let Some(decoder) = self.decoder() else { return Vec::new() };
+        decoder.cut();
+        decoder.take()
     }
 
     /// Takes a decoded chunk, in order, once its dead letters are written.
-    pub fn chunk(&mut self, now: Timestamp, chunk: DecodedChunk, wants: &mut Vec<Want>) {
-        self.with_sender(now, wants, |sender, out| sender.on_chunk(now, chunk, out));
-        if std::mem::take(&mut self.begins) {
-            self.listen_to(now, self.me.node, wants);
+    pub fn chunk(&mut self, now: Timestamp, chunk: DecodedChunk, actions: &mut Vec<FeedAction>) {
+        self.with_sender(now, actions, |sender, out| sender.on_chunk(now, chunk, out));
+        if std::mem::take(&mut self.is_switching_to_local) {
+            self.subscribe_to(now, self.me.node, actions);
         }
     }
 
     /// Takes a chunk of a replay.
-    pub fn replayed(&mut self, now: Timestamp, id: ReplayId, chunk: &DecodedChunk, wants: &mut Vec<Want>) {
-        self.with_sender(now, wants, |sender, out| sender.on_replay_chunk(now, id, chunk, out));
+    pub fn replayed(&mut self, now: Timestamp, id: ReplayId, chunk: &DecodedChunk, actions: &mut Vec<FeedAction>) {
+        self.with_sender(now, actions, |sender, out| sender.on_replay_chunk(now, id, chunk, out));
     }
 
     /// A replay found that the log begins at `earliest`.
-    pub fn replay_lost(&mut self, now: Timestamp, id: ReplayId, earliest: Offset, wants: &mut Vec<Want>) {
-        self.with_sender(now, wants, |sender, out| sender.on_replay_lost(now, id, earliest, out));
+    pub fn replay_lost(&mut self, now: Timestamp, id: ReplayId, earliest: Offset, actions: &mut Vec<FeedAction>) {
+        self.with_sender(now, actions, |sender, out| sender.on_replay_lost(now, id, earliest, out));
     }
 
     /// Handles a feed message from another node.
-    pub fn hear(&mut self, now: Timestamp, said: FeedMessage, wants: &mut Vec<Want>) {
+    pub fn on_message(&mut self, now: Timestamp, said: FeedMessage, actions: &mut Vec<FeedAction>) {
         match said {
-            FeedMessage::ToReader(message) => self.on_to_reader(now, message, wants),
+            FeedMessage::ToReader(message) => self.on_to_reader(now, message, actions),
             FeedMessage::ToReceiver { message: ToReceiver::Frame(frame), .. } if !frame.rows.is_consistent() => {
                 tracing::warn!(partition = %self.origin.partition, "received a damaged frame from another node");
             }
-            FeedMessage::ToReceiver { to, message } if to == self.me => self.on_to_receiver(now, message, wants),
+            FeedMessage::ToReceiver { to, message } if to == self.me => self.on_to_receiver(now, message, actions),
             // Addressed to an earlier incarnation, whose subscription ids do not apply to this one.
             FeedMessage::ToReceiver { .. } => {}
         }
-        self.settle(now, wants);
+        self.drain_effects(now, actions);
     }
 
     /// Must be called every [`IDLE_FRAME_EVERY`](featuregrid_protocol::limits::IDLE_FRAME_EVERY). Selects the
     /// partition's reader among `candidates`. `end` is the last known end offset.
-    pub fn tick(&mut self, now: Timestamp, candidates: &[PlacementCandidate], end: Offset, wants: &mut Vec<Want>) {
-        self.with_sender(now, wants, |sender, out| sender.on_tick(now, out));
+    pub fn tick(
+        &mut self,
+        now: Timestamp,
+        candidates: &[PlacementCandidate],
+        end: Offset,
+        actions: &mut Vec<FeedAction>,
+    ) {
+        self.with_sender(now, actions, |sender, out| sender.on_tick(now, out));
         let asked = self.receiver.reader().unwrap_or(self.me.node);
         let standing = SelectionInput {
             current: asked,
@@ -195,123 +211,135 @@ impl PartitionFeed {
             end,
             is_joined: self.receiver.is_joined(),
         };
-        let wanted = self.choice.tick(standing);
-        self.begins = wanted == self.me.node && standing.current != wanted && !self.reads_on(end, wants);
-        self.listen_to(now, if self.begins { standing.current } else { wanted }, wants);
-        self.with_receiver(now, wants, |receiver, out| receiver.on_tick(now, out));
-        if !self.begins && self.reading.as_ref().is_some_and(|reading| reading.sender.subscriptions() == 0) {
-            self.reading = None;
-            wants.push(Want::Rest);
+        let wanted = self.selection.tick(standing);
+        self.is_switching_to_local =
+            wanted == self.me.node && standing.current != wanted && !self.prepare_local_reader(end, actions);
+        self.subscribe_to(now, if self.is_switching_to_local { standing.current } else { wanted }, actions);
+        self.with_receiver(now, actions, |receiver, out| receiver.on_tick(now, out));
+        if !self.is_switching_to_local
+            && self.local_reader.as_ref().is_some_and(|local_reader| local_reader.sender.subscriptions() == 0)
+        {
+            self.local_reader = None;
+            actions.push(FeedAction::StopReading);
         }
     }
 
     /// Subscribes to frames from `reader`.
-    fn listen_to(&mut self, now: Timestamp, reader: NodeId, wants: &mut Vec<Want>) {
+    fn subscribe_to(&mut self, now: Timestamp, reader: NodeId, actions: &mut Vec<FeedAction>) {
         let partition = self.origin.partition;
         let was = self.receiver.reader().unwrap_or(self.me.node);
         if was != reader {
             tracing::debug!(%partition, %was, now = %reader, "the partition is read by another node");
         }
-        self.with_receiver(now, wants, |receiver, out| receiver.on_reader(now, reader, out));
+        self.with_receiver(now, actions, |receiver, out| receiver.on_reader(now, reader, out));
     }
 
     /// Whether the local decoder can supply the next rows. Starts one if there is none.
-    fn reads_on(&mut self, end: Offset, wants: &mut Vec<Want>) -> bool {
+    fn prepare_local_reader(&mut self, end: Offset, actions: &mut Vec<FeedAction>) -> bool {
         let Some(frontier) = self.receiver.frontier().map(|position| position.next) else { return true };
-        let Some(reading) = &self.reading else {
-            self.reading = self.read_for(None);
-            wants.push(Want::Read);
+        let Some(local_reader) = &self.local_reader else {
+            self.local_reader = self.start_local_reader(None);
+            actions.push(FeedAction::Read);
             return false;
         };
-        reading.sender.ring_chunks() > 0 || frontier >= end
+        local_reader.sender.ring_chunks() > 0 || frontier >= end
     }
 
     /// Restarts `set` at `position` after its state was lost.
-    pub fn restart(&mut self, now: Timestamp, set: &RangeSet, position: PartitionPosition, wants: &mut Vec<Want>) {
-        self.with_receiver(now, wants, |receiver, out| receiver.add_ranges(now, set, position, out));
+    pub fn restart(
+        &mut self,
+        now: Timestamp,
+        set: &RangeSet,
+        position: PartitionPosition,
+        actions: &mut Vec<FeedAction>,
+    ) {
+        self.with_receiver(now, actions, |receiver, out| receiver.add_ranges(now, set, position, out));
     }
 
     /// Adds the ranges of `set` at `position`, except those already followed.
-    pub fn join(&mut self, now: Timestamp, set: &RangeSet, position: PartitionPosition, wants: &mut Vec<Want>) {
+    pub fn join(&mut self, now: Timestamp, set: &RangeSet, position: PartitionPosition, actions: &mut Vec<FeedAction>) {
         let is_followed = |range: &RangeId| self.receiver.groups().any(|(_, set, _)| set.contains(*range));
         let new: RangeSet = set.iter().filter(|range| !is_followed(range)).collect();
-        self.restart(now, &new, position, wants);
+        self.restart(now, &new, position, actions);
     }
 
     /// Stops following these ranges.
-    pub fn leave(&mut self, now: Timestamp, set: &RangeSet, wants: &mut Vec<Want>) {
-        self.with_receiver(now, wants, |receiver, out| receiver.drop_ranges(now, set, out));
+    pub fn leave(&mut self, now: Timestamp, set: &RangeSet, actions: &mut Vec<FeedAction>) {
+        self.with_receiver(now, actions, |receiver, out| receiver.drop_ranges(now, set, out));
     }
 
     fn with_sender(
         &mut self,
         now: Timestamp,
-        wants: &mut Vec<Want>,
+        actions: &mut Vec<FeedAction>,
         act: impl FnOnce(&mut FeedSender, &mut Vec<SenderEffect>),
     ) {
-        let Some(reading) = &mut self.reading else { return };
+        let Some(local_reader) = &mut self.local_reader else { return };
         let mut out = Vec::new();
-        act(&mut reading.sender, &mut out);
+        act(&mut local_reader.sender, &mut out);
         self.from_sender.extend(out);
-        self.settle(now, wants);
+        self.drain_effects(now, actions);
     }
 
     fn with_receiver(
         &mut self,
         now: Timestamp,
-        wants: &mut Vec<Want>,
+        actions: &mut Vec<FeedAction>,
         act: impl FnOnce(&mut FeedReceiver, &mut Vec<ReceiverEffect>),
     ) {
         let mut out = Vec::new();
         act(&mut self.receiver, &mut out);
         self.from_receiver.extend(out);
-        self.settle(now, wants);
+        self.drain_effects(now, actions);
     }
 
     /// Performs sender and receiver effects until none is left.
-    fn settle(&mut self, now: Timestamp, wants: &mut Vec<Want>) {
+    fn drain_effects(&mut self, now: Timestamp, actions: &mut Vec<FeedAction>) {
         loop {
             if let Some(effect) = self.from_sender.pop_front() {
-                self.perform_sender(now, effect, wants);
+                self.perform_sender(now, effect, actions);
             } else if let Some(effect) = self.from_receiver.pop_front() {
-                self.perform_receiver(now, effect, wants);
+                self.perform_receiver(now, effect, actions);
             } else {
                 return;
             }
         }
     }
 
-    fn perform_sender(&mut self, now: Timestamp, effect: SenderEffect, wants: &mut Vec<Want>) {
+    fn perform_sender(&mut self, now: Timestamp, effect: SenderEffect, actions: &mut Vec<FeedAction>) {
         match effect {
-            SenderEffect::Send { to, frame } => self.pass(now, to, ToReceiver::Frame(frame), wants),
-            SenderEffect::Included { to, answer } => self.pass(now, to, ToReceiver::Included(answer), wants),
-            SenderEffect::Refused { to, answer } => self.pass(now, to, ToReceiver::Refused(answer), wants),
-            SenderEffect::OpenReplay { id, from, until } => wants.push(Want::OpenReplay { id, from, until }),
-            SenderEffect::PullReplay { id } => wants.push(Want::PullReplay(id)),
-            SenderEffect::CloseReplay { id } => wants.push(Want::CloseReplay(id)),
+            SenderEffect::Send { to, frame } => self.deliver(now, to, ToReceiver::Frame(frame), actions),
+            SenderEffect::Included { to, answer } => self.deliver(now, to, ToReceiver::Included(answer), actions),
+            SenderEffect::Refused { to, answer } => self.deliver(now, to, ToReceiver::Refused(answer), actions),
+            SenderEffect::OpenReplay { id, from, until } => actions.push(FeedAction::OpenReplay { id, from, until }),
+            SenderEffect::PullReplay { id } => actions.push(FeedAction::PullReplay(id)),
+            SenderEffect::CloseReplay { id } => actions.push(FeedAction::CloseReplay(id)),
             SenderEffect::Reread { from } => {
-                if let Some(reading) = &mut self.reading {
-                    reading.walk = Walk::new(Arc::clone(&self.history), self.origin.partition, from);
-                    wants.push(Want::Read);
+                if let Some(local_reader) = &mut self.local_reader {
+                    local_reader.decoder =
+                        PartitionDecoder::new(Arc::clone(&self.history), self.origin.partition, from);
+                    actions.push(FeedAction::Read);
                 }
             }
-            SenderEffect::Halt(reason) => wants.push(halt(&reason)),
+            SenderEffect::Halt(reason) => actions.push(halt(&reason)),
         }
     }
 
-    fn pass(&mut self, now: Timestamp, to: Incarnation, message: ToReceiver, wants: &mut Vec<Want>) {
+    fn deliver(&mut self, now: Timestamp, to: Incarnation, message: ToReceiver, actions: &mut Vec<FeedAction>) {
         if to == self.me {
-            self.on_to_receiver(now, message, wants);
+            self.on_to_receiver(now, message, actions);
         } else {
-            wants.push(Want::Say(to.node, FeedMessage::ToReceiver { to, message }));
+            actions.push(FeedAction::Send(to.node, FeedMessage::ToReceiver { to, message }));
         }
     }
 
-    fn on_to_receiver(&mut self, now: Timestamp, message: ToReceiver, wants: &mut Vec<Want>) {
+    fn on_to_receiver(&mut self, now: Timestamp, message: ToReceiver, actions: &mut Vec<FeedAction>) {
         let mut out = Vec::new();
         let verdict = self.receiver.on_message(now, &message, &*self.history, &mut out);
         match (message, verdict) {
-            (ToReceiver::Frame(frame), Some(FrameVerdict::Apply(ranges))) => wants.push(Want::Apply(frame, ranges)),
+            (ToReceiver::Frame(frame), Some(FrameVerdict::Apply(ranges))) => {
+                actions.push(FeedAction::Apply(frame, ranges))
+            }
             (_, Some(FrameVerdict::Dropped(why))) => {
                 tracing::trace!(partition = %self.origin.partition, ?why, "frame dropped");
             }
@@ -320,21 +348,21 @@ impl PartitionFeed {
         self.from_receiver.extend(out);
     }
 
-    fn perform_receiver(&mut self, now: Timestamp, effect: ReceiverEffect, wants: &mut Vec<Want>) {
+    fn perform_receiver(&mut self, now: Timestamp, effect: ReceiverEffect, actions: &mut Vec<FeedAction>) {
         let partition = self.origin.partition;
         match effect {
-            ReceiverEffect::Send { to, message } if to == self.me.node => self.on_to_reader(now, message, wants),
-            ReceiverEffect::Send { to, message } => wants.push(Want::Say(to, FeedMessage::ToReader(message))),
+            ReceiverEffect::Send { to, message } if to == self.me.node => self.on_to_reader(now, message, actions),
+            ReceiverEffect::Send { to, message } => actions.push(FeedAction::Send(to, FeedMessage::ToReader(message))),
             // Every node follows the control log anyway; `activate` is called when the entry arrives.
             ReceiverEffect::FetchControl { .. } => {}
             // All readers use leader epoch 0, so a newer one is unexpected.
             ReceiverEffect::CheckTruncation { leader, .. } => {
-                wants.push(Want::Halt(format!("{partition}: unknown leader epoch {leader}")));
+                actions.push(FeedAction::Halt(format!("{partition}: unknown leader epoch {leader}")));
             }
             // The second reader is this node.
             ReceiverEffect::RequestCrossCheck { at, first, .. } if first != Some(self.me.node) => {
                 tracing::warn!(%partition, next = at.next, "the reader of this partition has a different history; this node reads the partition itself");
-                self.choice.back_off();
+                self.selection.back_off();
                 let mut out = Vec::new();
                 self.receiver.on_reader(now, self.me.node, &mut out);
                 self.from_receiver.extend(out);
@@ -344,37 +372,38 @@ impl PartitionFeed {
                     "{partition}: the log and the state differ before offset {}; restart the node, and report this as a bug",
                     at.next
                 );
-                wants.push(Want::Halt(why));
+                actions.push(FeedAction::Halt(why));
             }
-            ReceiverEffect::Halt(reason) => wants.push(halt(&reason)),
+            ReceiverEffect::Halt(reason) => actions.push(halt(&reason)),
         }
     }
 
     /// A node starts reading the partition for any subscriber.
-    fn on_to_reader(&mut self, now: Timestamp, message: ToReader, wants: &mut Vec<Want>) {
-        if let (None, ToReader::Subscribe(subscribe)) = (&self.reading, &message) {
-            self.reading = self.read_for(Some(subscribe).filter(|subscribe| subscribe.subscriber != self.me));
-            wants.push(Want::Read);
+    fn on_to_reader(&mut self, now: Timestamp, message: ToReader, actions: &mut Vec<FeedAction>) {
+        if let (None, ToReader::Subscribe(subscribe)) = (&self.local_reader, &message) {
+            self.local_reader =
+                self.start_local_reader(Some(subscribe).filter(|subscribe| subscribe.subscriber != self.me));
+            actions.push(FeedAction::Read);
         }
-        let Some(reading) = &mut self.reading else { return };
+        let Some(local_reader) = &mut self.local_reader else { return };
         let mut out = Vec::new();
-        reading.sender.on_message(now, message, &mut out);
+        local_reader.sender.on_message(now, message, &mut out);
         self.from_sender.extend(out);
     }
 
     /// Starts at the remote subscriber's position, or else at the lowest position of the local ranges.
-    fn read_for(&self, other: Option<&SubscribeRequest>) -> Option<Reading> {
+    fn start_local_reader(&self, other: Option<&SubscribeRequest>) -> Option<LocalReader> {
         let own = || self.receiver.groups().map(|(_, _, at)| at).filter(|_| other.is_none());
         let start = own().min_by_key(|position| position.next).or(other.map(|other| &other.position))?.clone();
         let latest = self.history.latest();
         let FeedOrigin { partition, .. } = self.origin;
         let sender = FeedSender::new(self.me, self.origin, &start, latest.index, latest.at.get(partition));
-        let walk =
-            Walk::new(Arc::clone(&self.history), partition, start).ending_at(own().map(|position| position.next));
-        Some(Reading { walk, sender })
+        let decoder = PartitionDecoder::new(Arc::clone(&self.history), partition, start)
+            .ending_at(own().map(|position| position.next));
+        Some(LocalReader { decoder, sender })
     }
 }
 
-fn halt(reason: &HaltReason) -> Want {
-    Want::Halt(reason.to_string())
+fn halt(reason: &HaltReason) -> FeedAction {
+    FeedAction::Halt(reason.to_string())
 }

@@ -16,71 +16,71 @@ use parking_lot::Mutex;
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, SpawnErr};
 
 use super::LogError;
-use super::surroundings::{Command, Groups, Stand, Surroundings};
-use super::worker::{Ears, Worker};
+use super::surroundings::{IngestContext, PositionGroups, ReaderCommand, StartPosition};
+use super::worker::{Inbox, IngestWorker};
 use crate::routing::Grid;
 use crate::state::progress::Progress;
 
 /// Capacity of a thread's command queue: more than the number of restarts a supervisor allows.
 const COMMANDS_MAX: usize = 256;
 /// Capacity of a thread's feed message queue, enough for a few iterations. Excess messages are dropped and resent.
-const HEARD_MAX: usize = 1024;
+const FEED_MESSAGES_MAX: usize = 1024;
 
 /// How often a thread that waits for recovery checks the stop flag.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The shards, and the positions of their ranges in each partition.
-pub type Standing = (Vec<ShardHandle>, BTreeMap<PartitionId, Groups>);
+pub type ShardPositions = (Vec<ShardHandle>, BTreeMap<PartitionId, PositionGroups>);
 
 /// The senders to all reader threads of a node.
 #[derive(Clone, Default)]
-pub struct Listeners(Arc<Mutex<BTreeMap<usize, Listener>>>);
+pub struct ReaderChannels(Arc<Mutex<BTreeMap<usize, ReaderChannel>>>);
 
-struct Listener {
-    commands: SyncSender<Command>,
-    heard: SyncSender<FeedMessage>,
+struct ReaderChannel {
+    commands: SyncSender<ReaderCommand>,
+    messages: SyncSender<FeedMessage>,
 }
 
-impl Listeners {
+impl ReaderChannels {
     /// Notifies every thread of a shard restart.
-    pub fn restarted(&self, at: usize, handle: &ShardHandle, stands: &[Stand]) {
-        let listeners = self.0.lock();
-        for listener in listeners.values() {
+    pub fn notify_shard_restarted(&self, at: usize, handle: &ShardHandle, start_positions: &[StartPosition]) {
+        let reader_channels = self.0.lock();
+        for channel in reader_channels.values() {
             let handle = handle.clone();
-            let stands = stands.to_vec();
+            let start_positions = start_positions.to_vec();
             // A restarted thread reads the shards' positions, so it misses nothing.
-            let _ = listener.commands.try_send(Command::Restarted { at, handle, stands });
+            let _ = channel.commands.try_send(ReaderCommand::Restarted { at, handle, start_positions });
         }
     }
 
-    pub fn tell(&self, reader: usize, command: Command) {
-        let listeners = self.0.lock();
-        if let Some(listener) = listeners.get(&reader) {
+    pub fn send(&self, reader: usize, command: ReaderCommand) {
+        let reader_channels = self.0.lock();
+        if let Some(channel) = reader_channels.get(&reader) {
             // A restarted thread picks up all discovered and halted partitions itself.
-            let _ = listener.commands.try_send(command);
+            let _ = channel.commands.try_send(command);
         }
     }
 
     /// Routes a feed message to the thread of the partition with this discovery index.
-    pub fn pass(&self, place: usize, said: FeedMessage) {
-        let listeners = self.0.lock();
-        if let Some(listener) = listeners.get(&(place % listeners.len().max(1))) {
-            let _ = listener.heard.try_send(said);
+    pub fn route_message(&self, discovery_index: usize, message: FeedMessage) {
+        let reader_channels = self.0.lock();
+        if let Some(channel) = reader_channels.get(&(discovery_index % reader_channels.len().max(1))) {
+            let _ = channel.messages.try_send(message);
         }
     }
 
-    pub fn tell_all(&self, command: impl Fn() -> Command) {
-        let listeners = self.0.lock();
-        for listener in listeners.values() {
-            let _ = listener.commands.try_send(command());
+    pub fn broadcast(&self, command: impl Fn() -> ReaderCommand) {
+        let reader_channels = self.0.lock();
+        for channel in reader_channels.values() {
+            let _ = channel.commands.try_send(command());
         }
     }
 
-    fn listen(&self, reader: usize) -> Ears {
-        let (commands, told) = sync_channel(COMMANDS_MAX);
-        let (heard, said) = sync_channel(HEARD_MAX);
-        self.0.lock().insert(reader, Listener { commands, heard });
-        Ears { commands: told, heard: said }
+    fn register(&self, reader: usize) -> Inbox {
+        let (commands, command_receiver) = sync_channel(COMMANDS_MAX);
+        let (messages, message_receiver) = sync_channel(FEED_MESSAGES_MAX);
+        self.0.lock().insert(reader, ReaderChannel { commands, messages });
+        Inbox { commands: command_receiver, messages: message_receiver }
     }
 }
 
@@ -91,17 +91,17 @@ pub struct ReaderArguments {
     pub reader: usize,
     /// The total number of readers.
     pub readers: usize,
-    pub around: Surroundings,
-    pub grid: Arc<Grid>,
-    pub listeners: Listeners,
+    pub context: IngestContext,
+    pub router: Arc<Grid>,
+    pub reader_channels: ReaderChannels,
 }
 
-pub struct Reader;
+pub struct PartitionReader;
 
 /// The result of the reader thread.
-pub struct Ended(Result<(), String>);
+pub struct ThreadExit(Result<(), String>);
 
-impl Reader {
+impl PartitionReader {
     /// Starts a reader under a supervisor.
     ///
     /// # Errors
@@ -112,29 +112,33 @@ impl Reader {
     }
 }
 
-impl Actor for Reader {
-    type Msg = Ended;
+impl Actor for PartitionReader {
+    type Msg = ThreadExit;
     type State = ();
     type Arguments = ReaderArguments;
 
-    async fn pre_start(&self, myself: ActorRef<Ended>, arguments: ReaderArguments) -> Result<(), ActorProcessingErr> {
-        let ReaderArguments { reader, readers, around, grid, listeners } = arguments;
+    async fn pre_start(
+        &self,
+        myself: ActorRef<ThreadExit>,
+        arguments: ReaderArguments,
+    ) -> Result<(), ActorProcessingErr> {
+        let ReaderArguments { reader, readers, context, router, reader_channels } = arguments;
         // Register first, so that no shard restart or new partition is missed after the positions are read.
-        let ears = listeners.listen(reader);
-        let partitions = around.progress.of_reader(reader, readers);
-        let reading = Arc::clone(&around.reading);
+        let inbox = reader_channels.register(reader);
+        let partitions = context.progress.of_reader(reader, readers);
+        let reading = Arc::clone(&context.running_readers);
         let run = move || {
             reading.fetch_add(1, Ordering::Relaxed);
             let ended = catch_unwind(AssertUnwindSafe(|| {
-                let Some((shards, groups)) = around.runtime.block_on(begin(&around, &grid, &partitions)) else {
+                let Some((shards, groups)) = context.runtime.block_on(begin(&context, &router, &partitions)) else {
                     return Ok(());
                 };
-                let worker = Worker::new(around, shards, ears, groups).map_err(|error| error.to_string())?;
+                let worker = IngestWorker::new(context, shards, inbox, groups).map_err(|error| error.to_string())?;
                 worker.run().map_err(|error| error.to_string())
             }));
             reading.fetch_sub(1, Ordering::Relaxed);
             let ended = ended.unwrap_or_else(|_| Err("the reading thread panicked".to_owned()));
-            if myself.cast(Ended(ended)).is_err() {
+            if myself.cast(ThreadExit(ended)).is_err() {
                 tracing::debug!(reader, "the reader actor stopped before its thread");
             }
         };
@@ -142,7 +146,7 @@ impl Actor for Reader {
         Ok(())
     }
 
-    async fn handle(&self, _: ActorRef<Ended>, ended: Ended, (): &mut ()) -> Result<(), ActorProcessingErr> {
+    async fn handle(&self, _: ActorRef<ThreadExit>, ended: ThreadExit, (): &mut ()) -> Result<(), ActorProcessingErr> {
         // After a requested stop, the supervisor stops this actor.
         ended.0.map_err(Into::into)
     }
@@ -150,41 +154,48 @@ impl Actor for Reader {
 
 /// Waits until every range is restored; `None` if the node stops first. Halts partitions whose required records were
 /// deleted by retention.
-async fn begin(around: &Surroundings, grid: &Grid, partitions: &[PartitionId]) -> Option<Standing> {
+async fn begin(context: &IngestContext, router: &Grid, partitions: &[PartitionId]) -> Option<ShardPositions> {
     loop {
-        match tokio::time::timeout(LOOK_EVERY, grid.recovery().complete()).await {
+        match tokio::time::timeout(STOP_CHECK_INTERVAL, router.recovery().complete()).await {
             Ok(complete) => break complete.ok()?,
-            Err(_) if around.stop.load(Ordering::Relaxed) => return None,
+            Err(_) if context.stop.load(Ordering::Relaxed) => return None,
             Err(_) => {}
         }
     }
     // Ranges that are not fed yet catch up separately and join later.
-    let (shards, groups) = stand(grid, &around.progress, partitions, &grid.holdings().fed()).await;
+    let (shards, groups) = shard_positions(router, &context.progress, partitions, &router.holdings().fed()).await;
     for (partition, groups) in &groups {
         let wanted = groups.iter().map(|(position, _)| position.next).min();
         // If the log is unavailable now, the worker retries.
-        let earliest = around.log.bounds(*partition).map(|bounds| bounds.earliest);
+        let earliest = context.log.bounds(*partition).map(|bounds| bounds.earliest);
         if let (Some(wanted), Ok(earliest)) = (wanted, earliest)
             && earliest > wanted
         {
-            let topic = around.log.name(*partition).to_owned();
+            let topic = context.log.name(*partition).to_owned();
             let partition = *partition;
             let why = LogError::Retention { topic, partition, wanted, earliest };
-            around.progress.halt(partition, &why.to_string());
+            context.progress.halt(partition, &why.to_string());
         }
     }
     Some((shards, groups))
 }
 
 /// The shards, and the positions of `ranges` in these partitions.
-pub async fn stand(grid: &Grid, progress: &Progress, partitions: &[PartitionId], ranges: &RangeSet) -> Standing {
+pub async fn shard_positions(
+    router: &Grid,
+    progress: &Progress,
+    partitions: &[PartitionId],
+    ranges: &RangeSet,
+) -> ShardPositions {
     loop {
-        let shards = grid.handles();
-        let mut standing: Vec<(RangeId, _)> = Vec::new();
+        let shards = router.handles();
+        let mut range_positions: Vec<(RangeId, _)> = Vec::new();
         let mut complete = true;
         for shard in &shards {
             match shard.status().await {
-                Ok(status) => standing.extend(status.ranges.into_iter().filter(|(range, _)| ranges.contains(*range))),
+                Ok(status) => {
+                    range_positions.extend(status.ranges.into_iter().filter(|(range, _)| ranges.contains(*range)))
+                }
                 Err(_) => complete = false,
             }
         }
@@ -192,11 +203,11 @@ pub async fn stand(grid: &Grid, progress: &Progress, partitions: &[PartitionId],
             tokio::time::sleep(Duration::from_millis(10)).await;
             continue;
         }
-        let mut groups: BTreeMap<PartitionId, Groups> = BTreeMap::new();
+        let mut groups: BTreeMap<PartitionId, PositionGroups> = BTreeMap::new();
         for partition in partitions {
             let begin = progress.start(*partition);
             let of_partition = groups.entry(*partition).or_default();
-            for (range, positions) in &standing {
+            for (range, positions) in &range_positions {
                 // A newly discovered partition is at its start offset until its first frame.
                 let position = positions.get(partition).unwrap_or(&begin).clone();
                 match of_partition.iter_mut().find(|(known, _)| *known == position) {

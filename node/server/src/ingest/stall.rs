@@ -12,23 +12,23 @@ use crate::state::progress::Progress;
 /// per permit is queued.
 pub(super) const PAUSE_AFTER: Duration = Duration::from_millis(100);
 /// How often a paused thread checks its stop flag.
-pub(super) const STALLED_TURN: Duration = Duration::from_millis(100);
+pub(super) const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Reason {
+pub(super) enum PauseReason {
     Memory { bytes: usize, budget: usize },
     Shard(usize),
 }
 
 /// The pause state of one thread.
-pub(super) struct Pauses {
+pub(super) struct PauseState {
     progress: Arc<Progress>,
     memory: bool,
     shard: bool,
     since: Instant,
 }
 
-impl Pauses {
+impl PauseState {
     pub(super) fn new(progress: Arc<Progress>) -> Self {
         Self { progress, memory: false, shard: false, since: Instant::now() }
     }
@@ -43,11 +43,11 @@ impl Pauses {
 
     /// Sets or clears a reason, and returns whether the consumer must now be paused or resumed. `partitions` is for the
     /// log message.
-    pub(super) fn change(&mut self, reason: Reason, holds: bool, partitions: &str) -> bool {
+    pub(super) fn change(&mut self, reason: PauseReason, holds: bool, partitions: &str) -> bool {
         let before = self.is_paused();
         match reason {
-            Reason::Memory { .. } => self.memory = holds,
-            Reason::Shard(_) => self.shard = holds,
+            PauseReason::Memory { .. } => self.memory = holds,
+            PauseReason::Shard(_) => self.shard = holds,
         }
         let changed = self.is_paused() != before;
         if changed {
@@ -56,25 +56,25 @@ impl Pauses {
                 self.since = Instant::now();
             }
         }
-        self.say(reason, holds, partitions);
+        self.log_change(reason, holds, partitions);
         changed
     }
 
-    fn say(&self, reason: Reason, holds: bool, partitions: &str) {
+    fn log_change(&self, reason: PauseReason, holds: bool, partitions: &str) {
         let after_ms = self.since.elapsed().as_millis() as u64;
         match (reason, holds) {
-            (Reason::Memory { bytes, budget }, true) => {
+            (PauseReason::Memory { bytes, budget }, true) => {
                 let reason = "entity state has reached the memory budget; increase --memory-budget or add nodes";
                 tracing::warn!(partitions, reason, bytes, budget, "consumption paused");
             }
-            (Reason::Memory { bytes, budget }, false) => {
+            (PauseReason::Memory { bytes, budget }, false) => {
                 let reason = "entity state is below the memory budget";
                 tracing::info!(partitions, reason, bytes, budget, after_ms, "consumption resumed");
             }
-            (Reason::Shard(shard), true) => {
+            (PauseReason::Shard(shard), true) => {
                 tracing::info!(partitions, reason = "a shard is overloaded", shard, "consumption paused");
             }
-            (Reason::Shard(shard), false) => {
+            (PauseReason::Shard(shard), false) => {
                 tracing::info!(
                     partitions,
                     reason = "the shard accepts rows again",
@@ -88,7 +88,7 @@ impl Pauses {
 }
 
 /// An exited thread no longer counts as paused.
-impl Drop for Pauses {
+impl Drop for PauseState {
     fn drop(&mut self) {
         if self.is_paused() {
             self.progress.set_paused(false);
@@ -103,13 +103,13 @@ mod tests {
     #[test]
     fn consumption_resumes_when_no_reason_is_left() {
         let progress = Arc::new(Progress::default());
-        let memory = Reason::Memory { bytes: 2, budget: 1 };
-        let mut pauses = Pauses::new(Arc::clone(&progress));
+        let memory = PauseReason::Memory { bytes: 2, budget: 1 };
+        let mut pauses = PauseState::new(Arc::clone(&progress));
         assert!(pauses.change(memory, true, "p0"));
-        assert!(!pauses.change(Reason::Shard(3), true, "p0"), "paused already");
+        assert!(!pauses.change(PauseReason::Shard(3), true, "p0"), "paused already");
         assert!(!pauses.change(memory, false, "p0"), "a shard still holds it up");
         assert!(progress.is_paused());
-        assert!(pauses.change(Reason::Shard(3), false, "p0"));
+        assert!(pauses.change(PauseReason::Shard(3), false, "p0"));
         assert!(!progress.is_paused());
         assert!(pauses.change(memory, true, "p0"));
         drop(pauses);

@@ -11,9 +11,9 @@ use featuregrid_protocol::position::{PartitionPosition, PartitionPositions};
 use featuregrid_protocol::range::{RangeId, RangeSet};
 use tokio::runtime::Handle;
 
-use super::Log;
-use super::barrier::Barrier;
-use super::dead_letters::writer::LetterWriter;
+use super::EventLog;
+use super::barrier::ReaderBarrier;
+use super::dead_letters::writer::DeadLetterWriter;
 use crate::state::plans::Plans;
 use crate::state::progress::Progress;
 use crate::telemetry::Metrics;
@@ -21,29 +21,29 @@ use crate::telemetry::freshness::Freshness;
 
 /// Ranges with identical positions. Partitions without an entry are at their start offset.
 #[derive(Clone, Debug)]
-pub struct Stand {
+pub struct StartPosition {
     pub ranges: RangeSet,
     pub positions: PartitionPositions,
 }
 
-impl Stand {
+impl StartPosition {
     /// Groups ranges by their positions.
     #[must_use]
-    pub fn group(standing: impl IntoIterator<Item = (RangeId, PartitionPositions)>) -> Vec<Self> {
-        let mut stands: Vec<Self> = Vec::new();
-        for (range, positions) in standing {
-            match stands.iter_mut().find(|stand| stand.positions == positions) {
-                Some(stand) => stand.ranges.insert(range),
-                None => stands.push(Self { ranges: RangeSet::from_iter([range]), positions }),
+    pub fn group(range_positions: impl IntoIterator<Item = (RangeId, PartitionPositions)>) -> Vec<Self> {
+        let mut start_positions: Vec<Self> = Vec::new();
+        for (range, positions) in range_positions {
+            match start_positions.iter_mut().find(|start| start.positions == positions) {
+                Some(start) => start.ranges.insert(range),
+                None => start_positions.push(Self { ranges: RangeSet::from_iter([range]), positions }),
             }
         }
-        stands
+        start_positions
     }
 }
 
-pub enum Command {
+pub enum ReaderCommand {
     /// Shard `at` was restarted as `handle`, with its ranges restored from snapshots.
-    Restarted { at: usize, handle: ShardHandle, stands: Vec<Stand> },
+    Restarted { at: usize, handle: ShardHandle, start_positions: Vec<StartPosition> },
     /// A partition was added to its topic. It is read from its start offset for all of `ranges`.
     Discovered {
         partition: PartitionId,
@@ -51,7 +51,7 @@ pub enum Command {
         ranges: RangeSet,
     },
     /// Ranges have caught up and are close behind the readers.
-    Joined(Vec<Stand>),
+    Joined(Vec<StartPosition>),
     /// Ranges are no longer held. A thread drops the token once it has stopped feeding them.
     Left(RangeSet, Arc<()>),
     /// A partition has halted, for a reason its reader cannot see.
@@ -59,24 +59,24 @@ pub enum Command {
 }
 
 /// The cluster as seen by the log readers.
-pub trait OtherReaders: Send + Sync {
+pub trait FeedPeers: Send + Sync {
     /// The nodes eligible to read partitions for the cluster, including this one.
     fn candidates(&self) -> Vec<PlacementCandidate>;
     /// Sends a feed message, best effort.
-    fn say(&self, to: NodeId, said: FeedMessage);
+    fn send_feed(&self, to: NodeId, message: FeedMessage);
 }
 
 #[derive(Clone)]
-pub struct Surroundings {
+pub struct IngestContext {
     pub me: Incarnation,
-    pub log: Arc<dyn Log>,
+    pub log: Arc<dyn EventLog>,
     pub plans: Arc<Plans>,
     /// `None` if this node reads every partition itself.
-    pub others: Option<Arc<dyn OtherReaders>>,
+    pub peers: Option<Arc<dyn FeedPeers>>,
     /// Stops the threads while definitions are about to change.
-    pub barrier: Arc<Barrier>,
+    pub barrier: Arc<ReaderBarrier>,
     /// `None` if dead letters are not written.
-    pub letters: Option<Arc<LetterWriter>>,
+    pub dead_letters: Option<Arc<DeadLetterWriter>>,
     pub progress: Arc<Progress>,
     pub metrics: Arc<Metrics>,
     /// Indicates whether the initial replay has finished.
@@ -88,10 +88,10 @@ pub struct Surroundings {
     /// Ends the loop.
     pub stop: Arc<AtomicBool>,
     /// How many threads run.
-    pub reading: Arc<AtomicUsize>,
+    pub running_readers: Arc<AtomicUsize>,
     /// Reads one partition to its end before the next is begun.
-    pub one_after_the_other: bool,
+    pub sequential_partitions: bool,
 }
 
 /// The ranges, grouped by their position in one partition.
-pub type Groups = Vec<(PartitionPosition, RangeSet)>;
+pub type PositionGroups = Vec<(PartitionPosition, RangeSet)>;

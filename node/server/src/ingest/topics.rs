@@ -24,7 +24,7 @@ impl KnownTopics {
     }
 
     /// Returns the recorded id of the topic if it differs from `id`. Records `id` if the name is new.
-    pub async fn meet(&mut self, name: &str, id: TopicId) -> Result<Option<TopicId>, OnceError> {
+    pub async fn check_id(&mut self, name: &str, id: TopicId) -> Result<Option<TopicId>, OnceError> {
         let known = match self.known.get(name) {
             Some(known) => *known,
             None => {
@@ -48,14 +48,14 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let open = || KnownTopics::of(Arc::new(LocalStore::open(folder.path()).unwrap()));
         let mut topics = open();
-        assert_eq!(topics.meet("a", TopicId([1; 16])).await.unwrap(), None);
-        assert_eq!(topics.meet("b", TopicId([2; 16])).await.unwrap(), None);
+        assert_eq!(topics.check_id("a", TopicId([1; 16])).await.unwrap(), None);
+        assert_eq!(topics.check_id("b", TopicId([2; 16])).await.unwrap(), None);
         let mut again = open();
         for _ in 0..2 {
-            assert_eq!(again.meet("a", TopicId([3; 16])).await.unwrap(), Some(TopicId([1; 16])));
+            assert_eq!(again.check_id("a", TopicId([3; 16])).await.unwrap(), Some(TopicId([1; 16])));
         }
-        assert_eq!(again.meet("b", TopicId([2; 16])).await.unwrap(), None);
+        assert_eq!(again.check_id("b", TopicId([2; 16])).await.unwrap(), None);
         std::fs::write(folder.path().join("topic/a"), b"nonsense").unwrap();
-        assert!(matches!(open().meet("a", TopicId([1; 16])).await, Err(OnceError::Damaged(..))));
+        assert!(matches!(open().check_id("a", TopicId([1; 16])).await, Err(OnceError::Damaged(..))));
     }
 }

@@ -10,30 +10,30 @@ use featuregrid_protocol::position::PartitionPosition;
 
 /// Switches plans at the activation offsets of the control log.
 #[derive(Debug)]
-pub struct Walk {
+pub struct PartitionDecoder {
     history: Arc<ActivationHistory>,
     partition: PartitionId,
     interpreter: RecordDecoder,
     next_switch: Option<(Offset, ControlIndex)>,
     /// Offsets of ranges that are ahead, the nearest last. A chunk ends exactly at each, so that they can join there.
-    stands: Vec<Offset>,
+    boundaries: Vec<Offset>,
     /// The nearer of the next plan switch and the next such offset.
     next_end: Offset,
     ready: Vec<DecodedChunk>,
 }
 
-impl Walk {
+impl PartitionDecoder {
     #[must_use]
     pub fn new(history: Arc<ActivationHistory>, partition: PartitionId, start: PartitionPosition) -> Self {
         let plan = Arc::clone(history.plan_at(partition, start.next));
         let next_switch = history.next_switch(partition, start.next);
         let interpreter = RecordDecoder::new(plan, partition, start);
         let next_end = next_switch.map_or(Offset::MAX, |(at, _)| at);
-        Self { history, partition, interpreter, next_switch, stands: Vec::new(), next_end, ready: Vec::new() }
+        Self { history, partition, interpreter, next_switch, boundaries: Vec::new(), next_end, ready: Vec::new() }
     }
 
     /// Adopts newer activations. None of them may start before the current offset.
-    pub fn know(&mut self, history: Arc<ActivationHistory>) {
+    pub fn update_history(&mut self, history: Arc<ActivationHistory>) {
         let next = self.next();
         if history.index_at(self.partition, next) != self.history.index_at(self.partition, next) {
             self.ready.extend(self.interpreter.switch(Arc::clone(history.plan_at(self.partition, next))));
@@ -45,11 +45,11 @@ impl Walk {
 
     /// Ends a chunk at each of these offsets, too.
     #[must_use]
-    pub fn ending_at(mut self, stands: impl Iterator<Item = Offset>) -> Self {
+    pub fn ending_at(mut self, boundaries: impl Iterator<Item = Offset>) -> Self {
         let next = self.next();
-        self.stands = stands.filter(|stand| *stand > next).collect();
-        self.stands.sort_unstable_by(|a, b| b.cmp(a));
-        self.stands.dedup();
+        self.boundaries = boundaries.filter(|boundary| *boundary > next).collect();
+        self.boundaries.sort_unstable_by(|a, b| b.cmp(a));
+        self.boundaries.dedup();
         self.next_end = self.nearest_end();
         self
     }
@@ -104,7 +104,7 @@ impl Walk {
         while self.next_end <= next {
             let at = self.next_end;
             self.interpreter.advance_to(at);
-            self.stands.pop_if(|stand| *stand == at);
+            self.boundaries.pop_if(|boundary| *boundary == at);
             match self.next_switch.take_if(|(switch, _)| *switch == at) {
                 Some((_, index)) => {
                     self.next_switch = self.history.next_switch(self.partition, at);
@@ -120,6 +120,6 @@ impl Walk {
 
     fn nearest_end(&self) -> Offset {
         let switch = self.next_switch.map_or(Offset::MAX, |(at, _)| at);
-        self.stands.last().copied().unwrap_or(Offset::MAX).min(switch)
+        self.boundaries.last().copied().unwrap_or(Offset::MAX).min(switch)
     }
 }

@@ -12,82 +12,83 @@ use std::time::{Duration, Instant};
 use featuregrid_actors::decode::LogEndSample;
 use featuregrid_protocol::limits::LOG_POLL_EVERY;
 
-use super::begins::Begins;
-use super::reader::Listeners;
-use super::surroundings::Command;
+use super::begins::StartOffsets;
+use super::reader::ReaderChannels;
+use super::surroundings::ReaderCommand;
 use super::topics::KnownTopics;
-use super::{Identity, Log, LogError};
+use super::{EventLog, LogError, TopicIdentity};
 use crate::clock;
 use crate::object_store::once::OnceError;
 use crate::routing::Holdings;
 use crate::state::progress::Progress;
 
 /// Minimum interval between warnings about an unavailable log.
-const COMPLAIN_EVERY: Duration = Duration::from_secs(30);
+const WARN_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Compares current topic ids with the recorded ones. Records new topics and halts the partitions of re-created ones.
 ///
 /// # Errors
 /// A topic id cannot be recorded.
-pub async fn identify(
+pub async fn check_topic_ids(
     known: &mut KnownTopics,
-    found: Vec<Identity>,
+    found: Vec<TopicIdentity>,
     progress: &Progress,
-) -> Result<Vec<Halted>, OnceError> {
+) -> Result<Vec<HaltedPartition>, OnceError> {
     let mut halted = Vec::new();
-    for Identity { source, name, id } in found {
-        let Some(was) = known.meet(&name, id).await? else { continue };
+    for TopicIdentity { source, name, id } in found {
+        let Some(was) = known.check_id(&name, id).await? else { continue };
         for partition in progress.partitions().into_iter().filter(|partition| partition.source() == source) {
             progress.halt(partition, &LogError::recreated(&name, partition, was, id).to_string());
-            halted.push(Halted(partition));
+            halted.push(HaltedPartition(partition));
         }
     }
     Ok(halted)
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Halted(featuregrid_protocol::ids::PartitionId);
+pub struct HaltedPartition(featuregrid_protocol::ids::PartitionId);
 
-pub struct Watched {
-    pub log: Arc<dyn Log>,
+pub struct TopicWatcher {
+    pub log: Arc<dyn EventLog>,
     pub known: KnownTopics,
-    pub begins: Begins,
+    pub start_offsets: StartOffsets,
     pub progress: Arc<Progress>,
-    pub listeners: Listeners,
+    pub reader_channels: ReaderChannels,
     /// How many readers there are.
     pub readers: usize,
-    pub holdings: Arc<Holdings>,
+    pub replica_table: Arc<Holdings>,
 }
 
 /// Stops the watcher thread on drop.
-pub struct Watch {
+pub struct TopicWatcherHandle {
     stop: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
 }
 
-impl Watched {
-    async fn look(&mut self) -> Result<(), String> {
+impl TopicWatcher {
+    async fn poll(&mut self) -> Result<(), String> {
         let at = clock::monotonic();
         let known = self.progress.partitions();
-        let going_on = known.iter().copied().filter(|partition| self.progress.halted(*partition).is_none());
-        let ends = self.log.ends(&going_on.collect::<Vec<_>>());
+        let running = known.iter().copied().filter(|partition| self.progress.halted(*partition).is_none());
+        let ends = self.log.ends(&running.collect::<Vec<_>>());
         let found = self.log.identities().map_err(|error| error.to_string())?;
-        for Halted(partition) in
-            identify(&mut self.known, found, &self.progress).await.map_err(|error| error.to_string())?
+        for HaltedPartition(partition) in
+            check_topic_ids(&mut self.known, found, &self.progress).await.map_err(|error| error.to_string())?
         {
-            self.listeners.tell_all(|| Command::Halted(partition));
+            self.reader_channels.broadcast(|| ReaderCommand::Halted(partition));
         }
         for partition in self.log.partitions().map_err(|error| error.to_string())? {
             if self.progress.knows(partition) {
                 continue;
             }
             let earliest = self.log.bounds(partition).map_err(|error| error.to_string())?.earliest;
-            let begin = self.begins.settle(partition, earliest).await.map_err(|error| error.to_string())?;
+            let begin =
+                self.start_offsets.get_or_record(partition, earliest).await.map_err(|error| error.to_string())?;
             let Some(place) = self.progress.add(partition, begin) else { continue };
             let topic = self.log.name(partition);
             tracing::info!(%partition, topic, begin, "found a new partition; reading it from its beginning");
-            let ranges = self.holdings.fed();
-            self.listeners.tell(place % self.readers, Command::Discovered { partition, ranges });
+            let ranges = self.replica_table.fed();
+            self.reader_channels.send(place % self.readers, ReaderCommand::Discovered { partition, ranges });
         }
         let ends = ends.map_err(|error| error.to_string())?;
         // The sample is complete only if no partition was added meanwhile.
@@ -102,10 +103,10 @@ impl Watched {
     ///
     /// # Errors
     /// The thread cannot be spawned.
-    pub fn start(mut self) -> std::io::Result<Watch> {
+    pub fn start(mut self) -> std::io::Result<TopicWatcherHandle> {
         let stop = Arc::new(AtomicBool::new(false));
         let own = Arc::clone(&stop);
-        let mut complained: Option<Instant> = None;
+        let mut last_warning: Option<Instant> = None;
         let runtime = tokio::runtime::Handle::current();
         let thread = std::thread::Builder::new().name("topics".to_owned()).spawn(move || {
             loop {
@@ -113,19 +114,19 @@ impl Watched {
                 if own.load(Ordering::Relaxed) {
                     return;
                 }
-                if let Err(error) = runtime.block_on(self.look())
-                    && complained.is_none_or(|since| since.elapsed() >= COMPLAIN_EVERY)
+                if let Err(error) = runtime.block_on(self.poll())
+                    && last_warning.is_none_or(|since| since.elapsed() >= WARN_INTERVAL)
                 {
-                    complained = Some(Instant::now());
+                    last_warning = Some(Instant::now());
                     tracing::warn!(error, "cannot read topic metadata; trying again");
                 }
             }
         })?;
-        Ok(Watch { stop, thread: Some(thread) })
+        Ok(TopicWatcherHandle { stop, thread: Some(thread) })
     }
 }
 
-impl Drop for Watch {
+impl Drop for TopicWatcherHandle {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
         // Not joined: a request to unreachable brokers can take long, and the thread holds no needed resource.
@@ -149,7 +150,7 @@ mod tests {
         let other = PartitionId::of(SourceId(1), 0).unwrap();
         let progress = Progress::new([PartitionId(0), PartitionId(1), other].map(|partition| (partition, 0)));
         let found = |id: u8| {
-            let identity = |source: u16, name: &str, id| Identity {
+            let identity = |source: u16, name: &str, id| TopicIdentity {
                 source: SourceId(source),
                 name: name.to_owned(),
                 id: TopicId([id; 16]),
@@ -157,11 +158,11 @@ mod tests {
             vec![identity(0, "payments", id), identity(1, "clicks", 9)]
         };
         let mut known = open();
-        assert_eq!(identify(&mut known, found(1), &progress).await.unwrap(), []);
+        assert_eq!(check_topic_ids(&mut known, found(1), &progress).await.unwrap(), []);
         let mut known = open();
-        assert_eq!(identify(&mut known, found(1), &progress).await.unwrap(), []);
-        let halted = identify(&mut known, found(2), &progress).await.unwrap();
-        assert_eq!(halted, [Halted(PartitionId(0)), Halted(PartitionId(1))]);
+        assert_eq!(check_topic_ids(&mut known, found(1), &progress).await.unwrap(), []);
+        let halted = check_topic_ids(&mut known, found(2), &progress).await.unwrap();
+        assert_eq!(halted, [HaltedPartition(PartitionId(0)), HaltedPartition(PartitionId(1))]);
         assert!(progress.halted(PartitionId(1)).unwrap().contains("deleted and created again"));
         assert_eq!(progress.halted(other), None);
     }

@@ -21,14 +21,14 @@ use featuregrid_protocol::position::{OffsetVector, PartitionPosition};
 use featuregrid_protocol::range::RangeSet;
 use featuregrid_protocol::time::Timestamp;
 
-use super::barrier::Pass;
-use super::dead_letters::writer::Ticket;
-use super::letter::letter;
-use super::partition::{PartitionFeed, Want};
-use super::replay::Replays;
-use super::stall::{PAUSE_AFTER, Pauses, Reason, STALLED_TURN};
-use super::surroundings::{Command, Groups, Stand, Surroundings};
-use super::{LogError, LogEvent, LogReader, part};
+use super::barrier::BarrierParticipant;
+use super::dead_letters::writer::DeadLetterTicket;
+use super::letter::dead_letter;
+use super::partition::{FeedAction, PartitionFeed};
+use super::replay::ActiveReplays;
+use super::stall::{PAUSE_AFTER, PauseReason, PauseState, STOP_CHECK_INTERVAL};
+use super::surroundings::{IngestContext, PositionGroups, ReaderCommand, StartPosition};
+use super::{LogConsumer, LogError, LogEvent, close_in_background};
 use crate::clock;
 use crate::telemetry::{Cause, PartitionMeter, Stage, Tally};
 
@@ -41,51 +41,51 @@ const POLL_WAIT_SHARED: Duration = Duration::from_millis(10);
 /// Poll timeout while chunks wait for their dead letters or a replay runs.
 const POLL_WAIT_SHORT: Duration = Duration::from_millis(1);
 /// Maximum feed messages handled per iteration.
-const HEARD_MAX: usize = 256;
+const FEED_MESSAGES_MAX: usize = 256;
 /// Minimum interval between warnings about an unavailable log.
-const COMPLAIN_EVERY: Duration = Duration::from_secs(10);
+const WARN_INTERVAL: Duration = Duration::from_secs(10);
 /// Reading resumes once state is below this share of the budget.
 const RESUME_PERCENT: usize = 90;
 
 /// The input queues of a reader thread.
-pub struct Ears {
-    pub commands: Receiver<Command>,
+pub struct Inbox {
+    pub commands: Receiver<ReaderCommand>,
     /// Feed messages from other nodes. Any of them may be lost.
-    pub heard: Receiver<FeedMessage>,
+    pub messages: Receiver<FeedMessage>,
 }
 
 /// One reading thread.
-pub struct Worker {
-    around: Surroundings,
-    pass: Pass,
+pub struct IngestWorker {
+    context: IngestContext,
+    barrier: BarrierParticipant,
     /// The activations that this thread decodes with and has sent to the shards.
     plans: Arc<ActivationHistory>,
     shards: Vec<Option<ShardHandle>>,
-    ears: Ears,
-    reader: Box<dyn LogReader>,
+    inbox: Inbox,
+    consumer: Box<dyn LogConsumer>,
     /// The consumer's partitions or offsets are out of date.
-    is_moved: bool,
-    feeds: BTreeMap<PartitionId, Lane>,
+    needs_assignment: bool,
+    feeds: BTreeMap<PartitionId, PartitionState>,
     /// Partitions that are not read yet, with the end each shall reach before the next is begun.
     later: VecDeque<(PartitionId, Offset)>,
-    replays: Replays,
+    replays: ActiveReplays,
     ticked: Instant,
-    complained: Option<Instant>,
-    pauses: Pauses,
+    last_warning: Option<Instant>,
+    pauses: PauseState,
     /// While memory is full: the time up to which the wait was added to the metrics.
     full_since: Option<MonotonicTime>,
 }
 
-struct Lane {
+struct PartitionState {
     feed: PartitionFeed,
     meter: Option<Arc<PartitionMeter>>,
     /// Records before this offset are already counted.
     counted: Offset,
     /// Records before this offset belong to the initial replay.
-    behind: Offset,
+    rebuild_end: Offset,
     tally: Tally,
     /// Decoded chunks in order. Each is released once its dead letters are written.
-    decoded: VecDeque<(DecodedChunk, Ticket)>,
+    decoded: VecDeque<(DecodedChunk, DeadLetterTicket)>,
     halted: bool,
 }
 
@@ -97,55 +97,55 @@ pub enum WorkerError {
     Log(#[from] LogError),
     /// Dead letters cannot be written, so no partition may advance past them.
     #[error("dead letters: {0}")]
-    Letters(String),
+    DeadLetters(String),
 }
 
-impl Worker {
+impl IngestWorker {
     /// Creates a worker for these partitions, starting at the positions of their range groups.
     ///
     /// # Errors
     /// [`WorkerError::Log`].
     pub fn new(
-        around: Surroundings,
+        context: IngestContext,
         shards: Vec<ShardHandle>,
-        ears: Ears,
-        partitions: BTreeMap<PartitionId, Groups>,
+        inbox: Inbox,
+        partitions: BTreeMap<PartitionId, PositionGroups>,
     ) -> Result<Self, WorkerError> {
         let now = now();
-        let pass = around.barrier.join();
-        let plans = around.plans.now();
-        shards.iter().for_each(|shard| tell(shard, plans.iter()));
+        let barrier = context.barrier.join();
+        let plans = context.plans.now();
+        shards.iter().for_each(|shard| send_activations(shard, plans.iter()));
         let mut feeds = BTreeMap::new();
-        let mut wanted = Vec::new();
+        let mut selected = Vec::new();
         for (partition, groups) in partitions {
-            let mut wants = Vec::new();
-            feeds.insert(partition, Lane::new(&around, &plans, partition, groups, now, &mut wants));
-            wanted.push((partition, wants));
+            let mut actions = Vec::new();
+            feeds.insert(partition, PartitionState::new(&context, &plans, partition, groups, now, &mut actions));
+            selected.push((partition, actions));
         }
         let mut later = VecDeque::new();
-        if around.one_after_the_other {
+        if context.sequential_partitions {
             for partition in feeds.keys() {
-                later.push_back((*partition, around.log.bounds(*partition)?.end));
+                later.push_back((*partition, context.log.bounds(*partition)?.end));
             }
         }
         let mut worker = Self {
-            reader: around.log.open(&[])?,
-            is_moved: false,
-            pauses: Pauses::new(Arc::clone(&around.progress)),
-            around,
-            pass,
+            consumer: context.log.open(&[])?,
+            needs_assignment: false,
+            pauses: PauseState::new(Arc::clone(&context.progress)),
+            context,
+            barrier,
             plans,
             shards: shards.into_iter().map(Some).collect(),
-            ears,
+            inbox,
             feeds,
             later,
-            replays: Replays::default(),
+            replays: ActiveReplays::default(),
             ticked: Instant::now(),
-            complained: None,
+            last_warning: None,
             full_since: None,
         };
-        for (partition, wants) in wanted {
-            worker.perform(partition, wants);
+        for (partition, actions) in selected {
+            worker.perform(partition, actions);
         }
         worker.assign()?;
         Ok(worker)
@@ -153,62 +153,62 @@ impl Worker {
 
     /// Runs until the stop flag is set. After an error, the supervisor starts a new worker from the shards' positions.
     pub fn run(mut self) -> Result<(), WorkerError> {
-        while !self.around.stop.load(Ordering::Relaxed) {
-            self.around.progress.set_turned();
+        while !self.context.stop.load(Ordering::Relaxed) {
+            self.context.progress.set_turned();
             if self.is_stopped() {
                 continue;
             }
             self.follow_plans();
-            while let Ok(command) = self.ears.commands.try_recv() {
-                self.obey(command);
+            while let Ok(command) = self.inbox.commands.try_recv() {
+                self.handle_command(command);
             }
-            self.hear();
+            self.receive_messages();
             self.watch_memory();
             self.read()?;
             self.release()?;
-            self.go_on_to_next()?;
-            let due = self.replays.pull(&self.around);
+            self.advance_sequential_partition()?;
+            let due = self.replays.pull(&self.context);
             for (partition, id, chunk) in due {
-                let mut wants = Vec::new();
-                if let Some(lane) = self.feeds.get_mut(&partition).filter(|lane| !lane.halted) {
+                let mut actions = Vec::new();
+                if let Some(state) = self.feeds.get_mut(&partition).filter(|state| !state.halted) {
                     match chunk {
-                        Ok(chunk) => lane.feed.replayed(now(), id, &chunk, &mut wants),
-                        Err(earliest) => lane.feed.replay_lost(now(), id, earliest, &mut wants),
+                        Ok(chunk) => state.feed.replayed(now(), id, &chunk, &mut actions),
+                        Err(earliest) => state.feed.replay_lost(now(), id, earliest, &mut actions),
                     }
                 }
-                self.perform(partition, wants);
+                self.perform(partition, actions);
             }
             if self.ticked.elapsed() >= Duration::from_micros(IDLE_FRAME_EVERY.0.unsigned_abs()) {
                 self.ticked = Instant::now();
                 self.tick();
             }
         }
-        part(self.reader);
+        close_in_background(self.consumer);
         Ok(())
     }
 
     fn tick(&mut self) {
-        let candidates = self.around.others.as_ref().map(|others| others.candidates()).unwrap_or_default();
+        let candidates = self.context.peers.as_ref().map(|others| others.candidates()).unwrap_or_default();
         for partition in self.feeds.keys().copied().collect::<Vec<_>>() {
-            let end = self.around.progress.log_end(partition);
-            let mut wants = Vec::new();
-            if let Some(lane) = self.feeds.get_mut(&partition).filter(|lane| !lane.halted) {
-                lane.feed.tick(now(), &candidates, end, &mut wants);
-                self.around.progress.set_fed(partition, lane.feed.is_fed());
+            let end = self.context.progress.log_end(partition);
+            let mut actions = Vec::new();
+            if let Some(state) = self.feeds.get_mut(&partition).filter(|state| !state.halted) {
+                state.feed.tick(now(), &candidates, end, &mut actions);
+                self.context.progress.set_fed(partition, state.feed.is_fed_remotely());
             }
-            self.perform(partition, wants);
+            self.perform(partition, actions);
         }
     }
 
     /// Whether no partition is read by this thread.
     fn is_idle(&self) -> bool {
-        self.feeds.values().all(|lane| lane.halted || lane.feed.next().is_none())
+        self.feeds.values().all(|state| state.halted || state.feed.next().is_none())
     }
 
     /// Handles feed messages from other nodes, unless consumption is paused. A thread that polls no log waits here.
-    fn hear(&mut self) {
+    fn receive_messages(&mut self) {
         let is_idle = self.is_idle();
-        let mut said = Vec::new();
+        let mut received = Vec::new();
         if self.pauses.is_paused() {
             if is_idle {
                 std::thread::park_timeout(POLL_WAIT);
@@ -216,45 +216,45 @@ impl Worker {
             return;
         }
         if is_idle {
-            said.extend(self.ears.heard.recv_timeout(POLL_WAIT));
+            received.extend(self.inbox.messages.recv_timeout(POLL_WAIT));
         }
-        said.extend(self.ears.heard.try_iter().take(HEARD_MAX));
-        for said in said {
-            let partition = said.partition();
-            let mut wants = Vec::new();
-            if let Some(lane) = self.feeds.get_mut(&partition).filter(|lane| !lane.halted) {
-                lane.feed.hear(now(), said, &mut wants);
+        received.extend(self.inbox.messages.try_iter().take(FEED_MESSAGES_MAX));
+        for received in received {
+            let partition = received.partition();
+            let mut actions = Vec::new();
+            if let Some(state) = self.feeds.get_mut(&partition).filter(|state| !state.halted) {
+                state.feed.on_message(now(), received, &mut actions);
             }
-            self.perform(partition, wants);
+            self.perform(partition, actions);
         }
     }
 
     /// Whether this iteration must be skipped because definitions are about to change.
     fn is_stopped(&self) -> bool {
         let begin = clock::monotonic();
-        let reached = || self.feeds.iter().map(|(partition, lane)| (*partition, lane.feed.reached())).collect();
-        let is_stopped = self.pass.is_stopped(|| OffsetVector(reached()));
+        let reached = || self.feeds.iter().map(|(partition, state)| (*partition, state.feed.reached())).collect();
+        let is_stopped = self.barrier.is_stopped(|| OffsetVector(reached()));
         if is_stopped {
-            self.around.metrics.waited(Cause::Definitions, clock::monotonic() - begin);
+            self.context.metrics.waited(Cause::Definitions, clock::monotonic() - begin);
         }
         is_stopped
     }
 
     /// Switches to newly activated definitions. Shards are notified first, so that no frame precedes its definitions.
     fn follow_plans(&mut self) {
-        let plans = self.around.plans.now();
+        let plans = self.context.plans.now();
         if Arc::ptr_eq(&plans, &self.plans) {
             return;
         }
         let known = self.plans.latest().index;
         let new = || plans.iter().filter(|activation| activation.index > known);
-        self.shards.iter().flatten().for_each(|shard| tell(shard, new()));
+        self.shards.iter().flatten().for_each(|shard| send_activations(shard, new()));
         for partition in self.feeds.keys().copied().collect::<Vec<_>>() {
-            let mut wants = Vec::new();
-            if let Some(lane) = self.feeds.get_mut(&partition) {
-                lane.feed.activate(now(), &plans, &mut wants);
+            let mut actions = Vec::new();
+            if let Some(state) = self.feeds.get_mut(&partition) {
+                state.feed.activate(now(), &plans, &mut actions);
             }
-            self.perform(partition, wants);
+            self.perform(partition, actions);
         }
         self.plans = plans;
     }
@@ -262,49 +262,49 @@ impl Worker {
     /// Assigns partitions at their decoders' offsets: all of them, or only the current one in sequential mode.
     fn assign(&mut self) -> Result<(), LogError> {
         let first = self.later.front().map(|(partition, _)| *partition);
-        let wanted = |partition: &PartitionId| first.is_none_or(|first| first == *partition);
+        let selected = |partition: &PartitionId| first.is_none_or(|first| first == *partition);
         let from: Vec<_> = self
             .feeds
             .iter()
-            .filter(|(partition, lane)| wanted(partition) && !lane.halted)
-            .filter_map(|(partition, lane)| Some((*partition, lane.feed.next()?)))
+            .filter(|(partition, state)| selected(partition) && !state.halted)
+            .filter_map(|(partition, state)| Some((*partition, state.feed.next()?)))
             .collect();
-        self.reader.assign(&from)?;
-        self.is_moved = false;
+        self.consumer.assign(&from)?;
+        self.needs_assignment = false;
         Ok(())
     }
 
-    fn go_on_to_next(&mut self) -> Result<(), LogError> {
+    fn advance_sequential_partition(&mut self) -> Result<(), LogError> {
         let Some((partition, end)) = self.later.front().copied() else { return Ok(()) };
-        let has_read = |lane: &Lane| lane.feed.next().is_none_or(|next| next >= end);
-        let done = |lane: &Lane| lane.halted || (has_read(lane) && lane.decoded.is_empty());
+        let has_read = |state: &PartitionState| state.feed.next().is_none_or(|next| next >= end);
+        let done = |state: &PartitionState| state.halted || (has_read(state) && state.decoded.is_empty());
         if self.feeds.get(&partition).is_none_or(done) {
             self.later.pop_front();
-            self.is_moved = true;
+            self.needs_assignment = true;
         }
         Ok(())
     }
 
     fn watch_memory(&mut self) {
         let bytes: usize = self.shards.iter().flatten().map(ShardHandle::bytes).sum();
-        let budget = self.around.memory_budget;
+        let budget = self.context.memory_budget;
         let full = self.pauses.is_memory_full();
         let holds = if full { bytes >= budget / 100 * RESUME_PERCENT } else { bytes >= budget };
         if holds != full {
-            self.pause(Reason::Memory { bytes, budget }, holds);
+            self.pause(PauseReason::Memory { bytes, budget }, holds);
         }
         let now = clock::monotonic();
         if let Some(since) = self.full_since {
-            self.around.metrics.waited(Cause::Memory, now - since);
+            self.context.metrics.waited(Cause::Memory, now - since);
         }
         self.full_since = self.pauses.is_memory_full().then_some(now);
     }
 
     /// Sets or clears a reason to pause consumption.
-    fn pause(&mut self, reason: Reason, holds: bool) {
+    fn pause(&mut self, reason: PauseReason, holds: bool) {
         let partitions: Vec<String> = self.feeds.keys().map(PartitionId::to_string).collect();
         if self.pauses.change(reason, holds, &partitions.join(" "))
-            && let Err(error) = self.reader.pause(self.pauses.is_paused())
+            && let Err(error) = self.consumer.pause(self.pauses.is_paused())
         {
             tracing::error!(%error, "cannot pause or resume consumption");
         }
@@ -312,93 +312,93 @@ impl Worker {
 
     /// Polls once, decodes the records, and queues the chunks behind their dead letters.
     fn read(&mut self) -> Result<(), WorkerError> {
-        if self.is_moved
+        if self.needs_assignment
             && let Err(error) = self.assign()
         {
             std::thread::park_timeout(POLL_WAIT);
-            return self.complain(error);
+            return self.handle_log_error(error);
         }
         if self.is_idle() {
             return Ok(());
         }
-        let waits = self.feeds.values().any(|lane| !lane.decoded.is_empty()) || !self.replays.is_empty();
-        let wait = match &self.around.others {
+        let waits = self.feeds.values().any(|state| !state.decoded.is_empty()) || !self.replays.is_empty();
+        let wait = match &self.context.peers {
             _ if waits => POLL_WAIT_SHORT,
             Some(_) => POLL_WAIT_SHARED,
             None => POLL_WAIT,
         };
         let feeds = &mut self.feeds;
-        let progress = &self.around.progress;
-        let keep = self.around.letters.is_some();
-        let traced = &self.around.metrics.traced;
-        let mut letters = Vec::new();
+        let progress = &self.context.progress;
+        let keep = self.context.dead_letters.is_some();
+        let traced = &self.context.metrics.traced;
+        let mut dead_letters = Vec::new();
         let mut begun = None;
         let mut newest = Timestamp::MAX;
         let mut replayed = 0;
-        let polled = self.reader.poll(wait, &mut |event| match event {
+        let polled = self.consumer.poll(wait, &mut |event| match event {
             LogEvent::Record(partition, record, origin) => {
-                let Some(lane) = feeds.get_mut(&partition).filter(|lane| !lane.halted) else { return };
-                let Some(walk) = lane.feed.walk() else { return };
+                let Some(state) = feeds.get_mut(&partition).filter(|state| !state.halted) else { return };
+                let Some(decoder) = state.feed.decoder() else { return };
                 begun.get_or_insert_with(|| (clock::monotonic(), clock::wall()));
                 newest = record.log_timestamp;
-                replayed += u64::from(record.offset < lane.behind);
+                replayed += u64::from(record.offset < state.rebuild_end);
                 if let Some(traced) = traced {
                     traced.read(partition, record.offset, record.log_timestamp, &origin.headers());
                 }
-                let outcome = walk.record(&record);
-                let late = walk.late_policy();
-                if let Some(outcome) = outcome.filter(|_| record.offset >= lane.counted) {
-                    lane.tally.add(outcome, late);
+                let outcome = decoder.record(&record);
+                let late = decoder.late_policy();
+                if let Some(outcome) = outcome.filter(|_| record.offset >= state.counted) {
+                    state.tally.add(outcome, late);
                 }
-                letters.extend(
-                    outcome.filter(|_| keep).and_then(|outcome| letter(partition, &record, origin, outcome, late)),
+                dead_letters.extend(
+                    outcome.filter(|_| keep).and_then(|outcome| dead_letter(partition, &record, origin, outcome, late)),
                 );
             }
             LogEvent::End(partition, end) => {
                 progress.set_log_end(partition, end);
-                if let Some(walk) =
-                    feeds.get_mut(&partition).filter(|lane| !lane.halted).and_then(|lane| lane.feed.walk())
+                if let Some(decoder) =
+                    feeds.get_mut(&partition).filter(|state| !state.halted).and_then(|state| state.feed.decoder())
                 {
-                    walk.advance_to(end);
+                    decoder.advance_to(end);
                 }
             }
         });
-        self.around.progress.rebuild.read(replayed);
+        self.context.progress.rebuild.read(replayed);
         if let Some((at, wall)) = begun {
-            self.around.metrics.spent(Stage::Decode, clock::monotonic() - at);
+            self.context.metrics.spent(Stage::Decode, clock::monotonic() - at);
             // Queue time is meaningless during the initial replay and for records without timestamps.
-            if self.around.freshness.is_live() && newest < Timestamp::MAX {
-                self.around.metrics.spent(Stage::Queue, wall - newest);
+            if self.context.freshness.is_live() && newest < Timestamp::MAX {
+                self.context.metrics.spent(Stage::Queue, wall - newest);
             }
         }
-        let ticket = match &self.around.letters {
-            Some(writer) if !letters.is_empty() => {
+        let ticket = match &self.context.dead_letters {
+            Some(writer) if !dead_letters.is_empty() => {
                 let begin = clock::monotonic();
-                let ticket = writer.submit(letters).map_err(WorkerError::Letters)?;
-                self.around.metrics.waited(Cause::DeadLetters, clock::monotonic() - begin);
+                let ticket = writer.submit(dead_letters).map_err(WorkerError::DeadLetters)?;
+                self.context.metrics.waited(Cause::DeadLetters, clock::monotonic() - begin);
                 ticket
             }
             _ => 0,
         };
-        for lane in self.feeds.values_mut() {
-            for chunk in lane.feed.decoded() {
-                let has_letters = chunk.deltas.late + chunk.deltas.dead_lettered > 0;
-                lane.decoded.push_back((chunk, if has_letters { ticket } else { 0 }));
+        for state in self.feeds.values_mut() {
+            for chunk in state.feed.decoded() {
+                let has_dead_letters = chunk.deltas.late + chunk.deltas.dead_lettered > 0;
+                state.decoded.push_back((chunk, if has_dead_letters { ticket } else { 0 }));
             }
-            lane.count();
+            state.count();
         }
-        polled.or_else(|error| self.complain(error))
+        polled.or_else(|error| self.handle_log_error(error))
     }
 
     /// Halts the partition on a fatal error; other errors are logged and retried.
-    fn complain(&mut self, error: LogError) -> Result<(), WorkerError> {
+    fn handle_log_error(&mut self, error: LogError) -> Result<(), WorkerError> {
         if let Some(partition) = error.halted() {
-            self.around.progress.halt(partition, &error.to_string());
-            if let Some(lane) = self.feeds.get_mut(&partition) {
-                lane.halted = true;
+            self.context.progress.halt(partition, &error.to_string());
+            if let Some(state) = self.feeds.get_mut(&partition) {
+                state.halted = true;
             }
-        } else if self.complained.is_none_or(|since| since.elapsed() >= COMPLAIN_EVERY) {
-            self.complained = Some(Instant::now());
+        } else if self.last_warning.is_none_or(|since| since.elapsed() >= WARN_INTERVAL) {
+            self.last_warning = Some(Instant::now());
             tracing::warn!(%error, "the log does not answer; trying again");
         }
         Ok(())
@@ -413,13 +413,13 @@ impl Worker {
                 let records = chunk.deltas.records;
                 let _span = tracing::debug_span!("ingest", %partition, from, to, records).entered();
                 let begin = clock::monotonic();
-                let mut wants = Vec::new();
-                if let Some(lane) = self.feeds.get_mut(&partition) {
-                    lane.feed.chunk(now(), chunk, &mut wants);
+                let mut actions = Vec::new();
+                if let Some(state) = self.feeds.get_mut(&partition) {
+                    state.feed.chunk(now(), chunk, &mut actions);
                 }
-                self.perform(partition, wants);
+                self.perform(partition, actions);
                 if records > 0 {
-                    self.around.metrics.spent(Stage::Route, clock::monotonic() - begin);
+                    self.context.metrics.spent(Stage::Route, clock::monotonic() - begin);
                 }
             }
         }
@@ -427,34 +427,34 @@ impl Worker {
     }
 
     fn next_released(&mut self, partition: PartitionId) -> Result<Option<DecodedChunk>, WorkerError> {
-        let Some(lane) = self.feeds.get_mut(&partition) else { return Ok(None) };
-        let Some((_, ticket)) = lane.decoded.front() else { return Ok(None) };
-        if let Some(writer) = self.around.letters.as_ref().filter(|writer| !writer.is_written(*ticket)) {
-            if lane.decoded.len() < WAITING_CHUNKS_MAX {
+        let Some(state) = self.feeds.get_mut(&partition) else { return Ok(None) };
+        let Some((_, ticket)) = state.decoded.front() else { return Ok(None) };
+        if let Some(writer) = self.context.dead_letters.as_ref().filter(|writer| !writer.is_written(*ticket)) {
+            if state.decoded.len() < WAITING_CHUNKS_MAX {
                 return Ok(None);
             }
             let begin = clock::monotonic();
-            writer.wait(*ticket).map_err(WorkerError::Letters)?;
-            self.around.metrics.waited(Cause::DeadLetters, clock::monotonic() - begin);
+            writer.wait(*ticket).map_err(WorkerError::DeadLetters)?;
+            self.context.metrics.waited(Cause::DeadLetters, clock::monotonic() - begin);
         }
-        Ok(lane.decoded.pop_front().map(|(chunk, _)| chunk))
+        Ok(state.decoded.pop_front().map(|(chunk, _)| chunk))
     }
 
-    fn obey(&mut self, command: Command) {
+    fn handle_command(&mut self, command: ReaderCommand) {
         match command {
-            Command::Restarted { at, handle, stands } => self.restarted(at, handle, &stands),
-            Command::Discovered { partition, ranges } => self.discovered(partition, ranges),
-            Command::Joined(stands) => self.stand(&stands, PartitionFeed::join),
-            Command::Left(ranges, _token) => {
+            ReaderCommand::Restarted { at, handle, start_positions } => self.restarted(at, handle, &start_positions),
+            ReaderCommand::Discovered { partition, ranges } => self.discovered(partition, ranges),
+            ReaderCommand::Joined(start_positions) => self.feed_from(&start_positions, PartitionFeed::join),
+            ReaderCommand::Left(ranges, _token) => {
                 for partition in self.feeds.keys().copied().collect::<Vec<_>>() {
-                    let mut wants = Vec::new();
-                    if let Some(lane) = self.feeds.get_mut(&partition) {
-                        lane.feed.leave(now(), &ranges, &mut wants);
+                    let mut actions = Vec::new();
+                    if let Some(state) = self.feeds.get_mut(&partition) {
+                        state.feed.leave(now(), &ranges, &mut actions);
                     }
-                    self.perform(partition, wants);
+                    self.perform(partition, actions);
                 }
             }
-            Command::Halted(partition) => self.halted(partition),
+            ReaderCommand::Halted(partition) => self.halted(partition),
         }
     }
 
@@ -463,78 +463,81 @@ impl Worker {
         if self.feeds.contains_key(&partition) {
             return;
         }
-        let begin = self.around.progress.start(partition);
-        let mut wants = Vec::new();
+        let begin = self.context.progress.start(partition);
+        let mut actions = Vec::new();
         let groups = vec![(begin, ranges)];
-        self.feeds.insert(partition, Lane::new(&self.around, &self.plans, partition, groups, now(), &mut wants));
+        self.feeds
+            .insert(partition, PartitionState::new(&self.context, &self.plans, partition, groups, now(), &mut actions));
         if !self.later.is_empty() {
             self.later.push_back((partition, 0)); // read together, after all initial partitions
         }
-        self.perform(partition, wants);
+        self.perform(partition, actions);
     }
 
     fn halted(&mut self, partition: PartitionId) {
-        let Some(lane) = self.feeds.get_mut(&partition).filter(|lane| !lane.halted) else { return };
-        lane.halted = true;
-        lane.decoded.clear();
-        self.is_moved = true;
+        let Some(state) = self.feeds.get_mut(&partition).filter(|state| !state.halted) else { return };
+        state.halted = true;
+        state.decoded.clear();
+        self.needs_assignment = true;
     }
 
-    fn restarted(&mut self, at: usize, handle: ShardHandle, stands: &[Stand]) {
+    fn restarted(&mut self, at: usize, handle: ShardHandle, start_positions: &[StartPosition]) {
         // If this thread started with the restarted shard, it already tracks those ranges.
         if self.shards[at].as_ref().is_some_and(|known| known.is_same_instance(&handle)) {
             return;
         }
-        tell(&handle, self.plans.iter());
+        send_activations(&handle, self.plans.iter());
         self.shards[at] = Some(handle);
-        self.stand(stands, PartitionFeed::restart);
+        self.feed_from(start_positions, PartitionFeed::restart);
     }
 
     /// Starts feeding ranges from their positions, in every partition.
-    fn stand(
+    fn feed_from(
         &mut self,
-        stands: &[Stand],
-        feed: fn(&mut PartitionFeed, Timestamp, &RangeSet, PartitionPosition, &mut Vec<Want>),
+        start_positions: &[StartPosition],
+        feed: fn(&mut PartitionFeed, Timestamp, &RangeSet, PartitionPosition, &mut Vec<FeedAction>),
     ) {
         for partition in self.feeds.keys().copied().collect::<Vec<_>>() {
-            let begin = || self.around.progress.start(partition);
-            let mut wants = Vec::new();
-            for Stand { ranges, positions } in stands {
+            let begin = || self.context.progress.start(partition);
+            let mut actions = Vec::new();
+            for StartPosition { ranges, positions } in start_positions {
                 let position = positions.get(&partition).cloned().unwrap_or_else(begin);
-                if let Some(lane) = self.feeds.get_mut(&partition) {
-                    feed(&mut lane.feed, now(), ranges, position, &mut wants);
+                if let Some(state) = self.feeds.get_mut(&partition) {
+                    feed(&mut state.feed, now(), ranges, position, &mut actions);
                 }
             }
-            self.perform(partition, wants);
+            self.perform(partition, actions);
         }
     }
 
-    fn perform(&mut self, partition: PartitionId, wants: Vec<Want>) {
-        for want in wants {
-            match want {
-                Want::Apply(frame, ranges) => {
+    fn perform(&mut self, partition: PartitionId, actions: Vec<FeedAction>) {
+        for action in actions {
+            match action {
+                FeedAction::Apply(frame, ranges) => {
                     let handed = clock::monotonic();
                     self.apply(Arc::new(SharedFrame::new(frame, ranges, self.shards.len(), handed)));
                 }
-                Want::OpenReplay { id, from, until } => self.replays.open(&self.around, partition, id, from, until),
-                Want::PullReplay(id) => self.replays.want(partition, id),
-                Want::CloseReplay(id) => self.replays.close(partition, id),
-                Want::Say(to, said) => {
-                    if let Some(others) = &self.around.others {
-                        others.say(to, said);
+                FeedAction::OpenReplay { id, from, until } => {
+                    self.replays.open(&self.context, partition, id, from, until)
+                }
+                FeedAction::PullReplay(id) => self.replays.request_chunk(partition, id),
+                FeedAction::CloseReplay(id) => self.replays.close(partition, id),
+                FeedAction::Send(to, received) => {
+                    if let Some(others) = &self.context.peers {
+                        others.send_feed(to, received);
                     }
                 }
-                Want::Read | Want::Rest => {
-                    self.is_moved = true;
-                    if let Some(lane) = self.feeds.get_mut(&partition) {
-                        lane.decoded.clear();
-                        lane.begin(&self.around, partition);
+                FeedAction::Read | FeedAction::StopReading => {
+                    self.needs_assignment = true;
+                    if let Some(state) = self.feeds.get_mut(&partition) {
+                        state.decoded.clear();
+                        state.start_counting(&self.context, partition);
                     }
                 }
-                Want::Halt(why) => {
-                    self.around.progress.halt(partition, &why);
-                    if let Some(lane) = self.feeds.get_mut(&partition) {
-                        lane.halted = true;
+                FeedAction::Halt(why) => {
+                    self.context.progress.halt(partition, &why);
+                    if let Some(state) = self.feeds.get_mut(&partition) {
+                        state.halted = true;
                     }
                 }
             }
@@ -550,7 +553,7 @@ impl Worker {
                 Ok(false) => {
                     let begin = clock::monotonic();
                     let done = self.wait_for_shard(at, &handle.clone(), &rows);
-                    self.around.metrics.waited(Cause::Shards, clock::monotonic() - begin);
+                    self.context.metrics.waited(Cause::Shards, clock::monotonic() - begin);
                     done
                 }
                 Err(gone) => Err(gone),
@@ -568,71 +571,72 @@ impl Worker {
         if let Some(done) = self.try_for(PAUSE_AFTER, handle, rows) {
             return done;
         }
-        self.pause(Reason::Shard(at), true);
+        self.pause(PauseReason::Shard(at), true);
         let done = loop {
-            if let Some(done) = self.try_for(STALLED_TURN, handle, rows) {
+            if let Some(done) = self.try_for(STOP_CHECK_INTERVAL, handle, rows) {
                 break done;
             }
-            if self.around.stop.load(Ordering::Relaxed) {
+            if self.context.stop.load(Ordering::Relaxed) {
                 break Ok(()); // the state ends with the node
             }
         };
-        self.pause(Reason::Shard(at), false);
+        self.pause(PauseReason::Shard(at), false);
         done
     }
 
     fn try_for(
         &self,
-        patience: Duration,
+        timeout: Duration,
         handle: &ShardHandle,
         rows: &Arc<SharedFrame>,
     ) -> Option<Result<(), ShardStopped>> {
-        let applied = async { tokio::time::timeout(patience, handle.apply(Arc::clone(rows))).await };
-        self.around.runtime.block_on(applied).ok()
+        let applied = async { tokio::time::timeout(timeout, handle.apply(Arc::clone(rows))).await };
+        self.context.runtime.block_on(applied).ok()
     }
 }
 
-impl Lane {
+impl PartitionState {
     fn new(
-        around: &Surroundings,
+        context: &IngestContext,
         plans: &Arc<ActivationHistory>,
         partition: PartitionId,
-        groups: Groups,
+        groups: PositionGroups,
         now: Timestamp,
-        wants: &mut Vec<Want>,
+        actions: &mut Vec<FeedAction>,
     ) -> Self {
         let history = Arc::clone(plans);
-        let topic = around.log.topic(partition);
+        let topic = context.log.topic(partition);
         Self {
-            feed: PartitionFeed::new(around.me, topic, partition, history, groups, now, wants),
+            feed: PartitionFeed::new(context.me, topic, partition, history, groups, now, actions),
             counted: Offset::MAX,
             meter: None,
-            behind: around.progress.rebuild.until(partition),
+            rebuild_end: context.progress.rebuild.until(partition),
             tally: Tally::default(),
             decoded: VecDeque::new(),
-            halted: around.progress.halted(partition).is_some(),
+            halted: context.progress.halted(partition).is_some(),
         }
     }
 
     /// Starts counting at the decoder's offset. Workers without a dead-letter writer only replay records, and count
     /// nothing.
-    fn begin(&mut self, around: &Surroundings, partition: PartitionId) {
-        let walk = self.feed.walk().filter(|_| around.letters.is_some());
-        self.meter = walk.and_then(|walk| around.metrics.partition(partition, walk.next(), &walk.position().counters));
+    fn start_counting(&mut self, context: &IngestContext, partition: PartitionId) {
+        let decoder = self.feed.decoder().filter(|_| context.dead_letters.is_some());
+        self.meter = decoder
+            .and_then(|decoder| context.metrics.partition(partition, decoder.next(), &decoder.position().counters));
         self.counted = self.meter.as_ref().map_or(Offset::MAX, |meter| meter.next());
     }
 
     /// Adds what was read since the last call to the metrics.
     fn count(&mut self) {
-        let (Some(meter), Some(walk)) = (&self.meter, self.feed.walk()) else { return };
-        if walk.next() > self.counted {
-            self.counted = meter.read_to(walk.next(), &walk.position().counters, &mut self.tally);
+        let (Some(meter), Some(decoder)) = (&self.meter, self.feed.decoder()) else { return };
+        if decoder.next() > self.counted {
+            self.counted = meter.read_to(decoder.next(), &decoder.position().counters, &mut self.tally);
         }
     }
 }
 
 /// Sends activations to a shard; idempotent. A stopped shard gets them after its restart.
-fn tell<'a>(shard: &ShardHandle, activations: impl Iterator<Item = &'a PlanActivation>) {
+fn send_activations<'a>(shard: &ShardHandle, activations: impl Iterator<Item = &'a PlanActivation>) {
     for PlanActivation { at, plan, .. } in activations {
         let _ = shard.switch(Arc::clone(plan), at.clone());
     }

@@ -17,8 +17,8 @@ use super::observed::{Observed, folding, slicing};
 use crate::cluster::ownership::OwnershipHandle;
 use crate::cluster::snapshots::restore::{RestoreError, restore};
 use crate::disk::passive::EvictionFolder;
-use crate::ingest::reader::{Listeners, Reader, ReaderArguments};
-use crate::ingest::surroundings::{Stand, Surroundings};
+use crate::ingest::reader::{PartitionReader, ReaderArguments, ReaderChannels};
+use crate::ingest::surroundings::{IngestContext, StartPosition};
 use crate::routing::{Elsewhere, Grid, Holdings, Parts};
 use crate::state::recovery::Recovery;
 
@@ -40,14 +40,14 @@ pub(super) struct Started {
 /// Everything needed to start or restart a shard or reader.
 #[derive(Clone)]
 pub(super) struct Needs {
-    pub(super) around: Surroundings,
+    pub(super) around: IngestContext,
     pub(super) ledger: OwnershipHandle,
     /// Number of ranges in the cluster.
     pub(super) ranges: u32,
     pub(super) holdings: Arc<Holdings>,
     pub(super) elsewhere: Option<Arc<dyn Elsewhere>>,
     pub(super) observed: Arc<Observed>,
-    pub(super) listeners: Listeners,
+    pub(super) listeners: ReaderChannels,
     pub(super) recovery: Arc<Recovery>,
     /// Disk space for evicted entities, shared by all shards.
     pub(super) passive: Option<EvictionFolder>,
@@ -80,7 +80,7 @@ impl Needs {
             children.push(SupervisedChild { name: format!("shard {at}"), start: Box::new(start) });
         }
         let around = &self.around;
-        let readers = if around.one_after_the_other { 1 } else { cores.min(around.progress.partitions().len()) };
+        let readers = if around.sequential_partitions { 1 } else { cores.min(around.progress.partitions().len()) };
         for reader in 0..readers {
             let needs = self.clone();
             let firsts = firsts.clone();
@@ -145,12 +145,12 @@ impl Needs {
             }
         };
         grid.restarted(at, handle.clone(), self.observed.shown());
-        self.listeners.restarted(at, &handle, &stands);
+        self.listeners.notify_shard_restarted(at, &handle, &stands);
         Ok(cell)
     }
 
     /// Restores those of a shard's ranges that this node replicates, and returns their positions.
-    async fn restore(&self, handle: &ShardHandle, set: &[RangeId]) -> Result<Vec<Stand>, RestoreError> {
+    async fn restore(&self, handle: &ShardHandle, set: &[RangeId]) -> Result<Vec<StartPosition>, RestoreError> {
         let progress = &self.around.progress;
         let begins =
             progress.partitions().into_iter().map(|partition| (partition, progress.start(partition))).collect();
@@ -185,6 +185,10 @@ impl Needs {
         }));
         let around = self.around.clone();
         let listeners = self.listeners.clone();
-        Reader::start(ReaderArguments { reader, readers, around, grid, listeners }, supervisor).await
+        PartitionReader::start(
+            ReaderArguments { reader, readers, context: around, router: grid, reader_channels: listeners },
+            supervisor,
+        )
+        .await
     }
 }

@@ -30,7 +30,7 @@ pub async fn tell_durable(node: &Node) {
         }
         let log = Arc::clone(&node.log);
         let next = durable.clone();
-        match tokio::task::spawn_blocking(move || log.tell_durable(&next)).await {
+        match tokio::task::spawn_blocking(move || log.commit_durable_offsets(&next)).await {
             Ok(Ok(())) => told = durable,
             Ok(Err(error)) if complained.is_none_or(|since| since.elapsed() >= COMPLAIN_EVERY) => {
                 complained = Some(Instant::now());

@@ -24,18 +24,18 @@ use crate::cluster::snapshots::SnapshotTasks;
 use crate::cluster::{ownership, peers, replicas};
 use crate::disk::passive::EvictionFolder;
 use crate::history::{self, HistorySettings, HistoryWriter};
-use crate::ingest::barrier::Barrier;
-use crate::ingest::begins::Begins;
-use crate::ingest::dead_letters::Letters;
+use crate::ingest::barrier::ReaderBarrier;
+use crate::ingest::begins::StartOffsets;
+use crate::ingest::dead_letters::DeadLetterStore;
 use crate::ingest::dead_letters::counted::CountedLetters;
-use crate::ingest::dead_letters::file::LetterFile;
-use crate::ingest::dead_letters::topic::LetterTopic;
-use crate::ingest::dead_letters::writer::LetterWriter;
-use crate::ingest::reader::Listeners;
-use crate::ingest::surroundings::{OtherReaders, Surroundings};
+use crate::ingest::dead_letters::file::DeadLetterFile;
+use crate::ingest::dead_letters::topic::DeadLetterTopic;
+use crate::ingest::dead_letters::writer::DeadLetterWriter;
+use crate::ingest::reader::ReaderChannels;
+use crate::ingest::surroundings::{FeedPeers, IngestContext};
 use crate::ingest::topics::KnownTopics;
-use crate::ingest::watch::{self, Watch, Watched};
-use crate::ingest::{Log, log_ends};
+use crate::ingest::watch::{self, TopicWatcher, TopicWatcherHandle};
+use crate::ingest::{EventLog, log_ends};
 use crate::object_store::local::LocalStore;
 use crate::object_store::meter::Metered;
 use crate::object_store::object::ObjectStore;
@@ -52,14 +52,14 @@ impl Node {
     pub async fn start(settings: Settings) -> Result<Self, StartError> {
         let started_at = clock::monotonic();
         let objects = object_store(&settings)?;
-        let barrier = Arc::new(Barrier::default());
+        let barrier = Arc::new(ReaderBarrier::default());
         let (begun, keeper) = acquire_lease(&settings, &objects, &barrier).await?;
         let telling = settings.neighbours.clone().map(|neighbours| tokio::spawn(peers::send_heartbeats(neighbours)));
 
         let plan = begun.plans.latest();
         let opened = OpenedLog::inspect((settings.log)(&plan)?, &objects, &begun.v0, started_at).await?;
         let ends = opened.ends.clone();
-        let letter_file = Arc::new(LetterFile::open(&settings.data.dead_letters())?);
+        let letter_file = Arc::new(DeadLetterFile::open(&settings.data.dead_letters())?);
         let letters = dead_letter_store(settings.dead_letters.as_ref(), &letter_file, &plan)?;
         let around = ingest_context(&settings, &begun, &plan, &opened, &letters, barrier)?;
 
@@ -76,7 +76,7 @@ impl Node {
             _copies: settings.neighbours.clone().map(|neighbours| start_replication(neighbours, &grid, &parts, ends)),
             historian: settings.history.map(|history| start_history(history, &parts, &objects)).transpose()?,
             snapshots: start_snapshots(settings.snapshot_interval, &grid, &parts),
-            _dating: log_ends::Keeping::start(Arc::clone(&objects), Arc::clone(&around.progress)),
+            _dating: log_ends::LogEndWriter::start(Arc::clone(&objects), Arc::clone(&around.progress)),
             grid,
             log: around.log,
             progress: around.progress,
@@ -90,7 +90,7 @@ impl Node {
             letter_file,
             gave_up: Mutex::new(Some(gave_up)),
             stop: around.stop,
-            reading: around.reading,
+            reading: around.running_readers,
             supervisor,
             _watch: watch,
             recovery: parts.recovery,
@@ -117,7 +117,7 @@ fn object_store(settings: &Settings) -> Result<Arc<dyn ObjectStore>, StartError>
 async fn acquire_lease(
     settings: &Settings,
     objects: &Arc<dyn ObjectStore>,
-    barrier: &Arc<Barrier>,
+    barrier: &Arc<ReaderBarrier>,
 ) -> Result<(StartedIncarnation, OwnershipTask), OwnershipTaskError> {
     let neighbours = settings.neighbours.as_ref();
     let open_log = Arc::clone(&settings.log);
@@ -141,56 +141,60 @@ async fn acquire_lease(
 }
 
 struct OpenedLog {
-    log: Arc<dyn Log>,
+    log: Arc<dyn EventLog>,
     progress: Arc<Progress>,
     /// The end offsets at the start.
     ends: OffsetVector,
-    start_offsets: Begins,
+    start_offsets: StartOffsets,
     topics: KnownTopics,
 }
 
 impl OpenedLog {
     /// Finds the partitions and their offsets, and halts those of topics that were re-created.
     async fn inspect(
-        log: Arc<dyn Log>,
+        log: Arc<dyn EventLog>,
         objects: &Arc<dyn ObjectStore>,
         v0: &OffsetVector,
         started_at: MonotonicTime,
     ) -> Result<Self, StartError> {
         let inspected_at = clock::monotonic();
         let (earliest, ends) = bounds(&*log, &log.partitions()?)?;
-        let start_offsets = Begins::of(Arc::clone(objects));
+        let start_offsets = StartOffsets::of(Arc::clone(objects));
         let progress = Arc::new(Progress::new(first_offsets(&start_offsets, v0, &earliest).await?.0));
         // Before a partition can halt: the end offsets that earlier processes stored still bound its staleness.
-        log_ends::known(&**objects).await?.into_iter().for_each(|sample| progress.looked(sample));
+        log_ends::load(&**objects).await?.into_iter().for_each(|sample| progress.looked(sample));
         let mut topics = KnownTopics::of(Arc::clone(objects));
-        watch::identify(&mut topics, log.identities()?, &progress).await?;
+        watch::check_topic_ids(&mut topics, log.identities()?, &progress).await?;
         progress.looked(LogEndSample { at: inspected_at, ends: ends.clone() });
         progress.rebuild.begin(started_at, ends.clone());
         Ok(Self { log, progress, ends, start_offsets, topics })
     }
 
-    fn watch(self, parts: &Needs, readers: usize) -> Result<Watch, StartError> {
-        let watched = Watched {
+    fn watch(self, parts: &Needs, readers: usize) -> Result<TopicWatcherHandle, StartError> {
+        let watched = TopicWatcher {
             log: self.log,
             known: self.topics,
-            begins: self.start_offsets,
+            start_offsets: self.start_offsets,
             progress: self.progress,
-            listeners: parts.listeners.clone(),
+            reader_channels: parts.listeners.clone(),
             readers,
-            holdings: Arc::clone(&parts.holdings),
+            replica_table: Arc::clone(&parts.holdings),
         };
         watched.start().map_err(|error| StartError::System("topics", error))
     }
 }
 
 /// A partition starts at its offset in the control log, or else at its earliest offset when a node first found it.
-async fn first_offsets(stored: &Begins, v0: &OffsetVector, earliest: &OffsetVector) -> Result<OffsetVector, OnceError> {
+async fn first_offsets(
+    stored: &StartOffsets,
+    v0: &OffsetVector,
+    earliest: &OffsetVector,
+) -> Result<OffsetVector, OnceError> {
     let mut all = OffsetVector::default();
     for (partition, earliest) in &earliest.0 {
         let first = match v0.0.get(partition) {
             Some(first) => *first,
-            None => stored.settle(*partition, *earliest).await?,
+            None => stored.get_or_record(*partition, *earliest).await?,
         };
         all.0.insert(*partition, first);
     }
@@ -199,12 +203,12 @@ async fn first_offsets(stored: &Begins, v0: &OffsetVector, earliest: &OffsetVect
 
 fn dead_letter_store(
     topic: Option<&LetterTopicName>,
-    file: &Arc<LetterFile>,
+    file: &Arc<DeadLetterFile>,
     plan: &Plan,
-) -> Result<Arc<dyn Letters>, StartError> {
+) -> Result<Arc<dyn DeadLetterStore>, StartError> {
     Ok(match topic {
-        Some(topic) => Arc::new(LetterTopic::open(&topic.cluster, &topic.name, plan)?),
-        None => Arc::clone(file) as Arc<dyn Letters>,
+        Some(topic) => Arc::new(DeadLetterTopic::open(&topic.cluster, &topic.name, plan)?),
+        None => Arc::clone(file) as Arc<dyn DeadLetterStore>,
     })
 }
 
@@ -213,34 +217,34 @@ fn ingest_context(
     begun: &StartedIncarnation,
     plan: &Plan,
     opened: &OpenedLog,
-    letters: &Arc<dyn Letters>,
-    barrier: Arc<Barrier>,
-) -> Result<Surroundings, StartError> {
+    letters: &Arc<dyn DeadLetterStore>,
+    barrier: Arc<ReaderBarrier>,
+) -> Result<IngestContext, StartError> {
     let metrics = Arc::new(Metrics::new(plan));
     let counted = Arc::new(CountedLetters::new(Arc::clone(letters), Arc::clone(&metrics)));
-    let writer = LetterWriter::start(counted).map_err(|error| StartError::System("dead letters", error))?;
-    Ok(Surroundings {
+    let writer = DeadLetterWriter::start(counted).map_err(|error| StartError::System("dead letters", error))?;
+    Ok(IngestContext {
         me: begun.me,
         log: Arc::clone(&opened.log),
         plans: Arc::clone(&begun.plans),
-        others: settings.neighbours.clone().map(|neighbours| neighbours as Arc<dyn OtherReaders>),
+        peers: settings.neighbours.clone().map(|neighbours| neighbours as Arc<dyn FeedPeers>),
         barrier,
-        letters: Some(Arc::new(writer)),
+        dead_letters: Some(Arc::new(writer)),
         progress: Arc::clone(&opened.progress),
         freshness: Arc::new(Freshness::new(metrics.event_to_feature.clone())),
         metrics,
         memory_budget: settings.memory_budget,
         runtime: tokio::runtime::Handle::current(),
         stop: Arc::default(),
-        reading: Arc::default(),
-        one_after_the_other: settings.one_after_the_other,
+        running_readers: Arc::default(),
+        sequential_partitions: settings.one_after_the_other,
     })
 }
 
 fn actor_parts(
     settings: &Settings,
     begun: &StartedIncarnation,
-    around: &Surroundings,
+    around: &IngestContext,
     ledger: &OwnershipHandle,
 ) -> Needs {
     // In a cluster, other replicas serve reads until this one has caught up.
@@ -253,7 +257,7 @@ fn actor_parts(
         holdings: Arc::new(Holdings::new(begun.ranges, &begun.held, phase)),
         elsewhere: settings.neighbours.clone().map(|neighbours| neighbours as Arc<dyn Elsewhere>),
         observed: Arc::new(Observed::new(Arc::clone(&around.freshness), Arc::clone(&around.metrics))),
-        listeners: Listeners::default(),
+        listeners: ReaderChannels::default(),
         recovery: Arc::new(Recovery::of(begun.held.iter())),
         passive: (bytes > 0).then(|| EvictionFolder { path: settings.data.folder().to_owned(), bytes }),
     }
@@ -272,7 +276,7 @@ fn start_replication(
     let progress = Arc::clone(&around.progress);
     neighbours.set_feed_handler(Box::new(move |message| {
         if let Some(place) = progress.place(message.partition()) {
-            readers.pass(place, message);
+            readers.route_message(place, message);
         }
     }));
     let shown = Arc::new(move || observed.shown());

@@ -210,7 +210,7 @@ impl Admin for AdminService {
         let (sender, receiver) = tokio::sync::mpsc::channel(LETTERS_AHEAD);
         tokio::task::spawn_blocking(move || {
             let mut shown = 0;
-            let listed = node.letters.each(&mut |letter| {
+            let listed = node.letters.for_each(&mut |letter| {
                 if !matches(&node, &filter, &letter) {
                     return true;
                 }
@@ -297,7 +297,7 @@ fn replay(
         replayed += places.len() as u64;
         node.letter_file.set_replayed(&places)
     };
-    node.letters.each(&mut |letter| {
+    node.letters.for_each(&mut |letter| {
         let fresh = node.letter_file.is_replayed(letter.partition, letter.offset).map(|replayed| !replayed);
         let step = || -> Result<(), DeadLetterError> {
             if letter.payload.is_none() || !matches(node, filter, &letter) || !fresh? {

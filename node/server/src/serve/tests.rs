@@ -18,7 +18,7 @@ use tonic::{Code, Request};
 use super::*;
 use crate::disk::DataDir;
 use crate::ingest::embedded::EmbeddedLog;
-use crate::ingest::{Log as _, NewRecord};
+use crate::ingest::{EventLog as _, NewRecord};
 use crate::node::Settings;
 
 pub(super) const DEFINITIONS: &str = "

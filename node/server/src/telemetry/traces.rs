@@ -135,7 +135,7 @@ mod tests {
     use opentelemetry_sdk::trace::{SpanData, SpanExporter};
 
     use super::*;
-    use crate::ingest::{Header, Headers, Origin};
+    use crate::ingest::{LazyHeaders, RecordHeader, RecordMetadata};
 
     #[derive(Clone, Debug, Default)]
     struct Kept(Arc<Mutex<Vec<SpanData>>>);
@@ -149,8 +149,8 @@ mod tests {
 
     struct One(&'static str);
 
-    impl Headers for One {
-        fn list(&self) -> Vec<Header> {
+    impl LazyHeaders for One {
+        fn list(&self) -> Vec<RecordHeader> {
             vec![("other".to_owned(), None), (HEADER.to_owned(), Some(self.0.as_bytes().to_vec()))]
         }
     }
@@ -164,7 +164,7 @@ mod tests {
         let records = Records::default();
         let partition = PartitionId::of(SourceId(0), 3).unwrap();
         for (offset, header) in [(7, One(SAMPLED)), (8, One(OTHER)), (9, One(SAMPLED))] {
-            records.read(partition, offset, Timestamp(1_000_000), &Origin::new(None, Some(&header)).headers());
+            records.read(partition, offset, Timestamp(1_000_000), &RecordMetadata::new(None, Some(&header)).headers());
         }
         records.visible(partition, 5, 9, Timestamp(2_000_000), Timestamp(3_000_000));
         drop(span("read", Some(SAMPLED.as_bytes())));

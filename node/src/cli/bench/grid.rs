@@ -21,9 +21,9 @@ use featuregrid_protocol::wire::v1::{EntityKey, GetFeaturesRequest, Range};
 use featuregrid_server::clock;
 use featuregrid_server::config::FlagValue;
 use featuregrid_server::disk::WorkFolder;
-use featuregrid_server::ingest::Log;
+use featuregrid_server::ingest::EventLog;
 use featuregrid_server::ingest::embedded::PARTITIONS;
-use featuregrid_server::ingest::kafka::{KafkaLog, Topics};
+use featuregrid_server::ingest::kafka::{KafkaLog, SourceTopics};
 use serde_json::{Value, json};
 
 use super::{Report, fill, print};
@@ -69,7 +69,7 @@ async fn measure(arguments: &Arguments, folder: &Path) -> anyhow::Result<Value> 
     let topic = fill(&arguments.brokers, HISTORY).await?;
     let bench = Bench {
         definitions: Workload::Payments.definitions_of(&topic),
-        log: Arc::new(KafkaLog::new(&arguments.brokers, Topics::one(&topic))?),
+        log: Arc::new(KafkaLog::new(&arguments.brokers, SourceTopics::one(&topic))?),
         folder,
         lasts: Duration::from_secs(arguments.seconds),
         arguments,
@@ -97,7 +97,7 @@ async fn measure(arguments: &Arguments, folder: &Path) -> anyhow::Result<Value> 
 
 struct Bench<'a> {
     definitions: String,
-    log: Arc<dyn Log>,
+    log: Arc<dyn EventLog>,
     folder: &'a Path,
     lasts: Duration,
     arguments: &'a Arguments,

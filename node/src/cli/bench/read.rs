@@ -8,8 +8,8 @@ use featuregrid_lab::bench::read::{Peer, Plan, read};
 use featuregrid_server::disk::{DataDir, WorkFolder};
 use featuregrid_server::entropy;
 use featuregrid_server::ingest::embedded::{EmbeddedLog, PARTITIONS};
-use featuregrid_server::ingest::kafka::{KafkaLog, Topics, create_topic};
-use featuregrid_server::ingest::{Log, OpenLog};
+use featuregrid_server::ingest::kafka::{KafkaLog, SourceTopics, create_topic};
+use featuregrid_server::ingest::{EventLog, OpenLog};
 
 use super::{Report, print};
 use crate::cli::{INTERRUPTED, stopped};
@@ -48,7 +48,7 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         Some(brokers) => {
             let topic = format!("featuregrid-bench-{:016x}", entropy::number());
             create_topic(brokers, &topic, PARTITIONS).await?;
-            let log: Arc<dyn Log> = Arc::new(KafkaLog::new(brokers, Topics::one(&topic))?);
+            let log: Arc<dyn EventLog> = Arc::new(KafkaLog::new(brokers, SourceTopics::one(&topic))?);
             Box::new(move |_| Ok(Arc::clone(&log)))
         }
     };

@@ -19,7 +19,7 @@ use featuregrid_lab::chaos::kills::{STEP, Schedule, due};
 use featuregrid_lab::demo::append;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_server::disk::DataDir;
-use featuregrid_server::ingest::Log;
+use featuregrid_server::ingest::EventLog;
 use featuregrid_server::serve::Server;
 use featuregrid_simulations::workload::RecordGenerator;
 use serde_json::{Value, json};
@@ -95,7 +95,7 @@ fn add_deaths(report: &mut Value, schedule: &Schedule, told: &Told) {
 
 /// Appends records while kills are pending, and returns the remaining records.
 async fn play(
-    log: Arc<dyn Log>,
+    log: Arc<dyn EventLog>,
     mut records: Box<dyn RecordGenerator>,
     bulk: u64,
     open: Arc<AtomicUsize>,
@@ -114,7 +114,7 @@ async fn play(
 
 /// Appends the next `count` records. Returns the new end offsets of the affected partitions and the remaining records.
 async fn append_some(
-    log: Arc<dyn Log>,
+    log: Arc<dyn EventLog>,
     mut records: Box<dyn RecordGenerator>,
     count: u64,
 ) -> anyhow::Result<(OffsetVector, Box<dyn RecordGenerator>)> {

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::Context;
 use featuregrid_protocol::ids::SourceId;
 use featuregrid_protocol::wire::v1::Token;
-use featuregrid_server::ingest::{Log, NewRecord};
+use featuregrid_server::ingest::{EventLog, NewRecord};
 use serde_json::{Value, json};
 use tokio::runtime::Handle;
 use tokio::task::spawn_blocking;
@@ -30,7 +30,7 @@ pub(super) struct Round {
     append: Percentiles,
 }
 
-pub(super) async fn round(log: &Arc<dyn Log>, readers: &Arc<Readers>, lasts: Duration) -> anyhow::Result<Round> {
+pub(super) async fn round(log: &Arc<dyn EventLog>, readers: &Arc<Readers>, lasts: Duration) -> anyhow::Result<Round> {
     let log = Arc::clone(log);
     let readers = Arc::clone(readers);
     let runtime = Handle::current();

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, anyhow};
 use featuregrid_protocol::time::Span;
 use featuregrid_server::clock;
-use featuregrid_server::ingest::Log;
+use featuregrid_server::ingest::EventLog;
 use featuregrid_simulations::workload::w1::{W1Parameters, W1Workload};
 
 use super::now;
@@ -27,7 +27,7 @@ pub(in crate::bench) struct Load {
 
 impl Load {
     /// `rate` is in events per second.
-    pub(in crate::bench) fn start(log: Arc<dyn Log>, rate: f64, users: u32) -> anyhow::Result<Self> {
+    pub(in crate::bench) fn start(log: Arc<dyn EventLog>, rate: f64, users: u32) -> anyhow::Result<Self> {
         let stop = Arc::new(AtomicBool::new(false));
         let told = Arc::clone(&stop);
         let thread =
@@ -50,7 +50,7 @@ impl Drop for Load {
     }
 }
 
-fn run(log: &dyn Log, (rate, users): (f64, u32), stop: &AtomicBool) -> anyhow::Result<f64> {
+fn run(log: &dyn EventLog, (rate, users): (f64, u32), stop: &AtomicBool) -> anyhow::Result<f64> {
     let span = Span((EVENTS as f64 / rate * 1e6) as i64);
     let parameters = W1Parameters { users, start: now(), span, ..W1Parameters::new(8, EVENTS) };
     let mut events = W1Workload::new(parameters).peekable();

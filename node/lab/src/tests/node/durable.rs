@@ -1,7 +1,7 @@
 //! Tests that nodes and shards recover from snapshots without the older records, and that a damaged part is reported.
 use std::path::PathBuf;
 
-use featuregrid_server::ingest::{Bounds, LogReader};
+use featuregrid_server::ingest::{LogConsumer, PartitionBounds};
 
 use super::*;
 
@@ -11,7 +11,7 @@ struct Forgetful {
     kept: OffsetVector,
 }
 
-impl Log for Forgetful {
+impl EventLog for Forgetful {
     fn name(&self, partition: PartitionId) -> &str {
         self.log.name(partition)
     }
@@ -21,11 +21,11 @@ impl Log for Forgetful {
     fn partitions(&self) -> Result<Vec<PartitionId>, LogError> {
         self.log.partitions()
     }
-    fn bounds(&self, partition: PartitionId) -> Result<Bounds, LogError> {
+    fn bounds(&self, partition: PartitionId) -> Result<PartitionBounds, LogError> {
         let earliest = self.kept.get(partition);
-        self.log.bounds(partition).map(|bounds| Bounds { earliest, ..bounds })
+        self.log.bounds(partition).map(|bounds| PartitionBounds { earliest, ..bounds })
     }
-    fn open(&self, from: &[(PartitionId, u64)]) -> Result<Box<dyn LogReader>, LogError> {
+    fn open(&self, from: &[(PartitionId, u64)]) -> Result<Box<dyn LogConsumer>, LogError> {
         for (partition, offset) in from {
             assert!(*offset >= self.kept.get(*partition), "{partition} is read from {offset}");
         }

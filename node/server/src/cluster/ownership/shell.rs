@@ -25,7 +25,7 @@ use super::{
     ClusterView, LivenessCheck, OwnershipSettings, OwnershipTaskError, PublishedState, START_TIMEOUT,
     SnapshotCommitError, SnapshotLoadError, StartedIncarnation, StoredSnapshot, TaskInput,
 };
-use crate::ingest::barrier::Barrier;
+use crate::ingest::barrier::ReaderBarrier;
 use crate::object_store::object::ObjectStore;
 use crate::state::plans::Plans;
 use crate::{clock, entropy};
@@ -53,7 +53,7 @@ pub(super) struct OwnershipEventLoop {
     file: String,
     me: Option<Incarnation>,
     plans: Option<Arc<Plans>>,
-    barrier: Arc<Barrier>,
+    barrier: Arc<ReaderBarrier>,
     /// The control entry for which the readers are paused, and since when. Its coordinator awaits their offsets.
     held: Option<(ControlIndex, MonotonicTime)>,
     pending_apply: Option<PendingApply>,

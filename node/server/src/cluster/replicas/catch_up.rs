@@ -10,9 +10,9 @@ use featuregrid_protocol::position::offsets;
 use featuregrid_protocol::range::RangeSet;
 
 use super::VisibleOffsetsFn;
-use crate::ingest::reader::stand;
-use crate::ingest::surroundings::Surroundings;
-use crate::ingest::worker::{Ears, Worker};
+use crate::ingest::reader::shard_positions;
+use crate::ingest::surroundings::IngestContext;
+use crate::ingest::worker::{Inbox, IngestWorker};
 use crate::routing::Grid;
 use crate::state::progress::Progress;
 
@@ -34,24 +34,24 @@ impl Drop for StopGuard {
 /// # Errors
 /// Usually because retention has deleted records that they need.
 pub(super) async fn catch_up(
-    context: &Surroundings,
+    context: &IngestContext,
     router: &Arc<Grid>,
     ranges: &RangeSet,
     visible_offsets: &VisibleOffsetsFn,
 ) -> Result<(), String> {
     let partitions = context.progress.partitions().into_iter();
     let partitions: Vec<_> = partitions.filter(|partition| context.progress.halted(*partition).is_none()).collect();
-    let (shards, groups) = stand(router, &context.progress, &partitions, ranges).await;
+    let (shards, groups) = shard_positions(router, &context.progress, &partitions, ranges).await;
     let begins = partitions.iter().map(|partition| (*partition, context.progress.begin(*partition)));
     let progress = Arc::new(Progress::new(begins));
     let stop_guard = StopGuard(Arc::default());
-    let own = Surroundings {
-        others: None,
-        letters: None,
+    let own = IngestContext {
+        peers: None,
+        dead_letters: None,
         progress: Arc::clone(&progress),
         stop: Arc::clone(&stop_guard.0),
-        reading: Arc::default(),
-        one_after_the_other: false,
+        running_readers: Arc::default(),
+        sequential_partitions: false,
         ..context.clone()
     };
     let mut reading = tokio::task::spawn_blocking(move || {
@@ -59,7 +59,7 @@ pub(super) async fn catch_up(
         let (_command_sender, commands) = sync_channel(0);
         let (_message_sender, messages) = sync_channel(0);
         let worker =
-            Worker::new(own, shards, Ears { commands, heard: messages }, groups).map_err(|error| error.to_string())?;
+            IngestWorker::new(own, shards, Inbox { commands, messages }, groups).map_err(|error| error.to_string())?;
         worker.run().map_err(|error| error.to_string())
     });
     loop {

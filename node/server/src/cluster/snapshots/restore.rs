@@ -9,7 +9,7 @@ use thiserror::Error;
 use tokio::task::JoinSet;
 
 use crate::cluster::ownership::{OwnershipHandle, SnapshotLoadError};
-use crate::ingest::surroundings::Stand;
+use crate::ingest::surroundings::StartPosition;
 use crate::state::plans::Plans;
 use crate::state::recovery::Recovery;
 
@@ -39,7 +39,7 @@ pub async fn restore(
     begins: &PartitionPositions,
     ranges: &[RangeId],
     recovery: &Recovery,
-) -> Result<Vec<Stand>, RestoreError> {
+) -> Result<Vec<StartPosition>, RestoreError> {
     let mut left = ranges.to_vec();
     let mut reading = JoinSet::new();
     let mut restored = Vec::new();
@@ -50,7 +50,7 @@ pub async fn restore(
             let ownership = ownership.clone();
             reading.spawn(async move { (range, ownership.restore(range).await) });
         }
-        let Some(read) = reading.join_next().await else { return Ok(Stand::group(restored)) };
+        let Some(read) = reading.join_next().await else { return Ok(StartPosition::group(restored)) };
         let (range, stored) = read.map_err(|_| RestoreError::ShardStopped)?;
         let stored = stored?;
         let bytes = stored.parts.iter().map(|part| part.len() as u64).sum();

@@ -3,26 +3,26 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::{DeadLetter, DeadLetterError, Letters};
+use super::{DeadLetter, DeadLetterError, DeadLetterStore};
 use crate::telemetry::Metrics;
 
 pub(crate) struct CountedLetters {
-    inner: Arc<dyn Letters>,
+    inner: Arc<dyn DeadLetterStore>,
     metrics: Arc<Metrics>,
 }
 
 impl CountedLetters {
-    pub(crate) fn new(inner: Arc<dyn Letters>, metrics: Arc<Metrics>) -> Self {
+    pub(crate) fn new(inner: Arc<dyn DeadLetterStore>, metrics: Arc<Metrics>) -> Self {
         Self { inner, metrics }
     }
 }
 
-impl Letters for CountedLetters {
-    fn write(&self, letters: &[DeadLetter]) -> Result<(), DeadLetterError> {
-        self.inner.write(letters)?;
+impl DeadLetterStore for CountedLetters {
+    fn write(&self, dead_letters: &[DeadLetter]) -> Result<(), DeadLetterError> {
+        self.inner.write(dead_letters)?;
         let mut counts: BTreeMap<_, u64> = BTreeMap::new();
-        for letter in letters {
-            *counts.entry((letter.partition, &*letter.reason)).or_default() += 1;
+        for dead_letter in dead_letters {
+            *counts.entry((dead_letter.partition, &*dead_letter.reason)).or_default() += 1;
         }
         for ((partition, reason), count) in counts {
             self.metrics.count_dead_letters(partition, reason, count);
@@ -30,7 +30,7 @@ impl Letters for CountedLetters {
         Ok(())
     }
 
-    fn each(&self, take: &mut dyn FnMut(DeadLetter) -> bool) -> Result<(), DeadLetterError> {
-        self.inner.each(take)
+    fn for_each(&self, take: &mut dyn FnMut(DeadLetter) -> bool) -> Result<(), DeadLetterError> {
+        self.inner.for_each(take)
     }
 }

@@ -11,12 +11,12 @@ use featuregrid_protocol::time::Timestamp;
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
 use serde::{Deserialize, Serialize};
 
-use super::{DeadLetter, DeadLetterError, Letters};
-use crate::ingest::Header;
+use super::{DeadLetter, DeadLetterError, DeadLetterStore};
+use crate::ingest::RecordHeader;
 
 /// Page cache size. The file is written sequentially and rarely read.
 const CACHE_BYTES: usize = 16 << 20;
-const LETTERS: TableDefinition<'_, (u32, u64), &[u8]> = TableDefinition::new("letters");
+const DEAD_LETTERS: TableDefinition<'_, (u32, u64), &[u8]> = TableDefinition::new("letters");
 const REPLAYED: TableDefinition<'_, (u32, u64), ()> = TableDefinition::new("replayed");
 
 /// A dead letter without its position (the row key) and its payload (which follows in the row).
@@ -25,7 +25,7 @@ struct Head {
     reason: String,
     timestamp: Timestamp,
     key: Option<Vec<u8>>,
-    headers: Vec<Header>,
+    headers: Vec<RecordHeader>,
     has_payload: bool,
 }
 
@@ -36,12 +36,12 @@ impl StoredRecord for Head {
 }
 
 #[derive(Debug)]
-pub struct LetterFile {
+pub struct DeadLetterFile {
     path: String,
     database: Database,
 }
 
-impl LetterFile {
+impl DeadLetterFile {
     /// Opens or creates the file.
     ///
     /// # Errors
@@ -51,7 +51,7 @@ impl LetterFile {
         let open = || -> Result<Database, redb::Error> {
             let database = redb::Builder::new().set_cache_size(CACHE_BYTES).create(path)?;
             let transaction = database.begin_write()?;
-            transaction.open_table(LETTERS)?;
+            transaction.open_table(DEAD_LETTERS)?;
             transaction.open_table(REPLAYED)?;
             transaction.commit()?;
             Ok(database)
@@ -71,51 +71,51 @@ impl LetterFile {
             let table = self.database.begin_read()?.open_table(REPLAYED)?;
             Ok(table.get((partition.0, offset))?.is_some())
         };
-        find().map_err(|error| self.wrong(error))
+        find().map_err(|error| self.file_error(error))
     }
 
     /// Marks dead letters as replayed.
     ///
     /// # Errors
     /// [`DeadLetterError::File`].
-    pub fn set_replayed(&self, letters: &[(PartitionId, Offset)]) -> Result<(), DeadLetterError> {
+    pub fn set_replayed(&self, dead_letters: &[(PartitionId, Offset)]) -> Result<(), DeadLetterError> {
         let write = || -> Result<(), redb::Error> {
             let transaction = self.database.begin_write()?;
             {
                 let mut table = transaction.open_table(REPLAYED)?;
-                for (partition, offset) in letters {
+                for (partition, offset) in dead_letters {
                     table.insert((partition.0, *offset), ())?;
                 }
             }
             transaction.commit()?;
             Ok(())
         };
-        write().map_err(|error| self.wrong(error))
+        write().map_err(|error| self.file_error(error))
     }
 
-    fn wrong(&self, error: redb::Error) -> DeadLetterError {
+    fn file_error(&self, error: redb::Error) -> DeadLetterError {
         DeadLetterError::File { path: self.path.clone(), error }
     }
 }
 
-impl Letters for LetterFile {
-    fn write(&self, letters: &[DeadLetter]) -> Result<(), DeadLetterError> {
+impl DeadLetterStore for DeadLetterFile {
+    fn write(&self, dead_letters: &[DeadLetter]) -> Result<(), DeadLetterError> {
         let write = || -> Result<(), redb::Error> {
             let transaction = self.database.begin_write()?;
             {
-                let mut table = transaction.open_table(LETTERS)?;
-                for letter in letters {
+                let mut table = transaction.open_table(DEAD_LETTERS)?;
+                for dead_letter in dead_letters {
                     let head = Head {
-                        reason: letter.reason.clone().into_owned(),
-                        timestamp: letter.timestamp,
-                        key: letter.key.clone(),
-                        headers: letter.headers.clone(),
-                        has_payload: letter.payload.is_some(),
+                        reason: dead_letter.reason.clone().into_owned(),
+                        timestamp: dead_letter.timestamp,
+                        key: dead_letter.key.clone(),
+                        headers: dead_letter.headers.clone(),
+                        has_payload: dead_letter.payload.is_some(),
                     };
                     let head = codec::encode(&head).map_err(damaged)?;
-                    let payload = letter.payload.as_deref().unwrap_or_default();
+                    let payload = dead_letter.payload.as_deref().unwrap_or_default();
                     let length = HEAD_LENGTH + head.len() + payload.len();
-                    let mut value = table.insert_reserve((letter.partition.0, letter.offset), length)?;
+                    let mut value = table.insert_reserve((dead_letter.partition.0, dead_letter.offset), length)?;
                     let (own_length, rest) = value.as_mut().split_at_mut(HEAD_LENGTH);
                     own_length.copy_from_slice(&(head.len() as u32).to_le_bytes());
                     let (own_head, own_payload) = rest.split_at_mut(head.len());
@@ -126,12 +126,12 @@ impl Letters for LetterFile {
             transaction.commit()?;
             Ok(())
         };
-        write().map_err(|error| self.wrong(error))
+        write().map_err(|error| self.file_error(error))
     }
 
-    fn each(&self, take: &mut dyn FnMut(DeadLetter) -> bool) -> Result<(), DeadLetterError> {
+    fn for_each(&self, take: &mut dyn FnMut(DeadLetter) -> bool) -> Result<(), DeadLetterError> {
         let mut each = || -> Result<(), redb::Error> {
-            let table = self.database.begin_read()?.open_table(LETTERS)?;
+            let table = self.database.begin_read()?.open_table(DEAD_LETTERS)?;
             for row in table.iter()? {
                 let (key, value) = row?;
                 let (partition, offset) = key.value();
@@ -141,7 +141,7 @@ impl Letters for LetterFile {
             }
             Ok(())
         };
-        each().map_err(|error| self.wrong(error))
+        each().map_err(|error| self.file_error(error))
     }
 }
 
@@ -168,8 +168,8 @@ mod tests {
     #[test]
     fn a_replay_changes_nothing() {
         let folder = tempfile::tempdir().unwrap();
-        let file = LetterFile::open(&folder.path().join("letters")).unwrap();
-        let letter = |offset, reason: &'static str, payload: Option<&[u8]>| DeadLetter {
+        let file = DeadLetterFile::open(&folder.path().join("letters")).unwrap();
+        let dead_letter = |offset, reason: &'static str, payload: Option<&[u8]>| DeadLetter {
             partition: PartitionId(1),
             offset,
             reason: reason.into(),
@@ -178,16 +178,16 @@ mod tests {
             headers: vec![("traceparent".to_owned(), None), ("x".to_owned(), Some(vec![1]))],
             payload: payload.map(<[u8]>::to_vec),
         };
-        let letters = [letter(9, "late", Some(b"{}")), letter(3, "undecodable", None)];
-        file.write(&letters).unwrap();
-        file.write(&letters).unwrap();
+        let dead_letters = [dead_letter(9, "late", Some(b"{}")), dead_letter(3, "undecodable", None)];
+        file.write(&dead_letters).unwrap();
+        file.write(&dead_letters).unwrap();
         let mut read = Vec::new();
-        file.each(&mut |letter| {
-            read.push(letter);
+        file.for_each(&mut |dead_letter| {
+            read.push(dead_letter);
             true
         })
         .unwrap();
-        assert_eq!(read, [letters[1].clone(), letters[0].clone()]);
+        assert_eq!(read, [dead_letters[1].clone(), dead_letters[0].clone()]);
         assert!(!file.is_replayed(PartitionId(1), 9).unwrap());
         file.set_replayed(&[(PartitionId(1), 9)]).unwrap();
         assert!(file.is_replayed(PartitionId(1), 9).unwrap());

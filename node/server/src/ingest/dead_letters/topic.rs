@@ -10,9 +10,9 @@ use std::time::Duration;
 use featuregrid_protocol::ids::{Offset, PartitionId, SourceId};
 use featuregrid_protocol::plan::Plan;
 
-use super::{DeadLetter, DeadLetterError, Letters};
-use crate::ingest::kafka::{Cluster, KafkaLog, Letter, Topics};
-use crate::ingest::{Header, Log, LogError, LogEvent};
+use super::{DeadLetter, DeadLetterError, DeadLetterStore};
+use crate::ingest::kafka::{DeadLetterRecord, KafkaCluster, KafkaLog, SourceTopics};
+use crate::ingest::{EventLog, LogError, LogEvent, RecordHeader};
 
 const PREFIX: &str = "__connect.errors.";
 const TOPIC: &str = "topic";
@@ -32,28 +32,28 @@ const OMITTED: &str = "featuregrid.payload.omitted.bytes";
 /// Poll timeout when reading dead letters.
 const WAIT: Duration = Duration::from_millis(100);
 
-pub struct LetterTopic {
+pub struct DeadLetterTopic {
     log: KafkaLog,
     /// Source names and topics, by id.
     sources: Vec<(String, String)>,
 }
 
-impl LetterTopic {
+impl DeadLetterTopic {
     /// Opens the existing topic `name` for the dead letters of a plan's sources.
     ///
     /// # Errors
     /// [`DeadLetterError::Topic`] if the settings are refused.
-    pub fn open(cluster: &Cluster, name: &str, plan: &Plan) -> Result<Self, DeadLetterError> {
-        let log = KafkaLog::new(cluster, Topics::one(name))?;
+    pub fn open(cluster: &KafkaCluster, name: &str, plan: &Plan) -> Result<Self, DeadLetterError> {
+        let log = KafkaLog::new(cluster, SourceTopics::one(name))?;
         let sources = plan.sources.iter().map(|source| (source.name.clone(), source.topic.clone())).collect();
         Ok(Self { log, sources })
     }
 
-    fn headers(&self, letter: &DeadLetter, omitted: bool) -> Vec<Header> {
+    fn headers(&self, dead_letter: &DeadLetter, omitted: bool) -> Vec<RecordHeader> {
         let none = (String::new(), String::new());
-        let (source, topic) = self.sources.get(usize::from(letter.partition.source().0)).unwrap_or(&none);
-        let (stage, message) = explain(&letter.reason);
-        let mut headers = letter.headers.clone();
+        let (source, topic) = self.sources.get(usize::from(dead_letter.partition.source().0)).unwrap_or(&none);
+        let (stage, message) = explain(&dead_letter.reason);
+        let mut headers = dead_letter.headers.clone();
         let mut add = |name: String, value: String| {
             // Keep existing headers, so that a record rejected twice still names its original position.
             if !headers.iter().any(|(known, _)| *known == name) {
@@ -62,58 +62,63 @@ impl LetterTopic {
         };
         let connect = [
             (TOPIC, topic.clone()),
-            (PARTITION, letter.partition.number().to_string()),
-            (OFFSET, letter.offset.to_string()),
+            (PARTITION, dead_letter.partition.number().to_string()),
+            (OFFSET, dead_letter.offset.to_string()),
             (SOURCE, source.clone()),
-            (TASK, letter.partition.number().to_string()),
+            (TASK, dead_letter.partition.number().to_string()),
             (STAGE, stage.to_owned()),
             (CLASS, "featuregrid.reader".to_owned()),
-            (EXCEPTION, format!("featuregrid.{}", letter.reason)),
+            (EXCEPTION, format!("featuregrid.{}", dead_letter.reason)),
             (MESSAGE, message.to_owned()),
         ];
         for (name, value) in connect {
             add(format!("{PREFIX}{name}"), value);
         }
-        add(CODE.to_owned(), letter.reason.clone().into_owned());
+        add(CODE.to_owned(), dead_letter.reason.clone().into_owned());
         if omitted {
-            add(OMITTED.to_owned(), letter.payload.as_ref().map_or(0, Vec::len).to_string());
+            add(OMITTED.to_owned(), dead_letter.payload.as_ref().map_or(0, Vec::len).to_string());
         }
         headers
     }
 
-    fn send(&self, letter: &DeadLetter, omitted: bool) -> Result<(), LogError> {
-        let headers = self.headers(letter, omitted);
-        let payload = letter.payload.as_deref().filter(|_| !omitted);
-        self.log.append_letters(&[Letter { key: letter.key.as_deref(), timestamp: letter.timestamp, payload, headers }])
+    fn send(&self, dead_letter: &DeadLetter, omitted: bool) -> Result<(), LogError> {
+        let headers = self.headers(dead_letter, omitted);
+        let payload = dead_letter.payload.as_deref().filter(|_| !omitted);
+        self.log.append_dead_letters(&[DeadLetterRecord {
+            key: dead_letter.key.as_deref(),
+            timestamp: dead_letter.timestamp,
+            payload,
+            headers,
+        }])
     }
 }
 
-impl Letters for LetterTopic {
-    fn write(&self, letters: &[DeadLetter]) -> Result<(), DeadLetterError> {
-        let whole: Vec<Letter<'_>> = letters
+impl DeadLetterStore for DeadLetterTopic {
+    fn write(&self, dead_letters: &[DeadLetter]) -> Result<(), DeadLetterError> {
+        let whole: Vec<DeadLetterRecord<'_>> = dead_letters
             .iter()
-            .map(|letter| Letter {
-                key: letter.key.as_deref(),
-                timestamp: letter.timestamp,
-                payload: letter.payload.as_deref(),
-                headers: self.headers(letter, false),
+            .map(|dead_letter| DeadLetterRecord {
+                key: dead_letter.key.as_deref(),
+                timestamp: dead_letter.timestamp,
+                payload: dead_letter.payload.as_deref(),
+                headers: self.headers(dead_letter, false),
             })
             .collect();
-        match self.log.append_letters(&whole) {
+        match self.log.append_dead_letters(&whole) {
             Err(LogError::TooLarge { .. }) => {}
             done => return Ok(done?),
         }
         // Some record is too large for this topic. Its payload remains in the source topic.
-        for letter in letters {
-            match self.send(letter, false) {
-                Err(LogError::TooLarge { .. }) => self.send(letter, true)?,
+        for dead_letter in dead_letters {
+            match self.send(dead_letter, false) {
+                Err(LogError::TooLarge { .. }) => self.send(dead_letter, true)?,
                 done => done?,
             }
         }
         Ok(())
     }
 
-    fn each(&self, take: &mut dyn FnMut(DeadLetter) -> bool) -> Result<(), DeadLetterError> {
+    fn for_each(&self, take: &mut dyn FnMut(DeadLetter) -> bool) -> Result<(), DeadLetterError> {
         let mut seen: BTreeSet<(PartitionId, Offset)> = BTreeSet::new();
         for partition in self.log.partitions()? {
             let bounds = self.log.bounds(partition)?;
@@ -136,7 +141,7 @@ impl Letters for LetterTopic {
                             timestamp: record.log_timestamp,
                             key: origin.key().map(<[u8]>::to_vec),
                             payload: record.payload.map(<[u8]>::to_vec),
-                            headers: own(headers),
+                            headers: original_headers(headers),
                         });
                     }
                     LogEvent::End(_, end) => next = next.max(end),
@@ -150,9 +155,9 @@ impl Letters for LetterTopic {
     }
 }
 
-impl LetterTopic {
+impl DeadLetterTopic {
     /// The original position and the reason; `None` for records from other producers.
-    fn parse(&self, headers: &[Header]) -> Option<(PartitionId, Offset, String)> {
+    fn parse(&self, headers: &[RecordHeader]) -> Option<(PartitionId, Offset, String)> {
         let text = |name: &str| {
             let (_, value) = headers.iter().find(|(known, _)| known == name)?;
             String::from_utf8(value.clone()?).ok()
@@ -166,7 +171,7 @@ impl LetterTopic {
 }
 
 /// The record's own headers.
-fn own(mut headers: Vec<Header>) -> Vec<Header> {
+fn original_headers(mut headers: Vec<RecordHeader>) -> Vec<RecordHeader> {
     headers.retain(|(name, _)| !name.starts_with(PREFIX) && name != CODE && name != OMITTED);
     headers
 }

@@ -7,7 +7,7 @@ use std::thread::JoinHandle;
 
 use parking_lot::{Condvar, Mutex};
 
-use super::{DeadLetter, Letters};
+use super::{DeadLetter, DeadLetterStore};
 
 /// Queue capacity; readers block when it is full. About one second of a topic of bad records.
 const WAITING_MAX: usize = 16_384;
@@ -15,39 +15,39 @@ const WAITING_MAX: usize = 16_384;
 const WAITING_BYTES_MAX: usize = 64 << 20;
 
 /// The sequence number of a submission. Submissions are written in order.
-pub type Ticket = u64;
+pub type DeadLetterTicket = u64;
 
 #[derive(Default)]
 struct Queue {
-    letters: Vec<DeadLetter>,
+    dead_letters: Vec<DeadLetter>,
     bytes: usize,
-    submitted: Ticket,
+    submitted: DeadLetterTicket,
     failed: Option<String>,
     closed: bool,
 }
 
 #[derive(Default)]
-struct Shared {
+struct WriterState {
     queue: Mutex<Queue>,
     changed: Condvar,
     written: AtomicU64,
 }
 
 /// A handle to the writer thread.
-pub struct LetterWriter {
-    shared: Arc<Shared>,
+pub struct DeadLetterWriter {
+    shared: Arc<WriterState>,
     thread: Option<JoinHandle<()>>,
 }
 
-impl LetterWriter {
+impl DeadLetterWriter {
     /// Starts the thread.
     ///
     /// # Errors
     /// When the system has no thread left.
-    pub fn start(letters: Arc<dyn Letters>) -> std::io::Result<Self> {
-        let shared = Arc::new(Shared::default());
+    pub fn start(store: Arc<dyn DeadLetterStore>) -> std::io::Result<Self> {
+        let shared = Arc::new(WriterState::default());
         let own = Arc::clone(&shared);
-        let thread = std::thread::Builder::new().name("dead-letters".to_owned()).spawn(move || run(&own, &*letters))?;
+        let thread = std::thread::Builder::new().name("dead-letters".to_owned()).spawn(move || run(&own, &*store))?;
         Ok(Self { shared, thread: Some(thread) })
     }
 
@@ -55,16 +55,17 @@ impl LetterWriter {
     ///
     /// # Errors
     /// Why the file cannot be written any more.
-    pub fn submit(&self, letters: Vec<DeadLetter>) -> Result<Ticket, String> {
+    pub fn submit(&self, dead_letters: Vec<DeadLetter>) -> Result<DeadLetterTicket, String> {
         let mut queue = self.shared.queue.lock();
-        while (queue.letters.len() >= WAITING_MAX || queue.bytes >= WAITING_BYTES_MAX) && queue.failed.is_none() {
+        while (queue.dead_letters.len() >= WAITING_MAX || queue.bytes >= WAITING_BYTES_MAX) && queue.failed.is_none() {
             self.shared.changed.wait(&mut queue);
         }
         if let Some(why) = &queue.failed {
             return Err(why.clone());
         }
-        queue.bytes += letters.iter().filter_map(|letter| letter.payload.as_ref()).map(Vec::len).sum::<usize>();
-        queue.letters.extend(letters);
+        queue.bytes +=
+            dead_letters.iter().filter_map(|dead_letter| dead_letter.payload.as_ref()).map(Vec::len).sum::<usize>();
+        queue.dead_letters.extend(dead_letters);
         queue.submitted += 1;
         let ticket = queue.submitted;
         drop(queue);
@@ -74,7 +75,7 @@ impl LetterWriter {
 
     /// Whether the dead letters of a ticket are durable.
     #[must_use]
-    pub fn is_written(&self, ticket: Ticket) -> bool {
+    pub fn is_written(&self, ticket: DeadLetterTicket) -> bool {
         self.shared.written.load(Ordering::Acquire) >= ticket
     }
 
@@ -82,7 +83,7 @@ impl LetterWriter {
     ///
     /// # Errors
     /// Why the file cannot be written any more.
-    pub fn wait(&self, ticket: Ticket) -> Result<(), String> {
+    pub fn wait(&self, ticket: DeadLetterTicket) -> Result<(), String> {
         let mut queue = self.shared.queue.lock();
         while !self.is_written(ticket) {
             if let Some(why) = &queue.failed {
@@ -94,7 +95,7 @@ impl LetterWriter {
     }
 }
 
-impl Drop for LetterWriter {
+impl Drop for DeadLetterWriter {
     fn drop(&mut self) {
         self.shared.queue.lock().closed = true;
         self.shared.changed.notify_all();
@@ -106,10 +107,10 @@ impl Drop for LetterWriter {
     }
 }
 
-fn run(shared: &Shared, place: &dyn Letters) {
+fn run(shared: &WriterState, store: &dyn DeadLetterStore) {
     let mut queue = shared.queue.lock();
     loop {
-        let letters = std::mem::take(&mut queue.letters);
+        let dead_letters = std::mem::take(&mut queue.dead_letters);
         queue.bytes = 0;
         let ticket = queue.submitted;
         if shared.written.load(Ordering::Acquire) == ticket {
@@ -120,7 +121,7 @@ fn run(shared: &Shared, place: &dyn Letters) {
             continue;
         }
         drop(queue);
-        let done = place.write(&letters);
+        let done = store.write(&dead_letters);
         queue = shared.queue.lock();
         match done {
             Ok(()) => shared.written.store(ticket, Ordering::Release),
@@ -142,16 +143,16 @@ mod tests {
     use featuregrid_protocol::time::Timestamp;
 
     use super::*;
-    use crate::ingest::dead_letters::file::LetterFile;
+    use crate::ingest::dead_letters::file::DeadLetterFile;
 
     #[test]
     fn ticket_completes_after_its_dead_letters_are_written() {
         let folder = tempfile::tempdir().unwrap();
-        let file = Arc::new(LetterFile::open(&folder.path().join("letters")).unwrap());
-        let writer = LetterWriter::start(Arc::clone(&file) as Arc<dyn Letters>).unwrap();
+        let file = Arc::new(DeadLetterFile::open(&folder.path().join("letters")).unwrap());
+        let writer = DeadLetterWriter::start(Arc::clone(&file) as Arc<dyn DeadLetterStore>).unwrap();
         let count = || {
             let mut count = 0;
-            file.each(&mut |_| {
+            file.for_each(&mut |_| {
                 count += 1;
                 true
             })
@@ -159,7 +160,7 @@ mod tests {
             count
         };
         for offset in 0..50 {
-            let letter = DeadLetter {
+            let dead_letter = DeadLetter {
                 partition: PartitionId(0),
                 offset,
                 reason: "late".into(),
@@ -168,7 +169,7 @@ mod tests {
                 headers: Vec::new(),
                 payload: Some(vec![1]),
             };
-            let ticket = writer.submit(vec![letter]).unwrap();
+            let ticket = writer.submit(vec![dead_letter]).unwrap();
             if offset % 7 == 0 {
                 writer.wait(ticket).unwrap();
                 assert!(writer.is_written(ticket) && count() > offset);

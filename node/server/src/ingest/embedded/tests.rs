@@ -57,7 +57,7 @@ fn records_read_back_after_a_restart() {
     for (partition, records) in &read {
         let offsets: Vec<_> = records.iter().map(|record| record.0).collect();
         assert_eq!(offsets, (0..records.len() as u64).collect::<Vec<_>>());
-        assert_eq!(log.bounds(*partition).unwrap(), Bounds { earliest: 0, end: records.len() as u64 });
+        assert_eq!(log.bounds(*partition).unwrap(), PartitionBounds { earliest: 0, end: records.len() as u64 });
         for (_, timestamp, payload) in records {
             let expected = append(*timestamp as u32);
             assert_eq!(*payload, expected.payload);

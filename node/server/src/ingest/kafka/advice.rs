@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use featuregrid_protocol::plan::{Plan, SourcePlan};
 use featuregrid_protocol::time::Span;
 
-use super::described::{Described, Settings, TIMESTAMP_TYPE};
+use super::described::{TIMESTAMP_TYPE, TopicConfig, TopicConfigResult};
 
 /// Shorter retention leaves no time to repair an object store.
 const RETENTION_MIN: Span = Span::seconds(86_400);
 
 /// Logs a warning for each such setting; `described` is in the order of the plan's sources.
-pub(super) fn warn_of_settings(plan: &Plan, described: &[Described]) {
+pub(super) fn warn_of_settings(plan: &Plan, described: &[TopicConfigResult]) {
     let mut unknown: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for (source, described) in plan.sources.iter().zip(described) {
         let topic = source.topic.as_str();
@@ -39,7 +39,7 @@ fn longest_window(plan: &Plan, source: &SourcePlan) -> Span {
 }
 
 /// The dangerous settings of one topic, each with an explanation.
-fn advice(source: &SourcePlan, longest: Span, settings: &Settings) -> Vec<(&'static str, String)> {
+fn advice(source: &SourcePlan, longest: Span, settings: &TopicConfig) -> Vec<(&'static str, String)> {
     let millis = |name: &str| settings.get(name).and_then(|value| value.parse::<i64>().ok());
     let mut all = Vec::new();
     let bound = millis("message.timestamp.after.max.ms").or_else(|| millis("message.timestamp.difference.max.ms"));
@@ -54,17 +54,17 @@ fn advice(source: &SourcePlan, longest: Span, settings: &Settings) -> Vec<(&'sta
         all.push(("message.timestamp.after.max.ms", advice));
     }
     let policy = settings.get("cleanup.policy").map_or("delete", String::as_str);
-    let kept = millis("retention.ms").filter(|kept| *kept >= 0 && policy.contains("delete"));
-    let kept = kept.map(|kept| Span(kept.saturating_mul(1000)));
-    if let Some(kept) = kept.filter(|kept| *kept < RETENTION_MIN) {
+    let retention = millis("retention.ms").filter(|retention| *retention >= 0 && policy.contains("delete"));
+    let retention = retention.map(|retention| Span(retention.saturating_mul(1000)));
+    if let Some(retention) = retention.filter(|retention| *retention < RETENTION_MIN) {
         let advice = format!(
-            "records are kept for {kept}: a node that restarts needs those since its last snapshot, so partitions halt if the \
+            "records are kept for {retention}: a node that restarts needs those since its last snapshot, so partitions halt if the \
              object store was unavailable for longer; set retention.ms to a few days"
         );
         all.push(("retention.ms", advice));
-    } else if let Some(kept) = kept.filter(|kept| *kept < longest) {
+    } else if let Some(retention) = retention.filter(|retention| *retention < longest) {
         let advice = format!(
-            "records are kept for {kept}, less than the longest window ({longest}): a new cluster starts without the older events; \
+            "records are kept for {retention}, less than the longest window ({longest}): a new cluster starts without the older events; \
              an existing one has them in its snapshots"
         );
         all.push(("retention.ms", advice));
@@ -85,11 +85,11 @@ mod tests {
     use super::*;
     use crate::testing::DEFINITIONS;
 
-    fn settings_named(said: &[(&str, &str)]) -> Vec<&'static str> {
+    fn settings_named(pairs: &[(&str, &str)]) -> Vec<&'static str> {
         let plan = definition::compile(DEFINITIONS, "w1", None, ControlIndex(0)).unwrap();
         let source = &plan.sources[0];
         assert_eq!(longest_window(&plan, source), Span::seconds(86_400));
-        let settings = said.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+        let settings = pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
         advice(source, longest_window(&plan, source), &settings).into_iter().map(|(setting, _)| setting).collect()
     }
 
@@ -113,15 +113,17 @@ mod tests {
     #[test]
     fn short_retention_is_reported_for_restarts_and_new_clusters() {
         let plan = definition::compile(DEFINITIONS, "w1", None, ControlIndex(0)).unwrap();
-        let told = |kept: i64, longest: Span| {
-            let settings = [("message.timestamp.type", "LogAppendTime"), ("retention.ms", &kept.to_string())];
+        let advice_for = |retention: i64, longest: Span| {
+            let settings = [("message.timestamp.type", "LogAppendTime"), ("retention.ms", &retention.to_string())];
             let settings = settings.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
             advice(&plan.sources[0], longest, &settings).pop().map(|(_, advice)| advice).unwrap_or_default()
         };
         let hour = 3_600_000;
         let day = 86_400_000;
-        assert!(told(hour, Span::seconds(60)).contains("since its last snapshot"));
-        assert!(told(7 * day, Span::seconds(30 * 86_400)).contains("a new cluster starts without the older events"));
-        assert_eq!(told(7 * day, Span::seconds(86_400)), "");
+        assert!(advice_for(hour, Span::seconds(60)).contains("since its last snapshot"));
+        assert!(
+            advice_for(7 * day, Span::seconds(30 * 86_400)).contains("a new cluster starts without the older events")
+        );
+        assert_eq!(advice_for(7 * day, Span::seconds(86_400)), "");
     }
 }

@@ -5,7 +5,7 @@
 use featuregrid_protocol::plan::{LatenessClock, Plan, SourcePlan};
 use thiserror::Error;
 
-use super::described::{Described, TIMESTAMP_TYPE};
+use super::described::{TIMESTAMP_TYPE, TopicConfigResult};
 
 const NEEDED: &str = "LogAppendTime";
 
@@ -16,7 +16,7 @@ pub enum AppendTimeError {
     #[error(
         "source `{name}` has `lateness_clock: append_time`, but producers set the timestamps of topic `{topic}` ({TIMESTAMP_TYPE}={found}); set {TIMESTAMP_TYPE}={NEEDED} on the topic, or remove `lateness_clock`"
     )]
-    DatedByProducers {
+    ProducerTimestamps {
         /// The source.
         name: String,
         topic: String,
@@ -36,19 +36,19 @@ pub enum AppendTimeError {
 }
 
 /// Checks the topics of sources that judge lateness by append time; `described` is in the order of the plan's sources.
-pub(super) fn check_append_time(plan: &Plan, described: &[Described]) -> Result<(), AppendTimeError> {
+pub(super) fn check_append_time(plan: &Plan, described: &[TopicConfigResult]) -> Result<(), AppendTimeError> {
     let mut sources = plan.sources.iter().zip(described);
     sources.try_for_each(|(source, described)| match source.lateness_clock {
-        LatenessClock::AppendTime => judge(source, described),
+        LatenessClock::AppendTime => check_source(source, described),
         LatenessClock::EventTime => Ok(()),
     })
 }
 
-fn judge(source: &SourcePlan, described: &Described) -> Result<(), AppendTimeError> {
+fn check_source(source: &SourcePlan, described: &TopicConfigResult) -> Result<(), AppendTimeError> {
     let settings = described.as_ref().map_err(|why| unknown(source, why.clone()))?;
     match settings.get(TIMESTAMP_TYPE).map(String::as_str) {
         Some(NEEDED) => Ok(()),
-        Some(found) => Err(AppendTimeError::DatedByProducers {
+        Some(found) => Err(AppendTimeError::ProducerTimestamps {
             name: source.name.clone(),
             topic: source.topic.clone(),
             found: found.to_owned(),
@@ -66,7 +66,7 @@ mod tests {
     use featuregrid_protocol::definition;
     use featuregrid_protocol::ids::ControlIndex;
 
-    use super::super::described::Settings;
+    use super::super::described::TopicConfig;
     use super::*;
     use crate::testing::DEFINITIONS;
 
@@ -75,13 +75,13 @@ mod tests {
         let plan = definition::compile(DEFINITIONS, "w1", None, ControlIndex(0)).unwrap();
         let source = &plan.sources[0];
         let dated = |by: &str| Ok([(TIMESTAMP_TYPE.to_owned(), by.to_owned())].into());
-        assert_eq!(judge(source, &dated("LogAppendTime")), Ok(()));
-        let by_producers = judge(source, &dated("CreateTime")).unwrap_err();
-        assert!(matches!(by_producers, AppendTimeError::DatedByProducers { .. }));
+        assert_eq!(check_source(source, &dated("LogAppendTime")), Ok(()));
+        let by_producers = check_source(source, &dated("CreateTime")).unwrap_err();
+        assert!(matches!(by_producers, AppendTimeError::ProducerTimestamps { .. }));
         let advice = "set message.timestamp.type=LogAppendTime on the topic";
         assert!(by_producers.to_string().contains(advice), "{by_producers}");
-        for silent in [Ok(Settings::default()), Err("no right to".to_owned())] {
-            assert!(matches!(judge(source, &silent), Err(AppendTimeError::Unknown { .. })));
+        for silent in [Ok(TopicConfig::default()), Err("no right to".to_owned())] {
+            assert!(matches!(check_source(source, &silent), Err(AppendTimeError::Unknown { .. })));
         }
     }
 

@@ -24,11 +24,11 @@ use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::RDKafkaErrorCode;
 
 use super::ADMIT_HEADER_C;
-use crate::ingest::{Header, Headers, POLL_RECORDS_MAX};
+use crate::ingest::{LazyHeaders, POLL_RECORDS_MAX, RecordHeader};
 
 /// A message, borrowed from librdkafka.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Message<'a> {
+pub(super) struct KafkaMessage<'a> {
     pub(super) offset: i64,
     pub(super) key: Option<&'a [u8]>,
     pub(super) payload: Option<&'a [u8]>,
@@ -40,16 +40,16 @@ pub(super) struct Message<'a> {
 }
 
 /// Receives the results of a poll.
-pub(super) trait Poll {
+pub(super) trait PollHandler {
     /// A librdkafka log line with its syslog level.
-    fn line(&mut self, level: i32, text: &str);
+    fn on_log_line(&mut self, level: i32, text: &str);
     /// Topic, partition, and the message or why there is none.
-    fn found(&mut self, topic: &CStr, partition: i32, found: Result<Message<'_>, Absent>);
+    fn on_message(&mut self, topic: &CStr, partition: i32, found: Result<KafkaMessage<'_>, NoMessage>);
 }
 
 /// Why there is no message.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Absent {
+pub(super) enum NoMessage {
     /// The partition is read up to this offset, including markers and aborted records. Do not use the client's own
     /// position: after a batch it is one too high (librdkafka 2.12).
     End(i64),
@@ -79,7 +79,7 @@ impl BatchQueue {
         // Lines logged during client creation are already in the message queue. Without a logger, consuming it would
         // print them to standard error.
         // SAFETY: the client is valid, and the callback does not access it.
-        unsafe { sys::rd_kafka_set_logger(consumer.client().native_ptr(), Some(tell_line)) };
+        unsafe { sys::rd_kafka_set_logger(consumer.client().native_ptr(), Some(log_callback)) };
         // SAFETY: client and queue are valid; the client holds a reference to the queue of its own.
         unsafe { sys::rd_kafka_set_log_queue(consumer.client().native_ptr(), lines.as_ptr()) };
         let messages = vec![ptr::null_mut(); POLL_RECORDS_MAX];
@@ -98,8 +98,8 @@ impl BatchQueue {
             let mut text = ptr::null();
             let mut level = 0;
             // SAFETY: the event and the out-pointers are valid; the call returns -1 for other event types.
-            let told = unsafe { sys::rd_kafka_event_log(event, &raw mut fac, &raw mut text, &raw mut level) };
-            if told == 0 && !text.is_null() {
+            let status = unsafe { sys::rd_kafka_event_log(event, &raw mut fac, &raw mut text, &raw mut level) };
+            if status == 0 && !text.is_null() {
                 // SAFETY: the text ends with a zero and lives as long as its event.
                 lines(level, &unsafe { CStr::from_ptr(text) }.to_string_lossy());
             }
@@ -118,7 +118,7 @@ impl BatchQueue {
 
     /// Takes up to [`POLL_RECORDS_MAX`] messages or errors; waits at most `wait` for the first. Delivers pending log
     /// lines, then each message or error with its topic and partition.
-    pub(super) fn poll(&mut self, wait: Duration, mut to: impl Poll) {
+    pub(super) fn poll(&mut self, wait: Duration, mut to: impl PollHandler) {
         let mut count = self.take(0);
         if count == 0 {
             // The batch call waits until its array is full; this one until there is anything.
@@ -130,12 +130,12 @@ impl BatchQueue {
                 count = 1 + self.take(1);
             }
         }
-        let batch = Taken(&self.messages[..count]);
-        self.read_lines(&mut |level, text| to.line(level, text));
+        let batch = MessageBatch(&self.messages[..count]);
+        self.read_lines(&mut |level, text| to.on_log_line(level, text));
         for message in batch.0 {
-            // SAFETY: the call returned `count` valid messages, which are ours until `Taken` destroys them.
+            // SAFETY: the call returned `count` valid messages, which are ours until `MessageBatch` destroys them.
             let (topic, partition, found) = unsafe { read(*message) };
-            to.found(topic, partition, found);
+            to.on_message(topic, partition, found);
         }
     }
 }
@@ -153,7 +153,7 @@ impl Drop for BatchQueue {
 const WARNING: i32 = 4;
 
 /// Forwards a librdkafka log line to `tracing`.
-pub(super) fn tell(level: i32, line: &str) {
+pub(super) fn log_line(level: i32, line: &str) {
     if level <= WARNING {
         tracing::warn!(line, "librdkafka");
     } else {
@@ -162,15 +162,15 @@ pub(super) fn tell(level: i32, line: &str) {
 }
 
 /// The log callback for librdkafka, which passes NUL-terminated strings.
-unsafe extern "C" fn tell_line(_: *const sys::rd_kafka_t, level: c_int, _: *const c_char, text: *const c_char) {
+unsafe extern "C" fn log_callback(_: *const sys::rd_kafka_t, level: c_int, _: *const c_char, text: *const c_char) {
     // SAFETY: librdkafka passes a valid NUL-terminated string.
-    tell(level, &unsafe { CStr::from_ptr(text) }.to_string_lossy());
+    log_line(level, &unsafe { CStr::from_ptr(text) }.to_string_lossy());
 }
 
 /// Destroys the messages on drop.
-struct Taken<'a>(&'a [*mut sys::rd_kafka_message_t]);
+struct MessageBatch<'a>(&'a [*mut sys::rd_kafka_message_t]);
 
-impl Drop for Taken<'_> {
+impl Drop for MessageBatch<'_> {
     fn drop(&mut self) {
         for message in self.0 {
             // SAFETY: each was returned by the batch call and is destroyed once.
@@ -181,7 +181,7 @@ impl Drop for Taken<'_> {
 
 /// # Safety
 /// The pointer leads to a message that lives as long as the result is used.
-unsafe fn read<'a>(pointer: *mut sys::rd_kafka_message_t) -> (&'a CStr, i32, Result<Message<'a>, Absent>) {
+unsafe fn read<'a>(pointer: *mut sys::rd_kafka_message_t) -> (&'a CStr, i32, Result<KafkaMessage<'a>, NoMessage>) {
     // SAFETY: as the caller promises.
     let message = unsafe { &*pointer };
     let topic = if message.rkt.is_null() {
@@ -192,8 +192,8 @@ unsafe fn read<'a>(pointer: *mut sys::rd_kafka_message_t) -> (&'a CStr, i32, Res
     };
     if message.err != sys::rd_kafka_resp_err_t::RD_KAFKA_RESP_ERR_NO_ERROR {
         let absent = match message.err.into() {
-            RDKafkaErrorCode::PartitionEOF => Absent::End(message.offset),
-            code => Absent::Error(code),
+            RDKafkaErrorCode::PartitionEOF => NoMessage::End(message.offset),
+            code => NoMessage::Error(code),
         };
         return (topic, message.partition, Err(absent));
     }
@@ -210,7 +210,7 @@ unsafe fn read<'a>(pointer: *mut sys::rd_kafka_message_t) -> (&'a CStr, i32, Res
     let headers = unsafe { RawHeaders::of(pointer) };
     let admit = headers.has(ADMIT_HEADER_C);
     let timestamp = (timestamp >= 0).then_some(timestamp);
-    (topic, message.partition, Ok(Message { offset: message.offset, key, payload, headers, timestamp, admit }))
+    (topic, message.partition, Ok(KafkaMessage { offset: message.offset, key, payload, headers, timestamp, admit }))
 }
 
 /// The headers of a message, undecoded.
@@ -244,8 +244,8 @@ impl RawHeaders<'_> {
     }
 }
 
-impl Headers for RawHeaders<'_> {
-    fn list(&self) -> Vec<Header> {
+impl LazyHeaders for RawHeaders<'_> {
+    fn list(&self) -> Vec<RecordHeader> {
         let mut headers = Vec::new();
         while !self.list.is_null() {
             let mut name = ptr::null();

@@ -8,22 +8,24 @@ use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::topic_partition_list::TopicPartitionList;
 
-use super::{ASK, Topics, unavailable};
-use crate::ingest::{Bounds, LogError};
+use super::{REQUEST_TIMEOUT, SourceTopics, unavailable};
+use crate::ingest::{LogError, PartitionBounds};
 
 /// Retry delay during a leader election.
-const PAUSE: Duration = Duration::from_millis(50);
+const RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// Fetches a partition's bounds from its leader; blocks. After topic creation or a broker failure the client's metadata
 /// is stale, so this refreshes it and retries until the request timeout.
 ///
 /// # Errors
 /// [`LogError::Unavailable`].
-pub(super) fn bounds(client: &BaseConsumer, topic: &str, partition: PartitionId) -> Result<Bounds, LogError> {
-    let until = Instant::now() + ASK;
+pub(super) fn bounds(client: &BaseConsumer, topic: &str, partition: PartitionId) -> Result<PartitionBounds, LogError> {
+    let until = Instant::now() + REQUEST_TIMEOUT;
     loop {
-        let error = match client.fetch_watermarks(topic, partition.number() as i32, ASK) {
-            Ok((low, high)) => return Ok(Bounds { earliest: low.max(0) as Offset, end: high.max(0) as Offset }),
+        let error = match client.fetch_watermarks(topic, partition.number() as i32, REQUEST_TIMEOUT) {
+            Ok((low, high)) => {
+                return Ok(PartitionBounds { earliest: low.max(0) as Offset, end: high.max(0) as Offset });
+            }
             Err(error) => error,
         };
         let is_moving = matches!(
@@ -33,8 +35,10 @@ pub(super) fn bounds(client: &BaseConsumer, topic: &str, partition: PartitionId)
         if !is_moving || Instant::now() >= until {
             return Err(unavailable(|| format!("offsets of {partition} of `{topic}`"))(error));
         }
-        std::thread::park_timeout(PAUSE);
-        client.fetch_metadata(Some(topic), ASK).map_err(unavailable(|| format!("the leaders of `{topic}`")))?;
+        std::thread::park_timeout(RETRY_DELAY);
+        client
+            .fetch_metadata(Some(topic), REQUEST_TIMEOUT)
+            .map_err(unavailable(|| format!("the leaders of `{topic}`")))?;
     }
 }
 
@@ -44,19 +48,19 @@ pub(super) fn bounds(client: &BaseConsumer, topic: &str, partition: PartitionId)
 /// [`LogError::Unavailable`], also while a leader is being chosen.
 pub(super) fn ends(
     client: &BaseConsumer,
-    topics: &Topics,
+    topics: &SourceTopics,
     partitions: &[PartitionId],
 ) -> Result<OffsetVector, LogError> {
     if partitions.is_empty() {
         return Ok(OffsetVector::default());
     }
-    let ask = || -> Result<OffsetVector, KafkaError> {
-        let mut asked = TopicPartitionList::with_capacity(partitions.len());
+    let fetch = || -> Result<OffsetVector, KafkaError> {
+        let mut request = TopicPartitionList::with_capacity(partitions.len());
         for partition in partitions {
             // Kafka's "latest" marker takes the place of a timestamp.
-            asked.add_partition_offset(topics.name(*partition), partition.number() as i32, rdkafka::Offset::End)?;
+            request.add_partition_offset(topics.name(*partition), partition.number() as i32, rdkafka::Offset::End)?;
         }
-        let found = client.offsets_for_times(asked, ASK)?;
+        let found = client.offsets_for_times(request, REQUEST_TIMEOUT)?;
         let mut ends = OffsetVector::default();
         for element in found.elements() {
             element.error()?;
@@ -68,5 +72,5 @@ pub(super) fn ends(
         }
         Ok(ends)
     };
-    ask().map_err(unavailable(|| format!("end offsets of {}", topics.names())))
+    fetch().map_err(unavailable(|| format!("end offsets of {}", topics.names())))
 }

@@ -4,18 +4,18 @@ use rdkafka::ClientConfig;
 use rdkafka::consumer::BaseConsumer;
 use rdkafka::producer::BaseProducer;
 
-use super::settings::{KafkaSettings, SettingsError, refused};
+use super::settings::{KafkaSettings, KafkaSettingsError, refused};
 
 /// The brokers, and the settings of every client that talks to them.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Cluster {
+pub struct KafkaCluster {
     brokers: String,
     settings: KafkaSettings,
 }
 
-impl Cluster {
+impl KafkaCluster {
     /// Validates the settings by creating a consumer and a producer.
-    pub fn new(brokers: &str, settings: KafkaSettings) -> Result<Self, SettingsError> {
+    pub fn new(brokers: &str, settings: KafkaSettings) -> Result<Self, KafkaSettingsError> {
         settings.check()?;
         let cluster = Self { brokers: brokers.to_owned(), settings };
         let _: BaseConsumer = cluster.consumer().create().map_err(|error| refused(&error))?;
@@ -77,20 +77,20 @@ impl Cluster {
 }
 
 /// A cluster without user settings.
-impl From<&str> for Cluster {
+impl From<&str> for KafkaCluster {
     fn from(brokers: &str) -> Self {
         Self { brokers: brokers.to_owned(), settings: KafkaSettings::default() }
     }
 }
 
-impl From<&String> for Cluster {
+impl From<&String> for KafkaCluster {
     fn from(brokers: &String) -> Self {
         Self::from(brokers.as_str())
     }
 }
 
-impl From<&Cluster> for Cluster {
-    fn from(cluster: &Cluster) -> Self {
+impl From<&KafkaCluster> for KafkaCluster {
+    fn from(cluster: &KafkaCluster) -> Self {
         cluster.clone()
     }
 }

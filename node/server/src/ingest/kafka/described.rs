@@ -7,19 +7,19 @@ use rdkafka::admin::{AdminClient, AdminOptions, ConfigResource, ResourceSpecifie
 use rdkafka::client::DefaultClientContext;
 
 use super::append_time::{AppendTimeError, check_append_time};
-use super::{ASK, Cluster, advice};
+use super::{KafkaCluster, REQUEST_TIMEOUT, advice};
 
 /// Selects whether producers or brokers set record timestamps.
 pub(super) const TIMESTAMP_TYPE: &str = "message.timestamp.type";
 
 /// The settings of a topic by name.
-pub(super) type Settings = BTreeMap<String, String>;
+pub(super) type TopicConfig = BTreeMap<String, String>;
 
 /// The settings of a topic, or why they could not be read.
-pub(super) type Described = Result<Settings, String>;
+pub(super) type TopicConfigResult = Result<TopicConfig, String>;
 
 /// Rejects topics that do not meet their source's requirements, and warns about risky settings.
-pub async fn check_topics(cluster: &Cluster, plan: &Plan) -> Result<(), AppendTimeError> {
+pub async fn check_topics(cluster: &KafkaCluster, plan: &Plan) -> Result<(), AppendTimeError> {
     let described = match describe(cluster, &plan.sources).await {
         Ok(described) => described,
         Err(error) => vec![Err(error.to_string()); plan.sources.len()],
@@ -30,16 +30,16 @@ pub async fn check_topics(cluster: &Cluster, plan: &Plan) -> Result<(), AppendTi
 }
 
 /// Fetches the topic settings of `sources`, in their order.
-async fn describe(cluster: &Cluster, sources: &[SourcePlan]) -> anyhow::Result<Vec<Described>> {
+async fn describe(cluster: &KafkaCluster, sources: &[SourcePlan]) -> anyhow::Result<Vec<TopicConfigResult>> {
     let admin: AdminClient<DefaultClientContext> = cluster.client().create()?;
     let topics: Vec<ResourceSpecifier<'_>> =
         sources.iter().map(|source| ResourceSpecifier::Topic(&source.topic)).collect();
-    let options = AdminOptions::new().request_timeout(Some(ASK));
+    let options = AdminOptions::new().request_timeout(Some(REQUEST_TIMEOUT));
     // librdkafka returns results in request order.
     let answers = admin.describe_configs(&topics, &options).await?;
     Ok(answers.into_iter().map(|answer| answer.map(settings).map_err(|code| code.to_string())).collect())
 }
 
-fn settings(of: ConfigResource) -> Settings {
+fn settings(of: ConfigResource) -> TopicConfig {
     of.entries.into_iter().filter_map(|entry| Some((entry.name, entry.value?))).collect()
 }

@@ -7,7 +7,7 @@ use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::error::KafkaError;
 use rdkafka::topic_partition_list::TopicPartitionList;
 
-use super::{Cluster, Topics, unavailable};
+use super::{KafkaCluster, SourceTopics, unavailable};
 use crate::clock;
 use crate::ingest::LogError;
 
@@ -23,13 +23,13 @@ pub enum GroupName {
 }
 
 /// The group of one project.
-pub(super) struct Group {
+pub(super) struct ConsumerGroup {
     name: String,
     /// Made by the first commit.
     client: OnceLock<BaseConsumer>,
 }
 
-impl Group {
+impl ConsumerGroup {
     /// `None` if the group is disabled.
     pub(super) fn of(name: &GroupName, project: &str) -> Option<Self> {
         let name = match name {
@@ -44,7 +44,12 @@ impl Group {
     ///
     /// # Errors
     /// [`LogError::Unavailable`].
-    pub(super) fn commit(&self, cluster: &Cluster, topics: &Topics, next: &OffsetVector) -> Result<(), LogError> {
+    pub(super) fn commit(
+        &self,
+        cluster: &KafkaCluster,
+        topics: &SourceTopics,
+        next: &OffsetVector,
+    ) -> Result<(), LogError> {
         let what = || format!("offsets of the group `{}` at {}", self.name, cluster.brokers());
         let client = match self.client.get() {
             Some(client) => client,

@@ -9,7 +9,7 @@ use featuregrid_protocol::ids::TopicId;
 use rdkafka::ClientConfig;
 
 /// Enables metadata debug logging, which emits a few lines per metadata request.
-pub(super) fn let_tell(config: &mut ClientConfig) {
+pub(super) fn enable_metadata_logging(config: &mut ClientConfig) {
     let debug = match config.get("debug") {
         Some(asked) if !asked.is_empty() => format!("{asked},metadata"),
         _ => "metadata".to_owned(),
@@ -18,18 +18,18 @@ pub(super) fn let_tell(config: &mut ClientConfig) {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Learnt<'t> {
+pub(super) struct TopicIdChange<'t> {
     pub(super) topic: &'t str,
     pub(super) is: TopicId,
 }
 
 /// Parses `... Topic NAME changed id from ID to ID`. The first id is logged as a change from the zero id.
-pub(super) fn learnt(line: &str) -> Option<Learnt<'_>> {
+pub(super) fn parse_id_change(line: &str) -> Option<TopicIdChange<'_>> {
     let (topic, ids) = line.split_once(" changed id from ")?;
     let (_, topic) = topic.rsplit_once("Topic ")?;
     let (_, is) = ids.split_once(" to ")?;
     let bytes = BASE64_STANDARD_NO_PAD.decode(is.trim()).ok()?;
-    Some(Learnt { topic, is: TopicId(bytes.try_into().ok()?) })
+    Some(TopicIdChange { topic, is: TopicId(bytes.try_into().ok()?) })
 }
 
 #[cfg(test)]
@@ -41,18 +41,22 @@ mod tests {
     fn the_new_identity_is_read() {
         let line = "[thrd:main]: Topic my Topic-1 changed id from AAAAAAAAAAAAAAAAAAAAAA to EjRWeJq83vABAgMEBQYH//";
         let mut id = TopicId([0x12, 0x34, 0x56, 0x78, 0x9a, 0xbc, 0xde, 0xf0, 1, 2, 3, 4, 5, 6, 7, 0xff]);
-        assert_eq!(learnt(&line.replace("my Topic-1", "payments")), None, "the id has more than sixteen bytes");
+        assert_eq!(
+            parse_id_change(&line.replace("my Topic-1", "payments")),
+            None,
+            "the id has more than sixteen bytes"
+        );
         id.0[15] = 8;
         let line = line.replace("EjRWeJq83vABAgMEBQYH//", "EjRWeJq83vABAgMEBQYHCA").replace("my Topic-1", "payments");
-        assert_eq!(learnt(&line), Some(Learnt { topic: "payments", is: id }));
-        assert_eq!(learnt("[thrd:main]: Topic payments [0] Leader 1 Epoch 0"), None);
+        assert_eq!(parse_id_change(&line), Some(TopicIdChange { topic: "payments", is: id }));
+        assert_eq!(parse_id_change("[thrd:main]: Topic payments [0] Leader 1 Epoch 0"), None);
     }
 
     #[test]
     fn user_debug_setting_is_preserved() {
         let mut config = ClientConfig::new();
         config.set("debug", "broker,topic");
-        let_tell(&mut config);
+        enable_metadata_logging(&mut config);
         assert_eq!(config.get("debug"), Some("broker,topic,metadata"));
     }
 }

@@ -11,16 +11,16 @@ use rdkafka::message::{DeliveryResult, Header, Message, OwnedHeaders};
 use rdkafka::producer::{BaseRecord, Producer as _, ProducerContext, ThreadedProducer};
 
 /// How long an append may take: millions of records to a busy broker.
-const APPEND_MAX: Duration = Duration::from_secs(120);
+const APPEND_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Timeout for refreshing a topic's partition list.
-const METADATA_MAX: Duration = Duration::from_secs(10);
+const METADATA_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A header, borrowed.
 pub(super) type HeaderRef<'a> = (&'a str, Option<&'a [u8]>);
 
 /// A record for one partition of a topic.
-pub(super) struct Outgoing<'a> {
+pub(super) struct OutgoingRecord<'a> {
     pub(super) partition: i32,
     pub(super) key: Option<&'a [u8]>,
     /// Milliseconds since 1970.
@@ -31,7 +31,7 @@ pub(super) struct Outgoing<'a> {
 
 /// Delivery results of one append.
 #[derive(Default)]
-struct Waiting {
+struct PendingAppend {
     state: Mutex<State>,
     changed: Condvar,
 }
@@ -46,7 +46,7 @@ struct State {
 /// Which record of which call was delivered.
 struct Delivery {
     at: usize,
-    call: Arc<Waiting>,
+    call: Arc<PendingAppend>,
 }
 
 #[derive(Clone)]
@@ -70,16 +70,16 @@ impl ProducerContext for Deliveries {
     }
 }
 
-pub(super) struct Producer(ThreadedProducer<Deliveries>);
+pub(super) struct KafkaProducer(ThreadedProducer<Deliveries>);
 
-impl Producer {
+impl KafkaProducer {
     pub(super) fn new(config: &ClientConfig) -> Result<Self, KafkaError> {
         Ok(Self(config.create_with_context(Deliveries)?))
     }
 
     /// Offsets in the order of the records, once every one of them is acknowledged by all in-sync replicas.
-    pub(super) fn append(&self, topic: &str, records: &[Outgoing<'_>]) -> Result<Vec<Offset>, KafkaError> {
-        let call = Arc::new(Waiting::default());
+    pub(super) fn append(&self, topic: &str, records: &[OutgoingRecord<'_>]) -> Result<Vec<Offset>, KafkaError> {
+        let call = Arc::new(PendingAppend::default());
         {
             let mut state = call.state.lock();
             state.offsets = vec![0; records.len()];
@@ -94,10 +94,10 @@ impl Producer {
                 break;
             }
         }
-        let late = Instant::now() + APPEND_MAX;
+        let deadline = Instant::now() + APPEND_TIMEOUT;
         let mut state = call.state.lock();
         while state.open > 0 {
-            let left = late.saturating_duration_since(Instant::now());
+            let left = deadline.saturating_duration_since(Instant::now());
             if left.is_zero() {
                 return Err(KafkaError::MessageProduction(RDKafkaErrorCode::MessageTimedOut));
             }
@@ -109,7 +109,7 @@ impl Producer {
         }
     }
 
-    fn send(&self, topic: &str, record: &Outgoing<'_>, delivery: Box<Delivery>) -> Result<(), KafkaError> {
+    fn send(&self, topic: &str, record: &OutgoingRecord<'_>, delivery: Box<Delivery>) -> Result<(), KafkaError> {
         let mut headers = OwnedHeaders::new();
         for (key, value) in record.headers {
             headers = headers.insert(Header { key, value: *value });
@@ -124,7 +124,7 @@ impl Producer {
         if let Some(payload) = record.payload {
             waiting = waiting.payload(payload);
         }
-        let late = Instant::now() + METADATA_MAX;
+        let deadline = Instant::now() + METADATA_TIMEOUT;
         loop {
             match self.0.send(waiting) {
                 Ok(()) => return Ok(()),
@@ -134,10 +134,10 @@ impl Producer {
                 }
                 // The topic has gained partitions since the last metadata refresh.
                 Err((KafkaError::MessageProduction(RDKafkaErrorCode::UnknownPartition), back))
-                    if Instant::now() < late =>
+                    if Instant::now() < deadline =>
                 {
                     waiting = back;
-                    self.0.client().fetch_metadata(Some(topic), METADATA_MAX)?;
+                    self.0.client().fetch_metadata(Some(topic), METADATA_TIMEOUT)?;
                     std::thread::park_timeout(Duration::from_millis(10));
                 }
                 Err((error, _)) => return Err(error),

@@ -17,21 +17,21 @@ use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::topic_partition_list::TopicPartitionList;
 
-use super::batch::{self, Absent, BatchQueue, Message, Poll};
+use super::batch::{self, BatchQueue, KafkaMessage, NoMessage, PollHandler};
 use super::bounds::bounds;
-use super::identity::{self, Learnt};
-use super::{Cluster, Topics, unavailable};
-use crate::ingest::{Bounds, LogError, LogEvent, LogReader, Origin};
+use super::identity::{self, TopicIdChange};
+use super::{KafkaCluster, SourceTopics, unavailable};
+use crate::ingest::{LogConsumer, LogError, LogEvent, PartitionBounds, RecordMetadata};
 
 /// The next offset of partitions.
-type Places = BTreeMap<PartitionId, Offset>;
+type NextOffsets = BTreeMap<PartitionId, Offset>;
 
-pub(super) struct KafkaReader {
-    topics: Topics,
+pub(super) struct KafkaConsumer {
+    topics: SourceTopics,
     queue: BatchQueue,
     consumer: Arc<BaseConsumer>,
     /// Excludes halted partitions.
-    next: Places,
+    next: NextOffsets,
     paused: bool,
     /// The expected topic ids.
     identities: BTreeMap<SourceId, TopicId>,
@@ -40,25 +40,25 @@ pub(super) struct KafkaReader {
 }
 
 /// Processes the results of one poll.
-struct Handed<'h, 's> {
-    topics: &'h Topics,
+struct PollState<'h, 's> {
+    topics: &'h SourceTopics,
     identities: &'h BTreeMap<SourceId, TopicId>,
-    next: &'h mut Places,
+    next: &'h mut NextOffsets,
     halted: &'h mut VecDeque<LogError>,
     failed: Option<RDKafkaErrorCode>,
     sink: &'h mut (dyn FnMut(LogEvent<'_>) + 's),
 }
 
-impl KafkaReader {
+impl KafkaConsumer {
     pub(super) fn open(
-        cluster: &Cluster,
-        topics: &Topics,
+        cluster: &KafkaCluster,
+        topics: &SourceTopics,
         identities: BTreeMap<SourceId, TopicId>,
         from: &[(PartitionId, Offset)],
     ) -> Result<Self, LogError> {
         let what = || format!("consumer of {}", topics.names());
         let mut config = cluster.consumer();
-        identity::let_tell(&mut config);
+        identity::enable_metadata_logging(&mut config);
         config.set_log_level(RDKafkaLogLevel::Debug);
         let consumer: BaseConsumer = config.create().map_err(unavailable(what))?;
         let consumer = Arc::new(consumer);
@@ -90,7 +90,7 @@ impl KafkaReader {
     }
 
     /// The entries of `these` that are not in `others`.
-    fn only_in(&self, these: &Places, others: &Places) -> Option<TopicPartitionList> {
+    fn only_in(&self, these: &NextOffsets, others: &NextOffsets) -> Option<TopicPartitionList> {
         let list = self.list(these.iter().filter(|(partition, next)| others.get(partition) != Some(next)));
         (list.count() > 0).then_some(list)
     }
@@ -107,7 +107,7 @@ impl KafkaReader {
     fn find_reset(&mut self) -> LogError {
         for (partition, wanted) in self.next.clone() {
             let topic = self.topics.name(partition).to_owned();
-            let Bounds { earliest, end } = match bounds(&self.consumer, &topic, partition) {
+            let PartitionBounds { earliest, end } = match bounds(&self.consumer, &topic, partition) {
                 Ok(bounds) => bounds,
                 Err(error) => return error,
             };
@@ -132,9 +132,9 @@ impl KafkaReader {
     }
 }
 
-impl LogReader for KafkaReader {
+impl LogConsumer for KafkaConsumer {
     fn assign(&mut self, from: &[(PartitionId, Offset)]) -> Result<(), LogError> {
-        let wanted: Places = from.iter().copied().collect();
+        let wanted: NextOffsets = from.iter().copied().collect();
         let gone = self.only_in(&self.next, &wanted);
         let new = self.only_in(&wanted, &self.next);
         self.next = wanted;
@@ -151,9 +151,9 @@ impl LogReader for KafkaReader {
 
     fn poll(&mut self, wait: Duration, sink: &mut dyn FnMut(LogEvent<'_>)) -> Result<(), LogError> {
         let Self { topics, identities, next, halted, queue, .. } = &mut *self;
-        let mut handed = Handed { topics, identities, next, halted, failed: None, sink };
-        queue.poll(wait, &mut handed);
-        let failed = handed.failed;
+        let mut state = PollState { topics, identities, next, halted, failed: None, sink };
+        queue.poll(wait, &mut state);
+        let failed = state.failed;
         if let Some(error) = self.halted.pop_front() {
             self.assign_all().map_err(unavailable(|| format!("assignment of {}", self.topics.names())))?;
             return Err(error);
@@ -176,10 +176,10 @@ impl LogReader for KafkaReader {
     }
 }
 
-impl Poll for &mut Handed<'_, '_> {
-    fn line(&mut self, level: i32, text: &str) {
-        batch::tell(level, text);
-        let Some(Learnt { topic, is }) = identity::learnt(text) else { return };
+impl PollHandler for &mut PollState<'_, '_> {
+    fn on_log_line(&mut self, level: i32, text: &str) {
+        batch::log_line(level, text);
+        let Some(TopicIdChange { topic, is }) = identity::parse_id_change(text) else { return };
         let Some(source) = self.topics.source(topic) else { return };
         let Some(was) = self.identities.get(&source).filter(|was| **was != is) else { return };
         let of_topic: Vec<PartitionId> = self.next.keys().copied().filter(|own| own.source() == source).collect();
@@ -189,7 +189,7 @@ impl Poll for &mut Handed<'_, '_> {
         }
     }
 
-    fn found(&mut self, topic: &CStr, number: i32, found: Result<Message<'_>, Absent>) {
+    fn on_message(&mut self, topic: &CStr, number: i32, found: Result<KafkaMessage<'_>, NoMessage>) {
         let partition = self.topics.partition(topic.to_bytes(), number);
         match (found, partition.and_then(|partition| Some((partition, self.next.get_mut(&partition)?)))) {
             (Ok(message), Some((partition, next))) => {
@@ -198,23 +198,27 @@ impl Poll for &mut Handed<'_, '_> {
                     return; // fetched before a pause, and again after it
                 }
                 *next = record.offset + 1;
-                (self.sink)(LogEvent::Record(partition, record, Origin::new(message.key, Some(&message.headers))));
+                (self.sink)(LogEvent::Record(
+                    partition,
+                    record,
+                    RecordMetadata::new(message.key, Some(&message.headers)),
+                ));
             }
-            (Err(Absent::End(end)), Some((partition, next))) => {
+            (Err(NoMessage::End(end)), Some((partition, next))) => {
                 *next = (*next).max(end.max(0) as Offset);
                 (self.sink)(LogEvent::End(partition, *next));
             }
             // Fetched before the partition halted.
-            (Ok(_) | Err(Absent::End(_)), None) => {}
-            (Err(Absent::Error(code)), _) => self.failed = Some(code),
+            (Ok(_) | Err(NoMessage::End(_)), None) => {}
+            (Err(NoMessage::Error(code)), _) => self.failed = Some(code),
         }
     }
 }
 
 /// A message as a record; payload bytes stay where librdkafka has them.
-fn record(message: Message<'_>) -> RawRecord<'_> {
+fn record(message: KafkaMessage<'_>) -> RawRecord<'_> {
     // Only brokers of ten years ago leave the timestamp out; such a record is never in the future.
     let log_timestamp = message.timestamp.map_or(Timestamp::MAX, |ms| Timestamp(ms.saturating_mul(1000)));
-    let Message { offset, payload, admit, .. } = message;
+    let KafkaMessage { offset, payload, admit, .. } = message;
     RawRecord { offset: offset as Offset, log_timestamp, admit, payload }
 }

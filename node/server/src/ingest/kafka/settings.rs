@@ -17,13 +17,13 @@ pub struct KafkaSettings(BTreeMap<String, String>);
 
 /// Why a setting was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub enum SettingsError {
+pub enum KafkaSettingsError {
     /// No `=`, or nothing before it.
     #[error("`{0}` is not a setting; write NAME=VALUE, for example security.protocol=SASL_SSL")]
-    Form(String),
+    Malformed(String),
     /// One of the two would be ignored.
     #[error("`{0}` is given twice; keep one of them")]
-    Twice(String),
+    Duplicate(String),
     /// No such name.
     #[error("librdkafka has no setting `{name}`; {advice}")]
     Unknown {
@@ -33,7 +33,7 @@ pub enum SettingsError {
     },
     /// Featuregrid depends on its value.
     #[error("`{name}` cannot be set: {why}")]
-    Own {
+    Reserved {
         name: String,
         /// What depends on it.
         why: &'static str,
@@ -59,7 +59,7 @@ const OWN_PRODUCER: &str =
 const OWN_PARTITION: &str = "records are partitioned as by the Java producer (murmur2 of the key)";
 
 /// Settings that featuregrid reserves, including aliases.
-const OWN: &[(&str, &str)] = &[
+const RESERVED: &[(&str, &str)] = &[
     ("bootstrap.servers", OWN_BROKERS),
     ("metadata.broker.list", OWN_BROKERS),
     ("auto.offset.reset", OWN_OFFSETS),
@@ -91,16 +91,16 @@ const SECRET: &[&str] = &["password", "secret", "pem", "jaas", "token", "sasl.oa
 
 impl KafkaSettings {
     /// Parses and checks `NAME=VALUE` pairs; the value may contain `=`.
-    pub fn parse<'t>(pairs: impl IntoIterator<Item = &'t str>) -> Result<Self, SettingsError> {
+    pub fn parse<'t>(pairs: impl IntoIterator<Item = &'t str>) -> Result<Self, KafkaSettingsError> {
         let mut settings = BTreeMap::new();
         for pair in pairs {
             let (name, value) = pair
                 .split_once('=')
                 .map(|(name, value)| (name.trim(), value.trim()))
                 .filter(|(name, _)| !name.is_empty())
-                .ok_or_else(|| SettingsError::Form(redacted(pair)))?;
+                .ok_or_else(|| KafkaSettingsError::Malformed(redacted(pair)))?;
             if settings.insert(name.to_owned(), value.to_owned()).is_some() {
-                return Err(SettingsError::Twice(name.to_owned()));
+                return Err(KafkaSettingsError::Duplicate(name.to_owned()));
             }
         }
         let settings = Self(settings);
@@ -115,10 +115,10 @@ impl KafkaSettings {
     }
 
     /// Checks that librdkafka accepts every name and value, and that none is reserved.
-    pub fn check(&self) -> Result<(), SettingsError> {
+    pub fn check(&self) -> Result<(), KafkaSettingsError> {
         for (name, value) in &self.0 {
-            if let Some((_, why)) = OWN.iter().find(|(own, _)| own == name) {
-                return Err(SettingsError::Own { name: name.clone(), why });
+            if let Some((_, why)) = RESERVED.iter().find(|(own, _)| own == name) {
+                return Err(KafkaSettingsError::Reserved { name: name.clone(), why });
             }
             if let Err(error) = ClientConfig::new().set(name, value).create_native_config() {
                 return Err(match error {
@@ -159,11 +159,11 @@ impl fmt::Debug for KafkaSettings {
 }
 
 /// Converts a configuration error of librdkafka.
-pub(super) fn refused(error: &KafkaError) -> SettingsError {
+pub(super) fn refused(error: &KafkaError) -> KafkaSettingsError {
     let why = match error {
         // The binding's message would include the value, which may be a secret.
-        KafkaError::ClientConfig(_, words, name, _) => format!("{name}: {words}"),
-        KafkaError::ClientCreation(words) => words.clone(),
+        KafkaError::ClientConfig(_, message, name, _) => format!("{name}: {message}"),
+        KafkaError::ClientCreation(message) => message.clone(),
         other => other.to_string(),
     };
     let lacks = ["OpenSSL", "libsasl2", "openssl", "not supported in this build"].iter().any(|word| why.contains(word));
@@ -172,7 +172,7 @@ pub(super) fn refused(error: &KafkaError) -> SettingsError {
     } else {
         ""
     };
-    SettingsError::Refused { why, hint }
+    KafkaSettingsError::Refused { why, hint }
 }
 
 /// Truncates a malformed setting, which may contain a secret.
@@ -181,13 +181,13 @@ fn redacted(pair: &str) -> String {
     if shown.len() < pair.len() { format!("{shown}...") } else { shown }
 }
 
-fn unknown(name: &str) -> SettingsError {
+fn unknown(name: &str) -> KafkaSettingsError {
     let names = native::setting_names();
     let advice = match suggest::closest(name, names.iter().map(String::as_str)) {
         Some(near) => format!("did you mean `{near}`?"),
         None => "CONFIGURATION.md of librdkafka lists all settings".to_owned(),
     };
-    SettingsError::Unknown { name: name.to_owned(), advice }
+    KafkaSettingsError::Unknown { name: name.to_owned(), advice }
 }
 
 #[cfg(test)]

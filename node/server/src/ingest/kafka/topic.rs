@@ -8,7 +8,7 @@ use rdkafka::client::DefaultClientContext;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::RDKafkaErrorCode;
 
-use super::Cluster;
+use super::KafkaCluster;
 
 /// How long a new topic may take to be known everywhere.
 const APPEAR_MAX: Duration = Duration::from_secs(60);
@@ -18,7 +18,7 @@ const APPEAR_MAX: Duration = Duration::from_secs(60);
 ///
 /// # Errors
 /// The brokers reject the request or are unreachable.
-pub async fn create_topic(cluster: impl Into<Cluster>, topic: &str, partitions: u32) -> anyhow::Result<bool> {
+pub async fn create_topic(cluster: impl Into<KafkaCluster>, topic: &str, partitions: u32) -> anyhow::Result<bool> {
     let cluster = cluster.into();
     let brokers = cluster.brokers();
     let admin: AdminClient<DefaultClientContext> = cluster.client().create().context("Kafka admin client")?;
@@ -33,9 +33,9 @@ pub async fn create_topic(cluster: impl Into<Cluster>, topic: &str, partitions: 
         None => bail!("creating `{topic}` at {brokers}: no answer"),
     }
     // Metadata takes a moment to propagate from the controller.
-    let late = Instant::now() + APPEAR_MAX;
+    let deadline = Instant::now() + APPEAR_MAX;
     while !is_known(&admin, topic, partitions) {
-        if Instant::now() >= late {
+        if Instant::now() >= deadline {
             bail!("`{topic}` was created at {brokers}, but is still missing; check the logs of the brokers");
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
@@ -47,11 +47,11 @@ pub async fn create_topic(cluster: impl Into<Cluster>, topic: &str, partitions: 
 ///
 /// # Errors
 /// The brokers are unreachable.
-pub fn missing_topics(cluster: &Cluster, topics: &[String]) -> anyhow::Result<Vec<String>> {
+pub fn missing_topics(cluster: &KafkaCluster, topics: &[String]) -> anyhow::Result<Vec<String>> {
     // A consumer's metadata request does not auto-create the topic.
     let client: BaseConsumer = cluster.consumer().create().context("Kafka client")?;
-    let ask = |topic: &String| {
-        let metadata = client.fetch_metadata(Some(topic), super::ASK);
+    let is_ready = |topic: &String| {
+        let metadata = client.fetch_metadata(Some(topic), super::REQUEST_TIMEOUT);
         let metadata = metadata.with_context(|| format!("asking for topic `{topic}` at {}", cluster.brokers()))?;
         let is_led = |topic: &rdkafka::metadata::MetadataTopic| {
             !topic.partitions().is_empty() && topic.partitions().iter().all(|partition| partition.leader() >= 0)
@@ -60,7 +60,7 @@ pub fn missing_topics(cluster: &Cluster, topics: &[String]) -> anyhow::Result<Ve
     };
     let mut missing = Vec::new();
     for topic in topics {
-        let there: anyhow::Result<bool> = ask(topic);
+        let there: anyhow::Result<bool> = is_ready(topic);
         if !there? {
             missing.push(topic.clone());
         }

@@ -14,7 +14,7 @@ use crate::clock;
 use crate::disk::DataDir;
 use crate::history::HistorySettings;
 use crate::ingest::embedded::EmbeddedLog;
-use crate::ingest::{Log as _, NewRecord};
+use crate::ingest::{EventLog as _, NewRecord};
 use crate::node::status::{Status, status};
 use crate::node::{Node, Settings};
 use crate::serve::Server;

@@ -29,7 +29,7 @@ fn unknown_names_are_refused_with_the_nearest_one() {
 
 #[test]
 fn reserved_settings_are_rejected_with_a_reason() {
-    for (name, why) in OWN {
+    for (name, why) in RESERVED {
         let refused = error(&[&format!("{name}=1")]);
         assert_eq!(refused, format!("`{name}` cannot be set: {why}"));
         let known = native::setting_names();

@@ -16,7 +16,7 @@ use ractor::ActorRef;
 use thiserror::Error;
 use tokio::sync::oneshot;
 
-use self::observed::Observed;
+use self::observed::ShardObserver;
 use crate::cluster::ownership::{OwnershipHandle, OwnershipTask, OwnershipTaskError};
 use crate::cluster::peers::ClusterMembers;
 use crate::cluster::replicas::ReplicaManager;
@@ -46,11 +46,11 @@ pub const SNAPSHOT_INTERVAL: Span = Span::seconds(60);
 pub const LEAVE_MAX: Duration = Duration::from_secs(30);
 
 /// How long a node keeps serving after it announced its departure, so that peers stop routing to it first.
-const FAREWELL: Duration = Duration::from_millis(250);
+const DEPARTURE_GRACE: Duration = Duration::from_millis(250);
 
-pub struct Settings {
+pub struct NodeSettings {
     /// `None` for a single node.
-    pub neighbours: Option<Arc<ClusterMembers>>,
+    pub cluster_members: Option<Arc<ClusterMembers>>,
     /// Text of the definitions.
     pub definitions: String,
     /// Name of the definitions file in error messages.
@@ -66,24 +66,24 @@ pub struct Settings {
     /// Bytes of entity state at which reading pauses.
     pub memory_budget: usize,
     /// Bytes of disk space in `data` for evicted entities; 0 disables eviction.
-    pub passivated: u64,
+    pub eviction_disk_bytes: u64,
     /// Read each partition to its end before starting the next.
-    pub one_after_the_other: bool,
+    pub sequential_partitions: bool,
     /// The dead-letter topic. Without one, dead letters go to a file.
-    pub dead_letters: Option<LetterTopicName>,
+    pub dead_letters: Option<DeadLetterTopicName>,
     /// Interval between two snapshots of a range.
     pub snapshot_interval: Span,
     /// `None` disables the event history.
     pub history: Option<HistorySettings>,
 }
 
-impl Settings {
+impl NodeSettings {
     /// Settings for a single node that stores everything in `data` and has no memory limit. `file` names the
     /// definitions in error messages.
     #[must_use]
     pub fn new(definitions: impl Into<String>, file: &str, log: Box<OpenLog>, data: Arc<DataDir>, ranges: u32) -> Self {
         Self {
-            neighbours: None,
+            cluster_members: None,
             definitions: definitions.into(),
             file: file.to_owned(),
             log: Arc::from(log),
@@ -91,8 +91,8 @@ impl Settings {
             objects: None,
             ranges,
             memory_budget: usize::MAX,
-            passivated: 0,
-            one_after_the_other: false,
+            eviction_disk_bytes: 0,
+            sequential_partitions: false,
             dead_letters: None,
             snapshot_interval: SNAPSHOT_INTERVAL,
             history: None,
@@ -102,27 +102,27 @@ impl Settings {
 
 /// An existing topic for dead letters.
 #[derive(Clone, Debug)]
-pub struct LetterTopicName {
+pub struct DeadLetterTopicName {
     pub cluster: KafkaCluster,
     pub name: String,
 }
 
 #[derive(Debug, Error)]
-pub enum StartError {
+pub enum NodeStartError {
     #[error(transparent)]
     Log(#[from] LogError),
     #[error(transparent)]
     Data(#[from] DataDirError),
     /// Start offsets or topic ids could not be read or recorded.
     #[error(transparent)]
-    Once(#[from] OnceError),
+    WriteOnce(#[from] OnceError),
     #[error(transparent)]
     Store(#[from] SilentError),
     #[error(transparent)]
     DeadLetters(#[from] DeadLetterError),
     /// Loading the definitions, acquiring the lease or claiming ranges failed.
     #[error(transparent)]
-    Keeper(#[from] OwnershipTaskError),
+    Ownership(#[from] OwnershipTaskError),
     /// A thread or folder could not be created.
     #[error("{0}: {1}")]
     System(&'static str, std::io::Error),
@@ -133,11 +133,11 @@ pub enum StartError {
 /// The node did not reach the awaited offsets; holds the reason.
 #[derive(Debug, Error)]
 #[error("the node did not read its log to the end: {0}")]
-pub struct BehindError(String);
+pub struct CatchUpError(String);
 
 /// A running node.
 pub struct Node {
-    pub grid: Arc<Grid>,
+    pub router: Arc<Grid>,
     pub log: Arc<dyn EventLog>,
     pub progress: Arc<Progress>,
     /// Current and earlier definitions.
@@ -150,28 +150,28 @@ pub struct Node {
     pub memory_budget: usize,
     /// Control log, leases, manifests.
     pub objects: Arc<dyn ObjectStore>,
-    pub letters: Arc<dyn DeadLetterStore>,
+    pub dead_letters: Arc<dyn DeadLetterStore>,
     /// Records which dead letters were replayed.
-    pub letter_file: Arc<DeadLetterFile>,
-    gave_up: Mutex<Option<oneshot::Receiver<String>>>,
+    pub dead_letter_file: Arc<DeadLetterFile>,
+    fatal_error: Mutex<Option<oneshot::Receiver<String>>>,
     stop: Arc<AtomicBool>,
     /// Number of running reader threads.
-    reading: Arc<AtomicUsize>,
+    running_readers: Arc<AtomicUsize>,
     supervisor: ActorRef<SupervisorMessage>,
     _watch: TopicWatcherHandle,
     pub recovery: Arc<Recovery>,
     pub snapshots: SnapshotTasks,
-    pub ledger: OwnershipHandle,
+    pub ownership: OwnershipHandle,
     /// `None` if the event history is disabled.
-    pub historian: Option<HistoryWriter>,
+    pub history_writer: Option<HistoryWriter>,
     /// `None` for a single node.
-    pub neighbours: Option<Arc<ClusterMembers>>,
-    telling: Option<tokio::task::JoinHandle<()>>,
-    _copies: Option<ReplicaManager>,
+    pub cluster_members: Option<Arc<ClusterMembers>>,
+    heartbeat_task: Option<tokio::task::JoinHandle<()>>,
+    _replica_manager: Option<ReplicaManager>,
     /// Persists the log end samples from which staleness is computed.
-    _dating: log_ends::LogEndWriter,
+    _log_end_writer: log_ends::LogEndWriter,
     /// Dropped last: the lease must outlive all work that depends on it.
-    keeper: Option<OwnershipTask>,
+    ownership_task: Option<OwnershipTask>,
     _data: Arc<DataDir>,
 }
 
@@ -179,19 +179,19 @@ impl Node {
     /// Whether the lease allows the node to act.
     #[must_use]
     pub fn is_leased(&self) -> bool {
-        self.keeper.as_ref().is_some_and(OwnershipTask::is_leased)
+        self.ownership_task.as_ref().is_some_and(OwnershipTask::is_leased)
     }
 
     /// The latest known epoch of each range, from local ownership or heartbeats; 0 until a range has its first owner.
     pub fn epochs(&self, ranges: impl Iterator<Item = RangeId> + Clone) -> Vec<u64> {
-        let owned = self.ledger.owned().epochs(ranges.clone());
-        let Some(neighbours) = &self.neighbours else { return owned };
-        owned.into_iter().zip(neighbours.epochs(ranges)).map(|(own, heard)| own.max(heard)).collect()
+        let owned = self.ownership.owned().epochs(ranges.clone());
+        let Some(cluster_members) = &self.cluster_members else { return owned };
+        owned.into_iter().zip(cluster_members.epochs(ranges)).map(|(own, heard)| own.max(heard)).collect()
     }
 
     /// Waits until this node owns every range. Only owned ranges are snapshotted.
     pub async fn owns_all(&self) {
-        while self.ledger.owned().count() < self.grid.ranges() as usize {
+        while self.ownership.owned().count() < self.router.ranges() as usize {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     }
@@ -199,19 +199,19 @@ impl Node {
     /// The offsets up to which all ranges are snapshotted; `None` while some range has no owner.
     #[must_use]
     pub fn durable(&self) -> Option<OffsetVector> {
-        if let Some(neighbours) = &self.neighbours {
-            return neighbours.durable(self.grid.ranges());
+        if let Some(cluster_members) = &self.cluster_members {
+            return cluster_members.durable(self.router.ranges());
         }
-        let owned = self.ledger.owned().all();
-        (owned.len() == self.grid.ranges() as usize).then(|| durable(&owned, &self.progress))
+        let owned = self.ownership.owned().all();
+        (owned.len() == self.router.ranges() as usize).then(|| durable(&owned, &self.progress))
     }
 
     /// Requests immediate snapshots on all nodes and waits until every range is snapshotted at or after `v`.
     pub async fn make_durable(&self, v: &OffsetVector) {
         while !self.durable().is_some_and(|durable| durable.covers(v)) {
-            self.ledger.request_snapshots();
-            if let Some(neighbours) = &self.neighbours {
-                neighbours.request_snapshots();
+            self.ownership.request_snapshots();
+            if let Some(cluster_members) = &self.cluster_members {
+                cluster_members.request_snapshots();
             }
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
@@ -238,8 +238,8 @@ impl Node {
             if !self.is_behind(v).await {
                 return true;
             }
-            let is_over = self.progress.any_halted().is_some() || self.recovery.failure().is_some();
-            if Instant::now() >= deadline || is_over {
+            let has_failed = self.progress.any_halted().is_some() || self.recovery.failure().is_some();
+            if Instant::now() >= deadline || has_failed {
                 return false;
             }
             tokio::time::sleep(Duration::from_millis(10)).await;
@@ -247,11 +247,11 @@ impl Node {
     }
 
     /// Like [`Self::reaches`], but returns the reason for a failure as an error.
-    pub async fn catch_up(&self, v: &OffsetVector, deadline: Instant) -> Result<(), BehindError> {
+    pub async fn catch_up(&self, v: &OffsetVector, deadline: Instant) -> Result<(), CatchUpError> {
         if self.reaches(v, deadline).await {
             return Ok(());
         }
-        Err(BehindError(self.progress.any_halted().unwrap_or_else(|| "timeout".to_owned())))
+        Err(CatchUpError(self.progress.any_halted().unwrap_or_else(|| "timeout".to_owned())))
     }
 
     /// Waits until every range has reached `v`, ignoring halted partitions.
@@ -271,7 +271,7 @@ impl Node {
         if !self.recovery.is_complete() {
             return true;
         }
-        let statuses = self.grid.statuses().await;
+        let statuses = self.router.statuses().await;
         // A newly discovered partition is at its start offset until its first frame.
         let next = |positions: &PartitionPositions, partition: &PartitionId| {
             positions.get(partition).map_or_else(|| self.progress.begin(*partition), |position| position.next)
@@ -281,36 +281,36 @@ impl Node {
     }
 
     /// Resolves with the reason when the node fails fatally. Only the first call's future ever resolves.
-    pub fn take_gave_up(&self) -> impl Future<Output = Option<String>> + use<> {
-        let gave_up = self.gave_up.lock().take();
+    pub fn take_fatal_error(&self) -> impl Future<Output = Option<String>> + use<> {
+        let fatal_error = self.fatal_error.lock().take();
         let recovery = Arc::clone(&self.recovery);
-        let ledger = self.ledger.clone();
-        let is_of_grid = self.neighbours.is_some();
+        let ownership = self.ownership.clone();
+        let is_clustered = self.cluster_members.is_some();
         let over = async move {
             // A single node keeps serving after losing its lease: no other node could replace it.
-            if is_of_grid { ledger.ended().await } else { std::future::pending().await }
+            if is_clustered { ownership.ended().await } else { std::future::pending().await }
         };
         async move {
-            let Some(gave_up) = gave_up else { return std::future::pending().await };
+            let Some(fatal_error) = fatal_error else { return std::future::pending().await };
             tokio::select! {
                 Err(why) = recovery.complete() => Some(why),
                 why = over => Some(why),
-                why = gave_up => why.ok(),
+                why = fatal_error => why.ok(),
             }
         }
     }
 
     /// Transfers all ranges to other nodes, if there are any, and keeps serving until they do.
     pub async fn leave(&self) {
-        let Some(neighbours) = &self.neighbours else { return };
-        neighbours.pause();
-        let late = Instant::now() + LEAVE_MAX;
-        let answers = || self.grid.holdings().at(|phase| phase == Phase::Here);
-        let is_needed = || self.ledger.owned().count() > 0 || !neighbours.is_held_elsewhere(&answers());
-        while is_needed() && neighbours.has_successors(self.me.node) && Instant::now() < late {
+        let Some(cluster_members) = &self.cluster_members else { return };
+        cluster_members.pause();
+        let deadline = Instant::now() + LEAVE_MAX;
+        let answers = || self.router.holdings().at(|phase| phase == Phase::Here);
+        let is_needed = || self.ownership.owned().count() > 0 || !cluster_members.is_held_elsewhere(&answers());
+        while is_needed() && cluster_members.has_successors(self.me.node) && Instant::now() < deadline {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
-        match self.ledger.owned().count() {
+        match self.ownership.owned().count() {
             0 => tracing::info!("all ranges were handed over"),
             left => {
                 tracing::warn!(left, "some ranges were not handed over; other nodes take them over when the lease ends")
@@ -321,34 +321,34 @@ impl Node {
     /// Announces departure, stops the readers, then the shards, then releases the lease.
     pub async fn stop(mut self) {
         // Announce first, while still serving, so that peers stop routing reads here.
-        if let Some(telling) = self.telling.take() {
-            telling.abort();
+        if let Some(heartbeat_task) = self.heartbeat_task.take() {
+            heartbeat_task.abort();
         }
-        if let Some(neighbours) = self.neighbours.take() {
-            neighbours.announce_departure().await;
-            tokio::time::sleep(FAREWELL).await;
+        if let Some(cluster_members) = self.cluster_members.take() {
+            cluster_members.announce_departure().await;
+            tokio::time::sleep(DEPARTURE_GRACE).await;
         }
         self.stop.store(true, Ordering::Relaxed);
-        let patience = Some(ractor::concurrency::Duration::from_secs(5));
+        let timeout = Some(ractor::concurrency::Duration::from_secs(5));
         // Readers check the flag after each poll. Stopping the supervisor stops its children.
-        let late = Instant::now() + Duration::from_secs(5);
-        while self.reading.load(Ordering::Relaxed) > 0 && Instant::now() < late {
+        let deadline = Instant::now() + Duration::from_secs(5);
+        while self.running_readers.load(Ordering::Relaxed) > 0 && Instant::now() < deadline {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
-        if self.supervisor.stop_and_wait(Some("shutdown".to_owned()), patience).await.is_err() {
+        if self.supervisor.stop_and_wait(Some("shutdown".to_owned()), timeout).await.is_err() {
             tracing::warn!("actors did not stop in time");
         }
-        let keeper = self.keeper.take();
-        if tokio::task::spawn_blocking(move || drop(keeper)).await.is_err() {
+        let ownership_task = self.ownership_task.take();
+        if tokio::task::spawn_blocking(move || drop(ownership_task)).await.is_err() {
             tracing::warn!("the lease was not released");
         }
         // A thread or task may still hold the dead-letter file, which the next incarnation must find closed. The
         // history writer uses the object store, so it must end before the runtime does.
-        let file = Arc::downgrade(&self.letter_file);
-        let historian = self.historian.as_ref().map(HistoryWriter::thread);
+        let file = Arc::downgrade(&self.dead_letter_file);
+        let history_writer = self.history_writer.as_ref().map(HistoryWriter::thread);
         drop(self);
-        let lasts = || file.strong_count() > 0 || historian.as_ref().is_some_and(|it| it.strong_count() > 0);
-        while lasts() && Instant::now() < late {
+        let lasts = || file.strong_count() > 0 || history_writer.as_ref().is_some_and(|it| it.strong_count() > 0);
+        while lasts() && Instant::now() < deadline {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
     }

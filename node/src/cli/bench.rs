@@ -26,7 +26,7 @@ use featuregrid_server::entropy;
 use featuregrid_server::ingest::EventLog;
 use featuregrid_server::ingest::embedded::PARTITIONS;
 use featuregrid_server::ingest::kafka::{KafkaLog, SourceTopics, create_topic};
-use featuregrid_server::node::{Node, Settings};
+use featuregrid_server::node::{Node, NodeSettings};
 use featuregrid_simulations::workload::w1::{W1Parameters, W1Workload};
 use serde_json::{Value, json};
 
@@ -283,8 +283,8 @@ async fn stage_of(brokers: &str, topic: &str, stage: Stage) -> anyhow::Result<Us
             let open = Box::new(move |_: &_| Ok(Arc::clone(&log)));
             let data = DataDir::open(folder.path())?;
             let definitions = featuregrid_simulations::workload::w1::DEFINITIONS;
-            let settings = Settings::new(definitions, "W1", open, Arc::new(data), super::RANGES);
-            let settings = Settings { memory_budget: super::memory_budget(None), ..settings };
+            let settings = NodeSettings::new(definitions, "W1", open, Arc::new(data), super::RANGES);
+            let settings = NodeSettings { memory_budget: super::memory_budget(None), ..settings };
             let node = Node::start(settings).await?;
             let ends = node.log_ends()?;
             if !node.reaches(&ends, Instant::now() + Duration::from_secs(600)).await {

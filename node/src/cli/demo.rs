@@ -25,7 +25,7 @@ use featuregrid_server::disk::{DataDir, WorkFolder};
 use featuregrid_server::ingest::EventLog;
 use featuregrid_server::ingest::embedded::{EmbeddedLog, PARTITIONS};
 use featuregrid_server::ingest::kafka::{KafkaLog, SourceTopics, create_topic};
-use featuregrid_server::node::{Node, Settings};
+use featuregrid_server::node::{Node, NodeSettings};
 use featuregrid_server::object_store::object::ObjectStore;
 use featuregrid_server::object_store::open::open as open_store;
 
@@ -197,8 +197,8 @@ async fn open(arguments: &Arguments, data: &DataDir) -> anyhow::Result<Arc<dyn E
 
 async fn start(definitions: String, Stage { data, log, objects }: Stage) -> anyhow::Result<Arc<Node>> {
     let open = Box::new(move |_: &_| Ok(Arc::clone(&log)));
-    let settings = Settings::new(definitions, "the demo's definitions", open, data, super::RANGES);
-    let settings = Settings { memory_budget: super::memory_budget(None), objects, ..settings };
+    let settings = NodeSettings::new(definitions, "the demo's definitions", open, data, super::RANGES);
+    let settings = NodeSettings { memory_budget: super::memory_budget(None), objects, ..settings };
     Ok(Arc::new(Node::start(settings).await?))
 }
 

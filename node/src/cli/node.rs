@@ -14,7 +14,7 @@ use featuregrid_server::files;
 use featuregrid_server::ingest::OpenLog;
 use featuregrid_server::ingest::embedded::EmbeddedLog;
 use featuregrid_server::ingest::kafka::{KafkaCluster, KafkaLog, check_topics, create_topic, missing_topics};
-use featuregrid_server::node::{LetterTopicName, Node, Settings};
+use featuregrid_server::node::{DeadLetterTopicName, Node, NodeSettings};
 use featuregrid_server::object_store::kept::Kept;
 use featuregrid_server::object_store::open::open;
 use featuregrid_server::object_store::selftest;
@@ -152,8 +152,8 @@ impl<'c> Prepared<'c> {
                 Some(ClusterMembers::listen(grid.clone(), keyring, tls.as_ref()).await?)
             }
         };
-        let settings = Settings {
-            neighbours,
+        let settings = NodeSettings {
+            cluster_members: neighbours,
             definitions: text,
             file,
             log: Arc::from(log),
@@ -161,8 +161,8 @@ impl<'c> Prepared<'c> {
             objects: Some(objects),
             ranges: config.ranges,
             memory_budget: super::memory_budget(config.memory_budget),
-            passivated: disk,
-            one_after_the_other: config.one_after_the_other,
+            eviction_disk_bytes: disk,
+            sequential_partitions: config.one_after_the_other,
             dead_letters: letter_topic(config, cluster).await?,
             snapshot_interval: config.snapshot_interval,
             history: config.history,
@@ -184,12 +184,15 @@ fn disk_budget(asked: DiskBudget, data: &DataDir) -> anyhow::Result<u64> {
     })
 }
 
-async fn letter_topic(config: &NodeConfig, cluster: Option<KafkaCluster>) -> anyhow::Result<Option<LetterTopicName>> {
+async fn letter_topic(
+    config: &NodeConfig,
+    cluster: Option<KafkaCluster>,
+) -> anyhow::Result<Option<DeadLetterTopicName>> {
     let (Some(cluster), Some(name)) = (cluster, config.dead_letters.clone()) else {
         return Ok(None);
     };
     if create_topic(&cluster, &name, 1).await? {
         tracing::info!(topic = name, "created the dead-letter topic");
     }
-    Ok(Some(LetterTopicName { cluster, name }))
+    Ok(Some(DeadLetterTopicName { cluster, name }))
 }

@@ -8,7 +8,7 @@ use featuregrid_lab::processes::attend_parent;
 use featuregrid_server::clock;
 use featuregrid_server::config::{EffectiveSettings, FlagGroup, ListenAddress, NodeConfig};
 use featuregrid_server::node::Node;
-use featuregrid_server::node::lag::tell_durable;
+use featuregrid_server::node::lag::commit_durable_offsets;
 use featuregrid_server::serve::monitoring::MonitoringServer;
 use featuregrid_server::serve::{FeastServer, Server};
 use featuregrid_server::telemetry::traces::Collector;
@@ -105,7 +105,7 @@ async fn serve(
             return Err(error.into());
         }
     };
-    let gave_up = node.take_gave_up();
+    let gave_up = node.take_fatal_error();
     let serving = async {
         let ends = node.log_ends()?;
         // A halted partition is in the log and in GetStatus, and does not block the others.
@@ -114,7 +114,7 @@ async fn serve(
         tracing::info!("the state is rebuilt; the node answers reads");
         node.freshness.reset();
         server.set_serving().await;
-        if let Some(neighbours) = &node.neighbours {
+        if let Some(neighbours) = &node.cluster_members {
             neighbours.set_serving(server.address());
         }
         if let Some(feast) = &feast {
@@ -135,7 +135,7 @@ async fn serve(
             Ok(ExitCode::FAILURE)
         }
         ended = serving => ended.map(|()| ExitCode::SUCCESS),
-        () = tell_durable(node) => Ok(ExitCode::SUCCESS),
+        () = commit_durable_offsets(node) => Ok(ExitCode::SUCCESS),
     };
     if let Some(feast) = feast {
         feast.stop().await;

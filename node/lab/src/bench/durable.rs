@@ -17,7 +17,7 @@ use featuregrid_protocol::time::Span;
 use featuregrid_server::clock;
 use featuregrid_server::disk::{DataDir, WorkFolder};
 use featuregrid_server::ingest::embedded::EmbeddedLog;
-use featuregrid_server::node::{Node, Settings};
+use featuregrid_server::node::{Node, NodeSettings};
 use featuregrid_server::object_store::meter::Amount;
 use featuregrid_server::object_store::open::open;
 use featuregrid_server::object_store::settings::StoreSettings;
@@ -100,8 +100,9 @@ async fn start_within(
     let data = Arc::new(DataDir::open(folder.path())?);
     let objects = Some(open(&StoreSettings { place, ..plan.store.clone() }).await?);
     let settings =
-        Settings::new(definitions(), "definitions of the benchmark", log.clone().for_plans(), data, plan.ranges);
-    let settings = Settings { objects, snapshot_interval: interval, memory_budget, passivated: u64::MAX, ..settings };
+        NodeSettings::new(definitions(), "definitions of the benchmark", log.clone().for_plans(), data, plan.ranges);
+    let settings =
+        NodeSettings { objects, snapshot_interval: interval, memory_budget, eviction_disk_bytes: u64::MAX, ..settings };
     Ok((Node::start(settings).await?, folder))
 }
 
@@ -234,14 +235,14 @@ impl Large {
         let begin = Instant::now();
         let (node, _folder) = start(plan, &log, "large", NEVER).await?;
         let started = begin.elapsed();
-        node.grid.read(one(&node, "u1")).await?;
+        node.router.read(one(&node, "u1")).await?;
         let first = begin.elapsed();
         catch_up(&node).await?;
         let all = begin.elapsed();
         eprintln!("recovery: a first read after {first:.1?}, everything after {all:.1?}");
         let restored = node.recovery.bytes();
         let resident = probe(&node, plan).await?;
-        let bytes = node.grid.bytes();
+        let bytes = node.router.bytes();
         node.stop().await;
         let (node, _folder) = start_within(plan, &log, "large", NEVER, bytes / 4).await?;
         catch_up(&node).await?;
@@ -257,7 +258,7 @@ impl Large {
             "recovery_ms": { "restored": ms(started), "first_read": ms(first), "all": ms(all) },
             "passivated_workload": format!(
                 "{PROBES} reads of one user each, one after the other; {} of {} keys on disk, or in what the system keeps of it",
-                state.passivated, state.keys
+                state.evicted, state.keys
             ),
             "passivated_read_ms": passivated, "resident_read_ms": resident,
         }))
@@ -267,7 +268,7 @@ impl Large {
 fn one(node: &Node, user: &str) -> GridRead {
     let mut key = Vec::new();
     key::encode([user], &mut key);
-    let plan = node.grid.plan();
+    let plan = node.router.plan();
     GridRead {
         index: plan.index,
         selections: [ResultSelection::whole(&plan, 0)].into(),
@@ -285,7 +286,7 @@ async fn probe(node: &Node, plan: &Plan) -> anyhow::Result<Percentiles> {
     for _ in 0..PROBES {
         let read = one(node, &format!("u{}", random.below(plan.entities.into()) + 1));
         let begin = Instant::now();
-        node.grid.read(read).await?;
+        node.router.read(read).await?;
         latencies.push(begin.elapsed());
     }
     Ok(Percentiles::of(latencies))

@@ -15,7 +15,7 @@ use featuregrid_protocol::time::Span;
 use featuregrid_server::clock;
 use featuregrid_server::disk::{DataDir, WorkFolder};
 use featuregrid_server::ingest::{EventLog, OpenLog};
-use featuregrid_server::node::{Node, Settings};
+use featuregrid_server::node::{Node, NodeSettings};
 use featuregrid_server::serve::Server;
 use featuregrid_simulations::workload::w1::{W1Parameters, W1Workload};
 pub use redis::Peer;
@@ -67,8 +67,8 @@ pub async fn read(plan: Plan) -> anyhow::Result<Value> {
         Some(peer) => Some(Redis::start(peer, &folder).await?),
         None => None,
     };
-    let settings = Settings::new(definitions(), "definitions of the benchmark", log, data, ranges);
-    let settings = Settings { memory_budget, ..settings };
+    let settings = NodeSettings::new(definitions(), "definitions of the benchmark", log, data, ranges);
+    let settings = NodeSettings { memory_budget, ..settings };
     let node = Arc::new(Node::start(settings).await?);
     let server = Server::start(Arc::clone(&node), "127.0.0.1:0").await?;
     let measured = measure(&node, &server, redis.as_mut(), log_name, events, rounds, lasts).await;
@@ -147,7 +147,7 @@ async fn fill(node: &Arc<Node>, events: u64) -> anyhow::Result<f64> {
 /// Number of records that at least one range has not applied yet.
 async fn behind(node: &Node) -> anyhow::Result<u64> {
     let ends = node.log_ends()?;
-    let statuses = node.grid.statuses().await;
+    let statuses = node.router.statuses().await;
     let next = |partition| {
         let positions = statuses.iter().flat_map(|status| status.ranges.values());
         positions.map(|positions| positions.get(partition).map_or(0, |position| position.next)).min().unwrap_or(0)

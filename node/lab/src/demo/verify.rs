@@ -18,7 +18,7 @@ use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_protocol::value::FeatureReading;
 use featuregrid_server::ingest::{EventLog, LogEvent};
 use featuregrid_server::node::Node;
-use featuregrid_server::node::status::Status;
+use featuregrid_server::node::status::NodeStatus;
 use featuregrid_server::routing::{Asked, GridRead};
 use featuregrid_simulations::workload::ExpectedCounts;
 use serde::Serialize;
@@ -156,7 +156,7 @@ pub async fn compare(node: &Node, oracle: &mut ReferenceModel, v: &OffsetVector)
                     at_least: v.clone(),
                     deadline: Instant::now() + PATIENCE,
                 };
-                let answers = node.grid.read(read).await?;
+                let answers = node.router.read(read).await?;
                 for (key, answer) in keys.iter().zip(&answers) {
                     let [(got, token)] = answer.as_slice() else { bail!("the reply has no view") };
                     if **token != *v {
@@ -242,7 +242,7 @@ fn shown(reading: &FeatureReading) -> String {
 /// # Errors
 /// The reference implementation lacks a view.
 pub fn accounting(
-    status: &Status,
+    status: &NodeStatus,
     oracle: &mut ReferenceModel,
     node: &Node,
     v: &OffsetVector,

@@ -19,7 +19,7 @@ use featuregrid_server::convert::encode;
 use featuregrid_server::disk::{DataDir, WorkFolder};
 use featuregrid_server::ingest::EventLog;
 use featuregrid_server::ingest::embedded::EmbeddedLog;
-use featuregrid_server::node::{Node, Settings};
+use featuregrid_server::node::{Node, NodeSettings};
 use featuregrid_server::serve::Server;
 use featuregrid_simulations::workload::w1::{W1Parameters, W1Workload};
 use tonic::transport::Channel;
@@ -103,7 +103,7 @@ fn is_of(result: &str, feature: &str) -> bool {
 async fn start(data: &Arc<DataDir>, log: &Arc<dyn EventLog>) -> anyhow::Result<Arc<Node>> {
     let log = Arc::clone(log);
     let open = Box::new(move |_: &_| Ok(Arc::clone(&log)));
-    let settings = Settings::new(definitions(), "every operator over every window", open, Arc::clone(data), RANGES);
+    let settings = NodeSettings::new(definitions(), "every operator over every window", open, Arc::clone(data), RANGES);
     Ok(Arc::new(Node::start(settings).await?))
 }
 

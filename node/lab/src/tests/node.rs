@@ -58,8 +58,8 @@ impl World {
         self.log.append(&records.map(append).collect::<Vec<_>>()).unwrap();
     }
 
-    fn settings(&self, definitions: &str) -> Settings {
-        Settings::new(definitions, "fraud.yaml", self.log.clone().for_plans(), Arc::clone(&self.data), 64)
+    fn settings(&self, definitions: &str) -> NodeSettings {
+        NodeSettings::new(definitions, "fraud.yaml", self.log.clone().for_plans(), Arc::clone(&self.data), 64)
     }
 
     async fn start(&self, definitions: &str) -> Node {
@@ -117,15 +117,15 @@ async fn a_killed_shard_comes_back_to_the_same_state() {
     let node = world.start(DEFINITIONS).await;
     let before = world.digest(&node).await;
     for at in [0, 3, 3] {
-        let killed = node.grid.handles().swap_remove(at);
+        let killed = node.router.handles().swap_remove(at);
         killed.cell().kill();
         // Reads during the restart wait; they never see older state than before.
-        let answer = node.grid.read(read_u1(OffsetVector::default(), Instant::now() + PATIENCE)).await;
+        let answer = node.router.read(read_u1(OffsetVector::default(), Instant::now() + PATIENCE)).await;
         let (_, token) = &answer.unwrap()[0][0];
         assert!(token.covers(&before.v));
         world.append(3000);
         tokio::time::sleep(Duration::from_millis(150)).await;
-        assert!(!node.grid.handles()[at].is_same_instance(&killed));
+        assert!(!node.router.handles()[at].is_same_instance(&killed));
     }
     world.append(3000);
     let after = world.digest(&node).await;
@@ -172,7 +172,7 @@ async fn definitions_change_during_ingest() {
     let mut before = OffsetVector::default();
     for index in 1..6 {
         let definitions = if index % 2 == 1 { more.as_str() } else { DEFINITIONS };
-        let applying = node.ledger.apply(definitions.to_owned(), PATIENCE);
+        let applying = node.ownership.apply(definitions.to_owned(), PATIENCE);
         let appending = async {
             for _ in 0..20 {
                 world.append(50);
@@ -186,7 +186,7 @@ async fn definitions_change_during_ingest() {
         before = applied.at;
         assert_eq!(world.differing(&node).await, 0);
     }
-    let same = node.ledger.apply(more.clone(), PATIENCE).await.unwrap();
+    let same = node.ownership.apply(more.clone(), PATIENCE).await.unwrap();
     assert_eq!(same.index, ControlIndex(5), "equal definitions are no change");
     let digest = world.digest(&node).await;
     node.stop().await;
@@ -204,7 +204,7 @@ async fn epochs_increase_with_each_restart() {
     for _ in 0..2 {
         let node = world.start(DEFINITIONS).await;
         node.owns_all().await;
-        let epochs: Vec<u64> = node.ledger.owned().all().values().map(|manifest| manifest.epoch.0).collect();
+        let epochs: Vec<u64> = node.ownership.owned().all().values().map(|manifest| manifest.epoch.0).collect();
         assert_eq!(epochs.len(), 64);
         assert!(epochs.iter().all(|epoch| *epoch > last), "{epochs:?}");
         last = epochs[0];
@@ -217,7 +217,7 @@ async fn reading_pauses_at_the_memory_budget() {
     let folder = tempfile::tempdir().unwrap();
     let mut world = World::new(&folder);
     world.append(30_000);
-    let settings = Settings { memory_budget: 100_000, ..world.settings(DEFINITIONS) };
+    let settings = NodeSettings { memory_budget: 100_000, ..world.settings(DEFINITIONS) };
     let node = Node::start(settings).await.unwrap();
     let late = Instant::now() + PATIENCE;
     while !node.progress.is_paused() && Instant::now() < late {
@@ -226,8 +226,8 @@ async fn reading_pauses_at_the_memory_budget() {
     assert!(node.progress.is_paused());
     // What was polled before the pause may still be applied, and no more.
     assert!(!node.reaches(&world.log.ends(), Instant::now() + Duration::from_millis(300)).await);
-    assert!(node.grid.bytes() >= 100_000);
-    let refused = node.grid.read(read_u1(OffsetVector::default(), Instant::now() + Duration::from_millis(50))).await;
+    assert!(node.router.bytes() >= 100_000);
+    let refused = node.router.read(read_u1(OffsetVector::default(), Instant::now() + Duration::from_millis(50))).await;
     assert_eq!(refused.unwrap_err(), ReadError::Rebuilding);
     node.stop().await;
 }
@@ -244,14 +244,12 @@ async fn state_may_be_larger_than_memory() {
 
     let other = tempfile::tempdir().unwrap();
     let data = Arc::new(DataDir::open(other.path()).unwrap());
-    let settings = Settings { data, memory_budget: 800_000, passivated: 1 << 30, ..world.settings(DEFINITIONS) };
+    let settings =
+        NodeSettings { data, memory_budget: 800_000, eviction_disk_bytes: 1 << 30, ..world.settings(DEFINITIONS) };
     let node = Node::start(settings).await.unwrap();
     assert_eq!(world.digest(&node).await, digest);
     let state = status(&node).await;
-    assert!(
-        state.keys == keys && state.passivated > 0 && state.passivated_bytes > 0 && state.bytes < 800_000,
-        "{state:?}"
-    );
+    assert!(state.keys == keys && state.evicted > 0 && state.evicted_bytes > 0 && state.bytes < 800_000, "{state:?}");
     assert_eq!(world.differing(&node).await, 0);
     assert!(node.metrics.stage(Stage::Activate).count() > 0);
     node.stop().await;
@@ -266,12 +264,12 @@ async fn at_least_gives_read_your_writes() {
     assert!(node.reaches(&world.log.ends(), Instant::now() + PATIENCE).await);
     let mut ahead = world.log.ends();
     *ahead.0.values_mut().next().unwrap() += 1;
-    let refused = node.grid.read(read_u1(ahead, Instant::now() + Duration::from_millis(50))).await;
+    let refused = node.router.read(read_u1(ahead, Instant::now() + Duration::from_millis(50))).await;
     assert_eq!(refused.unwrap_err(), ReadError::Behind);
     for _ in 0..20 {
         world.append(1);
         let v = world.log.ends();
-        let answers = node.grid.read(read_u1(v.clone(), Instant::now() + PATIENCE)).await.unwrap();
+        let answers = node.router.read(read_u1(v.clone(), Instant::now() + PATIENCE)).await.unwrap();
         assert!(answers[0][0].1.covers(&v));
     }
     node.stop().await;
@@ -307,7 +305,7 @@ async fn partitions_halt_when_retention_deleted_their_start() {
     let mut world = World::new(&folder);
     world.append(1000);
     world.start(DEFINITIONS).await.stop().await;
-    let settings = Settings { log: always(Cut(world.log.clone())), ..world.settings(DEFINITIONS) };
+    let settings = NodeSettings { log: always(Cut(world.log.clone())), ..world.settings(DEFINITIONS) };
     let node = Node::start(settings).await.unwrap();
     for partition in node.partitions() {
         let halted = halts(&node, partition).await;
@@ -316,9 +314,9 @@ async fn partitions_halt_when_retention_deleted_their_start() {
     assert!(!node.reaches(&world.log.ends(), Instant::now() + PATIENCE).await);
     assert_eq!(status(&node).await.totals.records, 0, "nothing resets");
     // Reads do not wait for a halted partition; a read whose `at_least` requires it fails.
-    let answers = node.grid.read(read_u1(OffsetVector::default(), Instant::now() + PATIENCE)).await.unwrap();
+    let answers = node.router.read(read_u1(OffsetVector::default(), Instant::now() + PATIENCE)).await.unwrap();
     assert!(answers[0][0].0.readings.iter().all(|reading| reading.status == ValueStatus::NotFound));
-    let refused = node.grid.read(read_u1(world.log.ends(), Instant::now() + Duration::from_millis(50))).await;
+    let refused = node.router.read(read_u1(world.log.ends(), Instant::now() + Duration::from_millis(50))).await;
     assert_eq!(refused.unwrap_err(), ReadError::Behind);
     tokio::time::timeout(PATIENCE, node.rebuilt(&world.log.ends())).await.unwrap();
     node.stop().await;
@@ -365,9 +363,9 @@ async fn partition_starts_at_its_earliest_offset_when_discovered() {
     let cut = Arc::new(AtomicU64::new(700));
     let growing = || {
         let growing = Growing { log: world.log.clone(), shown: Arc::clone(&shown), cut: Arc::clone(&cut) };
-        Settings { log: always(growing), ..world.settings(DEFINITIONS) }
+        NodeSettings { log: always(growing), ..world.settings(DEFINITIONS) }
     };
-    let records = |status: featuregrid_server::node::status::Status| {
+    let records = |status: featuregrid_server::node::status::NodeStatus| {
         let of = |partition: featuregrid_server::node::status::PartitionStatus| partition.position.counters.records;
         status.partitions.into_iter().map(of).collect::<Vec<_>>()
     };
@@ -382,7 +380,7 @@ async fn partition_starts_at_its_earliest_offset_when_discovered() {
     assert!(node.reaches(&node.log_ends().unwrap(), Instant::now() + PATIENCE).await);
     assert_eq!(records(status(&node).await), [ends[0], ends[1], ends[2] - 700]);
     // A restarted shard uses the same start offset.
-    node.grid.handles().swap_remove(0).cell().kill();
+    node.router.handles().swap_remove(0).cell().kill();
     tokio::time::sleep(Duration::from_millis(50)).await;
     assert!(node.reaches(&node.log_ends().unwrap(), Instant::now() + PATIENCE).await);
     assert_eq!(records(status(&node).await), [ends[0], ends[1], ends[2] - 700]);
@@ -418,7 +416,7 @@ async fn a_partition_that_joins_later_is_read_from_its_beginning() {
     world.append(10_000);
     let shown = Arc::new(AtomicUsize::new(2));
     let growing = Growing { log: world.log.clone(), shown: Arc::clone(&shown), cut: Arc::default() };
-    let node = Node::start(Settings { log: always(growing), ..world.settings(DEFINITIONS) }).await.unwrap();
+    let node = Node::start(NodeSettings { log: always(growing), ..world.settings(DEFINITIONS) }).await.unwrap();
     assert!(node.reaches(&node.log_ends().unwrap(), Instant::now() + PATIENCE).await);
     assert_eq!(node.partitions().len(), 2);
     shown.store(3, Ordering::Relaxed);
@@ -434,7 +432,7 @@ async fn a_partition_that_joins_later_is_read_from_its_beginning() {
     }
     let grown = world.digest(&node).await;
     // A restarted shard is also fed from the start of the new partitions.
-    node.grid.handles().swap_remove(1).cell().kill();
+    node.router.handles().swap_remove(1).cell().kill();
     world.append(1000);
     assert_ne!(world.digest(&node).await, grown);
     assert_eq!(world.differing(&node).await, 0);
@@ -453,7 +451,7 @@ async fn a_stalled_shard_pauses_consumption_and_loses_nothing() {
     world.append(2000);
     let node = world.start(DEFINITIONS).await;
     let before = world.digest(&node).await;
-    let permits = node.grid.handles()[0].stall().await.unwrap();
+    let permits = node.router.handles()[0].stall().await.unwrap();
     world.append(28_000);
     let late = Instant::now() + PATIENCE;
     while !node.progress.is_paused() && Instant::now() < late {
@@ -470,7 +468,7 @@ async fn a_stalled_shard_pauses_consumption_and_loses_nothing() {
             entities: vec![Asked { key: key.into(), as_of: AsOf::At(Timestamp(1_767_225_600_000_000)) }],
             ..read_u1(before.v.clone(), deadline)
         };
-        node.grid.read(read).await.unwrap();
+        node.router.read(read).await.unwrap();
     }
     drop(permits);
     world.digest(&node).await;
@@ -535,7 +533,7 @@ async fn reader_resumes_from_shard_positions_after_a_panic() {
     world.append(20_000);
     let polls = Arc::new(AtomicU64::new(0));
     let fragile = Fragile { log: world.log.clone(), polls: Arc::clone(&polls) };
-    let node = Node::start(Settings { log: always(fragile), ..world.settings(DEFINITIONS) }).await.unwrap();
+    let node = Node::start(NodeSettings { log: always(fragile), ..world.settings(DEFINITIONS) }).await.unwrap();
     world.digest(&node).await;
     assert!(polls.load(Ordering::Relaxed) > 9);
     assert_eq!(world.differing(&node).await, 0);
@@ -547,7 +545,7 @@ async fn an_empty_log_answers_not_found() {
     let folder = tempfile::tempdir().unwrap();
     let world = World::new(&folder);
     let node = world.start(DEFINITIONS).await;
-    let answers = node.grid.read(read_u1(OffsetVector::default(), Instant::now() + PATIENCE)).await.unwrap();
+    let answers = node.router.read(read_u1(OffsetVector::default(), Instant::now() + PATIENCE)).await.unwrap();
     let readings = &answers[0][0].0.readings;
     assert!(readings.iter().all(|reading| reading.status == ValueStatus::NotFound && reading.value == Value::Null));
     node.stop().await;

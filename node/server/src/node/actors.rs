@@ -12,8 +12,8 @@ use parking_lot::Mutex;
 use ractor::{ActorCell, ActorRef, SpawnErr};
 use tokio::sync::oneshot;
 
-use super::StartError;
-use super::observed::{Observed, folding, slicing};
+use super::NodeStartError;
+use super::observed::{ShardObserver, fold_hook, slice_hook};
 use crate::cluster::ownership::OwnershipHandle;
 use crate::cluster::snapshots::restore::{RestoreError, restore};
 use crate::disk::passive::EvictionFolder;
@@ -26,75 +26,75 @@ use crate::state::recovery::Recovery;
 const SHARDS_PER_CORE: usize = 4;
 
 /// Percentage of the memory budget at which shards evict entities. Reading pauses only at 100.
-const PASSIVATED_PERCENT: usize = 75;
+const EVICTION_PERCENT: usize = 75;
 
-pub(super) struct Started {
-    pub(super) grid: Arc<Grid>,
+pub(super) struct RunningActors {
+    pub(super) router: Arc<Grid>,
     /// How many readers there are.
     pub(super) readers: usize,
     pub(super) supervisor: ActorRef<SupervisorMessage>,
     /// Receives the reason when the supervisor gives up.
-    pub(super) gave_up: oneshot::Receiver<String>,
+    pub(super) fatal_error: oneshot::Receiver<String>,
 }
 
 /// Everything needed to start or restart a shard or reader.
 #[derive(Clone)]
-pub(super) struct Needs {
-    pub(super) around: IngestContext,
-    pub(super) ledger: OwnershipHandle,
+pub(super) struct ActorDependencies {
+    pub(super) context: IngestContext,
+    pub(super) ownership: OwnershipHandle,
     /// Number of ranges in the cluster.
     pub(super) ranges: u32,
-    pub(super) holdings: Arc<Holdings>,
-    pub(super) elsewhere: Option<Arc<dyn Elsewhere>>,
-    pub(super) observed: Arc<Observed>,
+    pub(super) replica_table: Arc<Holdings>,
+    pub(super) remote_reads: Option<Arc<dyn Elsewhere>>,
+    pub(super) observer: Arc<ShardObserver>,
     pub(super) listeners: ReaderChannels,
     pub(super) recovery: Arc<Recovery>,
     /// Disk space for evicted entities, shared by all shards.
-    pub(super) passive: Option<EvictionFolder>,
+    pub(super) eviction_folder: Option<EvictionFolder>,
 }
 
 /// The shards of the initial start, and the read router built from them.
 #[derive(Clone, Default)]
-struct Firsts {
+struct InitialShards {
     handles: Arc<Mutex<Vec<ShardHandle>>>,
-    grid: Arc<OnceLock<Arc<Grid>>>,
+    router: Arc<OnceLock<Arc<Grid>>>,
 }
 
-type Spawning = Pin<Box<dyn Future<Output = Result<ActorCell, SpawnErr>> + Send>>;
+type SpawnFuture = Pin<Box<dyn Future<Output = Result<ActorCell, SpawnErr>> + Send>>;
 
-impl Needs {
-    pub(super) async fn start(self) -> Result<Started, StartError> {
+impl ActorDependencies {
+    pub(super) async fn start(self) -> Result<RunningActors, NodeStartError> {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let shards = self.shards();
-        let firsts = Firsts::default();
+        let initial = InitialShards::default();
         let mut children = Vec::new();
         for (at, set) in Grid::split(self.ranges, shards).into_iter().enumerate() {
-            let needs = self.clone();
-            let firsts = firsts.clone();
+            let dependencies = self.clone();
+            let initial = initial.clone();
             let start = move |supervisor| {
-                let needs = needs.clone();
-                let firsts = firsts.clone();
+                let dependencies = dependencies.clone();
+                let initial = initial.clone();
                 let set = set.clone();
-                Box::pin(async move { needs.shard(at, set, supervisor, &firsts).await }) as Spawning
+                Box::pin(async move { dependencies.shard(at, set, supervisor, &initial).await }) as SpawnFuture
             };
             children.push(SupervisedChild { name: format!("shard {at}"), start: Box::new(start) });
         }
-        let around = &self.around;
-        let readers = if around.sequential_partitions { 1 } else { cores.min(around.progress.partitions().len()) };
+        let context = &self.context;
+        let readers = if context.sequential_partitions { 1 } else { cores.min(context.progress.partitions().len()) };
         for reader in 0..readers {
-            let needs = self.clone();
-            let firsts = firsts.clone();
+            let dependencies = self.clone();
+            let initial = initial.clone();
             let start = move |supervisor| {
-                let needs = needs.clone();
-                let firsts = firsts.clone();
-                Box::pin(async move { needs.reader(reader, readers, supervisor, &firsts).await }) as Spawning
+                let dependencies = dependencies.clone();
+                let initial = initial.clone();
+                Box::pin(async move { dependencies.reader(reader, readers, supervisor, &initial).await }) as SpawnFuture
             };
             children.push(SupervisedChild { name: format!("reader {reader}"), start: Box::new(start) });
         }
-        let (supervisor, gave_up) = ActorSupervisor::start(children).await?;
-        let no_partition = || StartError::System("readers", std::io::Error::other("the log has no partition"));
-        let grid = firsts.grid.get().map(Arc::clone).ok_or_else(no_partition)?;
-        Ok(Started { grid, readers, supervisor, gave_up })
+        let (supervisor, fatal_error) = ActorSupervisor::start(children).await?;
+        let no_partition = || NodeStartError::System("readers", std::io::Error::other("the log has no partition"));
+        let router = initial.router.get().map(Arc::clone).ok_or_else(no_partition)?;
+        Ok(RunningActors { router, readers, supervisor, fatal_error })
     }
 
     fn shards(&self) -> usize {
@@ -103,15 +103,15 @@ impl Needs {
     }
 
     /// A shard's share of memory and disk; `None` if eviction is disabled or its file cannot be created.
-    fn bound(&self) -> Option<MemoryBound> {
-        let EvictionFolder { path, bytes } = self.passive.clone()?;
+    fn memory_bound(&self) -> Option<MemoryBound> {
+        let EvictionFolder { path, bytes } = self.eviction_folder.clone()?;
         let shards = self.shards();
         let folder = EvictionFolder { path, bytes: bytes / shards as u64 };
-        let opened = folder.open(Arc::clone(&self.around.metrics)).inspect_err(|error| {
+        let opened = folder.open(Arc::clone(&self.context.metrics)).inspect_err(|error| {
             let advice = "check the disk of node.data; all entities of this shard stay in memory";
             tracing::warn!(%error, advice, "cannot create the file for evicted entities");
         });
-        let bytes = self.around.memory_budget / 100 * PASSIVATED_PERCENT / shards;
+        let bytes = self.context.memory_budget / 100 * EVICTION_PERCENT / shards;
         opened.ok().map(|store| MemoryBound { bytes, store })
     }
 
@@ -121,42 +121,42 @@ impl Needs {
         at: usize,
         set: Vec<RangeId>,
         supervisor: ActorCell,
-        firsts: &Firsts,
+        initial: &InitialShards,
     ) -> Result<ActorCell, SpawnErr> {
         let arguments = ShardArguments {
-            plan: self.around.plans.latest(),
-            bound: self.bound(),
-            apply_hook: folding(&self.observed, &firsts.grid),
-            slice_hook: slicing(&self.observed),
+            plan: self.context.plans.latest(),
+            bound: self.memory_bound(),
+            apply_hook: fold_hook(&self.observer, &initial.router),
+            slice_hook: slice_hook(&self.observer),
         };
         let handle = ShardActor::start(arguments, supervisor).await?;
         let cell = handle.cell();
-        let Some(grid) = firsts.grid.get() else {
-            firsts.handles.lock().push(handle.clone());
-            let needs = self.clone();
-            tokio::spawn(async move { needs.restore(&handle, &set).await.map(drop) });
+        let Some(router) = initial.router.get() else {
+            initial.handles.lock().push(handle.clone());
+            let dependencies = self.clone();
+            tokio::spawn(async move { dependencies.restore(&handle, &set).await.map(drop) });
             return Ok(cell);
         };
-        let stands = match self.restore(&handle, &set).await {
-            Ok(stands) => stands,
+        let start_positions = match self.restore(&handle, &set).await {
+            Ok(start_positions) => start_positions,
             Err(error) => {
                 cell.stop(None);
                 return Err(SpawnErr::StartupFailed(error.into()));
             }
         };
-        grid.restarted(at, handle.clone(), self.observed.shown());
-        self.listeners.notify_shard_restarted(at, &handle, &stands);
+        router.restarted(at, handle.clone(), self.observer.visible_offsets());
+        self.listeners.notify_shard_restarted(at, &handle, &start_positions);
         Ok(cell)
     }
 
     /// Restores those of a shard's ranges that this node replicates, and returns their positions.
     async fn restore(&self, handle: &ShardHandle, set: &[RangeId]) -> Result<Vec<StartPosition>, RestoreError> {
-        let progress = &self.around.progress;
+        let progress = &self.context.progress;
         let begins =
             progress.partitions().into_iter().map(|partition| (partition, progress.start(partition))).collect();
-        let fed = self.holdings.fed();
+        let fed = self.replica_table.fed();
         let set: Vec<RangeId> = set.iter().copied().filter(|range| fed.contains(*range)).collect();
-        let restored = restore(handle, &self.ledger, &self.around.plans, &begins, &set, &self.recovery).await;
+        let restored = restore(handle, &self.ownership, &self.context.plans, &begins, &set, &self.recovery).await;
         // If the shard stopped instead, its restart restores the remaining ranges.
         if let Err(error @ (RestoreError::Rebuild(_) | RestoreError::Stored(_))) = &restored {
             self.recovery.fail(error.to_string());
@@ -170,23 +170,23 @@ impl Needs {
         reader: usize,
         readers: usize,
         supervisor: ActorCell,
-        firsts: &Firsts,
+        initial: &InitialShards,
     ) -> Result<ActorCell, SpawnErr> {
-        let grid = Arc::clone(firsts.grid.get_or_init(|| {
-            let handles = firsts.handles.lock().clone();
+        let router = Arc::clone(initial.router.get_or_init(|| {
+            let handles = initial.handles.lock().clone();
             let parts = Parts {
-                plans: Arc::clone(&self.around.plans),
-                holdings: Arc::clone(&self.holdings),
-                elsewhere: self.elsewhere.clone(),
-                progress: Arc::clone(&self.around.progress),
+                plans: Arc::clone(&self.context.plans),
+                holdings: Arc::clone(&self.replica_table),
+                elsewhere: self.remote_reads.clone(),
+                progress: Arc::clone(&self.context.progress),
                 recovery: Arc::clone(&self.recovery),
             };
             Arc::new(Grid::new(parts, handles))
         }));
-        let around = self.around.clone();
+        let context = self.context.clone();
         let listeners = self.listeners.clone();
         PartitionReader::start(
-            ReaderArguments { reader, readers, context: around, router: grid, reader_channels: listeners },
+            ReaderArguments { reader, readers, context, router, reader_channels: listeners },
             supervisor,
         )
         .await

@@ -11,7 +11,7 @@ use thiserror::Error;
 use super::Node;
 
 /// Delay before retrying if the state changed while it was read.
-const AGAIN_AFTER: Duration = Duration::from_millis(50);
+const RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// The digest of a cluster's state.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,33 +26,33 @@ pub struct NodeDigest {
 /// The state changed while it was read. The request can be retried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("the state changed while it was read; try again without new events, or with a longer timeout")]
-pub struct Moving;
+pub struct StateChangedError;
 
 /// The digest of all ranges at one offset vector.
 ///
 /// # Errors
-/// [`Moving`] if the offsets of the ranges keep differing or changing until the deadline.
-pub async fn digest(node: &Node, deadline: Instant) -> Result<NodeDigest, Moving> {
+/// [`StateChangedError`] if the offsets of the ranges keep differing or changing until the deadline.
+pub async fn digest(node: &Node, deadline: Instant) -> Result<NodeDigest, StateChangedError> {
     loop {
         if let Some(digest) = attempt(node).await {
             return Ok(digest);
         }
         if Instant::now() >= deadline {
-            return Err(Moving);
+            return Err(StateChangedError);
         }
-        tokio::time::sleep(AGAIN_AFTER).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
 }
 
 async fn attempt(node: &Node) -> Option<NodeDigest> {
-    let mut views: Vec<ViewId> = node.grid.plan().views.iter().map(|view| view.id).collect();
+    let mut views: Vec<ViewId> = node.router.plan().views.iter().map(|view| view.id).collect();
     views.sort();
-    let ranges = RangeId::split_evenly(node.grid.ranges());
+    let ranges = RangeId::split_evenly(node.router.ranges());
     let mut builder = DigestBuilder::default();
     let mut v: Option<OffsetVector> = None;
     for view in views {
         for range in &ranges {
-            let shown = node.grid.pages(view, *range).await?;
+            let shown = node.router.pages(view, *range).await?;
             let at = offsets(&shown.positions);
             if v.get_or_insert_with(|| at.clone()) != &at {
                 return None;

@@ -16,24 +16,30 @@ use crate::state::progress::Progress;
 use crate::telemetry::freshness::Freshness;
 use crate::telemetry::{Metrics, Stage};
 
-pub(super) struct Observed {
+pub(super) struct ShardObserver {
     pub(super) freshness: Arc<Freshness>,
     pub(super) metrics: Arc<Metrics>,
     pub(super) frames: AtomicU64,
     /// Number of offsets covered by applied frames.
     pub(super) applied: AtomicU64,
     /// Offsets that some read may have seen.
-    shown: Mutex<OffsetVector>,
+    visible_offsets: Mutex<OffsetVector>,
 }
 
-impl Observed {
+impl ShardObserver {
     pub(super) fn new(freshness: Arc<Freshness>, metrics: Arc<Metrics>) -> Self {
-        Self { freshness, metrics, frames: AtomicU64::new(0), applied: AtomicU64::new(0), shown: Mutex::default() }
+        Self {
+            freshness,
+            metrics,
+            frames: AtomicU64::new(0),
+            applied: AtomicU64::new(0),
+            visible_offsets: Mutex::default(),
+        }
     }
 
     /// Offsets that some read may have seen.
-    pub(super) fn shown(&self) -> OffsetVector {
-        self.shown.lock().clone()
+    pub(super) fn visible_offsets(&self) -> OffsetVector {
+        self.visible_offsets.lock().clone()
     }
 
     /// Runs the fold and records its duration. Empty frames arrive ten times a second and are not measured.
@@ -63,50 +69,54 @@ impl Observed {
 }
 
 /// The hook that wraps each fold of a frame in a shard.
-pub(super) fn folding(observed: &Arc<Observed>, grid: &Arc<OnceLock<Arc<Grid>>>) -> ApplyHook {
-    let observed = Arc::clone(observed);
-    let grid = Arc::clone(grid);
+pub(super) fn fold_hook(observer: &Arc<ShardObserver>, router: &Arc<OnceLock<Arc<Grid>>>) -> ApplyHook {
+    let observer = Arc::clone(observer);
+    let router = Arc::clone(router);
     Arc::new(move |rows: &SharedFrame, fold: &mut dyn FnMut() -> bool| {
-        let everywhere = observed.fold(rows, fold);
+        let everywhere = observer.fold(rows, fold);
         if everywhere {
-            observed.frames.fetch_add(1, Ordering::Relaxed);
-            let mut shown = observed.shown.lock();
-            let next = shown.0.entry(rows.frame.partition).or_default();
+            observer.frames.fetch_add(1, Ordering::Relaxed);
+            let mut visible_offsets = observer.visible_offsets.lock();
+            let next = visible_offsets.0.entry(rows.frame.partition).or_default();
             // Offsets that are replayed for lagging ranges are not counted again.
             if rows.frame.to > *next {
                 *next = rows.frame.to;
-                drop(shown);
-                observed.applied.fetch_add(rows.frame.to - rows.frame.from, Ordering::Relaxed);
-                observed.freshness.visible(&rows.frame.rows);
+                drop(visible_offsets);
+                observer.applied.fetch_add(rows.frame.to - rows.frame.from, Ordering::Relaxed);
+                observer.freshness.visible(&rows.frame.rows);
             }
         }
-        if let Some(grid) = grid.get() {
-            grid.visible.notify_waiters();
+        if let Some(router) = router.get() {
+            router.visible.notify_waiters();
         }
     })
 }
 
 /// The hook that times each snapshot slice, during which the shard's other messages wait.
-pub(super) fn slicing(observed: &Arc<Observed>) -> SliceHook {
-    let observed = Arc::clone(observed);
+pub(super) fn slice_hook(observer: &Arc<ShardObserver>) -> SliceHook {
+    let observer = Arc::clone(observer);
     Arc::new(move |slice: &mut dyn FnMut()| {
         let begin = clock::monotonic();
         slice();
-        observed.metrics.spent(Stage::Snapshot, clock::monotonic() - begin);
+        observer.metrics.spent(Stage::Snapshot, clock::monotonic() - begin);
     })
 }
 
 /// A check of whether readers and shards make progress.
-pub(super) fn vital(grid: &Arc<Grid>, progress: &Arc<Progress>, observed: &Arc<Observed>) -> LivenessCheck {
-    let grid = Arc::clone(grid);
+pub(super) fn liveness_check(
+    router: &Arc<Grid>,
+    progress: &Arc<Progress>,
+    observer: &Arc<ShardObserver>,
+) -> LivenessCheck {
+    let router = Arc::clone(router);
     let progress = Arc::clone(progress);
-    let observed = Arc::clone(observed);
+    let observer = Arc::clone(observer);
     let seen = AtomicU64::new(0);
     Box::new(move || {
-        let frames = observed.frames.load(Ordering::Relaxed);
+        let frames = observer.frames.load(Ordering::Relaxed);
         let moved = seen.swap(frames, Ordering::Relaxed) != frames;
         // Readers cannot make progress until every range is restored.
-        let reads = progress.take_turned() || !grid.recovery().is_complete();
-        (reads, moved || grid.handles().iter().all(ShardHandle::is_idle))
+        let reads = progress.take_turned() || !router.recovery().is_complete();
+        (reads, moved || router.handles().iter().all(ShardHandle::is_idle))
     })
 }

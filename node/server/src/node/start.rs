@@ -11,9 +11,9 @@ use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::Span;
 use parking_lot::Mutex;
 
-use super::actors::{Needs, Started};
-use super::observed::{Observed, vital};
-use super::{LetterTopicName, Node, Settings, StartError, bounds};
+use super::actors::{ActorDependencies, RunningActors};
+use super::observed::{ShardObserver, liveness_check};
+use super::{DeadLetterTopicName, Node, NodeSettings, NodeStartError, bounds};
 use crate::clock;
 use crate::cluster::ownership::{
     ClusterView, OwnershipHandle, OwnershipSettings, OwnershipTask, OwnershipTaskError, SingleNode, StartedIncarnation,
@@ -48,86 +48,92 @@ use crate::telemetry::freshness::Freshness;
 
 impl Node {
     /// Starts a new incarnation. Ranges are restored in the background, requested ones first; then the log is replayed.
-    /// [`Self::reaches`] waits for that, and [`Self::take_gave_up`] reports a failure.
-    pub async fn start(settings: Settings) -> Result<Self, StartError> {
+    /// [`Self::reaches`] waits for that, and [`Self::take_fatal_error`] reports a failure.
+    pub async fn start(settings: NodeSettings) -> Result<Self, NodeStartError> {
         let started_at = clock::monotonic();
         let objects = object_store(&settings)?;
         let barrier = Arc::new(ReaderBarrier::default());
-        let (begun, keeper) = acquire_lease(&settings, &objects, &barrier).await?;
-        let telling = settings.neighbours.clone().map(|neighbours| tokio::spawn(peers::send_heartbeats(neighbours)));
+        let (started, ownership_task) = acquire_lease(&settings, &objects, &barrier).await?;
+        let heartbeat_task = settings
+            .cluster_members
+            .clone()
+            .map(|cluster_members| tokio::spawn(peers::send_heartbeats(cluster_members)));
 
-        let plan = begun.plans.latest();
-        let opened = OpenedLog::inspect((settings.log)(&plan)?, &objects, &begun.v0, started_at).await?;
+        let plan = started.plans.latest();
+        let opened = OpenedLog::inspect((settings.log)(&plan)?, &objects, &started.v0, started_at).await?;
         let ends = opened.ends.clone();
-        let letter_file = Arc::new(DeadLetterFile::open(&settings.data.dead_letters())?);
-        let letters = dead_letter_store(settings.dead_letters.as_ref(), &letter_file, &plan)?;
-        let around = ingest_context(&settings, &begun, &plan, &opened, &letters, barrier)?;
+        let dead_letter_file = Arc::new(DeadLetterFile::open(&settings.data.dead_letters())?);
+        let dead_letters = dead_letter_store(settings.dead_letters.as_ref(), &dead_letter_file, &plan)?;
+        let context = ingest_context(&settings, &started, &plan, &opened, &dead_letters, barrier)?;
 
-        let parts = actor_parts(&settings, &begun, &around, keeper.ownership());
-        let Started { grid, readers, supervisor, gave_up } = parts.clone().start().await?;
+        let parts = actor_parts(&settings, &started, &context, ownership_task.ownership());
+        let RunningActors { router, readers, supervisor, fatal_error } = parts.clone().start().await?;
         let watch = opened.watch(&parts, readers)?;
         #[cfg(feature = "plants")]
-        super::plant::stall_a_shard(&grid, &parts.observed);
+        super::plant::stall_a_shard(&router, &parts.observer);
         // A previous process may have served everything that the log holds now, and reads must not go back.
-        grid.raise_floors(&ends);
-        keeper.set_liveness_check(vital(&grid, &around.progress, &parts.observed));
+        router.raise_floors(&ends);
+        ownership_task.set_liveness_check(liveness_check(&router, &context.progress, &parts.observer));
 
         Ok(Self {
-            _copies: settings.neighbours.clone().map(|neighbours| start_replication(neighbours, &grid, &parts, ends)),
-            historian: settings.history.map(|history| start_history(history, &parts, &objects)).transpose()?,
-            snapshots: start_snapshots(settings.snapshot_interval, &grid, &parts),
-            _dating: log_ends::LogEndWriter::start(Arc::clone(&objects), Arc::clone(&around.progress)),
-            grid,
-            log: around.log,
-            progress: around.progress,
-            plans: around.plans,
-            freshness: around.freshness,
-            me: begun.me,
-            metrics: around.metrics,
+            _replica_manager: settings
+                .cluster_members
+                .clone()
+                .map(|cluster_members| start_replication(cluster_members, &router, &parts, ends)),
+            history_writer: settings.history.map(|history| start_history(history, &parts, &objects)).transpose()?,
+            snapshots: start_snapshots(settings.snapshot_interval, &router, &parts),
+            _log_end_writer: log_ends::LogEndWriter::start(Arc::clone(&objects), Arc::clone(&context.progress)),
+            router,
+            log: context.log,
+            progress: context.progress,
+            plans: context.plans,
+            freshness: context.freshness,
+            me: started.me,
+            metrics: context.metrics,
             memory_budget: settings.memory_budget,
             objects,
-            letters,
-            letter_file,
-            gave_up: Mutex::new(Some(gave_up)),
-            stop: around.stop,
-            reading: around.running_readers,
+            dead_letters,
+            dead_letter_file,
+            fatal_error: Mutex::new(Some(fatal_error)),
+            stop: context.stop,
+            running_readers: context.running_readers,
             supervisor,
             _watch: watch,
             recovery: parts.recovery,
-            ledger: parts.ledger,
-            neighbours: settings.neighbours,
-            telling,
-            keeper: Some(keeper),
+            ownership: parts.ownership,
+            cluster_members: settings.cluster_members,
+            heartbeat_task,
+            ownership_task: Some(ownership_task),
             _data: settings.data,
         })
     }
 }
 
 /// The configured store, or a folder in the data folder.
-fn object_store(settings: &Settings) -> Result<Arc<dyn ObjectStore>, StartError> {
+fn object_store(settings: &NodeSettings) -> Result<Arc<dyn ObjectStore>, NodeStartError> {
     if let Some(objects) = &settings.objects {
         return Ok(Arc::clone(objects));
     }
     let local =
-        LocalStore::open(&settings.data.objects()).map_err(|error| StartError::System("object store", error))?;
+        LocalStore::open(&settings.data.objects()).map_err(|error| NodeStartError::System("object store", error))?;
     Ok(Arc::new(Metered::new(Arc::new(local), Arc::default())))
 }
 
 /// Starts the ownership task, which reads or creates the control log and acquires the lease.
 async fn acquire_lease(
-    settings: &Settings,
+    settings: &NodeSettings,
     objects: &Arc<dyn ObjectStore>,
     barrier: &Arc<ReaderBarrier>,
 ) -> Result<(StartedIncarnation, OwnershipTask), OwnershipTaskError> {
-    let neighbours = settings.neighbours.as_ref();
+    let cluster_members = settings.cluster_members.as_ref();
     let open_log = Arc::clone(&settings.log);
     let arguments = OwnershipSettings {
-        node: neighbours.map_or(NodeId(0), |neighbours| neighbours.node()),
-        cluster_view: match neighbours {
-            Some(neighbours) => Arc::clone(neighbours) as Arc<dyn ClusterView>,
+        node: cluster_members.map_or(NodeId(0), |cluster_members| cluster_members.node()),
+        cluster_view: match cluster_members {
+            Some(cluster_members) => Arc::clone(cluster_members) as Arc<dyn ClusterView>,
             None => Arc::new(SingleNode::default()),
         },
-        replicas: neighbours.map_or(1, |neighbours| neighbours.replicas()),
+        replicas: cluster_members.map_or(1, |cluster_members| cluster_members.replicas()),
         earliest: Arc::new(move |plan: &Plan| {
             let log = open_log(plan)?;
             bounds(&*log, &log.partitions()?).map(|(earliest, _)| earliest)
@@ -156,7 +162,7 @@ impl OpenedLog {
         objects: &Arc<dyn ObjectStore>,
         v0: &OffsetVector,
         started_at: MonotonicTime,
-    ) -> Result<Self, StartError> {
+    ) -> Result<Self, NodeStartError> {
         let inspected_at = clock::monotonic();
         let (earliest, ends) = bounds(&*log, &log.partitions()?)?;
         let start_offsets = StartOffsets::of(Arc::clone(objects));
@@ -170,7 +176,7 @@ impl OpenedLog {
         Ok(Self { log, progress, ends, start_offsets, topics })
     }
 
-    fn watch(self, parts: &Needs, readers: usize) -> Result<TopicWatcherHandle, StartError> {
+    fn watch(self, parts: &ActorDependencies, readers: usize) -> Result<TopicWatcherHandle, NodeStartError> {
         let watched = TopicWatcher {
             log: self.log,
             known: self.topics,
@@ -178,9 +184,9 @@ impl OpenedLog {
             progress: self.progress,
             reader_channels: parts.listeners.clone(),
             readers,
-            replica_table: Arc::clone(&parts.holdings),
+            replica_table: Arc::clone(&parts.replica_table),
         };
-        watched.start().map_err(|error| StartError::System("topics", error))
+        watched.start().map_err(|error| NodeStartError::System("topics", error))
     }
 }
 
@@ -202,10 +208,10 @@ async fn first_offsets(
 }
 
 fn dead_letter_store(
-    topic: Option<&LetterTopicName>,
+    topic: Option<&DeadLetterTopicName>,
     file: &Arc<DeadLetterFile>,
     plan: &Plan,
-) -> Result<Arc<dyn DeadLetterStore>, StartError> {
+) -> Result<Arc<dyn DeadLetterStore>, NodeStartError> {
     Ok(match topic {
         Some(topic) => Arc::new(DeadLetterTopic::open(&topic.cluster, &topic.name, plan)?),
         None => Arc::clone(file) as Arc<dyn DeadLetterStore>,
@@ -213,21 +219,21 @@ fn dead_letter_store(
 }
 
 fn ingest_context(
-    settings: &Settings,
-    begun: &StartedIncarnation,
+    settings: &NodeSettings,
+    started: &StartedIncarnation,
     plan: &Plan,
     opened: &OpenedLog,
-    letters: &Arc<dyn DeadLetterStore>,
+    dead_letters: &Arc<dyn DeadLetterStore>,
     barrier: Arc<ReaderBarrier>,
-) -> Result<IngestContext, StartError> {
+) -> Result<IngestContext, NodeStartError> {
     let metrics = Arc::new(Metrics::new(plan));
-    let counted = Arc::new(CountedLetters::new(Arc::clone(letters), Arc::clone(&metrics)));
-    let writer = DeadLetterWriter::start(counted).map_err(|error| StartError::System("dead letters", error))?;
+    let counted = Arc::new(CountedLetters::new(Arc::clone(dead_letters), Arc::clone(&metrics)));
+    let writer = DeadLetterWriter::start(counted).map_err(|error| NodeStartError::System("dead letters", error))?;
     Ok(IngestContext {
-        me: begun.me,
+        me: started.me,
         log: Arc::clone(&opened.log),
-        plans: Arc::clone(&begun.plans),
-        peers: settings.neighbours.clone().map(|neighbours| neighbours as Arc<dyn FeedPeers>),
+        plans: Arc::clone(&started.plans),
+        peers: settings.cluster_members.clone().map(|cluster_members| cluster_members as Arc<dyn FeedPeers>),
         barrier,
         dead_letters: Some(Arc::new(writer)),
         progress: Arc::clone(&opened.progress),
@@ -237,57 +243,57 @@ fn ingest_context(
         runtime: tokio::runtime::Handle::current(),
         stop: Arc::default(),
         running_readers: Arc::default(),
-        sequential_partitions: settings.one_after_the_other,
+        sequential_partitions: settings.sequential_partitions,
     })
 }
 
 fn actor_parts(
-    settings: &Settings,
-    begun: &StartedIncarnation,
-    around: &IngestContext,
-    ledger: &OwnershipHandle,
-) -> Needs {
+    settings: &NodeSettings,
+    started: &StartedIncarnation,
+    context: &IngestContext,
+    ownership: &OwnershipHandle,
+) -> ActorDependencies {
     // In a cluster, other replicas serve reads until this one has caught up.
-    let phase = if settings.neighbours.is_some() { Phase::Joining } else { Phase::Here };
-    let bytes = settings.passivated;
-    Needs {
-        around: around.clone(),
-        ledger: ledger.clone(),
-        ranges: begun.ranges,
-        holdings: Arc::new(Holdings::new(begun.ranges, &begun.held, phase)),
-        elsewhere: settings.neighbours.clone().map(|neighbours| neighbours as Arc<dyn Elsewhere>),
-        observed: Arc::new(Observed::new(Arc::clone(&around.freshness), Arc::clone(&around.metrics))),
+    let phase = if settings.cluster_members.is_some() { Phase::Joining } else { Phase::Here };
+    let bytes = settings.eviction_disk_bytes;
+    ActorDependencies {
+        context: context.clone(),
+        ownership: ownership.clone(),
+        ranges: started.ranges,
+        replica_table: Arc::new(Holdings::new(started.ranges, &started.held, phase)),
+        remote_reads: settings.cluster_members.clone().map(|cluster_members| cluster_members as Arc<dyn Elsewhere>),
+        observer: Arc::new(ShardObserver::new(Arc::clone(&context.freshness), Arc::clone(&context.metrics))),
         listeners: ReaderChannels::default(),
-        recovery: Arc::new(Recovery::of(begun.held.iter())),
-        passive: (bytes > 0).then(|| EvictionFolder { path: settings.data.folder().to_owned(), bytes }),
+        recovery: Arc::new(Recovery::of(started.held.iter())),
+        eviction_folder: (bytes > 0).then(|| EvictionFolder { path: settings.data.folder().to_owned(), bytes }),
     }
 }
 
 /// Accepts reads and rows from other nodes, and starts to add and remove replicas.
 fn start_replication(
-    neighbours: Arc<ClusterMembers>,
-    grid: &Arc<Grid>,
-    parts: &Needs,
+    cluster_members: Arc<ClusterMembers>,
+    router: &Arc<Grid>,
+    parts: &ActorDependencies,
     ends: OffsetVector,
 ) -> ReplicaManager {
-    let Needs { around, ledger, listeners, observed, .. } = parts.clone();
-    neighbours.set_router(grid);
+    let ActorDependencies { context, ownership, listeners, observer, .. } = parts.clone();
+    cluster_members.set_router(router);
     let readers = listeners.clone();
-    let progress = Arc::clone(&around.progress);
-    neighbours.set_feed_handler(Box::new(move |message| {
+    let progress = Arc::clone(&context.progress);
+    cluster_members.set_feed_handler(Box::new(move |message| {
         if let Some(place) = progress.place(message.partition()) {
             readers.route_message(place, message);
         }
     }));
-    let shown = Arc::new(move || observed.shown());
+    let visible_offsets = Arc::new(move || observer.visible_offsets());
     ReplicaManager::start(
         replicas::ReplicaContext {
-            router: Arc::clone(grid),
-            ingest: around,
-            ownership: ledger,
+            router: Arc::clone(router),
+            ingest: context,
+            ownership,
             listeners,
-            cluster_members: neighbours,
-            visible_offsets: shown,
+            cluster_members,
+            visible_offsets,
         },
         ends,
     )
@@ -295,23 +301,23 @@ fn start_replication(
 
 fn start_history(
     settings: HistorySettings,
-    parts: &Needs,
+    parts: &ActorDependencies,
     objects: &Arc<dyn ObjectStore>,
-) -> Result<HistoryWriter, StartError> {
-    let observed = Arc::clone(&parts.observed);
-    let around = history::HistoryContext {
-        log: Arc::clone(&parts.around.log),
-        plans: Arc::clone(&parts.around.plans),
-        progress: Arc::clone(&parts.around.progress),
-        ownership: parts.ledger.clone(),
+) -> Result<HistoryWriter, NodeStartError> {
+    let observer = Arc::clone(&parts.observer);
+    let context = history::HistoryContext {
+        log: Arc::clone(&parts.context.log),
+        plans: Arc::clone(&parts.context.plans),
+        progress: Arc::clone(&parts.context.progress),
+        ownership: parts.ownership.clone(),
         store: Arc::clone(objects),
-        visible_offsets: Box::new(move || observed.shown()),
+        visible_offsets: Box::new(move || observer.visible_offsets()),
     };
-    HistoryWriter::start(around, settings).map_err(|error| StartError::System("event history", error))
+    HistoryWriter::start(context, settings).map_err(|error| NodeStartError::System("event history", error))
 }
 
-fn start_snapshots(interval: Span, grid: &Arc<Grid>, parts: &Needs) -> SnapshotTasks {
-    let observed = Arc::clone(&parts.observed);
-    let applied = Box::new(move || observed.applied.load(Ordering::Relaxed));
-    SnapshotTasks::start(Arc::clone(grid), parts.ledger.clone(), interval, applied)
+fn start_snapshots(interval: Span, router: &Arc<Grid>, parts: &ActorDependencies) -> SnapshotTasks {
+    let observer = Arc::clone(&parts.observer);
+    let applied = Box::new(move || observer.applied.load(Ordering::Relaxed));
+    SnapshotTasks::start(Arc::clone(router), parts.ownership.clone(), interval, applied)
 }

@@ -37,14 +37,14 @@ pub struct PartitionStatus {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoreStatus {
-    pub place: String,
+    pub location: String,
     /// Request and byte counts.
-    pub used: Used,
+    pub usage: Used,
 }
 
 /// What a node recovered its state from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Origin {
+pub enum RecoverySource {
     /// Snapshots, followed by the log.
     Manifest,
     /// The log alone.
@@ -53,7 +53,7 @@ pub enum Origin {
     Nothing,
 }
 
-impl Origin {
+impl RecoverySource {
     /// As it is printed.
     #[must_use]
     pub fn name(self) -> &'static str {
@@ -68,7 +68,7 @@ impl Origin {
 /// Progress of recovery up to the log ends at node start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecoveryStatus {
-    pub from: Origin,
+    pub from: RecoverySource,
     /// Ranges restored from a snapshot.
     pub ranges: u64,
     /// Bytes of those snapshots.
@@ -78,7 +78,7 @@ pub struct RecoveryStatus {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Status {
+pub struct NodeStatus {
     pub project: String,
     /// The control entry in force.
     pub index: ControlIndex,
@@ -95,11 +95,11 @@ pub struct Status {
     /// Keys that have a page, counted once for each view.
     pub keys: u64,
     /// Of these, the ones on disk.
-    pub passivated: u64,
+    pub evicted: u64,
     /// Bytes of entity state in memory.
     pub bytes: u64,
     /// Bytes of it on disk.
-    pub passivated_bytes: u64,
+    pub evicted_bytes: u64,
     /// Bytes at which reading pauses.
     pub memory_budget: u64,
     /// Whether reading is paused.
@@ -120,20 +120,20 @@ fn recovery(node: &Node) -> RecoveryStatus {
     let bytes = node.recovery.bytes();
     let rebuild = &node.progress.rebuild;
     let from = match ranges {
-        0 if rebuild.had_records(|partition| node.progress.begin(partition)) => Origin::Log,
-        0 => Origin::Nothing,
-        _ => Origin::Manifest,
+        0 if rebuild.had_records(|partition| node.progress.begin(partition)) => RecoverySource::Log,
+        0 => RecoverySource::Nothing,
+        _ => RecoverySource::Manifest,
     };
     RecoveryStatus { from, ranges, bytes, rebuild: rebuild.facts(clock::monotonic()) }
 }
 
 /// Queries every shard.
-pub async fn status(node: &Node) -> Status {
-    let shards = node.grid.statuses().await;
+pub async fn status(node: &Node) -> NodeStatus {
+    let shards = node.router.statuses().await;
     let mut partitions = Vec::new();
     let mut totals = PartitionCounters::default();
     let held = shards.iter().map(|shard| shard.ranges.len() as u32).sum();
-    let mut together = held == node.grid.ranges();
+    let mut together = held == node.router.ranges();
     for partition in node.partitions() {
         // A newly discovered partition is at its start offset until its first frame.
         let start = node.progress.start(partition);
@@ -149,7 +149,7 @@ pub async fn status(node: &Node) -> Status {
             halted: node.progress.halted(partition),
         });
     }
-    let plan = node.grid.plan();
+    let plan = node.router.plan();
     let views: Vec<ViewStatus> = plan
         .views
         .iter()
@@ -167,23 +167,23 @@ pub async fn status(node: &Node) -> Status {
         .collect();
     let balanced = partitions.iter().all(|partition| partition.position.counters.balanced());
     let applied = views.iter().all(|view| view.rows == view.applied + view.duplicate + view.rejected);
-    Status {
+    NodeStatus {
         project: plan.project.clone(),
         index: plan.index,
         partitions,
         totals,
         views,
-        ranges: node.grid.ranges(),
+        ranges: node.router.ranges(),
         held,
         keys: shards.iter().map(|shard| shard.entities as u64).sum(),
-        passivated: shards.iter().map(|shard| shard.evicted as u64).sum(),
+        evicted: shards.iter().map(|shard| shard.evicted as u64).sum(),
         bytes: shards.iter().map(|shard| shard.bytes as u64).sum(),
-        passivated_bytes: shards.iter().map(|shard| shard.evicted_bytes).sum(),
+        evicted_bytes: shards.iter().map(|shard| shard.evicted_bytes).sum(),
         memory_budget: node.memory_budget as u64,
         paused: node.progress.is_paused(),
-        store: StoreStatus { place: node.objects.place(), used: node.objects.used() },
+        store: StoreStatus { location: node.objects.place(), usage: node.objects.used() },
         durability: node.snapshots.durability(),
-        history: node.historian.as_ref().map(HistoryWriter::stats),
+        history: node.history_writer.as_ref().map(HistoryWriter::stats),
         recovery: recovery(node),
         accounting_holds: balanced && (applied || !together),
     }

@@ -16,7 +16,7 @@ use crate::convert::encode;
 use crate::node::Node;
 
 pub(super) async fn show(node: &Node, request: &v1::GetActorRequest) -> Result<v1::GetActorResponse, Status> {
-    let plan = node.grid.plan();
+    let plan = node.router.plan();
     if let Some(long) = request.keys.values().find(|value| value.len() > KEY_PART_BYTES_MAX) {
         let length = long.len();
         return Err(Status::invalid_argument(format!("the key has {length} bytes; the limit is {KEY_PART_BYTES_MAX}")));
@@ -26,7 +26,7 @@ pub(super) async fn show(node: &Node, request: &v1::GetActorRequest) -> Result<v
         let named = &plan.views[view];
         let mut bytes = Vec::new();
         key::encode(named.keys.iter().filter_map(|(name, _)| request.keys.get(name)).map(String::as_str), &mut bytes);
-        let facts = node.grid.inspect(plan.index, view, Arc::from(bytes)).await.map_err(refused)?;
+        let facts = node.router.inspect(plan.index, view, Arc::from(bytes)).await.map_err(refused)?;
         reply.views.push(of_view(&plan, named, &facts));
         // Inspecting the first view loads the whole entity back into memory.
         reply.passivated |= facts.is_evicted;

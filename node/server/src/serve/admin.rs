@@ -40,7 +40,7 @@ impl AdminService {
 }
 
 /// Encodes the usage and cost of the object store.
-fn store(StoreStatus { place, used }: StoreStatus) -> v1::StoreStatus {
+fn store(StoreStatus { location: place, usage: used }: StoreStatus) -> v1::StoreStatus {
     let counted = ANSWERS.iter().zip(used.answers).filter(|(_, count)| *count > 0);
     let requests = counted.map(|((request, outcome), count)| v1::StoreRequests {
         request: (*request).to_owned(),
@@ -98,7 +98,7 @@ fn history(facts: &history::HistoryStats) -> v1::HistoryStatus {
 impl Admin for AdminService {
     async fn get_status(&self, _: Request<v1::GetStatusRequest>) -> Result<Response<v1::GetStatusResponse>, Status> {
         let state = status(&self.node).await;
-        let plan = self.node.grid.plan();
+        let plan = self.node.router.plan();
         let name = |partition: PartitionId| {
             plan.source(partition.source()).map_or_else(String::new, |source| source.name.clone())
         };
@@ -133,8 +133,8 @@ impl Admin for AdminService {
             ranges: state.ranges,
             held_ranges: state.held,
             keys: state.keys,
-            passivated_keys: state.passivated,
-            passivated_bytes: state.passivated_bytes,
+            passivated_keys: state.evicted,
+            passivated_bytes: state.evicted_bytes,
             state_bytes: state.bytes,
             memory_budget_bytes: state.memory_budget,
             paused: state.paused,
@@ -169,7 +169,7 @@ impl Admin for AdminService {
             sha256: digest.sha256,
             pages: digest.pages,
             token: Some(encode::token(&digest.v)),
-            control_index: self.node.grid.plan().index.0,
+            control_index: self.node.router.plan().index.0,
         }))
     }
 
@@ -210,7 +210,7 @@ impl Admin for AdminService {
         let (sender, receiver) = tokio::sync::mpsc::channel(LETTERS_AHEAD);
         tokio::task::spawn_blocking(move || {
             let mut shown = 0;
-            let listed = node.letters.for_each(&mut |letter| {
+            let listed = node.dead_letters.for_each(&mut |letter| {
                 if !matches(&node, &filter, &letter) {
                     return true;
                 }
@@ -295,10 +295,10 @@ fn replay(
         let records: Vec<NewRecord> = batch.drain(..).map(record).collect();
         node.log.append(&records)?;
         replayed += places.len() as u64;
-        node.letter_file.set_replayed(&places)
+        node.dead_letter_file.set_replayed(&places)
     };
-    node.letters.for_each(&mut |letter| {
-        let fresh = node.letter_file.is_replayed(letter.partition, letter.offset).map(|replayed| !replayed);
+    node.dead_letters.for_each(&mut |letter| {
+        let fresh = node.dead_letter_file.is_replayed(letter.partition, letter.offset).map(|replayed| !replayed);
         let step = || -> Result<(), DeadLetterError> {
             if letter.payload.is_none() || !matches(node, filter, &letter) || !fresh? {
                 return Ok(());
@@ -325,7 +325,7 @@ fn replay(
 }
 
 fn source_name(node: &Node, partition: PartitionId) -> String {
-    node.grid.plan().source(partition.source()).map_or_else(String::new, |source| source.name.clone())
+    node.router.plan().source(partition.source()).map_or_else(String::new, |source| source.name.clone())
 }
 
 fn matches(node: &Node, filter: &v1::DeadLetterFilter, letter: &DeadLetter) -> bool {
@@ -344,7 +344,7 @@ fn wire(node: &Node, letter: DeadLetter) -> Result<v1::DeadLetter, DeadLetterErr
         timestamp_micros: letter.timestamp.0,
         key: letter.key,
         payload: letter.payload,
-        replayed: node.letter_file.is_replayed(letter.partition, letter.offset)?,
+        replayed: node.dead_letter_file.is_replayed(letter.partition, letter.offset)?,
     })
 }
 

@@ -17,7 +17,7 @@ pub(super) async fn apply(
     request: v1::ApplyRequest,
     deadline: Instant,
 ) -> Result<v1::ApplyResponse, Status> {
-    let before = node.grid.plan();
+    let before = node.router.plan();
     // Applying identical definitions is a no-op, so a repeated deployment does not pause ingest.
     if let Some(now) = node.plans.now().iter().find(|it| it.index == before.index)
         && *node.plans.text(now.index) == *request.definitions
@@ -35,7 +35,7 @@ pub(super) async fn apply(
     }
     let within = deadline.saturating_duration_since(Instant::now());
     let AppliedDefinitions { index, at, paused: stood } =
-        node.ledger.apply(request.definitions, within).await.map_err(refused)?;
+        node.ownership.apply(request.definitions, within).await.map_err(refused)?;
     Ok(v1::ApplyResponse { control_index: index.0, at: offsets(node, &at), paused_micros: stood.0 })
 }
 

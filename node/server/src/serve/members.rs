@@ -14,7 +14,7 @@ use crate::cluster::peers::{ClusterMember, ClusterMembers};
 use crate::node::Node;
 
 fn all(node: &Node) -> Vec<ClusterMember> {
-    node.neighbours.as_ref().map_or_else(Vec::new, |neighbours| neighbours.all())
+    node.cluster_members.as_ref().map_or_else(Vec::new, |neighbours| neighbours.all())
 }
 
 pub(super) fn members(node: &Node) -> v1::GetMembersResponse {
@@ -39,11 +39,11 @@ fn busy_key(busy: &HotKey) -> v1::BusyKey {
 }
 
 pub(super) async fn ranges(node: &Node, request: &v1::GetRangesRequest) -> v1::GetRangesResponse {
-    let busy = if request.busy { node.grid.busy().await } else { BTreeMap::new() };
+    let busy = if request.busy { node.router.busy().await } else { BTreeMap::new() };
     let all = all(node);
-    let placement = node.ledger.placement();
-    let owned = node.ledger.owned().all();
-    let claims = node.neighbours.as_ref().map(|neighbours| neighbours.advertised_claims()).unwrap_or_default();
+    let placement = node.ownership.placement();
+    let owned = node.ownership.owned().all();
+    let claims = node.cluster_members.as_ref().map(|neighbours| neighbours.advertised_claims()).unwrap_or_default();
     let name = |node: NodeId| {
         let found = all.iter().find(|it| it.member.node() == node);
         found.map_or_else(|| node.to_string(), |it| it.name.clone())
@@ -59,14 +59,14 @@ pub(super) async fn ranges(node: &Node, request: &v1::GetRangesRequest) -> v1::G
             busy: busy.get(&range).into_iter().flatten().map(busy_key).collect(),
         }
     };
-    v1::GetRangesResponse { ranges: RangeId::split_evenly(node.grid.ranges()).into_iter().map(range).collect() }
+    v1::GetRangesResponse { ranges: RangeId::split_evenly(node.router.ranges()).into_iter().map(range).collect() }
 }
 
 fn grid(node: &Node) -> Result<&ClusterMembers, Status> {
     let alone = || {
         Status::failed_precondition("this is a single node; start it with --gossip and --seeds, and start other nodes")
     };
-    node.neighbours.as_deref().ok_or_else(alone)
+    node.cluster_members.as_deref().ok_or_else(alone)
 }
 
 /// Finds a live member by name.
@@ -80,15 +80,15 @@ fn find(neighbours: &ClusterMembers, name: &str) -> Result<ClusterMember, Status
 pub(super) async fn move_range(node: &Node, request: &v1::MoveRangeRequest) -> Result<v1::MoveRangeResponse, Status> {
     let neighbours = grid(node)?;
     let range: RangeId = request.range.parse().map_err(|error| Status::invalid_argument(format!("{error}")))?;
-    if u32::from(range.bits) != node.grid.ranges().trailing_zeros() {
+    if u32::from(range.bits) != node.router.ranges().trailing_zeros() {
         return Err(Status::invalid_argument(format!(
             "there is no range {range}; the cluster has {} ranges",
-            node.grid.ranges()
+            node.router.ranges()
         )));
     }
     let to = find(neighbours, &request.node)?.member.incarnation;
-    if node.ledger.owned().of(range).is_some() {
-        let given = node.ledger.transfer(range, to).await;
+    if node.ownership.owned().of(range).is_some() {
+        let given = node.ownership.transfer(range, to).await;
         given.map_err(|error| Status::failed_precondition(error.to_string()))?;
     } else {
         let nobody = || Status::unavailable(format!("{range} has no owner at the moment; try again"));

@@ -89,7 +89,7 @@ impl MonitoringServer {
 
 /// The readiness probe. Once state is recovered, it does not depend on peers, Kafka or the object store.
 async fn ready(State(watched): State<Arc<Watched>>) -> Response {
-    let is_leaving = |node: &Arc<Node>| node.neighbours.as_ref().is_some_and(|neighbours| neighbours.is_leaving());
+    let is_leaving = |node: &Arc<Node>| node.cluster_members.as_ref().is_some_and(|neighbours| neighbours.is_leaving());
     let why = match watched.node.get() {
         None => "the node is starting",
         Some(_) if !watched.is_serving.load(Ordering::Relaxed) => "the node reads the records since its last snapshot",

@@ -44,7 +44,7 @@ pub(super) async fn push(
     request: v1::PushRequest,
     deadline: Instant,
 ) -> Result<v1::PushResponse, Status> {
-    let plan = node.grid.plan();
+    let plan = node.router.plan();
     let source = find_source(&plan, &request.source)?;
     let wanted = match (request.views.is_empty(), request.service.is_empty()) {
         (true, true) => Wanted::default(),
@@ -168,7 +168,7 @@ async fn read(
             at_least: token.clone(),
             deadline,
         };
-        let mut answers = node.grid.read(read).await.map_err(unread)?.into_iter();
+        let mut answers = node.router.read(read).await.map_err(unread)?.into_iter();
         selections.extend(group);
         befores.extend(answers.next().unwrap_or_default());
         afters.extend(answers.next().unwrap_or_default());

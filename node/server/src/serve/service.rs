@@ -80,7 +80,7 @@ impl FeatureGrid for Service {
 impl Service {
     async fn get(&self, request: v1::GetFeaturesRequest, deadline: Instant) -> Result<v1::GetFeaturesResponse, Status> {
         loop {
-            let plan = self.node.grid.plan();
+            let plan = self.node.router.plan();
             match self.get_by(&plan, &request, deadline).await {
                 // The definitions changed during the read: resolve the names again.
                 Err(status) if status.code() == Code::Aborted && Instant::now() + ASK_AGAIN < deadline => {
@@ -112,8 +112,8 @@ impl Service {
         let read = GridRead { index: plan.index, selections: selected, sent, entities, at_least, deadline };
         let asked = clock::monotonic();
         let answers = match request.max_staleness_micros {
-            Some(max) => self.node.grid.read_fresh(read, Span(max)).await,
-            None => self.node.grid.read(read).await,
+            Some(max) => self.node.router.read_fresh(read, Span(max)).await,
+            None => self.node.router.read(read).await,
         };
         let answers = answers.map_err(|error| refused_by(&self.node, error))?;
         self.node.metrics.spent(Stage::Read, clock::monotonic() - asked);

@@ -19,7 +19,7 @@ use super::*;
 use crate::disk::DataDir;
 use crate::ingest::embedded::EmbeddedLog;
 use crate::ingest::{EventLog as _, NewRecord};
-use crate::node::Settings;
+use crate::node::NodeSettings;
 
 pub(super) const DEFINITIONS: &str = "
 project: edge
@@ -70,7 +70,7 @@ async fn a_client_gets_columns_statuses_and_a_token() {
         ),
     };
     log.append(&[payment("12.50"), payment("0.25")]).unwrap();
-    let settings = Settings::new(DEFINITIONS, "edge.yaml", log.clone().for_plans(), data, 16);
+    let settings = NodeSettings::new(DEFINITIONS, "edge.yaml", log.clone().for_plans(), data, 16);
     let node = Arc::new(Node::start(settings).await.unwrap());
     node.owns_all().await;
     let server = Server::start(Arc::clone(&node), "127.0.0.1:0").await.unwrap();
@@ -151,7 +151,7 @@ async fn a_client_gets_columns_statuses_and_a_token() {
 pub(super) async fn node(folder: &tempfile::TempDir, definitions: &str) -> Arc<Node> {
     let data = Arc::new(DataDir::open(folder.path()).unwrap());
     let log = EmbeddedLog::open(&data.log(), 1).unwrap();
-    let settings = Settings::new(definitions, "edge.yaml", log.for_plans(), data, 16);
+    let settings = NodeSettings::new(definitions, "edge.yaml", log.for_plans(), data, 16);
     Arc::new(Node::start(settings).await.unwrap())
 }
 

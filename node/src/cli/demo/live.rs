@@ -137,7 +137,7 @@ async fn second(node: &Node, shown: &Shown, rate: u64) -> anyhow::Result<Second>
         key::encode([name.as_str()], &mut bytes);
         Asked { key: bytes.into(), as_of }
     });
-    let plan = node.grid.plan();
+    let plan = node.router.plan();
     let view = plan.view_index(shown.view).context("the view of the demo is missing")?;
     let read = GridRead {
         index: plan.index,
@@ -147,7 +147,7 @@ async fn second(node: &Node, shown: &Shown, rate: u64) -> anyhow::Result<Second>
         at_least: OffsetVector::default(),
         deadline: Instant::now() + Duration::from_secs(5),
     };
-    let answers = node.grid.read(read).await?;
+    let answers = node.router.read(read).await?;
     let columns: Vec<Option<usize>> =
         shown.features.iter().map(|feature| plan.views[view].result_index(feature)).collect();
     let values = |readings: &[featuregrid_protocol::value::FeatureReading]| -> Vec<Option<Value>> {

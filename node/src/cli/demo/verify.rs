@@ -13,7 +13,7 @@ use featuregrid_oracle::ReferenceModel;
 use featuregrid_protocol::key;
 use featuregrid_server::clock;
 use featuregrid_server::node::Node;
-use featuregrid_server::node::status::{Status, ViewStatus, status};
+use featuregrid_server::node::status::{NodeStatus, ViewStatus, status};
 use featuregrid_server::routing::{Asked, GridRead};
 use featuregrid_simulations::workload::{ExpectedCounts, RecordGenerator};
 use serde_json::{Map, Value, json};
@@ -53,7 +53,7 @@ pub(super) struct Verified {
     #[cfg_attr(not(feature = "plants"), expect(dead_code, reason = "only used by --kills"))]
     pub(super) oracle: ReferenceModel,
     pub(super) comparison: verify::Comparison,
-    state: Status,
+    state: NodeStatus,
     accounting: Result<(), String>,
     expected: ExpectedCounts,
     freshness: Vec<Duration>,
@@ -129,7 +129,7 @@ async fn append_one_by_one(node: &Node, records: &mut dyn RecordGenerator) -> an
         key::encode([std::str::from_utf8(&record.key).context("the key is not text")?], &mut bytes);
         let at_least = append(&*node.log, &mut std::iter::once(record))?;
         let acked = Instant::now();
-        let plan = node.grid.plan();
+        let plan = node.router.plan();
         let read = GridRead {
             index: plan.index,
             selections: [ResultSelection::whole(&plan, 0)].into(),
@@ -138,7 +138,7 @@ async fn append_one_by_one(node: &Node, records: &mut dyn RecordGenerator) -> an
             at_least,
             deadline: acked + Duration::from_secs(10),
         };
-        node.grid.read(read).await?;
+        node.router.read(read).await?;
         took.push(acked.elapsed());
     }
     took.sort_unstable();

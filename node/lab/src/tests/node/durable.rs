@@ -38,9 +38,9 @@ impl EventLog for Forgetful {
 
 impl World {
     /// Settings with a log that has deleted all current records.
-    pub(super) fn forgetting(&self, definitions: &str) -> Settings {
+    pub(super) fn forgetting(&self, definitions: &str) -> NodeSettings {
         let forgetful = Forgetful { log: self.log.clone(), kept: self.log.ends() };
-        Settings { log: always(forgetful), ..self.settings(definitions) }
+        NodeSettings { log: always(forgetful), ..self.settings(definitions) }
     }
 
     /// Waits until everything appended is snapshotted.
@@ -105,7 +105,7 @@ async fn killed_shard_resumes_from_its_snapshot() {
     world.append(2_000);
     let before = world.digest(&node).await;
     for at in [1, 2] {
-        node.grid.handles()[at].cell().kill();
+        node.router.handles()[at].cell().kill();
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     assert_eq!(world.digest(&node).await, before);
@@ -132,7 +132,7 @@ async fn damaged_part_is_reported_and_stops_the_node() {
     damaged[whole.len() / 2] ^= 1;
     std::fs::write(&part, &damaged).unwrap();
     let refused = world.start(DEFINITIONS).await;
-    let error = refused.take_gave_up().await.unwrap();
+    let error = refused.take_fatal_error().await.unwrap();
     let name = part.file_name().unwrap().to_str().unwrap();
     assert!(error.contains(name) && error.contains("checksum"), "{error}");
     assert!(!refused.reaches(&world.log.ends(), Instant::now() + PATIENCE).await);

@@ -9,14 +9,14 @@ use super::*;
 const HOURLY: HistorySettings = HistorySettings { interval: Span::seconds(3600), retention: None };
 
 impl World {
-    fn keeping(&self) -> Settings {
-        Settings { history: Some(HOURLY), ..self.settings(DEFINITIONS) }
+    fn keeping(&self) -> NodeSettings {
+        NodeSettings { history: Some(HOURLY), ..self.settings(DEFINITIONS) }
     }
 
     /// Waits until everything appended is in the history.
     async fn kept(&self, node: &Node) {
         assert!(node.reaches(&self.log.ends(), Instant::now() + PATIENCE).await);
-        let historian = node.historian.as_ref().unwrap();
+        let historian = node.history_writer.as_ref().unwrap();
         let late = Instant::now() + PATIENCE;
         loop {
             let lag = historian.stats().lag;
@@ -89,11 +89,11 @@ async fn records_deleted_by_retention_are_recorded_as_missing() {
     // The topic now starts at the snapshot offsets, after the end of the history.
     let forgetful = world.forgetting(DEFINITIONS);
     world.append(1_000);
-    let node = Node::start(Settings { history: Some(HOURLY), ..forgetful }).await.unwrap();
+    let node = Node::start(NodeSettings { history: Some(HOURLY), ..forgetful }).await.unwrap();
     world.kept(&node).await;
     let files = world.files().await;
     let missing = files.iter().filter(|file| file.is_missing).map(|file| file.to.next - file.from.next).sum::<u64>();
-    assert_eq!(node.historian.as_ref().unwrap().stats().missing, missing);
+    assert_eq!(node.history_writer.as_ref().unwrap().stats().missing, missing);
     assert!(missing > 0);
     assert_eq!(files.iter().map(|file| file.records).sum::<u64>() + missing, 6_000);
     node.stop().await;

@@ -127,7 +127,7 @@ async fn answer(shared: &Shared, request: Request, deadline: Instant) -> Result<
     })?;
     let deadline = deadline - ON_THE_WAY;
     loop {
-        let plan = shared.node.grid.plan();
+        let plan = shared.node.router.plan();
         let question = question(&plan, &body)?;
         let entities = question.groups.iter().map(|group| group.keys.len()).max().unwrap_or(0);
         tracing::Span::current().record("entities", entities);
@@ -188,7 +188,7 @@ async fn read(
         let sent = group.sent.as_slice().into();
         let asked = clock::monotonic();
         let at_least = OffsetVector::default();
-        answers.push(node.grid.read(GridRead { index, selections, sent, entities, at_least, deadline }).await?);
+        answers.push(node.router.read(GridRead { index, selections, sent, entities, at_least, deadline }).await?);
         node.metrics.spent(Stage::Read, clock::monotonic() - asked);
     }
     Ok(answers)

@@ -11,7 +11,7 @@ use crate::cluster::peers::ClusterMember;
 use crate::cluster::snapshots::SnapshotStats;
 use crate::ingest::LogError;
 use crate::node::Node;
-use crate::node::status::{Status, status};
+use crate::node::status::{NodeStatus, status};
 use crate::object_store::kept::KeptFacts;
 use crate::routing::Phase;
 use crate::telemetry::metrics::{ROW_OUTCOMES, Sampled, labels, of, raise, seconds};
@@ -43,8 +43,8 @@ async fn look_at_ends(node: &Node) -> Result<(), LogError> {
 }
 
 impl Sampled {
-    fn set(&self, node: &Node, state: &Status) {
-        let plan = node.grid.plan();
+    fn set(&self, node: &Node, state: &NodeStatus) {
+        let plan = node.router.plan();
         for view in &state.views {
             for (outcome, rows) in ROW_OUTCOMES.into_iter().zip([view.applied, view.duplicate, view.rejected]) {
                 raise(&of(&self.rows, &names::VIEW_ROWS, &[&view.name, outcome]), rows);
@@ -68,15 +68,15 @@ impl Sampled {
         }
         self.halted.set(state.partitions.iter().filter(|partition| partition.halted.is_some()).count() as u64);
         self.paused.set(u64::from(state.paused));
-        for (level, bytes) in self.state.iter().zip([state.bytes, state.passivated_bytes]) {
+        for (level, bytes) in self.state.iter().zip([state.bytes, state.evicted_bytes]) {
             level.set(bytes);
         }
         self.budget.set(state.memory_budget);
-        for (level, keys) in self.actors.iter().zip([state.keys - state.passivated, state.passivated]) {
+        for (level, keys) in self.actors.iter().zip([state.keys - state.evicted, state.evicted]) {
             level.set(keys);
         }
-        let owned = node.ledger.owned().all();
-        let states: Vec<&str> = match &node.neighbours {
+        let owned = node.ownership.owned().all();
+        let states: Vec<&str> = match &node.cluster_members {
             Some(neighbours) => neighbours.all().iter().map(ClusterMember::state).collect(),
             None => vec![MEMBER_STATES[0]],
         };
@@ -87,20 +87,20 @@ impl Sampled {
         for (level, partitions) in self.partitions.iter().zip([state.partitions.len() - fed, fed]) {
             level.set(partitions as u64);
         }
-        let copies = |is: fn(Phase) -> bool| node.grid.holdings().at(is).len();
+        let copies = |is: fn(Phase) -> bool| node.router.holdings().at(is).len();
         let held = copies(|it| it >= Phase::Here);
         let coming = copies(|it| matches!(it, Phase::Coming | Phase::Joining));
         for (level, ranges) in self.ranges.iter().zip([owned.len(), held, coming]) {
             level.set(ranges as u64);
         }
-        for (counter, ranges) in self.moves.iter().zip(node.ledger.owned().moves()) {
+        for (counter, ranges) in self.moves.iter().zip(node.ownership.owned().moves()) {
             raise(counter, ranges);
         }
-        self.move_pause.set(seconds(node.ledger.transfers().longest_pause()));
+        self.move_pause.set(seconds(node.ownership.transfers().longest_pause()));
         self.epoch.set(owned.values().map(|manifest| manifest.epoch.0).max().unwrap_or(0));
         self.lease.set(u64::from(node.is_leased()));
         self.control_index.set(state.index.0);
-        let used = &state.store.used;
+        let used = &state.store.usage;
         for (counter, count) in self.store.iter().zip(used.answers) {
             raise(counter, count);
         }

@@ -15,8 +15,8 @@ use crate::disk::DataDir;
 use crate::history::HistorySettings;
 use crate::ingest::embedded::EmbeddedLog;
 use crate::ingest::{EventLog as _, NewRecord};
-use crate::node::status::{Status, status};
-use crate::node::{Node, Settings};
+use crate::node::status::{NodeStatus, status};
+use crate::node::{Node, NodeSettings};
 use crate::serve::Server;
 use crate::telemetry::names::{ALL, Kind};
 use crate::telemetry::*;
@@ -112,10 +112,10 @@ fn event(at: Timestamp, kind: &str) -> NewRecord {
     record(at, Some(&payload))
 }
 
-fn settings(data: DataDir, log: &EmbeddedLog) -> Settings {
+fn settings(data: DataDir, log: &EmbeddedLog) -> NodeSettings {
     let keeping = HistorySettings { interval: featuregrid_protocol::time::Span::seconds(3600), retention: None };
-    let settings = Settings::new(DEFINITIONS, "edge.yaml", log.clone().for_plans(), Arc::new(data), 16);
-    Settings { memory_budget: 1 << 30, history: Some(keeping), ..settings }
+    let settings = NodeSettings::new(DEFINITIONS, "edge.yaml", log.clone().for_plans(), Arc::new(data), 16);
+    NodeSettings { memory_budget: 1 << 30, history: Some(keeping), ..settings }
 }
 
 /// One record of each outcome, and some more that are routed.
@@ -146,7 +146,7 @@ async fn read(client: &mut FeatureGridClient<tonic::transport::Channel>, views: 
 
 /// Waits until the event history has events and no lag.
 async fn kept(node: &Node) {
-    let historian = node.historian.as_ref().unwrap();
+    let historian = node.history_writer.as_ref().unwrap();
     let late = Instant::now() + Duration::from_secs(60);
     loop {
         let facts = historian.stats();
@@ -159,7 +159,7 @@ async fn kept(node: &Node) {
     }
 }
 
-fn books(samples: &Samples, state: &Status) {
+fn books(samples: &Samples, state: &NodeStatus) {
     let ingested = |outcome: &str| sum(samples, "featuregrid_events_ingested_total", &["payments", outcome]) as u64;
     let totals = &state.totals;
     let outcomes = ["routed", "unmatched", "tombstone", "\"late\"", "dead_lettered"].map(ingested);
@@ -264,7 +264,7 @@ async fn running_node_exports_every_metric() {
     assert!(get(metrics.address(), "/").await.starts_with("HTTP/1.1 404"));
 
     // A killed shard is rebuilt from the log: no record is counted twice, and no counter decreases.
-    node.grid.handles()[0].cell().kill();
+    node.router.handles()[0].cell().kill();
     log.append(&mess(clock::wall())).unwrap();
     tokio::time::sleep(Duration::from_millis(200)).await;
     assert!(node.reaches(&log.ends(), Instant::now() + Duration::from_secs(60)).await);

@@ -25,8 +25,8 @@ use crate::cluster::peers::ClusterSettings;
 use crate::disk::OBJECTS;
 use crate::history::HistorySettings;
 use crate::ingest::kafka::{GroupName, KafkaSettings};
-use crate::object_store::prices::Prices;
-use crate::object_store::settings::{Bucketed, Encryption, Place, StoreSettings};
+use crate::object_store::prices::PriceList;
+use crate::object_store::settings::{S3Encryption, S3Options, StoreLocation, StoreSettings};
 use crate::tls::{Own, TlsSettings};
 
 /// The default of `node.ranges`.
@@ -74,13 +74,13 @@ pub struct NodeConfig {
     /// The section `gossip`, with name, zone and weight; `None` for a single node.
     pub grid: Option<ClusterSettings>,
     /// `store.url`; `None` is the folder in `node.data`.
-    pub store: Option<Place>,
+    pub store: Option<StoreLocation>,
     /// The other settings of `store`.
-    pub bucket: Bucketed,
+    pub bucket: S3Options,
     /// `store.snapshot_interval`
     pub snapshot_interval: Span,
     /// `store.prices`
-    pub prices: Option<Prices>,
+    pub prices: Option<PriceList>,
     /// `None` if the history is off or there is no `store.url`.
     pub history: Option<HistorySettings>,
     /// `serve.listen`
@@ -130,10 +130,10 @@ impl NodeConfig {
             disk_budget,
             one_after_the_other: effective.get("node.one_partition_after_the_other") == Some("true"),
             grid: grid(effective)?,
-            store: text("store.url").and_then(|text| Place::parse(&text).ok()),
+            store: text("store.url").and_then(|text| StoreLocation::parse(&text).ok()),
             bucket: bucket(effective)?,
             snapshot_interval: Span::parse(interval).map_err(|_| missing("store.snapshot_interval"))?,
-            prices: (effective.get("store.prices") != Some("off")).then_some(Prices::UsEast1),
+            prices: (effective.get("store.prices") != Some("off")).then_some(PriceList::UsEast1),
             history: text("store.url").and_then(|_| history(effective)),
             listen: text("serve.listen").ok_or_else(|| missing("serve.listen"))?,
             feast: listen("serve.feast"),
@@ -161,8 +161,8 @@ impl NodeConfig {
     /// The object store of a node that keeps everything else in `data`.
     #[must_use]
     pub fn store(&self, data: &Path) -> StoreSettings {
-        let place = self.store.clone().unwrap_or_else(|| Place::Folder(data.join(OBJECTS)));
-        StoreSettings { place, bucketed: self.bucket.clone(), prices: self.prices }
+        let place = self.store.clone().unwrap_or_else(|| StoreLocation::Folder(data.join(OBJECTS)));
+        StoreSettings { location: place, s3: self.bucket.clone(), prices: self.prices }
     }
 }
 
@@ -230,11 +230,11 @@ pub fn tls(effective: &EffectiveSettings) -> Result<Option<TlsSettings>, ConfigE
     Ok(Some(TlsSettings { ca, own, name: effective.get("tls.name").unwrap_or_default().to_owned() }))
 }
 
-fn bucket(effective: &EffectiveSettings) -> Result<Bucketed, ConfigError> {
+fn bucket(effective: &EffectiveSettings) -> Result<S3Options, ConfigError> {
     let text = |name: &str| effective.get(name).map(str::to_owned);
     let key = text("store.kms_key");
     let encryption = match effective.get("store.sse") {
-        Some("aws:kms") => Encryption::Kms(key),
+        Some("aws:kms") => S3Encryption::Kms(key),
         other if key.is_some() => {
             let origin = effective.origin("store.kms_key");
             let other = other.unwrap_or_default();
@@ -243,10 +243,10 @@ fn bucket(effective: &EffectiveSettings) -> Result<Bucketed, ConfigError> {
             );
             return Err(ConfigError(vec![why]));
         }
-        Some("AES256") => Encryption::Aes256,
-        _ => Encryption::Bucket,
+        Some("AES256") => S3Encryption::Aes256,
+        _ => S3Encryption::Bucket,
     };
-    Ok(Bucketed {
+    Ok(S3Options {
         endpoint: text("store.endpoint"),
         region: text("store.region"),
         path_style: effective.get("store.path_style").and_then(|text| text.parse().ok()),

@@ -30,8 +30,8 @@ use crate::ingest::kafka::KafkaCluster;
 use crate::ingest::watch::TopicWatcherHandle;
 use crate::ingest::{EventLog, LogError, OpenLog, log_ends};
 use crate::object_store::object::ObjectStore;
-use crate::object_store::once::OnceError;
-use crate::object_store::read::SilentError;
+use crate::object_store::once::WriteOnceError;
+use crate::object_store::read::StoreTimeoutError;
 use crate::routing::{Grid, Phase};
 use crate::state::plans::Plans;
 use crate::state::progress::Progress;
@@ -115,9 +115,9 @@ pub enum NodeStartError {
     Data(#[from] DataDirError),
     /// Start offsets or topic ids could not be read or recorded.
     #[error(transparent)]
-    WriteOnce(#[from] OnceError),
+    WriteOnce(#[from] WriteOnceError),
     #[error(transparent)]
-    Store(#[from] SilentError),
+    Store(#[from] StoreTimeoutError),
     #[error(transparent)]
     DeadLetters(#[from] DeadLetterError),
     /// Loading the definitions, acquiring the lease or claiming ranges failed.

@@ -12,7 +12,7 @@ use featuregrid_server::files;
 use featuregrid_server::ingest::kafka::{KafkaCluster, check_topics, missing_topics};
 use featuregrid_server::object_store::open::open;
 use featuregrid_server::object_store::selftest;
-use featuregrid_server::object_store::settings::Place;
+use featuregrid_server::object_store::settings::StoreLocation;
 use featuregrid_server::tls::Tls;
 use rustix::process::{Resource, getrlimit};
 use serde_json::json;
@@ -160,7 +160,7 @@ async fn bucket(config: &NodeConfig) -> Vec<Finding> {
     let folder = config.data.clone().unwrap_or_default();
     let settings = config.store(&folder);
     // Do not touch a local folder: a running node may be using it.
-    if !matches!(settings.place, Place::Bucket { .. }) {
+    if !matches!(settings.location, StoreLocation::Bucket { .. }) {
         return Vec::new();
     }
     let begin = Instant::now();
@@ -172,14 +172,14 @@ async fn bucket(config: &NodeConfig) -> Vec<Finding> {
         Ok(()) => {
             let found = format!(
                 "{} supports conditional writes (checked in {} ms)",
-                store.place(),
+                store.location(),
                 begin.elapsed().as_millis()
             );
             finding(WHAT, Verdict::Good, found)
         }
         Err(error) => finding(WHAT, Verdict::Bad, error.to_string()),
     };
-    let clock = store.used().clock_ahead.map(|ahead| {
+    let clock = store.usage().clock_ahead.map(|ahead| {
         let seconds = ahead.0.unsigned_abs() as f64 / 1e6;
         if ahead.0.abs() <= CLOCK_APART_MAX.0 {
             return finding("clock", Verdict::Good, "at most 2 s apart from the object store");

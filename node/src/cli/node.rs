@@ -15,10 +15,10 @@ use featuregrid_server::ingest::OpenLog;
 use featuregrid_server::ingest::embedded::EmbeddedLog;
 use featuregrid_server::ingest::kafka::{KafkaCluster, KafkaLog, check_topics, create_topic, missing_topics};
 use featuregrid_server::node::{DeadLetterTopicName, Node, NodeSettings};
-use featuregrid_server::object_store::kept::Kept;
+use featuregrid_server::object_store::kept::SnapshotCache;
 use featuregrid_server::object_store::open::open;
 use featuregrid_server::object_store::selftest;
-use featuregrid_server::object_store::settings::Place;
+use featuregrid_server::object_store::settings::StoreLocation;
 use featuregrid_server::tls::Tls;
 
 use super::setting_flags::{HasFlagGroup, SettingFlags};
@@ -130,15 +130,15 @@ impl<'c> Prepared<'c> {
         }
         let mut objects = open(&store).await?;
         selftest::check(&objects).await?;
-        tracing::info!(store = objects.place(), "the object store supports conditional writes");
+        tracing::info!(store = objects.location(), "the object store supports conditional writes");
         // Half for the snapshot cache, half for evicted entities.
         let disk = disk_budget(config.disk_budget, &data)? / 2;
-        if disk > 0 && matches!(store.place, Place::Bucket { .. }) {
-            objects = Arc::new(Kept::beside(objects, &data.parts(), disk)?);
+        if disk > 0 && matches!(store.location, StoreLocation::Bucket { .. }) {
+            objects = Arc::new(SnapshotCache::open(objects, &data.parts(), disk)?);
         }
         #[cfg(feature = "plants")]
         {
-            objects = Arc::new(featuregrid_server::object_store::lethal::Lethal::new(objects));
+            objects = Arc::new(featuregrid_server::object_store::lethal::CrashingStore::new(objects));
         }
         let log: Box<OpenLog> = match &cluster {
             Some(cluster) => KafkaLog::for_plans(cluster, config.group.clone()),

@@ -10,7 +10,7 @@ use std::time::Instant;
 
 use clap::Subcommand;
 use featuregrid_server::object_store::open::open;
-use featuregrid_server::object_store::selftest::{Tally, Trial, run};
+use featuregrid_server::object_store::selftest::{RoundTally, SelftestSettings, run};
 use serde_json::json;
 
 use super::Report;
@@ -65,7 +65,7 @@ async fn race(arguments: Store) -> anyhow::Result<ExitCode> {
     let Store { store, writers, rounds, report } = arguments;
     let store = open(&store.settings()?).await?;
     let begin = Instant::now();
-    let found = run(&store, Trial { writers, rounds }).await?;
+    let found = run(&store, SelftestSettings { writers, rounds }).await?;
     let seconds = begin.elapsed().as_secs_f64();
     match report {
         Report::Text => {
@@ -75,7 +75,7 @@ async fn race(arguments: Store) -> anyhow::Result<ExitCode> {
         Report::Json => say!(
             "{}",
             json!({
-                "store": store.place(), "writers": writers, "rounds": rounds, "absent": as_json(found.absent),
+                "store": store.location(), "writers": writers, "rounds": rounds, "absent": as_json(found.absent),
                 "etag": as_json(found.etag), "holds": found.hold(), "seconds": (seconds * 1000.0).round() / 1000.0,
             })
         ),
@@ -84,15 +84,15 @@ async fn race(arguments: Store) -> anyhow::Result<ExitCode> {
 }
 
 /// `winners_per_round=1 (1000/1000)`
-fn told(tally: Tally) -> String {
-    let Tally { rounds, held, astray, fewest, most } = tally;
+fn told(tally: RoundTally) -> String {
+    let RoundTally { rounds, held, mismatched: astray, fewest, most } = tally;
     let winners = if fewest == most { most.to_string() } else { format!("{fewest}..{most}") };
     let astray = if astray == 0 { String::new() } else { format!(" astray={astray}") };
     format!("winners_per_round={winners} ({held}/{rounds}){astray}")
 }
 
-fn as_json(tally: Tally) -> serde_json::Value {
-    let Tally { rounds, held, astray, fewest, most } = tally;
+fn as_json(tally: RoundTally) -> serde_json::Value {
+    let RoundTally { rounds, held, mismatched: astray, fewest, most } = tally;
     json!({ "rounds": rounds, "held": held, "astray": astray, "winners_per_round": { "fewest": fewest, "most": most } })
 }
 
@@ -102,8 +102,11 @@ mod tests {
 
     #[test]
     fn summary_shows_winners_per_round() {
-        let tally = Tally { rounds: 10, held: 10, astray: 0, fewest: 1, most: 1 };
+        let tally = RoundTally { rounds: 10, held: 10, mismatched: 0, fewest: 1, most: 1 };
         assert_eq!(told(tally), "winners_per_round=1 (10/10)");
-        assert_eq!(told(Tally { held: 7, astray: 1, most: 4, ..tally }), "winners_per_round=1..4 (7/10) astray=1");
+        assert_eq!(
+            told(RoundTally { held: 7, mismatched: 1, most: 4, ..tally }),
+            "winners_per_round=1..4 (7/10) astray=1"
+        );
     }
 }

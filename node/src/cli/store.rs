@@ -48,5 +48,5 @@ fn required(settings: Option<StoreSettings>) -> anyhow::Result<StoreSettings> {
 
 fn settings(given: &[FlagValue]) -> anyhow::Result<Option<StoreSettings>> {
     let NodeConfig { store, bucket: bucketed, prices, .. } = NodeConfig::of(&effective(None, given)?)?;
-    Ok(store.map(|place| StoreSettings { place, bucketed, prices }))
+    Ok(store.map(|place| StoreSettings { location: place, s3: bucketed, prices }))
 }

@@ -18,7 +18,7 @@ use featuregrid_server::clock;
 use featuregrid_server::disk::{DataDir, WorkFolder};
 use featuregrid_server::ingest::embedded::EmbeddedLog;
 use featuregrid_server::node::{Node, NodeSettings};
-use featuregrid_server::object_store::meter::Amount;
+use featuregrid_server::object_store::meter::UsageCounts;
 use featuregrid_server::object_store::open::open;
 use featuregrid_server::object_store::settings::StoreSettings;
 use featuregrid_server::routing::{Asked, GridRead};
@@ -96,9 +96,9 @@ async fn start_within(
     memory_budget: usize,
 ) -> anyhow::Result<(Node, WorkFolder)> {
     let folder = WorkFolder::open(None)?;
-    let place = plan.store.place.below(name);
+    let place = plan.store.location.below(name);
     let data = Arc::new(DataDir::open(folder.path())?);
-    let objects = Some(open(&StoreSettings { place, ..plan.store.clone() }).await?);
+    let objects = Some(open(&StoreSettings { location: place, ..plan.store.clone() }).await?);
     let settings =
         NodeSettings::new(definitions(), "definitions of the benchmark", log.clone().for_plans(), data, plan.ranges);
     let settings =
@@ -179,18 +179,18 @@ impl Large {
         let load = Load::start(Arc::new(log.clone()), f64::from(plan.rate), plan.entities)?;
         let mut quiet = Vec::new();
         let mut during = Vec::new();
-        let mut minute = Amount::default();
+        let mut minute = UsageCounts::default();
         for _ in 0..plan.rounds {
             for (interval, percentiles) in [(NEVER, &mut quiet), (plan.interval, &mut during)] {
                 node.snapshots.set_interval(interval);
-                let before = node.objects.used().total;
+                let before = node.objects.usage().total;
                 let readers = Arc::clone(&readers);
                 let lasts = plan.lasts;
                 let runtime = tokio::runtime::Handle::current();
                 let round = spawn_blocking(move || readers.round(&runtime, &CASES[0], lasts)).await;
                 percentiles.push(round.context("a read panicked")??.percentiles);
                 if interval != NEVER {
-                    minute = minute.with(node.objects.used().total.since(before));
+                    minute = minute.with(node.objects.usage().total.since(before));
                 }
             }
         }
@@ -199,7 +199,7 @@ impl Large {
         let [during, quiet]: [Percentiles; 2] = [median(&during), median(&quiet)];
         eprintln!("reads: p99 {:.2} ms while snapshots are taken, {:.2} ms while none is", during.p99_ms, quiet.p99_ms);
         let stall = |percent| node.metrics.stage(Stage::Snapshot).percentile(percent).map(|edge| edge.0 as f64 / 1e3);
-        let prices = plan.store.prices.unwrap_or(featuregrid_server::object_store::prices::Prices::UsEast1);
+        let prices = plan.store.prices.unwrap_or(featuregrid_server::object_store::prices::PriceList::UsEast1);
         let report = json!({
             "entities": entities,
             "load_events_per_s": reached.round(),

@@ -89,7 +89,7 @@ impl Grid {
             ("--metrics", "off".into()),
         ];
         let shared = if store.is_empty() { Some(LocalStore::open(&folder.join("store"))?) } else { None };
-        flags.extend(shared.iter().map(|shared| ("--store", shared.place().into())));
+        flags.extend(shared.iter().map(|shared| ("--store", shared.location().into())));
         flags.extend(store.into_iter().map(|given| (given.flag, OsString::from(given.value))));
         if let Some(TlsSettings { ca, own: Some(own), name }) = &tls {
             let files = [("--tls-ca", ca), ("--tls-certificate", &own.certificate), ("--tls-key", &own.key)];

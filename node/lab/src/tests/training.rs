@@ -11,7 +11,7 @@ use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::PartitionCounters;
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_server::history::{HistoryChain, HistoryFileBuilder, HistoryReader};
-use featuregrid_server::object_store::settings::{Place, StoreSettings};
+use featuregrid_server::object_store::settings::{StoreLocation, StoreSettings};
 use featuregrid_server::training::answers::Answers;
 use featuregrid_server::training::compare::compare;
 use featuregrid_server::training::events::Events;
@@ -156,8 +156,8 @@ fn event_history_reproduces_served_values() {
     let run = served::run(12).unwrap();
     let files = Files::new();
     crate::served::write(&run, files.0.path()).unwrap();
-    let place = Place::Folder(files.path("store"));
-    let settings = StoreSettings { place, bucketed: Default::default(), prices: None };
+    let place = StoreLocation::Folder(files.path("store"));
+    let settings = StoreSettings { location: place, s3: Default::default(), prices: None };
     let library = || HistoryReader::open(&settings).unwrap();
     let empty = build(
         &run.plan,
@@ -194,10 +194,9 @@ fn days_that_cannot_count_are_not_read() {
     let plan = compiled(&windows);
     let for_ever = compiled(&text);
     let files = Files::new();
-    let place = Place::Folder(files.path("store"));
+    let place = StoreLocation::Folder(files.path("store"));
     let library = || {
-        HistoryReader::open(&StoreSettings { place: place.clone(), bucketed: Default::default(), prices: None })
-            .unwrap()
+        HistoryReader::open(&StoreSettings { location: place.clone(), s3: Default::default(), prices: None }).unwrap()
     };
     let partition = PartitionId(0);
     let day = |day: u64, seconds: i64| {

@@ -28,8 +28,8 @@ fn defaults_equal_the_constants() {
         snapshot_interval: crate::node::SNAPSHOT_INTERVAL,
         one_after_the_other: false,
         store: None,
-        bucket: Bucketed::default(),
-        prices: Some(Prices::UsEast1),
+        bucket: S3Options::default(),
+        prices: Some(PriceList::UsEast1),
         history: None,
         listen: ADDRESS.to_owned(),
         feast: Some(ListenAddress { address: "127.0.0.1:6566".to_owned(), is_explicit: false }),
@@ -212,17 +212,17 @@ fn a_store_is_a_bucket_or_a_folder() {
     let file = "store:\n  url: s3://grid/prod\n  endpoint: http://127.0.0.1:7070\n  sse: aws:kms\n  kms_key: alias/grid\n  prices: off\n";
     let config =
         NodeConfig::of(&resolve(Some(file), &[("FEATUREGRID_STORE__REGION", "eu-central-1")], &[]).unwrap()).unwrap();
-    let StoreSettings { place, bucketed, prices } = config.store(Path::new("/data"));
-    assert_eq!(place, Place::Bucket { bucket: "grid".to_owned(), prefix: "prod/".to_owned() });
-    let want = Bucketed {
+    let StoreSettings { location: place, s3: bucketed, prices } = config.store(Path::new("/data"));
+    assert_eq!(place, StoreLocation::Bucket { bucket: "grid".to_owned(), prefix: "prod/".to_owned() });
+    let want = S3Options {
         endpoint: Some("http://127.0.0.1:7070".to_owned()),
         region: Some("eu-central-1".to_owned()),
         path_style: None,
-        encryption: Encryption::Kms(Some("alias/grid".to_owned())),
+        encryption: S3Encryption::Kms(Some("alias/grid".to_owned())),
     };
     assert_eq!((bucketed, prices), (want, None));
     let usual = NodeConfig::of(&resolve(None, &[], &[]).unwrap()).unwrap();
-    assert_eq!(usual.store(Path::new("/data")).place, Place::Folder(PathBuf::from("/data/objects")));
+    assert_eq!(usual.store(Path::new("/data")).location, StoreLocation::Folder(PathBuf::from("/data/objects")));
     let wrong = resolve(Some("store:\n  url: grid\n"), &[], &[]).unwrap_err().to_string();
     assert!(wrong.starts_with("grid.yaml:2:3: store.url: `grid` is not an object store"), "{wrong}");
     let flags = [flag("store.kms_key", "--store-kms-key", "k")];

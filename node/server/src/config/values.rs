@@ -3,7 +3,7 @@
 use featuregrid_protocol::time::Span;
 
 use crate::ingest::kafka::{HIDDEN, KafkaSettings};
-use crate::object_store::settings::Place;
+use crate::object_store::settings::StoreLocation;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SettingKind {
@@ -76,7 +76,7 @@ impl SettingKind {
             Self::Switch => Err(format!("`{text}` is not true or false")),
             Self::OneOf(words) if words.contains(&text) => Ok(()),
             Self::OneOf(words) => Err(format!("`{text}` is not one of {}", words.join(", "))),
-            Self::Store => Place::parse(text).map(drop).map_err(|error| error.to_string()),
+            Self::Store => StoreLocation::parse(text).map(drop).map_err(|error| error.to_string()),
             Self::Endpoint => endpoint(text),
         }
     }

@@ -69,7 +69,7 @@ impl HistoryChain {
         let body = encoded(partition, begin)?;
         // The outcome is irrelevant: the first bookmark that lands defines the start.
         store.perform(StoreRequest::Put { id, key, body, condition: PutCondition::Absent }).await;
-        let undecided = EventHistoryError::UnknownOutcome(store.place());
+        let undecided = EventHistoryError::UnknownOutcome(store.location());
         Self::find(store, source, partition).await?.ok_or(undecided)
     }
 
@@ -88,9 +88,9 @@ impl HistoryChain {
             let key = self.key();
             match try_get(&*self.store, &key, None).await {
                 Some(None) => self.is_end_known = true,
-                None => return Err(EventHistoryError::UnknownOutcome(self.store.place())),
+                None => return Err(EventHistoryError::UnknownOutcome(self.store.location())),
                 Some(Some(object)) => {
-                    let damaged = |why| EventHistoryError::Damaged(key.path(), self.store.place(), why);
+                    let damaged = |why| EventHistoryError::Damaged(key.path(), self.store.location(), why);
                     let contents = contents(object.bytes).map_err(damaged)?;
                     if ObjectKey::History(contents.to.file(&self.source, self.partition)) == key {
                         return Err(damaged("it contains no offsets".to_owned()));
@@ -122,7 +122,7 @@ impl HistoryChain {
                 self.follow().await?;
                 Ok(false)
             }
-            _ => Err(EventHistoryError::UnknownOutcome(self.store.place())),
+            _ => Err(EventHistoryError::UnknownOutcome(self.store.location())),
         }
     }
 
@@ -159,9 +159,9 @@ async fn bookmark(
     partition: PartitionId,
 ) -> Result<Option<(HistoryLink, ObjectEtag)>, EventHistoryError> {
     let key = ObjectKey::Bookmark(partition);
-    let found = try_get(store, &key, None).await.ok_or_else(|| EventHistoryError::UnknownOutcome(store.place()))?;
+    let found = try_get(store, &key, None).await.ok_or_else(|| EventHistoryError::UnknownOutcome(store.location()))?;
     let Some(object) = found else { return Ok(None) };
-    let damaged = |error: CodecError| EventHistoryError::Damaged(key.path(), store.place(), error.to_string());
+    let damaged = |error: CodecError| EventHistoryError::Damaged(key.path(), store.location(), error.to_string());
     Ok(Some((codec::decode::<HistoryBookmark>(&object.bytes).map_err(damaged)?.link, object.etag)))
 }
 

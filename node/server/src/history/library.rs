@@ -34,7 +34,7 @@ impl HistoryReader {
     /// The location of the store, for messages.
     #[must_use]
     pub fn place(&self) -> String {
-        self.store.place()
+        self.store.location()
     }
 
     /// The store and the runtime that drives its requests.

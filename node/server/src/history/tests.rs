@@ -161,7 +161,7 @@ impl ObjectStore for FaultyStore {
         })
     }
 
-    fn place(&self) -> String {
+    fn location(&self) -> String {
         "a hostile store".to_owned()
     }
 }

@@ -8,7 +8,7 @@ use featuregrid_protocol::control::PartitionStart;
 use featuregrid_protocol::ids::{Offset, PartitionId};
 
 use crate::object_store::object::ObjectStore;
-use crate::object_store::once::{OnceError, settle};
+use crate::object_store::once::{WriteOnceError, get_or_create};
 
 #[derive(Clone, Debug)]
 pub struct StartOffsets(Arc<dyn ObjectStore>);
@@ -20,9 +20,9 @@ impl StartOffsets {
     }
 
     /// Returns the recorded start offset of a partition, recording `earliest` if there is none.
-    pub async fn get_or_record(&self, partition: PartitionId, earliest: Offset) -> Result<Offset, OnceError> {
+    pub async fn get_or_record(&self, partition: PartitionId, earliest: Offset) -> Result<Offset, WriteOnceError> {
         let record = PartitionStart { partition, begin: earliest };
-        settle(&*self.0, ObjectKey::StartOffset(partition), &record).await.map(|found| found.begin)
+        get_or_create(&*self.0, ObjectKey::StartOffset(partition), &record).await.map(|found| found.begin)
     }
 }
 
@@ -41,6 +41,6 @@ mod tests {
         assert_eq!(later.get_or_record(PartitionId(3), 90).await.unwrap(), 70);
         assert_eq!(later.get_or_record(PartitionId(1 << 20), 90).await.unwrap(), 0);
         std::fs::write(folder.path().join(ObjectKey::StartOffset(PartitionId(3)).path()), b"nonsense").unwrap();
-        assert!(matches!(later.get_or_record(PartitionId(3), 90).await, Err(OnceError::Damaged(..))));
+        assert!(matches!(later.get_or_record(PartitionId(3), 90).await, Err(WriteOnceError::Damaged(..))));
     }
 }

@@ -12,9 +12,9 @@ use featuregrid_protocol::log_ends::LogEnds;
 use featuregrid_protocol::time::{Span, Timestamp};
 use tokio::task::JoinHandle;
 
-use crate::object_store::decided::decided;
+use crate::object_store::decided::drive_write;
 use crate::object_store::object::ObjectStore;
-use crate::object_store::read::{SilentError, get};
+use crate::object_store::read::{StoreTimeoutError, get};
 use crate::state::progress::Progress;
 use crate::{clock, entropy};
 
@@ -25,7 +25,7 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Loads the samples of earlier incarnations, converted to this process's monotonic clock. If they do not decode, the
 /// age of the state is unknown.
-pub async fn load(store: &dyn ObjectStore) -> Result<Vec<LogEndSample>, SilentError> {
+pub async fn load(store: &dyn ObjectStore) -> Result<Vec<LogEndSample>, StoreTimeoutError> {
     let Some(object) = get(store, &ObjectKey::LogEnds, None).await? else { return Ok(Vec::new()) };
     let stored = codec::decode(&object.bytes).unwrap_or_else(|error| {
         tracing::warn!(%error, "the age of the restored state is unknown until the log is read to its end");
@@ -77,7 +77,7 @@ async fn run(store: Arc<dyn ObjectStore>, progress: Arc<Progress>) {
         for _ in 0..2 {
             let condition = version.take().map_or(PutCondition::Absent, PutCondition::Matches);
             let write = ConditionalWrite::new(ObjectKey::LogEnds, Arc::clone(&body), condition);
-            match decided(&*store, &mut requests, write, Instant::now() + WRITE_TIMEOUT).await {
+            match drive_write(&*store, &mut requests, write, Instant::now() + WRITE_TIMEOUT).await {
                 Some(WriteVerdict::Done { etag, .. }) => {
                     version = Some(etag);
                     break;

@@ -8,7 +8,7 @@ use featuregrid_protocol::ids::TopicId;
 use featuregrid_protocol::topics::KnownTopic;
 
 use crate::object_store::object::ObjectStore;
-use crate::object_store::once::{OnceError, settle};
+use crate::object_store::once::{WriteOnceError, get_or_create};
 
 /// The recorded topic ids, with a local cache.
 #[derive(Debug)]
@@ -24,12 +24,12 @@ impl KnownTopics {
     }
 
     /// Returns the recorded id of the topic if it differs from `id`. Records `id` if the name is new.
-    pub async fn check_id(&mut self, name: &str, id: TopicId) -> Result<Option<TopicId>, OnceError> {
+    pub async fn check_id(&mut self, name: &str, id: TopicId) -> Result<Option<TopicId>, WriteOnceError> {
         let known = match self.known.get(name) {
             Some(known) => *known,
             None => {
                 let record = KnownTopic { name: name.to_owned(), id };
-                let settled = settle(&*self.store, ObjectKey::Topic(name.to_owned()), &record).await?.id;
+                let settled = get_or_create(&*self.store, ObjectKey::Topic(name.to_owned()), &record).await?.id;
                 self.known.insert(name.to_owned(), settled);
                 settled
             }
@@ -56,6 +56,6 @@ mod tests {
         }
         assert_eq!(again.check_id("b", TopicId([2; 16])).await.unwrap(), None);
         std::fs::write(folder.path().join("topic/a"), b"nonsense").unwrap();
-        assert!(matches!(open().check_id("a", TopicId([1; 16])).await, Err(OnceError::Damaged(..))));
+        assert!(matches!(open().check_id("a", TopicId([1; 16])).await, Err(WriteOnceError::Damaged(..))));
     }
 }

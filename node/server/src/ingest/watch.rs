@@ -18,7 +18,7 @@ use super::surroundings::ReaderCommand;
 use super::topics::KnownTopics;
 use super::{EventLog, LogError, TopicIdentity};
 use crate::clock;
-use crate::object_store::once::OnceError;
+use crate::object_store::once::WriteOnceError;
 use crate::routing::Holdings;
 use crate::state::progress::Progress;
 
@@ -33,7 +33,7 @@ pub async fn check_topic_ids(
     known: &mut KnownTopics,
     found: Vec<TopicIdentity>,
     progress: &Progress,
-) -> Result<Vec<HaltedPartition>, OnceError> {
+) -> Result<Vec<HaltedPartition>, WriteOnceError> {
     let mut halted = Vec::new();
     for TopicIdentity { source, name, id } in found {
         let Some(was) = known.check_id(&name, id).await? else { continue };

@@ -37,9 +37,9 @@ use crate::ingest::topics::KnownTopics;
 use crate::ingest::watch::{self, TopicWatcher, TopicWatcherHandle};
 use crate::ingest::{EventLog, log_ends};
 use crate::object_store::local::LocalStore;
-use crate::object_store::meter::Metered;
+use crate::object_store::meter::MeteredStore;
 use crate::object_store::object::ObjectStore;
-use crate::object_store::once::OnceError;
+use crate::object_store::once::WriteOnceError;
 use crate::routing::{Elsewhere, Grid, Holdings, Phase};
 use crate::state::progress::Progress;
 use crate::state::recovery::Recovery;
@@ -116,7 +116,7 @@ fn object_store(settings: &NodeSettings) -> Result<Arc<dyn ObjectStore>, NodeSta
     }
     let local =
         LocalStore::open(&settings.data.objects()).map_err(|error| NodeStartError::System("object store", error))?;
-    Ok(Arc::new(Metered::new(Arc::new(local), Arc::default())))
+    Ok(Arc::new(MeteredStore::new(Arc::new(local), Arc::default())))
 }
 
 /// Starts the ownership task, which reads or creates the control log and acquires the lease.
@@ -195,7 +195,7 @@ async fn first_offsets(
     stored: &StartOffsets,
     v0: &OffsetVector,
     earliest: &OffsetVector,
-) -> Result<OffsetVector, OnceError> {
+) -> Result<OffsetVector, WriteOnceError> {
     let mut all = OffsetVector::default();
     for (partition, earliest) in &earliest.0 {
         let first = match v0.0.get(partition) {

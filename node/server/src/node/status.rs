@@ -7,7 +7,7 @@ use super::Node;
 use crate::clock;
 use crate::cluster::snapshots::SnapshotStats;
 use crate::history::{self, HistoryWriter};
-use crate::object_store::meter::Used;
+use crate::object_store::meter::StoreUsage;
 use crate::state::rebuild::RebuildFacts;
 
 /// The accounting of one view: rows = applied + duplicate + rejected.
@@ -39,7 +39,7 @@ pub struct PartitionStatus {
 pub struct StoreStatus {
     pub location: String,
     /// Request and byte counts.
-    pub usage: Used,
+    pub usage: StoreUsage,
 }
 
 /// What a node recovered its state from.
@@ -181,7 +181,7 @@ pub async fn status(node: &Node) -> NodeStatus {
         evicted_bytes: shards.iter().map(|shard| shard.evicted_bytes).sum(),
         memory_budget: node.memory_budget as u64,
         paused: node.progress.is_paused(),
-        store: StoreStatus { location: node.objects.place(), usage: node.objects.used() },
+        store: StoreStatus { location: node.objects.location(), usage: node.objects.usage() },
         durability: node.snapshots.durability(),
         history: node.history_writer.as_ref().map(HistoryWriter::stats),
         recovery: recovery(node),

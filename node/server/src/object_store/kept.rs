@@ -21,8 +21,8 @@ use featuregrid_actors::ports::{
 };
 use featuregrid_protocol::snapshot::read_part;
 
-use self::file::{Part, PartFile};
-use super::meter::Used;
+use self::file::{CachedPart, PartFile};
+use super::meter::StoreUsage;
 use super::object::{BoxFuture, ObjectStore};
 use crate::clock;
 
@@ -31,13 +31,13 @@ const WAITING_MAX: usize = 1024;
 /// Capacity in bytes, for a cold start that downloads faster than the disk writes. Excess parts are not cached.
 const WAITING_BYTES_MAX: u64 = 256 << 20;
 /// A part to cache, and whether this node wrote it, in which case it needs no validation.
-type Coming = (Part, bool);
+type QueuedPart = (CachedPart, bool);
 
 /// Parts written per transaction.
-const TOGETHER: usize = 64;
+const BATCH_MAX: usize = 64;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct KeptFacts {
+pub struct SnapshotCacheStats {
     /// Bytes of parts that are on the disk.
     pub bytes: u64,
     /// Part reads served from the cache.
@@ -48,39 +48,39 @@ pub struct KeptFacts {
 
 /// An object store wrapper that caches parts on local disk.
 #[derive(Debug)]
-pub struct Kept {
+pub struct SnapshotCache {
     inner: Arc<dyn ObjectStore>,
     file: Arc<PartFile>,
     /// `None` only during drop.
-    copies: Option<SyncSender<Coming>>,
+    queue: Option<SyncSender<QueuedPart>>,
     writer: Option<JoinHandle<()>>,
     waiting: Arc<AtomicU64>,
     hits: AtomicU64,
     misses: AtomicU64,
 }
 
-impl Kept {
+impl SnapshotCache {
     /// Caches up to `budget` bytes of parts of `inner` in the file at `path`, reusing its existing contents.
     ///
     /// # Errors
     /// When no thread can be started.
-    pub fn beside(inner: Arc<dyn ObjectStore>, path: &Path, budget: u64) -> std::io::Result<Self> {
+    pub fn open(inner: Arc<dyn ObjectStore>, path: &Path, budget: u64) -> std::io::Result<Self> {
         let file = Arc::new(PartFile::at(path, budget));
-        let (copies, coming) = sync_channel(WAITING_MAX);
+        let (queue, receiver) = sync_channel(WAITING_MAX);
         let waiting = Arc::new(AtomicU64::default());
         let writing = Arc::clone(&file);
         let written = Arc::clone(&waiting);
         let writer = std::thread::Builder::new().name("parts".to_owned());
-        let writer = writer.spawn(move || write(&writing, &coming, &written))?;
+        let writer = writer.spawn(move || write(&writing, &receiver, &written))?;
         let (hits, misses) = Default::default();
-        Ok(Self { inner, file, copies: Some(copies), writer: Some(writer), waiting, hits, misses })
+        Ok(Self { inner, file, queue: Some(queue), writer: Some(writer), waiting, hits, misses })
     }
 
     /// Queues a part for caching, unless the queue is full.
-    fn keep(&self, (key, body): Part, is_own: bool) {
+    fn enqueue(&self, (key, body): CachedPart, is_own: bool) {
         let bytes = body.len() as u64;
         if self.waiting.fetch_add(bytes, Ordering::Relaxed) + bytes > WAITING_BYTES_MAX
-            || self.copies.as_ref().is_none_or(|copies| copies.try_send(((key, body), is_own)).is_err())
+            || self.queue.as_ref().is_none_or(|queue| queue.try_send(((key, body), is_own)).is_err())
         {
             self.waiting.fetch_sub(bytes, Ordering::Relaxed);
         }
@@ -104,16 +104,16 @@ impl Kept {
 }
 
 /// Joins the writer, so that the file is closed before it is opened again.
-impl Drop for Kept {
+impl Drop for SnapshotCache {
     fn drop(&mut self) {
-        self.copies = None;
+        self.queue = None;
         if self.writer.take().is_some_and(|writer| writer.join().is_err()) {
             tracing::warn!("copies of parts were not written to the end");
         }
     }
 }
 
-impl ObjectStore for Kept {
+impl ObjectStore for SnapshotCache {
     fn perform(&self, request: StoreRequest) -> BoxFuture<'_, StoreReply> {
         match &request {
             StoreRequest::Get { key: key @ ObjectKey::Part(..), bytes, .. } => {
@@ -124,7 +124,7 @@ impl ObjectStore for Kept {
                     }
                     let reply = self.inner.perform(request).await;
                     if let (Some(key), StoreReply::Get { outcome: GetOutcome::Found(object), .. }) = (whole, &reply) {
-                        self.keep((key, Arc::clone(&object.bytes)), false);
+                        self.enqueue((key, Arc::clone(&object.bytes)), false);
                     }
                     reply
                 })
@@ -136,7 +136,7 @@ impl ObjectStore for Kept {
                 Box::pin(async move {
                     let reply = answer.await;
                     if let StoreReply::Put { outcome: PutOutcome::Done(_), .. } = reply {
-                        self.keep((key, body), true);
+                        self.enqueue((key, body), true);
                     }
                     reply
                 })
@@ -149,26 +149,26 @@ impl ObjectStore for Kept {
         }
     }
 
-    fn place(&self) -> String {
-        self.inner.place()
+    fn location(&self) -> String {
+        self.inner.location()
     }
 
-    fn used(&self) -> Used {
-        self.inner.used()
+    fn usage(&self) -> StoreUsage {
+        self.inner.usage()
     }
 
-    fn kept(&self) -> KeptFacts {
+    fn cache_stats(&self) -> SnapshotCacheStats {
         let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-        KeptFacts { bytes: self.file.bytes(), hits: count(&self.hits), misses: count(&self.misses) }
+        SnapshotCacheStats { bytes: self.file.bytes(), hits: count(&self.hits), misses: count(&self.misses) }
     }
 }
 
 /// Writes queued parts until the channel is closed.
-fn write(file: &PartFile, coming: &Receiver<Coming>, waiting: &AtomicU64) {
-    while let Ok(first) = coming.recv() {
-        let copies: Vec<Coming> = std::iter::once(first).chain(coming.try_iter().take(TOGETHER - 1)).collect();
-        let bytes = copies.iter().map(|((_, body), _)| body.len() as u64).sum();
-        let whole = copies.into_iter().filter(|((_, body), is_own)| *is_own || read_part(body).is_ok());
+fn write(file: &PartFile, receiver: &Receiver<QueuedPart>, waiting: &AtomicU64) {
+    while let Ok(first) = receiver.recv() {
+        let batch: Vec<QueuedPart> = std::iter::once(first).chain(receiver.try_iter().take(BATCH_MAX - 1)).collect();
+        let bytes = batch.iter().map(|((_, body), _)| body.len() as u64).sum();
+        let whole = batch.into_iter().filter(|((_, body), is_own)| *is_own || read_part(body).is_ok());
         file.write(clock::monotonic(), &whole.map(|(part, _)| part).collect::<Vec<_>>());
         waiting.fetch_sub(bytes, Ordering::Relaxed);
     }

@@ -11,29 +11,29 @@ use featuregrid_protocol::manifest::Manifest;
 use featuregrid_protocol::range::RangeId;
 use parking_lot::Mutex;
 
-use super::kept::KeptFacts;
-use super::meter::Used;
+use super::kept::SnapshotCacheStats;
+use super::meter::StoreUsage;
 use super::object::{BoxFuture, ObjectStore};
 use crate::crash::{self, CrashPoint};
 
 /// Polls of an upload before the crash. A few KB reach the kernel after two or three; a server's reply takes hundreds.
-const TURNS: u32 = 8;
+const POLLS_BEFORE_CRASH: u32 = 8;
 
 #[derive(Debug)]
-pub struct Lethal {
+pub struct CrashingStore {
     inner: Arc<dyn ObjectStore>,
     /// Ranges with an uploaded part, which their next manifest commits. Manifests of other ranges are claims.
     uploaded: Mutex<BTreeSet<RangeId>>,
 }
 
-impl Lethal {
+impl CrashingStore {
     /// Behaves like `inner` unless a crash is requested.
     #[must_use]
     pub fn new(inner: Arc<dyn ObjectStore>) -> Self {
         Self { inner, uploaded: Mutex::default() }
     }
 
-    fn landed(&self, key: &ObjectKey) {
+    fn on_written(&self, key: &ObjectKey) {
         let mut uploaded = self.uploaded.lock();
         match key {
             ObjectKey::Part(range, _) => {
@@ -46,7 +46,7 @@ impl Lethal {
     }
 }
 
-impl ObjectStore for Lethal {
+impl ObjectStore for CrashingStore {
     fn perform(&self, request: StoreRequest) -> BoxFuture<'_, StoreReply> {
         let key = match &request {
             StoreRequest::Put { key, body, .. } => {
@@ -63,7 +63,7 @@ impl ObjectStore for Lethal {
         let answer = self.inner.perform(request);
         Box::pin(async move {
             let reply = match key {
-                Some(ObjectKey::Part(..)) if crash::is_due(CrashPoint::InUpload) => outrun(answer).await,
+                Some(ObjectKey::Part(..)) if crash::is_due(CrashPoint::InUpload) => crash_in_flight(answer).await,
                 _ => answer.await,
             };
             if let (Some(key), StoreReply::Put { outcome, .. }) = (&key, &reply) {
@@ -71,23 +71,23 @@ impl ObjectStore for Lethal {
                     eprintln!("wrote {key} after it stood still: {outcome:?}");
                 }
                 if matches!(outcome, PutOutcome::Done(_)) {
-                    self.landed(key);
+                    self.on_written(key);
                 }
             }
             reply
         })
     }
 
-    fn place(&self) -> String {
-        self.inner.place()
+    fn location(&self) -> String {
+        self.inner.location()
     }
 
-    fn used(&self) -> Used {
-        self.inner.used()
+    fn usage(&self) -> StoreUsage {
+        self.inner.usage()
     }
 
-    fn kept(&self) -> KeptFacts {
-        self.inner.kept()
+    fn cache_stats(&self) -> SnapshotCacheStats {
+        self.inner.cache_stats()
     }
 }
 
@@ -97,8 +97,8 @@ fn is_release(manifest: &[u8]) -> bool {
 }
 
 /// Crashes while the request is in flight. If the reply arrives first, the next upload crashes instead.
-async fn outrun(mut answer: BoxFuture<'_, StoreReply>) -> StoreReply {
-    for _ in 0..TURNS {
+async fn crash_in_flight(mut answer: BoxFuture<'_, StoreReply>) -> StoreReply {
+    for _ in 0..POLLS_BEFORE_CRASH {
         if let Poll::Ready(reply) = std::future::poll_fn(|context| Poll::Ready(answer.as_mut().poll(context))).await {
             return reply;
         }

@@ -31,10 +31,10 @@ const LOCK: &str = "LOCK";
 
 /// A folder of objects. Clones are the same store.
 #[derive(Clone, Debug)]
-pub struct LocalStore(Arc<Folder>);
+pub struct LocalStore(Arc<StoreFolder>);
 
 #[derive(Debug)]
-struct Folder {
+struct StoreFolder {
     root: PathBuf,
     /// Held from the check of a condition to the end of its write: by the mutex within this process, by the file's lock
     /// among all.
@@ -46,7 +46,7 @@ impl LocalStore {
     pub fn open(root: &Path) -> io::Result<Self> {
         fs::create_dir_all(root)?;
         let lock = OpenOptions::new().create(true).truncate(false).write(true).open(root.join(LOCK))?;
-        Ok(Self(Arc::new(Folder { root: root.to_owned(), writing: Mutex::new(lock) })))
+        Ok(Self(Arc::new(StoreFolder { root: root.to_owned(), writing: Mutex::new(lock) })))
     }
 
     /// Runs `act` under the write lock, which excludes writers in all processes.
@@ -71,12 +71,12 @@ impl ObjectStore for LocalStore {
         })
     }
 
-    fn place(&self) -> String {
+    fn location(&self) -> String {
         format!("file://{}", std::path::absolute(&self.0.root).unwrap_or_else(|_| self.0.root.clone()).display())
     }
 }
 
-impl Folder {
+impl StoreFolder {
     fn perform(&self, request: StoreRequest) -> StoreReply {
         match request {
             StoreRequest::Get { id, key, bytes } => StoreReply::Get { id, outcome: self.get(&key, bytes) },

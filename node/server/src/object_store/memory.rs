@@ -17,7 +17,7 @@ impl ObjectStore for MemoryStore {
         Box::pin(std::future::ready(reply))
     }
 
-    fn place(&self) -> String {
+    fn location(&self) -> String {
         "memory".to_owned()
     }
 }

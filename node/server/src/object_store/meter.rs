@@ -9,7 +9,7 @@ use featuregrid_protocol::time::{Span, Timestamp};
 use parking_lot::Mutex;
 
 use super::object::{BoxFuture, ObjectStore};
-use super::prices::Prices;
+use super::prices::PriceList;
 use crate::clock;
 use crate::telemetry::names::ANSWERS;
 
@@ -17,7 +17,7 @@ use crate::telemetry::names::ANSWERS;
 pub const MARK_EVERY: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Billed {
+pub enum BillingClass {
     /// PUT, POST, LIST.
     Write,
     /// GET, HEAD.
@@ -28,22 +28,22 @@ pub enum Billed {
 
 /// Counters of one store of one process.
 #[derive(Debug)]
-pub struct Meter {
+pub struct StoreMeter {
     begin: Instant,
-    prices: Option<Prices>,
-    answers: [AtomicU64; ANSWERS.len()],
+    prices: Option<PriceList>,
+    outcomes: [AtomicU64; ANSWERS.len()],
     bytes_read: AtomicU64,
     bytes_written: AtomicU64,
     billed_writes: AtomicU64,
     billed_reads: AtomicU64,
     /// The totals at the last two marks, the older one first.
-    marks: Mutex<[Amount; 2]>,
+    marks: Mutex<[UsageCounts; 2]>,
     clock_ahead: Mutex<Option<Span>>,
 }
 
 /// Usage over a period.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Amount {
+pub struct UsageCounts {
     /// The length of the period.
     pub time: Duration,
     /// Logical requests, without retries.
@@ -56,7 +56,7 @@ pub struct Amount {
     pub billed_reads: u64,
 }
 
-impl Amount {
+impl UsageCounts {
     /// Scales a count over this period to one minute.
     #[must_use]
     pub fn per_minute(&self, count: u64) -> f64 {
@@ -89,14 +89,14 @@ impl Amount {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Used {
-    pub total: Amount,
+pub struct StoreUsage {
+    pub total: UsageCounts,
     /// The last one to two minutes, which eventually excludes node startup.
-    pub recent: Amount,
+    pub recent: UsageCounts,
     /// The price list, if requests cost money.
-    pub prices: Option<Prices>,
+    pub prices: Option<PriceList>,
     /// Logical requests, indexed like [`ANSWERS`].
-    pub answers: [u64; ANSWERS.len()],
+    pub outcomes: [u64; ANSWERS.len()],
     /// Object bytes received.
     pub bytes_read: u64,
     /// Object bytes sent, whether or not the write succeeded.
@@ -106,19 +106,19 @@ pub struct Used {
     pub clock_ahead: Option<Span>,
 }
 
-impl Default for Meter {
+impl Default for StoreMeter {
     fn default() -> Self {
         Self::new(None)
     }
 }
 
-impl Meter {
+impl StoreMeter {
     #[must_use]
-    pub fn new(prices: Option<Prices>) -> Self {
+    pub fn new(prices: Option<PriceList>) -> Self {
         Self {
             begin: Instant::now(),
             prices,
-            answers: Default::default(),
+            outcomes: Default::default(),
             bytes_read: AtomicU64::default(),
             bytes_written: AtomicU64::default(),
             billed_writes: AtomicU64::default(),
@@ -129,22 +129,22 @@ impl Meter {
     }
 
     /// Records the server time from a listing response.
-    pub fn answered_at(&self, server: Timestamp) {
+    pub fn record_server_time(&self, server: Timestamp) {
         // The time is truncated to seconds, so add half a second.
         let ahead = server + Span::millis(500) - clock::wall();
         *self.clock_ahead.lock() = Some(ahead);
     }
 
     /// Counts a billable request on the wire.
-    pub fn sent(&self, billed: Billed) {
+    pub fn record_request(&self, billed: BillingClass) {
         match billed {
-            Billed::Write => self.billed_writes.fetch_add(1, Ordering::Relaxed),
-            Billed::Read => self.billed_reads.fetch_add(1, Ordering::Relaxed),
-            Billed::Free => 0,
+            BillingClass::Write => self.billed_writes.fetch_add(1, Ordering::Relaxed),
+            BillingClass::Read => self.billed_reads.fetch_add(1, Ordering::Relaxed),
+            BillingClass::Free => 0,
         };
     }
 
-    fn answered(&self, reply: &StoreReply) {
+    fn record_reply(&self, reply: &StoreReply) {
         let (answer, bytes) = match reply {
             StoreReply::Get { outcome: GetOutcome::Found(object), .. } => (0, object.bytes.len()),
             StoreReply::Get { outcome: GetOutcome::Absent, .. } => (1, 0),
@@ -158,16 +158,16 @@ impl Meter {
             StoreReply::Delete { outcome: DeleteOutcome::Done, .. } => (9, 0),
             StoreReply::Delete { outcome: DeleteOutcome::Unknown, .. } => (10, 0),
         };
-        self.answers[answer].fetch_add(1, Ordering::Relaxed);
+        self.outcomes[answer].fetch_add(1, Ordering::Relaxed);
         self.bytes_read.fetch_add(bytes as u64, Ordering::Relaxed);
         self.marked(self.total());
     }
 
-    fn total(&self) -> Amount {
+    fn total(&self) -> UsageCounts {
         let now = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-        Amount {
+        UsageCounts {
             time: self.begin.elapsed(),
-            requests: self.answers.iter().map(now).sum(),
+            requests: self.outcomes.iter().map(now).sum(),
             bytes: now(&self.bytes_read) + now(&self.bytes_written),
             billed_writes: now(&self.billed_writes),
             billed_reads: now(&self.billed_reads),
@@ -175,7 +175,7 @@ impl Meter {
     }
 
     /// Sets a new mark if one is due, and returns the older mark.
-    fn marked(&self, total: Amount) -> Amount {
+    fn marked(&self, total: UsageCounts) -> UsageCounts {
         let mut marks = self.marks.lock();
         let [older, newer] = &mut *marks;
         if total.time.saturating_sub(newer.time) >= MARK_EVERY {
@@ -185,14 +185,14 @@ impl Meter {
     }
 
     #[must_use]
-    pub fn used(&self) -> Used {
+    pub fn usage(&self) -> StoreUsage {
         let now = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         let total = self.total();
-        Used {
+        StoreUsage {
             total,
             recent: total.since(self.marked(total)),
             prices: self.prices,
-            answers: self.answers.each_ref().map(now),
+            outcomes: self.outcomes.each_ref().map(now),
             bytes_read: now(&self.bytes_read),
             bytes_written: now(&self.bytes_written),
             clock_ahead: *self.clock_ahead.lock(),
@@ -202,19 +202,19 @@ impl Meter {
 
 /// A store whose requests are counted.
 #[derive(Debug)]
-pub struct Metered {
+pub struct MeteredStore {
     inner: Arc<dyn ObjectStore>,
-    meter: Arc<Meter>,
+    meter: Arc<StoreMeter>,
 }
 
-impl Metered {
+impl MeteredStore {
     #[must_use]
-    pub fn new(inner: Arc<dyn ObjectStore>, meter: Arc<Meter>) -> Self {
+    pub fn new(inner: Arc<dyn ObjectStore>, meter: Arc<StoreMeter>) -> Self {
         Self { inner, meter }
     }
 }
 
-impl ObjectStore for Metered {
+impl ObjectStore for MeteredStore {
     fn perform(&self, request: StoreRequest) -> BoxFuture<'_, StoreReply> {
         if let StoreRequest::Put { body, .. } = &request {
             self.meter.bytes_written.fetch_add(body.len() as u64, Ordering::Relaxed);
@@ -222,17 +222,17 @@ impl ObjectStore for Metered {
         let answer = self.inner.perform(request);
         Box::pin(async move {
             let reply = answer.await;
-            self.meter.answered(&reply);
+            self.meter.record_reply(&reply);
             reply
         })
     }
 
-    fn place(&self) -> String {
-        self.inner.place()
+    fn location(&self) -> String {
+        self.inner.location()
     }
 
-    fn used(&self) -> Used {
-        self.meter.used()
+    fn usage(&self) -> StoreUsage {
+        self.meter.usage()
     }
 }
 
@@ -246,7 +246,7 @@ mod tests {
 
     #[tokio::test]
     async fn every_answer_is_counted_under_its_name() {
-        let store = Metered::new(Arc::new(MemoryStore::default()), Arc::default());
+        let store = MeteredStore::new(Arc::new(MemoryStore::default()), Arc::default());
         let mut requests = RequestIdAllocator::new(1, 1);
         let key = trial("a");
         let mut id = || requests.next_id();
@@ -262,9 +262,9 @@ mod tests {
         ] {
             store.perform(request).await;
         }
-        let used = store.used();
+        let used = store.usage();
         let counted: Vec<_> =
-            ANSWERS.iter().zip(used.answers).filter(|(_, n)| *n > 0).map(|(name, n)| (*name, n)).collect();
+            ANSWERS.iter().zip(used.outcomes).filter(|(_, n)| *n > 0).map(|(name, n)| (*name, n)).collect();
         let want = [
             ("get", "found"),
             ("get", "absent"),
@@ -280,9 +280,9 @@ mod tests {
 
     #[test]
     fn recent_usage_excludes_startup() {
-        let meter = Meter::default();
-        let at = |minutes, requests| Amount { time: MARK_EVERY * minutes, requests, ..Amount::default() };
-        let recent = |total: Amount| total.since(meter.marked(total));
+        let meter = StoreMeter::default();
+        let at = |minutes, requests| UsageCounts { time: MARK_EVERY * minutes, requests, ..UsageCounts::default() };
+        let recent = |total: UsageCounts| total.since(meter.marked(total));
         assert_eq!(recent(at(1, 1000)), at(1, 1000));
         assert_eq!(recent(at(2, 1060)), at(1, 60));
         assert_eq!(recent(at(3, 1120)), at(1, 60));

@@ -8,8 +8,8 @@ use std::pin::Pin;
 
 use featuregrid_actors::ports::{StoreReply, StoreRequest};
 
-use super::kept::KeptFacts;
-use super::meter::Used;
+use super::kept::SnapshotCacheStats;
+use super::meter::StoreUsage;
 
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
@@ -18,15 +18,15 @@ pub trait ObjectStore: Send + Sync + Debug {
     fn perform(&self, request: StoreRequest) -> BoxFuture<'_, StoreReply>;
 
     /// The location for messages: `file:///var/lib/featuregrid/objects`, `s3://bucket/prefix`.
-    fn place(&self) -> String;
+    fn location(&self) -> String;
 
     /// Usage so far, if the store is metered.
-    fn used(&self) -> Used {
-        Used::default()
+    fn usage(&self) -> StoreUsage {
+        StoreUsage::default()
     }
 
     /// Statistics of the snapshot cache, if there is one.
-    fn kept(&self) -> KeptFacts {
-        KeptFacts::default()
+    fn cache_stats(&self) -> SnapshotCacheStats {
+        SnapshotCacheStats::default()
     }
 }

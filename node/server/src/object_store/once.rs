@@ -8,15 +8,15 @@ use featuregrid_actors::ports::{ObjectKey, PutCondition, RequestIdAllocator};
 use featuregrid_protocol::codec::{self, CodecError, StoredRecord};
 use thiserror::Error;
 
-use super::decided::decided;
+use super::decided::drive_write;
 use super::object::ObjectStore;
 use crate::entropy;
 
 /// After this timeout, node startup fails, whereas the topic watcher retries.
-const PATIENCE: Duration = Duration::from_secs(30);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Error)]
-pub enum OnceError {
+pub enum WriteOnceError {
     /// The store did not reply in time; a retry finds out what is stored.
     #[error("{0}: {1} did not answer in time; check the object store, and the disk for space and speed")]
     Undecided(ObjectKey, String),
@@ -26,18 +26,20 @@ pub enum OnceError {
 }
 
 /// Writes `record` unless `key` exists, and returns the stored value.
-pub async fn settle<T: StoredRecord + Clone>(
+pub async fn get_or_create<T: StoredRecord + Clone>(
     store: &dyn ObjectStore,
     key: ObjectKey,
     record: &T,
-) -> Result<T, OnceError> {
-    let damaged = |error| OnceError::Damaged(key.clone(), store.place(), error);
+) -> Result<T, WriteOnceError> {
+    let damaged = |error| WriteOnceError::Damaged(key.clone(), store.location(), error);
     let body: Arc<[u8]> = codec::encode(record).map_err(damaged)?.into();
     let write = ConditionalWrite::new(key.clone(), body, PutCondition::Absent);
     let mut requests = RequestIdAllocator::new(entropy::number(), 0);
-    match decided(store, &mut requests, write, Instant::now() + PATIENCE).await {
+    match drive_write(store, &mut requests, write, Instant::now() + WRITE_TIMEOUT).await {
         Some(WriteVerdict::Done { .. }) => Ok(record.clone()),
         Some(WriteVerdict::Lost { found: Some(object) }) => codec::decode(&object.bytes).map_err(damaged),
-        Some(WriteVerdict::Lost { found: None }) | None => Err(OnceError::Undecided(key.clone(), store.place())),
+        Some(WriteVerdict::Lost { found: None }) | None => {
+            Err(WriteOnceError::Undecided(key.clone(), store.location()))
+        }
     }
 }

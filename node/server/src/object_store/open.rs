@@ -5,10 +5,10 @@ use std::sync::Arc;
 use thiserror::Error;
 
 use super::local::LocalStore;
-use super::meter::{Meter, Metered};
+use super::meter::{MeteredStore, StoreMeter};
 use super::object::ObjectStore;
 use super::s3;
-use super::settings::{Place, StoreSettings};
+use super::settings::{StoreLocation, StoreSettings};
 
 /// Why a store cannot be used. Nothing in it was changed.
 #[derive(Debug, Error)]
@@ -49,21 +49,21 @@ pub enum OpenStoreError {
     #[error(
         "{place}: {server} does not answer ({why}); check its address (store.endpoint), the network and the server, then try again"
     )]
-    Silent { place: String, server: String, why: String },
+    Unreachable { place: String, server: String, why: String },
 }
 
 /// Opens and probes the configured store, and meters its requests.
 pub async fn open(settings: &StoreSettings) -> Result<Arc<dyn ObjectStore>, OpenStoreError> {
-    let prices = settings.prices.filter(|_| matches!(settings.place, Place::Bucket { .. }));
-    let meter = Arc::new(Meter::new(prices));
-    let store: Arc<dyn ObjectStore> = match &settings.place {
-        Place::Folder(path) => {
+    let prices = settings.prices.filter(|_| matches!(settings.location, StoreLocation::Bucket { .. }));
+    let meter = Arc::new(StoreMeter::new(prices));
+    let store: Arc<dyn ObjectStore> = match &settings.location {
+        StoreLocation::Folder(path) => {
             let opened = LocalStore::open(path);
-            Arc::new(opened.map_err(|error| OpenStoreError::Disk { place: settings.place.to_string(), error })?)
+            Arc::new(opened.map_err(|error| OpenStoreError::Disk { place: settings.location.to_string(), error })?)
         }
-        Place::Bucket { bucket, prefix } => {
-            Arc::new(s3::connect(bucket, prefix, &settings.bucketed, Arc::clone(&meter)).await?)
+        StoreLocation::Bucket { bucket, prefix } => {
+            Arc::new(s3::connect(bucket, prefix, &settings.s3, Arc::clone(&meter)).await?)
         }
     };
-    Ok(Arc::new(Metered::new(store, meter)))
+    Ok(Arc::new(MeteredStore::new(store, meter)))
 }

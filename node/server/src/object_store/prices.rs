@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use super::meter::{Amount, MARK_EVERY, Used};
+use super::meter::{MARK_EVERY, StoreUsage, UsageCounts};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Prices {
+pub enum PriceList {
     /// S3 Standard in us-east-1, as Amazon lists it (2026). DELETE is free, and so are bytes between S3 and machines of its
     /// region; storage is not counted here.
     UsEast1,
@@ -14,7 +14,7 @@ pub enum Prices {
 /// A billing month of 30 days.
 const MONTH: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 
-impl Prices {
+impl PriceList {
     /// The display name.
     #[must_use]
     pub fn name(self) -> &'static str {
@@ -32,7 +32,7 @@ impl Prices {
 
     /// The cost of these requests in dollars.
     #[must_use]
-    pub fn dollars(self, amount: &Amount) -> f64 {
+    pub fn dollars(self, amount: &UsageCounts) -> f64 {
         let (writes, reads) = self.per_thousand();
         (amount.billed_writes as f64 * writes + amount.billed_reads as f64 * reads) / 1000.0
     }
@@ -40,10 +40,10 @@ impl Prices {
     /// Projects recent usage to dollars per month; `None` while it still includes node startup, which is not
     /// representative.
     #[must_use]
-    pub fn monthly(self, used: &Used) -> Option<f64> {
+    pub fn monthly(self, used: &StoreUsage) -> Option<f64> {
         let seconds = used.recent.time.as_secs_f64();
-        let is_told = used.total.time > used.recent.time && seconds >= MARK_EVERY.as_secs_f64() / 2.0;
-        is_told.then(|| self.dollars(&used.recent) * MONTH.as_secs_f64() / seconds)
+        let is_representative = used.total.time > used.recent.time && seconds >= MARK_EVERY.as_secs_f64() / 2.0;
+        is_representative.then(|| self.dollars(&used.recent) * MONTH.as_secs_f64() / seconds)
     }
 }
 
@@ -54,10 +54,11 @@ mod tests {
 
     #[test]
     fn monthly_cost_follows_list_prices() {
-        let recent = Amount { time: MARK_EVERY, billed_writes: 120, billed_reads: 60, ..Amount::default() };
-        assert!((Prices::UsEast1.dollars(&recent) - 0.000_624).abs() < 1e-9);
-        let used = Used { recent, total: Amount { time: MARK_EVERY * 5, ..recent }, ..Used::default() };
-        assert!((Prices::UsEast1.monthly(&used).unwrap() - 26.956_8).abs() < 1e-6);
-        assert_eq!(Prices::UsEast1.monthly(&Used { total: recent, ..used }), None);
+        let recent = UsageCounts { time: MARK_EVERY, billed_writes: 120, billed_reads: 60, ..UsageCounts::default() };
+        assert!((PriceList::UsEast1.dollars(&recent) - 0.000_624).abs() < 1e-9);
+        let used =
+            StoreUsage { recent, total: UsageCounts { time: MARK_EVERY * 5, ..recent }, ..StoreUsage::default() };
+        assert!((PriceList::UsEast1.monthly(&used).unwrap() - 26.956_8).abs() < 1e-6);
+        assert_eq!(PriceList::UsEast1.monthly(&StoreUsage { total: recent, ..used }), None);
     }
 }

@@ -14,13 +14,13 @@ use super::object::ObjectStore;
 use crate::entropy;
 
 /// Long enough for the store to restart.
-const PATIENCE: Duration = Duration::from_secs(30);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error(
     "{place} has not answered a request for {what} within 30 s; check the object store and the network, then try again"
 )]
-pub struct SilentError {
+pub struct StoreTimeoutError {
     place: String,
     what: String,
 }
@@ -52,12 +52,12 @@ pub async fn get(
     store: &dyn ObjectStore,
     key: &ObjectKey,
     bytes: Option<Range<u64>>,
-) -> Result<Option<StoredObject>, SilentError> {
+) -> Result<Option<StoredObject>, StoreTimeoutError> {
     answer(store, key, || try_get(store, key, bytes.clone())).await
 }
 
 /// Lists a prefix, with retries.
-pub async fn list(store: &dyn ObjectStore, prefix: ObjectPrefix) -> Result<Vec<ListedObject>, SilentError> {
+pub async fn list(store: &dyn ObjectStore, prefix: ObjectPrefix) -> Result<Vec<ListedObject>, StoreTimeoutError> {
     answer(store, prefix.path(), || try_list(store, prefix)).await
 }
 
@@ -68,15 +68,15 @@ fn id() -> RequestId {
 async fn answer<T, A: Future<Output = Option<T>>>(
     store: &dyn ObjectStore,
     what: impl ToString,
-    ask: impl Fn() -> A,
-) -> Result<T, SilentError> {
-    let late = Instant::now() + PATIENCE;
+    attempt: impl Fn() -> A,
+) -> Result<T, StoreTimeoutError> {
+    let deadline = Instant::now() + RETRY_TIMEOUT;
     loop {
-        if let Some(answer) = ask().await {
+        if let Some(answer) = attempt().await {
             return Ok(answer);
         }
-        if Instant::now() >= late {
-            return Err(SilentError { place: store.place(), what: what.to_string() });
+        if Instant::now() >= deadline {
+            return Err(StoreTimeoutError { place: store.location(), what: what.to_string() });
         }
         tokio::time::sleep(Duration::from_micros(STORE_RETRY_AFTER.0.unsigned_abs())).await;
     }

@@ -23,12 +23,12 @@ use aws_sdk_s3::Client;
 use featuregrid_actors::ports::{ObjectKey, StoreReply, StoreRequest};
 use tokio::time::Instant;
 
-use self::complaints::Complaints;
+use self::complaints::FailureLog;
 pub(super) use self::connect::connect;
-pub(super) use self::failure::Failure;
-use super::meter::Meter;
+pub(super) use self::failure::S3Failure;
+use super::meter::StoreMeter;
 use super::object::{BoxFuture, ObjectStore};
-use super::settings::{Encryption, Place};
+use super::settings::{S3Encryption, StoreLocation};
 
 #[derive(Clone, Debug)]
 pub(super) struct S3Store {
@@ -36,11 +36,11 @@ pub(super) struct S3Store {
     bucket: String,
     /// Empty, or ends with a slash.
     prefix: String,
-    encryption: Encryption,
+    encryption: S3Encryption,
     /// Whether TLS protects the body, so that its hash need not be signed.
-    is_private: bool,
-    complaints: Arc<Complaints>,
-    meter: Arc<Meter>,
+    is_tls: bool,
+    failure_log: Arc<FailureLog>,
+    meter: Arc<StoreMeter>,
 }
 
 impl S3Store {
@@ -48,7 +48,7 @@ impl S3Store {
         format!("{}{key}", self.prefix)
     }
 
-    async fn answer(&self, request: &StoreRequest, until: Instant) -> Result<StoreReply, Failure> {
+    async fn execute(&self, request: &StoreRequest, until: Instant) -> Result<StoreReply, S3Failure> {
         Ok(match request {
             StoreRequest::Put { id, key, body, condition } => {
                 StoreReply::Put { id: *id, outcome: self.put(key, body, condition, until).await }
@@ -71,16 +71,16 @@ impl ObjectStore for S3Store {
     fn perform(&self, request: StoreRequest) -> BoxFuture<'_, StoreReply> {
         let until = Instant::now() + Duration::from_micros(request.deadline().0.unsigned_abs());
         Box::pin(async move {
-            let answer = tokio::time::timeout_at(until, self.answer(&request, until)).await;
-            answer.unwrap_or_else(|_| Err(Failure::passing("no answer in time"))).unwrap_or_else(|failure| {
-                self.complaints.say(&self.place(), &failure, "the object store does not answer");
+            let execute = tokio::time::timeout_at(until, self.execute(&request, until)).await;
+            execute.unwrap_or_else(|_| Err(S3Failure::transient("no answer in time"))).unwrap_or_else(|failure| {
+                self.failure_log.log(&self.location(), &failure, "the object store does not answer");
                 request.unanswered()
             })
         })
     }
 
-    fn place(&self) -> String {
-        Place::Bucket { bucket: self.bucket.clone(), prefix: self.prefix.clone() }.to_string()
+    fn location(&self) -> String {
+        StoreLocation::Bucket { bucket: self.bucket.clone(), prefix: self.prefix.clone() }.to_string()
     }
 }
 

@@ -17,44 +17,44 @@ use thiserror::Error;
 use tokio::sync::Barrier;
 use tokio::task::JoinSet;
 
-use super::decided::decided;
+use super::decided::drive_write;
 use super::object::ObjectStore;
 use super::read::get;
 use crate::entropy;
 
 /// If a round takes longer, the store is considered down.
-const ROUND_MAX: Duration = Duration::from_secs(30);
+const ROUND_TIMEOUT: Duration = Duration::from_secs(30);
 /// Objects that remain after this many attempts are left to garbage collection.
 const REMOVE_TRIES: usize = 5;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Trial {
+pub struct SelftestSettings {
     /// Concurrent writers.
     pub writers: u32,
     /// Rounds for each condition.
     pub rounds: u32,
 }
 
-impl Trial {
+impl SelftestSettings {
     /// Used at node startup. A store that ignores conditions fails in the first round.
     pub const AT_BOOT: Self = Self { writers: 4, rounds: 3 };
 }
 
 /// The rounds of one condition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Tally {
+pub struct RoundTally {
     pub rounds: u32,
     /// Rounds with one winner whose write was read back.
     pub held: u32,
     /// Rounds with one winner whose write was not read back.
-    pub astray: u32,
+    pub mismatched: u32,
     /// The lowest number of winners in a round.
     pub fewest: u32,
     /// The highest number of winners in a round.
     pub most: u32,
 }
 
-impl Tally {
+impl RoundTally {
     /// Whether every round passed.
     #[must_use]
     pub fn holds(&self) -> bool {
@@ -66,19 +66,19 @@ impl Tally {
         self.most = self.most.max(winners);
         self.rounds += 1;
         self.held += u32::from(winners == 1 && is_there);
-        self.astray += u32::from(winners == 1 && !is_there);
+        self.mismatched += u32::from(winners == 1 && !is_there);
     }
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Findings {
+pub struct SelftestReport {
     /// Rounds in which all writers try to create the object.
-    pub absent: Tally,
+    pub absent: RoundTally,
     /// Rounds in which all writers try to replace the same version.
-    pub etag: Tally,
+    pub etag: RoundTally,
 }
 
-impl Findings {
+impl SelftestReport {
     /// Whether ownership is safe in this store.
     #[must_use]
     pub fn hold(&self) -> bool {
@@ -92,7 +92,7 @@ pub enum SelftestError {
     #[error(
         "{place} ignores the conditions of conditional writes: {what}. Two nodes could own the same range; use a store that supports If-None-Match and If-Match, such as S3, without a cache or proxy that ignores them"
     )]
-    Careless {
+    IgnoresConditions {
         place: String,
         /// The observed violation.
         what: String,
@@ -101,26 +101,27 @@ pub enum SelftestError {
     #[error(
         "{place}: the result of a test write was unknown after 30 s; check the object store and the network, then start again"
     )]
-    Silent { place: String },
+    Timeout { place: String },
 }
 
 /// Fails if the store does not enforce conditions.
 pub async fn check(store: &Arc<dyn ObjectStore>) -> Result<(), SelftestError> {
-    let Trial { writers, .. } = Trial::AT_BOOT;
-    let Findings { absent, etag } = run(store, Trial::AT_BOOT).await?;
-    let told = |tally: Tally, did: &str| match tally {
-        Tally { most: 2.., .. } => {
+    let SelftestSettings { writers, .. } = SelftestSettings::AT_BOOT;
+    let SelftestReport { absent, etag } = run(store, SelftestSettings::AT_BOOT).await?;
+    let describe = |tally: RoundTally, did: &str| match tally {
+        RoundTally { most: 2.., .. } => {
             Some(format!("{writers} concurrent writers {did}, and {} of them succeeded instead of one", tally.most))
         }
-        Tally { fewest: 0, .. } => Some(format!("{writers} concurrent writers {did}, and none of them succeeded")),
-        Tally { astray: 1.., .. } => {
+        RoundTally { fewest: 0, .. } => Some(format!("{writers} concurrent writers {did}, and none of them succeeded")),
+        RoundTally { mismatched: 1.., .. } => {
             Some(format!("{writers} concurrent writers {did}, and one succeeded, but its object is missing"))
         }
         _ => None,
     };
-    match told(absent, "tried to create one object").or_else(|| told(etag, "tried to replace one version of an object"))
+    match describe(absent, "tried to create one object")
+        .or_else(|| describe(etag, "tried to replace one version of an object"))
     {
-        Some(what) => Err(SelftestError::Careless { place: store.place(), what }),
+        Some(what) => Err(SelftestError::IgnoresConditions { place: store.location(), what }),
         None => Ok(()),
     }
 }
@@ -128,20 +129,20 @@ pub async fn check(store: &Arc<dyn ObjectStore>) -> Result<(), SelftestError> {
 /// Runs all rounds and deletes the test objects.
 ///
 /// # Errors
-/// [`SelftestError::Silent`].
-pub async fn run(store: &Arc<dyn ObjectStore>, trial: Trial) -> Result<Findings, SelftestError> {
-    let mut game = Game {
+/// [`SelftestError::Timeout`].
+pub async fn run(store: &Arc<dyn ObjectStore>, trial: SelftestSettings) -> Result<SelftestReport, SelftestError> {
+    let mut selftest = SelftestRun {
         store: Arc::clone(store),
         trial,
         nonce: entropy::number(),
         left: Vec::new(),
         requests: RequestIdAllocator::new(entropy::number(), 0),
     };
-    let found = game.play().await;
-    while let Some(key) = game.left.pop() {
-        game.remove(&key).await;
+    let found = selftest.run_rounds().await;
+    while let Some(key) = selftest.left.pop() {
+        selftest.remove(&key).await;
     }
-    found.ok_or_else(|| SelftestError::Silent { place: store.place() })
+    found.ok_or_else(|| SelftestError::Timeout { place: store.location() })
 }
 
 /// The key of a test object: a part that no manifest references.
@@ -149,9 +150,9 @@ pub(super) fn trial(name: &str) -> ObjectKey {
     ObjectKey::Part(RangeId::WHOLE, name.to_owned())
 }
 
-struct Game {
+struct SelftestRun {
     store: Arc<dyn ObjectStore>,
-    trial: Trial,
+    trial: SelftestSettings,
     /// Makes the object names unique.
     nonce: u64,
     /// Objects that may still need deleting.
@@ -162,20 +163,20 @@ struct Game {
 /// The etag and body of an acknowledged write.
 type Winner = (ObjectEtag, Arc<[u8]>);
 
-impl Game {
-    async fn play(&mut self) -> Option<Findings> {
-        let mut findings = Findings::default();
+impl SelftestRun {
+    async fn run_rounds(&mut self) -> Option<SelftestReport> {
+        let mut findings = SelftestReport::default();
         for round in 0..self.trial.rounds {
             let key = self.key(&round.to_string());
             let winners = self.race(&key, &PutCondition::Absent, round).await?;
             let found = get(&*self.store, &key, None).await.ok()?;
-            findings.absent.count(winners.len() as u32, is_of(&winners, found.as_ref()));
+            findings.absent.count(winners.len() as u32, matches_sole_winner(&winners, found.as_ref()));
             self.left.retain(|left| *left != key);
             self.remove(&key).await;
         }
         let key = self.key("etag");
         let first = ConditionalWrite::new(key.clone(), b"begin"[..].into(), PutCondition::Absent);
-        decided(&*self.store, &mut self.requests, first, Instant::now() + ROUND_MAX).await?;
+        drive_write(&*self.store, &mut self.requests, first, Instant::now() + ROUND_TIMEOUT).await?;
         for round in 0..self.trial.rounds {
             // Read the current version: a faulty store may have had no winner, or several.
             let condition = match get(&*self.store, &key, None).await.ok()? {
@@ -184,7 +185,7 @@ impl Game {
             };
             let winners = self.race(&key, &condition, round).await?;
             let found = get(&*self.store, &key, None).await.ok()?;
-            findings.etag.count(winners.len() as u32, is_of(&winners, found.as_ref()));
+            findings.etag.count(winners.len() as u32, matches_sole_winner(&winners, found.as_ref()));
         }
         Some(findings)
     }
@@ -199,7 +200,7 @@ impl Game {
     /// Starts the writers simultaneously and returns the winners.
     async fn race(&mut self, key: &ObjectKey, condition: &PutCondition, round: u32) -> Option<Vec<Winner>> {
         let mut writers = JoinSet::new();
-        let late = Instant::now() + ROUND_MAX;
+        let deadline = Instant::now() + ROUND_TIMEOUT;
         let begin = Arc::new(Barrier::new(self.trial.writers as usize));
         for writer in 0..self.trial.writers {
             let body: Arc<[u8]> = format!("{:016x} {round} {writer}", self.nonce).into_bytes().into();
@@ -209,7 +210,8 @@ impl Game {
             let nonce = self.nonce;
             writers.spawn(async move {
                 begin.wait().await;
-                let verdict = decided(&*store, &mut RequestIdAllocator::new(nonce, writer + 1), write, late).await?;
+                let verdict =
+                    drive_write(&*store, &mut RequestIdAllocator::new(nonce, writer + 1), write, deadline).await?;
                 Some(match verdict {
                     WriteVerdict::Done { etag, .. } => Some((etag, body)),
                     WriteVerdict::Lost { .. } => None,
@@ -230,12 +232,12 @@ impl Game {
                 return;
             }
         }
-        tracing::warn!(store = self.store.place(), %key, "cannot delete a test object");
+        tracing::warn!(store = self.store.location(), %key, "cannot delete a test object");
     }
 }
 
 /// Whether there is exactly one winner and `found` is its write.
-fn is_of(winners: &[Winner], found: Option<&StoredObject>) -> bool {
+fn matches_sole_winner(winners: &[Winner], found: Option<&StoredObject>) -> bool {
     matches!((winners, found), ([(etag, body)], Some(found)) if found.etag == *etag && found.bytes == *body)
 }
 

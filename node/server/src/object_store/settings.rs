@@ -4,10 +4,10 @@ use std::path::PathBuf;
 
 use thiserror::Error;
 
-use super::prices::Prices;
+use super::prices::PriceList;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Place {
+pub enum StoreLocation {
     /// A folder of this machine.
     Folder(PathBuf),
     /// Below a prefix of a bucket; the prefix is empty or ends with a slash.
@@ -17,15 +17,15 @@ pub enum Place {
 /// An invalid store URL.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("`{text}` is not an object store: {why}; write s3://BUCKET/PREFIX or file:///FOLDER")]
-pub struct PlaceError {
+pub struct StoreLocationError {
     text: String,
     why: &'static str,
 }
 
-impl Place {
+impl StoreLocation {
     /// Parses `s3://BUCKET/PREFIX` or `file:///FOLDER`.
-    pub fn parse(text: &str) -> Result<Self, PlaceError> {
-        let refused = |why| Err(PlaceError { text: text.to_owned(), why });
+    pub fn parse(text: &str) -> Result<Self, StoreLocationError> {
+        let refused = |why| Err(StoreLocationError { text: text.to_owned(), why });
         if let Some(path) = text.strip_prefix("file://") {
             if !path.starts_with('/') {
                 return refused("the path of the folder must be absolute");
@@ -64,7 +64,7 @@ impl Place {
     }
 }
 
-impl std::fmt::Display for Place {
+impl std::fmt::Display for StoreLocation {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Folder(path) => write!(f, "file://{}", path.display()),
@@ -76,7 +76,7 @@ impl std::fmt::Display for Place {
 
 /// How a bucket encrypts what is written.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum Encryption {
+pub enum S3Encryption {
     /// The bucket's default.
     #[default]
     Bucket,
@@ -87,23 +87,23 @@ pub enum Encryption {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Bucketed {
+pub struct S3Options {
     /// The URL of an S3-compatible server other than AWS.
     pub endpoint: Option<String>,
     /// Defaults to the region from the environment.
     pub region: Option<String>,
     /// Whether to use path-style addressing. Defaults to `true` exactly if there is an endpoint.
     pub path_style: Option<bool>,
-    pub encryption: Encryption,
+    pub encryption: S3Encryption,
 }
 
 /// A store and how to reach it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoreSettings {
-    pub place: Place,
-    pub bucketed: Bucketed,
+    pub location: StoreLocation,
+    pub s3: S3Options,
     /// The price list for cost estimates of a bucket.
-    pub prices: Option<Prices>,
+    pub prices: Option<PriceList>,
 }
 
 #[cfg(test)]
@@ -113,11 +113,13 @@ mod tests {
     #[test]
     fn locations_round_trip() {
         for text in ["s3://grid", "s3://grid/a/b=c", "file:///var/lib/x"] {
-            assert_eq!(Place::parse(text).unwrap().to_string(), text);
+            assert_eq!(StoreLocation::parse(text).unwrap().to_string(), text);
         }
-        let Place::Bucket { bucket, prefix } = Place::parse("s3://grid/a/b/").unwrap() else { panic!("a bucket") };
+        let StoreLocation::Bucket { bucket, prefix } = StoreLocation::parse("s3://grid/a/b/").unwrap() else {
+            panic!("a bucket")
+        };
         assert_eq!((bucket.as_str(), prefix.as_str()), ("grid", "a/b/"));
-        assert_eq!(Place::parse("s3://grid"), Place::parse("s3://grid/"));
+        assert_eq!(StoreLocation::parse("s3://grid"), StoreLocation::parse("s3://grid/"));
     }
 
     #[test]
@@ -133,7 +135,7 @@ mod tests {
             "file://x",
             "gs://grid",
         ] {
-            assert!(Place::parse(text).unwrap_err().to_string().contains("write s3://BUCKET/PREFIX"), "{text}");
+            assert!(StoreLocation::parse(text).unwrap_err().to_string().contains("write s3://BUCKET/PREFIX"), "{text}");
         }
     }
 }

@@ -14,22 +14,22 @@ use featuregrid_protocol::time::Span;
 use tokio::task::JoinSet;
 
 use super::object::ObjectStore;
-use super::selftest::{Trial, run, trial};
+use super::selftest::{SelftestSettings, run, trial};
 
 const ID: RequestId = RequestId { engine_id: 1, machine_id: 2, count: 3 };
 
 /// A store, and a function that creates a foreign object in it.
-pub(super) struct Tried<'a> {
+pub(super) struct StoreUnderTest<'a> {
     pub(super) store: Arc<dyn ObjectStore>,
-    pub(super) intrude: Option<&'a (dyn Fn(&str) + Sync)>,
+    pub(super) add_foreign_object: Option<&'a (dyn Fn(&str) + Sync)>,
 }
 
 /// Runs the suite on an empty store. Only foreign objects remain afterwards.
-pub(super) async fn holds(tried: &Tried<'_>) {
-    let store = &tried.store;
+pub(super) async fn check_conformance(subject: &StoreUnderTest<'_>) {
+    let store = &subject.store;
     conditions(&**store).await;
     ranges(&**store).await;
-    listings(tried).await;
+    listings(subject).await;
     large(&**store).await;
     winners(store).await;
     let left = list(&**store, ObjectPrefix::Parts).await;
@@ -132,8 +132,8 @@ async fn ranges(store: &dyn ObjectStore) {
 }
 
 /// Listings are sorted, include sizes and ages, and skip names that are not keys.
-async fn listings(tried: &Tried<'_>) {
-    let store = &*tried.store;
+async fn listings(subject: &StoreUnderTest<'_>) {
+    let store = &*subject.store;
     let keys: Vec<ObjectKey> =
         (0..12).flat_map(|n| [ObjectKey::Control(ControlIndex(n)), ObjectKey::Decision(ControlIndex(n))]).collect();
     let leases =
@@ -147,11 +147,11 @@ async fn listings(tried: &Tried<'_>) {
     for key in keys.iter().rev().chain(&leases).chain(&others) {
         create(store, key, key.path().into_bytes()).await;
     }
-    if let Some(intrude) = tried.intrude {
+    if let Some(add_foreign_object) = subject.add_foreign_object {
         for name in
             ["control/7", "control/00000000000000000003.writing", "control/x/y", "lease/0000000002/hello", "notes.txt"]
         {
-            intrude(name);
+            add_foreign_object(name);
         }
     }
     let listed = list(store, ObjectPrefix::Control).await;
@@ -204,7 +204,7 @@ async fn large(store: &dyn ObjectStore) {
 
 /// Exactly one concurrent writer wins, for small and large objects.
 async fn winners(store: &Arc<dyn ObjectStore>) {
-    let found = run(store, Trial { writers: 16, rounds: 20 }).await.unwrap();
+    let found = run(store, SelftestSettings { writers: 16, rounds: 20 }).await.unwrap();
     assert!(found.hold(), "{found:?}");
     let key = trial("contended");
     let mut writers = JoinSet::new();
@@ -241,18 +241,18 @@ mod stores {
     async fn a_folder_is_an_object_store() {
         let folder = tempfile::tempdir().unwrap();
         let store = Arc::new(LocalStore::open(folder.path()).unwrap());
-        assert_eq!(store.place(), format!("file://{}", folder.path().display()));
-        let intrude = |name: &str| {
+        assert_eq!(store.location(), format!("file://{}", folder.path().display()));
+        let add_foreign_object = |name: &str| {
             let path = folder.path().join(name);
             std::fs::create_dir_all(path.parent().unwrap()).unwrap();
             std::fs::write(path, "not ours").unwrap();
         };
-        holds(&Tried { store, intrude: Some(&intrude) }).await;
+        check_conformance(&StoreUnderTest { store, add_foreign_object: Some(&add_foreign_object) }).await;
     }
 
     #[tokio::test]
     async fn memory_is_an_object_store() {
-        holds(&Tried { store: Arc::new(MemoryStore::default()), intrude: None }).await;
+        check_conformance(&StoreUnderTest { store: Arc::new(MemoryStore::default()), add_foreign_object: None }).await;
     }
 
     #[tokio::test]

@@ -41,7 +41,7 @@ impl AdminService {
 
 /// Encodes the usage and cost of the object store.
 fn store(StoreStatus { location: place, usage: used }: StoreStatus) -> v1::StoreStatus {
-    let counted = ANSWERS.iter().zip(used.answers).filter(|(_, count)| *count > 0);
+    let counted = ANSWERS.iter().zip(used.outcomes).filter(|(_, count)| *count > 0);
     let requests = counted.map(|((request, outcome), count)| v1::StoreRequests {
         request: (*request).to_owned(),
         outcome: (*outcome).to_owned(),

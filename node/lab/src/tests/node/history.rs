@@ -2,7 +2,7 @@
 //! caused by retention.
 use featuregrid_protocol::history::HistoryFileMetadata;
 use featuregrid_server::history::{HistoryReader, HistorySettings};
-use featuregrid_server::object_store::settings::{Place, StoreSettings};
+use featuregrid_server::object_store::settings::{StoreLocation, StoreSettings};
 
 use super::*;
 
@@ -32,8 +32,8 @@ impl World {
 
     /// The metadata of each history file.
     async fn files(&self) -> Vec<HistoryFileMetadata> {
-        let place = Place::Folder(self.data.objects());
-        let settings = StoreSettings { place, bucketed: Default::default(), prices: None };
+        let place = StoreLocation::Folder(self.data.objects());
+        let settings = StoreSettings { location: place, s3: Default::default(), prices: None };
         let read = move || {
             let library = HistoryReader::open(&settings).unwrap();
             let names = library.files("transactions").unwrap();

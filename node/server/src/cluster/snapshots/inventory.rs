@@ -19,13 +19,13 @@ use thiserror::Error;
 use tokio::task::JoinSet;
 
 use crate::object_store::object::ObjectStore;
-use crate::object_store::read::{SilentError, get, list};
+use crate::object_store::read::{StoreTimeoutError, get, list};
 
 #[derive(Debug, Error)]
 pub enum InventoryError {
     /// The object store does not respond.
     #[error(transparent)]
-    Unavailable(#[from] SilentError),
+    Unavailable(#[from] StoreTimeoutError),
     /// A manifest does not decode.
     #[error("{0} in {1}: {2}; see node/RECOVERY.md")]
     Damaged(ObjectKey, String, CodecError),
@@ -63,7 +63,7 @@ async fn ranges(store: &dyn ObjectStore) -> Result<Vec<(RangeId, Span)>, Invento
     let mut ranges: Vec<(RangeId, Span)> =
         listed.iter().filter_map(|listed| Some((range(&listed.key)?, listed.age))).collect();
     ranges.sort_unstable();
-    if ranges.is_empty() { Err(InventoryError::Empty(store.place())) } else { Ok(ranges) }
+    if ranges.is_empty() { Err(InventoryError::Empty(store.location())) } else { Ok(ranges) }
 }
 
 /// The snapshots of all ranges, in order. Idle ranges get the offsets recorded in their owner's lease.
@@ -116,11 +116,11 @@ async fn each_range<T: Send + 'static, L: Future<Output = Result<T, InventoryErr
 async fn manifest(store: &dyn ObjectStore, range: RangeId) -> Result<Manifest, InventoryError> {
     let key = ObjectKey::Manifest(range);
     // Manifests are never removed.
-    let gone = || InventoryError::Damaged(key.clone(), store.place(), CodecError::Foreign(Manifest::NAME));
+    let gone = || InventoryError::Damaged(key.clone(), store.location(), CodecError::Foreign(Manifest::NAME));
     stored(store, key.clone()).await?.ok_or_else(gone)
 }
 
 async fn stored<T: StoredRecord>(store: &dyn ObjectStore, key: ObjectKey) -> Result<Option<T>, InventoryError> {
     let Some(object) = get(store, &key, None).await? else { return Ok(None) };
-    codec::decode(&object.bytes).map(Some).map_err(|error| InventoryError::Damaged(key, store.place(), error))
+    codec::decode(&object.bytes).map(Some).map_err(|error| InventoryError::Damaged(key, store.location(), error))
 }

@@ -14,14 +14,14 @@ use featuregrid_protocol::time::Span;
 use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use redb::{Builder, Database};
 
-use super::pieces::{self, Damage, Held};
+use super::pieces::{self, CacheEntry, CacheFileError};
 
 /// Memory for pages of the file: each part is read once.
 const CACHE_BYTES: usize = 8 << 20;
 /// How long caching is suspended after a failed write.
-pub(super) const REST: Span = Span::seconds(60);
+pub(super) const WRITE_BACKOFF: Span = Span::seconds(60);
 
-pub(super) type Part = (ObjectKey, Arc<[u8]>);
+pub(super) type CachedPart = (ObjectKey, Arc<[u8]>);
 /// Opens the file; with `true`, replaces it with an empty one first.
 type Open = Box<dyn Fn(bool) -> Result<Database, redb::Error> + Send + Sync>;
 
@@ -37,14 +37,14 @@ struct State {
     /// `None` where none can be opened.
     database: Option<Database>,
     /// Incremented on each open, so that a damaged file is discarded only once.
-    life: u64,
-    held: BTreeMap<ObjectKey, Held>,
+    generation: u64,
+    held: BTreeMap<ObjectKey, CacheEntry>,
     /// By number: the oldest first.
     ages: BTreeMap<u64, ObjectKey>,
     bytes: u64,
     next: u64,
     /// Parts to delete with the next write.
-    forgotten: Vec<Held>,
+    forgotten: Vec<CacheEntry>,
     /// When a write failed, until one succeeds.
     failed: Option<MonotonicTime>,
 }
@@ -71,27 +71,27 @@ impl PartFile {
     /// Opens the file through `open`, keeping its contents.
     pub(super) fn new(open: Open, budget: u64) -> Self {
         let file = Self { open, budget, state: RwLock::default() };
-        file.reopen(&mut file.change());
+        file.reopen(&mut file.write_state());
         file
     }
 
     /// Bytes of the parts that are held.
     pub(super) fn bytes(&self) -> u64 {
-        self.look().bytes
+        self.read_state().bytes
     }
 
     pub(super) fn holds(&self, key: &ObjectKey) -> bool {
-        self.look().held.contains_key(key)
+        self.read_state().held.contains_key(key)
     }
 
     /// Removes a part from the index; the next write deletes it.
     pub(super) fn forget(&self, key: &ObjectKey) {
-        self.change().forget(key);
+        self.write_state().forget(key);
     }
 
     /// The bytes of a part, limited to `range` if given; `None` if it is not cached.
     pub(super) fn read(&self, key: &ObjectKey, range: Option<Range<u64>>) -> Option<Arc<[u8]>> {
-        let state = self.look();
+        let state = self.read_state();
         let held = *state.held.get(key)?;
         let database = state.database.as_ref()?;
         let range = range.unwrap_or(0..held.bytes);
@@ -100,38 +100,38 @@ impl PartFile {
         match guarded(|| pieces::read(database, key, held, range)) {
             Ok(bytes) => Some(bytes.into()),
             Err(error) => {
-                let life = state.life;
+                let generation = state.generation;
                 drop(state);
-                self.discard(life, &error);
+                self.discard(generation, &error);
                 None
             }
         }
     }
 
     /// Adds parts, evicting the oldest to stay within the budget. Must be called by only one thread.
-    pub(super) fn write(&self, now: MonotonicTime, copies: &[Part]) {
-        let mut state = self.change();
-        if state.failed.is_some_and(|failed| now - failed < REST) {
+    pub(super) fn write(&self, now: MonotonicTime, parts: &[CachedPart]) {
+        let mut state = self.write_state();
+        if state.failed.is_some_and(|failed| now - failed < WRITE_BACKOFF) {
             return;
         }
         if state.database.is_none() {
             self.reopen(&mut state);
         }
-        let new = state.make_room(copies, self.budget);
+        let new = state.make_room(parts, self.budget);
         let gone = std::mem::take(&mut state.forgotten);
-        let life = state.life;
+        let generation = state.generation;
         drop(state);
         // Reads continue during the write: evicted parts have left the index, and new ones are not in it yet.
-        let state = self.look();
+        let state = self.read_state();
         let written = match &state.database {
             Some(database) => guarded(|| pieces::write(database, &gone, &new)),
             None => Err("the cache file cannot be opened".to_owned()),
         };
         drop(state);
-        let mut state = self.change();
+        let mut state = self.write_state();
         match written {
             // It was found to be damaged meanwhile.
-            _ if state.life != life => {}
+            _ if state.generation != generation => {}
             Ok(()) => {
                 if state.failed.take().is_some() {
                     tracing::info!("the snapshot cache is written again");
@@ -150,14 +150,14 @@ impl PartFile {
     }
 
     /// Replaces a damaged file, unless it was reopened meanwhile.
-    fn discard(&self, life: u64, error: &str) {
-        let mut state = self.change();
-        if state.life == life {
+    fn discard(&self, generation: u64, error: &str) {
+        let mut state = self.write_state();
+        if state.generation == generation {
             tracing::warn!(
                 error,
                 "the snapshot cache is damaged and was deleted; snapshots are read from the object store"
             );
-            self.begin_anew(&mut state);
+            self.recreate(&mut state);
         }
     }
 
@@ -165,11 +165,11 @@ impl PartFile {
     fn reopen(&self, state: &mut State) {
         if let Err(error) = self.begin(state, false) {
             tracing::warn!(error, "the snapshot cache cannot be opened and was deleted");
-            self.begin_anew(state);
+            self.recreate(state);
         }
     }
 
-    fn begin_anew(&self, state: &mut State) {
+    fn recreate(&self, state: &mut State) {
         if let Err(error) = self.begin(state, true) {
             // The next write tries again.
             tracing::warn!(error, "cannot create the snapshot cache");
@@ -177,43 +177,47 @@ impl PartFile {
     }
 
     fn begin(&self, state: &mut State, anew: bool) -> Result<(), String> {
-        let State { database, life, failed, .. } = std::mem::take(state);
-        (state.life, state.failed) = (life + 1, failed);
+        let State { database, generation, failed, .. } = std::mem::take(state);
+        (state.generation, state.failed) = (generation + 1, failed);
         let close = move || {
             drop(database);
-            Ok::<_, Damage>(())
+            Ok::<_, CacheFileError>(())
         };
         // Closing a damaged database may fail or panic; it is not used again.
         let _ = guarded(close);
         let (database, held) = guarded(|| {
             let database = (self.open)(anew)?;
             let held = pieces::list(&database)?;
-            Ok::<_, Damage>((database, held))
+            Ok::<_, CacheFileError>((database, held))
         })?;
         state.database = Some(database);
         held.into_iter().for_each(|(key, held)| state.hold(key, held));
         Ok(())
     }
 
-    fn look(&self) -> RwLockReadGuard<'_, State> {
+    fn read_state(&self) -> RwLockReadGuard<'_, State> {
         self.state.read()
     }
 
-    fn change(&self) -> RwLockWriteGuard<'_, State> {
+    fn write_state(&self) -> RwLockWriteGuard<'_, State> {
         self.state.write()
     }
 }
 
 impl State {
     /// Selects the parts to add and evicts the oldest to make room for them.
-    fn make_room<'c>(&mut self, copies: &'c [Part], budget: u64) -> Vec<(Held, &'c ObjectKey, &'c Arc<[u8]>)> {
+    fn make_room<'c>(
+        &mut self,
+        parts: &'c [CachedPart],
+        budget: u64,
+    ) -> Vec<(CacheEntry, &'c ObjectKey, &'c Arc<[u8]>)> {
         let mut new = Vec::new();
         let mut coming = 0;
-        for (key, body) in copies {
+        for (key, body) in parts {
             let bytes = body.len() as u64;
             if coming + bytes <= budget && !self.held.contains_key(key) {
                 coming += bytes;
-                new.push((Held { number: self.next, bytes }, key, body));
+                new.push((CacheEntry { number: self.next, bytes }, key, body));
                 self.next += 1;
             }
         }
@@ -225,7 +229,7 @@ impl State {
         new
     }
 
-    fn hold(&mut self, key: ObjectKey, held: Held) {
+    fn hold(&mut self, key: ObjectKey, held: CacheEntry) {
         self.forget(&key);
         self.next = self.next.max(held.number + 1);
         self.bytes += held.bytes;

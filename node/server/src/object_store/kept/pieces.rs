@@ -23,7 +23,7 @@ const CHECKSUM_BYTES: usize = size_of::<u32>();
 const NO_PIECE: u32 = u32::MAX;
 
 #[derive(Debug, Error)]
-pub(super) enum Damage {
+pub(super) enum CacheFileError {
     /// redb or the disk.
     #[error(transparent)]
     Redb(#[from] redb::Error),
@@ -34,19 +34,19 @@ pub(super) enum Damage {
 
 /// The number and size of a cached part.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Held {
+pub(super) struct CacheEntry {
     pub(super) number: u64,
     pub(super) bytes: u64,
 }
 
-impl Held {
+impl CacheEntry {
     fn pieces(self) -> u32 {
         self.bytes.div_ceil(PIECE_BYTES) as u32
     }
 }
 
 /// Every part that a file holds.
-pub(super) fn list(database: &Database) -> Result<Vec<(ObjectKey, Held)>, Damage> {
+pub(super) fn list(database: &Database) -> Result<Vec<(ObjectKey, CacheEntry)>, CacheFileError> {
     let reading = database.begin_read().map_err(redb::Error::from)?;
     let parts = match reading.open_table(PARTS) {
         Ok(parts) => parts,
@@ -60,15 +60,20 @@ pub(super) fn list(database: &Database) -> Result<Vec<(ObjectKey, Held)>, Damage
         let line = unseal(line.value(), "", (number, NO_PIECE))?;
         let named = line.split_first_chunk().and_then(|(bytes, path)| {
             let key = ObjectKey::parse(std::str::from_utf8(path).ok()?)?;
-            Some((key, Held { number, bytes: u64::from_le_bytes(*bytes) }))
+            Some((key, CacheEntry { number, bytes: u64::from_le_bytes(*bytes) }))
         });
-        all.push(named.ok_or(Damage::Content("a part has an invalid name"))?);
+        all.push(named.ok_or(CacheFileError::Content("a part has an invalid name"))?);
     }
     Ok(all)
 }
 
 /// The bytes of a part within `range`, which lies within it.
-pub(super) fn read(database: &Database, key: &ObjectKey, held: Held, range: Range<u64>) -> Result<Vec<u8>, Damage> {
+pub(super) fn read(
+    database: &Database,
+    key: &ObjectKey,
+    held: CacheEntry,
+    range: Range<u64>,
+) -> Result<Vec<u8>, CacheFileError> {
     let path = key.path();
     let mut all = Vec::with_capacity((range.end - range.start) as usize);
     if range.is_empty() {
@@ -78,12 +83,13 @@ pub(super) fn read(database: &Database, key: &ObjectKey, held: Held, range: Rang
     let pieces = reading.open_table(PIECES).map_err(redb::Error::from)?;
     for piece in range.start / PIECE_BYTES..=(range.end - 1) / PIECE_BYTES {
         let place = (held.number, piece as u32);
-        let found = pieces.get(place).map_err(redb::Error::from)?.ok_or(Damage::Content("a piece is missing"))?;
+        let found =
+            pieces.get(place).map_err(redb::Error::from)?.ok_or(CacheFileError::Content("a piece is missing"))?;
         let bytes = unseal(found.value(), &path, place)?;
         let first = piece * PIECE_BYTES;
         let within = |at: u64| (at.clamp(first, first + PIECE_BYTES) - first) as usize;
         let wanted = bytes.get(within(range.start)..within(range.end));
-        all.extend_from_slice(wanted.ok_or(Damage::Content("a piece is too short"))?);
+        all.extend_from_slice(wanted.ok_or(CacheFileError::Content("a piece is too short"))?);
     }
     Ok(all)
 }
@@ -91,8 +97,8 @@ pub(super) fn read(database: &Database, key: &ObjectKey, held: Held, range: Rang
 /// Removes and adds parts in one durable transaction.
 pub(super) fn write(
     database: &Database,
-    gone: &[Held],
-    new: &[(Held, &ObjectKey, &Arc<[u8]>)],
+    gone: &[CacheEntry],
+    new: &[(CacheEntry, &ObjectKey, &Arc<[u8]>)],
 ) -> Result<(), redb::Error> {
     let writing = database.begin_write()?;
     {
@@ -128,7 +134,7 @@ fn seal(mut bytes: Vec<u8>, path: &str, place: (u64, u32)) -> Vec<u8> {
     bytes
 }
 
-fn unseal<'a>(sealed: &'a [u8], path: &str, place: (u64, u32)) -> Result<&'a [u8], Damage> {
+fn unseal<'a>(sealed: &'a [u8], path: &str, place: (u64, u32)) -> Result<&'a [u8], CacheFileError> {
     let whole = sealed.split_last_chunk().filter(|(bytes, sum)| checksum(bytes, path, place) == **sum);
-    whole.map(|(bytes, _)| bytes).ok_or(Damage::Content("a checksum is wrong"))
+    whole.map(|(bytes, _)| bytes).ok_or(CacheFileError::Content("a checksum is wrong"))
 }

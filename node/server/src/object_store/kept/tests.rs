@@ -6,7 +6,7 @@ use std::io::ErrorKind;
 use featuregrid_actors::ports::{MonotonicTime, PutCondition, RequestId};
 use featuregrid_protocol::range::RangeId;
 
-use super::file::{Part, REST, builder};
+use super::file::{CachedPart, WRITE_BACKOFF, builder};
 use super::*;
 use crate::disk::sim_disk::{DiskFault, SimDisk};
 use crate::object_store::memory::MemoryStore;
@@ -26,7 +26,7 @@ fn file(disk: &SimDisk) -> PartFile {
 }
 
 /// A part whose bytes follow from its number.
-fn part(number: u64) -> Part {
+fn part(number: u64) -> CachedPart {
     let mut random = TestRng::new(number);
     let bytes = random.below(40_000) as usize;
     let body: Vec<u8> = std::iter::repeat_with(|| random.next().to_le_bytes()).flatten().take(bytes).collect();
@@ -54,7 +54,7 @@ fn found(file: &PartFile, until: u64, random: &mut TestRng) -> usize {
 #[test]
 fn copies_are_right_or_gone_after_any_power_cut() {
     let mut crashes = 0;
-    let mut kept = 0;
+    let mut survived = 0;
     let mut in_opening = 0;
     for seed in 0..60 {
         let disk = SimDisk::new(seed);
@@ -66,9 +66,9 @@ fn copies_are_right_or_gone_after_any_power_cut() {
             let before = file(&disk);
             in_opening += usize::from(before.bytes() == 0 && number > 0);
             for _ in 0..random.below(8) {
-                let copies: Vec<Part> = (0..=random.below(4)).map(|next| part(number + next)).collect();
+                let copies: Vec<CachedPart> = (0..=random.below(4)).map(|next| part(number + next)).collect();
                 number += copies.len() as u64;
-                now = now + REST;
+                now = now + WRITE_BACKOFF;
                 before.write(now, &copies);
                 found(&before, number, &mut random);
             }
@@ -76,13 +76,13 @@ fn copies_are_right_or_gone_after_any_power_cut() {
             disk.restart();
             crashes += 1;
             let after = file(&disk);
-            kept += usize::from(found(&after, number, &mut random) > 0);
+            survived += usize::from(found(&after, number, &mut random) > 0);
             drop(after);
         }
     }
     assert!(
-        crashes == 1200 && kept > crashes / 4 && in_opening > 10,
-        "{kept} of {crashes} kept, {in_opening} in opening"
+        crashes == 1200 && survived > crashes / 4 && in_opening > 10,
+        "{survived} of {crashes} kept, {in_opening} in opening"
     );
 }
 
@@ -96,11 +96,11 @@ fn write_error_suspends_caching_temporarily() {
         let kind = if seed % 2 == 0 { ErrorKind::StorageFull } else { ErrorKind::Other };
         disk.fail_after(random.below(30), DiskFault::Refusal(kind));
         for number in 2..12 {
-            file.write(MonotonicTime(0) + REST, &[part(number)]);
+            file.write(MonotonicTime(0) + WRITE_BACKOFF, &[part(number)]);
             found(&file, 12, &mut random);
         }
         disk.heal();
-        file.write(MonotonicTime(0) + REST + REST, &[part(12)]);
+        file.write(MonotonicTime(0) + WRITE_BACKOFF + WRITE_BACKOFF, &[part(12)]);
         assert_eq!(file.read(&part(12).0, None), Some(part(12).1), "seed {seed}: it takes parts again");
         found(&file, 13, &mut random);
     }
@@ -112,7 +112,7 @@ fn corrupted_bytes_are_never_returned() {
     let mut random = TestRng::new(1);
     for seed in 0..300 {
         let disk = SimDisk::new(seed);
-        let copies: Vec<Part> = (0..8).map(part).collect();
+        let copies: Vec<CachedPart> = (0..8).map(part).collect();
         let before = file(&disk);
         before.write(MonotonicTime(0), &copies);
         drop(before);
@@ -142,8 +142,8 @@ fn oldest_parts_are_evicted_first() {
 }
 
 /// Waits until every copy was written.
-async fn settled(kept: &Kept) {
-    while kept.waiting.load(Ordering::Relaxed) > 0 {
+async fn settled(cache: &SnapshotCache) {
+    while cache.waiting.load(Ordering::Relaxed) > 0 {
         tokio::time::sleep(std::time::Duration::from_millis(1)).await;
     }
 }
@@ -155,7 +155,7 @@ async fn a_restart_reads_no_part_from_the_store() {
     let store: Arc<dyn ObjectStore> = Arc::new(MemoryStore::default());
     let id = RequestId { engine_id: 1, machine_id: 1, count: 1 };
     let parts: BTreeMap<ObjectKey, Arc<[u8]>> = (0..20).map(part).collect();
-    let first = Kept::beside(Arc::clone(&store), &path, 1 << 30).unwrap();
+    let first = SnapshotCache::open(Arc::clone(&store), &path, 1 << 30).unwrap();
     for (key, body) in &parts {
         let key = key.clone();
         let body = Arc::clone(body);
@@ -163,16 +163,16 @@ async fn a_restart_reads_no_part_from_the_store() {
         first.perform(StoreRequest::Put { id, key, body, condition }).await;
     }
     settled(&first).await;
-    let facts = first.kept();
+    let facts = first.cache_stats();
     drop(first);
     // The store is empty, so every reply comes from the cache.
-    let second = Kept::beside(Arc::new(MemoryStore::default()), &path, 1 << 30).unwrap();
+    let second = SnapshotCache::open(Arc::new(MemoryStore::default()), &path, 1 << 30).unwrap();
     for (key, body) in &parts {
         let reply = second.perform(StoreRequest::Get { id, key: key.clone(), bytes: None }).await;
         let StoreReply::Get { outcome: GetOutcome::Found(object), .. } = reply else { panic!("{key}: {reply:?}") };
         assert_eq!(object.bytes, *body);
     }
-    assert_eq!(second.kept(), KeptFacts { hits: 20, ..facts });
+    assert_eq!(second.cache_stats(), SnapshotCacheStats { hits: 20, ..facts });
     // Deleted parts leave the cache, and other objects are never cached.
     let (key, _) = parts.first_key_value().unwrap();
     second.perform(StoreRequest::Delete { id, key: key.clone() }).await;
@@ -189,10 +189,10 @@ async fn damaged_part_in_the_store_is_not_cached() {
     let id = RequestId { engine_id: 1, machine_id: 1, count: 1 };
     let (key, body) = part(1);
     store.perform(StoreRequest::Put { id, key: key.clone(), body, condition: PutCondition::Absent }).await;
-    let kept = Kept::beside(store, &folder.path().join("parts.redb"), 1 << 30).unwrap();
+    let cache = SnapshotCache::open(store, &folder.path().join("parts.redb"), 1 << 30).unwrap();
     for _ in 0..2 {
-        kept.perform(StoreRequest::Get { id, key: key.clone(), bytes: None }).await;
-        settled(&kept).await;
+        cache.perform(StoreRequest::Get { id, key: key.clone(), bytes: None }).await;
+        settled(&cache).await;
     }
-    assert_eq!(kept.kept(), KeptFacts { bytes: 0, hits: 0, misses: 2 });
+    assert_eq!(cache.cache_stats(), SnapshotCacheStats { bytes: 0, hits: 0, misses: 2 });
 }

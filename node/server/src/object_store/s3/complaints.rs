@@ -4,20 +4,20 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-use super::Failure;
+use super::S3Failure;
 
 /// Minimum interval between log lines. Metrics count every failed request.
-const EVERY: Duration = Duration::from_secs(5);
+const LOG_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The time of the last log line, and the number of failures suppressed since.
 #[derive(Debug, Default)]
-pub(super) struct Complaints(Mutex<(Option<Instant>, u64)>);
+pub(super) struct FailureLog(Mutex<(Option<Instant>, u64)>);
 
-impl Complaints {
+impl FailureLog {
     /// Logs a failure unless one was logged recently: as a warning if it is transient, otherwise as an error.
-    pub(super) fn say(&self, place: &str, failure: &Failure, what: &str) {
-        let Some(unsaid) = self.unsaid(Instant::now()) else { return };
-        if failure.is_passing() {
+    pub(super) fn log(&self, place: &str, failure: &S3Failure, what: &str) {
+        let Some(unsaid) = self.take_suppressed(Instant::now()) else { return };
+        if failure.is_transient() {
             tracing::warn!(store = place, error = %failure, unsaid, "{what}");
         } else {
             tracing::error!(store = place, error = %failure, unsaid, "{what}");
@@ -25,14 +25,14 @@ impl Complaints {
     }
 
     /// If a log line is due, the number of failures suppressed since the last one.
-    fn unsaid(&self, now: Instant) -> Option<u64> {
+    fn take_suppressed(&self, now: Instant) -> Option<u64> {
         let mut state = self.0.lock();
-        let (said, unsaid) = &mut *state;
-        if said.is_some_and(|said| now.saturating_duration_since(said) < EVERY) {
+        let (logged, unsaid) = &mut *state;
+        if logged.is_some_and(|logged| now.saturating_duration_since(logged) < LOG_INTERVAL) {
             *unsaid += 1;
             return None;
         }
-        *said = Some(now);
+        *logged = Some(now);
         Some(std::mem::take(unsaid))
     }
 }
@@ -43,9 +43,9 @@ mod tests {
 
     #[test]
     fn failures_are_logged_at_most_once_per_interval() {
-        let complaints = Complaints::default();
+        let failure_log = FailureLog::default();
         let begin = Instant::now();
-        let said = |seconds| complaints.unsaid(begin + Duration::from_secs(seconds));
-        assert_eq!([0, 1, 2, 5, 9, 10].map(said), [Some(0), None, None, Some(2), None, Some(1)]);
+        let logged = |seconds| failure_log.take_suppressed(begin + Duration::from_secs(seconds));
+        assert_eq!([0, 1, 2, 5, 9, 10].map(logged), [Some(0), None, None, Some(2), None, Some(1)]);
     }
 }

@@ -14,20 +14,20 @@ use featuregrid_protocol::ids::Nonce;
 use tokio::time::Instant;
 
 use super::failure::causes;
-use super::wire::Counts;
-use super::{Failure, S3Store, retry};
+use super::wire::RequestCounter;
+use super::{S3Failure, S3Store, retry};
 use crate::entropy;
-use crate::object_store::meter::Meter;
+use crate::object_store::meter::StoreMeter;
 use crate::object_store::open::OpenStoreError;
 use crate::object_store::selftest::trial;
-use crate::object_store::settings::{Bucketed, Place};
+use crate::object_store::settings::{S3Options, StoreLocation};
 
 /// A slower connection would miss a lease deadline anyway; a new attempt may not.
-const CONNECT_MAX: Duration = Duration::from_millis(800);
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(800);
 /// Below the idle timeout of S3 and common proxies: a write on a closed connection has an unknown outcome.
 const IDLE_MAX: Duration = Duration::from_secs(15);
 /// A store that does not respond for this long is down or misconfigured.
-const PATIENCE: Duration = Duration::from_secs(20);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(20);
 /// The signing region if only an endpoint is set; servers other than AWS expect it.
 const REGION: &str = "us-east-1";
 
@@ -35,24 +35,24 @@ const REGION: &str = "us-east-1";
 pub(in crate::object_store) async fn connect(
     bucket: &str,
     prefix: &str,
-    bucketed: &Bucketed,
-    meter: Arc<Meter>,
+    options: &S3Options,
+    meter: Arc<StoreMeter>,
 ) -> Result<S3Store, OpenStoreError> {
-    reach(&load(bucketed).await, bucket, prefix, bucketed, meter, PATIENCE).await
+    connect_with(&load(options).await, bucket, prefix, options, meter, PROBE_TIMEOUT).await
 }
 
 /// Like [`connect`], with a given SDK configuration.
-pub(super) async fn reach(
+pub(super) async fn connect_with(
     sdk: &SdkConfig,
     bucket: &str,
     prefix: &str,
-    bucketed: &Bucketed,
-    meter: Arc<Meter>,
-    patience: Duration,
+    options: &S3Options,
+    meter: Arc<StoreMeter>,
+    timeout: Duration,
 ) -> Result<S3Store, OpenStoreError> {
-    let place = Place::Bucket { bucket: bucket.to_owned(), prefix: prefix.to_owned() }.to_string();
+    let place = StoreLocation::Bucket { bucket: bucket.to_owned(), prefix: prefix.to_owned() }.to_string();
     let own = std::env::var("AWS_ENDPOINT_URL_S3").ok().filter(|endpoint| !endpoint.is_empty());
-    let endpoint = bucketed.endpoint.clone().or(own).or_else(|| sdk.endpoint_url().map(str::to_owned));
+    let endpoint = options.endpoint.clone().or(own).or_else(|| sdk.endpoint_url().map(str::to_owned));
     if sdk.region().is_none() {
         return Err(OpenStoreError::Region { place });
     }
@@ -63,30 +63,30 @@ pub(super) async fn reach(
         return Err(OpenStoreError::NoCredentials { place, why: causes(&error) });
     }
     let mut config = aws_sdk_s3::config::Builder::from(sdk)
-        .force_path_style(bucketed.path_style.unwrap_or(endpoint.is_some()))
+        .force_path_style(options.path_style.unwrap_or(endpoint.is_some()))
         // Our formats have their own checksums, which identify the damage. An SDK checksum error would look like a
         // permanent outage.
         .response_checksum_validation(ResponseChecksumValidation::WhenRequired)
-        .interceptor(Counts(Arc::clone(&meter)));
+        .interceptor(RequestCounter(Arc::clone(&meter)));
     // An endpoint set only in the AWS profile is left unchanged.
-    if let Some(endpoint) = &bucketed.endpoint {
+    if let Some(endpoint) = &options.endpoint {
         config = config.endpoint_url(endpoint);
     }
     let store = S3Store {
         client: Client::from_conf(config.build()),
         bucket: bucket.to_owned(),
         prefix: prefix.to_owned(),
-        encryption: bucketed.encryption.clone(),
-        is_private: endpoint.as_deref().is_none_or(|endpoint| endpoint.starts_with("https:")),
-        complaints: Arc::default(),
+        encryption: options.encryption.clone(),
+        is_tls: endpoint.as_deref().is_none_or(|endpoint| endpoint.starts_with("https:")),
+        failure_log: Arc::default(),
         meter,
     };
     let server = endpoint.unwrap_or_else(|| "AWS".to_owned());
-    store.probe(patience).await.map_err(|failure| explained(place, server, failure))?;
+    store.probe(timeout).await.map_err(|failure| to_open_error(place, server, failure))?;
     Ok(store)
 }
 
-pub(super) async fn load(bucketed: &Bucketed) -> SdkConfig {
+pub(super) async fn load(options: &S3Options) -> SdkConfig {
     let client = Builder::new()
         .tls_provider(tls::Provider::Rustls(tls::rustls_provider::CryptoMode::Ring))
         .pool_idle_timeout(IDLE_MAX)
@@ -94,15 +94,15 @@ pub(super) async fn load(bucketed: &Bucketed) -> SdkConfig {
     let mut loader = aws_config::defaults(BehaviorVersion::v2026_01_12())
         .http_client(client)
         .retry_config(RetryConfig::disabled())
-        .timeout_config(TimeoutConfig::builder().connect_timeout(CONNECT_MAX).build())
+        .timeout_config(TimeoutConfig::builder().connect_timeout(CONNECT_TIMEOUT).build())
         // Deadlines already bound slow transfers.
         .stalled_stream_protection(StalledStreamProtectionConfig::disabled());
-    if let Some(endpoint) = &bucketed.endpoint {
+    if let Some(endpoint) = &options.endpoint {
         loader = loader.endpoint_url(endpoint);
     }
     let is_set = |name: &str| std::env::var(name).is_ok_and(|value| !value.is_empty());
-    let has_endpoint = bucketed.endpoint.is_some() || is_set("AWS_ENDPOINT_URL") || is_set("AWS_ENDPOINT_URL_S3");
-    match &bucketed.region {
+    let has_endpoint = options.endpoint.is_some() || is_set("AWS_ENDPOINT_URL") || is_set("AWS_ENDPOINT_URL_S3");
+    match &options.region {
         Some(region) => loader = loader.region(Region::new(region.clone())),
         None if has_endpoint && !is_set("AWS_REGION") && !is_set("AWS_DEFAULT_REGION") => {
             loader = loader.region(Region::from_static(REGION));
@@ -114,8 +114,8 @@ pub(super) async fn load(bucketed: &Bucketed) -> SdkConfig {
 
 impl S3Store {
     /// Lists, creates and deletes once, so that missing permissions are reported at startup.
-    async fn probe(&self, patience: Duration) -> Result<(), Failure> {
-        let deadline = Instant::now() + patience;
+    async fn probe(&self, timeout: Duration) -> Result<(), S3Failure> {
+        let deadline = Instant::now() + timeout;
         retry::until(deadline, || self.page("", None, 1)).await?;
         let key = trial(&format!("probe-{}", ObjectKey::part_name(Nonce(entropy::number()))));
         retry::until(deadline, || async {
@@ -132,10 +132,10 @@ impl S3Store {
 }
 
 /// Maps common bucket failures to specific errors.
-fn explained(place: String, server: String, failure: Failure) -> OpenStoreError {
+fn to_open_error(place: String, server: String, failure: S3Failure) -> OpenStoreError {
     let why = failure.to_string();
     match (failure.code.as_str(), failure.status) {
-        _ if failure.is_passing() => OpenStoreError::Silent { place, server, why },
+        _ if failure.is_transient() => OpenStoreError::Unreachable { place, server, why },
         ("NoSuchBucket", _) => OpenStoreError::NoBucket { place, server },
         (
             "InvalidAccessKeyId"
@@ -163,8 +163,8 @@ mod tests {
     fn bucket_failures_map_to_specific_errors() {
         let said = |status: u16, code: &str| {
             let failure =
-                Failure { was_sent: true, status: Some(status), code: code.to_owned(), message: "m".to_owned() };
-            explained("s3://grid/a".to_owned(), "http://s3:7070".to_owned(), failure).to_string()
+                S3Failure { was_sent: true, status: Some(status), code: code.to_owned(), message: "m".to_owned() };
+            to_open_error("s3://grid/a".to_owned(), "http://s3:7070".to_owned(), failure).to_string()
         };
         for (status, code, want) in [
             (404, "NoSuchBucket", "the bucket does not exist"),

@@ -8,7 +8,7 @@ use thiserror::Error;
 /// A call that did not succeed.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("{}{}{message}", .status.map(|status| format!("{status} ")).unwrap_or_default(), if .code.is_empty() { String::new() } else { format!("{}: ", .code) })]
-pub(in crate::object_store) struct Failure {
+pub(in crate::object_store) struct S3Failure {
     /// Whether it may have reached the server.
     pub(super) was_sent: bool,
     /// The HTTP status, if there was a response.
@@ -18,7 +18,7 @@ pub(in crate::object_store) struct Failure {
     pub(super) message: String,
 }
 
-impl<E> From<SdkError<E, HttpResponse>> for Failure
+impl<E> From<SdkError<E, HttpResponse>> for S3Failure
 where
     E: ProvideErrorMetadata + std::error::Error + Send + Sync + 'static,
 {
@@ -45,19 +45,19 @@ pub(super) fn causes(error: &dyn std::error::Error) -> String {
     words
 }
 
-impl Failure {
+impl S3Failure {
     /// A missing or unusable response, for example a truncated body.
-    pub(super) fn passing(message: impl Into<String>) -> Self {
+    pub(super) fn transient(message: impl Into<String>) -> Self {
         Self { was_sent: true, status: None, code: String::new(), message: message.into() }
     }
 
     /// Trying again cannot help.
-    pub(super) fn lasting(message: impl Into<String>) -> Self {
+    pub(super) fn permanent(message: impl Into<String>) -> Self {
         Self { was_sent: true, status: Some(200), code: "TooLarge".to_owned(), message: message.into() }
     }
 
     /// Whether the same call may succeed a moment later.
-    pub(in crate::object_store) fn is_passing(&self) -> bool {
+    pub(in crate::object_store) fn is_transient(&self) -> bool {
         let known = ["RequestTimeout", "SlowDown", "ServiceUnavailable", "InternalError", "OperationAborted"];
         known.contains(&self.code.as_str()) || self.code.starts_with("Throttl") || self.is_busy()
     }
@@ -79,7 +79,7 @@ impl Failure {
 
     /// The outcome of a conditional write that failed this way. Completing an upload can fail with status 200 and only
     /// an error code.
-    pub(super) fn of_write(&self, condition: &PutCondition) -> PutOutcome {
+    pub(super) fn write_outcome(&self, condition: &PutCondition) -> PutOutcome {
         match (self.status, self.code.as_str()) {
             _ if !self.was_sent => PutOutcome::Retry,
             (Some(412), _) | (Some(200..300), "PreconditionFailed") => PutOutcome::Lost,
@@ -97,8 +97,8 @@ mod tests {
 
     use super::*;
 
-    fn failure(status: u16, code: &str) -> Failure {
-        Failure { was_sent: true, status: Some(status), code: code.to_owned(), message: String::new() }
+    fn failure(status: u16, code: &str) -> S3Failure {
+        S3Failure { was_sent: true, status: Some(status), code: code.to_owned(), message: String::new() }
     }
 
     #[test]
@@ -115,12 +115,12 @@ mod tests {
             (failure(500, "InternalError"), PutOutcome::Unknown, PutOutcome::Unknown),
             (failure(503, "SlowDown"), PutOutcome::Unknown, PutOutcome::Unknown),
             (failure(403, "AccessDenied"), PutOutcome::Unknown, PutOutcome::Unknown),
-            (Failure::passing("broken pipe"), PutOutcome::Unknown, PutOutcome::Unknown),
-            (Failure { was_sent: false, ..Failure::passing("no clock") }, PutOutcome::Retry, PutOutcome::Retry),
+            (S3Failure::transient("broken pipe"), PutOutcome::Unknown, PutOutcome::Unknown),
+            (S3Failure { was_sent: false, ..S3Failure::transient("no clock") }, PutOutcome::Retry, PutOutcome::Retry),
         ];
         for (failure, absent, over) in cases {
-            assert_eq!(failure.of_write(&PutCondition::Absent), absent, "{failure}");
-            assert_eq!(failure.of_write(&matches), over, "{failure}");
+            assert_eq!(failure.write_outcome(&PutCondition::Absent), absent, "{failure}");
+            assert_eq!(failure.write_outcome(&matches), over, "{failure}");
         }
     }
 
@@ -132,20 +132,20 @@ mod tests {
                 failure(503, "SlowDown"),
                 failure(409, "Other"),
                 failure(429, ""),
-                Failure::passing("x")
+                S3Failure::transient("x")
             ]
             .iter()
-            .all(Failure::is_passing)
+            .all(S3Failure::is_transient)
         );
         assert!(
             ![
                 failure(403, "AccessDenied"),
                 failure(404, "NoSuchBucket"),
                 failure(501, "NotImplemented"),
-                Failure::lasting("x")
+                S3Failure::permanent("x")
             ]
             .iter()
-            .any(Failure::is_passing)
+            .any(S3Failure::is_transient)
         );
     }
 }

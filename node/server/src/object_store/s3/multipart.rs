@@ -12,27 +12,27 @@ use tokio::time::Instant;
 
 use super::read::etag;
 use super::write::headers;
-use super::{Failure, S3Store, retry};
+use super::{S3Failure, S3Store, retry};
 
 /// Bytes of a part. S3 takes 5 MiB to 5 GiB and 10,000 parts: enough for the largest object by far.
 const PART: usize = 8 << 20;
 /// Concurrent parts: about enough to fill a 10 Gb/s link to one S3 prefix, with bounded memory.
-const AT_ONCE: usize = 4;
+const CONCURRENCY: usize = 4;
 /// How long an abort is retried. A bucket lifecycle rule can remove any remaining parts.
-const ABORT_MAX: Duration = Duration::from_secs(5);
+const ABORT_TIMEOUT: Duration = Duration::from_secs(5);
 
-pub(super) struct Upload {
+pub(super) struct MultipartUpload {
     pub(super) store: S3Store,
     pub(super) name: String,
     pub(super) body: Bytes,
     pub(super) condition: PutCondition,
 }
 
-impl Upload {
+impl MultipartUpload {
     pub(super) async fn run(self, until: Instant) -> PutOutcome {
         let id = match retry::until(until, || self.create()).await {
             Ok(id) => id,
-            Err(failure) => return self.did_not_land(&failure),
+            Err(failure) => return self.not_written(&failure),
         };
         let outcome = match self.parts(&id, until).await {
             Ok(parts) => match tokio::time::timeout_at(until, self.complete(&id, parts)).await {
@@ -40,7 +40,7 @@ impl Upload {
                 Ok(Err(failure)) => self.store.failed(self.name.clone(), &failure, &self.condition),
                 Err(_) => PutOutcome::Unknown,
             },
-            Err(failure) => self.did_not_land(&failure),
+            Err(failure) => self.not_written(&failure),
         };
         // If the outcome of the completion is unknown, aborting ensures that it cannot take effect later.
         if !matches!(outcome, PutOutcome::Done(_)) {
@@ -50,28 +50,28 @@ impl Upload {
     }
 
     /// Before the completion is sent, the object cannot have been written.
-    fn did_not_land(&self, failure: &Failure) -> PutOutcome {
-        self.store.complaints.say(&self.name, failure, "a multipart upload was aborted");
+    fn not_written(&self, failure: &S3Failure) -> PutOutcome {
+        self.store.failure_log.log(&self.name, failure, "a multipart upload was aborted");
         PutOutcome::Retry
     }
 
-    async fn create(&self) -> Result<String, Failure> {
+    async fn create(&self) -> Result<String, S3Failure> {
         let (encryption, kms) = self.store.encryption.header();
-        let asked = self.store.client.create_multipart_upload().bucket(&self.store.bucket).key(&self.name);
+        let request = self.store.client.create_multipart_upload().bucket(&self.store.bucket).key(&self.name);
         // Declared here, so that the completion verifies the checksums of the parts.
-        let asked = asked.checksum_algorithm(ChecksumAlgorithm::Crc32);
-        let asked = asked.set_server_side_encryption(encryption).set_ssekms_key_id(kms);
-        let created = asked.send().await?;
-        created.upload_id.ok_or_else(|| Failure::passing("the server returned no upload id"))
+        let request = request.checksum_algorithm(ChecksumAlgorithm::Crc32);
+        let request = request.set_server_side_encryption(encryption).set_ssekms_key_id(kms);
+        let created = request.send().await?;
+        created.upload_id.ok_or_else(|| S3Failure::transient("the server returned no upload id"))
     }
 
     /// Sends every part, a few at once.
-    async fn parts(&self, id: &str, until: Instant) -> Result<Vec<CompletedPart>, Failure> {
+    async fn parts(&self, id: &str, until: Instant) -> Result<Vec<CompletedPart>, S3Failure> {
         let mut sending = JoinSet::new();
         let mut sent = Vec::new();
         let mut rest = (1..).zip((0..self.body.len()).step_by(PART));
         loop {
-            while sending.len() < AT_ONCE
+            while sending.len() < CONCURRENCY
                 && let Some((number, from)) = rest.next()
             {
                 let bytes = self.body.slice(from..self.body.len().min(from + PART));
@@ -84,7 +84,7 @@ impl Upload {
             }
             match sending.join_next().await {
                 Some(Ok(done)) => sent.push(done?),
-                Some(Err(error)) => return Err(Failure::passing(error.to_string())),
+                Some(Err(error)) => return Err(S3Failure::transient(error.to_string())),
                 None => break,
             }
         }
@@ -92,35 +92,35 @@ impl Upload {
         Ok(sent)
     }
 
-    async fn complete(&self, id: &str, parts: Vec<CompletedPart>) -> Result<ObjectEtag, Failure> {
+    async fn complete(&self, id: &str, parts: Vec<CompletedPart>) -> Result<ObjectEtag, S3Failure> {
         let (absent, matches) = headers(&self.condition);
         let parts = CompletedMultipartUpload::builder().set_parts(Some(parts)).build();
-        let asked = self.store.client.complete_multipart_upload().bucket(&self.store.bucket).key(&self.name);
-        let asked = asked.upload_id(id).multipart_upload(parts).set_if_none_match(absent).set_if_match(matches);
-        etag(asked.send().await?.e_tag())
+        let request = self.store.client.complete_multipart_upload().bucket(&self.store.bucket).key(&self.name);
+        let request = request.upload_id(id).multipart_upload(parts).set_if_none_match(absent).set_if_match(matches);
+        etag(request.send().await?.e_tag())
     }
 
     async fn abort(&self, id: &str) {
-        let once = || async {
-            let asked = self.store.client.abort_multipart_upload().bucket(&self.store.bucket).key(&self.name);
-            asked.upload_id(id).send().await.map(drop).map_err(Failure::from)
+        let attempt = || async {
+            let request = self.store.client.abort_multipart_upload().bucket(&self.store.bucket).key(&self.name);
+            request.upload_id(id).send().await.map(drop).map_err(S3Failure::from)
         };
-        match retry::until(Instant::now() + ABORT_MAX, once).await {
+        match retry::until(Instant::now() + ABORT_TIMEOUT, attempt).await {
             // Already completed or aborted.
             Err(failure) if failure.status == Some(404) => {}
             Err(failure) => {
-                self.store.complaints.say(&self.name, &failure, "cannot delete the parts of an aborted upload")
+                self.store.failure_log.log(&self.name, &failure, "cannot delete the parts of an aborted upload")
             }
             Ok(()) => {}
         }
     }
 }
 
-async fn part(store: &S3Store, name: &str, id: &str, number: i32, bytes: Bytes) -> Result<CompletedPart, Failure> {
-    let asked = store.client.upload_part().bucket(&store.bucket).key(name).upload_id(id).part_number(number);
-    let asked = asked.checksum_algorithm(ChecksumAlgorithm::Crc32).body(ByteStream::from(bytes)).customize();
-    let asked = if store.is_private { asked.disable_payload_signing() } else { asked };
-    let sent = asked.send().await?;
+async fn part(store: &S3Store, name: &str, id: &str, number: i32, bytes: Bytes) -> Result<CompletedPart, S3Failure> {
+    let request = store.client.upload_part().bucket(&store.bucket).key(name).upload_id(id).part_number(number);
+    let request = request.checksum_algorithm(ChecksumAlgorithm::Crc32).body(ByteStream::from(bytes)).customize();
+    let request = if store.is_tls { request.disable_payload_signing() } else { request };
+    let sent = request.send().await?;
     let part = CompletedPart::builder().part_number(number).set_checksum_crc32(sent.checksum_crc32);
     Ok(part.set_e_tag(sent.e_tag).build())
 }

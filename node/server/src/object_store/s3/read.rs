@@ -13,39 +13,39 @@ use featuregrid_protocol::time::{Span, Timestamp};
 use tokio::time::Instant;
 
 use super::wire::ServerTime;
-use super::{Failure, S3Store, retry};
+use super::{S3Failure, S3Store, retry};
 
 /// Keys per page: the S3 maximum.
 const PAGE: i32 = 1000;
 
 /// An etag without the quotes that only some servers write.
-pub(super) fn etag(text: Option<&str>) -> Result<ObjectEtag, Failure> {
+pub(super) fn etag(text: Option<&str>) -> Result<ObjectEtag, S3Failure> {
     match text {
         Some(text) if !text.is_empty() => Ok(ObjectEtag(text.trim_matches('"').to_owned())),
-        _ => Err(Failure::passing("the server named no etag")),
+        _ => Err(S3Failure::transient("the server named no etag")),
     }
 }
 
 impl S3Store {
     /// An object, or some of its bytes.
-    pub(super) async fn get(&self, key: &ObjectKey, bytes: Option<&Range<u64>>) -> Result<GetOutcome, Failure> {
+    pub(super) async fn get(&self, key: &ObjectKey, bytes: Option<&Range<u64>>) -> Result<GetOutcome, S3Failure> {
         if bytes.is_some_and(Range::is_empty) {
-            return self.none_of(key).await;
+            return self.head(key).await;
         }
         let range = bytes.map(|bytes| format!("bytes={}-{}", bytes.start, bytes.end - 1));
-        let asked = self.client.get_object().bucket(&self.bucket).key(self.name(key)).set_range(range);
-        match asked.send().await.map_err(Failure::from) {
+        let request = self.client.get_object().bucket(&self.bucket).key(self.name(key)).set_range(range);
+        match request.send().await.map_err(S3Failure::from) {
             Ok(output) => Ok(GetOutcome::Found(collected(key, bytes, output).await?)),
-            Err(failure) if failure.is_beyond_the_end() => self.none_of(key).await,
+            Err(failure) if failure.is_beyond_the_end() => self.head(key).await,
             Err(failure) if failure.is_absent() => Ok(GetOutcome::Absent),
             Err(failure) => Err(failure),
         }
     }
 
     /// Fetches only the etag of an object, with an empty body.
-    async fn none_of(&self, key: &ObjectKey) -> Result<GetOutcome, Failure> {
-        let asked = self.client.head_object().bucket(&self.bucket).key(self.name(key));
-        match asked.send().await.map_err(Failure::from) {
+    async fn head(&self, key: &ObjectKey) -> Result<GetOutcome, S3Failure> {
+        let request = self.client.head_object().bucket(&self.bucket).key(self.name(key));
+        match request.send().await.map_err(S3Failure::from) {
             Ok(output) => {
                 let etag = etag(output.e_tag())?;
                 Ok(GetOutcome::Found(StoredObject { bytes: [].into(), etag }))
@@ -56,7 +56,7 @@ impl S3Store {
     }
 
     /// Lists the objects below a prefix, skipping names that are not featuregrid keys.
-    pub(super) async fn list(&self, prefix: ObjectPrefix, until: Instant) -> Result<ListOutcome, Failure> {
+    pub(super) async fn list(&self, prefix: ObjectPrefix, until: Instant) -> Result<ListOutcome, S3Failure> {
         let mut all: Vec<ListedObject> = Vec::new();
         let mut token: Option<String> = None;
         let below = prefix.path();
@@ -84,21 +84,21 @@ impl S3Store {
         below: &str,
         token: Option<String>,
         names: i32,
-    ) -> Result<(ListObjectsV2Output, Option<DateTime>), Failure> {
+    ) -> Result<(ListObjectsV2Output, Option<DateTime>), S3Failure> {
         let time = ServerTime::default();
-        let asked = self.client.list_objects_v2().bucket(&self.bucket).prefix(format!("{}{below}", self.prefix));
-        let asked = asked.max_keys(names).set_continuation_token(token);
-        let page = asked.customize().interceptor(time.clone()).send().await.map_err(Failure::from)?;
+        let request = self.client.list_objects_v2().bucket(&self.bucket).prefix(format!("{}{below}", self.prefix));
+        let request = request.max_keys(names).set_continuation_token(token);
+        let page = request.customize().interceptor(time.clone()).send().await.map_err(S3Failure::from)?;
         let now = time.taken();
         if let Some(now) = now.and_then(|now| Timestamp::from_millis(now.to_millis().ok()?)) {
-            self.meter.answered_at(now);
+            self.meter.record_server_time(now);
         }
         Ok((page, now))
     }
 
-    pub(super) async fn delete(&self, key: &ObjectKey) -> Result<DeleteOutcome, Failure> {
-        let asked = self.client.delete_object().bucket(&self.bucket).key(self.name(key));
-        match asked.send().await.map_err(Failure::from) {
+    pub(super) async fn delete(&self, key: &ObjectKey) -> Result<DeleteOutcome, S3Failure> {
+        let request = self.client.delete_object().bucket(&self.bucket).key(self.name(key));
+        match request.send().await.map_err(S3Failure::from) {
             Ok(_) => Ok(DeleteOutcome::Done),
             Err(failure) if failure.is_absent() => Ok(DeleteOutcome::Done),
             Err(failure) => Err(failure),
@@ -118,20 +118,20 @@ async fn collected(
     key: &ObjectKey,
     bytes: Option<&Range<u64>>,
     output: GetObjectOutput,
-) -> Result<StoredObject, Failure> {
+) -> Result<StoredObject, S3Failure> {
     let most = if key.is_data() { PART_BYTES_MAX } else { OBJECT_BYTES_MAX };
     let etag = etag(output.e_tag())?;
     let announced = output.content_length().and_then(|length| usize::try_from(length).ok());
     if announced.is_none_or(|length| length > most) {
-        return Err(Failure::lasting(format!(
+        return Err(S3Failure::permanent(format!(
             "{key}: the size is unknown or larger than {most} bytes ({announced:?})"
         )));
     }
     // A server may ignore the range and return the whole object.
     let is_whole = output.content_range().is_none();
-    let body = output.body.collect().await.map_err(|error| Failure::passing(error.to_string()))?.into_bytes();
+    let body = output.body.collect().await.map_err(|error| S3Failure::transient(error.to_string()))?.into_bytes();
     if announced != Some(body.len()) {
-        return Err(Failure::passing(format!("received {} of {announced:?} bytes", body.len())));
+        return Err(S3Failure::transient(format!("received {} of {announced:?} bytes", body.len())));
     }
     let body = match bytes {
         Some(range) if is_whole => {

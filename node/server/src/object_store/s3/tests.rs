@@ -12,13 +12,13 @@ use featuregrid_actors::ports::{
 };
 use featuregrid_protocol::ids::ControlIndex;
 
-use super::connect::{load, reach};
+use super::connect::{connect_with, load};
 use super::*;
-use crate::object_store::meter::Meter;
+use crate::object_store::meter::StoreMeter;
 use crate::object_store::open::OpenStoreError;
 use crate::object_store::selftest::check;
-use crate::object_store::settings::Bucketed;
-use crate::object_store::suite::{Tried, holds};
+use crate::object_store::settings::S3Options;
+use crate::object_store::suite::{StoreUnderTest, check_conformance};
 
 const BUCKET: &str = "grid";
 
@@ -43,7 +43,7 @@ impl Server {
         Self { folder, endpoint: stdout.lines().last().unwrap().to_owned() }
     }
 
-    fn told(&self, what: &str) {
+    fn control(&self, what: &str) {
         let done = Command::new(script("server")).arg(what).arg(self.folder.path()).status().unwrap();
         assert!(done.success(), "{what}");
     }
@@ -60,27 +60,27 @@ impl Drop for Server {
 }
 
 async fn open(endpoint: &str, bucket: &str, secret: &str) -> Result<S3Store, OpenStoreError> {
-    let bucketed =
-        Bucketed { endpoint: Some(endpoint.to_owned()), region: Some("us-east-1".to_owned()), ..Bucketed::default() };
+    let options =
+        S3Options { endpoint: Some(endpoint.to_owned()), region: Some("us-east-1".to_owned()), ..S3Options::default() };
     let credentials = Credentials::new("labaccess", secret, None, None, "tests");
-    let sdk = load(&bucketed).await.into_builder();
+    let sdk = load(&options).await.into_builder();
     let sdk = sdk.credentials_provider(SharedCredentialsProvider::new(credentials)).build();
-    let meter = Arc::new(Meter::default());
-    reach(&sdk, bucket, "some/where/", &bucketed, meter, Duration::from_secs(3)).await
+    let meter = Arc::new(StoreMeter::default());
+    connect_with(&sdk, bucket, "some/where/", &options, meter, Duration::from_secs(3)).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_bucket_is_an_object_store() {
     let server = Server::start();
     let store = server.open(BUCKET, "labsecret123").await.unwrap();
-    assert_eq!(store.place(), "s3://grid/some/where");
+    assert_eq!(store.location(), "s3://grid/some/where");
     let root = server.folder.path().join("data").join(BUCKET).join("some/where");
     let intrude = |name: &str| {
         let path = root.join(name);
         std::fs::create_dir_all(path.parent().unwrap()).unwrap();
         std::fs::write(path, "not ours").unwrap();
     };
-    holds(&Tried { store: Arc::new(store.clone()), intrude: Some(&intrude) }).await;
+    check_conformance(&StoreUnderTest { store: Arc::new(store.clone()), add_foreign_object: Some(&intrude) }).await;
     let uploads = store.client.list_multipart_uploads().bucket(BUCKET).send().await.unwrap();
     assert_eq!(uploads.uploads().len(), 0, "uploads that lost are taken back");
 }
@@ -126,7 +126,7 @@ async fn requests_to_a_paused_server_end_by_their_deadline() {
     let key = ObjectKey::Control(ControlIndex(7));
     let mut id = || requests.next_id();
     let put = |id| StoreRequest::Put { id, key: key.clone(), body: b"7"[..].into(), condition: PutCondition::Absent };
-    server.told("pause");
+    server.control("pause");
     let begin = std::time::Instant::now();
     let write = put(id());
     let read = StoreRequest::Get { id: id(), key: key.clone(), bytes: None };
@@ -134,7 +134,7 @@ async fn requests_to_a_paused_server_end_by_their_deadline() {
     assert!(begin.elapsed() < Duration::from_millis(2_000), "{:?}", begin.elapsed());
     assert!(matches!(write, StoreReply::Put { outcome: PutOutcome::Unknown, .. }), "{write:?}");
     assert!(matches!(read, StoreReply::Get { outcome: GetOutcome::Unavailable, .. }), "{read:?}");
-    server.told("resume");
+    server.control("resume");
     // The write with the unknown outcome may have taken effect, so resending it can conflict with itself.
     let mut outcome = store.perform(put(id())).await;
     if let StoreReply::Put { outcome: PutOutcome::Unknown, .. } = outcome {
@@ -146,9 +146,9 @@ async fn requests_to_a_paused_server_end_by_their_deadline() {
 }
 
 /// The Python server that ignores conditions; killed on drop.
-struct Careless(Child);
+struct UnconditionalServer(Child);
 
-impl Drop for Careless {
+impl Drop for UnconditionalServer {
     fn drop(&mut self) {
         drop(self.0.kill());
         drop(self.0.wait());
@@ -160,7 +160,7 @@ async fn a_server_that_ignores_conditions_is_refused() {
     let mut child = Command::new(script("careless.py")).stdout(Stdio::piped()).spawn().unwrap();
     let mut endpoint = String::new();
     BufReader::new(child.stdout.take().unwrap()).read_line(&mut endpoint).unwrap();
-    let _careless = Careless(child);
+    let _careless = UnconditionalServer(child);
     let store = open(endpoint.trim(), BUCKET, "any").await.unwrap();
     let store: Arc<dyn ObjectStore> = Arc::new(store);
     let refused = check(&store).await.unwrap_err().to_string();

@@ -10,13 +10,13 @@ use aws_sdk_s3::error::BoxError;
 use aws_sdk_s3::primitives::{DateTime, DateTimeFormat};
 use parking_lot::Mutex;
 
-use crate::object_store::meter::{Billed, Meter};
+use crate::object_store::meter::{BillingClass, StoreMeter};
 
 /// Counts every request that is sent, tries that failed included: they are paid for too.
 #[derive(Debug)]
-pub(super) struct Counts(pub(super) Arc<Meter>);
+pub(super) struct RequestCounter(pub(super) Arc<StoreMeter>);
 
-impl Intercept for Counts {
+impl Intercept for RequestCounter {
     fn name(&self) -> &'static str {
         "Counts"
     }
@@ -28,18 +28,18 @@ impl Intercept for Counts {
         _: &mut ConfigBag,
     ) -> Result<(), BoxError> {
         let request = context.request();
-        self.0.sent(billed(request.method(), request.uri()));
+        self.0.record_request(billed(request.method(), request.uri()));
         Ok(())
     }
 }
 
 /// The billing class of a request.
-fn billed(method: &str, uri: &str) -> Billed {
+fn billed(method: &str, uri: &str) -> BillingClass {
     match method {
-        "DELETE" => Billed::Free,
-        "GET" if uri.contains("list-type=") => Billed::Write,
-        "GET" | "HEAD" => Billed::Read,
-        _ => Billed::Write,
+        "DELETE" => BillingClass::Free,
+        "GET" if uri.contains("list-type=") => BillingClass::Write,
+        "GET" | "HEAD" => BillingClass::Read,
+        _ => BillingClass::Write,
     }
 }
 
@@ -80,12 +80,12 @@ mod tests {
     #[test]
     fn requests_are_billed_as_s3_does() {
         for (method, uri, want) in [
-            ("GET", "https://b.s3.amazonaws.com/part/7?x-id=GetObject", Billed::Read),
-            ("HEAD", "https://b.s3.amazonaws.com/part/7", Billed::Read),
-            ("GET", "https://b.s3.amazonaws.com/?list-type=2&prefix=part%2F", Billed::Write),
-            ("PUT", "https://b.s3.amazonaws.com/part/7", Billed::Write),
-            ("POST", "https://b.s3.amazonaws.com/part/7?uploads", Billed::Write),
-            ("DELETE", "https://b.s3.amazonaws.com/part/7", Billed::Free),
+            ("GET", "https://b.s3.amazonaws.com/part/7?x-id=GetObject", BillingClass::Read),
+            ("HEAD", "https://b.s3.amazonaws.com/part/7", BillingClass::Read),
+            ("GET", "https://b.s3.amazonaws.com/?list-type=2&prefix=part%2F", BillingClass::Write),
+            ("PUT", "https://b.s3.amazonaws.com/part/7", BillingClass::Write),
+            ("POST", "https://b.s3.amazonaws.com/part/7?uploads", BillingClass::Write),
+            ("DELETE", "https://b.s3.amazonaws.com/part/7", BillingClass::Free),
         ] {
             assert_eq!(billed(method, uri), want, "{method} {uri}");
         }

@@ -8,9 +8,9 @@ use bytes::Bytes;
 use featuregrid_actors::ports::{ObjectEtag, ObjectKey, PutCondition, PutOutcome};
 use tokio::time::Instant;
 
-use super::multipart::Upload;
+use super::multipart::MultipartUpload;
 use super::read::etag;
-use super::{Encryption, Failure, S3Store};
+use super::{S3Encryption, S3Failure, S3Store};
 
 /// Larger bodies are sent in parts: below this, the further requests cost more time than they save.
 pub(super) const WHOLE_MAX: usize = 16 << 20;
@@ -23,7 +23,7 @@ pub(super) fn headers(condition: &PutCondition) -> (Option<String>, Option<Strin
     }
 }
 
-impl Encryption {
+impl S3Encryption {
     /// The encryption algorithm and KMS key id for a request.
     pub(super) fn header(&self) -> (Option<ServerSideEncryption>, Option<String>) {
         match self {
@@ -49,7 +49,7 @@ impl S3Store {
     ) -> PutOutcome {
         if body.len() > WHOLE_MAX {
             // A separate task, so that the upload is cleaned up even if the caller is cancelled.
-            let upload = Upload {
+            let upload = MultipartUpload {
                 store: self.clone(),
                 name: self.name(key),
                 body: self.body(body),
@@ -64,10 +64,10 @@ impl S3Store {
     }
 
     /// The outcome of a failed write. Only unknown outcomes are logged.
-    pub(super) fn failed(&self, name: String, failure: &Failure, condition: &PutCondition) -> PutOutcome {
-        let outcome = failure.of_write(condition);
+    pub(super) fn failed(&self, name: String, failure: &S3Failure, condition: &PutCondition) -> PutOutcome {
+        let outcome = failure.write_outcome(condition);
         if outcome == PutOutcome::Unknown {
-            self.complaints.say(&name, failure, "the result of a write to the object store is unknown");
+            self.failure_log.log(&name, failure, "the result of a write to the object store is unknown");
         }
         outcome
     }
@@ -78,14 +78,14 @@ impl S3Store {
         key: &ObjectKey,
         body: Bytes,
         condition: &PutCondition,
-    ) -> Result<ObjectEtag, Failure> {
+    ) -> Result<ObjectEtag, S3Failure> {
         let (absent, matches) = headers(condition);
         let (encryption, kms) = self.encryption.header();
-        let asked = self.client.put_object().bucket(&self.bucket).key(self.name(key));
-        let asked = asked.set_if_none_match(absent).set_if_match(matches).body(ByteStream::from(body));
-        let asked = asked.set_server_side_encryption(encryption).set_ssekms_key_id(kms).customize();
-        let asked = if self.is_private { asked.disable_payload_signing() } else { asked };
+        let request = self.client.put_object().bucket(&self.bucket).key(self.name(key));
+        let request = request.set_if_none_match(absent).set_if_match(matches).body(ByteStream::from(body));
+        let request = request.set_server_side_encryption(encryption).set_ssekms_key_id(kms).customize();
+        let request = if self.is_tls { request.disable_payload_signing() } else { request };
         // A response without an etag counts as an unknown outcome.
-        etag(asked.send().await.map_err(Failure::from)?.e_tag())
+        etag(request.send().await.map_err(S3Failure::from)?.e_tag())
     }
 }

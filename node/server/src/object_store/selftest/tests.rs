@@ -19,9 +19,9 @@ enum Flaw {
 }
 
 #[derive(Debug)]
-struct Careless(Mutex<InMemoryObjects>, Flaw);
+struct FaultyStore(Mutex<InMemoryObjects>, Flaw);
 
-impl ObjectStore for Careless {
+impl ObjectStore for FaultyStore {
     fn perform(&self, mut request: StoreRequest) -> BoxFuture<'_, StoreReply> {
         let mut objects = self.0.lock();
         if let StoreRequest::Put { id, key, condition, .. } = &mut request {
@@ -38,7 +38,7 @@ impl ObjectStore for Careless {
         Box::pin(std::future::ready(objects.perform(MonotonicTime(0), &request)))
     }
 
-    fn place(&self) -> String {
+    fn location(&self) -> String {
         "s3://careless/grid".to_owned()
     }
 }
@@ -46,8 +46,8 @@ impl ObjectStore for Careless {
 #[tokio::test]
 async fn correct_store_passes_and_is_left_empty() {
     let store: Arc<dyn ObjectStore> = Arc::new(MemoryStore::default());
-    let found = run(&store, Trial { writers: 8, rounds: 20 }).await.unwrap();
-    let held = Tally { rounds: 20, held: 20, astray: 0, fewest: 1, most: 1 };
+    let found = run(&store, SelftestSettings { writers: 8, rounds: 20 }).await.unwrap();
+    let held = RoundTally { rounds: 20, held: 20, mismatched: 0, fewest: 1, most: 1 };
     assert_eq!((found.absent, found.etag, found.hold()), (held, held, true));
     check(&store).await.unwrap();
     let id = RequestIdAllocator::new(1, 1).next_id();
@@ -65,7 +65,7 @@ async fn faulty_stores_are_rejected_with_the_violation() {
         ),
         (Flaw::Denies, "4 concurrent writers tried to create one object, and none of them succeeded"),
     ] {
-        let store: Arc<dyn ObjectStore> = Arc::new(Careless(Mutex::default(), flaw));
+        let store: Arc<dyn ObjectStore> = Arc::new(FaultyStore(Mutex::default(), flaw));
         let refused = check(&store).await.unwrap_err().to_string();
         assert!(refused.starts_with(&format!("s3://careless/grid ignores the conditions of conditional writes: {what}. Two nodes could own the same range; use a store that supports If-None-Match and If-Match, such as S3, without a cache or proxy that ignores them")), "{refused}");
     }

@@ -12,7 +12,7 @@ use crate::cluster::snapshots::SnapshotStats;
 use crate::ingest::LogError;
 use crate::node::Node;
 use crate::node::status::{NodeStatus, status};
-use crate::object_store::kept::KeptFacts;
+use crate::object_store::kept::SnapshotCacheStats;
 use crate::routing::Phase;
 use crate::telemetry::metrics::{ROW_OUTCOMES, Sampled, labels, of, raise, seconds};
 use crate::telemetry::names;
@@ -101,13 +101,13 @@ impl Sampled {
         self.lease.set(u64::from(node.is_leased()));
         self.control_index.set(state.index.0);
         let used = &state.store.usage;
-        for (counter, count) in self.store.iter().zip(used.answers) {
+        for (counter, count) in self.store.iter().zip(used.outcomes) {
             raise(counter, count);
         }
         for (counter, bytes) in self.store_bytes.iter().zip([used.bytes_read, used.bytes_written]) {
             raise(counter, bytes);
         }
-        let KeptFacts { bytes, hits, misses } = node.objects.kept();
+        let SnapshotCacheStats { bytes, hits, misses } = node.objects.cache_stats();
         self.parts_kept.set(bytes);
         for (counter, count) in self.parts_read.iter().zip([hits, misses]) {
             raise(counter, count);

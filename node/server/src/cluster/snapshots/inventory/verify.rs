@@ -18,7 +18,7 @@ use featuregrid_protocol::snapshot::{
 
 use super::{InventoryError, each_range, manifest};
 use crate::object_store::object::ObjectStore;
-use crate::object_store::read::{SilentError, get};
+use crate::object_store::read::{StoreTimeoutError, get};
 
 /// A corrupt or missing part, or a corrupt manifest.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -101,7 +101,7 @@ async fn verify_range(
     }
 }
 
-async fn verify_parts(store: &dyn ObjectStore, manifest: &Manifest) -> Result<Vec<SnapshotDamage>, SilentError> {
+async fn verify_parts(store: &dyn ObjectStore, manifest: &Manifest) -> Result<Vec<SnapshotDamage>, StoreTimeoutError> {
     let mut damages = Vec::new();
     let mut before = None::<RangeHead>;
     for part in &manifest.parts {
@@ -134,7 +134,7 @@ impl PartVerifier<'_> {
         self.damages.push(SnapshotDamage { range: self.range, part, reason: reason.to_string() });
     }
 
-    async fn fetch(&mut self, bytes: Range<u64>) -> Result<Option<Arc<[u8]>>, SilentError> {
+    async fn fetch(&mut self, bytes: Range<u64>) -> Result<Option<Arc<[u8]>>, StoreTimeoutError> {
         let key = ObjectKey::Part(self.range, self.part.name.clone());
         let found = get(self.store, &key, Some(bytes)).await?;
         if found.is_none() {
@@ -144,7 +144,7 @@ impl PartVerifier<'_> {
     }
 
     /// Verifies the whole part. Returns its head if that is readable.
-    async fn verify(&mut self) -> Result<Option<RangeHead>, SilentError> {
+    async fn verify(&mut self) -> Result<Option<RangeHead>, StoreTimeoutError> {
         let end = self.part.bytes;
         let tail = end.saturating_sub(FOOTER_BYTES)..end;
         // Request one extra byte to detect an object that is too long.
@@ -174,7 +174,7 @@ impl PartVerifier<'_> {
     }
 
     /// Verifies the blocks in batches. Returns `false` if the part is missing.
-    async fn verify_blocks(&mut self, index: &PartIndex) -> Result<bool, SilentError> {
+    async fn verify_blocks(&mut self, index: &PartIndex) -> Result<bool, StoreTimeoutError> {
         let mut at = 0;
         let mut number = 0;
         let mut last = None::<SnapshotPage>;

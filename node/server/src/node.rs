@@ -32,7 +32,7 @@ use crate::ingest::{EventLog, LogError, OpenLog, log_ends};
 use crate::object_store::object::ObjectStore;
 use crate::object_store::once::WriteOnceError;
 use crate::object_store::read::StoreTimeoutError;
-use crate::routing::{Grid, Phase};
+use crate::routing::{ReadRouter, ReplicaState};
 use crate::state::plans::Plans;
 use crate::state::progress::Progress;
 use crate::state::recovery::Recovery;
@@ -137,7 +137,7 @@ pub struct CatchUpError(String);
 
 /// A running node.
 pub struct Node {
-    pub router: Arc<Grid>,
+    pub router: Arc<ReadRouter>,
     pub log: Arc<dyn EventLog>,
     pub progress: Arc<Progress>,
     /// Current and earlier definitions.
@@ -305,7 +305,7 @@ impl Node {
         let Some(cluster_members) = &self.cluster_members else { return };
         cluster_members.pause();
         let deadline = Instant::now() + LEAVE_MAX;
-        let answers = || self.router.holdings().at(|phase| phase == Phase::Here);
+        let answers = || self.router.replica_table().ranges_where(|phase| phase == ReplicaState::Serving);
         let is_needed = || self.ownership.owned().count() > 0 || !cluster_members.is_held_elsewhere(&answers());
         while is_needed() && cluster_members.has_successors(self.me.node) && Instant::now() < deadline {
             tokio::time::sleep(Duration::from_millis(20)).await;

@@ -34,17 +34,17 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use tokio::sync::Notify;
 
-pub use self::elsewhere::{Elsewhere, Pending};
-pub use self::holdings::{Holdings, Phase};
-pub use self::question::{Question, Reply};
+pub use self::elsewhere::{RemoteFuture, RemoteReads};
+pub use self::holdings::{ReplicaState, ReplicaTable};
+pub use self::question::{RemoteReply, RemoteRequest};
 use crate::state::plans::Plans;
 use crate::state::progress::Progress;
 use crate::state::recovery::Recovery;
 
 /// Retry interval while a shard restarts or switches definitions.
-pub const ASK_AGAIN: Duration = Duration::from_millis(10);
+pub const RETRY_INTERVAL: Duration = Duration::from_millis(10);
 /// How often a waiting read checks whether its partitions have halted.
-const LOOK_AGAIN: Duration = Duration::from_millis(200);
+const HALT_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Why a read failed. All of these can be retried.
 #[derive(Clone, Debug, PartialEq, Eq, Error, Serialize, Deserialize)]
@@ -64,7 +64,7 @@ pub enum ReadError {
     Rebuilding,
     /// No reachable node holds the key.
     #[error("no node that holds the key answers; try again")]
-    Elsewhere,
+    NoReplica,
     /// The definitions changed, so views and results are numbered differently.
     #[error("the definitions changed during the read; try again")]
     Redefined,
@@ -72,7 +72,7 @@ pub enum ReadError {
 
 /// An entity key and an evaluation time.
 #[derive(Clone, Debug)]
-pub struct Asked {
+pub struct EntityLookup {
     /// Canonical key bytes.
     pub key: Arc<[u8]>,
     pub as_of: AsOf,
@@ -80,13 +80,13 @@ pub struct Asked {
 
 /// A read of views for several entities. All evaluation times of one entity are read from the same state.
 #[derive(Clone, Debug)]
-pub struct GridRead {
+pub struct RoutedRead {
     /// The definitions by which views and results are numbered.
     pub index: ControlIndex,
     pub selections: Arc<[ResultSelection]>,
     /// Request values per selection, one row per entity. Selections beyond the end of the list have none.
     pub sent: Arc<[TypedRequestColumns]>,
-    pub entities: Vec<Asked>,
+    pub entities: Vec<EntityLookup>,
     /// Minimum offsets of the state.
     pub at_least: OffsetVector,
     pub deadline: Instant,
@@ -94,59 +94,59 @@ pub struct GridRead {
 
 /// The requirement that a read places on a shard's state.
 #[derive(Clone, Copy)]
-enum Accepts {
+enum ReadConsistency {
     /// At least the offsets that were visible before.
-    Shown,
+    Monotonic,
     /// No older than this.
-    Fresh(Span),
+    BoundedStaleness(Span),
 }
 
 /// One view of one entity, and the offsets it is a function of.
-pub type Answer = (ViewReading, Arc<OffsetVector>);
+pub type ViewAnswer = (ViewReading, Arc<OffsetVector>);
 
 /// The router's dependencies other than its shards.
-pub struct Parts {
+pub struct RouterDependencies {
     pub plans: Arc<Plans>,
-    pub holdings: Arc<Holdings>,
+    pub replica_table: Arc<ReplicaTable>,
     /// `None` for a single node.
-    pub elsewhere: Option<Arc<dyn Elsewhere>>,
+    pub remote_reads: Option<Arc<dyn RemoteReads>>,
     pub progress: Arc<Progress>,
     pub recovery: Arc<Recovery>,
 }
 
 /// Routes reads to local shards and to other nodes.
-pub struct Grid {
+pub struct ReadRouter {
     plans: Arc<Plans>,
     bits: u8,
-    holdings: Arc<Holdings>,
-    elsewhere: Option<Arc<dyn Elsewhere>>,
-    shards: Vec<Slot>,
+    replica_table: Arc<ReplicaTable>,
+    remote_reads: Option<Arc<dyn RemoteReads>>,
+    shards: Vec<ShardSlot>,
     progress: Arc<Progress>,
     recovery: Arc<Recovery>,
     /// Notified when a frame becomes visible.
     pub visible: Notify,
 }
 
-struct Slot {
+struct ShardSlot {
     handle: RwLock<ShardHandle>,
     /// The least offsets a read of this shard accepts.
     floor: ArcSwap<OffsetVector>,
 }
 
-impl Grid {
+impl ReadRouter {
     /// Each shard is assigned an equal, contiguous share of all ranges, and holds those that this node replicates.
     #[must_use]
-    pub fn new(parts: Parts, shards: Vec<ShardHandle>) -> Self {
-        let slot = |handle| Slot { handle: RwLock::new(handle), floor: ArcSwap::default() };
+    pub fn new(parts: RouterDependencies, shards: Vec<ShardHandle>) -> Self {
+        let slot = |handle| ShardSlot { handle: RwLock::new(handle), floor: ArcSwap::default() };
         let shards = shards.into_iter().map(slot).collect();
-        let Parts { plans, holdings, elsewhere, progress, recovery } = parts;
-        let bits = holdings.bits();
-        Self { plans, bits, holdings, elsewhere, shards, progress, recovery, visible: Notify::new() }
+        let RouterDependencies { plans, replica_table, remote_reads, progress, recovery } = parts;
+        let bits = replica_table.bits();
+        Self { plans, bits, replica_table, remote_reads, shards, progress, recovery, visible: Notify::new() }
     }
 
     #[must_use]
-    pub fn holdings(&self) -> &Holdings {
-        &self.holdings
+    pub fn replica_table(&self) -> &ReplicaTable {
+        &self.replica_table
     }
 
     #[must_use]
@@ -188,7 +188,7 @@ impl Grid {
     }
 
     /// Installs a restarted shard. Reads wait until it has reached the offsets that were visible before.
-    pub fn restarted(&self, at: usize, handle: ShardHandle, shown: OffsetVector) {
+    pub fn replace_shard(&self, at: usize, handle: ShardHandle, shown: OffsetVector) {
         self.raise_floor(at, &shown);
         *self.shards[at].handle.write() = handle;
     }
@@ -221,70 +221,71 @@ impl Grid {
         if self.progress.any_halted().is_none() {
             return floor;
         }
-        let goes_on = |partition: &PartitionId| self.progress.halted(*partition).is_none();
-        let of_others = floor.0.iter().filter(|(partition, _)| goes_on(partition));
+        let is_running = |partition: &PartitionId| self.progress.halted(*partition).is_none();
+        let of_others = floor.0.iter().filter(|(partition, _)| is_running(partition));
         Arc::new(OffsetVector(of_others.map(|(partition, offset)| (*partition, *offset)).collect()))
     }
 
     /// Returns answers ordered by entity, then by view.
-    pub async fn read(&self, read: GridRead) -> Result<Vec<Vec<Answer>>, ReadError> {
-        self.read_from(read, Accepts::Shown).await
+    pub async fn read(&self, read: RoutedRead) -> Result<Vec<Vec<ViewAnswer>>, ReadError> {
+        self.read_from(read, ReadConsistency::Monotonic).await
     }
 
     /// Like [`Self::read`], but accepts state up to `max_staleness` old, even if newer state was visible before.
-    pub async fn read_fresh(&self, read: GridRead, max_staleness: Span) -> Result<Vec<Vec<Answer>>, ReadError> {
-        self.read_from(read, Accepts::Fresh(max_staleness)).await
+    pub async fn read_fresh(&self, read: RoutedRead, max_staleness: Span) -> Result<Vec<Vec<ViewAnswer>>, ReadError> {
+        self.read_from(read, ReadConsistency::BoundedStaleness(max_staleness)).await
     }
 
-    async fn read_from(&self, read: GridRead, accepts: Accepts) -> Result<Vec<Vec<Answer>>, ReadError> {
-        match &self.elsewhere {
-            Some(elsewhere) if !read.entities.iter().all(|asked| self.is_here(&asked.key)) => {
-                self.read_everywhere(elsewhere, &read, accepts).await
+    async fn read_from(&self, read: RoutedRead, accepts: ReadConsistency) -> Result<Vec<Vec<ViewAnswer>>, ReadError> {
+        match &self.remote_reads {
+            Some(remote_reads) if !read.entities.iter().all(|asked| self.is_local(&asked.key)) => {
+                self.read_distributed(remote_reads, &read, accepts).await
             }
-            _ => self.read_here(read, accepts).await,
+            _ => self.read_local(read, accepts).await,
         }
     }
 
     /// Whether a key's range is held and up to date.
-    fn is_here(&self, key: &[u8]) -> bool {
-        self.holdings.answers(RangeId::of(KeyHash::of(key), self.bits))
+    fn is_local(&self, key: &[u8]) -> bool {
+        self.replica_table.serves_reads(RangeId::of(KeyHash::of(key), self.bits))
     }
 
-    async fn read_here(&self, read: GridRead, accepts: Accepts) -> Result<Vec<Vec<Answer>>, ReadError> {
+    async fn read_local(&self, read: RoutedRead, accepts: ReadConsistency) -> Result<Vec<Vec<ViewAnswer>>, ReadError> {
         let views = read.selections.len();
-        let mut answers: Vec<Option<Answer>> = vec![None; read.entities.len() * views];
+        let mut answers: Vec<Option<ViewAnswer>> = vec![None; read.entities.len() * views];
         let mut waiting = self.items(&read);
         loop {
             let shown = self.visible.notified();
             tokio::pin!(shown);
             shown.as_mut().enable();
-            let (behind, rebuilding) = self.ask(&read, accepts, std::mem::take(&mut waiting), &mut answers).await?;
+            let (behind, rebuilding) =
+                self.query_shards(&read, accepts, std::mem::take(&mut waiting), &mut answers).await?;
             if behind.is_empty() {
                 break;
             }
             waiting = behind;
-            let again = Instant::now() + if rebuilding { ASK_AGAIN } else { LOOK_AGAIN };
+            let again = Instant::now() + if rebuilding { RETRY_INTERVAL } else { HALT_CHECK_INTERVAL };
             let until = again.min(read.deadline);
             let late = tokio::time::timeout_at(until.into(), shown).await.is_err();
             if late && Instant::now() >= read.deadline {
                 let own = |at| read.at_least.covers(&self.floor(at));
                 return Err(match accepts {
-                    Accepts::Fresh(_) => ReadError::Stale,
-                    Accepts::Shown if (0..self.shards.len()).all(own) => ReadError::Behind,
-                    Accepts::Shown => ReadError::Rebuilding,
+                    ReadConsistency::BoundedStaleness(_) => ReadError::Stale,
+                    ReadConsistency::Monotonic if (0..self.shards.len()).all(own) => ReadError::Behind,
+                    ReadConsistency::Monotonic => ReadError::Rebuilding,
                 });
             }
         }
         let mut rows = Vec::with_capacity(read.entities.len());
         let mut answers = answers.into_iter();
         for _ in &read.entities {
-            rows.push(answers.by_ref().take(views).collect::<Option<Vec<Answer>>>().ok_or(ReadError::Elsewhere)?);
+            rows.push(answers.by_ref().take(views).collect::<Option<Vec<ViewAnswer>>>().ok_or(ReadError::NoReplica)?);
         }
         Ok(rows)
     }
 
     /// Groups the items of a read by shard, in range order.
-    fn items(&self, read: &GridRead) -> BTreeMap<usize, Vec<ShardReadItem>> {
+    fn items(&self, read: &RoutedRead) -> BTreeMap<usize, Vec<ShardReadItem>> {
         let views = read.selections.len();
         let mut items: BTreeMap<usize, Vec<ShardReadItem>> = BTreeMap::new();
         let mut order: Vec<(KeyHash, usize)> =
@@ -294,7 +295,7 @@ impl Grid {
             let at = shard_of(RangeId::of(hash, self.bits), 1 << self.bits, self.shards.len());
             let of_shard = items.entry(at).or_default();
             for selection in 0..views {
-                let Asked { key, as_of } = read.entities[entity].clone();
+                let EntityLookup { key, as_of } = read.entities[entity].clone();
                 of_shard.push(ShardReadItem { slot: entity * views + selection, selection, key, as_of, row: entity });
             }
         }
@@ -303,17 +304,17 @@ impl Grid {
 
     /// Queries the shards concurrently. Returns the items to retry, and whether some shard was restarting or not fully
     /// restored.
-    async fn ask(
+    async fn query_shards(
         &self,
-        read: &GridRead,
-        accepts: Accepts,
+        read: &RoutedRead,
+        accepts: ReadConsistency,
         items: BTreeMap<usize, Vec<ShardReadItem>>,
-        answers: &mut [Option<Answer>],
+        answers: &mut [Option<ViewAnswer>],
     ) -> Result<(BTreeMap<usize, Vec<ShardReadItem>>, bool), ReadError> {
         let mut asked = FuturesUnordered::new();
         for (at, items) in items {
             let mut at_least = read.at_least.clone();
-            if let Accepts::Shown = accepts {
+            if let ReadConsistency::Monotonic = accepts {
                 at_least.raise(&self.floor(at));
             }
             let handle = self.shards[at].handle.read().clone();
@@ -351,7 +352,7 @@ impl Grid {
                     ShardReadOutcome::Reading(..) | ShardReadOutcome::Behind => {
                         again.entry(at).or_insert_with(Vec::new).push(item.clone());
                     }
-                    ShardReadOutcome::NotLocal => return Err(ReadError::Elsewhere),
+                    ShardReadOutcome::NotLocal => return Err(ReadError::NoReplica),
                     ShardReadOutcome::Redefined => return Err(ReadError::Redefined),
                 }
             }
@@ -364,19 +365,19 @@ impl Grid {
         !self.recovery.is_complete() && self.recovery.awaits(RangeId::of(KeyHash::of(&item.key), self.bits))
     }
 
-    fn accepts(&self, accepts: Accepts, read: &GridRead, item: &ShardReadItem, v: &OffsetVector) -> bool {
-        let Accepts::Fresh(max) = accepts else { return true };
+    fn accepts(&self, accepts: ReadConsistency, read: &RoutedRead, item: &ShardReadItem, v: &OffsetVector) -> bool {
+        let ReadConsistency::BoundedStaleness(max) = accepts else { return true };
         let plan = self.plan();
         let view = plan.views.get(read.selections[item.selection].view);
         let staleness = view.and_then(|view| self.progress.staleness(view.source, v));
         staleness.is_some_and(|staleness| staleness <= max)
     }
 
-    async fn inspect_here(&self, index: ControlIndex, view: usize, key: Arc<[u8]>) -> Result<ActorFacts, ReadError> {
+    async fn inspect_local(&self, index: ControlIndex, view: usize, key: Arc<[u8]>) -> Result<ActorFacts, ReadError> {
         let range = RangeId::of(KeyHash::of(&key), self.bits);
         let slot = &self.shards[shard_of(range, 1 << self.bits, self.shards.len())];
         let handle = slot.handle.read().clone();
-        let missing = if self.recovery.awaits(range) { ReadError::Rebuilding } else { ReadError::Elsewhere };
+        let missing = if self.recovery.awaits(range) { ReadError::Rebuilding } else { ReadError::NoReplica };
         let facts = handle.inspect(view, key).await.map_err(|_| ReadError::Rebuilding)?;
         match facts.ok_or(missing)? {
             facts if facts.index == index => Ok(facts),
@@ -388,25 +389,25 @@ impl Grid {
     pub async fn statuses(&self) -> Vec<ShardStatus> {
         let mut statuses = self.all_statuses().await;
         for status in &mut statuses {
-            status.ranges.retain(|range, _| self.holdings.phase(*range) >= Phase::Joining);
+            status.ranges.retain(|range, _| self.replica_table.state(*range) >= ReplicaState::CatchingUp);
         }
         statuses
     }
 
     /// The positions of those of `ranges` that the shards hold.
-    pub async fn standing(&self, ranges: &RangeSet) -> Vec<(RangeId, PartitionPositions)> {
+    pub async fn range_positions(&self, ranges: &RangeSet) -> Vec<(RangeId, PartitionPositions)> {
         let all = self.all_statuses().await.into_iter().flat_map(|status| status.ranges);
         all.filter(|(range, _)| ranges.contains(*range)).collect()
     }
 
     /// Groups ranges by their shard.
     #[must_use]
-    pub fn homes(&self, ranges: &RangeSet) -> Vec<(ShardHandle, Vec<RangeId>)> {
-        let mut homes: BTreeMap<usize, Vec<RangeId>> = BTreeMap::new();
+    pub fn by_shard(&self, ranges: &RangeSet) -> Vec<(ShardHandle, Vec<RangeId>)> {
+        let mut by_shard: BTreeMap<usize, Vec<RangeId>> = BTreeMap::new();
         for range in ranges.iter() {
-            homes.entry(shard_of(range, 1 << self.bits, self.shards.len())).or_default().push(range);
+            by_shard.entry(shard_of(range, 1 << self.bits, self.shards.len())).or_default().push(range);
         }
-        homes.into_values().map(|ranges| (self.shard_of(ranges[0]), ranges)).collect()
+        by_shard.into_values().map(|ranges| (self.shard_of(ranges[0]), ranges)).collect()
     }
 
     async fn all_statuses(&self) -> Vec<ShardStatus> {
@@ -416,7 +417,7 @@ impl Grid {
                 let handle = slot.handle.read().clone();
                 match handle.status().await {
                     Ok(status) => break statuses.push(status),
-                    Err(_) => tokio::time::sleep(ASK_AGAIN).await,
+                    Err(_) => tokio::time::sleep(RETRY_INTERVAL).await,
                 }
             }
         }

@@ -21,7 +21,7 @@ use featuregrid_server::node::{Node, NodeSettings};
 use featuregrid_server::object_store::meter::UsageCounts;
 use featuregrid_server::object_store::open::open;
 use featuregrid_server::object_store::settings::StoreSettings;
-use featuregrid_server::routing::{Asked, GridRead};
+use featuregrid_server::routing::{EntityLookup, RoutedRead};
 use featuregrid_server::serve::Server;
 use featuregrid_server::telemetry::Stage;
 use featuregrid_simulations::random::RandomStream;
@@ -265,15 +265,15 @@ impl Large {
     }
 }
 
-fn one(node: &Node, user: &str) -> GridRead {
+fn one(node: &Node, user: &str) -> RoutedRead {
     let mut key = Vec::new();
     key::encode([user], &mut key);
     let plan = node.router.plan();
-    GridRead {
+    RoutedRead {
         index: plan.index,
         selections: [ResultSelection::whole(&plan, 0)].into(),
         sent: Arc::default(),
-        entities: vec![Asked { key: key.into(), as_of: AsOf::Now { clock: clock::wall() } }],
+        entities: vec![EntityLookup { key: key.into(), as_of: AsOf::Now { clock: clock::wall() } }],
         at_least: Default::default(),
         deadline: Instant::now() + READ_MAX,
     }

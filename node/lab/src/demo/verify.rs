@@ -19,7 +19,7 @@ use featuregrid_protocol::value::FeatureReading;
 use featuregrid_server::ingest::{EventLog, LogEvent};
 use featuregrid_server::node::Node;
 use featuregrid_server::node::status::NodeStatus;
-use featuregrid_server::routing::{Asked, GridRead};
+use featuregrid_server::routing::{EntityLookup, RoutedRead};
 use featuregrid_simulations::workload::ExpectedCounts;
 use serde::Serialize;
 
@@ -146,9 +146,9 @@ pub async fn compare(node: &Node, oracle: &mut ReferenceModel, v: &OffsetVector)
         key::encode(view.keys.iter().map(|_| "no node has this key"), &mut nobody);
         keys.push(nobody.into());
         for as_of in instants(cut.t_max(view.source)) {
-            let asked = |key: &Arc<[u8]>| Asked { key: Arc::clone(key), as_of: AsOf::At(as_of) };
+            let asked = |key: &Arc<[u8]>| EntityLookup { key: Arc::clone(key), as_of: AsOf::At(as_of) };
             for keys in keys.chunks(BATCH) {
-                let read = GridRead {
+                let read = RoutedRead {
                     index,
                     selections: [ResultSelection::whole(&plan, at)].into(),
                     sent: Arc::default(),

@@ -16,7 +16,7 @@ use featuregrid_server::ingest::{EventLog, LogError, NewRecord, OpenLog};
 use featuregrid_server::node::digest::{NodeDigest, digest};
 use featuregrid_server::node::status::status;
 use featuregrid_server::node::*;
-use featuregrid_server::routing::{Asked, GridRead, ReadError};
+use featuregrid_server::routing::{EntityLookup, ReadError, RoutedRead};
 use featuregrid_server::telemetry::Stage;
 use featuregrid_simulations::workload::w1::{DEFINITIONS, W1Parameters, W1Workload};
 
@@ -95,15 +95,15 @@ async fn halts(node: &Node, partition: PartitionId) -> String {
     tokio::time::timeout(PATIENCE, halted).await.expect("it halts")
 }
 
-fn read_u1(v: OffsetVector, deadline: Instant) -> GridRead {
+fn read_u1(v: OffsetVector, deadline: Instant) -> RoutedRead {
     let mut bytes = Vec::new();
     key::encode(["u1"], &mut bytes);
     let as_of = AsOf::At(featuregrid_protocol::time::Timestamp(1_767_225_600_000_000));
-    GridRead {
+    RoutedRead {
         index: ControlIndex(0),
         selections: [ResultSelection { view: 0, results: [0].into() }].into(),
         sent: Arc::default(),
-        entities: vec![Asked { key: bytes.into(), as_of }],
+        entities: vec![EntityLookup { key: bytes.into(), as_of }],
         at_least: v,
         deadline,
     }
@@ -464,8 +464,8 @@ async fn a_stalled_shard_pauses_consumption_and_loses_nothing() {
         let mut key = Vec::new();
         key::encode([format!("u{user}").as_str()], &mut key);
         let deadline = Instant::now() + PATIENCE;
-        let read = GridRead {
-            entities: vec![Asked { key: key.into(), as_of: AsOf::At(Timestamp(1_767_225_600_000_000)) }],
+        let read = RoutedRead {
+            entities: vec![EntityLookup { key: key.into(), as_of: AsOf::At(Timestamp(1_767_225_600_000_000)) }],
             ..read_u1(before.v.clone(), deadline)
         };
         node.router.read(read).await.unwrap();

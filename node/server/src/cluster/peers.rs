@@ -40,7 +40,7 @@ use super::ownership::{ClusterView, OwnershipHandle};
 use super::snapshots::offsets::durable;
 use crate::ingest::surroundings::FeedPeers;
 use crate::listening::BoundPort;
-use crate::routing::{Elsewhere, Grid, Pending, Phase, Question, Reply};
+use crate::routing::{ReadRouter, RemoteFuture, RemoteReads, RemoteReply, RemoteRequest, ReplicaState};
 use crate::tls::{Dial, Tls};
 
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(200);
@@ -104,7 +104,7 @@ pub struct ClusterMembers {
     feed_handler: Arc<OnceLock<FeedHandler>>,
     read_client: Arc<PeerReadClient>,
     /// Set once the node has shards.
-    router: Arc<OnceLock<Weak<Grid>>>,
+    router: Arc<OnceLock<Weak<ReadRouter>>>,
     serving: Arc<Mutex<ServingState>>,
     /// Taken when the incarnation joins.
     socket: Mutex<Option<UdpSocket>>,
@@ -181,7 +181,7 @@ impl ClusterMembers {
     }
 
     /// Sets the router that answers forwarded reads.
-    pub fn set_router(&self, router: &Arc<Grid>) {
+    pub fn set_router(&self, router: &Arc<ReadRouter>) {
         if self.router.set(Arc::downgrade(router)).is_err() {
             tracing::error!("two nodes use the same port");
         }
@@ -292,7 +292,10 @@ impl ClusterMembers {
         let owned = self.ownership.get().map(|ownership| ownership.owned().all()).unwrap_or_default();
         let ServingState { serves, address } = own;
         let router = self.router.get().and_then(Weak::upgrade);
-        let held = router.as_ref().map(|router| router.holdings().at(|phase| phase == Phase::Here)).unwrap_or_default();
+        let held = router
+            .as_ref()
+            .map(|router| router.replica_table().ranges_where(|phase| phase == ReplicaState::Serving))
+            .unwrap_or_default();
         let index = router.as_ref().map_or(ControlIndex(0), |router| router.plan().index);
         let durable = router.map(|router| durable(&owned, router.progress())).unwrap_or_default();
         Heartbeat {
@@ -387,16 +390,21 @@ impl FeedPeers for ClusterMembers {
     }
 }
 
-impl Elsewhere for ClusterMembers {
+impl RemoteReads for ClusterMembers {
     fn holders(&self, range: RangeId) -> Vec<NodeId> {
         self.membership.holders(range)
     }
 
-    fn hearing(&self) -> MutexGuard<'_, UnresponsiveNodes<NodeId>> {
+    fn unresponsive_nodes(&self) -> MutexGuard<'_, UnresponsiveNodes<NodeId>> {
         self.membership.unresponsive_nodes()
     }
 
-    fn ask(&self, node: NodeId, request: Arc<Question>, deadline: Instant) -> Pending<Option<Reply>> {
+    fn send_request(
+        &self,
+        node: NodeId,
+        request: Arc<RemoteRequest>,
+        deadline: Instant,
+    ) -> RemoteFuture<Option<RemoteReply>> {
         let read_client = Arc::clone(&self.read_client);
         Box::pin(async move { read_client.send(node, &request, deadline).await })
     }

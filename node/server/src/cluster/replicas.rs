@@ -24,7 +24,7 @@ use super::snapshots::restore::{RestoreError, restore};
 use crate::background;
 use crate::ingest::reader::ReaderChannels;
 use crate::ingest::surroundings::{IngestContext, ReaderCommand, StartPosition};
-use crate::routing::{Elsewhere, Grid, Phase};
+use crate::routing::{ReadRouter, RemoteReads, ReplicaState};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// Placement must be stable for this long before replicas are restored, so that a flapping node moves no state.
@@ -49,7 +49,7 @@ enum AddReplicaError {
 
 #[derive(Clone)]
 pub struct ReplicaContext {
-    pub router: Arc<Grid>,
+    pub router: Arc<ReadRouter>,
     pub ingest: IngestContext,
     pub ownership: OwnershipHandle,
     pub listeners: ReaderChannels,
@@ -84,7 +84,7 @@ impl Drop for ReplicaManager {
 }
 
 async fn run(context: ReplicaContext, ends: OffsetVector) {
-    let mut catching_up = vec![CatchingUpReplicas { ranges: context.router.holdings().fed(), from: ends }];
+    let mut catching_up = vec![CatchingUpReplicas { ranges: context.router.replica_table().fed(), from: ends }];
     let mut restoring: JoinSet<Result<CatchingUpReplicas, AddReplicaError>> = JoinSet::new();
     let mut seen = RangeSet::default();
     let mut since = Instant::now();
@@ -119,7 +119,7 @@ async fn run(context: ReplicaContext, ends: OffsetVector) {
 impl ReplicaContext {
     /// Absent ranges: the urgent ones (owned by or moving to this node), and all that this node should hold.
     fn missing(&self) -> (RangeSet, RangeSet) {
-        let absent = self.router.holdings().at(|phase| phase == Phase::Away);
+        let absent = self.router.replica_table().ranges_where(|phase| phase == ReplicaState::Absent);
         let owned = self.ownership.owned().ranges();
         let moving = self.ownership.transfers().requests().followed;
         let placement = self.ownership.placement();
@@ -136,13 +136,13 @@ impl ReplicaContext {
         }
         for CatchingUpReplicas { ranges, from } in catching_up.iter_mut() {
             from.0.retain(|partition, _| self.ingest.progress.halted(*partition).is_none());
-            let standing = self.router.standing(ranges).await;
+            let standing = self.router.range_positions(ranges).await;
             let is_there = |(_, positions): &&(RangeId, _)| offsets(positions).covers(from);
             let there: RangeSet = standing.iter().filter(is_there).map(|(range, _)| *range).collect();
-            self.router.holdings().enter(&there, Phase::Here);
+            self.router.replica_table().set_state(&there, ReplicaState::Serving);
             // Their shard restarted just after they were restored, so they are restored again.
             let lost = ranges.iter().filter(|range| standing.iter().all(|(standing, _)| standing != range)).collect();
-            self.router.holdings().enter(&lost, Phase::Away);
+            self.router.replica_table().set_state(&lost, ReplicaState::Absent);
             *ranges = ranges.iter().filter(|range| !there.contains(*range) && !lost.contains(*range)).collect();
         }
         catching_up.retain(|catching_up| !catching_up.ranges.is_empty());
@@ -150,12 +150,12 @@ impl ReplicaContext {
 
     async fn add_replicas(self, ranges: RangeSet) -> Result<CatchingUpReplicas, AddReplicaError> {
         let began = Instant::now();
-        self.router.holdings().enter(&ranges, Phase::Coming);
+        self.router.replica_table().set_state(&ranges, ReplicaState::Restoring);
         self.detach_from_readers(&ranges).await;
         match self.restore_and_catch_up(&ranges).await {
             Ok(start_positions) => {
                 let from = (self.visible_offsets)();
-                self.router.holdings().enter(&ranges, Phase::Joining);
+                self.router.replica_table().set_state(&ranges, ReplicaState::CatchingUp);
                 self.listeners.broadcast(|| ReaderCommand::Joined(start_positions.clone()));
                 tracing::info!(
                     ranges = ranges.len(),
@@ -177,7 +177,7 @@ impl ReplicaContext {
         let begins =
             progress.partitions().into_iter().map(|partition| (partition, progress.start(partition))).collect();
         let mut restoring = JoinSet::new();
-        for (shard, homed) in self.router.homes(ranges) {
+        for (shard, homed) in self.router.by_shard(ranges) {
             let context = self.clone();
             let begins = Clone::clone(&begins);
             restoring.spawn(async move {
@@ -189,7 +189,7 @@ impl ReplicaContext {
             restored.map_err(|_| AddReplicaError::ShardRestarted)??;
         }
         catch_up(&self.ingest, &self.router, ranges, &self.visible_offsets).await.map_err(AddReplicaError::Log)?;
-        let standing = self.router.standing(ranges).await;
+        let standing = self.router.range_positions(ranges).await;
         if standing.len() < ranges.len() {
             return Err(AddReplicaError::ShardRestarted);
         }
@@ -208,7 +208,12 @@ impl ReplicaContext {
             let is_safe = !copies.is_empty() && copies.iter().all(|node| *node != me && holders.contains(node));
             is_safe && !owned.contains(range) && !moving.contains(range)
         };
-        self.router.holdings().at(|phase| phase >= Phase::Here).iter().filter(is_unwanted).collect()
+        self.router
+            .replica_table()
+            .ranges_where(|phase| phase >= ReplicaState::Serving)
+            .iter()
+            .filter(is_unwanted)
+            .collect()
     }
 
     /// Drains, then drops unwanted replicas, one batch at a time. A leaving node keeps serving as long as it can.
@@ -216,23 +221,23 @@ impl ReplicaContext {
         if self.cluster_members.is_leaving() {
             return;
         }
-        let replica_table = self.router.holdings();
+        let replica_table = self.router.replica_table();
         let unwanted = self.unwanted();
         let Some((ranges, since)) = draining.take() else {
             // Keep at least one range: readers derive their position from the ranges they feed.
             if !unwanted.is_empty() && unwanted.len() < replica_table.fed().len() {
-                replica_table.enter(&unwanted, Phase::Going);
+                replica_table.set_state(&unwanted, ReplicaState::Draining);
                 *draining = Some((unwanted, Instant::now()));
             }
             return;
         };
         let wanted = ranges.iter().filter(|range| !unwanted.contains(*range)).collect();
-        replica_table.enter(&wanted, Phase::Here);
+        replica_table.set_state(&wanted, ReplicaState::Serving);
         let ranges: RangeSet = ranges.iter().filter(|range| unwanted.contains(*range)).collect();
         if since.elapsed() < DRAIN_PERIOD {
             *draining = Some((ranges, since));
         } else if !ranges.is_empty() {
-            replica_table.enter(&ranges, Phase::Coming);
+            replica_table.set_state(&ranges, ReplicaState::Restoring);
             self.detach_from_readers(&ranges).await;
             self.remove_from_shards(&ranges);
             tracing::info!(ranges = ranges.len(), "replicas dropped; other nodes hold these ranges");
@@ -253,6 +258,6 @@ impl ReplicaContext {
             // A stopped shard no longer holds the range.
             let _ = self.router.shard_of(range).remove(range);
         }
-        self.router.holdings().enter(ranges, Phase::Away);
+        self.router.replica_table().set_state(ranges, ReplicaState::Absent);
     }
 }

@@ -33,7 +33,7 @@ use tokio::task::JoinSet;
 
 use self::debt::PendingUploads;
 use super::ownership::{OwnershipHandle, SnapshotCommitError};
-use crate::routing::{Grid, Phase};
+use crate::routing::{ReadRouter, ReplicaState};
 use crate::{background, clock};
 
 /// Scheduling interval, well below the shortest snapshot interval.
@@ -114,7 +114,7 @@ impl SnapshotCounters {
 
 #[derive(Clone)]
 struct SnapshotContext {
-    router: Arc<Grid>,
+    router: Arc<ReadRouter>,
     ownership: OwnershipHandle,
     durability: Arc<SnapshotCounters>,
     /// The offsets of idle ranges do not fit into the lease, so they are committed like other ranges.
@@ -139,7 +139,12 @@ impl SnapshotTasks {
     /// Snapshots each range once per `interval` after it is restored and owned. `applied` counts the records applied so
     /// far.
     #[must_use]
-    pub fn start(router: Arc<Grid>, ownership: OwnershipHandle, interval: Span, applied: AppliedRecordsFn) -> Self {
+    pub fn start(
+        router: Arc<ReadRouter>,
+        ownership: OwnershipHandle,
+        interval: Span,
+        applied: AppliedRecordsFn,
+    ) -> Self {
         let durability = Arc::new(SnapshotCounters::default());
         let scheduler = Arc::new(Mutex::new(SnapshotScheduler::new(interval, SNAPSHOT_RECORDS)));
         let context =
@@ -212,7 +217,7 @@ async fn run(context: SnapshotContext, scheduler: Arc<Mutex<SnapshotScheduler>>,
         }
         // After a takeover, a range can be owned before it is restored.
         let mut owned = context.ownership.owned().ranges();
-        owned.retain(|range| context.router.holdings().phase(*range) >= Phase::Joining);
+        owned.retain(|range| context.router.replica_table().state(*range) >= ReplicaState::CatchingUp);
         if owned != known {
             known.difference(&owned).for_each(|range| scheduler.remove_range(*range));
             scheduler.add_ranges(now, applied, owned.difference(&known).copied().collect::<Vec<_>>().into_iter());

@@ -18,7 +18,7 @@ use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, SpawnErr};
 use super::LogError;
 use super::surroundings::{IngestContext, PositionGroups, ReaderCommand, StartPosition};
 use super::worker::{Inbox, IngestWorker};
-use crate::routing::Grid;
+use crate::routing::ReadRouter;
 use crate::state::progress::Progress;
 
 /// Capacity of a thread's command queue: more than the number of restarts a supervisor allows.
@@ -92,7 +92,7 @@ pub struct ReaderArguments {
     /// The total number of readers.
     pub readers: usize,
     pub context: IngestContext,
-    pub router: Arc<Grid>,
+    pub router: Arc<ReadRouter>,
     pub reader_channels: ReaderChannels,
 }
 
@@ -154,7 +154,7 @@ impl Actor for PartitionReader {
 
 /// Waits until every range is restored; `None` if the node stops first. Halts partitions whose required records were
 /// deleted by retention.
-async fn begin(context: &IngestContext, router: &Grid, partitions: &[PartitionId]) -> Option<ShardPositions> {
+async fn begin(context: &IngestContext, router: &ReadRouter, partitions: &[PartitionId]) -> Option<ShardPositions> {
     loop {
         match tokio::time::timeout(STOP_CHECK_INTERVAL, router.recovery().complete()).await {
             Ok(complete) => break complete.ok()?,
@@ -163,7 +163,7 @@ async fn begin(context: &IngestContext, router: &Grid, partitions: &[PartitionId
         }
     }
     // Ranges that are not fed yet catch up separately and join later.
-    let (shards, groups) = shard_positions(router, &context.progress, partitions, &router.holdings().fed()).await;
+    let (shards, groups) = shard_positions(router, &context.progress, partitions, &router.replica_table().fed()).await;
     for (partition, groups) in &groups {
         let wanted = groups.iter().map(|(position, _)| position.next).min();
         // If the log is unavailable now, the worker retries.
@@ -182,7 +182,7 @@ async fn begin(context: &IngestContext, router: &Grid, partitions: &[PartitionId
 
 /// The shards, and the positions of `ranges` in these partitions.
 pub async fn shard_positions(
-    router: &Grid,
+    router: &ReadRouter,
     progress: &Progress,
     partitions: &[PartitionId],
     ranges: &RangeSet,

@@ -19,7 +19,7 @@ use super::topics::KnownTopics;
 use super::{EventLog, LogError, TopicIdentity};
 use crate::clock;
 use crate::object_store::once::WriteOnceError;
-use crate::routing::Holdings;
+use crate::routing::ReplicaTable;
 use crate::state::progress::Progress;
 
 /// Minimum interval between warnings about an unavailable log.
@@ -56,7 +56,7 @@ pub struct TopicWatcher {
     pub reader_channels: ReaderChannels,
     /// How many readers there are.
     pub readers: usize,
-    pub replica_table: Arc<Holdings>,
+    pub replica_table: Arc<ReplicaTable>,
 }
 
 /// Stops the watcher thread on drop.

@@ -19,7 +19,7 @@ use crate::cluster::snapshots::restore::{RestoreError, restore};
 use crate::disk::passive::EvictionFolder;
 use crate::ingest::reader::{PartitionReader, ReaderArguments, ReaderChannels};
 use crate::ingest::surroundings::{IngestContext, StartPosition};
-use crate::routing::{Elsewhere, Grid, Holdings, Parts};
+use crate::routing::{ReadRouter, RemoteReads, ReplicaTable, RouterDependencies};
 use crate::state::recovery::Recovery;
 
 /// Shards of a node: four for each core, so that batches fill and cores do not wait for one another.
@@ -29,7 +29,7 @@ const SHARDS_PER_CORE: usize = 4;
 const EVICTION_PERCENT: usize = 75;
 
 pub(super) struct RunningActors {
-    pub(super) router: Arc<Grid>,
+    pub(super) router: Arc<ReadRouter>,
     /// How many readers there are.
     pub(super) readers: usize,
     pub(super) supervisor: ActorRef<SupervisorMessage>,
@@ -44,8 +44,8 @@ pub(super) struct ActorDependencies {
     pub(super) ownership: OwnershipHandle,
     /// Number of ranges in the cluster.
     pub(super) ranges: u32,
-    pub(super) replica_table: Arc<Holdings>,
-    pub(super) remote_reads: Option<Arc<dyn Elsewhere>>,
+    pub(super) replica_table: Arc<ReplicaTable>,
+    pub(super) remote_reads: Option<Arc<dyn RemoteReads>>,
     pub(super) observer: Arc<ShardObserver>,
     pub(super) listeners: ReaderChannels,
     pub(super) recovery: Arc<Recovery>,
@@ -57,7 +57,7 @@ pub(super) struct ActorDependencies {
 #[derive(Clone, Default)]
 struct InitialShards {
     handles: Arc<Mutex<Vec<ShardHandle>>>,
-    router: Arc<OnceLock<Arc<Grid>>>,
+    router: Arc<OnceLock<Arc<ReadRouter>>>,
 }
 
 type SpawnFuture = Pin<Box<dyn Future<Output = Result<ActorCell, SpawnErr>> + Send>>;
@@ -68,7 +68,7 @@ impl ActorDependencies {
         let shards = self.shards();
         let initial = InitialShards::default();
         let mut children = Vec::new();
-        for (at, set) in Grid::split(self.ranges, shards).into_iter().enumerate() {
+        for (at, set) in ReadRouter::split(self.ranges, shards).into_iter().enumerate() {
             let dependencies = self.clone();
             let initial = initial.clone();
             let start = move |supervisor| {
@@ -144,7 +144,7 @@ impl ActorDependencies {
                 return Err(SpawnErr::StartupFailed(error.into()));
             }
         };
-        router.restarted(at, handle.clone(), self.observer.visible_offsets());
+        router.replace_shard(at, handle.clone(), self.observer.visible_offsets());
         self.listeners.notify_shard_restarted(at, &handle, &start_positions);
         Ok(cell)
     }
@@ -174,14 +174,14 @@ impl ActorDependencies {
     ) -> Result<ActorCell, SpawnErr> {
         let router = Arc::clone(initial.router.get_or_init(|| {
             let handles = initial.handles.lock().clone();
-            let parts = Parts {
+            let parts = RouterDependencies {
                 plans: Arc::clone(&self.context.plans),
-                holdings: Arc::clone(&self.replica_table),
-                elsewhere: self.remote_reads.clone(),
+                replica_table: Arc::clone(&self.replica_table),
+                remote_reads: self.remote_reads.clone(),
                 progress: Arc::clone(&self.context.progress),
                 recovery: Arc::clone(&self.recovery),
             };
-            Arc::new(Grid::new(parts, handles))
+            Arc::new(ReadRouter::new(parts, handles))
         }));
         let context = self.context.clone();
         let listeners = self.listeners.clone();

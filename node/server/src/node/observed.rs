@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 
 use crate::clock;
 use crate::cluster::ownership::LivenessCheck;
-use crate::routing::Grid;
+use crate::routing::ReadRouter;
 use crate::state::progress::Progress;
 use crate::telemetry::freshness::Freshness;
 use crate::telemetry::{Metrics, Stage};
@@ -69,7 +69,7 @@ impl ShardObserver {
 }
 
 /// The hook that wraps each fold of a frame in a shard.
-pub(super) fn fold_hook(observer: &Arc<ShardObserver>, router: &Arc<OnceLock<Arc<Grid>>>) -> ApplyHook {
+pub(super) fn fold_hook(observer: &Arc<ShardObserver>, router: &Arc<OnceLock<Arc<ReadRouter>>>) -> ApplyHook {
     let observer = Arc::clone(observer);
     let router = Arc::clone(router);
     Arc::new(move |rows: &SharedFrame, fold: &mut dyn FnMut() -> bool| {
@@ -104,7 +104,7 @@ pub(super) fn slice_hook(observer: &Arc<ShardObserver>) -> SliceHook {
 
 /// A check of whether readers and shards make progress.
 pub(super) fn liveness_check(
-    router: &Arc<Grid>,
+    router: &Arc<ReadRouter>,
     progress: &Arc<Progress>,
     observer: &Arc<ShardObserver>,
 ) -> LivenessCheck {

@@ -7,13 +7,13 @@ use std::time::Duration;
 use featuregrid_protocol::mutations::{Plant, enabled};
 
 use super::ShardObserver;
-use crate::routing::Grid;
+use crate::routing::ReadRouter;
 
 /// Long enough to exhaust the permits and fill the consumer's prefetch queue at full speed.
 const STALL: Duration = Duration::from_secs(3);
 
 /// Stalls the first shard once, as soon as frames flow.
-pub(super) fn stall_a_shard(router: &Arc<Grid>, observer: &Arc<ShardObserver>) {
+pub(super) fn stall_a_shard(router: &Arc<ReadRouter>, observer: &Arc<ShardObserver>) {
     if !enabled(Plant::StalledShard) {
         return;
     }

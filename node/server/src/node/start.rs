@@ -40,7 +40,7 @@ use crate::object_store::local::LocalStore;
 use crate::object_store::meter::MeteredStore;
 use crate::object_store::object::ObjectStore;
 use crate::object_store::once::WriteOnceError;
-use crate::routing::{Elsewhere, Grid, Holdings, Phase};
+use crate::routing::{ReadRouter, RemoteReads, ReplicaState, ReplicaTable};
 use crate::state::progress::Progress;
 use crate::state::recovery::Recovery;
 use crate::telemetry::Metrics;
@@ -254,14 +254,14 @@ fn actor_parts(
     ownership: &OwnershipHandle,
 ) -> ActorDependencies {
     // In a cluster, other replicas serve reads until this one has caught up.
-    let phase = if settings.cluster_members.is_some() { Phase::Joining } else { Phase::Here };
+    let phase = if settings.cluster_members.is_some() { ReplicaState::CatchingUp } else { ReplicaState::Serving };
     let bytes = settings.eviction_disk_bytes;
     ActorDependencies {
         context: context.clone(),
         ownership: ownership.clone(),
         ranges: started.ranges,
-        replica_table: Arc::new(Holdings::new(started.ranges, &started.held, phase)),
-        remote_reads: settings.cluster_members.clone().map(|cluster_members| cluster_members as Arc<dyn Elsewhere>),
+        replica_table: Arc::new(ReplicaTable::new(started.ranges, &started.held, phase)),
+        remote_reads: settings.cluster_members.clone().map(|cluster_members| cluster_members as Arc<dyn RemoteReads>),
         observer: Arc::new(ShardObserver::new(Arc::clone(&context.freshness), Arc::clone(&context.metrics))),
         listeners: ReaderChannels::default(),
         recovery: Arc::new(Recovery::of(started.held.iter())),
@@ -272,7 +272,7 @@ fn actor_parts(
 /// Accepts reads and rows from other nodes, and starts to add and remove replicas.
 fn start_replication(
     cluster_members: Arc<ClusterMembers>,
-    router: &Arc<Grid>,
+    router: &Arc<ReadRouter>,
     parts: &ActorDependencies,
     ends: OffsetVector,
 ) -> ReplicaManager {
@@ -316,7 +316,7 @@ fn start_history(
     HistoryWriter::start(context, settings).map_err(|error| NodeStartError::System("event history", error))
 }
 
-fn start_snapshots(interval: Span, router: &Arc<Grid>, parts: &ActorDependencies) -> SnapshotTasks {
+fn start_snapshots(interval: Span, router: &Arc<ReadRouter>, parts: &ActorDependencies) -> SnapshotTasks {
     let observer = Arc::clone(&parts.observer);
     let applied = Box::new(move || observer.applied.load(Ordering::Relaxed));
     SnapshotTasks::start(Arc::clone(router), parts.ownership.clone(), interval, applied)

@@ -16,73 +16,81 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use parking_lot::MutexGuard;
 
-use super::question::Wanted;
-use super::{ASK_AGAIN, Accepts, Answer, Asked, Grid, GridRead, Question, ReadError, Reply};
+use super::question::RemoteQuery;
+use super::{
+    EntityLookup, RETRY_INTERVAL, ReadConsistency, ReadError, ReadRouter, RemoteReply, RemoteRequest, RoutedRead,
+    ViewAnswer,
+};
 
 /// After this long without a reply, the next node is queried too, and is preferred from then on.
 const HEDGE_AFTER: Duration = Duration::from_millis(50);
 /// Entities per request, so that the reply fits into a message and nodes share the work of a large read.
 const ENTITIES_MAX: usize = 256;
 /// Timeout of requests that have no deadline.
-const INSPECT_MAX: Duration = Duration::from_secs(5);
+const INSPECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-pub type Pending<T> = Pin<Box<dyn Future<Output = T> + Send>>;
+pub type RemoteFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
 /// Read access to the other nodes of the cluster.
-pub trait Elsewhere: Send + Sync {
+pub trait RemoteReads: Send + Sync {
     /// The other nodes that advertise a serving replica of the range, in order of preference.
     fn holders(&self, range: RangeId) -> Vec<NodeId>;
-    /// Unresponsive nodes, which [`Self::holders`] puts last. [`Self::ask`] records replies here.
-    fn hearing(&self) -> MutexGuard<'_, UnresponsiveNodes<NodeId>>;
+    /// Unresponsive nodes, which [`Self::holders`] puts last. [`Self::send_request`] records replies here.
+    fn unresponsive_nodes(&self) -> MutexGuard<'_, UnresponsiveNodes<NodeId>>;
     /// Sends a request; `None` if there is no reply by the deadline.
-    fn ask(&self, node: NodeId, question: Arc<Question>, deadline: Instant) -> Pending<Option<Reply>>;
+    fn send_request(
+        &self,
+        node: NodeId,
+        request: Arc<RemoteRequest>,
+        deadline: Instant,
+    ) -> RemoteFuture<Option<RemoteReply>>;
 }
 
 /// Queries the nodes in order, with hedging, until one replies.
-async fn ask(
-    elsewhere: Arc<dyn Elsewhere>,
+async fn send_request(
+    remote_reads: Arc<dyn RemoteReads>,
     holders: Vec<NodeId>,
-    question: Arc<Question>,
+    request: Arc<RemoteRequest>,
     deadline: Instant,
-) -> Result<Reply, ReadError> {
-    let mut asked = FuturesUnordered::new();
+) -> Result<RemoteReply, ReadError> {
+    let mut in_flight = FuturesUnordered::new();
     let mut left = holders.into_iter();
-    let mut refused = ReadError::Elsewhere;
+    let mut refused = ReadError::NoReplica;
     loop {
-        let next = left.next().map(|node| (node, elsewhere.hearing().replies(&node)));
+        let next = left.next().map(|node| (node, remote_reads.unresponsive_nodes().replies(&node)));
         match next {
-            Some((node, _)) => asked.push(elsewhere.ask(node, Arc::clone(&question), deadline)),
-            None if asked.is_empty() => return Err(refused),
+            Some((node, _)) => in_flight.push(remote_reads.send_request(node, Arc::clone(&request), deadline)),
+            None if in_flight.is_empty() => return Err(refused),
             None => {}
         }
         let until = if left.len() > 0 { deadline.min(Instant::now() + HEDGE_AFTER) } else { deadline };
-        match tokio::time::timeout_at(until.into(), asked.next()).await {
-            Ok(Some(Some(Reply::Refused(why)))) => refused = why,
+        match tokio::time::timeout_at(until.into(), in_flight.next()).await {
+            Ok(Some(Some(RemoteReply::Refused(why)))) => refused = why,
             Ok(Some(Some(reply))) => return Ok(reply),
             // The node is unreachable; try the next one immediately.
             Ok(_) => {}
             Err(_) if Instant::now() >= deadline => return Err(refused),
             Err(_) => {
                 if let Some((node, replies)) = next {
-                    elsewhere.hearing().record_timeout(&node, replies);
+                    remote_reads.unresponsive_nodes().record_timeout(&node, replies);
                 }
             }
         }
     }
 }
 
-impl Accepts {
+impl ReadConsistency {
     pub(super) fn max_staleness(self) -> Option<featuregrid_protocol::time::Span> {
         match self {
-            Self::Shown => None,
-            Self::Fresh(max) => Some(max),
+            Self::Monotonic => None,
+            Self::BoundedStaleness(max) => Some(max),
         }
     }
 }
 
-impl GridRead {
+impl RoutedRead {
     /// This read, restricted to the given entities.
-    fn part(&self, rows: &[usize]) -> Self {
+    fn subset(&self, rows: &[usize]) -> Self {
         Self {
             index: self.index,
             selections: Arc::clone(&self.selections),
@@ -96,8 +104,8 @@ impl GridRead {
 
 /// Batches rows into requests. Rows with the same replica set share a request, which goes first to the node that owns
 /// most of them.
-fn questions(mut groups: BTreeMap<Vec<NodeId>, Vec<usize>>) -> Vec<(Vec<NodeId>, Vec<usize>)> {
-    let mut questions: Vec<(Vec<NodeId>, Vec<usize>)> = Vec::new();
+fn batches(mut groups: BTreeMap<Vec<NodeId>, Vec<usize>>) -> Vec<(Vec<NodeId>, Vec<usize>)> {
+    let mut batches: Vec<(Vec<NodeId>, Vec<usize>)> = Vec::new();
     while let Some(largest) = groups.iter().max_by_key(|(_, rows)| rows.len()).map(|(holders, _)| holders.clone()) {
         let mut rows = groups.remove(&largest).unwrap_or_default();
         let holds =
@@ -109,105 +117,110 @@ fn questions(mut groups: BTreeMap<Vec<NodeId>, Vec<usize>>) -> Vec<(Vec<NodeId>,
             }
             !joins
         });
-        questions.extend(rows.chunks(ENTITIES_MAX).map(|rows| (largest.clone(), rows.to_vec())));
+        batches.extend(rows.chunks(ENTITIES_MAX).map(|rows| (largest.clone(), rows.to_vec())));
     }
-    questions
+    batches
 }
 
-impl Grid {
+impl ReadRouter {
     /// The nodes to query for a range; empty if it is served locally or by no node.
-    fn holders(&self, elsewhere: &Arc<dyn Elsewhere>, range: RangeId) -> Vec<NodeId> {
-        if self.holdings.answers(range) { Vec::new() } else { elsewhere.holders(range) }
+    fn holders(&self, remote_reads: &Arc<dyn RemoteReads>, range: RangeId) -> Vec<NodeId> {
+        if self.replica_table.serves_reads(range) { Vec::new() } else { remote_reads.holders(range) }
     }
 
     /// Reads local and remote keys concurrently. Ranges may be moving, so a missing replica is retried until the
     /// deadline.
-    pub(super) async fn read_everywhere(
+    pub(super) async fn read_distributed(
         &self,
-        elsewhere: &Arc<dyn Elsewhere>,
-        read: &GridRead,
-        accepts: Accepts,
-    ) -> Result<Vec<Vec<Answer>>, ReadError> {
+        remote_reads: &Arc<dyn RemoteReads>,
+        read: &RoutedRead,
+        accepts: ReadConsistency,
+    ) -> Result<Vec<Vec<ViewAnswer>>, ReadError> {
         loop {
-            match self.try_everywhere(elsewhere, read, accepts).await {
-                Err(ReadError::Elsewhere) if Instant::now() + ASK_AGAIN < read.deadline => {
-                    tokio::time::sleep(ASK_AGAIN).await;
+            match self.try_read_distributed(remote_reads, read, accepts).await {
+                Err(ReadError::NoReplica) if Instant::now() + RETRY_INTERVAL < read.deadline => {
+                    tokio::time::sleep(RETRY_INTERVAL).await;
                 }
                 answered => return answered,
             }
         }
     }
 
-    async fn try_everywhere(
+    async fn try_read_distributed(
         &self,
-        elsewhere: &Arc<dyn Elsewhere>,
-        read: &GridRead,
-        accepts: Accepts,
-    ) -> Result<Vec<Vec<Answer>>, ReadError> {
+        remote_reads: &Arc<dyn RemoteReads>,
+        read: &RoutedRead,
+        accepts: ReadConsistency,
+    ) -> Result<Vec<Vec<ViewAnswer>>, ReadError> {
         let mut groups: BTreeMap<Vec<NodeId>, Vec<usize>> = BTreeMap::new();
-        for (row, Asked { key, .. }) in read.entities.iter().enumerate() {
+        for (row, EntityLookup { key, .. }) in read.entities.iter().enumerate() {
             let range = RangeId::of(KeyHash::of(key), self.bits);
-            groups.entry(self.holders(elsewhere, range)).or_default().push(row);
+            groups.entry(self.holders(remote_reads, range)).or_default().push(row);
         }
-        let here = groups.remove(&Vec::new()).unwrap_or_default();
-        let mut asked: FuturesUnordered<_> = questions(groups)
+        let local_rows = groups.remove(&Vec::new()).unwrap_or_default();
+        let mut in_flight: FuturesUnordered<_> = batches(groups)
             .into_iter()
             .map(|(holders, rows)| {
-                let wanted = Wanted::of(read, &rows, accepts);
-                let question = Arc::new(Question::Read { index: read.index, wanted });
-                let answered = ask(Arc::clone(elsewhere), holders, question, read.deadline);
+                let query = RemoteQuery::of(read, &rows, accepts);
+                let request = Arc::new(RemoteRequest::Read { index: read.index, query });
+                let answered = send_request(Arc::clone(remote_reads), holders, request, read.deadline);
                 async move { (rows, answered.await) }
             })
             .collect();
-        let answer_here =
-            async { if here.is_empty() { Ok(Vec::new()) } else { self.read_here(read.part(&here), accepts).await } };
-        let answer_elsewhere = async {
+        let local_read = async {
+            if local_rows.is_empty() {
+                Ok(Vec::new())
+            } else {
+                self.read_local(read.subset(&local_rows), accepts).await
+            }
+        };
+        let remote_read = async {
             let mut answered = Vec::new();
-            while let Some((rows, reply)) = asked.next().await {
+            while let Some((rows, reply)) = in_flight.next().await {
                 answered.push((rows, reply?.answers(read.selections.len())?));
             }
             Ok(answered)
         };
         // The first error cancels both: ranges may have moved and must be located again.
-        let (answered_here, answered) = tokio::try_join!(answer_here, answer_elsewhere)?;
-        let mut answers: Vec<Option<Vec<Answer>>> = vec![None; read.entities.len()];
-        for (rows, read) in answered.into_iter().chain([(here, answered_here)]) {
+        let (local_answers, answered) = tokio::try_join!(local_read, remote_read)?;
+        let mut answers: Vec<Option<Vec<ViewAnswer>>> = vec![None; read.entities.len()];
+        for (rows, read) in answered.into_iter().chain([(local_rows, local_answers)]) {
             rows.into_iter().zip(read).for_each(|(row, answer)| answers[row] = Some(answer));
         }
-        answers.into_iter().collect::<Option<_>>().ok_or(ReadError::Elsewhere)
+        answers.into_iter().collect::<Option<_>>().ok_or(ReadError::NoReplica)
     }
 
     /// The current state of one entity in a view, numbered as in the definitions of `index`.
     ///
     /// # Errors
-    /// [`ReadError::Elsewhere`], [`ReadError::Redefined`], and [`ReadError::Rebuilding`] while its shard is restarted.
+    /// [`ReadError::NoReplica`], [`ReadError::Redefined`], and [`ReadError::Rebuilding`] while its shard is restarted.
     pub async fn inspect(&self, index: ControlIndex, view: usize, key: Arc<[u8]>) -> Result<ActorFacts, ReadError> {
-        let Some(elsewhere) = &self.elsewhere else { return self.inspect_here(index, view, key).await };
-        let holders = self.holders(elsewhere, RangeId::of(KeyHash::of(&key), self.bits));
+        let Some(remote_reads) = &self.remote_reads else { return self.inspect_local(index, view, key).await };
+        let holders = self.holders(remote_reads, RangeId::of(KeyHash::of(&key), self.bits));
         if holders.is_empty() {
-            return self.inspect_here(index, view, key).await;
+            return self.inspect_local(index, view, key).await;
         }
-        let question = Arc::new(Question::Inspect { index, view, key: key.to_vec() });
-        match ask(Arc::clone(elsewhere), holders, question, Instant::now() + INSPECT_MAX).await? {
-            Reply::Facts(facts) => Ok(facts),
-            _ => Err(ReadError::Elsewhere),
+        let request = Arc::new(RemoteRequest::Inspect { index, view, key: key.to_vec() });
+        match send_request(Arc::clone(remote_reads), holders, request, Instant::now() + INSPECT_TIMEOUT).await? {
+            RemoteReply::Facts(facts) => Ok(facts),
+            _ => Err(ReadError::NoReplica),
         }
     }
 
     /// The busiest keys of every range, as its owner has seen them; ranges without any are left out, as are those of nodes that do
     /// not answer.
     pub async fn busy(&self) -> BTreeMap<RangeId, Vec<HotKey>> {
-        let mut busy = self.busy_here().await;
-        let Some(elsewhere) = &self.elsewhere else { return busy };
+        let mut busy = self.busy_local().await;
+        let Some(remote_reads) = &self.remote_reads else { return busy };
         let away = RangeId::split_evenly(self.ranges()).into_iter();
         let owners: BTreeSet<NodeId> =
-            away.filter_map(|range| self.holders(elsewhere, range).first().copied()).collect();
-        let question = Arc::new(Question::Busy);
-        let deadline = Instant::now() + INSPECT_MAX;
-        let asked = owners.iter().map(|owner| elsewhere.ask(*owner, Arc::clone(&question), deadline));
-        let mut asked: FuturesUnordered<_> = asked.collect();
-        while let Some(reply) = asked.next().await {
-            if let Some(Reply::Busy(theirs)) = reply {
+            away.filter_map(|range| self.holders(remote_reads, range).first().copied()).collect();
+        let request = Arc::new(RemoteRequest::Busy);
+        let deadline = Instant::now() + INSPECT_TIMEOUT;
+        let in_flight = owners.iter().map(|owner| remote_reads.send_request(*owner, Arc::clone(&request), deadline));
+        let mut in_flight: FuturesUnordered<_> = in_flight.collect();
+        while let Some(reply) = in_flight.next().await {
+            if let Some(RemoteReply::Busy(theirs)) = reply {
                 for (range, keys) in theirs {
                     busy.entry(range).or_insert(keys);
                 }
@@ -219,16 +232,18 @@ impl Grid {
     /// The canonical pages of a view of a range, local or remote; `None` if they cannot be read at a single offset
     /// vector.
     pub async fn pages(&self, view: ViewId, range: RangeId) -> Option<RangePages> {
-        let holders = self.elsewhere.as_ref().map(|elsewhere| (elsewhere, self.holders(elsewhere, range)));
-        let Some((elsewhere, holders)) = holders.filter(|(_, holders)| !holders.is_empty()) else {
+        let holders = self.remote_reads.as_ref().map(|remote_reads| (remote_reads, self.holders(remote_reads, range)));
+        let Some((remote_reads, holders)) = holders.filter(|(_, holders)| !holders.is_empty()) else {
             return self.shard_of(range).pages(view, range).await.ok()?;
         };
         let mut all: Option<RangePages> = None;
         loop {
             let skip = all.as_ref().map_or(0, |all| all.pages.len());
-            let question = Arc::new(Question::Pages { view, range, skip });
-            let reply = ask(Arc::clone(elsewhere), holders.clone(), question, Instant::now() + INSPECT_MAX).await;
-            let Ok(Reply::Pages(shown, has_more)) = reply else { return None };
+            let request = Arc::new(RemoteRequest::Pages { view, range, skip });
+            let reply =
+                send_request(Arc::clone(remote_reads), holders.clone(), request, Instant::now() + INSPECT_TIMEOUT)
+                    .await;
+            let Ok(RemoteReply::Pages(shown, has_more)) = reply else { return None };
             match &mut all {
                 Some(all) if all.positions != shown.positions => return None,
                 Some(all) => all.pages.extend(shown.pages),

@@ -5,26 +5,26 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use featuregrid_protocol::range::{RangeId, RangeSet};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Phase {
-    Away,
+pub enum ReplicaState {
+    Absent,
     /// Being restored and replayed on its own; the node's readers do not feed it yet.
-    Coming,
+    Restoring,
     /// Fed by the node's readers, but possibly behind other replicas.
-    Joining,
+    CatchingUp,
     /// Up to date and serving reads.
-    Here,
+    Serving,
     /// Still serving, but no longer advertised.
-    Going,
+    Draining,
 }
 
 #[derive(Debug)]
-pub struct Holdings(Vec<(RangeId, AtomicU8)>);
+pub struct ReplicaTable(Vec<(RangeId, AtomicU8)>);
 
-impl Holdings {
+impl ReplicaTable {
     /// A table of `ranges` ranges, with those in `held` in the given state and the rest absent.
     #[must_use]
-    pub fn new(ranges: u32, held: &RangeSet, phase: Phase) -> Self {
-        let first = |range: &RangeId| if held.contains(*range) { phase } else { Phase::Away };
+    pub fn new(ranges: u32, held: &RangeSet, state: ReplicaState) -> Self {
+        let first = |range: &RangeId| if held.contains(*range) { state } else { ReplicaState::Absent };
         let all = RangeId::split_evenly(ranges).into_iter();
         Self(all.map(|range| (range, AtomicU8::new(first(&range) as u8))).collect())
     }
@@ -35,35 +35,41 @@ impl Holdings {
     }
 
     #[must_use]
-    pub fn phase(&self, range: RangeId) -> Phase {
-        let phase = self.0.get(range.index()).map_or(0, |(_, phase)| phase.load(Ordering::Acquire));
-        [Phase::Away, Phase::Coming, Phase::Joining, Phase::Here, Phase::Going][usize::from(phase) % 5]
+    pub fn state(&self, range: RangeId) -> ReplicaState {
+        let state = self.0.get(range.index()).map_or(0, |(_, state)| state.load(Ordering::Acquire));
+        [
+            ReplicaState::Absent,
+            ReplicaState::Restoring,
+            ReplicaState::CatchingUp,
+            ReplicaState::Serving,
+            ReplicaState::Draining,
+        ][usize::from(state) % 5]
     }
 
-    pub fn enter(&self, ranges: &RangeSet, phase: Phase) {
+    pub fn set_state(&self, ranges: &RangeSet, state: ReplicaState) {
         for range in ranges.iter() {
             if let Some((_, of)) = self.0.get(range.index()) {
-                of.store(phase as u8, Ordering::Release);
+                of.store(state as u8, Ordering::Release);
             }
         }
     }
 
     /// Whether reads of a range are answered here.
     #[must_use]
-    pub fn answers(&self, range: RangeId) -> bool {
-        self.phase(range) >= Phase::Here
+    pub fn serves_reads(&self, range: RangeId) -> bool {
+        self.state(range) >= ReplicaState::Serving
     }
 
     /// The ranges whose state matches the predicate.
     #[must_use]
-    pub fn at(&self, phases: impl Fn(Phase) -> bool) -> RangeSet {
-        self.0.iter().map(|(range, _)| *range).filter(|range| phases(self.phase(*range))).collect()
+    pub fn ranges_where(&self, predicate: impl Fn(ReplicaState) -> bool) -> RangeSet {
+        self.0.iter().map(|(range, _)| *range).filter(|range| predicate(self.state(*range))).collect()
     }
 
     /// The ranges that readers feed.
     #[must_use]
     pub fn fed(&self) -> RangeSet {
-        self.at(|phase| phase >= Phase::Joining)
+        self.ranges_where(|state| state >= ReplicaState::CatchingUp)
     }
 }
 
@@ -76,16 +82,25 @@ mod tests {
         let all = RangeId::split_evenly(8);
         let some: RangeSet = all[2..4].iter().copied().collect();
         let other: RangeSet = [all[7]].into_iter().collect();
-        let holdings = Holdings::new(8, &some, Phase::Here);
-        assert_eq!((holdings.bits(), holdings.fed()), (3, some.clone()));
-        holdings.enter(&other, Phase::Coming);
-        assert_eq!((holdings.phase(all[7]), holdings.phase(all[0])), (Phase::Coming, Phase::Away));
-        assert_eq!(holdings.fed(), some);
-        holdings.enter(&other, Phase::Joining);
-        holdings.enter(&some, Phase::Away);
-        assert_eq!((holdings.fed(), holdings.at(|phase| phase == Phase::Here)), (other.clone(), RangeSet::default()));
-        assert!(!holdings.answers(all[7]));
-        holdings.enter(&other, Phase::Going);
-        assert!(holdings.answers(all[7]) && holdings.at(|phase| phase == Phase::Here).is_empty());
+        let replica_table = ReplicaTable::new(8, &some, ReplicaState::Serving);
+        assert_eq!((replica_table.bits(), replica_table.fed()), (3, some.clone()));
+        replica_table.set_state(&other, ReplicaState::Restoring);
+        assert_eq!(
+            (replica_table.state(all[7]), replica_table.state(all[0])),
+            (ReplicaState::Restoring, ReplicaState::Absent)
+        );
+        assert_eq!(replica_table.fed(), some);
+        replica_table.set_state(&other, ReplicaState::CatchingUp);
+        replica_table.set_state(&some, ReplicaState::Absent);
+        assert_eq!(
+            (replica_table.fed(), replica_table.ranges_where(|state| state == ReplicaState::Serving)),
+            (other.clone(), RangeSet::default())
+        );
+        assert!(!replica_table.serves_reads(all[7]));
+        replica_table.set_state(&other, ReplicaState::Draining);
+        assert!(
+            replica_table.serves_reads(all[7])
+                && replica_table.ranges_where(|state| state == ReplicaState::Serving).is_empty()
+        );
     }
 }

@@ -15,27 +15,27 @@ use featuregrid_protocol::request::TypedRequestColumns;
 use featuregrid_protocol::time::Span;
 use serde::{Deserialize, Serialize};
 
-use super::{Accepts, Answer, Asked, Grid, GridRead, ReadError};
+use super::{EntityLookup, ReadConsistency, ReadError, ReadRouter, RoutedRead, ViewAnswer};
 
 /// Page bytes per reply: well below the message limit, even with one large page.
 const PAGES_BYTES_MAX: usize = 1 << 20;
 
 /// The wire form of a read.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Wanted {
+pub struct RemoteQuery {
     selections: Vec<(usize, Vec<usize>)>,
     sent: Vec<TypedRequestColumns>,
     entities: Vec<(Vec<u8>, AsOf)>,
     at_least: OffsetVector,
     max_staleness: Option<Span>,
-    within: Span,
+    timeout: Span,
 }
 
 /// Views and their results are numbered as in the definitions of `index`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub enum Question {
+pub enum RemoteRequest {
     /// Views of entities.
-    Read { index: ControlIndex, wanted: Wanted },
+    Read { index: ControlIndex, query: RemoteQuery },
     /// The state of one entity in one view.
     Inspect {
         index: ControlIndex,
@@ -56,7 +56,7 @@ pub enum Question {
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub enum Reply {
+pub enum RemoteReply {
     /// Readings ordered by entity, then by view, each with the index of its offset vector.
     Readings(Vec<OffsetVector>, Vec<(ViewReading, usize)>),
     Facts(ActorFacts),
@@ -67,21 +67,21 @@ pub enum Reply {
     Refused(ReadError),
 }
 
-impl StoredRecord for Question {
+impl StoredRecord for RemoteRequest {
     const KIND: u16 = 33;
     const VERSION: u16 = 1;
     const NAME: &'static str = "read request";
 }
 
-impl StoredRecord for Reply {
+impl StoredRecord for RemoteReply {
     const KIND: u16 = 34;
     const VERSION: u16 = 1;
     const NAME: &'static str = "read reply";
 }
 
-impl Wanted {
+impl RemoteQuery {
     /// The part of a read that covers the given entities.
-    pub(super) fn of(read: &GridRead, rows: &[usize], accepts: Accepts) -> Self {
+    pub(super) fn of(read: &RoutedRead, rows: &[usize], accepts: ReadConsistency) -> Self {
         let selection = |it: &ResultSelection| (it.view, it.results.to_vec());
         let entity = |row: &usize| (read.entities[*row].key.to_vec(), read.entities[*row].as_of);
         Self {
@@ -90,26 +90,26 @@ impl Wanted {
             entities: rows.iter().map(entity).collect(),
             at_least: read.at_least.clone(),
             max_staleness: accepts.max_staleness(),
-            within: Span(read.deadline.saturating_duration_since(Instant::now()).as_micros() as i64),
+            timeout: Span(read.deadline.saturating_duration_since(Instant::now()).as_micros() as i64),
         }
     }
 
-    fn read(self, index: ControlIndex) -> (GridRead, Accepts) {
+    fn read(self, index: ControlIndex) -> (RoutedRead, ReadConsistency) {
         let selection = |(view, results): (usize, Vec<usize>)| ResultSelection { view, results: results.into() };
-        let read = GridRead {
+        let read = RoutedRead {
             index,
             selections: self.selections.into_iter().map(selection).collect(),
             sent: self.sent.into(),
-            entities: self.entities.into_iter().map(|(key, as_of)| Asked { key: key.into(), as_of }).collect(),
+            entities: self.entities.into_iter().map(|(key, as_of)| EntityLookup { key: key.into(), as_of }).collect(),
             at_least: self.at_least,
-            deadline: Instant::now() + std::time::Duration::from_micros(self.within.0.max(0).unsigned_abs()),
+            deadline: Instant::now() + std::time::Duration::from_micros(self.timeout.0.max(0).unsigned_abs()),
         };
-        (read, self.max_staleness.map_or(Accepts::Shown, Accepts::Fresh))
+        (read, self.max_staleness.map_or(ReadConsistency::Monotonic, ReadConsistency::BoundedStaleness))
     }
 }
 
-impl Reply {
-    fn readings(answers: Vec<Vec<Answer>>) -> Self {
+impl RemoteReply {
+    fn readings(answers: Vec<Vec<ViewAnswer>>) -> Self {
         let mut tokens = Vec::<Arc<OffsetVector>>::new();
         let mut readings = Vec::new();
         for (reading, token) in answers.into_iter().flatten() {
@@ -124,43 +124,43 @@ impl Reply {
     }
 
     /// Unpacks the readings into `views` answers per entity.
-    pub(super) fn answers(self, views: usize) -> Result<Vec<Vec<Answer>>, ReadError> {
+    pub(super) fn answers(self, views: usize) -> Result<Vec<Vec<ViewAnswer>>, ReadError> {
         let (tokens, readings) = match self {
             Self::Readings(tokens, readings) => (tokens, readings),
             Self::Refused(why) => return Err(why),
-            Self::Facts(_) | Self::Pages(..) | Self::Busy(_) => return Err(ReadError::Elsewhere),
+            Self::Facts(_) | Self::Pages(..) | Self::Busy(_) => return Err(ReadError::NoReplica),
         };
         let tokens: Vec<Arc<OffsetVector>> = tokens.into_iter().map(Arc::new).collect();
         let answer = |(reading, at): &(ViewReading, usize)| Some((reading.clone(), Arc::clone(tokens.get(*at)?)));
-        let row = |row: &[_]| row.iter().map(answer).collect::<Option<Vec<Answer>>>().ok_or(ReadError::Elsewhere);
+        let row = |row: &[_]| row.iter().map(answer).collect::<Option<Vec<ViewAnswer>>>().ok_or(ReadError::NoReplica);
         readings.chunks(views.max(1)).map(row).collect()
     }
 }
 
-impl Grid {
+impl ReadRouter {
     /// Answers another node's request from local state.
-    pub async fn answer(&self, question: Question) -> Reply {
-        let answered = match question {
-            Question::Read { index, wanted } => {
-                let (read, accepts) = wanted.read(index);
-                self.read_here(read, accepts).await.map(Reply::readings)
+    pub async fn answer(&self, request: RemoteRequest) -> RemoteReply {
+        let answered = match request {
+            RemoteRequest::Read { index, query } => {
+                let (read, accepts) = query.read(index);
+                self.read_local(read, accepts).await.map(RemoteReply::readings)
             }
-            Question::Inspect { index, view, key } => {
-                self.inspect_here(index, view, key.into()).await.map(Reply::Facts)
+            RemoteRequest::Inspect { index, view, key } => {
+                self.inspect_local(index, view, key.into()).await.map(RemoteReply::Facts)
             }
-            Question::Pages { view, range, skip } => self.some_pages(view, range, skip).await,
-            Question::Busy => Ok(Reply::Busy(self.busy_here().await)),
+            RemoteRequest::Pages { view, range, skip } => self.some_pages(view, range, skip).await,
+            RemoteRequest::Busy => Ok(RemoteReply::Busy(self.busy_local().await)),
         };
-        answered.unwrap_or_else(Reply::Refused)
+        answered.unwrap_or_else(RemoteReply::Refused)
     }
 
-    pub(super) async fn busy_here(&self) -> BTreeMap<RangeId, Vec<HotKey>> {
+    pub(super) async fn busy_local(&self) -> BTreeMap<RangeId, Vec<HotKey>> {
         self.statuses().await.into_iter().flat_map(|status| status.busy).collect()
     }
 
-    async fn some_pages(&self, view: ViewId, range: RangeId, skip: usize) -> Result<Reply, ReadError> {
+    async fn some_pages(&self, view: ViewId, range: RangeId, skip: usize) -> Result<RemoteReply, ReadError> {
         let shown = self.shard_of(range).pages(view, range).await.map_err(|_| ReadError::Rebuilding)?;
-        let RangePages { positions, pages } = shown.ok_or(ReadError::Elsewhere)?;
+        let RangePages { positions, pages } = shown.ok_or(ReadError::NoReplica)?;
         let mut bytes = 0;
         let mut left = pages.into_iter().skip(skip).peekable();
         let mut pages: Vec<OwnedPage> = Vec::new();
@@ -168,6 +168,6 @@ impl Grid {
             bytes += page.key.len() + page.bytes.len();
             pages.push(page);
         }
-        Ok(Reply::Pages(RangePages { positions, pages }, left.peek().is_some()))
+        Ok(RemoteReply::Pages(RangePages { positions, pages }, left.peek().is_some()))
     }
 }

@@ -25,7 +25,7 @@ use crate::convert::encode;
 use crate::ingest::NewRecord;
 use crate::ingest::dead_letters::topic::explain;
 use crate::node::Node;
-use crate::routing::{Asked, GridRead, ReadError};
+use crate::routing::{EntityLookup, ReadError, RoutedRead};
 
 /// The selected results and the request values of a view.
 struct Selected {
@@ -157,10 +157,10 @@ async fn read(
     let mut befores = Vec::new();
     let mut afters = Vec::new();
     for (key, group) in groups {
-        let asked = |at| Asked { key: Arc::clone(key), as_of: AsOf::At(at) };
+        let asked = |at| EntityLookup { key: Arc::clone(key), as_of: AsOf::At(at) };
         let (group, sent): (Vec<ResultSelection>, Vec<TypedRequestColumns>) =
             group.into_iter().map(|Selected { selection, sent }| (selection, sent)).unzip();
-        let read = GridRead {
+        let read = RoutedRead {
             index: plan.index,
             selections: group.as_slice().into(),
             sent: sent.into(),

@@ -14,7 +14,7 @@ use featuregrid_protocol::wire::v1::feature_column::Values;
 use super::wanted::Wanted;
 use crate::convert::encode;
 use crate::node::Node;
-use crate::routing::Answer;
+use crate::routing::ViewAnswer;
 use crate::telemetry::answered;
 
 /// Builds the response from the `answers` to `selections`. All view and result indices refer to `plan`.
@@ -23,7 +23,7 @@ pub(super) fn response(
     plan: &Plan,
     wanted: &Wanted,
     selections: &[ResultSelection],
-    answers: &[Vec<Answer>],
+    answers: &[Vec<ViewAnswer>],
 ) -> v1::GetFeaturesResponse {
     let places = wanted.results.iter().filter_map(|ServiceResult { view, result }| {
         let selection = selections.iter().position(|selection| selection.view == *view)?;

@@ -22,7 +22,7 @@ use super::wanted::Wanted;
 use crate::clock;
 use crate::convert::encode;
 use crate::node::Node;
-use crate::routing::{ASK_AGAIN, Asked, GridRead, ReadError};
+use crate::routing::{EntityLookup, RETRY_INTERVAL, ReadError, RoutedRead};
 use crate::telemetry::{Ended, Stage, traceparent, traces};
 
 /// A call without a deadline ends after this long.
@@ -83,8 +83,8 @@ impl Service {
             let plan = self.node.router.plan();
             match self.get_by(&plan, &request, deadline).await {
                 // The definitions changed during the read: resolve the names again.
-                Err(status) if status.code() == Code::Aborted && Instant::now() + ASK_AGAIN < deadline => {
-                    tokio::time::sleep(ASK_AGAIN).await;
+                Err(status) if status.code() == Code::Aborted && Instant::now() + RETRY_INTERVAL < deadline => {
+                    tokio::time::sleep(RETRY_INTERVAL).await;
                 }
                 answer => return answer,
             }
@@ -104,12 +104,12 @@ impl Service {
         let sent = sent(plan, &selections, request.entities.len(), &request.request)?;
         let entities = keys.into_iter().zip(&request.entities).map(|(key, entity)| {
             let at = entity.as_of_micros.or(request.as_of_micros);
-            Asked { key, as_of: at.map_or(AsOf::Now { clock }, |micros| AsOf::At(Timestamp(micros))) }
+            EntityLookup { key, as_of: at.map_or(AsOf::Now { clock }, |micros| AsOf::At(Timestamp(micros))) }
         });
         let entities = entities.collect();
         let at_least = encode::offsets(request.at_least.clone());
         let selected = Arc::clone(&selections);
-        let read = GridRead { index: plan.index, selections: selected, sent, entities, at_least, deadline };
+        let read = RoutedRead { index: plan.index, selections: selected, sent, entities, at_least, deadline };
         let asked = clock::monotonic();
         let answers = match request.max_staleness_micros {
             Some(max) => self.node.router.read_fresh(read, Span(max)).await,
@@ -191,7 +191,7 @@ pub(super) fn sent(
 pub(super) fn refused(error: ReadError) -> Status {
     match error {
         ReadError::Behind | ReadError::Stale => Status::deadline_exceeded(error.to_string()),
-        ReadError::Rebuilding | ReadError::Elsewhere => Status::unavailable(error.to_string()),
+        ReadError::Rebuilding | ReadError::NoReplica => Status::unavailable(error.to_string()),
         ReadError::Redefined => Status::aborted(error.to_string()),
     }
 }

@@ -19,7 +19,7 @@ use featuregrid_server::clock;
 use featuregrid_server::ingest::embedded::PARTITIONS;
 use featuregrid_server::node::Node;
 use featuregrid_server::node::status::status;
-use featuregrid_server::routing::{Asked, GridRead};
+use featuregrid_server::routing::{EntityLookup, RoutedRead};
 use featuregrid_server::serve::Server;
 
 use super::screen::{Screen, Second};
@@ -135,11 +135,11 @@ async fn second(node: &Node, shown: &Shown, rate: u64) -> anyhow::Result<Second>
     let entities = names.iter().map(|name| {
         let mut bytes = Vec::new();
         key::encode([name.as_str()], &mut bytes);
-        Asked { key: bytes.into(), as_of }
+        EntityLookup { key: bytes.into(), as_of }
     });
     let plan = node.router.plan();
     let view = plan.view_index(shown.view).context("the view of the demo is missing")?;
-    let read = GridRead {
+    let read = RoutedRead {
         index: plan.index,
         selections: [ResultSelection::whole(&plan, view)].into(),
         sent: Arc::default(),

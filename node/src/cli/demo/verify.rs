@@ -14,7 +14,7 @@ use featuregrid_protocol::key;
 use featuregrid_server::clock;
 use featuregrid_server::node::Node;
 use featuregrid_server::node::status::{NodeStatus, ViewStatus, status};
-use featuregrid_server::routing::{Asked, GridRead};
+use featuregrid_server::routing::{EntityLookup, RoutedRead};
 use featuregrid_simulations::workload::{ExpectedCounts, RecordGenerator};
 use serde_json::{Map, Value, json};
 
@@ -130,11 +130,11 @@ async fn append_one_by_one(node: &Node, records: &mut dyn RecordGenerator) -> an
         let at_least = append(&*node.log, &mut std::iter::once(record))?;
         let acked = Instant::now();
         let plan = node.router.plan();
-        let read = GridRead {
+        let read = RoutedRead {
             index: plan.index,
             selections: [ResultSelection::whole(&plan, 0)].into(),
             sent: Arc::default(),
-            entities: vec![Asked { key: bytes.into(), as_of: AsOf::Now { clock: clock::wall() } }],
+            entities: vec![EntityLookup { key: bytes.into(), as_of: AsOf::Now { clock: clock::wall() } }],
             at_least,
             deadline: acked + Duration::from_secs(10),
         };

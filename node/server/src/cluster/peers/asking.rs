@@ -15,7 +15,7 @@ use tonic::transport::{Channel, Endpoint};
 
 use super::hearsay::Membership;
 use crate::cluster::gossip::ClusterKeyring;
-use crate::routing::{Question, Reply};
+use crate::routing::{RemoteReply, RemoteRequest};
 use crate::tls::Dial;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
@@ -37,7 +37,7 @@ impl PeerReadClient {
     }
 
     /// Sends a request; `None` if it fails or the deadline passes.
-    pub(super) async fn send(&self, node: NodeId, request: &Question, deadline: Instant) -> Option<Reply> {
+    pub(super) async fn send(&self, node: NodeId, request: &RemoteRequest, deadline: Instant) -> Option<RemoteReply> {
         let answered = tokio::time::timeout_at(deadline.into(), self.try_send(node, request)).await.ok()?;
         answered
             .inspect(|_| self.membership.unresponsive_nodes().record_reply(&node))
@@ -45,14 +45,14 @@ impl PeerReadClient {
             .ok()
     }
 
-    async fn try_send(&self, node: NodeId, request: &Question) -> anyhow::Result<Reply> {
+    async fn try_send(&self, node: NodeId, request: &RemoteRequest) -> anyhow::Result<RemoteReply> {
         let (_, cluster) = self.membership.me().ok_or_else(|| anyhow::anyhow!("this node is still starting"))?;
         let body = self.keyring.seal(cluster, &codec::encode(request)?);
         let Sealed { body } = self.client(node)?.ask(Sealed { body }).await?.into_inner();
         let opened = self.keyring.open(cluster, &body).ok_or_else(|| {
             anyhow::anyhow!("the message is not encrypted with a key of this cluster; check gossip.keys")
         })?;
-        Ok(codec::decode::<Reply>(&opened)?)
+        Ok(codec::decode::<RemoteReply>(&opened)?)
     }
 
     /// The client for a node. It connects on first use and reconnects after failures.

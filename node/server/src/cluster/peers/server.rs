@@ -16,7 +16,7 @@ use super::message::{Envelope, PeerMessage};
 use crate::cluster::gossip::ClusterKeyring;
 use crate::cluster::ownership::OwnershipHandle;
 use crate::listening::{BoundPort, PENDING_RESETS_MAX, RunningServer};
-use crate::routing::{Grid, Question};
+use crate::routing::{ReadRouter, RemoteRequest};
 use crate::tls::Tls;
 
 /// Listens until it is dropped.
@@ -41,7 +41,7 @@ pub(super) struct PeerService {
     pub(super) keyring: Arc<ClusterKeyring>,
     pub(super) membership: Arc<Membership>,
     pub(super) ownership: Arc<OnceLock<OwnershipHandle>>,
-    pub(super) router: Arc<OnceLock<Weak<Grid>>>,
+    pub(super) router: Arc<OnceLock<Weak<ReadRouter>>>,
     pub(super) feed_handler: Arc<OnceLock<FeedHandler>>,
 }
 
@@ -72,7 +72,7 @@ impl Peer for PeerService {
             Status::permission_denied("the message is not encrypted with a key of this cluster; check gossip.keys")
         })?;
         let question =
-            codec::decode::<Question>(&question).map_err(|error| Status::invalid_argument(error.to_string()))?;
+            codec::decode::<RemoteRequest>(&question).map_err(|error| Status::invalid_argument(error.to_string()))?;
         let reply = self.router.get().and_then(Weak::upgrade).ok_or_else(not_yet)?.answer(question).await;
         let reply = codec::encode(&reply).map_err(|error| Status::out_of_range(error.to_string()))?;
         Ok(Response::new(Sealed { body: self.keyring.seal(cluster, &reply) }))

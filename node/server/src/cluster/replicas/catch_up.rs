@@ -13,7 +13,7 @@ use super::VisibleOffsetsFn;
 use crate::ingest::reader::shard_positions;
 use crate::ingest::surroundings::IngestContext;
 use crate::ingest::worker::{Inbox, IngestWorker};
-use crate::routing::Grid;
+use crate::routing::ReadRouter;
 use crate::state::progress::Progress;
 
 /// Maximum lag behind the node's readers at which ranges count as caught up.
@@ -35,7 +35,7 @@ impl Drop for StopGuard {
 /// Usually because retention has deleted records that they need.
 pub(super) async fn catch_up(
     context: &IngestContext,
-    router: &Arc<Grid>,
+    router: &Arc<ReadRouter>,
     ranges: &RangeSet,
     visible_offsets: &VisibleOffsetsFn,
 ) -> Result<(), String> {
@@ -67,7 +67,7 @@ pub(super) async fn catch_up(
         let since = Instant::now();
         target.0.retain(|partition, _| partitions.contains(partition));
         loop {
-            let standing = router.standing(ranges).await;
+            let standing = router.range_positions(ranges).await;
             if standing.len() < ranges.len() {
                 return Err("a shard was restarted".to_owned());
             }

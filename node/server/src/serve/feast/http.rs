@@ -27,7 +27,7 @@ use super::reply;
 use super::request::{Question, question};
 use crate::clock;
 use crate::node::Node;
-use crate::routing::{ASK_AGAIN, Answer, Asked, GridRead, ReadError};
+use crate::routing::{EntityLookup, RETRY_INTERVAL, ReadError, RoutedRead, ViewAnswer};
 use crate::telemetry::{Ended, Stage, answered, traceparent, traces};
 
 const INSTANT: HeaderName = HeaderName::from_static("featuregrid-instant");
@@ -133,8 +133,8 @@ async fn answer(shared: &Shared, request: Request, deadline: Instant) -> Result<
         tracing::Span::current().record("entities", entities);
         let (instant, answers) = match ask(&shared.node, plan.index, &question, deadline).await {
             // The definitions changed during the read: resolve the names again.
-            Err(ReadError::Redefined) if Instant::now() + ASK_AGAIN < deadline => {
-                tokio::time::sleep(ASK_AGAIN).await;
+            Err(ReadError::Redefined) if Instant::now() + RETRY_INTERVAL < deadline => {
+                tokio::time::sleep(RETRY_INTERVAL).await;
                 continue;
             }
             answered => answered?,
@@ -145,7 +145,7 @@ async fn answer(shared: &Shared, request: Request, deadline: Instant) -> Result<
 }
 
 /// Counts the statuses that the reply has.
-fn count(counters: &answered::Counters, question: &Question<'_>, answers: &[Vec<Vec<Answer>>]) {
+fn count(counters: &answered::Counters, question: &Question<'_>, answers: &[Vec<Vec<ViewAnswer>>]) {
     for (group, rows) in question.groups.iter().zip(answers) {
         for (column, selection) in group.selections.iter().enumerate() {
             let mut counts = [0; ValueStatus::ALL.len()];
@@ -164,7 +164,7 @@ async fn ask(
     index: ControlIndex,
     question: &Question<'_>,
     deadline: Instant,
-) -> Result<(Timestamp, Vec<Vec<Vec<Answer>>>), ReadError> {
+) -> Result<(Timestamp, Vec<Vec<Vec<ViewAnswer>>>), ReadError> {
     let clock = clock::wall();
     let answers = read(node, index, question, AsOf::Now { clock }, deadline).await?;
     let instants = answers.iter().flatten().flatten().map(|(reading, _)| reading.evaluation_time);
@@ -180,15 +180,15 @@ async fn read(
     question: &Question<'_>,
     as_of: AsOf,
     deadline: Instant,
-) -> Result<Vec<Vec<Vec<Answer>>>, ReadError> {
+) -> Result<Vec<Vec<Vec<ViewAnswer>>>, ReadError> {
     let mut answers = Vec::with_capacity(question.groups.len());
     for group in &question.groups {
-        let entities = group.keys.iter().map(|key| Asked { key: Arc::clone(key), as_of }).collect();
+        let entities = group.keys.iter().map(|key| EntityLookup { key: Arc::clone(key), as_of }).collect();
         let selections = group.selections.as_slice().into();
         let sent = group.sent.as_slice().into();
         let asked = clock::monotonic();
         let at_least = OffsetVector::default();
-        answers.push(node.router.read(GridRead { index, selections, sent, entities, at_least, deadline }).await?);
+        answers.push(node.router.read(RoutedRead { index, selections, sent, entities, at_least, deadline }).await?);
         node.metrics.spent(Stage::Read, clock::monotonic() - asked);
     }
     Ok(answers)

@@ -9,13 +9,13 @@ use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::value::{FeatureReading, Value, ValueStatus};
 
 use super::request::Question;
-use crate::routing::Answer;
+use crate::routing::ViewAnswer;
 
 /// How Feast writes that there is no event.
 const NO_EVENT: &str = "1970-01-01T00:00:00Z";
 
 /// Encodes a reply. `answers` has one entry per group of the query, in order.
-pub(super) fn encode(question: &Question<'_>, answers: &[Vec<Vec<Answer>>]) -> String {
+pub(super) fn encode(question: &Question<'_>, answers: &[Vec<Vec<ViewAnswer>>]) -> String {
     let mut text = String::from("{\"metadata\":{\"feature_names\":");
     let names = question.entities.iter().map(|(name, _)| *name).chain(question.names.iter().map(String::as_str));
     list(&mut text, names, quote);

@@ -13,7 +13,7 @@ use crate::ingest::LogError;
 use crate::node::Node;
 use crate::node::status::{NodeStatus, status};
 use crate::object_store::kept::SnapshotCacheStats;
-use crate::routing::Phase;
+use crate::routing::ReplicaState;
 use crate::telemetry::metrics::{ROW_OUTCOMES, Sampled, labels, of, raise, seconds};
 use crate::telemetry::names;
 use crate::telemetry::names::MEMBER_STATES;
@@ -87,9 +87,9 @@ impl Sampled {
         for (level, partitions) in self.partitions.iter().zip([state.partitions.len() - fed, fed]) {
             level.set(partitions as u64);
         }
-        let copies = |is: fn(Phase) -> bool| node.router.holdings().at(is).len();
-        let held = copies(|it| it >= Phase::Here);
-        let coming = copies(|it| matches!(it, Phase::Coming | Phase::Joining));
+        let copies = |is: fn(ReplicaState) -> bool| node.router.replica_table().ranges_where(is).len();
+        let held = copies(|it| it >= ReplicaState::Serving);
+        let coming = copies(|it| matches!(it, ReplicaState::Restoring | ReplicaState::CatchingUp));
         for (level, ranges) in self.ranges.iter().zip([owned.len(), held, coming]) {
             level.set(ranges as u64);
         }

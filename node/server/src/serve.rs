@@ -23,7 +23,7 @@ pub use feast::FeastServer;
 use featuregrid_protocol::wire::DESCRIPTORS;
 use featuregrid_protocol::wire::v1::admin_server::AdminServer;
 use featuregrid_protocol::wire::v1::feature_grid_server::FeatureGridServer;
-use service::Service;
+use service::FeatureGridService;
 use thiserror::Error;
 use tonic::transport::Server as Transport;
 use tonic_health::server::HealthReporter;
@@ -47,25 +47,25 @@ pub enum ServeError {
 }
 
 /// How long calls in flight may take to finish when a server stops.
-const STOP_PATIENCE: Duration = Duration::from_secs(2);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
-pub struct Server {
+pub struct GrpcServer {
     health: HealthReporter,
     listening: RunningServer,
 }
 
-impl Server {
+impl GrpcServer {
     /// Starts the server. Health is `NOT_SERVING` until [`Self::set_serving`].
     pub async fn start(node: Arc<Node>, listen: &str) -> Result<Self, ServeError> {
-        Self::start_for(node, listen, None).await
+        Self::start_with_tls(node, listen, None).await
     }
 
     /// Like [`Self::start`]; with `tls`, clients must present a certificate.
-    pub async fn start_for(node: Arc<Node>, listen: &str, tls: Option<&Arc<Tls>>) -> Result<Self, ServeError> {
+    pub async fn start_with_tls(node: Arc<Node>, listen: &str, tls: Option<&Arc<Tls>>) -> Result<Self, ServeError> {
         let refused = |error| ServeError::Listen(listen.to_owned(), error);
         let bound = BoundPort::bind(listen).await.map_err(refused)?;
         let (health, health_service) = tonic_health::server::health_reporter();
-        health.set_not_serving::<FeatureGridServer<Service>>().await;
+        health.set_not_serving::<FeatureGridServer<FeatureGridService>>().await;
         health.set_service_status("", tonic_health::ServingStatus::NotServing).await;
         let reflection = tonic_reflection::server::Builder::configure()
             .register_encoded_file_descriptor_set(DESCRIPTORS)
@@ -77,7 +77,7 @@ impl Server {
             .add_service(health_service)
             .add_service(reflection)
             .add_service(AdminServer::new(AdminService::new(Arc::clone(&node))))
-            .add_service(FeatureGridServer::new(Service::new(node)));
+            .add_service(FeatureGridServer::new(FeatureGridService::new(node)));
         let listening = bound.serve("the gRPC server", router, tls);
         tracing::info!(address = %listening.address, tls = tls.is_some(), "listening");
         Ok(Self { health, listening })
@@ -90,13 +90,13 @@ impl Server {
 
     /// Sets health to `SERVING`, after state has been recovered.
     pub async fn set_serving(&self) {
-        self.health.set_serving::<FeatureGridServer<Service>>().await;
+        self.health.set_serving::<FeatureGridServer<FeatureGridService>>().await;
         self.health.set_service_status("", tonic_health::ServingStatus::Serving).await;
     }
 
     /// Stops accepting calls and waits briefly for those in flight.
     pub async fn stop(self) {
-        self.listening.stop(STOP_PATIENCE).await;
+        self.listening.stop(SHUTDOWN_TIMEOUT).await;
     }
 }
 

@@ -10,7 +10,7 @@ use featuregrid_server::config::{EffectiveSettings, FlagGroup, ListenAddress, No
 use featuregrid_server::node::Node;
 use featuregrid_server::node::lag::commit_durable_offsets;
 use featuregrid_server::serve::monitoring::MonitoringServer;
-use featuregrid_server::serve::{FeastServer, Server};
+use featuregrid_server::serve::{FeastServer, GrpcServer};
 use featuregrid_server::telemetry::traces::Collector;
 use featuregrid_server::tls::Tls;
 
@@ -68,7 +68,7 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         () = stop => return Ok(ExitCode::SUCCESS),
     };
     if let Some(monitoring) = &monitoring {
-        monitoring.watch(&node);
+        monitoring.attach(&node);
     }
     let served = serve(&config, &node, tls.as_ref(), monitoring.as_ref()).await;
     if let Some(monitoring) = monitoring {
@@ -91,7 +91,7 @@ async fn serve(
     tls: Option<&Arc<Tls>>,
     monitoring: Option<&MonitoringServer>,
 ) -> anyhow::Result<ExitCode> {
-    let server = Server::start_for(Arc::clone(node), &config.listen, tls).await?;
+    let server = GrpcServer::start_with_tls(Arc::clone(node), &config.listen, tls).await?;
     let feast = match &config.feast {
         None => Ok(None),
         // Feast clients present no certificate, so with TLS this endpoint must be enabled explicitly.

@@ -22,7 +22,7 @@ use featuregrid_server::object_store::meter::UsageCounts;
 use featuregrid_server::object_store::open::open;
 use featuregrid_server::object_store::settings::StoreSettings;
 use featuregrid_server::routing::{EntityLookup, RoutedRead};
-use featuregrid_server::serve::Server;
+use featuregrid_server::serve::GrpcServer;
 use featuregrid_server::telemetry::Stage;
 use featuregrid_simulations::random::RandomStream;
 use featuregrid_simulations::workload::w1::{W1Parameters, W1Workload};
@@ -173,7 +173,7 @@ impl Large {
         let node = Arc::new(node);
         // Keep the initial base snapshots out of the measurement: they are not typical.
         node.make_durable(&node.log_ends()?).await;
-        let server = Server::start(Arc::clone(&node), "127.0.0.1:0").await?;
+        let server = GrpcServer::start(Arc::clone(&node), "127.0.0.1:0").await?;
         server.set_serving().await;
         let readers = Arc::new(Readers::connect(server.address()).await?);
         let load = Load::start(Arc::new(log.clone()), f64::from(plan.rate), plan.entities)?;

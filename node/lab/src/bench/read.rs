@@ -16,7 +16,7 @@ use featuregrid_server::clock;
 use featuregrid_server::disk::{DataDir, WorkFolder};
 use featuregrid_server::ingest::{EventLog, OpenLog};
 use featuregrid_server::node::{Node, NodeSettings};
-use featuregrid_server::serve::Server;
+use featuregrid_server::serve::GrpcServer;
 use featuregrid_simulations::workload::w1::{W1Parameters, W1Workload};
 pub use redis::Peer;
 use redis::Redis;
@@ -70,7 +70,7 @@ pub async fn read(plan: Plan) -> anyhow::Result<Value> {
     let settings = NodeSettings::new(definitions(), "definitions of the benchmark", log, data, ranges);
     let settings = NodeSettings { memory_budget, ..settings };
     let node = Arc::new(Node::start(settings).await?);
-    let server = Server::start(Arc::clone(&node), "127.0.0.1:0").await?;
+    let server = GrpcServer::start(Arc::clone(&node), "127.0.0.1:0").await?;
     let measured = measure(&node, &server, redis.as_mut(), log_name, events, rounds, lasts).await;
     server.stop().await;
     if let Ok(node) = Arc::try_unwrap(node) {
@@ -81,7 +81,7 @@ pub async fn read(plan: Plan) -> anyhow::Result<Value> {
 
 async fn measure(
     node: &Arc<Node>,
-    server: &Server,
+    server: &GrpcServer,
     mut redis: Option<&mut Redis>,
     log_name: &str,
     events: u64,

@@ -20,7 +20,7 @@ use featuregrid_server::disk::{DataDir, WorkFolder};
 use featuregrid_server::ingest::EventLog;
 use featuregrid_server::ingest::embedded::EmbeddedLog;
 use featuregrid_server::node::{Node, NodeSettings};
-use featuregrid_server::serve::Server;
+use featuregrid_server::serve::GrpcServer;
 use featuregrid_simulations::workload::w1::{W1Parameters, W1Workload};
 use tonic::transport::Channel;
 
@@ -81,7 +81,7 @@ pub async fn verify(seed: u64, events: u64) -> anyhow::Result<Verified> {
     for part in 0..2 {
         append(&*log, &mut records.by_ref().take((events / 2) as usize))?;
         let node = start(&data, &log).await?;
-        let server = Server::start(Arc::clone(&node), "127.0.0.1:0").await?;
+        let server = GrpcServer::start(Arc::clone(&node), "127.0.0.1:0").await?;
         compare(&node, &server, &mut verified, &mut present).await?;
         server.stop().await;
         if let Ok(node) = Arc::try_unwrap(node) {
@@ -114,7 +114,7 @@ fn instants(t_max: Timestamp) -> [Timestamp; 5] {
 
 async fn compare(
     node: &Node,
-    server: &Server,
+    server: &GrpcServer,
     verified: &mut Verified,
     present: &mut BTreeMap<String, u64>,
 ) -> anyhow::Result<()> {

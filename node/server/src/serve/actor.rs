@@ -10,7 +10,7 @@ use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::wire::v1;
 use tonic::Status;
 
-use super::service::{event, refused};
+use super::service::{event_micros, read_status};
 use super::wanted::find_view;
 use crate::convert::encode;
 use crate::node::Node;
@@ -26,7 +26,7 @@ pub(super) async fn show(node: &Node, request: &v1::GetActorRequest) -> Result<v
         let named = &plan.views[view];
         let mut bytes = Vec::new();
         key::encode(named.keys.iter().filter_map(|(name, _)| request.keys.get(name)).map(String::as_str), &mut bytes);
-        let facts = node.router.inspect(plan.index, view, Arc::from(bytes)).await.map_err(refused)?;
+        let facts = node.router.inspect(plan.index, view, Arc::from(bytes)).await.map_err(read_status)?;
         reply.views.push(of_view(&plan, named, &facts));
         // Inspecting the first view loads the whole entity back into memory.
         reply.passivated |= facts.is_evicted;
@@ -68,7 +68,7 @@ fn of_view(plan: &Plan, view: &ViewPlan, facts: &ActorFacts) -> v1::ActorView {
         entity: view.entity.clone(),
         resident: pages().next().is_some(),
         bytes: pages().map(|page| page.bytes as u64).sum(),
-        newest_event_micros: event(newest),
+        newest_event_micros: event_micros(newest),
         ladders: pages().map(|page| of_page(plan, page)).collect(),
     }
 }

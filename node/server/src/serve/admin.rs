@@ -11,7 +11,7 @@ use tokio_stream::Stream;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
-use super::service::{deadline, event, refused};
+use super::service::{deadline, event_micros, read_status};
 use super::{actor, apply, members};
 use crate::cluster::snapshots::SnapshotStats;
 use crate::convert::encode;
@@ -25,7 +25,7 @@ use crate::routing::ReadError;
 use crate::telemetry::names::ANSWERS;
 
 /// The number of dead letters buffered for a slow client.
-const LETTERS_AHEAD: usize = 16;
+const STREAM_BUFFER: usize = 16;
 /// The number of dead letters replayed per batch.
 const REPLAY_RECORDS: usize = 256;
 
@@ -111,7 +111,7 @@ impl Admin for AdminService {
                 partition: partition.partition.number(),
                 next: partition.position.next,
                 log_end: partition.log_end,
-                max_event_micros: event(partition.position.max),
+                max_event_micros: event_micros(partition.position.max),
                 records: counters.records,
                 late: counters.late,
                 dead_lettered: counters.dead_lettered,
@@ -161,7 +161,7 @@ impl Admin for AdminService {
                 return Err(Status::failed_precondition(why));
             }
             if !reached {
-                return Err(refused(ReadError::Behind));
+                return Err(read_status(ReadError::Behind));
             }
         }
         let digest = digest(&self.node, deadline).await.map_err(|error| Status::unavailable(error.to_string()))?;
@@ -207,15 +207,15 @@ impl Admin for AdminService {
         let v1::ListDeadLettersRequest { filter, limit } = request.into_inner();
         let filter = filter.unwrap_or_default();
         let node = Arc::clone(&self.node);
-        let (sender, receiver) = tokio::sync::mpsc::channel(LETTERS_AHEAD);
+        let (sender, receiver) = tokio::sync::mpsc::channel(STREAM_BUFFER);
         tokio::task::spawn_blocking(move || {
             let mut shown = 0;
-            let listed = node.dead_letters.for_each(&mut |letter| {
-                if !matches(&node, &filter, &letter) {
+            let listed = node.dead_letters.for_each(&mut |dead_letter| {
+                if !matches(&node, &filter, &dead_letter) {
                     return true;
                 }
                 shown += 1;
-                let wire = wire(&node, letter).map_err(unavailable);
+                let wire = wire(&node, dead_letter).map_err(unavailable);
                 sender.blocking_send(wire).is_ok() && (limit == 0 || shown < limit)
             });
             if let Err(error) = listed {
@@ -284,28 +284,29 @@ fn replay(
     let mut batch = Vec::new();
     let mut failed = None;
     let mut flush = |batch: &mut Vec<DeadLetter>| -> Result<(), DeadLetterError> {
-        let places: Vec<_> = batch.iter().map(|letter| (letter.partition, letter.offset)).collect();
-        let record = |letter: DeadLetter| NewRecord {
-            source: letter.partition.source(),
-            key: letter.key,
-            timestamp: letter.timestamp,
+        let places: Vec<_> = batch.iter().map(|dead_letter| (dead_letter.partition, dead_letter.offset)).collect();
+        let record = |dead_letter: DeadLetter| NewRecord {
+            source: dead_letter.partition.source(),
+            key: dead_letter.key,
+            timestamp: dead_letter.timestamp,
             admit: true,
-            payload: letter.payload,
+            payload: dead_letter.payload,
         };
         let records: Vec<NewRecord> = batch.drain(..).map(record).collect();
         node.log.append(&records)?;
         replayed += places.len() as u64;
         node.dead_letter_file.set_replayed(&places)
     };
-    node.dead_letters.for_each(&mut |letter| {
-        let fresh = node.dead_letter_file.is_replayed(letter.partition, letter.offset).map(|replayed| !replayed);
+    node.dead_letters.for_each(&mut |dead_letter| {
+        let fresh =
+            node.dead_letter_file.is_replayed(dead_letter.partition, dead_letter.offset).map(|replayed| !replayed);
         let step = || -> Result<(), DeadLetterError> {
-            if letter.payload.is_none() || !matches(node, filter, &letter) || !fresh? {
+            if dead_letter.payload.is_none() || !matches(node, filter, &dead_letter) || !fresh? {
                 return Ok(());
             }
             matched += 1;
             if !dry_run {
-                batch.push(letter);
+                batch.push(dead_letter);
                 if batch.len() >= REPLAY_RECORDS {
                     flush(&mut batch)?;
                 }
@@ -328,23 +329,23 @@ fn source_name(node: &Node, partition: PartitionId) -> String {
     node.router.plan().source(partition.source()).map_or_else(String::new, |source| source.name.clone())
 }
 
-fn matches(node: &Node, filter: &v1::DeadLetterFilter, letter: &DeadLetter) -> bool {
-    filter.source.as_ref().is_none_or(|source| *source == source_name(node, letter.partition))
-        && filter.reason.as_ref().is_none_or(|reason| *reason == letter.reason)
-        && filter.partition.is_none_or(|number| number == letter.partition.number())
-        && filter.offset.is_none_or(|offset| offset == letter.offset)
+fn matches(node: &Node, filter: &v1::DeadLetterFilter, dead_letter: &DeadLetter) -> bool {
+    filter.source.as_ref().is_none_or(|source| *source == source_name(node, dead_letter.partition))
+        && filter.reason.as_ref().is_none_or(|reason| *reason == dead_letter.reason)
+        && filter.partition.is_none_or(|number| number == dead_letter.partition.number())
+        && filter.offset.is_none_or(|offset| offset == dead_letter.offset)
 }
 
-fn wire(node: &Node, letter: DeadLetter) -> Result<v1::DeadLetter, DeadLetterError> {
+fn wire(node: &Node, dead_letter: DeadLetter) -> Result<v1::DeadLetter, DeadLetterError> {
     Ok(v1::DeadLetter {
-        source: source_name(node, letter.partition),
-        partition: letter.partition.number(),
-        offset: letter.offset,
-        reason: letter.reason.into_owned(),
-        timestamp_micros: letter.timestamp.0,
-        key: letter.key,
-        payload: letter.payload,
-        replayed: node.dead_letter_file.is_replayed(letter.partition, letter.offset)?,
+        source: source_name(node, dead_letter.partition),
+        partition: dead_letter.partition.number(),
+        offset: dead_letter.offset,
+        reason: dead_letter.reason.into_owned(),
+        timestamp_micros: dead_letter.timestamp.0,
+        key: dead_letter.key,
+        payload: dead_letter.payload,
+        replayed: node.dead_letter_file.is_replayed(dead_letter.partition, dead_letter.offset)?,
     })
 }
 

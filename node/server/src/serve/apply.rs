@@ -26,7 +26,7 @@ pub(super) async fn apply(
     }
     let next = ControlIndex(before.index.0 + 1);
     let after = definition::compile(&request.definitions, &request.file, Some(&before), next)
-        .map_err(|mistakes| Status::invalid_argument(mistakes.to_string()))?;
+        .map_err(|errors| Status::invalid_argument(errors.to_string()))?;
     if let Some(source) = after.sources.get(before.sources.len()) {
         return Err(Status::failed_precondition(format!(
             "source `{}` is new, and a running cluster cannot add a source; stop all nodes, then start them with this file",
@@ -35,7 +35,7 @@ pub(super) async fn apply(
     }
     let within = deadline.saturating_duration_since(Instant::now());
     let AppliedDefinitions { index, at, paused: stood } =
-        node.ownership.apply(request.definitions, within).await.map_err(refused)?;
+        node.ownership.apply(request.definitions, within).await.map_err(to_status)?;
     Ok(v1::ApplyResponse { control_index: index.0, at: offsets(node, &at), paused_micros: stood.0 })
 }
 
@@ -60,7 +60,7 @@ fn offsets(node: &Node, at: &OffsetVector) -> Vec<v1::ActivationOffset> {
     node.partitions().into_iter().map(offset).collect()
 }
 
-fn refused(error: ApplyError) -> Status {
+fn to_status(error: ApplyError) -> Status {
     match error {
         ApplyError::Refused(_) | ApplyError::Ended => Status::unavailable(error.to_string()),
         ApplyError::Superseded => Status::aborted(error.to_string()),

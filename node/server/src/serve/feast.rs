@@ -38,8 +38,9 @@ impl FeastServer {
         });
         let serving = Arc::new(AtomicBool::new(false));
         let router = http::router(node, Arc::clone(&serving));
-        let serve =
-            |told: ShutdownSignal| axum::serve(listener, router).with_graceful_shutdown(told.wait()).into_future();
+        let serve = |shutdown: ShutdownSignal| {
+            axum::serve(listener, router).with_graceful_shutdown(shutdown.wait()).into_future()
+        };
         let listening = RunningServer::start("the Feast port", address, serve);
         tracing::info!(%address, "listening for Feast clients");
         Ok(Self { serving, listening })
@@ -57,7 +58,7 @@ impl FeastServer {
 
     /// Stops accepting requests and waits briefly for those in flight.
     pub async fn stop(self) {
-        self.listening.stop(super::STOP_PATIENCE).await;
+        self.listening.stop(super::SHUTDOWN_TIMEOUT).await;
     }
 }
 

@@ -14,22 +14,22 @@ use crate::cluster::peers::{ClusterMember, ClusterMembers};
 use crate::node::Node;
 
 fn all(node: &Node) -> Vec<ClusterMember> {
-    node.cluster_members.as_ref().map_or_else(Vec::new, |neighbours| neighbours.all())
+    node.cluster_members.as_ref().map_or_else(Vec::new, |cluster_members| cluster_members.all())
 }
 
 pub(super) fn members(node: &Node) -> v1::GetMembersResponse {
-    let member = |neighbour: ClusterMember| v1::Member {
-        state: neighbour.state().to_owned(),
-        name: neighbour.name,
-        zone: neighbour.member.zone.to_string(),
-        weight: neighbour.member.weight,
-        address: neighbour.address,
-        gossip: neighbour.member_id.address.to_string(),
-        boot: neighbour.member.incarnation.boot,
-        ranges: neighbour.owned as u32,
-        held: neighbour.held as u32,
-        control_index: neighbour.index.0,
-        is_self: neighbour.member.incarnation == node.me,
+    let member = |peer: ClusterMember| v1::Member {
+        state: peer.state().to_owned(),
+        name: peer.name,
+        zone: peer.member.zone.to_string(),
+        weight: peer.member.weight,
+        address: peer.address,
+        gossip: peer.member_id.address.to_string(),
+        boot: peer.member.incarnation.boot,
+        ranges: peer.owned as u32,
+        held: peer.held as u32,
+        control_index: peer.index.0,
+        is_self: peer.member.incarnation == node.me,
     };
     v1::GetMembersResponse { members: all(node).into_iter().map(member).collect() }
 }
@@ -43,14 +43,15 @@ pub(super) async fn ranges(node: &Node, request: &v1::GetRangesRequest) -> v1::G
     let all = all(node);
     let placement = node.ownership.placement();
     let owned = node.ownership.owned().all();
-    let claims = node.cluster_members.as_ref().map(|neighbours| neighbours.advertised_claims()).unwrap_or_default();
+    let claims =
+        node.cluster_members.as_ref().map(|cluster_members| cluster_members.advertised_claims()).unwrap_or_default();
     let name = |node: NodeId| {
         let found = all.iter().find(|it| it.member.node() == node);
         found.map_or_else(|| node.to_string(), |it| it.name.clone())
     };
     let range = |range: RangeId| {
         let own = owned.get(&range).map(|manifest| (node.me.node, manifest.epoch));
-        let owner = own.or_else(|| claims.owner(range).map(|life| (life.node, claims.epoch(range))));
+        let owner = own.or_else(|| claims.owner(range).map(|incarnation| (incarnation.node, claims.epoch(range))));
         v1::Range {
             range: range.to_string(),
             owner: owner.map(|(owner, _)| name(owner)).unwrap_or_default(),
@@ -62,23 +63,23 @@ pub(super) async fn ranges(node: &Node, request: &v1::GetRangesRequest) -> v1::G
     v1::GetRangesResponse { ranges: RangeId::split_evenly(node.router.ranges()).into_iter().map(range).collect() }
 }
 
-fn grid(node: &Node) -> Result<&ClusterMembers, Status> {
-    let alone = || {
+fn require_cluster(node: &Node) -> Result<&ClusterMembers, Status> {
+    let single_node = || {
         Status::failed_precondition("this is a single node; start it with --gossip and --seeds, and start other nodes")
     };
-    node.cluster_members.as_deref().ok_or_else(alone)
+    node.cluster_members.as_deref().ok_or_else(single_node)
 }
 
 /// Finds a live member by name.
-fn find(neighbours: &ClusterMembers, name: &str) -> Result<ClusterMember, Status> {
-    let all = neighbours.all();
+fn find(cluster_members: &ClusterMembers, name: &str) -> Result<ClusterMember, Status> {
+    let all = cluster_members.all();
     let names = all.iter().filter(|it| it.is_up()).map(|it| it.name.as_str()).collect::<Vec<_>>().join(", ");
     let found = all.iter().find(|it| it.name == name && it.is_up()).cloned();
     found.ok_or_else(|| Status::not_found(format!("there is no node `{name}`; available: {names}")))
 }
 
 pub(super) async fn move_range(node: &Node, request: &v1::MoveRangeRequest) -> Result<v1::MoveRangeResponse, Status> {
-    let neighbours = grid(node)?;
+    let cluster_members = require_cluster(node)?;
     let range: RangeId = request.range.parse().map_err(|error| Status::invalid_argument(format!("{error}")))?;
     if u32::from(range.bits) != node.router.ranges().trailing_zeros() {
         return Err(Status::invalid_argument(format!(
@@ -86,26 +87,30 @@ pub(super) async fn move_range(node: &Node, request: &v1::MoveRangeRequest) -> R
             node.router.ranges()
         )));
     }
-    let to = find(neighbours, &request.node)?.member.incarnation;
+    let to = find(cluster_members, &request.node)?.member.incarnation;
     if node.ownership.owned().of(range).is_some() {
-        let given = node.ownership.transfer(range, to).await;
-        given.map_err(|error| Status::failed_precondition(error.to_string()))?;
+        let transferred = node.ownership.transfer(range, to).await;
+        transferred.map_err(|error| Status::failed_precondition(error.to_string()))?;
     } else {
-        let nobody = || Status::unavailable(format!("{range} has no owner at the moment; try again"));
-        neighbours.request_transfer(neighbours.advertised_claims().owner(range).ok_or_else(nobody)?.node, range, to);
+        let no_owner = || Status::unavailable(format!("{range} has no owner at the moment; try again"));
+        cluster_members.request_transfer(
+            cluster_members.advertised_claims().owner(range).ok_or_else(no_owner)?.node,
+            range,
+            to,
+        );
     }
     Ok(v1::MoveRangeResponse {})
 }
 
 pub(super) fn drain(node: &Node, request: &v1::DrainRequest) -> Result<v1::DrainResponse, Status> {
-    let neighbours = grid(node)?;
+    let cluster_members = require_cluster(node)?;
     let leaving = match request.node.as_str() {
-        "" => neighbours.node(),
-        name => find(neighbours, name)?.member.node(),
+        "" => cluster_members.node(),
+        name => find(cluster_members, name)?.member.node(),
     };
-    if !request.undo && !neighbours.has_successors(leaving) {
+    if !request.undo && !cluster_members.has_successors(leaving) {
         return Err(Status::failed_precondition("there is no other node for its ranges; start one first"));
     }
-    neighbours.request_intent(leaving, if request.undo { MemberIntent::Stay } else { MemberIntent::Leave });
+    cluster_members.request_intent(leaving, if request.undo { MemberIntent::Stay } else { MemberIntent::Leave });
     Ok(v1::DrainResponse {})
 }

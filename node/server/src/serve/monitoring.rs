@@ -23,7 +23,7 @@ use crate::node::Node;
 
 /// How long a scrape waits for shards and brokers before it returns the previous values. Prometheus times out after 10
 /// s.
-const LOOK_MAX: Duration = Duration::from_secs(2);
+const SAMPLE_TIMEOUT: Duration = Duration::from_secs(2);
 const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
 /// The monitoring address cannot be bound.
@@ -34,16 +34,16 @@ pub struct ListenError(String, std::io::Error);
 /// Runs from process start, so that a node with a long recovery passes its liveness probe.
 pub struct MonitoringServer {
     listening: RunningServer,
-    watched: Arc<Watched>,
+    state: Arc<MonitoringState>,
 }
 
 #[derive(Default)]
-struct Watched {
+struct MonitoringState {
     /// Empty while the node starts.
     node: OnceLock<Arc<Node>>,
     is_serving: AtomicBool,
     /// Serializes sampling, so that concurrent scrapes do not pile up requests at the shards.
-    looking: Mutex<()>,
+    sample_lock: Mutex<()>,
 }
 
 impl MonitoringServer {
@@ -51,29 +51,30 @@ impl MonitoringServer {
     pub async fn start(listen: &str) -> Result<Self, ListenError> {
         let refused = |error| ListenError(listen.to_owned(), error);
         let BoundPort { listener, address } = BoundPort::bind(listen).await.map_err(refused)?;
-        let watched = Arc::new(Watched::default());
+        let state = Arc::new(MonitoringState::default());
         let routes = Router::new()
             .route("/metrics", get(metrics))
             .route("/livez", get(|| async { "alive\n" }))
             .route("/readyz", get(ready))
-            .with_state(Arc::clone(&watched));
-        let serve =
-            |told: ShutdownSignal| axum::serve(listener, routes).with_graceful_shutdown(told.wait()).into_future();
+            .with_state(Arc::clone(&state));
+        let serve = |shutdown: ShutdownSignal| {
+            axum::serve(listener, routes).with_graceful_shutdown(shutdown.wait()).into_future()
+        };
         let listening = RunningServer::start("the server of metrics", address, serve);
         tracing::info!(%address, "metrics at /metrics, probes at /livez and /readyz");
-        Ok(Self { listening, watched })
+        Ok(Self { listening, state })
     }
 
     /// Attaches the node, which enables `/metrics`.
-    pub fn watch(&self, node: &Arc<Node>) {
-        if self.watched.node.set(Arc::clone(node)).is_err() {
+    pub fn attach(&self, node: &Arc<Node>) {
+        if self.state.node.set(Arc::clone(node)).is_err() {
             tracing::error!("two nodes use the same metrics port");
         }
     }
 
     /// Marks the node as ready for reads.
     pub fn set_serving(&self) {
-        self.watched.is_serving.store(true, Ordering::Relaxed);
+        self.state.is_serving.store(true, Ordering::Relaxed);
     }
 
     #[must_use]
@@ -83,31 +84,32 @@ impl MonitoringServer {
 
     /// Stops accepting scrapes and waits briefly for those in flight.
     pub async fn stop(self) {
-        self.listening.stop(LOOK_MAX).await;
+        self.listening.stop(SAMPLE_TIMEOUT).await;
     }
 }
 
 /// The readiness probe. Once state is recovered, it does not depend on peers, Kafka or the object store.
-async fn ready(State(watched): State<Arc<Watched>>) -> Response {
-    let is_leaving = |node: &Arc<Node>| node.cluster_members.as_ref().is_some_and(|neighbours| neighbours.is_leaving());
-    let why = match watched.node.get() {
+async fn ready(State(state): State<Arc<MonitoringState>>) -> Response {
+    let is_leaving =
+        |node: &Arc<Node>| node.cluster_members.as_ref().is_some_and(|cluster_members| cluster_members.is_leaving());
+    let why = match state.node.get() {
         None => "the node is starting",
-        Some(_) if !watched.is_serving.load(Ordering::Relaxed) => "the node reads the records since its last snapshot",
+        Some(_) if !state.is_serving.load(Ordering::Relaxed) => "the node reads the records since its last snapshot",
         Some(node) if is_leaving(node) => "the node is handing over its ranges",
         Some(_) => return "ready\n".into_response(),
     };
     (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")).into_response()
 }
 
-async fn metrics(State(watched): State<Arc<Watched>>) -> Response {
-    let Some(node) = watched.node.get() else {
+async fn metrics(State(state): State<Arc<MonitoringState>>) -> Response {
+    let Some(node) = state.node.get() else {
         return (StatusCode::SERVICE_UNAVAILABLE, "the node is starting\n").into_response();
     };
-    let look = async {
-        let _one = watched.looking.lock().await;
+    let sampling = async {
+        let _one = state.sample_lock.lock().await;
         sample(node).await;
     };
-    if tokio::time::timeout(LOOK_MAX, look).await.is_err() {
+    if tokio::time::timeout(SAMPLE_TIMEOUT, sampling).await.is_err() {
         tracing::debug!("shards or brokers are slow; metrics show the previous values");
     }
     match node.metrics.encode() {

@@ -18,8 +18,8 @@ use featuregrid_protocol::wire::v1;
 use tonic::Status;
 
 use super::response::response;
-use super::service::{refused, sent};
-use super::wanted::Wanted;
+use super::service::{read_status, sent};
+use super::wanted::RequestedResults;
 use crate::clock;
 use crate::convert::encode;
 use crate::ingest::NewRecord;
@@ -28,12 +28,12 @@ use crate::node::Node;
 use crate::routing::{EntityLookup, ReadError, RoutedRead};
 
 /// The selected results and the request values of a view.
-struct Selected {
+struct SelectedView {
     selection: ResultSelection,
     sent: TypedRequestColumns,
 }
 
-struct Seen {
+struct DecodedEvent {
     ts: Timestamp,
     /// The canonical key bytes for each view that accepts the event.
     keys: Vec<(usize, Arc<[u8]>)>,
@@ -46,31 +46,31 @@ pub(super) async fn push(
 ) -> Result<v1::PushResponse, Status> {
     let plan = node.router.plan();
     let source = find_source(&plan, &request.source)?;
-    let wanted = match (request.views.is_empty(), request.service.is_empty()) {
-        (true, true) => Wanted::default(),
-        _ => Wanted::of(&plan, &request.views, &request.service)?,
+    let requested = match (request.views.is_empty(), request.service.is_empty()) {
+        (true, true) => RequestedResults::default(),
+        _ => RequestedResults::of(&plan, &request.views, &request.service)?,
     };
-    let selections = wanted.selections();
+    let selections = requested.selections();
     let sent = sent(&plan, &selections, 1, &request.request)?;
-    let selected = selections.into_iter().enumerate().map(|(at, selection)| Selected {
+    let selected = selections.into_iter().enumerate().map(|(at, selection)| SelectedView {
         selection,
         // Two rows: the read before the event and the read after it.
         sent: sent.get(at).map(|sent| sent.repeated(2)).unwrap_or_default(),
     });
-    let selected: Vec<Selected> = selected.collect();
+    let selected: Vec<SelectedView> = selected.collect();
     let now = clock::wall();
-    let seen = look(&plan, source, now, &request.payload)?;
-    let key = request.key.or_else(|| producer_key(&seen));
+    let decoded = decode_event(&plan, source, now, &request.payload)?;
+    let key = request.key.or_else(|| producer_key(&decoded));
     let record = NewRecord { source, key, timestamp: now, admit: false, payload: Some(request.payload) };
     let at = append(node, record).await?;
 
     let token = OffsetVector([(at.partition, at.offset + 1)].into());
-    let (before, after) = read(node, &plan, &wanted, selected, &seen, &token, deadline).await?;
+    let (before, after) = read(node, &plan, &requested, selected, &decoded, &token, deadline).await?;
     Ok(v1::PushResponse {
         partition: at.partition.number(),
         offset: at.offset,
         token: Some(encode::token(&token)),
-        event_micros: seen.ts.0,
+        event_micros: decoded.ts.0,
         before: Some(before),
         after: Some(after),
     })
@@ -83,21 +83,21 @@ fn find_source(plan: &Plan, name: &str) -> Result<SourceId, Status> {
 
 /// Decodes the event as if it were the first of a partition. Lateness is not checked: it depends on the partition at
 /// the time of the append.
-fn look(plan: &Arc<Plan>, source: SourceId, now: Timestamp, payload: &[u8]) -> Result<Seen, Status> {
+fn decode_event(plan: &Arc<Plan>, source: SourceId, now: Timestamp, payload: &[u8]) -> Result<DecodedEvent, Status> {
     let partition = PartitionId::of(source, 0).unwrap_or_default();
     let mut reader = RecordDecoder::new(Arc::clone(plan), partition, PartitionPosition::start(0));
     let record = RawRecord { offset: 0, log_timestamp: now, admit: true, payload: Some(payload) };
     let outcome = reader.record(&record);
     if let Some(RecordOutcome::Dead(reason)) = outcome {
-        return Err(dead(reason));
+        return Err(dead_letter_status(reason));
     }
     let rows = reader.cut().map(|chunk| (chunk.max_after, chunk.rows));
     let Some((ts, rows)) = rows else { return Err(Status::internal("the event has no offsets")) };
     let keys = rows.iter().map(|row| (usize::from(row.head.view), Arc::from(row.key))).collect();
-    Ok(Seen { ts, keys })
+    Ok(DecodedEvent { ts, keys })
 }
 
-fn dead(reason: DeadReason) -> Status {
+fn dead_letter_status(reason: DeadReason) -> Status {
     let (_, why) = explain(reason.name());
     Status::invalid_argument(format!(
         "the event was not appended, because it would become a dead letter ({}): {why}",
@@ -106,8 +106,8 @@ fn dead(reason: DeadReason) -> Status {
 }
 
 /// The join key as producers write it: the text of its only part, or the canonical bytes of several.
-fn producer_key(seen: &Seen) -> Option<Vec<u8>> {
-    let (_, key) = seen.keys.first()?;
+fn producer_key(decoded: &DecodedEvent) -> Option<Vec<u8>> {
+    let (_, key) = decoded.keys.first()?;
     match key::parts(key).as_slice() {
         [only] => Some(only.as_bytes().to_vec()),
         _ => Some(key.to_vec()),
@@ -123,13 +123,13 @@ async fn append(node: &Arc<Node>, record: NewRecord) -> Result<Position, Status>
 }
 
 /// The status for a read that failed after the event was appended.
-fn unread(error: ReadError) -> Status {
+fn read_failure_status(error: ReadError) -> Status {
     match error {
         // Retrying the push would append the event again.
         ReadError::Redefined => Status::aborted(
             "the event was appended, but the definitions changed before its features were read; read them again",
         ),
-        error => refused(error),
+        error => read_status(error),
     }
 }
 
@@ -137,17 +137,17 @@ fn unread(error: ReadError) -> Status {
 async fn read(
     node: &Arc<Node>,
     plan: &Plan,
-    wanted: &Wanted,
-    selected: Vec<Selected>,
-    seen: &Seen,
+    requested: &RequestedResults,
+    selected: Vec<SelectedView>,
+    decoded: &DecodedEvent,
     token: &OffsetVector,
     deadline: Instant,
 ) -> Result<(v1::GetFeaturesResponse, v1::GetFeaturesResponse), Status> {
     // Views with the same key are read together, so that their values are consistent.
-    let mut groups: Vec<(&Arc<[u8]>, Vec<Selected>)> = Vec::new();
+    let mut groups: Vec<(&Arc<[u8]>, Vec<SelectedView>)> = Vec::new();
     for selected in selected {
         // A view that does not accept the event has no entity to read.
-        let Some((_, key)) = seen.keys.iter().find(|(of, _)| *of == selected.selection.view) else { continue };
+        let Some((_, key)) = decoded.keys.iter().find(|(of, _)| *of == selected.selection.view) else { continue };
         match groups.iter_mut().find(|(known, _)| *known == key) {
             Some((_, group)) => group.push(selected),
             None => groups.push((key, vec![selected])),
@@ -157,18 +157,18 @@ async fn read(
     let mut befores = Vec::new();
     let mut afters = Vec::new();
     for (key, group) in groups {
-        let asked = |at| EntityLookup { key: Arc::clone(key), as_of: AsOf::At(at) };
+        let entity_at = |at| EntityLookup { key: Arc::clone(key), as_of: AsOf::At(at) };
         let (group, sent): (Vec<ResultSelection>, Vec<TypedRequestColumns>) =
-            group.into_iter().map(|Selected { selection, sent }| (selection, sent)).unzip();
+            group.into_iter().map(|SelectedView { selection, sent }| (selection, sent)).unzip();
         let read = RoutedRead {
             index: plan.index,
             selections: group.as_slice().into(),
             sent: sent.into(),
-            entities: vec![asked(seen.ts), asked(seen.ts + Span::TICK)],
+            entities: vec![entity_at(decoded.ts), entity_at(decoded.ts + Span::TICK)],
             at_least: token.clone(),
             deadline,
         };
-        let mut answers = node.router.read(read).await.map_err(unread)?.into_iter();
+        let mut answers = node.router.read(read).await.map_err(read_failure_status)?.into_iter();
         selections.extend(group);
         befores.extend(answers.next().unwrap_or_default());
         afters.extend(answers.next().unwrap_or_default());
@@ -179,6 +179,6 @@ async fn read(
             return Err(Status::deadline_exceeded("the event was appended, but is not visible yet"));
         }
     }
-    let answer = |answers| response(node, plan, wanted, &selections, &[answers]);
+    let answer = |answers| response(node, plan, requested, &selections, &[answers]);
     Ok((answer(befores), answer(afters)))
 }

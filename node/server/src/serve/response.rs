@@ -11,7 +11,7 @@ use featuregrid_protocol::value::{EdgePrecision, FeatureReading, Value, ValueSta
 use featuregrid_protocol::wire::v1;
 use featuregrid_protocol::wire::v1::feature_column::Values;
 
-use super::wanted::Wanted;
+use super::wanted::RequestedResults;
 use crate::convert::encode;
 use crate::node::Node;
 use crate::routing::ViewAnswer;
@@ -21,11 +21,11 @@ use crate::telemetry::answered;
 pub(super) fn response(
     node: &Node,
     plan: &Plan,
-    wanted: &Wanted,
+    requested: &RequestedResults,
     selections: &[ResultSelection],
     answers: &[Vec<ViewAnswer>],
 ) -> v1::GetFeaturesResponse {
-    let places = wanted.results.iter().filter_map(|ServiceResult { view, result }| {
+    let places = requested.results.iter().filter_map(|ServiceResult { view, result }| {
         let selection = selections.iter().position(|selection| selection.view == *view)?;
         Some((selection, selections[selection].index_of(*result)?, plan.views[*view].results().nth(*result)?))
     });
@@ -46,8 +46,8 @@ pub(super) fn response(
             view: plan.views[view].name.clone(),
             feature: feature.to_owned(),
             values: Values::of(column.values.iter()),
-            statuses: one_for_all(column.statuses),
-            flags: one_for_all(column.flags),
+            statuses: collapse_if_uniform(column.statuses),
+            flags: collapse_if_uniform(column.flags),
         }
     });
     let features = features.collect();
@@ -55,14 +55,14 @@ pub(super) fn response(
     let mut columns = Vec::new();
     for (column, ResultSelection { view, .. }) in selections.iter().enumerate() {
         let readings = || answers.iter().map(|views| &views[column].0);
-        let places: Vec<u32> = answers.iter().map(|views| tokens.place(&views[column].1)).collect();
+        let places: Vec<u32> = answers.iter().map(|views| tokens.index_of(&views[column].1)).collect();
         // Staleness depends only on the token, and entities share a few tokens: compute it once per token.
         let mut known: BTreeMap<u32, i64> = BTreeMap::new();
         let staleness = places.iter().zip(answers).map(|(place, views)| {
-            let ask = || node.progress.staleness(plan.views[*view].source, &views[column].1);
-            *known.entry(*place).or_insert_with(|| ask().map_or(i64::MAX, |staleness| staleness.0))
+            let compute = || node.progress.staleness(plan.views[*view].source, &views[column].1);
+            *known.entry(*place).or_insert_with(|| compute().map_or(i64::MAX, |staleness| staleness.0))
         });
-        let staleness = one_for_all(staleness.collect());
+        let staleness = collapse_if_uniform(staleness.collect());
         columns.push(v1::ViewColumn {
             view: plan.views[*view].name.clone(),
             effective_instants_micros: readings().map(|reading| reading.evaluation_time.0).collect(),
@@ -100,7 +100,7 @@ impl Column {
 }
 
 /// Collapses a list of equal items to one item.
-fn one_for_all<T: PartialEq>(mut items: Vec<T>) -> Vec<T> {
+fn collapse_if_uniform<T: PartialEq>(mut items: Vec<T>) -> Vec<T> {
     if items.windows(2).all(|pair| pair[0] == pair[1]) {
         items.truncate(1);
     }
@@ -113,7 +113,7 @@ struct Tokens<'a>(Vec<&'a Arc<OffsetVector>>);
 
 impl<'a> Tokens<'a> {
     /// The index of `token`, which is added if new. Results are grouped by range, so the search starts at the end.
-    fn place(&mut self, token: &'a Arc<OffsetVector>) -> u32 {
+    fn index_of(&mut self, token: &'a Arc<OffsetVector>) -> u32 {
         let same = |known: &&Arc<OffsetVector>| Arc::ptr_eq(known, token) || ***known == **token;
         let place = self.0.iter().rposition(same).unwrap_or_else(|| {
             self.0.push(token);
@@ -140,7 +140,7 @@ mod tests {
         let same = token(1);
         let other = token(2);
         let mut tokens = Tokens::default();
-        assert_eq!([&one, &other, &same, &other].map(|token| tokens.place(token)), [0, 1, 0, 1]);
+        assert_eq!([&one, &other, &same, &other].map(|token| tokens.index_of(token)), [0, 1, 0, 1]);
         assert_eq!(tokens.wire(), [encode::token(&one), encode::token(&other)]);
     }
 }

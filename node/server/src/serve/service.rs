@@ -18,7 +18,7 @@ use tracing::{Instrument as _, field};
 
 use super::push;
 use super::response::response;
-use super::wanted::Wanted;
+use super::wanted::RequestedResults;
 use crate::clock;
 use crate::convert::encode;
 use crate::node::Node;
@@ -26,25 +26,25 @@ use crate::routing::{EntityLookup, RETRY_INTERVAL, ReadError, RoutedRead};
 use crate::telemetry::{Ended, Stage, traceparent, traces};
 
 /// A call without a deadline ends after this long.
-const DEADLINE: Duration = Duration::from_secs(5);
+const DEFAULT_DEADLINE: Duration = Duration::from_secs(5);
 /// The upper bound of a client's deadline.
 const DEADLINE_MAX: Duration = Duration::from_secs(600);
 /// Bounds of the margin (5 % of the timeout) by which the server gives up before the client. With a long timeout the
 /// error arrives in time even from a busy node; a short timeout loses little.
-const ON_THE_WAY: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(100));
+const DEADLINE_MARGIN: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(100));
 
-pub(super) struct Service {
+pub(super) struct FeatureGridService {
     node: Arc<Node>,
 }
 
-impl Service {
+impl FeatureGridService {
     pub(super) fn new(node: Arc<Node>) -> Self {
         Self { node }
     }
 }
 
 #[tonic::async_trait]
-impl FeatureGrid for Service {
+impl FeatureGrid for FeatureGridService {
     async fn get_features(
         &self,
         request: Request<v1::GetFeaturesRequest>,
@@ -58,7 +58,7 @@ impl FeatureGrid for Service {
         traceparent::note(&span, caller(&metadata));
         let _traced = traces::span("read", caller(&metadata));
         let answer = self.get(request, deadline).instrument(span).await;
-        self.node.metrics.read("grpc", ended(&answer), clock::monotonic() - begin);
+        self.node.metrics.read("grpc", outcome(&answer), clock::monotonic() - begin);
         answer.map(Response::new)
     }
 
@@ -72,16 +72,16 @@ impl FeatureGrid for Service {
         traceparent::note(&span, caller(&metadata));
         let _traced = traces::span("push", caller(&metadata));
         let answer = push::push(&self.node, request, deadline).instrument(span).await;
-        self.node.metrics.pushed(ended(&answer), clock::monotonic() - begin);
+        self.node.metrics.pushed(outcome(&answer), clock::monotonic() - begin);
         answer.map(Response::new)
     }
 }
 
-impl Service {
+impl FeatureGridService {
     async fn get(&self, request: v1::GetFeaturesRequest, deadline: Instant) -> Result<v1::GetFeaturesResponse, Status> {
         loop {
             let plan = self.node.router.plan();
-            match self.get_by(&plan, &request, deadline).await {
+            match self.get_with_plan(&plan, &request, deadline).await {
                 // The definitions changed during the read: resolve the names again.
                 Err(status) if status.code() == Code::Aborted && Instant::now() + RETRY_INTERVAL < deadline => {
                     tokio::time::sleep(RETRY_INTERVAL).await;
@@ -91,14 +91,14 @@ impl Service {
         }
     }
 
-    async fn get_by(
+    async fn get_with_plan(
         &self,
         plan: &Plan,
         request: &v1::GetFeaturesRequest,
         deadline: Instant,
     ) -> Result<v1::GetFeaturesResponse, Status> {
-        let wanted = Wanted::of(plan, &request.views, &request.service)?;
-        let selections: Arc<[ResultSelection]> = wanted.selections().into();
+        let requested = RequestedResults::of(plan, &request.views, &request.service)?;
+        let selections: Arc<[ResultSelection]> = requested.selections().into();
         let clock = clock::wall();
         let keys = keys(plan, &selections, &request.entities)?;
         let sent = sent(plan, &selections, request.entities.len(), &request.request)?;
@@ -110,14 +110,14 @@ impl Service {
         let at_least = encode::offsets(request.at_least.clone());
         let selected = Arc::clone(&selections);
         let read = RoutedRead { index: plan.index, selections: selected, sent, entities, at_least, deadline };
-        let asked = clock::monotonic();
+        let started = clock::monotonic();
         let answers = match request.max_staleness_micros {
             Some(max) => self.node.router.read_fresh(read, Span(max)).await,
             None => self.node.router.read(read).await,
         };
-        let answers = answers.map_err(|error| refused_by(&self.node, error))?;
-        self.node.metrics.spent(Stage::Read, clock::monotonic() - asked);
-        Ok(response(&self.node, plan, &wanted, &selections, &answers))
+        let answers = answers.map_err(|error| read_status_with_halt(&self.node, error))?;
+        self.node.metrics.spent(Stage::Read, clock::monotonic() - started);
+        Ok(response(&self.node, plan, &requested, &selections, &answers))
     }
 }
 
@@ -126,7 +126,7 @@ fn caller(metadata: &MetadataMap) -> Option<&[u8]> {
 }
 
 /// The outcome label of a call, for metrics.
-fn ended<T>(answer: &Result<T, Status>) -> Ended {
+fn outcome<T>(answer: &Result<T, Status>) -> Ended {
     match answer.as_ref().map_err(Status::code) {
         Ok(_) => Ended::Ok,
         Err(Code::InvalidArgument | Code::NotFound) => Ended::Invalid,
@@ -185,10 +185,10 @@ pub(super) fn sent(
         let columns = columns.iter().map(|column| column.to_raw(entities)).collect::<Result<Vec<_>, _>>()?;
         request::values(plan, &views, entities, &columns)
     };
-    Ok(values().map_err(|refused| Status::invalid_argument(refused.to_string()))?.into())
+    Ok(values().map_err(|error| Status::invalid_argument(error.to_string()))?.into())
 }
 
-pub(super) fn refused(error: ReadError) -> Status {
+pub(super) fn read_status(error: ReadError) -> Status {
     match error {
         ReadError::Behind | ReadError::Stale => Status::deadline_exceeded(error.to_string()),
         ReadError::Rebuilding | ReadError::NoReplica => Status::unavailable(error.to_string()),
@@ -196,24 +196,24 @@ pub(super) fn refused(error: ReadError) -> Status {
     }
 }
 
-/// Like [`refused`], and adds the reason if a partition is halted.
-fn refused_by(node: &Node, error: ReadError) -> Status {
-    let status = refused(error);
+/// Like [`read_status`], and adds the reason if a partition is halted.
+fn read_status_with_halt(node: &Node, error: ReadError) -> Status {
+    let status = read_status(error);
     match node.progress.any_halted() {
         Some(why) => Status::new(status.code(), format!("{}: {why}", status.message())),
         None => status,
     }
 }
 
-pub(super) fn event(ts: Timestamp) -> Option<i64> {
+pub(super) fn event_micros(ts: Timestamp) -> Option<i64> {
     (ts > Timestamp::MIN).then_some(ts.0)
 }
 
 /// The server-side deadline: the client's timeout minus a margin.
 pub(super) fn deadline<T>(request: &Request<T>) -> Instant {
     let header = request.metadata().get("grpc-timeout").and_then(|value| value.to_str().ok());
-    let asked = header.and_then(timeout).unwrap_or(DEADLINE).min(DEADLINE_MAX);
-    Instant::now() + asked.saturating_sub((asked / 20).clamp(ON_THE_WAY.0, ON_THE_WAY.1))
+    let requested = header.and_then(timeout).unwrap_or(DEFAULT_DEADLINE).min(DEADLINE_MAX);
+    Instant::now() + requested.saturating_sub((requested / 20).clamp(DEADLINE_MARGIN.0, DEADLINE_MARGIN.1))
 }
 
 /// gRPC's own notation: at most eight digits and a unit.

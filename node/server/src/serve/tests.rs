@@ -73,7 +73,7 @@ async fn a_client_gets_columns_statuses_and_a_token() {
     let settings = NodeSettings::new(DEFINITIONS, "edge.yaml", log.clone().for_plans(), data, 16);
     let node = Arc::new(Node::start(settings).await.unwrap());
     node.owns_all().await;
-    let server = Server::start(Arc::clone(&node), "127.0.0.1:0").await.unwrap();
+    let server = GrpcServer::start(Arc::clone(&node), "127.0.0.1:0").await.unwrap();
     let mut client = FeatureGridClient::connect(format!("http://{}", server.address())).await.unwrap();
 
     let reply = client.get_features(request(&["u1", "u2"])).await.unwrap().into_inner();
@@ -158,7 +158,7 @@ pub(super) async fn node(folder: &tempfile::TempDir, definitions: &str) -> Arc<N
 /// Starts a node and its server, and connects clients.
 async fn served(
     folder: &tempfile::TempDir,
-) -> (Arc<Node>, Server, FeatureGridClient<tonic::transport::Channel>, AdminClient<tonic::transport::Channel>) {
+) -> (Arc<Node>, GrpcServer, FeatureGridClient<tonic::transport::Channel>, AdminClient<tonic::transport::Channel>) {
     served_with(folder, DEFINITIONS).await
 }
 
@@ -166,9 +166,9 @@ async fn served(
 async fn served_with(
     folder: &tempfile::TempDir,
     definitions: &str,
-) -> (Arc<Node>, Server, FeatureGridClient<tonic::transport::Channel>, AdminClient<tonic::transport::Channel>) {
+) -> (Arc<Node>, GrpcServer, FeatureGridClient<tonic::transport::Channel>, AdminClient<tonic::transport::Channel>) {
     let node = node(folder, definitions).await;
-    let server = Server::start(Arc::clone(&node), "127.0.0.1:0").await.unwrap();
+    let server = GrpcServer::start(Arc::clone(&node), "127.0.0.1:0").await.unwrap();
     let address = format!("http://{}", server.address());
     let client = FeatureGridClient::connect(address.clone()).await.unwrap();
     (node, server, client, AdminClient::connect(address).await.unwrap())
@@ -251,18 +251,21 @@ async fn a_dead_letter_is_listed_and_replayed_once() {
         let mut operator = operator.clone();
         async move {
             let mut stream = operator.list_dead_letters(ListDeadLettersRequest::default()).await.unwrap().into_inner();
-            let mut letters = Vec::new();
-            while let Some(letter) = stream.message().await.unwrap() {
-                letters.push(letter);
+            let mut dead_letters = Vec::new();
+            while let Some(dead_letter) = stream.message().await.unwrap() {
+                dead_letters.push(dead_letter);
             }
-            letters
+            dead_letters
         }
     };
-    let letters = listed(&mut operator).await;
-    assert_eq!(letters.len(), 1);
-    let letter = &letters[0];
-    assert_eq!((letter.offset, letter.reason.as_str(), letter.replayed), (late.offset, "late", false));
-    assert_eq!((letter.key.as_deref(), letter.payload.clone()), (Some(&b"u1"[..]), Some(event("11:50:00").payload)));
+    let dead_letters = listed(&mut operator).await;
+    assert_eq!(dead_letters.len(), 1);
+    let dead_letter = &dead_letters[0];
+    assert_eq!((dead_letter.offset, dead_letter.reason.as_str(), dead_letter.replayed), (late.offset, "late", false));
+    assert_eq!(
+        (dead_letter.key.as_deref(), dead_letter.payload.clone()),
+        (Some(&b"u1"[..]), Some(event("11:50:00").payload))
+    );
 
     let mut replay = async |dry_run, reason: &str| {
         let filter = DeadLetterFilter { reason: Some(reason.to_owned()), ..DeadLetterFilter::default() };

@@ -7,7 +7,7 @@ use tonic::Status;
 
 /// A requested name that is not in the definitions.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub(super) enum Unknown {
+pub(super) enum UnknownName {
     #[error("there is no feature view `{name}`; available: {known}")]
     View { name: String, known: String },
     #[error("feature view `{view}` has no feature `{name}`; available: {known}")]
@@ -16,19 +16,19 @@ pub(super) enum Unknown {
     Service { name: String, known: String },
 }
 
-impl From<Unknown> for Status {
-    fn from(unknown: Unknown) -> Self {
+impl From<UnknownName> for Status {
+    fn from(unknown: UnknownName) -> Self {
         Self::not_found(unknown.to_string())
     }
 }
 
 /// The requested results, as view and result indices.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Wanted {
+pub(super) struct RequestedResults {
     pub(super) results: Vec<ServiceResult>,
 }
 
-impl Wanted {
+impl RequestedResults {
     /// All results of the named views, or those of a service.
     pub(super) fn of(plan: &Plan, views: &[String], service: &str) -> Result<Self, Status> {
         match (views.is_empty(), service.is_empty()) {
@@ -48,18 +48,18 @@ impl Wanted {
     }
 
     /// The results of a service.
-    pub(super) fn of_service(plan: &Plan, name: &str) -> Result<Self, Unknown> {
+    pub(super) fn of_service(plan: &Plan, name: &str) -> Result<Self, UnknownName> {
         let known = || plan.services.iter().map(|service| service.name.as_str()).collect::<Vec<_>>().join(", ");
         let found = plan.service(name).map(|service| Self { results: service.results.clone() });
-        found.ok_or_else(|| Unknown::Service { name: name.to_owned(), known: known() })
+        found.ok_or_else(|| UnknownName::Service { name: name.to_owned(), known: known() })
     }
 
     /// Single results, each by view and name.
-    pub(super) fn of_features(plan: &Plan, features: &[(&str, &str)]) -> Result<Self, Unknown> {
+    pub(super) fn of_features(plan: &Plan, features: &[(&str, &str)]) -> Result<Self, UnknownName> {
         let find = |&(view, name): &(&str, &str)| {
             let view = find_view(plan, view)?;
             let results = || plan.views[view].results();
-            let result = results().position(|result| result == name).ok_or_else(|| Unknown::Feature {
+            let result = results().position(|result| result == name).ok_or_else(|| UnknownName::Feature {
                 view: plan.views[view].name.clone(),
                 name: name.to_owned(),
                 known: results().collect::<Vec<_>>().join(", "),
@@ -84,7 +84,7 @@ impl Wanted {
 }
 
 /// The index of the view of this name.
-pub(super) fn find_view(plan: &Plan, name: &str) -> Result<usize, Unknown> {
+pub(super) fn find_view(plan: &Plan, name: &str) -> Result<usize, UnknownName> {
     let known = || plan.views.iter().map(|view| view.name.as_str()).collect::<Vec<_>>().join(", ");
-    plan.view_index(name).ok_or_else(|| Unknown::View { name: name.to_owned(), known: known() })
+    plan.view_index(name).ok_or_else(|| UnknownName::View { name: name.to_owned(), known: known() })
 }

@@ -20,7 +20,7 @@ use featuregrid_lab::demo::append;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_server::disk::DataDir;
 use featuregrid_server::ingest::EventLog;
-use featuregrid_server::serve::Server;
+use featuregrid_server::serve::GrpcServer;
 use featuregrid_simulations::workload::RecordGenerator;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
@@ -64,7 +64,7 @@ pub(super) async fn run(arguments: &Arguments, stage: Stage, kills: u32) -> anyh
     clients.await_life();
     let data = Arc::new(DataDir::open(lives.data())?);
     let node = start(arguments.definitions(), Stage { data, ..stage }).await?;
-    let server = Server::start(Arc::clone(&node), lives.address()).await?;
+    let server = GrpcServer::start(Arc::clone(&node), lives.address()).await?;
     node.catch_up(&ends, Instant::now() + READ_MAX).await?;
     let speed = left as f64 / begin.elapsed().as_secs_f64();
     let told = clients.end().await?;

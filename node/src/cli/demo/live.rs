@@ -20,7 +20,7 @@ use featuregrid_server::ingest::embedded::PARTITIONS;
 use featuregrid_server::node::Node;
 use featuregrid_server::node::status::status;
 use featuregrid_server::routing::{EntityLookup, RoutedRead};
-use featuregrid_server::serve::Server;
+use featuregrid_server::serve::GrpcServer;
 
 use super::screen::{Screen, Second};
 use super::{Arguments, READ_MAX, Stage, is_empty, start};
@@ -87,7 +87,7 @@ async fn begin(
     workload: Workload,
     stage: Stage,
     (style, lines): (Style, bool),
-) -> anyhow::Result<(Arc<Node>, Server)> {
+) -> anyhow::Result<(Arc<Node>, GrpcServer)> {
     let begin = Instant::now();
     let records = workload.shown().records;
     let place = stage.log.name(PartitionId(0)).to_owned();
@@ -113,9 +113,9 @@ async fn begin(
         eprintln!("{}  {told}", style.bold("featuregrid demo"));
     }
     node.freshness.reset();
-    let server = match Server::start(Arc::clone(&node), ADDRESS).await {
+    let server = match GrpcServer::start(Arc::clone(&node), ADDRESS).await {
         Ok(server) => server,
-        Err(_) => Server::start(Arc::clone(&node), "127.0.0.1:0").await?,
+        Err(_) => GrpcServer::start(Arc::clone(&node), "127.0.0.1:0").await?,
     };
     server.set_serving().await;
     if lines {

@@ -5,25 +5,25 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use serde_json::json;
 
-use super::super::wanted::Unknown;
+use super::super::wanted::UnknownName;
 use crate::routing::ReadError;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Refusal {
+pub(super) struct FeastError {
     pub(super) status: StatusCode,
     /// An exception of `feast.errors`.
     pub(super) class: &'static str,
     pub(super) message: String,
 }
 
-impl Refusal {
+impl FeastError {
     /// An error that has no specific exception class in Feast.
     pub(super) fn new(status: StatusCode, message: impl Into<String>) -> Self {
         Self { status, class: "FeastError", message: message.into() }
     }
 
     /// Status 400 instead of Feast's 500, which its clients would retry three times.
-    pub(super) fn wrong(message: impl Into<String>) -> Self {
+    pub(super) fn bad_request(message: impl Into<String>) -> Self {
         Self::new(StatusCode::BAD_REQUEST, message)
     }
 
@@ -34,26 +34,26 @@ impl Refusal {
     }
 }
 
-impl From<Unknown> for Refusal {
-    fn from(unknown: Unknown) -> Self {
+impl From<UnknownName> for FeastError {
+    fn from(unknown: UnknownName) -> Self {
         let class = match unknown {
-            Unknown::View { .. } => "FeatureViewNotFoundException",
-            Unknown::Service { .. } => "FeatureServiceNotFoundException",
+            UnknownName::View { .. } => "FeatureViewNotFoundException",
+            UnknownName::Service { .. } => "FeatureServiceNotFoundException",
             // Feast has no class for this; use the base class of its not-found exceptions.
-            Unknown::Feature { .. } => "FeastObjectNotFoundException",
+            UnknownName::Feature { .. } => "FeastObjectNotFoundException",
         };
         Self { status: StatusCode::NOT_FOUND, class, message: unknown.to_string() }
     }
 }
 
-impl From<ReadError> for Refusal {
+impl From<ReadError> for FeastError {
     /// All read errors are retryable, and Feast's clients retry after a 503.
     fn from(error: ReadError) -> Self {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, error.to_string())
     }
 }
 
-impl IntoResponse for Refusal {
+impl IntoResponse for FeastError {
     fn into_response(self) -> Response {
         (self.status, super::http::JSON, self.detail()).into_response()
     }
@@ -65,8 +65,8 @@ mod tests {
 
     #[test]
     fn a_detail_is_a_json_string_that_holds_an_object() {
-        let unknown = Unknown::View { name: "spent".to_owned(), known: "spend".to_owned() };
-        let refusal = Refusal::from(unknown);
+        let unknown = UnknownName::View { name: "spent".to_owned(), known: "spend".to_owned() };
+        let refusal = FeastError::from(unknown);
         assert_eq!(refusal.status, StatusCode::NOT_FOUND);
         let outer: String = serde_json::from_str(&refusal.detail()).unwrap();
         let inner: serde_json::Value = serde_json::from_str(&outer).unwrap();

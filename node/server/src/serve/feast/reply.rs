@@ -8,19 +8,19 @@ use std::fmt::Write as _;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_protocol::value::{FeatureReading, Value, ValueStatus};
 
-use super::request::Question;
+use super::request::FeastQuery;
 use crate::routing::ViewAnswer;
 
 /// How Feast writes that there is no event.
 const NO_EVENT: &str = "1970-01-01T00:00:00Z";
 
 /// Encodes a reply. `answers` has one entry per group of the query, in order.
-pub(super) fn encode(question: &Question<'_>, answers: &[Vec<Vec<ViewAnswer>>]) -> String {
+pub(super) fn encode(query: &FeastQuery<'_>, answers: &[Vec<Vec<ViewAnswer>>]) -> String {
     let mut text = String::from("{\"metadata\":{\"feature_names\":");
-    let names = question.entities.iter().map(|(name, _)| *name).chain(question.names.iter().map(String::as_str));
+    let names = query.entities.iter().map(|(name, _)| *name).chain(query.names.iter().map(String::as_str));
     list(&mut text, names, quote);
     text.push_str("},\"results\":[");
-    for (_, values) in &question.entities {
+    for (_, values) in &query.entities {
         open(&mut text);
         list(&mut text, values.iter(), |text, value| text.push_str(value));
         text.push_str(",\"statuses\":");
@@ -29,13 +29,13 @@ pub(super) fn encode(question: &Question<'_>, answers: &[Vec<Vec<ViewAnswer>>]) 
         list(&mut text, values.iter(), |text, _| quote(text, NO_EVENT));
         text.push('}');
     }
-    for wanted in &question.wanted.results {
+    for wanted in &query.requested.results {
         let place = |group: usize| {
-            let selections = &question.groups[group].selections;
+            let selections = &query.groups[group].selections;
             let column = selections.iter().position(|selection| selection.view == wanted.view)?;
             Some((group, column, selections[column].index_of(wanted.result)?))
         };
-        let Some((group, column, place)) = (0..question.groups.len()).find_map(place) else { continue };
+        let Some((group, column, place)) = (0..query.groups.len()).find_map(place) else { continue };
         let rows = || answers[group].iter().map(|views| &views[column].0);
         let readings = || rows().map(|row| &row.readings[place]);
         open(&mut text);
@@ -119,13 +119,13 @@ fn status(reading: &FeatureReading) -> &'static str {
 fn event(text: &mut String, newest: Option<Timestamp>, reading: &FeatureReading) {
     let unseen = matches!(reading.status, ValueStatus::NotFound | ValueStatus::OutOfRange);
     match newest.filter(|_| !unseen) {
-        Some(newest) => quote(text, &instant(newest)),
+        Some(newest) => quote(text, &format_timestamp(newest)),
         None => quote(text, NO_EVENT),
     }
 }
 
 /// RFC 3339 with 0, 3 or 6 fractional digits: the forms that Feast writes and every Python version parses.
-pub(super) fn instant(at: Timestamp) -> String {
+pub(super) fn format_timestamp(at: Timestamp) -> String {
     let text = at.to_string();
     let Some((seconds, digits)) = text.strip_suffix('Z').and_then(|text| text.split_once('.')) else { return text };
     let width = if digits.len() > 3 { 6 } else { 3 };

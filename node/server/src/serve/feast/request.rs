@@ -16,8 +16,8 @@ use featuregrid_protocol::request::{self, RawRequestColumn, TypedRequestColumns}
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use super::super::wanted::Wanted;
-use super::refusal::Refusal;
+use super::super::wanted::RequestedResults;
+use super::refusal::FeastError;
 use crate::convert::json;
 
 /// The body that Feast's clients send. Other fields are ignored.
@@ -35,18 +35,18 @@ struct Body<'a> {
 
 /// A request, resolved against the definitions.
 #[derive(Debug)]
-pub(super) struct Question<'a> {
+pub(super) struct FeastQuery<'a> {
     /// The join keys that are used, each with its values as they were written.
     pub(super) entities: Vec<(&'a str, Vec<&'a str>)>,
-    pub(super) wanted: Wanted,
+    pub(super) requested: RequestedResults,
     /// The result names of the reply, in order.
     pub(super) names: Vec<String>,
-    pub(super) groups: Vec<Group>,
+    pub(super) groups: Vec<ViewGroup>,
 }
 
 /// Views with the same join keys: they are read together.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Group {
+pub(super) struct ViewGroup {
     /// The selected results of each view.
     pub(super) selections: Vec<ResultSelection>,
     /// The request values of each view.
@@ -55,16 +55,16 @@ pub(super) struct Group {
     pub(super) keys: Vec<Arc<[u8]>>,
 }
 
-pub(super) fn question<'a>(plan: &'a Plan, body: &'a [u8]) -> Result<Question<'a>, Refusal> {
+pub(super) fn parse_query<'a>(plan: &'a Plan, body: &'a [u8]) -> Result<FeastQuery<'a>, FeastError> {
     let body: Body<'a> = serde_json::from_slice(body).map_err(|error| {
-        Refusal::wrong(format!("this is not a request for online features: {error}; send {{\"entities\": {{join key: [values]}}, \"features\": [\"view:feature\"]}}"))
+        FeastError::bad_request(format!("this is not a request for online features: {error}; send {{\"entities\": {{join key: [values]}}, \"features\": [\"view:feature\"]}}"))
     })?;
     let service = body.feature_service.as_deref().filter(|name| !name.is_empty());
-    let wanted = wanted(plan, service, body.features.as_deref().unwrap_or_default())?;
-    let names = names(plan, &wanted, body.full_feature_names)?;
-    let rows = rows(&body.entities, wanted.results.len())?;
-    let (mut groups, mut used): (Vec<(Vec<&str>, Group)>, Vec<&str>) = Default::default();
-    let selections = wanted.selections();
+    let requested = requested(plan, service, body.features.as_deref().unwrap_or_default())?;
+    let names = names(plan, &requested, body.full_feature_names)?;
+    let rows = rows(&body.entities, requested.results.len())?;
+    let (mut groups, mut used): (Vec<(Vec<&str>, ViewGroup)>, Vec<&str>) = Default::default();
+    let selections = requested.selections();
     let views: Vec<usize> = selections.iter().map(|selection| selection.view).collect();
     let sent = request_values(plan, &views, rows, &body.entities)?;
     for (selection, sent) in selections.into_iter().zip(sent) {
@@ -77,76 +77,76 @@ pub(super) fn question<'a>(plan: &'a Plan, body: &'a [u8]) -> Result<Question<'a
         }
         let encoded = encode(&plan.views[view].name, &keys, &body.entities, rows)?;
         used.extend(keys.iter().filter(|key| !used.contains(key)).copied().collect::<Vec<_>>());
-        groups.push((keys, Group { selections: vec![selection], sent: vec![sent], keys: encoded }));
+        groups.push((keys, ViewGroup { selections: vec![selection], sent: vec![sent], keys: encoded }));
     }
     let written = |name: &str| body.entities.get(name).map(|column| column.iter().map(|value| value.get()).collect());
     let entities = used.into_iter().filter_map(|name| Some((name, written(name)?))).collect();
     let groups = groups.into_iter().map(|(_, group)| group).collect();
-    Ok(Question { entities, wanted, names, groups })
+    Ok(FeastQuery { entities, requested, names, groups })
 }
 
-fn wanted(plan: &Plan, service: Option<&str>, features: &[String]) -> Result<Wanted, Refusal> {
+fn requested(plan: &Plan, service: Option<&str>, features: &[String]) -> Result<RequestedResults, FeastError> {
     if let Some(service) = service {
-        return Ok(Wanted::of_service(plan, service)?);
+        return Ok(RequestedResults::of_service(plan, service)?);
     }
     if features.is_empty() {
-        return Err(Refusal::wrong("`features` is missing; send [\"view:feature\"], or a feature_service"));
+        return Err(FeastError::bad_request("`features` is missing; send [\"view:feature\"], or a feature_service"));
     }
     if features.len() > SERVICE_ENTRIES_MAX {
         let message =
             format!("the request has {} features; the limit is {SERVICE_ENTRIES_MAX}: split it", features.len());
-        return Err(Refusal::wrong(message));
+        return Err(FeastError::bad_request(message));
     }
     let pair = |feature: &'_ String| match feature.split_once(':') {
         Some((view, name)) => Ok((view.strip_suffix("@latest").unwrap_or(view).to_owned(), name.to_owned())),
-        None => Err(Refusal::wrong(format!("`{feature}` is not a feature; write view:feature"))),
+        None => Err(FeastError::bad_request(format!("`{feature}` is not a feature; write view:feature"))),
     };
     let pairs = features.iter().map(pair).collect::<Result<Vec<_>, _>>()?;
     let pairs: Vec<(&str, &str)> = pairs.iter().map(|(view, name)| (view.as_str(), name.as_str())).collect();
-    Ok(Wanted::of_features(plan, &pairs)?)
+    Ok(RequestedResults::of_features(plan, &pairs)?)
 }
 
 /// The result names. They must be unique, since clients identify columns by name.
-fn names(plan: &Plan, wanted: &Wanted, full: bool) -> Result<Vec<String>, Refusal> {
+fn names(plan: &Plan, requested: &RequestedResults, full: bool) -> Result<Vec<String>, FeastError> {
     let name = |ServiceResult { view, result }: &ServiceResult| {
         let view = &plan.views[*view];
         let result = view.results().nth(*result).unwrap_or_default();
         if full { format!("{}__{result}", view.name) } else { result.to_owned() }
     };
-    let names: Vec<String> = wanted.results.iter().map(name).collect();
+    let names: Vec<String> = requested.results.iter().map(name).collect();
     let mut sorted: Vec<&str> = names.iter().map(String::as_str).collect();
     sorted.sort_unstable();
     if let Some(twice) = sorted.windows(2).find(|pair| pair[0] == pair[1]) {
         let message =
             format!("two features are named `{}`; set full_feature_names, and request each feature once", twice[0]);
-        return Err(Refusal { status: StatusCode::BAD_REQUEST, class: "FeatureNameCollisionError", message });
+        return Err(FeastError { status: StatusCode::BAD_REQUEST, class: "FeatureNameCollisionError", message });
     }
     Ok(names)
 }
 
 /// The number of rows, which must be the same in all columns.
-fn rows(entities: &BTreeMap<String, Vec<&RawValue>>, features: usize) -> Result<usize, Refusal> {
+fn rows(entities: &BTreeMap<String, Vec<&RawValue>>, features: usize) -> Result<usize, FeastError> {
     let mut columns = entities.iter().map(|(name, values)| (name, values.len()));
     let Some((first, rows)) = columns.next() else {
-        return Err(Refusal::wrong("entities is empty; send the values of each join key"));
+        return Err(FeastError::bad_request("entities is empty; send the values of each join key"));
     };
     if let Some((other, ragged)) = columns.find(|(_, count)| *count != rows) {
         let message =
             format!("entities: `{first}` has {rows} values and `{other}` has {ragged}; send the same number for each");
-        return Err(Refusal::wrong(message));
+        return Err(FeastError::bad_request(message));
     }
     if rows == 0 {
-        return Err(Refusal::wrong(format!("entities: `{first}` has no values")));
+        return Err(FeastError::bad_request(format!("entities: `{first}` has no values")));
     }
     if rows > READ_ENTITIES_MAX {
         let message = format!("the request has {rows} entities; the limit is {READ_ENTITIES_MAX}: split it");
-        return Err(Refusal::wrong(message));
+        return Err(FeastError::bad_request(message));
     }
     if rows * features > FEAST_VALUES_MAX {
         let message = format!(
             "the reply would have {rows} entities x {features} features; the limit is {FEAST_VALUES_MAX} values: split the request"
         );
-        return Err(Refusal::wrong(message));
+        return Err(FeastError::bad_request(message));
     }
     Ok(rows)
 }
@@ -157,25 +157,27 @@ fn request_values(
     views: &[usize],
     rows: usize,
     entities: &BTreeMap<String, Vec<&RawValue>>,
-) -> Result<Vec<TypedRequestColumns>, Refusal> {
+) -> Result<Vec<TypedRequestColumns>, FeastError> {
     let declares = |view: &ViewPlan, name: &str| view.request.iter().any(|value| value.name == name);
     let is_keyed = |view: &ViewPlan, name: &str| view.keys.iter().any(|(key, _)| key == name);
-    let asked = || views.iter().map(|view| &plan.views[*view]);
+    let requested_views = || views.iter().map(|view| &plan.views[*view]);
     let mut columns = Vec::new();
     for (name, values) in entities {
-        if asked().any(|view| declares(view, name)) {
-            request::check_count(columns.len() + 1, rows).map_err(|refused| Refusal::wrong(refused.to_string()))?;
+        if requested_views().any(|view| declares(view, name)) {
+            request::check_count(columns.len() + 1, rows)
+                .map_err(|refused| FeastError::bad_request(refused.to_string()))?;
             let values = values.iter().map(|value| json::written(value)).collect();
             columns.push(RawRequestColumn { name, values });
-        } else if asked().any(|view| !view.request.is_empty())
+        } else if requested_views().any(|view| !view.request.is_empty())
             && !plan.views.iter().any(|view| declares(view, name) || is_keyed(view, name))
         {
-            let known: Vec<&str> = asked().flat_map(|view| &view.request).map(|value| value.name.as_str()).collect();
+            let known: Vec<&str> =
+                requested_views().flat_map(|view| &view.request).map(|value| value.name.as_str()).collect();
             let message = format!("entities: `{name}` is not a join key or request value; available");
-            return Err(Refusal::wrong(format!("{message}: {}", known.join(", "))));
+            return Err(FeastError::bad_request(format!("{message}: {}", known.join(", "))));
         }
     }
-    request::values(plan, views, rows, &columns).map_err(|refused| Refusal::wrong(refused.to_string()))
+    request::values(plan, views, rows, &columns).map_err(|refused| FeastError::bad_request(refused.to_string()))
 }
 
 /// The keys of the rows.
@@ -184,7 +186,7 @@ fn encode(
     keys: &[&str],
     entities: &BTreeMap<String, Vec<&RawValue>>,
     rows: usize,
-) -> Result<Vec<Arc<[u8]>>, Refusal> {
+) -> Result<Vec<Arc<[u8]>>, FeastError> {
     let mut columns = Vec::new();
     for name in keys {
         let Some(column) = entities.get(*name) else {
@@ -194,7 +196,7 @@ fn encode(
             let message = format!(
                 "entities: `{name}` is missing; `{view}` has the join keys {keys}, and the request has {given}"
             );
-            return Err(Refusal::wrong(message));
+            return Err(FeastError::bad_request(message));
         };
         columns
             .push(column.iter().enumerate().map(|(row, value)| part(name, row, value)).collect::<Result<Vec<_>, _>>()?);
@@ -208,7 +210,7 @@ fn encode(
 }
 
 /// The text of one join key: a string, or a number verbatim.
-fn part(name: &str, row: usize, value: &RawValue) -> Result<String, Refusal> {
+fn part(name: &str, row: usize, value: &RawValue) -> Result<String, FeastError> {
     let written = value.get();
     let text = match written.as_bytes().first() {
         Some(b'"') => serde_json::from_str(written).ok(),
@@ -217,13 +219,13 @@ fn part(name: &str, row: usize, value: &RawValue) -> Result<String, Refusal> {
     };
     let Some(text) = text else {
         let written: String = written.chars().take(40).collect();
-        return Err(Refusal::wrong(format!(
+        return Err(FeastError::bad_request(format!(
             "entities: `{name}` of row {row} is {written}; a key must be a string or a number"
         )));
     };
     if text.len() > KEY_PART_BYTES_MAX {
         let message = format!("entities: `{name}` of row {row} is longer than {KEY_PART_BYTES_MAX} bytes");
-        return Err(Refusal::wrong(message));
+        return Err(FeastError::bad_request(message));
     }
     Ok(text)
 }

@@ -13,19 +13,19 @@ use super::*;
 use crate::clock;
 use crate::ingest::NewRecord;
 
-pub(in crate::serve) struct Reply {
+pub(in crate::serve) struct FeastTestReply {
     status: u16,
     headers: BTreeMap<String, String>,
     body: String,
 }
 
-impl Reply {
+impl FeastTestReply {
     pub(in crate::serve) fn json(&self) -> Value {
         serde_json::from_str(&self.body).unwrap_or_else(|error| panic!("{error} in {}", self.body))
     }
 
     /// Status, class and message of an error reply.
-    pub(in crate::serve) fn refusal(&self) -> (u16, String, String) {
+    pub(in crate::serve) fn error(&self) -> (u16, String, String) {
         let detail: Value = serde_json::from_str(self.json().as_str().unwrap()).unwrap();
         assert_eq!(detail["module"], "feast.errors");
         let text = |name: &str| detail[name].as_str().unwrap().to_owned();
@@ -34,7 +34,7 @@ impl Reply {
 }
 
 /// One request over a connection of its own.
-pub(in crate::serve) async fn ask(server: &FeastServer, line: &str, body: &str) -> Reply {
+pub(in crate::serve) async fn send_request(server: &FeastServer, line: &str, body: &str) -> FeastTestReply {
     let mut stream = TcpStream::connect(server.address()).await.unwrap();
     let head = format!("{line} HTTP/1.1\r\nhost: grid\r\nconnection: close\r\ncontent-length: {}\r\n\r\n", body.len());
     stream.write_all(head.as_bytes()).await.unwrap();
@@ -47,7 +47,7 @@ pub(in crate::serve) async fn ask(server: &FeastServer, line: &str, body: &str) 
     let mut lines = head.lines();
     let status = lines.next().unwrap().split(' ').nth(1).unwrap().parse().unwrap();
     let headers = lines.filter_map(|line| line.split_once(": ")).map(|(name, text)| (name.to_owned(), text.to_owned()));
-    Reply { status, headers: headers.collect(), body: body.to_owned() }
+    FeastTestReply { status, headers: headers.collect(), body: body.to_owned() }
 }
 
 fn payment(user: &str, at: Timestamp) -> NewRecord {
@@ -60,9 +60,9 @@ async fn reply_has_columns_of_one_evaluation_time() {
     let folder = tempfile::tempdir().unwrap();
     let node = node(&folder, DEFINITIONS).await;
     let server = FeastServer::start(Arc::clone(&node), "127.0.0.1:0").await.unwrap();
-    assert_eq!(ask(&server, "GET /health", "").await.status, 503);
+    assert_eq!(send_request(&server, "GET /health", "").await.status, 503);
     server.set_serving();
-    assert_eq!(ask(&server, "GET /health", "").await.status, 200);
+    assert_eq!(send_request(&server, "GET /health", "").await.status, 200);
 
     let now = clock::wall();
     // The second user's event is ahead of the clock, as with a producer whose clock is skewed.
@@ -76,11 +76,11 @@ async fn reply_has_columns_of_one_evaluation_time() {
         "entities": { "user_id": ["u1", 7, "nobody"] }, "features": ["spend:count_5m", "spend:total_1h", "spend:mean_1h"],
         "full_feature_names": true,
     });
-    let reply = ask(&server, "POST /get-online-features", &body.to_string()).await;
+    let reply = send_request(&server, "POST /get-online-features", &body.to_string()).await;
     assert_eq!((reply.status, reply.headers["content-type"].as_str()), (200, "application/json"), "{}", reply.body);
     assert_eq!(Timestamp::parse(&reply.headers["featuregrid-instant"]), Ok(ahead + Span::TICK));
-    let past = reply::instant(past);
-    let ahead = reply::instant(ahead);
+    let past = reply::format_timestamp(past);
+    let ahead = reply::format_timestamp(ahead);
     let never = "1970-01-01T00:00:00Z";
     let statuses = ["PRESENT", "PRESENT", "NOT_FOUND"];
     let column =
@@ -98,7 +98,7 @@ async fn reply_has_columns_of_one_evaluation_time() {
     assert!(reply.body.contains("\"values\":[5.0,2.5,null]"), "{}", reply.body);
 
     let body = json!({ "entities": { "user_id": ["u1"] }, "feature_service": "model" });
-    let reply = ask(&server, "POST /get-online-features", &body.to_string()).await;
+    let reply = send_request(&server, "POST /get-online-features", &body.to_string()).await;
     assert_eq!(reply.json()["metadata"]["feature_names"], json!(["user_id", "per_event", "count_5m"]));
     server.stop().await;
 }
@@ -118,12 +118,12 @@ async fn every_error_is_a_json_string() {
         ("GET /get-online-features", "", 405, "FeastError", "does not support GET"),
         ("GET /features", "", 404, "FeastError", "no /features"),
     ] {
-        let (got, kind, message) = ask(&server, line, body).await.refusal();
+        let (got, kind, message) = send_request(&server, line, body).await.error();
         assert_eq!((got, kind.as_str()), (status, class), "{line}");
         assert!(message.contains(words), "{line}: {message} lacks {words}");
     }
     let large = " ".repeat(FEAST_BODY_BYTES_MAX + 1);
-    let (status, _, message) = ask(&server, "POST /get-online-features", &large).await.refusal();
+    let (status, _, message) = send_request(&server, "POST /get-online-features", &large).await.error();
     assert_eq!((status, message.contains("more than 4194304 bytes")), (413, true), "{message}");
 
     let taken = FeastServer::start(node, &server.address().to_string()).await.map(|_| ()).unwrap_err().to_string();

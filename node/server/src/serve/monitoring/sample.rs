@@ -21,25 +21,25 @@ use crate::telemetry::names::MEMBER_STATES;
 /// Fetches the end offsets of the log and the status of the shards, and updates the metrics.
 pub(super) async fn sample(node: &Node) {
     // Only the lag needs the end offsets; on failure it uses the last known ones.
-    if let Err(error) = look_at_ends(node).await {
+    if let Err(error) = refresh_log_ends(node).await {
         tracing::debug!(%error, "cannot read the end offsets of the log");
     }
     let state = status(node).await;
     node.metrics.sampled.set(node, &state);
 }
 
-async fn look_at_ends(node: &Node) -> Result<(), LogError> {
+async fn refresh_log_ends(node: &Node) -> Result<(), LogError> {
     let log = Arc::clone(&node.log);
     let progress = Arc::clone(&node.progress);
     let partitions = node.partitions();
-    let asked = tokio::task::spawn_blocking(move || {
+    let task = tokio::task::spawn_blocking(move || {
         for partition in partitions {
             progress.set_log_end(partition, log.bounds(partition)?.end);
         }
         Ok(())
     });
     // A panic in the task has already been logged.
-    asked.await.unwrap_or(Ok(()))
+    task.await.unwrap_or(Ok(()))
 }
 
 impl Sampled {
@@ -68,30 +68,30 @@ impl Sampled {
         }
         self.halted.set(state.partitions.iter().filter(|partition| partition.halted.is_some()).count() as u64);
         self.paused.set(u64::from(state.paused));
-        for (level, bytes) in self.state.iter().zip([state.bytes, state.evicted_bytes]) {
-            level.set(bytes);
+        for (gauge, bytes) in self.state.iter().zip([state.bytes, state.evicted_bytes]) {
+            gauge.set(bytes);
         }
         self.budget.set(state.memory_budget);
-        for (level, keys) in self.actors.iter().zip([state.keys - state.evicted, state.evicted]) {
-            level.set(keys);
+        for (gauge, keys) in self.actors.iter().zip([state.keys - state.evicted, state.evicted]) {
+            gauge.set(keys);
         }
         let owned = node.ownership.owned().all();
         let states: Vec<&str> = match &node.cluster_members {
-            Some(neighbours) => neighbours.all().iter().map(ClusterMember::state).collect(),
+            Some(cluster_members) => cluster_members.all().iter().map(ClusterMember::state).collect(),
             None => vec![MEMBER_STATES[0]],
         };
-        for (level, state) in self.members.iter().zip(MEMBER_STATES) {
-            level.set(states.iter().filter(|it| **it == state).count() as u64);
+        for (gauge, state) in self.members.iter().zip(MEMBER_STATES) {
+            gauge.set(states.iter().filter(|it| **it == state).count() as u64);
         }
         let fed = state.partitions.iter().filter(|it| node.progress.is_fed(it.partition)).count();
-        for (level, partitions) in self.partitions.iter().zip([state.partitions.len() - fed, fed]) {
-            level.set(partitions as u64);
+        for (gauge, partitions) in self.partitions.iter().zip([state.partitions.len() - fed, fed]) {
+            gauge.set(partitions as u64);
         }
         let copies = |is: fn(ReplicaState) -> bool| node.router.replica_table().ranges_where(is).len();
         let held = copies(|it| it >= ReplicaState::Serving);
         let coming = copies(|it| matches!(it, ReplicaState::Restoring | ReplicaState::CatchingUp));
-        for (level, ranges) in self.ranges.iter().zip([owned.len(), held, coming]) {
-            level.set(ranges as u64);
+        for (gauge, ranges) in self.ranges.iter().zip([owned.len(), held, coming]) {
+            gauge.set(ranges as u64);
         }
         for (counter, ranges) in self.moves.iter().zip(node.ownership.owned().moves()) {
             raise(counter, ranges);

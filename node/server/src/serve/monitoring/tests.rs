@@ -17,7 +17,7 @@ use crate::ingest::embedded::EmbeddedLog;
 use crate::ingest::{EventLog as _, NewRecord};
 use crate::node::status::{NodeStatus, status};
 use crate::node::{Node, NodeSettings};
-use crate::serve::Server;
+use crate::serve::GrpcServer;
 use crate::telemetry::names::{ALL, Kind};
 use crate::telemetry::*;
 
@@ -113,13 +113,13 @@ fn event(at: Timestamp, kind: &str) -> NewRecord {
 }
 
 fn settings(data: DataDir, log: &EmbeddedLog) -> NodeSettings {
-    let keeping = HistorySettings { interval: featuregrid_protocol::time::Span::seconds(3600), retention: None };
+    let history = HistorySettings { interval: featuregrid_protocol::time::Span::seconds(3600), retention: None };
     let settings = NodeSettings::new(DEFINITIONS, "edge.yaml", log.clone().for_plans(), Arc::new(data), 16);
-    NodeSettings { memory_budget: 1 << 30, history: Some(keeping), ..settings }
+    NodeSettings { memory_budget: 1 << 30, history: Some(history), ..settings }
 }
 
 /// One record of each outcome, and some more that are routed.
-fn mess(now: Timestamp) -> Vec<NewRecord> {
+fn mixed_records(now: Timestamp) -> Vec<NewRecord> {
     let back = |seconds| now - featuregrid_protocol::time::Span::seconds(seconds);
     let dateless = r#"{"user_id":"u1","type":"paid"}"#;
     let keyless = format!("{{\"type\":\"paid\",\"ts\":{}}}", now.0 / 1000);
@@ -145,21 +145,21 @@ async fn read(client: &mut FeatureGridClient<tonic::transport::Channel>, views: 
 }
 
 /// Waits until the event history has events and no lag.
-async fn kept(node: &Node) {
-    let historian = node.history_writer.as_ref().unwrap();
+async fn wait_for_history(node: &Node) {
+    let history_writer = node.history_writer.as_ref().unwrap();
     let late = Instant::now() + Duration::from_secs(60);
     loop {
-        let facts = historian.stats();
-        if facts.events > 0 && facts.lag.values().all(|lag| *lag == 0) {
+        let stats = history_writer.stats();
+        if stats.events > 0 && stats.lag.values().all(|lag| *lag == 0) {
             return;
         }
-        assert!(Instant::now() < late, "{facts:?}");
-        historian.flush_now();
+        assert!(Instant::now() < late, "{stats:?}");
+        history_writer.flush_now();
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }
 
-fn books(samples: &Samples, state: &NodeStatus) {
+fn assert_accounting(samples: &Samples, state: &NodeStatus) {
     let ingested = |outcome: &str| sum(samples, "featuregrid_events_ingested_total", &["payments", outcome]) as u64;
     let totals = &state.totals;
     let outcomes = ["routed", "unmatched", "tombstone", "\"late\"", "dead_lettered"].map(ingested);
@@ -185,19 +185,21 @@ async fn running_node_exports_every_metric() {
     let data = DataDir::open(folder.path()).unwrap();
     let log = EmbeddedLog::open(&data.log(), 1).unwrap();
     let metrics = MonitoringServer::start("127.0.0.1:0").await.unwrap();
-    let begins = |reply: String| reply.starts_with("HTTP/1.1 503") && reply.ends_with("the node is starting\n");
+    let is_starting = |reply: String| reply.starts_with("HTTP/1.1 503") && reply.ends_with("the node is starting\n");
     assert!(get(metrics.address(), "/livez").await.starts_with("HTTP/1.1 200"));
-    assert!(begins(get(metrics.address(), "/readyz").await) && begins(get(metrics.address(), "/metrics").await));
+    assert!(
+        is_starting(get(metrics.address(), "/readyz").await) && is_starting(get(metrics.address(), "/metrics").await)
+    );
     let node = Arc::new(Node::start(settings(data, &log)).await.unwrap());
     node.freshness.reset();
-    metrics.watch(&node);
+    metrics.attach(&node);
     assert!(get(metrics.address(), "/readyz").await.starts_with("HTTP/1.1 503"));
     metrics.set_serving();
     assert!(get(metrics.address(), "/readyz").await.starts_with("HTTP/1.1 200"));
-    let server = Server::start(Arc::clone(&node), "127.0.0.1:0").await.unwrap();
+    let server = GrpcServer::start(Arc::clone(&node), "127.0.0.1:0").await.unwrap();
     let mut client = FeatureGridClient::connect(format!("http://{}", server.address())).await.unwrap();
 
-    log.append(&mess(clock::wall())).unwrap();
+    log.append(&mixed_records(clock::wall())).unwrap();
     let push = PushRequest {
         source: "payments".to_owned(),
         payload: event(clock::wall(), "paid").payload.unwrap(),
@@ -208,7 +210,7 @@ async fn running_node_exports_every_metric() {
     assert!(node.reaches(&log.ends(), Instant::now() + Duration::from_secs(60)).await);
     assert!(read(&mut client, &["spend"]).await && !read(&mut client, &["spent"]).await);
     node.make_durable(&log.ends()).await;
-    kept(&node).await;
+    wait_for_history(&node).await;
     // A pause as the memory budget causes it.
     node.metrics.waited(Cause::Memory, featuregrid_protocol::time::Span::millis(250));
 
@@ -249,7 +251,7 @@ async fn running_node_exports_every_metric() {
             .any(|suffix| name.strip_suffix(suffix).is_some_and(|family| families.contains(family)));
         assert!(known || families.contains(name), "{series} is not in names.rs");
     }
-    books(&samples, &status(&node).await);
+    assert_accounting(&samples, &status(&node).await);
     for reason in ["undecodable", "no_timestamp", "future", "\"rejected\""] {
         assert_eq!(sum(&samples, "featuregrid_events_rejected_total", &[reason]), 1.0, "{reason}");
     }
@@ -265,7 +267,7 @@ async fn running_node_exports_every_metric() {
 
     // A killed shard is rebuilt from the log: no record is counted twice, and no counter decreases.
     node.router.handles()[0].cell().kill();
-    log.append(&mess(clock::wall())).unwrap();
+    log.append(&mixed_records(clock::wall())).unwrap();
     tokio::time::sleep(Duration::from_millis(200)).await;
     assert!(node.reaches(&log.ends(), Instant::now() + Duration::from_secs(60)).await);
     let later = parse(&get(metrics.address(), "/metrics").await);

@@ -6,7 +6,7 @@ use featuregrid_protocol::wire::v1::{Decimals, Floats, Ints, RequestColumn, Text
 use serde_json::json;
 
 use super::*;
-use crate::serve::feast::tests::ask;
+use crate::serve::feast::tests::send_request;
 
 fn definitions() -> String {
     let request = "    request: { amount: decimal(2), country: text, at: timestamp }\n    derived:\n      \
@@ -125,7 +125,7 @@ async fn feast_request_values_are_entity_columns() {
     let entities = json!({ "user_id": ["u1", "u1", "nobody"], "amount": [5, null, "1.00"], "country": ["FR", "DE", "DE"],
         "at": ["2026-07-01T12:00:00Z", 1_767_268_800_000_i64, null] });
     let body = json!({ "entities": entities, "features": features });
-    let reply = ask(&feast, "POST /get-online-features", &body.to_string()).await.json();
+    let reply = send_request(&feast, "POST /get-online-features", &body.to_string()).await.json();
     assert_eq!(reply["metadata"]["feature_names"], json!(["user_id", "over", "german", "hour", "count_5m"]));
     let values: Vec<_> = reply["results"].as_array().unwrap().iter().map(|column| column["values"].clone()).collect();
     let want = [json!([2.5, 1.0, null]), json!([0, 1, 1]), json!([14, 13, null]), json!([1, 1, null])];
@@ -135,7 +135,7 @@ async fn feast_request_values_are_entity_columns() {
     assert_eq!(reply["results"][3]["statuses"], json!(["PRESENT", "PRESENT", "NULL_VALUE"]));
 
     let wrong = json!({ "entities": { "user_id": ["u1"], "amount": [true] }, "features": features });
-    let (status, class, message) = ask(&feast, "POST /get-online-features", &wrong.to_string()).await.refusal();
+    let (status, class, message) = send_request(&feast, "POST /get-online-features", &wrong.to_string()).await.error();
     assert_eq!((status, class.as_str()), (400, "FeastError"));
     assert_eq!(message, "request value `amount` of row 0 is true, but feature view `spend` declares decimal(2)");
     feast.stop().await;

@@ -24,7 +24,7 @@ fn integers_and_fractions_are_encoded_differently() {
 
 #[test]
 fn times_have_0_3_or_6_fractional_digits() {
-    let at = |micros: i64| instant(Timestamp(1_767_268_800_000_000 + micros));
+    let at = |micros: i64| format_timestamp(Timestamp(1_767_268_800_000_000 + micros));
     assert_eq!(at(0), "2026-01-01T12:00:00Z");
     assert_eq!(at(500_000), "2026-01-01T12:00:00.500Z");
     assert_eq!(at(10), "2026-01-01T12:00:00.000010Z");

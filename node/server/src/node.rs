@@ -33,9 +33,9 @@ use crate::object_store::object::ObjectStore;
 use crate::object_store::once::WriteOnceError;
 use crate::object_store::read::StoreTimeoutError;
 use crate::routing::{ReadRouter, ReplicaState};
-use crate::state::plans::Plans;
-use crate::state::progress::Progress;
-use crate::state::recovery::Recovery;
+use crate::state::plans::PlanRegistry;
+use crate::state::progress::IngestProgress;
+use crate::state::recovery::RecoveryTracker;
 use crate::telemetry::Metrics;
 use crate::telemetry::freshness::Freshness;
 
@@ -139,9 +139,9 @@ pub struct CatchUpError(String);
 pub struct Node {
     pub router: Arc<ReadRouter>,
     pub log: Arc<dyn EventLog>,
-    pub progress: Arc<Progress>,
+    pub progress: Arc<IngestProgress>,
     /// Current and earlier definitions.
-    pub plans: Arc<Plans>,
+    pub plans: Arc<PlanRegistry>,
     /// How old events are when they become visible.
     pub freshness: Arc<Freshness>,
     pub me: Incarnation,
@@ -159,7 +159,7 @@ pub struct Node {
     running_readers: Arc<AtomicUsize>,
     supervisor: ActorRef<SupervisorMessage>,
     _watch: TopicWatcherHandle,
-    pub recovery: Arc<Recovery>,
+    pub recovery: Arc<RecoveryTracker>,
     pub snapshots: SnapshotTasks,
     pub ownership: OwnershipHandle,
     /// `None` if the event history is disabled.
@@ -274,7 +274,7 @@ impl Node {
         let statuses = self.router.statuses().await;
         // A newly discovered partition is at its start offset until its first frame.
         let next = |positions: &PartitionPositions, partition: &PartitionId| {
-            positions.get(partition).map_or_else(|| self.progress.begin(*partition), |position| position.next)
+            positions.get(partition).map_or_else(|| self.progress.start_offset(*partition), |position| position.next)
         };
         let mut ranges = statuses.iter().flat_map(|status| status.ranges.values());
         ranges.any(|positions| v.0.iter().any(|(partition, offset)| next(positions, partition) < *offset))

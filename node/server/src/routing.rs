@@ -37,9 +37,9 @@ use tokio::sync::Notify;
 pub use self::elsewhere::{RemoteFuture, RemoteReads};
 pub use self::holdings::{ReplicaState, ReplicaTable};
 pub use self::question::{RemoteReply, RemoteRequest};
-use crate::state::plans::Plans;
-use crate::state::progress::Progress;
-use crate::state::recovery::Recovery;
+use crate::state::plans::PlanRegistry;
+use crate::state::progress::IngestProgress;
+use crate::state::recovery::RecoveryTracker;
 
 /// Retry interval while a shard restarts or switches definitions.
 pub const RETRY_INTERVAL: Duration = Duration::from_millis(10);
@@ -106,23 +106,23 @@ pub type ViewAnswer = (ViewReading, Arc<OffsetVector>);
 
 /// The router's dependencies other than its shards.
 pub struct RouterDependencies {
-    pub plans: Arc<Plans>,
+    pub plans: Arc<PlanRegistry>,
     pub replica_table: Arc<ReplicaTable>,
     /// `None` for a single node.
     pub remote_reads: Option<Arc<dyn RemoteReads>>,
-    pub progress: Arc<Progress>,
-    pub recovery: Arc<Recovery>,
+    pub progress: Arc<IngestProgress>,
+    pub recovery: Arc<RecoveryTracker>,
 }
 
 /// Routes reads to local shards and to other nodes.
 pub struct ReadRouter {
-    plans: Arc<Plans>,
+    plans: Arc<PlanRegistry>,
     bits: u8,
     replica_table: Arc<ReplicaTable>,
     remote_reads: Option<Arc<dyn RemoteReads>>,
     shards: Vec<ShardSlot>,
-    progress: Arc<Progress>,
-    recovery: Arc<Recovery>,
+    progress: Arc<IngestProgress>,
+    recovery: Arc<RecoveryTracker>,
     /// Notified when a frame becomes visible.
     pub visible: Notify,
 }
@@ -150,12 +150,12 @@ impl ReadRouter {
     }
 
     #[must_use]
-    pub fn progress(&self) -> &Progress {
+    pub fn progress(&self) -> &IngestProgress {
         &self.progress
     }
 
     #[must_use]
-    pub fn recovery(&self) -> &Recovery {
+    pub fn recovery(&self) -> &RecoveryTracker {
         &self.recovery
     }
 

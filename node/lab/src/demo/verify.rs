@@ -76,7 +76,7 @@ impl Comparison {
 
 /// Loads a node's log up to `v` into the reference implementation.
 pub fn read_oracle(node: &Node, v: &OffsetVector) -> anyhow::Result<ReferenceModel> {
-    read_log(&*node.log, &node.plans.now(), v)
+    read_log(&*node.log, &node.plans.history(), v)
 }
 
 /// Loads a log up to `v` into the reference implementation, with the given history of definitions.

@@ -42,7 +42,7 @@ use self::shell::OwnershipEventLoop;
 use crate::ingest::LogError;
 use crate::ingest::barrier::ReaderBarrier;
 use crate::object_store::object::ObjectStore;
-use crate::state::plans::Plans;
+use crate::state::plans::PlanRegistry;
 
 /// Capacity of the input queue: enough for the replies to all concurrent range requests. Senders block when it is full.
 const INPUTS_MAX: usize = 1 << 14;
@@ -103,7 +103,7 @@ pub struct OwnershipSettings {
 pub struct StartedIncarnation {
     pub me: Incarnation,
     /// All plans with their activation offsets; updated on later activations.
-    pub plans: Arc<Plans>,
+    pub plans: Arc<PlanRegistry>,
     /// The start offset of each partition, from the control log.
     pub v0: OffsetVector,
     /// Number of ranges in the cluster.

@@ -174,8 +174,11 @@ impl ReplicaContext {
     /// Restores the ranges from their snapshots and replays the log.
     async fn restore_and_catch_up(&self, ranges: &RangeSet) -> Result<Vec<StartPosition>, AddReplicaError> {
         let progress = &self.ingest.progress;
-        let begins =
-            progress.partitions().into_iter().map(|partition| (partition, progress.start(partition))).collect();
+        let begins = progress
+            .partitions()
+            .into_iter()
+            .map(|partition| (partition, progress.start_position(partition)))
+            .collect();
         let mut restoring = JoinSet::new();
         for (shard, homed) in self.router.by_shard(ranges) {
             let context = self.clone();

@@ -27,8 +27,8 @@ use crate::cluster::ownership::OwnershipHandle;
 use crate::ingest::{EventLog, LogEvent, PartitionBounds};
 use crate::object_store::object::ObjectStore;
 use crate::object_store::read::try_list;
-use crate::state::plans::Plans;
-use crate::state::progress::Progress;
+use crate::state::plans::PlanRegistry;
+use crate::state::progress::IngestProgress;
 use crate::{clock, entropy};
 
 /// How often visible offsets are sampled. This is the precision of `applied_at`.
@@ -52,9 +52,9 @@ pub struct HistorySettings {
 /// The inputs and the output of the history writer.
 pub struct HistoryContext {
     pub log: Arc<dyn EventLog>,
-    pub plans: Arc<Plans>,
+    pub plans: Arc<PlanRegistry>,
     /// The partitions, their start positions and whether they are halted.
-    pub progress: Arc<Progress>,
+    pub progress: Arc<IngestProgress>,
     /// The node's lease and the manifests of its ranges.
     pub ownership: OwnershipHandle,
     pub store: Arc<dyn ObjectStore>,
@@ -292,7 +292,7 @@ impl WriterThread {
     ) -> Result<Option<EncodedHistoryFile>, EventHistoryError> {
         let HistoryContext { log, plans, .. } = &*self.context;
         // Loaded after the visible offsets were sampled, so the plans for those offsets are included.
-        let plans = plans.now();
+        let plans = plans.history();
         let plan = plans.plan_at(partition, from.next);
         let mut draft = HistoryFileBuilder::new(plan, partition, from, HISTORY_FILE_BYTES)?;
         let PartitionBounds { earliest, .. } = log.bounds(partition)?;
@@ -329,7 +329,7 @@ impl WriterThread {
         if found.is_some() || !self.may_write(partition) {
             return Ok(found);
         }
-        let begin = progress.start(partition);
+        let begin = progress.start_position(partition);
         let PartitionBounds { earliest, .. } = log.bounds(partition)?;
         let PartitionPosition { next, max, .. } =
             if earliest <= begin.next { begin } else { self.resume_position(partition, begin.next, earliest)? };

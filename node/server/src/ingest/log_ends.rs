@@ -15,7 +15,7 @@ use tokio::task::JoinHandle;
 use crate::object_store::decided::drive_write;
 use crate::object_store::object::ObjectStore;
 use crate::object_store::read::{StoreTimeoutError, get};
-use crate::state::progress::Progress;
+use crate::state::progress::IngestProgress;
 use crate::{clock, entropy};
 
 /// Write interval. The age of restored state is overestimated by at most this much.
@@ -47,7 +47,7 @@ pub struct LogEndWriter(JoinHandle<()>);
 impl LogEndWriter {
     /// The first write starts immediately.
     #[must_use]
-    pub fn start(store: Arc<dyn ObjectStore>, progress: Arc<Progress>) -> Self {
+    pub fn start(store: Arc<dyn ObjectStore>, progress: Arc<IngestProgress>) -> Self {
         Self(tokio::spawn(run(store, progress)))
     }
 }
@@ -58,13 +58,13 @@ impl Drop for LogEndWriter {
     }
 }
 
-async fn run(store: Arc<dyn ObjectStore>, progress: Arc<Progress>) {
+async fn run(store: Arc<dyn ObjectStore>, progress: Arc<IngestProgress>) {
     let mut version: Option<ObjectEtag> = None;
     let mut requests = RequestIdAllocator::new(entropy::number(), 0);
     loop {
         let wall = clock::wall();
         let now = clock::monotonic();
-        let samples = progress.looks().into_iter().map(|sample| (wall - (now - sample.at), sample.ends));
+        let samples = progress.log_end_samples().into_iter().map(|sample| (wall - (now - sample.at), sample.ends));
         let body: Arc<[u8]> = match codec::encode(&LogEnds { samples: samples.collect() }) {
             Ok(body) => body.into(),
             Err(error) => {
@@ -104,11 +104,11 @@ mod tests {
         assert_eq!(load(&*store).await.unwrap(), []);
         let at = |next| OffsetVector([(PartitionId(0), next)].into());
         for incarnation in 1..=2 {
-            let progress = Arc::new(Progress::new([(PartitionId(0), 0)]));
-            load(&*store).await.unwrap().into_iter().for_each(|sample| progress.looked(sample));
+            let progress = Arc::new(IngestProgress::new([(PartitionId(0), 0)]));
+            load(&*store).await.unwrap().into_iter().for_each(|sample| progress.record_log_ends(sample));
             let staleness = progress.staleness(SourceId(0), &at(10 * incarnation - 1)).map(|staleness| staleness.0);
             assert_eq!(staleness.is_some(), incarnation > 1, "nothing was seen before the first");
-            progress.looked(LogEndSample { at: clock::monotonic(), ends: at(10 * incarnation) });
+            progress.record_log_ends(LogEndSample { at: clock::monotonic(), ends: at(10 * incarnation) });
             let _writer = LogEndWriter::start(Arc::clone(&store), Arc::clone(&progress));
             while load(&*store).await.unwrap().last().is_none_or(|sample| sample.ends != at(10 * incarnation)) {
                 tokio::task::yield_now().await;

@@ -19,7 +19,7 @@ use super::LogError;
 use super::surroundings::{IngestContext, PositionGroups, ReaderCommand, StartPosition};
 use super::worker::{Inbox, IngestWorker};
 use crate::routing::ReadRouter;
-use crate::state::progress::Progress;
+use crate::state::progress::IngestProgress;
 
 /// Capacity of a thread's command queue: more than the number of restarts a supervisor allows.
 const COMMANDS_MAX: usize = 256;
@@ -183,7 +183,7 @@ async fn begin(context: &IngestContext, router: &ReadRouter, partitions: &[Parti
 /// The shards, and the positions of `ranges` in these partitions.
 pub async fn shard_positions(
     router: &ReadRouter,
-    progress: &Progress,
+    progress: &IngestProgress,
     partitions: &[PartitionId],
     ranges: &RangeSet,
 ) -> ShardPositions {
@@ -205,7 +205,7 @@ pub async fn shard_positions(
         }
         let mut groups: BTreeMap<PartitionId, PositionGroups> = BTreeMap::new();
         for partition in partitions {
-            let begin = progress.start(*partition);
+            let begin = progress.start_position(*partition);
             let of_partition = groups.entry(*partition).or_default();
             for (range, positions) in &range_positions {
                 // A newly discovered partition is at its start offset until its first frame.

@@ -51,7 +51,7 @@ impl ActiveReplays {
         tracing::info!(%partition, from = from.next, until, "replaying records for ranges that are behind");
         match context.log.open(&[(partition, from.next)]) {
             Ok(consumer) => {
-                let decoder = PartitionDecoder::new(context.plans.now(), partition, from);
+                let decoder = PartitionDecoder::new(context.plans.history(), partition, from);
                 let replay = Replay { consumer, decoder, until, ready: VecDeque::new(), is_requested: false };
                 self.running.insert((partition, id), replay);
             }

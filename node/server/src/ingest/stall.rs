@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use crate::state::progress::Progress;
+use crate::state::progress::IngestProgress;
 
 /// A shard that accepts no frame for this long is overloaded: a frame takes less than a millisecond, and at most one
 /// per permit is queued.
@@ -22,14 +22,14 @@ pub(super) enum PauseReason {
 
 /// The pause state of one thread.
 pub(super) struct PauseState {
-    progress: Arc<Progress>,
+    progress: Arc<IngestProgress>,
     memory: bool,
     shard: bool,
     since: Instant,
 }
 
 impl PauseState {
-    pub(super) fn new(progress: Arc<Progress>) -> Self {
+    pub(super) fn new(progress: Arc<IngestProgress>) -> Self {
         Self { progress, memory: false, shard: false, since: Instant::now() }
     }
 
@@ -102,7 +102,7 @@ mod tests {
 
     #[test]
     fn consumption_resumes_when_no_reason_is_left() {
-        let progress = Arc::new(Progress::default());
+        let progress = Arc::new(IngestProgress::default());
         let memory = PauseReason::Memory { bytes: 2, budget: 1 };
         let mut pauses = PauseState::new(Arc::clone(&progress));
         assert!(pauses.change(memory, true, "p0"));

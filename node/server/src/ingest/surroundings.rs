@@ -14,8 +14,8 @@ use tokio::runtime::Handle;
 use super::EventLog;
 use super::barrier::ReaderBarrier;
 use super::dead_letters::writer::DeadLetterWriter;
-use crate::state::plans::Plans;
-use crate::state::progress::Progress;
+use crate::state::plans::PlanRegistry;
+use crate::state::progress::IngestProgress;
 use crate::telemetry::Metrics;
 use crate::telemetry::freshness::Freshness;
 
@@ -70,14 +70,14 @@ pub trait FeedPeers: Send + Sync {
 pub struct IngestContext {
     pub me: Incarnation,
     pub log: Arc<dyn EventLog>,
-    pub plans: Arc<Plans>,
+    pub plans: Arc<PlanRegistry>,
     /// `None` if this node reads every partition itself.
     pub peers: Option<Arc<dyn FeedPeers>>,
     /// Stops the threads while definitions are about to change.
     pub barrier: Arc<ReaderBarrier>,
     /// `None` if dead letters are not written.
     pub dead_letters: Option<Arc<DeadLetterWriter>>,
-    pub progress: Arc<Progress>,
+    pub progress: Arc<IngestProgress>,
     pub metrics: Arc<Metrics>,
     /// Indicates whether the initial replay has finished.
     pub freshness: Arc<Freshness>,

@@ -20,7 +20,7 @@ use super::{EventLog, LogError, TopicIdentity};
 use crate::clock;
 use crate::object_store::once::WriteOnceError;
 use crate::routing::ReplicaTable;
-use crate::state::progress::Progress;
+use crate::state::progress::IngestProgress;
 
 /// Minimum interval between warnings about an unavailable log.
 const WARN_INTERVAL: Duration = Duration::from_secs(30);
@@ -32,7 +32,7 @@ const WARN_INTERVAL: Duration = Duration::from_secs(30);
 pub async fn check_topic_ids(
     known: &mut KnownTopics,
     found: Vec<TopicIdentity>,
-    progress: &Progress,
+    progress: &IngestProgress,
 ) -> Result<Vec<HaltedPartition>, WriteOnceError> {
     let mut halted = Vec::new();
     for TopicIdentity { source, name, id } in found {
@@ -52,7 +52,7 @@ pub struct TopicWatcher {
     pub log: Arc<dyn EventLog>,
     pub known: KnownTopics,
     pub start_offsets: StartOffsets,
-    pub progress: Arc<Progress>,
+    pub progress: Arc<IngestProgress>,
     pub reader_channels: ReaderChannels,
     /// How many readers there are.
     pub readers: usize,
@@ -78,7 +78,7 @@ impl TopicWatcher {
             self.reader_channels.broadcast(|| ReaderCommand::Halted(partition));
         }
         for partition in self.log.partitions().map_err(|error| error.to_string())? {
-            if self.progress.knows(partition) {
+            if self.progress.contains(partition) {
                 continue;
             }
             let earliest = self.log.bounds(partition).map_err(|error| error.to_string())?.earliest;
@@ -94,7 +94,7 @@ impl TopicWatcher {
         // The sample is complete only if no partition was added meanwhile.
         if self.progress.partitions() == known {
             ends.0.iter().for_each(|(partition, end)| self.progress.set_log_end(*partition, *end));
-            self.progress.looked(LogEndSample { at, ends });
+            self.progress.record_log_ends(LogEndSample { at, ends });
         }
         Ok(())
     }
@@ -148,7 +148,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let open = || KnownTopics::of(Arc::new(LocalStore::open(folder.path()).unwrap()));
         let other = PartitionId::of(SourceId(1), 0).unwrap();
-        let progress = Progress::new([PartitionId(0), PartitionId(1), other].map(|partition| (partition, 0)));
+        let progress = IngestProgress::new([PartitionId(0), PartitionId(1), other].map(|partition| (partition, 0)));
         let found = |id: u8| {
             let identity = |source: u16, name: &str, id| TopicIdentity {
                 source: SourceId(source),

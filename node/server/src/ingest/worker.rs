@@ -113,7 +113,7 @@ impl IngestWorker {
     ) -> Result<Self, WorkerError> {
         let now = now();
         let barrier = context.barrier.join();
-        let plans = context.plans.now();
+        let plans = context.plans.history();
         shards.iter().for_each(|shard| send_activations(shard, plans.iter()));
         let mut feeds = BTreeMap::new();
         let mut selected = Vec::new();
@@ -154,7 +154,7 @@ impl IngestWorker {
     /// Runs until the stop flag is set. After an error, the supervisor starts a new worker from the shards' positions.
     pub fn run(mut self) -> Result<(), WorkerError> {
         while !self.context.stop.load(Ordering::Relaxed) {
-            self.context.progress.set_turned();
+            self.context.progress.mark_iteration();
             if self.is_stopped() {
                 continue;
             }
@@ -194,7 +194,7 @@ impl IngestWorker {
             let mut actions = Vec::new();
             if let Some(state) = self.feeds.get_mut(&partition).filter(|state| !state.halted) {
                 state.feed.tick(now(), &candidates, end, &mut actions);
-                self.context.progress.set_fed(partition, state.feed.is_fed_remotely());
+                self.context.progress.set_fed_remotely(partition, state.feed.is_fed_remotely());
             }
             self.perform(partition, actions);
         }
@@ -242,7 +242,7 @@ impl IngestWorker {
 
     /// Switches to newly activated definitions. Shards are notified first, so that no frame precedes its definitions.
     fn follow_plans(&mut self) {
-        let plans = self.context.plans.now();
+        let plans = self.context.plans.history();
         if Arc::ptr_eq(&plans, &self.plans) {
             return;
         }
@@ -363,7 +363,7 @@ impl IngestWorker {
                 }
             }
         });
-        self.context.progress.rebuild.read(replayed);
+        self.context.progress.rebuild.add_records(replayed);
         if let Some((at, wall)) = begun {
             self.context.metrics.spent(Stage::Decode, clock::monotonic() - at);
             // Queue time is meaningless during the initial replay and for records without timestamps.
@@ -463,7 +463,7 @@ impl IngestWorker {
         if self.feeds.contains_key(&partition) {
             return;
         }
-        let begin = self.context.progress.start(partition);
+        let begin = self.context.progress.start_position(partition);
         let mut actions = Vec::new();
         let groups = vec![(begin, ranges)];
         self.feeds
@@ -498,7 +498,7 @@ impl IngestWorker {
         feed: fn(&mut PartitionFeed, Timestamp, &RangeSet, PartitionPosition, &mut Vec<FeedAction>),
     ) {
         for partition in self.feeds.keys().copied().collect::<Vec<_>>() {
-            let begin = || self.context.progress.start(partition);
+            let begin = || self.context.progress.start_position(partition);
             let mut actions = Vec::new();
             for StartPosition { ranges, positions } in start_positions {
                 let position = positions.get(&partition).cloned().unwrap_or_else(begin);

@@ -20,7 +20,7 @@ use crate::disk::passive::EvictionFolder;
 use crate::ingest::reader::{PartitionReader, ReaderArguments, ReaderChannels};
 use crate::ingest::surroundings::{IngestContext, StartPosition};
 use crate::routing::{ReadRouter, RemoteReads, ReplicaTable, RouterDependencies};
-use crate::state::recovery::Recovery;
+use crate::state::recovery::RecoveryTracker;
 
 /// Shards of a node: four for each core, so that batches fill and cores do not wait for one another.
 const SHARDS_PER_CORE: usize = 4;
@@ -48,7 +48,7 @@ pub(super) struct ActorDependencies {
     pub(super) remote_reads: Option<Arc<dyn RemoteReads>>,
     pub(super) observer: Arc<ShardObserver>,
     pub(super) listeners: ReaderChannels,
-    pub(super) recovery: Arc<Recovery>,
+    pub(super) recovery: Arc<RecoveryTracker>,
     /// Disk space for evicted entities, shared by all shards.
     pub(super) eviction_folder: Option<EvictionFolder>,
 }
@@ -152,8 +152,11 @@ impl ActorDependencies {
     /// Restores those of a shard's ranges that this node replicates, and returns their positions.
     async fn restore(&self, handle: &ShardHandle, set: &[RangeId]) -> Result<Vec<StartPosition>, RestoreError> {
         let progress = &self.context.progress;
-        let begins =
-            progress.partitions().into_iter().map(|partition| (partition, progress.start(partition))).collect();
+        let begins = progress
+            .partitions()
+            .into_iter()
+            .map(|partition| (partition, progress.start_position(partition)))
+            .collect();
         let fed = self.replica_table.fed();
         let set: Vec<RangeId> = set.iter().copied().filter(|range| fed.contains(*range)).collect();
         let restored = restore(handle, &self.ownership, &self.context.plans, &begins, &set, &self.recovery).await;

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use crate::clock;
 use crate::cluster::ownership::LivenessCheck;
 use crate::routing::ReadRouter;
-use crate::state::progress::Progress;
+use crate::state::progress::IngestProgress;
 use crate::telemetry::freshness::Freshness;
 use crate::telemetry::{Metrics, Stage};
 
@@ -105,7 +105,7 @@ pub(super) fn slice_hook(observer: &Arc<ShardObserver>) -> SliceHook {
 /// A check of whether readers and shards make progress.
 pub(super) fn liveness_check(
     router: &Arc<ReadRouter>,
-    progress: &Arc<Progress>,
+    progress: &Arc<IngestProgress>,
     observer: &Arc<ShardObserver>,
 ) -> LivenessCheck {
     let router = Arc::clone(router);
@@ -116,7 +116,7 @@ pub(super) fn liveness_check(
         let frames = observer.frames.load(Ordering::Relaxed);
         let moved = seen.swap(frames, Ordering::Relaxed) != frames;
         // Readers cannot make progress until every range is restored.
-        let reads = progress.take_turned() || !router.recovery().is_complete();
+        let reads = progress.take_iterated() || !router.recovery().is_complete();
         (reads, moved || router.handles().iter().all(ShardHandle::is_idle))
     })
 }

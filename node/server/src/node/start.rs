@@ -41,8 +41,8 @@ use crate::object_store::meter::MeteredStore;
 use crate::object_store::object::ObjectStore;
 use crate::object_store::once::WriteOnceError;
 use crate::routing::{ReadRouter, RemoteReads, ReplicaState, ReplicaTable};
-use crate::state::progress::Progress;
-use crate::state::recovery::Recovery;
+use crate::state::progress::IngestProgress;
+use crate::state::recovery::RecoveryTracker;
 use crate::telemetry::Metrics;
 use crate::telemetry::freshness::Freshness;
 
@@ -148,7 +148,7 @@ async fn acquire_lease(
 
 struct OpenedLog {
     log: Arc<dyn EventLog>,
-    progress: Arc<Progress>,
+    progress: Arc<IngestProgress>,
     /// The end offsets at the start.
     ends: OffsetVector,
     start_offsets: StartOffsets,
@@ -166,12 +166,12 @@ impl OpenedLog {
         let inspected_at = clock::monotonic();
         let (earliest, ends) = bounds(&*log, &log.partitions()?)?;
         let start_offsets = StartOffsets::of(Arc::clone(objects));
-        let progress = Arc::new(Progress::new(first_offsets(&start_offsets, v0, &earliest).await?.0));
+        let progress = Arc::new(IngestProgress::new(first_offsets(&start_offsets, v0, &earliest).await?.0));
         // Before a partition can halt: the end offsets that earlier processes stored still bound its staleness.
-        log_ends::load(&**objects).await?.into_iter().for_each(|sample| progress.looked(sample));
+        log_ends::load(&**objects).await?.into_iter().for_each(|sample| progress.record_log_ends(sample));
         let mut topics = KnownTopics::of(Arc::clone(objects));
         watch::check_topic_ids(&mut topics, log.identities()?, &progress).await?;
-        progress.looked(LogEndSample { at: inspected_at, ends: ends.clone() });
+        progress.record_log_ends(LogEndSample { at: inspected_at, ends: ends.clone() });
         progress.rebuild.begin(started_at, ends.clone());
         Ok(Self { log, progress, ends, start_offsets, topics })
     }
@@ -264,7 +264,7 @@ fn actor_parts(
         remote_reads: settings.cluster_members.clone().map(|cluster_members| cluster_members as Arc<dyn RemoteReads>),
         observer: Arc::new(ShardObserver::new(Arc::clone(&context.freshness), Arc::clone(&context.metrics))),
         listeners: ReaderChannels::default(),
-        recovery: Arc::new(Recovery::of(started.held.iter())),
+        recovery: Arc::new(RecoveryTracker::of(started.held.iter())),
         eviction_folder: (bytes > 0).then(|| EvictionFolder { path: settings.data.folder().to_owned(), bytes }),
     }
 }
@@ -281,7 +281,7 @@ fn start_replication(
     let readers = listeners.clone();
     let progress = Arc::clone(&context.progress);
     cluster_members.set_feed_handler(Box::new(move |message| {
-        if let Some(place) = progress.place(message.partition()) {
+        if let Some(place) = progress.discovery_index(message.partition()) {
             readers.route_message(place, message);
         }
     }));

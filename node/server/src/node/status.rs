@@ -8,7 +8,7 @@ use crate::clock;
 use crate::cluster::snapshots::SnapshotStats;
 use crate::history::{self, HistoryWriter};
 use crate::object_store::meter::StoreUsage;
-use crate::state::rebuild::RebuildFacts;
+use crate::state::rebuild::RebuildStats;
 
 /// The accounting of one view: rows = applied + duplicate + rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -74,7 +74,7 @@ pub struct RecoveryStatus {
     /// Bytes of those snapshots.
     pub bytes: u64,
     /// The log replay after the restore.
-    pub rebuild: RebuildFacts,
+    pub rebuild: RebuildStats,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -120,11 +120,11 @@ fn recovery(node: &Node) -> RecoveryStatus {
     let bytes = node.recovery.bytes();
     let rebuild = &node.progress.rebuild;
     let from = match ranges {
-        0 if rebuild.had_records(|partition| node.progress.begin(partition)) => RecoverySource::Log,
+        0 if rebuild.had_records(|partition| node.progress.start_offset(partition)) => RecoverySource::Log,
         0 => RecoverySource::Nothing,
         _ => RecoverySource::Manifest,
     };
-    RecoveryStatus { from, ranges, bytes, rebuild: rebuild.facts(clock::monotonic()) }
+    RecoveryStatus { from, ranges, bytes, rebuild: rebuild.stats(clock::monotonic()) }
 }
 
 /// Queries every shard.
@@ -136,7 +136,7 @@ pub async fn status(node: &Node) -> NodeStatus {
     let mut together = held == node.router.ranges();
     for partition in node.partitions() {
         // A newly discovered partition is at its start offset until its first frame.
-        let start = node.progress.start(partition);
+        let start = node.progress.start_position(partition);
         let ranges = || shards.iter().flat_map(|shard| shard.ranges.values());
         let positions = || ranges().map(|at| at.get(&partition).unwrap_or(&start));
         let position = positions().min_by_key(|position| position.next).unwrap_or(&start).clone();

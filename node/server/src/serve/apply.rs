@@ -19,7 +19,7 @@ pub(super) async fn apply(
 ) -> Result<v1::ApplyResponse, Status> {
     let before = node.router.plan();
     // Applying identical definitions is a no-op, so a repeated deployment does not pause ingest.
-    if let Some(now) = node.plans.now().iter().find(|it| it.index == before.index)
+    if let Some(now) = node.plans.history().iter().find(|it| it.index == before.index)
         && *node.plans.text(now.index) == *request.definitions
     {
         return Ok(v1::ApplyResponse { control_index: now.index.0, at: offsets(node, &now.at), paused_micros: 0 });
@@ -46,7 +46,7 @@ pub(super) fn definitions(node: &Node) -> v1::GetDefinitionsResponse {
         text: node.plans.text(it.index).to_string(),
         at: offsets(node, &it.at),
     };
-    v1::GetDefinitionsResponse { versions: node.plans.now().iter().map(version).collect() }
+    v1::GetDefinitionsResponse { versions: node.plans.history().iter().map(version).collect() }
 }
 
 /// The activation offset of each partition.

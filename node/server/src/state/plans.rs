@@ -11,13 +11,13 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 #[derive(Debug)]
-pub struct Plans {
+pub struct PlanRegistry {
     history: watch::Sender<Arc<ActivationHistory>>,
     /// The source text of each entry.
     texts: Mutex<BTreeMap<ControlIndex, Arc<str>>>,
 }
 
-impl Plans {
+impl PlanRegistry {
     /// Starts with the genesis definitions.
     #[must_use]
     pub fn new(genesis: Arc<Plan>, text: &str) -> Self {
@@ -27,7 +27,7 @@ impl Plans {
 
     /// Every activation, as of now.
     #[must_use]
-    pub fn now(&self) -> Arc<ActivationHistory> {
+    pub fn history(&self) -> Arc<ActivationHistory> {
         Arc::clone(&self.history.borrow())
     }
 
@@ -45,11 +45,11 @@ impl Plans {
     }
 
     /// Waits until `index` is activated here, which may be later than on other nodes, and returns all activations.
-    pub async fn with(&self, index: ControlIndex) -> Arc<ActivationHistory> {
+    pub async fn wait_for(&self, index: ControlIndex) -> Arc<ActivationHistory> {
         let mut changes = self.history.subscribe();
         let known = changes.wait_for(|history| history.latest().index >= index).await;
         // `self` holds the sender, so the channel stays open.
-        known.map_or_else(|_| self.now(), |history| Arc::clone(&history))
+        known.map_or_else(|_| self.history(), |history| Arc::clone(&history))
     }
 
     /// Records the activation of an entry at these offsets.
@@ -69,10 +69,10 @@ mod tests {
     async fn waiter_receives_activated_definitions() {
         let text = crate::testing::DEFINITIONS;
         let plan = |index| Arc::new(definition::compile(text, "fraud.yaml", None, ControlIndex(index)).unwrap());
-        let plans = Arc::new(Plans::new(plan(0), text));
-        let before = plans.now();
+        let plans = Arc::new(PlanRegistry::new(plan(0), text));
+        let before = plans.history();
         let asker = Arc::clone(&plans);
-        let asked = tokio::spawn(async move { asker.with(ControlIndex(2)).await.latest().index });
+        let asked = tokio::spawn(async move { asker.wait_for(ControlIndex(2)).await.latest().index });
         tokio::task::yield_now().await;
         plans.activate(ControlIndex(1), OffsetVector::default(), plan(1), "one");
         plans.activate(ControlIndex(2), OffsetVector::default(), plan(2), "two");

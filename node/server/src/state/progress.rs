@@ -10,28 +10,28 @@ use featuregrid_protocol::position::{OffsetVector, PartitionPosition};
 use featuregrid_protocol::time::Span;
 use parking_lot::{Mutex, RwLock};
 
-use super::rebuild::Rebuild;
+use super::rebuild::RebuildProgress;
 use crate::clock;
 
 #[derive(Debug, Default)]
-pub struct Progress {
-    known: RwLock<Known>,
+pub struct IngestProgress {
+    known: RwLock<KnownPartitions>,
     /// Samples of the log's end offsets over time.
     ends: RwLock<LogEndHistory>,
     /// Progress of the initial replay.
-    pub rebuild: Rebuild,
+    pub rebuild: RebuildProgress,
     /// Whether any partition has halted. Checked by every read.
     halted: AtomicBool,
     /// Reading threads that have paused consumption.
     paused: AtomicUsize,
     pauses: AtomicU64,
     /// Whether some reader's loop has iterated since the last check.
-    turned: AtomicBool,
+    iterated: AtomicBool,
 }
 
 /// Partitions found so far. They only grow in number.
 #[derive(Debug, Default)]
-struct Known {
+struct KnownPartitions {
     /// In discovery order. A partition's index here, and thus its reader, never changes.
     order: Vec<PartitionId>,
     partitions: BTreeMap<PartitionId, Arc<PartitionProgress>>,
@@ -40,37 +40,37 @@ struct Known {
 #[derive(Debug, Default)]
 struct PartitionProgress {
     /// The first offset that belongs to the state.
-    begin: Offset,
+    start_offset: Offset,
     /// Its index in `order`.
-    place: usize,
+    discovery_index: usize,
     log_end: AtomicU64,
     /// Another node reads it, and sends the rows.
-    is_fed: AtomicBool,
+    is_fed_remotely: AtomicBool,
     halted: Mutex<Option<String>>,
 }
 
-impl Progress {
+impl IngestProgress {
     /// Takes the partitions with their start offsets.
     #[must_use]
-    pub fn new(begins: impl IntoIterator<Item = (PartitionId, Offset)>) -> Self {
+    pub fn new(start_offsets: impl IntoIterator<Item = (PartitionId, Offset)>) -> Self {
         let progress = Self::default();
-        for (partition, begin) in begins {
-            progress.add(partition, begin);
+        for (partition, start_offset) in start_offsets {
+            progress.add(partition, start_offset);
         }
         progress
     }
 
     /// Registers a partition and returns its discovery index; `None` if it was already known.
-    pub fn add(&self, partition: PartitionId, begin: Offset) -> Option<usize> {
+    pub fn add(&self, partition: PartitionId, start_offset: Offset) -> Option<usize> {
         let mut known = self.known.write();
         if known.partitions.contains_key(&partition) {
             return None;
         }
-        let place = known.order.len();
-        let progress = PartitionProgress { begin, place, ..PartitionProgress::default() };
+        let discovery_index = known.order.len();
+        let progress = PartitionProgress { start_offset, discovery_index, ..PartitionProgress::default() };
         known.partitions.insert(partition, Arc::new(progress));
         known.order.push(partition);
-        Some(place)
+        Some(discovery_index)
     }
 
     /// Every partition found so far, ascending.
@@ -81,25 +81,25 @@ impl Progress {
 
     /// The discovery index of a partition.
     #[must_use]
-    pub fn place(&self, partition: PartitionId) -> Option<usize> {
-        self.of(partition).map(|progress| progress.place)
+    pub fn discovery_index(&self, partition: PartitionId) -> Option<usize> {
+        self.of(partition).map(|progress| progress.discovery_index)
     }
 
     #[must_use]
-    pub fn knows(&self, partition: PartitionId) -> bool {
+    pub fn contains(&self, partition: PartitionId) -> bool {
         self.of(partition).is_some()
     }
 
     /// The first offset of the partition that belongs to the state.
     #[must_use]
-    pub fn begin(&self, partition: PartitionId) -> Offset {
-        self.of(partition).map_or(0, |progress| progress.begin)
+    pub fn start_offset(&self, partition: PartitionId) -> Offset {
+        self.of(partition).map_or(0, |progress| progress.start_offset)
     }
 
     /// The partition's position before its first frame.
     #[must_use]
-    pub fn start(&self, partition: PartitionId) -> PartitionPosition {
-        PartitionPosition::start(self.begin(partition))
+    pub fn start_position(&self, partition: PartitionId) -> PartitionPosition {
+        PartitionPosition::start(self.start_offset(partition))
     }
 
     /// The partitions assigned to reader number `reader` of `readers`.
@@ -115,15 +115,15 @@ impl Progress {
 
     /// Records a sample of log ends, after the topic ids were verified. Halted partitions get an unreachable end, so
     /// that no state counts as up to date with them.
-    pub fn looked(&self, mut look: LogEndSample) {
+    pub fn record_log_ends(&self, mut sample: LogEndSample) {
         let halted = self.partitions().into_iter().filter(|partition| self.halted(*partition).is_some());
-        look.ends.0.extend(halted.map(|partition| (partition, Offset::MAX)));
-        self.ends.write().push(look);
+        sample.ends.0.extend(halted.map(|partition| (partition, Offset::MAX)));
+        self.ends.write().push(sample);
     }
 
     /// The samples of log ends, oldest first.
     #[must_use]
-    pub fn looks(&self) -> Vec<LogEndSample> {
+    pub fn log_end_samples(&self) -> Vec<LogEndSample> {
         self.ends.read().samples().to_vec()
     }
 
@@ -148,16 +148,16 @@ impl Progress {
         self.of(partition).map_or(0, |progress| progress.log_end.load(Ordering::Relaxed))
     }
 
-    pub fn set_fed(&self, partition: PartitionId, is_fed: bool) {
+    pub fn set_fed_remotely(&self, partition: PartitionId, is_fed_remotely: bool) {
         if let Some(progress) = self.of(partition) {
-            progress.is_fed.store(is_fed, Ordering::Relaxed);
+            progress.is_fed_remotely.store(is_fed_remotely, Ordering::Relaxed);
         }
     }
 
     /// Whether another node reads the partition for this one.
     #[must_use]
-    pub fn is_fed(&self, partition: PartitionId) -> bool {
-        self.of(partition).is_some_and(|progress| progress.is_fed.load(Ordering::Relaxed))
+    pub fn is_fed_remotely(&self, partition: PartitionId) -> bool {
+        self.of(partition).is_some_and(|progress| progress.is_fed_remotely.load(Ordering::Relaxed))
     }
 
     /// Marks the partition as halted and logs the reason once.
@@ -205,14 +205,14 @@ impl Progress {
     }
 
     /// Records an iteration of a reader's loop.
-    pub fn set_turned(&self) {
-        self.turned.store(true, Ordering::Relaxed);
+    pub fn mark_iteration(&self) {
+        self.iterated.store(true, Ordering::Relaxed);
     }
 
     /// Whether a reader's loop has iterated since the last call.
     #[must_use]
-    pub fn take_turned(&self) -> bool {
-        self.turned.swap(false, Ordering::Relaxed)
+    pub fn take_iterated(&self) -> bool {
+        self.iterated.swap(false, Ordering::Relaxed)
     }
 
     /// How often reading paused.

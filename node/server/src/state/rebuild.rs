@@ -9,16 +9,16 @@ use featuregrid_protocol::position::OffsetVector;
 use featuregrid_protocol::time::Span;
 
 #[derive(Debug, Default)]
-pub struct Rebuild {
+pub struct RebuildProgress {
     /// The node's start time and the log ends at that time.
     begun: OnceLock<(MonotonicTime, OffsetVector)>,
     records: AtomicU64,
     took: OnceLock<Span>,
 }
 
-/// A point-in-time copy of [`Rebuild`].
+/// A point-in-time copy of [`RebuildProgress`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct RebuildFacts {
+pub struct RebuildStats {
     /// Records of the log that were read.
     pub records: u64,
     /// How long it took, or has taken so far.
@@ -27,7 +27,7 @@ pub struct RebuildFacts {
     pub is_done: bool,
 }
 
-impl Rebuild {
+impl RebuildProgress {
     /// Records the node's start time and the log ends at that time.
     pub fn begin(&self, at: MonotonicTime, ends: OffsetVector) {
         let _ = self.begun.set((at, ends));
@@ -46,7 +46,7 @@ impl Rebuild {
     }
 
     /// Counts replayed records. Later replays, after a shard failure, are not counted.
-    pub fn read(&self, records: u64) {
+    pub fn add_records(&self, records: u64) {
         if records > 0 && self.took.get().is_none() {
             self.records.fetch_add(records, Ordering::Relaxed);
         }
@@ -61,9 +61,9 @@ impl Rebuild {
     }
 
     #[must_use]
-    pub fn facts(&self, now: MonotonicTime) -> RebuildFacts {
+    pub fn stats(&self, now: MonotonicTime) -> RebuildStats {
         let so_far = || self.begun.get().map_or(Span(0), |(begun, _)| now - *begun);
-        RebuildFacts {
+        RebuildStats {
             records: self.records.load(Ordering::Relaxed),
             took: self.took.get().copied().unwrap_or_else(so_far),
             is_done: self.took.get().is_some(),
@@ -77,16 +77,16 @@ mod tests {
 
     #[test]
     fn records_read_after_completion_are_not_counted() {
-        let rebuild = Rebuild::default();
-        assert_eq!((rebuild.until(PartitionId(0)), rebuild.facts(MonotonicTime(9))), (0, RebuildFacts::default()));
+        let rebuild = RebuildProgress::default();
+        assert_eq!((rebuild.until(PartitionId(0)), rebuild.stats(MonotonicTime(9))), (0, RebuildStats::default()));
         rebuild.begin(MonotonicTime(10), OffsetVector([(PartitionId(0), 70)].into()));
         assert_eq!((rebuild.until(PartitionId(0)), rebuild.until(PartitionId(1))), (70, 0));
         assert!(rebuild.had_records(|_| 69) && !rebuild.had_records(|_| 70));
-        rebuild.read(30);
-        assert_eq!(rebuild.facts(MonotonicTime(15)), RebuildFacts { records: 30, took: Span(5), is_done: false });
+        rebuild.add_records(30);
+        assert_eq!(rebuild.stats(MonotonicTime(15)), RebuildStats { records: 30, took: Span(5), is_done: false });
         rebuild.end(MonotonicTime(17));
-        rebuild.read(30);
+        rebuild.add_records(30);
         rebuild.end(MonotonicTime(18));
-        assert_eq!(rebuild.facts(MonotonicTime(99)), RebuildFacts { records: 30, took: Span(7), is_done: true });
+        assert_eq!(rebuild.stats(MonotonicTime(99)), RebuildStats { records: 30, took: Span(7), is_done: true });
     }
 }

@@ -8,8 +8,8 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 #[derive(Debug)]
-pub struct Recovery {
-    awaited: Mutex<Awaited>,
+pub struct RecoveryTracker {
+    awaited: Mutex<PendingRanges>,
     /// `None` until every range is restored or one has failed.
     ended: watch::Sender<Option<Result<(), String>>>,
     ranges: AtomicU64,
@@ -17,20 +17,20 @@ pub struct Recovery {
 }
 
 #[derive(Debug, Default)]
-struct Awaited {
+struct PendingRanges {
     /// Ranges not restored yet.
     all: BTreeSet<RangeId>,
     /// Those of them that a read has requested.
     hot: BTreeSet<RangeId>,
 }
 
-impl Recovery {
+impl RecoveryTracker {
     /// Tracks the recovery of these ranges.
     #[must_use]
     pub fn of(ranges: impl IntoIterator<Item = RangeId>) -> Self {
         let all: BTreeSet<RangeId> = ranges.into_iter().collect();
         let ended = watch::Sender::new(all.is_empty().then_some(Ok(())));
-        let awaited = Mutex::new(Awaited { all, hot: BTreeSet::new() });
+        let awaited = Mutex::new(PendingRanges { all, hot: BTreeSet::new() });
         let ranges = 0.into();
         let bytes = 0.into();
         Self { awaited, ended, ranges, bytes }
@@ -54,7 +54,7 @@ impl Recovery {
     }
 
     /// Records that a range was restored from `bytes` bytes of parts.
-    pub(crate) fn stands(&self, range: RangeId, bytes: u64) {
+    pub(crate) fn mark_restored(&self, range: RangeId, bytes: u64) {
         if bytes > 0 {
             self.ranges.fetch_add(1, Ordering::Relaxed);
             self.bytes.fetch_add(bytes, Ordering::Relaxed);
@@ -112,14 +112,14 @@ mod tests {
     #[tokio::test]
     async fn requested_ranges_are_restored_first() {
         let ranges = RangeId::split_evenly(4);
-        let recovery = Recovery::of(ranges.clone());
+        let recovery = RecoveryTracker::of(ranges.clone());
         let mut left = ranges.clone();
         assert_eq!(recovery.next_of(&mut left), Some(ranges[0]));
         assert!(recovery.awaits(ranges[3]) && !recovery.is_complete());
         assert_eq!(recovery.next_of(&mut left), Some(ranges[3]));
         for range in &ranges {
             assert!(!recovery.is_complete());
-            recovery.stands(*range, 5);
+            recovery.mark_restored(*range, 5);
         }
         assert!(!recovery.awaits(ranges[3]));
         assert_eq!(recovery.complete().await, Ok(()));
@@ -129,7 +129,7 @@ mod tests {
 
     #[tokio::test]
     async fn one_failed_range_fails_recovery() {
-        let recovery = Recovery::of(RangeId::split_evenly(2));
+        let recovery = RecoveryTracker::of(RangeId::split_evenly(2));
         recovery.fail("damaged".to_owned());
         assert_eq!(recovery.complete().await, Err("damaged".to_owned()));
         assert!(!recovery.is_complete());

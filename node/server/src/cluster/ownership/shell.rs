@@ -27,7 +27,7 @@ use super::{
 };
 use crate::ingest::barrier::ReaderBarrier;
 use crate::object_store::object::ObjectStore;
-use crate::state::plans::Plans;
+use crate::state::plans::PlanRegistry;
 use crate::{clock, entropy};
 
 /// Maximum interval between engine ticks.
@@ -52,7 +52,7 @@ pub(super) struct OwnershipEventLoop {
     effects: VecDeque<OwnershipEffect>,
     file: String,
     me: Option<Incarnation>,
-    plans: Option<Arc<Plans>>,
+    plans: Option<Arc<PlanRegistry>>,
     barrier: Arc<ReaderBarrier>,
     /// The control entry for which the readers are paused, and since when. Its coordinator awaits their offsets.
     held: Option<(ControlIndex, MonotonicTime)>,
@@ -372,7 +372,7 @@ impl OwnershipEventLoop {
                 if pending_apply.definitions == self.definitions
                     && let Some(plans) = &self.plans
                 {
-                    let latest = plans.now().latest().clone();
+                    let latest = plans.history().latest().clone();
                     return pending_apply.end(Ok(AppliedDefinitions {
                         index: latest.index,
                         at: latest.at,
@@ -533,7 +533,7 @@ impl OwnershipEventLoop {
         let plan = Arc::new(definition::compile(text, &self.file, previous.as_deref(), entry.index)?);
         match &self.plans {
             Some(plans) => plans.activate(entry.index, at.clone(), plan, text),
-            None => self.plans = Some(Arc::new(Plans::new(plan, text))),
+            None => self.plans = Some(Arc::new(PlanRegistry::new(plan, text))),
         }
         text.clone_into(&mut self.definitions);
         // Publish the plan before the readers resume.

@@ -14,7 +14,7 @@ use crate::ingest::reader::shard_positions;
 use crate::ingest::surroundings::IngestContext;
 use crate::ingest::worker::{Inbox, IngestWorker};
 use crate::routing::ReadRouter;
-use crate::state::progress::Progress;
+use crate::state::progress::IngestProgress;
 
 /// Maximum lag behind the node's readers at which ranges count as caught up.
 const LAG_MAX: Duration = Duration::from_millis(500);
@@ -42,8 +42,8 @@ pub(super) async fn catch_up(
     let partitions = context.progress.partitions().into_iter();
     let partitions: Vec<_> = partitions.filter(|partition| context.progress.halted(*partition).is_none()).collect();
     let (shards, groups) = shard_positions(router, &context.progress, &partitions, ranges).await;
-    let begins = partitions.iter().map(|partition| (*partition, context.progress.begin(*partition)));
-    let progress = Arc::new(Progress::new(begins));
+    let begins = partitions.iter().map(|partition| (*partition, context.progress.start_offset(*partition)));
+    let progress = Arc::new(IngestProgress::new(begins));
     let stop_guard = StopGuard(Arc::default());
     let own = IngestContext {
         peers: None,

@@ -1,5 +1,5 @@
 //! Restores ranges into a shard from their snapshots, a few at a time to bound memory. The ownership task loads the
-//! parts, the shard decodes them, and [`Recovery`] sets the order.
+//! parts, the shard decodes them, and [`RecoveryTracker`] sets the order.
 
 use featuregrid_actors::host::{InstallRequest, ShardHandle};
 use featuregrid_actors::snapshot::RebuildError;
@@ -10,8 +10,8 @@ use tokio::task::JoinSet;
 
 use crate::cluster::ownership::{OwnershipHandle, SnapshotLoadError};
 use crate::ingest::surroundings::StartPosition;
-use crate::state::plans::Plans;
-use crate::state::recovery::Recovery;
+use crate::state::plans::PlanRegistry;
+use crate::state::recovery::RecoveryTracker;
 
 /// Ranges per shard that are fetched while another is decoded.
 const PREFETCH: usize = 3;
@@ -35,10 +35,10 @@ pub enum RestoreError {
 pub async fn restore(
     shard: &ShardHandle,
     ownership: &OwnershipHandle,
-    plans: &Plans,
+    plans: &PlanRegistry,
     begins: &PartitionPositions,
     ranges: &[RangeId],
-    recovery: &Recovery,
+    recovery: &RecoveryTracker,
 ) -> Result<Vec<StartPosition>, RestoreError> {
     let mut left = ranges.to_vec();
     let mut reading = JoinSet::new();
@@ -61,7 +61,7 @@ pub async fn restore(
         tracing::debug!(%range, parts = stored.parts.len(), v = ?offsets(&positions), "restoring");
         // The snapshot may use definitions that this node has not activated yet.
         let index = stored.manifest.as_ref().map(|manifest| manifest.index).unwrap_or_default();
-        let history = plans.with(index).await;
+        let history = plans.wait_for(index).await;
         let positions_then = positions.clone();
         let installed = InstallRequest {
             range,
@@ -71,7 +71,7 @@ pub async fn restore(
             positions: positions_then,
         };
         shard.install(installed).await.map_err(|_| RestoreError::ShardStopped)??;
-        recovery.stands(range, bytes);
+        recovery.mark_restored(range, bytes);
         #[cfg(feature = "plants")]
         crate::crash::at(crate::crash::CrashPoint::InRecovery);
         restored.push((range, positions));

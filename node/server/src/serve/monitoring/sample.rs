@@ -83,7 +83,7 @@ impl Sampled {
         for (gauge, state) in self.members.iter().zip(MEMBER_STATES) {
             gauge.set(states.iter().filter(|it| **it == state).count() as u64);
         }
-        let fed = state.partitions.iter().filter(|it| node.progress.is_fed(it.partition)).count();
+        let fed = state.partitions.iter().filter(|it| node.progress.is_fed_remotely(it.partition)).count();
         for (gauge, partitions) in self.partitions.iter().zip([state.partitions.len() - fed, fed]) {
             gauge.set(partitions as u64);
         }

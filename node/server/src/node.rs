@@ -36,8 +36,8 @@ use crate::routing::{ReadRouter, ReplicaState};
 use crate::state::plans::PlanRegistry;
 use crate::state::progress::IngestProgress;
 use crate::state::recovery::RecoveryTracker;
-use crate::telemetry::Metrics;
-use crate::telemetry::freshness::Freshness;
+use crate::telemetry::NodeMetrics;
+use crate::telemetry::freshness::FreshnessTracker;
 
 /// Default interval between two snapshots of a range.
 pub const SNAPSHOT_INTERVAL: Span = Span::seconds(60);
@@ -143,9 +143,9 @@ pub struct Node {
     /// Current and earlier definitions.
     pub plans: Arc<PlanRegistry>,
     /// How old events are when they become visible.
-    pub freshness: Arc<Freshness>,
+    pub freshness: Arc<FreshnessTracker>,
     pub me: Incarnation,
-    pub metrics: Arc<Metrics>,
+    pub metrics: Arc<NodeMetrics>,
     /// Bytes of entity state at which reading pauses.
     pub memory_budget: usize,
     /// Control log, leases, manifests.

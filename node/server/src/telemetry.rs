@@ -22,6 +22,6 @@ pub mod names;
 pub mod traceparent;
 pub mod traces;
 
-pub use histogram::Histogram;
-pub use ingested::{PartitionMeter, Tally};
-pub use metrics::{Cause, Ended, Metrics, Stage};
+pub use histogram::AtomicHistogram;
+pub use ingested::{PartitionMeter, PollTally};
+pub use metrics::{BackpressureCause, NodeMetrics, PipelineStage, RequestOutcome};

@@ -11,7 +11,7 @@ use featuregrid_server::node::Node;
 use featuregrid_server::node::lag::commit_durable_offsets;
 use featuregrid_server::serve::monitoring::MonitoringServer;
 use featuregrid_server::serve::{FeastServer, GrpcServer};
-use featuregrid_server::telemetry::traces::Collector;
+use featuregrid_server::telemetry::traces::TraceExporter;
 use featuregrid_server::tls::Tls;
 
 use super::node::{NodeArguments, Prepared};
@@ -51,7 +51,7 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     let Some(data) = &config.data else {
         bail!("no data folder; set --data DIR, or node.data in the configuration file");
     };
-    let collector = Collector::start(effective.get("node.name"))?;
+    let collector = TraceExporter::start(effective.get("node.name"))?;
     let monitoring = match &config.metrics {
         None => None,
         Some(listen) => optional_server(listen, MonitoringServer::start(&listen.address).await)?,

@@ -23,7 +23,7 @@ use featuregrid_server::object_store::open::open;
 use featuregrid_server::object_store::settings::StoreSettings;
 use featuregrid_server::routing::{EntityLookup, RoutedRead};
 use featuregrid_server::serve::GrpcServer;
-use featuregrid_server::telemetry::Stage;
+use featuregrid_server::telemetry::PipelineStage;
 use featuregrid_simulations::random::RandomStream;
 use featuregrid_simulations::workload::w1::{W1Parameters, W1Workload};
 use serde_json::{Value, json};
@@ -198,12 +198,13 @@ impl Large {
         server.stop().await;
         let [during, quiet]: [Percentiles; 2] = [median(&during), median(&quiet)];
         eprintln!("reads: p99 {:.2} ms while snapshots are taken, {:.2} ms while none is", during.p99_ms, quiet.p99_ms);
-        let stall = |percent| node.metrics.stage(Stage::Snapshot).percentile(percent).map(|edge| edge.0 as f64 / 1e3);
+        let stall =
+            |percent| node.metrics.stage(PipelineStage::Snapshot).percentile(percent).map(|edge| edge.0 as f64 / 1e3);
         let prices = plan.store.prices.unwrap_or(featuregrid_server::object_store::prices::PriceList::UsEast1);
         let report = json!({
             "entities": entities,
             "load_events_per_s": reached.round(),
-            "snapshot_stall_ms": { "p50": stall(50), "p99": stall(99), "slices": node.metrics.stage(Stage::Snapshot).count() },
+            "snapshot_stall_ms": { "p50": stall(50), "p99": stall(99), "slices": node.metrics.stage(PipelineStage::Snapshot).count() },
             "read_p99_ms": during.p99_ms, "read_p99_ms_without": quiet.p99_ms,
             "read_p99_ratio": round(during.p99_ms / quiet.p99_ms.max(0.001), 3),
             "requests_per_minute": minute.per_minute(minute.requests).round(),

@@ -17,7 +17,7 @@ use featuregrid_server::node::digest::{NodeDigest, digest};
 use featuregrid_server::node::status::status;
 use featuregrid_server::node::*;
 use featuregrid_server::routing::{EntityLookup, ReadError, RoutedRead};
-use featuregrid_server::telemetry::Stage;
+use featuregrid_server::telemetry::PipelineStage;
 use featuregrid_simulations::workload::w1::{DEFINITIONS, W1Parameters, W1Workload};
 
 use crate::demo::verify;
@@ -251,7 +251,7 @@ async fn state_may_be_larger_than_memory() {
     let state = status(&node).await;
     assert!(state.keys == keys && state.evicted > 0 && state.evicted_bytes > 0 && state.bytes < 800_000, "{state:?}");
     assert_eq!(world.differing(&node).await, 0);
-    assert!(node.metrics.stage(Stage::Activate).count() > 0);
+    assert!(node.metrics.stage(PipelineStage::Activate).count() > 0);
     node.stop().await;
 }
 

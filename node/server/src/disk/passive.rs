@@ -13,7 +13,7 @@ use featuregrid_actors::shard::EvictionStore;
 use redb::{Builder, Database, ReadableDatabase as _, StorageBackend, TableDefinition};
 
 use crate::clock;
-use crate::telemetry::{Metrics, Stage};
+use crate::telemetry::{NodeMetrics, PipelineStage};
 
 const RECORDS: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("records");
 /// Size of redb's page cache; the OS caches the rest.
@@ -33,14 +33,14 @@ pub struct EvictionFolder {
 struct EvictionFile {
     database: Database,
     folder: EvictionFolder,
-    metrics: Arc<Metrics>,
+    metrics: Arc<NodeMetrics>,
     /// Total size of the stored records.
     bytes: u64,
 }
 
 impl EvictionFolder {
     /// Creates an empty eviction file.
-    pub fn open(&self, metrics: Arc<Metrics>) -> io::Result<Box<dyn EvictionStore>> {
+    pub fn open(&self, metrics: Arc<NodeMetrics>) -> io::Result<Box<dyn EvictionStore>> {
         let path = self.path.join(format!("passive-{}", crate::object_store::local::hex(&crate::entropy::bytes())));
         let file = OpenOptions::new().read(true).write(true).create_new(true).open(&path)?;
         // Unlink it now, so that the space is freed however the process exits.
@@ -50,7 +50,7 @@ impl EvictionFolder {
 }
 
 impl EvictionFile {
-    fn new(file: impl StorageBackend, folder: EvictionFolder, metrics: Arc<Metrics>) -> io::Result<Self> {
+    fn new(file: impl StorageBackend, folder: EvictionFolder, metrics: Arc<NodeMetrics>) -> io::Result<Self> {
         let opened = Builder::new().set_cache_size(CACHE_BYTES).create_with_backend(file);
         Ok(Self { database: opened.map_err(io::Error::other)?, folder, metrics, bytes: 0 })
     }
@@ -73,7 +73,7 @@ impl EvictionStore for EvictionFile {
     fn read(&mut self, numbers: &[u64]) -> io::Result<Vec<Vec<u8>>> {
         let begin = clock::monotonic();
         let records = read_records(&self.database, numbers).map_err(io::Error::other)?;
-        self.metrics.spent(Stage::Activate, clock::monotonic() - begin);
+        self.metrics.record_stage(PipelineStage::Activate, clock::monotonic() - begin);
         records.into_iter().map(|record| record.ok_or_else(|| io::ErrorKind::NotFound.into())).collect()
     }
 }
@@ -141,9 +141,9 @@ mod tests {
     use super::*;
     use crate::disk::sim_disk::{DiskFault, SimDisk};
 
-    fn metrics() -> Arc<Metrics> {
+    fn metrics() -> Arc<NodeMetrics> {
         let text = crate::testing::DEFINITIONS;
-        Arc::new(Metrics::new(&definition::compile(text, "fraud.yaml", None, ControlIndex(0)).unwrap()))
+        Arc::new(NodeMetrics::new(&definition::compile(text, "fraud.yaml", None, ControlIndex(0)).unwrap()))
     }
 
     fn record(number: u64) -> (u64, Vec<u8>) {

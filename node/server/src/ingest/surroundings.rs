@@ -16,8 +16,8 @@ use super::barrier::ReaderBarrier;
 use super::dead_letters::writer::DeadLetterWriter;
 use crate::state::plans::PlanRegistry;
 use crate::state::progress::IngestProgress;
-use crate::telemetry::Metrics;
-use crate::telemetry::freshness::Freshness;
+use crate::telemetry::NodeMetrics;
+use crate::telemetry::freshness::FreshnessTracker;
 
 /// Ranges with identical positions. Partitions without an entry are at their start offset.
 #[derive(Clone, Debug)]
@@ -78,9 +78,9 @@ pub struct IngestContext {
     /// `None` if dead letters are not written.
     pub dead_letters: Option<Arc<DeadLetterWriter>>,
     pub progress: Arc<IngestProgress>,
-    pub metrics: Arc<Metrics>,
+    pub metrics: Arc<NodeMetrics>,
     /// Indicates whether the initial replay has finished.
-    pub freshness: Arc<Freshness>,
+    pub freshness: Arc<FreshnessTracker>,
     /// Bytes of entity state at which reading pauses.
     pub memory_budget: usize,
     /// Runs the shards.

@@ -30,7 +30,7 @@ use super::stall::{PAUSE_AFTER, PauseReason, PauseState, STOP_CHECK_INTERVAL};
 use super::surroundings::{IngestContext, PositionGroups, ReaderCommand, StartPosition};
 use super::{LogConsumer, LogError, LogEvent, close_in_background};
 use crate::clock;
-use crate::telemetry::{Cause, PartitionMeter, Stage, Tally};
+use crate::telemetry::{BackpressureCause, PartitionMeter, PipelineStage, PollTally};
 
 /// Chunks of a partition that may wait for dead letters to be written: a few commits' worth at full speed.
 const WAITING_CHUNKS_MAX: usize = 64;
@@ -83,7 +83,7 @@ struct PartitionState {
     counted: Offset,
     /// Records before this offset belong to the initial replay.
     rebuild_end: Offset,
-    tally: Tally,
+    tally: PollTally,
     /// Decoded chunks in order. Each is released once its dead letters are written.
     decoded: VecDeque<(DecodedChunk, DeadLetterTicket)>,
     halted: bool,
@@ -235,7 +235,7 @@ impl IngestWorker {
         let reached = || self.feeds.iter().map(|(partition, state)| (*partition, state.feed.reached())).collect();
         let is_stopped = self.barrier.is_stopped(|| OffsetVector(reached()));
         if is_stopped {
-            self.context.metrics.waited(Cause::Definitions, clock::monotonic() - begin);
+            self.context.metrics.record_backpressure(BackpressureCause::Definitions, clock::monotonic() - begin);
         }
         is_stopped
     }
@@ -295,7 +295,7 @@ impl IngestWorker {
         }
         let now = clock::monotonic();
         if let Some(since) = self.full_since {
-            self.context.metrics.waited(Cause::Memory, now - since);
+            self.context.metrics.record_backpressure(BackpressureCause::Memory, now - since);
         }
         self.full_since = self.pauses.is_memory_full().then_some(now);
     }
@@ -365,17 +365,17 @@ impl IngestWorker {
         });
         self.context.progress.rebuild.add_records(replayed);
         if let Some((at, wall)) = begun {
-            self.context.metrics.spent(Stage::Decode, clock::monotonic() - at);
+            self.context.metrics.record_stage(PipelineStage::Decode, clock::monotonic() - at);
             // Queue time is meaningless during the initial replay and for records without timestamps.
             if self.context.freshness.is_live() && newest < Timestamp::MAX {
-                self.context.metrics.spent(Stage::Queue, wall - newest);
+                self.context.metrics.record_stage(PipelineStage::Queue, wall - newest);
             }
         }
         let ticket = match &self.context.dead_letters {
             Some(writer) if !dead_letters.is_empty() => {
                 let begin = clock::monotonic();
                 let ticket = writer.submit(dead_letters).map_err(WorkerError::DeadLetters)?;
-                self.context.metrics.waited(Cause::DeadLetters, clock::monotonic() - begin);
+                self.context.metrics.record_backpressure(BackpressureCause::DeadLetters, clock::monotonic() - begin);
                 ticket
             }
             _ => 0,
@@ -419,7 +419,7 @@ impl IngestWorker {
                 }
                 self.perform(partition, actions);
                 if records > 0 {
-                    self.context.metrics.spent(Stage::Route, clock::monotonic() - begin);
+                    self.context.metrics.record_stage(PipelineStage::Route, clock::monotonic() - begin);
                 }
             }
         }
@@ -435,7 +435,7 @@ impl IngestWorker {
             }
             let begin = clock::monotonic();
             writer.wait(*ticket).map_err(WorkerError::DeadLetters)?;
-            self.context.metrics.waited(Cause::DeadLetters, clock::monotonic() - begin);
+            self.context.metrics.record_backpressure(BackpressureCause::DeadLetters, clock::monotonic() - begin);
         }
         Ok(state.decoded.pop_front().map(|(chunk, _)| chunk))
     }
@@ -553,7 +553,7 @@ impl IngestWorker {
                 Ok(false) => {
                     let begin = clock::monotonic();
                     let done = self.wait_for_shard(at, &handle.clone(), &rows);
-                    self.context.metrics.waited(Cause::Shards, clock::monotonic() - begin);
+                    self.context.metrics.record_backpressure(BackpressureCause::Shards, clock::monotonic() - begin);
                     done
                 }
                 Err(gone) => Err(gone),
@@ -611,7 +611,7 @@ impl PartitionState {
             counted: Offset::MAX,
             meter: None,
             rebuild_end: context.progress.rebuild.until(partition),
-            tally: Tally::default(),
+            tally: PollTally::default(),
             decoded: VecDeque::new(),
             halted: context.progress.halted(partition).is_some(),
         }

@@ -13,12 +13,12 @@ use crate::clock;
 use crate::cluster::ownership::LivenessCheck;
 use crate::routing::ReadRouter;
 use crate::state::progress::IngestProgress;
-use crate::telemetry::freshness::Freshness;
-use crate::telemetry::{Metrics, Stage};
+use crate::telemetry::freshness::FreshnessTracker;
+use crate::telemetry::{NodeMetrics, PipelineStage};
 
 pub(super) struct ShardObserver {
-    pub(super) freshness: Arc<Freshness>,
-    pub(super) metrics: Arc<Metrics>,
+    pub(super) freshness: Arc<FreshnessTracker>,
+    pub(super) metrics: Arc<NodeMetrics>,
     pub(super) frames: AtomicU64,
     /// Number of offsets covered by applied frames.
     pub(super) applied: AtomicU64,
@@ -27,7 +27,7 @@ pub(super) struct ShardObserver {
 }
 
 impl ShardObserver {
-    pub(super) fn new(freshness: Arc<Freshness>, metrics: Arc<Metrics>) -> Self {
+    pub(super) fn new(freshness: Arc<FreshnessTracker>, metrics: Arc<NodeMetrics>) -> Self {
         Self {
             freshness,
             metrics,
@@ -55,10 +55,10 @@ impl ShardObserver {
         let begin = clock::monotonic();
         let everywhere = fold();
         let now = clock::monotonic();
-        self.metrics.spent(Stage::Fold, now - begin);
+        self.metrics.record_stage(PipelineStage::Fold, now - begin);
         if everywhere {
             let took = now - rows.dispatched_at;
-            self.metrics.spent(Stage::Visible, took);
+            self.metrics.record_stage(PipelineStage::Visible, took);
             if let Some(traced) = &self.metrics.traced {
                 let wall = clock::wall();
                 traced.visible(frame.partition, from, to, wall - took, wall);
@@ -83,7 +83,7 @@ pub(super) fn fold_hook(observer: &Arc<ShardObserver>, router: &Arc<OnceLock<Arc
                 *next = rows.frame.to;
                 drop(visible_offsets);
                 observer.applied.fetch_add(rows.frame.to - rows.frame.from, Ordering::Relaxed);
-                observer.freshness.visible(&rows.frame.rows);
+                observer.freshness.record_visible(&rows.frame.rows);
             }
         }
         if let Some(router) = router.get() {
@@ -98,7 +98,7 @@ pub(super) fn slice_hook(observer: &Arc<ShardObserver>) -> SliceHook {
     Arc::new(move |slice: &mut dyn FnMut()| {
         let begin = clock::monotonic();
         slice();
-        observer.metrics.spent(Stage::Snapshot, clock::monotonic() - begin);
+        observer.metrics.record_stage(PipelineStage::Snapshot, clock::monotonic() - begin);
     })
 }
 

@@ -43,8 +43,8 @@ use crate::object_store::once::WriteOnceError;
 use crate::routing::{ReadRouter, RemoteReads, ReplicaState, ReplicaTable};
 use crate::state::progress::IngestProgress;
 use crate::state::recovery::RecoveryTracker;
-use crate::telemetry::Metrics;
-use crate::telemetry::freshness::Freshness;
+use crate::telemetry::NodeMetrics;
+use crate::telemetry::freshness::FreshnessTracker;
 
 impl Node {
     /// Starts a new incarnation. Ranges are restored in the background, requested ones first; then the log is replayed.
@@ -226,7 +226,7 @@ fn ingest_context(
     dead_letters: &Arc<dyn DeadLetterStore>,
     barrier: Arc<ReaderBarrier>,
 ) -> Result<IngestContext, NodeStartError> {
-    let metrics = Arc::new(Metrics::new(plan));
+    let metrics = Arc::new(NodeMetrics::new(plan));
     let counted = Arc::new(CountedLetters::new(Arc::clone(dead_letters), Arc::clone(&metrics)));
     let writer = DeadLetterWriter::start(counted).map_err(|error| NodeStartError::System("dead letters", error))?;
     Ok(IngestContext {
@@ -237,7 +237,7 @@ fn ingest_context(
         barrier,
         dead_letters: Some(Arc::new(writer)),
         progress: Arc::clone(&opened.progress),
-        freshness: Arc::new(Freshness::new(metrics.event_to_feature.clone())),
+        freshness: Arc::new(FreshnessTracker::new(metrics.event_to_feature.clone())),
         metrics,
         memory_budget: settings.memory_budget,
         runtime: tokio::runtime::Handle::current(),

@@ -38,7 +38,7 @@ pub(super) fn response(
             column.push(&reading.readings[*place], reading.edge);
         }
     }
-    let counters = node.metrics.answered(plan);
+    let counters = node.metrics.feature_status(plan);
     let features = places.into_iter().zip(columns).map(|((selection, _, feature), column)| {
         let view = selections[selection].view;
         answered::add(&counters, view, column.counts);

@@ -23,7 +23,7 @@ use crate::clock;
 use crate::convert::encode;
 use crate::node::Node;
 use crate::routing::{EntityLookup, RETRY_INTERVAL, ReadError, RoutedRead};
-use crate::telemetry::{Ended, Stage, traceparent, traces};
+use crate::telemetry::{PipelineStage, RequestOutcome, traceparent, traces};
 
 /// A call without a deadline ends after this long.
 const DEFAULT_DEADLINE: Duration = Duration::from_secs(5);
@@ -55,10 +55,10 @@ impl FeatureGrid for FeatureGridService {
         let entities = request.entities.len();
         let span =
             tracing::debug_span!("read", api = "grpc", entities, trace_id = field::Empty, parent_id = field::Empty);
-        traceparent::note(&span, caller(&metadata));
+        traceparent::record_ids(&span, caller(&metadata));
         let _traced = traces::span("read", caller(&metadata));
         let answer = self.get(request, deadline).instrument(span).await;
-        self.node.metrics.read("grpc", outcome(&answer), clock::monotonic() - begin);
+        self.node.metrics.record_read("grpc", outcome(&answer), clock::monotonic() - begin);
         answer.map(Response::new)
     }
 
@@ -69,10 +69,10 @@ impl FeatureGrid for FeatureGridService {
         let source = &request.source;
         let bytes = request.payload.len();
         let span = tracing::debug_span!("push", source, bytes, trace_id = field::Empty, parent_id = field::Empty);
-        traceparent::note(&span, caller(&metadata));
+        traceparent::record_ids(&span, caller(&metadata));
         let _traced = traces::span("push", caller(&metadata));
         let answer = push::push(&self.node, request, deadline).instrument(span).await;
-        self.node.metrics.pushed(outcome(&answer), clock::monotonic() - begin);
+        self.node.metrics.record_push(outcome(&answer), clock::monotonic() - begin);
         answer.map(Response::new)
     }
 }
@@ -116,7 +116,7 @@ impl FeatureGridService {
             None => self.node.router.read(read).await,
         };
         let answers = answers.map_err(|error| read_status_with_halt(&self.node, error))?;
-        self.node.metrics.spent(Stage::Read, clock::monotonic() - started);
+        self.node.metrics.record_stage(PipelineStage::Read, clock::monotonic() - started);
         Ok(response(&self.node, plan, &requested, &selections, &answers))
     }
 }
@@ -126,13 +126,13 @@ fn caller(metadata: &MetadataMap) -> Option<&[u8]> {
 }
 
 /// The outcome label of a call, for metrics.
-fn outcome<T>(answer: &Result<T, Status>) -> Ended {
+fn outcome<T>(answer: &Result<T, Status>) -> RequestOutcome {
     match answer.as_ref().map_err(Status::code) {
-        Ok(_) => Ended::Ok,
-        Err(Code::InvalidArgument | Code::NotFound) => Ended::Invalid,
-        Err(Code::DeadlineExceeded) => Ended::Deadline,
-        Err(Code::Unavailable) => Ended::Unavailable,
-        Err(_) => Ended::Error,
+        Ok(_) => RequestOutcome::Ok,
+        Err(Code::InvalidArgument | Code::NotFound) => RequestOutcome::Invalid,
+        Err(Code::DeadlineExceeded) => RequestOutcome::Deadline,
+        Err(Code::Unavailable) => RequestOutcome::Unavailable,
+        Err(_) => RequestOutcome::Error,
     }
 }
 

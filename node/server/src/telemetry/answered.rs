@@ -9,28 +9,28 @@ use parking_lot::RwLock;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::registry::Registry;
 
-use super::metrics::{Count, Labels, family, of};
+use super::metrics::{IntCounter, MetricLabels, family, of};
 use super::names;
 
 /// The counters of each view, by status.
-pub type Counters = Arc<[[Count; ValueStatus::ALL.len()]]>;
+pub type FeatureStatusCounters = Arc<[[IntCounter; ValueStatus::ALL.len()]]>;
 
 #[derive(Debug)]
-pub(super) struct Answered {
-    series: Family<Labels, Count, fn() -> Count>,
+pub(super) struct FeatureStatusMeter {
+    series: Family<MetricLabels, IntCounter, fn() -> IntCounter>,
     /// The cached counters for the newest definitions.
-    of_views: RwLock<(ControlIndex, Counters)>,
+    of_views: RwLock<(ControlIndex, FeatureStatusCounters)>,
 }
 
-impl Answered {
+impl FeatureStatusMeter {
     pub(super) fn new(registry: &mut Registry, plan: &Plan) -> Self {
-        let series = family(registry, &names::FEATURE_STATUS, Count::default as fn() -> Count);
+        let series = family(registry, &names::FEATURE_STATUS, IntCounter::default as fn() -> IntCounter);
         let of_views = RwLock::new((plan.index, counters(&series, plan)));
         Self { series, of_views }
     }
 
     /// The counters for the views of `plan`.
-    pub(super) fn of(&self, plan: &Plan) -> Counters {
+    pub(super) fn of(&self, plan: &Plan) -> FeatureStatusCounters {
         let (index, known) = self.of_views.read().clone();
         if index == plan.index {
             return known;
@@ -44,14 +44,14 @@ impl Answered {
     }
 }
 
-fn counters(series: &Family<Labels, Count, fn() -> Count>, plan: &Plan) -> Counters {
+fn counters(series: &Family<MetricLabels, IntCounter, fn() -> IntCounter>, plan: &Plan) -> FeatureStatusCounters {
     let of_view =
         |view: &str| ValueStatus::ALL.map(|status| of(series, &names::FEATURE_STATUS, &[view, status.name()]));
     plan.views.iter().map(|view| of_view(&view.name)).collect()
 }
 
 /// Adds values of a view, by status.
-pub fn add(counters: &Counters, view: usize, counts: [u64; ValueStatus::ALL.len()]) {
+pub fn add(counters: &FeatureStatusCounters, view: usize, counts: [u64; ValueStatus::ALL.len()]) {
     for (counter, count) in counters.get(view).into_iter().flatten().zip(counts).filter(|(_, count)| *count > 0) {
         counter.inc_by(count);
     }

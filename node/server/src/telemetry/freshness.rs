@@ -10,30 +10,30 @@ use featuregrid_protocol::row::RowBatch;
 use featuregrid_protocol::time::Span;
 
 use crate::clock;
-use crate::telemetry::Histogram;
+use crate::telemetry::AtomicHistogram;
 
 /// Older events are backlog and are not counted.
-const LIVE: Span = Span::seconds(60);
+const AGE_MAX: Span = Span::seconds(60);
 /// Quarter powers of two up to that age in microseconds.
 const BUCKETS: usize = 4 * 27;
 
 /// Ages of events as they became visible.
 #[derive(Debug)]
-pub struct Freshness {
+pub struct FreshnessTracker {
     buckets: [AtomicU64; BUCKETS],
     live: AtomicBool,
-    histogram: Histogram,
+    histogram: AtomicHistogram,
 }
 
-impl Freshness {
+impl FreshnessTracker {
     /// After the initial replay, ages are also recorded in `histogram`.
     #[must_use]
-    pub fn new(histogram: Histogram) -> Self {
+    pub fn new(histogram: AtomicHistogram) -> Self {
         Self { buckets: [const { AtomicU64::new(0) }; BUCKETS], live: AtomicBool::new(false), histogram }
     }
 
     /// Records rows that just became visible in all shards.
-    pub fn visible(&self, rows: &RowBatch) {
+    pub fn record_visible(&self, rows: &RowBatch) {
         let now = clock::wall();
         for head in rows.heads() {
             self.add(now - head.ts);
@@ -45,7 +45,7 @@ impl Freshness {
 
     /// An event became visible at this age.
     pub fn add(&self, age: Span) {
-        if age <= LIVE {
+        if age <= AGE_MAX {
             self.buckets[bucket(age)].fetch_add(1, Ordering::Relaxed);
         }
     }
@@ -100,8 +100,8 @@ mod tests {
 
     #[test]
     fn percentiles_are_close() {
-        let histogram = Histogram::new(&[]);
-        let freshness = Freshness::new(histogram.clone());
+        let histogram = AtomicHistogram::new(&[]);
+        let freshness = FreshnessTracker::new(histogram.clone());
         assert_eq!(freshness.percentile(50), None);
         for millis in 1..=1000 {
             freshness.add(Span::millis(millis));

@@ -72,7 +72,7 @@ pub(super) const STAGE_EDGES: [Span; 14] = [
 
 /// Clones count into the same buckets.
 #[derive(Clone, Debug)]
-pub struct Histogram(Arc<Inner>);
+pub struct AtomicHistogram(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
@@ -81,7 +81,7 @@ struct Inner {
     micros: AtomicU64,
 }
 
-impl Histogram {
+impl AtomicHistogram {
     /// Takes upper edges in ascending order, at most [`EDGES_MAX`].
     #[must_use]
     pub fn new(edges: &'static [Span]) -> Self {
@@ -133,11 +133,11 @@ fn as_seconds(micros: u64) -> f64 {
     micros as f64 / 1e6
 }
 
-impl TypedMetric for Histogram {
+impl TypedMetric for AtomicHistogram {
     const TYPE: MetricType = MetricType::Histogram;
 }
 
-impl EncodeMetric for Histogram {
+impl EncodeMetric for AtomicHistogram {
     fn encode(&self, mut encoder: MetricEncoder<'_>) -> Result<(), std::fmt::Error> {
         let edges = self.0.edges.iter().map(|edge| edge.0).chain([INFINITY]);
         let edge = |micros: i64| if micros == INFINITY { f64::INFINITY } else { as_seconds(micros.unsigned_abs()) };
@@ -162,7 +162,7 @@ mod tests {
 
     #[test]
     fn edges_are_upper_edges_and_buckets_add_up() {
-        let histogram = Histogram::new(&READ_EDGES);
+        let histogram = AtomicHistogram::new(&READ_EDGES);
         histogram.observe(Span::millis(5));
         histogram.observe_all([Span(5001), Span::millis(10), Span::seconds(2), Span(-3)]);
         let mut registry = Registry::default();
@@ -184,6 +184,6 @@ mod tests {
         let percentiles = [1, 40, 60, 80, 99].map(|percent| histogram.percentile(percent));
         let edges = [Some(Span(50)), Some(Span::millis(5)), Some(Span::millis(10)), Some(Span::millis(10)), None];
         assert_eq!(percentiles, edges);
-        assert_eq!(Histogram::new(&READ_EDGES).percentile(50), None);
+        assert_eq!(AtomicHistogram::new(&READ_EDGES).percentile(50), None);
     }
 }

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::registry::Registry;
 
-use super::metrics::{Count, Labels, Metrics, family, labels, of};
+use super::metrics::{IntCounter, MetricLabels, NodeMetrics, family, labels, of};
 use super::names;
 
 const OUTCOMES: [&str; 5] = ["routed", "unmatched", "tombstone", "late", "dead_lettered"];
@@ -22,19 +22,19 @@ const OUTCOMES: [&str; 5] = ["routed", "unmatched", "tombstone", "late", "dead_l
 #[derive(Debug)]
 pub(super) struct SourceMeter {
     name: String,
-    outcomes: [Count; OUTCOMES.len()],
-    dead: [Count; DeadReason::ALL.len()],
-    late: [Count; LatePolicy::ALL.len()],
-    written: Family<Labels, Count, fn() -> Count>,
+    outcomes: [IntCounter; OUTCOMES.len()],
+    dead: [IntCounter; DeadReason::ALL.len()],
+    late: [IntCounter; LatePolicy::ALL.len()],
+    written: Family<MetricLabels, IntCounter, fn() -> IntCounter>,
 }
 
 impl SourceMeter {
     /// One for each source of a plan.
     pub(super) fn all(registry: &mut Registry, plan: &Plan) -> Vec<Arc<Self>> {
-        let outcomes = family(registry, &names::EVENTS_INGESTED, Count::default as fn() -> Count);
-        let dead = family(registry, &names::EVENTS_REJECTED, Count::default as fn() -> Count);
-        let late = family(registry, &names::EVENTS_LATE, Count::default as fn() -> Count);
-        let written = family(registry, &names::DEAD_LETTERS_WRITTEN, Count::default as fn() -> Count);
+        let outcomes = family(registry, &names::EVENTS_INGESTED, IntCounter::default as fn() -> IntCounter);
+        let dead = family(registry, &names::EVENTS_REJECTED, IntCounter::default as fn() -> IntCounter);
+        let late = family(registry, &names::EVENTS_LATE, IntCounter::default as fn() -> IntCounter);
+        let written = family(registry, &names::DEAD_LETTERS_WRITTEN, IntCounter::default as fn() -> IntCounter);
         let meter = |name: &str| Self {
             name: name.to_owned(),
             outcomes: OUTCOMES.map(|outcome| of(&outcomes, &names::EVENTS_INGESTED, &[name, outcome])),
@@ -48,12 +48,12 @@ impl SourceMeter {
 
 /// Dead-letter reasons and late actions of one poll, which the partition counters lack. Local to the reading thread.
 #[derive(Debug, Default)]
-pub struct Tally {
+pub struct PollTally {
     dead: [u64; DeadReason::ALL.len()],
     late: [u64; LatePolicy::ALL.len()],
 }
 
-impl Tally {
+impl PollTally {
     /// Counts the outcome of a record past the high-water mark.
     pub fn add(&mut self, outcome: RecordOutcome, policy: LatePolicy) {
         match outcome {
@@ -67,25 +67,25 @@ impl Tally {
 #[derive(Debug)]
 pub struct PartitionMeter {
     source: Arc<SourceMeter>,
-    counted: Mutex<Counted>,
+    counted: Mutex<HighWaterMark>,
 }
 
 #[derive(Debug)]
-struct Counted {
+struct HighWaterMark {
     next: Offset,
     counters: PartitionCounters,
 }
 
 impl PartitionMeter {
     pub(super) fn new(source: Arc<SourceMeter>, next: Offset, counters: PartitionCounters) -> Self {
-        Self { source, counted: Mutex::new(Counted { next, counters }) }
+        Self { source, counted: Mutex::new(HighWaterMark { next, counters }) }
     }
 
     /// Moves the high-water mark to a log reader's start offset without counting: other nodes read the skipped records.
     pub(super) fn begin(&self, next: Offset, counters: &PartitionCounters) {
         let mut counted = self.counted.lock();
         if next > counted.next {
-            *counted = Counted { next, counters: counters.clone() };
+            *counted = HighWaterMark { next, counters: counters.clone() };
         }
     }
 
@@ -97,22 +97,22 @@ impl PartitionMeter {
 
     /// Counts the records up to `next`, given the partition's counters there, and drains `tally`. Returns the new
     /// high-water mark.
-    pub fn read_to(&self, next: Offset, counters: &PartitionCounters, tally: &mut Tally) -> Offset {
+    pub fn read_to(&self, next: Offset, counters: &PartitionCounters, tally: &mut PollTally) -> Offset {
         let mut counted = self.counted.lock();
         if next <= counted.next {
             return counted.next;
         }
-        let fates = |of: &PartitionCounters| [of.routed, of.unmatched, of.tombstones, of.late, of.dead_lettered];
-        let Tally { dead, late } = std::mem::take(tally);
-        add(&self.source.outcomes, fates(counters), fates(&counted.counters));
+        let outcomes = |of: &PartitionCounters| [of.routed, of.unmatched, of.tombstones, of.late, of.dead_lettered];
+        let PollTally { dead, late } = std::mem::take(tally);
+        add(&self.source.outcomes, outcomes(counters), outcomes(&counted.counters));
         add(&self.source.dead, dead, [0; DeadReason::ALL.len()]);
         add(&self.source.late, late, [0; LatePolicy::ALL.len()]);
-        *counted = Counted { next, counters: counters.clone() };
+        *counted = HighWaterMark { next, counters: counters.clone() };
         next
     }
 }
 
-fn add<const N: usize>(to: &[Count; N], now: [u64; N], before: [u64; N]) {
+fn add<const N: usize>(to: &[IntCounter; N], now: [u64; N], before: [u64; N]) {
     for ((counter, now), before) in to.iter().zip(now).zip(before) {
         if now > before {
             counter.inc_by(now - before);
@@ -120,7 +120,7 @@ fn add<const N: usize>(to: &[Count; N], now: [u64; N], before: [u64; N]) {
     }
 }
 
-impl Metrics {
+impl NodeMetrics {
     pub(crate) fn count_dead_letters(&self, partition: PartitionId, reason: &str, count: u64) {
         let Some(source) = self.source(partition) else { return };
         let labels = labels(&names::DEAD_LETTERS_WRITTEN, &[&source.name, reason]);
@@ -145,11 +145,11 @@ mod tests {
             featuregrid_protocol::ids::ControlIndex(0),
         )
         .unwrap();
-        let metrics = Metrics::new(&plan);
+        let metrics = NodeMetrics::new(&plan);
         let partition = featuregrid_protocol::ids::PartitionId(0);
         let meter = metrics.partition(partition, 100, &counters(50, 5)).unwrap();
         assert_eq!(meter.next(), 100);
-        let mut tally = Tally::default();
+        let mut tally = PollTally::default();
         tally.add(RecordOutcome::Late, LatePolicy::Drop);
         tally.add(RecordOutcome::Dead(DeadReason::Future), LatePolicy::Drop);
         assert_eq!(meter.read_to(110, &counters(60, 6), &mut tally), 110);

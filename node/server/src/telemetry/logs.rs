@@ -28,8 +28,8 @@ pub enum LogFormat {
 ///
 /// With `quiet`, the default filter is `warn`.
 pub fn start(format: LogFormat, quiet: bool) {
-    let usual = if quiet { "warn" } else { FILTER };
-    let filter = EnvFilter::try_from_env("FEATUREGRID_LOG").unwrap_or_else(|_| EnvFilter::new(usual));
+    let default_filter = if quiet { "warn" } else { FILTER };
+    let filter = EnvFilter::try_from_env("FEATUREGRID_LOG").unwrap_or_else(|_| EnvFilter::new(default_filter));
     let on_terminal = std::io::stderr().is_terminal();
     let lines = tracing_subscriber::fmt()
         .with_env_filter(filter)

@@ -20,23 +20,23 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::info::Info;
 use prometheus_client::registry::{Metric, Registry, Unit};
 
-use super::answered::{self, Answered};
-use super::histogram::{FRESHNESS_EDGES, Histogram, READ_EDGES, STAGE_EDGES};
+use super::answered::{self, FeatureStatusMeter};
+use super::histogram::{AtomicHistogram, FRESHNESS_EDGES, READ_EDGES, STAGE_EDGES};
 use super::ingested::{PartitionMeter, SourceMeter};
-use super::names::{self, ANSWERS, MEMBER_STATES, Name};
-use super::traces::Records;
+use super::names::{self, ANSWERS, MEMBER_STATES, MetricDescriptor};
+use super::traces::TracedRecords;
 use crate::clock;
 
 /// Label names with their values.
-pub(super) type Labels = Vec<(&'static str, String)>;
-pub(super) type Count = Counter<u64, AtomicU64>;
-pub(super) type Seconds = Counter<f64, AtomicU64>;
-pub(super) type Level = Gauge<u64, AtomicU64>;
-pub(super) type Age = Gauge<f64, AtomicU64>;
+pub(super) type MetricLabels = Vec<(&'static str, String)>;
+pub(super) type IntCounter = Counter<u64, AtomicU64>;
+pub(super) type SecondsCounter = Counter<f64, AtomicU64>;
+pub(super) type IntGauge = Gauge<u64, AtomicU64>;
+pub(super) type SecondsGauge = Gauge<f64, AtomicU64>;
 
 /// A stage in the processing of an event or a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Stage {
+pub enum PipelineStage {
     /// From the record's log timestamp to its poll.
     Queue,
     /// From the first record of a poll to the end of its batch.
@@ -57,7 +57,7 @@ pub enum Stage {
 
 /// Why ingest is paused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Cause {
+pub enum BackpressureCause {
     /// A shard's mailbox is full.
     Shards,
     /// Dead letters are not on disk yet.
@@ -69,7 +69,7 @@ pub enum Cause {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ended {
+pub enum RequestOutcome {
     Ok,
     /// The request is invalid or names something that does not exist.
     Invalid,
@@ -83,143 +83,144 @@ pub enum Ended {
 
 const STAGES: [&str; 8] = ["queue", "decode", "route", "fold", "visible", "read", "snapshot", "activate"];
 const CAUSES: [&str; 4] = ["shards", "dead_letters", "memory", "definitions"];
-const ENDED: [&str; 5] = ["ok", "invalid", "deadline", "unavailable", "error"];
+const REQUEST_OUTCOMES: [&str; 5] = ["ok", "invalid", "deadline", "unavailable", "error"];
 pub(crate) const ROW_OUTCOMES: [&str; 3] = ["applied", "duplicate", "rejected"];
 
 /// Every metric of a node.
 #[derive(Debug)]
-pub struct Metrics {
+pub struct NodeMetrics {
     registry: Registry,
     sources: Vec<Arc<SourceMeter>>,
     partitions: Mutex<BTreeMap<PartitionId, Arc<PartitionMeter>>>,
     /// From event time until visible to reads, measured after the initial catch-up.
-    pub event_to_feature: Histogram,
-    stages: [Histogram; STAGES.len()],
-    reads: Family<Labels, Histogram, fn() -> Histogram>,
-    pushes: [Histogram; ENDED.len()],
-    backpressure: [Seconds; CAUSES.len()],
-    answered: Answered,
+    pub event_to_feature: AtomicHistogram,
+    stages: [AtomicHistogram; STAGES.len()],
+    reads: Family<MetricLabels, AtomicHistogram, fn() -> AtomicHistogram>,
+    pushes: [AtomicHistogram; REQUEST_OUTCOMES.len()],
+    backpressure: [SecondsCounter; CAUSES.len()],
+    feature_status: FeatureStatusMeter,
     /// Records of sampled traces, if a trace collector is configured.
-    pub(crate) traced: Option<Records>,
-    pub(crate) sampled: Sampled,
+    pub(crate) traced: Option<TracedRecords>,
+    pub(crate) sampled: SampledMetrics,
 }
 
 /// Set by [`crate::serve::monitoring::sample`].
 #[derive(Debug)]
-pub(crate) struct Sampled {
-    pub(crate) rows: Family<Labels, Count, fn() -> Count>,
-    pub(crate) freshness: Family<Labels, Age>,
-    pub(crate) lag: Family<Labels, Level>,
-    pub(crate) halted: Level,
-    pub(crate) paused: Level,
-    pub(crate) state: [Level; 2],
-    pub(crate) budget: Level,
-    pub(crate) actors: [Level; 2],
-    pub(crate) members: [Level; MEMBER_STATES.len()],
-    pub(crate) partitions: [Level; 2],
-    pub(crate) ranges: [Level; 3],
-    pub(crate) moves: [Count; 2],
-    pub(crate) move_pause: Age,
-    pub(crate) epoch: Level,
-    pub(crate) lease: Level,
-    pub(crate) control_index: Level,
-    pub(crate) store: [Count; ANSWERS.len()],
-    pub(crate) store_bytes: [Count; 2],
-    pub(crate) store_billed: [Count; 2],
-    pub(crate) parts_read: [Count; 2],
-    pub(crate) parts_kept: Level,
-    pub(crate) snapshot_age: Age,
-    pub(crate) snapshots: [Count; 4],
-    pub(crate) snapshot_bytes: Count,
-    pub(crate) snapshot_debt: Level,
-    pub(crate) history_events: Count,
-    pub(crate) history_bytes: Count,
-    pub(crate) history_lag: Family<Labels, Level>,
-    pub(crate) history_missing: Count,
-    pub(crate) snapshot_alarm: Level,
-    pub(crate) staleness: Family<Labels, Age>,
-    pub(crate) recovery_records: Level,
-    pub(crate) recovery_time: Age,
-    pub(crate) accounting: Level,
+pub(crate) struct SampledMetrics {
+    pub(crate) rows: Family<MetricLabels, IntCounter, fn() -> IntCounter>,
+    pub(crate) freshness: Family<MetricLabels, SecondsGauge>,
+    pub(crate) lag: Family<MetricLabels, IntGauge>,
+    pub(crate) halted: IntGauge,
+    pub(crate) paused: IntGauge,
+    pub(crate) state: [IntGauge; 2],
+    pub(crate) budget: IntGauge,
+    pub(crate) actors: [IntGauge; 2],
+    pub(crate) members: [IntGauge; MEMBER_STATES.len()],
+    pub(crate) partitions: [IntGauge; 2],
+    pub(crate) ranges: [IntGauge; 3],
+    pub(crate) moves: [IntCounter; 2],
+    pub(crate) move_pause: SecondsGauge,
+    pub(crate) epoch: IntGauge,
+    pub(crate) lease: IntGauge,
+    pub(crate) control_index: IntGauge,
+    pub(crate) store: [IntCounter; ANSWERS.len()],
+    pub(crate) store_bytes: [IntCounter; 2],
+    pub(crate) store_billed: [IntCounter; 2],
+    pub(crate) parts_read: [IntCounter; 2],
+    pub(crate) cached_part_bytes: IntGauge,
+    pub(crate) snapshot_age: SecondsGauge,
+    pub(crate) snapshots: [IntCounter; 4],
+    pub(crate) snapshot_bytes: IntCounter,
+    pub(crate) snapshot_debt: IntGauge,
+    pub(crate) history_events: IntCounter,
+    pub(crate) history_bytes: IntCounter,
+    pub(crate) history_lag: Family<MetricLabels, IntGauge>,
+    pub(crate) history_missing: IntCounter,
+    pub(crate) snapshot_alarm: IntGauge,
+    pub(crate) staleness: Family<MetricLabels, SecondsGauge>,
+    pub(crate) recovery_records: IntGauge,
+    pub(crate) recovery_time: SecondsGauge,
+    pub(crate) accounting: IntGauge,
 }
 
-impl Metrics {
+impl NodeMetrics {
     /// Registers all metrics for the sources and views of `plan`.
     #[must_use]
     pub fn new(plan: &Plan) -> Self {
         let mut registry = Registry::default();
         let to = &mut registry;
         let sources = SourceMeter::all(to, plan);
-        let rows = family(to, &names::VIEW_ROWS, Count::default as fn() -> Count);
-        let event_to_feature = Histogram::new(&FRESHNESS_EDGES);
+        let rows = family(to, &names::VIEW_ROWS, IntCounter::default as fn() -> IntCounter);
+        let event_to_feature = AtomicHistogram::new(&FRESHNESS_EDGES);
         register(to, &names::EVENT_TO_FEATURE, event_to_feature.clone());
-        let stages = family(to, &names::STAGE, stage as fn() -> Histogram);
-        let reads = family(to, &names::READ, read as fn() -> Histogram);
-        let pushes = family(to, &names::PUSH, read as fn() -> Histogram);
-        let answered = Answered::new(to, plan);
+        let stages = family(to, &names::STAGE, stage as fn() -> AtomicHistogram);
+        let reads = family(to, &names::READ, read as fn() -> AtomicHistogram);
+        let pushes = family(to, &names::PUSH, read as fn() -> AtomicHistogram);
+        let feature_status = FeatureStatusMeter::new(to, plan);
         let freshness = Family::default();
         register(to, &names::FEATURE_FRESHNESS, freshness.clone());
         let lag = Family::default();
         register(to, &names::CONSUMER_LAG, lag.clone());
-        let halted = level(to, &names::PARTITIONS_HALTED, &[]);
-        let backpressure = family(to, &names::BACKPRESSURE, Seconds::default as fn() -> Seconds);
-        let snapshot_age = Age::default();
-        let snapshot_bytes = Count::default();
+        let halted = gauge(to, &names::PARTITIONS_HALTED, &[]);
+        let backpressure = family(to, &names::BACKPRESSURE, SecondsCounter::default as fn() -> SecondsCounter);
+        let snapshot_age = SecondsGauge::default();
+        let snapshot_bytes = IntCounter::default();
         register(to, &names::SNAPSHOT_AGE, snapshot_age.clone());
         register(to, &names::SNAPSHOT_BYTES, snapshot_bytes.clone());
-        let [history_events, history_bytes, history_missing] = [Count::default(), Count::default(), Count::default()];
+        let [history_events, history_bytes, history_missing] =
+            [IntCounter::default(), IntCounter::default(), IntCounter::default()];
         register(to, &names::HISTORY_EVENTS, history_events.clone());
         register(to, &names::HISTORY_BYTES, history_bytes.clone());
         register(to, &names::HISTORY_MISSING, history_missing.clone());
         let history_lag = Family::default();
         register(to, &names::HISTORY_LAG, history_lag.clone());
         let staleness = Family::default();
-        let recovery_time = Age::default();
-        let move_pause = Age::default();
+        let recovery_time = SecondsGauge::default();
+        let move_pause = SecondsGauge::default();
         register(to, &names::MOVE_PAUSE, move_pause.clone());
         register(to, &names::STALENESS, staleness.clone());
         register(to, &names::RECOVERY_TIME, recovery_time.clone());
-        level(to, &names::SNAPSHOT_DEBT_MAX, &[]).set(PENDING_UPLOAD_BYTES_MAX as u64);
-        let sampled = Sampled {
+        gauge(to, &names::SNAPSHOT_DEBT_MAX, &[]).set(PENDING_UPLOAD_BYTES_MAX as u64);
+        let sampled = SampledMetrics {
             rows,
             freshness,
             lag,
             halted,
-            paused: level(to, &names::CONSUMPTION_PAUSED, &[]),
+            paused: gauge(to, &names::CONSUMPTION_PAUSED, &[]),
             state: series(to, &names::STATE_BYTES, ["memory", "disk"]),
-            budget: level(to, &names::MEMORY_BUDGET, &[]),
+            budget: gauge(to, &names::MEMORY_BUDGET, &[]),
             actors: series(to, &names::ACTORS, ["resident", "passivated"]),
             members: series(to, &names::MEMBERS, MEMBER_STATES),
             partitions: series(to, &names::PARTITIONS, ["self", "other"]),
             ranges: series(to, &names::RANGES, ["owned", "held", "coming"]),
             moves: series(to, &names::RANGE_MOVES, ["in", "out"]),
             move_pause,
-            epoch: level(to, &names::RANGE_EPOCH, &[]),
-            lease: level(to, &names::LEASE_VALID, &[]),
-            control_index: level(to, &names::CONTROL_INDEX, &[]),
+            epoch: gauge(to, &names::RANGE_EPOCH, &[]),
+            lease: gauge(to, &names::LEASE_VALID, &[]),
+            control_index: gauge(to, &names::CONTROL_INDEX, &[]),
             store: {
-                let requests = family(to, &names::STORE_REQUESTS, Count::default as fn() -> Count);
+                let requests = family(to, &names::STORE_REQUESTS, IntCounter::default as fn() -> IntCounter);
                 ANSWERS.map(|(request, outcome)| of(&requests, &names::STORE_REQUESTS, &[request, outcome]))
             },
             store_bytes: series(to, &names::STORE_BYTES, ["read", "written"]),
             store_billed: series(to, &names::STORE_BILLED, ["write", "read"]),
             parts_read: series(to, &names::PARTS_READ, ["disk", "store"]),
-            parts_kept: level(to, &names::PARTS_KEPT, &[]),
+            cached_part_bytes: gauge(to, &names::PARTS_KEPT, &[]),
             snapshot_age,
             snapshots: series(to, &names::SNAPSHOTS, ["base", "delta", "quiet", "failed"]),
             snapshot_bytes,
-            snapshot_debt: level(to, &names::SNAPSHOT_DEBT, &[]),
+            snapshot_debt: gauge(to, &names::SNAPSHOT_DEBT, &[]),
             history_events,
             history_bytes,
             history_lag,
             history_missing,
-            snapshot_alarm: level(to, &names::SNAPSHOT_ALARM, &[]),
+            snapshot_alarm: gauge(to, &names::SNAPSHOT_ALARM, &[]),
             staleness,
-            recovery_records: level(to, &names::RECOVERY_RECORDS, &[]),
+            recovery_records: gauge(to, &names::RECOVERY_RECORDS, &[]),
             recovery_time,
-            accounting: level(to, &names::ACCOUNTING_HOLDS, &[]),
+            accounting: gauge(to, &names::ACCOUNTING_HOLDS, &[]),
         };
-        let started = Age::default();
+        let started = SecondsGauge::default();
         started.set(seconds(Span(clock::wall().0)));
         register(to, &names::START_TIME, started);
         register(to, &names::BUILD_INFO, Info::new(labels(&names::BUILD_INFO, &[env!("CARGO_PKG_VERSION")])));
@@ -229,10 +230,10 @@ impl Metrics {
             event_to_feature,
             stages: STAGES.map(|stage| of(&stages, &names::STAGE, &[stage])),
             reads,
-            pushes: ENDED.map(|ended| of(&pushes, &names::PUSH, &[ended])),
+            pushes: REQUEST_OUTCOMES.map(|ended| of(&pushes, &names::PUSH, &[ended])),
             backpressure: CAUSES.map(|cause| of(&backpressure, &names::BACKPRESSURE, &[cause])),
-            answered,
-            traced: Records::wanted(),
+            feature_status,
+            traced: TracedRecords::if_enabled(),
             sampled,
             registry,
         }
@@ -259,33 +260,33 @@ impl Metrics {
     }
 
     /// Records the time that a batch spent in a stage.
-    pub fn spent(&self, stage: Stage, span: Span) {
+    pub fn record_stage(&self, stage: PipelineStage, span: Span) {
         self.stages[stage as usize].observe(span);
     }
 
     #[must_use]
-    pub fn stage(&self, stage: Stage) -> &Histogram {
+    pub fn stage(&self, stage: PipelineStage) -> &AtomicHistogram {
         &self.stages[stage as usize]
     }
 
     /// Records a pause of ingest.
-    pub fn waited(&self, cause: Cause, span: Span) {
+    pub fn record_backpressure(&self, cause: BackpressureCause, span: Span) {
         self.backpressure[cause as usize].inc_by(seconds(span));
     }
 
-    pub fn read(&self, api: &str, ended: Ended, took: Span) {
-        let labels = labels(&names::READ, &[api, ENDED[ended as usize]]);
+    pub fn record_read(&self, api: &str, outcome: RequestOutcome, took: Span) {
+        let labels = labels(&names::READ, &[api, REQUEST_OUTCOMES[outcome as usize]]);
         self.reads.get_or_create(&labels).observe(took);
     }
 
-    pub fn pushed(&self, ended: Ended, took: Span) {
-        self.pushes[ended as usize].observe(took);
+    pub fn record_push(&self, outcome: RequestOutcome, took: Span) {
+        self.pushes[outcome as usize].observe(took);
     }
 
     /// The feature status counters for the views of `plan`.
     #[must_use]
-    pub fn answered(&self, plan: &Plan) -> answered::Counters {
-        self.answered.of(plan)
+    pub fn feature_status(&self, plan: &Plan) -> answered::FeatureStatusCounters {
+        self.feature_status.of(plan)
     }
 
     /// Encodes all metrics as OpenMetrics text. The `Result` is from the library; writing to a `String` cannot fail.
@@ -296,12 +297,12 @@ impl Metrics {
     }
 }
 
-fn read() -> Histogram {
-    Histogram::new(&READ_EDGES)
+fn read() -> AtomicHistogram {
+    AtomicHistogram::new(&READ_EDGES)
 }
 
-fn stage() -> Histogram {
-    Histogram::new(&STAGE_EDGES)
+fn stage() -> AtomicHistogram {
+    AtomicHistogram::new(&STAGE_EDGES)
 }
 
 pub(crate) fn seconds(span: Span) -> f64 {
@@ -309,17 +310,17 @@ pub(crate) fn seconds(span: Span) -> f64 {
 }
 
 /// Raises a counter to an externally maintained total. It never decreases, even if that total is reset.
-pub(crate) fn raise(counter: &Count, to: u64) {
+pub(crate) fn raise(counter: &IntCounter, to: u64) {
     counter.inner().fetch_max(to, Ordering::Relaxed);
 }
 
 /// The label names of a metric with these values.
-pub(crate) fn labels(name: &Name, values: &[&str]) -> Labels {
+pub(crate) fn labels(name: &MetricDescriptor, values: &[&str]) -> MetricLabels {
     debug_assert_eq!(name.labels.len(), values.len(), "{}", name.name);
     name.labels.iter().copied().zip(values.iter().map(|value| (*value).to_owned())).collect()
 }
 
-fn register(registry: &mut Registry, name: &Name, metric: impl Metric) {
+fn register(registry: &mut Registry, name: &MetricDescriptor, metric: impl Metric) {
     match name.unit {
         None => registry.register(name.stem(), name.help, metric),
         Some("seconds") => registry.register_with_unit(name.stem(), name.help, Unit::Seconds, metric),
@@ -329,7 +330,11 @@ fn register(registry: &mut Registry, name: &Name, metric: impl Metric) {
 }
 
 /// Registers a metric with labels.
-pub(super) fn family<M>(registry: &mut Registry, name: &Name, make: fn() -> M) -> Family<Labels, M, fn() -> M>
+pub(super) fn family<M>(
+    registry: &mut Registry,
+    name: &MetricDescriptor,
+    make: fn() -> M,
+) -> Family<MetricLabels, M, fn() -> M>
 where
     M: EncodeMetric + TypedMetric + Debug + Send + Sync + 'static,
 {
@@ -339,12 +344,12 @@ where
 }
 
 /// Returns one series of a family, creating it at zero.
-pub(crate) fn of<M: Clone>(family: &Family<Labels, M, fn() -> M>, name: &Name, values: &[&str]) -> M {
+pub(crate) fn of<M: Clone>(family: &Family<MetricLabels, M, fn() -> M>, name: &MetricDescriptor, values: &[&str]) -> M {
     family.get_or_create_owned(&labels(name, values))
 }
 
 /// The series of a metric with one label.
-fn series<M, const N: usize>(registry: &mut Registry, name: &Name, values: [&str; N]) -> [M; N]
+fn series<M, const N: usize>(registry: &mut Registry, name: &MetricDescriptor, values: [&str; N]) -> [M; N]
 where
     M: EncodeMetric + TypedMetric + Debug + Default + Clone + Send + Sync + 'static,
 {
@@ -352,11 +357,11 @@ where
     values.map(|value| of(&family, name, &[value]))
 }
 
-fn level(registry: &mut Registry, name: &Name, values: &[&str]) -> Level {
+fn gauge(registry: &mut Registry, name: &MetricDescriptor, values: &[&str]) -> IntGauge {
     if values.is_empty() {
-        let level = Level::default();
-        register(registry, name, level.clone());
-        return level;
+        let gauge = IntGauge::default();
+        register(registry, name, gauge.clone());
+        return gauge;
     }
-    of(&family(registry, name, Level::default as fn() -> Level), name, values)
+    of(&family(registry, name, IntGauge::default as fn() -> IntGauge), name, values)
 }

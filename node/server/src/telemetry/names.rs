@@ -5,7 +5,7 @@
 
 /// Type of a metric, as in OpenMetrics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum MetricKind {
     /// Starts at 0 with the process and never falls.
     Counter,
     /// Rises and falls.
@@ -16,7 +16,7 @@ pub enum Kind {
     Info,
 }
 
-impl Kind {
+impl MetricKind {
     /// The type in OpenMetrics text.
     #[must_use]
     pub fn name(self) -> &'static str {
@@ -30,10 +30,10 @@ impl Kind {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Name {
+pub struct MetricDescriptor {
     /// Full name, with unit and suffix.
     pub name: &'static str,
-    pub kind: Kind,
+    pub kind: MetricKind,
     /// The unit, if the name ends with one.
     pub unit: Option<&'static str>,
     /// Label names.
@@ -42,14 +42,14 @@ pub struct Name {
     pub help: &'static str,
 }
 
-impl Name {
+impl MetricDescriptor {
     /// The name without the suffixes that OpenMetrics appends: unit and type.
     #[must_use]
     pub fn stem(&self) -> &'static str {
         let suffix = match self.kind {
-            Kind::Counter => "_total",
-            Kind::Info => "_info",
-            Kind::Gauge | Kind::Histogram => "",
+            MetricKind::Counter => "_total",
+            MetricKind::Info => "_info",
+            MetricKind::Gauge | MetricKind::Histogram => "",
         };
         let stem = self.name.strip_suffix(suffix).unwrap_or(self.name);
         let unit = self.unit.and_then(|unit| stem.strip_suffix(unit)?.strip_suffix('_'));
@@ -60,59 +60,59 @@ impl Name {
 const SECONDS: Option<&str> = Some("seconds");
 const BYTES: Option<&str> = Some("bytes");
 
-const fn counter(name: &'static str, labels: &'static [&'static str], help: &'static str) -> Name {
-    Name { name, kind: Kind::Counter, unit: None, labels, help }
+const fn counter(name: &'static str, labels: &'static [&'static str], help: &'static str) -> MetricDescriptor {
+    MetricDescriptor { name, kind: MetricKind::Counter, unit: None, labels, help }
 }
 
-const fn gauge(name: &'static str, labels: &'static [&'static str], help: &'static str) -> Name {
-    Name { name, kind: Kind::Gauge, unit: None, labels, help }
+const fn gauge(name: &'static str, labels: &'static [&'static str], help: &'static str) -> MetricDescriptor {
+    MetricDescriptor { name, kind: MetricKind::Gauge, unit: None, labels, help }
 }
 
-const fn seconds(name: &'static str, labels: &'static [&'static str], help: &'static str) -> Name {
-    Name { name, kind: Kind::Histogram, unit: SECONDS, labels, help }
+const fn seconds(name: &'static str, labels: &'static [&'static str], help: &'static str) -> MetricDescriptor {
+    MetricDescriptor { name, kind: MetricKind::Histogram, unit: SECONDS, labels, help }
 }
 
 /// Record counts by outcome.
-pub const EVENTS_INGESTED: Name = counter(
+pub const EVENTS_INGESTED: MetricDescriptor = counter(
     "featuregrid_events_ingested_total",
     &["source", "outcome"],
     "Records read, by outcome: routed, unmatched, tombstone, late or dead_lettered; a record that is read again \
      counts once",
 );
 /// Dead letters by reason.
-pub const EVENTS_REJECTED: Name = counter(
+pub const EVENTS_REJECTED: MetricDescriptor = counter(
     "featuregrid_events_rejected_total",
     &["source", "reason"],
     "Dead-letter records by reason: too_large, undecodable, no_timestamp, future or rejected",
 );
 /// Late records.
-pub const EVENTS_LATE: Name = counter(
+pub const EVENTS_LATE: MetricDescriptor = counter(
     "featuregrid_events_late_total",
     &["source", "action"],
     "Late records by late_policy of the source: dead_letter, side_output or drop",
 );
 /// Written dead letters.
-pub const DEAD_LETTERS_WRITTEN: Name = counter(
+pub const DEAD_LETTERS_WRITTEN: MetricDescriptor = counter(
     "featuregrid_dead_letters_written_total",
     &["source", "reason"],
     "Dead letters and late records written to the dead-letter topic or file; one that is written again after a \
      crash counts again",
 );
 /// Rows of a view.
-pub const VIEW_ROWS: Name = counter(
+pub const VIEW_ROWS: MetricDescriptor = counter(
     "featuregrid_view_rows_total",
     &["view", "outcome"],
     "Rows of a view by outcome: applied, duplicate or rejected",
 );
 /// Freshness.
-pub const EVENT_TO_FEATURE: Name = seconds(
+pub const EVENT_TO_FEATURE: MetricDescriptor = seconds(
     "featuregrid_event_to_feature_seconds",
     &[],
     "Time from an event's timestamp until reads of this node see it; events that were in the log at the start are \
      not measured",
 );
 /// Time per stage.
-pub const STAGE: Name = seconds(
+pub const STAGE: MetricDescriptor = seconds(
     "featuregrid_stage_seconds",
     &["stage"],
     "Time of one batch in a stage: queue (append to the log until poll), decode, route (frames to all shards), \
@@ -120,22 +120,22 @@ pub const STAGE: Name = seconds(
      (shards answer), snapshot (one slice in one shard), activate (evicted entities of a batch are read from disk)",
 );
 /// Reads.
-pub const READ: Name = seconds(
+pub const READ: MetricDescriptor = seconds(
     "featuregrid_read_seconds",
     &["api", "outcome"],
     "Time of a read by API (grpc or feast) and outcome: ok, invalid, deadline, unavailable or error",
 );
 /// Pushes.
-pub const PUSH: Name = seconds(
+pub const PUSH: MetricDescriptor = seconds(
     "featuregrid_push_seconds",
     &["outcome"],
     "Time from a push until reads see its event, by outcome as for reads",
 );
 /// Status of returned values.
-pub const FEATURE_STATUS: Name =
+pub const FEATURE_STATUS: MetricDescriptor =
     counter("featuregrid_feature_status_total", &["view", "status"], "Returned feature values by view and status");
 /// Age of a view's newest event.
-pub const FEATURE_FRESHNESS: Name = Name {
+pub const FEATURE_FRESHNESS: MetricDescriptor = MetricDescriptor {
     unit: SECONDS,
     ..gauge(
         "featuregrid_feature_freshness_seconds",
@@ -144,16 +144,16 @@ pub const FEATURE_FRESHNESS: Name = Name {
     )
 };
 /// Lag.
-pub const CONSUMER_LAG: Name = gauge(
+pub const CONSUMER_LAG: MetricDescriptor = gauge(
     "featuregrid_consumer_lag_records",
     &["topic", "partition"],
     "Offsets between the next record to apply and the end of the partition",
 );
 /// Halted partitions.
-pub const PARTITIONS_HALTED: Name =
+pub const PARTITIONS_HALTED: MetricDescriptor =
     gauge("featuregrid_partitions_halted", &[], "Halted partitions; the log and `featuregrid status` have the reason");
 /// Paused ingest.
-pub const BACKPRESSURE: Name = Name {
+pub const BACKPRESSURE: MetricDescriptor = MetricDescriptor {
     unit: SECONDS,
     ..counter(
         "featuregrid_backpressure_seconds_total",
@@ -163,54 +163,54 @@ pub const BACKPRESSURE: Name = Name {
     )
 };
 /// Whether memory pauses ingest.
-pub const CONSUMPTION_PAUSED: Name = gauge(
+pub const CONSUMPTION_PAUSED: MetricDescriptor = gauge(
     "featuregrid_consumption_paused",
     &[],
     "1 while ingest is paused because entity state has reached the memory budget",
 );
 /// Size of entity state.
-pub const STATE_BYTES: Name = Name {
+pub const STATE_BYTES: MetricDescriptor = MetricDescriptor {
     unit: BYTES,
     ..gauge("featuregrid_state_bytes", &["tier"], "Bytes of entity state by tier: memory or disk")
 };
 /// Limit of entity state.
-pub const MEMORY_BUDGET: Name = Name {
+pub const MEMORY_BUDGET: MetricDescriptor = MetricDescriptor {
     unit: BYTES,
     ..gauge("featuregrid_memory_budget_bytes", &[], "Bytes of entity state in memory at which ingest pauses")
 };
 /// Entities.
-pub const ACTORS: Name = gauge(
+pub const ACTORS: MetricDescriptor = gauge(
     "featuregrid_actors",
     &["state"],
     "Entities by state: resident (in memory) or passivated (evicted to disk); an entity counts once per view",
 );
 /// Cluster members.
-pub const MEMBERS: Name = gauge(
+pub const MEMBERS: MetricDescriptor = gauge(
     "featuregrid_members",
     &["state"],
     "Cluster members by state as seen by this node, itself included: alive, leaving, suspect or down",
 );
 /// Log readers.
-pub const PARTITIONS: Name = gauge(
+pub const PARTITIONS: MetricDescriptor = gauge(
     "featuregrid_partitions",
     &["reader"],
     "Partitions by reader: self, or other if another node reads the partition and sends the rows",
 );
 /// Key ranges.
-pub const RANGES: Name = gauge(
+pub const RANGES: MetricDescriptor = gauge(
     "featuregrid_ranges",
     &["state"],
     "Key ranges of this node by state: owned, held (replicas that serve reads, owned ranges included) or coming \
      (replicas that are restored or catch up)",
 );
 /// Ownership changes.
-pub const RANGE_MOVES: Name = counter(
+pub const RANGE_MOVES: MetricDescriptor = counter(
     "featuregrid_range_moves_total",
     &["direction"],
     "Ranges whose ownership this node has gained (in) or lost (out)",
 );
 /// Pause during a transfer.
-pub const MOVE_PAUSE: Name = Name {
+pub const MOVE_PAUSE: MetricDescriptor = MetricDescriptor {
     unit: SECONDS,
     ..gauge(
         "featuregrid_move_pause_seconds",
@@ -220,25 +220,26 @@ pub const MOVE_PAUSE: Name = Name {
     )
 };
 /// Epochs.
-pub const RANGE_EPOCH: Name = gauge(
+pub const RANGE_EPOCH: MetricDescriptor = gauge(
     "featuregrid_range_epoch",
     &[],
     "Largest epoch of the owned ranges; each change of owner raises the epoch of a range",
 );
 /// Lease.
-pub const LEASE_VALID: Name =
+pub const LEASE_VALID: MetricDescriptor =
     gauge("featuregrid_lease_valid", &[], "1 while the lease of the node is valid; restart the node if it stays 0");
 /// Definitions in force.
-pub const CONTROL_INDEX: Name = gauge("featuregrid_control_index", &[], "Number of the definitions in force");
+pub const CONTROL_INDEX: MetricDescriptor =
+    gauge("featuregrid_control_index", &[], "Number of the definitions in force");
 /// Object store requests.
-pub const STORE_REQUESTS: Name = counter(
+pub const STORE_REQUESTS: MetricDescriptor = counter(
     "featuregrid_store_requests_total",
     &["request", "outcome"],
     "Object store requests by type and outcome: get found, absent or unavailable; list listed or unavailable; put \
      done, lost (the condition did not hold), retry or unknown; delete done or unknown",
 );
 /// Object store traffic.
-pub const STORE_BYTES: Name = Name {
+pub const STORE_BYTES: MetricDescriptor = MetricDescriptor {
     unit: BYTES,
     ..counter(
         "featuregrid_store_bytes_total",
@@ -247,61 +248,64 @@ pub const STORE_BYTES: Name = Name {
     )
 };
 /// Billed requests.
-pub const STORE_BILLED: Name = counter(
+pub const STORE_BILLED: MetricDescriptor = counter(
     "featuregrid_store_billed_requests_total",
     &["class"],
     "Requests as S3 bills them, retries and parts of multipart uploads included: write (PUT, POST, LIST) or read \
      (GET, HEAD)",
 );
 /// Reads of snapshot parts.
-pub const PARTS_READ: Name = counter(
+pub const PARTS_READ: MetricDescriptor = counter(
     "featuregrid_parts_read_total",
     &["tier"],
     "Reads of snapshot parts by tier: disk (copy in node.data) or store (bucket)",
 );
 /// Size of the snapshot cache.
-pub const PARTS_KEPT: Name = Name {
+pub const PARTS_KEPT: MetricDescriptor = MetricDescriptor {
     unit: BYTES,
     ..gauge("featuregrid_parts_kept_bytes", &[], "Bytes of the copies of snapshot parts in node.data")
 };
 /// Age of the oldest snapshot.
-pub const SNAPSHOT_AGE: Name = gauge(
+pub const SNAPSHOT_AGE: MetricDescriptor = gauge(
     "featuregrid_snapshot_age_seconds",
     &[],
     "Age of the oldest snapshot of the owned ranges: after a crash, the log is read from there",
 );
 /// Snapshots.
-pub const SNAPSHOTS: Name = counter(
+pub const SNAPSHOTS: MetricDescriptor = counter(
     "featuregrid_snapshots_total",
     &["kind"],
     "Snapshots of ranges by kind: base, delta, quiet (range without new rows, only its offsets are stored) or \
      failed (is retried)",
 );
 /// Size of snapshots.
-pub const SNAPSHOT_BYTES: Name = counter("featuregrid_snapshot_bytes_total", &[], "Bytes of bases and deltas");
+pub const SNAPSHOT_BYTES: MetricDescriptor =
+    counter("featuregrid_snapshot_bytes_total", &[], "Bytes of bases and deltas");
 /// Pending uploads.
-pub const SNAPSHOT_DEBT: Name =
+pub const SNAPSHOT_DEBT: MetricDescriptor =
     gauge("featuregrid_snapshot_debt_bytes", &[], "Bytes of encoded snapshot parts that wait for their upload");
 /// Archived events.
-pub const HISTORY_EVENTS: Name =
+pub const HISTORY_EVENTS: MetricDescriptor =
     counter("featuregrid_history_events_total", &[], "Events written to the event history");
 /// Size of the event history.
-pub const HISTORY_BYTES: Name =
-    Name { unit: BYTES, ..counter("featuregrid_history_bytes_total", &[], "Bytes written to the event history") };
+pub const HISTORY_BYTES: MetricDescriptor = MetricDescriptor {
+    unit: BYTES,
+    ..counter("featuregrid_history_bytes_total", &[], "Bytes written to the event history")
+};
 /// Lag of the event history.
-pub const HISTORY_LAG: Name = gauge(
+pub const HISTORY_LAG: MetricDescriptor = gauge(
     "featuregrid_history_lag_records",
     &["topic", "partition"],
     "Applied offsets that are not in the event history yet",
 );
 /// Gaps in the event history.
-pub const HISTORY_MISSING: Name = counter(
+pub const HISTORY_MISSING: MetricDescriptor = counter(
     "featuregrid_history_missing_total",
     &[],
     "Offsets that the topic deleted before they were in the event history; above 0, raise the retention of the topic",
 );
 /// Limit of pending uploads.
-pub const SNAPSHOT_DEBT_MAX: Name = Name {
+pub const SNAPSHOT_DEBT_MAX: MetricDescriptor = MetricDescriptor {
     unit: BYTES,
     ..gauge(
         "featuregrid_snapshot_debt_max_bytes",
@@ -310,13 +314,13 @@ pub const SNAPSHOT_DEBT_MAX: Name = Name {
     )
 };
 /// Overdue snapshots.
-pub const SNAPSHOT_ALARM: Name = gauge(
+pub const SNAPSHOT_ALARM: MetricDescriptor = gauge(
     "featuregrid_snapshot_alarm",
     &[],
     "1 if a range has had no snapshot for three intervals; check the object store",
 );
 /// Staleness.
-pub const STALENESS: Name = Name {
+pub const STALENESS: MetricDescriptor = MetricDescriptor {
     unit: SECONDS,
     ..gauge(
         "featuregrid_staleness_seconds",
@@ -326,32 +330,32 @@ pub const STALENESS: Name = Name {
     )
 };
 /// Records read at the start.
-pub const RECOVERY_RECORDS: Name =
+pub const RECOVERY_RECORDS: MetricDescriptor =
     gauge("featuregrid_recovery_records", &[], "Records read from the log at the start to catch up from the snapshots");
 /// Time to start.
-pub const RECOVERY_TIME: Name = Name {
+pub const RECOVERY_TIME: MetricDescriptor = MetricDescriptor {
     unit: SECONDS,
     ..gauge("featuregrid_recovery_seconds", &[], "Time from the start until these records were applied, or until now")
 };
 /// Accounting.
-pub const ACCOUNTING_HOLDS: Name =
+pub const ACCOUNTING_HOLDS: MetricDescriptor =
     gauge("featuregrid_accounting_holds", &[], "1 while every record is accounted for; if 0, report a bug");
 /// Process start.
-pub const START_TIME: Name = Name {
+pub const START_TIME: MetricDescriptor = MetricDescriptor {
     unit: SECONDS,
     ..gauge("featuregrid_start_time_seconds", &[], "Start time of the process in seconds since 1970")
 };
 /// Version.
-pub const BUILD_INFO: Name = Name {
+pub const BUILD_INFO: MetricDescriptor = MetricDescriptor {
     name: "featuregrid_build_info",
-    kind: Kind::Info,
+    kind: MetricKind::Info,
     unit: None,
     labels: &["version"],
     help: "Version of the program",
 };
 
 /// All metrics, in the order of `METRICS.md`.
-pub const ALL: [&Name; 47] = [
+pub const ALL: [&MetricDescriptor; 47] = [
     &EVENTS_INGESTED,
     &EVENTS_REJECTED,
     &EVENTS_LATE,

@@ -14,7 +14,7 @@ struct Traceparent<'h> {
 }
 
 /// Fills the span's fields `trace_id` and `parent_id`, which it declares empty. A malformed header is ignored.
-pub(crate) fn note(span: &Span, header: Option<&[u8]>) {
+pub(crate) fn record_ids(span: &Span, header: Option<&[u8]>) {
     if let Some(Traceparent { trace_id, parent_id, .. }) = header.and_then(parse) {
         span.record("trace_id", trace_id).record("parent_id", parent_id);
     }

@@ -21,24 +21,24 @@ use super::traceparent::{HEADER, sampled};
 
 /// The limit of traced records that are read but not visible yet. Beyond it, the first by partition and offset gets no
 /// spans.
-const AWAITED_MAX: usize = 1024;
+const PENDING_MAX: usize = 1024;
 const ENDPOINTS: [&str; 2] = ["OTEL_EXPORTER_OTLP_ENDPOINT", "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT"];
 
 /// Whether a collector is configured.
-fn is_wanted() -> bool {
+fn is_enabled() -> bool {
     ENDPOINTS.iter().any(|name| std::env::var_os(name).is_some_and(|value| !value.is_empty()))
 }
 
 /// Sends the spans of this process to a collector.
-pub struct Collector(SdkTracerProvider);
+pub struct TraceExporter(SdkTracerProvider);
 
-impl Collector {
+impl TraceExporter {
     /// Returns `None` if no collector is configured. Must be called within a tokio runtime.
     ///
     /// # Errors
     /// The configured endpoint is invalid.
     pub fn start(instance: Option<&str>) -> anyhow::Result<Option<Self>> {
-        if !is_wanted() {
+        if !is_enabled() {
             return Ok(None);
         }
         let name = std::env::var("OTEL_SERVICE_NAME").unwrap_or_else(|_| "featuregrid".to_owned());
@@ -72,18 +72,18 @@ fn begin(span: SpanBuilder, caller: SpanContext) -> BoxedSpan {
 
 /// Tracks records of sampled traces from the log until they are visible to reads.
 #[derive(Debug, Default)]
-pub struct Records(Mutex<BTreeMap<(PartitionId, Offset), Awaited>>);
+pub struct TracedRecords(Mutex<BTreeMap<(PartitionId, Offset), PendingRecord>>);
 
 #[derive(Debug)]
-struct Awaited {
+struct PendingRecord {
     caller: SpanContext,
     appended: Timestamp,
 }
 
-impl Records {
+impl TracedRecords {
     /// Returns `None` if no collector is configured.
-    pub(super) fn wanted() -> Option<Self> {
-        is_wanted().then(Self::default)
+    pub(super) fn if_enabled() -> Option<Self> {
+        is_enabled().then(Self::default)
     }
 
     /// Starts tracking a record if its trace is sampled.
@@ -96,22 +96,22 @@ impl Records {
     ) {
         let traceparent = headers.iter().find(|(name, _)| name == HEADER).and_then(|(_, value)| value.as_deref());
         let Some(caller) = traceparent.and_then(sampled) else { return };
-        let mut awaited = self.0.lock();
-        if awaited.len() >= AWAITED_MAX {
-            awaited.pop_first();
+        let mut pending = self.0.lock();
+        if pending.len() >= PENDING_MAX {
+            pending.pop_first();
         }
-        awaited.insert((partition, offset), Awaited { caller, appended });
+        pending.insert((partition, offset), PendingRecord { caller, appended });
     }
 
     /// Emits the spans of the records in `[from, to)`, which were sent to the shards at `handed` and are visible since
     /// `now`.
     pub(crate) fn visible(&self, partition: PartitionId, from: Offset, to: Offset, handed: Timestamp, now: Timestamp) {
-        let mut awaited = self.0.lock();
-        let mut later = awaited.split_off(&(partition, from));
+        let mut pending = self.0.lock();
+        let mut later = pending.split_off(&(partition, from));
         let after = later.split_off(&(partition, to));
-        awaited.extend(after);
-        drop(awaited);
-        for ((_, offset), Awaited { caller, appended }) in later {
+        pending.extend(after);
+        drop(pending);
+        for ((_, offset), PendingRecord { caller, appended }) in later {
             let place = [KeyValue::new("partition", partition.to_string()), KeyValue::new("offset", offset as i64)];
             for (name, since, until) in [("ingest", appended.min(handed), handed), ("apply", handed, now)] {
                 let span = SpanBuilder::from_name(name).with_start_time(system(since)).with_attributes(place.clone());
@@ -138,18 +138,18 @@ mod tests {
     use crate::ingest::{LazyHeaders, RecordHeader, RecordMetadata};
 
     #[derive(Clone, Debug, Default)]
-    struct Kept(Arc<Mutex<Vec<SpanData>>>);
+    struct RecordingExporter(Arc<Mutex<Vec<SpanData>>>);
 
-    impl SpanExporter for Kept {
+    impl SpanExporter for RecordingExporter {
         async fn export(&self, batch: Vec<SpanData>) -> OTelSdkResult {
             self.0.lock().extend(batch);
             Ok(())
         }
     }
 
-    struct One(&'static str);
+    struct TraceparentHeader(&'static str);
 
-    impl LazyHeaders for One {
+    impl LazyHeaders for TraceparentHeader {
         fn list(&self) -> Vec<RecordHeader> {
             vec![("other".to_owned(), None), (HEADER.to_owned(), Some(self.0.as_bytes().to_vec()))]
         }
@@ -159,11 +159,13 @@ mod tests {
     fn a_record_and_a_read_are_in_one_trace() {
         const SAMPLED: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
         const OTHER: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-00";
-        let exporter = Kept::default();
+        let exporter = RecordingExporter::default();
         global::set_tracer_provider(SdkTracerProvider::builder().with_simple_exporter(exporter.clone()).build());
-        let records = Records::default();
+        let records = TracedRecords::default();
         let partition = PartitionId::of(SourceId(0), 3).unwrap();
-        for (offset, header) in [(7, One(SAMPLED)), (8, One(OTHER)), (9, One(SAMPLED))] {
+        for (offset, header) in
+            [(7, TraceparentHeader(SAMPLED)), (8, TraceparentHeader(OTHER)), (9, TraceparentHeader(SAMPLED))]
+        {
             records.read(partition, offset, Timestamp(1_000_000), &RecordMetadata::new(None, Some(&header)).headers());
         }
         records.visible(partition, 5, 9, Timestamp(2_000_000), Timestamp(3_000_000));

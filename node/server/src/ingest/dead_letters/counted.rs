@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::{DeadLetter, DeadLetterError, DeadLetterStore};
-use crate::telemetry::Metrics;
+use crate::telemetry::NodeMetrics;
 
 pub(crate) struct CountedLetters {
     inner: Arc<dyn DeadLetterStore>,
-    metrics: Arc<Metrics>,
+    metrics: Arc<NodeMetrics>,
 }
 
 impl CountedLetters {
-    pub(crate) fn new(inner: Arc<dyn DeadLetterStore>, metrics: Arc<Metrics>) -> Self {
+    pub(crate) fn new(inner: Arc<dyn DeadLetterStore>, metrics: Arc<NodeMetrics>) -> Self {
         Self { inner, metrics }
     }
 }

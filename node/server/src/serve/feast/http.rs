@@ -28,7 +28,7 @@ use super::request::{FeastQuery, parse_query};
 use crate::clock;
 use crate::node::Node;
 use crate::routing::{EntityLookup, RETRY_INTERVAL, ReadError, RoutedRead, ViewAnswer};
-use crate::telemetry::{Ended, Stage, answered, traceparent, traces};
+use crate::telemetry::{PipelineStage, RequestOutcome, answered, traceparent, traces};
 
 const EVALUATION_TIME_HEADER: HeaderName = HeaderName::from_static("featuregrid-instant");
 pub(super) const JSON: [(HeaderName, HeaderValue); 1] =
@@ -85,16 +85,16 @@ async fn get_online_features(State(state): State<Arc<HandlerState>>, request: Re
         parent_id = field::Empty
     );
     let caller = request.headers().get(traceparent::HEADER).map(HeaderValue::as_bytes);
-    traceparent::note(&span, caller);
+    traceparent::record_ids(&span, caller);
     let _traced = traces::span("read", caller);
     let response = answer_with_timeout(&state, request).instrument(span).await;
     let outcome = match response.status() {
-        StatusCode::OK => Ended::Ok,
-        StatusCode::SERVICE_UNAVAILABLE => Ended::Unavailable,
-        status if status.is_client_error() => Ended::Invalid,
-        _ => Ended::Error,
+        StatusCode::OK => RequestOutcome::Ok,
+        StatusCode::SERVICE_UNAVAILABLE => RequestOutcome::Unavailable,
+        status if status.is_client_error() => RequestOutcome::Invalid,
+        _ => RequestOutcome::Error,
     };
-    state.node.metrics.read("feast", outcome, clock::monotonic() - begin);
+    state.node.metrics.record_read("feast", outcome, clock::monotonic() - begin);
     response
 }
 
@@ -141,13 +141,13 @@ async fn answer(state: &HandlerState, request: Request, deadline: Instant) -> Re
             }
             answered => answered?,
         };
-        count(&state.node.metrics.answered(&plan), &query, &answers);
+        count(&state.node.metrics.feature_status(&plan), &query, &answers);
         return Ok((evaluation_time, reply::encode(&query, &answers)));
     }
 }
 
 /// Counts the statuses that the reply has.
-fn count(counters: &answered::Counters, query: &FeastQuery<'_>, answers: &[Vec<Vec<ViewAnswer>>]) {
+fn count(counters: &answered::FeatureStatusCounters, query: &FeastQuery<'_>, answers: &[Vec<Vec<ViewAnswer>>]) {
     for (group, rows) in query.groups.iter().zip(answers) {
         for (column, selection) in group.selections.iter().enumerate() {
             let mut counts = [0; ValueStatus::ALL.len()];
@@ -191,7 +191,7 @@ async fn read(
         let started = clock::monotonic();
         let at_least = OffsetVector::default();
         answers.push(node.router.read(RoutedRead { index, selections, sent, entities, at_least, deadline }).await?);
-        node.metrics.spent(Stage::Read, clock::monotonic() - started);
+        node.metrics.record_stage(PipelineStage::Read, clock::monotonic() - started);
     }
     Ok(answers)
 }

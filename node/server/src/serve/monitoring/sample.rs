@@ -14,7 +14,7 @@ use crate::node::Node;
 use crate::node::status::{NodeStatus, status};
 use crate::object_store::kept::SnapshotCacheStats;
 use crate::routing::ReplicaState;
-use crate::telemetry::metrics::{ROW_OUTCOMES, Sampled, labels, of, raise, seconds};
+use crate::telemetry::metrics::{ROW_OUTCOMES, SampledMetrics, labels, of, raise, seconds};
 use crate::telemetry::names;
 use crate::telemetry::names::MEMBER_STATES;
 
@@ -42,7 +42,7 @@ async fn refresh_log_ends(node: &Node) -> Result<(), LogError> {
     task.await.unwrap_or(Ok(()))
 }
 
-impl Sampled {
+impl SampledMetrics {
     fn set(&self, node: &Node, state: &NodeStatus) {
         let plan = node.router.plan();
         for view in &state.views {
@@ -108,7 +108,7 @@ impl Sampled {
             raise(counter, bytes);
         }
         let SnapshotCacheStats { bytes, hits, misses } = node.objects.cache_stats();
-        self.parts_kept.set(bytes);
+        self.cached_part_bytes.set(bytes);
         for (counter, count) in self.parts_read.iter().zip([hits, misses]) {
             raise(counter, count);
         }

@@ -18,7 +18,7 @@ use crate::ingest::{EventLog as _, NewRecord};
 use crate::node::status::{NodeStatus, status};
 use crate::node::{Node, NodeSettings};
 use crate::serve::GrpcServer;
-use crate::telemetry::names::{ALL, Kind};
+use crate::telemetry::names::{ALL, MetricKind};
 use crate::telemetry::*;
 
 const DEFINITIONS: &str = "
@@ -212,14 +212,14 @@ async fn running_node_exports_every_metric() {
     node.make_durable(&log.ends()).await;
     wait_for_history(&node).await;
     // A pause as the memory budget causes it.
-    node.metrics.waited(Cause::Memory, featuregrid_protocol::time::Span::millis(250));
+    node.metrics.record_backpressure(BackpressureCause::Memory, featuregrid_protocol::time::Span::millis(250));
 
     let samples = parse(&get(metrics.address(), "/metrics").await);
     let mut unexpected = Vec::new();
     for name in ALL {
         let family = match name.kind {
-            Kind::Histogram => format!("{}_count", name.name),
-            Kind::Counter | Kind::Gauge | Kind::Info => name.name.to_owned(),
+            MetricKind::Histogram => format!("{}_count", name.name),
+            MetricKind::Counter | MetricKind::Gauge | MetricKind::Info => name.name.to_owned(),
         };
         let series: Vec<_> = samples.keys().filter(|series| series.split('{').next() == Some(&*family)).collect();
         assert!(!series.is_empty(), "{} has no series", name.name);

@@ -48,13 +48,13 @@ fn names_follow_prometheus_conventions() {
     assert_eq!(distinct.len(), ALL.len());
     for name in ALL {
         assert!(name.name.starts_with("featuregrid_"), "{}", name.name);
-        assert_eq!(name.name.ends_with("_total"), name.kind == Kind::Counter, "{}", name.name);
-        assert_eq!(name.name.ends_with("_info"), name.kind == Kind::Info, "{}", name.name);
+        assert_eq!(name.name.ends_with("_total"), name.kind == MetricKind::Counter, "{}", name.name);
+        assert_eq!(name.name.ends_with("_info"), name.kind == MetricKind::Info, "{}", name.name);
         let unit = name.unit.map_or_else(String::new, |unit| format!("_{unit}"));
         let suffix = match name.kind {
-            Kind::Counter => "_total",
-            Kind::Info => "_info",
-            Kind::Gauge | Kind::Histogram => "",
+            MetricKind::Counter => "_total",
+            MetricKind::Info => "_info",
+            MetricKind::Gauge | MetricKind::Histogram => "",
         };
         assert_eq!(format!("{}{unit}{suffix}", name.stem()), name.name);
         for label in name.labels {
@@ -72,10 +72,10 @@ fn dashboard_and_alerts_use_only_existing_metrics() {
     ];
     let is_known = |name: &str| {
         ALL.iter().any(|known| match known.kind {
-            Kind::Histogram => {
+            MetricKind::Histogram => {
                 name.strip_prefix(known.name).is_some_and(|rest| ["_bucket", "_count", "_sum"].contains(&rest))
             }
-            Kind::Counter | Kind::Gauge | Kind::Info => known.name == name,
+            MetricKind::Counter | MetricKind::Gauge | MetricKind::Info => known.name == name,
         })
     };
     let mut names = BTreeSet::new();

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::Context;
-use featuregrid_server::tls::{Own, TlsSettings};
+use featuregrid_server::tls::{TlsIdentity, TlsSettings};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, date_time_ymd};
 
 /// The DNS name in node certificates.
@@ -53,6 +53,6 @@ impl Authority {
         for (path, text) in [(&ca, &believed), (&certificate, &shown), (&key, &secret)] {
             fs::write(path, text).with_context(|| path.display().to_string())?;
         }
-        Ok(TlsSettings { ca, own: Some(Own { certificate, key }), name: NODE.to_owned() })
+        Ok(TlsSettings { ca, identity: Some(TlsIdentity { certificate, key }), name: NODE.to_owned() })
     }
 }

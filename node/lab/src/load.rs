@@ -18,7 +18,7 @@ use featuregrid_protocol::client::ClientTimeouts;
 use featuregrid_protocol::time::Span;
 use featuregrid_server::clock;
 use featuregrid_server::ingest::EventLog;
-use featuregrid_server::tls::Dial;
+use featuregrid_server::tls::NodeDialer;
 use serde::Serialize;
 
 use self::owners::Owners;
@@ -43,7 +43,7 @@ pub struct Settings {
     pub lasts: Duration,
     /// Whether each client sends its latest token as `at_least`.
     pub monotonic: bool,
-    pub dial: Dial,
+    pub dial: NodeDialer,
     pub patience: ClientTimeouts,
     /// The same seed gives the same records and reads.
     pub seed: u64,

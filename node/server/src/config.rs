@@ -27,7 +27,7 @@ use crate::history::HistorySettings;
 use crate::ingest::kafka::{GroupName, KafkaSettings};
 use crate::object_store::prices::PriceList;
 use crate::object_store::settings::{S3Encryption, S3Options, StoreLocation, StoreSettings};
-use crate::tls::{Own, TlsSettings};
+use crate::tls::{TlsIdentity, TlsSettings};
 
 /// The default of `node.ranges`.
 pub const RANGES: u32 = 256;
@@ -214,7 +214,7 @@ fn grid(effective: &EffectiveSettings) -> Result<Option<ClusterSettings>, Config
 pub fn tls(effective: &EffectiveSettings) -> Result<Option<TlsSettings>, ConfigError> {
     let file = |name: &str| effective.get(name).map(PathBuf::from);
     let own = match (file("tls.certificate"), file("tls.key")) {
-        (Some(certificate), Some(key)) => Some(Own { certificate, key }),
+        (Some(certificate), Some(key)) => Some(TlsIdentity { certificate, key }),
         (None, None) => None,
         (certificate, _) => {
             let [there, missing] = if certificate.is_some() { ["certificate", "key"] } else { ["key", "certificate"] };
@@ -227,7 +227,7 @@ pub fn tls(effective: &EffectiveSettings) -> Result<Option<TlsSettings>, ConfigE
         let why = || format!("{}: tls.certificate needs tls.ca to verify other certificates", origin());
         return if own.is_some() { Err(ConfigError(vec![why()])) } else { Ok(None) };
     };
-    Ok(Some(TlsSettings { ca, own, name: effective.get("tls.name").unwrap_or_default().to_owned() }))
+    Ok(Some(TlsSettings { ca, identity: own, name: effective.get("tls.name").unwrap_or_default().to_owned() }))
 }
 
 fn bucket(effective: &EffectiveSettings) -> Result<S3Options, ConfigError> {

@@ -12,7 +12,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tonic::transport::server::{Router, TcpIncoming};
 
-use crate::tls::Tls;
+use crate::tls::TlsContext;
 
 /// Maximum streams per connection that the client resets before they are accepted; more close the connection. Under
 /// load, clients with short deadlines cancel many calls at once, and the default of 20 would fail all their other calls
@@ -34,7 +34,7 @@ impl BoundPort {
     }
 
     /// Serves gRPC. With `tls`, clients must present a certificate.
-    pub fn serve(self, name: &'static str, router: Router, tls: Option<&Arc<Tls>>) -> RunningServer {
+    pub fn serve(self, name: &'static str, router: Router, tls: Option<&Arc<TlsContext>>) -> RunningServer {
         let Self { listener, address } = self;
         match tls {
             // Without `TCP_NODELAY`, each reply waits 40 ms for the peer's delayed acknowledgement.

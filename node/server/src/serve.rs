@@ -30,7 +30,7 @@ use tonic_health::server::HealthReporter;
 
 use crate::listening::{BoundPort, PENDING_RESETS_MAX, RunningServer};
 use crate::node::Node;
-use crate::tls::Tls;
+use crate::tls::TlsContext;
 
 /// A failure to start a server.
 #[derive(Debug, Error)]
@@ -61,7 +61,11 @@ impl GrpcServer {
     }
 
     /// Like [`Self::start`]; with `tls`, clients must present a certificate.
-    pub async fn start_with_tls(node: Arc<Node>, listen: &str, tls: Option<&Arc<Tls>>) -> Result<Self, ServeError> {
+    pub async fn start_with_tls(
+        node: Arc<Node>,
+        listen: &str,
+        tls: Option<&Arc<TlsContext>>,
+    ) -> Result<Self, ServeError> {
         let refused = |error| ServeError::Listen(listen.to_owned(), error);
         let bound = BoundPort::bind(listen).await.map_err(refused)?;
         let (health, health_service) = tonic_health::server::health_reporter();

@@ -17,66 +17,66 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use tokio_rustls::rustls::pki_types::ServerName;
 
-pub use self::complaint::{complaint, refusal};
-pub use self::dial::Dial;
-use self::files::{Files, Sides};
-pub use self::files::{Own, TlsError, TlsSettings};
+pub use self::complaint::{explain_tls_error, probe_tls_failure};
+pub use self::dial::NodeDialer;
+use self::files::{PemFiles, TlsConfigs};
+pub use self::files::{TlsError, TlsIdentity, TlsSettings};
 
 /// Minimum interval between checks for changed files, which happen on new connections.
-pub const LOOK_EVERY: Duration = Duration::from_secs(1);
+pub const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 
-pub struct Tls {
+pub struct TlsContext {
     settings: TlsSettings,
     name: ServerName<'static>,
-    known: Mutex<Known>,
+    loaded: Mutex<LoadedCertificates>,
 }
 
 /// The last successfully loaded files.
-struct Known {
-    looked: Instant,
-    files: Files,
-    sides: Sides,
+struct LoadedCertificates {
+    checked_at: Instant,
+    files: PemFiles,
+    configs: TlsConfigs,
 }
 
-impl Tls {
+impl TlsContext {
     /// Loads the certificate files.
     pub fn load(settings: TlsSettings) -> Result<Arc<Self>, TlsError> {
         let name = ServerName::try_from(settings.name.clone()).map_err(|_| TlsError::Name(settings.name.clone()))?;
-        let files = Files::read(&settings)?;
-        let known = Known { looked: Instant::now(), sides: files.sides(&settings)?, files };
-        Ok(Arc::new(Self { settings, name, known: Mutex::new(known) }))
+        let files = PemFiles::read(&settings)?;
+        let loaded = LoadedCertificates { checked_at: Instant::now(), configs: files.configs(&settings)?, files };
+        Ok(Arc::new(Self { settings, name, loaded: Mutex::new(loaded) }))
     }
 
     /// Like [`Self::load`], but requires a certificate, which a node must present.
     pub fn of_node(settings: TlsSettings) -> Result<Arc<Self>, TlsError> {
-        if settings.own.is_none() { Err(TlsError::Nothing) } else { Self::load(settings) }
+        if settings.identity.is_none() { Err(TlsError::NoCertificate) } else { Self::load(settings) }
     }
 
     /// The configuration for a new connection, reloaded if the files have changed.
-    fn sides(&self) -> Sides {
-        let mut known = self.known.lock();
-        if known.looked.elapsed() >= LOOK_EVERY {
-            known.looked = Instant::now();
-            match self.news(&known.files) {
+    fn configs(&self) -> TlsConfigs {
+        let mut loaded = self.loaded.lock();
+        if loaded.checked_at.elapsed() >= RELOAD_INTERVAL {
+            loaded.checked_at = Instant::now();
+            match self.load_if_changed(&loaded.files) {
                 Ok(None) => {}
-                Ok(Some((files, sides))) => {
+                Ok(Some((files, configs))) => {
                     tracing::info!("certificates were reloaded; new connections use them");
-                    (known.files, known.sides) = (files, sides);
+                    (loaded.files, loaded.configs) = (files, configs);
                 }
                 Err(error) => {
                     tracing::warn!(%error, "cannot load the changed certificates; the previous ones stay in use")
                 }
             }
         }
-        known.sides.clone()
+        loaded.configs.clone()
     }
 
-    fn news(&self, known: &Files) -> Result<Option<(Files, Sides)>, TlsError> {
-        let files = Files::read(&self.settings)?;
-        if files == *known {
+    fn load_if_changed(&self, loaded: &PemFiles) -> Result<Option<(PemFiles, TlsConfigs)>, TlsError> {
+        let files = PemFiles::read(&self.settings)?;
+        if files == *loaded {
             return Ok(None);
         }
-        let sides = files.sides(&self.settings)?;
-        Ok(Some((files, sides)))
+        let configs = files.configs(&self.settings)?;
+        Ok(Some((files, configs)))
     }
 }

@@ -6,7 +6,7 @@ use anyhow::{Context, bail};
 use featuregrid_protocol::wire::v1::RequestColumn;
 use featuregrid_protocol::wire::v1::admin_client::AdminClient;
 use featuregrid_protocol::wire::v1::feature_grid_client::FeatureGridClient;
-use featuregrid_server::tls::{Dial, Tls};
+use featuregrid_server::tls::{NodeDialer, TlsContext};
 use featuregrid_server::{config, tls};
 use tonic::transport::{Channel, Endpoint};
 
@@ -38,10 +38,10 @@ pub(super) fn request_values(pairs: &[String]) -> anyhow::Result<Vec<RequestColu
 }
 
 /// A connector with the TLS certificates from the configuration file or the environment.
-pub(super) fn dial() -> anyhow::Result<Dial> {
+pub(super) fn dial() -> anyhow::Result<NodeDialer> {
     // Use only the TLS settings: the rest of the configuration may be meant for a node.
-    let tls = config::tls(&effective(None, &[])?)?.map(Tls::load).transpose();
-    Ok(Dial::new(tls.context("cannot load the certificates of `tls`")?))
+    let tls = config::tls(&effective(None, &[])?)?.map(TlsContext::load).transpose();
+    Ok(NodeDialer::new(tls.context("cannot load the certificates of `tls`")?))
 }
 
 async fn channel(address: &str, patience: Duration) -> anyhow::Result<Channel> {
@@ -53,13 +53,13 @@ async fn channel(address: &str, patience: Duration) -> anyhow::Result<Channel> {
     let begin = Instant::now();
     loop {
         let error = match dial.connect(&endpoint).await {
-            Ok(channel) => match tls::refusal(&channel).await {
+            Ok(channel) => match tls::probe_tls_failure(&channel).await {
                 Some(why) => bail!("{address}: {why}"),
                 None => return Ok(channel),
             },
             Err(error) => error,
         };
-        if let Some(why) = tls::complaint(&error) {
+        if let Some(why) = tls::explain_tls_error(&error) {
             bail!("{address}: {why}");
         }
         if begin.elapsed() >= patience {

@@ -13,7 +13,7 @@ use featuregrid_server::ingest::kafka::{KafkaCluster, check_topics, missing_topi
 use featuregrid_server::object_store::open::open;
 use featuregrid_server::object_store::selftest;
 use featuregrid_server::object_store::settings::StoreLocation;
-use featuregrid_server::tls::Tls;
+use featuregrid_server::tls::TlsContext;
 use rustix::process::{Resource, getrlimit};
 use serde_json::json;
 
@@ -118,7 +118,7 @@ fn open_files() -> Finding {
 /// Checks that the node's certificate, key and trust roots can be loaded.
 fn certificates(config: &NodeConfig) -> Option<Finding> {
     const WHAT: &str = "certificates";
-    Some(match Tls::of_node(config.tls.clone()?) {
+    Some(match TlsContext::of_node(config.tls.clone()?) {
         Ok(_) => finding(WHAT, Verdict::Good, "valid, and the key matches"),
         Err(error) => finding(WHAT, Verdict::Bad, error.to_string()),
     })

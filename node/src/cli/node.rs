@@ -19,7 +19,7 @@ use featuregrid_server::object_store::kept::SnapshotCache;
 use featuregrid_server::object_store::open::open;
 use featuregrid_server::object_store::selftest;
 use featuregrid_server::object_store::settings::StoreLocation;
-use featuregrid_server::tls::Tls;
+use featuregrid_server::tls::TlsContext;
 
 use super::setting_flags::{HasFlagGroup, SettingFlags};
 
@@ -84,7 +84,7 @@ pub(super) struct Prepared<'c> {
     plan: Plan,
     /// `None` with the embedded log.
     cluster: Option<KafkaCluster>,
-    pub(super) tls: Option<Arc<Tls>>,
+    pub(super) tls: Option<Arc<TlsContext>>,
 }
 
 impl<'c> Prepared<'c> {
@@ -95,7 +95,8 @@ impl<'c> Prepared<'c> {
         let (text, plan) = files::text_and_plan(definitions)?;
         let connect = |brokers: &String| KafkaCluster::new(brokers, config.kafka_settings.clone());
         let cluster = config.brokers.as_ref().map(connect).transpose()?;
-        let tls = config.tls.clone().map(Tls::of_node).transpose().context("cannot load the certificates of `tls`")?;
+        let tls =
+            config.tls.clone().map(TlsContext::of_node).transpose().context("cannot load the certificates of `tls`")?;
         Ok(Self { config, file: definitions.display().to_string(), text, plan, cluster, tls })
     }
 

@@ -12,7 +12,7 @@ use featuregrid_server::node::lag::commit_durable_offsets;
 use featuregrid_server::serve::monitoring::MonitoringServer;
 use featuregrid_server::serve::{FeastServer, GrpcServer};
 use featuregrid_server::telemetry::traces::TraceExporter;
-use featuregrid_server::tls::Tls;
+use featuregrid_server::tls::TlsContext;
 
 use super::node::{NodeArguments, Prepared};
 use super::setting_flags::{HasFlagGroup, SettingFlags};
@@ -88,7 +88,7 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
 async fn serve(
     config: &NodeConfig,
     node: &Arc<Node>,
-    tls: Option<&Arc<Tls>>,
+    tls: Option<&Arc<TlsContext>>,
     monitoring: Option<&MonitoringServer>,
 ) -> anyhow::Result<ExitCode> {
     let server = GrpcServer::start_with_tls(Arc::clone(node), &config.listen, tls).await?;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use featuregrid_protocol::wire::v1::GetRangesRequest;
 use featuregrid_protocol::wire::v1::admin_client::AdminClient;
-use featuregrid_server::tls::Dial;
+use featuregrid_server::tls::NodeDialer;
 use tokio::task::JoinHandle;
 use tonic::transport::{Channel, Endpoint};
 
@@ -20,7 +20,7 @@ pub(super) struct Owners {
 }
 
 impl Owners {
-    pub(super) fn watch(dial: &Dial, addresses: &[String]) -> Self {
+    pub(super) fn watch(dial: &NodeDialer, addresses: &[String]) -> Self {
         let changes = Arc::new(AtomicU64::new(0));
         let task = tokio::spawn(watch(dial.clone(), addresses.to_vec(), Arc::clone(&changes)));
         Self { changes, task }
@@ -37,10 +37,10 @@ impl Drop for Owners {
     }
 }
 
-async fn watch(dial: Dial, addresses: Vec<String>, changes: Arc<AtomicU64>) {
+async fn watch(dial: NodeDialer, addresses: Vec<String>, changes: Arc<AtomicU64>) {
     let nodes = addresses.iter().filter_map(|address| {
         let endpoint = Endpoint::from_shared(format!("http://{address}")).ok()?;
-        Some(AdminClient::new(dial.lazily(&endpoint.connect_timeout(LOOK_EVERY))))
+        Some(AdminClient::new(dial.connect_lazy(&endpoint.connect_timeout(LOOK_EVERY))))
     });
     let mut nodes: Vec<AdminClient<Channel>> = nodes.collect();
     // The highest epoch seen for each range, and its owner.

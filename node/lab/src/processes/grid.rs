@@ -15,7 +15,7 @@ use featuregrid_server::cluster::gossip::ClusterKeyring;
 use featuregrid_server::config::FlagValue;
 use featuregrid_server::object_store::local::LocalStore;
 use featuregrid_server::object_store::object::ObjectStore as _;
-use featuregrid_server::tls::{Dial, Tls, TlsSettings};
+use featuregrid_server::tls::{NodeDialer, TlsContext, TlsSettings};
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use tokio::process::Child;
 use tonic::transport::{Channel, Endpoint};
@@ -59,7 +59,7 @@ pub struct Grid {
     /// Flags shared by all nodes.
     flags: Vec<(&'static str, OsString)>,
     key: String,
-    dial: Dial,
+    dial: NodeDialer,
     folder: PathBuf,
     /// The shared folder, if no object store was configured.
     shared: Option<LocalStore>,
@@ -91,7 +91,7 @@ impl Grid {
         let shared = if store.is_empty() { Some(LocalStore::open(&folder.join("store"))?) } else { None };
         flags.extend(shared.iter().map(|shared| ("--store", shared.location().into())));
         flags.extend(store.into_iter().map(|given| (given.flag, OsString::from(given.value))));
-        if let Some(TlsSettings { ca, own: Some(own), name }) = &tls {
+        if let Some(TlsSettings { ca, identity: Some(own), name }) = &tls {
             let files = [("--tls-ca", ca), ("--tls-certificate", &own.certificate), ("--tls-key", &own.key)];
             flags.extend(files.map(|(flag, file)| (flag, file.into())));
             flags.push(("--tls-name", name.into()));
@@ -99,7 +99,7 @@ impl Grid {
         let parent = Parent::new()?;
         let key = ClusterKeyring::new_key();
         let folder = folder.to_owned();
-        let dial = Dial::new(tls.map(Tls::load).transpose()?);
+        let dial = NodeDialer::new(tls.map(TlsContext::load).transpose()?);
         Ok(Self { parent, flags, key, dial, folder, shared, places, running: BTreeMap::new() })
     }
 
@@ -136,7 +136,7 @@ impl Grid {
     pub async fn drain(&self, node: usize) -> anyhow::Result<()> {
         let place = self.places.get(&node).context("there is no such node")?;
         let endpoint = Endpoint::from_shared(format!("http://{}", place.listen.address))?;
-        let mut admin = AdminClient::new(self.dial.lazily(&endpoint));
+        let mut admin = AdminClient::new(self.dial.connect_lazy(&endpoint));
         admin.drain(DrainRequest::default()).await.context("cannot drain a node")?;
         Ok(())
     }
@@ -232,7 +232,7 @@ impl Grid {
         let asked = self.places.iter().filter(|(node, _)| self.running.contains_key(node) && Some(**node) != but);
         let connect = |(_, place): (&usize, &Place)| {
             let endpoint = Endpoint::from_shared(format!("http://{}", place.listen.address))?;
-            anyhow::Ok(AdminClient::new(self.dial.lazily(&endpoint.timeout(Duration::from_secs(1)))))
+            anyhow::Ok(AdminClient::new(self.dial.connect_lazy(&endpoint.timeout(Duration::from_secs(1)))))
         };
         let mut nodes = asked.map(connect).collect::<Result<Vec<_>, _>>()?;
         let mut last = None;

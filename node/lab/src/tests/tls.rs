@@ -15,15 +15,15 @@ fn files(folder: &Path, signed: &Authority, believed: &Authority, name: &str, is
 
 async fn serve(settings: TlsSettings) -> RunningServer {
     let (_, health) = tonic_health::server::health_reporter();
-    let tls = Tls::load(settings).unwrap();
+    let tls = TlsContext::load(settings).unwrap();
     BoundPort::bind("127.0.0.1:0").await.unwrap().serve("a test", Server::builder().add_service(health), Some(&tls))
 }
 
 /// The TLS failure that a client with these settings gets, if any.
 async fn hears(server: &RunningServer, settings: Option<TlsSettings>) -> Option<String> {
-    let dial = Dial::new(settings.map(|settings| Tls::load(settings).unwrap()));
+    let dial = NodeDialer::new(settings.map(|settings| TlsContext::load(settings).unwrap()));
     let endpoint = Endpoint::from_shared(format!("http://{}", server.address)).unwrap();
-    refusal(&dial.lazily(&endpoint)).await
+    probe_tls_failure(&dial.connect_lazy(&endpoint)).await
 }
 
 #[tokio::test]
@@ -40,7 +40,7 @@ async fn each_handshake_failure_is_explained() {
         (Some(files(&of("b"), &others, &ours, "x", false)), "it does not trust the authority of our certificate"),
         (Some(files(&of("c"), &ours, &ours, "x", true)), "our certificate has expired"),
         (
-            Some(TlsSettings { own: None, ..client.clone() }),
+            Some(TlsSettings { identity: None, ..client.clone() }),
             "it requires a client certificate; set tls.certificate and tls.key",
         ),
         (Some(TlsSettings { name: "another".to_owned(), ..client.clone() }), "does not contain the DNS name"),
@@ -69,10 +69,10 @@ async fn changed_files_apply_to_new_connections() {
     assert_eq!(hears(&server, Some(before.clone())).await, None);
     // A new key without its certificate is not loaded.
     std::fs::write(node.join("tls.key"), new.sign(NAME, false).unwrap().1).unwrap();
-    tokio::time::sleep(LOOK_EVERY).await;
+    tokio::time::sleep(RELOAD_INTERVAL).await;
     assert_eq!(hears(&server, Some(before)).await, None, "what was there stays");
     files(&node, &new, &new, NAME, false);
-    tokio::time::sleep(LOOK_EVERY).await;
+    tokio::time::sleep(RELOAD_INTERVAL).await;
     assert_eq!(hears(&server, Some(files(&client, &new, &new, "x", false))).await, None);
     assert!(hears(&server, Some(files(&client, &old, &old, "x", false))).await.is_some());
 }
@@ -82,8 +82,8 @@ fn invalid_files_are_reported_by_name() {
     let folder = tempfile::tempdir().unwrap();
     let ours = Authority::new("ours").unwrap();
     let good = files(folder.path(), &ours, &ours, NAME, false);
-    let own = good.own.clone().unwrap();
-    let refused = |settings: TlsSettings| Tls::load(settings).map(drop).unwrap_err().to_string();
+    let own = good.identity.clone().unwrap();
+    let refused = |settings: TlsSettings| TlsContext::load(settings).map(drop).unwrap_err().to_string();
     let missing = folder.path().join("missing.pem");
     assert!(refused(TlsSettings { ca: missing, ..good.clone() }).contains("missing.pem: No such file"));
     assert!(refused(TlsSettings { ca: own.key.clone(), ..good.clone() }).contains("tls.key contains no certificate"));

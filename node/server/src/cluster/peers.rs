@@ -41,7 +41,7 @@ use super::snapshots::offsets::durable;
 use crate::ingest::surroundings::FeedPeers;
 use crate::listening::BoundPort;
 use crate::routing::{ReadRouter, RemoteFuture, RemoteReads, RemoteReply, RemoteRequest, ReplicaState};
-use crate::tls::{Dial, Tls};
+use crate::tls::{NodeDialer, TlsContext};
 
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(200);
 /// A node that discovers no peer within this time starts alone.
@@ -122,7 +122,7 @@ impl ClusterMembers {
     pub async fn listen(
         settings: ClusterSettings,
         keyring: ClusterKeyring,
-        tls: Option<&Arc<Tls>>,
+        tls: Option<&Arc<TlsContext>>,
     ) -> Result<Arc<Self>, PeerError> {
         let refused = |error| PeerError::Listen(settings.listen.clone(), error);
         let bound = BoundPort::bind(&settings.listen).await.map_err(refused)?;
@@ -144,7 +144,7 @@ impl ClusterMembers {
         let name = settings.name.clone().unwrap_or_else(|| format!("{}:{}", host_name(), address.port()));
         tracing::info!(name, %address, "listening for other nodes");
         let runtime = tokio::runtime::Handle::current();
-        let dialer = Dial::new(tls.cloned());
+        let dialer = NodeDialer::new(tls.cloned());
         Ok(Arc::new(Self {
             links: PeerLinks::new(runtime.clone(), Arc::clone(&membership), Arc::clone(&keyring), dialer.clone()),
             feeds: PeerLinks::new(runtime.clone(), Arc::clone(&membership), Arc::clone(&keyring), dialer.clone()),

@@ -103,7 +103,7 @@ fn who_shows_a_certificate_has_its_key_and_believes_somebody() {
             .starts_with("grid.yaml:2: tls.certificate needs tls.ca to verify other certificates")
     );
     let config = NodeConfig::of(&resolve(Some("tls:\n  ca: a\n"), &[], &[]).unwrap()).unwrap();
-    assert_eq!(config.tls, Some(TlsSettings { ca: "a".into(), own: None, name: "featuregrid".to_owned() }));
+    assert_eq!(config.tls, Some(TlsSettings { ca: "a".into(), identity: None, name: "featuregrid".to_owned() }));
 }
 
 #[test]

@@ -9,10 +9,10 @@ use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_client::HealthClient;
 
 /// A plaintext client may see the connection close before the alert arrives, so the probe is repeated.
-const ASKS: usize = 5;
+const PROBE_ATTEMPTS: usize = 5;
 
 /// Substrings of errors caused by the remote side's alerts, with their explanations.
-const SAID: &[(&str, &str)] = &[
+const REMOTE_ALERTS: &[(&str, &str)] = &[
     ("alert: CertificateRequired", "it requires a client certificate; set tls.certificate and tls.key"),
     ("alert: UnknownCA", "it does not trust the authority of our certificate"),
     ("alert: CertificateExpired", "our certificate has expired"),
@@ -21,10 +21,10 @@ const SAID: &[(&str, &str)] = &[
 ];
 
 /// Probes a node and returns an explanation if TLS prevents the call.
-pub async fn refusal(node: &Channel) -> Option<String> {
+pub async fn probe_tls_failure(node: &Channel) -> Option<String> {
     let mut node = HealthClient::new(node.clone());
-    for _ in 0..ASKS {
-        let why = complaint(&node.check(HealthCheckRequest::default()).await.err()?);
+    for _ in 0..PROBE_ATTEMPTS {
+        let why = explain_tls_error(&node.check(HealthCheckRequest::default()).await.err()?);
         if why.is_some() {
             return why;
         }
@@ -34,25 +34,25 @@ pub async fn refusal(node: &Channel) -> Option<String> {
 
 /// An explanation of an error, if TLS caused it.
 #[must_use]
-pub fn complaint(error: &(dyn Error + 'static)) -> Option<String> {
+pub fn explain_tls_error(error: &(dyn Error + 'static)) -> Option<String> {
     let mut next = Some(error);
     while let Some(error) = next {
         let text = error.to_string();
-        if let Some((_, meaning)) = SAID.iter().find(|(said, _)| text.contains(said)) {
+        if let Some((_, meaning)) = REMOTE_ALERTS.iter().find(|(pattern, _)| text.contains(pattern)) {
             return Some((*meaning).to_owned());
         }
         let inner = error.downcast_ref::<io::Error>().and_then(io::Error::get_ref);
         let inner = inner.and_then(|inner| inner.downcast_ref::<Refused>());
         if let Some(refused) = error.downcast_ref::<Refused>().or(inner) {
-            return Some(told(refused));
+            return Some(explanation(refused));
         }
         next = error.source();
     }
     None
 }
 
-fn told(refused: &Refused) -> String {
-    let told = match refused {
+fn explanation(refused: &Refused) -> String {
+    let explanation = match refused {
         Refused::NoCertificatesPresented => "it presents no certificate",
         Refused::InvalidMessage(_) => "it does not use TLS",
         Refused::InvalidCertificate(Wrong::UnknownIssuer | Wrong::BadSignature) => {
@@ -67,5 +67,5 @@ fn told(refused: &Refused) -> String {
         }
         other => return other.to_string(),
     };
-    told.to_owned()
+    explanation.to_owned()
 }

@@ -14,21 +14,21 @@ use tonic::codegen::http::Uri;
 use tonic::transport::{Channel, Endpoint, Error};
 use tower::service_fn;
 
-use super::Tls;
+use super::TlsContext;
 
 /// Connects to nodes; without TLS by default.
 #[derive(Clone, Default)]
-pub struct Dial(Option<Arc<Tls>>);
+pub struct NodeDialer(Option<Arc<TlsContext>>);
 
-impl Dial {
+impl NodeDialer {
     #[must_use]
-    pub fn new(tls: Option<Arc<Tls>>) -> Self {
+    pub fn new(tls: Option<Arc<TlsContext>>) -> Self {
         Self(tls)
     }
 
     /// A channel that connects on first use and reconnects after failures. Must be called within a tokio runtime.
     #[must_use]
-    pub fn lazily(&self, endpoint: &Endpoint) -> Channel {
+    pub fn connect_lazy(&self, endpoint: &Endpoint) -> Channel {
         match self.0.clone() {
             None => endpoint.connect_lazy(),
             Some(tls) => endpoint.connect_with_connector_lazy(service_fn(move |uri| connect(Arc::clone(&tls), uri))),
@@ -50,18 +50,18 @@ impl Dial {
     ///
     /// # Errors
     /// As [`Client::connect`].
-    pub fn client(&self, addresses: &[String], patience: ClientTimeouts) -> Result<Client, Status> {
-        let dial = self.clone();
-        Client::connect_with(Box::new(move |endpoint| Ok(dial.lazily(&endpoint))), addresses, patience)
+    pub fn client(&self, addresses: &[String], timeouts: ClientTimeouts) -> Result<Client, Status> {
+        let dialer = self.clone();
+        Client::connect_with(Box::new(move |endpoint| Ok(dialer.connect_lazy(&endpoint))), addresses, timeouts)
     }
 }
 
-async fn connect(tls: Arc<Tls>, uri: Uri) -> io::Result<TokioIo<BufReader<TlsStream<TcpStream>>>> {
+async fn connect(tls: Arc<TlsContext>, uri: Uri) -> io::Result<TokioIo<BufReader<TlsStream<TcpStream>>>> {
     let host = uri.host().unwrap_or_default().trim_matches(['[', ']']).to_owned();
     let port = uri.port_u16().ok_or_else(|| io::Error::other("an address without a port"))?;
     let stream = TcpStream::connect((host, port)).await?;
     stream.set_nodelay(true)?;
-    let connector = TlsConnector::from(tls.sides().client);
+    let connector = TlsConnector::from(tls.configs().client);
     let mut stream = BufReader::new(connector.connect(tls.name.clone(), stream).await?);
     // The client's handshake ends before the server has verified its certificate. Wait for the server's first bytes:
     // HTTP/2 settings or an alert.

@@ -12,68 +12,68 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 use tokio_stream::wrappers::ReceiverStream;
 
-use super::{Tls, complaint};
+use super::{TlsContext, explain_tls_error};
 
 /// Concurrent handshakes. Further connections wait in the listen backlog.
-const UNKNOWN_MAX: usize = 256;
-const PATIENCE: Duration = Duration::from_secs(10);
+const HANDSHAKES_MAX: usize = 256;
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a rejected peer has to read the alert.
-const LAST_WORDS: Duration = Duration::from_secs(1);
+const ALERT_LINGER: Duration = Duration::from_secs(1);
 /// Retry delay after a failed accept, for example without free file descriptors.
-const AGAIN: Duration = Duration::from_millis(100);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-impl Tls {
+impl TlsContext {
     /// Yields authenticated connections until the stream is dropped. Must be called within a tokio runtime.
     pub(crate) fn incoming(self: &Arc<Self>, port: TcpListener) -> ReceiverStream<io::Result<TlsStream<TcpStream>>> {
-        let (known, stream) = mpsc::channel(UNKNOWN_MAX);
-        tokio::spawn(listen(Arc::clone(self), port, known));
+        let (accepted, stream) = mpsc::channel(HANDSHAKES_MAX);
+        tokio::spawn(listen(Arc::clone(self), port, accepted));
         ReceiverStream::new(stream)
     }
 }
 
-type Known = mpsc::Sender<io::Result<TlsStream<TcpStream>>>;
+type AcceptedSender = mpsc::Sender<io::Result<TlsStream<TcpStream>>>;
 
-async fn listen(tls: Arc<Tls>, port: TcpListener, known: Known) {
-    let unknown = Arc::new(Semaphore::new(UNKNOWN_MAX));
+async fn listen(tls: Arc<TlsContext>, port: TcpListener, accepted: AcceptedSender) {
+    let handshakes = Arc::new(Semaphore::new(HANDSHAKES_MAX));
     loop {
         let connected = async {
-            let permit = Arc::clone(&unknown).acquire_owned().await;
+            let permit = Arc::clone(&handshakes).acquire_owned().await;
             (permit, port.accept().await)
         };
         let (permit, connected) = tokio::select! {
             connected = connected => connected,
-            () = known.closed() => return,
+            () = accepted.closed() => return,
         };
         let Ok((stream, from)) = connected else {
-            tokio::time::sleep(AGAIN).await;
+            tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
             continue;
         };
         let tls = Arc::clone(&tls);
-        let known = known.clone();
+        let accepted = accepted.clone();
         tokio::spawn(async move {
-            if let Ok(Some(stream)) = tokio::time::timeout(PATIENCE, greet(&tls, stream, from)).await {
+            if let Ok(Some(stream)) = tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake(&tls, stream, from)).await {
                 // Fails only if the server has stopped.
-                let _ = known.send(Ok(stream)).await;
+                let _ = accepted.send(Ok(stream)).await;
             }
             drop(permit);
         });
     }
 }
 
-async fn greet(tls: &Tls, stream: TcpStream, from: SocketAddr) -> Option<TlsStream<TcpStream>> {
+async fn handshake(tls: &TlsContext, stream: TcpStream, from: SocketAddr) -> Option<TlsStream<TcpStream>> {
     // Without it each reply waits for the peer's delayed acknowledgement: 40 ms.
     let _ = stream.set_nodelay(true);
-    let acceptor = TlsAcceptor::from(tls.sides().server?);
+    let acceptor = TlsAcceptor::from(tls.configs().server?);
     match acceptor.accept(stream).into_fallible().await {
         Ok(stream) => Some(stream),
         Err((error, mut stream)) => {
-            let why = complaint(&error).unwrap_or_else(|| error.to_string());
+            let why = explain_tls_error(&error).unwrap_or_else(|| error.to_string());
             tracing::warn!(%from, why, "a connection was refused");
             // Closing a socket with unread data resets the connection and discards the alert, so drain it first.
             let _ = stream.shutdown().await;
             let mut rest = [0; 1024];
             let reading = async { while stream.read(&mut rest).await.is_ok_and(|read| read > 0) {} };
-            let _ = tokio::time::timeout(LAST_WORDS, reading).await;
+            let _ = tokio::time::timeout(ALERT_LINGER, reading).await;
             None
         }
     }

@@ -14,7 +14,7 @@ use featuregrid_lab::load;
 use featuregrid_lab::load::{Counts, Settings};
 use featuregrid_lab::processes::grid::{Common, Grid, Seen};
 use featuregrid_protocol::client::ClientTimeouts;
-use featuregrid_server::tls::Dial;
+use featuregrid_server::tls::NodeDialer;
 use serde_json::{Value, json};
 
 use super::verify::percentile;
@@ -55,7 +55,7 @@ pub(super) async fn run(arguments: &Arguments, stage: Stage, nodes: u16) -> anyh
         entities: ENTITIES,
         lasts: arguments.lasts.unwrap_or(LASTS),
         monotonic: false,
-        dial: Dial::default(),
+        dial: NodeDialer::default(),
         patience: ClientTimeouts::default(),
         seed: arguments.seed,
         counts: Arc::clone(&counts),

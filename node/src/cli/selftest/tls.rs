@@ -11,7 +11,7 @@ use featuregrid_lab::demo::workload::Workload;
 use featuregrid_lab::processes::grid::{Common, Grid};
 use featuregrid_protocol::client::{Client, ClientTimeouts};
 use featuregrid_server::disk::WorkFolder;
-use featuregrid_server::tls::{Dial, Tls, TlsSettings, refusal};
+use featuregrid_server::tls::{NodeDialer, TlsContext, TlsSettings, probe_tls_failure};
 use serde_json::{Value, json};
 use tonic::transport::Endpoint;
 
@@ -78,7 +78,7 @@ async fn test(arguments: Arguments, folder: &Path) -> anyhow::Result<ExitCode> {
     let certificates = folder.join("certificates");
     let own = ours.equip(&certificates, &[&ours], NODE, false)?;
     let grid = begin("tls", Some(own.clone())).await?;
-    let reader = || Ok(Dial::new(Some(Tls::load(own.clone())?)).client(&grid.addresses(), PATIENCE)?);
+    let reader = || Ok(NodeDialer::new(Some(TlsContext::load(own.clone())?)).client(&grid.addresses(), PATIENCE)?);
     let tls = cpu_per_read(&grid, &reader()?, lasts).await?;
 
     let address = grid.addresses().swap_remove(0);
@@ -101,12 +101,12 @@ async fn test(arguments: Arguments, folder: &Path) -> anyhow::Result<ExitCode> {
             Some(ours.equip(&strangers.join("c"), &[&ours], NODE, true)?),
             "our certificate has expired",
         ),
-        ("has no certificate", Some(TlsSettings { own: None, ..own.clone() }), "it requires a client certificate"),
+        ("has no certificate", Some(TlsSettings { identity: None, ..own.clone() }), "it requires a client certificate"),
         ("does not use TLS", None, "it requires TLS"),
     ] {
-        let dial = Dial::new(settings.map(Tls::load).transpose()?);
-        let node = dial.lazily(&Endpoint::from_shared(format!("http://{address}"))?.timeout(ANSWERS));
-        let told = refusal(&node).await.unwrap_or_else(|| "nothing".to_owned());
+        let dial = NodeDialer::new(settings.map(TlsContext::load).transpose()?);
+        let node = dial.connect_lazy(&Endpoint::from_shared(format!("http://{address}"))?.timeout(ANSWERS));
+        let told = probe_tls_failure(&node).await.unwrap_or_else(|| "nothing".to_owned());
         (refused, unnamed) = (refused + 1, unnamed + u32::from(!told.contains(part)));
         if let Report::Text = report {
             say!("a client that {who}: {told}");

@@ -16,7 +16,7 @@ use tonic::transport::{Channel, Endpoint};
 use super::hearsay::Membership;
 use crate::cluster::gossip::ClusterKeyring;
 use crate::routing::{RemoteReply, RemoteRequest};
-use crate::tls::Dial;
+use crate::tls::NodeDialer;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 /// Keepalive interval and timeout: an unresponsive connection is closed after twice this.
@@ -27,12 +27,12 @@ pub(super) const MESSAGE_BYTES_MAX: usize = OBJECT_BYTES_MAX + (64 << 10);
 pub(super) struct PeerReadClient {
     membership: Arc<Membership>,
     keyring: Arc<ClusterKeyring>,
-    dialer: Dial,
+    dialer: NodeDialer,
     channels: Mutex<BTreeMap<NodeId, (SocketAddr, PeerClient<Channel>)>>,
 }
 
 impl PeerReadClient {
-    pub(super) fn new(membership: Arc<Membership>, keyring: Arc<ClusterKeyring>, dialer: Dial) -> Self {
+    pub(super) fn new(membership: Arc<Membership>, keyring: Arc<ClusterKeyring>, dialer: NodeDialer) -> Self {
         Self { membership, keyring, dialer, channels: Mutex::default() }
     }
 
@@ -68,7 +68,7 @@ impl PeerReadClient {
             .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
             .keep_alive_timeout(KEEPALIVE_INTERVAL)
             .tcp_nodelay(true);
-        let client = PeerClient::new(self.dialer.lazily(&endpoint)).max_decoding_message_size(MESSAGE_BYTES_MAX);
+        let client = PeerClient::new(self.dialer.connect_lazy(&endpoint)).max_decoding_message_size(MESSAGE_BYTES_MAX);
         channels.insert(node, (address, client.clone()));
         Ok(client)
     }

@@ -18,7 +18,7 @@ use tonic::transport::Endpoint;
 use super::hearsay::Membership;
 use super::message::{Envelope, PeerMessage};
 use crate::cluster::gossip::ClusterKeyring;
-use crate::tls::Dial;
+use crate::tls::NodeDialer;
 
 /// Queue capacity per peer. Excess messages are dropped.
 const WAITING_MAX: usize = 1024;
@@ -34,7 +34,7 @@ pub(super) struct PeerLinks {
     runtime: Handle,
     membership: Arc<Membership>,
     keyring: Arc<ClusterKeyring>,
-    dialer: Dial,
+    dialer: NodeDialer,
     links: Mutex<BTreeMap<NodeId, PeerLink>>,
 }
 
@@ -43,7 +43,7 @@ impl PeerLinks {
         runtime: Handle,
         membership: Arc<Membership>,
         keyring: Arc<ClusterKeyring>,
-        dialer: Dial,
+        dialer: NodeDialer,
     ) -> Self {
         Self { runtime, membership, keyring, dialer, links: Mutex::default() }
     }
@@ -75,7 +75,7 @@ impl PeerLinks {
 }
 
 /// Forwards queued messages to one address, reconnecting as needed, until the queue is closed.
-async fn run_link(dialer: Dial, address: SocketAddr, mut queue: Receiver<Sealed>) {
+async fn run_link(dialer: NodeDialer, address: SocketAddr, mut queue: Receiver<Sealed>) {
     while let Some(first) = queue.recv().await {
         if let Err(error) = stream(&dialer, address, first, &mut queue).await {
             tracing::debug!(%address, %error, "the connection to another node was lost");
@@ -85,7 +85,12 @@ async fn run_link(dialer: Dial, address: SocketAddr, mut queue: Receiver<Sealed>
 }
 
 /// One stream; ends when it breaks.
-async fn stream(dialer: &Dial, address: SocketAddr, first: Sealed, queue: &mut Receiver<Sealed>) -> anyhow::Result<()> {
+async fn stream(
+    dialer: &NodeDialer,
+    address: SocketAddr,
+    first: Sealed,
+    queue: &mut Receiver<Sealed>,
+) -> anyhow::Result<()> {
     let endpoint =
         Endpoint::from_shared(format!("http://{address}"))?.connect_timeout(CONNECT_TIMEOUT).tcp_nodelay(true);
     let mut client = PeerClient::new(dialer.connect(&endpoint).await?);

@@ -17,7 +17,7 @@ use crate::cluster::gossip::ClusterKeyring;
 use crate::cluster::ownership::OwnershipHandle;
 use crate::listening::{BoundPort, PENDING_RESETS_MAX, RunningServer};
 use crate::routing::{ReadRouter, RemoteRequest};
-use crate::tls::Tls;
+use crate::tls::TlsContext;
 
 /// Listens until it is dropped.
 pub(super) struct PeerServer {
@@ -25,7 +25,7 @@ pub(super) struct PeerServer {
 }
 
 impl PeerServer {
-    pub(super) fn start(bound: BoundPort, service: PeerService, tls: Option<&Arc<Tls>>) -> Self {
+    pub(super) fn start(bound: BoundPort, service: PeerService, tls: Option<&Arc<TlsContext>>) -> Self {
         let alive = Some(Duration::from_secs(2));
         let router = Transport::builder()
             .http2_max_pending_accept_reset_streams(Some(PENDING_RESETS_MAX))

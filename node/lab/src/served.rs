@@ -19,7 +19,7 @@ use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_server::convert::json::to_json;
 use featuregrid_server::history::{HistoryChain, HistoryFileBuilder, HistoryReader};
-use featuregrid_server::training::answers::Mark;
+use featuregrid_server::training::answers::StatusAndFlags;
 use featuregrid_server::training::spine::token_json;
 use featuregrid_simulations::served::{AppliedRecord, DEFINITIONS, ServedRead, ServedView, ServingRun};
 use parquet::arrow::ArrowWriter;
@@ -106,7 +106,7 @@ fn answer(plan: &Plan, views: &[ServedView]) -> String {
             let value: Box<RawValue> = to_json(&reading.value);
             features.push(format!("{}:{}", json!(result), value.get()));
             status.insert(result.to_owned(), reading.status.name().into());
-            let set: Vec<&str> = Mark::of(reading, view.edge).flags().collect();
+            let set: Vec<&str> = StatusAndFlags::of(reading, view.edge).flags().collect();
             if !set.is_empty() {
                 flags.insert(result.to_owned(), set.into());
             }

@@ -25,8 +25,8 @@ use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::position::PartitionCounters;
 use featuregrid_protocol::request::TypedRequestColumns;
 
-use self::answers::Answers;
-use self::events::Events;
+use self::answers::TrainingResults;
+use self::events::EventInput;
 use self::spine::Spine;
 
 /// Whether the file name ends in `.parquet`. All other files are JSON lines.
@@ -39,7 +39,7 @@ pub fn is_parquet(path: &Path) -> bool {
 #[derive(Debug)]
 pub struct TrainingSet {
     pub spine: Spine,
-    pub answers: Answers,
+    pub answers: TrainingResults,
     /// The outcomes of all event records.
     pub counters: PartitionCounters,
     /// Rows of the requested entities, over all views.
@@ -51,7 +51,7 @@ pub struct TrainingSet {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub struct Asked {
+pub struct TrainingOptions {
     /// Which events count.
     pub known: TrainingMode,
     /// The approximate limit in bytes for the spine, its values and the events of one part of its keys.
@@ -65,20 +65,25 @@ pub struct Asked {
 ///
 /// # Errors
 /// A file cannot be read, a row is invalid (the error names file, row and column), or memory does not suffice.
-pub fn build(plan: &Arc<Plan>, spine: Spine, events: &[Events], asked: Asked) -> anyhow::Result<TrainingSet> {
-    let held = spine.bytes().saturating_add(Answers::bytes(plan, &spine));
-    let Some(left) = asked.memory.checked_sub(held).filter(|left| *left > 0) else {
+pub fn build(
+    plan: &Arc<Plan>,
+    spine: Spine,
+    events: &[EventInput],
+    options: TrainingOptions,
+) -> anyhow::Result<TrainingSet> {
+    let held = spine.bytes().saturating_add(TrainingResults::bytes(plan, &spine));
+    let Some(left) = options.memory.checked_sub(held).filter(|left| *left > 0) else {
         bail!(
             "{}: its {} rows and their values need {held} of {} bytes; split it, or increase --memory",
             spine.path().display(),
             spine.rows.len(),
-            asked.memory
+            options.memory
         )
     };
-    let mut answers = Answers::new(plan, &spine);
+    let mut answers = TrainingResults::new(plan, &spine);
     let mut parts = 1;
     loop {
-        match answer(plan, &spine, events, (asked.known, left), parts, &mut answers) {
+        match evaluate_parts(plan, &spine, events, (options.known, left), parts, &mut answers) {
             Ok((counters, applied, duplicate)) => {
                 answers.arrange();
                 answers.check().with_context(|| spine.path().display().to_string())?;
@@ -86,7 +91,7 @@ pub fn build(plan: &Arc<Plan>, spine: Spine, events: &[Events], asked: Asked) ->
             }
             Err(error) if parts < TRAINING_PARTS_MAX && is_too_large(&error) => {
                 // Discard the results of completed parts.
-                answers = Answers::new(plan, &spine);
+                answers = TrainingResults::new(plan, &spine);
                 parts *= 2;
             }
             Err(error) if is_too_large(&error) => {
@@ -104,22 +109,22 @@ fn is_too_large(error: &anyhow::Error) -> bool {
 
 /// Reads the events once per part of the keys. Returns the record counters, and the numbers of rows and duplicates of
 /// the requested keys.
-fn answer(
+fn evaluate_parts(
     plan: &Arc<Plan>,
     spine: &Spine,
-    events: &[Events],
+    events: &[EventInput],
     (known, memory): (TrainingMode, usize),
     parts: u64,
-    answers: &mut Answers,
+    answers: &mut TrainingResults,
 ) -> anyhow::Result<(PartitionCounters, usize, u64)> {
     let mut counters = PartitionCounters::default();
     let mut applied = 0;
     let mut duplicate = 0;
     for part in 0..parts {
-        let (questions, places) = ask(plan, spine, known, |hash| hash % parts == part)?;
-        let mut history = TrainingHistory::new(questions, memory);
+        let (queries, places) = build_queries(plan, spine, known, |hash| hash % parts == part)?;
+        let mut history = TrainingHistory::new(queries, memory);
         events::read(plan, events, &mut history)?;
-        history.evaluate(Row { plan, spine, places: &places, answers })?;
+        history.evaluate(SpineQueries { plan, spine, places: &places, answers })?;
         counters = history.counters();
         applied += history.rows();
         duplicate += history.duplicates();
@@ -128,40 +133,40 @@ fn answer(
 }
 
 /// Maps each query to its spine row and view.
-struct Row<'a> {
+struct SpineQueries<'a> {
     plan: &'a Plan,
     spine: &'a Spine,
     places: &'a [(u32, u16)],
-    answers: &'a mut Answers,
+    answers: &'a mut TrainingResults,
 }
 
-impl QueryHandler for Row<'_> {
-    fn request_values(&self, question: usize) -> TypedRequestColumns {
-        let (row, view) = self.places[question];
+impl QueryHandler for SpineQueries<'_> {
+    fn request_values(&self, query: usize) -> TypedRequestColumns {
+        let (row, view) = self.places[query];
         // Cannot fail: the values were validated when the query was built.
-        self.spine.sent(self.plan, view.into(), row as usize).unwrap_or_default()
+        self.spine.request_values(self.plan, view.into(), row as usize).unwrap_or_default()
     }
 
-    fn on_result(&mut self, question: usize, reading: ViewReading) {
-        let (row, view) = self.places[question];
+    fn on_result(&mut self, query: usize, reading: ViewReading) {
+        let (row, view) = self.places[query];
         self.answers.put(row as usize, view.into(), &reading);
     }
 }
 
 /// Builds a query for each row and each view for which it has the join keys, if the key hash is in the part. Also
 /// returns the row and view of each query.
-fn ask(
+fn build_queries(
     plan: &Arc<Plan>,
     spine: &Spine,
     known: TrainingMode,
     is_of_part: impl Fn(u64) -> bool,
 ) -> anyhow::Result<(TrainingQueries, Vec<(u32, u16)>)> {
-    let mut questions = TrainingQueries::new(Arc::clone(plan), known);
+    let mut queries = TrainingQueries::new(Arc::clone(plan), known);
     let mut places = Vec::new();
     let views = spine.views(plan)?;
     let mut bytes = Vec::new();
     for (number, row) in spine.rows.iter().enumerate() {
-        let mut is_asked = false;
+        let mut has_view = false;
         for (view, columns) in &views {
             bytes.clear();
             let mut is_whole = true;
@@ -174,21 +179,21 @@ fn ask(
                     let name = &spine.columns[*column].name;
                     bail!(
                         "{}, column `{name}`: the key has more than {KEY_PART_BYTES_MAX} bytes, the limit",
-                        spine.place(number)
+                        spine.location(number)
                     );
                 }
                 key::encode([part.as_ref()], &mut bytes);
             }
-            is_asked |= is_whole;
+            has_view |= is_whole;
             if is_whole && is_of_part(KeyHash::of(&bytes).0) {
-                spine.sent(plan, *view, number)?;
-                questions.push(*view, &bytes, row.as_of, &row.knowledge);
+                spine.request_values(plan, *view, number)?;
+                queries.push(*view, &bytes, row.as_of, &row.knowledge);
                 places.push((number as u32, *view as u16));
             }
         }
-        if !is_asked {
-            bail!("{}: no view has a value for each of its join keys in this row", spine.place(number));
+        if !has_view {
+            bail!("{}: no view has a value for each of its join keys in this row", spine.location(number));
         }
     }
-    Ok((questions, places))
+    Ok((queries, places))
 }

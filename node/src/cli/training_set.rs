@@ -9,10 +9,10 @@ use featuregrid_actors::training::TrainingMode;
 use featuregrid_protocol::position::PartitionCounters;
 use featuregrid_server::files;
 use featuregrid_server::history::HistoryReader;
-use featuregrid_server::training::compare::{Comparison, compare};
-use featuregrid_server::training::events::Events;
+use featuregrid_server::training::compare::{TrainingComparison, compare};
+use featuregrid_server::training::events::EventInput;
 use featuregrid_server::training::spine::Spine;
-use featuregrid_server::training::{Asked, TrainingSet, build, table};
+use featuregrid_server::training::{TrainingOptions, TrainingSet, build, table};
 use serde_json::json;
 
 use super::Report;
@@ -73,7 +73,7 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
         Which::AsHappened => TrainingMode::AsHappened,
     };
     let events = arguments.events.iter().map(|given| events(given)).collect::<anyhow::Result<Vec<_>>>()?;
-    let set = build(&plan, spine, &events, Asked { known, memory })?;
+    let set = build(&plan, spine, &events, TrainingOptions { known, memory })?;
     table::write(&set, &arguments.output)?;
     let found = arguments.compare.as_deref().map(|path| compare(&set, path)).transpose()?;
     print(arguments.report, &set, found.as_ref());
@@ -81,14 +81,14 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     Ok(if holds { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-fn events(given: &str) -> anyhow::Result<Events> {
+fn events(given: &str) -> anyhow::Result<EventInput> {
     if given.starts_with("s3://") || given.starts_with("file://") {
-        return HistoryReader::open(&super::store::named(given, "--events")?).map(Events::History);
+        return HistoryReader::open(&super::store::named(given, "--events")?).map(EventInput::History);
     }
-    Ok(Events::File(given.to_owned()))
+    Ok(EventInput::File(given.to_owned()))
 }
 
-fn print(report: Report, set: &TrainingSet, found: Option<&Comparison>) {
+fn print(report: Report, set: &TrainingSet, found: Option<&TrainingComparison>) {
     let TrainingSet { answers, counters, applied, duplicate, parts, .. } = set;
     let PartitionCounters { records, late, dead_lettered, tombstones, unmatched, routed, .. } = counters;
     for line in found.iter().flat_map(|found| &found.shown) {

@@ -10,9 +10,9 @@ use featuregrid_actors::training::TrainingMode;
 use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_server::disk::WorkFolder;
-use featuregrid_server::training::events::Events;
+use featuregrid_server::training::events::EventInput;
 use featuregrid_server::training::spine::Spine;
-use featuregrid_server::training::{Asked, build, table};
+use featuregrid_server::training::{TrainingOptions, build, table};
 use featuregrid_simulations::random::RandomStream;
 use parquet::arrow::ArrowWriter;
 use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
@@ -51,9 +51,10 @@ pub fn training(plan: &Arc<Plan>, events: u64, rows: u64) -> anyhow::Result<[(&'
     let decoded = spent(|| decode(&path("events.parquet")))?.1;
     let one = |known| -> anyhow::Result<Training> {
         let memory = usize::MAX;
-        let given = [Events::File(path("events.parquet").display().to_string())];
-        let (set, built) =
-            spent(|| build(plan, Spine::read(&path("spine.parquet"), plan, memory)?, &given, Asked { known, memory }))?;
+        let given = [EventInput::File(path("events.parquet").display().to_string())];
+        let (set, built) = spent(|| {
+            build(plan, Spine::read(&path("spine.parquet"), plan, memory)?, &given, TrainingOptions { known, memory })
+        })?;
         let written = spent(|| table::write(&set, &path("table.parquet")))?.1;
         Ok(Training { whole: built + written, written, decoded })
     };

@@ -12,9 +12,9 @@ use featuregrid_protocol::position::PartitionCounters;
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_server::history::{HistoryChain, HistoryFileBuilder, HistoryReader};
 use featuregrid_server::object_store::settings::{StoreLocation, StoreSettings};
-use featuregrid_server::training::answers::Answers;
+use featuregrid_server::training::answers::TrainingResults;
 use featuregrid_server::training::compare::compare;
-use featuregrid_server::training::events::Events;
+use featuregrid_server::training::events::EventInput;
 use featuregrid_server::training::spine::Spine;
 use featuregrid_server::training::*;
 use featuregrid_simulations::served;
@@ -63,14 +63,14 @@ fn plan() -> Arc<Plan> {
     Arc::new(definition::compile(DEFINITIONS, "definitions", None, ControlIndex(0)).unwrap())
 }
 
-fn all(known: TrainingMode) -> Asked {
-    Asked { known, memory: usize::MAX }
+fn all(known: TrainingMode) -> TrainingOptions {
+    TrainingOptions { known, memory: usize::MAX }
 }
 
 fn built(spine: &Path, events: &Path, known: TrainingMode) -> anyhow::Result<TrainingSet> {
     let plan = plan();
     let spine = Spine::read(spine, &plan, usize::MAX)?;
-    build(&plan, spine, &[Events::File(events.display().to_string())], all(known))
+    build(&plan, spine, &[EventInput::File(events.display().to_string())], all(known))
 }
 
 const EVENTS: &str = r#"{"user_id":"u1","amount":10,"ts":"2026-01-01T12:00:00Z","items":1}
@@ -113,7 +113,7 @@ fn column_events_equal_payload_events() {
     let columns =
         columns.lines().map(|line| line.replace('}', ",\"as_of\":\"2026-01-01T12:00:00Z\"}")).collect::<Vec<_>>();
     let columns = Spine::read(&files.write("columns.jsonl", &columns.join("\n")), &plan, usize::MAX).unwrap();
-    let mut answers = Answers::new(&plan, &columns);
+    let mut answers = TrainingResults::new(&plan, &columns);
     answers.arrange();
     let counters = PartitionCounters::default();
     let table = TrainingSet { spine: columns, answers, counters, applied: 0, duplicate: 0, parts: 1 };
@@ -131,14 +131,14 @@ fn training_reproduces_values_served_across_crashes() {
     crate::served::write(&run, files.0.path()).unwrap();
     for (known, name) in [(TrainingMode::AsKnown, "as-known.jsonl"), (TrainingMode::AsHappened, "as-happened.jsonl")] {
         let spine = || Spine::read(&files.path("spine.jsonl"), &run.plan, usize::MAX).unwrap();
-        let events = [Events::File(files.path("events.parquet").display().to_string())];
+        let events = [EventInput::File(files.path("events.parquet").display().to_string())];
         let whole = build(&run.plan, spine(), &events, all(known)).unwrap();
         let found = compare(&whole, &files.path(name)).unwrap();
         assert_eq!((whole.answers.rows(), found.differing), (run.reads.len(), 0), "{:?}", found.shown);
         assert!(found.compared > 50_000);
         // In less memory, the events are read part by part.
-        let held = spine().bytes() + Answers::bytes(&run.plan, &whole.spine);
-        let memory = |left| Asked { known, memory: held + left };
+        let held = spine().bytes() + TrainingResults::bytes(&run.plan, &whole.spine);
+        let memory = |left| TrainingOptions { known, memory: held + left };
         let parts = build(&run.plan, spine(), &events, memory(600_000)).unwrap();
         assert!(parts.parts > 1, "{}", parts.parts);
         assert_eq!(compare(&parts, &files.path(name)).unwrap().differing, 0);
@@ -146,7 +146,8 @@ fn training_reproduces_values_served_across_crashes() {
         assert_eq!(parts.duplicate, whole.duplicate);
         let too_little = format!("{:#}", build(&run.plan, spine(), &events, memory(1000)).unwrap_err());
         assert!(too_little.contains("events.parquet") && too_little.contains("1000 bytes"), "{too_little}");
-        let too_large = format!("{:#}", build(&run.plan, spine(), &events, Asked { known, memory: held }).unwrap_err());
+        let too_large =
+            format!("{:#}", build(&run.plan, spine(), &events, TrainingOptions { known, memory: held }).unwrap_err());
         assert!(too_large.contains("spine.jsonl") && too_large.contains("--memory"), "{too_large}");
     }
 }
@@ -162,14 +163,14 @@ fn event_history_reproduces_served_values() {
     let empty = build(
         &run.plan,
         Spine::read(&files.path("spine.jsonl"), &run.plan, usize::MAX).unwrap(),
-        &[Events::History(library())],
+        &[EventInput::History(library())],
         all(TrainingMode::AsKnown),
     );
     assert!(format!("{:#}", empty.unwrap_err()).contains("no event history of `payments`"));
     crate::served::keep(&run, &library()).unwrap();
     for (known, name) in [(TrainingMode::AsKnown, "as-known.jsonl"), (TrainingMode::AsHappened, "as-happened.jsonl")] {
         let spine = Spine::read(&files.path("spine.jsonl"), &run.plan, usize::MAX).unwrap();
-        let set = build(&run.plan, spine, &[Events::History(library())], all(known)).unwrap();
+        let set = build(&run.plan, spine, &[EventInput::History(library())], all(known)).unwrap();
         let found = compare(&set, &files.path(name)).unwrap();
         assert_eq!(found.differing, 0, "{:?}", found.shown);
         assert!(found.compared > 50_000 && set.counters.late == 0);
@@ -180,7 +181,7 @@ fn event_history_reproduces_served_values() {
     let names = library().files("payments").unwrap();
     std::fs::remove_file(files.path("store/history").join(names[1].to_string())).unwrap();
     let spine = Spine::read(&files.path("spine.jsonl"), &run.plan, usize::MAX).unwrap();
-    let gone = build(&run.plan, spine, &[Events::History(library())], all(TrainingMode::AsHappened)).unwrap_err();
+    let gone = build(&run.plan, spine, &[EventInput::History(library())], all(TrainingMode::AsHappened)).unwrap_err();
     assert!(format!("{gone:#}").contains("the records in between are missing"), "{gone:#}");
 }
 
@@ -223,7 +224,7 @@ fn days_that_cannot_count_are_not_read() {
     let spine = files.write("spine.jsonl", &format!(r#"{{"user_id":"u1","as_of":"{}"}}"#, day(9, 60)));
     let build = |plan: &Arc<Plan>| {
         let spine = Spine::read(&spine, plan, usize::MAX).unwrap();
-        build(plan, spine, &[Events::History(library())], all(TrainingMode::AsHappened)).unwrap()
+        build(plan, spine, &[EventInput::History(library())], all(TrainingMode::AsHappened)).unwrap()
     };
     let spent = |set: &TrainingSet| set.answers.columns[0].value(0).to_string();
     let read = build(&plan);
@@ -282,7 +283,7 @@ fn request_values_are_columns_of_the_spine() {
         build(
             &plan,
             Spine::read(&path, &plan, usize::MAX)?,
-            &[Events::File(events.display().to_string())],
+            &[EventInput::File(events.display().to_string())],
             all(TrainingMode::AsHappened),
         )
     };

@@ -19,21 +19,21 @@ use crate::convert::encode;
 const DECIMAL_MAX: u128 = 10u128.pow(38) - 1;
 
 /// The estimated heap size of a text, a list or counts.
-const WHOLE_BYTES: usize = 64;
+const HEAP_VALUE_BYTES: usize = 64;
 
 /// One result of one view.
 #[derive(Debug)]
-pub struct Answered {
+pub struct TrainingColumn {
     /// Prefixed with the view's name if another view has a result of the same name.
     pub name: String,
     /// One per row; zero if null or not requested.
-    pub values: Values,
-    marks: Vec<Mark>,
+    pub values: TrainingValues,
+    marks: Vec<StatusAndFlags>,
 }
 
 /// Values of one type.
 #[derive(Debug)]
-pub enum Values {
+pub enum TrainingValues {
     /// Counts, and numbers of `int`.
     Int(Vec<i64>),
     /// Numbers of `decimal`.
@@ -46,14 +46,14 @@ pub enum Values {
     Float(Vec<f64>),
     Bool(Vec<bool>),
     /// Texts, lists and counts.
-    Whole(Vec<Value>),
+    Heap(Vec<Value>),
 }
 
 /// The status (low three bits) and the [`FeatureColumn`] flags (high four bits) of a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Mark(u8);
+pub struct StatusAndFlags(u8);
 
-impl Mark {
+impl StatusAndFlags {
     const ABSENT: Self = Self(0x08);
 
     #[must_use]
@@ -91,24 +91,24 @@ impl Mark {
 
 /// Every result, view by view.
 #[derive(Debug)]
-pub struct Answers {
+pub struct TrainingResults {
     /// In the order of the plan.
-    pub columns: Vec<Answered>,
+    pub columns: Vec<TrainingColumn>,
     /// By view of the plan; `None` if the spine lacks the view's join keys.
-    views: Vec<Option<Asked>>,
+    views: Vec<Option<RequestedView>>,
     rows: usize,
     /// The row, column and value of the first value that does not fit its column.
     unfit: Option<(usize, usize, Value)>,
 }
 
 #[derive(Debug)]
-struct Asked {
+struct RequestedView {
     columns: Range<usize>,
     /// The rows in evaluation order, which is the order within the columns until they are arranged.
     rows: Vec<u32>,
 }
 
-impl Answers {
+impl TrainingResults {
     /// Creates empty columns for the views for which the spine has join keys.
     #[must_use]
     pub fn new(plan: &Plan, spine: &Spine) -> Self {
@@ -124,33 +124,33 @@ impl Answers {
     /// Bytes that the answers to a spine will take.
     #[must_use]
     pub fn bytes(plan: &Plan, spine: &Spine) -> usize {
-        let value = |column: &Answered| match column.values {
-            Values::Int(_) | Values::Float(_) => size_of::<i64>(),
-            Values::Decimal { .. } => size_of::<i128>(),
-            Values::Bool(_) => size_of::<bool>(),
-            Values::Whole(_) => size_of::<Value>() + WHOLE_BYTES,
+        let value = |column: &TrainingColumn| match column.values {
+            TrainingValues::Int(_) | TrainingValues::Float(_) => size_of::<i64>(),
+            TrainingValues::Decimal { .. } => size_of::<i128>(),
+            TrainingValues::Bool(_) => size_of::<bool>(),
+            TrainingValues::Heap(_) => size_of::<Value>() + HEAP_VALUE_BYTES,
         };
         let none = Self::of_rows(plan, spine, 0);
-        let row: usize = none.columns.iter().map(|column| value(column) + size_of::<Mark>()).sum();
+        let row: usize = none.columns.iter().map(|column| value(column) + size_of::<StatusAndFlags>()).sum();
         // Add the evaluation order and a copy of the column that is being arranged.
         let order = none.views.iter().flatten().count() * size_of::<u32>();
-        let arranged = none.columns.iter().map(value).max().unwrap_or_default() + size_of::<Mark>();
+        let arranged = none.columns.iter().map(value).max().unwrap_or_default() + size_of::<StatusAndFlags>();
         spine.rows.len().saturating_mul(row + order + arranged)
     }
 
     fn of_rows(plan: &Plan, spine: &Spine, rows: usize) -> Self {
-        let asked: Vec<usize> =
+        let requested: Vec<usize> =
             spine.views(plan).map_or(Vec::new(), |views| views.into_iter().map(|(view, _)| view).collect());
         let mut columns = Vec::new();
         let mut views = Vec::new();
         views.resize_with(plan.views.len(), || None);
-        for (view, names) in asked.iter().zip(plan.result_names(&asked)) {
+        for (view, names) in requested.iter().zip(plan.result_names(&requested)) {
             let first = columns.len();
             for (at, name) in names.into_iter().enumerate() {
                 let values = empty(&plan.views[*view], at, rows);
-                columns.push(Answered { name, values, marks: Vec::with_capacity(rows) });
+                columns.push(TrainingColumn { name, values, marks: Vec::with_capacity(rows) });
             }
-            views[*view] = Some(Asked { columns: first..columns.len(), rows: Vec::with_capacity(rows) });
+            views[*view] = Some(RequestedView { columns: first..columns.len(), rows: Vec::with_capacity(rows) });
         }
         Self { columns, views, rows, unfit: None }
     }
@@ -162,25 +162,25 @@ impl Answers {
 
     /// Stores the results of a view for a row. Call once per row and view.
     pub fn put(&mut self, row: usize, view: usize, reading: &ViewReading) {
-        let Some(asked) = &mut self.views[view] else { return };
-        asked.rows.push(row as u32);
+        let Some(requested) = &mut self.views[view] else { return };
+        requested.rows.push(row as u32);
         let ViewReading { readings, edge, .. } = reading;
-        let columns = self.columns.get_mut(asked.columns.clone()).unwrap_or_default();
-        for (at, (answered, reading)) in columns.iter_mut().zip(readings).enumerate() {
-            answered.marks.push(Mark::of(reading, *edge));
-            if !answered.values.push(&reading.value) {
-                self.unfit.get_or_insert((row, asked.columns.start + at, reading.value.clone()));
+        let columns = self.columns.get_mut(requested.columns.clone()).unwrap_or_default();
+        for (at, (column, reading)) in columns.iter_mut().zip(readings).enumerate() {
+            column.marks.push(StatusAndFlags::of(reading, *edge));
+            if !column.values.push(&reading.value) {
+                self.unfit.get_or_insert((row, requested.columns.start + at, reading.value.clone()));
             }
         }
     }
 
     /// Reorders all columns to spine order. Must be called after the last result is stored and before any is read.
     pub fn arrange(&mut self) {
-        for asked in self.views.iter_mut().flatten() {
-            let order = std::mem::take(&mut asked.rows);
-            for answered in self.columns.get_mut(asked.columns.clone()).unwrap_or_default() {
-                arrange(&mut answered.marks, &order, vec![Mark::ABSENT; self.rows]);
-                answered.values.arrange(&order, self.rows);
+        for requested in self.views.iter_mut().flatten() {
+            let order = std::mem::take(&mut requested.rows);
+            for column in self.columns.get_mut(requested.columns.clone()).unwrap_or_default() {
+                arrange(&mut column.marks, &order, vec![StatusAndFlags::ABSENT; self.rows]);
+                column.values.arrange(&order, self.rows);
             }
         }
     }
@@ -195,14 +195,14 @@ impl Answers {
     }
 }
 
-impl Answered {
+impl TrainingColumn {
     #[must_use]
-    pub fn mark(&self, row: usize) -> Mark {
+    pub fn mark(&self, row: usize) -> StatusAndFlags {
         self.marks[row]
     }
 
     #[must_use]
-    pub fn marks(&self, rows: Range<usize>) -> &[Mark] {
+    pub fn marks(&self, rows: Range<usize>) -> &[StatusAndFlags] {
         &self.marks[rows]
     }
 
@@ -212,11 +212,11 @@ impl Answered {
             return Value::Null;
         }
         match &self.values {
-            Values::Int(values) => Value::Int(values[row].into()),
-            Values::Decimal { scale, unscaled } => Value::Decimal { unscaled: unscaled[row], scale: *scale },
-            Values::Float(values) => Value::Float(values[row]),
-            Values::Bool(values) => Value::Bool(values[row]),
-            Values::Whole(values) => values[row].clone(),
+            TrainingValues::Int(values) => Value::Int(values[row].into()),
+            TrainingValues::Decimal { scale, unscaled } => Value::Decimal { unscaled: unscaled[row], scale: *scale },
+            TrainingValues::Float(values) => Value::Float(values[row]),
+            TrainingValues::Bool(values) => Value::Bool(values[row]),
+            TrainingValues::Heap(values) => values[row].clone(),
         }
     }
 }
@@ -229,14 +229,14 @@ fn arrange<T>(answers: &mut Vec<T>, order: &[u32], mut none: Vec<T>) {
     *answers = none;
 }
 
-impl Values {
+impl TrainingValues {
     fn arrange(&mut self, order: &[u32], rows: usize) {
         match self {
             Self::Int(values) => arrange(values, order, vec![0; rows]),
             Self::Decimal { unscaled, .. } => arrange(unscaled, order, vec![0; rows]),
             Self::Float(values) => arrange(values, order, vec![0.0; rows]),
             Self::Bool(values) => arrange(values, order, vec![false; rows]),
-            Self::Whole(values) => arrange(values, order, vec![Value::Null; rows]),
+            Self::Heap(values) => arrange(values, order, vec![Value::Null; rows]),
         }
     }
 
@@ -269,7 +269,7 @@ impl Values {
                 values.push(truth.unwrap_or_default());
                 truth.is_some()
             }
-            Self::Whole(values) => {
+            Self::Heap(values) => {
                 let is_whole = matches!(value, Value::Text(_) | Value::List(_) | Value::Counts(_));
                 values.push(if is_whole { value.clone() } else { Value::Null });
                 is_whole
@@ -280,7 +280,7 @@ impl Values {
 }
 
 /// An empty column of the result's type, with capacity for `rows`.
-fn empty(view: &ViewPlan, result: usize, rows: usize) -> Values {
+fn empty(view: &ViewPlan, result: usize, rows: usize) -> TrainingValues {
     let answers = match view.features.get(result) {
         None => plan::ResultType::Scalar(view.derived[result - view.features.len()].formula.of),
         Some(feature) => {
@@ -289,14 +289,14 @@ fn empty(view: &ViewPlan, result: usize, rows: usize) -> Values {
         }
     };
     match answers {
-        plan::ResultType::Scalar(ValueType::Int) => Values::Int(Vec::with_capacity(rows)),
+        plan::ResultType::Scalar(ValueType::Int) => TrainingValues::Int(Vec::with_capacity(rows)),
         plan::ResultType::Scalar(ValueType::Decimal(scale)) => {
-            Values::Decimal { scale, unscaled: Vec::with_capacity(rows) }
+            TrainingValues::Decimal { scale, unscaled: Vec::with_capacity(rows) }
         }
-        plan::ResultType::Scalar(ValueType::Float) => Values::Float(Vec::with_capacity(rows)),
-        plan::ResultType::Scalar(ValueType::Bool) => Values::Bool(Vec::with_capacity(rows)),
+        plan::ResultType::Scalar(ValueType::Float) => TrainingValues::Float(Vec::with_capacity(rows)),
+        plan::ResultType::Scalar(ValueType::Bool) => TrainingValues::Bool(Vec::with_capacity(rows)),
         plan::ResultType::Scalar(ValueType::Text | ValueType::Timestamp)
         | plan::ResultType::List(_)
-        | plan::ResultType::Counts(_) => Values::Whole(Vec::with_capacity(rows)),
+        | plan::ResultType::Counts(_) => TrainingValues::Heap(Vec::with_capacity(rows)),
     }
 }

@@ -24,7 +24,7 @@ const BATCH_ROWS: usize = 8192;
 
 /// A column of a batch.
 #[derive(Clone, Debug)]
-pub(super) enum Array {
+pub(super) enum BatchColumn {
     Text(StringArray),
     Bytes(BinaryArray),
     /// Whole numbers of up to 64 bits, unsigned 64 bits excepted.
@@ -34,7 +34,7 @@ pub(super) enum Array {
     /// Decimals and their scale.
     Decimal(Decimal128Array, u8),
     /// Microseconds since 1970; without a zone they are UTC.
-    Instant(Int64Array),
+    Timestamp(Int64Array),
 }
 
 pub(super) fn open(path: &Path) -> anyhow::Result<File> {
@@ -52,8 +52,9 @@ pub(super) fn batches(
     let builder = ParquetRecordBatchReaderBuilder::try_new_with_options(file, options)
         .with_context(|| format!("{} is not a Parquet file", path.display()))?;
     let fields = builder.schema().fields().iter().enumerate();
-    let kept: Vec<usize> = fields.filter(|(_, field)| keep(field.name(), builder.schema())).map(|(at, _)| at).collect();
-    let mask = ProjectionMask::roots(builder.parquet_schema(), kept);
+    let selected: Vec<usize> =
+        fields.filter(|(_, field)| keep(field.name(), builder.schema())).map(|(at, _)| at).collect();
+    let mask = ProjectionMask::roots(builder.parquet_schema(), selected);
     builder
         .with_projection(mask)
         .with_batch_size(BATCH_ROWS)
@@ -62,21 +63,22 @@ pub(super) fn batches(
 }
 
 /// The columns of a batch with their names.
-pub(super) fn arrays(path: &Path, batch: &RecordBatch) -> anyhow::Result<Vec<(String, Array)>> {
+pub(super) fn arrays(path: &Path, batch: &RecordBatch) -> anyhow::Result<Vec<(String, BatchColumn)>> {
     let schema = batch.schema();
     let named = schema.fields().iter().zip(batch.columns());
     let array = named.map(|(field, column)| {
-        let array = Array::of(column).with_context(|| format!("{}, column `{}`", path.display(), field.name()))?;
+        let array =
+            BatchColumn::of(column).with_context(|| format!("{}, column `{}`", path.display(), field.name()))?;
         Ok((field.name().clone(), array))
     });
     array.collect()
 }
 
-fn ints<T: ArrowPrimitiveType>(array: &ArrayRef) -> Array
+fn ints<T: ArrowPrimitiveType>(array: &ArrayRef) -> BatchColumn
 where
     i64: From<T::Native>,
 {
-    Array::Int(array.as_primitive::<T>().unary(i64::from))
+    BatchColumn::Int(array.as_primitive::<T>().unary(i64::from))
 }
 
 /// Widens via the decimal representation, so that 0.1 stays 0.1 and does not become 0.10000000149.
@@ -84,7 +86,7 @@ fn widened(float: f32) -> f64 {
     float.to_string().parse().unwrap_or_else(|_| f64::from(float))
 }
 
-impl Array {
+impl BatchColumn {
     fn of(array: &ArrayRef) -> anyhow::Result<Self> {
         Ok(match array.data_type() {
             DataType::Utf8 => Self::Text(array.as_string::<i32>().clone()),
@@ -102,7 +104,7 @@ impl Array {
             DataType::Decimal128(_, scale @ 0..=38) => {
                 Self::Decimal(array.as_primitive::<Decimal128Type>().clone(), *scale as u8)
             }
-            DataType::Timestamp(unit, _) => Self::Instant(match unit {
+            DataType::Timestamp(unit, _) => Self::Timestamp(match unit {
                 TimeUnit::Second => {
                     array.as_primitive::<TimestampSecondType>().unary(|at| at.saturating_mul(1_000_000))
                 }
@@ -122,7 +124,7 @@ impl Array {
         match self {
             Self::Text(array) => array.is_null(row),
             Self::Bytes(array) => array.is_null(row),
-            Self::Int(array) | Self::Instant(array) => array.is_null(row),
+            Self::Int(array) | Self::Timestamp(array) => array.is_null(row),
             Self::Float(array) => array.is_null(row),
             Self::Bool(array) => array.is_null(row),
             Self::Decimal(array, _) => array.is_null(row),

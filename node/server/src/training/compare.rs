@@ -23,7 +23,7 @@ struct Line<'a> {
 }
 
 #[derive(Debug, Default)]
-pub struct Comparison {
+pub struct TrainingComparison {
     /// The number of values compared.
     pub compared: u64,
     pub differing: u64,
@@ -35,8 +35,8 @@ pub struct Comparison {
 ///
 /// # Errors
 /// When the file cannot be read, or has other rows or results.
-pub fn compare(set: &TrainingSet, path: &Path) -> anyhow::Result<Comparison> {
-    let mut found = Comparison::default();
+pub fn compare(set: &TrainingSet, path: &Path) -> anyhow::Result<TrainingComparison> {
+    let mut found = TrainingComparison::default();
     let mut rows = 0;
     for line in lines(path)? {
         let (number, text) = line?;
@@ -65,7 +65,7 @@ pub fn compare(set: &TrainingSet, path: &Path) -> anyhow::Result<Comparison> {
                     let flags: Vec<&str> = mark.flags().collect();
                     found.shown.push(format!(
                         "{} {name} want {value} {wanted_status} got {} {} {flags:?}",
-                        set.spine.place(row),
+                        set.spine.location(row),
                         got.get(),
                         status.name(),
                     ));

@@ -23,7 +23,7 @@ use featuregrid_protocol::plan::{LatenessClock, Plan};
 use crate::history::HistoryReader;
 
 #[derive(Debug)]
-pub enum Events {
+pub enum EventInput {
     /// FILE, or SOURCE=FILE.
     File(String),
     /// The stored event history of all sources.
@@ -34,13 +34,13 @@ pub enum Events {
 ///
 /// # Errors
 /// When a file cannot be read, or a row of it cannot be used: file, row and column.
-pub fn read(plan: &Plan, given: &[Events], history: &mut TrainingHistory) -> anyhow::Result<()> {
+pub fn read(plan: &Plan, given: &[EventInput], history: &mut TrainingHistory) -> anyhow::Result<()> {
     let mut sink = Sink { plan, history };
     for given in given {
         let given = match given {
-            Events::File(given) => given,
-            Events::History(library) => {
-                stored::read(library, &mut sink)?;
+            EventInput::File(given) => given,
+            EventInput::History(reader) => {
+                stored::read(reader, &mut sink)?;
                 continue;
             }
         };
@@ -72,7 +72,7 @@ struct Sink<'a> {
 
 impl Sink<'_> {
     /// The partition and offset of a record. The offset defaults to the partition's next one.
-    fn place(&self, source: SourceId, number: u32, offset: Option<Offset>) -> anyhow::Result<(PartitionId, Offset)> {
+    fn position(&self, source: SourceId, number: u32, offset: Option<Offset>) -> anyhow::Result<(PartitionId, Offset)> {
         let partition = PartitionId::of(source, number).with_context(|| format!("there is no partition {number}"))?;
         Ok((partition, offset.unwrap_or_else(|| self.history.next(partition))))
     }

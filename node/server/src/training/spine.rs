@@ -5,7 +5,7 @@ mod cells;
 mod json;
 mod parquet;
 
-pub use cells::{Cells, Column};
+pub use cells::{SpineCells, SpineColumn};
 
 use std::borrow::Cow;
 use std::path::{Path, PathBuf};
@@ -52,7 +52,7 @@ impl Budget<'_> {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Row {
+pub struct SpineRow {
     /// The evaluation time.
     pub as_of: Timestamp,
     /// The visible events; by default, those applied at `as_of`.
@@ -68,8 +68,8 @@ pub struct Spine {
     /// The line of each row, where the file has lines.
     lines: Option<Vec<usize>>,
     /// In file order.
-    pub columns: Vec<Column>,
-    pub rows: Vec<Row>,
+    pub columns: Vec<SpineColumn>,
+    pub rows: Vec<SpineRow>,
 }
 
 impl Spine {
@@ -89,7 +89,7 @@ impl Spine {
         if u32::try_from(count).is_err() {
             bail!("{}: the spine has {count} rows; the limit is {}: split it", path.display(), u32::MAX);
         }
-        budget.take(count * size_of::<Row>())?;
+        budget.take(count * size_of::<SpineRow>())?;
         let mut spine = Self { path: path.to_owned(), bytes: 0, lines, columns, rows: Vec::new() };
         let Some(as_of) = spine.column(AS_OF) else {
             bail!("{}: add `{AS_OF}`, for example \"{AS_OF}\": \"2026-01-01T12:00:00Z\"", path.display());
@@ -98,24 +98,24 @@ impl Spine {
         let known_at = spine.column(KNOWN_AT);
         let mut rows = Vec::with_capacity(count);
         for row in 0..count {
-            let instant = |column: usize| {
-                let place = || format!("{}, column `{}`", spine.place(row), spine.columns[column].name);
-                spine.columns[column].cells.instant(row).with_context(place)
+            let timestamp = |column: usize| {
+                let place = || format!("{}, column `{}`", spine.location(row), spine.columns[column].name);
+                spine.columns[column].cells.timestamp(row).with_context(place)
             };
-            let as_of = instant(as_of)?.with_context(|| format!("{}: `{AS_OF}` is missing", spine.place(row)))?;
+            let as_of = timestamp(as_of)?.with_context(|| format!("{}: `{AS_OF}` is missing", spine.location(row)))?;
             let token = token.and_then(|column| spine.columns[column].cells.json(row));
-            let known_at = known_at.map(instant).transpose()?.flatten();
+            let known_at = known_at.map(timestamp).transpose()?.flatten();
             let knowledge = match (token, known_at) {
                 (Some(token), _) => {
-                    let place = || format!("{}, column `{TOKEN}`", spine.place(row));
+                    let place = || format!("{}, column `{TOKEN}`", spine.location(row));
                     let token = parse_token(plan, &token).with_context(place)?;
                     budget.take(token.0.len() * OFFSET_BYTES)?;
                     VisibilityCutoff::Token(token)
                 }
-                (None, Some(instant)) => VisibilityCutoff::At(instant),
+                (None, Some(timestamp)) => VisibilityCutoff::At(timestamp),
                 (None, None) => VisibilityCutoff::At(as_of),
             };
-            rows.push(Row { as_of, knowledge });
+            rows.push(SpineRow { as_of, knowledge });
         }
         spine.bytes = budget.given - budget.left;
         spine.rows = rows;
@@ -133,7 +133,7 @@ impl Spine {
 
     /// The file and row, for messages.
     #[must_use]
-    pub fn place(&self, row: usize) -> String {
+    pub fn location(&self, row: usize) -> String {
         match self.lines.as_ref().and_then(|lines| lines.get(row)) {
             Some(line) => format!("{}:{line}", self.path.display()),
             None => format!("{}, row {row}", self.path.display()),
@@ -164,15 +164,15 @@ impl Spine {
     }
 
     /// The request values of a row for a view, from the columns with the declared names.
-    pub(super) fn sent(&self, plan: &Plan, view: usize, row: usize) -> anyhow::Result<TypedRequestColumns> {
+    pub(super) fn request_values(&self, plan: &Plan, view: usize, row: usize) -> anyhow::Result<TypedRequestColumns> {
         request::of_row(plan, view, |name| Some(self.columns[self.column(name)?].cells.written(row)))
-            .with_context(|| self.place(row))
+            .with_context(|| self.location(row))
     }
 
     /// A join key in the decoder's text form; `None` if null.
     pub(super) fn key(&self, column: usize, row: usize) -> anyhow::Result<Option<Cow<'_, str>>> {
-        let Column { name, cells } = &self.columns[column];
-        cells.key(row).with_context(|| format!("{}, column `{name}`", self.place(row)))
+        let SpineColumn { name, cells } = &self.columns[column];
+        cells.key(row).with_context(|| format!("{}, column `{name}`", self.location(row)))
     }
 }
 

@@ -14,8 +14,8 @@ use serde_json::Value as Json;
 use serde_json::value::RawValue;
 
 use super::TrainingSet;
-use super::answers::Answers;
-use super::spine::{Column, Spine};
+use super::answers::TrainingResults;
+use super::spine::{Spine, SpineColumn};
 use crate::convert::json::to_json;
 
 /// The name of the flags column.
@@ -23,15 +23,15 @@ const FLAGS: &str = "flags";
 
 /// Fails if a spine column has the name of an output column. Called before anything is computed.
 pub fn check(plan: &Plan, spine: &Spine, path: &Path) -> anyhow::Result<()> {
-    let results = Answers::names(plan, spine).into_iter();
-    let beside: Vec<String> = if super::is_parquet(path) {
+    let results = TrainingResults::names(plan, spine).into_iter();
+    let added_columns: Vec<String> = if super::is_parquet(path) {
         results.flat_map(|name| [parquet::status_of(&name), name]).chain([FLAGS.to_owned()]).collect()
     } else {
         ["features", "status", FLAGS].map(str::to_owned).to_vec()
     };
-    match spine.columns.iter().find(|column| beside.contains(&column.name)) {
+    match spine.columns.iter().find(|column| added_columns.contains(&column.name)) {
         None => Ok(()),
-        Some(Column { name, .. }) => bail!(
+        Some(SpineColumn { name, .. }) => bail!(
             "{}, column `{name}`: {} adds a column of the same name; rename the one of the spine",
             spine.path().display(),
             path.display()
@@ -82,11 +82,11 @@ impl<T: Serialize> Serialize for Ordered<'_, T> {
 fn line(set: &TrainingSet, row: usize) -> Line<'_> {
     let spine = set.spine.columns.iter();
     let spine = spine.map(|column| (column.name.as_str(), column.cells.json(row).unwrap_or(Json::Null)));
-    let asked = set.answers.columns.iter().filter_map(|column| Some((column, column.mark(row).status()?)));
+    let requested = set.answers.columns.iter().filter_map(|column| Some((column, column.mark(row).status()?)));
     let mut features = Vec::new();
     let mut status = Vec::new();
     let mut flags = Vec::new();
-    for (column, found) in asked {
+    for (column, found) in requested {
         let name = column.name.as_str();
         features.push((name, to_json(&column.value(row))));
         status.push((name, found.name()));

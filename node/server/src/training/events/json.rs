@@ -14,7 +14,7 @@ use crate::files::{lines, parse_timestamp};
 /// A record of a log.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Logged<'a> {
+struct RecordLine<'a> {
     source: Option<String>,
     #[serde(default)]
     partition: u32,
@@ -33,10 +33,10 @@ pub(super) fn read(file: &File<'_>, sink: &mut Sink<'_>) -> anyhow::Result<()> {
     for line in lines(file.path)? {
         let (number, text) = line?;
         let place = || file.place(number);
-        if *is_log.get_or_insert_with(|| is_logged(&text)) {
+        if *is_log.get_or_insert_with(|| is_log_record(&text)) {
             logged(file, sink, &text).with_context(place)?;
         } else {
-            let (partition, offset) = sink.place(file.source, 0, None)?;
+            let (partition, offset) = sink.position(file.source, 0, None)?;
             let payload = Some(text.as_bytes()).filter(|text| *text != b"null");
             let admit = sink.admits_undated(file.source);
             let record = RawRecord { offset, log_timestamp: Timestamp::MAX, admit, payload };
@@ -47,7 +47,7 @@ pub(super) fn read(file: &File<'_>, sink: &mut Sink<'_>) -> anyhow::Result<()> {
 }
 
 /// Whether a line has the required fields of a log record and no unknown ones.
-fn is_logged(text: &str) -> bool {
+fn is_log_record(text: &str) -> bool {
     const MEMBERS: [&str; 7] = ["source", "partition", "offset", "log_timestamp", "applied_at", "admit", "payload"];
     serde_json::from_str::<Map<String, Json>>(text).is_ok_and(|line| {
         line.contains_key("offset")
@@ -57,9 +57,9 @@ fn is_logged(text: &str) -> bool {
 }
 
 fn logged(file: &File<'_>, sink: &mut Sink<'_>, text: &str) -> anyhow::Result<()> {
-    let logged: Logged<'_> = serde_json::from_str(text)?;
+    let logged: RecordLine<'_> = serde_json::from_str(text)?;
     let source = logged.source.as_deref().map_or(Ok(file.source), |name| sink.source(name))?;
-    let (partition, offset) = sink.place(source, logged.partition, Some(logged.offset))?;
+    let (partition, offset) = sink.position(source, logged.partition, Some(logged.offset))?;
     let log_timestamp =
         logged.log_timestamp.map(|given| parse_timestamp(&given).context("log_timestamp")).transpose()?;
     let applied_at = logged.applied_at.map(|given| parse_timestamp(&given).context("applied_at")).transpose()?;

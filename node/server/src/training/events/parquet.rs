@@ -13,13 +13,13 @@ use featuregrid_protocol::time::Timestamp;
 use parquet::file::reader::ChunkReader;
 
 use super::{File, Sink};
-use crate::training::columnar::{self, Array};
+use crate::training::columnar::{self, BatchColumn};
 
 const EVENT_TIMESTAMP: &str = "event_timestamp";
 const EVENT_ID: &str = "event_id";
 const PAYLOAD: &str = "payload";
 /// The metadata columns of a record.
-const LOGGED: [&str; 6] = ["source", "partition", "offset", "log_timestamp", "applied_at", "admit"];
+const METADATA_COLUMNS: [&str; 6] = ["source", "partition", "offset", "log_timestamp", "applied_at", "admit"];
 
 pub(super) fn read(file: &File<'_>, sink: &mut Sink<'_>) -> anyhow::Result<()> {
     rows(file, columnar::open(file.path)?, sink)
@@ -36,7 +36,7 @@ pub(super) fn rows(file: &File<'_>, content: impl ChunkReader + 'static, sink: &
     names.extend(source.event_id.as_ref().map(|_| EVENT_ID));
     // With a payload, the field columns are redundant.
     let is_used = |name: &str, all: &Schema| {
-        name == PAYLOAD || LOGGED.contains(&name) || names.contains(&name) && all.index_of(PAYLOAD).is_err()
+        name == PAYLOAD || METADATA_COLUMNS.contains(&name) || names.contains(&name) && all.index_of(PAYLOAD).is_err()
     };
     let mut texts = vec![Texts::default(); names.len()];
     let mut row_of_file = 0;
@@ -46,8 +46,9 @@ pub(super) fn rows(file: &File<'_>, content: impl ChunkReader + 'static, sink: &
         let find = |name: &str| arrays.iter().find(|(own, _)| own == name).map(|(_, array)| array);
         let payload = find(PAYLOAD);
         // A declared field takes precedence over a metadata column of the same name.
-        let logged = Logged::of(path, &|name| find(name).filter(|_| payload.is_some() || !names.contains(&name)))?;
-        let columns: Vec<Option<&Array>> = names.iter().map(|name| find(name)).collect();
+        let metadata =
+            MetadataColumns::of(path, &|name| find(name).filter(|_| payload.is_some() || !names.contains(&name)))?;
+        let columns: Vec<Option<&BatchColumn>> = names.iter().map(|name| find(name)).collect();
         if payload.is_none()
             && let Some(missing) = names.iter().find(|name| find(name).is_none())
         {
@@ -59,12 +60,13 @@ pub(super) fn rows(file: &File<'_>, content: impl ChunkReader + 'static, sink: &
         let mut fields: Vec<DecodedField<'_>> = Vec::with_capacity(names.len());
         for row in 0..batch.num_rows() {
             let place = || file.place(row_of_file + row);
-            let source = logged.source(sink, file.source, row).with_context(place)?;
-            let (partition, offset) = logged.place(sink, source, row).with_context(place)?;
-            let log_timestamp = logged.log_timestamp.filter(|array| !array.is_null(row)).map(|array| array.value(row));
-            let applied_at = logged.applied_at.filter(|array| !array.is_null(row));
+            let source = metadata.source(sink, file.source, row).with_context(place)?;
+            let (partition, offset) = metadata.position(sink, source, row).with_context(place)?;
+            let log_timestamp =
+                metadata.log_timestamp.filter(|array| !array.is_null(row)).map(|array| array.value(row));
+            let applied_at = metadata.applied_at.filter(|array| !array.is_null(row));
             let applied_at = applied_at.map(|array| Timestamp(array.value(row)));
-            let admit = logged.admit.is_some_and(|admit| !admit.is_null(row) && admit.value(row))
+            let admit = metadata.admit.is_some_and(|admit| !admit.is_null(row) && admit.value(row))
                 || log_timestamp.is_none() && sink.admits_undated(source);
             let log_timestamp = log_timestamp.map_or(Timestamp::MAX, Timestamp);
             let taken = match payload {
@@ -92,7 +94,7 @@ pub(super) fn rows(file: &File<'_>, content: impl ChunkReader + 'static, sink: &
 }
 
 /// The metadata columns that the file has.
-struct Logged<'a> {
+struct MetadataColumns<'a> {
     source: Option<&'a StringArray>,
     partition: Option<&'a Int64Array>,
     offset: Option<&'a Int64Array>,
@@ -101,32 +103,32 @@ struct Logged<'a> {
     admit: Option<&'a BooleanArray>,
 }
 
-impl<'a> Logged<'a> {
-    fn of(path: &Path, find: &impl Fn(&str) -> Option<&'a Array>) -> anyhow::Result<Self> {
+impl<'a> MetadataColumns<'a> {
+    fn of(path: &Path, find: &impl Fn(&str) -> Option<&'a BatchColumn>) -> anyhow::Result<Self> {
         let wrong = |name: &str, want: &str| format!("{}, column `{name}`: it must be {want}", path.display());
         let int = |name: &str| match find(name) {
             None => Ok(None),
-            Some(Array::Int(array)) => Ok(Some(array)),
+            Some(BatchColumn::Int(array)) => Ok(Some(array)),
             Some(_) => bail!(wrong(name, "a whole number")),
         };
-        let instant = |name: &str| match find(name) {
+        let timestamp_column = |name: &str| match find(name) {
             None => Ok(None),
-            Some(Array::Instant(array)) => Ok(Some(array)),
+            Some(BatchColumn::Timestamp(array)) => Ok(Some(array)),
             Some(_) => bail!(wrong(name, "a timestamp")),
         };
         Ok(Self {
             source: match find("source") {
                 None => None,
-                Some(Array::Text(array)) => Some(array),
+                Some(BatchColumn::Text(array)) => Some(array),
                 Some(_) => bail!(wrong("source", "text")),
             },
             partition: int("partition")?,
             offset: int("offset")?,
-            log_timestamp: instant("log_timestamp")?,
-            applied_at: instant("applied_at")?,
+            log_timestamp: timestamp_column("log_timestamp")?,
+            applied_at: timestamp_column("applied_at")?,
             admit: match find("admit") {
                 None => None,
-                Some(Array::Bool(array)) => Some(array),
+                Some(BatchColumn::Bool(array)) => Some(array),
                 Some(_) => bail!(wrong("admit", "true or false")),
             },
         })
@@ -137,22 +139,22 @@ impl<'a> Logged<'a> {
         name.map_or(Ok(own), |names| sink.source(names.value(row)))
     }
 
-    fn place(&self, sink: &Sink<'_>, source: SourceId, row: usize) -> anyhow::Result<(PartitionId, Offset)> {
+    fn position(&self, sink: &Sink<'_>, source: SourceId, row: usize) -> anyhow::Result<(PartitionId, Offset)> {
         let int = |array: Option<&Int64Array>| array.filter(|array| !array.is_null(row)).map(|array| array.value(row));
         let number = int(self.partition).unwrap_or_default();
         let number =
             u32::try_from(number).with_context(|| format!("column `partition`: there is no partition {number}"))?;
         let offset = int(self.offset)
             .map(|offset| Offset::try_from(offset).with_context(|| format!("column `offset`: {offset}")));
-        sink.place(source, number, offset.transpose()?)
+        sink.position(source, number, offset.transpose()?)
     }
 }
 
-fn bytes(payload: &Array, row: usize) -> anyhow::Result<Option<&[u8]>> {
+fn bytes(payload: &BatchColumn, row: usize) -> anyhow::Result<Option<&[u8]>> {
     Ok(match payload {
         _ if payload.is_null(row) => None,
-        Array::Text(array) => Some(array.value(row).as_bytes()),
-        Array::Bytes(array) => Some(array.value(row)),
+        BatchColumn::Text(array) => Some(array.value(row).as_bytes()),
+        BatchColumn::Bytes(array) => Some(array.value(row)),
         _ => bail!("column `{PAYLOAD}`: it must be text or bytes"),
     })
 }
@@ -165,10 +167,12 @@ struct Texts {
 }
 
 impl Texts {
-    fn print(&mut self, array: Option<&Array>, rows: usize) {
+    fn print(&mut self, array: Option<&BatchColumn>, rows: usize) {
         self.text.clear();
         self.ends.clear();
-        let is_printed = |array: &&Array| !matches!(array, Array::Text(_) | Array::Bytes(_) | Array::Bool(_));
+        let is_printed = |array: &&BatchColumn| {
+            !matches!(array, BatchColumn::Text(_) | BatchColumn::Bytes(_) | BatchColumn::Bool(_))
+        };
         let Some(array) = array.filter(is_printed) else { return };
         for row in 0..rows {
             if !array.is_null(row) {
@@ -187,20 +191,20 @@ impl Texts {
 }
 
 /// Writes a number as it would be written in a payload.
-fn print(array: &Array, row: usize, out: &mut String) {
+fn print(array: &BatchColumn, row: usize, out: &mut String) {
     // Writing to a string does not fail.
     let _ = match array {
-        Array::Int(array) => {
+        BatchColumn::Int(array) => {
             decimal(array.value(row).into(), 0, out);
             Ok(())
         }
-        Array::Float(array) => write!(out, "{:?}", array.value(row)),
-        Array::Decimal(array, scale) => {
+        BatchColumn::Float(array) => write!(out, "{:?}", array.value(row)),
+        BatchColumn::Decimal(array, scale) => {
             decimal(array.value(row), *scale, out);
             Ok(())
         }
-        Array::Instant(array) => write!(out, "{}", Timestamp(array.value(row))),
-        Array::Text(_) | Array::Bytes(_) | Array::Bool(_) => Ok(()),
+        BatchColumn::Timestamp(array) => write!(out, "{}", Timestamp(array.value(row))),
+        BatchColumn::Text(_) | BatchColumn::Bytes(_) | BatchColumn::Bool(_) => Ok(()),
     };
 }
 
@@ -234,28 +238,28 @@ fn decimal(unscaled: i128, scale: u8, out: &mut String) {
 }
 
 /// Converts a cell to the field that the decoder would produce from a payload.
-fn field<'a>(array: Option<&'a Array>, row: usize, texts: &'a Texts) -> DecodedField<'a> {
+fn field<'a>(array: Option<&'a BatchColumn>, row: usize, texts: &'a Texts) -> DecodedField<'a> {
     let text = texts.of(row);
     match array {
         None => DecodedField::Missing,
         Some(array) if array.is_null(row) => DecodedField::Null,
-        Some(Array::Text(array)) => DecodedField::Text(Cow::Borrowed(array.value(row))),
-        Some(Array::Bool(array)) => DecodedField::Bool(array.value(row)),
+        Some(BatchColumn::Text(array)) => DecodedField::Text(Cow::Borrowed(array.value(row))),
+        Some(BatchColumn::Bool(array)) => DecodedField::Bool(array.value(row)),
         // NaN, infinities and timestamps are not JSON numbers, so a payload has them as text too.
-        Some(Array::Float(array)) if !array.value(row).is_finite() => DecodedField::Text(Cow::Borrowed(text)),
-        Some(Array::Instant(_)) => DecodedField::Text(Cow::Borrowed(text)),
-        Some(Array::Int(_) | Array::Float(_) | Array::Decimal(..)) => DecodedField::Number(text),
-        Some(Array::Bytes(_)) => DecodedField::Composite,
+        Some(BatchColumn::Float(array)) if !array.value(row).is_finite() => DecodedField::Text(Cow::Borrowed(text)),
+        Some(BatchColumn::Timestamp(_)) => DecodedField::Text(Cow::Borrowed(text)),
+        Some(BatchColumn::Int(_) | BatchColumn::Float(_) | BatchColumn::Decimal(..)) => DecodedField::Number(text),
+        Some(BatchColumn::Bytes(_)) => DecodedField::Composite,
     }
 }
 
 /// RFC 3339 text, whole milliseconds, or a timestamp.
-fn event_time(array: &Array, row: usize) -> Option<Timestamp> {
+fn event_time(array: &BatchColumn, row: usize) -> Option<Timestamp> {
     match array {
         _ if array.is_null(row) => None,
-        Array::Instant(array) => Some(Timestamp(array.value(row))),
-        Array::Int(array) => Timestamp::from_millis(array.value(row)),
-        Array::Text(array) => Timestamp::parse(array.value(row)).ok(),
+        BatchColumn::Timestamp(array) => Some(Timestamp(array.value(row))),
+        BatchColumn::Int(array) => Timestamp::from_millis(array.value(row)),
+        BatchColumn::Text(array) => Timestamp::parse(array.value(row)).ok(),
         _ => None,
     }
 }

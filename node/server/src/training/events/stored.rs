@@ -12,24 +12,24 @@ use super::{File, Sink, parquet};
 use crate::history::HistoryReader;
 
 /// Reads the relevant files of every source that has a view, one at a time.
-pub(super) fn read(library: &HistoryReader, sink: &mut Sink<'_>) -> anyhow::Result<()> {
+pub(super) fn read(reader: &HistoryReader, sink: &mut Sink<'_>) -> anyhow::Result<()> {
     let plan = sink.plan;
     for (at, source) in plan.sources.iter().enumerate() {
         let id = SourceId(at as u16);
         if !plan.views.iter().any(|view| view.source == id) {
             continue;
         }
-        let names = library.files(&source.name)?;
+        let names = reader.files(&source.name)?;
         if names.is_empty() {
-            bail!("{} has no event history of `{}`", library.place(), source.name);
+            bail!("{} has no event history of `{}`", reader.place(), source.name);
         }
         let needs_from = sink.history.queries().earliest_needed(id);
         for names in names.chunk_by(|a, b| a.partition == b.partition) {
             let number = names[0].partition;
             let partition = PartitionId::of(id, number).with_context(|| format!("there is no partition {number}"))?;
             sink.history.register_partition(partition)?;
-            let first = needs_from.map_or(Ok(0), |from| first(library, source, names, from))?;
-            files(library, id, &names[first..], sink)?;
+            let first = needs_from.map_or(Ok(0), |from| first(reader, source, names, from))?;
+            files(reader, id, &names[first..], sink)?;
         }
     }
     Ok(())
@@ -40,7 +40,7 @@ pub(super) fn read(library: &HistoryReader, sink: &mut Sink<'_>) -> anyhow::Resu
 /// An event's time exceeds its log time by at most the allowed skew, so earlier days can be skipped. Their event ids
 /// may still matter for deduplication, so reading starts far enough back that all skipped ids have expired.
 fn first(
-    library: &HistoryReader,
+    reader: &HistoryReader,
     source: &SourcePlan,
     names: &[HistoryFileName],
     from: Timestamp,
@@ -50,13 +50,13 @@ fn first(
     if counts == 0 || source.event_id.is_none() || counts == names.len() {
         return Ok(counts);
     }
-    let max_before = |file: usize| library.file(&names[file]).map(|(_, contents)| contents.from.max);
-    let forgotten = max_before(counts)? - source.id_retention();
+    let max_before = |file: usize| reader.file(&names[file]).map(|(_, contents)| contents.from.max);
+    let ids_expired_before = max_before(counts)? - source.id_retention();
     let mut first = counts;
     let mut step = 1;
     while first > 0 {
         first = first.saturating_sub(step);
-        if max_before(first)? < forgotten {
+        if max_before(first)? < ids_expired_before {
             break;
         }
         step *= 2;
@@ -66,15 +66,15 @@ fn first(
 
 /// Reads consecutive files of one partition.
 fn files(
-    library: &HistoryReader,
+    reader: &HistoryReader,
     source: SourceId,
     names: &[HistoryFileName],
     sink: &mut Sink<'_>,
 ) -> anyhow::Result<()> {
     let mut end = None;
     for name in names {
-        let path = PathBuf::from(format!("{}/history/{name}", library.place()));
-        let (bytes, contents) = library.file(name)?;
+        let path = PathBuf::from(format!("{}/history/{name}", reader.place()));
+        let (bytes, contents) = reader.file(name)?;
         // Only the oldest files may have been deleted.
         if let Some(end) = end.replace(contents.to.next).filter(|end| *end != name.from) {
             bail!(

@@ -10,25 +10,25 @@ use serde_json::Value as Json;
 use crate::files;
 
 #[derive(Clone, Debug, PartialEq)]
-pub struct Column {
+pub struct SpineColumn {
     pub name: String,
-    pub cells: Cells,
+    pub cells: SpineCells,
 }
 
 /// Cells of one type; `None` is null or missing.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Cells {
+pub enum SpineCells {
     Text(Vec<Option<String>>),
     Int(Vec<Option<i64>>),
     Float(Vec<Option<f64>>),
     Bool(Vec<Option<bool>>),
     /// Microseconds since 1970, UTC.
-    Instant(Vec<Option<i64>>),
+    Timestamp(Vec<Option<i64>>),
     /// Of several types, or composite.
     Json(Vec<Option<Json>>),
 }
 
-impl Cells {
+impl SpineCells {
     /// Chooses the narrowest type that holds all values without loss.
     #[must_use]
     pub fn of(values: Vec<Option<Json>>) -> Self {
@@ -52,7 +52,7 @@ impl Cells {
     pub fn len(&self) -> usize {
         match self {
             Self::Text(cells) => cells.len(),
-            Self::Int(cells) | Self::Instant(cells) => cells.len(),
+            Self::Int(cells) | Self::Timestamp(cells) => cells.len(),
             Self::Float(cells) => cells.len(),
             Self::Bool(cells) => cells.len(),
             Self::Json(cells) => cells.len(),
@@ -72,7 +72,7 @@ impl Cells {
             Self::Int(cells) => cells[row].map(Json::from),
             Self::Float(cells) => cells[row].map(Json::from),
             Self::Bool(cells) => cells[row].map(Json::from),
-            Self::Instant(cells) => cells[row].map(|micros| Json::String(Timestamp(micros).to_string())),
+            Self::Timestamp(cells) => cells[row].map(|micros| Json::String(Timestamp(micros).to_string())),
             Self::Json(cells) => cells[row].clone(),
         }
     }
@@ -84,7 +84,7 @@ impl Cells {
             Self::Int(cells) => cells[row].map(|int| RawRequestValue::Number(int.to_string().into())),
             Self::Float(cells) => cells[row].map(|float| RawRequestValue::Number(float.to_string().into())),
             Self::Bool(cells) => cells[row].map(RawRequestValue::Bool),
-            Self::Instant(cells) => cells[row].map(|micros| RawRequestValue::Timestamp(Timestamp(micros))),
+            Self::Timestamp(cells) => cells[row].map(|micros| RawRequestValue::Timestamp(Timestamp(micros))),
             Self::Json(cells) => cells[row].as_ref().map(|value| match value {
                 Json::Null => RawRequestValue::Null,
                 Json::Bool(truth) => RawRequestValue::Bool(*truth),
@@ -111,9 +111,9 @@ impl Cells {
     }
 
     /// Accepts RFC 3339, whole milliseconds since 1970, or a timestamp.
-    pub(super) fn instant(&self, row: usize) -> anyhow::Result<Option<Timestamp>> {
+    pub(super) fn timestamp(&self, row: usize) -> anyhow::Result<Option<Timestamp>> {
         Ok(match self {
-            Self::Instant(cells) => cells[row].map(Timestamp),
+            Self::Timestamp(cells) => cells[row].map(Timestamp),
             _ => self.json(row).as_ref().map(files::parse_timestamp).transpose()?,
         })
     }

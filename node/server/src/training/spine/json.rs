@@ -6,11 +6,11 @@ use std::path::Path;
 use anyhow::Context;
 use serde_json::{Map, Value as Json};
 
-use super::{Budget, Cells, Column};
+use super::{Budget, SpineCells, SpineColumn};
 use crate::files::lines;
 
 /// The number of each line, and the columns in order of first mention.
-pub(super) fn read(path: &Path, budget: &mut Budget<'_>) -> anyhow::Result<(Vec<usize>, Vec<Column>)> {
+pub(super) fn read(path: &Path, budget: &mut Budget<'_>) -> anyhow::Result<(Vec<usize>, Vec<SpineColumn>)> {
     let mut numbers = Vec::new();
     let mut names: Vec<String> = Vec::new();
     let mut places: BTreeMap<String, usize> = BTreeMap::new();
@@ -33,7 +33,7 @@ pub(super) fn read(path: &Path, budget: &mut Budget<'_>) -> anyhow::Result<(Vec<
     }
     let columns = names.into_iter().zip(columns).map(|(name, mut cells)| {
         cells.resize(numbers.len(), None);
-        Column { name, cells: Cells::of(cells) }
+        SpineColumn { name, cells: SpineCells::of(cells) }
     });
     let columns = columns.collect();
     Ok((numbers, columns))

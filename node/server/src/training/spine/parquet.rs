@@ -5,11 +5,11 @@ use std::path::Path;
 use anyhow::{Context, bail};
 use featuregrid_protocol::value::Value;
 
-use super::{Budget, Cells, Column};
-use crate::training::columnar::{self, Array};
+use super::{Budget, SpineCells, SpineColumn};
+use crate::training::columnar::{self, BatchColumn};
 
-pub(super) fn read(path: &Path, budget: &mut Budget<'_>) -> anyhow::Result<Vec<Column>> {
-    let mut columns: Vec<Column> = Vec::new();
+pub(super) fn read(path: &Path, budget: &mut Budget<'_>) -> anyhow::Result<Vec<SpineColumn>> {
+    let mut columns: Vec<SpineColumn> = Vec::new();
     for batch in columnar::batches(path, columnar::open(path)?, |_, _| true)? {
         let batch = batch.with_context(|| path.display().to_string())?;
         budget.take(
@@ -17,7 +17,7 @@ pub(super) fn read(path: &Path, budget: &mut Budget<'_>) -> anyhow::Result<Vec<C
         )?;
         for (at, (name, array)) in columnar::arrays(path, &batch)?.into_iter().enumerate() {
             if at == columns.len() {
-                columns.push(Column { name, cells: empty(&array) });
+                columns.push(SpineColumn { name, cells: empty(&array) });
             }
             if !append(&mut columns[at].cells, &array) {
                 bail!("{}, column `{}`: binary columns are not supported; use text", path.display(), columns[at].name);
@@ -27,29 +27,32 @@ pub(super) fn read(path: &Path, budget: &mut Budget<'_>) -> anyhow::Result<Vec<C
     Ok(columns)
 }
 
-fn empty(array: &Array) -> Cells {
+fn empty(array: &BatchColumn) -> SpineCells {
     match array {
-        Array::Text(_) | Array::Bytes(_) | Array::Decimal(..) => Cells::Text(Vec::new()),
-        Array::Int(_) => Cells::Int(Vec::new()),
-        Array::Float(_) => Cells::Float(Vec::new()),
-        Array::Bool(_) => Cells::Bool(Vec::new()),
-        Array::Instant(_) => Cells::Instant(Vec::new()),
+        BatchColumn::Text(_) | BatchColumn::Bytes(_) | BatchColumn::Decimal(..) => SpineCells::Text(Vec::new()),
+        BatchColumn::Int(_) => SpineCells::Int(Vec::new()),
+        BatchColumn::Float(_) => SpineCells::Float(Vec::new()),
+        BatchColumn::Bool(_) => SpineCells::Bool(Vec::new()),
+        BatchColumn::Timestamp(_) => SpineCells::Timestamp(Vec::new()),
     }
 }
 
 /// Returns false if the types do not match.
-fn append(cells: &mut Cells, array: &Array) -> bool {
+fn append(cells: &mut SpineCells, array: &BatchColumn) -> bool {
     match (cells, array) {
-        (Cells::Text(cells), Array::Text(array)) => cells.extend(array.iter().map(|text| text.map(str::to_owned))),
+        (SpineCells::Text(cells), BatchColumn::Text(array)) => {
+            cells.extend(array.iter().map(|text| text.map(str::to_owned)))
+        }
         // A decimal keeps its digits as text.
-        (Cells::Text(cells), Array::Decimal(array, scale)) => cells.extend(
+        (SpineCells::Text(cells), BatchColumn::Decimal(array, scale)) => cells.extend(
             array.iter().map(|value| value.map(|unscaled| Value::Decimal { unscaled, scale: *scale }.to_string())),
         ),
-        (Cells::Int(cells), Array::Int(array)) | (Cells::Instant(cells), Array::Instant(array)) => {
+        (SpineCells::Int(cells), BatchColumn::Int(array))
+        | (SpineCells::Timestamp(cells), BatchColumn::Timestamp(array)) => {
             cells.extend(array.iter());
         }
-        (Cells::Float(cells), Array::Float(array)) => cells.extend(array.iter()),
-        (Cells::Bool(cells), Array::Bool(array)) => cells.extend(array.iter()),
+        (SpineCells::Float(cells), BatchColumn::Float(array)) => cells.extend(array.iter()),
+        (SpineCells::Bool(cells), BatchColumn::Bool(array)) => cells.extend(array.iter()),
         _ => return false,
     }
     true

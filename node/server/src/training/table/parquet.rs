@@ -19,8 +19,8 @@ use parquet::schema::types::ColumnPath;
 use serde_json::Value as Json;
 
 use crate::training::TrainingSet;
-use crate::training::answers::{Answered, Values};
-use crate::training::spine::Cells;
+use crate::training::answers::{TrainingColumn, TrainingValues};
+use crate::training::spine::SpineCells;
 
 /// Rows handed to the writer of a column at a time.
 const BATCH_ROWS: usize = 8192;
@@ -76,9 +76,9 @@ pub(super) fn write(set: &TrainingSet, path: &Path) -> anyhow::Result<()> {
 /// The source of an output column.
 #[derive(Clone, Copy)]
 enum Column<'a> {
-    Spine(&'a Cells),
-    Values(&'a Answered),
-    Statuses(&'a Answered),
+    Spine(&'a SpineCells),
+    Values(&'a TrainingColumn),
+    Statuses(&'a TrainingColumn),
     Flags,
 }
 
@@ -100,17 +100,17 @@ fn array(set: &TrainingSet, column: Column<'_>, rows: Range<usize>) -> anyhow::R
     })
 }
 
-fn cells(cells: &Cells, from: usize, until: usize) -> ArrayRef {
+fn cells(cells: &SpineCells, from: usize, until: usize) -> ArrayRef {
     match cells {
-        Cells::Text(cells) => Arc::new(cells[from..until].iter().map(Option::as_deref).collect::<StringArray>()),
-        Cells::Int(cells) => Arc::new(cells[from..until].iter().copied().collect::<Int64Array>()),
-        Cells::Float(cells) => Arc::new(cells[from..until].iter().copied().collect::<Float64Array>()),
-        Cells::Bool(cells) => Arc::new(cells[from..until].iter().copied().collect::<BooleanArray>()),
-        Cells::Instant(cells) => {
+        SpineCells::Text(cells) => Arc::new(cells[from..until].iter().map(Option::as_deref).collect::<StringArray>()),
+        SpineCells::Int(cells) => Arc::new(cells[from..until].iter().copied().collect::<Int64Array>()),
+        SpineCells::Float(cells) => Arc::new(cells[from..until].iter().copied().collect::<Float64Array>()),
+        SpineCells::Bool(cells) => Arc::new(cells[from..until].iter().copied().collect::<BooleanArray>()),
+        SpineCells::Timestamp(cells) => {
             let micros = cells[from..until].iter().copied().collect::<TimestampMicrosecondArray>();
             Arc::new(micros.with_timezone("UTC"))
         }
-        Cells::Json(cells) => {
+        SpineCells::Json(cells) => {
             let text = cells[from..until].iter().map(|cell| match cell {
                 Some(Json::String(text)) => Some(text.clone()),
                 other => other.as_ref().map(ToString::to_string),
@@ -120,19 +120,19 @@ fn cells(cells: &Cells, from: usize, until: usize) -> ArrayRef {
     }
 }
 
-fn values(column: &Answered, rows: Range<usize>) -> anyhow::Result<ArrayRef> {
+fn values(column: &TrainingColumn, rows: Range<usize>) -> anyhow::Result<ArrayRef> {
     let valid: BooleanArray = column.marks(rows.clone()).iter().map(|mark| mark.is_value()).collect::<Vec<_>>().into();
     let valid = Some(valid.values().clone().into());
     Ok(match &column.values {
-        Values::Int(values) => Arc::new(Int64Array::new(values[rows].to_vec().into(), valid)),
-        Values::Float(values) => Arc::new(Float64Array::new(values[rows].to_vec().into(), valid)),
-        Values::Decimal { scale, unscaled } => {
+        TrainingValues::Int(values) => Arc::new(Int64Array::new(values[rows].to_vec().into(), valid)),
+        TrainingValues::Float(values) => Arc::new(Float64Array::new(values[rows].to_vec().into(), valid)),
+        TrainingValues::Decimal { scale, unscaled } => {
             let decimals = Decimal128Array::new(unscaled[rows].to_vec().into(), valid);
             Arc::new(decimals.with_precision_and_scale(DIGITS, *scale as i8)?)
         }
-        Values::Bool(values) => Arc::new(BooleanArray::new(values[rows].to_vec().into(), valid)),
+        TrainingValues::Bool(values) => Arc::new(BooleanArray::new(values[rows].to_vec().into(), valid)),
         // Lists and counts are JSON: tables have no column for numbers that keep all their digits in a list.
-        Values::Whole(values) => {
+        TrainingValues::Heap(values) => {
             let text = |value: &Value| match value {
                 Value::Text(text) => text.to_string(),
                 value => value.to_string(),
@@ -143,7 +143,7 @@ fn values(column: &Answered, rows: Range<usize>) -> anyhow::Result<ArrayRef> {
     })
 }
 
-fn statuses(column: &Answered, rows: Range<usize>) -> anyhow::Result<ArrayRef> {
+fn statuses(column: &TrainingColumn, rows: Range<usize>) -> anyhow::Result<ArrayRef> {
     let keys = column.marks(rows).iter().map(|mark| mark.status().map(|status| status as i8));
     let names = StringArray::from_iter_values(ValueStatus::ALL.map(ValueStatus::name));
     let dictionary = DictionaryArray::try_new(keys.collect::<Int8Array>(), Arc::new(names))?;

@@ -10,12 +10,12 @@ use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, 
 /// The DNS name in node certificates.
 pub const NODE: &str = "featuregrid";
 
-pub struct Authority {
+pub struct TestAuthority {
     pem: String,
     issuer: Issuer<'static, KeyPair>,
 }
 
-impl Authority {
+impl TestAuthority {
     /// Creates a self-signed authority with this common name.
     pub fn new(name: &str) -> anyhow::Result<Self> {
         let mut parameters = CertificateParams::new(Vec::new()).context("an authority")?;
@@ -39,18 +39,18 @@ impl Authority {
 
     /// Writes a certificate for `name`, its key, and a CA file with the given authorities. The settings expect nodes to
     /// be named [`NODE`].
-    pub fn equip(
+    pub fn issue_files(
         &self,
         folder: &Path,
-        believed: &[&Self],
+        trusted: &[&Self],
         name: &str,
         is_expired: bool,
     ) -> anyhow::Result<TlsSettings> {
         fs::create_dir_all(folder).with_context(|| folder.display().to_string())?;
         let [ca, certificate, key] = ["ca.crt", "tls.crt", "tls.key"].map(|name| folder.join(name));
-        let (shown, secret) = self.sign(name, is_expired)?;
-        let believed: String = believed.iter().map(|authority| authority.pem.as_str()).collect();
-        for (path, text) in [(&ca, &believed), (&certificate, &shown), (&key, &secret)] {
+        let (certificate_pem, secret) = self.sign(name, is_expired)?;
+        let trusted: String = trusted.iter().map(|authority| authority.pem.as_str()).collect();
+        for (path, text) in [(&ca, &trusted), (&certificate, &certificate_pem), (&key, &secret)] {
             fs::write(path, text).with_context(|| path.display().to_string())?;
         }
         Ok(TlsSettings { ca, identity: Some(TlsIdentity { certificate, key }), name: NODE.to_owned() })

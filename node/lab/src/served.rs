@@ -33,9 +33,9 @@ const FILE_RECORDS: usize = 500;
 pub fn write(run: &ServingRun, folder: &Path) -> anyhow::Result<()> {
     create_dir_all(folder).with_context(|| folder.display().to_string())?;
     lines(folder, "definitions.yaml", std::iter::once(DEFINITIONS.trim_end().to_owned()))?;
-    lines(folder, "spine.jsonl", run.reads.iter().map(|asked| spine(&run.plan, asked).to_string()))?;
-    lines(folder, "as-known.jsonl", run.reads.iter().map(|asked| answer(&run.plan, &asked.served)))?;
-    lines(folder, "as-happened.jsonl", run.reads.iter().map(|asked| answer(&run.plan, &asked.happened)))?;
+    lines(folder, "spine.jsonl", run.reads.iter().map(|query| spine(&run.plan, query).to_string()))?;
+    lines(folder, "as-known.jsonl", run.reads.iter().map(|query| answer(&run.plan, &query.served)))?;
+    lines(folder, "as-happened.jsonl", run.reads.iter().map(|query| answer(&run.plan, &query.happened)))?;
     let path = folder.join("events.parquet");
     events(&run.log, &path).with_context(|| path.display().to_string())
 }
@@ -44,8 +44,8 @@ pub fn write(run: &ServingRun, folder: &Path) -> anyhow::Result<()> {
 ///
 /// # Errors
 /// A write fails, or the store already has a history.
-pub fn keep(run: &ServingRun, library: &HistoryReader) -> anyhow::Result<()> {
-    let (store, runtime) = library.store();
+pub fn write_history(run: &ServingRun, history: &HistoryReader) -> anyhow::Result<()> {
+    let (store, runtime) = history.store();
     let partitions: BTreeSet<PartitionId> = run.log.iter().map(|recorded| recorded.partition).collect();
     for partition in partitions {
         let source = run.plan.source(partition.source()).context("a partition has no source")?;
@@ -57,7 +57,7 @@ pub fn keep(run: &ServingRun, library: &HistoryReader) -> anyhow::Result<()> {
         let mut chain = runtime.block_on(chain)?;
         runtime.block_on(chain.follow())?;
         if chain.end() != begin {
-            bail!("{} already has an event history; choose an empty one", library.place());
+            bail!("{} already has an event history; choose an empty one", history.place());
         }
         while own.peek().is_some() {
             let mut draft = HistoryFileBuilder::new(&run.plan, partition, chain.end(), usize::MAX)?;
@@ -72,7 +72,7 @@ pub fn keep(run: &ServingRun, library: &HistoryReader) -> anyhow::Result<()> {
                 own.next();
             }
             if !runtime.block_on(chain.append(draft.finish()?))? {
-                bail!("{}: another process writes there", library.place());
+                bail!("{}: another process writes there", history.place());
             }
         }
     }
@@ -89,10 +89,10 @@ fn lines(folder: &Path, name: &str, lines: impl Iterator<Item = String>) -> anyh
     out.flush().with_context(name)
 }
 
-fn spine(plan: &Plan, asked: &ServedRead) -> Json {
+fn spine(plan: &Plan, query: &ServedRead) -> Json {
     json!({
-        "user_id": asked.user, "card": asked.card, "as_of": asked.as_of.to_string(),
-        "known_at": asked.asked_at.to_string(), "token": token_json(plan, &asked.token),
+        "user_id": query.user, "card": query.card, "as_of": query.as_of.to_string(),
+        "known_at": query.asked_at.to_string(), "token": token_json(plan, &query.token),
     })
 }
 
@@ -121,7 +121,7 @@ fn answer(plan: &Plan, views: &[ServedView]) -> String {
 }
 
 fn events(log: &[AppliedRecord], path: &Path) -> anyhow::Result<()> {
-    let instants = |of: fn(&AppliedRecord) -> i64| -> ArrayRef {
+    let timestamps = |of: fn(&AppliedRecord) -> i64| -> ArrayRef {
         let micros = log.iter().map(|recorded| Some(of(recorded)));
         Arc::new(micros.collect::<TimestampMicrosecondArray>().with_timezone("UTC"))
     };
@@ -133,8 +133,8 @@ fn events(log: &[AppliedRecord], path: &Path) -> anyhow::Result<()> {
     let columns: [(&str, ArrayRef); 6] = [
         ("partition", ints(|recorded| recorded.partition.number().into())),
         ("offset", ints(|recorded| recorded.record.offset as i64)),
-        ("log_timestamp", instants(|recorded| recorded.record.log_timestamp.0)),
-        ("applied_at", instants(|recorded| recorded.applied_at.0)),
+        ("log_timestamp", timestamps(|recorded| recorded.record.log_timestamp.0)),
+        ("applied_at", timestamps(|recorded| recorded.applied_at.0)),
         ("admit", Arc::new(admit.collect::<BooleanArray>())),
         ("payload", Arc::new(payload.collect::<BinaryArray>())),
     ];

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Subcommand;
-use featuregrid_lab::served::{keep, write};
+use featuregrid_lab::served::{write, write_history};
 use featuregrid_server::history::HistoryReader;
 use featuregrid_simulations::served::{self, ServingCoverage};
 use serde_json::json;
@@ -44,7 +44,7 @@ pub(super) fn run(command: &Command) -> anyhow::Result<ExitCode> {
     let run = served::run(seed)?;
     write(&run, out)?;
     if let Some(url) = history {
-        keep(&run, &HistoryReader::open(&super::store::named(url, "--history")?)?)?;
+        write_history(&run, &HistoryReader::open(&super::store::named(url, "--history")?)?)?;
     }
     let ServingCoverage { rounded, out_of_range, corrected } = run.marks();
     let served = run.reads.len();

@@ -6,11 +6,11 @@ use featuregrid_server::listening::{BoundPort, RunningServer};
 use featuregrid_server::tls::*;
 use tonic::transport::{Endpoint, Server};
 
-use crate::certificates::{Authority, NODE as NAME};
+use crate::certificates::{NODE as NAME, TestAuthority};
 
 /// Writes files with a certificate from the first authority that trust the second.
-fn files(folder: &Path, signed: &Authority, believed: &Authority, name: &str, is_expired: bool) -> TlsSettings {
-    signed.equip(folder, &[believed], name, is_expired).unwrap()
+fn files(folder: &Path, signed: &TestAuthority, believed: &TestAuthority, name: &str, is_expired: bool) -> TlsSettings {
+    signed.issue_files(folder, &[believed], name, is_expired).unwrap()
 }
 
 async fn serve(settings: TlsSettings) -> RunningServer {
@@ -30,8 +30,8 @@ async fn hears(server: &RunningServer, settings: Option<TlsSettings>) -> Option<
 async fn each_handshake_failure_is_explained() {
     let folder = tempfile::tempdir().unwrap();
     let of = |name: &str| folder.path().join(name);
-    let ours = Authority::new("ours").unwrap();
-    let others = Authority::new("others").unwrap();
+    let ours = TestAuthority::new("ours").unwrap();
+    let others = TestAuthority::new("others").unwrap();
     let server = serve(files(&of("node"), &ours, &ours, NAME, false)).await;
     let client = files(&of("client"), &ours, &ours, "somebody", false);
     assert_eq!(hears(&server, Some(client.clone())).await, None, "any name will do for a client");
@@ -62,8 +62,8 @@ async fn changed_files_apply_to_new_connections() {
     let folder = tempfile::tempdir().unwrap();
     let node = folder.path().join("node");
     let client = folder.path().join("client");
-    let old = Authority::new("old").unwrap();
-    let new = Authority::new("new").unwrap();
+    let old = TestAuthority::new("old").unwrap();
+    let new = TestAuthority::new("new").unwrap();
     let server = serve(files(&node, &old, &old, NAME, false)).await;
     let before = files(&client, &old, &old, "x", false);
     assert_eq!(hears(&server, Some(before.clone())).await, None);
@@ -80,7 +80,7 @@ async fn changed_files_apply_to_new_connections() {
 #[test]
 fn invalid_files_are_reported_by_name() {
     let folder = tempfile::tempdir().unwrap();
-    let ours = Authority::new("ours").unwrap();
+    let ours = TestAuthority::new("ours").unwrap();
     let good = files(folder.path(), &ours, &ours, NAME, false);
     let own = good.identity.clone().unwrap();
     let refused = |settings: TlsSettings| TlsContext::load(settings).map(drop).unwrap_err().to_string();

@@ -167,7 +167,7 @@ fn event_history_reproduces_served_values() {
         all(TrainingMode::AsKnown),
     );
     assert!(format!("{:#}", empty.unwrap_err()).contains("no event history of `payments`"));
-    crate::served::keep(&run, &library()).unwrap();
+    crate::served::write_history(&run, &library()).unwrap();
     for (known, name) in [(TrainingMode::AsKnown, "as-known.jsonl"), (TrainingMode::AsHappened, "as-happened.jsonl")] {
         let spine = Spine::read(&files.path("spine.jsonl"), &run.plan, usize::MAX).unwrap();
         let set = build(&run.plan, spine, &[EventInput::History(library())], all(known)).unwrap();
@@ -175,7 +175,7 @@ fn event_history_reproduces_served_values() {
         assert_eq!(found.differing, 0, "{:?}", found.shown);
         assert!(found.compared > 50_000 && set.counters.late == 0);
     }
-    let again = crate::served::keep(&run, &library()).unwrap_err().to_string();
+    let again = crate::served::write_history(&run, &library()).unwrap_err().to_string();
     assert!(again.contains("already has an event history"), "{again}");
     // A missing file is detected.
     let names = library().files("payments").unwrap();

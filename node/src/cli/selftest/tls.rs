@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use featuregrid_lab::bench::round;
-use featuregrid_lab::certificates::{Authority, NODE};
+use featuregrid_lab::certificates::{NODE, TestAuthority};
 use featuregrid_lab::demo::workload::Workload;
 use featuregrid_lab::processes::grid::{Common, Grid};
 use featuregrid_protocol::client::{Client, ClientTimeouts};
@@ -73,10 +73,10 @@ async fn test(arguments: Arguments, folder: &Path) -> anyhow::Result<ExitCode> {
     let plain = cpu_per_read(&grid, &Client::connect(&grid.addresses(), PATIENCE)?, lasts).await?;
     drop(grid);
 
-    let ours = Authority::new("ours")?;
-    let others = Authority::new("others")?;
+    let ours = TestAuthority::new("ours")?;
+    let others = TestAuthority::new("others")?;
     let certificates = folder.join("certificates");
-    let own = ours.equip(&certificates, &[&ours], NODE, false)?;
+    let own = ours.issue_files(&certificates, &[&ours], NODE, false)?;
     let grid = begin("tls", Some(own.clone())).await?;
     let reader = || Ok(NodeDialer::new(Some(TlsContext::load(own.clone())?)).client(&grid.addresses(), PATIENCE)?);
     let tls = cpu_per_read(&grid, &reader()?, lasts).await?;
@@ -88,17 +88,17 @@ async fn test(arguments: Arguments, folder: &Path) -> anyhow::Result<ExitCode> {
     for (who, settings, part) in [
         (
             "trusts another authority",
-            Some(ours.equip(&strangers.join("a"), &[&others], NODE, false)?),
+            Some(ours.issue_files(&strangers.join("a"), &[&others], NODE, false)?),
             "not signed by an authority in tls.ca",
         ),
         (
             "has a certificate of another authority",
-            Some(others.equip(&strangers.join("b"), &[&ours], NODE, false)?),
+            Some(others.issue_files(&strangers.join("b"), &[&ours], NODE, false)?),
             "it does not trust the authority of our certificate",
         ),
         (
             "has an expired certificate",
-            Some(ours.equip(&strangers.join("c"), &[&ours], NODE, true)?),
+            Some(ours.issue_files(&strangers.join("c"), &[&ours], NODE, true)?),
             "our certificate has expired",
         ),
         ("has no certificate", Some(TlsSettings { identity: None, ..own.clone() }), "it requires a client certificate"),
@@ -139,16 +139,16 @@ fn tell(report: Report, found: &Value) {
 /// new one. Returns the numbers of all reads and of failed reads.
 async fn rotate(
     folder: &Path,
-    [old, new]: [&Authority; 2],
+    [old, new]: [&TestAuthority; 2],
     reader: impl Fn() -> anyhow::Result<Client>,
 ) -> anyhow::Result<(u64, u64)> {
-    let steps: [(&Authority, &[&Authority]); 4] =
+    let steps: [(&TestAuthority, &[&TestAuthority]); 4] =
         [(old, &[old]), (old, &[old, new]), (new, &[old, new]), (new, &[new])];
     let mut reads = 0;
     let mut failed = 0;
     let mut client = reader()?;
     for (signed, believed) in steps {
-        signed.equip(folder, believed, NODE, false)?;
+        signed.issue_files(folder, believed, NODE, false)?;
         let begin = Instant::now();
         while begin.elapsed() < STEP {
             if reads % READS_OF_ONE == 0 {

@@ -24,7 +24,7 @@ use serde::Serialize;
 use self::owners::Owners;
 use self::readers::Readers;
 pub use self::readers::Reads;
-use crate::bench::cpu::Machine;
+use crate::bench::cpu::MachineCpuTimes;
 use crate::demo::play::{Pace, Player};
 use crate::demo::verify::{Comparison, read_log};
 use crate::demo::workload::{Play, Workload};
@@ -66,7 +66,7 @@ pub struct Report {
     pub reads: Reads,
     /// Ranges that got another owner.
     pub owner_changes: u64,
-    /// See [`Machine::stolen_percent`].
+    /// See [`MachineCpuTimes::stolen_percent`].
     pub stolen_percent: f64,
     /// Requests that were hedged because the first node was slow.
     pub hedged: u64,
@@ -94,7 +94,7 @@ pub async fn run(settings: Settings, log: Arc<dyn EventLog>, verify: bool) -> an
     let owners = Owners::watch(&settings.dial, &settings.addresses);
     let player = Player::start(workload.records(play), Pace::InTime, Arc::clone(&log))?;
     let readers = Readers::new(client.clone(), &settings);
-    let machine = Machine::now();
+    let machine = MachineCpuTimes::now();
     let heard = readers.read(settings.reads, settings.lasts, Arc::clone(counts)).await?;
     let stolen_percent = machine.stolen_percent();
     let played = tokio::task::spawn_blocking(move || player.stop()).await.context("the record generator panicked")?;

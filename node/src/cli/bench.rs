@@ -15,10 +15,10 @@ use anyhow::{Context, bail};
 use clap::Subcommand;
 use featuregrid_lab::bench;
 use featuregrid_lab::bench::fold::fold;
-use featuregrid_lab::bench::history::{Kept, history};
-use featuregrid_lab::bench::ingest::{Meter, Stage, Used};
+use featuregrid_lab::bench::history::{HistoryBenchReport, history};
+use featuregrid_lab::bench::ingest::{IngestBenchStage, ResourceUsage, UsageMeter};
 use featuregrid_lab::bench::training::training;
-use featuregrid_lab::bench::windows::{Case, windows};
+use featuregrid_lab::bench::windows::{WindowBenchCase, windows};
 use featuregrid_lab::bench::{ingest, round};
 use featuregrid_lab::demo::append;
 use featuregrid_server::disk::{DataDir, WorkFolder};
@@ -119,7 +119,7 @@ pub(super) struct IngestArguments {
     topic: Option<String>,
     /// Run one stage in this process.
     #[arg(long, value_enum, requires = "topic", hide = true)]
-    stage: Option<Stage>,
+    stage: Option<IngestBenchStage>,
     /// Output format.
     #[arg(short = 'o', long, visible_alias = "output", value_enum, default_value = "text")]
     report: Report,
@@ -129,12 +129,12 @@ pub(super) async fn run(command: Command) -> anyhow::Result<ExitCode> {
     match command {
         Command::Memory(arguments) => memory::run(arguments)?,
         Command::Windows { report } => {
-            let cases = windows(1_000)?.into_iter().map(|Case { case, workload, value, limit }| {
+            let cases = windows(1_000)?.into_iter().map(|WindowBenchCase { case, workload, value, limit }| {
                 json!({
                     "case": case,
                     "workload": workload,
                     "value": round(value, 1),
-                    "unit": Case::UNIT,
+                    "unit": WindowBenchCase::UNIT,
                     "limit": round(limit, 1),
                     "ratio": round(value / limit.max(f64::MIN_POSITIVE), 2),
                 })
@@ -179,7 +179,8 @@ pub(super) async fn run(command: Command) -> anyhow::Result<ExitCode> {
             print(report, &json!({ "cases": cases }));
         }
         Command::History { events, report } => {
-            let Kept { kept, read, file_bytes, payload_bytes } = history(&Arc::new(bench::plan()?), events)?;
+            let HistoryBenchReport { write_time: kept, decode_time: read, file_bytes, payload_bytes } =
+                history(&Arc::new(bench::plan()?), events)?;
             let each = |all: f64| round(all / events as f64, 3);
             let result = json!({
                 "workload": "W1 into Parquet files, one partition on one core",
@@ -212,13 +213,19 @@ async fn ingest(arguments: IngestArguments) -> anyhow::Result<ExitCode> {
         None => fill(brokers, arguments.events).await?,
     };
     let mut used = Vec::new();
-    for stage in [Stage::Limit, Stage::Poll, Stage::Decode, Stage::Feed, Stage::Node] {
+    for stage in [
+        IngestBenchStage::Limit,
+        IngestBenchStage::Poll,
+        IngestBenchStage::Decode,
+        IngestBenchStage::Feed,
+        IngestBenchStage::Node,
+    ] {
         used.push(child(brokers, &topic, stage).await?);
     }
     let [limit, poll, decode, feed, node] = used[..] else { bail!("a stage has no result") };
     let value = node.cpu_us_per_event;
     let least = limit.cpu_us_per_event;
-    let share = |upper: Used, lower: f64| round((upper.cpu_us_per_event - lower).max(0.0) / value * 100.0, 1);
+    let share = |upper: ResourceUsage, lower: f64| round((upper.cpu_us_per_event - lower).max(0.0) / value * 100.0, 1);
     let result = json!({
         "workload": "W1 from Kafka, thirty features of one view",
         "events": node.events,
@@ -256,7 +263,7 @@ pub(in crate::cli) async fn fill(brokers: &str, events: u64) -> anyhow::Result<S
 }
 
 /// Runs one stage in a process of its own.
-async fn child(brokers: &str, topic: &str, stage: Stage) -> anyhow::Result<Used> {
+async fn child(brokers: &str, topic: &str, stage: IngestBenchStage) -> anyhow::Result<ResourceUsage> {
     let program: PathBuf = std::env::current_exe().context("cannot find the path of this program")?;
     let name = format!("{stage:?}").to_lowercase();
     let output = tokio::process::Command::new(program)
@@ -266,19 +273,21 @@ async fn child(brokers: &str, topic: &str, stage: Stage) -> anyhow::Result<Used>
         .await
         .with_context(|| format!("running stage {name}"))?;
     let text = String::from_utf8_lossy(&output.stdout);
-    let used: Used = serde_json::from_str(text.lines().last().unwrap_or_default())
+    let used: ResourceUsage = serde_json::from_str(text.lines().last().unwrap_or_default())
         .with_context(|| format!("stage {name} ended with {}", output.status))?;
     eprintln!("{name}: {:.3} CPU us/event, {:.0} events/s", used.cpu_us_per_event, used.events as f64 / used.wall_s);
     Ok(used)
 }
 
-async fn stage_of(brokers: &str, topic: &str, stage: Stage) -> anyhow::Result<Used> {
+async fn stage_of(brokers: &str, topic: &str, stage: IngestBenchStage) -> anyhow::Result<ResourceUsage> {
     match stage {
-        Stage::Limit => ingest::limit(brokers, topic),
-        Stage::Poll | Stage::Decode | Stage::Feed => ingest::read(brokers, topic, stage),
-        Stage::Node => {
+        IngestBenchStage::Limit => ingest::limit(brokers, topic),
+        IngestBenchStage::Poll | IngestBenchStage::Decode | IngestBenchStage::Feed => {
+            ingest::read(brokers, topic, stage)
+        }
+        IngestBenchStage::Node => {
             let folder = WorkFolder::open(None)?;
-            let meter = Meter::start();
+            let meter = UsageMeter::start();
             let log: Arc<dyn EventLog> = Arc::new(KafkaLog::new(brokers, SourceTopics::one(topic))?);
             let open = Box::new(move |_: &_| Ok(Arc::clone(&log)));
             let data = DataDir::open(folder.path())?;

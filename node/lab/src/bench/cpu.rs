@@ -23,9 +23,9 @@ pub fn of(process: u32) -> Duration {
 
 /// The machine's CPU counters at the start of a measurement.
 #[derive(Clone, Copy, Debug)]
-pub struct Machine([u64; 8]);
+pub struct MachineCpuTimes([u64; 8]);
 
-impl Machine {
+impl MachineCpuTimes {
     #[must_use]
     pub fn now() -> Self {
         let text = std::fs::read_to_string("/proc/stat").unwrap_or_default();

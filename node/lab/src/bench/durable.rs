@@ -29,26 +29,26 @@ use featuregrid_simulations::workload::w1::{W1Parameters, W1Workload};
 use serde_json::{Value, json};
 use tokio::task::spawn_blocking;
 
-use super::ingest::Meter;
+use super::ingest::UsageMeter;
 use super::round;
-use super::traffic::ask::Readers;
+use super::traffic::ask::BenchClients;
 use super::traffic::cases::{CASES, definitions};
-use super::traffic::latency::{Percentiles, median, middle};
-use super::traffic::load::Load;
+use super::traffic::latency::{LatencyPercentiles, median, median_value};
+use super::traffic::load::BackgroundLoad;
 use super::traffic::now;
 use crate::demo::append;
 
 /// A snapshot interval so long that no snapshot is taken during the benchmark.
 const NEVER: Span = Span::seconds(1_000_000);
 /// How long a node may take to read a log.
-const READ_MAX: Duration = Duration::from_secs(1800);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1800);
 /// Number of sequential single-user reads in a latency measurement.
 const PROBES: usize = 5_000;
 /// Time span of the events that are in the log at the start.
 const HISTORY: Span = Span::seconds(48 * 3600);
 
 #[derive(Clone, Debug)]
-pub struct Plan {
+pub struct DurableBenchSettings {
     /// Each node writes its snapshots below a prefix of this store.
     pub store: StoreSettings,
     /// Entities of the large node.
@@ -62,7 +62,7 @@ pub struct Plan {
     /// Number of measurements; results are medians.
     pub rounds: usize,
     /// Duration of each read measurement.
-    pub lasts: Duration,
+    pub duration: Duration,
     pub ranges: u32,
 }
 
@@ -70,9 +70,9 @@ pub struct Plan {
 ///
 /// # Errors
 /// A component does not respond, or lags so far that the results would be meaningless.
-pub async fn durable(plan: &Plan) -> anyhow::Result<Value> {
+pub async fn durable(plan: &DurableBenchSettings) -> anyhow::Result<Value> {
     let mut report = ingest(plan).await?;
-    let large = Large::fill(plan).await?;
+    let large = LargeNode::fill(plan).await?;
     let (during, large) = large.reads(plan).await?;
     let recovery = large.recover(plan).await?;
     for part in [during, recovery] {
@@ -83,13 +83,18 @@ pub async fn durable(plan: &Plan) -> anyhow::Result<Value> {
 }
 
 /// Starts a node in a new folder, with its objects below the prefix `name`.
-async fn start(plan: &Plan, log: &EmbeddedLog, name: &str, interval: Span) -> anyhow::Result<(Node, WorkFolder)> {
-    start_within(plan, log, name, interval, usize::MAX).await
+async fn start(
+    plan: &DurableBenchSettings,
+    log: &EmbeddedLog,
+    name: &str,
+    interval: Span,
+) -> anyhow::Result<(Node, WorkFolder)> {
+    start_with_budget(plan, log, name, interval, usize::MAX).await
 }
 
 /// Like [`start`], but entities beyond `memory_budget` bytes are evicted.
-async fn start_within(
-    plan: &Plan,
+async fn start_with_budget(
+    plan: &DurableBenchSettings,
     log: &EmbeddedLog,
     name: &str,
     interval: Span,
@@ -107,7 +112,7 @@ async fn start_within(
 }
 
 async fn catch_up(node: &Node) -> anyhow::Result<()> {
-    Ok(node.catch_up(&node.log_ends()?, Instant::now() + READ_MAX).await?)
+    Ok(node.catch_up(&node.log_ends()?, Instant::now() + CATCH_UP_TIMEOUT).await?)
 }
 
 /// Creates a log filled with W1 events.
@@ -120,7 +125,7 @@ async fn log(folder: &WorkFolder, events: u64, users: u32) -> anyhow::Result<Emb
 }
 
 /// Measures CPU time per event, alternately without and with snapshots.
-async fn ingest(plan: &Plan) -> anyhow::Result<Value> {
+async fn ingest(plan: &DurableBenchSettings) -> anyhow::Result<Value> {
     let folder = WorkFolder::open(None)?;
     let log = log(&folder, plan.events, super::traffic::cases::USERS).await?;
     let mut with = Vec::new();
@@ -128,7 +133,7 @@ async fn ingest(plan: &Plan) -> anyhow::Result<Value> {
     let mut parts = 0;
     for round in 0..plan.rounds {
         for (name, interval, used) in [("off", NEVER, &mut without), ("on", plan.interval, &mut with)] {
-            let meter = Meter::start();
+            let meter = UsageMeter::start();
             let (node, _folder) = start(plan, &log, &format!("ingest-{name}-{round}"), interval).await?;
             catch_up(&node).await?;
             used.push(meter.used(plan.events).cpu_us_per_event);
@@ -137,7 +142,7 @@ async fn ingest(plan: &Plan) -> anyhow::Result<Value> {
             node.stop().await;
         }
     }
-    let [on, off] = [with, without].map(middle);
+    let [on, off] = [with, without].map(median_value);
     eprintln!("ingest: {on:.2} CPU us/event with snapshots, {off:.2} without");
     Ok(json!({
         "ingest_workload": format!("W1, {} events, thirty features; snapshots every {}; {parts} parts", plan.events, plan.interval),
@@ -147,7 +152,7 @@ async fn ingest(plan: &Plan) -> anyhow::Result<Value> {
 }
 
 /// A node with many entities, and its log.
-struct Large {
+struct LargeNode {
     node: Node,
     log: EmbeddedLog,
     entities: u64,
@@ -155,9 +160,9 @@ struct Large {
     folders: (WorkFolder, WorkFolder),
 }
 
-impl Large {
+impl LargeNode {
     /// Four events per user are enough to create nearly all entities.
-    async fn fill(plan: &Plan) -> anyhow::Result<Self> {
+    async fn fill(plan: &DurableBenchSettings) -> anyhow::Result<Self> {
         let folder = WorkFolder::open(None)?;
         let log = log(&folder, u64::from(plan.entities) * 4, plan.entities).await?;
         let (node, own) = start(plan, &log, "large", NEVER).await?;
@@ -168,15 +173,15 @@ impl Large {
     }
 
     /// Measures reads under load, alternately without and with snapshots.
-    async fn reads(self, plan: &Plan) -> anyhow::Result<(Value, Self)> {
+    async fn reads(self, plan: &DurableBenchSettings) -> anyhow::Result<(Value, Self)> {
         let Self { node, log, entities, folders } = self;
         let node = Arc::new(node);
         // Keep the initial base snapshots out of the measurement: they are not typical.
         node.make_durable(&node.log_ends()?).await;
         let server = GrpcServer::start(Arc::clone(&node), "127.0.0.1:0").await?;
         server.set_serving().await;
-        let readers = Arc::new(Readers::connect(server.address()).await?);
-        let load = Load::start(Arc::new(log.clone()), f64::from(plan.rate), plan.entities)?;
+        let readers = Arc::new(BenchClients::connect(server.address()).await?);
+        let load = BackgroundLoad::start(Arc::new(log.clone()), f64::from(plan.rate), plan.entities)?;
         let mut quiet = Vec::new();
         let mut during = Vec::new();
         let mut minute = UsageCounts::default();
@@ -185,9 +190,9 @@ impl Large {
                 node.snapshots.set_interval(interval);
                 let before = node.objects.usage().total;
                 let readers = Arc::clone(&readers);
-                let lasts = plan.lasts;
+                let duration = plan.duration;
                 let runtime = tokio::runtime::Handle::current();
-                let round = spawn_blocking(move || readers.round(&runtime, &CASES[0], lasts)).await;
+                let round = spawn_blocking(move || readers.round(&runtime, &CASES[0], duration)).await;
                 percentiles.push(round.context("a read panicked")??.percentiles);
                 if interval != NEVER {
                     minute = minute.with(node.objects.usage().total.since(before));
@@ -196,7 +201,7 @@ impl Large {
         }
         let reached = load.stop().await?;
         server.stop().await;
-        let [during, quiet]: [Percentiles; 2] = [median(&during), median(&quiet)];
+        let [during, quiet]: [LatencyPercentiles; 2] = [median(&during), median(&quiet)];
         eprintln!("reads: p99 {:.2} ms while snapshots are taken, {:.2} ms while none is", during.p99_ms, quiet.p99_ms);
         let stall =
             |percent| node.metrics.stage(PipelineStage::Snapshot).percentile(percent).map(|edge| edge.0 as f64 / 1e3);
@@ -218,7 +223,7 @@ impl Large {
     }
 
     /// Removes the node and its folder, appends one minute of events, and measures the start of a new node.
-    async fn recover(self, plan: &Plan) -> anyhow::Result<Value> {
+    async fn recover(self, plan: &DurableBenchSettings) -> anyhow::Result<Value> {
         let Self { node, log, folders: (_log_folder, own), .. } = self;
         node.stop().await;
         drop(own);
@@ -236,7 +241,7 @@ impl Large {
         let begin = Instant::now();
         let (node, _folder) = start(plan, &log, "large", NEVER).await?;
         let started = begin.elapsed();
-        node.router.read(one(&node, "u1")).await?;
+        node.router.read(single_user_read(&node, "u1")).await?;
         let first = begin.elapsed();
         catch_up(&node).await?;
         let all = begin.elapsed();
@@ -245,9 +250,9 @@ impl Large {
         let resident = probe(&node, plan).await?;
         let bytes = node.router.bytes();
         node.stop().await;
-        let (node, _folder) = start_within(plan, &log, "large", NEVER, bytes / 4).await?;
+        let (node, _folder) = start_with_budget(plan, &log, "large", NEVER, bytes / 4).await?;
         catch_up(&node).await?;
-        let passivated = probe(&node, plan).await?;
+        let evicted = probe(&node, plan).await?;
         let state = featuregrid_server::node::status::status(&node).await;
         node.stop().await;
         let ms = |took: Duration| took.as_millis() as u64;
@@ -261,12 +266,12 @@ impl Large {
                 "{PROBES} reads of one user each, one after the other; {} of {} keys on disk, or in what the system keeps of it",
                 state.evicted, state.keys
             ),
-            "passivated_read_ms": passivated, "resident_read_ms": resident,
+            "passivated_read_ms": evicted, "resident_read_ms": resident,
         }))
     }
 }
 
-fn one(node: &Node, user: &str) -> RoutedRead {
+fn single_user_read(node: &Node, user: &str) -> RoutedRead {
     let mut key = Vec::new();
     key::encode([user], &mut key);
     let plan = node.router.plan();
@@ -276,19 +281,19 @@ fn one(node: &Node, user: &str) -> RoutedRead {
         sent: Arc::default(),
         entities: vec![EntityLookup { key: key.into(), as_of: AsOf::Now { clock: clock::wall() } }],
         at_least: Default::default(),
-        deadline: Instant::now() + READ_MAX,
+        deadline: Instant::now() + CATCH_UP_TIMEOUT,
     }
 }
 
 /// Measures the latency of in-process single-user reads.
-async fn probe(node: &Node, plan: &Plan) -> anyhow::Result<Percentiles> {
+async fn probe(node: &Node, plan: &DurableBenchSettings) -> anyhow::Result<LatencyPercentiles> {
     let mut random = RandomStream::new(12);
     let mut latencies = Vec::with_capacity(PROBES);
     for _ in 0..PROBES {
-        let read = one(node, &format!("u{}", random.below(plan.entities.into()) + 1));
+        let read = single_user_read(node, &format!("u{}", random.below(plan.entities.into()) + 1));
         let begin = Instant::now();
         node.router.read(read).await?;
         latencies.push(begin.elapsed());
     }
-    Ok(Percentiles::of(latencies))
+    Ok(LatencyPercentiles::of(latencies))
 }

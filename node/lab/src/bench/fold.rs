@@ -13,7 +13,7 @@ use featuregrid_protocol::time::Span;
 use featuregrid_simulations::random::RandomStream;
 use hashbrown::HashTable;
 
-use super::rows::{Frames, START, shard};
+use super::rows::{FrameGenerator, START, shard};
 
 /// Ranges of the shard measured: as many as one of eight shards has.
 const RANGES: u32 = 32;
@@ -23,7 +23,7 @@ const BATCH: usize = 32;
 
 /// The result for one number of entities.
 #[derive(Clone, Copy, Debug)]
-pub struct Fold {
+pub struct FoldBenchReport {
     pub entities: u64,
     pub events: u64,
     pub ns_per_event: f64,
@@ -32,10 +32,10 @@ pub struct Fold {
 
 /// Folds uniformly random events of W1's view into `entities` entities that exist already.
 #[must_use]
-pub fn fold(plan: Plan, entities: u64, events: u64) -> Fold {
+pub fn fold(plan: Plan, entities: u64, events: u64) -> FoldBenchReport {
     let plan = Arc::new(plan);
     let (mut shard, ranges) = shard(&plan, RANGES);
-    let mut frames = Frames::new(&plan);
+    let mut frames = FrameGenerator::new(&plan);
     let mut random = RandomStream::new(1);
     let mut happened = 0;
     let mut spent = std::time::Duration::ZERO;
@@ -55,7 +55,7 @@ pub fn fold(plan: Plan, entities: u64, events: u64) -> Fold {
     }
     let ns_per_event = spent.as_nanos() as f64 / events as f64;
     drop(shard); // Free the memory first: shard and baseline may not fit at the same time.
-    Fold { entities, events, ns_per_event, limit_ns_per_event: limit(entities, events) }
+    FoldBenchReport { entities, events, ns_per_event, limit_ns_per_event: limit(entities, events) }
 }
 
 /// Runs the baseline loop and returns nanoseconds per event.

@@ -20,17 +20,17 @@ const PARTITION: PartitionId = PartitionId(0);
 
 /// CPU time and bytes of one partition of W1.
 #[derive(Clone, Copy, Debug)]
-pub struct Kept {
+pub struct HistoryBenchReport {
     /// CPU time to turn payloads into history files.
-    pub kept: Duration,
+    pub write_time: Duration,
     /// CPU time to turn payloads into the rows of all views.
-    pub read: Duration,
+    pub decode_time: Duration,
     pub file_bytes: usize,
     pub payload_bytes: usize,
 }
 
 /// Decodes `events` records as a node does, then encodes the same records as history files.
-pub fn history(plan: &Arc<Plan>, events: u64) -> Result<Kept, EventHistoryError> {
+pub fn history(plan: &Arc<Plan>, events: u64) -> Result<HistoryBenchReport, EventHistoryError> {
     let produced: Vec<GeneratedRecord> =
         W1Workload::new(W1Parameters { partitions: 1, ..W1Parameters::new(7, events) }).collect();
     let records = || {
@@ -59,11 +59,11 @@ pub fn history(plan: &Arc<Plan>, events: u64) -> Result<Kept, EventHistoryError>
     while rest.peek().is_some() {
         let mut draft = HistoryFileBuilder::new(plan, PARTITION, end, HISTORY_FILE_BYTES)?;
         while let Some(record) = rest.peek() {
-            let goes_on = draft.record(record, record.log_timestamp);
+            let has_room = draft.record(record, record.log_timestamp);
             if draft.next() > record.offset {
                 rest.next();
             }
-            if !goes_on {
+            if !has_room {
                 break;
             }
         }
@@ -71,5 +71,5 @@ pub fn history(plan: &Arc<Plan>, events: u64) -> Result<Kept, EventHistoryError>
         (end, file_bytes) = (file.contents.to, file_bytes + file.bytes.len());
     }
     let payload_bytes = produced.iter().filter_map(|record| record.payload.as_ref()).map(Vec::len).sum();
-    Ok(Kept { kept: cpu::used() - begin, read, file_bytes, payload_bytes })
+    Ok(HistoryBenchReport { write_time: cpu::used() - begin, decode_time: read, file_bytes, payload_bytes })
 }

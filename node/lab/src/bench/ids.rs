@@ -10,7 +10,7 @@ use featuregrid_protocol::limits::FRAME_ROWS_MAX;
 use featuregrid_protocol::time::Span;
 use featuregrid_simulations::random::RandomStream;
 
-use super::rows::{DISORDER, Frames, START, shard};
+use super::rows::{DISORDER, FrameGenerator, START, shard};
 
 /// W1's payments with ids. The longest window is far shorter than a quarter of the run, so that what grows after that
 /// can only be ids.
@@ -40,7 +40,7 @@ const SPAN: Span = Span::seconds(86_400);
 const RANGES: u32 = 32;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Ids {
+pub struct EventIdBenchReport {
     /// Keys the events were spread over.
     pub entities: u64,
     /// Pages, index and ids after a quarter of the events.
@@ -51,7 +51,7 @@ pub struct Ids {
     pub id_bytes_at_end: usize,
 }
 
-impl Ids {
+impl EventIdBenchReport {
     /// Relative growth of memory after the first quarter.
     #[must_use]
     pub fn growth(&self) -> f64 {
@@ -61,10 +61,10 @@ impl Ids {
 
 /// Applies `count` events with distinct ids. Memory is measured after folding all pages, as a snapshot does, so that
 /// rows waiting to be folded do not count as growth.
-pub fn ids(count: u64) -> Result<Ids, DefinitionErrors> {
+pub fn ids(count: u64) -> Result<EventIdBenchReport, DefinitionErrors> {
     let plan = Arc::new(definition::compile(DEFINITIONS, "ids", None, ControlIndex(0))?);
     let (mut shard, ranges) = shard(&plan, RANGES);
-    let mut frames = Frames::new(&plan);
+    let mut frames = FrameGenerator::new(&plan);
     let mut random = RandomStream::new(1);
     let mut bytes_after_quarter = 0;
     for from in (0..count).step_by(FRAME_ROWS_MAX) {
@@ -82,5 +82,5 @@ pub fn ids(count: u64) -> Result<Ids, DefinitionErrors> {
     shard.digest();
     let bytes_at_end = shard.bytes();
     let id_bytes_at_end = shard.id_bytes();
-    Ok(Ids { entities: KEYS.min(count), bytes_after_quarter, bytes_at_end, id_bytes_at_end })
+    Ok(EventIdBenchReport { entities: KEYS.min(count), bytes_after_quarter, bytes_at_end, id_bytes_at_end })
 }

@@ -27,7 +27,7 @@ use super::cpu;
 
 /// How far a process goes with each record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub enum Stage {
+pub enum IngestBenchStage {
     /// The baseline: a plain consumer loop that XORs every payload byte.
     Limit,
     /// Polls through the node's log consumer and discards the records.
@@ -41,7 +41,7 @@ pub enum Stage {
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub struct Used {
+pub struct ResourceUsage {
     pub events: u64,
     pub cpu_us_per_event: f64,
     /// Wall-clock seconds.
@@ -49,12 +49,12 @@ pub struct Used {
 }
 
 /// Measures CPU time and wall-clock time.
-pub struct Meter {
+pub struct UsageMeter {
     cpu: Duration,
     wall: Instant,
 }
 
-impl Meter {
+impl UsageMeter {
     #[must_use]
     pub fn start() -> Self {
         Self { cpu: cpu::used(), wall: Instant::now() }
@@ -62,9 +62,9 @@ impl Meter {
 
     /// The usage since the start.
     #[must_use]
-    pub fn used(&self, events: u64) -> Used {
+    pub fn used(&self, events: u64) -> ResourceUsage {
         let spent = cpu::used() - self.cpu;
-        Used {
+        ResourceUsage {
             events,
             cpu_us_per_event: spent.as_secs_f64() * 1e6 / events.max(1) as f64,
             wall_s: self.wall.elapsed().as_secs_f64(),
@@ -85,14 +85,14 @@ fn bounds(log: &KafkaLog) -> anyhow::Result<(Vec<(PartitionId, u64)>, OffsetVect
 }
 
 /// Runs the baseline consumer loop.
-pub fn limit(brokers: &str, topic: &str) -> anyhow::Result<Used> {
+pub fn limit(brokers: &str, topic: &str) -> anyhow::Result<ResourceUsage> {
     let (from, ends) = bounds(&KafkaLog::new(brokers, SourceTopics::one(topic))?)?;
     let consumer: BaseConsumer = KafkaCluster::from(brokers).consumer().create()?;
     let mut assignment = TopicPartitionList::new();
     for (partition, offset) in &from {
         assignment.add_partition_offset(topic, partition.0 as i32, rdkafka::Offset::Offset(*offset as i64))?;
     }
-    let meter = Meter::start();
+    let meter = UsageMeter::start();
     consumer.assign(&assignment)?;
     let mut events = 0;
     let mut open = from.len();
@@ -118,76 +118,78 @@ pub fn limit(brokers: &str, topic: &str) -> anyhow::Result<Used> {
 ///
 /// # Errors
 /// When the brokers do not answer, or a feed halts.
-pub fn read(brokers: &str, topic: &str, stage: Stage) -> anyhow::Result<Used> {
+pub fn read(brokers: &str, topic: &str, stage: IngestBenchStage) -> anyhow::Result<ResourceUsage> {
     let log = KafkaLog::new(brokers, SourceTopics::one(topic))?;
     let (from, ends) = bounds(&log)?;
     let history = Arc::new(ActivationHistory::new(Arc::new(super::plan()?)));
     let all: RangeSet = RangeId::split_evenly(256).into_iter().collect();
-    let mut wants = Vec::new();
-    let mut lanes: BTreeMap<PartitionId, Lane> = BTreeMap::new();
+    let mut actions = Vec::new();
+    let mut partitions: BTreeMap<PartitionId, BenchPartition> = BTreeMap::new();
     for (partition, next) in &from {
         let start = PartitionPosition::start(*next);
-        let walk = PartitionDecoder::new(Arc::clone(&history), *partition, start.clone());
+        let decoder = PartitionDecoder::new(Arc::clone(&history), *partition, start.clone());
         let groups = vec![(start, all.clone())];
         let me = Incarnation::default();
         let now = Timestamp(0);
         let feed =
-            PartitionFeed::new(me, TopicId::default(), *partition, Arc::clone(&history), groups, now, &mut wants);
-        lanes.insert(*partition, Lane { walk, feed, next: *next });
+            PartitionFeed::new(me, TopicId::default(), *partition, Arc::clone(&history), groups, now, &mut actions);
+        partitions.insert(*partition, BenchPartition { decoder, feed, next: *next });
     }
-    let meter = Meter::start();
+    let meter = UsageMeter::start();
     let mut reader = log.open(&from)?;
     let mut events = 0;
     let mut rows = 0;
-    while lanes.iter().any(|(partition, lane)| lane.next < ends.get(*partition)) {
+    while partitions.iter().any(|(partition, state)| state.next < ends.get(*partition)) {
         reader.poll(Duration::from_millis(100), &mut |event| match event {
             LogEvent::Record(partition, record, _) => {
                 events += 1;
-                let Some(lane) = lanes.get_mut(&partition) else { return };
-                lane.next = record.offset + 1;
+                let Some(state) = partitions.get_mut(&partition) else { return };
+                state.next = record.offset + 1;
                 match stage {
-                    Stage::Limit | Stage::Poll => {}
-                    Stage::Decode => drop(lane.walk.record(&record)),
-                    Stage::Feed | Stage::Node => drop(lane.feed.decoder().and_then(|walk| walk.record(&record))),
+                    IngestBenchStage::Limit | IngestBenchStage::Poll => {}
+                    IngestBenchStage::Decode => drop(state.decoder.record(&record)),
+                    IngestBenchStage::Feed | IngestBenchStage::Node => {
+                        drop(state.feed.decoder().and_then(|decoder| decoder.record(&record)))
+                    }
                 }
             }
             LogEvent::End(partition, end) => {
-                if let Some(lane) = lanes.get_mut(&partition) {
-                    lane.next = end;
+                if let Some(state) = partitions.get_mut(&partition) {
+                    state.next = end;
                 }
             }
         })?;
-        for lane in lanes.values_mut() {
-            rows += lane.turn(stage, &mut wants)?;
+        for state in partitions.values_mut() {
+            rows += state.flush(stage, &mut actions)?;
         }
     }
     std::hint::black_box(rows);
     Ok(meter.used(events))
 }
 
-struct Lane {
-    walk: PartitionDecoder,
+struct BenchPartition {
+    decoder: PartitionDecoder,
     feed: PartitionFeed,
     next: u64,
 }
 
-impl Lane {
+impl BenchPartition {
     /// Passes the decoded rows on as far as `stage` goes, and returns their number.
-    fn turn(&mut self, stage: Stage, wants: &mut Vec<FeedAction>) -> anyhow::Result<usize> {
+    fn flush(&mut self, stage: IngestBenchStage, actions: &mut Vec<FeedAction>) -> anyhow::Result<usize> {
         match stage {
-            Stage::Limit | Stage::Poll => return Ok(0),
-            Stage::Decode => {
-                self.walk.cut();
-                return Ok(self.walk.take().iter().map(|chunk| chunk.rows.len()).sum());
+            IngestBenchStage::Limit | IngestBenchStage::Poll => return Ok(0),
+            IngestBenchStage::Decode => {
+                self.decoder.cut();
+                return Ok(self.decoder.take().iter().map(|chunk| chunk.rows.len()).sum());
             }
-            Stage::Feed | Stage::Node => {}
+            IngestBenchStage::Feed | IngestBenchStage::Node => {}
         }
         for chunk in self.feed.decoded() {
-            self.feed.chunk(Timestamp(0), chunk, wants);
+            self.feed.chunk(Timestamp(0), chunk, actions);
         }
         let mut rows = 0;
-        for want in wants.drain(..) {
-            match want {
+        for action in actions.drain(..) {
+            match action {
                 FeedAction::Apply(frame, _) => rows += frame.rows.len(),
                 FeedAction::Halt(why) => bail!(why),
                 _ => {}

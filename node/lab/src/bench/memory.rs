@@ -7,15 +7,15 @@ use featuregrid_protocol::plan::Plan;
 use featuregrid_protocol::time::Span;
 use featuregrid_simulations::random::RandomStream;
 
-use super::rows::{DISORDER, Frames, START, pages, shard};
+use super::rows::{DISORDER, FrameGenerator, START, pages, shard};
 
 /// How many times per run memory is sampled and progress is reported.
-const LOOKS: u64 = 100;
+const MEMORY_SAMPLES: u64 = 100;
 /// Number of entities whose pages are inspected.
-const SAMPLED: u64 = 2_000;
+const INSPECTED_ENTITIES: u64 = 2_000;
 
 #[derive(Clone, Debug, PartialEq)]
-pub struct Memory {
+pub struct MemoryBenchReport {
     /// Keys with a page.
     pub entities: usize,
     /// Used slots and index.
@@ -31,7 +31,7 @@ pub struct Memory {
 }
 
 /// Applies `events` events to the plan's first view, spread evenly over `span`. `key_of` maps an event to a key in
-/// `0..keys`; `told` is called after each percent.
+/// `0..keys`; `on_progress` is called after each percent.
 #[must_use]
 pub fn memory(
     plan: Plan,
@@ -39,15 +39,15 @@ pub fn memory(
     events: u64,
     span: Span,
     mut key_of: impl FnMut(u64) -> u64,
-    mut told: impl FnMut(u64),
-) -> Memory {
+    mut on_progress: impl FnMut(u64),
+) -> MemoryBenchReport {
     let plan = Arc::new(plan);
     let (mut shard, ranges) = shard(&plan, 1);
-    let mut frames = Frames::new(&plan);
+    let mut frames = FrameGenerator::new(&plan);
     let mut random = RandomStream::new(1);
     let mut done = 0;
     let mut largest = 0;
-    let mut look = 0;
+    let mut next_sample = 0;
     while done < events {
         let until = (done + FRAME_ROWS_MAX as u64).min(events);
         let rows = (done..until).map(|event| {
@@ -57,10 +57,10 @@ pub fn memory(
         });
         shard.apply(&frames.frame(rows), &ranges);
         done = until;
-        if done >= look {
-            look += (events / LOOKS).max(1);
+        if done >= next_sample {
+            next_sample += (events / MEMORY_SAMPLES).max(1);
             largest = largest.max(shard.bytes_per_entity());
-            told(done);
+            on_progress(done);
         }
     }
     let entities = shard.entities();
@@ -70,7 +70,7 @@ pub fn memory(
     let mut tiles: Vec<(Span, f64)> = Vec::new();
     let mut raw_rows: f64 = 0.0;
     let mut sampled: f64 = 0.0;
-    for user in (0..keys).step_by((keys / SAMPLED).max(1) as usize) {
+    for user in (0..keys).step_by((keys / INSPECTED_ENTITIES).max(1) as usize) {
         for page in pages(&mut shard, user) {
             tiles.resize(page.levels.len().max(tiles.len()), (Span(0), 0.0));
             tiles.iter_mut().zip(&page.levels).for_each(|(sum, level)| *sum = (level.hop, sum.1 + level.tiles as f64));
@@ -79,7 +79,7 @@ pub fn memory(
         }
     }
     tiles.iter_mut().for_each(|(_, sum)| *sum /= f64::max(sampled, 1.0));
-    Memory {
+    MemoryBenchReport {
         entities,
         bytes_per_entity,
         reserved_bytes_per_entity,

@@ -18,23 +18,23 @@ use featuregrid_server::ingest::{EventLog, OpenLog};
 use featuregrid_server::node::{Node, NodeSettings};
 use featuregrid_server::serve::GrpcServer;
 use featuregrid_simulations::workload::w1::{W1Parameters, W1Workload};
-pub use redis::Peer;
-use redis::Redis;
+use redis::RedisBaseline;
+pub use redis::RedisTarget;
 use serde_json::{Value, json};
 use tokio::task::spawn_blocking;
 
-use super::traffic::ask::{self, Readers};
-use super::traffic::cases::{CASES, Case, USERS, definitions};
-use super::traffic::latency::{Percentiles, median};
-use super::traffic::load::Load;
+use super::traffic::ask::{self, BenchClients};
+use super::traffic::cases::{CASES, ReadCase, USERS, definitions};
+use super::traffic::latency::{LatencyPercentiles, median};
+use super::traffic::load::BackgroundLoad;
 use crate::demo::append;
 
 /// Time span of the events that are in the log when reads start.
 const HISTORY: Span = Span::seconds(48 * 3600);
 /// How long the node may take to catch up with the log.
-const VISIBLE_MAX: Duration = Duration::from_secs(600);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(600);
 
-pub struct Plan {
+pub struct ReadBenchSettings {
     /// Opens the log, which is empty.
     pub log: Box<OpenLog>,
     /// The log's name in the report.
@@ -51,27 +51,27 @@ pub struct Plan {
     /// Measurements per case; results are medians.
     pub rounds: usize,
     /// Duration of each measurement.
-    pub lasts: Duration,
+    pub duration: Duration,
     /// The Redis server to compare with.
-    pub peer: Option<Peer>,
+    pub peer: Option<RedisTarget>,
 }
 
 /// Runs the benchmark and returns its report.
 ///
 /// # Errors
 /// A component does not respond, or lags so far that the latencies would be meaningless.
-pub async fn read(plan: Plan) -> anyhow::Result<Value> {
-    let Plan { log, log_name, folder, data, ranges, memory_budget, events, rounds, lasts, peer } = plan;
+pub async fn read(plan: ReadBenchSettings) -> anyhow::Result<Value> {
+    let ReadBenchSettings { log, log_name, folder, data, ranges, memory_budget, events, rounds, duration, peer } = plan;
     // Start Redis first, to fail early if it is missing.
     let mut redis = match peer {
-        Some(peer) => Some(Redis::start(peer, &folder).await?),
+        Some(peer) => Some(RedisBaseline::start(peer, &folder).await?),
         None => None,
     };
     let settings = NodeSettings::new(definitions(), "definitions of the benchmark", log, data, ranges);
     let settings = NodeSettings { memory_budget, ..settings };
     let node = Arc::new(Node::start(settings).await?);
     let server = GrpcServer::start(Arc::clone(&node), "127.0.0.1:0").await?;
-    let measured = measure(&node, &server, redis.as_mut(), log_name, events, rounds, lasts).await;
+    let measured = measure(&node, &server, redis.as_mut(), log_name, events, rounds, duration).await;
     server.stop().await;
     if let Ok(node) = Arc::try_unwrap(node) {
         node.stop().await;
@@ -82,40 +82,40 @@ pub async fn read(plan: Plan) -> anyhow::Result<Value> {
 async fn measure(
     node: &Arc<Node>,
     server: &GrpcServer,
-    mut redis: Option<&mut Redis>,
+    mut redis: Option<&mut RedisBaseline>,
     log_name: &str,
     events: u64,
     rounds: usize,
-    lasts: Duration,
+    duration: Duration,
 ) -> anyhow::Result<Value> {
     let maximum = fill(node, events).await?;
     eprintln!("{events} events of history; at most {maximum:.0} events/s");
     server.set_serving().await;
-    let readers = Arc::new(Readers::connect(server.address()).await?);
+    let readers = Arc::new(BenchClients::connect(server.address()).await?);
 
-    let mut alone = Figures::default();
+    let mut alone = CaseResults::default();
     let mut mget = Vec::new();
     for _ in 0..rounds {
-        alone.round(&readers, lasts).await?;
+        alone.round(&readers, duration).await?;
         if let Some(redis) = redis.as_deref_mut() {
-            mget.push(redis.round(CASES[2].rate, lasts).await?);
+            mget.push(redis.round(CASES[2].rate, duration).await?);
         }
     }
-    let load = Load::start(Arc::clone(&node.log), maximum / 2.0, USERS)?;
-    let mut ingesting = Figures::default();
+    let load = BackgroundLoad::start(Arc::clone(&node.log), maximum / 2.0, USERS)?;
+    let mut ingesting = CaseResults::default();
     for _ in 0..rounds {
-        ingesting.round(&readers, lasts).await?;
+        ingesting.round(&readers, duration).await?;
     }
     let mut fresh = Vec::new();
     for _ in 0..rounds {
-        fresh.push(fresh::round(&node.log, &readers, lasts).await?);
+        fresh.push(fresh::round(&node.log, &readers, duration).await?);
     }
-    let behind = behind(node).await?;
+    let lag = lag(node).await?;
     let reached = load.stop().await?;
 
     Ok(json!({
         "workload": format!("W1's view and one like it of the other events: {} users, {events} events over {HISTORY}, thirty features each", USERS),
-        "measured": format!("open loop over gRPC on loopback, node and clients in one process on {} cores; latency from the intended time; median of {rounds} rounds of {} s", cores(), lasts.as_secs_f64()),
+        "measured": format!("open loop over gRPC on loopback, node and clients in one process on {} cores; latency from the intended time; median of {rounds} rounds of {} s", cores(), duration.as_secs_f64()),
         "unit": "ms",
         "log": log_name,
         "alone": alone.report(),
@@ -124,7 +124,7 @@ async fn measure(
             "maximum_events_per_s": maximum.round(),
             "asked_events_per_s": (maximum / 2.0).round(),
             "reached_events_per_s": reached.round(),
-            "behind_at_the_end_events": behind,
+            "behind_at_the_end_events": lag,
         },
         "event_to_readable": fresh::report(&fresh),
         "redis_mget_1000x10": redis.map(|redis| redis.report(&mget)),
@@ -140,12 +140,12 @@ async fn fill(node: &Arc<Node>, events: u64) -> anyhow::Result<f64> {
     let log: Arc<dyn EventLog> = Arc::clone(&node.log);
     let begin = Instant::now();
     let ends = spawn_blocking(move || append(&*log, &mut W1Workload::new(parameters))).await.context("appending")??;
-    node.catch_up(&ends, Instant::now() + VISIBLE_MAX).await?;
+    node.catch_up(&ends, Instant::now() + CATCH_UP_TIMEOUT).await?;
     Ok(events as f64 / begin.elapsed().as_secs_f64())
 }
 
 /// Number of records that at least one range has not applied yet.
-async fn behind(node: &Node) -> anyhow::Result<u64> {
+async fn lag(node: &Node) -> anyhow::Result<u64> {
     let ends = node.log_ends()?;
     let statuses = node.router.statuses().await;
     let next = |partition| {
@@ -161,16 +161,16 @@ fn cores() -> usize {
 
 /// The rounds of every case.
 #[derive(Default)]
-struct Figures {
-    rounds: [Vec<ask::Round>; CASES.len()],
+struct CaseResults {
+    rounds: [Vec<ask::ReadRound>; CASES.len()],
 }
 
-impl Figures {
-    async fn round(&mut self, readers: &Arc<Readers>, lasts: Duration) -> anyhow::Result<()> {
+impl CaseResults {
+    async fn round(&mut self, readers: &Arc<BenchClients>, duration: Duration) -> anyhow::Result<()> {
         for (case, rounds) in CASES.iter().zip(&mut self.rounds) {
             let readers = Arc::clone(readers);
             let handle = tokio::runtime::Handle::current();
-            let round = spawn_blocking(move || readers.round(&handle, case, lasts)).await.context("reading")??;
+            let round = spawn_blocking(move || readers.round(&handle, case, duration)).await.context("reading")??;
             eprintln!("{case}: p50 {:.2} ms, p99 {:.2} ms", round.percentiles.p50_ms, round.percentiles.p99_ms);
             rounds.push(round);
         }
@@ -178,9 +178,9 @@ impl Figures {
     }
 
     fn report(&self) -> Value {
-        let case = |(case, rounds): (&Case, &Vec<ask::Round>)| {
-            let percentiles: Vec<Percentiles> = rounds.iter().map(|round| round.percentiles).collect();
-            let Percentiles { p50_ms, p99_ms, p999_ms } = median(&percentiles);
+        let case = |(case, rounds): (&ReadCase, &Vec<ask::ReadRound>)| {
+            let percentiles: Vec<LatencyPercentiles> = rounds.iter().map(|round| round.percentiles).collect();
+            let LatencyPercentiles { p50_ms, p99_ms, p999_ms } = median(&percentiles);
             let (values, present) =
                 rounds.iter().fold((0, 0), |sum, round| (sum.0 + round.values, sum.1 + round.present));
             let reads: usize = rounds.iter().map(|round| round.reads).sum();

@@ -28,7 +28,7 @@ pub(super) fn shard(plan: &Arc<Plan>, ranges: u32) -> (Shard, RangeSet) {
 
 /// Generates rows for the plan's first view, with all measures present and, if the source has event ids, a distinct id
 /// each.
-pub(super) struct Frames {
+pub(super) struct FrameGenerator {
     has_ids: bool,
     present: u64,
     numbers: Vec<i64>,
@@ -38,7 +38,7 @@ pub(super) struct Frames {
     key: Vec<u8>,
 }
 
-impl Frames {
+impl FrameGenerator {
     pub(super) fn new(plan: &Plan) -> Self {
         let measures = plan.views.first().map_or(&[][..], |view| view.measures.as_slice());
         let present = if measures.len() < 64 { (1 << measures.len()) - 1 } else { u64::MAX };

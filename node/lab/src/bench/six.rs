@@ -14,11 +14,11 @@ pub const FULL: &[&str] = &["count: true", "sum: amount", "stddev: amount", "min
 
 /// Compiles a view with these features (such as `sum: amount`), each over all six windows.
 pub fn plan(features: &[&str]) -> Result<Plan, DefinitionErrors> {
-    over(WINDOWS, features)
+    plan_with_windows(WINDOWS, features)
 }
 
 /// Like [`plan`], with other windows.
-pub(super) fn over(windows: &str, features: &[impl AsRef<str>]) -> Result<Plan, DefinitionErrors> {
+pub(super) fn plan_with_windows(windows: &str, features: &[impl AsRef<str>]) -> Result<Plan, DefinitionErrors> {
     let mut text = String::from(
         "project: bench\nentities:\n  user: { join_keys: [user_id] }\nsources:\n  events:\n    kafka: { topic: events }\n    \
          format: json\n    fields: { user_id: user_id, amount: { path: amount, type: decimal(2) } }\n    \

@@ -30,7 +30,7 @@ const DELAY: Span = Span::millis(50);
 
 /// CPU time of one training set.
 #[derive(Clone, Copy, Debug)]
-pub struct Training {
+pub struct TrainingBenchReport {
     /// Reading both files, computing all rows and writing the table.
     pub whole: Duration,
     /// Writing the table only.
@@ -43,25 +43,25 @@ pub struct Training {
 ///
 /// # Errors
 /// When a file cannot be written or read.
-pub fn training(plan: &Arc<Plan>, events: u64, rows: u64) -> anyhow::Result<[(&'static str, Training); 2]> {
+pub fn training(plan: &Arc<Plan>, events: u64, rows: u64) -> anyhow::Result<[(&'static str, TrainingBenchReport); 2]> {
     let folder = WorkFolder::open(None)?;
     let path = |name: &str| folder.path().join(name);
     write_events(&path("events.parquet"), events)?;
     write_spine(&path("spine.parquet"), rows)?;
-    let decoded = spent(|| decode(&path("events.parquet")))?.1;
-    let one = |known| -> anyhow::Result<Training> {
+    let decoded = cpu_timed(|| decode(&path("events.parquet")))?.1;
+    let one = |known| -> anyhow::Result<TrainingBenchReport> {
         let memory = usize::MAX;
         let given = [EventInput::File(path("events.parquet").display().to_string())];
-        let (set, built) = spent(|| {
+        let (set, built) = cpu_timed(|| {
             build(plan, Spine::read(&path("spine.parquet"), plan, memory)?, &given, TrainingOptions { known, memory })
         })?;
-        let written = spent(|| table::write(&set, &path("table.parquet")))?.1;
-        Ok(Training { whole: built + written, written, decoded })
+        let written = cpu_timed(|| table::write(&set, &path("table.parquet")))?.1;
+        Ok(TrainingBenchReport { whole: built + written, written, decoded })
     };
     Ok([("as happened", one(TrainingMode::AsHappened)?), ("as known", one(TrainingMode::AsKnown)?)])
 }
 
-fn spent<T>(work: impl FnOnce() -> anyhow::Result<T>) -> anyhow::Result<(T, Duration)> {
+fn cpu_timed<T>(work: impl FnOnce() -> anyhow::Result<T>) -> anyhow::Result<(T, Duration)> {
     let before = cpu::used();
     let done = work()?;
     Ok((done, cpu::used() - before))
@@ -80,7 +80,7 @@ fn user(random: &mut RandomStream) -> u64 {
     random.below(among)
 }
 
-fn instants(of: impl Iterator<Item = Timestamp>) -> ArrayRef {
+fn timestamp_array(of: impl Iterator<Item = Timestamp>) -> ArrayRef {
     Arc::new(of.map(|at| Some(at.0)).collect::<TimestampMicrosecondArray>().with_timezone("UTC"))
 }
 
@@ -119,9 +119,9 @@ fn write_events(path: &Path, events: u64) -> anyhow::Result<()> {
         let columns: [(&str, ArrayRef); 8] = [
             ("partition", Arc::new(partitions)),
             ("offset", Arc::new(offsets)),
-            ("log_timestamp", instants((from..to).map(clock))),
-            ("applied_at", instants((from..to).map(|event| clock(event) + DELAY))),
-            ("event_timestamp", instants(times.into_iter())),
+            ("log_timestamp", timestamp_array((from..to).map(clock))),
+            ("applied_at", timestamp_array((from..to).map(|event| clock(event) + DELAY))),
+            ("event_timestamp", timestamp_array(times.into_iter())),
             ("user_id", Arc::new(StringArray::from_iter_values(users.iter().map(|user| format!("u{user}"))))),
             ("type", Arc::new(StringArray::from_iter_values(kinds))),
             ("amount", Arc::new(Decimal128Array::from(amounts).with_precision_and_scale(18, 2)?)),
@@ -134,8 +134,9 @@ fn write_spine(path: &Path, rows: u64) -> anyhow::Result<()> {
     let mut random = RandomStream::new(4);
     write(path, rows, |from, to| {
         let users = StringArray::from_iter_values((from..to).map(|_| format!("u{}", user(&mut random))));
-        let as_of =
-            instants((from..to).map(|_| START + Span(random.between(0, SPAN.0))).collect::<Vec<_>>().into_iter());
+        let as_of = timestamp_array(
+            (from..to).map(|_| START + Span(random.between(0, SPAN.0))).collect::<Vec<_>>().into_iter(),
+        );
         let labels = (from..to).map(|row| (row % 2) as i64).collect::<Int64Array>();
         let columns: [(&str, ArrayRef); 3] =
             [("user_id", Arc::new(users)), ("as_of", as_of), ("label", Arc::new(labels))];

@@ -19,21 +19,21 @@ const RUNS: usize = 5;
 
 /// A result and its baseline from the same run.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Case {
+pub struct WindowBenchCase {
     pub case: &'static str,
     pub workload: String,
-    /// The measured cost, in [`Case::UNIT`].
+    /// The measured cost, in [`WindowBenchCase::UNIT`].
     pub value: f64,
     /// The cost of the baseline.
     pub limit: f64,
 }
 
-impl Case {
+impl WindowBenchCase {
     pub const UNIT: &str = "cpu ns";
 }
 
 /// Runs all cases. `scale` is their length in thousandths of a full run.
-pub fn windows(scale: u64) -> Result<Vec<Case>, DefinitionErrors> {
+pub fn windows(scale: u64) -> Result<Vec<WindowBenchCase>, DefinitionErrors> {
     let mut cases = vec![read::case(scale)?, measures::case(scale)?];
     cases.extend(expressions::cases(scale));
     Ok(cases)

@@ -18,7 +18,7 @@ use tokio::task::JoinSet;
 use tonic::Status;
 
 use super::{Counts, Settings, millis};
-use crate::bench::traffic::latency::Percentiles;
+use crate::bench::traffic::latency::LatencyPercentiles;
 use crate::bench::traffic::pace::pace;
 use crate::demo::replies::Heard;
 use crate::demo::session::Session;
@@ -43,7 +43,7 @@ pub struct Reads {
     /// Number of failures per error message.
     pub failures: BTreeMap<String, u64>,
     /// From a read's scheduled time to its reply.
-    pub(crate) latency_ms: Percentiles,
+    pub(crate) latency_ms: LatencyPercentiles,
     /// Duration of the longest outage.
     pub all_keys_after_ms: f64,
     /// The maximum staleness of any reply.
@@ -196,7 +196,7 @@ impl Told {
             reads: self.latencies.len() as u64 + failed,
             failed,
             failures: self.failures,
-            latency_ms: Percentiles::of(self.latencies),
+            latency_ms: LatencyPercentiles::of(self.latencies),
             all_keys_after_ms: millis(Span(longest(self.failed).as_micros() as i64)),
             staleness_ms: millis(Span(self.staleness)),
         };

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
-use featuregrid_lab::bench::durable::{Plan, durable};
+use featuregrid_lab::bench::durable::{DurableBenchSettings, durable};
 use featuregrid_protocol::time::Span;
 
 use super::{Report, print};
@@ -39,14 +39,14 @@ pub(in crate::cli) struct Arguments {
 }
 
 pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
-    let plan = Plan {
+    let plan = DurableBenchSettings {
         store: arguments.store.settings()?,
         entities: arguments.entities,
         events: arguments.events,
         interval: arguments.interval,
         rate: arguments.rate,
         rounds: arguments.rounds as usize,
-        lasts: Duration::from_secs(arguments.seconds),
+        duration: Duration::from_secs(arguments.seconds),
         ranges: crate::cli::RANGES,
     };
     tokio::select! {

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use featuregrid_lab::bench::round;
-use featuregrid_lab::bench::traffic::latency::Percentiles;
+use featuregrid_lab::bench::traffic::latency::LatencyPercentiles;
 use featuregrid_lab::demo::play::{Pace, Player};
 use featuregrid_lab::demo::workload::{Play, WITHOUT_END, Workload};
 use featuregrid_lab::processes::grid::{Common, Grid, RANGES, name};
@@ -165,7 +165,7 @@ impl Bench<'_> {
             smart.get_features(asked).await?;
             routed.push(sent.elapsed());
         }
-        let [held, elsewhere, routed] = [held, elsewhere, routed].map(Percentiles::of);
+        let [held, elsewhere, routed] = [held, elsewhere, routed].map(LatencyPercentiles::of);
         Ok(json!({ "at_a_holder": held, "one_hop": elsewhere, "smart_client": routed }))
     }
 }

@@ -1,7 +1,7 @@
 //! `featuregrid bench memory`: the memory of entities and of event ids.
 
 use featuregrid_lab::bench::ids::{HORIZON, ids};
-use featuregrid_lab::bench::memory::{Memory, memory};
+use featuregrid_lab::bench::memory::{MemoryBenchReport, memory};
 use featuregrid_lab::bench::{plan, round, six};
 use featuregrid_protocol::time::Span;
 use featuregrid_simulations::random::RandomStream;
@@ -96,7 +96,7 @@ fn of_w1(&Arguments { keys, events, span, .. }: &Arguments) -> anyhow::Result<Va
 fn of_six_windows(&Arguments { keys, events, span, .. }: &Arguments, exponent: f64) -> anyhow::Result<Value> {
     let zipf = ZipfSampler::with_exponent(u32::try_from(keys).unwrap_or(u32::MAX), exponent);
     let mut cases = Vec::new();
-    let mut measure = |case: &str, features: &[&str], limit: usize| -> anyhow::Result<Memory> {
+    let mut measure = |case: &str, features: &[&str], limit: usize| -> anyhow::Result<MemoryBenchReport> {
         let mut random = RandomStream::new(2);
         let told = |done: u64| eprintln!("{case}: {done} of {events} events");
         let measured = memory(six::plan(features)?, keys, events, span, |_| zipf.draw(&mut random).into(), told);

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-use featuregrid_lab::bench::read::{Peer, Plan, read};
+use featuregrid_lab::bench::read::{ReadBenchSettings, RedisTarget, read};
 use featuregrid_server::disk::{DataDir, WorkFolder};
 use featuregrid_server::entropy;
 use featuregrid_server::ingest::embedded::{EmbeddedLog, PARTITIONS};
@@ -52,7 +52,7 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
             Box::new(move |_| Ok(Arc::clone(&log)))
         }
     };
-    let plan = Plan {
+    let plan = ReadBenchSettings {
         log,
         log_name: if arguments.brokers.is_some() { "kafka" } else { "embedded" },
         folder,
@@ -61,11 +61,11 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         memory_budget: crate::cli::memory_budget(None),
         events: arguments.events,
         rounds: arguments.rounds as usize,
-        lasts: Duration::from_secs(arguments.seconds),
+        duration: Duration::from_secs(arguments.seconds),
         peer: match (arguments.no_redis, arguments.redis) {
             (true, _) => None,
-            (false, Some(address)) => Some(Peer::At(address)),
-            (false, None) => Some(Peer::Own),
+            (false, Some(address)) => Some(RedisTarget::Address(address)),
+            (false, None) => Some(RedisTarget::Spawned),
         },
     };
     tokio::select! {

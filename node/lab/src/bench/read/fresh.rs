@@ -11,8 +11,8 @@ use serde_json::{Value, json};
 use tokio::runtime::Handle;
 use tokio::task::spawn_blocking;
 
-use crate::bench::traffic::ask::Readers;
-use crate::bench::traffic::latency::{Percentiles, median};
+use crate::bench::traffic::ask::BenchClients;
+use crate::bench::traffic::latency::{LatencyPercentiles, median};
 use crate::bench::traffic::now;
 use crate::bench::traffic::pace::pace;
 
@@ -22,36 +22,40 @@ const RATE: f64 = 50.0;
 const USER: &str = "probe";
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Round {
+pub(super) struct FreshnessRound {
     events: usize,
     /// From the log's acknowledgement to the reply.
-    visible: Percentiles,
+    visible: LatencyPercentiles,
     /// From the append to its acknowledgement.
-    append: Percentiles,
+    append: LatencyPercentiles,
 }
 
-pub(super) async fn round(log: &Arc<dyn EventLog>, readers: &Arc<Readers>, lasts: Duration) -> anyhow::Result<Round> {
+pub(super) async fn round(
+    log: &Arc<dyn EventLog>,
+    readers: &Arc<BenchClients>,
+    duration: Duration,
+) -> anyhow::Result<FreshnessRound> {
     let log = Arc::clone(log);
     let readers = Arc::clone(readers);
     let runtime = Handle::current();
     let round = spawn_blocking(move || {
         let mut visible = Vec::new();
         let mut appended = Vec::new();
-        pace(RATE, lasts, |_| -> anyhow::Result<()> {
+        pace(RATE, duration, |_| -> anyhow::Result<()> {
             let begin = Instant::now();
-            let places = log.append(&[event()])?;
+            let offsets = log.append(&[event()])?;
             let acknowledged = Instant::now();
-            let at = places.first().context("the log did not return the offset of the event")?;
+            let at = offsets.first().context("the log did not return the offset of the event")?;
             let token = Token { offsets: [(at.partition.0, at.offset + 1)].into() };
-            runtime.block_on(readers.demand(USER, token))?;
+            runtime.block_on(readers.read_at_least(USER, token))?;
             visible.push(acknowledged.elapsed());
             appended.push(acknowledged - begin);
             Ok(())
         })?;
-        anyhow::Ok(Round {
+        anyhow::Ok(FreshnessRound {
             events: visible.len(),
-            visible: Percentiles::of(visible),
-            append: Percentiles::of(appended),
+            visible: LatencyPercentiles::of(visible),
+            append: LatencyPercentiles::of(appended),
         })
     });
     round.await.context("the thread that reads events back panicked")?
@@ -66,7 +70,7 @@ fn event() -> NewRecord {
     NewRecord { source: SourceId(0), key, timestamp: now, admit: false, payload: Some(payload.into_bytes()) }
 }
 
-pub(super) fn report(rounds: &[Round]) -> Value {
+pub(super) fn report(rounds: &[FreshnessRound]) -> Value {
     let visible = median(&rounds.iter().map(|round| round.visible).collect::<Vec<_>>());
     let append = median(&rounds.iter().map(|round| round.append).collect::<Vec<_>>());
     json!({

@@ -13,7 +13,7 @@ use tokio::process::{Child, Command};
 use tokio::task::spawn_blocking;
 
 use crate::bench::traffic::cases::{USERS, users};
-use crate::bench::traffic::latency::{Percentiles, median};
+use crate::bench::traffic::latency::{LatencyPercentiles, median};
 use crate::bench::traffic::pace::pace;
 
 /// Keys of one MGET.
@@ -27,30 +27,30 @@ const FILL: u32 = 1000;
 /// Time to live of the keys, so that they do not stay in the server.
 const EXPIRE_S: u64 = 3600;
 /// How long to retry connecting to a server that has just started.
-const START_MAX: Duration = Duration::from_secs(5);
+const START_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Debug)]
-pub enum Peer {
+pub enum RedisTarget {
     /// The address of a running server.
-    At(String),
+    Address(String),
     /// A local `redis-server`, started for the benchmark.
-    Own,
+    Spawned,
 }
 
 /// A Redis with a blob for each user.
-pub(super) struct Redis {
+pub(super) struct RedisBaseline {
     connection: Option<Connection>,
     version: String,
     /// Killed when dropped.
     _server: Option<Child>,
 }
 
-impl Redis {
-    pub(super) async fn start(peer: Peer, folder: &WorkFolder) -> anyhow::Result<Self> {
+impl RedisBaseline {
+    pub(super) async fn start(peer: RedisTarget, folder: &WorkFolder) -> anyhow::Result<Self> {
         let (address, server) = match peer {
-            Peer::At(address) => (address, None),
-            Peer::Own => {
-                let (address, server) = own(folder)?;
+            RedisTarget::Address(address) => (address, None),
+            RedisTarget::Spawned => {
+                let (address, server) = spawn_server(folder)?;
                 (address, Some(server))
             }
         };
@@ -65,16 +65,16 @@ impl Redis {
     }
 
     /// Sends `rate` requests per second and measures their latency.
-    pub(super) async fn round(&mut self, rate: f64, lasts: Duration) -> anyhow::Result<Percentiles> {
+    pub(super) async fn round(&mut self, rate: f64, duration: Duration) -> anyhow::Result<LatencyPercentiles> {
         let mut connection = self.connection.take().context("the Redis connection was lost in an earlier round")?;
-        let asked = spawn_blocking(move || {
+        let task = spawn_blocking(move || {
             let mut random = RandomStream::new(11);
             let requests: Vec<Vec<String>> =
                 (0..REQUESTS).map(|_| users(&mut random, KEYS).iter().map(|user| key(user)).collect()).collect();
             let mut latencies = Vec::new();
             let mut sum = 0.0;
             let mut turn = 0;
-            pace(rate, lasts, |intended| -> anyhow::Result<()> {
+            pace(rate, duration, |intended| -> anyhow::Result<()> {
                 let blobs: Vec<Vec<u8>> = redis::cmd("MGET").arg(&requests[turn % REQUESTS]).query(&mut connection)?;
                 let floats = decode(&blobs);
                 latencies.push(intended.elapsed());
@@ -86,22 +86,22 @@ impl Redis {
                 Ok(())
             })?;
             std::hint::black_box(sum);
-            anyhow::Ok((connection, Percentiles::of(latencies)))
+            anyhow::Ok((connection, LatencyPercentiles::of(latencies)))
         });
-        let (connection, percentiles) = asked.await.context("the Redis client panicked")??;
+        let (connection, percentiles) = task.await.context("the Redis client panicked")??;
         eprintln!("Redis MGET: p50 {:.2} ms, p99 {:.2} ms", percentiles.p50_ms, percentiles.p99_ms);
         self.connection = Some(connection);
         Ok(percentiles)
     }
 
-    pub(super) fn report(&self, rounds: &[Percentiles]) -> Value {
-        let Percentiles { p50_ms, p99_ms, p999_ms } = median(rounds);
+    pub(super) fn report(&self, rounds: &[LatencyPercentiles]) -> Value {
+        let LatencyPercentiles { p50_ms, p99_ms, p999_ms } = median(rounds);
         json!({ "p50_ms": p50_ms, "p99_ms": p99_ms, "p999_ms": p999_ms, "server": "redis", "version": self.version })
     }
 }
 
 /// Starts a server without persistence on a port that was free a moment ago.
-fn own(folder: &WorkFolder) -> anyhow::Result<(String, Child)> {
+fn spawn_server(folder: &WorkFolder) -> anyhow::Result<(String, Child)> {
     let port = TcpListener::bind("127.0.0.1:0")?.local_addr()?.port().to_string();
     let mut command = Command::new("redis-server");
     command.args(["--port", &port, "--bind", "127.0.0.1", "--save", "", "--appendonly", "no", "--dir"]);
@@ -120,7 +120,7 @@ fn connect(address: &str) -> anyhow::Result<Connection> {
     loop {
         match client.get_connection_with_timeout(Duration::from_secs(1)) {
             Ok(connection) => return Ok(connection),
-            Err(_) if begin.elapsed() < START_MAX => std::thread::park_timeout(Duration::from_millis(20)),
+            Err(_) if begin.elapsed() < START_TIMEOUT => std::thread::park_timeout(Duration::from_millis(20)),
             Err(error) => return Err(error).with_context(|| format!("no Redis server answers at {address}")),
         }
     }

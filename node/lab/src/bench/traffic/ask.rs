@@ -13,8 +13,8 @@ use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use tonic::transport::{Channel, Endpoint};
 
-use super::cases::{Case, users};
-use super::latency::Percentiles;
+use super::cases::{ReadCase, users};
+use super::latency::LatencyPercentiles;
 use super::pace::pace;
 
 /// Number of connections, used round-robin to model several clients.
@@ -23,23 +23,23 @@ const CONNECTIONS: usize = 4;
 const REQUESTS: usize = 256;
 /// A round fails above this number of in-flight requests: the node is overloaded, and percentiles would only reflect
 /// the round's duration.
-const ON_THE_WAY_MAX: usize = 4096;
+const IN_FLIGHT_MAX: usize = 4096;
 const REPLY_BYTES_MAX: usize = 64 << 20;
 
-pub(in crate::bench) struct Readers {
+pub(in crate::bench) struct BenchClients {
     clients: Vec<FeatureGridClient<Channel>>,
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(in crate::bench) struct Round {
-    pub(in crate::bench) percentiles: Percentiles,
+pub(in crate::bench) struct ReadRound {
+    pub(in crate::bench) percentiles: LatencyPercentiles,
     pub(in crate::bench) reads: usize,
     /// Number of values read; `present` counts those with the status `Present`.
     pub(in crate::bench) values: usize,
     pub(in crate::bench) present: usize,
 }
 
-impl Readers {
+impl BenchClients {
     pub(in crate::bench) async fn connect(address: SocketAddr) -> anyhow::Result<Self> {
         let mut clients = Vec::new();
         for _ in 0..CONNECTIONS {
@@ -50,7 +50,12 @@ impl Readers {
     }
 
     /// Sends the case's requests at its rate and waits for the last reply. Blocks the thread.
-    pub(in crate::bench) fn round(&self, runtime: &Handle, case: &Case, lasts: Duration) -> anyhow::Result<Round> {
+    pub(in crate::bench) fn round(
+        &self,
+        runtime: &Handle,
+        case: &ReadCase,
+        duration: Duration,
+    ) -> anyhow::Result<ReadRound> {
         let mut random = RandomStream::new(11);
         let requests: Vec<GetFeaturesRequest> = (0..REQUESTS).map(|_| request(&mut random, case)).collect();
         let mut tasks = JoinSet::new();
@@ -65,15 +70,15 @@ impl Readers {
             Ok(())
         };
         let mut turn = 0;
-        pace(case.rate, lasts, |intended| -> anyhow::Result<()> {
+        pace(case.rate, duration, |intended| -> anyhow::Result<()> {
             let client = self.clients[turn % CONNECTIONS].clone();
             let request = requests[turn % REQUESTS].clone();
-            tasks.spawn_on(ask(client, request, intended, *case), runtime);
+            tasks.spawn_on(timed_read(client, request, intended, *case), runtime);
             turn += 1;
             while let Some(done) = tasks.try_join_next() {
                 take(done)?;
             }
-            if tasks.len() > ON_THE_WAY_MAX {
+            if tasks.len() > IN_FLIGHT_MAX {
                 bail!("{case}: {} requests are waiting; the node cannot answer {} per second", tasks.len(), case.rate);
             }
             Ok(())
@@ -84,11 +89,11 @@ impl Readers {
             }
             anyhow::Ok(())
         })?;
-        Ok(Round { reads: latencies.len(), percentiles: Percentiles::of(latencies), values, present })
+        Ok(ReadRound { reads: latencies.len(), percentiles: LatencyPercentiles::of(latencies), values, present })
     }
 
     /// Reads one user's features from state that has seen `token`.
-    pub(in crate::bench) async fn demand(&self, user: &str, token: Token) -> anyhow::Result<()> {
+    pub(in crate::bench) async fn read_at_least(&self, user: &str, token: Token) -> anyhow::Result<()> {
         let entity = EntityKey { parts: vec![user.to_owned()], as_of_micros: None };
         let request = GetFeaturesRequest {
             entities: vec![entity],
@@ -101,7 +106,7 @@ impl Readers {
     }
 }
 
-fn request(random: &mut RandomStream, case: &Case) -> GetFeaturesRequest {
+fn request(random: &mut RandomStream, case: &ReadCase) -> GetFeaturesRequest {
     let entity = |user: String| EntityKey { parts: vec![user], as_of_micros: None };
     GetFeaturesRequest {
         entities: users(random, case.entities).into_iter().map(entity).collect(),
@@ -112,18 +117,18 @@ fn request(random: &mut RandomStream, case: &Case) -> GetFeaturesRequest {
 
 /// Sends one request. Returns the latency from its scheduled time to the decoded reply, and the number of present
 /// values.
-async fn ask(
+async fn timed_read(
     mut client: FeatureGridClient<Channel>,
     request: GetFeaturesRequest,
     intended: Instant,
-    case: Case,
+    case: ReadCase,
 ) -> anyhow::Result<(Duration, usize)> {
     let reply = client.get_features(request).await?.into_inner();
     let latency = intended.elapsed();
     Ok((latency, present(&reply, case)?))
 }
 
-fn present(reply: &GetFeaturesResponse, case: Case) -> anyhow::Result<usize> {
+fn present(reply: &GetFeaturesResponse, case: ReadCase) -> anyhow::Result<usize> {
     let entities = reply.views.first().map_or(0, |view| view.effective_instants_micros.len());
     if reply.features.len() != case.features || entities != case.entities {
         bail!("{case}: the reply has an unexpected number of values");

@@ -9,7 +9,7 @@ use featuregrid_simulations::workload::w1::DEFINITIONS;
 pub(in crate::bench) const USERS: u32 = 100_000;
 
 /// A second view with thirty features of non-purchase events, and the feature services of the cases.
-const MORE: &str = "
+const EXTRA_DEFINITIONS: &str = "
   user_other:
     entity: user
     source: transactions
@@ -35,12 +35,12 @@ feature_services:
 
 #[must_use]
 pub(in crate::bench) fn definitions() -> String {
-    format!("{}\n{}", DEFINITIONS.trim_end(), MORE.trim_start_matches('\n'))
+    format!("{}\n{}", DEFINITIONS.trim_end(), EXTRA_DEFINITIONS.trim_start_matches('\n'))
 }
 
 /// A request shape and its rate.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::bench) struct Case {
+pub(in crate::bench) struct ReadCase {
     pub(in crate::bench) entities: usize,
     pub(in crate::bench) features: usize,
     /// The feature service with `features` features.
@@ -49,13 +49,13 @@ pub(in crate::bench) struct Case {
     pub(in crate::bench) rate: f64,
 }
 
-pub(in crate::bench) const CASES: [Case; 3] = [
-    Case { entities: 1, features: 30, service: "thirty", rate: 1000.0 },
-    Case { entities: 50, features: 60, service: "sixty", rate: 200.0 },
-    Case { entities: 1000, features: 10, service: "ten", rate: 100.0 },
+pub(in crate::bench) const CASES: [ReadCase; 3] = [
+    ReadCase { entities: 1, features: 30, service: "thirty", rate: 1000.0 },
+    ReadCase { entities: 50, features: 60, service: "sixty", rate: 200.0 },
+    ReadCase { entities: 1000, features: 10, service: "ten", rate: 100.0 },
 ];
 
-impl fmt::Display for Case {
+impl fmt::Display for ReadCase {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}x{}", self.entities, self.features)
     }

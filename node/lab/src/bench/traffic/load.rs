@@ -20,18 +20,18 @@ const STEP: Duration = Duration::from_millis(2);
 const EVENTS: u64 = 1_000_000_000;
 
 /// A thread that appends until it is stopped, or dropped.
-pub(in crate::bench) struct Load {
+pub(in crate::bench) struct BackgroundLoad {
     stop: Arc<AtomicBool>,
     thread: Option<JoinHandle<anyhow::Result<f64>>>,
 }
 
-impl Load {
+impl BackgroundLoad {
     /// `rate` is in events per second.
     pub(in crate::bench) fn start(log: Arc<dyn EventLog>, rate: f64, users: u32) -> anyhow::Result<Self> {
         let stop = Arc::new(AtomicBool::new(false));
-        let told = Arc::clone(&stop);
+        let stop_flag = Arc::clone(&stop);
         let thread =
-            std::thread::Builder::new().name("load".to_owned()).spawn(move || run(&*log, (rate, users), &told))?;
+            std::thread::Builder::new().name("load".to_owned()).spawn(move || run(&*log, (rate, users), &stop_flag))?;
         Ok(Self { stop, thread: Some(thread) })
     }
 
@@ -44,7 +44,7 @@ impl Load {
     }
 }
 
-impl Drop for Load {
+impl Drop for BackgroundLoad {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
     }

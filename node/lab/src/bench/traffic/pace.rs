@@ -4,11 +4,11 @@ use std::time::{Duration, Instant};
 
 /// Calls `due` with each scheduled time, `rate` times per second. A slow call does not shift the schedule: later calls
 /// run late, and the delay counts towards their latency. Blocks the thread.
-pub(crate) fn pace<E>(rate: f64, lasts: Duration, mut due: impl FnMut(Instant) -> Result<(), E>) -> Result<(), E> {
+pub(crate) fn pace<E>(rate: f64, duration: Duration, mut due: impl FnMut(Instant) -> Result<(), E>) -> Result<(), E> {
     let begin = Instant::now();
     for turn in 0.. {
         let after = Duration::from_secs_f64(f64::from(turn) / rate);
-        if after >= lasts {
+        if after >= duration {
             break;
         }
         let intended = begin + after;

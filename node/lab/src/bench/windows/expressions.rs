@@ -9,7 +9,7 @@ use featuregrid_protocol::expression::{Expression, ValueType, read};
 use featuregrid_protocol::time::Timestamp;
 use featuregrid_simulations::random::RandomStream;
 
-use super::{Case, median, scaled};
+use super::{WindowBenchCase, median, scaled};
 
 const FIELDS: [(&str, ValueType); 4] = [
     ("amount", ValueType::Decimal(2)),
@@ -37,12 +37,12 @@ struct Payment {
 
 impl Payment {
     fn draw(random: &mut RandomStream) -> Self {
-        let is_there = |random: &mut RandomStream| !random.chance(30);
+        let is_present = |random: &mut RandomStream| !random.chance(30);
         Self {
-            amount: is_there(random).then(|| random.between(-1_000, 200_000).into()),
-            quantity: is_there(random).then(|| random.between(0, 20).into()),
-            kind: random.pick(&KINDS).copied().filter(|_| is_there(random)),
-            country: random.pick(&COUNTRIES).copied().filter(|_| is_there(random)),
+            amount: is_present(random).then(|| random.between(-1_000, 200_000).into()),
+            quantity: is_present(random).then(|| random.between(0, 20).into()),
+            kind: random.pick(&KINDS).copied().filter(|_| is_present(random)),
+            country: random.pick(&COUNTRIES).copied().filter(|_| is_present(random)),
         }
     }
 
@@ -58,7 +58,7 @@ impl Payment {
     }
 }
 
-pub(super) fn cases(scale: u64) -> Vec<Case> {
+pub(super) fn cases(scale: u64) -> Vec<WindowBenchCase> {
     let mut random = RandomStream::new(1);
     let rows: Vec<Payment> = (0..ROWS).map(|_| Payment::draw(&mut random)).collect();
     let rounds = scaled(ROUNDS, scale);
@@ -113,7 +113,7 @@ fn case(
     rounds: u64,
     compiled: impl Fn(&ExpressionRow<'_>) -> i128,
     by_hand: impl Fn(&Payment) -> i128,
-) -> Case {
+) -> WindowBenchCase {
     let cells = |payment: &Payment| inputs.cells().iter().map(|(field, _)| payment.cell(*field)).collect();
     let rows: Vec<Vec<ExpressionCell<'_>>> = payments.iter().map(cells).collect();
     let count = rounds * payments.len() as u64;
@@ -121,16 +121,21 @@ fn case(
     debug_assert!(both, "compiled and hand-written results differ: {text}");
     let value = median(count, || (), |()| add_up(rounds, &rows, |cells| compiled(&row(cells))));
     let limit = median(count, || (), |()| add_up(rounds, payments, &by_hand));
-    Case { case, workload: format!("`{text}` of a row of cells; limit: a closure over a struct"), value, limit }
+    WindowBenchCase {
+        case,
+        workload: format!("`{text}` of a row of cells; limit: a closure over a struct"),
+        value,
+        limit,
+    }
 }
 
 fn row<'r>(cells: &'r [ExpressionCell<'r>]) -> ExpressionRow<'r> {
     ExpressionRow { cells, event_time: Timestamp(0) }
 }
 
-/// Sums `worth` over all items, `rounds` times.
-fn add_up<T>(rounds: u64, items: &[T], worth: impl Fn(&T) -> i128) {
+/// Sums `evaluate` over all items, `rounds` times.
+fn add_up<T>(rounds: u64, items: &[T], evaluate: impl Fn(&T) -> i128) {
     for _ in 0..rounds {
-        black_box(items.iter().fold(0i128, |sum, item| sum.wrapping_add(worth(black_box(item)))));
+        black_box(items.iter().fold(0i128, |sum, item| sum.wrapping_add(evaluate(black_box(item)))));
     }
 }

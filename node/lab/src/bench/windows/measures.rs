@@ -8,8 +8,8 @@ use featuregrid_protocol::limits::FRAME_ROWS_MAX;
 use featuregrid_protocol::time::Span;
 use featuregrid_simulations::random::RandomStream;
 
-use super::{Case, median, scaled};
-use crate::bench::rows::{Frames, START, shard};
+use super::{WindowBenchCase, median, scaled};
+use crate::bench::rows::{FrameGenerator, START, shard};
 use crate::bench::six;
 
 const MANY: usize = 30;
@@ -20,22 +20,22 @@ const EVENTS: u64 = 300_000;
 /// Events per second of event time: busy enough that several fall into one tile.
 const RATE: i64 = 200;
 
-pub(super) fn case(scale: u64) -> Result<Case, DefinitionErrors> {
+pub(super) fn case(scale: u64) -> Result<WindowBenchCase, DefinitionErrors> {
     let events = scaled(EVENTS, scale);
     let value = folded(MANY, events)?;
     let limit = folded(FEW, events)?;
     let workload = format!(
         "one event into {MANY} sums of distinct measures over 5m, 1h, 24h, {ENTITIES} entities; limit: into {FEW}"
     );
-    Ok(Case { case: "measures", workload, value, limit })
+    Ok(WindowBenchCase { case: "measures", workload, value, limit })
 }
 
 /// CPU nanoseconds for one event.
 fn folded(measures: usize, events: u64) -> Result<f64, DefinitionErrors> {
     let sums: Vec<String> = (1..=measures).map(|digit| format!("sum: amount * {digit}")).collect();
-    let plan = Arc::new(six::over("5m, 1h, 24h", &sums)?);
+    let plan = Arc::new(six::plan_with_windows("5m, 1h, 24h", &sums)?);
     let (mut shard, ranges) = shard(&plan, 1);
-    let mut frames = Frames::new(&plan);
+    let mut frames = FrameGenerator::new(&plan);
     let mut random = RandomStream::new(1);
     let mut happened = 0;
     let mut batch = |count: u64| -> Vec<Frame> {

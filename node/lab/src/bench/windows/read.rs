@@ -12,8 +12,8 @@ use featuregrid_protocol::limits::FRAME_ROWS_MAX;
 use featuregrid_protocol::time::{Span, Timestamp};
 use featuregrid_simulations::random::RandomStream;
 
-use super::{Case, median, scaled};
-use crate::bench::rows::{Frames, START, encode, pages, shard};
+use super::{WindowBenchCase, median, scaled};
+use crate::bench::rows::{FrameGenerator, START, encode, pages, shard};
 use crate::bench::six;
 
 /// Few enough that their pages stay in the cache beside the code.
@@ -23,12 +23,12 @@ const WINDOWS: usize = 6;
 /// Words per tile: start, counts (two), sum, squares (two), minimum, maximum.
 const WORDS: usize = 8;
 
-pub(super) fn case(scale: u64) -> Result<Case, DefinitionErrors> {
+pub(super) fn case(scale: u64) -> Result<WindowBenchCase, DefinitionErrors> {
     let plan = Arc::new(six::plan(six::FULL)?);
     let (mut shard, ranges) = shard(&plan, 1);
-    let mut frames = Frames::new(&plan);
+    let mut frames = FrameGenerator::new(&plan);
     let mut random = RandomStream::new(1);
-    let times = instants(START + Span::seconds(30 * 86_400));
+    let times = event_times(START + Span::seconds(30 * 86_400));
     let newest = times.last().copied().unwrap_or(START);
     let rows: Vec<(u64, Timestamp, i64)> = times
         .iter()
@@ -64,11 +64,11 @@ pub(super) fn case(scale: u64) -> Result<Case, DefinitionErrors> {
         plan.views[0].features.len(),
         words * size_of::<u64>()
     );
-    Ok(Case { case: "read", workload, value, limit })
+    Ok(WindowBenchCase { case: "read", workload, value, limit })
 }
 
 /// Event times up to `end`, dense enough that each tile of each level gets several.
-fn instants(end: Timestamp) -> Vec<Timestamp> {
+fn event_times(end: Timestamp) -> Vec<Timestamp> {
     let mut times = Vec::new();
     let mut age = Span::seconds(30 * 86_400);
     while age.0 > 200_000 {

@@ -12,7 +12,7 @@ use featuregrid_simulations::random::RandomStream;
 /// Few enough ranges that a small machine snapshots all of them every second.
 pub const RANGES: u32 = 64;
 /// Mean duration of an incarnation: 3 s until its predecessor's lease expires, then claims, recovery and some work.
-const LIFE: Duration = Duration::from_secs(6);
+const MEAN_UPTIME: Duration = Duration::from_secs(6);
 /// An external kill happens within this time: during startup, recovery or normal operation.
 const RUNNING_MAX: Duration = Duration::from_secs(8);
 /// Upper bounds for the snapshots per range before a crash, chosen so that most incarnations serve reads first.
@@ -21,9 +21,9 @@ const ROUNDS: [u32; 3] = [1, 3, 6];
 pub const STEP: Duration = Duration::from_millis(20);
 
 /// A crash point, or `None` for an external kill at a random time.
-type Way = Option<CrashPoint>;
+type KillMode = Option<CrashPoint>;
 
-const WAYS: [Way; 5] = [
+const KILL_MODES: [KillMode; 5] = [
     Some(CrashPoint::InUpload),
     Some(CrashPoint::UploadToCas),
     Some(CrashPoint::CasToCommit),
@@ -33,7 +33,7 @@ const WAYS: [Way; 5] = [
 
 /// How an incarnation ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum End {
+pub enum KillTrigger {
     /// It aborts when it passes the crash point for the n-th time.
     At(CrashPoint, u64),
     /// It is killed externally after this time.
@@ -42,75 +42,75 @@ pub enum End {
 
 /// The pending and completed kills.
 #[derive(Clone, Debug)]
-pub struct Schedule {
+pub struct KillSchedule {
     random: RandomStream,
-    open: VecDeque<Way>,
-    died: BTreeMap<Way, u64>,
+    pending: VecDeque<KillMode>,
+    kill_counts: BTreeMap<KillMode, u64>,
     missed: usize,
 }
 
-impl Schedule {
+impl KillSchedule {
     /// Schedules `kills` kills, rounded up to whole rounds.
     #[must_use]
     pub fn new(seed: u64, kills: u32) -> Self {
         let mut random = RandomStream::new(seed).fork("kills");
-        let mut open = VecDeque::new();
-        while open.len() < kills as usize {
-            let mut round = WAYS.to_vec();
+        let mut pending = VecDeque::new();
+        while pending.len() < kills as usize {
+            let mut round = KILL_MODES.to_vec();
             while !round.is_empty() {
-                open.push_back(round.swap_remove(random.below(round.len() as u64) as usize));
+                pending.push_back(round.swap_remove(random.below(round.len() as u64) as usize));
             }
         }
-        Self { random, open, died: WAYS.map(|way| (way, 0)).into(), missed: 0 }
+        Self { random, pending, kill_counts: KILL_MODES.map(|mode| (mode, 0)).into(), missed: 0 }
     }
 
     /// The trigger for the next incarnation; `None` when all kills are done.
-    pub fn next_end(&mut self) -> Option<End> {
-        let way = *self.open.front()?;
+    pub fn next_trigger(&mut self) -> Option<KillTrigger> {
+        let mode = *self.pending.front()?;
         let rounds = ROUNDS[self.random.below(ROUNDS.len() as u64) as usize];
         let mut drawn = |max: u32| 1 + self.random.below(max.into());
-        Some(match way {
-            Some(CrashPoint::InRecovery) => End::At(CrashPoint::InRecovery, drawn(RANGES)),
-            Some(point) => End::At(point, drawn(rounds * RANGES)),
-            None => End::After(Duration::from_millis(drawn(RUNNING_MAX.as_millis() as u32))),
+        Some(match mode {
+            Some(CrashPoint::InRecovery) => KillTrigger::At(CrashPoint::InRecovery, drawn(RANGES)),
+            Some(point) => KillTrigger::At(point, drawn(rounds * RANGES)),
+            None => KillTrigger::After(Duration::from_millis(drawn(RUNNING_MAX.as_millis() as u32))),
         })
     }
 
     /// Records a kill. A missed crash point counts as an external kill and is scheduled again.
-    pub fn ended(&mut self, as_asked: bool) {
-        let Some(way) = self.open.pop_front() else { return };
-        if !as_asked {
-            self.open.push_back(way);
+    pub fn record_kill(&mut self, as_scheduled: bool) {
+        let Some(mode) = self.pending.pop_front() else { return };
+        if !as_scheduled {
+            self.pending.push_back(mode);
             self.missed += 1;
         }
-        *self.died.entry(way.filter(|_| as_asked)).or_default() += 1;
+        *self.kill_counts.entry(mode.filter(|_| as_scheduled)).or_default() += 1;
     }
 
     /// Number of pending kills.
     #[must_use]
-    pub fn open(&self) -> usize {
-        self.open.len()
+    pub fn pending(&self) -> usize {
+        self.pending.len()
     }
 
     /// Whether crash points are missed so often that something must be wrong.
     #[must_use]
     pub fn is_stuck(&self) -> bool {
-        self.missed > 3 + self.died.values().sum::<u64>() as usize / 10
+        self.missed > 3 + self.kill_counts.values().sum::<u64>() as usize / 10
     }
 
     /// Number of kills so far, by the name of their mode.
     #[must_use]
-    pub fn died(&self) -> BTreeMap<&'static str, u64> {
-        self.died.iter().map(|(way, count)| (way.map_or("running", CrashPoint::name), *count)).collect()
+    pub fn kill_counts(&self) -> BTreeMap<&'static str, u64> {
+        self.kill_counts.iter().map(|(mode, count)| (mode.map_or("running", CrashPoint::name), *count)).collect()
     }
 }
 
 /// How many of the remaining records to append in the next [`STEP`]. Each incarnation gets an equal share, and a long
 /// one does not use up all records. One share is reserved for the final incarnation, which is not killed.
 #[must_use]
-pub fn due(records: u64, lives: usize) -> u64 {
-    let steps = (LIFE.as_millis() / STEP.as_millis()) as u64;
-    (records / (steps * (lives as u64 + 1))).max(1)
+pub fn records_per_step(records: u64, incarnations: usize) -> u64 {
+    let steps = (MEAN_UPTIME.as_millis() / STEP.as_millis()) as u64;
+    (records / (steps * (incarnations as u64 + 1))).max(1)
 }
 
 #[cfg(test)]
@@ -120,34 +120,41 @@ mod tests {
     #[test]
     fn every_kill_mode_occurs_equally_often() {
         for (kills, each) in [(1, 1), (5, 1), (20, 4), (21, 5), (200, 40)] {
-            let mut schedule = Schedule::new(7, kills);
-            while let Some(end) = schedule.next_end() {
+            let mut schedule = KillSchedule::new(7, kills);
+            while let Some(end) = schedule.next_trigger() {
                 match end {
-                    End::At(CrashPoint::InRecovery, nth) => assert!((1..=u64::from(RANGES)).contains(&nth)),
-                    End::At(_, nth) => assert!((1..=6 * u64::from(RANGES)).contains(&nth)),
-                    End::After(time) => assert!(time <= RUNNING_MAX),
+                    KillTrigger::At(CrashPoint::InRecovery, nth) => assert!((1..=u64::from(RANGES)).contains(&nth)),
+                    KillTrigger::At(_, nth) => assert!((1..=6 * u64::from(RANGES)).contains(&nth)),
+                    KillTrigger::After(time) => assert!(time <= RUNNING_MAX),
                 }
-                schedule.ended(true);
+                schedule.record_kill(true);
             }
-            assert!(schedule.died().len() == 5 && schedule.died().values().all(|died| *died == each), "{schedule:?}");
+            assert!(
+                schedule.kill_counts().len() == 5
+                    && schedule.kill_counts().values().all(|kill_counts| *kill_counts == each),
+                "{schedule:?}"
+            );
         }
     }
 
     #[test]
     fn missed_crash_point_is_retried() {
-        let mut schedule = Schedule::new(7, 20);
-        for life in 0.. {
-            if schedule.next_end().is_none() {
+        let mut schedule = KillSchedule::new(7, 20);
+        for incarnation in 0.. {
+            if schedule.next_trigger().is_none() {
                 break;
             }
-            schedule.ended(life % 10 != 3);
+            schedule.record_kill(incarnation % 10 != 3);
         }
-        let died = schedule.died();
-        assert!(!schedule.is_stuck() && WAYS.iter().flatten().all(|point| died[point.name()] == 4), "{died:?}");
-        assert!(died["running"] > 4);
+        let kill_counts = schedule.kill_counts();
+        assert!(
+            !schedule.is_stuck() && KILL_MODES.iter().flatten().all(|point| kill_counts[point.name()] == 4),
+            "{kill_counts:?}"
+        );
+        assert!(kill_counts["running"] > 4);
         for _ in 0..6 {
-            schedule = Schedule { open: [Some(CrashPoint::InUpload)].into(), ..schedule };
-            schedule.ended(false);
+            schedule = KillSchedule { pending: [Some(CrashPoint::InUpload)].into(), ..schedule };
+            schedule.record_kill(false);
         }
         assert!(schedule.is_stuck());
     }
@@ -156,10 +163,10 @@ mod tests {
     fn records_last_for_all_incarnations() {
         let mut left = 400_000;
         let events = 400_000;
-        for lives in (1..=20).rev() {
+        for incarnations in (1..=20).rev() {
             // An incarnation that runs five times as long takes more records, but leaves enough.
-            for _ in 0..if lives == 10 { 1500 } else { 300 } {
-                left -= due(left, lives);
+            for _ in 0..if incarnations == 10 { 1500 } else { 300 } {
+                left -= records_per_step(left, incarnations);
             }
         }
         assert!((events / 100..events / 10).contains(&left), "{left}");

@@ -8,7 +8,7 @@ use serde::Serialize;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Trouble {
+pub enum ChaosFault {
     /// A node is added.
     Join,
     /// A node transfers its ranges and leaves.
@@ -23,12 +23,12 @@ pub enum Trouble {
 
 /// Holds the remaining faults of the current round.
 #[derive(Clone, Debug)]
-pub struct Schedule {
+pub struct ChaosSchedule {
     random: RandomStream,
-    round: Vec<Trouble>,
+    round: Vec<ChaosFault>,
 }
 
-impl Schedule {
+impl ChaosSchedule {
     /// The same seed gives the same schedule.
     #[must_use]
     pub fn new(seed: u64) -> Self {
@@ -36,9 +36,9 @@ impl Schedule {
     }
 
     /// The next fault and its target: one of `nodes`, or a new number for a join.
-    pub fn next(&mut self, nodes: &[usize]) -> (Trouble, usize) {
-        use Trouble::{Drain, Freeze, Join, Kill, Restart};
-        let trouble = self.round.pop().unwrap_or_else(|| {
+    pub fn next(&mut self, nodes: &[usize]) -> (ChaosFault, usize) {
+        use ChaosFault::{Drain, Freeze, Join, Kill, Restart};
+        let fault = self.round.pop().unwrap_or_else(|| {
             let mut sorted = vec![Drain, Restart, Kill, Freeze];
             while !sorted.is_empty() {
                 let next = self.random.below(sorted.len() as u64) as usize;
@@ -47,12 +47,12 @@ impl Schedule {
             // Join first, so that the cluster never shrinks below its initial size.
             Join
         });
-        let who = match trouble {
+        let target = match fault {
             // Reuse the lowest free number, so that nodes that left rejoin under their old name.
             Join => (1..).find(|node| !nodes.contains(node)).unwrap_or(1),
             _ => nodes[self.random.below(nodes.len() as u64) as usize],
         };
-        (trouble, who)
+        (fault, target)
     }
 }
 
@@ -64,23 +64,23 @@ mod tests {
 
     #[test]
     fn every_fault_occurs_equally_often() {
-        let mut schedule = Schedule::new(7);
+        let mut schedule = ChaosSchedule::new(7);
         let mut nodes = vec![1, 2, 3];
-        let mut came = BTreeMap::new();
-        let mut befell = BTreeMap::new();
+        let mut by_fault = BTreeMap::new();
+        let mut by_node = BTreeMap::new();
         for _ in 0..100 {
-            let (trouble, who) = schedule.next(&nodes);
-            *came.entry(trouble).or_insert(0) += 1;
-            *befell.entry(who).or_insert(0) += 1;
-            assert_eq!(nodes.contains(&who), trouble != Trouble::Join);
-            match trouble {
-                Trouble::Join => nodes.push(who),
-                Trouble::Drain => nodes.retain(|node| *node != who),
+            let (fault, target) = schedule.next(&nodes);
+            *by_fault.entry(fault).or_insert(0) += 1;
+            *by_node.entry(target).or_insert(0) += 1;
+            assert_eq!(nodes.contains(&target), fault != ChaosFault::Join);
+            match fault {
+                ChaosFault::Join => nodes.push(target),
+                ChaosFault::Drain => nodes.retain(|node| *node != target),
                 _ => {}
             }
             assert!((3..=4).contains(&nodes.len()));
         }
-        assert!(came.len() == 5 && came.values().all(|times| *times == 20), "{came:?}");
-        assert!(befell.len() == 4 && befell.values().all(|times| *times > 10), "{befell:?}");
+        assert!(by_fault.len() == 5 && by_fault.values().all(|times| *times == 20), "{by_fault:?}");
+        assert!(by_node.len() == 4 && by_node.values().all(|times| *times > 10), "{by_node:?}");
     }
 }

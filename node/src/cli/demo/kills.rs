@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
 
 use anyhow::{Context, bail};
-use featuregrid_lab::chaos::kills::{STEP, Schedule, due};
+use featuregrid_lab::chaos::kills::{KillSchedule, STEP, records_per_step};
 use featuregrid_lab::demo::append;
 use featuregrid_protocol::position::OffsetVector;
 use featuregrid_server::disk::DataDir;
@@ -35,17 +35,17 @@ pub(super) async fn run(arguments: &Arguments, stage: Stage, kills: u32) -> anyh
     let events = arguments.events.unwrap_or(EVENTS);
     let workload = arguments.workload.workload();
     let records = workload.reference(arguments.seed, events);
-    let mut schedule = Schedule::new(arguments.seed, kills);
+    let mut schedule = KillSchedule::new(arguments.seed, kills);
     let lives = Lives::new(arguments, &stage.data)?;
     let clients = Clients::start(&lives.endpoint()?, workload, arguments.seed);
 
-    let open = Arc::new(AtomicUsize::new(schedule.open()));
+    let open = Arc::new(AtomicUsize::new(schedule.pending()));
     let mut playing = JoinSet::new();
     playing.spawn(play(Arc::clone(&stage.log), records, bulk(events), Arc::clone(&open)));
-    while let Some(end) = schedule.next_end() {
+    while let Some(end) = schedule.next_trigger() {
         clients.await_life();
-        schedule.ended(lives.live(end).await?);
-        open.store(schedule.open(), Ordering::Relaxed);
+        schedule.record_kill(lives.live(end).await?);
+        open.store(schedule.pending(), Ordering::Relaxed);
         if schedule.is_stuck() {
             let said = lives.said().display();
             bail!("too many processes did not reach the place where they were to be killed; their logs are in {said}");
@@ -82,8 +82,8 @@ pub(super) async fn run(arguments: &Arguments, stage: Stage, kills: u32) -> anyh
     Ok(if told.regressions == 0 { code } else { ExitCode::FAILURE })
 }
 
-fn add_deaths(report: &mut Value, schedule: &Schedule, told: &Told) {
-    let died = schedule.died();
+fn add_deaths(report: &mut Value, schedule: &KillSchedule, told: &Told) {
+    let died = schedule.kill_counts();
     report["kills"] = died.values().sum::<u64>().into();
     report["crash_points"] = died.into_iter().collect();
     report["reads"] = told.reads.into();
@@ -108,7 +108,7 @@ async fn play(
         if lives == 0 || left == 0 {
             return Ok(records);
         }
-        (_, records) = append_some(Arc::clone(&log), records, due(left, lives)).await?;
+        (_, records) = append_some(Arc::clone(&log), records, records_per_step(left, lives)).await?;
     }
 }
 

@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use featuregrid_lab::chaos::schedule::{Schedule, Trouble};
+use featuregrid_lab::chaos::schedule::{ChaosFault, ChaosSchedule};
 use featuregrid_lab::demo::session::ENTITIES;
 use featuregrid_lab::load;
 use featuregrid_lab::load::{Counts, Settings};
@@ -65,7 +65,7 @@ pub(super) async fn run(arguments: &Arguments, stage: Stage, nodes: u16) -> anyh
     let until = story.begin + settings.lasts;
     let troubling = async {
         if arguments.chaos {
-            story.trouble(&mut grid, Schedule::new(arguments.seed), until).await?;
+            story.trouble(&mut grid, ChaosSchedule::new(arguments.seed), until).await?;
         }
         Ok(story)
     };
@@ -84,7 +84,7 @@ pub(super) async fn run(arguments: &Arguments, stage: Stage, nodes: u16) -> anyh
 struct Story {
     begin: Instant,
     counts: Arc<Counts>,
-    befell: BTreeMap<Trouble, u64>,
+    befell: BTreeMap<ChaosFault, u64>,
     /// Time from each failure until live nodes owned all ranges.
     recoveries: Vec<Duration>,
 }
@@ -98,27 +98,27 @@ impl Story {
         eprintln!("{at:6.1} s  {what:<42} {seen}; {} reads, {failed} failed", thousands(reads));
     }
 
-    async fn trouble(&mut self, grid: &mut Grid, mut schedule: Schedule, until: Instant) -> anyhow::Result<()> {
+    async fn trouble(&mut self, grid: &mut Grid, mut schedule: ChaosSchedule, until: Instant) -> anyhow::Result<()> {
         while Instant::now() + TROUBLE_MAX < until {
             tokio::time::sleep(PAUSE).await;
             let (trouble, who) = schedule.next(&grid.nodes());
             *self.befell.entry(trouble).or_default() += 1;
             match trouble {
-                Trouble::Join => grid.start(who)?,
-                Trouble::Drain => {
+                ChaosFault::Join => grid.start(who)?,
+                ChaosFault::Drain => {
                     grid.drain(who).await?;
                     grid.stop(who).await?;
                 }
-                Trouble::Restart => {
+                ChaosFault::Restart => {
                     grid.stop(who).await?;
                     grid.start(who)?;
                 }
-                Trouble::Kill => {
+                ChaosFault::Kill => {
                     grid.kill(who).await?;
                     self.lost(grid, who, "was killed").await?;
                     grid.start(who)?;
                 }
-                Trouble::Freeze => {
+                ChaosFault::Freeze => {
                     let wakes = Instant::now() + FROZEN;
                     grid.freeze(who).await?;
                     self.lost(grid, who, "is frozen").await?;
@@ -128,10 +128,10 @@ impl Story {
                 }
             }
             let what = match trouble {
-                Trouble::Join => "joined",
-                Trouble::Drain => "handed over its ranges and left",
-                Trouble::Restart => "handed over its ranges and restarted",
-                Trouble::Kill | Trouble::Freeze => "is back",
+                ChaosFault::Join => "joined",
+                ChaosFault::Drain => "handed over its ranges and left",
+                ChaosFault::Restart => "handed over its ranges and restarted",
+                ChaosFault::Kill | ChaosFault::Freeze => "is back",
             };
             let seen = grid.settle().await?;
             self.tell(&format!("node-{who} {what}"), &seen);
@@ -154,11 +154,11 @@ impl Story {
         report["nodes"] = nodes.into();
         let times = |trouble| self.befell.get(&trouble).copied().unwrap_or(0);
         for (name, trouble) in [
-            ("joins", Trouble::Join),
-            ("drains", Trouble::Drain),
-            ("restarts", Trouble::Restart),
-            ("kills", Trouble::Kill),
-            ("freezes", Trouble::Freeze),
+            ("joins", ChaosFault::Join),
+            ("drains", ChaosFault::Drain),
+            ("restarts", ChaosFault::Restart),
+            ("kills", ChaosFault::Kill),
+            ("freezes", ChaosFault::Freeze),
         ] {
             report[name] = times(trouble).into();
         }

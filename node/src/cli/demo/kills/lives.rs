@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
-use featuregrid_lab::chaos::kills::{End, RANGES};
+use featuregrid_lab::chaos::kills::{KillTrigger, RANGES};
 use featuregrid_lab::processes::{Parent, Port};
 use featuregrid_server::crash;
 use featuregrid_server::disk::DataDir;
@@ -74,19 +74,20 @@ impl Lives {
     }
 
     /// Runs one incarnation and returns whether it ended as scheduled. If not, it was killed after a timeout.
-    pub(super) async fn live(&self, end: End) -> anyhow::Result<bool> {
+    pub(super) async fn live(&self, end: KillTrigger) -> anyhow::Result<bool> {
         let begin = Instant::now();
         let before = std::fs::metadata(&self.said).map_or(0, |said| said.len());
         let mut node = self.begin(end)?;
         let lasts = match end {
-            End::At(..) => PATIENCE,
-            End::After(time) => time,
+            KillTrigger::At(..) => PATIENCE,
+            KillTrigger::After(time) => time,
         };
         let as_asked = match tokio::time::timeout(lasts, node.wait()).await {
             Ok(status) => {
                 let status = status?;
                 let words = self.words_since(before)?;
-                if !matches!(end, End::At(point, _) if words.lines().any(|line| line == point.crash_message())) {
+                if !matches!(end, KillTrigger::At(point, _) if words.lines().any(|line| line == point.crash_message()))
+                {
                     let last = words.lines().last().unwrap_or_default();
                     let said = self.said.display();
                     bail!(
@@ -97,22 +98,22 @@ impl Lives {
             }
             Err(_) => {
                 node.kill().await.context("killing the node")?;
-                matches!(end, End::After(_))
+                matches!(end, KillTrigger::After(_))
             }
         };
         let how = match end {
-            End::At(point, nth) => format!("{}, occurrence {nth}", point.name()),
-            End::After(_) => "running".to_owned(),
+            KillTrigger::At(point, nth) => format!("{}, occurrence {nth}", point.name()),
+            KillTrigger::After(_) => "running".to_owned(),
         };
         let missed = if as_asked { "" } else { ", which was not reached" };
         eprintln!("killed after {:.1} s: {how}{missed}", begin.elapsed().as_secs_f64());
         Ok(as_asked)
     }
 
-    fn begin(&self, end: End) -> anyhow::Result<Child> {
+    fn begin(&self, end: KillTrigger) -> anyhow::Result<Child> {
         let environment = match end {
-            End::At(point, nth) => vec![(crash::CRASH_AT, format!("{}:{nth}", point.name()))],
-            End::After(_) => Vec::new(),
+            KillTrigger::At(point, nth) => vec![(crash::CRASH_AT, format!("{}:{nth}", point.name()))],
+            KillTrigger::After(_) => Vec::new(),
         };
         self.parent.start(&self.flags, &environment, &self.said)
     }

@@ -25,13 +25,13 @@ use self::owners::Owners;
 use self::readers::Readers;
 pub use self::readers::Reads;
 use crate::bench::cpu::MachineCpuTimes;
-use crate::demo::play::{Pace, Player};
-use crate::demo::verify::{Comparison, read_log};
-use crate::demo::workload::{Play, Workload};
+use crate::demo::play::{ProducerPace, WorkloadProducer};
+use crate::demo::verify::{ValueComparison, read_log};
+use crate::demo::workload::{GeneratorSettings, SimulatedWorkload};
 
 #[derive(Clone)]
 pub struct Settings {
-    pub workload: Workload,
+    pub workload: SimulatedWorkload,
     /// `HOST:PORT` of some nodes.
     pub addresses: Vec<String>,
     /// Records per second.
@@ -83,22 +83,26 @@ pub struct Report {
 ///
 /// # Errors
 /// The log cannot be written or read, or the final reads fail.
-pub async fn run(settings: Settings, log: Arc<dyn EventLog>, verify: bool) -> anyhow::Result<(Report, Comparison)> {
+pub async fn run(
+    settings: Settings,
+    log: Arc<dyn EventLog>,
+    verify: bool,
+) -> anyhow::Result<(Report, ValueComparison)> {
     let asked = Arc::clone(&log);
     let partitions =
         tokio::task::spawn_blocking(move || asked.partitions()).await.context("the broker request panicked")??;
     let Settings { workload, events, seed, ref counts, .. } = settings;
     let total = (events as f64 * settings.lasts.as_secs_f64()).ceil() as u64;
-    let play = Play::present(seed, total.max(1), partitions.len() as u32, clock::wall(), events);
+    let play = GeneratorSettings::real_time(seed, total.max(1), partitions.len() as u32, clock::wall(), events);
     let client = settings.dial.client(&settings.addresses, settings.patience)?;
     let owners = Owners::watch(&settings.dial, &settings.addresses);
-    let player = Player::start(workload.records(play), Pace::InTime, Arc::clone(&log))?;
+    let player = WorkloadProducer::start(workload.records(play), ProducerPace::RealTime, Arc::clone(&log))?;
     let readers = Readers::new(client.clone(), &settings);
     let machine = MachineCpuTimes::now();
     let heard = readers.read(settings.reads, settings.lasts, Arc::clone(counts)).await?;
     let stolen_percent = machine.stolen_percent();
     let played = tokio::task::spawn_blocking(move || player.stop()).await.context("the record generator panicked")?;
-    played.done.context("appending records")?;
+    played.result.context("appending records")?;
 
     let ends_of = Arc::clone(&log);
     let ends = tokio::task::spawn_blocking(move || ends_of.ends(&partitions))
@@ -106,14 +110,14 @@ pub async fn run(settings: Settings, log: Arc<dyn EventLog>, verify: bool) -> an
         .context("the broker request panicked")??;
     // Read all entities at the end of the log, regardless of earlier failures.
     let last = readers.read_everybody(&ends).await?;
-    let mut comparison = Comparison::default();
+    let mut comparison = ValueComparison::default();
     if verify {
         // The definitions may have changed during the test.
         let history = definitions::of_grid(&settings.dial, &settings.addresses).await?;
         let heard = heard.replies.clone();
         comparison = tokio::task::spawn_blocking(move || {
             let mut oracle = read_log(&*log, &history, &ends)?;
-            let mut comparison = Comparison::default();
+            let mut comparison = ValueComparison::default();
             heard.iter().chain(&last).try_for_each(|reply| reply.compare(&mut oracle, &mut comparison))?;
             anyhow::Ok(comparison)
         })

@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use anyhow::bail;
 use clap::ValueEnum;
-use featuregrid_lab::demo::workload::Workload;
+use featuregrid_lab::demo::workload::SimulatedWorkload;
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_server::disk::{DataDir, WorkFolder};
 use featuregrid_server::ingest::EventLog;
@@ -49,11 +49,11 @@ enum Played {
 }
 
 impl Played {
-    fn workload(self) -> Workload {
+    fn workload(self) -> SimulatedWorkload {
         match self {
-            Self::Fraud => Workload::Payments,
-            Self::Iot => Workload::Sensors,
-            Self::Reco => Workload::Clicks,
+            Self::Fraud => SimulatedWorkload::Payments,
+            Self::Iot => SimulatedWorkload::Sensors,
+            Self::Reco => SimulatedWorkload::Clicks,
         }
     }
 }
@@ -121,7 +121,7 @@ impl Arguments {
     }
 
     fn definitions(&self) -> String {
-        self.workload.workload().definitions_of(self.topic())
+        self.workload.workload().definitions_for_topic(self.topic())
     }
 }
 

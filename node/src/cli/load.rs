@@ -78,10 +78,10 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     let workload = arguments.what.workload();
     let dial = client::dial()?;
     let plan = Arc::clone(&definitions::of_grid(&dial, &arguments.addresses).await?.latest().plan);
-    if plan.view(workload.shown().view).is_none() {
+    if plan.view(workload.display().view).is_none() {
         bail!(
             "the cluster has no feature view `{}`; start it with the definitions of `featuregrid demo`",
-            workload.shown().view
+            workload.display().view
         );
     }
     let settings = KafkaSettings::parse(arguments.kafka_settings.iter().map(String::as_str))?;
@@ -100,7 +100,7 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         counts: Arc::default(),
     };
     let (report, comparison) = load::run(settings, Arc::new(log), arguments.verify).await?;
-    for it in &comparison.shown {
+    for it in &comparison.mismatches {
         say!("{it}");
     }
     let held = report.reads.failed == 0 && comparison.differing == 0;

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use clap::ValueEnum;
-use featuregrid_lab::demo::play::{Pace, Player};
-use featuregrid_lab::demo::workload::{Play, WITHOUT_END, Workload};
+use featuregrid_lab::demo::play::{ProducerPace, WorkloadProducer};
+use featuregrid_lab::demo::workload::{GeneratorSettings, SimulatedWorkload, UNLIMITED_RECORDS};
 use featuregrid_server::clock;
 use featuregrid_server::ingest::EventLog;
 use featuregrid_server::ingest::kafka::{KafkaCluster, KafkaLog, KafkaSettings, SourceTopics, create_topic};
@@ -39,11 +39,11 @@ pub(super) enum Produced {
 }
 
 impl Produced {
-    pub(super) fn workload(self) -> Workload {
+    pub(super) fn workload(self) -> SimulatedWorkload {
         match self {
-            Self::Payments => Workload::Payments,
-            Self::Sensors => Workload::Sensors,
-            Self::Clicks => Workload::Clicks,
+            Self::Payments => SimulatedWorkload::Payments,
+            Self::Sensors => SimulatedWorkload::Sensors,
+            Self::Clicks => SimulatedWorkload::Clicks,
         }
     }
 }
@@ -67,7 +67,7 @@ pub(super) struct Arguments {
     #[arg(long, value_name = "PARTITIONS", value_parser = clap::value_parser!(u32).range(1..=10_000))]
     create: Option<u32>,
     /// Number of records [default: 10000; unlimited with --rate or --duration].
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=WITHOUT_END))]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=UNLIMITED_RECORDS))]
     count: Option<u64>,
     /// Records per second, for example 500/s [default: unlimited; with --duration, --count over that time or 100/s].
     #[arg(long, value_name = "R/s", value_parser = rate)]
@@ -95,13 +95,13 @@ fn amount(count: Option<u64>, rate: Option<u64>, duration: Option<Duration>) -> 
     let seconds = |duration: Duration| duration.as_secs_f64();
     match (count, rate, duration) {
         (count, None, None) => (count.unwrap_or(COUNT), None),
-        (count, Some(rate), None) => (count.unwrap_or(WITHOUT_END), Some(rate)),
+        (count, Some(rate), None) => (count.unwrap_or(UNLIMITED_RECORDS), Some(rate)),
         (Some(count), None, Some(duration)) => {
             (count, Some(((count as f64 / seconds(duration).max(1e-3)).ceil() as u64).clamp(1, RATE_MAX)))
         }
         (count, rate, Some(duration)) => {
             let rate = rate.unwrap_or(RATE);
-            let fit = ((rate as f64 * seconds(duration)).round() as u64).clamp(1, WITHOUT_END);
+            let fit = ((rate as f64 * seconds(duration)).round() as u64).clamp(1, UNLIMITED_RECORDS);
             (count.map_or(fit, |count| count.min(fit)), Some(rate))
         }
     }
@@ -117,11 +117,14 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     };
     let (count, rate) = amount(arguments.count, arguments.rate, arguments.duration);
     let (play, pace) = match rate {
-        None => (Play::history(arguments.seed, count, partitions, clock::wall()), Pace::AtOnce),
-        Some(rate) => (Play::present(arguments.seed, count, partitions, clock::wall(), rate), Pace::InTime),
+        None => (GeneratorSettings::history(arguments.seed, count, partitions, clock::wall()), ProducerPace::FullSpeed),
+        Some(rate) => (
+            GeneratorSettings::real_time(arguments.seed, count, partitions, clock::wall(), rate),
+            ProducerPace::RealTime,
+        ),
     };
     let begin = Instant::now();
-    let player = Player::start(workload.records(play), pace, log)?;
+    let player = WorkloadProducer::start(workload.records(play), pace, log)?;
     let mut progress = Progress::new(count);
     while !player.is_done() {
         tokio::select! {
@@ -133,7 +136,7 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     let ended = tokio::task::spawn_blocking(move || player.stop()).await.context("the producer panicked")?;
     let took = begin.elapsed();
     report(arguments.output, topic, ended.records, ended.bytes, took);
-    ended.done.with_context(|| format!("appending to `{topic}` at {}", arguments.brokers))?;
+    ended.result.with_context(|| format!("appending to `{topic}` at {}", arguments.brokers))?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -190,7 +193,8 @@ impl Progress {
 
     fn show(&mut self, records: u64, took: Duration) {
         let per_second = (records as f64 / took.as_secs_f64().max(1e-3)) as u64;
-        let of = if self.wanted == WITHOUT_END { String::new() } else { format!(" of {}", thousands(self.wanted)) };
+        let of =
+            if self.wanted == UNLIMITED_RECORDS { String::new() } else { format!(" of {}", thousands(self.wanted)) };
         self.write(&format!("{}{of} records, {} per second", thousands(records), thousands(per_second)));
     }
 
@@ -222,7 +226,7 @@ mod tests {
         let minute = Some(Duration::from_secs(60));
         assert_eq!(amount(None, None, None), (COUNT, None));
         assert_eq!(amount(Some(300_000), None, None), (300_000, None));
-        assert_eq!(amount(None, Some(50), None), (WITHOUT_END, Some(50)));
+        assert_eq!(amount(None, Some(50), None), (UNLIMITED_RECORDS, Some(50)));
         assert_eq!(amount(Some(600), None, minute), (600, Some(10)));
         assert_eq!(amount(None, Some(20), minute), (1200, Some(20)));
         assert_eq!(amount(None, None, minute), (6000, Some(RATE)));

@@ -17,47 +17,51 @@ const STEP: Duration = Duration::from_millis(5);
 
 /// When records are appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Pace {
+pub enum ProducerPace {
     /// As fast as the log accepts them.
-    AtOnce,
+    FullSpeed,
     /// Each at its own CreateTime.
-    InTime,
+    RealTime,
 }
 
 /// Counters and stop flag, shared with the thread.
 #[derive(Debug, Default)]
-struct Progress {
+struct ProducerProgress {
     stop: AtomicBool,
     records: AtomicU64,
     bytes: AtomicU64,
 }
 
 /// A thread that appends records until they run out or it is stopped.
-pub struct Player {
-    progress: Arc<Progress>,
+pub struct WorkloadProducer {
+    progress: Arc<ProducerProgress>,
     thread: Option<JoinHandle<Result<(), LogError>>>,
 }
 
 #[derive(Debug)]
-pub struct Played {
+pub struct ProducerSummary {
     /// Records that were appended.
     pub records: u64,
     /// Bytes of their keys and payloads.
     pub bytes: u64,
     /// The log error that ended the thread early, if any.
-    pub done: Result<(), LogError>,
+    pub result: Result<(), LogError>,
 }
 
-impl Player {
-    pub fn start(records: Box<dyn RecordGenerator>, pace: Pace, log: Arc<dyn EventLog>) -> std::io::Result<Self> {
-        let progress = Arc::new(Progress::default());
+impl WorkloadProducer {
+    pub fn start(
+        records: Box<dyn RecordGenerator>,
+        pace: ProducerPace,
+        log: Arc<dyn EventLog>,
+    ) -> std::io::Result<Self> {
+        let progress = Arc::new(ProducerProgress::default());
         let own = Arc::clone(&progress);
         let thread = std::thread::Builder::new().name("player".to_owned()).spawn(move || {
-            let done = play(records, pace, &*log, &own);
-            if let Err(error) = &done {
+            let result = produce(records, pace, &*log, &own);
+            if let Err(error) = &result {
                 tracing::error!(%error, "the simulated records ended early");
             }
-            done
+            result
         })?;
         Ok(Self { progress, thread: Some(thread) })
     }
@@ -75,9 +79,9 @@ impl Player {
 
     /// Stops the thread after its current batch and returns the totals.
     #[must_use]
-    pub fn stop(mut self) -> Played {
-        let done = self.end().unwrap_or(Ok(()));
-        Played { records: self.records(), bytes: self.progress.bytes.load(Ordering::Relaxed), done }
+    pub fn stop(mut self) -> ProducerSummary {
+        let result = self.end().unwrap_or(Ok(()));
+        ProducerSummary { records: self.records(), bytes: self.progress.bytes.load(Ordering::Relaxed), result }
     }
 
     fn end(&mut self) -> Option<Result<(), LogError>> {
@@ -87,18 +91,18 @@ impl Player {
     }
 }
 
-impl Drop for Player {
+impl Drop for WorkloadProducer {
     fn drop(&mut self) {
         // The thread has already logged any error.
         let _ = self.end();
     }
 }
 
-fn play(
+fn produce(
     records: Box<dyn RecordGenerator>,
-    pace: Pace,
+    pace: ProducerPace,
     log: &dyn EventLog,
-    progress: &Progress,
+    progress: &ProducerProgress,
 ) -> Result<(), LogError> {
     let mut records = records.peekable();
     while !progress.stop.load(Ordering::Relaxed) && records.peek().is_some() {
@@ -111,18 +115,18 @@ fn play(
             progress.records.fetch_add(count, Ordering::Relaxed);
             progress.bytes.fetch_add(bytes as u64, Ordering::Relaxed);
         }
-        if pace == Pace::InTime {
+        if pace == ProducerPace::RealTime {
             std::thread::park_timeout(STEP);
         }
     }
     Ok(())
 }
 
-fn next_batch(records: &mut Peekable<Box<dyn RecordGenerator>>, pace: Pace) -> Vec<GeneratedRecord> {
+fn next_batch(records: &mut Peekable<Box<dyn RecordGenerator>>, pace: ProducerPace) -> Vec<GeneratedRecord> {
     let now = clock::wall();
     let mut batch = Vec::new();
     while batch.len() < APPEND_RECORDS
-        && let Some(record) = records.next_if(|record| pace == Pace::AtOnce || record.log_timestamp <= now)
+        && let Some(record) = records.next_if(|record| pace == ProducerPace::FullSpeed || record.log_timestamp <= now)
     {
         batch.push(record);
     }

@@ -9,7 +9,7 @@ use featuregrid_protocol::value::{EdgePrecision, FeatureReading};
 use featuregrid_protocol::wire::v1::{FeatureColumn, GetFeaturesRequest, GetFeaturesResponse};
 use featuregrid_server::convert::encode;
 
-use super::verify::{Comparison, Mismatch};
+use super::verify::{ValueComparison, ValueMismatch};
 
 /// The flags that are compared: those about exactness.
 const FLAGS: u32 = FeatureColumn::INEXACT_INPUT | FeatureColumn::ROUNDED;
@@ -28,38 +28,40 @@ pub(crate) fn want(reading: &FeatureReading, edge: EdgePrecision) -> String {
 
 /// A read request and its reply.
 #[derive(Clone, Debug)]
-pub struct Heard {
-    pub asked: GetFeaturesRequest,
+pub struct RecordedRead {
+    pub request: GetFeaturesRequest,
     pub reply: GetFeaturesResponse,
 }
 
-impl Heard {
+impl RecordedRead {
     /// Adds all values of the reply to `comparison`. The reference implementation must contain the log up to the
     /// reply's tokens.
     ///
     /// # Errors
     /// The reply lacks a token or an evaluation time.
-    pub fn compare(&self, oracle: &mut ReferenceModel, comparison: &mut Comparison) -> anyhow::Result<()> {
-        let Self { asked, reply } = self;
+    pub fn compare(&self, reference: &mut ReferenceModel, comparison: &mut ValueComparison) -> anyhow::Result<()> {
+        let Self { request, reply } = self;
         for view in &reply.views {
             let columns: Vec<&FeatureColumn> =
                 reply.features.iter().filter(|column| column.view == view.view).collect();
-            for (at, entity) in asked.entities.iter().enumerate() {
+            for (at, entity) in request.entities.iter().enumerate() {
                 let token = view.tokens.get(at).and_then(|place| reply.tokens.get(*place as usize));
                 let token = token.context("the reply has no token")?;
-                let instant = view.effective_instants_micros.get(at).context("the reply has no evaluation time")?;
+                let evaluation_time =
+                    view.effective_instants_micros.get(at).context("the reply has no evaluation time")?;
                 // Without `as_of`, the node's clock chose the evaluation time, which only the reply contains.
-                let as_of = Timestamp(asked.as_of_micros.unwrap_or(*instant));
+                let as_of = Timestamp(request.as_of_micros.unwrap_or(*evaluation_time));
                 let mut key = Vec::new();
                 key::encode(entity.parts.iter().map(String::as_str), &mut key);
-                let cut = oracle.state_at(ControlIndex(reply.control_index), &encode::offsets(Some(token.clone())))?;
+                let cut =
+                    reference.state_at(ControlIndex(reply.control_index), &encode::offsets(Some(token.clone())))?;
                 let wanted = cut.read(&view.view, &key, ReferenceAsOf::At(as_of))?;
                 for (column, reading) in columns.iter().zip(&wanted.readings) {
                     comparison.compared += 1;
                     let want = want(reading, wanted.edge);
                     let got = got(column, at);
                     if want != got {
-                        comparison.differs(Mismatch {
+                        comparison.add_mismatch(ValueMismatch {
                             view: view.view.clone(),
                             key: entity.parts.join(","),
                             feature: column.feature.clone(),

@@ -7,7 +7,7 @@ use featuregrid_protocol::wire::v1::{EntityKey, GetFeaturesRequest, GetFeaturesR
 use featuregrid_server::convert::encode;
 use featuregrid_simulations::random::RandomStream;
 
-use super::workload::Workload;
+use super::workload::SimulatedWorkload;
 
 /// Default number of entities per read.
 pub const ENTITIES: usize = 8;
@@ -16,33 +16,33 @@ pub const ENTITIES: usize = 8;
 const AHEAD: [Span; 3] = [Span::TICK, Span::seconds(1800), Span::seconds(4 * 3600)];
 
 #[derive(Clone, Debug)]
-pub struct Session {
-    workload: Workload,
+pub struct ReadSession {
+    workload: SimulatedWorkload,
     entities: usize,
     random: RandomStream,
     token: OffsetVector,
     newest: Option<Timestamp>,
 }
 
-impl Session {
+impl ReadSession {
     #[must_use]
-    pub fn new(workload: Workload, random: RandomStream) -> Self {
+    pub fn new(workload: SimulatedWorkload, random: RandomStream) -> Self {
         Self { workload, entities: ENTITIES, random, token: OffsetVector::default(), newest: None }
     }
 
     /// Sets the number of entities per read.
     #[must_use]
-    pub fn of(self, entities: usize) -> Self {
+    pub fn with_entities(self, entities: usize) -> Self {
         Self { entities, ..self }
     }
 
     /// A request for random entities, evaluated after the newest event seen or at the current time.
-    pub fn ask(&mut self) -> GetFeaturesRequest {
-        let shown = self.workload.shown();
+    pub fn next_request(&mut self) -> GetFeaturesRequest {
+        let shown = self.workload.display();
         let keys = u64::from(self.workload.keys());
         let entities = (0..self.entities).map(|_| {
             let number = 1 + self.random.below(keys);
-            EntityKey { parts: vec![format!("{}{number}", shown.letter)], as_of_micros: None }
+            EntityKey { parts: vec![format!("{}{number}", shown.key_prefix)], as_of_micros: None }
         });
         let entities = entities.collect();
         // Sometimes use the node's clock: event time may have advanced by days while no node responded.
@@ -57,19 +57,19 @@ impl Session {
     }
 
     /// Records a reply and returns whether it is at least as new as all earlier ones.
-    pub fn hear(&mut self, reply: &GetFeaturesResponse) -> bool {
+    pub fn observe(&mut self, reply: &GetFeaturesResponse) -> bool {
         let before = self.token.clone();
-        let mut goes_on = true;
+        let mut is_monotonic = true;
         for token in &reply.tokens {
             let token = encode::offsets(Some(token.clone()));
-            goes_on &= token.covers(&before);
+            is_monotonic &= token.covers(&before);
             self.token.raise(&token);
         }
         let newest = reply.views.iter().flat_map(|view| &view.newest_events_micros).max();
         // Entities without events report `Timestamp::MIN`.
         let newest = newest.map(|micros| Timestamp(*micros)).filter(|newest| *newest > Timestamp::MIN);
         self.newest = self.newest.max(newest);
-        goes_on
+        is_monotonic
     }
 }
 
@@ -89,15 +89,15 @@ mod tests {
 
     #[test]
     fn token_regression_is_detected() {
-        let mut session = Session::new(Workload::Payments, RandomStream::new(3));
-        assert_eq!(session.ask().as_of_micros, None);
+        let mut session = ReadSession::new(SimulatedWorkload::Payments, RandomStream::new(3));
+        assert_eq!(session.next_request().as_of_micros, None);
         // Two ranges of one reply may be at different offsets.
-        assert!(session.hear(&reply(&[[3, 9], [5, 7]], 1_000_000)));
-        let asked: Vec<GetFeaturesRequest> = (0..40).map(|_| session.ask()).collect();
+        assert!(session.observe(&reply(&[[3, 9], [5, 7]], 1_000_000)));
+        let asked: Vec<GetFeaturesRequest> = (0..40).map(|_| session.next_request()).collect();
         let seen = encode::token(&OffsetVector([(PartitionId(0), 5), (PartitionId(1), 9)].into()));
         assert!(asked.iter().all(|asked| asked.at_least.as_ref() == Some(&seen) && asked.entities.len() == ENTITIES));
         assert!(asked.iter().any(|asked| asked.as_of_micros == Some(1_000_001)));
-        assert!(session.hear(&reply(&[[5, 9]], 7)));
-        assert!(!session.hear(&reply(&[[6, 9], [6, 8]], i64::MIN)));
+        assert!(session.observe(&reply(&[[5, 9]], 7)));
+        assert!(!session.observe(&reply(&[[6, 9], [6, 8]], i64::MIN)));
     }
 }

@@ -28,11 +28,11 @@ const BATCH: usize = 512;
 /// Maximum number of mismatches that are reported.
 const SHOWN_MAX: usize = 20;
 /// How long one batch may wait for the state.
-const PATIENCE: Duration = Duration::from_secs(30);
+const READ_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A value that differs from the reference implementation.
 #[derive(Clone, Debug, Serialize)]
-pub struct Mismatch {
+pub struct ValueMismatch {
     pub view: String,
     /// Key parts, joined by commas.
     pub key: String,
@@ -46,7 +46,7 @@ pub struct Mismatch {
     pub got: String,
 }
 
-impl fmt::Display for Mismatch {
+impl fmt::Display for ValueMismatch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { view, key, feature, as_of, want, got } = self;
         write!(f, "{view} {key} {feature} {as_of} want {want} got {got}")
@@ -54,7 +54,7 @@ impl fmt::Display for Mismatch {
 }
 
 #[derive(Clone, Debug, Default)]
-pub struct Comparison {
+pub struct ValueComparison {
     /// Distinct keys.
     pub keys: u64,
     /// Values compared.
@@ -62,35 +62,35 @@ pub struct Comparison {
     /// Values that differ.
     pub differing: u64,
     /// The first mismatches.
-    pub shown: Vec<Mismatch>,
+    pub mismatches: Vec<ValueMismatch>,
 }
 
-impl Comparison {
-    pub fn differs(&mut self, mismatch: Mismatch) {
+impl ValueComparison {
+    pub fn add_mismatch(&mut self, mismatch: ValueMismatch) {
         self.differing += 1;
-        if self.shown.len() < SHOWN_MAX {
-            self.shown.push(mismatch);
+        if self.mismatches.len() < SHOWN_MAX {
+            self.mismatches.push(mismatch);
         }
     }
 }
 
 /// Loads a node's log up to `v` into the reference implementation.
-pub fn read_oracle(node: &Node, v: &OffsetVector) -> anyhow::Result<ReferenceModel> {
+pub fn load_reference(node: &Node, v: &OffsetVector) -> anyhow::Result<ReferenceModel> {
     read_log(&*node.log, &node.plans.history(), v)
 }
 
 /// Loads a log up to `v` into the reference implementation, with the given history of definitions.
 pub fn read_log(log: &dyn EventLog, history: &ActivationHistory, v: &OffsetVector) -> anyhow::Result<ReferenceModel> {
-    let mut oracle = ReferenceModel::new();
+    let mut reference = ReferenceModel::new();
     for activation in history.iter() {
-        oracle.activate(activation.index, activation.at.clone(), Arc::clone(&activation.plan));
+        reference.activate(activation.index, activation.at.clone(), Arc::clone(&activation.plan));
     }
     let mut from: BTreeMap<PartitionId, u64> = BTreeMap::new();
     for partition in log.partitions()? {
         from.insert(partition, log.bounds(partition)?.earliest);
     }
     let mut reader = log.open(&from.iter().map(|(partition, next)| (*partition, *next)).collect::<Vec<_>>())?;
-    let late = Instant::now() + Duration::from_secs(300);
+    let deadline = Instant::now() + Duration::from_secs(300);
     let mut wrong = None;
     while from.iter().any(|(partition, next)| *next < v.get(*partition)) {
         reader.poll(Duration::from_millis(100), &mut |event| match event {
@@ -100,7 +100,8 @@ pub fn read_log(log: &dyn EventLog, history: &ActivationHistory, v: &OffsetVecto
                 let offset = record.offset;
                 let log_timestamp = record.log_timestamp;
                 let admit = record.admit;
-                if let Err(error) = oracle.push(partition, ReferenceRecord { offset, log_timestamp, admit, payload }) {
+                if let Err(error) = reference.push(partition, ReferenceRecord { offset, log_timestamp, admit, payload })
+                {
                     wrong = Some(error);
                 }
             }
@@ -111,15 +112,15 @@ pub fn read_log(log: &dyn EventLog, history: &ActivationHistory, v: &OffsetVecto
         if let Some(error) = wrong {
             return Err(error).context("reading the log for the reference implementation");
         }
-        if Instant::now() >= late {
+        if Instant::now() >= deadline {
             bail!("the log was not read to its end within five minutes");
         }
     }
-    Ok(oracle)
+    Ok(reference)
 }
 
 /// The evaluation times to compare: at the newest event, inside the slack, and after windows have begun to empty.
-fn instants(t_max: Timestamp) -> Vec<Timestamp> {
+fn evaluation_times(t_max: Timestamp) -> Vec<Timestamp> {
     vec![
         t_max + Span::TICK,
         t_max,
@@ -134,18 +135,18 @@ fn instants(t_max: Timestamp) -> Vec<Timestamp> {
 ///
 /// # Errors
 /// A read fails, or the reference implementation lacks the node's definitions or records.
-pub async fn compare(node: &Node, oracle: &mut ReferenceModel, v: &OffsetVector) -> anyhow::Result<Comparison> {
+pub async fn compare(node: &Node, reference: &mut ReferenceModel, v: &OffsetVector) -> anyhow::Result<ValueComparison> {
     let index = node.plans.latest().index;
-    let cut = oracle.state_at(index, v)?;
+    let cut = reference.state_at(index, v)?;
     let plan = Arc::clone(cut.plan());
-    let mut comparison = Comparison::default();
+    let mut comparison = ValueComparison::default();
     for (at, view) in plan.views.iter().enumerate() {
         let mut keys: Vec<Arc<[u8]>> = cut.keys(&view.name)?.map(Arc::from).collect();
         comparison.keys += keys.len() as u64;
-        let mut nobody = Vec::new();
-        key::encode(view.keys.iter().map(|_| "no node has this key"), &mut nobody);
-        keys.push(nobody.into());
-        for as_of in instants(cut.t_max(view.source)) {
+        let mut unknown_key = Vec::new();
+        key::encode(view.keys.iter().map(|_| "no node has this key"), &mut unknown_key);
+        keys.push(unknown_key.into());
+        for as_of in evaluation_times(cut.t_max(view.source)) {
             let asked = |key: &Arc<[u8]>| EntityLookup { key: Arc::clone(key), as_of: AsOf::At(as_of) };
             for keys in keys.chunks(BATCH) {
                 let read = RoutedRead {
@@ -154,7 +155,7 @@ pub async fn compare(node: &Node, oracle: &mut ReferenceModel, v: &OffsetVector)
                     sent: Arc::default(),
                     entities: keys.iter().map(asked).collect(),
                     at_least: v.clone(),
-                    deadline: Instant::now() + PATIENCE,
+                    deadline: Instant::now() + READ_TIMEOUT,
                 };
                 let answers = node.router.read(read).await?;
                 for (key, answer) in keys.iter().zip(&answers) {
@@ -165,11 +166,11 @@ pub async fn compare(node: &Node, oracle: &mut ReferenceModel, v: &OffsetVector)
                         );
                     }
                     let want = cut.read(&view.name, key, OracleAsOf::At(as_of))?;
-                    let mut check = Check { view: &view.name, key, as_of, comparison: &mut comparison };
+                    let mut check = EntityCheck { view: &view.name, key, as_of, comparison: &mut comparison };
                     check.value(
                         "instant",
-                        &shown_instant(want.evaluation_time, want.edge),
-                        &shown_instant(got.evaluation_time, got.edge),
+                        &format_evaluation_time(want.evaluation_time, want.edge),
+                        &format_evaluation_time(got.evaluation_time, got.edge),
                     );
                     for ((result, want), got) in view.results().zip(&want.readings).zip(&got.readings) {
                         check.reading(result, want, got);
@@ -181,35 +182,35 @@ pub async fn compare(node: &Node, oracle: &mut ReferenceModel, v: &OffsetVector)
     Ok(comparison)
 }
 
-fn shown_instant(at: Timestamp, edge: featuregrid_protocol::value::EdgePrecision) -> String {
+fn format_evaluation_time(at: Timestamp, edge: featuregrid_protocol::value::EdgePrecision) -> String {
     format!("{at} {edge:?}")
 }
 
-struct Check<'a> {
+struct EntityCheck<'a> {
     view: &'a str,
     key: &'a [u8],
     as_of: Timestamp,
-    comparison: &'a mut Comparison,
+    comparison: &'a mut ValueComparison,
 }
 
-impl Check<'_> {
+impl EntityCheck<'_> {
     fn reading(&mut self, feature: &str, want: &FeatureReading, got: &FeatureReading) {
         self.comparison.compared += 1;
         // Compare bit for bit (0.0 is not -0.0), including status and flags.
         let same = shown(want) == shown(got) && want.status == got.status;
         if !same {
-            self.differs(feature, shown(want), shown(got));
+            self.add_mismatch(feature, shown(want), shown(got));
         }
     }
 
     fn value(&mut self, feature: &str, want: &str, got: &str) {
         if want != got {
-            self.differs(feature, want.to_owned(), got.to_owned());
+            self.add_mismatch(feature, want.to_owned(), got.to_owned());
         }
     }
 
-    fn differs(&mut self, feature: &str, want: String, got: String) {
-        self.comparison.differs(Mismatch {
+    fn add_mismatch(&mut self, feature: &str, want: String, got: String) {
+        self.comparison.add_mismatch(ValueMismatch {
             view: self.view.to_owned(),
             key: key::parts(self.key).join(","),
             feature: feature.to_owned(),
@@ -243,12 +244,12 @@ fn shown(reading: &FeatureReading) -> String {
 /// The reference implementation lacks a view.
 pub fn accounting(
     status: &NodeStatus,
-    oracle: &mut ReferenceModel,
+    reference: &mut ReferenceModel,
     node: &Node,
     v: &OffsetVector,
     expected: Option<ExpectedCounts>,
 ) -> anyhow::Result<Result<(), String>> {
-    let cut = oracle.state_at(node.plans.latest().index, v)?;
+    let cut = reference.state_at(node.plans.latest().index, v)?;
     let totals = cut.totals();
     if !status.accounting_holds {
         return Ok(Err(format!("the accounting of the node does not hold: {:?} {:?}", status.totals, status.views)));
@@ -279,6 +280,6 @@ pub fn accounting(
     Ok(differ("the generator", &status.totals, &generated).map_or(Ok(()), Err))
 }
 
-fn differ(who: &str, got: &PartitionCounters, want: &PartitionCounters) -> Option<String> {
-    (got != want).then(|| format!("{who} counts {want:?}, but the node counts {got:?}"))
+fn differ(origin: &str, got: &PartitionCounters, want: &PartitionCounters) -> Option<String> {
+    (got != want).then(|| format!("{origin} counts {want:?}, but the node counts {got:?}"))
 }

@@ -15,10 +15,10 @@ pub const HISTORY: Span = Span::seconds(48 * 3600);
 /// Maximum lag of an event's time behind its record's timestamp.
 pub const DISORDER: Span = Span::seconds(2);
 /// The record count of a run that continues until it is stopped.
-pub const WITHOUT_END: u64 = 1_000_000_000;
+pub const UNLIMITED_RECORDS: u64 = 1_000_000_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Workload {
+pub enum SimulatedWorkload {
     /// Payments by user (workload W1).
     Payments,
     /// Readings by sensor.
@@ -29,7 +29,7 @@ pub enum Workload {
 
 /// Parameters for generating the records of a workload.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Play {
+pub struct GeneratorSettings {
     /// The same seed gives the same records.
     pub seed: u64,
     pub events: u64,
@@ -43,7 +43,7 @@ pub struct Play {
     pub disorder: Span,
 }
 
-impl Play {
+impl GeneratorSettings {
     /// The two days before `now`.
     #[must_use]
     pub fn history(seed: u64, events: u64, partitions: u32, now: Timestamp) -> Self {
@@ -52,7 +52,7 @@ impl Play {
 
     /// From `now` on, `rate` each second.
     #[must_use]
-    pub fn present(seed: u64, events: u64, partitions: u32, now: Timestamp, rate: u64) -> Self {
+    pub fn real_time(seed: u64, events: u64, partitions: u32, now: Timestamp, rate: u64) -> Self {
         let micros = u128::from(events) * 1_000_000 / u128::from(rate.max(1));
         let span = Span(i64::try_from(micros).unwrap_or(i64::MAX));
         Self { seed, events, partitions, start: millis(now), span, disorder: DISORDER }
@@ -65,19 +65,19 @@ fn millis(at: Timestamp) -> Timestamp {
 
 /// The view and features that demos show for a workload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Shown {
+pub struct WorkloadDisplay {
     /// Plural noun for the records, such as "payments".
     pub records: &'static str,
     pub view: &'static str,
     /// The view's join key.
     pub key: &'static str,
     /// Entity keys are this character followed by a number.
-    pub letter: char,
+    pub key_prefix: char,
     /// Results of the view.
     pub features: [&'static str; 5],
 }
 
-impl Workload {
+impl SimulatedWorkload {
     #[must_use]
     pub fn definitions(self) -> &'static str {
         match self {
@@ -89,7 +89,7 @@ impl Workload {
 
     /// The definitions with their topic replaced.
     #[must_use]
-    pub fn definitions_of(self, topic: &str) -> String {
+    pub fn definitions_for_topic(self, topic: &str) -> String {
         self.definitions().replace(&format!("topic: {} ", self.topic()), &format!("topic: {topic} "))
     }
 
@@ -104,27 +104,27 @@ impl Workload {
     }
 
     #[must_use]
-    pub fn shown(self) -> Shown {
+    pub fn display(self) -> WorkloadDisplay {
         match self {
-            Self::Payments => Shown {
+            Self::Payments => WorkloadDisplay {
                 records: "payments",
                 view: "user_spend",
                 key: "user_id",
-                letter: 'u',
+                key_prefix: 'u',
                 features: ["events_5m", "spend_1h", "purchases_24h", "amount_mean_5m", "amount_max_24h"],
             },
-            Self::Sensors => Shown {
+            Self::Sensors => WorkloadDisplay {
                 records: "readings",
                 view: "sensor_health",
                 key: "sensor_id",
-                letter: 's',
+                key_prefix: 's',
                 features: ["readings_1h", "temperature_mean_1h", "temperature_max_1h", "hot_24h", "warming"],
             },
-            Self::Clicks => Shown {
+            Self::Clicks => WorkloadDisplay {
                 records: "events",
                 view: "user_interest",
                 key: "user_id",
-                letter: 'u',
+                key_prefix: 'u',
                 features: ["events_5m", "clicks_1h", "searches_24h", "spend_24h", "click_rate_24h"],
             },
         }
@@ -139,15 +139,15 @@ impl Workload {
         }
     }
 
-    fn even(self, play: Play) -> EvenParameters {
-        let Play { seed, events, partitions, start, span, disorder } = play;
+    fn even(self, settings: GeneratorSettings) -> EvenParameters {
+        let GeneratorSettings { seed, events, partitions, start, span, disorder } = settings;
         EvenParameters { seed, events, partitions, keys: self.keys(), start, span, disorder }
     }
 
     /// Generates records, none of them late or malformed.
     #[must_use]
-    pub fn records(self, play: Play) -> Box<dyn RecordGenerator> {
-        let even = self.even(play);
+    pub fn records(self, settings: GeneratorSettings) -> Box<dyn RecordGenerator> {
+        let even = self.even(settings);
         match self {
             Self::Payments => Box::new(W1Workload::new(W1Parameters { late: 0, malformed: 0, ..payments(&even) })),
             Self::Sensors => Box::new(SensorWorkload::new(even)),
@@ -157,20 +157,22 @@ impl Workload {
 
     /// Generates records; payments include late and malformed ones, as in a real topic.
     #[must_use]
-    pub fn messy(self, play: Play) -> Box<dyn RecordGenerator> {
+    pub fn records_with_errors(self, settings: GeneratorSettings) -> Box<dyn RecordGenerator> {
         match self {
-            Self::Payments => Box::new(W1Workload::new(payments(&self.even(play)))),
-            Self::Sensors | Self::Clicks => self.records(play),
+            Self::Payments => Box::new(W1Workload::new(payments(&self.even(settings)))),
+            Self::Sensors | Self::Clicks => self.records(settings),
         }
     }
 
     /// Generates the records of a verification run.
     #[must_use]
-    pub fn reference(self, seed: u64, events: u64) -> Box<dyn RecordGenerator> {
+    pub fn verification_records(self, seed: u64, events: u64) -> Box<dyn RecordGenerator> {
         let W1Parameters { partitions, start, span, disorder, .. } = W1Parameters::new(seed, events);
         match self {
             Self::Payments => Box::new(W1Workload::new(W1Parameters::new(seed, events))),
-            Self::Sensors | Self::Clicks => self.records(Play { seed, events, partitions, start, span, disorder }),
+            Self::Sensors | Self::Clicks => {
+                self.records(GeneratorSettings { seed, events, partitions, start, span, disorder })
+            }
         }
     }
 }
@@ -191,26 +193,29 @@ mod tests {
 
     use super::*;
 
-    const ALL: [Workload; 3] = [Workload::Payments, Workload::Sensors, Workload::Clicks];
+    const ALL: [SimulatedWorkload; 3] =
+        [SimulatedWorkload::Payments, SimulatedWorkload::Sensors, SimulatedWorkload::Clicks];
 
     #[test]
     fn definitions_route_every_generated_record() {
         for workload in ALL {
             let plan = definition::compile(workload.definitions(), "demo", None, ControlIndex(0))
                 .unwrap_or_else(|mistakes| panic!("{mistakes}"));
-            let shown = workload.shown();
-            let view = plan.view(shown.view).unwrap();
-            for feature in shown.features {
+            let display = workload.display();
+            let view = plan.view(display.view).unwrap();
+            for feature in display.features {
                 assert!(view.result_index(feature).is_some(), "{feature}");
             }
             assert_eq!(plan.sources[0].topic, workload.topic());
-            let elsewhere = definition::compile(&workload.definitions_of("other"), "demo", None, ControlIndex(0));
+            let elsewhere =
+                definition::compile(&workload.definitions_for_topic("other"), "demo", None, ControlIndex(0));
             assert_eq!(elsewhere.unwrap_or_else(|mistakes| panic!("{mistakes}")).sources[0].topic, "other");
 
-            let mut oracle = ReferenceModel::new();
-            oracle.activate(ControlIndex(0), OffsetVector::default(), plan);
+            let mut reference = ReferenceModel::new();
+            reference.activate(ControlIndex(0), OffsetVector::default(), plan);
             let mut next = BTreeMap::new();
-            let mut records = workload.records(Play::history(3, 5000, 4, Timestamp(1_767_225_600_000_000)));
+            let mut records =
+                workload.records(GeneratorSettings::history(3, 5000, 4, Timestamp(1_767_225_600_000_000)));
             for record in records.by_ref() {
                 let offset = next.entry(record.partition).or_insert(0);
                 let offset_of_it = *offset;
@@ -218,11 +223,11 @@ mod tests {
                 *offset += 1;
                 let log_timestamp = record.log_timestamp;
                 let offset = offset_of_it;
-                oracle
+                reference
                     .push(record.partition, ReferenceRecord { offset, log_timestamp, admit: false, payload })
                     .unwrap();
             }
-            let totals = oracle.state_at(ControlIndex(0), &OffsetVector(next)).unwrap().totals();
+            let totals = reference.state_at(ControlIndex(0), &OffsetVector(next)).unwrap().totals();
             assert_eq!((totals.records, totals.routed), (5000, 5000), "{workload:?}");
             assert_eq!(records.expected().routed, 5000);
             let rejected: u64 = totals.views.values().map(|view| view.rejected).sum();

@@ -20,9 +20,9 @@ use tonic::Status;
 use super::{Counts, Settings, millis};
 use crate::bench::traffic::latency::LatencyPercentiles;
 use crate::bench::traffic::pace::pace;
-use crate::demo::replies::Heard;
-use crate::demo::session::Session;
-use crate::demo::workload::Workload;
+use crate::demo::replies::RecordedRead;
+use crate::demo::session::ReadSession;
+use crate::demo::workload::SimulatedWorkload;
 
 /// Number of sessions, used round-robin to model concurrent users.
 const SESSIONS: usize = 64;
@@ -53,20 +53,20 @@ pub struct Reads {
 /// Statistics and a sample of the replies.
 pub(super) struct HeardAll {
     pub(super) reads: Reads,
-    pub(super) replies: Vec<Heard>,
+    pub(super) replies: Vec<RecordedRead>,
 }
 
 struct Answered {
     due: Instant,
     took: Duration,
-    answer: Result<Heard, Status>,
+    answer: Result<RecordedRead, Status>,
 }
 
 pub(super) struct Readers {
     client: Client,
-    workload: Workload,
+    workload: SimulatedWorkload,
     monotonic: bool,
-    sessions: Vec<Arc<Mutex<Session>>>,
+    sessions: Vec<Arc<Mutex<ReadSession>>>,
     random: RandomStream,
 }
 
@@ -76,7 +76,7 @@ impl Readers {
         let random = RandomStream::new(seed).fork("load");
         let session = |number| {
             let random = random.fork(&format!("session {number}"));
-            Arc::new(Mutex::new(Session::new(workload, random).of(entities)))
+            Arc::new(Mutex::new(ReadSession::new(workload, random).with_entities(entities)))
         };
         Self { client, workload, monotonic, sessions: (0..SESSIONS).map(session).collect(), random }
     }
@@ -113,13 +113,14 @@ impl Readers {
     }
 
     /// Reads the features of all entities from state that has reached `ends`.
-    pub(super) async fn read_everybody(&self, ends: &OffsetVector) -> anyhow::Result<Vec<Heard>> {
-        let shown = self.workload.shown();
+    pub(super) async fn read_everybody(&self, ends: &OffsetVector) -> anyhow::Result<Vec<RecordedRead>> {
+        let shown = self.workload.display();
         let keys: Vec<u32> = (1..=self.workload.keys()).collect();
         let mut heard = Vec::new();
         let late = Instant::now() + LAST_MAX;
         for keys in keys.chunks(LAST_ENTITIES) {
-            let entity = |key: &u32| EntityKey { parts: vec![format!("{}{key}", shown.letter)], as_of_micros: None };
+            let entity =
+                |key: &u32| EntityKey { parts: vec![format!("{}{key}", shown.key_prefix)], as_of_micros: None };
             let asked = GetFeaturesRequest {
                 entities: keys.iter().map(entity).collect(),
                 views: vec![shown.view.to_owned()],
@@ -133,14 +134,14 @@ impl Readers {
                     Err(_) => tokio::time::sleep(Duration::from_millis(100)).await,
                 }
             };
-            heard.push(Heard { asked, reply });
+            heard.push(RecordedRead { request: asked, reply });
         }
         Ok(heard)
     }
 }
 
-async fn ask(client: Client, session: Arc<Mutex<Session>>, monotonic: bool, due: Instant) -> Answered {
-    let mut asked = session.lock().ask();
+async fn ask(client: Client, session: Arc<Mutex<ReadSession>>, monotonic: bool, due: Instant) -> Answered {
+    let mut asked = session.lock().next_request();
     if !monotonic {
         asked.at_least = None;
     }
@@ -148,8 +149,8 @@ async fn ask(client: Client, session: Arc<Mutex<Session>>, monotonic: bool, due:
     let took = due.elapsed();
     let answer = answer.map(|reply| {
         // Concurrent replies can arrive out of order, so an older one is not a regression.
-        let _ = session.lock().hear(&reply);
-        Heard { asked, reply }
+        let _ = session.lock().observe(&reply);
+        RecordedRead { request: asked, reply }
     });
     Answered { due, took, answer }
 }
@@ -162,7 +163,7 @@ struct Told {
     failed: Vec<(Instant, Instant)>,
     failures: BTreeMap<String, u64>,
     staleness: i64,
-    replies: Vec<Heard>,
+    replies: Vec<RecordedRead>,
 }
 
 impl Told {

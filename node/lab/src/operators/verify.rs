@@ -25,7 +25,7 @@ use featuregrid_simulations::workload::w1::{W1Parameters, W1Workload};
 use tonic::transport::Channel;
 
 use super::catalogue::{definitions, features};
-use crate::demo::verify::read_oracle;
+use crate::demo::verify::load_reference;
 use crate::demo::{append, replies};
 
 /// The time the events are spread over: longer than every window but lifetime and those of the calendar.
@@ -121,7 +121,7 @@ async fn compare(
     let v = node.log_ends()?;
     node.catch_up(&v, Instant::now() + VISIBLE_MAX).await?;
     let mut client = FeatureGridClient::connect(format!("http://{}", server.address())).await?;
-    let mut oracle: ReferenceModel = read_oracle(node, &v)?;
+    let mut oracle: ReferenceModel = load_reference(node, &v)?;
     let cut = oracle.state_at(node.plans.latest().index, &v)?;
     verified.late = cut.totals().late;
     for view in Operator::ALL.map(Operator::name) {

@@ -74,7 +74,7 @@ impl World {
 
     async fn differing(&self, node: &Node) -> u64 {
         let v = self.log.ends();
-        let mut oracle = verify::read_oracle(node, &v).unwrap();
+        let mut oracle = verify::load_reference(node, &v).unwrap();
         let comparison = verify::compare(node, &mut oracle, &v).await.unwrap();
         assert!(comparison.compared > 0);
         verify::accounting(&status(node).await, &mut oracle, node, &v, None).unwrap().unwrap();

@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 use anyhow::Context;
 use featuregrid_lab::bench::round;
 use featuregrid_lab::bench::traffic::latency::LatencyPercentiles;
-use featuregrid_lab::demo::play::{Pace, Player};
-use featuregrid_lab::demo::workload::{Play, WITHOUT_END, Workload};
+use featuregrid_lab::demo::play::{ProducerPace, WorkloadProducer};
+use featuregrid_lab::demo::workload::{GeneratorSettings, SimulatedWorkload, UNLIMITED_RECORDS};
 use featuregrid_lab::processes::grid::{Common, Grid, RANGES, name};
 use featuregrid_protocol::client::{Client, ClientTimeouts};
 use featuregrid_protocol::key::{self, KeyHash};
@@ -68,7 +68,7 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
 async fn measure(arguments: &Arguments, folder: &Path) -> anyhow::Result<Value> {
     let topic = fill(&arguments.brokers, HISTORY).await?;
     let bench = Bench {
-        definitions: Workload::Payments.definitions_of(&topic),
+        definitions: SimulatedWorkload::Payments.definitions_for_topic(&topic),
         log: Arc::new(KafkaLog::new(&arguments.brokers, SourceTopics::one(&topic))?),
         folder,
         lasts: Duration::from_secs(arguments.seconds),
@@ -129,14 +129,23 @@ impl Bench<'_> {
     /// CPU microseconds of all nodes per event, minus their idle usage.
     async fn cpu_per_event(&self, grid: &Grid) -> anyhow::Result<f64> {
         let idle = idle(grid, self.lasts).await;
-        let play =
-            Play::present(grid.nodes().len() as u64, WITHOUT_END, PARTITIONS, clock::wall(), self.arguments.rate);
+        let play = GeneratorSettings::real_time(
+            grid.nodes().len() as u64,
+            UNLIMITED_RECORDS,
+            PARTITIONS,
+            clock::wall(),
+            self.arguments.rate,
+        );
         let before = grid.cpu();
-        let player = Player::start(Workload::Payments.records(play), Pace::InTime, Arc::clone(&self.log))?;
+        let player = WorkloadProducer::start(
+            SimulatedWorkload::Payments.records(play),
+            ProducerPace::RealTime,
+            Arc::clone(&self.log),
+        )?;
         tokio::time::sleep(self.lasts).await;
         let played =
             tokio::task::spawn_blocking(move || player.stop()).await.context("the record generator panicked")?;
-        played.done?;
+        played.result?;
         let used = (grid.cpu() - before).saturating_sub(idle);
         Ok(used.as_secs_f64() * 1e6 / played.records.max(1) as f64)
     }
@@ -192,10 +201,10 @@ pub(in crate::cli) async fn cpu_per_read(grid: &Grid, client: &Client, lasts: Du
 
 /// A read request for one of W1's users.
 pub(in crate::cli) fn question(number: u64) -> GetFeaturesRequest {
-    let workload = Workload::Payments;
-    let shown = workload.shown();
+    let workload = SimulatedWorkload::Payments;
+    let shown = workload.display();
     let keys = u64::from(workload.keys());
-    let key = format!("{}{}", shown.letter, 1 + number.wrapping_mul(0x9e37_79b9) % keys);
+    let key = format!("{}{}", shown.key_prefix, 1 + number.wrapping_mul(0x9e37_79b9) % keys);
     GetFeaturesRequest {
         entities: vec![EntityKey { parts: vec![key], as_of_micros: None }],
         views: vec![shown.view.to_owned()],

@@ -34,7 +34,7 @@ use super::{Arguments, READ_MAX, Stage, start};
 pub(super) async fn run(arguments: &Arguments, stage: Stage, kills: u32) -> anyhow::Result<ExitCode> {
     let events = arguments.events.unwrap_or(EVENTS);
     let workload = arguments.workload.workload();
-    let records = workload.reference(arguments.seed, events);
+    let records = workload.verification_records(arguments.seed, events);
     let mut schedule = KillSchedule::new(arguments.seed, kills);
     let lives = Lives::new(arguments, &stage.data)?;
     let clients = Clients::start(&lives.endpoint()?, workload, arguments.seed);

@@ -8,8 +8,8 @@ use anyhow::Context;
 use featuregrid_actors::shard::ResultSelection;
 use featuregrid_actors::window::AsOf;
 use featuregrid_lab::demo::append;
-use featuregrid_lab::demo::play::{Pace, Player};
-use featuregrid_lab::demo::workload::{Play, Shown, WITHOUT_END, Workload};
+use featuregrid_lab::demo::play::{ProducerPace, WorkloadProducer};
+use featuregrid_lab::demo::workload::{GeneratorSettings, SimulatedWorkload, UNLIMITED_RECORDS, WorkloadDisplay};
 use featuregrid_protocol::ids::PartitionId;
 use featuregrid_protocol::key;
 use featuregrid_protocol::position::OffsetVector;
@@ -49,15 +49,17 @@ pub(super) async fn run(arguments: &Arguments, stage: Stage) -> anyhow::Result<E
         () = &mut stop => return Ok(ExitCode::SUCCESS),
     };
     let (node, server) = begun;
-    let shown = workload.shown();
-    let mut query = format!("featuregrid get {} {}={}1", shown.view, shown.key, shown.letter);
+    let shown = workload.display();
+    let mut query = format!("featuregrid get {} {}={}1", shown.view, shown.key, shown.key_prefix);
     if server.address().to_string() != ADDRESS {
         query.push_str(&format!(" --address {}", server.address()));
     }
     let mut screen = Screen::new(shown, style, lines, query);
-    let present =
-        Play { disorder: Span(0), ..Play::present(arguments.seed + 1, WITHOUT_END, PARTITIONS, clock::wall(), RATE) };
-    let player = Player::start(workload.messy(present), Pace::InTime, log)?;
+    let present = GeneratorSettings {
+        disorder: Span(0),
+        ..GeneratorSettings::real_time(arguments.seed + 1, UNLIMITED_RECORDS, PARTITIONS, clock::wall(), RATE)
+    };
+    let player = WorkloadProducer::start(workload.records_with_errors(present), ProducerPace::RealTime, log)?;
     let until = arguments.lasts.map(|lasts| Instant::now() + lasts);
     let mut before = 0;
     loop {
@@ -73,7 +75,7 @@ pub(super) async fn run(arguments: &Arguments, stage: Stage) -> anyhow::Result<E
             break;
         }
     }
-    player.stop().done?;
+    player.stop().result?;
     server.stop().await;
     if let Ok(node) = Arc::try_unwrap(node) {
         node.stop().await;
@@ -84,17 +86,18 @@ pub(super) async fn run(arguments: &Arguments, stage: Stage) -> anyhow::Result<E
 /// Starts a node, waits until it has ingested the past records, and starts its server.
 async fn begin(
     arguments: &Arguments,
-    workload: Workload,
+    workload: SimulatedWorkload,
     stage: Stage,
     (style, lines): (Style, bool),
 ) -> anyhow::Result<(Arc<Node>, GrpcServer)> {
     let begin = Instant::now();
-    let records = workload.shown().records;
+    let records = workload.display().records;
     let place = stage.log.name(PartitionId(0)).to_owned();
     let fresh = is_empty(&*stage.log)?;
     if fresh {
         let events = arguments.events.unwrap_or(HISTORY);
-        let history = workload.messy(Play::history(arguments.seed, events, PARTITIONS, clock::wall()));
+        let history =
+            workload.records_with_errors(GeneratorSettings::history(arguments.seed, events, PARTITIONS, clock::wall()));
         let filled = Arc::clone(&stage.log);
         tokio::task::spawn_blocking(move || append(&*filled, &mut { history }))
             .await
@@ -119,19 +122,19 @@ async fn begin(
     };
     server.set_serving().await;
     if lines {
-        let shown = workload.shown();
+        let shown = workload.display();
         let view = shown.view;
         let key = shown.key;
-        let letter = shown.letter;
+        let letter = shown.key_prefix;
         let address = server.address();
         eprintln!("read it: featuregrid get {view} {key}={letter}1 --address {address}");
     }
     Ok((node, server))
 }
 
-async fn second(node: &Node, shown: &Shown, rate: u64) -> anyhow::Result<Second> {
+async fn second(node: &Node, shown: &WorkloadDisplay, rate: u64) -> anyhow::Result<Second> {
     let as_of = AsOf::Now { clock: clock::wall() };
-    let names: Vec<String> = (1..=ENTITIES).map(|number| format!("{}{number}", shown.letter)).collect();
+    let names: Vec<String> = (1..=ENTITIES).map(|number| format!("{}{number}", shown.key_prefix)).collect();
     let entities = names.iter().map(|name| {
         let mut bytes = Vec::new();
         key::encode([name.as_str()], &mut bytes);

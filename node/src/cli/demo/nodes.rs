@@ -71,7 +71,7 @@ pub(super) async fn run(arguments: &Arguments, stage: Stage, nodes: u16) -> anyh
     };
     let (loaded, story) = tokio::try_join!(load::run(settings, stage.log, arguments.verify), troubling)?;
     let (report, comparison) = loaded;
-    for it in &comparison.shown {
+    for it in &comparison.mismatches {
         say!("{it}");
     }
     let held = report.reads.failed == 0 && comparison.differing == 0;

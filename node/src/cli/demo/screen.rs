@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use featuregrid_lab::demo::workload::Shown;
+use featuregrid_lab::demo::workload::WorkloadDisplay;
 use featuregrid_protocol::value::Value;
 use featuregrid_server::convert::json::to_json;
 use serde_json::{Map, json};
@@ -31,7 +31,7 @@ pub(super) struct Second {
 }
 
 pub(super) struct Screen {
-    shown: Shown,
+    shown: WorkloadDisplay,
     style: Style,
     /// Print JSON lines instead of a table.
     lines: bool,
@@ -42,7 +42,7 @@ pub(super) struct Screen {
 }
 
 impl Screen {
-    pub(super) fn new(shown: Shown, style: Style, lines: bool, query: String) -> Self {
+    pub(super) fn new(shown: WorkloadDisplay, style: Style, lines: bool, query: String) -> Self {
         Self { shown, style, lines, query, drawn: 0 }
     }
 
@@ -135,7 +135,7 @@ fn text(value: Option<&Value>) -> String {
 
 #[cfg(test)]
 mod tests {
-    use featuregrid_lab::demo::workload::Workload;
+    use featuregrid_lab::demo::workload::SimulatedWorkload;
 
     use super::*;
 
@@ -160,19 +160,19 @@ mod tests {
         }
     }
 
-    fn screen(workload: Workload, lines: bool) -> Screen {
-        let shown = workload.shown();
-        let query = format!("featuregrid get {} {}={}1", shown.view, shown.key, shown.letter);
+    fn screen(workload: SimulatedWorkload, lines: bool) -> Screen {
+        let shown = workload.display();
+        let query = format!("featuregrid get {} {}={}1", shown.view, shown.key, shown.key_prefix);
         Screen::new(shown, Style { colours: false, redraws: false }, lines, query)
     }
 
     #[test]
     fn every_table_fits_a_hundred_columns() {
-        for workload in [Workload::Payments, Workload::Sensors, Workload::Clicks] {
+        for workload in [SimulatedWorkload::Payments, SimulatedWorkload::Sensors, SimulatedWorkload::Clicks] {
             let picture = screen(workload, false).picture(&second());
             let widest = picture.lines().map(|line| line.chars().count()).max();
             assert!(widest <= Some(COLUMNS), "{widest:?}\n{picture}");
-            for word in workload.shown().features.iter().chain(&["freshness", "in another terminal"]) {
+            for word in workload.display().features.iter().chain(&["freshness", "in another terminal"]) {
                 assert!(picture.contains(word), "{word} in\n{picture}");
             }
         }
@@ -186,7 +186,7 @@ mod tests {
 
     #[test]
     fn json_line_has_exact_values() {
-        let line = screen(Workload::Payments, true).line(&second());
+        let line = screen(SimulatedWorkload::Payments, true).line(&second());
         let values = &line["features"]["u1"];
         assert_eq!((values["spend_1h"].to_string(), values["events_5m"].to_string()), ("1234.5".into(), "12".into()));
         assert!(values["purchases_24h"].is_null() && line["freshness_ms"]["p50"].is_number(), "{line}");

@@ -33,7 +33,7 @@ pub(super) fn bulk(events: u64) -> u64 {
 
 pub(super) async fn run(arguments: &Arguments, stage: Stage) -> anyhow::Result<ExitCode> {
     let events = arguments.events.unwrap_or(EVENTS);
-    let mut records = arguments.workload.workload().reference(arguments.seed, events);
+    let mut records = arguments.workload.workload().verification_records(arguments.seed, events);
     let ends = append(&*stage.log, &mut records.by_ref().take(bulk(events) as usize))?;
     let begin = Instant::now();
     let node = start(arguments.definitions(), stage).await?;
@@ -52,7 +52,7 @@ pub(super) struct Verified {
     /// The reference implementation, loaded with the whole log.
     #[cfg_attr(not(feature = "plants"), expect(dead_code, reason = "only used by --kills"))]
     pub(super) oracle: ReferenceModel,
-    pub(super) comparison: verify::Comparison,
+    pub(super) comparison: verify::ValueComparison,
     state: NodeStatus,
     accounting: Result<(), String>,
     expected: ExpectedCounts,
@@ -67,7 +67,7 @@ impl Verified {
         let v = node.log_ends()?;
         node.catch_up(&v, Instant::now() + READ_MAX).await?;
         let state = status(node).await;
-        let mut oracle = verify::read_oracle(node, &v)?;
+        let mut oracle = verify::load_reference(node, &v)?;
         let comparison = verify::compare(node, &mut oracle, &v).await?;
         let accounting = verify::accounting(&state, &mut oracle, node, &v, Some(expected))?;
         Ok(Self { oracle, comparison, state, accounting, expected, freshness })
@@ -102,10 +102,10 @@ impl Verified {
 
     /// Prints the first mismatches and the report. Succeeds if no value differs and the accounting holds.
     pub(super) fn print(&self, how: Option<Output>, report: &Value) -> ExitCode {
-        if !self.comparison.shown.is_empty() {
+        if !self.comparison.mismatches.is_empty() {
             say!("view key feature as_of want got");
-            for mismatch in &self.comparison.shown {
-                let verify::Mismatch { view, key, feature, as_of, want, got } = mismatch;
+            for mismatch in &self.comparison.mismatches {
+                let verify::ValueMismatch { view, key, feature, as_of, want, got } = mismatch;
                 say!("{view} {key} {feature} {as_of} {want} {got}");
             }
         }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use featuregrid_lab::bench::round;
 use featuregrid_lab::certificates::{NODE, TestAuthority};
-use featuregrid_lab::demo::workload::Workload;
+use featuregrid_lab::demo::workload::SimulatedWorkload;
 use featuregrid_lab::processes::grid::{Common, Grid};
 use featuregrid_protocol::client::{Client, ClientTimeouts};
 use featuregrid_server::disk::WorkFolder;
@@ -59,7 +59,7 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
 
 async fn test(arguments: Arguments, folder: &Path) -> anyhow::Result<ExitCode> {
     let Arguments { brokers, seconds, report } = arguments;
-    let definitions = Workload::Payments.definitions_of(&fill(&brokers, EVENTS).await?);
+    let definitions = SimulatedWorkload::Payments.definitions_for_topic(&fill(&brokers, EVENTS).await?);
     let lasts = Duration::from_secs(seconds);
     let begin = async |name: &str, tls: Option<TlsSettings>| {
         let folder = &folder.join(name);

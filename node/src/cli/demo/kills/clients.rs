@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use featuregrid_lab::demo::replies::Heard;
-use featuregrid_lab::demo::session::Session;
-use featuregrid_lab::demo::workload::Workload;
+use featuregrid_lab::demo::replies::RecordedRead;
+use featuregrid_lab::demo::session::ReadSession;
+use featuregrid_lab::demo::workload::SimulatedWorkload;
 use featuregrid_protocol::wire::v1::feature_grid_client::FeatureGridClient;
 use featuregrid_simulations::random::RandomStream;
 use parking_lot::Mutex;
@@ -36,13 +36,13 @@ pub(super) struct Told {
     pub(super) regressions: u64,
     /// Time from the start of each incarnation to its first reply, if it sent one. Sorted at the end.
     pub(super) recoveries: Vec<Duration>,
-    pub(super) replies: Vec<Heard>,
+    pub(super) replies: Vec<RecordedRead>,
     /// Start time of the current incarnation, until its first reply.
     awaited: Option<Instant>,
 }
 
 impl Told {
-    fn keep(&mut self, heard: Heard, random: &mut RandomStream) {
+    fn keep(&mut self, heard: RecordedRead, random: &mut RandomStream) {
         if self.replies.len() < REPLIES_MAX {
             self.replies.push(heard);
         } else if let Some(place) = self.replies.get_mut(random.below(self.reads) as usize) {
@@ -60,7 +60,7 @@ pub(super) struct Clients {
 
 impl Clients {
     /// Starts the clients. The node does not have to be running yet.
-    pub(super) fn start(node: &Endpoint, workload: Workload, seed: u64) -> Self {
+    pub(super) fn start(node: &Endpoint, workload: SimulatedWorkload, seed: u64) -> Self {
         let told = Arc::default();
         let end = Arc::default();
         let mut tasks = JoinSet::new();
@@ -69,7 +69,7 @@ impl Clients {
             let client = Client {
                 // Connects on the first request and reconnects as needed.
                 node: FeatureGridClient::new(node.connect_lazy()),
-                session: Session::new(workload, random.fork("asked")),
+                session: ReadSession::new(workload, random.fork("asked")),
                 random: random.fork("kept"),
                 told: Arc::clone(&told),
                 end: Arc::clone(&end),
@@ -100,7 +100,7 @@ impl Clients {
 
 struct Client {
     node: FeatureGridClient<Channel>,
-    session: Session,
+    session: ReadSession,
     random: RandomStream,
     told: Arc<Mutex<Told>>,
     end: Arc<AtomicBool>,
@@ -120,7 +120,7 @@ impl Client {
 
     /// Sends one read and returns whether it succeeded.
     async fn ask(&mut self) -> bool {
-        let asked = self.session.ask();
+        let asked = self.session.next_request();
         let begin = Instant::now();
         let mut request = Request::new(asked.clone());
         request.set_timeout(PATIENCE);
@@ -135,12 +135,12 @@ impl Client {
             }
         };
         told.reads += 1;
-        told.regressions += u64::from(!self.session.hear(&reply));
+        told.regressions += u64::from(!self.session.observe(&reply));
         // A request sent before the restart may have been served by the previous process.
         if let Some(since) = told.awaited.take_if(|since| *since <= begin) {
             told.recoveries.push(since.elapsed());
         }
-        told.keep(Heard { asked, reply }, &mut self.random);
+        told.keep(RecordedRead { request: asked, reply }, &mut self.random);
         true
     }
 }

@@ -21,16 +21,16 @@ use featuregrid_server::ingest::EventLog;
 use featuregrid_server::tls::NodeDialer;
 use serde::Serialize;
 
-use self::owners::Owners;
-use self::readers::Readers;
-pub use self::readers::Reads;
+use self::owners::OwnerWatcher;
+use self::readers::LoadClients;
+pub use self::readers::ReadStatistics;
 use crate::bench::cpu::MachineCpuTimes;
 use crate::demo::play::{ProducerPace, WorkloadProducer};
 use crate::demo::verify::{ValueComparison, read_log};
 use crate::demo::workload::{GeneratorSettings, SimulatedWorkload};
 
 #[derive(Clone)]
-pub struct Settings {
+pub struct LoadSettings {
     pub workload: SimulatedWorkload,
     /// `HOST:PORT` of some nodes.
     pub addresses: Vec<String>,
@@ -40,30 +40,30 @@ pub struct Settings {
     pub reads: u64,
     /// Entities per read.
     pub entities: usize,
-    pub lasts: Duration,
+    pub duration: Duration,
     /// Whether each client sends its latest token as `at_least`.
     pub monotonic: bool,
     pub dial: NodeDialer,
-    pub patience: ClientTimeouts,
+    pub timeouts: ClientTimeouts,
     /// The same seed gives the same records and reads.
     pub seed: u64,
     /// Updated while the test runs.
-    pub counts: Arc<Counts>,
+    pub counts: Arc<ReadCounters>,
 }
 
 #[derive(Debug, Default)]
-pub struct Counts {
+pub struct ReadCounters {
     pub reads: AtomicU64,
     /// Reads that failed or timed out.
     pub failed: AtomicU64,
 }
 
 #[derive(Clone, Debug, Serialize)]
-pub struct Report {
+pub struct LoadReport {
     /// Records that were appended.
     pub events: u64,
     #[serde(flatten)]
-    pub reads: Reads,
+    pub reads: ReadStatistics,
     /// Ranges that got another owner.
     pub owner_changes: u64,
     /// See [`MachineCpuTimes::stolen_percent`].
@@ -84,41 +84,42 @@ pub struct Report {
 /// # Errors
 /// The log cannot be written or read, or the final reads fail.
 pub async fn run(
-    settings: Settings,
+    settings: LoadSettings,
     log: Arc<dyn EventLog>,
     verify: bool,
-) -> anyhow::Result<(Report, ValueComparison)> {
+) -> anyhow::Result<(LoadReport, ValueComparison)> {
     let asked = Arc::clone(&log);
     let partitions =
         tokio::task::spawn_blocking(move || asked.partitions()).await.context("the broker request panicked")??;
-    let Settings { workload, events, seed, ref counts, .. } = settings;
-    let total = (events as f64 * settings.lasts.as_secs_f64()).ceil() as u64;
-    let play = GeneratorSettings::real_time(seed, total.max(1), partitions.len() as u32, clock::wall(), events);
-    let client = settings.dial.client(&settings.addresses, settings.patience)?;
-    let owners = Owners::watch(&settings.dial, &settings.addresses);
-    let player = WorkloadProducer::start(workload.records(play), ProducerPace::RealTime, Arc::clone(&log))?;
-    let readers = Readers::new(client.clone(), &settings);
+    let LoadSettings { workload, events, seed, ref counts, .. } = settings;
+    let total = (events as f64 * settings.duration.as_secs_f64()).ceil() as u64;
+    let generator = GeneratorSettings::real_time(seed, total.max(1), partitions.len() as u32, clock::wall(), events);
+    let client = settings.dial.client(&settings.addresses, settings.timeouts)?;
+    let owners = OwnerWatcher::watch(&settings.dial, &settings.addresses);
+    let producer = WorkloadProducer::start(workload.records(generator), ProducerPace::RealTime, Arc::clone(&log))?;
+    let clients = LoadClients::new(client.clone(), &settings);
     let machine = MachineCpuTimes::now();
-    let heard = readers.read(settings.reads, settings.lasts, Arc::clone(counts)).await?;
+    let results = clients.read(settings.reads, settings.duration, Arc::clone(counts)).await?;
     let stolen_percent = machine.stolen_percent();
-    let played = tokio::task::spawn_blocking(move || player.stop()).await.context("the record generator panicked")?;
-    played.result.context("appending records")?;
+    let produced =
+        tokio::task::spawn_blocking(move || producer.stop()).await.context("the record generator panicked")?;
+    produced.result.context("appending records")?;
 
     let ends_of = Arc::clone(&log);
     let ends = tokio::task::spawn_blocking(move || ends_of.ends(&partitions))
         .await
         .context("the broker request panicked")??;
     // Read all entities at the end of the log, regardless of earlier failures.
-    let last = readers.read_everybody(&ends).await?;
+    let last = clients.read_all_entities(&ends).await?;
     let mut comparison = ValueComparison::default();
     if verify {
         // The definitions may have changed during the test.
-        let history = definitions::of_grid(&settings.dial, &settings.addresses).await?;
-        let heard = heard.replies.clone();
+        let history = definitions::fetch(&settings.dial, &settings.addresses).await?;
+        let results = results.replies.clone();
         comparison = tokio::task::spawn_blocking(move || {
-            let mut oracle = read_log(&*log, &history, &ends)?;
+            let mut reference = read_log(&*log, &history, &ends)?;
             let mut comparison = ValueComparison::default();
-            heard.iter().chain(&last).try_for_each(|reply| reply.compare(&mut oracle, &mut comparison))?;
+            results.iter().chain(&last).try_for_each(|reply| reply.compare(&mut reference, &mut comparison))?;
             anyhow::Ok(comparison)
         })
         .await
@@ -126,9 +127,9 @@ pub async fn run(
     }
     let asked = client.stats();
     let is_compared = comparison.compared > 0;
-    let report = Report {
-        events: played.records,
-        reads: heard.reads,
+    let report = LoadReport {
+        events: produced.records,
+        reads: results.reads,
         owner_changes: owners.changes(),
         stolen_percent,
         hedged: asked.hedged,

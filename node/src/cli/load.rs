@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::bail;
 use featuregrid_lab::demo::session::ENTITIES;
 use featuregrid_lab::load;
-use featuregrid_lab::load::{Settings, definitions};
+use featuregrid_lab::load::{LoadSettings, definitions};
 use featuregrid_protocol::client::ClientTimeouts;
 use featuregrid_protocol::limits::READ_ENTITIES_MAX;
 use featuregrid_server::ingest::kafka::{KafkaCluster, KafkaLog, KafkaSettings, SourceTopics};
@@ -77,7 +77,7 @@ fn millis(text: &str) -> Result<Duration, String> {
 pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     let workload = arguments.what.workload();
     let dial = client::dial()?;
-    let plan = Arc::clone(&definitions::of_grid(&dial, &arguments.addresses).await?.latest().plan);
+    let plan = Arc::clone(&definitions::fetch(&dial, &arguments.addresses).await?.latest().plan);
     if plan.view(workload.display().view).is_none() {
         bail!(
             "the cluster has no feature view `{}`; start it with the definitions of `featuregrid demo`",
@@ -86,16 +86,16 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     }
     let settings = KafkaSettings::parse(arguments.kafka_settings.iter().map(String::as_str))?;
     let log = KafkaLog::new(&KafkaCluster::new(&arguments.brokers, settings)?, SourceTopics::of(&plan))?;
-    let settings = Settings {
+    let settings = LoadSettings {
         workload,
         addresses: arguments.addresses,
         events: arguments.events,
         reads: arguments.reads,
         entities: arguments.entities as usize,
-        lasts: arguments.lasts,
+        duration: arguments.lasts,
         monotonic: arguments.monotonic,
         dial,
-        patience: ClientTimeouts { deadline: arguments.deadline, hedge_after: arguments.hedge_after },
+        timeouts: ClientTimeouts { deadline: arguments.deadline, hedge_after: arguments.hedge_after },
         seed: arguments.seed,
         counts: Arc::default(),
     };

@@ -15,14 +15,15 @@ use featuregrid_server::tls::NodeDialer;
 use tonic::transport::Endpoint;
 
 /// A node that takes longer is skipped.
-const PATIENCE: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// All versions with their activation offsets, from the first node that responds.
-pub async fn of_grid(dial: &NodeDialer, addresses: &[String]) -> anyhow::Result<ActivationHistory> {
+pub async fn fetch(dial: &NodeDialer, addresses: &[String]) -> anyhow::Result<ActivationHistory> {
     let mut why = String::new();
     for address in addresses {
         let endpoint = Endpoint::from_shared(format!("http://{address}")).with_context(|| address.clone())?;
-        let mut node = AdminClient::new(dial.connect_lazy(&endpoint.connect_timeout(PATIENCE).timeout(PATIENCE)));
+        let mut node =
+            AdminClient::new(dial.connect_lazy(&endpoint.connect_timeout(REQUEST_TIMEOUT).timeout(REQUEST_TIMEOUT)));
         match node.get_definitions(GetDefinitionsRequest {}).await {
             Ok(reply) => return history(&reply.into_inner().versions),
             Err(status) => why = format!(": {address}: {}", status.message()),

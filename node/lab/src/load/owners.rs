@@ -11,15 +11,15 @@ use featuregrid_server::tls::NodeDialer;
 use tokio::task::JoinHandle;
 use tonic::transport::{Channel, Endpoint};
 
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Polls until it is dropped.
-pub(super) struct Owners {
+pub(super) struct OwnerWatcher {
     changes: Arc<AtomicU64>,
     task: JoinHandle<()>,
 }
 
-impl Owners {
+impl OwnerWatcher {
     pub(super) fn watch(dial: &NodeDialer, addresses: &[String]) -> Self {
         let changes = Arc::new(AtomicU64::new(0));
         let task = tokio::spawn(watch(dial.clone(), addresses.to_vec(), Arc::clone(&changes)));
@@ -31,7 +31,7 @@ impl Owners {
     }
 }
 
-impl Drop for Owners {
+impl Drop for OwnerWatcher {
     fn drop(&mut self) {
         self.task.abort();
     }
@@ -40,15 +40,15 @@ impl Drop for Owners {
 async fn watch(dial: NodeDialer, addresses: Vec<String>, changes: Arc<AtomicU64>) {
     let nodes = addresses.iter().filter_map(|address| {
         let endpoint = Endpoint::from_shared(format!("http://{address}")).ok()?;
-        Some(AdminClient::new(dial.connect_lazy(&endpoint.connect_timeout(LOOK_EVERY))))
+        Some(AdminClient::new(dial.connect_lazy(&endpoint.connect_timeout(POLL_INTERVAL))))
     });
     let mut nodes: Vec<AdminClient<Channel>> = nodes.collect();
     // The highest epoch seen for each range, and its owner.
     let mut known: BTreeMap<String, (u64, String)> = BTreeMap::new();
     loop {
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         for node in &mut nodes {
-            let Ok(Ok(reply)) = tokio::time::timeout(LOOK_EVERY, node.get_ranges(GetRangesRequest::default())).await
+            let Ok(Ok(reply)) = tokio::time::timeout(POLL_INTERVAL, node.get_ranges(GetRangesRequest::default())).await
             else {
                 continue;
             };

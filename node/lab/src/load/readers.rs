@@ -17,7 +17,7 @@ use serde::Serialize;
 use tokio::task::JoinSet;
 use tonic::Status;
 
-use super::{Counts, Settings, millis};
+use super::{LoadSettings, ReadCounters, millis};
 use crate::bench::traffic::latency::LatencyPercentiles;
 use crate::bench::traffic::pace::pace;
 use crate::demo::replies::RecordedRead;
@@ -29,14 +29,14 @@ const SESSIONS: usize = 64;
 /// Size of the uniform sample of replies that is compared with the reference implementation.
 const REPLIES_MAX: usize = 1000;
 /// Failures closer together than this count as one outage.
-const APART: Duration = Duration::from_secs(1);
+const OUTAGE_GAP: Duration = Duration::from_secs(1);
 /// Entities per request in the final reads.
-const LAST_ENTITIES: usize = 100;
+const FINAL_READ_ENTITIES: usize = 100;
 /// How long the final reads are retried while the cluster catches up.
-const LAST_MAX: Duration = Duration::from_secs(60);
+const FINAL_READ_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Debug, Serialize)]
-pub struct Reads {
+pub struct ReadStatistics {
     pub reads: u64,
     /// Reads that failed or timed out.
     pub failed: u64,
@@ -51,18 +51,18 @@ pub struct Reads {
 }
 
 /// Statistics and a sample of the replies.
-pub(super) struct HeardAll {
-    pub(super) reads: Reads,
+pub(super) struct LoadResults {
+    pub(super) reads: ReadStatistics,
     pub(super) replies: Vec<RecordedRead>,
 }
 
-struct Answered {
+struct CompletedRead {
     due: Instant,
     took: Duration,
     answer: Result<RecordedRead, Status>,
 }
 
-pub(super) struct Readers {
+pub(super) struct LoadClients {
     client: Client,
     workload: SimulatedWorkload,
     monotonic: bool,
@@ -70,9 +70,9 @@ pub(super) struct Readers {
     random: RandomStream,
 }
 
-impl Readers {
-    pub(super) fn new(client: Client, settings: &Settings) -> Self {
-        let Settings { workload, entities, monotonic, seed, .. } = *settings;
+impl LoadClients {
+    pub(super) fn new(client: Client, settings: &LoadSettings) -> Self {
+        let LoadSettings { workload, entities, monotonic, seed, .. } = *settings;
         let random = RandomStream::new(seed).fork("load");
         let session = |number| {
             let random = random.fork(&format!("session {number}"));
@@ -82,82 +82,87 @@ impl Readers {
     }
 
     /// Sends `rate` reads per second for the given time.
-    pub(super) async fn read(&self, rate: u64, lasts: Duration, counts: Arc<Counts>) -> anyhow::Result<HeardAll> {
+    pub(super) async fn read(
+        &self,
+        rate: u64,
+        duration: Duration,
+        counts: Arc<ReadCounters>,
+    ) -> anyhow::Result<LoadResults> {
         let client = self.client.clone();
         let sessions = self.sessions.clone();
         let runtime = tokio::runtime::Handle::current();
         let mut random = self.random.fork("kept");
         let monotonic = self.monotonic;
         let reading = tokio::task::spawn_blocking(move || {
-            let mut asking = JoinSet::new();
-            let mut told = Told { counts, ..Told::default() };
+            let mut in_flight = JoinSet::new();
+            let mut collector = ResultCollector { counts, ..ResultCollector::default() };
             let mut turn = 0;
-            pace(rate as f64, lasts, |due| {
+            pace(rate as f64, duration, |due| {
                 let session = Arc::clone(&sessions[turn % SESSIONS]);
                 turn += 1;
-                asking.spawn_on(ask(client.clone(), session, monotonic, due), &runtime);
-                while let Some(Ok(answered)) = asking.try_join_next() {
-                    told.take(answered, &mut random);
+                in_flight.spawn_on(timed_read(client.clone(), session, monotonic, due), &runtime);
+                while let Some(Ok(completed)) = in_flight.try_join_next() {
+                    collector.record(completed, &mut random);
                 }
                 Ok::<(), std::convert::Infallible>(())
             })?;
             runtime.block_on(async {
-                while let Some(answered) = asking.join_next().await {
-                    told.take(answered.context("a read panicked")?, &mut random);
+                while let Some(completed) = in_flight.join_next().await {
+                    collector.record(completed.context("a read panicked")?, &mut random);
                 }
                 anyhow::Ok(())
             })?;
-            anyhow::Ok(told.end())
+            anyhow::Ok(collector.finish())
         });
         reading.await.context("the read loop panicked")?
     }
 
     /// Reads the features of all entities from state that has reached `ends`.
-    pub(super) async fn read_everybody(&self, ends: &OffsetVector) -> anyhow::Result<Vec<RecordedRead>> {
+    pub(super) async fn read_all_entities(&self, ends: &OffsetVector) -> anyhow::Result<Vec<RecordedRead>> {
         let shown = self.workload.display();
         let keys: Vec<u32> = (1..=self.workload.keys()).collect();
-        let mut heard = Vec::new();
-        let late = Instant::now() + LAST_MAX;
-        for keys in keys.chunks(LAST_ENTITIES) {
+        let mut recorded = Vec::new();
+        let deadline = Instant::now() + FINAL_READ_TIMEOUT;
+        for keys in keys.chunks(FINAL_READ_ENTITIES) {
             let entity =
                 |key: &u32| EntityKey { parts: vec![format!("{}{key}", shown.key_prefix)], as_of_micros: None };
-            let asked = GetFeaturesRequest {
+            let request = GetFeaturesRequest {
                 entities: keys.iter().map(entity).collect(),
                 views: vec![shown.view.to_owned()],
                 at_least: Some(encode::token(ends)),
                 ..GetFeaturesRequest::default()
             };
             let reply = loop {
-                match self.client.get_features(asked.clone()).await {
+                match self.client.get_features(request.clone()).await {
                     Ok(reply) => break reply,
-                    Err(status) if Instant::now() >= late => return Err(status).context("the final reads failed"),
+                    Err(status) if Instant::now() >= deadline => return Err(status).context("the final reads failed"),
                     Err(_) => tokio::time::sleep(Duration::from_millis(100)).await,
                 }
             };
-            heard.push(RecordedRead { request: asked, reply });
+            recorded.push(RecordedRead { request, reply });
         }
-        Ok(heard)
+        Ok(recorded)
     }
 }
 
-async fn ask(client: Client, session: Arc<Mutex<ReadSession>>, monotonic: bool, due: Instant) -> Answered {
-    let mut asked = session.lock().next_request();
+async fn timed_read(client: Client, session: Arc<Mutex<ReadSession>>, monotonic: bool, due: Instant) -> CompletedRead {
+    let mut request = session.lock().next_request();
     if !monotonic {
-        asked.at_least = None;
+        request.at_least = None;
     }
-    let answer = client.get_features(asked.clone()).await;
+    let answer = client.get_features(request.clone()).await;
     let took = due.elapsed();
     let answer = answer.map(|reply| {
         // Concurrent replies can arrive out of order, so an older one is not a regression.
         let _ = session.lock().observe(&reply);
-        RecordedRead { request: asked, reply }
+        RecordedRead { request, reply }
     });
-    Answered { due, took, answer }
+    CompletedRead { due, took, answer }
 }
 
 #[derive(Default)]
-struct Told {
-    counts: Arc<Counts>,
+struct ResultCollector {
+    counts: Arc<ReadCounters>,
     latencies: Vec<Duration>,
     /// Scheduled time and completion time of each failed read.
     failed: Vec<(Instant, Instant)>,
@@ -166,18 +171,18 @@ struct Told {
     replies: Vec<RecordedRead>,
 }
 
-impl Told {
-    fn take(&mut self, answered: Answered, random: &mut RandomStream) {
-        let Answered { due, took, answer } = answered;
+impl ResultCollector {
+    fn record(&mut self, completed: CompletedRead, random: &mut RandomStream) {
+        let CompletedRead { due, took, answer } = completed;
         self.counts.reads.fetch_add(1, Ordering::Relaxed);
         match answer {
-            Ok(heard) => {
+            Ok(recorded) => {
                 self.latencies.push(took);
-                self.staleness = self.staleness.max(staleness(&heard.reply));
+                self.staleness = self.staleness.max(staleness(&recorded.reply));
                 if self.replies.len() < REPLIES_MAX {
-                    self.replies.push(heard);
+                    self.replies.push(recorded);
                 } else if let Some(place) = self.replies.get_mut(random.below(self.latencies.len() as u64) as usize) {
-                    *place = heard;
+                    *place = recorded;
                 }
             }
             Err(status) => {
@@ -185,23 +190,23 @@ impl Told {
                 self.failed.push((due, due + took));
                 let after_ms = took.as_millis() as u64;
                 tracing::debug!(after_ms, %status, "a read failed");
-                let said = format!("{:?}: {}", status.code(), status.message());
-                *self.failures.entry(said).or_default() += 1;
+                let message = format!("{:?}: {}", status.code(), status.message());
+                *self.failures.entry(message).or_default() += 1;
             }
         }
     }
 
-    fn end(self) -> HeardAll {
+    fn finish(self) -> LoadResults {
         let failed = self.failed.len() as u64;
-        let reads = Reads {
+        let reads = ReadStatistics {
             reads: self.latencies.len() as u64 + failed,
             failed,
             failures: self.failures,
             latency_ms: LatencyPercentiles::of(self.latencies),
-            all_keys_after_ms: millis(Span(longest(self.failed).as_micros() as i64)),
+            all_keys_after_ms: millis(Span(longest_outage(self.failed).as_micros() as i64)),
             staleness_ms: millis(Span(self.staleness)),
         };
-        HeardAll { reads, replies: self.replies }
+        LoadResults { reads, replies: self.replies }
     }
 }
 
@@ -211,18 +216,18 @@ fn staleness(reply: &GetFeaturesResponse) -> i64 {
 }
 
 /// The longest run of failures, from the scheduled time of the first to the completion of the last.
-fn longest(mut failed: Vec<(Instant, Instant)>) -> Duration {
+fn longest_outage(mut failed: Vec<(Instant, Instant)>) -> Duration {
     failed.sort_unstable();
-    let mut longest = Duration::ZERO;
+    let mut longest_outage = Duration::ZERO;
     let mut run = None::<(Instant, Instant)>;
     for (due, known) in failed {
         run = match run {
-            Some((first, last)) if due < last + APART => Some((first, last.max(known))),
+            Some((first, last)) if due < last + OUTAGE_GAP => Some((first, last.max(known))),
             _ => Some((due, known)),
         };
-        longest = longest.max(run.map_or(Duration::ZERO, |(first, last)| last - first));
+        longest_outage = longest_outage.max(run.map_or(Duration::ZERO, |(first, last)| last - first));
     }
-    longest
+    longest_outage
 }
 
 #[cfg(test)]
@@ -233,8 +238,8 @@ mod tests {
     fn the_longest_outage_counts() {
         let begin = Instant::now();
         let at = |from: u64, to: u64| (begin + Duration::from_millis(from), begin + Duration::from_millis(to));
-        assert_eq!(longest(Vec::new()), Duration::ZERO);
+        assert_eq!(longest_outage(Vec::new()), Duration::ZERO);
         let failed = vec![at(5000, 5200), at(0, 250), at(900, 1150), at(9000, 9100)];
-        assert_eq!(longest(failed), Duration::from_millis(1150));
+        assert_eq!(longest_outage(failed), Duration::from_millis(1150));
     }
 }

@@ -11,7 +11,7 @@ use anyhow::Context;
 use featuregrid_lab::chaos::schedule::{ChaosFault, ChaosSchedule};
 use featuregrid_lab::demo::session::ENTITIES;
 use featuregrid_lab::load;
-use featuregrid_lab::load::{Counts, Settings};
+use featuregrid_lab::load::{LoadSettings, ReadCounters};
 use featuregrid_lab::processes::grid::{Common, Grid, Seen};
 use featuregrid_protocol::client::ClientTimeouts;
 use featuregrid_server::tls::NodeDialer;
@@ -46,23 +46,23 @@ pub(super) async fn run(arguments: &Arguments, stage: Stage, nodes: u16) -> anyh
         grid.start(node)?;
     }
     let begun = grid.settle().await?;
-    let counts = Arc::new(Counts::default());
-    let settings = Settings {
+    let counts = Arc::new(ReadCounters::default());
+    let settings = LoadSettings {
         workload: arguments.workload.workload(),
         addresses: grid.addresses(),
         events: EVENTS_PER_SECOND,
         reads: READS_PER_SECOND,
         entities: ENTITIES,
-        lasts: arguments.lasts.unwrap_or(LASTS),
+        duration: arguments.lasts.unwrap_or(LASTS),
         monotonic: false,
         dial: NodeDialer::default(),
-        patience: ClientTimeouts::default(),
+        timeouts: ClientTimeouts::default(),
         seed: arguments.seed,
         counts: Arc::clone(&counts),
     };
     let mut story = Story { begin: Instant::now(), counts, befell: BTreeMap::new(), recoveries: Vec::new() };
     story.tell("the cluster is complete", &begun);
-    let until = story.begin + settings.lasts;
+    let until = story.begin + settings.duration;
     let troubling = async {
         if arguments.chaos {
             story.trouble(&mut grid, ChaosSchedule::new(arguments.seed), until).await?;
@@ -83,7 +83,7 @@ pub(super) async fn run(arguments: &Arguments, stage: Stage, nodes: u16) -> anyh
 /// Injects faults, and records their counts and recovery times.
 struct Story {
     begin: Instant,
-    counts: Arc<Counts>,
+    counts: Arc<ReadCounters>,
     befell: BTreeMap<ChaosFault, u64>,
     /// Time from each failure until live nodes owned all ranges.
     recoveries: Vec<Duration>,
@@ -92,7 +92,7 @@ struct Story {
 impl Story {
     fn tell(&self, what: &str, seen: &Seen) {
         let at = self.begin.elapsed().as_secs_f64();
-        let Counts { reads, failed } = &*self.counts;
+        let ReadCounters { reads, failed } = &*self.counts;
         let reads = reads.load(Ordering::Relaxed);
         let failed = failed.load(Ordering::Relaxed);
         eprintln!("{at:6.1} s  {what:<42} {seen}; {} reads, {failed} failed", thousands(reads));

@@ -54,7 +54,7 @@ pub(super) async fn run(arguments: Grid) -> anyhow::Result<ExitCode> {
     if let Some(range) = ranges.iter().find(|range| range.owner.is_empty()) {
         bail!("range {} has no owner; `featuregrid ranges` lists all", range.range);
     }
-    let plan = definitions::of_grid(&client::dial()?, std::slice::from_ref(&address)).await?.latest().plan.clone();
+    let plan = definitions::fetch(&client::dial()?, std::slice::from_ref(&address)).await?.latest().plan.clone();
     let question = match &push {
         None => Question { as_of: clock::wall(), at_least: None },
         Some(source) => append(&address, &plan, source).await?,

@@ -12,6 +12,6 @@ mod descriptions;
 mod page;
 mod verify;
 
-pub use catalogue::{KINDS, Kind, cells};
+pub use catalogue::{WINDOW_TYPES, WindowType, combinations};
 pub use page::markdown;
-pub use verify::{Verified, verify};
+pub use verify::{OperatorVerification, verify};

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use featuregrid_lab::operators::{KINDS, cells, markdown, verify};
+use featuregrid_lab::operators::{WINDOW_TYPES, combinations, markdown, verify};
 use featuregrid_protocol::plan::Operator;
 use serde_json::Value as Json;
 
@@ -34,13 +34,13 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         return Ok(ExitCode::SUCCESS);
     }
     let verified = verify(arguments.seed, arguments.events).await?;
-    for mismatch in &verified.shown {
+    for mismatch in &verified.mismatches {
         eprintln!("{mismatch}");
     }
-    let cells = cells().count();
+    let cells = combinations().count();
     let told = [
         ("ops", Operator::ALL.len() as u64),
-        ("windows", KINDS.len() as u64),
+        ("windows", WINDOW_TYPES.len() as u64),
         ("cells", cells as u64),
         ("tested", verified.tested as u64),
         ("compared", verified.compared),

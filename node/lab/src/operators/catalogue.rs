@@ -6,7 +6,7 @@ use featuregrid_protocol::plan::{Operator, OperatorArgument};
 use featuregrid_simulations::workload::w1::DEFINITIONS;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Kind {
+pub struct WindowType {
     /// Name in the documentation.
     pub name: &'static str,
     /// Keys of a feature that uses it.
@@ -18,7 +18,7 @@ pub struct Kind {
 }
 
 /// Operators with time decay have a half-life in place of a window.
-const DECAY: Kind = Kind {
+const DECAY: WindowType = WindowType {
     name: "half-life",
     syntax: "half_life: 1m",
     contents: "all events before `t`, weighted by age: half after 1m, dropped after 48 half-lives",
@@ -26,7 +26,7 @@ const DECAY: Kind = Kind {
 };
 
 /// Not available to `min_by` and `max_by`.
-const LAST: Kind = Kind {
+const LAST: WindowType = WindowType {
     name: "last events",
     syntax: "window: last 10",
     contents: "the last 10 events before `t` that the feature counts; with `last 10 within 30d`, only those of the last 30d",
@@ -37,116 +37,116 @@ const LAST: Kind = Kind {
 const EXACT: &str = "rolling, exact";
 
 /// All window types, in the order of the documentation.
-pub const KINDS: [Kind; 21] = [
-    Kind {
+pub const WINDOW_TYPES: [WindowType; 21] = [
+    WindowType {
         name: "rolling",
         syntax: "window: 5m",
         contents: "the last 5m; the start is rounded down to the hop",
         has_length: true,
     },
-    Kind {
+    WindowType {
         name: "rolling, without current event",
         syntax: "window: 5m, exclude_current: true",
         contents: "the same at `t - 1us`: leaves out the event that triggered the read",
         has_length: true,
     },
-    Kind {
+    WindowType {
         name: EXACT,
         syntax: "window: 5m, hop: exact",
         contents: "the last 5m to the microsecond, if at most 256 events lie in the hop around the start",
         has_length: true,
     },
-    Kind {
+    WindowType {
         name: "rolling, with offset",
         syntax: "window: 5m, offset: 10m",
         contents: "the 5m that ended 10m ago; start and end are rounded down to the hop",
         has_length: true,
     },
-    Kind {
+    WindowType {
         name: "tumbling",
         syntax: "window: tumbling 1m",
         contents: "the current minute up to `t`",
         has_length: true,
     },
-    Kind {
+    WindowType {
         name: "tumbling, last",
         syntax: "window: tumbling 1m last",
         contents: "the last complete minute",
         has_length: true,
     },
-    Kind {
+    WindowType {
         name: "hopping",
         syntax: "window: hopping 10m every 1m",
         contents: "the 10m that ended with the last complete minute",
         has_length: true,
     },
-    Kind {
+    WindowType {
         name: "series",
         syntax: "windows: [series 1m count 3]",
         contents: "the last three complete minutes, one result each",
         has_length: true,
     },
-    Kind {
+    WindowType {
         name: "calendar hour",
         syntax: "window: calendar hour Europe/Berlin",
         contents: "the current hour of that time zone up to `t`",
         has_length: false,
     },
-    Kind {
+    WindowType {
         name: "calendar hour, last",
         syntax: "window: calendar hour Europe/Berlin last",
         contents: "the hour before",
         has_length: false,
     },
-    Kind {
+    WindowType {
         name: "calendar day",
         syntax: "window: calendar day Europe/Berlin",
         contents: "the current day of that time zone up to `t`",
         has_length: false,
     },
-    Kind {
+    WindowType {
         name: "calendar day, last",
         syntax: "window: calendar day Europe/Berlin last",
         contents: "the day before, which has 23 to 25 hours",
         has_length: false,
     },
-    Kind {
+    WindowType {
         name: "calendar week",
         syntax: "window: calendar week Europe/Berlin",
         contents: "the current week, from Monday, up to `t`",
         has_length: false,
     },
-    Kind {
+    WindowType {
         name: "calendar week, last",
         syntax: "window: calendar week Europe/Berlin last",
         contents: "the week before, Monday to Sunday",
         has_length: false,
     },
-    Kind {
+    WindowType {
         name: "calendar month",
         syntax: "window: calendar month Europe/Berlin",
         contents: "the current month up to `t`",
         has_length: false,
     },
-    Kind {
+    WindowType {
         name: "calendar month, last",
         syntax: "window: calendar month Europe/Berlin last",
         contents: "the month before",
         has_length: false,
     },
-    Kind {
+    WindowType {
         name: "session",
         syntax: "window: session 1m within 10m",
         contents: "the current session: events at most 1m apart, the last one at most 1m before `t`; looks back 10m",
         has_length: false,
     },
-    Kind {
+    WindowType {
         name: "session, last",
         syntax: "window: session 1m within 10m last",
         contents: "the last closed session: its last event is more than 1m before `t`",
         has_length: false,
     },
-    Kind {
+    WindowType {
         name: "lifetime",
         syntax: "window: lifetime",
         contents: "all events before `t`; in a view with a `ttl`, the rolling window of that length",
@@ -157,20 +157,20 @@ pub const KINDS: [Kind; 21] = [
 ];
 
 /// All combinations of an operator and a window type that it supports.
-pub fn cells() -> impl Iterator<Item = (Operator, Kind)> {
+pub fn combinations() -> impl Iterator<Item = (Operator, WindowType)> {
     Operator::ALL.into_iter().flat_map(|operator| kinds(operator).map(move |kind| (operator, kind)))
 }
 
 /// The window types that an operator supports.
-fn kinds(operator: Operator) -> impl Iterator<Item = Kind> {
-    let fits = move |kind: &Kind| {
+fn kinds(operator: Operator) -> impl Iterator<Item = WindowType> {
+    let fits = move |kind: &WindowType| {
         let has_baseline = operator.baseline().is_some();
         operator.is_decayed() == (*kind == DECAY)
             && (operator != Operator::Rate || kind.has_length)
             && !(has_baseline && kind.name == EXACT)
             && !(operator.is_ranked() && *kind == LAST)
     };
-    KINDS.into_iter().filter(fits)
+    WINDOW_TYPES.into_iter().filter(fits)
 }
 
 /// Names of the features in an operator's view: one per supported window type.

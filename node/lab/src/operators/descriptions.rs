@@ -11,7 +11,7 @@ const ANOMALY: &str = "exact up to 256 distinct numbers, then the middles of the
 
 /// One row of the table of operators.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Description {
+pub(super) struct OperatorDescription {
     /// The value that the operator returns.
     pub(super) result: &'static str,
     /// The value for a window without events.
@@ -20,8 +20,8 @@ pub(super) struct Description {
     pub(super) exactness: &'static str,
 }
 
-pub(super) fn describe(operator: Operator) -> Description {
-    let of = |result, empty, exactness| Description { result, empty, exactness };
+pub(super) fn describe(operator: Operator) -> OperatorDescription {
+    let of = |result, empty, exactness| OperatorDescription { result, empty, exactness };
     match operator {
         Operator::Count => of("number of events", "0", "exact"),
         Operator::Sum => of("sum", "0", "exact"),

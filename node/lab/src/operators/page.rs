@@ -10,7 +10,7 @@ use featuregrid_protocol::plan::{
 };
 use featuregrid_protocol::time::Span;
 
-use super::catalogue::{KINDS, cells};
+use super::catalogue::{WINDOW_TYPES, combinations};
 use super::descriptions::{STATE, describe};
 
 /// The input type that the sizes on the page assume.
@@ -110,14 +110,14 @@ pub fn markdown() -> String {
         let _ = writeln!(page, "| {name} | {merge} |");
     }
     page.push_str("\n## Windows\n\n| window | definition | events at evaluation time `t` |\n|---|---|---|\n");
-    for kind in KINDS {
+    for kind in WINDOW_TYPES {
         let _ = writeln!(page, "| {} | `{}` | {} |", kind.name, kind.syntax, kind.contents);
     }
     page.push_str(&tiles());
     page.push_str(COMBINATIONS);
     let operators = Operator::ALL.len();
-    let windows = KINDS.len();
-    let cells = cells().count();
+    let windows = WINDOW_TYPES.len();
+    let cells = combinations().count();
     let _ = writeln!(page, "\n<!-- ops={operators} windows={windows} cells={cells} -->");
     page
 }

@@ -42,12 +42,12 @@ const BATCH: usize = 100;
 /// Maximum number of mismatches that are reported.
 const SHOWN_MAX: usize = 20;
 /// How long the node may take to catch up with the log.
-const VISIBLE_MAX: Duration = Duration::from_secs(300);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(300);
 /// Ranges of the node.
 const RANGES: u32 = 16;
 
 #[derive(Clone, Debug, Default)]
-pub struct Verified {
+pub struct OperatorVerification {
     /// Combinations with at least one non-null value.
     pub tested: usize,
     /// Values compared.
@@ -59,11 +59,11 @@ pub struct Verified {
     /// Restarts of the node.
     pub restarts: u64,
     /// Descriptions of the first mismatches.
-    pub shown: Vec<String>,
+    pub mismatches: Vec<String>,
 }
 
 /// Runs a node on `events` generated events and compares all its values.
-pub async fn verify(seed: u64, events: u64) -> anyhow::Result<Verified> {
+pub async fn verify(seed: u64, events: u64) -> anyhow::Result<OperatorVerification> {
     let folder = WorkFolder::open(None)?;
     let data = Arc::new(DataDir::open(folder.path())?);
     let log: Arc<dyn EventLog> = Arc::new(EmbeddedLog::open(&data.log(), 1)?);
@@ -76,7 +76,7 @@ pub async fn verify(seed: u64, events: u64) -> anyhow::Result<Verified> {
         ..W1Parameters::new(seed, events)
     };
     let mut records = W1Workload::new(parameters);
-    let mut verified = Verified::default();
+    let mut verified = OperatorVerification::default();
     let mut present = BTreeMap::new();
     for part in 0..2 {
         append(&*log, &mut records.by_ref().take((events / 2) as usize))?;
@@ -92,11 +92,11 @@ pub async fn verify(seed: u64, events: u64) -> anyhow::Result<Verified> {
     // A series has several results for one combination.
     let names = Operator::ALL.into_iter().flat_map(features);
     verified.tested =
-        names.filter(|name| present.keys().any(|result: &String| result == name || is_of(result, name))).count();
+        names.filter(|name| present.keys().any(|result: &String| result == name || is_result_of(result, name))).count();
     Ok(verified)
 }
 
-fn is_of(result: &str, feature: &str) -> bool {
+fn is_result_of(result: &str, feature: &str) -> bool {
     result.strip_prefix(feature).is_some_and(|rest| rest.starts_with('_'))
 }
 
@@ -108,25 +108,25 @@ async fn start(data: &Arc<DataDir>, log: &Arc<dyn EventLog>) -> anyhow::Result<A
 }
 
 /// The evaluation times to compare: at the newest event, inside the slack, and after windows have begun to empty.
-fn instants(t_max: Timestamp) -> [Timestamp; 5] {
+fn evaluation_times(t_max: Timestamp) -> [Timestamp; 5] {
     [t_max + Span::TICK, t_max, t_max - Span(7_500_001), t_max + Span::seconds(61), t_max + Span::seconds(400)]
 }
 
 async fn compare(
     node: &Node,
     server: &GrpcServer,
-    verified: &mut Verified,
+    verified: &mut OperatorVerification,
     present: &mut BTreeMap<String, u64>,
 ) -> anyhow::Result<()> {
     let v = node.log_ends()?;
-    node.catch_up(&v, Instant::now() + VISIBLE_MAX).await?;
+    node.catch_up(&v, Instant::now() + CATCH_UP_TIMEOUT).await?;
     let mut client = FeatureGridClient::connect(format!("http://{}", server.address())).await?;
-    let mut oracle: ReferenceModel = load_reference(node, &v)?;
-    let cut = oracle.state_at(node.plans.latest().index, &v)?;
+    let mut reference: ReferenceModel = load_reference(node, &v)?;
+    let cut = reference.state_at(node.plans.latest().index, &v)?;
     verified.late = cut.totals().late;
     for view in Operator::ALL.map(Operator::name) {
         let keys: Vec<Vec<u8>> = cut.keys(view)?.map(<[u8]>::to_vec).collect();
-        for as_of in instants(cut.t_max(SourceId(0))) {
+        for as_of in evaluation_times(cut.t_max(SourceId(0))) {
             for keys in keys.chunks(BATCH) {
                 let columns = read(&mut client, view, keys, as_of, &v).await?;
                 for (at, key) in keys.iter().enumerate() {
@@ -145,7 +145,7 @@ async fn compare(
     Ok(())
 }
 
-impl Verified {
+impl OperatorVerification {
     fn compare(
         &mut self,
         key: &[u8],
@@ -160,9 +160,9 @@ impl Verified {
             return;
         }
         self.differing += 1;
-        if self.shown.len() < SHOWN_MAX {
+        if self.mismatches.len() < SHOWN_MAX {
             let key = key::parts(key).join(",");
-            self.shown.push(format!("{key} {} {as_of}: want {wanted}, got {shown}", column.feature));
+            self.mismatches.push(format!("{key} {} {as_of}: want {wanted}, got {shown}", column.feature));
         }
     }
 }

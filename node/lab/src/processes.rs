@@ -19,7 +19,7 @@ use tokio::process::{Child, Command};
 const ENDS_WITH_INPUT: &str = "FEATUREGRID_ENDS_WITH_INPUT";
 
 /// If the parent set `ENDS_WITH_INPUT`, starts a thread that aborts this process when the parent exits.
-pub fn attend_parent() -> io::Result<()> {
+pub fn exit_with_parent() -> io::Result<()> {
     if std::env::var_os(ENDS_WITH_INPUT).is_some() {
         std::thread::Builder::new().name("parent".to_owned()).spawn(|| {
             // Both end of file and an error mean that the parent is gone.
@@ -31,12 +31,12 @@ pub fn attend_parent() -> io::Result<()> {
 }
 
 /// A reserved local port. The kernel does not assign it as an ephemeral port, but a node can bind it explicitly.
-pub struct Port {
+pub struct ReservedPort {
     pub address: String,
     _socket: TcpSocket,
 }
 
-impl Port {
+impl ReservedPort {
     pub fn reserve() -> io::Result<Self> {
         let socket = TcpSocket::new_v4()?;
         socket.set_reuseaddr(true)?;
@@ -46,32 +46,35 @@ impl Port {
 }
 
 /// Starts node processes that do not outlive it.
-pub struct Parent {
+pub struct NodeLauncher {
     program: PathBuf,
     /// Standard input of all children. The pipe closes when this process exits, which ends them.
     input: PipeReader,
     _alive: PipeWriter,
 }
 
-impl Parent {
+impl NodeLauncher {
     pub fn new() -> anyhow::Result<Self> {
         let program = std::env::current_exe().context("cannot find the path of this program")?;
         let (input, alive) = io::pipe()?;
         Ok(Self { program, input, _alive: alive })
     }
 
-    /// Starts a node whose stderr is appended to the file `said`.
+    /// Starts a node whose stderr is appended to the file `log_file`.
     pub fn start(
         &self,
         flags: &[(&str, OsString)],
         environment: &[(&str, String)],
-        said: &Path,
+        log_file: &Path,
     ) -> anyhow::Result<Child> {
-        let said =
-            OpenOptions::new().create(true).append(true).open(said).with_context(|| said.display().to_string())?;
+        let log_file = OpenOptions::new()
+            .create(true)
+            .append(true)
+            .open(log_file)
+            .with_context(|| log_file.display().to_string())?;
         let mut command = Command::new(&self.program);
         command.arg("serve").args(flags.iter().flat_map(|(name, value)| [OsString::from(name), value.clone()]));
-        command.stdin(self.input.try_clone()?).stdout(Stdio::null()).stderr(said);
+        command.stdin(self.input.try_clone()?).stdout(Stdio::null()).stderr(log_file);
         command.env(ENDS_WITH_INPUT, "1").envs(environment.iter().map(|(name, value)| (name, value)));
         // A separate process group keeps Ctrl-C from reaching the node, so that this process controls how it ends.
         command.process_group(0).kill_on_drop(true);

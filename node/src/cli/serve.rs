@@ -4,7 +4,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use anyhow::bail;
-use featuregrid_lab::processes::attend_parent;
+use featuregrid_lab::processes::exit_with_parent;
 use featuregrid_server::clock;
 use featuregrid_server::config::{EffectiveSettings, FlagGroup, ListenAddress, NodeConfig};
 use featuregrid_server::node::Node;
@@ -45,7 +45,7 @@ impl Arguments {
 
 pub(super) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     plant(arguments.plant.as_deref())?;
-    attend_parent()?;
+    exit_with_parent()?;
     let effective = arguments.effective()?;
     let config = NodeConfig::of(&effective)?;
     let Some(data) = &config.data else {

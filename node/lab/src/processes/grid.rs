@@ -20,30 +20,30 @@ use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use tokio::process::Child;
 use tonic::transport::{Channel, Endpoint};
 
-use super::{Parent, Port};
+use super::{NodeLauncher, ReservedPort};
 use crate::bench::cpu;
 
 /// Few enough ranges that a small machine snapshots all of them in seconds.
 pub const RANGES: u32 = 64;
 /// Replicas per range.
-const COPIES: usize = 2;
-const PATIENCE: Duration = Duration::from_secs(60);
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const REPLICAS: usize = 2;
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The ports of a node; they stay the same across restarts.
-struct Place {
-    listen: Port,
-    gossip: Port,
+struct NodePorts {
+    listen: ReservedPort,
+    gossip: ReservedPort,
 }
 
-impl Place {
+impl NodePorts {
     fn reserve() -> std::io::Result<Self> {
-        Ok(Self { listen: Port::reserve()?, gossip: Port::reserve()? })
+        Ok(Self { listen: ReservedPort::reserve()?, gossip: ReservedPort::reserve()? })
     }
 }
 
 /// The settings shared by all nodes.
-pub struct Common<'a> {
+pub struct LocalClusterSettings<'a> {
     /// The parent of the nodes' data folders.
     pub folder: &'a Path,
     pub definitions: &'a str,
@@ -54,8 +54,8 @@ pub struct Common<'a> {
     pub tls: Option<TlsSettings>,
 }
 
-pub struct Grid {
-    parent: Parent,
+pub struct LocalCluster {
+    launcher: NodeLauncher,
     /// Flags shared by all nodes.
     flags: Vec<(&'static str, OsString)>,
     key: String,
@@ -63,25 +63,25 @@ pub struct Grid {
     folder: PathBuf,
     /// The shared folder, if no object store was configured.
     shared: Option<LocalStore>,
-    places: BTreeMap<usize, Place>,
+    ports: BTreeMap<usize, NodePorts>,
     running: BTreeMap<usize, Child>,
 }
 
-impl Grid {
+impl LocalCluster {
     /// Prepares the folder. Nothing runs yet.
-    pub fn new(common: Common<'_>, nodes: usize) -> anyhow::Result<Self> {
-        let Common { folder, definitions: text, brokers, store, tls } = common;
+    pub fn new(settings: LocalClusterSettings<'_>, nodes: usize) -> anyhow::Result<Self> {
+        let LocalClusterSettings { folder, definitions: text, brokers, store, tls } = settings;
         std::fs::create_dir_all(folder).with_context(|| folder.display().to_string())?;
         let definitions = folder.join("definitions.yaml");
         std::fs::write(&definitions, text).with_context(|| definitions.display().to_string())?;
-        let place = |node| Ok((node, Place::reserve()?));
-        let places = (1..=nodes).map(place).collect::<std::io::Result<BTreeMap<_, _>>>()?;
-        let seeds = places.values().map(|place| place.gossip.address.as_str()).collect::<Vec<_>>().join(",");
+        let node_ports = |node| Ok((node, NodePorts::reserve()?));
+        let ports = (1..=nodes).map(node_ports).collect::<std::io::Result<BTreeMap<_, _>>>()?;
+        let seeds = ports.values().map(|node_ports| node_ports.gossip.address.as_str()).collect::<Vec<_>>().join(",");
         let mut flags: Vec<(&'static str, OsString)> = vec![
             ("--definitions", definitions.into()),
             ("--brokers", brokers.into()),
             ("--ranges", RANGES.to_string().into()),
-            ("--copies", COPIES.to_string().into()),
+            ("--copies", REPLICAS.to_string().into()),
             ("--seeds", seeds.into()),
             ("--snapshot-interval", "5s".into()),
             ("--history-every", "off".into()),
@@ -96,28 +96,28 @@ impl Grid {
             flags.extend(files.map(|(flag, file)| (flag, file.into())));
             flags.push(("--tls-name", name.into()));
         }
-        let parent = Parent::new()?;
+        let launcher = NodeLauncher::new()?;
         let key = ClusterKeyring::new_key();
         let folder = folder.to_owned();
         let dial = NodeDialer::new(tls.map(TlsContext::load).transpose()?);
-        Ok(Self { parent, flags, key, dial, folder, shared, places, running: BTreeMap::new() })
+        Ok(Self { launcher, flags, key, dial, folder, shared, ports, running: BTreeMap::new() })
     }
 
     /// Starts or restarts a node.
     pub fn start(&mut self, node: usize) -> anyhow::Result<()> {
-        let place = match self.places.entry(node) {
-            Entry::Occupied(place) => place.into_mut(),
-            Entry::Vacant(free) => free.insert(Place::reserve()?),
+        let node_ports = match self.ports.entry(node) {
+            Entry::Occupied(node_ports) => node_ports.into_mut(),
+            Entry::Vacant(free) => free.insert(NodePorts::reserve()?),
         };
         let own: [(&str, OsString); 4] = [
             ("--name", name(node).into()),
             ("--data", self.folder.join(name(node)).into()),
-            ("--listen", place.listen.address.clone().into()),
-            ("--gossip", place.gossip.address.clone().into()),
+            ("--listen", node_ports.listen.address.clone().into()),
+            ("--gossip", node_ports.gossip.address.clone().into()),
         ];
         let flags = self.flags.iter().cloned().chain(own).collect::<Vec<_>>();
-        let said = self.folder.join(format!("{}.log", name(node)));
-        let child = self.parent.start(&flags, &[("FEATUREGRID_GOSSIP__KEYS", self.key.clone())], &said)?;
+        let log_file = self.folder.join(format!("{}.log", name(node)));
+        let child = self.launcher.start(&flags, &[("FEATUREGRID_GOSSIP__KEYS", self.key.clone())], &log_file)?;
         self.running.insert(node, child);
         Ok(())
     }
@@ -129,13 +129,13 @@ impl Grid {
 
     /// The client addresses of the running nodes.
     pub fn addresses(&self) -> Vec<String> {
-        self.running.keys().filter_map(|node| Some(self.places.get(node)?.listen.address.clone())).collect()
+        self.running.keys().filter_map(|node| Some(self.ports.get(node)?.listen.address.clone())).collect()
     }
 
     /// Drains a node for permanent removal.
     pub async fn drain(&self, node: usize) -> anyhow::Result<()> {
-        let place = self.places.get(&node).context("there is no such node")?;
-        let endpoint = Endpoint::from_shared(format!("http://{}", place.listen.address))?;
+        let node_ports = self.ports.get(&node).context("there is no such node")?;
+        let endpoint = Endpoint::from_shared(format!("http://{}", node_ports.listen.address))?;
         let mut admin = AdminClient::new(self.dial.connect_lazy(&endpoint));
         admin.drain(DrainRequest::default()).await.context("cannot drain a node")?;
         Ok(())
@@ -144,7 +144,7 @@ impl Grid {
     /// Stops a node with SIGTERM and waits until it has transferred its ranges and exited.
     pub async fn stop(&mut self, node: usize) -> anyhow::Result<()> {
         self.signal(node, Signal::TERM)?;
-        let status = self.ended(node).await?;
+        let status = self.wait_for_exit(node).await?;
         if !status.success() {
             bail!("{} ended with {status}; its log is in {}", name(node), self.folder.display());
         }
@@ -153,7 +153,7 @@ impl Grid {
 
     pub async fn kill(&mut self, node: usize) -> anyhow::Result<()> {
         self.signal(node, Signal::KILL)?;
-        self.ended(node).await.map(drop)
+        self.wait_for_exit(node).await.map(drop)
     }
 
     /// Suspends a node with SIGSTOP. With a shared folder as the store, this happens between writes: otherwise the node
@@ -173,7 +173,7 @@ impl Grid {
     /// Resumes a frozen node and waits until it exits because it was replaced.
     pub async fn wake(&mut self, node: usize) -> anyhow::Result<()> {
         self.signal(node, Signal::CONT)?;
-        self.ended(node).await.map(drop)
+        self.wait_for_exit(node).await.map(drop)
     }
 
     fn signal(&self, node: usize, signal: Signal) -> anyhow::Result<()> {
@@ -182,43 +182,47 @@ impl Grid {
 
     fn process(&self, node: usize) -> anyhow::Result<Pid> {
         let process = self.running.get(&node).and_then(Child::id);
-        process.and_then(|id| Pid::from_raw(id as i32)).with_context(|| self.gone(node))
+        process.and_then(|id| Pid::from_raw(id as i32)).with_context(|| self.unexpected_exit_message(node))
     }
 
-    async fn ended(&mut self, node: usize) -> anyhow::Result<ExitStatus> {
-        let mut child = self.running.remove(&node).with_context(|| self.gone(node))?;
-        let ended = tokio::time::timeout(PATIENCE, child.wait()).await;
+    async fn wait_for_exit(&mut self, node: usize) -> anyhow::Result<ExitStatus> {
+        let mut child = self.running.remove(&node).with_context(|| self.unexpected_exit_message(node))?;
+        let ended = tokio::time::timeout(WAIT_TIMEOUT, child.wait()).await;
         Ok(ended.with_context(|| format!("{} does not stop", name(node)))??)
     }
 
-    fn gone(&self, node: usize) -> String {
+    fn unexpected_exit_message(&self, node: usize) -> String {
         format!("{} ended unexpectedly; its log is in {}", name(node), self.folder.display())
     }
 
     /// Waits until all running nodes are members, and every range has an owner and all its replicas.
-    pub async fn settle(&self) -> anyhow::Result<Seen> {
+    pub async fn settle(&self) -> anyhow::Result<OwnershipSummary> {
         let nodes = self.running.len();
-        let copies = COPIES.min(self.running.len()) as u32;
-        let is_whole = |seen: &Seen| seen.owned.len() == nodes && seen.is_owned() && seen.held >= RANGES * copies;
-        self.until(None, is_whole).await.context("the cluster is not complete")
+        let copies = REPLICAS.min(self.running.len()) as u32;
+        let is_whole = |summary: &OwnershipSummary| {
+            summary.owned.len() == nodes && summary.is_owned() && summary.held >= RANGES * copies
+        };
+        self.wait_until(None, is_whole).await.context("the cluster is not complete")
     }
 
     /// Waits until all ranges are owned by nodes other than `node`.
-    pub async fn until_without(&self, node: usize) -> anyhow::Result<Seen> {
-        let without = |seen: &Seen| seen.is_owned() && !seen.owned.contains_key(&name(node));
-        self.until(Some(node), without).await.context("no node takes over the ranges")
+    pub async fn wait_for_takeover(&self, node: usize) -> anyhow::Result<OwnershipSummary> {
+        let without = |summary: &OwnershipSummary| summary.is_owned() && !summary.owned.contains_key(&name(node));
+        self.wait_until(Some(node), without).await.context("no node takes over the ranges")
     }
 
     /// Waits until `node` is no longer reported as alive.
-    pub async fn until_noticed(&self, node: usize) -> anyhow::Result<Seen> {
-        self.until(Some(node), |seen| !seen.owned.contains_key(&name(node)))
+    pub async fn wait_for_failure_detection(&self, node: usize) -> anyhow::Result<OwnershipSummary> {
+        self.wait_until(Some(node), |summary| !summary.owned.contains_key(&name(node)))
             .await
             .context("the lost node is not detected")
     }
 
     /// Waits until all owners match the placement.
-    pub async fn until_placed(&self) -> anyhow::Result<Seen> {
-        self.until(None, |seen| seen.is_owned() && seen.misplaced == 0).await.context("ranges are still moving")
+    pub async fn wait_for_placement(&self) -> anyhow::Result<OwnershipSummary> {
+        self.wait_until(None, |summary| summary.is_owned() && summary.misplaced == 0)
+            .await
+            .context("ranges are still moving")
     }
 
     /// Total CPU time of the running nodes.
@@ -226,30 +230,34 @@ impl Grid {
         self.running.values().filter_map(Child::id).map(cpu::of).sum()
     }
 
-    /// Polls the running nodes except `but`, round-robin, until the condition holds.
-    async fn until(&self, but: Option<usize>, holds: impl Fn(&Seen) -> bool) -> anyhow::Result<Seen> {
-        let late = Instant::now() + PATIENCE;
-        let asked = self.places.iter().filter(|(node, _)| self.running.contains_key(node) && Some(**node) != but);
-        let connect = |(_, place): (&usize, &Place)| {
-            let endpoint = Endpoint::from_shared(format!("http://{}", place.listen.address))?;
+    /// Polls the running nodes except `excluded`, round-robin, until the condition holds.
+    async fn wait_until(
+        &self,
+        excluded: Option<usize>,
+        holds: impl Fn(&OwnershipSummary) -> bool,
+    ) -> anyhow::Result<OwnershipSummary> {
+        let deadline = Instant::now() + WAIT_TIMEOUT;
+        let targets = self.ports.iter().filter(|(node, _)| self.running.contains_key(node) && Some(**node) != excluded);
+        let connect = |(_, node_ports): (&usize, &NodePorts)| {
+            let endpoint = Endpoint::from_shared(format!("http://{}", node_ports.listen.address))?;
             anyhow::Ok(AdminClient::new(self.dial.connect_lazy(&endpoint.timeout(Duration::from_secs(1)))))
         };
-        let mut nodes = asked.map(connect).collect::<Result<Vec<_>, _>>()?;
+        let mut nodes = targets.map(connect).collect::<Result<Vec<_>, _>>()?;
         let mut last = None;
         for turn in 0.. {
             let turn = turn % nodes.len().max(1);
-            if let Some(seen) = look(&mut nodes[turn]).await {
-                if holds(&seen) {
-                    return Ok(seen);
+            if let Some(summary) = fetch_summary(&mut nodes[turn]).await {
+                if holds(&summary) {
+                    return Ok(summary);
                 }
-                last = Some(seen);
+                last = Some(summary);
             }
-            if Instant::now() >= late {
+            if Instant::now() >= deadline {
                 break;
             }
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
-        let last = last.map_or_else(|| "no node answers".to_owned(), |seen| seen.to_string());
+        let last = last.map_or_else(|| "no node answers".to_owned(), |summary| summary.to_string());
         bail!("{last}; the logs of the nodes are in {}", self.folder.display())
     }
 }
@@ -259,7 +267,7 @@ pub fn name(node: usize) -> String {
 }
 
 /// Range ownership as reported by one node.
-pub struct Seen {
+pub struct OwnershipSummary {
     /// Number of owned ranges per live member.
     owned: BTreeMap<String, u32>,
     /// Number of serving replicas.
@@ -268,26 +276,26 @@ pub struct Seen {
     misplaced: usize,
 }
 
-impl Seen {
+impl OwnershipSummary {
     fn is_owned(&self) -> bool {
         self.owned.values().sum::<u32>() == RANGES
     }
 }
 
-impl fmt::Display for Seen {
+impl fmt::Display for OwnershipSummary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let owned = self.owned.iter().map(|(name, ranges)| format!("{name} owns {ranges:>2}")).collect::<Vec<_>>();
         f.write_str(&owned.join(", "))
     }
 }
 
-async fn look(node: &mut AdminClient<Channel>) -> Option<Seen> {
+async fn fetch_summary(node: &mut AdminClient<Channel>) -> Option<OwnershipSummary> {
     let members = node.get_members(GetMembersRequest {}).await.ok()?.into_inner().members;
     let ranges = node.get_ranges(GetRangesRequest::default()).await.ok()?.into_inner().ranges;
     let takes_part = |member: &&Member| member.state == "alive" && !member.address.is_empty();
     let members: Vec<&Member> = members.iter().filter(takes_part).collect();
     let owned = |member: &&Member| ranges.iter().filter(|range: &&Range| range.owner == member.name).count() as u32;
-    Some(Seen {
+    Some(OwnershipSummary {
         owned: members.iter().map(|member| (member.name.clone(), owned(member))).collect(),
         held: members.iter().map(|member| member.held).sum(),
         misplaced: ranges.iter().filter(|range| range.is_misplaced()).count(),

@@ -12,7 +12,7 @@ use featuregrid_lab::bench::round;
 use featuregrid_lab::bench::traffic::latency::LatencyPercentiles;
 use featuregrid_lab::demo::play::{ProducerPace, WorkloadProducer};
 use featuregrid_lab::demo::workload::{GeneratorSettings, SimulatedWorkload, UNLIMITED_RECORDS};
-use featuregrid_lab::processes::grid::{Common, Grid, RANGES, name};
+use featuregrid_lab::processes::grid::{LocalCluster, LocalClusterSettings, RANGES, name};
 use featuregrid_protocol::client::{Client, ClientTimeouts};
 use featuregrid_protocol::key::{self, KeyHash};
 use featuregrid_protocol::range::RangeId;
@@ -105,29 +105,29 @@ struct Bench<'a> {
 
 impl Bench<'_> {
     /// Starts a cluster and waits until it has caught up.
-    async fn begin(&self, nodes: usize) -> anyhow::Result<Grid> {
+    async fn begin(&self, nodes: usize) -> anyhow::Result<LocalCluster> {
         let below = |given: FlagValue| match given.name {
             "store.url" => FlagValue { value: format!("{}/{nodes}", given.value), ..given },
             _ => given,
         };
-        let common = Common {
+        let common = LocalClusterSettings {
             folder: &self.folder.join(nodes.to_string()),
             definitions: &self.definitions,
             brokers: &self.arguments.brokers,
             store: self.arguments.store.given().into_iter().map(below).collect(),
             tls: None,
         };
-        let mut grid = Grid::new(common, nodes)?;
+        let mut grid = LocalCluster::new(common, nodes)?;
         (1..=nodes).try_for_each(|node| grid.start(node))?;
         grid.settle().await?;
-        grid.until_placed().await?;
+        grid.wait_for_placement().await?;
         // Wait for the initial snapshots, which cost more than later ones.
         tokio::time::sleep(self.lasts).await;
         Ok(grid)
     }
 
     /// CPU microseconds of all nodes per event, minus their idle usage.
-    async fn cpu_per_event(&self, grid: &Grid) -> anyhow::Result<f64> {
+    async fn cpu_per_event(&self, grid: &LocalCluster) -> anyhow::Result<f64> {
         let idle = idle(grid, self.lasts).await;
         let play = GeneratorSettings::real_time(
             grid.nodes().len() as u64,
@@ -151,7 +151,7 @@ impl Bench<'_> {
     }
 
     /// Read latency at a node with a replica of the key, at a node that forwards the read, and with the routing client.
-    async fn hops(&self, grid: &Grid) -> anyhow::Result<Value> {
+    async fn hops(&self, grid: &LocalCluster) -> anyhow::Result<Value> {
         let addresses = grid.addresses();
         let placed = ranges(&addresses[0]).await?;
         let mut node: FeatureGridClient<_> = client::connect(&addresses[0], Duration::ZERO).await?;
@@ -179,14 +179,14 @@ impl Bench<'_> {
     }
 }
 
-async fn idle(grid: &Grid, lasts: Duration) -> Duration {
+async fn idle(grid: &LocalCluster, lasts: Duration) -> Duration {
     let before = grid.cpu();
     tokio::time::sleep(lasts).await;
     grid.cpu() - before
 }
 
 /// CPU microseconds of all nodes per single-entity read, minus their idle usage.
-pub(in crate::cli) async fn cpu_per_read(grid: &Grid, client: &Client, lasts: Duration) -> anyhow::Result<f64> {
+pub(in crate::cli) async fn cpu_per_read(grid: &LocalCluster, client: &Client, lasts: Duration) -> anyhow::Result<f64> {
     let idle = idle(grid, lasts).await;
     let before = grid.cpu();
     let begin = Instant::now();
@@ -224,13 +224,13 @@ async fn ranges(address: &str) -> anyhow::Result<BTreeMap<String, Range>> {
 }
 
 /// Adds a node, and compares the number of moved ranges with the minimum.
-async fn join(grid: &mut Grid) -> anyhow::Result<Value> {
+async fn join(grid: &mut LocalCluster) -> anyhow::Result<Value> {
     let address = grid.addresses().swap_remove(0);
     let before = ranges(&address).await?;
     let begin = Instant::now();
     grid.start(NODES + 1)?;
     grid.settle().await?;
-    grid.until_placed().await?;
+    grid.wait_for_placement().await?;
     let took = begin.elapsed();
     let after = ranges(&address).await?;
     let moved = after.values().filter(|it| before.get(&it.range).is_none_or(|was| was.owner != it.owner)).count();
@@ -241,11 +241,11 @@ async fn join(grid: &mut Grid) -> anyhow::Result<Value> {
 }
 
 /// Kills a node with SIGKILL. Returns the times until the failure is detected and until all its ranges are taken over.
-async fn lose(grid: &mut Grid) -> anyhow::Result<(Duration, Duration)> {
+async fn lose(grid: &mut LocalCluster) -> anyhow::Result<(Duration, Duration)> {
     let begin = Instant::now();
     grid.kill(2).await?;
-    grid.until_noticed(2).await?;
+    grid.wait_for_failure_detection(2).await?;
     let noticed = begin.elapsed();
-    grid.until_without(2).await?;
+    grid.wait_for_takeover(2).await?;
     Ok((noticed, begin.elapsed()))
 }

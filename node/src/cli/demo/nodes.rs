@@ -12,7 +12,7 @@ use featuregrid_lab::chaos::schedule::{ChaosFault, ChaosSchedule};
 use featuregrid_lab::demo::session::ENTITIES;
 use featuregrid_lab::load;
 use featuregrid_lab::load::{LoadSettings, ReadCounters};
-use featuregrid_lab::processes::grid::{Common, Grid, Seen};
+use featuregrid_lab::processes::grid::{LocalCluster, LocalClusterSettings, OwnershipSummary};
 use featuregrid_protocol::client::ClientTimeouts;
 use featuregrid_server::tls::NodeDialer;
 use serde_json::{Value, json};
@@ -34,14 +34,14 @@ const TROUBLE_MAX: Duration = Duration::from_secs(20);
 const FROZEN: Duration = Duration::from_secs(8);
 
 pub(super) async fn run(arguments: &Arguments, stage: Stage, nodes: u16) -> anyhow::Result<ExitCode> {
-    let common = Common {
+    let common = LocalClusterSettings {
         folder: &stage.data.path("nodes"),
         definitions: &arguments.definitions(),
         brokers: arguments.brokers.as_deref().unwrap_or_default(),
         store: arguments.store.given(),
         tls: None,
     };
-    let mut grid = Grid::new(common, nodes.into())?;
+    let mut grid = LocalCluster::new(common, nodes.into())?;
     for node in 1..=usize::from(nodes) {
         grid.start(node)?;
     }
@@ -90,7 +90,7 @@ struct Story {
 }
 
 impl Story {
-    fn tell(&self, what: &str, seen: &Seen) {
+    fn tell(&self, what: &str, seen: &OwnershipSummary) {
         let at = self.begin.elapsed().as_secs_f64();
         let ReadCounters { reads, failed } = &*self.counts;
         let reads = reads.load(Ordering::Relaxed);
@@ -98,7 +98,12 @@ impl Story {
         eprintln!("{at:6.1} s  {what:<42} {seen}; {} reads, {failed} failed", thousands(reads));
     }
 
-    async fn trouble(&mut self, grid: &mut Grid, mut schedule: ChaosSchedule, until: Instant) -> anyhow::Result<()> {
+    async fn trouble(
+        &mut self,
+        grid: &mut LocalCluster,
+        mut schedule: ChaosSchedule,
+        until: Instant,
+    ) -> anyhow::Result<()> {
         while Instant::now() + TROUBLE_MAX < until {
             tokio::time::sleep(PAUSE).await;
             let (trouble, who) = schedule.next(&grid.nodes());
@@ -140,9 +145,9 @@ impl Story {
     }
 
     /// Waits until the node's ranges have been taken over.
-    async fn lost(&mut self, grid: &Grid, who: usize, how: &str) -> anyhow::Result<()> {
+    async fn lost(&mut self, grid: &LocalCluster, who: usize, how: &str) -> anyhow::Result<()> {
         let since = Instant::now();
-        let seen = grid.until_without(who).await?;
+        let seen = grid.wait_for_takeover(who).await?;
         self.recoveries.push(since.elapsed());
         self.tell(&format!("node-{who} {how}; others took over"), &seen);
         Ok(())

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use featuregrid_lab::bench::round;
 use featuregrid_lab::certificates::{NODE, TestAuthority};
 use featuregrid_lab::demo::workload::SimulatedWorkload;
-use featuregrid_lab::processes::grid::{Common, Grid};
+use featuregrid_lab::processes::grid::{LocalCluster, LocalClusterSettings};
 use featuregrid_protocol::client::{Client, ClientTimeouts};
 use featuregrid_server::disk::WorkFolder;
 use featuregrid_server::tls::{NodeDialer, TlsContext, TlsSettings, probe_tls_failure};
@@ -63,8 +63,10 @@ async fn test(arguments: Arguments, folder: &Path) -> anyhow::Result<ExitCode> {
     let lasts = Duration::from_secs(seconds);
     let begin = async |name: &str, tls: Option<TlsSettings>| {
         let folder = &folder.join(name);
-        let mut grid =
-            Grid::new(Common { folder, definitions: &definitions, brokers: &brokers, store: Vec::new(), tls }, NODES)?;
+        let mut grid = LocalCluster::new(
+            LocalClusterSettings { folder, definitions: &definitions, brokers: &brokers, store: Vec::new(), tls },
+            NODES,
+        )?;
         (1..=NODES).try_for_each(|node| grid.start(node))?;
         grid.settle().await?;
         anyhow::Ok(grid)

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use featuregrid_lab::chaos::kills::{KillTrigger, RANGES};
-use featuregrid_lab::processes::{Parent, Port};
+use featuregrid_lab::processes::{NodeLauncher, ReservedPort};
 use featuregrid_server::crash;
 use featuregrid_server::disk::DataDir;
 use tokio::process::Child;
@@ -22,14 +22,14 @@ const PATIENCE: Duration = Duration::from_secs(60);
 const SNAPSHOT_INTERVAL: &str = "1s";
 
 pub(super) struct Lives {
-    parent: Parent,
+    parent: NodeLauncher,
     flags: Vec<(&'static str, OsString)>,
     /// The node's folder.
     data: PathBuf,
     /// The log file of all incarnations.
     said: PathBuf,
     /// The port on which every incarnation listens.
-    port: Port,
+    port: ReservedPort,
 }
 
 impl Lives {
@@ -39,7 +39,7 @@ impl Lives {
         let said = data.path("node.log");
         let data = data.path("node");
         std::fs::write(&definitions, arguments.definitions()).with_context(|| definitions.display().to_string())?;
-        let port = Port::reserve()?;
+        let port = ReservedPort::reserve()?;
         let flags: [(&str, OsString); 8] = [
             ("--definitions", definitions.into()),
             ("--data", data.clone().into()),
@@ -53,7 +53,7 @@ impl Lives {
         let store = arguments.store.given();
         let store = store.into_iter().map(|given| (given.flag, OsString::from(given.value)));
         let flags = flags.into_iter().chain(store).collect();
-        Ok(Self { parent: Parent::new()?, flags, data, said, port })
+        Ok(Self { parent: NodeLauncher::new()?, flags, data, said, port })
     }
 
     pub(super) fn address(&self) -> &str {

@@ -22,7 +22,7 @@ use featuregrid_simulations::workload::w1::{DEFINITIONS, W1Parameters, W1Workloa
 
 use crate::demo::verify;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn always(log: impl EventLog + 'static) -> Arc<OpenLog> {
     let log: Arc<dyn EventLog> = Arc::new(log);
@@ -32,13 +32,13 @@ fn always(log: impl EventLog + 'static) -> Arc<OpenLog> {
 mod durable;
 mod history;
 
-struct World {
+struct Fixture {
     data: Arc<DataDir>,
     log: EmbeddedLog,
     records: W1Workload,
 }
 
-impl World {
+impl Fixture {
     fn new(folder: &tempfile::TempDir) -> Self {
         let data = Arc::new(DataDir::open(folder.path()).unwrap());
         let log = EmbeddedLog::open(&data.log(), 1).unwrap();
@@ -68,16 +68,16 @@ impl World {
 
     /// Waits until everything appended is applied, and returns the digest.
     async fn digest(&self, node: &Node) -> NodeDigest {
-        assert!(node.reaches(&self.log.ends(), Instant::now() + PATIENCE).await, "{:?}", node.progress.any_halted());
-        digest(node, Instant::now() + PATIENCE).await.unwrap()
+        assert!(node.reaches(&self.log.ends(), Instant::now() + TIMEOUT).await, "{:?}", node.progress.any_halted());
+        digest(node, Instant::now() + TIMEOUT).await.unwrap()
     }
 
     async fn differing(&self, node: &Node) -> u64 {
         let v = self.log.ends();
-        let mut oracle = verify::load_reference(node, &v).unwrap();
-        let comparison = verify::compare(node, &mut oracle, &v).await.unwrap();
+        let mut reference = verify::load_reference(node, &v).unwrap();
+        let comparison = verify::compare(node, &mut reference, &v).await.unwrap();
         assert!(comparison.compared > 0);
-        verify::accounting(&status(node).await, &mut oracle, node, &v, None).unwrap().unwrap();
+        verify::accounting(&status(node).await, &mut reference, node, &v, None).unwrap().unwrap();
         comparison.differing
     }
 }
@@ -92,7 +92,7 @@ async fn halts(node: &Node, partition: PartitionId) -> String {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, halted).await.expect("it halts")
+    tokio::time::timeout(TIMEOUT, halted).await.expect("it halts")
 }
 
 fn read_u1(v: OffsetVector, deadline: Instant) -> RoutedRead {
@@ -112,52 +112,52 @@ fn read_u1(v: OffsetVector, deadline: Instant) -> RoutedRead {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_killed_shard_comes_back_to_the_same_state() {
     let folder = tempfile::tempdir().unwrap();
-    let mut world = World::new(&folder);
-    world.append(12_000);
-    let node = world.start(DEFINITIONS).await;
-    let before = world.digest(&node).await;
+    let mut fixture = Fixture::new(&folder);
+    fixture.append(12_000);
+    let node = fixture.start(DEFINITIONS).await;
+    let before = fixture.digest(&node).await;
     for at in [0, 3, 3] {
         let killed = node.router.handles().swap_remove(at);
         killed.cell().kill();
         // Reads during the restart wait; they never see older state than before.
-        let answer = node.router.read(read_u1(OffsetVector::default(), Instant::now() + PATIENCE)).await;
+        let answer = node.router.read(read_u1(OffsetVector::default(), Instant::now() + TIMEOUT)).await;
         let (_, token) = &answer.unwrap()[0][0];
         assert!(token.covers(&before.v));
-        world.append(3000);
+        fixture.append(3000);
         tokio::time::sleep(Duration::from_millis(150)).await;
         assert!(!node.router.handles()[at].is_same_instance(&killed));
     }
-    world.append(3000);
-    let after = world.digest(&node).await;
-    assert_eq!(world.differing(&node).await, 0);
+    fixture.append(3000);
+    let after = fixture.digest(&node).await;
+    assert_eq!(fixture.differing(&node).await, 0);
     node.stop().await;
-    let again = world.start(DEFINITIONS).await;
-    assert_eq!(world.digest(&again).await, after);
+    let again = fixture.start(DEFINITIONS).await;
+    assert_eq!(fixture.digest(&again).await, after);
     again.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn changed_definitions_are_activated_at_the_start() {
     let folder = tempfile::tempdir().unwrap();
-    let mut world = World::new(&folder);
-    world.append(5000);
-    let node = world.start(DEFINITIONS).await;
+    let mut fixture = Fixture::new(&folder);
+    fixture.append(5000);
+    let node = fixture.start(DEFINITIONS).await;
     assert_eq!(node.plans.latest().index, ControlIndex(0));
-    let first = world.digest(&node).await;
+    let first = fixture.digest(&node).await;
     node.stop().await;
 
     let more = format!("{DEFINITIONS}      views: {{ count: true, where: type == \"view\", windows: [1h, 7d] }}\n");
     for index in 1..4 {
         let definitions = if index % 2 == 1 { more.as_str() } else { DEFINITIONS };
-        let node = world.start(definitions).await;
+        let node = fixture.start(definitions).await;
         assert_eq!(node.plans.latest().index, ControlIndex(index));
-        world.append(1000);
-        let second = world.digest(&node).await;
+        fixture.append(1000);
+        let second = fixture.digest(&node).await;
         assert_ne!(first.sha256, second.sha256);
-        assert_eq!(world.differing(&node).await, 0);
+        assert_eq!(fixture.differing(&node).await, 0);
         node.stop().await;
     }
-    let node = world.start(&more).await;
+    let node = fixture.start(&more).await;
     assert_eq!(node.plans.latest().index, ControlIndex(3), "equal definitions are no change");
     node.stop().await;
 }
@@ -165,17 +165,17 @@ async fn changed_definitions_are_activated_at_the_start() {
 #[tokio::test(flavor = "multi_thread")]
 async fn definitions_change_during_ingest() {
     let folder = tempfile::tempdir().unwrap();
-    let mut world = World::new(&folder);
-    world.append(3000);
-    let node = world.start(DEFINITIONS).await;
+    let mut fixture = Fixture::new(&folder);
+    fixture.append(3000);
+    let node = fixture.start(DEFINITIONS).await;
     let more = format!("{DEFINITIONS}      views: {{ count: true, where: type == \"view\", windows: [1h, 7d] }}\n");
     let mut before = OffsetVector::default();
     for index in 1..6 {
         let definitions = if index % 2 == 1 { more.as_str() } else { DEFINITIONS };
-        let applying = node.ownership.apply(definitions.to_owned(), PATIENCE);
+        let applying = node.ownership.apply(definitions.to_owned(), TIMEOUT);
         let appending = async {
             for _ in 0..20 {
-                world.append(50);
+                fixture.append(50);
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         };
@@ -184,25 +184,25 @@ async fn definitions_change_during_ingest() {
         assert_eq!(applied.index, ControlIndex(index));
         assert!(applied.at.covers(&before), "{:?} after {before:?}", applied.at);
         before = applied.at;
-        assert_eq!(world.differing(&node).await, 0);
+        assert_eq!(fixture.differing(&node).await, 0);
     }
-    let same = node.ownership.apply(more.clone(), PATIENCE).await.unwrap();
+    let same = node.ownership.apply(more.clone(), TIMEOUT).await.unwrap();
     assert_eq!(same.index, ControlIndex(5), "equal definitions are no change");
-    let digest = world.digest(&node).await;
+    let digest = fixture.digest(&node).await;
     node.stop().await;
-    let again = world.start(&more).await;
-    assert_eq!((again.plans.latest().index, world.digest(&again).await), (ControlIndex(5), digest));
+    let again = fixture.start(&more).await;
+    assert_eq!((again.plans.latest().index, fixture.digest(&again).await), (ControlIndex(5), digest));
     again.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn epochs_increase_with_each_restart() {
     let folder = tempfile::tempdir().unwrap();
-    let mut world = World::new(&folder);
-    world.append(10);
+    let mut fixture = Fixture::new(&folder);
+    fixture.append(10);
     let mut last = 0;
     for _ in 0..2 {
-        let node = world.start(DEFINITIONS).await;
+        let node = fixture.start(DEFINITIONS).await;
         node.owns_all().await;
         let epochs: Vec<u64> = node.ownership.owned().all().values().map(|manifest| manifest.epoch.0).collect();
         assert_eq!(epochs.len(), 64);
@@ -215,17 +215,17 @@ async fn epochs_increase_with_each_restart() {
 #[tokio::test(flavor = "multi_thread")]
 async fn reading_pauses_at_the_memory_budget() {
     let folder = tempfile::tempdir().unwrap();
-    let mut world = World::new(&folder);
-    world.append(30_000);
-    let settings = NodeSettings { memory_budget: 100_000, ..world.settings(DEFINITIONS) };
+    let mut fixture = Fixture::new(&folder);
+    fixture.append(30_000);
+    let settings = NodeSettings { memory_budget: 100_000, ..fixture.settings(DEFINITIONS) };
     let node = Node::start(settings).await.unwrap();
-    let late = Instant::now() + PATIENCE;
+    let late = Instant::now() + TIMEOUT;
     while !node.progress.is_paused() && Instant::now() < late {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     assert!(node.progress.is_paused());
     // What was polled before the pause may still be applied, and no more.
-    assert!(!node.reaches(&world.log.ends(), Instant::now() + Duration::from_millis(300)).await);
+    assert!(!node.reaches(&fixture.log.ends(), Instant::now() + Duration::from_millis(300)).await);
     assert!(node.router.bytes() >= 100_000);
     let refused = node.router.read(read_u1(OffsetVector::default(), Instant::now() + Duration::from_millis(50))).await;
     assert_eq!(refused.unwrap_err(), ReadError::Rebuilding);
@@ -235,22 +235,22 @@ async fn reading_pauses_at_the_memory_budget() {
 #[tokio::test(flavor = "multi_thread")]
 async fn state_may_be_larger_than_memory() {
     let folder = tempfile::tempdir().unwrap();
-    let mut world = World::new(&folder);
-    world.append(30_000);
-    let whole = world.start(DEFINITIONS).await;
-    let digest = world.digest(&whole).await;
+    let mut fixture = Fixture::new(&folder);
+    fixture.append(30_000);
+    let whole = fixture.start(DEFINITIONS).await;
+    let digest = fixture.digest(&whole).await;
     let keys = status(&whole).await.keys;
     whole.stop().await;
 
     let other = tempfile::tempdir().unwrap();
     let data = Arc::new(DataDir::open(other.path()).unwrap());
     let settings =
-        NodeSettings { data, memory_budget: 800_000, eviction_disk_bytes: 1 << 30, ..world.settings(DEFINITIONS) };
+        NodeSettings { data, memory_budget: 800_000, eviction_disk_bytes: 1 << 30, ..fixture.settings(DEFINITIONS) };
     let node = Node::start(settings).await.unwrap();
-    assert_eq!(world.digest(&node).await, digest);
+    assert_eq!(fixture.digest(&node).await, digest);
     let state = status(&node).await;
     assert!(state.keys == keys && state.evicted > 0 && state.evicted_bytes > 0 && state.bytes < 800_000, "{state:?}");
-    assert_eq!(world.differing(&node).await, 0);
+    assert_eq!(fixture.differing(&node).await, 0);
     assert!(node.metrics.stage(PipelineStage::Activate).count() > 0);
     node.stop().await;
 }
@@ -258,18 +258,18 @@ async fn state_may_be_larger_than_memory() {
 #[tokio::test(flavor = "multi_thread")]
 async fn at_least_gives_read_your_writes() {
     let folder = tempfile::tempdir().unwrap();
-    let mut world = World::new(&folder);
-    world.append(100);
-    let node = world.start(DEFINITIONS).await;
-    assert!(node.reaches(&world.log.ends(), Instant::now() + PATIENCE).await);
-    let mut ahead = world.log.ends();
+    let mut fixture = Fixture::new(&folder);
+    fixture.append(100);
+    let node = fixture.start(DEFINITIONS).await;
+    assert!(node.reaches(&fixture.log.ends(), Instant::now() + TIMEOUT).await);
+    let mut ahead = fixture.log.ends();
     *ahead.0.values_mut().next().unwrap() += 1;
     let refused = node.router.read(read_u1(ahead, Instant::now() + Duration::from_millis(50))).await;
     assert_eq!(refused.unwrap_err(), ReadError::Behind);
     for _ in 0..20 {
-        world.append(1);
-        let v = world.log.ends();
-        let answers = node.router.read(read_u1(v.clone(), Instant::now() + PATIENCE)).await.unwrap();
+        fixture.append(1);
+        let v = fixture.log.ends();
+        let answers = node.router.read(read_u1(v.clone(), Instant::now() + TIMEOUT)).await.unwrap();
         assert!(answers[0][0].1.covers(&v));
     }
     node.stop().await;
@@ -277,8 +277,8 @@ async fn at_least_gives_read_your_writes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn partitions_halt_when_retention_deleted_their_start() {
-    struct Cut(EmbeddedLog);
-    impl EventLog for Cut {
+    struct ExpiredLog(EmbeddedLog);
+    impl EventLog for ExpiredLog {
         fn name(&self, partition: PartitionId) -> &str {
             self.0.name(partition)
         }
@@ -302,35 +302,35 @@ async fn partitions_halt_when_retention_deleted_their_start() {
         }
     }
     let folder = tempfile::tempdir().unwrap();
-    let mut world = World::new(&folder);
-    world.append(1000);
-    world.start(DEFINITIONS).await.stop().await;
-    let settings = NodeSettings { log: always(Cut(world.log.clone())), ..world.settings(DEFINITIONS) };
+    let mut fixture = Fixture::new(&folder);
+    fixture.append(1000);
+    fixture.start(DEFINITIONS).await.stop().await;
+    let settings = NodeSettings { log: always(ExpiredLog(fixture.log.clone())), ..fixture.settings(DEFINITIONS) };
     let node = Node::start(settings).await.unwrap();
     for partition in node.partitions() {
         let halted = halts(&node, partition).await;
         assert!(halted.contains("offset 0 is needed, but retention has deleted the records before 5"), "{halted}");
     }
-    assert!(!node.reaches(&world.log.ends(), Instant::now() + PATIENCE).await);
+    assert!(!node.reaches(&fixture.log.ends(), Instant::now() + TIMEOUT).await);
     assert_eq!(status(&node).await.totals.records, 0, "nothing resets");
     // Reads do not wait for a halted partition; a read whose `at_least` requires it fails.
-    let answers = node.router.read(read_u1(OffsetVector::default(), Instant::now() + PATIENCE)).await.unwrap();
+    let answers = node.router.read(read_u1(OffsetVector::default(), Instant::now() + TIMEOUT)).await.unwrap();
     assert!(answers[0][0].0.readings.iter().all(|reading| reading.status == ValueStatus::NotFound));
-    let refused = node.router.read(read_u1(world.log.ends(), Instant::now() + Duration::from_millis(50))).await;
+    let refused = node.router.read(read_u1(fixture.log.ends(), Instant::now() + Duration::from_millis(50))).await;
     assert_eq!(refused.unwrap_err(), ReadError::Behind);
-    tokio::time::timeout(PATIENCE, node.rebuilt(&world.log.ends())).await.unwrap();
+    tokio::time::timeout(TIMEOUT, node.rebuilt(&fixture.log.ends())).await.unwrap();
     node.stop().await;
 }
 
 /// An embedded log that reveals its partitions gradually, like a topic that gains partitions.
-struct Growing {
+struct GrowingLog {
     log: EmbeddedLog,
     shown: Arc<AtomicUsize>,
     /// The earliest retained offset of every partition but the first two.
     cut: Arc<AtomicU64>,
 }
 
-impl EventLog for Growing {
+impl EventLog for GrowingLog {
     fn name(&self, partition: PartitionId) -> &str {
         self.log.name(partition)
     }
@@ -357,48 +357,48 @@ impl EventLog for Growing {
 #[tokio::test(flavor = "multi_thread")]
 async fn partition_starts_at_its_earliest_offset_when_discovered() {
     let folder = tempfile::tempdir().unwrap();
-    let mut world = World::new(&folder);
-    world.append(10_000);
+    let mut fixture = Fixture::new(&folder);
+    fixture.append(10_000);
     let shown = Arc::new(AtomicUsize::new(2));
     let cut = Arc::new(AtomicU64::new(700));
     let growing = || {
-        let growing = Growing { log: world.log.clone(), shown: Arc::clone(&shown), cut: Arc::clone(&cut) };
-        NodeSettings { log: always(growing), ..world.settings(DEFINITIONS) }
+        let growing = GrowingLog { log: fixture.log.clone(), shown: Arc::clone(&shown), cut: Arc::clone(&cut) };
+        NodeSettings { log: always(growing), ..fixture.settings(DEFINITIONS) }
     };
     let records = |status: featuregrid_server::node::status::NodeStatus| {
         let of = |partition: featuregrid_server::node::status::PartitionStatus| partition.position.counters.records;
         status.partitions.into_iter().map(of).collect::<Vec<_>>()
     };
-    let ends: Vec<u64> = world.log.ends().0.into_values().collect();
+    let ends: Vec<u64> = fixture.log.ends().0.into_values().collect();
     // One is found while the node runs, the other one while it does not.
     let node = Node::start(growing()).await.unwrap();
     shown.store(3, Ordering::Relaxed);
-    let late = Instant::now() + PATIENCE;
+    let late = Instant::now() + TIMEOUT;
     while node.partitions().len() < 3 && Instant::now() < late {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    assert!(node.reaches(&node.log_ends().unwrap(), Instant::now() + PATIENCE).await);
+    assert!(node.reaches(&node.log_ends().unwrap(), Instant::now() + TIMEOUT).await);
     assert_eq!(records(status(&node).await), [ends[0], ends[1], ends[2] - 700]);
     // A restarted shard uses the same start offset.
     node.router.handles().swap_remove(0).cell().kill();
     tokio::time::sleep(Duration::from_millis(50)).await;
-    assert!(node.reaches(&node.log_ends().unwrap(), Instant::now() + PATIENCE).await);
+    assert!(node.reaches(&node.log_ends().unwrap(), Instant::now() + TIMEOUT).await);
     assert_eq!(records(status(&node).await), [ends[0], ends[1], ends[2] - 700]);
     node.stop().await;
 
     shown.store(4, Ordering::Relaxed);
     cut.store(600, Ordering::Relaxed);
     let node = Node::start(growing()).await.unwrap();
-    assert!(node.reaches(&node.log_ends().unwrap(), Instant::now() + PATIENCE).await);
+    assert!(node.reaches(&node.log_ends().unwrap(), Instant::now() + TIMEOUT).await);
     assert_eq!(records(status(&node).await), [ends[0], ends[1], ends[2] - 700, ends[3] - 600]);
-    let first = digest(&node, Instant::now() + PATIENCE).await.unwrap();
+    let first = digest(&node, Instant::now() + TIMEOUT).await.unwrap();
     node.stop().await;
 
     // A replay uses the original start offset, whatever the log retains by then.
     cut.store(500, Ordering::Relaxed);
     let node = Node::start(growing()).await.unwrap();
-    assert!(node.reaches(&node.log_ends().unwrap(), Instant::now() + PATIENCE).await);
-    assert_eq!(digest(&node, Instant::now() + PATIENCE).await.unwrap(), first);
+    assert!(node.reaches(&node.log_ends().unwrap(), Instant::now() + TIMEOUT).await);
+    assert_eq!(digest(&node, Instant::now() + TIMEOUT).await.unwrap(), first);
     node.stop().await;
 
     cut.store(650, Ordering::Relaxed);
@@ -412,34 +412,34 @@ async fn partition_starts_at_its_earliest_offset_when_discovered() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_partition_that_joins_later_is_read_from_its_beginning() {
     let folder = tempfile::tempdir().unwrap();
-    let mut world = World::new(&folder);
-    world.append(10_000);
+    let mut fixture = Fixture::new(&folder);
+    fixture.append(10_000);
     let shown = Arc::new(AtomicUsize::new(2));
-    let growing = Growing { log: world.log.clone(), shown: Arc::clone(&shown), cut: Arc::default() };
-    let node = Node::start(NodeSettings { log: always(growing), ..world.settings(DEFINITIONS) }).await.unwrap();
-    assert!(node.reaches(&node.log_ends().unwrap(), Instant::now() + PATIENCE).await);
+    let growing = GrowingLog { log: fixture.log.clone(), shown: Arc::clone(&shown), cut: Arc::default() };
+    let node = Node::start(NodeSettings { log: always(growing), ..fixture.settings(DEFINITIONS) }).await.unwrap();
+    assert!(node.reaches(&node.log_ends().unwrap(), Instant::now() + TIMEOUT).await);
     assert_eq!(node.partitions().len(), 2);
     shown.store(3, Ordering::Relaxed);
-    let late = Instant::now() + PATIENCE;
+    let late = Instant::now() + TIMEOUT;
     while node.partitions().len() < 3 && Instant::now() < late {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    assert!(node.reaches(&node.log_ends().unwrap(), Instant::now() + PATIENCE).await);
+    assert!(node.reaches(&node.log_ends().unwrap(), Instant::now() + TIMEOUT).await);
     shown.store(4, Ordering::Relaxed);
-    world.append(1000);
+    fixture.append(1000);
     while node.partitions().len() < 4 && Instant::now() < late {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    let grown = world.digest(&node).await;
+    let grown = fixture.digest(&node).await;
     // A restarted shard is also fed from the start of the new partitions.
     node.router.handles().swap_remove(1).cell().kill();
-    world.append(1000);
-    assert_ne!(world.digest(&node).await, grown);
-    assert_eq!(world.differing(&node).await, 0);
-    let grown = world.digest(&node).await;
+    fixture.append(1000);
+    assert_ne!(fixture.digest(&node).await, grown);
+    assert_eq!(fixture.differing(&node).await, 0);
+    let grown = fixture.digest(&node).await;
     node.stop().await;
-    let again = world.start(DEFINITIONS).await;
-    assert_eq!(world.digest(&again).await, grown);
+    let again = fixture.start(DEFINITIONS).await;
+    assert_eq!(fixture.digest(&again).await, grown);
     again.stop().await;
 }
 
@@ -447,23 +447,23 @@ async fn a_partition_that_joins_later_is_read_from_its_beginning() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stalled_shard_pauses_consumption_and_loses_nothing() {
     let folder = tempfile::tempdir().unwrap();
-    let mut world = World::new(&folder);
-    world.append(2000);
-    let node = world.start(DEFINITIONS).await;
-    let before = world.digest(&node).await;
+    let mut fixture = Fixture::new(&folder);
+    fixture.append(2000);
+    let node = fixture.start(DEFINITIONS).await;
+    let before = fixture.digest(&node).await;
     let permits = node.router.handles()[0].stall().await.unwrap();
-    world.append(28_000);
-    let late = Instant::now() + PATIENCE;
+    fixture.append(28_000);
+    let late = Instant::now() + TIMEOUT;
     while !node.progress.is_paused() && Instant::now() < late {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     assert!(node.progress.is_paused());
-    assert!(!node.reaches(&world.log.ends(), Instant::now() + Duration::from_millis(300)).await);
+    assert!(!node.reaches(&fixture.log.ends(), Instant::now() + Duration::from_millis(300)).await);
     // Reads continue, including those of the stalled shard's keys.
     for user in 0..20 {
         let mut key = Vec::new();
         key::encode([format!("u{user}").as_str()], &mut key);
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         let read = RoutedRead {
             entities: vec![EntityLookup { key: key.into(), as_of: AsOf::At(Timestamp(1_767_225_600_000_000)) }],
             ..read_u1(before.v.clone(), deadline)
@@ -471,22 +471,22 @@ async fn a_stalled_shard_pauses_consumption_and_loses_nothing() {
         node.router.read(read).await.unwrap();
     }
     drop(permits);
-    world.digest(&node).await;
+    fixture.digest(&node).await;
     assert!(!node.progress.is_paused());
     assert!(node.progress.pauses() >= 1);
-    assert_eq!(world.differing(&node).await, 0);
+    assert_eq!(fixture.differing(&node).await, 0);
     node.stop().await;
 }
 
 /// A log whose readers panic now and then.
-struct Fragile {
+struct PanickingLog {
     log: EmbeddedLog,
     polls: Arc<AtomicU64>,
 }
 
-struct FragileReader(Box<dyn featuregrid_server::ingest::LogConsumer>, Arc<AtomicU64>);
+struct PanickingConsumer(Box<dyn featuregrid_server::ingest::LogConsumer>, Arc<AtomicU64>);
 
-impl EventLog for Fragile {
+impl EventLog for PanickingLog {
     fn name(&self, partition: PartitionId) -> &str {
         self.log.name(partition)
     }
@@ -500,14 +500,14 @@ impl EventLog for Fragile {
         self.log.bounds(partition)
     }
     fn open(&self, from: &[(PartitionId, u64)]) -> Result<Box<dyn featuregrid_server::ingest::LogConsumer>, LogError> {
-        Ok(Box::new(FragileReader(self.log.open(from)?, Arc::clone(&self.polls))))
+        Ok(Box::new(PanickingConsumer(self.log.open(from)?, Arc::clone(&self.polls))))
     }
     fn append(&self, records: &[NewRecord]) -> Result<Vec<featuregrid_protocol::row::Position>, LogError> {
         self.log.append(records)
     }
 }
 
-impl featuregrid_server::ingest::LogConsumer for FragileReader {
+impl featuregrid_server::ingest::LogConsumer for PanickingConsumer {
     fn assign(&mut self, from: &[(PartitionId, u64)]) -> Result<(), LogError> {
         self.0.assign(from)
     }
@@ -529,23 +529,23 @@ impl featuregrid_server::ingest::LogConsumer for FragileReader {
 #[tokio::test(flavor = "multi_thread")]
 async fn reader_resumes_from_shard_positions_after_a_panic() {
     let folder = tempfile::tempdir().unwrap();
-    let mut world = World::new(&folder);
-    world.append(20_000);
+    let mut fixture = Fixture::new(&folder);
+    fixture.append(20_000);
     let polls = Arc::new(AtomicU64::new(0));
-    let fragile = Fragile { log: world.log.clone(), polls: Arc::clone(&polls) };
-    let node = Node::start(NodeSettings { log: always(fragile), ..world.settings(DEFINITIONS) }).await.unwrap();
-    world.digest(&node).await;
+    let fragile = PanickingLog { log: fixture.log.clone(), polls: Arc::clone(&polls) };
+    let node = Node::start(NodeSettings { log: always(fragile), ..fixture.settings(DEFINITIONS) }).await.unwrap();
+    fixture.digest(&node).await;
     assert!(polls.load(Ordering::Relaxed) > 9);
-    assert_eq!(world.differing(&node).await, 0);
+    assert_eq!(fixture.differing(&node).await, 0);
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_empty_log_answers_not_found() {
     let folder = tempfile::tempdir().unwrap();
-    let world = World::new(&folder);
-    let node = world.start(DEFINITIONS).await;
-    let answers = node.router.read(read_u1(OffsetVector::default(), Instant::now() + PATIENCE)).await.unwrap();
+    let fixture = Fixture::new(&folder);
+    let node = fixture.start(DEFINITIONS).await;
+    let answers = node.router.read(read_u1(OffsetVector::default(), Instant::now() + TIMEOUT)).await.unwrap();
     let readings = &answers[0][0].0.readings;
     assert!(readings.iter().all(|reading| reading.status == ValueStatus::NotFound && reading.value == Value::Null));
     node.stop().await;
@@ -569,12 +569,12 @@ feature_views:
 #[tokio::test(flavor = "multi_thread")]
 async fn added_source_starts_at_its_earliest_offset() {
     let folder = tempfile::tempdir().unwrap();
-    let mut world = World::new(&folder);
-    world.append(5_000);
-    world.start(DEFINITIONS).await.stop().await;
+    let mut fixture = Fixture::new(&folder);
+    fixture.append(5_000);
+    fixture.start(DEFINITIONS).await.stop().await;
     // Its name sorts before the first source's, but it gets the higher id.
     let both = DEFINITIONS.replacen("feature_views:", CLICKS.trim_start_matches('\n'), 1);
-    let log = world.log.with_sources(2).unwrap();
+    let log = fixture.log.with_sources(2).unwrap();
     let clicks = |minute: i64| NewRecord {
         admit: false,
         source: SourceId(1),
@@ -583,15 +583,15 @@ async fn added_source_starts_at_its_earliest_offset() {
         payload: Some(format!("{{\"user\":\"u1\",\"at\":{}}}", 1_767_268_800_000 + minute * 60_000).into_bytes()),
     };
     log.append(&(0..10).map(clicks).collect::<Vec<_>>()).unwrap();
-    let node = world.start(&both).await;
-    let first = world.digest(&node).await;
-    assert_eq!(world.differing(&node).await, 0);
+    let node = fixture.start(&both).await;
+    let first = fixture.digest(&node).await;
+    assert_eq!(fixture.differing(&node).await, 0);
     let plan = node.plans.latest();
     let names: Vec<&str> = plan.sources.iter().map(|source| source.name.as_str()).collect();
     assert_eq!(names, ["transactions", "clicks"]);
     node.stop().await;
 
-    let again = world.start(&both).await;
-    assert_eq!(world.digest(&again).await.sha256, first.sha256);
+    let again = fixture.start(&both).await;
+    assert_eq!(fixture.digest(&again).await.sha256, first.sha256);
     again.stop().await;
 }

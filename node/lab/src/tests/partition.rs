@@ -31,13 +31,13 @@ fn records() -> Vec<GeneratedRecord> {
 }
 
 /// Feeds the decoder with records up to `until`.
-fn read(walk: &mut PartitionDecoder, records: &[GeneratedRecord], until: Offset) {
-    for offset in walk.next()..until {
+fn read(decoder: &mut PartitionDecoder, records: &[GeneratedRecord], until: Offset) {
+    for offset in decoder.next()..until {
         let GeneratedRecord { log_timestamp, payload, .. } = &records[offset as usize];
         let record = RawRecord { offset, log_timestamp: *log_timestamp, admit: false, payload: payload.as_deref() };
-        walk.record(&record);
+        decoder.record(&record);
     }
-    walk.cut();
+    decoder.cut();
 }
 
 /// Advances a node's decoder to `until`, if it has one.
@@ -46,13 +46,13 @@ fn read_on(
     now: Timestamp,
     records: &[GeneratedRecord],
     until: Offset,
-    wants: &mut Vec<FeedAction>,
+    actions: &mut Vec<FeedAction>,
 ) {
-    if let Some(walk) = feed.decoder() {
-        read(walk, records, until);
+    if let Some(decoder) = feed.decoder() {
+        read(decoder, records, until);
     }
     for chunk in feed.decoded() {
-        feed.chunk(now, chunk, wants);
+        feed.chunk(now, chunk, actions);
     }
 }
 
@@ -69,14 +69,14 @@ proptest! {
     ) {
         let records = records();
         let history = Arc::new(ActivationHistory::new(Arc::new(crate::bench::plan().unwrap())));
-        let walk = || PartitionDecoder::new(Arc::clone(&history), PARTITION, PartitionPosition::start(0));
-        let mut whole = walk();
+        let decoder = || PartitionDecoder::new(Arc::clone(&history), PARTITION, PartitionPosition::start(0));
+        let mut whole = decoder();
         read(&mut whole, &records, RECORDS as Offset);
         let whole = whole.take();
 
         let mut positions = BTreeMap::new();
         for (range, next) in RangeId::split_evenly(8).into_iter().zip(stands.iter().cycle()) {
-            let mut before = walk();
+            let mut before = decoder();
             read(&mut before, &records, *next);
             positions.insert(range, before.position().clone());
         }
@@ -87,23 +87,23 @@ proptest! {
                 None => groups.push((position.clone(), RangeSet::from_iter([*range]))),
             }
         }
-        let mut wants = Vec::new();
+        let mut actions = Vec::new();
         let now = Timestamp(0);
         let me = Incarnation::default();
         let topic = TopicId::default();
-        let mut feed = PartitionFeed::new(me, topic, PARTITION, Arc::clone(&history), groups, now, &mut wants);
+        let mut feed = PartitionFeed::new(me, topic, PARTITION, Arc::clone(&history), groups, now, &mut actions);
         prop_assert_eq!(feed.next(), positions.values().map(|position| position.next).min());
-        prop_assert!(matches!(wants[..], [FeedAction::Read]));
-        wants.clear();
+        prop_assert!(matches!(actions[..], [FeedAction::Read]));
+        actions.clear();
 
         let mut rows: BTreeMap<RangeId, usize> = BTreeMap::new();
         let mut next: BTreeMap<RangeId, Offset> =
             positions.iter().map(|(range, position)| (*range, position.next)).collect();
         for poll in polls.into_iter().chain([RECORDS as u64]) {
             let until = (feed.next().unwrap() + poll).min(RECORDS as Offset);
-            read_on(&mut feed, now, &records, until, &mut wants);
-            for want in wants.drain(..) {
-                let FeedAction::Apply(frame, ranges) = want else { panic!("nothing is read twice: {want:?}") };
+            read_on(&mut feed, now, &records, until, &mut actions);
+            for action in actions.drain(..) {
+                let FeedAction::Apply(frame, ranges) = action else { panic!("nothing is read twice: {action:?}") };
                 for range in ranges.iter() {
                     prop_assert_eq!(next.insert(range, frame.to), Some(frame.from));
                     *rows.entry(range).or_default() += count(&frame.rows, range, 0);
@@ -119,9 +119,9 @@ proptest! {
 }
 
 /// A node that replicates all ranges.
-struct Holder {
+struct TestNode {
     feed: PartitionFeed,
-    wants: Vec<FeedAction>,
+    actions: Vec<FeedAction>,
     replays: BTreeMap<ReplayId, (PartitionDecoder, Offset)>,
     next: Offset,
     rows: usize,
@@ -129,27 +129,27 @@ struct Holder {
     opened: usize,
 }
 
-impl Holder {
+impl TestNode {
     fn new(node: u32, history: &Arc<ActivationHistory>) -> Self {
-        let mut wants = Vec::new();
+        let mut actions = Vec::new();
         let me = Incarnation { node: NodeId(node), boot: 1 };
         let groups = vec![(PartitionPosition::start(0), RangeId::split_evenly(4).into_iter().collect())];
         let history = Arc::clone(history);
-        let feed = PartitionFeed::new(me, TopicId::default(), PARTITION, history, groups, Timestamp(0), &mut wants);
-        Self { feed, wants, replays: BTreeMap::new(), next: 0, rows: 0, opened: 0 }
+        let feed = PartitionFeed::new(me, TopicId::default(), PARTITION, history, groups, Timestamp(0), &mut actions);
+        Self { feed, actions, replays: BTreeMap::new(), next: 0, rows: 0, opened: 0 }
     }
 
     /// Performs the pending actions and returns the messages for other nodes.
     fn perform(&mut self, now: Timestamp, records: &[GeneratedRecord]) -> Vec<(NodeId, FeedMessage)> {
-        let mut said = Vec::new();
-        let mut wants = VecDeque::from(std::mem::take(&mut self.wants));
-        while let Some(want) = wants.pop_front() {
-            match want {
+        let mut messages = Vec::new();
+        let mut actions = VecDeque::from(std::mem::take(&mut self.actions));
+        while let Some(action) = actions.pop_front() {
+            match action {
                 FeedAction::Apply(frame, ranges) => {
                     assert_eq!((frame.from, ranges.len()), (self.next, 4));
                     (self.next, self.rows) = (frame.to, self.rows + frame.rows.len());
                 }
-                FeedAction::Send(to, between) => said.push((to, between)),
+                FeedAction::Send(to, message) => messages.push((to, message)),
                 FeedAction::Read => self.opened += 1,
                 FeedAction::StopReading => {}
                 FeedAction::OpenReplay { id, from, until } => {
@@ -157,31 +157,31 @@ impl Holder {
                         .insert(id, (PartitionDecoder::new(Arc::clone(&self.feed.history), PARTITION, from), until));
                 }
                 FeedAction::PullReplay(id) => {
-                    let (walk, until) = self.replays.get_mut(&id).expect("it was opened");
-                    read(walk, records, (walk.next() + 50).min(*until));
-                    let chunks = walk.take();
-                    chunks.iter().for_each(|chunk| self.feed.replayed(now, id, chunk, &mut self.wants));
-                    wants.extend(self.wants.drain(..));
+                    let (decoder, until) = self.replays.get_mut(&id).expect("it was opened");
+                    read(decoder, records, (decoder.next() + 50).min(*until));
+                    let chunks = decoder.take();
+                    chunks.iter().for_each(|chunk| self.feed.replayed(now, id, chunk, &mut self.actions));
+                    actions.extend(self.actions.drain(..));
                 }
                 FeedAction::CloseReplay(id) => drop(self.replays.remove(&id)),
                 FeedAction::Halt(why) => panic!("{why}"),
             }
         }
-        said
+        messages
     }
 }
 
 /// Nodes 1, 2, ... that hold everything, and a log that grows by three records a turn.
 struct Nodes {
     records: Vec<GeneratedRecord>,
-    holders: Vec<Holder>,
+    holders: Vec<TestNode>,
     turn: i64,
     end: Offset,
 }
 
 /// The conditions during one step.
 #[derive(Clone, Copy, Debug)]
-struct Course {
+struct StepConditions {
     /// The node that placement selects as reader.
     placed: u32,
     /// All other nodes are leaving.
@@ -192,7 +192,7 @@ struct Course {
     is_slow: bool,
 }
 
-impl Course {
+impl StepConditions {
     fn calm(placed: u32) -> Self {
         Self { placed, leave: false, is_cut: false, is_slow: false }
     }
@@ -201,35 +201,35 @@ impl Course {
 impl Nodes {
     fn new(nodes: u32) -> Self {
         let history = Arc::new(ActivationHistory::new(Arc::new(crate::bench::plan().unwrap())));
-        let holders = (1..=nodes).map(|node| Holder::new(node, &history)).collect();
+        let holders = (1..=nodes).map(|node| TestNode::new(node, &history)).collect();
         Self { records: records(), holders, turn: 0, end: 0 }
     }
 
     /// A tenth of a second.
-    fn turn(&mut self, course: Course) {
+    fn turn(&mut self, conditions: StepConditions) {
         let Self { records, holders, turn, end } = self;
         (*turn, *end) = (*turn + 1, (*end + 3).min(RECORDS as Offset));
         let now = Timestamp(*turn * 100_000);
         let candidate = |node: u32| PlacementCandidate {
             node: NodeId(node),
             zone: "".into(),
-            weight: u32::from(node == course.placed),
+            weight: u32::from(node == conditions.placed),
             is_absent: false,
         };
-        let stays = |node: &u32| !course.leave || *node == course.placed;
+        let stays = |node: &u32| !conditions.leave || *node == conditions.placed;
         let candidates: Vec<PlacementCandidate> = (1..=holders.len() as u32).filter(stays).map(candidate).collect();
         for (at, holder) in holders.iter_mut().enumerate() {
-            holder.feed.tick(now, &candidates, *end, &mut holder.wants);
-            if at == 0 || !course.is_slow {
-                read_on(&mut holder.feed, now, records, *end, &mut holder.wants);
+            holder.feed.tick(now, &candidates, *end, &mut holder.actions);
+            if at == 0 || !conditions.is_slow {
+                read_on(&mut holder.feed, now, records, *end, &mut holder.actions);
             }
         }
         // Messages trigger replies, so deliver several rounds.
         for _ in 0..8 {
-            let said: Vec<_> = holders.iter_mut().flat_map(|holder| holder.perform(now, records)).collect();
-            for (to, said) in said.into_iter().filter(|_| !course.is_cut) {
+            let messages: Vec<_> = holders.iter_mut().flat_map(|holder| holder.perform(now, records)).collect();
+            for (to, messages) in messages.into_iter().filter(|_| !conditions.is_cut) {
                 let holder = &mut holders[to.0 as usize - 1];
-                holder.feed.on_message(now, said, &mut holder.wants);
+                holder.feed.on_message(now, messages, &mut holder.actions);
             }
         }
     }
@@ -249,9 +249,9 @@ proptest! {
     ) {
         let mut nodes = Nodes::new(3);
         for (placed, [leave, is_cut, is_slow], turns) in courses {
-            (0..turns).for_each(|_| nodes.turn(Course { placed, leave, is_cut, is_slow }));
+            (0..turns).for_each(|_| nodes.turn(StepConditions { placed, leave, is_cut, is_slow }));
         }
-        (0..20).for_each(|_| nodes.turn(Course::calm(1)));
+        (0..20).for_each(|_| nodes.turn(StepConditions::calm(1)));
         let rows = nodes.holders[0].rows;
         for holder in &nodes.holders {
             prop_assert_eq!((holder.next, holder.rows), (nodes.end, rows));
@@ -266,7 +266,7 @@ fn a_partition_is_read_once_for_two_nodes_and_by_both_when_they_are_apart() {
     let mut both_read = Vec::new();
     for turn in 0..400 {
         let is_cut = (150..180).contains(&turn);
-        nodes.turn(Course { is_cut, ..Course::calm(1) });
+        nodes.turn(StepConditions { is_cut, ..StepConditions::calm(1) });
         both_read.push(nodes.reading() == 2);
         let end = nodes.end;
         let late = if is_cut { 24 } else { 0 };
@@ -285,10 +285,10 @@ fn a_partition_is_read_once_for_two_nodes_and_by_both_when_they_are_apart() {
 #[test]
 fn new_reader_stays_subscribed_until_its_consumer_starts() {
     let mut nodes = Nodes::new(2);
-    (0..150).for_each(|_| nodes.turn(Course::calm(1)));
+    (0..150).for_each(|_| nodes.turn(StepConditions::calm(1)));
     assert!(nodes.holders[1].feed.is_fed_remotely());
     for turn in 0..20 {
-        nodes.turn(Course { is_slow: turn < 10, ..Course::calm(2) });
+        nodes.turn(StepConditions { is_slow: turn < 10, ..StepConditions::calm(2) });
         let other = &nodes.holders[1];
         assert_eq!((other.next, other.feed.is_fed_remotely()), (nodes.end, turn < 10), "turn {turn}");
     }
@@ -300,11 +300,11 @@ fn new_reader_stays_subscribed_until_its_consumer_starts() {
 #[test]
 fn node_join_starts_no_additional_reader() {
     let mut nodes = Nodes::new(3);
-    (0..150).for_each(|_| nodes.turn(Course::calm(1)));
+    (0..150).for_each(|_| nodes.turn(StepConditions::calm(1)));
     assert_eq!(nodes.reading(), 1);
     let mut most = 0;
     for turn in 0..150 {
-        nodes.turn(Course::calm(3));
+        nodes.turn(StepConditions::calm(3));
         most = most.max(nodes.reading());
         assert!(nodes.holders.iter().all(|holder| holder.next == nodes.end), "turn {turn}");
     }

@@ -9,8 +9,8 @@ use tonic::transport::{Endpoint, Server};
 use crate::certificates::{NODE as NAME, TestAuthority};
 
 /// Writes files with a certificate from the first authority that trust the second.
-fn files(folder: &Path, signed: &TestAuthority, believed: &TestAuthority, name: &str, is_expired: bool) -> TlsSettings {
-    signed.issue_files(folder, &[believed], name, is_expired).unwrap()
+fn files(folder: &Path, signed: &TestAuthority, trusted: &TestAuthority, name: &str, is_expired: bool) -> TlsSettings {
+    signed.issue_files(folder, &[trusted], name, is_expired).unwrap()
 }
 
 async fn serve(settings: TlsSettings) -> RunningServer {
@@ -20,10 +20,10 @@ async fn serve(settings: TlsSettings) -> RunningServer {
 }
 
 /// The TLS failure that a client with these settings gets, if any.
-async fn hears(server: &RunningServer, settings: Option<TlsSettings>) -> Option<String> {
-    let dial = NodeDialer::new(settings.map(|settings| TlsContext::load(settings).unwrap()));
+async fn tls_failure(server: &RunningServer, settings: Option<TlsSettings>) -> Option<String> {
+    let dialer = NodeDialer::new(settings.map(|settings| TlsContext::load(settings).unwrap()));
     let endpoint = Endpoint::from_shared(format!("http://{}", server.address)).unwrap();
-    probe_tls_failure(&dial.connect_lazy(&endpoint)).await
+    probe_tls_failure(&dialer.connect_lazy(&endpoint)).await
 }
 
 #[tokio::test]
@@ -34,8 +34,8 @@ async fn each_handshake_failure_is_explained() {
     let others = TestAuthority::new("others").unwrap();
     let server = serve(files(&of("node"), &ours, &ours, NAME, false)).await;
     let client = files(&of("client"), &ours, &ours, "somebody", false);
-    assert_eq!(hears(&server, Some(client.clone())).await, None, "any name will do for a client");
-    for (who, part) in [
+    assert_eq!(tls_failure(&server, Some(client.clone())).await, None, "any name will do for a client");
+    for (settings, part) in [
         (Some(files(&of("a"), &ours, &others, "x", false)), "its certificate is not signed by an authority in tls.ca"),
         (Some(files(&of("b"), &others, &ours, "x", false)), "it does not trust the authority of our certificate"),
         (Some(files(&of("c"), &ours, &ours, "x", true)), "our certificate has expired"),
@@ -46,15 +46,15 @@ async fn each_handshake_failure_is_explained() {
         (Some(TlsSettings { name: "another".to_owned(), ..client.clone() }), "does not contain the DNS name"),
         (None, "it requires TLS; set tls.ca (FEATUREGRID_TLS__CA) to its certificate authority"),
     ] {
-        let heard = hears(&server, who).await.unwrap_or_default();
+        let heard = tls_failure(&server, settings).await.unwrap_or_default();
         assert!(heard.contains(part), "{part}: {heard}");
     }
     let old = serve(files(&of("old"), &ours, &ours, NAME, true)).await;
-    assert_eq!(hears(&old, Some(client.clone())).await.unwrap(), "its certificate has expired");
+    assert_eq!(tls_failure(&old, Some(client.clone())).await.unwrap(), "its certificate has expired");
     let (_, health) = tonic_health::server::health_reporter();
     let plain =
         BoundPort::bind("127.0.0.1:0").await.unwrap().serve("a test", Server::builder().add_service(health), None);
-    assert_eq!(hears(&plain, Some(client)).await.unwrap(), "it does not use TLS");
+    assert_eq!(tls_failure(&plain, Some(client)).await.unwrap(), "it does not use TLS");
 }
 
 #[tokio::test]
@@ -66,15 +66,15 @@ async fn changed_files_apply_to_new_connections() {
     let new = TestAuthority::new("new").unwrap();
     let server = serve(files(&node, &old, &old, NAME, false)).await;
     let before = files(&client, &old, &old, "x", false);
-    assert_eq!(hears(&server, Some(before.clone())).await, None);
+    assert_eq!(tls_failure(&server, Some(before.clone())).await, None);
     // A new key without its certificate is not loaded.
     std::fs::write(node.join("tls.key"), new.sign(NAME, false).unwrap().1).unwrap();
     tokio::time::sleep(RELOAD_INTERVAL).await;
-    assert_eq!(hears(&server, Some(before)).await, None, "what was there stays");
+    assert_eq!(tls_failure(&server, Some(before)).await, None, "what was there stays");
     files(&node, &new, &new, NAME, false);
     tokio::time::sleep(RELOAD_INTERVAL).await;
-    assert_eq!(hears(&server, Some(files(&client, &new, &new, "x", false))).await, None);
-    assert!(hears(&server, Some(files(&client, &old, &old, "x", false))).await.is_some());
+    assert_eq!(tls_failure(&server, Some(files(&client, &new, &new, "x", false))).await, None);
+    assert!(tls_failure(&server, Some(files(&client, &old, &old, "x", false))).await.is_some());
 }
 
 #[test]

@@ -159,29 +159,29 @@ fn event_history_reproduces_served_values() {
     crate::served::write(&run, files.0.path()).unwrap();
     let place = StoreLocation::Folder(files.path("store"));
     let settings = StoreSettings { location: place, s3: Default::default(), prices: None };
-    let library = || HistoryReader::open(&settings).unwrap();
+    let reader = || HistoryReader::open(&settings).unwrap();
     let empty = build(
         &run.plan,
         Spine::read(&files.path("spine.jsonl"), &run.plan, usize::MAX).unwrap(),
-        &[EventInput::History(library())],
+        &[EventInput::History(reader())],
         all(TrainingMode::AsKnown),
     );
     assert!(format!("{:#}", empty.unwrap_err()).contains("no event history of `payments`"));
-    crate::served::write_history(&run, &library()).unwrap();
+    crate::served::write_history(&run, &reader()).unwrap();
     for (known, name) in [(TrainingMode::AsKnown, "as-known.jsonl"), (TrainingMode::AsHappened, "as-happened.jsonl")] {
         let spine = Spine::read(&files.path("spine.jsonl"), &run.plan, usize::MAX).unwrap();
-        let set = build(&run.plan, spine, &[EventInput::History(library())], all(known)).unwrap();
+        let set = build(&run.plan, spine, &[EventInput::History(reader())], all(known)).unwrap();
         let found = compare(&set, &files.path(name)).unwrap();
         assert_eq!(found.differing, 0, "{:?}", found.shown);
         assert!(found.compared > 50_000 && set.counters.late == 0);
     }
-    let again = crate::served::write_history(&run, &library()).unwrap_err().to_string();
+    let again = crate::served::write_history(&run, &reader()).unwrap_err().to_string();
     assert!(again.contains("already has an event history"), "{again}");
     // A missing file is detected.
-    let names = library().files("payments").unwrap();
+    let names = reader().files("payments").unwrap();
     std::fs::remove_file(files.path("store/history").join(names[1].to_string())).unwrap();
     let spine = Spine::read(&files.path("spine.jsonl"), &run.plan, usize::MAX).unwrap();
-    let gone = build(&run.plan, spine, &[EventInput::History(library())], all(TrainingMode::AsHappened)).unwrap_err();
+    let gone = build(&run.plan, spine, &[EventInput::History(reader())], all(TrainingMode::AsHappened)).unwrap_err();
     assert!(format!("{gone:#}").contains("the records in between are missing"), "{gone:#}");
 }
 
@@ -196,7 +196,7 @@ fn days_that_cannot_count_are_not_read() {
     let for_ever = compiled(&text);
     let files = Files::new();
     let place = StoreLocation::Folder(files.path("store"));
-    let library = || {
+    let reader = || {
         HistoryReader::open(&StoreSettings { location: place.clone(), s3: Default::default(), prices: None }).unwrap()
     };
     let partition = PartitionId(0);
@@ -206,8 +206,8 @@ fn days_that_cannot_count_are_not_read() {
     // The id of the last event before the pause is known after it, because no event came that would end it.
     let events =
         [(day(1, 0), "a"), (day(2, 0), "b"), (day(3, 0), "c"), (day(9, 0), "c"), (day(9, 1), "d"), (day(9, 2), "a")];
-    let library_of = library();
-    let (store, runtime) = library_of.store();
+    let history = reader();
+    let (store, runtime) = history.store();
     let begin = HistoryLink { next: 0, max: Timestamp::MIN, logged: events[0].0, applied: Timestamp::MIN };
     let mut chain = runtime.block_on(HistoryChain::begin(Arc::clone(store), "payments", partition, begin)).unwrap();
     while chain.end().next < events.len() as u64 {
@@ -224,7 +224,7 @@ fn days_that_cannot_count_are_not_read() {
     let spine = files.write("spine.jsonl", &format!(r#"{{"user_id":"u1","as_of":"{}"}}"#, day(9, 60)));
     let build = |plan: &Arc<Plan>| {
         let spine = Spine::read(&spine, plan, usize::MAX).unwrap();
-        build(plan, spine, &[EventInput::History(library())], all(TrainingMode::AsHappened)).unwrap()
+        build(plan, spine, &[EventInput::History(reader())], all(TrainingMode::AsHappened)).unwrap()
     };
     let spent = |set: &TrainingSet| set.answers.columns[0].value(0).to_string();
     let read = build(&plan);
@@ -237,33 +237,43 @@ fn days_that_cannot_count_are_not_read() {
 fn errors_name_file_row_and_column() {
     let files = Files::new();
     let events = files.write("events.jsonl", EVENTS);
-    let mistake = |spine: &str, events: &Path, known| {
+    let error_text = |spine: &str, events: &Path, known| {
         built(&files.write("spine.jsonl", spine), events, known).map(|_| ()).unwrap_err().root_cause().to_string()
             + &format!(" {:#}", built(&files.path("spine.jsonl"), events, known).map(|_| ()).unwrap_err())
     };
-    let says = |text: String, wanted: &[&str]| assert!(wanted.iter().all(|part| text.contains(part)), "{text}");
-    let happened = |spine: &str| mistake(spine, &events, TrainingMode::AsHappened);
-    says(happened(r#"{"user_id":"u1"}"#), &["add `as_of`"]);
-    says(
+    let assert_contains =
+        |text: String, wanted: &[&str]| assert!(wanted.iter().all(|part| text.contains(part)), "{text}");
+    let happened = |spine: &str| error_text(spine, &events, TrainingMode::AsHappened);
+    assert_contains(happened(r#"{"user_id":"u1"}"#), &["add `as_of`"]);
+    assert_contains(
         happened("{\"user_id\":\"u1\",\"as_of\":1}\n\n{\"user_id\":\"u1\",\"as_of\":\"noon\"}"),
         &["spine.jsonl:3", "as_of", "noon"],
     );
-    says(happened(r#"{"user":"u1","as_of":1}"#), &["do not contain the join keys of a view", "user_id"]);
-    says(happened(r#"{"user_id":null,"as_of":1}"#), &["spine.jsonl:1", "no view has a value"]);
-    says(happened(r#"{"user_id":true,"as_of":1}"#), &["spine.jsonl:1", "user_id", "texts or numbers"]);
-    let known = |spine: &str| mistake(spine, &events, TrainingMode::AsKnown);
-    says(known(r#"{"user_id":"u1","as_of":1}"#), &["events.jsonl:1", "applied_at"]);
-    says(known(r#"{"user_id":"u1","as_of":1,"token":{"clicks":{"0":1}}}"#), &["spine.jsonl:1", "token", "clicks"]);
-    says(known(r#"{"user_id":"u1","as_of":1,"token":{"payments":{"3":1}}}"#), &["p3", "no events of that partition"]);
+    assert_contains(happened(r#"{"user":"u1","as_of":1}"#), &["do not contain the join keys of a view", "user_id"]);
+    assert_contains(happened(r#"{"user_id":null,"as_of":1}"#), &["spine.jsonl:1", "no view has a value"]);
+    assert_contains(happened(r#"{"user_id":true,"as_of":1}"#), &["spine.jsonl:1", "user_id", "texts or numbers"]);
+    let known = |spine: &str| error_text(spine, &events, TrainingMode::AsKnown);
+    assert_contains(known(r#"{"user_id":"u1","as_of":1}"#), &["events.jsonl:1", "applied_at"]);
+    assert_contains(
+        known(r#"{"user_id":"u1","as_of":1,"token":{"clicks":{"0":1}}}"#),
+        &["spine.jsonl:1", "token", "clicks"],
+    );
+    assert_contains(
+        known(r#"{"user_id":"u1","as_of":1,"token":{"payments":{"3":1}}}"#),
+        &["p3", "no events of that partition"],
+    );
     let log = files.write("log.jsonl", "{\"offset\":4,\"payload\":null}\n{\"offset\":4,\"payload\":null}");
-    says(mistake(SPINE, &log, TrainingMode::AsHappened), &["log.jsonl:2", "offset 4"]);
+    assert_contains(error_text(SPINE, &log, TrainingMode::AsHappened), &["log.jsonl:2", "offset 4"]);
     for (column, out) in [("mean", "out.parquet"), ("units__status", "out.parquet"), ("flags", "out.jsonl")] {
         let clash = files.write("clash.jsonl", &SPINE.replace("label", column));
         let clash = Spine::read(&clash, &plan(), usize::MAX).unwrap();
         let refused = table::check(&plan(), &clash, &files.path(out)).unwrap_err().to_string();
-        says(refused, &["clash.jsonl", &format!("`{column}`"), out]);
+        assert_contains(refused, &["clash.jsonl", &format!("`{column}`"), out]);
     }
-    says(mistake(SPINE, &files.write("events.parquet", "no"), TrainingMode::AsHappened), &["events.parquet"]);
+    assert_contains(
+        error_text(SPINE, &files.write("events.parquet", "no"), TrainingMode::AsHappened),
+        &["events.parquet"],
+    );
 }
 
 /// Request values are parsed as their declared type; an invalid one is reported with its row.

@@ -6,12 +6,12 @@ use featuregrid_server::ingest::{LogConsumer, PartitionBounds};
 use super::*;
 
 /// A log whose records before the given offsets were deleted.
-struct Forgetful {
+struct TrimmedLog {
     log: EmbeddedLog,
-    kept: OffsetVector,
+    earliest: OffsetVector,
 }
 
-impl EventLog for Forgetful {
+impl EventLog for TrimmedLog {
     fn name(&self, partition: PartitionId) -> &str {
         self.log.name(partition)
     }
@@ -22,12 +22,12 @@ impl EventLog for Forgetful {
         self.log.partitions()
     }
     fn bounds(&self, partition: PartitionId) -> Result<PartitionBounds, LogError> {
-        let earliest = self.kept.get(partition);
+        let earliest = self.earliest.get(partition);
         self.log.bounds(partition).map(|bounds| PartitionBounds { earliest, ..bounds })
     }
     fn open(&self, from: &[(PartitionId, u64)]) -> Result<Box<dyn LogConsumer>, LogError> {
         for (partition, offset) in from {
-            assert!(*offset >= self.kept.get(*partition), "{partition} is read from {offset}");
+            assert!(*offset >= self.earliest.get(*partition), "{partition} is read from {offset}");
         }
         self.log.open(from)
     }
@@ -36,18 +36,18 @@ impl EventLog for Forgetful {
     }
 }
 
-impl World {
+impl Fixture {
     /// Settings with a log that has deleted all current records.
-    pub(super) fn forgetting(&self, definitions: &str) -> NodeSettings {
-        let forgetful = Forgetful { log: self.log.clone(), kept: self.log.ends() };
+    pub(super) fn settings_with_trimmed_log(&self, definitions: &str) -> NodeSettings {
+        let forgetful = TrimmedLog { log: self.log.clone(), earliest: self.log.ends() };
         NodeSettings { log: always(forgetful), ..self.settings(definitions) }
     }
 
     /// Waits until everything appended is snapshotted.
     pub(super) async fn durable(&self, node: &Node) {
         let ends = self.log.ends();
-        assert!(node.reaches(&ends, Instant::now() + PATIENCE).await);
-        tokio::time::timeout(PATIENCE, node.make_durable(&ends)).await.expect("everything is snapshotted");
+        assert!(node.reaches(&ends, Instant::now() + TIMEOUT).await);
+        tokio::time::timeout(TIMEOUT, node.make_durable(&ends)).await.expect("everything is snapshotted");
     }
 
     fn parts(&self) -> Vec<PathBuf> {
@@ -66,7 +66,7 @@ impl World {
 #[tokio::test(flavor = "multi_thread")]
 async fn restart_needs_no_snapshotted_records() {
     let folder = tempfile::tempdir().unwrap();
-    let mut world = World::new(&folder);
+    let mut world = Fixture::new(&folder);
     world.append(9_000);
     let node = world.start(DEFINITIONS).await;
     world.durable(&node).await;
@@ -80,7 +80,7 @@ async fn restart_needs_no_snapshotted_records() {
     let before = world.digest(&node).await;
     node.stop().await;
 
-    let again = Node::start(world.forgetting(DEFINITIONS)).await.unwrap();
+    let again = Node::start(world.settings_with_trimmed_log(DEFINITIONS)).await.unwrap();
     assert_eq!(world.digest(&again).await, before);
     assert!(again.recovery.ranges() > 0);
     assert!(again.progress.any_halted().is_none());
@@ -96,12 +96,12 @@ async fn restart_needs_no_snapshotted_records() {
 #[tokio::test(flavor = "multi_thread")]
 async fn killed_shard_resumes_from_its_snapshot() {
     let folder = tempfile::tempdir().unwrap();
-    let mut world = World::new(&folder);
+    let mut world = Fixture::new(&folder);
     world.append(6_000);
     let first = world.start(DEFINITIONS).await;
     world.durable(&first).await;
     first.stop().await;
-    let node = Node::start(world.forgetting(DEFINITIONS)).await.unwrap();
+    let node = Node::start(world.settings_with_trimmed_log(DEFINITIONS)).await.unwrap();
     world.append(2_000);
     let before = world.digest(&node).await;
     for at in [1, 2] {
@@ -112,7 +112,7 @@ async fn killed_shard_resumes_from_its_snapshot() {
     // Snapshots of a restarted shard are complete too.
     world.durable(&node).await;
     node.stop().await;
-    let again = Node::start(world.forgetting(DEFINITIONS)).await.unwrap();
+    let again = Node::start(world.settings_with_trimmed_log(DEFINITIONS)).await.unwrap();
     assert_eq!(world.digest(&again).await, before);
     again.stop().await;
 }
@@ -120,7 +120,7 @@ async fn killed_shard_resumes_from_its_snapshot() {
 #[tokio::test(flavor = "multi_thread")]
 async fn damaged_part_is_reported_and_stops_the_node() {
     let folder = tempfile::tempdir().unwrap();
-    let mut world = World::new(&folder);
+    let mut world = Fixture::new(&folder);
     world.append(3_000);
     let node = world.start(DEFINITIONS).await;
     world.durable(&node).await;
@@ -135,7 +135,7 @@ async fn damaged_part_is_reported_and_stops_the_node() {
     let error = refused.take_fatal_error().await.unwrap();
     let name = part.file_name().unwrap().to_str().unwrap();
     assert!(error.contains(name) && error.contains("checksum"), "{error}");
-    assert!(!refused.reaches(&world.log.ends(), Instant::now() + PATIENCE).await);
+    assert!(!refused.reaches(&world.log.ends(), Instant::now() + TIMEOUT).await);
     refused.stop().await;
     std::fs::write(&part, whole).unwrap();
     let again = world.start(DEFINITIONS).await;
@@ -146,7 +146,7 @@ async fn damaged_part_is_reported_and_stops_the_node() {
 #[tokio::test(flavor = "multi_thread")]
 async fn changed_definitions_apply_to_restored_snapshots() {
     let folder = tempfile::tempdir().unwrap();
-    let mut world = World::new(&folder);
+    let mut world = Fixture::new(&folder);
     world.append(4_000);
     let node = world.start(DEFINITIONS).await;
     world.durable(&node).await;
@@ -162,7 +162,7 @@ async fn changed_definitions_apply_to_restored_snapshots() {
     world.durable(&node).await;
     let before = world.digest(&node).await;
     node.stop().await;
-    let again = Node::start(world.forgetting(&more)).await.unwrap();
+    let again = Node::start(world.settings_with_trimmed_log(&more)).await.unwrap();
     assert_eq!(world.digest(&again).await, before);
     again.stop().await;
 }

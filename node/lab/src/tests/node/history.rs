@@ -8,24 +8,24 @@ use super::*;
 
 const HOURLY: HistorySettings = HistorySettings { interval: Span::seconds(3600), retention: None };
 
-impl World {
-    fn keeping(&self) -> NodeSettings {
+impl Fixture {
+    fn settings_with_history(&self) -> NodeSettings {
         NodeSettings { history: Some(HOURLY), ..self.settings(DEFINITIONS) }
     }
 
     /// Waits until everything appended is in the history.
-    async fn kept(&self, node: &Node) {
-        assert!(node.reaches(&self.log.ends(), Instant::now() + PATIENCE).await);
-        let historian = node.history_writer.as_ref().unwrap();
-        let late = Instant::now() + PATIENCE;
+    async fn wait_for_history(&self, node: &Node) {
+        assert!(node.reaches(&self.log.ends(), Instant::now() + TIMEOUT).await);
+        let history_writer = node.history_writer.as_ref().unwrap();
+        let late = Instant::now() + TIMEOUT;
         loop {
-            let lag = historian.stats().lag;
+            let lag = history_writer.stats().lag;
             // Every partition was checked and has no lag.
             if lag.len() == self.log.ends().0.len() && lag.values().all(|lag| *lag == 0) {
                 return;
             }
             assert!(Instant::now() < late, "{lag:?}");
-            historian.flush_now();
+            history_writer.flush_now();
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     }
@@ -46,18 +46,18 @@ impl World {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_history_has_the_events_that_state_has() {
     let folder = tempfile::tempdir().unwrap();
-    let mut world = World::new(&folder);
+    let mut world = Fixture::new(&folder);
     for _ in 0..3 {
         world.append(4_000);
-        let node = Node::start(world.keeping()).await.unwrap();
-        world.kept(&node).await;
+        let node = Node::start(world.settings_with_history()).await.unwrap();
+        world.wait_for_history(&node).await;
         world.append(1_000);
         // The next incarnation writes the rest.
         world.digest(&node).await;
         node.stop().await;
     }
-    let node = Node::start(world.keeping()).await.unwrap();
-    world.kept(&node).await;
+    let node = Node::start(world.settings_with_history()).await.unwrap();
+    world.wait_for_history(&node).await;
     let totals = status(&node).await.totals;
     let files = world.files().await;
     let sum = |of: fn(&HistoryFileMetadata) -> u64| files.iter().map(of).sum::<u64>();
@@ -79,18 +79,18 @@ async fn the_history_has_the_events_that_state_has() {
 #[tokio::test(flavor = "multi_thread")]
 async fn records_deleted_by_retention_are_recorded_as_missing() {
     let folder = tempfile::tempdir().unwrap();
-    let mut world = World::new(&folder);
+    let mut world = Fixture::new(&folder);
     world.append(3_000);
-    let node = Node::start(world.keeping()).await.unwrap();
-    world.kept(&node).await;
+    let node = Node::start(world.settings_with_history()).await.unwrap();
+    world.wait_for_history(&node).await;
     world.append(2_000);
     world.durable(&node).await;
     node.stop().await;
     // The topic now starts at the snapshot offsets, after the end of the history.
-    let forgetful = world.forgetting(DEFINITIONS);
+    let forgetful = world.settings_with_trimmed_log(DEFINITIONS);
     world.append(1_000);
     let node = Node::start(NodeSettings { history: Some(HOURLY), ..forgetful }).await.unwrap();
-    world.kept(&node).await;
+    world.wait_for_history(&node).await;
     let files = world.files().await;
     let missing = files.iter().filter(|file| file.is_missing).map(|file| file.to.next - file.from.next).sum::<u64>();
     assert_eq!(node.history_writer.as_ref().unwrap().stats().missing, missing);
